@@ -10,7 +10,7 @@ plugins:
   - local: [go, tool, -modfile=internal/tools/go.mod, protoc-gen-connect-go]
     out: proto
     opt: [paths=source_relative]
-  - local: [go, run, ./internal/openapi, go, tool, -modfile=internal/tools/go.mod, protoc-gen-openapi]
+  - local: [go, run, ./internal/rpc/openapi, go, tool, -modfile=internal/tools/go.mod, protoc-gen-openapi]
     out: proto/openapi
     strategy: all
     opt:

@@ -29,5 +29,5 @@
 // A Client is safe for concurrent use. Close ends the streams that it holds; calls in progress end with their contexts.
 //
 // Files: client.go, errors.go, routes.go (who owns what), watch.go, together.go (calls that share a request), producer.go, consumer.go.
-// Trying, repeating and resuming is in internal/failover.
+// Trying, repeating and resuming is in internal/rpc/failover.
 package client

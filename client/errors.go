@@ -1,7 +1,7 @@
 package client
 
 import (
-	"github.com/naradctl/naradctl-plane/internal/failover"
+	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 

@@ -19,7 +19,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
 // FormatVersion is the version of the database's keyspace.

@@ -21,7 +21,7 @@
 //   - I8: a mutation whose outcome is unknown is never reported as refused.
 //   - I9: what is set aside or removed was confirmed by a linearizable read; a partition whose copy is
 //     missing is never replaced by an empty one.
-//   - I10: a lease counts from when its heartbeat was sent, by internal/hostclock, and ends with the
+//   - I10: a lease counts from when its heartbeat was sent, by internal/host/hostclock, and ends with the
 //     incarnation.
 //
 // # Faults

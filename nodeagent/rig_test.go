@@ -22,10 +22,10 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/fsm"
-	"github.com/naradctl/naradctl-plane/internal/api"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller"
-	"github.com/naradctl/naradctl-plane/internal/wire"
+	"github.com/naradctl/naradctl-plane/internal/controller/api"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"

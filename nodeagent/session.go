@@ -12,7 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/hostclock"
+	"github.com/naradctl/naradctl-plane/internal/host/hostclock"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/faults"
-	"github.com/naradctl/naradctl-plane/internal/tracing"
+	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/naradctl/naradctl-plane/internal/access"
-	"github.com/naradctl/naradctl-plane/internal/rest"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
+	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 

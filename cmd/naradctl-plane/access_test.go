@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/naradctl/naradctl-plane/internal/access"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 

@@ -19,13 +19,13 @@ import (
 	"go.uber.org/zap"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/naradctl/naradctl-plane/internal/access"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
-	"github.com/naradctl/naradctl-plane/internal/dial"
-	"github.com/naradctl/naradctl-plane/internal/rest"
-	"github.com/naradctl/naradctl-plane/internal/room"
-	"github.com/naradctl/naradctl-plane/internal/wire"
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/dataplane"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
@@ -49,7 +49,7 @@ type agentNode struct {
 	plane   *dataplane.Service
 	router  *dataplane.Router
 	meter   metric.Meter // nil for none
-	room    *room.Guard
+	room    *diskspace.Guard
 	// abandon ends what waits for room on the disk.
 	abandon context.CancelFunc
 }
@@ -57,7 +57,7 @@ type agentNode struct {
 // openAgent opens the data directory and wires the parts. Nothing is served or dialled yet. Ownership of
 // ln passes to the agentNode when it succeeds.
 func openAgent(c config.Agent, ln net.Listener, creds *credentials, log *zap.Logger) (*agentNode, error) {
-	n := &agentNode{id: cluster.NodeID(c.NodeID), log: log, ln: ln, creds: creds, address: advertised(c.AdvertiseAddress(), ln), router: dataplane.NewRouter(), room: room.New(c.DataDir, log)}
+	n := &agentNode{id: cluster.NodeID(c.NodeID), log: log, ln: ln, creds: creds, address: advertised(c.AdvertiseAddress(), ln), router: dataplane.NewRouter(), room: diskspace.New(c.DataDir, log)}
 	life, abandon := context.WithCancel(context.Background())
 	n.abandon = abandon
 	cfg := nodeagent.DefaultConfig()
@@ -75,11 +75,11 @@ func openAgent(c config.Agent, ln net.Listener, creds *credentials, log *zap.Log
 	n.agent, err = nodeagent.New(cfg, nodeagent.Deps{
 		Log:  log,
 		TLS:  creds.client(),
-		FS:   n.room.FS(life, vfs.Default),
-		Room: n.room.Check,
+		FS:   n.diskspace.FS(life, vfs.Default),
+		Room: n.diskspace.Check,
 		OpenStore: func(lease store.LeaseCheck) (*stores.Stores, error) {
 			n.logs, err = partitionlog.Open(partitionlog.Options{
-				Dir: nodeagent.PartitionsDir(c.DataDir), Lease: lease, SegmentBytes: cluster.Bytes(c.SegmentBytes), Room: n.room.Check,
+				Dir: nodeagent.PartitionsDir(c.DataDir), Lease: lease, SegmentBytes: cluster.Bytes(c.SegmentBytes), Room: n.diskspace.Check,
 				Renumbered:   func(p cluster.PartitionID, missing uint64) { n.agent.Renumbered(p, missing) },
 				ExpireGroups: c.ExpireGroupsAfter, Follows: n.router.Follows,
 				GroupsExpired: func(p cluster.PartitionID, groups []string) {
@@ -123,8 +123,8 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		LeaseTTL:       n.agent.LeaseTTL,
 		AcceptsProduce: n.agent.AcceptsProduce,
 		Allow:          access.Topic,
-		DiskFree:       func() (cluster.Bytes, error) { return n.room.Space().Free, nil },
-		Room:           n.room.Check,
+		DiskFree:       func() (cluster.Bytes, error) { return n.diskspace.Space().Free, nil },
+		Room:           n.diskspace.Check,
 		Logger:         n.log,
 		Scheme:         n.creds.scheme(),
 		HTTPClient:     &http.Client{Transport: dial.HTTP1(n.creds.client(), 2*time.Second, cfg.AppendsPerOwner)},
@@ -221,7 +221,7 @@ func (n *agentNode) run(ctx context.Context, metrics http.Handler, started func(
 	var wg sync.WaitGroup
 	failed := make(chan error, 2)
 	wg.Go(func() { n.plane.Run(life) })
-	wg.Go(func() { n.room.Watch(life, func() {}) })
+	wg.Go(func() { n.diskspace.Watch(life, func() {}) })
 	wg.Go(func() {
 		if err := n.agent.Run(life); err != nil {
 			failed <- err
@@ -244,7 +244,7 @@ func (n *agentNode) run(ctx context.Context, metrics http.Handler, started func(
 	for err := range failed {
 		errs = append(errs, err)
 	}
-	if n.room.CheckStart() != nil {
+	if n.diskspace.CheckStart() != nil {
 		n.abandon()
 	}
 	defer n.abandon()

@@ -17,7 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
-	"github.com/naradctl/naradctl-plane/internal/wire"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )

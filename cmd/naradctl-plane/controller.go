@@ -26,15 +26,15 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/fsm"
-	"github.com/naradctl/naradctl-plane/internal/access"
-	"github.com/naradctl/naradctl-plane/internal/api"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/controller"
-	"github.com/naradctl/naradctl-plane/internal/datadir"
-	"github.com/naradctl/naradctl-plane/internal/dial"
-	"github.com/naradctl/naradctl-plane/internal/rest"
-	"github.com/naradctl/naradctl-plane/internal/room"
+	"github.com/naradctl/naradctl-plane/internal/controller/api"
+	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -54,7 +54,7 @@ type controllerNode struct {
 	address string
 	keeper  keeper
 	machine *fsm.Machine
-	room    *room.Guard
+	room    *diskspace.Guard
 	// abandon ends what waits for room on the disk.
 	abandon context.CancelFunc
 	// inner answers everything but raft and metrics; it is replaced when the cluster was found.
@@ -73,11 +73,11 @@ func openController(ctx context.Context, c config.Controller, ln net.Listener, c
 	if n.keeper, err = n.openKeeper(ctx); err != nil {
 		return nil, err
 	}
-	n.room = room.New(c.DataDir, log)
+	n.room = diskspace.New(c.DataDir, log)
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	n.abandon = abandon
 	n.machine, err = fsm.Open(filepath.Join(c.DataDir, "state"), fsm.Options{
-		FS: n.room.FS(life, vfs.Default), Abandon: life.Done(), Logger: log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar(),
+		FS: n.diskspace.FS(life, vfs.Default), Abandon: life.Done(), Logger: log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar(),
 	})
 	if err != nil {
 		abandon()
@@ -190,7 +190,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 	var failure error
 	// It ends with life, or with the backend, whose error is told below.
 	wg.Go(func() { _ = lead.Run(life) })
-	wg.Go(func() { n.room.Watch(life, func() { lead.StandBack(life) }) })
+	wg.Go(func() { n.diskspace.Watch(life, func() { lead.StandBack(life) }) })
 	select {
 	case <-ctx.Done():
 		handOver(ctx, backend, n.log)
@@ -210,7 +210,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 // the log.
 func (n *controllerNode) close(backend consensus.Backend) error {
 	defer n.abandon()
-	if err := n.room.CheckStart(); err != nil {
+	if err := n.diskspace.CheckStart(); err != nil {
 		n.log.Warn("stopping without writing the state", zap.Error(err))
 		n.abandon()
 		_ = backend.Stop()
@@ -235,7 +235,7 @@ func (n *controllerNode) assemble(backend running) (*controller.Controller, *api
 	cfg.Meter = n.meter
 	cfg.Version = version
 	cfg.Dial = dialer(n.creds, n.addresses)
-	cfg.Room = n.room.Check
+	cfg.Room = n.diskspace.Check
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
 		return planev1connect.NewClusterServiceClient(at(address)).GetControllerState(ctx, &planev1.GetControllerStateRequest{})
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/controller"
-	"github.com/naradctl/naradctl-plane/internal/rest"
-	"github.com/naradctl/naradctl-plane/internal/room"
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	"github.com/naradctl/naradctl-plane/internal/telemetry"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 )
@@ -190,7 +190,7 @@ func begun(service string) []telemetry.Histogram {
 // awaitRoom returns when there is room enough on the disk of dir to start, with the listener to go on with. Until then the daemon
 // answers that it is not ready, and why. A directory that is missing is made later, by who knows how.
 func awaitRoom(ctx context.Context, d *daemonEnv, ln net.Listener, creds *credentials, dir string) (net.Listener, error) {
-	guard := room.New(existing(dir), d.Log)
+	guard := diskspace.New(existing(dir), d.Log)
 	full := guard.CheckStart()
 	if full == nil {
 		return ln, nil
@@ -206,7 +206,7 @@ func awaitRoom(ctx context.Context, d *daemonEnv, ln net.Listener, creds *creden
 	web := serveHTTP(ln, mux, creds, d.Log)
 	// To systemd it is started: it needs room, not another start.
 	notify := notifyReady(d.Log, full.Error(), func() bool { return true })
-	err := room.Wait(ctx, guard.CheckStart)
+	err := diskspace.Wait(ctx, guard.CheckStart)
 	notify.end()
 	web.stop(context.WithoutCancel(ctx))
 	if err != nil {

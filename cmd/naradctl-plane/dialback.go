@@ -15,7 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller"
-	"github.com/naradctl/naradctl-plane/internal/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 )
 
 // controllersHeader tells an agent that is dialled back where the controllers are, in case that all of them moved since it heard of them.

@@ -11,7 +11,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/naradctl/naradctl-plane/internal/room"
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 )
@@ -34,7 +34,7 @@ func (n *agentNode) observe(m metric.Meter) error {
 	b.gauge("naradnode_ingress_records", "Records that wait in the ingress queue.", func() uint64 { records, _ := n.plane.Depth(); return records })
 	b.gauge("naradnode_ingress_bytes", "Bytes that wait in the ingress queue.", func() uint64 { _, bytes := n.plane.Depth(); return uint64(bytes) })
 	b.gauge("naradnode_lease_valid", "1 while the node's lease is valid.", func() uint64 { return bit(n.agent.LeaseValid()) })
-	b.gauge("naradnode_disk_full", "1 while the disk has less than its reserve left: the node takes no records and no copies.", func() uint64 { return bit(n.room.Check() != nil) })
+	b.gauge("naradnode_disk_full", "1 while the disk has less than its reserve left: the node takes no records and no copies.", func() uint64 { return bit(n.diskspace.Check() != nil) })
 	b.gauge("naradnode_partition_problems", "Partitions that something keeps from being served or moved.", n.lastingProblems)
 	b.counter("naradnode_services_ended", "Services of partitions that have ended by themselves.", func() uint64 { return uint64(n.agent.Endings()) })
 	b.gauge("naradnode_set_back_partitions", "Partitions that began anew since the agent's start, because its data directory is an older copy.",
@@ -81,7 +81,7 @@ func furthestBehind(left map[partitionlog.GroupOf]uint64, most int) []partitionl
 }
 
 // observeDisk registers what there is of a daemon's disk.
-func observeDisk(prefix string, m metric.Meter, disk *room.Guard) error {
+func observeDisk(prefix string, m metric.Meter, disk *diskspace.Guard) error {
 	b := instruments{meter: m}
 	b.gauge(prefix+"_disk_free_bytes", "What this daemon's disk has left.", func() uint64 { return uint64(disk.Space().Free) })
 	b.gauge(prefix+"_disk_size_bytes", "How large this daemon's disk is.", func() uint64 { return uint64(disk.Space().Total) })

@@ -16,7 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/driver/drivertest"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/execdriver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 

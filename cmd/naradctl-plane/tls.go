@@ -18,7 +18,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/controller"
-	"github.com/naradctl/naradctl-plane/internal/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 )
 
 // recheckCerts is how often the files are looked at for a change, at most: at handshakes.

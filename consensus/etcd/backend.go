@@ -17,7 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/backend"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
-	"github.com/naradctl/naradctl-plane/internal/hostclock"
+	"github.com/naradctl/naradctl-plane/internal/host/hostclock"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/naradctl/naradctl-plane/consensus"
-	"github.com/naradctl/naradctl-plane/internal/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
 // IdentityFile makes a data directory one of this backend.

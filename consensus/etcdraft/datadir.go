@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/naradctl/naradctl-plane/internal/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
 

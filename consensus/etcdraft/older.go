@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/naradctl/naradctl-plane/internal/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
 // ErrOlderCopy: the data directory was set back to an earlier time. Who goes on with it votes twice, and lacks what it has acknowledged: the

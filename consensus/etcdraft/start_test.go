@@ -13,7 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
-	"github.com/naradctl/naradctl-plane/internal/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
 // Two of three first members wait for the third, and say whom they wait for.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
 func describes(t *trial, ctx context.Context) error {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
 const (

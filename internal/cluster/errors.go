@@ -10,7 +10,7 @@ import (
 // Reason classifies a domain error. Callers branch on it, never on text.
 type Reason uint8
 
-// The reasons. Each maps to exactly one Connect code in internal/wire.
+// The reasons. Each maps to exactly one Connect code in internal/rpc/wire.
 const (
 	ReasonInvalid           Reason = iota + 1 // malformed request; Field
 	ReasonNotFound                            // unknown topic, node, move; Kind, Name

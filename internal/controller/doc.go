@@ -1,7 +1,7 @@
 // Package controller is the leader's part: its loop (barrier, view, plan, propose), the liveness of nodes,
 // decommission, the membership of the controllers, and the answers to what operators and agents ask.
 //
-// Each call of the API's services is a method of Controller with the call's name, but for streams: internal/api has
+// Each call of the API's services is a method of Controller with the call's name, but for streams: internal/controller/api has
 // those, and brings the requests. The methods check the form of a request, decide or ask the state machine, and answer.
 //
 // It writes desired state only (targets, draining, verdicts, members) and copies nothing. Every controller runs one; its

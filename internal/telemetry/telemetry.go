@@ -30,7 +30,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"github.com/naradctl/naradctl-plane/internal/tracing"
+	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 )
 
 // Config says what to set up.

@@ -11,7 +11,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
 
-	"github.com/naradctl/naradctl-plane/internal/frames"
+	"github.com/naradctl/naradctl-plane/internal/rpc/frames"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 )
 

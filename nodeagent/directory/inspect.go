@@ -13,7 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
 // maxHindrances bounds those that are named of one kind.

@@ -10,7 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
 // A service may end by itself: it crashes, or somebody stops it. Its partition is open all the same, and nobody but the agent may start it. So the

@@ -13,8 +13,8 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/execdriver"
-	"github.com/naradctl/naradctl-plane/internal/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 )
 

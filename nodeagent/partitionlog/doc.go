@@ -22,7 +22,7 @@
 //
 // After a failed sync the kernel keeps the pages readable, and later syncs succeed without writing them. So nothing is built on
 // what a sync refused: an append cuts it, a staged file is copied again. And an opening writes again what it reads beyond the last
-// sync that is known to have succeeded (internal/resync): of a log the end of its active segment, 16 MiB and one append at most.
+// sync that is known to have succeeded (internal/host/resync): of a log the end of its active segment, 16 MiB and one append at most.
 //
 // A torn tail of the active segment is cut on opening; the state file's floor (a length known to be
 // synced) tells it from damage. Damage below the floor or in a sealed segment is CORRUPT, names file and

@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/resync"
+	"github.com/naradctl/naradctl-plane/internal/host/resync"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 

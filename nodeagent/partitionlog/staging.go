@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/resync"
+	"github.com/naradctl/naradctl-plane/internal/host/resync"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/naradctl/naradctl-plane/internal/resync"
+	"github.com/naradctl/naradctl-plane/internal/host/resync"
 )
 
 // stateFile writes the state file of an open log. It is not safe for concurrent use.

@@ -15,14 +15,14 @@ var wallCalls = []string{"UTC", "Local", "In", "Round", "Truncate", "Unix", "Uni
 // or a back-off. Those of other types have the same name by chance.
 var wallUses = map[string][]string{
 	"fsm/codec.go":                          {"UnixNano", "Unix", "UTC"}, // what records show
-	"internal/api/health.go":                {"Round"},                   // of a duration
+	"internal/controller/api/health.go":     {"Round"},                   // of a duration
 	"internal/controller/contact.go":        {"UTC"},                     // a certificate's last day, as it is shown
 	"internal/controller/controller.go":     {"Round"},                   // of the leader
 	"internal/controller/propose.go":        {"UnixNano"},                // what records show
-	"internal/api/events.go":                {"AsTime"},                  // what is asked for of what records show
+	"internal/controller/api/events.go":     {"AsTime"},                  // what is asked for of what records show
 	"internal/controller/estimate.go":       {"Round"},                   // of a duration
 	"internal/controller/status.go":         {"Round"},                   // of a duration
-	"internal/wire/wire.go":                 {"AsTime"},                  // what records show
+	"internal/rpc/wire/wire.go":             {"AsTime"},                  // what records show
 	"nodeagent/changed_linux.go":            {"Unix"},                    // how old a copy is, as it is shown
 	"nodeagent/dataplane/owned.go":          {"UnixMilli"},               // a record's time
 	"nodeagent/dataplane/produce.go":        {"UnixMilli"},               // a record's time
@@ -65,7 +65,7 @@ func TestC54NoDecisionByTheWallClock(t *testing.T) {
 }
 
 func timed(file string) bool {
-	for _, dir := range []string{"consensus", "fsm", "internal/api", "internal/controller", "internal/wire", "nodeagent", "planner", "transfer"} {
+	for _, dir := range []string{"consensus", "fsm", "internal/controller/api", "internal/controller", "internal/rpc/wire", "nodeagent", "planner", "transfer"} {
 		if strings.HasPrefix(path.Dir(file)+"/", dir+"/") {
 			return true
 		}

@@ -123,10 +123,10 @@ func TestEveryInvariantHasATest(t *testing.T) {
 	}
 }
 
-// TestEveryReasonIsMapped: each error reason is in the schema and in internal/wire. A test of the manual asks for it there.
+// TestEveryReasonIsMapped: each error reason is in the schema and in internal/rpc/wire. A test of the manual asks for it there.
 func TestEveryReasonIsMapped(t *testing.T) {
 	schema := read(t, "proto/naradplane/v1/error.proto")
-	mapping := read(t, "internal/wire/errors.go")
+	mapping := read(t, "internal/rpc/wire/errors.go")
 	constants := reasonConstants(t)
 	for _, r := range cluster.Reasons() {
 		if !strings.Contains(schema, "ERROR_REASON_"+r.String()+" = ") {
@@ -135,7 +135,7 @@ func TestEveryReasonIsMapped(t *testing.T) {
 	}
 	for _, name := range constants {
 		if !strings.Contains(mapping, "cluster."+name+":") {
-			t.Errorf("%s has no row in internal/wire", name)
+			t.Errorf("%s has no row in internal/rpc/wire", name)
 		}
 	}
 	if len(constants) != len(cluster.Reasons()) {

@@ -21,20 +21,20 @@ const (
 // Every package must be covered.
 var allowed = map[string][]string{
 	// The vocabulary, and what stands on nothing.
-	"internal/cluster":   {},
-	"internal/faults":    {},
-	"consensus":          {},
-	"internal/config":    {"internal/cluster"},
-	"internal/telemetry": {"internal/tracing"},
-	"internal/tracing":   {},
-	"internal/access":    {"internal/cluster", "internal/frames", "internal/rest", "internal/wire", planev1, nodev1},
-	"internal/frames":    {},
-	"internal/dial":      {},
-	"internal/backoff":   {},
-	"internal/datadir":   {},
-	"internal/hostclock": {},
-	"internal/resync":    {},
-	"internal/room":      {"internal/backoff", "internal/cluster"},
+	"internal/cluster":           {},
+	"internal/faults":            {},
+	"consensus":                  {},
+	"internal/config":            {"internal/cluster"},
+	"internal/telemetry":         {"internal/telemetry/tracing"},
+	"internal/telemetry/tracing": {},
+	"internal/rpc/access":        {"internal/cluster", "internal/rpc/frames", "internal/rpc/rest", "internal/rpc/wire", planev1, nodev1},
+	"internal/rpc/frames":        {},
+	"internal/rpc/dial":          {},
+	"internal/backoff":           {},
+	"internal/host/datadir":      {},
+	"internal/host/hostclock":    {},
+	"internal/host/resync":       {},
+	"internal/host/diskspace":    {"internal/backoff", "internal/cluster"},
 
 	// Pure decisions.
 	"planner":          {"internal/cluster"},
@@ -44,39 +44,39 @@ var allowed = map[string][]string{
 	// State and consensus do not know each other; cmd wires them.
 	"fsm":                     {"internal/cluster", "internal/faults", storagev1},
 	"consensus/backend":       {"consensus"},
-	"consensus/etcdraft":      {"consensus", "consensus/backend", "internal/backoff", "internal/datadir", "internal/resync", raftv1},
-	"consensus/etcd":          {"consensus", "consensus/backend", "internal/backoff", "internal/datadir", "internal/hostclock"},
+	"consensus/etcdraft":      {"consensus", "consensus/backend", "internal/backoff", "internal/host/datadir", "internal/host/resync", raftv1},
+	"consensus/etcd":          {"consensus", "consensus/backend", "internal/backoff", "internal/host/datadir", "internal/host/hostclock"},
 	"consensus/consensustest": {"consensus"},
 
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
-	"transfer":                 {"internal/cluster", "internal/faults", "internal/tracing", "internal/wire", "transfer/move", "transfer/handoff", "transfer/store", nodev1, nodeRPC},
-	"nodeagent/partitionlog":   {"internal/backoff", "internal/cluster", "internal/faults", "internal/resync", "transfer/store"},
-	"nodeagent/directory":      {"driver", "internal/backoff", "internal/cluster", "internal/openfiles", "transfer/store"},
-	"nodeagent/stores":         {"internal/wire", "internal/cluster", "transfer", "transfer/store", nodev1, nodeRPC},
-	"nodeagent/dataplane":      {"internal/cluster", "internal/dial", "internal/faults", "internal/frames", "internal/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"nodeagent/stores", "internal/backoff", "internal/cluster", "internal/datadir", "internal/dial", "internal/failover", "internal/faults", "internal/hostclock", "internal/wire", "internal/tracing", "transfer", "transfer/store", "transfer/move",
+	"transfer":                 {"internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff", "transfer/store", nodev1, nodeRPC},
+	"nodeagent/partitionlog":   {"internal/backoff", "internal/cluster", "internal/faults", "internal/host/resync", "transfer/store"},
+	"nodeagent/directory":      {"driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
+	"nodeagent/stores":         {"internal/rpc/wire", "internal/cluster", "transfer", "transfer/store", nodev1, nodeRPC},
+	"nodeagent/dataplane":      {"internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
+	"nodeagent": {"nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
 		"transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
 
 	// Controllers.
-	"internal/wire":       {"internal/cluster", planev1},
-	"internal/controller": {"internal/access", "internal/cluster", "internal/faults", "internal/tracing", "internal/wire", "planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},
-	"internal/openapi":    {planev1},
-	"internal/rest":       {"internal/cluster", "internal/frames", "internal/wire", planev1, nodev1, "proto/openapi"},
-	"internal/api": {"internal/access", "internal/cluster", "internal/dial", "internal/faults", "internal/wire", "internal/rest", "internal/controller", "fsm", "consensus",
+	"internal/rpc/wire":    {"internal/cluster", planev1},
+	"internal/controller":  {"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},
+	"internal/rpc/openapi": {planev1},
+	"internal/rpc/rest":    {"internal/cluster", "internal/rpc/frames", "internal/rpc/wire", planev1, nodev1, "proto/openapi"},
+	"internal/controller/api": {"internal/rpc/access", "internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "internal/controller", "fsm", "consensus",
 		"planner", storagev1, planev1, planeRPC},
 
 	// Who asks a cluster: it stands on the contract alone.
-	"internal/failover": {"internal/backoff", "internal/frames", planev1},
+	"internal/rpc/failover": {"internal/backoff", "internal/rpc/frames", planev1},
 	// What other programs import.
-	"client": {"internal/backoff", "internal/dial", "internal/failover", planev1, planeRPC, nodev1, nodeRPC},
+	"client": {"internal/backoff", "internal/rpc/dial", "internal/rpc/failover", planev1, planeRPC, nodev1, nodeRPC},
 
 	// Stores in other processes. Other programs import driver and its suite.
-	"driver":              {storev1, storeRPC},
-	"driver/drivertest":   {"driver", "internal/openfiles"},
-	"internal/openfiles":  {},
-	"internal/execdriver": {"driver", "internal/backoff", "internal/openfiles"},
+	"driver":                      {storev1, storeRPC},
+	"driver/drivertest":           {"driver", "internal/host/openfiles"},
+	"internal/host/openfiles":     {},
+	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/host/openfiles"},
 
 	// Generated.
 	planev1:   {},
@@ -134,7 +134,7 @@ func permits(row []string, name string) bool {
 // TestTheTableCanFail: the check itself refuses what it should.
 func TestTheTableCanFail(t *testing.T) {
 	for _, tc := range []struct{ from, to string }{
-		{"fsm", "consensus"}, {"consensus/etcdraft", "fsm"}, {"planner", "fsm"}, {"internal/cluster", "internal/wire"},
+		{"fsm", "consensus"}, {"consensus/etcdraft", "fsm"}, {"planner", "fsm"}, {"internal/cluster", "internal/rpc/wire"},
 		{"transfer/move", "transfer"}, {"test/cluster", "cmd/naradctl-plane"}, {"internal/config", "nodeagent"},
 	} {
 		row, ok := allowedFor(tc.from)
@@ -151,7 +151,7 @@ var owners = map[string][]string{
 	"go.etcd.io/raft/v3":            {"consensus/etcdraft"},
 	"go.etcd.io/etcd/server/v3":     {"consensus/etcdraft"},
 	"go.etcd.io/etcd/client/v3":     {"consensus/etcd"},
-	"github.com/cockroachdb/pebble": {"fsm", "internal/resync", "internal/room", "nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", "cmd/naradctl-plane"},
+	"github.com/cockroachdb/pebble": {"fsm", "internal/host/resync", "internal/host/diskspace", "nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", "cmd/naradctl-plane"},
 }
 
 // TestLibrariesHaveOneHome: a library that shapes a package does not leak out of it.

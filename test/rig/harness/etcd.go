@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -31,8 +30,11 @@ const AutoTLS = "--auto-tls"
 
 // BuildEtcd makes the server, unless it is there, and returns its path. It comes from a module of its own, test/bench/rivals.
 func BuildEtcd() (string, error) {
-	_, here, _, _ := runtime.Caller(0)
-	root := filepath.Join(filepath.Dir(here), "..", "..", "..")
+	goMod, err := exec.Command("go", "env", "GOMOD").Output()
+	if err != nil {
+		return "", fmt.Errorf("locate the module: %w", err)
+	}
+	root := filepath.Dir(strings.TrimSpace(string(goMod)))
 	bin := filepath.Join(root, "bin", "etcd")
 	if err := os.MkdirAll(filepath.Dir(bin), 0o755); err != nil {
 		return "", err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/rest"
+	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 )
 
 // maxNamedAgents bounds how many agents an answer names.

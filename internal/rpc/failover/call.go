@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
-	"github.com/naradctl/naradctl-plane/internal/frames"
+	"github.com/naradctl/naradctl-plane/internal/rpc/frames"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 

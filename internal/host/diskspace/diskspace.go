@@ -1,11 +1,11 @@
-// Package room keeps the daemons clear of the end of their disks.
+// Package diskspace keeps the daemons clear of the end of their disks.
 //
 // Each daemon leaves a reserve free, for what must be written whatever happens: the ends of moves, offsets, the log of
 // commands. What only adds to the disk asks a Guard first. When somebody else fills the disk all the same, what a
 // database writes waits for room instead of failing, since a failed write ends its process.
 //
 // What it does not do: it deletes nothing, and it allocates nothing in advance.
-package room
+package diskspace
 
 import (
 	"context"

@@ -18,7 +18,7 @@ import (
 // redisPage is the driver of docs/redis.md, for a port that nobody has.
 func redisPage(t *testing.T) (d *Driver, cli func(args ...string) string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/redis.md")
+	page, err := os.ReadFile("../../../docs/redis.md")
 	must(t, err)
 	_, text, _ := strings.Cut(string(page), "```yaml\n")
 	text, _, _ = strings.Cut(text, "```")

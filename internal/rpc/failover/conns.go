@@ -6,7 +6,7 @@ import (
 
 	"connectrpc.com/connect/v2/connecthttp"
 
-	"github.com/naradctl/naradctl-plane/internal/frames"
+	"github.com/naradctl/naradctl-plane/internal/rpc/frames"
 )
 
 // Conns are connections to any number of addresses, all made in the same way. Safe for concurrent use.

@@ -23,7 +23,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
-	"github.com/naradctl/naradctl-plane/internal/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
 // Commands are lines for sh; the first that fails ends them. {partition}, {topic}, {index} and {directory} stand for the partition's.

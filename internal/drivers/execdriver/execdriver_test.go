@@ -33,7 +33,7 @@ func made(t *testing.T, c Commands) *Driver {
 }
 
 func TestExamplesAreRead(t *testing.T) {
-	files, err := filepath.Glob("../../deploy/stores/*.yaml")
+	files, err := filepath.Glob("../../../deploy/stores/*.yaml")
 	if err != nil || len(files) < 2 {
 		t.Fatalf("%v, %v", files, err)
 	}

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/naradctl/naradctl-plane/internal/access"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 )
 
 // UserHeader is by which an operator's client says who uses it. Nothing proves it; a name in the client
