@@ -75,11 +75,11 @@ func openAgent(c config.Agent, ln net.Listener, creds *credentials, log *zap.Log
 	n.agent, err = nodeagent.New(cfg, nodeagent.Deps{
 		Log:  log,
 		TLS:  creds.client(),
-		FS:   n.diskspace.FS(life, vfs.Default),
-		Room: n.diskspace.Check,
+		FS:   n.room.FS(life, vfs.Default),
+		Room: n.room.Check,
 		OpenStore: func(lease store.LeaseCheck) (*stores.Stores, error) {
 			n.logs, err = partitionlog.Open(partitionlog.Options{
-				Dir: nodeagent.PartitionsDir(c.DataDir), Lease: lease, SegmentBytes: cluster.Bytes(c.SegmentBytes), Room: n.diskspace.Check,
+				Dir: nodeagent.PartitionsDir(c.DataDir), Lease: lease, SegmentBytes: cluster.Bytes(c.SegmentBytes), Room: n.room.Check,
 				Renumbered:   func(p cluster.PartitionID, missing uint64) { n.agent.Renumbered(p, missing) },
 				ExpireGroups: c.ExpireGroupsAfter, Follows: n.router.Follows,
 				GroupsExpired: func(p cluster.PartitionID, groups []string) {
@@ -123,8 +123,8 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		LeaseTTL:       n.agent.LeaseTTL,
 		AcceptsProduce: n.agent.AcceptsProduce,
 		Allow:          access.Topic,
-		DiskFree:       func() (cluster.Bytes, error) { return n.diskspace.Space().Free, nil },
-		Room:           n.diskspace.Check,
+		DiskFree:       func() (cluster.Bytes, error) { return n.room.Space().Free, nil },
+		Room:           n.room.Check,
 		Logger:         n.log,
 		Scheme:         n.creds.scheme(),
 		HTTPClient:     &http.Client{Transport: dial.HTTP1(n.creds.client(), 2*time.Second, cfg.AppendsPerOwner)},
@@ -221,7 +221,7 @@ func (n *agentNode) run(ctx context.Context, metrics http.Handler, started func(
 	var wg sync.WaitGroup
 	failed := make(chan error, 2)
 	wg.Go(func() { n.plane.Run(life) })
-	wg.Go(func() { n.diskspace.Watch(life, func() {}) })
+	wg.Go(func() { n.room.Watch(life, func() {}) })
 	wg.Go(func() {
 		if err := n.agent.Run(life); err != nil {
 			failed <- err
@@ -244,7 +244,7 @@ func (n *agentNode) run(ctx context.Context, metrics http.Handler, started func(
 	for err := range failed {
 		errs = append(errs, err)
 	}
-	if n.diskspace.CheckStart() != nil {
+	if n.room.CheckStart() != nil {
 		n.abandon()
 	}
 	defer n.abandon()

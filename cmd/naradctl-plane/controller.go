@@ -77,7 +77,7 @@ func openController(ctx context.Context, c config.Controller, ln net.Listener, c
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	n.abandon = abandon
 	n.machine, err = fsm.Open(filepath.Join(c.DataDir, "state"), fsm.Options{
-		FS: n.diskspace.FS(life, vfs.Default), Abandon: life.Done(), Logger: log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar(),
+		FS: n.room.FS(life, vfs.Default), Abandon: life.Done(), Logger: log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar(),
 	})
 	if err != nil {
 		abandon()
@@ -190,7 +190,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 	var failure error
 	// It ends with life, or with the backend, whose error is told below.
 	wg.Go(func() { _ = lead.Run(life) })
-	wg.Go(func() { n.diskspace.Watch(life, func() { lead.StandBack(life) }) })
+	wg.Go(func() { n.room.Watch(life, func() { lead.StandBack(life) }) })
 	select {
 	case <-ctx.Done():
 		handOver(ctx, backend, n.log)
@@ -210,7 +210,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 // the log.
 func (n *controllerNode) close(backend consensus.Backend) error {
 	defer n.abandon()
-	if err := n.diskspace.CheckStart(); err != nil {
+	if err := n.room.CheckStart(); err != nil {
 		n.log.Warn("stopping without writing the state", zap.Error(err))
 		n.abandon()
 		_ = backend.Stop()
@@ -235,7 +235,7 @@ func (n *controllerNode) assemble(backend running) (*controller.Controller, *api
 	cfg.Meter = n.meter
 	cfg.Version = version
 	cfg.Dial = dialer(n.creds, n.addresses)
-	cfg.Room = n.diskspace.Check
+	cfg.Room = n.room.Check
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
 		return planev1connect.NewClusterServiceClient(at(address)).GetControllerState(ctx, &planev1.GetControllerStateRequest{})
 	}

@@ -34,7 +34,7 @@ func (n *agentNode) observe(m metric.Meter) error {
 	b.gauge("naradnode_ingress_records", "Records that wait in the ingress queue.", func() uint64 { records, _ := n.plane.Depth(); return records })
 	b.gauge("naradnode_ingress_bytes", "Bytes that wait in the ingress queue.", func() uint64 { _, bytes := n.plane.Depth(); return uint64(bytes) })
 	b.gauge("naradnode_lease_valid", "1 while the node's lease is valid.", func() uint64 { return bit(n.agent.LeaseValid()) })
-	b.gauge("naradnode_disk_full", "1 while the disk has less than its reserve left: the node takes no records and no copies.", func() uint64 { return bit(n.diskspace.Check() != nil) })
+	b.gauge("naradnode_disk_full", "1 while the disk has less than its reserve left: the node takes no records and no copies.", func() uint64 { return bit(n.room.Check() != nil) })
 	b.gauge("naradnode_partition_problems", "Partitions that something keeps from being served or moved.", n.lastingProblems)
 	b.counter("naradnode_services_ended", "Services of partitions that have ended by themselves.", func() uint64 { return uint64(n.agent.Endings()) })
 	b.gauge("naradnode_set_back_partitions", "Partitions that began anew since the agent's start, because its data directory is an older copy.",
