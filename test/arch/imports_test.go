@@ -23,6 +23,7 @@ var allowed = map[string][]string{
 	// The vocabulary, and what stands on nothing.
 	"internal/cluster":           {},
 	"internal/faults":            {},
+	"internal/health":            {"internal/cluster"},
 	"consensus":                  {},
 	"internal/config":            {"internal/cluster"},
 	"internal/telemetry":         {"internal/telemetry/tracing"},
@@ -51,12 +52,12 @@ var allowed = map[string][]string{
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
-	"transfer":                 {"internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff", "transfer/store", nodev1, nodeRPC},
-	"nodeagent/partitionlog":   {"internal/backoff", "internal/cluster", "internal/faults", "internal/host/resync", "transfer/store"},
-	"nodeagent/directory":      {"driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
-	"nodeagent/stores":         {"internal/rpc/wire", "internal/cluster", "transfer", "transfer/store", nodev1, nodeRPC},
-	"nodeagent/dataplane":      {"internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
+	"transfer":                 {"internal/health", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff", "transfer/store", nodev1, nodeRPC},
+	"nodeagent/partitionlog":   {"internal/health", "internal/backoff", "internal/cluster", "internal/faults", "internal/host/resync", "transfer/store"},
+	"nodeagent/directory":      {"internal/health", "driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
+	"nodeagent/stores":         {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer", "transfer/store", nodev1, nodeRPC},
+	"nodeagent/dataplane":      {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
+	"nodeagent": {"internal/health", "nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
 		"transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
 
 	// Controllers.

@@ -1,0 +1,100 @@
+// Package health defines how an agent's components report that a partition or the node cannot be served.
+//
+// Every problem has a typed cause and the underlying error. The agent merges the problems of its components into one
+// report and sends it with each heartbeat. Cluster status, metrics and alerts are derived from that report.
+package health
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// Cause classifies a problem. Its values appear in the API and as metric labels, so they never change.
+type Cause string
+
+// Causes that concern one partition.
+const (
+	// Damaged means that the partition's files are corrupt, truncated or missing.
+	Damaged Cause = "damaged"
+	// IOError means that reads or writes of an open partition fail.
+	IOError Cause = "io_error"
+	// OpenFailed means that the store could not open the partition or start its service.
+	OpenFailed Cause = "open_failed"
+	// Opening means that the partition is queued for opening, or that opening it takes long.
+	Opening Cause = "opening"
+	// Frozen means that a move has kept the partition frozen or stopped for too long.
+	Frozen Cause = "frozen"
+	// CommandHung means that a store command, such as stop or start, has not returned.
+	CommandHung Cause = "command_hung"
+	// ServiceDown means that the partition's service has exited or fails its health probe.
+	ServiceDown Cause = "service_down"
+)
+
+// Problem is one reason why a partition cannot be fully served.
+type Problem struct {
+	Partition cluster.PartitionID
+	Cause     Cause
+	// Detail is the underlying error.
+	Detail string
+	// Since is when the problem was first seen.
+	Since time.Time
+}
+
+// Reporter is implemented by stores that detect problems in their partitions.
+type Reporter interface {
+	// Problems returns the current problems. It must not do I/O or take a lock that is held during I/O.
+	Problems() []Problem
+}
+
+// Set holds current problems, at most one per partition and cause. It implements Reporter. The zero value is ready
+// for use, and all methods are safe for concurrent use.
+type Set struct {
+	mu       sync.Mutex
+	problems map[key]Problem
+}
+
+type key struct {
+	partition cluster.PartitionID
+	cause     Cause
+}
+
+// Report records a problem, or clears it if err is nil. Repeating a report updates Detail and keeps Since.
+func (s *Set) Report(p cluster.PartitionID, cause Cause, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := key{p, cause}
+	if err == nil {
+		delete(s.problems, k)
+		return
+	}
+	problem, known := s.problems[k]
+	if !known {
+		problem = Problem{Partition: p, Cause: cause, Since: time.Now()}
+	}
+	problem.Detail = err.Error()
+	if s.problems == nil {
+		s.problems = map[key]Problem{}
+	}
+	s.problems[k] = problem
+}
+
+// Clear removes all problems of a partition.
+func (s *Set) Clear(p cluster.PartitionID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.problems, func(k key, _ Problem) bool { return k.partition == p })
+}
+
+// Problems returns the current problems, ordered by partition and cause.
+func (s *Set) Problems() []Problem {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.SortedFunc(maps.Values(s.problems), func(a, b Problem) int {
+		return cmp.Or(a.Partition.Compare(b.Partition), cmp.Compare(a.Cause, b.Cause))
+	})
+}
