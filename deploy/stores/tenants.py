@@ -6,9 +6,11 @@
   curl -d 'buy milk' http://127.0.0.1:8080/tenants/3     adds a note to tenant 3; answered when it is on disk
   curl http://127.0.0.1:8080/tenants/3                   its notes
 
-Each tenant is a partition with one database. Take Tenant as the pattern for a store of your own: a state, and a lock that writes
-and the driver's calls share. docs/drivers.md explains the calls.
+Each tenant is a partition with one database. Take Tenant as the pattern for a store of your own: a state, and a lock
+that writes and the driver's calls share. docs/drivers.md explains the calls.
 """
+
+from __future__ import annotations
 
 import argparse
 import json
@@ -17,7 +19,11 @@ import socketserver
 import sqlite3
 import threading
 import time
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler
+from typing import Any
+
+Message = dict[str, Any]  # a JSON request or response
 
 PATIENCE = 10  # seconds for which a write waits while its tenant is frozen
 STARTED = f"{os.getpid()}-{time.time_ns()}"
@@ -28,38 +34,38 @@ class TryAgain(Exception):
 
 
 class Tenant:
-    def __init__(self, name):
+    def __init__(self, name: str) -> None:
         self.name = name
         self.changed = threading.Condition()  # its lock guards everything below
         self.state = "closed"
-        self.directory = None
-        self.db = None  # only while open
+        self.directory = ""
+        self.db: sqlite3.Connection | None = None  # only while open
         self.sequence = 0  # of the latest call
         self.position = 0
         self.hold_until = 0.0
 
     # What clients do.
 
-    def add(self, text):
+    def add(self, text: str) -> int | None:
         with self.changed:
             self.changed.wait_for(lambda: self.state != "frozen", timeout=PATIENCE)
-            if self.state != "open":
+            if self.state != "open" or self.db is None:
                 raise TryAgain(f"{self.name} is {self.state} here")
             # While a move copies the database, changes stay in the write-ahead log beside it.
             held = time.monotonic() < self.hold_until
             self.db.execute(f"pragma wal_autocheckpoint = {0 if held else 1000}").fetchall()
             return self.db.execute("insert into notes (text) values (?)", (text,)).lastrowid
 
-    def notes(self):
+    def notes(self) -> list[tuple[int, str]]:
         with self.changed:
             self.changed.wait_for(lambda: self.state != "frozen", timeout=PATIENCE)
-            if self.state != "open":
+            if self.state != "open" or self.db is None:
                 raise TryAgain(f"{self.name} is {self.state} here")
             return self.db.execute("select id, text from notes order by id").fetchall()
 
     # What the agent asks for. The lock is held: the write in progress has ended.
 
-    def open(self, call):
+    def open(self, call: Message) -> Message:
         if self.state == "open" and self.directory == call["directory"]:
             return {}
         self.close(call)
@@ -68,19 +74,19 @@ class Tenant:
         self.state = "open"
         return {}
 
-    def freeze(self, call):
-        if self.state == "open":
+    def freeze(self, call: Message) -> Message:
+        if self.state == "open" and self.db is not None:
             self.position = self.measure(self.db)
             self.release()
         self.state = "frozen"
         return {"position": self.position}
 
-    def close(self, call):
+    def close(self, call: Message) -> Message:
         self.release()
         self.state, self.position = "closed", 0
         return {}
 
-    def check(self, call):
+    def check(self, call: Message) -> Message:
         self.close(call)
         self.directory = call["directory"]
         self.db = self.connect(fresh=False)
@@ -92,16 +98,16 @@ class Tenant:
         finally:
             self.release()
 
-    def files(self, call):
+    def files(self, call: Message) -> Message:
         self.hold_until = time.monotonic() + call.get("holdSeconds", 0)
         return {"omitted": ["*-shm"]}
 
     # SQLite.
 
-    def path(self):
+    def path(self) -> str:
         return os.path.join(self.directory, "notes.db")
 
-    def connect(self, fresh):
+    def connect(self, fresh: bool) -> sqlite3.Connection:
         if not os.path.exists(self.path()):
             if not fresh:
                 raise FileNotFoundError(f"{self.path()} is missing: is its disk mounted?")
@@ -113,12 +119,12 @@ class Tenant:
             db.execute("create table if not exists notes (id integer primary key autoincrement, text)")
         return db
 
-    def measure(self, db):
-        return db.execute("select coalesce(max(id), 0) from notes").fetchone()[0]
+    def measure(self, db: sqlite3.Connection) -> int:
+        return int(db.execute("select coalesce(max(id), 0) from notes").fetchone()[0])
 
-    def release(self):
-        """Closes the files as they are. The last writer to leave would write the log into the database, which takes time
-        while clients wait, and the database would have to be copied again; a reader can't."""
+    def release(self) -> None:
+        """Closes the files as they are. The last writer to leave would write the log into the database, which takes
+        time while clients wait, and the database would have to be copied again; a reader can't."""
         if self.db is None:
             return
         reader = sqlite3.connect(f"file:{self.path()}?mode=ro", uri=True)
@@ -128,11 +134,11 @@ class Tenant:
         self.db = None
 
 
-tenants = {}
+tenants: dict[str, Tenant] = {}
 tenants_lock = threading.Lock()
 
 
-def tenant(name):
+def tenant(name: str) -> Tenant:
     with tenants_lock:
         return tenants.setdefault(name, Tenant(name))
 
@@ -140,10 +146,10 @@ def tenant(name):
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
-    def body(self):
+    def body(self) -> bytes:
         return self.rfile.read(int(self.headers.get("Content-Length", 0)))
 
-    def answer(self, status, value):
+    def answer(self, status: int, value: Message) -> None:
         text = json.dumps(value).encode()
         self.send_response(status)
         self.send_header("Content-Type", "application/json")
@@ -156,19 +162,19 @@ class Handler(BaseHTTPRequestHandler):
         except ConnectionError:
             self.close_connection = True  # who asked has given up
 
-    def log_message(self, *args):
+    def log_message(self, format: str, *args: Any) -> None:
         pass
 
 
 class Clients(Handler):
-    def do_POST(self):
+    def do_POST(self) -> None:
         text = self.body().decode()
         self.serve(lambda t: {"id": t.add(text)})
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         self.serve(lambda t: {"notes": t.notes()})
 
-    def serve(self, action):
+    def serve(self, action: Callable[[Tenant], Message]) -> None:
         t = tenants.get(self.path.strip("/"))
         try:
             if t is None:
@@ -181,17 +187,23 @@ class Clients(Handler):
 class Driver(Handler):
     """Answers POST /naradstore.v1.StoreService/CALL."""
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         call = json.loads(self.body() or b"{}")
         try:
             self.answer(200, self.perform(self.path.rsplit("/", 1)[-1], call))
         except Exception as e:  # whatever it is, the agent has to hear of it, and to ask again
             self.answer(500, {"code": "unknown", "message": f"{type(e).__name__}: {e}"})
 
-    def perform(self, name, call):
+    def perform(self, name: str, call: Message) -> Message:
         if name == "Describe":
             return {"version": "3", "started": STARTED}
-        action = {"Open": Tenant.open, "Freeze": Tenant.freeze, "Close": Tenant.close, "Check": Tenant.check, "Files": Tenant.files}[name]
+        action = {
+            "Open": Tenant.open,
+            "Freeze": Tenant.freeze,
+            "Close": Tenant.close,
+            "Check": Tenant.check,
+            "Files": Tenant.files,
+        }[name]
         t = tenant(call["partition"])
         with t.changed:
             if name != "Files":
@@ -215,7 +227,7 @@ class UnixServer(socketserver.ThreadingMixIn, socketserver.UnixStreamServer):
     daemon_threads = True
 
 
-def main():
+def main() -> None:
     options = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     options.add_argument("--listen", default="127.0.0.1:8080", metavar="HOST:PORT", help="for clients")
     options.add_argument("--driver", default="/run/tenants.sock", metavar="PATH", help="unix socket for the agent")

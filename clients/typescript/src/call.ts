@@ -101,7 +101,8 @@ export class Failover implements Transport {
         if (unknown !== undefined) {
           throw new OutcomeUnknownError(unknown);
         }
-        throw passed ?? new UnreachableError(this.party.what, tried);
+        const failure: unknown = passed ?? new UnreachableError(this.party.what, tried);
+        throw failure;
       }
     }
   }

@@ -67,7 +67,8 @@ export class Consumer implements AsyncIterable<Message> {
         return m;
       }
       if (this.ended) {
-        throw this.failure ?? new ClosedError();
+        const failure: unknown = this.failure ?? new ClosedError();
+        throw failure;
       }
       await until(this.arrived, signal);
     }

@@ -18,9 +18,9 @@ import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
 import { NodeService } from "./gen/naradplane/v1/node_service_pb.js";
 import { TopicService } from "./gen/naradplane/v1/topic_service_pb.js";
 import { UpgradeService } from "./gen/naradplane/v1/upgrade_service_pb.js";
-import type { Change } from "./gen/naradplane/v1/types_pb.js";
 import { Producer, type ProducerOptions } from "./producer.js";
 import { Pool, Routes } from "./routes.js";
+import type { WatchEvent, WatchOptions } from "./watch.js";
 
 export { Consumer, type ConsumerOptions, type Message } from "./consumer.js";
 export * from "./errors.js";
@@ -32,6 +32,7 @@ export * from "./gen/naradnode/v1/data_service_pb.js";
 export * from "./gen/naradnode/v1/group_service_pb.js";
 export * from "./gen/naradplane/v1/upgrade_service_pb.js";
 export { Producer, type Bytes, type ProducerOptions, type Sent } from "./producer.js";
+export type { WatchEvent, WatchOptions } from "./watch.js";
 
 export interface Options {
   /** Addresses, host:port, of one or more controllers. */
@@ -44,26 +45,6 @@ export interface Options {
   attemptTimeoutMs?: number;
   /** How long a call goes on while no address answers at all; 0 unless it is given. */
   patienceMs?: number;
-}
-
-export interface WatchOptions {
-  /** Names; none is all topics. */
-  topics?: string[];
-  /** The revision of the last event that was handled before; 0n begins with a snapshot. */
-  after?: bigint;
-  /** How long a stream may be silent before another one is opened; 10000 unless it is given. */
-  idleMs?: number;
-  signal?: AbortSignal;
-}
-
-/** One step of a watch. */
-export interface WatchEvent {
-  /** What the watcher has seen once it has handled the event. */
-  revision: bigint;
-  /** Whether changes are the whole state at revision: what was folded before is void. */
-  reset: boolean;
-  /** All that the revision changed; may be empty. */
-  changes: Change[];
 }
 
 /** Naradplane is a cluster. Close it to end the streams that it holds. */
@@ -95,7 +76,7 @@ export class Naradplane {
       patienceMs: options.patienceMs ?? 0,
     };
     const plane = new Failover({
-      ...common, what: "controller", addresses: async () => this.pool.order(),
+      ...common, what: "controller", addresses: () => Promise.resolve(this.pool.order()),
       answered: (a, leader) => this.pool.answered(a, leader), silent: (a) => this.pool.silent(a),
     } satisfies Party);
     const agents = new Failover({
@@ -205,7 +186,7 @@ export class Naradplane {
           } else if (partial?.revision !== m.revision) {
             throw new Error(`a part of a snapshot of revision ${m.revision} without its beginning`);
           }
-          partial!.changes.push(...s.changes);
+          partial.changes.push(...s.changes);
           const whole = s.last ? partial : undefined;
           if (whole !== undefined) {
             partial = undefined;

@@ -1,7 +1,7 @@
 import { reasonOf } from "./errors.js";
 import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
 import { NodeStatus, type Node } from "./gen/naradplane/v1/types_pb.js";
-import type { WatchEvent, WatchOptions } from "./index.js";
+import type { WatchEvent, WatchOptions } from "./watch.js";
 
 const shunForMs = 10_000;
 
@@ -124,7 +124,7 @@ class Table {
       }
       const err = this.known ? new Error("no node is alive") : this.failed;
       if (err !== undefined && reasonOf(err) !== ErrorReason.NO_LEADER && Date.now() - start >= patienceMs) {
-        throw err;
+        throw err as unknown;
       }
       if (signal?.aborted) {
         throw err ?? signal.reason;
