@@ -1,31 +1,42 @@
-# Alerts for Prometheus. Each says what to do; the manual has more: docs/operations.md, "What to do when".
-# They take for granted that controllers and agents are scraped by jobs of their own, whatever these are called.
+# Prometheus alerts for one cluster. They work with scraped and with pushed (OTLP) metrics, under any job name.
 groups:
   - name: naradctl-plane
     rules:
+      # Only the leader reports cluster-wide gauges. Pushed series are not marked stale, so those of a former leader
+      # linger for five minutes. Every rule on such a gauge must exclude them.
+      - record: naradplane:former_leader
+        expr: timestamp(naradplane_nodes{status="alive"}) < scalar(max(timestamp(naradplane_nodes{status="alive"})))
+      - alert: NaradplaneControllersDown
+        expr: absent(naradplane_revision)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No controller reports metrics
+          description: Start the controllers, or repair metrics collection. Cluster-wide alerts cannot fire until then.
+          runbook_url: &manual https://github.com/naradctl/naradctl-plane/blob/main/docs/operations.md#what-to-do-when
       - alert: NaradplaneNoLeader
-        expr: count(naradplane_revision) > 0 unless on () count(naradplane_nodes)
+        expr: count(naradplane_revision) > 0 unless on () count(naradplane_nodes unless on (instance) naradplane_leads == 0)
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: The controllers have no leader
-          description: Start controllers until most of them run. Partitions that are not being moved are served meanwhile.
-          runbook_url: &manual https://github.com/naradctl/naradctl-plane/blob/main/docs/operations.md#what-to-do-when
+          description: Start a quorum of controllers. Agents keep serving all partitions except those being moved.
+          runbook_url: *manual
       - alert: NaradplaneNodeDead
-        expr: sum(naradplane_nodes{status="dead"}) > 0
+        expr: sum(naradplane_nodes{status="dead"} unless on (instance) naradplane:former_leader) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $value }} node(s) are dead, and what they own is not served'
-          description: Start the agent again with its data directory. "naradctl-plane cluster status" names the node, and what to do when its disk is gone.
+          summary: '{{ $value }} node(s) are dead, and their partitions are unavailable'
+          description: Restart the agent with its data directory. "naradctl-plane cluster status" names the node, and what to do when its disk is gone.
           runbook_url: *manual
       - alert: NaradplaneNodeUnreachable
-        expr: max(naradplane_nodes_unreachable) > 0
+        expr: max(naradplane_nodes_unreachable unless on (instance) naradplane:former_leader) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value }} living node(s) can not be dialled'
-          description: Nothing moves there. "naradctl-plane cluster status" says whether its address, its certificate or the network is wrong.
+          summary: '{{ $value }} live node(s) are unreachable'
+          description: No partition can move there. "naradctl-plane cluster status" shows whether its address, its certificate or the network is wrong.
           runbook_url: *manual
       - alert: NaradplaneDiskFull
         expr: max by (instance) ({__name__=~"naradnode_disk_full|naradplane_disk_full"}) > 0
@@ -33,7 +44,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The disk of {{ $labels.instance }} is nearly full
-          description: A node takes no records, and a controller does not lead, until there is room. Free space, or move partitions away.
+          description: A full node rejects records, and a full controller does not lead. Free up space, or move partitions away.
           runbook_url: *manual
       - alert: NaradplaneDiskFillsUp
         expr: predict_linear({__name__=~"naradnode_disk_free_bytes|naradplane_disk_free_bytes"}[6h], 86400) < 0
@@ -41,14 +52,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The disk of {{ $labels.instance }} will be full within a day
-          description: Add disks or nodes, or shorten a retention. "naradctl-plane cluster plan --add 1" says what another node would take over.
+          description: Add disks or nodes, or shorten a retention. "naradctl-plane cluster plan --add 1" shows what another node would take over.
           runbook_url: *manual
       - alert: NaradplanePartitionProblems
         expr: naradnode_partition_problems > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value }} partition(s) of {{ $labels.instance }} can not be served or moved'
+          summary: '{{ $value }} partition(s) of {{ $labels.instance }} cannot be served or moved'
           description: '"naradctl-plane cluster status" names them with the reason.'
           runbook_url: *manual
       - alert: NaradplaneRecordsWait
@@ -56,16 +67,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Records have waited at {{ $labels.instance }} for ten minutes
-          description: They are durable, and their partitions' owners do not take them. "naradctl-plane cluster status" says which node is away.
+          summary: Records have been queued at {{ $labels.instance }} for ten minutes
+          description: They are durable, but the partition owners are not accepting them. "naradctl-plane cluster status" names the unreachable node.
           runbook_url: *manual
       - alert: NaradplanePartitionsUnconfirmed
-        expr: max(naradplane_partitions_unserved{reason="unconfirmed"}) > 0
+        expr: max(naradplane_partitions_unserved{reason="unconfirmed"} unless on (instance) naradplane:former_leader) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: '{{ $value }} partition(s) are not served since the controllers were restored from a backup'
-          description: Start the agents that "naradctl-plane cluster status" names with their data directories. They say what they hold.
+          description: Start the agents that "naradctl-plane cluster status" names with their data directories. They report the copies that they hold.
           runbook_url: *manual
       - alert: NaradplaneCopyMissedRecords
         expr: |-
@@ -74,21 +85,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Topic {{ $labels.topic }} lacks records of the topic that it follows
-          description: Retention removed them before they were taken. Lengthen the retention of the followed topic. "naradctl-plane topic describe" says what holds the copy up.
+          description: Retention removed them before they were copied. Increase the retention of the followed topic. "naradctl-plane topic describe" shows why the follower lags.
           runbook_url: *manual
       - alert: NaradplaneNodeSetBack
         expr: naradnode_set_back_partitions > 0
         labels: {severity: critical}
         annotations:
-          summary: '{{ $value }} partition(s) of {{ $labels.instance }} began anew: its data directory is an older copy'
-          description: If the newer disk exists, stop the agent and bring that disk back before more is written. "naradctl-plane cluster status" says how much is missing.
+          summary: '{{ $value }} partition(s) of {{ $labels.instance }} were rolled back: its data directory is an older copy'
+          description: If the newer disk exists, stop the agent and bring that disk back before more is written. "naradctl-plane cluster status" shows how much is missing.
           runbook_url: *manual
       - alert: NaradplaneDrainBlocked
-        expr: sum by (reason) (naradplane_drain_blocked{reason!~"owned|inbound|unopened|move_retrying"}) > 0
+        expr: sum by (reason) (naradplane_drain_blocked{reason!~"owned|inbound|unopened|move_retrying"} unless on (instance) naradplane:former_leader) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'A drain does not go on: {{ $labels.reason }}'
+          summary: 'A drain is blocked: {{ $labels.reason }}'
           description: '"naradctl-plane cluster members NODE" names each partition, and what it waits for.'
           runbook_url: *manual
       - alert: NaradplaneCertificateExpires
@@ -96,5 +107,5 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
-          description: Replace the file. It is read again without a restart.
+          description: Replace the file. It is reloaded without a restart.
           runbook_url: *manual

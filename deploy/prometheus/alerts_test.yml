@@ -44,6 +44,8 @@ tests:
   # What gets worse slowly, or is told once: a disk with room for twenty hours, a restore, a copy that loses records after two hours, an older disk.
   - interval: 1m
     input_series:
+      - {series: 'naradplane_revision{instance="c1"}', values: '1x600'}
+      - {series: 'naradplane_nodes{instance="c1", status="alive"}', values: '3x600'}
       - {series: 'naradnode_disk_free_bytes{instance="a1"}', values: '60000-50x600'}
       - {series: 'naradnode_disk_free_bytes{instance="a2"}', values: '60000x600'}
       - {series: 'naradplane_disk_free_bytes{instance="c1"}', values: '60000+10x600'}
@@ -72,3 +74,29 @@ tests:
         exp_samples:
           - {labels: '{alertname="NaradplaneDiskFillsUp", instance="a1"}', value: 1}
           - {labels: '{alertname="NaradplaneNodeSetBack", instance="a1"}', value: 1}
+  # All controllers stop after two minutes.
+  - interval: 30s
+    input_series:
+      - {series: 'naradplane_revision{instance="c1"}', values: '1x4 stale'}
+      - {series: 'naradplane_nodes{instance="c1", status="alive"}', values: '3x4 stale'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="NaradplaneControllersDown"}', value: 1}
+  # Pushed metrics: c1 last reported a dead node, and c2, which leads after two minutes, sees it alive.
+  - interval: 30s
+    input_series:
+      - {series: 'naradplane_revision{instance="c2"}', values: '1x20'}
+      - {series: 'naradplane_nodes{instance="c1", status="alive"}', values: '2x4'}
+      - {series: 'naradplane_nodes{instance="c1", status="dead"}', values: '1x4'}
+      - {series: 'naradplane_nodes{instance="c2", status="alive"}', values: '_x5 3x15'}
+      - {series: 'naradplane_nodes{instance="c2", status="dead"}', values: '_x5 0x15'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="NaradplaneNodeDead"}', value: 1}
+      - expr: *firing
+        eval_time: 3m
+        exp_samples: []
