@@ -34,7 +34,7 @@ func (c *Controller) RegisterNode(ctx context.Context, req *planev1.RegisterNode
 			req.GetNodeId(), id, c.cfg.ClusterID)
 	}
 	node := cluster.NodeID(req.GetNodeId())
-	known := c.Reached(node)
+	known := c.live.Watermarks(node)
 	if err := c.Confirm(ctx); err != nil {
 		return nil, err
 	}
@@ -52,10 +52,7 @@ func (c *Controller) RegisterNode(ctx context.Context, req *planev1.RegisterNode
 		return nil, err
 	}
 	n, _ := c.node(node)
-	c.soft.Lock()
-	c.soft.observe(n, c.now())
-	c.soft.contacts.registered(agentOf(n))
-	c.soft.Unlock()
+	c.live.Registered(n, c.now())
 	c.dialSoon()
 	c.wake()
 	return &planev1.RegisterNodeResponse{

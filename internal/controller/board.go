@@ -8,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/planner"
 )
 
@@ -26,12 +27,10 @@ type board struct {
 const followLimit = 1000
 
 // follow brings the board up to the present state and reports.
-func (c *Controller) follow(w world, now time.Time) error {
+func (c *Controller) follow(w snapshot.State, now time.Time) error {
 	b := &c.board
-	c.soft.Lock()
-	term := c.soft.term
-	c.soft.Unlock()
-	if b.planner == nil || b.term != term || b.cooldown != w.settings.MoveCooldown || !b.stores.equal(storesOf(w.nodes)) {
+	term := c.live.Term()
+	if b.planner == nil || b.term != term || b.cooldown != w.Settings.MoveCooldown || !b.stores.equal(storesOf(w.Nodes)) {
 		c.rebuild(w, term, now)
 	}
 	c.putNodes(w, now)
@@ -44,12 +43,7 @@ func (c *Controller) follow(w world, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	c.soft.Lock()
-	for p := range c.soft.dirty {
-		changed = append(changed, p)
-	}
-	clear(c.soft.dirty)
-	c.soft.Unlock()
+	changed = slices.Concat(changed, c.live.TakeChanged(), c.plans.takeChanged())
 	for len(b.cools) > 0 && !b.cools[0].until.After(now) {
 		changed = append(changed, heap.Pop(&b.cools).(cooling).partition)
 	}
@@ -63,24 +57,22 @@ func (c *Controller) follow(w world, now time.Time) error {
 
 // rebuild makes the board from the state, topic by topic, so that the state is never held up for long. What changes
 // meanwhile is followed afterwards.
-func (c *Controller) rebuild(w world, term uint64, now time.Time) {
+func (c *Controller) rebuild(w snapshot.State, term uint64, now time.Time) {
 	b := &c.board
-	*b = board{planner: planner.NewStores(planner.View{}), term: term, cooldown: w.settings.MoveCooldown, stores: storesOf(w.nodes)}
+	*b = board{planner: planner.NewStores(planner.View{}), term: term, cooldown: w.Settings.MoveCooldown, stores: storesOf(w.Nodes)}
 	var topics []cluster.Topic
 	c.machine.Read(func(r fsm.Reader) { b.revision, topics = r.Revision(), r.Topics() })
 	slices.SortFunc(topics, func(a, b cluster.Topic) int { return int(int64(a.ID) - int64(b.ID)) })
-	c.soft.Lock()
-	clear(c.soft.dirty)
-	c.soft.Unlock()
+	// Every partition is read below, so earlier changes can be dropped.
+	c.live.TakeChanged()
+	c.plans.takeChanged()
 	c.putNodes(w, now)
 	for _, t := range topics {
 		var as []cluster.Assignment
 		c.machine.Read(func(r fsm.Reader) { as = r.TopicAssignments(t.ID) })
-		c.soft.Lock()
 		for _, a := range as {
 			c.take(a, t, now)
 		}
-		c.soft.Unlock()
 	}
 }
 
@@ -115,33 +107,17 @@ func (c *Controller) changedPartitions() ([]cluster.PartitionID, error) {
 						return nil, errOtherKind
 					}
 					out = append(out, ch.Assignment.Partition)
-					c.soft.arrived(ch)
+					if was := ch.Before; was != nil && was.Moving() && was.Target == ch.Assignment.Owner {
+						c.live.Flipped(*was)
+					}
 				case ch.TopicRemoved != 0:
 					b.planner.DropTopic(ch.TopicRemoved)
 				case ch.AssignmentRemoved != nil:
-					c.soft.Lock()
-					delete(c.soft.sizes, *ch.AssignmentRemoved)
-					c.soft.Unlock()
+					c.live.RemovePartition(*ch.AssignmentRemoved)
 				}
 			}
 		}
 		b.revision = revisions[len(revisions)-1].Revision
-	}
-}
-
-// arrived counts what a flip has brought to its destination's disk until that has reported twice: the first report may
-// have been on its way.
-func (s *soft) arrived(ch cluster.Change) {
-	was, now := ch.Before, ch.Assignment
-	if was == nil || was.Target == "" || was.Target != now.Owner {
-		return
-	}
-	s.Lock()
-	defer s.Unlock()
-	if e := s.sessions[now.Owner]; e != nil {
-		m, _ := e.progress(*was)
-		size := max(s.sizes[now.Partition], m.Total)
-		e.landed[0] += size - min(size, m.Done)
 	}
 }
 
@@ -158,50 +134,24 @@ func (c *Controller) putPartitions(ids []cluster.PartitionID, now time.Time) {
 			}
 		}
 	})
-	c.soft.Lock()
-	defer c.soft.Unlock()
 	for i, a := range as {
 		c.take(a, topics[i], now)
 	}
 }
 
-// take takes over one partition. The caller holds the soft state's lock.
+// take takes over one partition.
 func (c *Controller) take(a cluster.Assignment, t cluster.Topic, now time.Time) {
 	b := &c.board
-	p := c.soft.planned(a, t, b.stores, b.cooldown, now)
+	p := c.plannerPartition(a, t, b.stores, b.cooldown, now)
 	if p.Cooling {
 		heap.Push(&b.cools, cooling{a.Partition, coolUntil(a, b.cooldown)})
 	}
 	b.planner.Set(p)
 }
 
-// putNodes takes over what is known of the nodes.
-func (c *Controller) putNodes(w world, now time.Time) {
-	s := &c.soft
-	s.Lock()
-	defer s.Unlock()
-	s.gather(w.nodes, now, c.cfg.LeaseTTL)
-	nodes := make([]planner.Node, 0, len(w.nodes))
-	for _, n := range w.nodes {
-		nodes = append(nodes, c.planned(n, w.settings, now))
-	}
-	c.board.planner.SetNodes(nodes, c.board.stores.keepers())
-}
-
-// planned is a node as the planner sees it. The caller holds the soft state's lock.
-func (c *Controller) planned(n cluster.Node, set cluster.Settings, now time.Time) planner.Node {
-	s := &c.soft
-	e := s.of(n.ID)
-	out := planner.Node{
-		ID: n.ID, Alive: n.Status == cluster.NodeAlive, Draining: n.Draining, Maintenance: n.Maintenance, Zone: n.Zone, Weight: int(n.Weight),
-		DiskTotal: cluster.Bytes(e.report.GetDiskTotalBytes()), DiskFree: e.free(),
-	}
-	if out.Alive {
-		out.Silent = s.silent(e, now, c.cfg.LeaseTTL)
-		out.Settling = e.settling(n, now, set.RebalanceDelay)
-		out.Unreachable = c.unreachable(n)
-	}
-	return out
+// putNodes updates the planner's nodes.
+func (c *Controller) putNodes(w snapshot.State, now time.Time) {
+	c.board.planner.SetNodes(c.plannerNodes(w, now), c.board.stores.keepers())
 }
 
 // cooling is a partition that cools down.

@@ -89,7 +89,7 @@ func TestNoPingPongWithinTheCooldown(t *testing.T) {
 		drain("a")
 		l.pass(time.Minute)
 		moved := map[cluster.PartitionID]bool{}
-		for _, a := range l.state().assignments {
+		for _, a := range l.state().Assignments {
 			moved[a.Partition] = !a.MovedAt.IsZero()
 		}
 		for _, a := range l.moving() {
@@ -137,8 +137,8 @@ func TestRebalancingHoldsWhileTooManyAreAway(t *testing.T) {
 		l.settings(func(s *cluster.Settings) { s.MaxAwayPercent = 35 })
 		l.g.OK(l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a"}))
 		l.pass(time.Second)
-		if n := len(l.moving()); n != l.state().holds["a"].owned || n == 0 {
-			t.Fatalf("%d moves, want those of the drain, %d", n, l.state().holds["a"].owned)
+		if n := len(l.moving()); n != l.state().Holdings["a"].Owned || n == 0 {
+			t.Fatalf("%d moves, want those of the drain, %d", n, l.state().Holdings["a"].Owned)
 		}
 	})
 }
@@ -153,7 +153,7 @@ func TestWhatHasArrivedCountsBeforeItIsReported(t *testing.T) {
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
 		topic := l.topic("t", 20)
 		mine := map[cluster.NodeID][]*planev1.PartitionSize{}
-		for _, a := range l.state().assignments {
+		for _, a := range l.state().Assignments {
 			mine[a.Owner] = append(mine[a.Owner], &planev1.PartitionSize{Partition: wire.PartitionToProto(a.Partition), Bytes: 10})
 		}
 		l.agent("a", func(a *agent) { a.report.Sizes = mine["a"] })

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -45,7 +46,7 @@ func inDialledLab(t *testing.T, n int, fn func(l *lab, p *phone)) {
 
 func (l *lab) owners() map[cluster.NodeID]int {
 	out := map[cluster.NodeID]int{}
-	for _, a := range l.state().assignments {
+	for _, a := range l.state().Assignments {
 		out[a.Owner]++
 		if a.Moving() {
 			out[a.Target]++
@@ -95,8 +96,12 @@ func TestOneLostPacketIsNoReason(t *testing.T) {
 	inDialledLab(t, 1, func(l *lab, p *phone) {
 		l.join("a", "b")
 		l.pass(10 * time.Second)
-		once := l.leader().soft.contacts.of[Daemon{Node: "b", Address: address("b")}]
-		once.judge(once.started, time.Time{}, errors.New("timeout"), time.Now(), dialEvery)
+		p.cut("b", true)
+		b := liveness.Agent(l.node("b"))
+		for l.leader().snapshot(l.state()).Live.Contacts[b].LastError == "" {
+			l.pass(liveness.RedialAfter / 2)
+		}
+		p.cut("b", false)
 		l.topic("t", 6)
 		if got := l.owners(); got["b"] != 3 {
 			t.Errorf("one failure keeps partitions away: %v", got)
@@ -123,23 +128,6 @@ func TestNewLeaderDialsBeforeItPlaces(t *testing.T) {
 			t.Errorf("a new leader places on a node that can't be dialled: %v", got)
 		}
 	})
-}
-
-// TestDialsAreFew: a thousand agents are some thirty dials a second.
-func TestDialsAreFew(t *testing.T) {
-	k, now := &contact{}, time.Now()
-	for range 100 {
-		k.judge(k.started, time.Time{}, nil, now, dialEvery)
-		if wait := k.due.Sub(now); wait < 30*time.Second {
-			t.Fatalf("who answers is dialled again after %s", wait)
-		}
-	}
-	for range 100 {
-		k.judge(k.started, time.Time{}, errors.New("timeout"), now, dialEvery)
-	}
-	if wait := k.due.Sub(now); wait < 10*time.Second {
-		t.Errorf("who never answers is dialled again after %s", wait)
-	}
 }
 
 // TestCertificatesAreNamedDaysBefore they expire, and after: of agents and of controllers.

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 )
 
 // Controller is one controller's part in leading. See the package comment.
@@ -30,7 +31,8 @@ type Controller struct {
 	// on a state that the others do not change under it. It is a mutex that gives up with its caller.
 	work  chan struct{}
 	board board // with work
-	soft  soft
+	live  *liveness.Tracker
+	plans planState
 	ahead atomic.Pointer[witness] // set when the controllers' directories were put back to an earlier time
 
 	// proposals counts the goroutines that propose moves, and those that dial; Run waits for them.
@@ -47,9 +49,9 @@ func New(cfg Config, backend consensus.Backend, machine *fsm.Machine, logger *za
 		cfg.Meter = noop.Meter{}
 	}
 	c := &Controller{cfg: cfg, backend: backend, machine: machine, log: logger, kick: make(chan struct{}, 1), dial: make(chan struct{}, 1), work: make(chan struct{}, 1)}
-	c.soft.leadership = newLeadership(0, time.Time{})
-	c.soft.reached = map[cluster.NodeID]map[cluster.PartitionID]reached{}
-	c.soft.contacts = contacts{of: map[Daemon]*contact{}, news: make(chan struct{})}
+	c.live = liveness.NewTracker(liveness.Config{
+		LeaseTTL: cfg.LeaseTTL, DeadAfter: cfg.DeadAfter, DialBack: cfg.Dial != nil,
+	}, machine)
 	c.metrics = newInstruments(c)
 	return c
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -24,10 +26,10 @@ import (
 // A member of the configuration without a record is recorded: so do the first members get theirs. A
 // recorded voter that is no member was removed: its record goes. A recorded learner that is no member is
 // being added: it is added again.
-func (c *Controller) converge(ctx context.Context, w world) (busy bool, err error) {
+func (c *Controller) converge(ctx context.Context, w snapshot.State) (busy bool, err error) {
 	st := c.backend.Status()
 	for _, m := range st.Members {
-		rec, known := recorded(w.controllers, m.ID)
+		rec, known := recorded(w.Controllers, m.ID)
 		if m.Role == consensus.Learner {
 			busy = true
 			if err := c.promote(ctx, m); err == nil {
@@ -44,7 +46,7 @@ func (c *Controller) converge(ctx context.Context, w world) (busy bool, err erro
 			return busy, fmt.Errorf("record controller %s: %w", m.Name, err)
 		}
 	}
-	for _, rec := range w.controllers {
+	for _, rec := range w.Controllers {
 		if _, ok := memberByID(st, consensus.ID(rec.RaftID)); ok {
 			continue
 		}
@@ -128,8 +130,8 @@ func (c *Controller) AddController(ctx context.Context, req *planev1.AddControll
 		return nil, err
 	}
 	w := c.readSummary()
-	res := &planev1.AddControllerResponse{Revision: uint64(w.revision), ClusterId: string(c.cfg.ClusterID)}
-	for _, k := range w.controllers {
+	res := &planev1.AddControllerResponse{Revision: uint64(w.Revision), ClusterId: string(c.cfg.ClusterID)}
+	for _, k := range w.Controllers {
 		m := wire.ControllerToProto(k)
 		if res.Controllers = append(res.Controllers, m); k.Name == name {
 			joins, res.Controller = k, m
@@ -181,7 +183,7 @@ func (c *Controller) RemoveController(ctx context.Context, req *planev1.RemoveCo
 	defer done()
 	w := c.readSummary()
 	_, member := memberByName(c.backend.Status(), name)
-	if !member && !slices.ContainsFunc(w.controllers, func(k cluster.Controller) bool { return k.Name == name }) {
+	if !member && !slices.ContainsFunc(w.Controllers, func(k cluster.Controller) bool { return k.Name == name }) {
 		return nil, cluster.NoController(name)
 	}
 	if err := c.removeMember(ctx, w, name, req.GetForce()); err != nil {
@@ -192,7 +194,7 @@ func (c *Controller) RemoveController(ctx context.Context, req *planev1.RemoveCo
 
 // removeMember removes a controller from the configuration and its record. Removing an absent one
 // succeeds. The caller holds work.
-func (c *Controller) removeMember(ctx context.Context, w world, name cluster.ControllerName, force bool) error {
+func (c *Controller) removeMember(ctx context.Context, w snapshot.State, name cluster.ControllerName, force bool) error {
 	st := c.backend.Status()
 	m, ok := memberByName(st, name)
 	if !ok {
@@ -205,7 +207,7 @@ func (c *Controller) removeMember(ctx context.Context, w world, name cluster.Con
 		}
 		return c.removeFromLog(ctx, m)
 	}
-	if err := voterGuard(st.Members, st.Self, map[consensus.ID]bool{m.ID: true}, w.settings.MinVoters, force); err != nil {
+	if err := drain.CheckVoters(st, map[consensus.ID]bool{m.ID: true}, w.Settings.MinVoters, force); err != nil {
 		return err
 	}
 	if m.ID == st.Self {

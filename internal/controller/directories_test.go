@@ -59,7 +59,7 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 		inTheWay("b has 8")
 		l.has("b", "7")
 		inTheWay("")
-		if n := len(l.state().topics); n != 1 {
+		if n := len(l.state().Topics); n != 1 {
 			t.Fatalf("a dry run left %d topics", n)
 		}
 
@@ -85,7 +85,7 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 		}
 		l.refused(cluster.ReasonInvalid)(release("orders"))
 		l.refused(cluster.ReasonBlocked)(release("main")) // not opened yet
-		for _, a := range l.state().assignments {
+		for _, a := range l.state().Assignments {
 			if a.Owner == "a" && !a.Opened {
 				l.open(a, 0)
 			}
@@ -101,7 +101,7 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 		}
 
 		h.err = errors.New("connection refused")
-		if _, err = release("main"); err == nil || len(l.state().topics) != 2 {
+		if _, err = release("main"); err == nil || len(l.state().Topics) != 2 {
 			t.Errorf("forgotten before its agent let go: %v", err)
 		}
 		h.err = nil
@@ -132,8 +132,8 @@ func TestADirectoryThatNobodyUses(t *testing.T) {
 				t.Errorf("%v does not say why", e)
 			}
 		}
-		if a, err := adopt(true, true); err != nil || a.Revision != 0 || len(l.state().topics) > 0 {
-			t.Errorf("%+v, %v, and %d topics", a, err, len(l.state().topics))
+		if a, err := adopt(true, true); err != nil || a.Revision != 0 || len(l.state().Topics) > 0 {
+			t.Errorf("%+v, %v, and %d topics", a, err, len(l.state().Topics))
 		}
 		// Repeated, it is adopted already, whether its service has started or not.
 		var first uint64

@@ -3,14 +3,15 @@ package controller
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
 	"go.uber.org/zap"
 
-	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/planner"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -28,12 +29,17 @@ func (c *Controller) Decommission(ctx context.Context, req *planev1.Decommission
 		return nil, err
 	}
 	defer done()
-	w := c.readWorld()
-	res, err := c.foreseeDrain(w, ids)
+	w := c.readFull()
+	plan, err := c.simulate(w, planner.WhatIf{Drain: ids})
 	if err != nil {
 		return nil, err
 	}
-	refusals := c.refusals(w, ids)
+	snap := c.snapshot(w)
+	res := report.SimulatedDrain(snap, plan, ids)
+	refusals := fsm.Get(c.machine, func(r fsm.Reader) []*cluster.Error { return r.DrainRefusals(ids) })
+	if err := drain.CheckStart(snap, ids); err != nil {
+		refusals = append(refusals, err)
+	}
 	switch {
 	case req.GetDryRun():
 		res.DryRun, res.Accepted = true, len(refusals) == 0
@@ -84,72 +90,14 @@ func (c *Controller) setDraining(ctx context.Context, ids []cluster.NodeID, on b
 	return uint64(r.Revision), err
 }
 
-// foreseeDrain is the part of a what-if that is about nodes that drain, with what would keep them from leaving.
-func (c *Controller) foreseeDrain(w world, ids []cluster.NodeID) (*planev1.DecommissionResponse, error) {
-	f, err := c.foresee(w, planner.WhatIf{Drain: ids})
-	if err != nil {
-		return nil, err
-	}
-	f = f.About(ids)
-	res := &planev1.DecommissionResponse{
-		Revision: uint64(w.revision), Moves: w.plannedToProto(f), Bytes: uint64(f.Bytes), Blocked: w.blockedToProto(f.Blocked), Nodes: nodesToProto(f.Nodes),
-		Blockers: w.shorten(w.plannerBlockers(f.Blocked)),
-	}
-	for _, id := range ids {
-		if n, ok := w.node(id); ok && n.Status == cluster.NodeDead {
-			res.Blockers = append(res.Blockers, deadSentence(n))
-		}
-	}
-	if w.settings.RebalancePaused && len(res.Moves) > 0 {
-		res.Blockers = append(res.Blockers, "rebalancing is paused")
-	}
-	c.soft.Lock()
-	defer c.soft.Unlock()
-	l := c.soft.workload(w, func(id cluster.NodeID) bool { return slices.Contains(ids, id) })
-	l.spread, l.receivers, l.waiting = work{}, nil, 0
-	for m := range allMoves(f) {
-		if !m.Cancel() && !m.Retarget {
-			l.add(m.From, m.To, m.Bytes)
-			l.waiting++
-		}
-	}
-	res.Estimate = c.soft.estimate(l, w, c.now())
-	return res, nil
-}
-
-// refusals are the guards that a drain can run into: those of the state machine, and that the nodes' co-located voters, with those of all
-// nodes that drain already, must be removable.
-func (c *Controller) refusals(w world, ids []cluster.NodeID) (out []*cluster.Error) {
-	c.machine.Read(func(r fsm.Reader) { out = r.DrainRefusals(ids) })
-	st := c.backend.Status()
-	voters, asked := map[consensus.ID]bool{}, false
-	for _, n := range w.nodes {
-		leaves := slices.Contains(ids, n.ID)
-		if m, ok := memberByName(st, n.Voter); (leaves || n.Draining) && ok && n.Voter != "" && m.Role == consensus.Voter && st.Keeper == "" {
-			voters[m.ID], asked = true, asked || leaves
-		}
-	}
-	if asked {
-		if err := voterGuard(st.Members, st.Self, voters, w.settings.MinVoters, false); err != nil {
-			out = append(out, err)
-		}
-	}
-	return out
-}
-
-func deadSentence(n cluster.Node) string {
-	return fmt.Sprintf("node %s is dead: its ingress queue and quarantine are unknown; start it once more", n.ID)
-}
-
 // departures removes those of nodes that drain and have nothing left.
 func (c *Controller) departures(ctx context.Context, nodes []cluster.Node) error {
 	if !slices.ContainsFunc(nodes, func(n cluster.Node) bool { return n.Draining }) {
 		return nil
 	}
 	w := c.readSummary() // the plan has just changed it
-	c.soft.Lock()
-	leaving := slices.DeleteFunc(slices.Clone(w.nodes), func(n cluster.Node) bool { return !n.Draining || len(c.blockersOf(w, n)) > 0 })
-	c.soft.Unlock()
+	snap := c.snapshot(w)
+	leaving := slices.DeleteFunc(slices.Clone(w.Nodes), func(n cluster.Node) bool { return !drain.MayLeave(snap, n) })
 	for _, n := range leaving {
 		if err := c.depart(ctx, w, n); err != nil {
 			return err
@@ -160,7 +108,7 @@ func (c *Controller) departures(ctx context.Context, nodes []cluster.Node) error
 
 // depart removes one empty node: its co-located controller first, so that the record of the node names
 // it until it is gone.
-func (c *Controller) depart(ctx context.Context, w world, n cluster.Node) error {
+func (c *Controller) depart(ctx context.Context, w snapshot.State, n cluster.Node) error {
 	if n.Voter != "" && c.backend.Status().Keeper == "" {
 		if err := c.removeMember(ctx, w, n.Voter, false); err != nil {
 			if cluster.ReasonOf(err) == cluster.ReasonBlocked {
@@ -181,9 +129,7 @@ func (c *Controller) depart(ctx context.Context, w world, n cluster.Node) error 
 		c.log.Info("removal refused; looked at again", zap.String("node", string(n.ID)), zap.Error(r.Err))
 		return nil
 	}
-	c.soft.Lock()
-	delete(c.soft.sessions, n.ID)
-	c.soft.Unlock()
+	c.live.Remove(n.ID)
 	c.log.Info("node removed: decommissioned", zap.String("node", string(n.ID)), zap.Uint64("revision", uint64(r.Revision)))
 	return nil
 }

@@ -7,7 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/naradctl/naradctl-plane/consensus"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -39,7 +40,7 @@ func (l *lab) member(id cluster.NodeID) *planev1.Member {
 
 func (l *lab) gone(id cluster.NodeID) bool {
 	l.t.Helper()
-	_, ok := l.state().node(id)
+	_, ok := l.state().Node(id)
 	return !ok
 }
 
@@ -68,7 +69,7 @@ func TestDrainedNodeLeavesWhenNothingIsLeft(t *testing.T) {
 		var unopened []cluster.Assignment
 		for _, m := range l.moving() {
 			l.flip(m, false)
-			a, _ := l.state().assignment(m.Partition)
+			a, _ := l.state().Assignment(m.Partition)
 			a.MoveID = m.MoveID
 			unopened = append(unopened, a)
 		}
@@ -148,9 +149,9 @@ func TestIngressReportOfAnEarlierDrainDoesNotCount(t *testing.T) {
 		l.pass(5 * time.Second)
 		l.g.OK(l.leader().CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: "a"}))
 		l.agent("a", func(a *agent) { a.silent, a.report.Quarantined = true, 0 })
-		l.leader().soft.Lock()
-		l.leader().soft.sessions["a"].report.Quarantined = 0
-		l.leader().soft.Unlock()
+		last := proto.CloneOf(l.leader().live.Session("a").Report)
+		last.Quarantined = 0
+		l.g.OK(l.leader().Heartbeat(l.ctx, last))
 		l.g.OK(l.drain("a"))
 		l.pass(6 * time.Second)
 		if l.gone("a") {
@@ -167,12 +168,12 @@ func TestGuardsRefuseAndChangeNothing(t *testing.T) {
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
 		refused := func(r cluster.Reason, want string, ids ...string) {
 			t.Helper()
-			before := l.state().revision
+			before := l.state().Revision
 			_, err := l.drain(ids...)
 			if e := l.wants(r, err); !strings.Contains(e.Message, want) {
 				t.Fatalf("%q does not say %q", e.Message, want)
 			}
-			if now := l.state().revision; now != before {
+			if now := l.state().Revision; now != before {
 				t.Fatal("a refused decommission changed the state")
 			}
 		}
@@ -197,7 +198,7 @@ func TestDryRunChangesNothing(t *testing.T) {
 		l.join("a", "b", "c")
 		l.topic("t", 9)
 		l.pass(10 * time.Second)
-		before := l.state().revision
+		before := l.state().Revision
 		d, err := l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", DryRun: true})
 		if err != nil || len(d.Moves) != 3 || len(d.Blockers) != 0 {
 			t.Fatalf("dry run: %+v %v", d, err)
@@ -208,7 +209,7 @@ func TestDryRunChangesNothing(t *testing.T) {
 			}
 		}
 		l.pass(10 * time.Second)
-		if l.state().revision != before || l.node("a").Draining {
+		if l.state().Revision != before || l.node("a").Draining {
 			t.Fatal("a dry run changed the state")
 		}
 	})
@@ -258,7 +259,7 @@ func TestCoLocatedVoterLeavesBehindTheGuards(t *testing.T) {
 		if _, ok := memberByName(l.g.Member(2).Status(), "ctl-1"); ok {
 			t.Fatal("its voter is still a member")
 		}
-		if slices.ContainsFunc(l.state().controllers, func(k cluster.Controller) bool { return k.Name == "ctl-1" }) {
+		if slices.ContainsFunc(l.state().Controllers, func(k cluster.Controller) bool { return k.Name == "ctl-1" }) {
 			t.Fatal("its voter is still recorded")
 		}
 	})
@@ -286,45 +287,4 @@ func TestGuardHoldsWhenItMatters(t *testing.T) {
 			t.Fatalf("status %+v", s)
 		}
 	})
-}
-
-func TestVoterGuard(t *testing.T) {
-	members := func(active ...bool) []consensus.MemberStatus {
-		var out []consensus.MemberStatus
-		for i, a := range active {
-			out = append(out, consensus.MemberStatus{Active: a, Member: consensus.Member{
-				ID: consensus.ID(i + 1), Name: string(rune('a' + i)), Role: consensus.Voter,
-			}})
-		}
-		return out
-	}
-	for _, c := range []struct {
-		name   string
-		in     []consensus.MemberStatus
-		remove []consensus.ID
-		min    uint32
-		force  bool
-		want   string
-	}{
-		{"four to three", members(true, true, true, true), []consensus.ID{4}, 3, false, ""},
-		{"three to two", members(true, true, true), []consensus.ID{3}, 3, false, "min_voters=3, voters=3, removing c leaves 2"},
-		{"three to two by force", members(true, true, true), []consensus.ID{3}, 3, true, ""},
-		{"two at once", members(true, true, true, true), []consensus.ID{3, 4}, 3, false, "min_voters=3, voters=4, removing c, d leaves 2"},
-		{"the last one, by force", members(true), []consensus.ID{1}, 1, true, "leaves none"},
-		{"a living one of five with two away", members(true, true, true, false, false), []consensus.ID{3}, 3, false, "no majority"},
-		{"by force neither", members(true, true, true, false, false), []consensus.ID{3}, 3, true, "no majority"},
-		{"a dead one of five with two away", members(true, true, true, false, false), []consensus.ID{5}, 3, false, ""},
-		{"nobody", members(true), nil, 3, false, ""},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			remove := map[consensus.ID]bool{}
-			for _, id := range c.remove {
-				remove[id] = true
-			}
-			err := voterGuard(c.in, 1, remove, c.min, c.force)
-			if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Message, c.want)) {
-				t.Fatalf("got %v, want %q", err, c.want)
-			}
-		})
-	}
 }

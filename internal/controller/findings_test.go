@@ -140,7 +140,7 @@ func TestStuckDrainIsNamed(t *testing.T) {
 		l.report("b")
 		l.flipAll()
 		l.pass(2 * time.Second)
-		if got := l.state().holds["a"].owned; got != 0 {
+		if got := l.state().Holdings["a"].Owned; got != 0 {
 			t.Errorf("a still owns %d", got)
 		}
 	})
@@ -231,7 +231,7 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 		l.topic("t", 8)
 		l.pass(8 * time.Second)
 		l.settings(func(s *cluster.Settings) { s.MaxInFlightMoves = 3 })
-		before := l.state().revision
+		before := l.state().Revision
 		f, err := l.leader().PlanMoves(l.ctx, &planev1.PlanMovesRequest{Drain: []string{"a"}, AddNodes: 1})
 		must(t, err)
 		if len(f.Moves) != 4 || f.Moves[2].Waits != "" || !strings.Contains(f.Moves[3].Waits, "max_in_flight_moves=3") || len(f.Blocked) != 0 {
@@ -244,7 +244,7 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 		if want := map[string]uint32{"a": 0, "b": 4, "new-1": 4}; fmt.Sprint(counts) != fmt.Sprint(want) {
 			t.Errorf("after: %v, want %v", counts, want)
 		}
-		if l.state().revision != before || len(l.moving()) != 0 {
+		if l.state().Revision != before || len(l.moving()) != 0 {
 			t.Error("it changed something")
 		}
 		l.refused(cluster.ReasonNotFound)(l.leader().PlanMoves(l.ctx, &planev1.PlanMovesRequest{Drain: []string{"z"}}))
@@ -257,7 +257,7 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 		l.refused(cluster.ReasonNotFound)(l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t", Index: 99}))
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
 		l.g.OK(l.drain("a"))
-		a := slices.IndexFunc(l.state().assignments, func(a cluster.Assignment) bool { return a.Owner == "a" })
+		a := slices.IndexFunc(l.state().Assignments, func(a cluster.Assignment) bool { return a.Owner == "a" })
 		e, err = l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t", Index: uint32(a)})
 		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_HELD_BACK || !strings.Contains(e.Reasons[0], "rebalancing is paused") || !strings.Contains(e.NextCommand, "rebalance resume") {
 			t.Errorf("explanation %+v, %v", e, err)

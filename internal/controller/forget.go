@@ -11,6 +11,8 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -27,8 +29,8 @@ func (c *Controller) ForgetMember(ctx context.Context, req *planev1.ForgetMember
 		return nil, err
 	}
 	defer done()
-	w := c.readWorld()
-	n, ok := w.node(cluster.NodeID(req.GetId()))
+	w := c.readFull()
+	n, ok := w.Node(cluster.NodeID(req.GetId()))
 	if !ok {
 		return nil, cluster.NoNode(cluster.NodeID(req.GetId()))
 	}
@@ -39,14 +41,12 @@ func (c *Controller) ForgetMember(ctx context.Context, req *planev1.ForgetMember
 	}
 	switch {
 	case n.Status != cluster.NodeDead:
-		c.soft.Lock()
-		silence := time.Since(c.soft.of(n.ID).last)
-		c.soft.Unlock()
+		silence := time.Since(c.live.Session(n.ID).LastSeen)
 		return nil, cluster.Blocked(fmt.Sprintf("node %s is alive", n.ID),
 			"node %s is alive (last heartbeat %.1fs ago) and owns %s, %s: decommission it; a node that is gone is declared dead after %s",
 			n.ID, silence.Seconds(), partitions(len(lost)), humanize.IBytes(bytes), c.cfg.DeadAfter)
 	case req.GetDryRun():
-		return &planev1.ForgetMemberResponse{Revision: uint64(w.revision), Lost: lost}, nil
+		return &planev1.ForgetMemberResponse{Revision: uint64(w.Revision), Lost: lost}, nil
 	case len(blockers) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "%s", blockers[0]).By(blockers...)
 	case !req.GetAcceptLoss():
@@ -55,12 +55,12 @@ func (c *Controller) ForgetMember(ctx context.Context, req *planev1.ForgetMember
 	}
 	cmd := &storagev1.ForgetNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
 	if len(lost) > 0 {
-		c.awaitDials(ctx, w.nodes)
+		c.awaitDials(ctx, w.Nodes)
 		if err := c.replace(w, lost); err != nil {
 			return nil, err
 		}
 		for _, l := range lost {
-			a, _ := w.assignment(wire.PartitionFromProto(l.GetPartition()))
+			a, _ := w.Assignment(wire.PartitionFromProto(l.GetPartition()))
 			cmd.Replacements = append(cmd.Replacements, &storagev1.Replacement{
 				Partition: partitionRef(a.Partition), ExpectEpoch: uint64(a.Epoch), Owner: l.GetNewOwner(),
 			})
@@ -70,9 +70,7 @@ func (c *Controller) ForgetMember(ctx context.Context, req *planev1.ForgetMember
 	if err != nil {
 		return nil, err
 	}
-	c.soft.Lock()
-	delete(c.soft.sessions, n.ID)
-	c.soft.Unlock()
+	c.live.Remove(n.ID)
 	c.log.Warn("node forgotten with what its disk held", zap.String("node", string(n.ID)), zap.Int("partitions", len(lost)),
 		zap.Uint64("bytes", bytes), zap.Uint64("revision", uint64(r.Revision)))
 	c.wake()
@@ -82,13 +80,13 @@ func (c *Controller) ForgetMember(ctx context.Context, req *planev1.ForgetMember
 // lossSentences say what is lost, and how a backup would help.
 func lossSentences(lost []*planev1.LostPartition) (out []string) {
 	for i, l := range lost {
-		if i == maxNamed {
+		if i == report.MaxNamed {
 			return append(out, fmt.Sprintf("and %d more partitions", len(lost)-i))
 		}
 		name := cluster.FormatPartition(l.GetPartition().GetTopic(), l.GetPartition().GetIndex())
 		text := fmt.Sprintf("%s (%s) is lost", name, humanize.IBytes(l.GetBytes()))
 		if l.GetStore() != "" {
-			text += ", unless you restore a backup first: " + replaceCommand(name)
+			text += ", unless you restore a backup first: " + report.ReplaceCommand(name)
 		}
 		out = append(out, text)
 	}
@@ -96,14 +94,14 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 }
 
 // replace chooses who begins the lost partitions anew, store by store.
-func (c *Controller) replace(w world, all []*planev1.LostPartition) error {
-	view, stores := c.view(w, c.now(), true), storesOf(w.nodes)
+func (c *Controller) replace(w snapshot.State, all []*planev1.LostPartition) error {
+	view, stores := c.view(w, c.now(), true), storesOf(w.Nodes)
 	byStore := map[string][]*planev1.LostPartition{}
 	for _, l := range all {
 		byStore[l.GetStore()] = append(byStore[l.GetStore()], l)
 	}
 	for store, lost := range byStore {
-		owners, err := planner.Place(view, planner.LimitsOf(w.settings), planner.Request{Count: len(lost), Store: stores.commonKind(store)})
+		owners, err := planner.Place(view, planner.LimitsOf(w.Settings), planner.Request{Count: len(lost), Store: stores.commonKind(store)})
 		if err != nil {
 			return err
 		}
@@ -127,30 +125,29 @@ func earlierOwners(r fsm.Reader) map[cluster.PartitionID][]string {
 }
 
 // lost lists what a node's disk alone holds, and what should be saved first.
-func (c *Controller) lost(w world, n cluster.Node) (lost []*planev1.LostPartition, blockers []string) {
+func (c *Controller) lost(w snapshot.State, n cluster.Node) (lost []*planev1.LostPartition, blockers []string) {
 	earlier := fsm.Get(c.machine, earlierOwners)
-	c.soft.Lock()
-	defer c.soft.Unlock()
-	following := c.soft.following(w)
-	for _, a := range w.assignments {
+	snap := c.snapshot(w)
+	following := report.Followers(snap)
+	for _, a := range w.Assignments {
 		if a.Owner != n.ID {
 			continue
 		}
-		l := &planev1.LostPartition{Partition: w.partition(a.Partition), Store: w.topics[a.Partition.Topic].Store, Bytes: uint64(c.soft.sizes[a.Partition])}
+		l := &planev1.LostPartition{Partition: w.Partition(a.Partition), Store: w.Topics[a.Partition.Topic].Store, Bytes: uint64(snap.Live.Sizes[a.Partition])}
 		if l.Store == "" { // else its copies can't be read as records
 			l.SalvagedFrom = earlier[a.Partition]
 		}
 		for _, f := range following {
-			copied, ok := w.assignment(cluster.PartitionID{Topic: f.topic.ID, Index: a.Partition.Index})
-			if holder, _ := w.node(copied.Owner); ok && f.topic.Parent == a.Partition.Topic && holder.Status == cluster.NodeAlive {
-				l.CopyIn, l.CopyBehind = f.topic.Name, f.GetBehind()
+			copied, ok := w.Assignment(cluster.PartitionID{Topic: f.Record.ID, Index: a.Partition.Index})
+			if holder, _ := w.Node(copied.Owner); ok && f.Record.Parent == a.Partition.Topic && holder.Status == cluster.NodeAlive {
+				l.CopyIn, l.CopyBehind = f.Record.Name, f.GetBehind()
 			}
 		}
 		lost = append(lost, l)
-		to, _ := w.node(a.Target)
+		to, _ := w.Node(a.Target)
 		// How much of an interrupted pass is staged, only its destination knows; that it had begun says that there may be some.
-		if p, ok := c.soft.progress(a); ok && p.Total > 0 && to.Status == cluster.NodeAlive {
-			name := w.name(a.Partition)
+		if p, ok := snap.Live.Progress(a); ok && p.Total > 0 && to.Status == cluster.NodeAlive {
+			name := w.Name(a.Partition)
 			blockers = append(blockers, fmt.Sprintf("%s holds part of %s, which would be lost with the rest: run \"naradctl-plane cluster move force-promote %s --accept-loss\" first, or cancel the move",
 				a.Target, name, name))
 		}

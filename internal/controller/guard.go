@@ -1,9 +1,7 @@
 package controller
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -17,45 +15,6 @@ func (c *Controller) voteElsewhere() error {
 	}
 	return cluster.Blocked(keeper+" manages its own members", "%s keeps the log and manages its own members: a controller joins when it is started with controller.backend %s "+
 		"and the same prefix, and is forgotten a day after it was stopped", keeper, keeper)
-}
-
-// voterGuard says why the voters in remove may not be removed; nil when they may. Two guards: never
-// below minVoters, and never so that those which are left and active are no majority of those which
-// are left. With force only the second one holds. self counts as active.
-func voterGuard(members []consensus.MemberStatus, self consensus.ID, remove map[consensus.ID]bool, minVoters uint32, force bool) *cluster.Error {
-	voters, left, active := 0, 0, 0
-	var names []string
-	for _, m := range members {
-		if m.Role != consensus.Voter {
-			continue
-		}
-		voters++
-		if remove[m.ID] {
-			names = append(names, m.Name)
-			continue
-		}
-		left++
-		if m.Active || m.ID == self {
-			active++
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	blocked := func(sentence, override string) *cluster.Error {
-		return cluster.Blocked(sentence, "%s%s", sentence, override)
-	}
-	who := strings.Join(names, ", ")
-	switch {
-	case left == 0:
-		return blocked(fmt.Sprintf("min_voters=%d, voters=%d, removing %s leaves none", minVoters, voters, who), "")
-	case left < int(minVoters) && !force:
-		return blocked(fmt.Sprintf("min_voters=%d, voters=%d, removing %s leaves %d", minVoters, voters, who, left),
-			" (override: --force)")
-	case active < left/2+1:
-		return blocked(fmt.Sprintf("voters=%d, removing %s leaves %d of which %d are active: no majority", voters, who, left, active), "")
-	}
-	return nil
 }
 
 // failureTolerance is how many more voters may fail with a leader still elected. self counts as active. Where they do not vote, one

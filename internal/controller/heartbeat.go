@@ -2,14 +2,14 @@ package controller
 
 import (
 	"context"
-	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
-	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -20,13 +20,11 @@ func (c *Controller) twin(req *planev1.RegisterNodeRequest) error {
 	if !ok || string(n.StoreID) != req.GetStoreId() || n.Address == req.GetAddress() || n.Status != cluster.NodeAlive {
 		return nil
 	}
-	c.soft.Lock()
-	defer c.soft.Unlock()
-	e := c.soft.sessions[n.ID]
-	if e == nil || !e.heard || e.incarnation != n.Incarnation {
+	e := c.live.Session(n.ID)
+	if !e.Reported() || e.Incarnation != n.Incarnation {
 		return nil
 	}
-	left := c.cfg.LeaseTTL - c.now().Sub(e.last)
+	left := c.cfg.LeaseTTL - c.now().Sub(e.LastSeen)
 	if left <= 0 {
 		return nil
 	}
@@ -75,102 +73,20 @@ func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatReques
 	if err := c.behind(id, cluster.Revision(req.GetSeenRevision())); err != nil {
 		return nil, err
 	}
-	res, err := c.accept(n, arrived, req, owned)
+	renewal, err := c.live.Renew(liveness.Heartbeat{Request: req, Arrived: arrived, Node: n, Owned: owned}, c.now())
 	if err != nil {
 		return nil, err
 	}
-	c.keepStores(ctx, id, inc, wire.StoresFromProto(req.GetStores()))
-	res.AccessVersion = uint64(c.granted().Version)
-	return res, nil
-}
-
-// accept renews the lease of n, whose record was read after the barrier.
-func (c *Controller) accept(n cluster.Node, arrived time.Time, rep *planev1.HeartbeatRequest, owned map[cluster.PartitionID]cluster.Epoch) (*planev1.HeartbeatResponse, error) {
-	s := &c.soft
-	s.Lock()
-	defer s.Unlock()
-	e := s.observe(n, arrived)
-	// Invariant I10: the flag and the renewal are under one lock, and the flag is set before the verdict
-	// is proposed. So there is no lease that a verdict overtakes.
-	if e.incarnation != n.Incarnation || e.dead {
-		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation,
-			"node %s: incarnation %d was declared dead or superseded", n.ID, n.Incarnation)
-	}
-	if e.verdict {
-		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation,
-			"node %s was silent for too long: a verdict on incarnation %d is on its way", n.ID, n.Incarnation)
-	}
-	first := !e.heard
-	e.heard = true
-	if arrived.After(e.last) {
-		e.last = arrived
-	}
-	for _, z := range rep.GetSizes() {
-		p, size := wire.PartitionFromProto(z.GetPartition()), cluster.Bytes(z.GetBytes())
-		epoch, owner := owned[p]
-		if owner && s.sizes[p] != size {
-			s.sizes[p] = size
-			s.dirty[p] = struct{}{}
-		}
-		s.heard(n.ID, p, reached{epoch, cluster.Offset(z.GetHwm())}, owner)
-	}
-	e.sizes = e.sizes || rep.GetSizesComplete()
-	rep.Sizes = nil // they may be many
-	s.touch(e)
-	before, moved, at := e.report, e.moves, e.reported
-	e.report, e.reported = rep, c.now()
-	e.found = rep.GetSetBack() != nil && before.GetSetBack() != nil && before.GetSetBack().GetPartitions() == rep.GetSetBack().GetPartitions()
-	var moves []cluster.MoveProgress
-	for _, m := range rep.GetMoves() {
-		moves = append(moves, wire.MoveProgressFromProto(m))
-	}
-	e.moves = withRates(moves, moved, e.reported.Sub(at))
-	e.landed = [2]cluster.Bytes{0, e.landed[0]}
-	if !at.IsZero() {
-		e.observeRate(moved, moves, e.reported, e.reported.Sub(at))
-	}
-	stuck := e.mark()
-	s.touch(e)
-	left := n.Draining && (before.GetIngressRecords() != rep.GetIngressRecords() || closedFor(n, before) != closedFor(n, rep) ||
-		before.GetQuarantined() != rep.GetQuarantined())
-	if first || stuck || left {
+	if renewal.Replan {
 		c.wake()
 	}
+	c.keepStores(ctx, id, inc, wire.StoresFromProto(req.GetStores()))
 	return &planev1.HeartbeatResponse{
-		LeaseTtl: durationpb.New(c.cfg.LeaseTTL), Leader: string(c.cfg.Name), WantSizes: !e.sizes, Orders: e.takeOrders(), Unreachable: c.lostAt(n),
+		LeaseTtl:      durationpb.New(c.cfg.LeaseTTL),
+		Leader:        string(c.cfg.Name),
+		WantSizes:     renewal.WantSizes,
+		Orders:        renewal.Orders,
+		Unreachable:   report.DialFailure(c.cfg.Name, n, renewal.Contact),
+		AccessVersion: uint64(c.granted().Version),
 	}, nil
-}
-
-// silent marks the nodes whose silence is over dead_after and returns the verdicts to propose. The flag is
-// set here, before anything is proposed.
-func (c *Controller) silent(nodes []cluster.Node, now time.Time) []*storagev1.MarkDead {
-	s := &c.soft
-	s.Lock()
-	defer s.Unlock()
-	var out []*storagev1.MarkDead
-	for _, n := range nodes {
-		e := s.sessions[n.ID]
-		if n.Status != cluster.NodeAlive || e == nil || e.incarnation != n.Incarnation || now.Sub(s.silentSince(e)) < c.cfg.DeadAfter {
-			continue
-		}
-		e.verdict = true
-		// Without a report to this leader nothing is known of what the node acknowledged.
-		v := &storagev1.MarkDead{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation), HwmsUnknown: e.reported.IsZero()}
-		for _, h := range e.report.GetOutboundHwms() {
-			v.Hwms = append(v.Hwms, &storagev1.PartitionOffsetRecord{
-				TopicId: h.GetPartition().GetTopicId(), Index: h.GetPartition().GetIndex(), Offset: h.GetOffset(),
-			})
-		}
-		out = append(out, v)
-	}
-	return out
-}
-
-// acquit takes back a verdict that will definitely never be applied.
-func (c *Controller) acquit(v *storagev1.MarkDead) {
-	c.soft.Lock()
-	defer c.soft.Unlock()
-	if e := c.soft.sessions[cluster.NodeID(v.GetNodeId())]; e != nil && e.incarnation == cluster.Incarnation(v.GetIncarnation()) {
-		e.verdict = false
-	}
 }

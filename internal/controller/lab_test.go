@@ -14,10 +14,22 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/memgroup"
+)
+
+const (
+	fine       = planev1.ClusterVerdict_CLUSTER_VERDICT_OK
+	moving     = planev1.ClusterVerdict_CLUSTER_VERDICT_MOVING
+	stalled    = planev1.ClusterVerdict_CLUSTER_VERDICT_STALLED
+	degraded   = planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED
+	leaderless = planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER
+
+	nextMembers = "naradctl-plane cluster members"
+	nextResume  = "naradctl-plane cluster rebalance resume"
 )
 
 var must = memgroup.Must
@@ -88,11 +100,9 @@ func (l *lab) compare() {
 		if !l.g.Member(i+1).Status().IsLeader() || c.board.planner == nil || c.lock(l.ctx) != nil {
 			continue
 		}
-		w, now := c.readWorld(), time.Now()
+		w, now := c.readFull(), time.Now()
 		want := c.view(w, now, false)
-		c.soft.Lock()
-		stale := c.board.term != c.soft.term
-		c.soft.Unlock()
+		stale := c.board.term != c.live.Term()
 		if err := c.follow(w, now); err != nil && !stale {
 			l.t.Errorf("follow: %v", err)
 		}
@@ -209,11 +219,11 @@ func (l *lab) topic(name string, partitions uint32) cluster.Topic {
 }
 
 // state reads the leader's state.
-func (l *lab) state() world { l.t.Helper(); return l.leader().readWorld() }
+func (l *lab) state() snapshot.State { l.t.Helper(); return l.leader().readFull() }
 
 func (l *lab) node(id cluster.NodeID) cluster.Node {
 	l.t.Helper()
-	n, ok := l.state().node(id)
+	n, ok := l.state().Node(id)
 	if !ok {
 		l.t.Fatalf("node %s is no member", id)
 	}
@@ -224,7 +234,7 @@ func (l *lab) node(id cluster.NodeID) cluster.Node {
 func (l *lab) moving() []cluster.Assignment {
 	l.t.Helper()
 	var out []cluster.Assignment
-	for _, a := range l.state().assignments {
+	for _, a := range l.state().Assignments {
 		if a.Moving() {
 			out = append(out, a)
 		}
@@ -285,7 +295,7 @@ func (l *lab) open(a cluster.Assignment, move cluster.MoveID) {
 // settings changes the live settings.
 func (l *lab) settings(change func(s *cluster.Settings)) {
 	l.t.Helper()
-	s := l.state().settings
+	s := l.state().Settings
 	change(&s)
 	_, err := l.leader().UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{Settings: wire.SettingsToProto(s)})
 	if err != nil {

@@ -229,38 +229,15 @@ func TestSecondAgentWithOneID(t *testing.T) {
 	})
 }
 
-// TestI10ObservationNeverGoesBack: a record that was read before a newer one changes nothing.
-func TestI10ObservationNeverGoesBack(t *testing.T) {
-	now := time.Now()
-	s := &soft{leadership: newLeadership(1, now)}
-	n := cluster.Node{ID: "a", Incarnation: 5, Status: cluster.NodeAlive}
-	s.observe(n, now).verdict = true
-	older := n
-	older.Incarnation = 4
-	s.observe(older, now)
-	if e := s.observe(n, now); !e.verdict {
-		t.Fatal("an older record took the verdict back")
-	}
-	dead := n
-	dead.Status = cluster.NodeDead
-	s.observe(dead, now)
-	if e := s.observe(n, now); !e.dead {
-		t.Fatal("an older record raised the dead")
-	}
-}
-
 // TestRegistrationDuringARoundKeepsItsSession: the round's copy of the state is older than the node.
 func TestRegistrationDuringARoundKeepsItsSession(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
 		c := l.leader()
-		before := c.readWorld()
+		before := c.readFull()
 		l.join("b")
-		c.soft.Lock()
-		c.observeAll(before.nodes, time.Now())
-		e := c.soft.sessions["b"]
-		c.soft.Unlock()
-		if e == nil || !e.heard {
+		c.live.Sync(before.Nodes, time.Now())
+		if !c.live.Session("b").Reported() {
 			t.Fatal("the session of a node that registered meanwhile was forgotten")
 		}
 	})

@@ -16,7 +16,7 @@ import (
 
 func TestFirstLeaderRecordsTheMembers(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
-		got := l.state().controllers
+		got := l.state().Controllers
 		if len(got) != 3 || got[0].Name != "ctl-1" || got[2].RaftID != 3 || got[1].Learner {
 			t.Fatalf("recorded %+v", got)
 		}
@@ -24,10 +24,10 @@ func TestFirstLeaderRecordsTheMembers(t *testing.T) {
 		if err != nil || len(list.Controllers) != 3 || !list.Controllers[0].Leader || list.FailureTolerance != 1 {
 			t.Fatalf("listed %v %v", list, err)
 		}
-		before := l.state().revision
+		before := l.state().Revision
 		l.g.Lead(2)
 		l.pass(20 * time.Second)
-		if l.state().revision != before {
+		if l.state().Revision != before {
 			t.Fatal("recorded again")
 		}
 	})
@@ -56,7 +56,7 @@ func TestNewControllerIsALearnerUntilCaughtUp(t *testing.T) {
 		if m, _ := memberByName(l.g.Member(1).Status(), "ctl-4"); m.Role != consensus.Voter {
 			t.Fatal("not promoted once caught up")
 		}
-		if k, _ := recorded(l.state().controllers, 4); k.Learner {
+		if k, _ := recorded(l.state().Controllers, 4); k.Learner {
 			t.Fatal("its record still says learner")
 		}
 	})
@@ -76,7 +76,7 @@ func TestHalfDoneMembershipIsFinished(t *testing.T) {
 		if _, ok := memberByID(st, 4); !ok {
 			t.Error("the recorded learner was not added")
 		}
-		if _, ok := recorded(l.state().controllers, 3); ok {
+		if _, ok := recorded(l.state().Controllers, 3); ok {
 			t.Error("the removed voter is still recorded")
 		}
 	})

@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -117,85 +117,23 @@ func (c *Controller) observe(set func(name string, n int, label ...string)) (dra
 			set(name, n, label, value)
 		}
 	}
-	// What there is none of is a zero, and no absent series.
-	unserved := map[string]int{"owner_dead": 0, "unconfirmed": 0, "opening": 0, "problem": 0}
-	var w world
-	c.machine.Read(func(r fsm.Reader) {
-		w = summary(r)
-		dead, draining := map[cluster.NodeID]bool{}, map[cluster.NodeID]bool{}
-		for _, n := range w.nodes {
-			dead[n.ID], draining[n.ID] = n.Status == cluster.NodeDead, n.Draining
-		}
-		for a := range r.Assignments() {
-			if a.Moving() || draining[a.Owner] {
-				w.assignments = append(w.assignments, a)
-			}
-			switch {
-			case a.Unconfirmed:
-				unserved["unconfirmed"]++
-			case dead[a.Owner]:
-				unserved["owner_dead"]++
-			}
-		}
-	})
-	set("naradplane_revision", int(w.revision))
-	phases := map[string]int{}
-	for _, p := range []cluster.MovePhase{
-		cluster.PhasePending, cluster.PhaseCatchingUp, cluster.PhaseFrozen, cluster.PhaseFlipping,
-		cluster.PhaseOpening, cluster.PhaseWaiting, cluster.PhaseBlocked,
-	} {
-		phases[string(p)] = 0
-	}
-	blocked := map[string]int{}
-	for _, reason := range blockReasons {
-		blocked[reason] = 0
-	}
-	now := c.now()
-	c.soft.Lock()
-	defer c.soft.Unlock()
-	nodes, unreachable := map[string]int{"alive": 0, "dead": 0, "draining": 0}, 0
-	for _, n := range w.nodes {
-		status := n.Status.String()
-		if n.Draining {
-			for _, b := range c.blockersOf(w, n) {
-				blocked[b.Reason] += b.Count
-			}
-			if n.Status == cluster.NodeAlive {
-				status = "draining"
-			}
-		}
-		nodes[status]++
-		if n.Status != cluster.NodeAlive {
-			continue
-		}
-		unreachable += bit[c.lostAt(n) != ""]
-		if e := c.soft.sessions[n.ID]; e != nil {
-			unserved["problem"] += int(e.report.GetUnservedCount())
-			unserved["opening"] += int(e.report.GetOpeningCount())
-		}
-	}
-	for _, a := range w.assignments {
-		if a.Moving() {
-			p, _ := c.soft.progress(a)
-			phases[string(cmp.Or(p.Phase, cluster.PhasePending))]++
-		}
-	}
-	following := c.soft.following(w)
-	for _, f := range following[:min(len(following), maxFollowing)] {
+	state := c.readUnsettled()
+	g := report.Measure(c.snapshot(state))
+	set("naradplane_revision", int(state.Revision))
+	for _, f := range g.Followers[:min(len(g.Followers), maxFollowing)] {
 		set("naradplane_topic_behind_records", int(f.Behind), "topic", f.Topic)
 		set("naradplane_topic_missed_records", int(f.Missed), "topic", f.Topic)
 	}
-	all("naradplane_moves_in_flight", "phase", phases)
-	all("naradplane_nodes", "status", nodes)
-	all("naradplane_drain_blocked", "reason", blocked)
-	all("naradplane_partitions_unserved", "reason", unserved)
-	set("naradplane_nodes_unreachable", unreachable)
-	drain := c.soft.estimate(c.soft.workload(w, func(id cluster.NodeID) bool { n, _ := w.node(id); return n.Draining }), w, now)
-	set("naradplane_drain_left_bytes", int(drain.GetRemainingBytes()))
-	if drain.GetEta() == nil {
+	all("naradplane_moves_in_flight", "phase", g.MovesByPhase)
+	all("naradplane_nodes", "status", g.NodesByStatus)
+	all("naradplane_drain_blocked", "reason", g.DrainBlockers)
+	all("naradplane_partitions_unserved", "reason", g.Unserved)
+	set("naradplane_nodes_unreachable", g.Unreachable)
+	set("naradplane_drain_left_bytes", int(g.Drain.GetRemainingBytes()))
+	if g.Drain.GetEta() == nil {
 		return math.NaN(), true
 	}
-	return drain.GetEta().AsDuration().Seconds(), true
+	return g.Drain.GetEta().AsDuration().Seconds(), true
 }
 
 // applied counts a command that changed something.

@@ -5,13 +5,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -22,7 +21,7 @@ func (c *Controller) ListMoves(ctx context.Context, req *planev1.ListMovesReques
 	if err := c.Confirm(ctx); err != nil {
 		return nil, err
 	}
-	w := c.readMoving()
+	w := c.readUnsettled()
 	history, kept := []cluster.MoveRecord(nil), 0
 	c.machine.Read(func(r fsm.Reader) {
 		if req.GetHistory() {
@@ -31,48 +30,15 @@ func (c *Controller) ListMoves(ctx context.Context, req *planev1.ListMovesReques
 			_, kept = r.NewestMoves(1)
 		}
 	})
-	res := &planev1.ListMovesResponse{Revision: uint64(w.revision), HistoryKept: uint32(kept), HistoryKeptLimit: fsm.EndedLimit}
+	res := report.Moves(c.snapshot(w))
+	res.HistoryKept = uint32(kept)
+	res.HistoryKeptLimit = fsm.EndedLimit
 	for _, m := range history {
 		out := wire.MoveRecordToProto(m)
-		out.Partition = w.partition(m.Partition)
+		out.Partition = w.Partition(m.Partition)
 		res.History = append(res.History, out)
 	}
-	c.soft.Lock()
-	defer c.soft.Unlock()
-	res.Estimate = c.soft.estimate(c.soft.workload(w, nil), w, c.now())
-	res.Blocked = w.blockedToProto(c.soft.blocked)
-	for _, a := range w.assignments {
-		if !a.Moving() {
-			continue
-		}
-		m := c.soft.moveToProto(a, w.topics[a.Partition.Topic].Name)
-		if p, _ := c.soft.progress(a); p.BytesPerSecond > 0 && p.Total > p.Done {
-			m.Eta = durationpb.New(time.Duration(float64(p.Total-p.Done) / float64(p.BytesPerSecond) * float64(time.Second)))
-		}
-		res.Moves = append(res.Moves, m)
-	}
 	return res, nil
-}
-
-// moveToProto is a move in flight, with what its destination has reported. The caller holds the lock.
-func (s *soft) moveToProto(a cluster.Assignment, topic string) *planev1.Move {
-	out := &planev1.Move{Assignment: assignmentToProto(a, topic)}
-	if p, ok := s.progress(a); ok {
-		out.Progress = progressToProto(p, topic)
-	}
-	return out
-}
-
-func assignmentToProto(a cluster.Assignment, topic string) *planev1.Assignment {
-	out := wire.AssignmentToProto(a)
-	out.Partition.Topic = topic
-	return out
-}
-
-func progressToProto(p cluster.MoveProgress, topic string) *planev1.MoveProgress {
-	out := wire.MoveProgressToProto(p)
-	out.Partition.Topic = topic
-	return out
 }
 
 // StartMove sets the target of one partition by hand.
@@ -95,7 +61,7 @@ func (c *Controller) StartMove(ctx context.Context, req *planev1.StartMoveReques
 	if err != nil {
 		return nil, err
 	}
-	return &planev1.StartMoveResponse{Revision: uint64(r.Revision), Assignment: assignmentToProto(*r.Assignment, req.GetTopic())}, nil
+	return &planev1.StartMoveResponse{Revision: uint64(r.Revision), Assignment: report.Assignment(*r.Assignment, req.GetTopic())}, nil
 }
 
 // madeAt returns a partition's assignment as a revision made it, for a request that was remembered: the present one may be another's.

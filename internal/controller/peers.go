@@ -48,19 +48,14 @@ func (c *Controller) Problems() []string {
 	return nil
 }
 
-// judgePeers names the controllers' problems, this one's included.
-func (c *Controller) judgePeers(ctx context.Context, j *judge) {
+// controllerProblems collects the problems of all controllers, including this one.
+func (c *Controller) controllerProblems(ctx context.Context) map[consensus.ID][]string {
 	st := c.backend.Status()
-	peers := c.askPeers(ctx, st)
-	for _, m := range st.Members {
-		problems := peers[m.ID].GetProblems()
-		if m.ID == st.Self {
-			problems = c.Problems()
-		}
-		for _, p := range problems {
-			j.add(degraded, "", "controller %s: %s", m.Name, p)
-		}
+	out := map[consensus.ID][]string{st.Self: c.Problems()}
+	for id, peer := range c.askPeers(ctx, st) {
+		out[id] = peer.GetProblems()
 	}
+	return out
 }
 
 // StandBack hands leadership over while this controller's disk is full, to one that has room. Call it now and then. Without such a

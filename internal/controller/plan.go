@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/planner"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -29,23 +30,21 @@ func (c *Controller) Round(ctx context.Context) (time.Duration, error) {
 		return c.cfg.SlowTick, err
 	}
 	defer done()
-	c.soft.listen(c.now(), c.cfg.LeaseTTL)
+	c.live.RoundStarted(c.now())
 	next, err := c.confirmed(ctx)
-	c.soft.expect(c.now().Add(next))
+	c.live.ExpectRound(c.now().Add(next))
 	return next, err
 }
 
 // confirmed is a round of a leader that is confirmed.
 func (c *Controller) confirmed(ctx context.Context) (time.Duration, error) {
-	var w world
+	var w snapshot.State
 	c.machine.Read(func(r fsm.Reader) {
-		w = world{revision: r.Revision(), nodes: r.Nodes(), settings: r.Settings(), controllers: r.Controllers()}
+		w = snapshot.State{Revision: r.Revision(), Nodes: r.Nodes(), Settings: r.Settings(), Controllers: r.Controllers()}
 	})
 	now := c.now()
-	c.soft.Lock()
-	c.observeAll(w.nodes, now)
-	c.soft.Unlock()
-	if err := c.verdicts(ctx, w, now); err != nil {
+	c.live.Sync(w.Nodes, now)
+	if err := c.expireNodes(ctx, w, now); err != nil {
 		return c.cfg.SlowTick, err
 	}
 	if err := c.noteOlderCopies(ctx); err != nil {
@@ -58,12 +57,12 @@ func (c *Controller) confirmed(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return c.cfg.SlowTick, err
 	}
-	if !c.holding(w, now) {
+	if !c.live.WarmingUp(w.Nodes, now) {
 		if err := c.plan(ctx, w, now); err != nil {
 			return c.cfg.SlowTick, err
 		}
 	}
-	if err := c.departures(ctx, w.nodes); err != nil {
+	if err := c.departures(ctx, w.Nodes); err != nil {
 		return c.cfg.SlowTick, err
 	}
 	next := c.due(w, now)
@@ -73,14 +72,14 @@ func (c *Controller) confirmed(ctx context.Context) (time.Duration, error) {
 	return next, nil
 }
 
-// verdicts declares dead who was silent for too long.
-func (c *Controller) verdicts(ctx context.Context, w world, now time.Time) error {
+// expireNodes declares nodes dead that have missed their heartbeat deadline.
+func (c *Controller) expireNodes(ctx context.Context, w snapshot.State, now time.Time) error {
 	var failed error
-	for _, v := range c.silent(w.nodes, now) {
+	for _, v := range c.live.Expire(w.Nodes, now) {
 		r, err := c.Propose(ctx, fsm.Command(v))
 		switch reason := cluster.ReasonOf(err); {
 		case reason == cluster.ReasonNoLeader || reason == cluster.ReasonLimit:
-			c.acquit(v) // definitely never applied
+			c.live.CancelExpiry(v) // definitely never applied
 			failed = err
 		case err != nil:
 			failed = err // invariant I10: it may be applied yet; the flag stays
@@ -96,78 +95,36 @@ func (c *Controller) verdicts(ctx context.Context, w world, now time.Time) error
 	return failed
 }
 
-// holding says whether a new leader still waits for the nodes to report. Planning before would see
-// nodes without disks and partitions without sizes. It ends when all have reported, at the latest
-// after a lease.
-func (c *Controller) holding(w world, now time.Time) bool {
-	s := &c.soft
-	s.Lock()
-	defer s.Unlock()
-	if !s.held {
-		return false
+// due returns the time until the next deadline that requires a round.
+func (c *Controller) due(w snapshot.State, now time.Time) time.Duration {
+	deadlines := append(c.live.Deadlines(w.Nodes, w.Settings.RebalanceDelay), c.plans.backoffUntil())
+	if c.plans.result().Cooling > 0 && len(c.board.cools) > 0 {
+		deadlines = append(deadlines, c.board.cools[0].until)
 	}
-	held, _ := c.undialled(w.nodes)
-	for _, n := range w.nodes {
-		e := s.of(n.ID)
-		if n.Status == cluster.NodeAlive && (!e.heard || !e.sizes) {
-			held = true
-		}
-	}
-	s.held = held && now.Sub(s.since) < c.cfg.LeaseTTL
-	return s.held
-}
-
-// due is when time alone gives a reason for a round.
-func (c *Controller) due(w world, now time.Time) time.Duration {
-	s := &c.soft
-	s.Lock()
-	defer s.Unlock()
 	next := c.cfg.SlowTick
-	at := func(t time.Time) {
-		if d := t.Sub(now); d > 0 {
-			next = min(next, d)
+	for _, t := range deadlines {
+		if t.After(now) {
+			next = min(next, t.Sub(now))
 		}
-	}
-	at(s.retry)
-	if s.held {
-		at(s.since.Add(c.cfg.LeaseTTL))
-	}
-	for _, n := range w.nodes {
-		e := s.sessions[n.ID]
-		if e == nil || n.Status != cluster.NodeAlive {
-			continue
-		}
-		at(s.silentSince(e).Add(c.cfg.DeadAfter))
-		at(e.last.Add(c.cfg.LeaseTTL))
-		if !e.since.IsZero() {
-			at(e.since.Add(settleAfter(n, w.settings.RebalanceDelay)))
-		}
-	}
-	if s.cooling > 0 && len(c.board.cools) > 0 {
-		at(c.board.cools[0].until)
 	}
 	return next
 }
 
 // plan plans and proposes. It does not wait for the answers: a slot that gets free meanwhile is filled by the next
 // round, for which what is proposed counts as done.
-func (c *Controller) plan(ctx context.Context, w world, now time.Time) error {
+func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) error {
 	if err := c.follow(w, now); err != nil {
 		return err
 	}
-	s := &c.soft
-	lim := planner.LimitsOf(w.settings)
-	s.Lock()
-	defer s.Unlock()
-	if s.retry.After(now) {
+	if c.plans.backoffUntil().After(now) {
 		return nil
 	}
-	lim.HoldRebalancing = c.tooManyAway(w, now)
-	p := c.board.planner.Plan(lim)
+	unavailable := c.unavailableNodes(w, now)
+	p := c.board.planner.Plan(limitsFor(w, unavailable))
 	// Partitions that wait for their confirmation after a restore have no owner in the view; the status tells of them.
 	p.Blocked = slices.DeleteFunc(p.Blocked, func(b planner.Blocked) bool { return b.Owner == "" })
-	s.blocked, s.waiting, s.waitingBytes, s.onHold, s.cooling = p.Blocked, p.Waiting, p.WaitingBytes, p.OnHold, p.Cooling
-	moves := p.Moves[:min(len(p.Moves), max(0, maxProposals-len(s.proposed)))]
+	c.plans.setResult(snapshot.Plan{Result: p, Unavailable: unavailable})
+	moves := p.Moves[:min(len(p.Moves), c.plans.freeSlots())]
 	if len(moves) == 0 || c.full() != nil {
 		return nil
 	}
@@ -175,8 +132,7 @@ func (c *Controller) plan(ctx context.Context, w world, now time.Time) error {
 		return err
 	}
 	for i := range moves {
-		s.proposed[moves[i].Partition] = &moves[i]
-		s.dirty[moves[i].Partition] = struct{}{}
+		c.plans.beginProposal(&moves[i])
 		c.start(ctx, func(ctx context.Context) { c.proposeMove(ctx, &moves[i]) })
 	}
 	return nil
@@ -194,17 +150,7 @@ func (c *Controller) start(ctx context.Context, propose func(context.Context)) {
 // proposeMove proposes one planned move. Each stands alone: one that fails or is refused holds up no other.
 func (c *Controller) proposeMove(ctx context.Context, m *planner.Move) {
 	err := c.setTarget(ctx, m)
-	s := &c.soft
-	s.Lock()
-	if s.proposed[m.Partition] == m {
-		// Invariant I8: whatever became of it, the next round takes the partition over as the state has it.
-		delete(s.proposed, m.Partition)
-		s.dirty[m.Partition] = struct{}{}
-	}
-	if err != nil {
-		s.retry = c.now().Add(retryAfter)
-	}
-	s.Unlock()
+	c.plans.endProposal(m, err, c.now())
 	switch {
 	case err == nil || ctx.Err() != nil:
 	case cluster.ReasonOf(err) == cluster.ReasonNoLeader:
@@ -269,28 +215,21 @@ func event(point string, p cluster.PartitionID, move cluster.MoveID) faults.Even
 	return faults.Event{Point: point, TopicID: uint64(p.Topic), Index: p.Index, MoveID: uint64(move)}
 }
 
-// tooManyAway says whether so many nodes are dead or silent that nothing moves for balance: what looks like many dead
-// nodes is often a network, and ends soon. The caller holds the soft state's lock.
-func (c *Controller) tooManyAway(w world, now time.Time) bool {
-	s := &c.soft
-	s.away = 0
-	for _, n := range w.nodes {
-		if n.Status != cluster.NodeAlive || s.silent(s.of(n.ID), now, c.cfg.LeaseTTL) {
-			s.away++
+// unavailableNodes counts the nodes that are dead or silent.
+func (c *Controller) unavailableNodes(w snapshot.State, now time.Time) (count int) {
+	live := c.live.Snapshot(w.Nodes, nil, now)
+	for _, n := range w.Nodes {
+		if n.Status != cluster.NodeAlive || live.Silent(n.ID) {
+			count++
 		}
 	}
-	return s.away*100 > int(w.settings.MaxAwayPercent)*len(w.nodes)
+	return count
 }
 
-// judgeHold says what is kept from moving for balance, and why. The caller holds the soft state's lock.
-func (s *soft) judgeHold(j *judge, w world) {
-	if s.onHold > 0 {
-		j.add(degraded, "naradctl-plane cluster members",
-			"rebalancing holds: %d of %d nodes are dead or silent (max_away_percent=%d); %d moves wait, drains go on",
-			s.away, len(w.nodes), w.settings.MaxAwayPercent, s.onHold)
-	}
-	if s.cooling > 0 {
-		j.add(fine, "", "%d partitions that should move for balance moved a moment ago and rest (move_cooldown=%s)",
-			s.cooling, w.settings.MoveCooldown)
-	}
+// limitsFor returns the planner's limits. Rebalancing is suspended while many nodes are unavailable, because that is
+// usually a short network failure.
+func limitsFor(w snapshot.State, unavailable int) planner.Limits {
+	limits := planner.LimitsOf(w.Settings)
+	limits.HoldRebalancing = unavailable*100 > int(w.Settings.MaxAwayPercent)*len(w.Nodes)
+	return limits
 }

@@ -83,7 +83,7 @@ func TestDeadTargetIsRetargeted(t *testing.T) {
 		}
 		l.agent("b", func(a *agent) { a.silent = true })
 		l.pass(40 * time.Second)
-		for _, a := range l.state().assignments {
+		for _, a := range l.state().Assignments {
 			old, ok := before[a.Partition]
 			if a.Target == "b" {
 				t.Fatalf("%v still moves to a dead node", a.Partition)
@@ -102,11 +102,11 @@ func TestFreshLeaderWaitsForItsBarrier(t *testing.T) {
 		l.g.Lag(2)
 		l.topic("t", 6)
 		l.join("b", "c")
-		var before cluster.Revision = l.state().revision
+		var before cluster.Revision = l.state().Revision
 		l.g.Lead(2)
 		l.refused(cluster.ReasonNoLeader)(l.ctls[1].CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "u", Partitions: 3}))
 		l.pass(20 * time.Second)
-		if now := l.ctls[0].readWorld().revision; now != before {
+		if now := l.ctls[0].readFull().Revision; now != before {
 			t.Fatalf("a leader that is behind proposed %d revisions", now-before)
 		}
 		l.g.Catch(2)
@@ -142,7 +142,7 @@ func TestNewTopicsAvoidDrainingDeadAndFullNodes(t *testing.T) {
 		l.pass(40 * time.Second)
 		l.g.OK(l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "draining"}))
 		topic := l.topic("t", 20)
-		for _, a := range l.state().assignments {
+		for _, a := range l.state().Assignments {
 			if a.Partition.Topic == topic.ID && a.Owner != "good-1" && a.Owner != "good-2" {
 				t.Fatalf("%v was placed on %s", a.Partition, a.Owner)
 			}
@@ -228,7 +228,7 @@ func TestManualMoves(t *testing.T) {
 		l.refused(cluster.ReasonNotFound)(ctl.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", Index: 2, To: "a"}))
 		l.refused(cluster.ReasonNotFound)(ctl.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "nobody"}))
 		l.refused(cluster.ReasonNotFound)(ctl.CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: "t"}))
-		a := l.state().assignments[0]
+		a := l.state().Assignments[0]
 		to := map[cluster.NodeID]cluster.NodeID{"a": "b", "b": "a"}[a.Owner]
 		r, err := ctl.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: string(to)})
 		must(t, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -29,7 +30,7 @@ func (c *Controller) notConfirmed(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case st.Leader == 0 || st.Keeper != "" && len(st.Trouble) > 0:
-		return noLeader("no leader%s", Unheard(st))
+		return noLeader("no leader%s", report.NoLeaderDetail(st))
 	case errors.Is(err, consensus.ErrNotLeader):
 		return noLeader("controller %s does not lead", c.cfg.Name)
 	}
@@ -121,7 +122,11 @@ func (c *Controller) Confirm(ctx context.Context, wrong ...error) error {
 	if err != nil {
 		return c.notConfirmed(ctx, err)
 	}
-	c.adopt(term)
+	c.plans.beginTerm(term)
+	if c.live.BeginTerm(term, c.now()) {
+		c.dialSoon()
+		c.wake()
+	}
 	return nil
 }
 

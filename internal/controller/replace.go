@@ -38,10 +38,8 @@ func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplaceP
 		to, known = r.Node(by)
 		res.EarlierOwners = earlierOwners(r)[a.Partition]
 	})
-	c.soft.Lock()
-	res.Bytes = uint64(c.soft.sizes[a.Partition])
-	silence := time.Since(c.soft.of(a.Owner).last)
-	c.soft.Unlock()
+	res.Bytes = uint64(c.live.Load(a).Bytes)
+	silence := time.Since(c.live.Session(a.Owner).LastSeen)
 	switch {
 	case t.Store == "":
 		return nil, cluster.Invalid("topic", "%s is kept by the log: \"cluster move force-promote\" promotes a copy of it, and \"cluster members forget\" begins it anew", name)
@@ -99,9 +97,4 @@ func sizeOrUnknown(b uint64) string {
 		return "of unknown size"
 	}
 	return humanize.IBytes(b)
-}
-
-// replaceCommand puts a backup in the place of a lost partition.
-func replaceCommand(partition string) string {
-	return "naradctl-plane store replace " + partition + " --node NODE --dir DIRECTORY"
 }

@@ -3,82 +3,14 @@ package controller
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 
-	"github.com/dustin/go-humanize/english"
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
-	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// heard keeps the high watermark that an owner reports. The caller holds the lock.
-func (s *soft) heard(id cluster.NodeID, p cluster.PartitionID, r reached, owner bool) {
-	switch {
-	case !owner:
-		delete(s.reached[id], p)
-	case r.hwm > 0:
-		if s.reached[id] == nil {
-			s.reached[id] = map[cluster.PartitionID]reached{}
-		}
-		s.reached[id][p] = r
-	}
-}
-
-// keepReached forgets what nodes have reported of partitions that they own no more. The caller holds the lock.
-func (s *soft) keepReached(r fsm.Reader) {
-	for id, of := range s.reached {
-		maps.DeleteFunc(of, func(p cluster.PartitionID, was reached) bool {
-			a, ok := r.Assignment(p)
-			return !ok || a.Owner != id || a.OwnerEpoch != was.epoch
-		})
-	}
-}
-
-// Reached returns the high watermarks that a node itself has reported to this controller, of what it has owned ever since. A node that comes
-// back with less on its disk learns from them that the disk is an older one.
-func (c *Controller) Reached(id cluster.NodeID) []cluster.PartitionOffset {
-	var out []cluster.PartitionOffset
-	c.soft.Lock()
-	defer c.soft.Unlock()
-	c.machine.Read(func(r fsm.Reader) {
-		for p, was := range c.soft.reached[id] {
-			if a, ok := r.Assignment(p); ok && a.Owner == id && a.OwnerEpoch == was.epoch {
-				out = append(out, cluster.PartitionOffset{Partition: p, Offset: was.hwm})
-			}
-		}
-	})
-	slices.SortFunc(out, func(a, b cluster.PartitionOffset) int { return a.Partition.Compare(b.Partition) })
-	return out
-}
-
-// judgeSetBack says what a node has lost with its disk's last days.
-func judgeSetBack(j *judge, w world, n cluster.Node, r *planev1.HeartbeatRequest) {
-	if r.GetSetBack() == nil {
-		return
-	}
-	j.add(degraded, "naradctl-plane cluster events --node "+string(n.ID),
-		"node %s runs on an older copy of its data directory: %s; bring the newer disk back if there is one, else start its agent again to end this notice",
-		n.ID, describeSetBack(r.GetSetBack(), w.name))
-}
-
-// describeSetBack says in a phrase what is missing.
-func describeSetBack(b *planev1.SetBack, name func(cluster.PartitionID) string) string {
-	all := partitions(int(b.GetPartitions()))
-	if b.GetRecords() == 0 {
-		return fmt.Sprintf("what is missing of its %s is not known", all)
-	}
-	var parts []string
-	for _, m := range b.GetMissing() {
-		parts = append(parts, fmt.Sprintf("%s: %d", name(wire.PartitionFromProto(m.GetPartition())), m.GetOffset()))
-	}
-	return fmt.Sprintf("%s or more of %s missing (%s)", english.Plural(int(b.GetRecords()), "record", ""), all, strings.Join(parts, ", "))
-}
 
 // noteOlderCopies writes an event of each node and controller that was started on an older copy of its data directory.
 func (c *Controller) noteOlderCopies(ctx context.Context) error {
@@ -96,9 +28,8 @@ func (c *Controller) noteOlderCopies(ctx context.Context) error {
 // olderCopies returns the events that are missing.
 func (c *Controller) olderCopies() []*storagev1.Command {
 	var out []*storagev1.Command
+	rollbacks := c.live.Rollbacks()
 	members := c.backend.Status().Members // before the state is held: a backend may wait for it
-	c.soft.Lock()
-	defer c.soft.Unlock()
 	c.machine.Read(func(r fsm.Reader) {
 		add := func(subject, reason, result string, nodes ...string) {
 			// An earlier leader may have written it.
@@ -110,10 +41,9 @@ func (c *Controller) olderCopies() []*storagev1.Command {
 				}))
 			}
 		}
-		for id, e := range c.soft.sessions {
-			if e.found {
-				add(string(id), fmt.Sprintf("start with incarnation %d", e.incarnation), describeSetBack(e.report.GetSetBack(), r.PartitionName), string(id))
-			}
+		for _, req := range rollbacks {
+			loss := report.RollbackLoss(req.GetSetBack(), r.PartitionName)
+			add(req.GetNodeId(), fmt.Sprintf("start with incarnation %d", req.GetIncarnation()), loss, req.GetNodeId())
 		}
 		for _, m := range members {
 			if m.Outdated {

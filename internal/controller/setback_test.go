@@ -25,7 +25,7 @@ func TestReachedOutlivesALeadership(t *testing.T) {
 			l.g.Lead(id)
 			l.pass(time.Second)
 		}
-		if r := l.leader().Reached("a"); len(r) != 1 || r[0].Offset != 42 {
+		if r := l.leader().live.Watermarks("a"); len(r) != 1 || r[0].Offset != 42 {
 			t.Errorf("it knows %v", r)
 		}
 	})

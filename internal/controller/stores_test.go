@@ -26,7 +26,7 @@ func TestPartitionsStayWithinTheirStore(t *testing.T) {
 		at := func(want map[cluster.NodeID]int) {
 			t.Helper()
 			got := map[cluster.NodeID]int{}
-			for _, a := range l.state().assignments {
+			for _, a := range l.state().Assignments {
 				if uint64(a.Partition.Topic) == made.Topic.TopicId {
 					got[a.Owner]++
 				}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -97,7 +99,7 @@ func checkTopic(req *planev1.CreateTopicRequest) error {
 func (c *Controller) place(ctx context.Context, topic *planev1.CreateTopicRequest) ([]string, error) {
 	w, now := c.readSummary(), c.now()
 	var parentID cluster.TopicID
-	for _, t := range w.topics {
+	for _, t := range w.Topics {
 		if t.Name == topic.GetParent() {
 			parentID = t.ID
 		}
@@ -112,15 +114,13 @@ func (c *Controller) place(ctx context.Context, topic *planev1.CreateTopicReques
 			return nil, err
 		}
 	}
-	c.awaitDials(ctx, w.nodes)
-	c.soft.Lock()
-	c.observeAll(w.nodes, now)
-	c.soft.Unlock()
+	c.awaitDials(ctx, w.Nodes)
+	c.live.Sync(w.Nodes, now)
 	if err := c.follow(w, now); err != nil {
 		return nil, err
 	}
-	ids, err := c.board.planner.Place(planner.LimitsOf(w.settings), planner.Request{
-		Count: int(topic.GetPartitions()), Parent: parentID, Store: storesOf(w.nodes).commonKind(storeName(topic.GetStore())), OnSettling: true,
+	ids, err := c.board.planner.Place(planner.LimitsOf(w.Settings), planner.Request{
+		Count: int(topic.GetPartitions()), Parent: parentID, Store: storesOf(w.Nodes).commonKind(storeName(topic.GetStore())), OnSettling: true,
 	})
 	return cluster.Names[string](ids), err
 }
@@ -154,24 +154,22 @@ func (c *Controller) DescribeTopic(ctx context.Context, req *planev1.DescribeTop
 		return nil, err
 	}
 	res := &planev1.DescribeTopicResponse{}
-	var w world
+	var w snapshot.State
 	c.machine.Read(func(r fsm.Reader) {
-		w, res.Revision = summary(r), uint64(r.Revision())
+		w, res.Revision = snapshot.Summary(r), uint64(r.Revision())
 		t, ok := r.TopicByName(req.GetName())
 		if !ok {
 			return
 		}
 		res.Topic = topicToProto(r, t)
 		for _, a := range r.TopicAssignments(t.ID) {
-			res.Assignments = append(res.Assignments, assignmentToProto(a, t.Name))
+			res.Assignments = append(res.Assignments, report.Assignment(a, t.Name))
 		}
 	})
 	if res.Topic == nil {
 		return nil, cluster.NoTopic(req.GetName())
 	}
-	c.soft.Lock()
-	defer c.soft.Unlock()
-	for _, f := range c.soft.following(w) {
+	for _, f := range report.Followers(c.snapshot(w)) {
 		switch req.GetName() {
 		case f.Topic:
 			res.Following = f.Following

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -37,7 +38,7 @@ func (c *Controller) programs(ctx context.Context) (out []*planev1.ControllerVer
 	for _, m := range st.Members {
 		add(m.Name, m.Address)
 	}
-	for _, k := range c.readSummary().controllers {
+	for _, k := range c.readSummary().Controllers {
 		add(string(k.Name), k.Address)
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -121,9 +122,9 @@ func (c *Controller) FinishUpgrade(ctx context.Context, _ *planev1.FinishUpgrade
 }
 
 // begin gives a cluster without nodes the newest level: there is nothing yet that an older version could take back.
-func (c *Controller) begin(ctx context.Context, w world) error {
+func (c *Controller) begin(ctx context.Context, w snapshot.State) error {
 	away := func(m consensus.MemberStatus) bool { return !m.Active && m.ID != c.backend.Status().Self }
-	if len(w.nodes) > 0 || c.Level() >= fsm.NewestLevel || slices.ContainsFunc(c.backend.Status().Members, away) {
+	if len(w.Nodes) > 0 || c.Level() >= fsm.NewestLevel || slices.ContainsFunc(c.backend.Status().Members, away) {
 		return nil
 	}
 	err := c.raise(ctx, fsm.NewestLevel)

@@ -55,7 +55,7 @@ func TestNewCommandsWaitForAllControllers(t *testing.T) {
 		away.Store(true)
 		refused("ctl-3 does not answer")
 		away.Store(false)
-		if r, err := c.Propose(l.ctx, note); err != nil || !r.Changed || c.Level() != fsm.NewestLevel {
+		if r, err := c.Propose(l.ctx, note); err != nil || !r.Changed || c.Level() != fsm.LevelOf(note) {
 			t.Errorf("all know it: %+v, %v, level %d", r, err, c.Level())
 		}
 		var kinds []cluster.EventKind

@@ -1,41 +1,13 @@
 package controller
 
 import (
-	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/planner"
-	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// world is one consistent copy of what a round decides on.
-type world struct {
-	revision cluster.Revision
-	nodes    []cluster.Node // by id
-	// assignments are those that were asked for, by partition; partitions counts all.
-	assignments []cluster.Assignment
-	partitions  int
-	topics      map[cluster.TopicID]cluster.Topic
-	settings    cluster.Settings
-	controllers []cluster.Controller
-	holds       map[cluster.NodeID]holding
-	past        past
-}
-
-// holding is what one node has.
-type holding struct {
-	owned int
-	// services counts its partitions of stores beside the log, service is the first one.
-	services int
-	service  cluster.PartitionID
-	// unsalvaged and unopened count copies that were taken over from it.
-	unsalvaged, unopened int
-	// removal is what the state machine would refuse the removal of a draining node for.
-	removal []cluster.Blocker
-}
 
 func (c *Controller) revision() uint64 { return uint64(fsm.Get(c.machine, fsm.Reader.Revision)) }
 
@@ -45,144 +17,82 @@ func (c *Controller) node(id cluster.NodeID) (n cluster.Node, ok bool) {
 	return n, ok
 }
 
-// readWorld copies all assignments, for a plan.
-func (c *Controller) readWorld() world {
-	return c.readSome(nil)
-}
+func (c *Controller) readSummary() snapshot.State   { return fsm.Get(c.machine, snapshot.Summary) }
+func (c *Controller) readUnsettled() snapshot.State { return fsm.Get(c.machine, snapshot.Unsettled) }
+func (c *Controller) readFull() snapshot.State      { return fsm.Get(c.machine, snapshot.Full) }
 
-// readMoving is readWorld with the assignments alone that move or wait since a restore: all of a cluster with a million partitions
-// are 200 MB.
-func (c *Controller) readMoving() world {
-	return c.readSome(func(a cluster.Assignment) bool { return a.Moving() || a.Unconfirmed })
-}
-
-// readSome copies the assignments that are wanted; nil wants all.
-func (c *Controller) readSome(wanted func(cluster.Assignment) bool) world {
-	var w world
-	c.machine.Read(func(r fsm.Reader) {
-		w = summary(r)
-		if wanted == nil {
-			w.assignments = make([]cluster.Assignment, 0, w.partitions)
-		}
-		for a := range r.Assignments() {
-			if wanted == nil || wanted(a) {
-				w.assignments = append(w.assignments, a)
-			}
-		}
-	})
-	return w
-}
-
-func summary(r fsm.Reader) world {
-	ended, _ := r.NewestMoves(recentMoves)
-	w := world{
-		revision: r.Revision(), nodes: r.Nodes(), settings: r.Settings(), controllers: r.Controllers(), past: judgePast(ended),
-		topics: map[cluster.TopicID]cluster.Topic{}, holds: map[cluster.NodeID]holding{},
+// snapshot combines a copy of the replicated state with what only the leader knows.
+func (c *Controller) snapshot(state snapshot.State) *snapshot.Cluster {
+	return &snapshot.Cluster{
+		State:     state,
+		Self:      c.cfg.Name,
+		Consensus: c.backend.Status(),
+		Live:      c.live.Snapshot(state.Nodes, state.Assignments, c.now()),
+		Plan:      c.plans.result(),
 	}
-	for _, t := range r.Topics() {
-		w.topics[t.ID] = t
-		w.partitions += int(t.Partitions)
-		if t.Store == "" {
-			continue
-		}
-		for _, a := range r.TopicAssignments(t.ID) {
-			h := w.holds[a.Owner]
-			if h.services == 0 {
-				h.service = a.Partition
-			}
-			h.services++
-			w.holds[a.Owner] = h
-		}
-	}
-	for _, n := range w.nodes {
-		h := w.holds[n.ID]
-		h.owned = r.Owned(n.ID)
-		h.unsalvaged, h.unopened = r.Held(n.ID)
-		if n.Draining {
-			h.removal = r.RemovalBlockers(n.ID)
-		}
-		w.holds[n.ID] = h
-	}
-	return w
 }
 
-// name is a partition's name for people.
-func (w world) name(p cluster.PartitionID) string {
-	if t, ok := w.topics[p.Topic]; ok {
-		return cluster.FormatPartition(t.Name, p.Index)
-	}
-	return p.String()
-}
-
-// partition names a partition in messages for people.
-func (w world) partition(p cluster.PartitionID) *planev1.Partition {
-	return wire.PartitionWithTopic(p, w.topics[p.Topic].Name)
-}
-
-// assignment finds a partition.
-func (w world) assignment(p cluster.PartitionID) (cluster.Assignment, bool) {
-	i, ok := slices.BinarySearchFunc(w.assignments, p, func(a cluster.Assignment, p cluster.PartitionID) int {
-		return a.Partition.Compare(p)
-	})
-	if !ok {
-		return cluster.Assignment{}, false
-	}
-	return w.assignments[i], true
-}
-
-func (w world) node(id cluster.NodeID) (cluster.Node, bool) {
-	return find(w.nodes, func(n cluster.Node) bool { return n.ID == id })
-}
-
-// readSummary is readWorld without the assignments.
-func (c *Controller) readSummary() world { return fsm.Get(c.machine, summary) }
-
-// view is what the planner sees, for a plan that is not carried out. With placing, nodes that joined a moment ago
-// receive as well: a new topic moves nothing.
-func (c *Controller) view(w world, now time.Time, placing bool) planner.View {
-	s := &c.soft
-	s.Lock()
-	defer s.Unlock()
-	c.observeAll(w.nodes, now)
-	s.gather(w.nodes, now, c.cfg.LeaseTTL)
-	stores := storesOf(w.nodes)
+// view builds the planner's input for a simulation. With placing, nodes that have just joined are eligible too,
+// because placing a new partition moves no data.
+func (c *Controller) view(w snapshot.State, now time.Time, placing bool) planner.View {
+	c.live.Sync(w.Nodes, now)
+	stores := storesOf(w.Nodes)
 	v := planner.View{
 		Keepers:    stores.keepers(),
-		Nodes:      make([]planner.Node, 0, len(w.nodes)),
-		Partitions: make([]planner.Partition, 0, len(w.assignments)),
+		Nodes:      c.plannerNodes(w, now),
+		Partitions: make([]planner.Partition, 0, len(w.Assignments)),
 	}
-	for _, n := range w.nodes {
-		p := c.planned(n, w.settings, now)
-		p.Settling = p.Settling && !placing
-		v.Nodes = append(v.Nodes, p)
+	if placing {
+		for i := range v.Nodes {
+			v.Nodes[i].Settling = false
+		}
 	}
-	for _, a := range w.assignments {
-		v.Partitions = append(v.Partitions, s.planned(a, w.topics[a.Partition.Topic], stores, w.settings.MoveCooldown, now))
+	for _, a := range w.Assignments {
+		p := c.plannerPartition(a, w.Topics[a.Partition.Topic], stores, w.Settings.MoveCooldown, now)
+		v.Partitions = append(v.Partitions, p)
 	}
 	return v
 }
 
-// planned is a partition as the planner sees it. The caller holds the lock.
-func (s *soft) planned(a cluster.Assignment, t cluster.Topic, stores storeTable, cooldown time.Duration, now time.Time) planner.Partition {
+// plannerNodes converts the nodes to the planner's input.
+func (c *Controller) plannerNodes(w snapshot.State, now time.Time) []planner.Node {
+	live := c.live.Snapshot(w.Nodes, nil, now)
+	out := make([]planner.Node, 0, len(w.Nodes))
+	for _, n := range w.Nodes {
+		s := live.Sessions[n.ID]
+		p := planner.Node{
+			ID: n.ID, Alive: n.Status == cluster.NodeAlive, Draining: n.Draining, Maintenance: n.Maintenance,
+			Zone: n.Zone, Weight: int(n.Weight),
+			DiskTotal: cluster.Bytes(s.Report.GetDiskTotalBytes()), DiskFree: s.DiskFree(),
+		}
+		if p.Alive {
+			p.Silent = live.Silent(n.ID)
+			p.Settling = now.Before(s.SettledAt(n, w.Settings.RebalanceDelay))
+			p.Unreachable = live.Unreachable(n)
+		}
+		out = append(out, p)
+	}
+	return out
+}
+
+// plannerPartition converts a partition to the planner's input.
+func (c *Controller) plannerPartition(
+	a cluster.Assignment, t cluster.Topic, stores storeTable, cooldown time.Duration, now time.Time,
+) planner.Partition {
+	load := c.live.Load(a)
 	p := planner.Partition{
-		ID: a.Partition, Owner: a.Owner, Target: a.Target, Epoch: a.Epoch, Parent: t.Parent, Store: stores.kind(t.Store, a.Owner), Bytes: s.sizes[a.Partition],
-		// A time in the future is not believed: some leader's clock was wrong.
+		ID: a.Partition, Owner: a.Owner, Target: a.Target, Epoch: a.Epoch,
+		Parent: t.Parent, Store: stores.kind(t.Store, a.Owner),
+		Bytes: max(load.Bytes, load.Total), Staged: load.Staged, Stuck: load.Stuck,
+		// A time in the future comes from a leader with a wrong clock and is ignored.
 		Cooling: coolUntil(a, cooldown).After(now) && !a.MovedAt.After(now),
 	}
 	if a.Unconfirmed {
-		p.Owner = "" // nobody's yet, since a restore: it stays where it is
+		p.Owner = "" // it must not move until its owner is confirmed after a restore
 	}
-	if a.Moving() {
-		if e := s.sessions[a.Target]; e != nil {
-			p.Stuck = e.stuck[a.Partition] == a.MoveID
-			m, _ := e.progress(a)
-			p.Staged, p.Bytes = m.Done, max(p.Bytes, m.Total)
-		}
-	}
-	// What was proposed and is not answered yet counts as done: it must not be planned once more. If it fails, the
-	// partition is taken over again as it is.
-	if q := s.proposed[a.Partition]; q != nil && q.Epoch == a.Epoch {
-		p.Target, p.Stuck, p.Staged = q.To, false, 0
+	// An unanswered proposal counts as applied, so that it is not planned twice.
+	if m := c.plans.proposal(a.Partition); m != nil && m.Epoch == a.Epoch {
+		p.Target, p.Stuck, p.Staged = m.To, false, 0
 	}
 	return p
 }

@@ -14,30 +14,30 @@ var wallCalls = []string{"UTC", "Local", "In", "Round", "Truncate", "Unix", "Uni
 // wallUses are the calls that show or store a time, or go by the records' own; none takes part in a lease, a freeze, a verdict
 // or a back-off. Those of other types have the same name by chance.
 var wallUses = map[string][]string{
-	"fsm/codec.go":                          {"UnixNano", "Unix", "UTC"}, // what records show
-	"internal/controller/api/health.go":     {"Round"},                   // of a duration
-	"internal/controller/contact.go":        {"UTC"},                     // a certificate's last day, as it is shown
-	"internal/controller/controller.go":     {"Round"},                   // of the leader
-	"internal/controller/propose.go":        {"UnixNano"},                // what records show
-	"internal/controller/api/events.go":     {"AsTime"},                  // what is asked for of what records show
-	"internal/controller/estimate.go":       {"Round"},                   // of a duration
-	"internal/controller/status.go":         {"Round"},                   // of a duration
-	"internal/rpc/wire/wire.go":             {"AsTime"},                  // what records show
-	"nodeagent/changed_linux.go":            {"Unix"},                    // how old a copy is, as it is shown
-	"nodeagent/dataplane/owned.go":          {"UnixMilli"},               // a record's time
-	"nodeagent/dataplane/produce.go":        {"UnixMilli"},               // a record's time
-	"nodeagent/dataplane/reset.go":          {"AsTime", "UnixMilli"},     // what records' times are compared with
-	"nodeagent/directory/manifest.go":       {"UnixNano"},                // what a file's own times are compared with
-	"nodeagent/directory/staging.go":        {"Truncate"},                // of a file
-	"nodeagent/partitionlog/files.go":       {"Truncate"},                // of a file
-	"nodeagent/partitionlog/retention.go":   {"UnixMilli"},               // retention goes by the records' times
-	"nodeagent/partitionlog/sweep.go":       {"Truncate"},                // of a file
-	"transfer/patch.go":                     {"Truncate"},                // of a staged file
-	"transfer/pull.go":                      {"Truncate"},                // of a staged file
-	"transfer/reconcile.go":                 {"Truncate"},                // of a staged file
-	"transfer/store/storetest/serve.go":     {"UnixMilli"},
-	"transfer/store/storetest/staging.go":   {"Truncate"},
-	"transfer/store/storetest/storetest.go": {"UnixMilli"},
+	"fsm/codec.go":                                     {"UnixNano", "Unix", "UTC"}, // what records show
+	"internal/controller/api/health.go":                {"Round"},                   // of a duration
+	"internal/controller/report/status_controllers.go": {"UTC"},                     // a certificate's last day, as it is shown
+	"internal/controller/controller.go":                {"Round"},                   // of the leader
+	"internal/controller/propose.go":                   {"UnixNano"},                // what records show
+	"internal/controller/api/events.go":                {"AsTime"},                  // what is asked for of what records show
+	"internal/controller/report/estimate.go":           {"Round"},                   // of a duration
+	"internal/controller/report/status_nodes.go":       {"Round"},                   // of a duration
+	"internal/rpc/wire/wire.go":                        {"AsTime"},                  // what records show
+	"nodeagent/changed_linux.go":                       {"Unix"},                    // how old a copy is, as it is shown
+	"nodeagent/dataplane/owned.go":                     {"UnixMilli"},               // a record's time
+	"nodeagent/dataplane/produce.go":                   {"UnixMilli"},               // a record's time
+	"nodeagent/dataplane/reset.go":                     {"AsTime", "UnixMilli"},     // what records' times are compared with
+	"nodeagent/directory/manifest.go":                  {"UnixNano"},                // what a file's own times are compared with
+	"nodeagent/directory/staging.go":                   {"Truncate"},                // of a file
+	"nodeagent/partitionlog/files.go":                  {"Truncate"},                // of a file
+	"nodeagent/partitionlog/retention.go":              {"UnixMilli"},               // retention goes by the records' times
+	"nodeagent/partitionlog/sweep.go":                  {"Truncate"},                // of a file
+	"transfer/patch.go":                                {"Truncate"},                // of a staged file
+	"transfer/pull.go":                                 {"Truncate"},                // of a staged file
+	"transfer/reconcile.go":                            {"Truncate"},                // of a staged file
+	"transfer/store/storetest/serve.go":                {"UnixMilli"},
+	"transfer/store/storetest/staging.go":              {"Truncate"},
+	"transfer/store/storetest/storetest.go":            {"UnixMilli"},
 }
 
 // TestC54NoDecisionByTheWallClock: where leases, freezes, verdicts and retries are timed, no time loses its monotonic reading,

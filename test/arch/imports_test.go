@@ -60,12 +60,20 @@ var allowed = map[string][]string{
 	"nodeagent": {"internal/health", "nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
 		"transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
 
+	// What the leader knows, and pure functions over it.
+	"internal/controller/liveness": {"internal/cluster", "internal/health", "internal/rpc/wire", "fsm", storagev1, planev1},
+	"internal/controller/snapshot": {"internal/cluster", "internal/controller/liveness", "internal/rpc/wire", "consensus", "fsm", "planner", planev1},
+	"internal/controller/drain":    {"internal/cluster", "internal/controller/snapshot", "consensus", "planner"},
+	"internal/controller/report": {"internal/cluster", "internal/controller/drain", "internal/controller/liveness", "internal/controller/snapshot",
+		"internal/health", "internal/rpc/wire", "consensus", "planner", planev1},
+
 	// Controllers.
-	"internal/rpc/wire":    {"internal/cluster", planev1},
-	"internal/controller":  {"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},
+	"internal/rpc/wire": {"internal/cluster", planev1},
+	"internal/controller": {"internal/controller/liveness", "internal/controller/snapshot", "internal/controller/drain", "internal/controller/report",
+		"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},
 	"internal/rpc/openapi": {planev1},
 	"internal/rpc/rest":    {"internal/cluster", "internal/rpc/frames", "internal/rpc/wire", planev1, nodev1, "proto/openapi"},
-	"internal/controller/api": {"internal/rpc/access", "internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "internal/controller", "fsm", "consensus",
+	"internal/controller/api": {"internal/controller/report", "internal/rpc/access", "internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "internal/controller", "fsm", "consensus",
 		"planner", storagev1, planev1, planeRPC},
 
 	// Who asks a cluster: it stands on the contract alone.

@@ -17,7 +17,8 @@ func pureFile(f goFile) bool {
 		return false
 	}
 	switch path.Dir(f.path) {
-	case "planner", "transfer/move", "transfer/handoff":
+	case "planner", "transfer/move", "transfer/handoff",
+		"internal/controller/snapshot", "internal/controller/drain", "internal/controller/report":
 		return true
 	case "fsm":
 		return slices.Contains([]string{"codec.go", "keys.go", "state.go", "topic.go", "move.go", "node.go", "member.go"}, path.Base(f.path))

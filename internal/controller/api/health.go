@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/fsm"
-	"github.com/naradctl/naradctl-plane/internal/controller"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -36,7 +36,7 @@ func (s *Server) notReady() []string {
 		reasons = append(reasons, reason)
 	default:
 		if st := s.deps.Backend.Status(); st.Leader == 0 {
-			reasons = append(reasons, "no leader is known"+controller.Unheard(st))
+			reasons = append(reasons, "no leader is known"+report.NoLeaderDetail(st))
 		}
 	}
 	return append(reasons, s.deps.Controller.Problems()...)

@@ -1,4 +1,4 @@
-package controller
+package report
 
 import (
 	"fmt"
@@ -12,17 +12,13 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/planner"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 const (
-	// rateWindow is the time constant with which a destination's rate follows what it does.
-	rateWindow = 10 * time.Second
-	// rateAge is how long a rate counts after the destination last copied.
-	rateAge = 30 * time.Second
-	// recentMoves is from how many ended moves the past is judged.
-	recentMoves = 100
 	// smallMove is the size below which a move's time is all overhead, and above which it tells a rate.
 	smallMove = 1 << 20
 	// assumedOverhead is what a move takes beside its copy, until one was measured.
@@ -60,8 +56,8 @@ func (l *workload) add(from, to cluster.NodeID, bytes cluster.Bytes) {
 	}
 }
 
-// past is what ended moves tell.
-type past struct {
+// history summarizes finished moves.
+type history struct {
 	// rate is what one destination copied, in bytes per second, all its moves together; zero when no move of size
 	// was measured. overhead is what a move takes beside its copy.
 	rate     float64
@@ -69,9 +65,9 @@ type past struct {
 	overhead time.Duration
 }
 
-// judgePast looks at ended moves, the oldest first.
-func judgePast(ended []cluster.MoveRecord) past {
-	p := past{overhead: assumedOverhead}
+// measureHistory derives a copy rate and a per-move overhead from finished moves.
+func measureHistory(ended []cluster.MoveRecord) history {
+	p := history{overhead: assumedOverhead}
 	type span struct{ from, to time.Time }
 	spans := map[cluster.NodeID][]span{}
 	var bytes cluster.Bytes
@@ -111,9 +107,9 @@ func judgePast(ended []cluster.MoveRecord) past {
 	return p
 }
 
-// estimate predicts when the last move of a workload will have flipped. The caller holds the soft state's lock.
-func (s *soft) estimate(l workload, w world, now time.Time) *planev1.Estimate {
-	set, p := w.settings, w.past
+// estimate predicts when the last move of a workload will have flipped.
+func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
+	set, p := c.Settings, measureHistory(c.RecentMoves)
 	e := &planev1.Estimate{MovesInFlight: uint32(l.inFlight), MovesWaiting: uint32(l.waiting), RemainingBytes: uint64(l.spread.bytes + l.held.bytes)}
 	left := map[cluster.NodeID]work{}
 	for id, w := range l.in {
@@ -127,15 +123,15 @@ func (s *soft) estimate(l workload, w world, now time.Time) *planev1.Estimate {
 	}
 	limit, common := float64(set.CopyRatePerNode), p.rate
 	// A limit may have been set since the rate was seen.
-	rate := func(x *session) float64 {
-		if r := x.rateNow(now); limit == 0 || r < limit {
+	rate := func(x liveness.Session) float64 {
+		if r := x.CopyRate(c.Live.Now); limit == 0 || r < limit {
 			return r
 		}
 		return limit
 	}
 	var live float64
 	copying := 0
-	for _, x := range s.sessions {
+	for _, x := range c.Live.Sessions {
 		if r := rate(x); r > 0 {
 			live += r
 			copying++
@@ -176,10 +172,8 @@ func (s *soft) estimate(l workload, w world, now time.Time) *planev1.Estimate {
 		if limit > 0 {
 			own = min(own, limit)
 		}
-		if x := s.sessions[id]; x != nil {
-			if r := rate(x); r > 0 {
-				own = r
-			}
+		if r := rate(c.Live.Sessions[id]); r > 0 {
+			own = r
 		}
 		t := p.overhead.Seconds() * float64(w.moves) / per
 		if w.bytes > 0 {
@@ -198,98 +192,53 @@ func (s *soft) estimate(l workload, w world, now time.Time) *planev1.Estimate {
 
 func perSecond(r float64) string { return humanize.IBytes(uint64(r)) + "/s" }
 
-// rateNow is the session's smoothed rate as destination, or zero when it has not copied lately.
-func (e *session) rateNow(now time.Time) float64 {
-	if e.rateAt.IsZero() || now.Sub(e.rateAt) > rateAge {
-		return 0
-	}
-	return e.rate
-}
-
-// observeRate follows what a destination copied between two reports. A move that is not reported any more has
-// copied what it had left.
-func (e *session) observeRate(before, after []cluster.MoveProgress, now time.Time, elapsed time.Duration) {
-	if elapsed <= 0 {
-		return
-	}
-	var copied cluster.Bytes
-	copying := false
-	for _, b := range before {
-		k := slices.IndexFunc(after, func(m cluster.MoveProgress) bool { return m.Partition == b.Partition && m.MoveID == b.MoveID })
-		busy := b.Phase == cluster.PhaseCatchingUp && b.Total > b.Done
-		copying = copying || busy
-		switch {
-		case k < 0 && busy:
-			copied += b.Total - b.Done
-		case k >= 0 && after[k].Done > b.Done:
-			copied += after[k].Done - b.Done
-		}
-	}
-	for _, m := range after {
-		if !slices.ContainsFunc(before, func(b cluster.MoveProgress) bool { return m.Partition == b.Partition && m.MoveID == b.MoveID }) && copying {
-			copied += m.Done // it began in between
-		}
-	}
-	// An interval in which the first move began tells nothing: it copied for a part of it only.
-	if !copying {
-		return
-	}
-	seen := float64(copied) / elapsed.Seconds()
-	if e.rateNow(now) == 0 {
-		e.rate = seen
-	} else {
-		e.rate += (seen - e.rate) * (1 - math.Exp(-elapsed.Seconds()/rateWindow.Seconds()))
-	}
-	e.rateAt = now
-}
-
-// remaining is what a move in flight has left, and whether its destination said so.
-func (s *soft) remaining(a cluster.Assignment) cluster.Bytes {
-	if p, ok := s.progress(a); ok && p.Total > 0 {
+// remaining returns the bytes that a move in flight has left to copy.
+func remaining(c *snapshot.Cluster, a cluster.Assignment) cluster.Bytes {
+	if p, ok := c.Live.Progress(a); ok && p.Total > 0 {
 		return p.Total - min(p.Done, p.Total)
 	}
-	return s.sizes[a.Partition]
+	return c.Live.Sizes[a.Partition]
 }
 
-// inFlight is the workload of the moves in flight, and of those that wait as of the last round. With from only what
-// leaves those nodes. The caller holds the lock.
-func (s *soft) workload(w world, from func(cluster.NodeID) bool) workload {
+// currentWorkload covers the moves in flight and those queued in the last round. If from is set, it covers everything
+// that has to leave those nodes instead.
+func currentWorkload(c *snapshot.Cluster, from func(cluster.NodeID) bool) workload {
 	l := newWorkload()
 	all := from == nil
-	for _, a := range w.assignments {
+	for _, a := range c.Assignments {
 		switch {
 		case !all && !from(a.Owner):
 		case a.Moving():
-			s.addMove(&l, w, a)
+			l.addMove(c, a)
 		case !all:
-			l.spread = work{l.spread.bytes + s.sizes[a.Partition], l.spread.moves + 1}
+			l.spread = work{l.spread.bytes + c.Live.Sizes[a.Partition], l.spread.moves + 1}
 			l.waiting++
 		}
 	}
 	if all {
-		l.spread = work{s.waitingBytes, s.waiting}
-		l.waiting = s.waiting
+		l.spread = work{c.Plan.WaitingBytes, c.Plan.Waiting}
+		l.waiting = c.Plan.Waiting
 	}
 	if l.spread.moves > 0 {
-		l.receivers = w.receivers()
+		l.receivers = receivers(c)
 	}
 	return l
 }
 
 // addMove counts a move in flight.
-func (s *soft) addMove(l *workload, w world, a cluster.Assignment) {
+func (l *workload) addMove(c *snapshot.Cluster, a cluster.Assignment) {
 	l.inFlight++
-	p, _ := s.progress(a)
-	owner, _ := w.node(a.Owner)
+	p, _ := c.Live.Progress(a)
+	owner, _ := c.Node(a.Owner)
 	if p.Phase == cluster.PhaseBlocked || owner.Status == cluster.NodeDead {
-		l.held = work{l.held.bytes + s.remaining(a), l.held.moves + 1}
+		l.held = work{l.held.bytes + remaining(c, a), l.held.moves + 1}
 		return
 	}
-	l.add(a.Owner, a.Target, s.remaining(a))
+	l.add(a.Owner, a.Target, remaining(c, a))
 }
 
-// foreseen is the workload of a plan and of the moves in flight. The caller holds the lock.
-func (s *soft) foreseen(w world, f planner.Foresight) workload {
+// simulatedWorkload covers a simulated plan and the moves in flight.
+func simulatedWorkload(c *snapshot.Cluster, f planner.Foresight) workload {
 	l := newWorkload()
 	replaced := map[cluster.PartitionID]bool{}
 	for m := range allMoves(f) {
@@ -299,18 +248,18 @@ func (s *soft) foreseen(w world, f planner.Foresight) workload {
 			l.add(m.From, m.To, m.Bytes)
 		}
 	}
-	for _, a := range w.assignments {
+	for _, a := range c.Assignments {
 		if a.Moving() && !replaced[a.Partition] {
-			s.addMove(&l, w, a)
+			l.addMove(c, a)
 		}
 	}
 	return l
 }
 
-// receivers are the nodes that may receive partitions.
-func (w world) receivers() []cluster.NodeID {
+// receivers returns the nodes that may receive partitions.
+func receivers(c *snapshot.Cluster) []cluster.NodeID {
 	var out []cluster.NodeID
-	for _, n := range w.nodes {
+	for _, n := range c.Nodes {
 		if n.Status == cluster.NodeAlive && !n.Draining {
 			out = append(out, n.ID)
 		}

@@ -1,4 +1,4 @@
-package controller
+package report
 
 import (
 	"math"
@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 )
 
 const mib = 1 << 20
@@ -26,11 +28,11 @@ func TestEstimates(t *testing.T) {
 	spread.spread, spread.receivers, spread.waiting = work{400 * mib, 4}, []cluster.NodeID{"b", "c"}, 4
 	// Two moves at once are one destination's rate together: 40 MiB in 4 s.
 	history := []cluster.MoveRecord{ended("b", 20*mib, -10, -6), ended("b", 20*mib, -10, -6)}
-	copying := map[cluster.NodeID]*session{"b": {rate: 30 * mib, rateAt: now}, "c": {rate: 5 * mib, rateAt: now.Add(-time.Minute)}}
+	copying := map[cluster.NodeID]liveness.Session{"b": {Rate: 30 * mib, RateAt: now}, "c": {Rate: 5 * mib, RateAt: now.Add(-time.Minute)}}
 	for name, tc := range map[string]struct {
 		load     workload
 		ended    []cluster.MoveRecord
-		sessions map[cluster.NodeID]*session
+		sessions map[cluster.NodeID]liveness.Session
 		rate     cluster.Bytes
 		known    bool
 		eta      time.Duration
@@ -51,51 +53,19 @@ func TestEstimates(t *testing.T) {
 		"one at a time": {load, nil, nil, 10 * mib, true, 40 * time.Second, "copy_rate_per_node"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &soft{leadership: leadership{sessions: tc.sessions}}
 			set := cluster.DefaultSettings()
 			set.CopyRatePerNode = tc.rate
 			if name == "one at a time" {
 				set.MaxInFlightMoves = 1
 			}
-			e := s.estimate(tc.load, world{settings: set, past: judgePast(tc.ended)}, now)
+			e := estimate(&snapshot.Cluster{
+				State: snapshot.State{Settings: set, RecentMoves: tc.ended},
+				Live:  liveness.Snapshot{Now: now, Sessions: tc.sessions},
+			}, tc.load)
 			// Beside the copy each move costs a little.
 			if (e.Eta != nil) != tc.known || !strings.Contains(e.Basis, tc.basis) || math.Abs((e.Eta.AsDuration()-tc.eta).Seconds()) > 0.1 {
 				t.Errorf("got %+v, want %t, %s, %q", e, tc.known, tc.eta, tc.basis)
 			}
 		})
-	}
-}
-
-// TestDestinationsRateFollows: two reports show it; what ended in between was copied; an interval in which nothing copied before
-// says nothing.
-func TestDestinationsRateFollows(t *testing.T) {
-	m := func(id cluster.MoveID, done cluster.Bytes) cluster.MoveProgress {
-		return cluster.MoveProgress{MoveID: id, Done: done * mib, Total: 100 * mib, Phase: cluster.PhaseCatchingUp}
-	}
-	e := &session{}
-	now := time.Unix(1000, 0)
-	step := func(before, after []cluster.MoveProgress) float64 {
-		now = now.Add(2 * time.Second)
-		e.observeRate(before, after, now, 2*time.Second)
-		return e.rateNow(now) / mib
-	}
-	if r := step(nil, []cluster.MoveProgress{m(1, 10)}); r != 0 {
-		t.Errorf("after the first report of a move: %g", r)
-	}
-	if r := step([]cluster.MoveProgress{m(1, 10)}, []cluster.MoveProgress{m(1, 30)}); r != 10 {
-		t.Errorf("20 MiB in 2 s: %g MiB/s", r)
-	}
-	// The first ended with 70 left, the second one began.
-	if r := step([]cluster.MoveProgress{m(1, 30)}, []cluster.MoveProgress{m(2, 10)}); r <= 10 || r >= 40 {
-		t.Errorf("80 MiB in 2 s after 10 MiB/s, smoothed: %g MiB/s", r)
-	}
-	for range 30 {
-		step([]cluster.MoveProgress{m(2, 10)}, []cluster.MoveProgress{m(2, 14)})
-	}
-	if r := e.rateNow(now) / mib; math.Abs(r-2) > 0.1 {
-		t.Errorf("after a minute at 2 MiB/s: %g", r)
-	}
-	if r := e.rateNow(now.Add(rateAge + time.Second)); r != 0 {
-		t.Errorf("a rate of long ago counts: %g", r)
 	}
 }

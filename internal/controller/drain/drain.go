@@ -1,0 +1,163 @@
+// Package drain decides whether a draining node may leave the cluster. Its functions are pure. The leader's loop, the
+// status, the member list and the metrics all use Blockers, so they cannot disagree. Package report formats the result.
+package drain
+
+import (
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/planner"
+)
+
+// Reason classifies a Blocker. Its values appear in the API and as metric labels.
+type Reason string
+
+// The reasons that this package assigns. The state machine adds its own.
+const (
+	OwnerDead      Reason = "owner_dead"
+	NoReceivers    Reason = "no_receivers"
+	NoSpace        Reason = "no_space"
+	Paused         Reason = "paused"
+	MoveBlocked    Reason = "move_blocked"
+	MoveRetrying   Reason = "move_retrying"
+	NodeDead       Reason = "node_dead"
+	NotReported    Reason = "not_reported"
+	Ingress        Reason = "ingress"
+	AcceptsRecords Reason = "accepts_records"
+	Quarantine     Reason = "quarantine"
+	VoterGuard     Reason = "voter_guard"
+	Maintenance    Reason = "maintenance"
+)
+
+// Reasons lists every Reason, including those of the state machine.
+var Reasons = []Reason{
+	OwnerDead, NoReceivers, NoSpace, Paused, MoveBlocked, MoveRetrying, NodeDead, NotReported, Ingress, AcceptsRecords,
+	Quarantine, VoterGuard, Maintenance, "other", "owned", "inbound", "not_salvaged", "unopened",
+}
+
+// Blocker is one condition that keeps a node from leaving or a partition from moving.
+type Blocker struct {
+	Reason Reason
+	// Count is the number of partitions, copies or records concerned.
+	Count int
+	// NeedsOperator is set if the condition does not resolve automatically.
+	NeedsOperator bool
+	// Node is set if the blocker concerns a node as a whole, and Partition if it concerns one partition.
+	Node      cluster.NodeID
+	Partition *cluster.PartitionID
+	// Move is set if that partition is moving, and Unplaced if the planner cannot place it.
+	Move     *cluster.Assignment
+	Unplaced *planner.Blocked
+	// Refusal is the message of the state machine or the voter guard.
+	Refusal string
+}
+
+// MayLeave reports whether a node has finished draining. The snapshot needs no assignments: every move that involves
+// the node is also one of the state machine's removal blockers.
+func MayLeave(c *snapshot.Cluster, n cluster.Node) bool {
+	return n.Draining && len(Blockers(c, n)) == 0
+}
+
+// Blockers returns everything that keeps a draining node in the cluster.
+func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
+	out := partitionBlockers(c, n)
+	holding := c.Holdings[n.ID]
+	for _, b := range holding.RemovalBlockers {
+		out = append(out, Blocker{
+			Reason: Reason(b.Reason), Count: b.Count, NeedsOperator: b.Act, Partition: b.Partition, Refusal: b.Text,
+		})
+	}
+	if n.Maintenance {
+		out = append(out, Blocker{Reason: Maintenance, Node: n.ID, Count: 1, NeedsOperator: true})
+	}
+	if holding.Owned > 0 && c.Settings.RebalancePaused {
+		out = append(out, Blocker{Reason: Paused, Node: n.ID, Count: holding.Owned, NeedsOperator: true})
+	}
+	out = append(out, localDataBlockers(c, n)...)
+	if len(out) > 0 {
+		return out
+	}
+	if err := CheckVoters(c.Consensus, colocatedVoters(c, n), c.Settings.MinVoters, false); err != nil {
+		return []Blocker{{Reason: VoterGuard, Node: n.ID, Count: 1, NeedsOperator: true, Refusal: err.Blockers[0]}}
+	}
+	return nil
+}
+
+// localDataBlockers covers data that only the node knows about. Its current incarnation must report that there is none.
+func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
+	if n.Status == cluster.NodeDead {
+		return []Blocker{{Reason: NodeDead, Node: n.ID, Count: 1, NeedsOperator: true}}
+	}
+	s := c.Live.Sessions[n.ID]
+	if s.Incarnation != n.Incarnation || !s.Reported() {
+		return []Blocker{{Reason: NotReported, Node: n.ID, Count: 1}}
+	}
+	if queued := s.Report.GetIngressRecords(); queued > 0 {
+		out = append(out, Blocker{Reason: Ingress, Node: n.ID, Count: int(queued)})
+	} else if !s.IngressClosed(n) && c.Holdings[n.ID].Owned == 0 {
+		// An empty queue only stays empty once the node refuses records.
+		out = append(out, Blocker{Reason: AcceptsRecords, Node: n.ID, Count: 1})
+	}
+	if copies := s.Report.GetQuarantined(); copies > 0 {
+		out = append(out, Blocker{Reason: Quarantine, Node: n.ID, Count: int(copies)})
+	}
+	return out
+}
+
+// partitionBlockers returns the partitions that cannot move to or from a node.
+func partitionBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
+	for _, b := range Unplaced(c.Plan.Blocked) {
+		if b.Unplaced.Owner == n.ID || b.Unplaced.Target == n.ID {
+			out = append(out, b)
+		}
+	}
+	for _, b := range StuckMoves(c) {
+		if b.Move.Owner == n.ID || b.Move.Target == n.ID {
+			out = append(out, b)
+		}
+	}
+	if n.Status != cluster.NodeDead {
+		return out
+	}
+	listed := map[cluster.PartitionID]bool{}
+	for _, b := range out {
+		listed[*b.Partition] = true
+	}
+	for i := range c.Assignments {
+		if a := &c.Assignments[i]; a.Owner == n.ID && a.Moving() && !listed[a.Partition] {
+			out = append(out, Blocker{Reason: OwnerDead, Count: 1, Partition: &a.Partition, Move: a})
+		}
+	}
+	return out
+}
+
+// Unplaced returns a Blocker for each partition that the planner cannot place.
+func Unplaced(blocked []planner.Blocked) (out []Blocker) {
+	for i := range blocked {
+		b := &blocked[i]
+		reason := NoSpace
+		switch b.Reason {
+		case planner.BlockedOwnerDead:
+			reason = OwnerDead
+		case planner.BlockedNoReceivers:
+			reason = NoReceivers
+		}
+		out = append(out, Blocker{Reason: reason, Count: 1, NeedsOperator: true, Partition: &b.Partition, Unplaced: b})
+	}
+	return out
+}
+
+// StuckMoves returns a Blocker for each move that its destination reports as blocked or repeatedly failing.
+func StuckMoves(c *snapshot.Cluster) (out []Blocker) {
+	for i := range c.Assignments {
+		a := &c.Assignments[i]
+		if !a.Moving() || !c.Live.Sessions[a.Target].Stuck(*a) {
+			continue
+		}
+		reason := MoveRetrying
+		if p, _ := c.Live.Progress(*a); p.Phase == cluster.PhaseBlocked {
+			reason = MoveBlocked
+		}
+		out = append(out, Blocker{Reason: reason, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
+	}
+	return out
+}

@@ -1,0 +1,199 @@
+package liveness
+
+import (
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// The leader dials every agent and controller at its advertised address, because a registration only proves the other
+// direction. This costs one connection per second for 30 agents, and at most 100 per second.
+const (
+	// RedialAfter is the interval after a failed dial.
+	RedialAfter = time.Second
+	// dialEvery is the interval after a successful dial.
+	dialEvery = 30 * time.Second
+	// lostRedialAfter is the interval once a daemon counts as lost.
+	lostRedialAfter = 10 * time.Second
+	// failedDials is the number of consecutive failures after which a daemon counts as lost.
+	failedDials = 3
+	// dialSpacing is the average gap between dials in a large cluster.
+	dialSpacing = 10 * time.Millisecond
+	// maxDials bounds concurrent dials.
+	maxDials = 32
+)
+
+// Daemon identifies an agent (Node is set) or a controller at its advertised address.
+type Daemon struct {
+	Node       cluster.NodeID
+	Controller cluster.ControllerName
+	Address    string
+}
+
+func (d Daemon) String() string {
+	if d.Node != "" {
+		return "node " + string(d.Node)
+	}
+	return "controller " + string(d.Controller)
+}
+
+// Agent returns the Daemon of a node.
+func Agent(n cluster.Node) Daemon { return Daemon{Node: n.ID, Address: n.Address} }
+
+// Contact holds the results of dialling one daemon. The zero value has never been dialled.
+type Contact struct {
+	// LastError is empty if the last dial succeeded.
+	LastError string
+	// CertificateExpiry is zero if it is unknown.
+	CertificateExpiry time.Time
+
+	registrations int // how often the daemon has registered again
+	checked       int // the first registration that no dial has covered
+	inFlight      bool
+	answered      bool // at least once since the last checked registration
+	failures      int  // consecutive
+	due, finished time.Time
+}
+
+// Lost reports whether enough dials have failed to alert operators.
+func (c Contact) Lost() bool { return c.failures >= failedDials }
+
+// Responding reports whether a dial has just succeeded.
+func (c Contact) Responding(now time.Time) bool {
+	return c.answered && c.failures == 0 && now.Sub(c.finished) <= 2*RedialAfter
+}
+
+func (c Contact) reachable() bool { return c.answered && !c.Lost() }
+
+// pending reports whether the daemon has not been dialled since it registered.
+func (c Contact) pending() bool { return c.checked <= c.registrations }
+
+// record stores the result of a dial that began during the given registration.
+func (c *Contact) record(registration int, expires time.Time, err error, now time.Time, interval time.Duration) {
+	if c.checked <= registration {
+		c.answered = false // a restarted daemon has to answer again
+	}
+	c.inFlight = false
+	c.checked = registration + 1
+	c.finished = now
+	if !expires.IsZero() {
+		c.CertificateExpiry = expires
+	}
+	if err == nil {
+		c.answered = true
+		c.failures = 0
+		c.LastError = ""
+	} else {
+		c.failures++
+		c.LastError = err.Error()
+	}
+	switch {
+	case c.pending():
+		interval = 0
+	case c.Lost():
+		interval = lostRedialAfter
+	case err != nil:
+		interval = RedialAfter
+	}
+	c.due = now.Add(interval)
+}
+
+func (t *Tracker) contact(d Daemon) Contact {
+	if c := t.contacts[d]; c != nil {
+		return *c
+	}
+	return Contact{}
+}
+
+// Dial is a dial that the caller performs and then passes to FinishDial.
+type Dial struct {
+	Daemon       Daemon
+	contact      *Contact
+	registration int
+	silent       bool
+}
+
+// StartDials returns the dials that are due. Inactive controllers are dialled often, so that status can tell a stopped
+// one from one that runs but does not replicate.
+func (t *Tracker) StartDials(inactive map[cluster.ControllerName]bool, now time.Time) []Dial {
+	var daemons []Daemon
+	dead := map[cluster.NodeID]bool{}
+	t.machine.Read(func(r fsm.Reader) {
+		for _, n := range r.Nodes() {
+			daemons = append(daemons, Agent(n))
+			dead[n.ID] = n.Status != cluster.NodeAlive
+		}
+		for _, c := range r.Controllers() {
+			daemons = append(daemons, Daemon{Controller: c.Name, Address: c.Address})
+		}
+	})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var out []Dial
+	current := make(map[Daemon]*Contact, len(daemons))
+	for _, d := range daemons {
+		c := t.contacts[d]
+		if c == nil {
+			c = &Contact{}
+		}
+		current[d] = c
+		if inactive[d.Controller] {
+			c.due = c.finished.Add(RedialAfter)
+		}
+		// A silent node is still dialled occasionally, because it may not know where the controllers are.
+		silent := d.Node != "" && (dead[d.Node] || now.Sub(t.session(d.Node).LastSeen) > t.cfg.LeaseTTL)
+		throttled := silent && !c.pending() && now.Sub(c.finished) < dialEvery
+		if c.inFlight || c.due.After(now) || throttled || t.dialsInFlight >= maxDials {
+			continue
+		}
+		c.inFlight = true
+		t.dialsInFlight++
+		out = append(out, Dial{Daemon: d, contact: c, registration: c.registrations, silent: silent})
+	}
+	t.contacts = current
+	return out
+}
+
+// DialOutcome describes what a dial changed.
+type DialOutcome struct {
+	// Lost and Recovered mark transitions that are worth logging.
+	Lost, Recovered bool
+	// Replan is set if the daemon's eligibility for partitions may have changed.
+	Replan bool
+	// MoreDue is set if other dials may have been waiting for a free slot.
+	MoreDue bool
+}
+
+// FinishDial records the result of a dial.
+func (t *Tracker) FinishDial(d Dial, expires time.Time, err error, now time.Time) DialOutcome {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	before, c := *d.contact, d.contact
+	c.record(d.registration, expires, err, now, max(dialEvery, time.Duration(len(t.contacts))*dialSpacing))
+	out := DialOutcome{
+		Lost:      c.Lost() && !before.Lost() && !d.silent,
+		Recovered: before.Lost() && !c.Lost(),
+		Replan:    c.reachable() != before.reachable() || c.pending() != before.pending(),
+		MoreDue:   t.dialsInFlight >= maxDials,
+	}
+	t.dialsInFlight--
+	close(t.dialFinished)
+	t.dialFinished = make(chan struct{})
+	return out
+}
+
+// Undialled reports whether a live node has not been dialled since it registered. The channel is closed when the
+// answer may have changed.
+func (t *Tracker) Undialled(nodes []cluster.Node) (bool, <-chan struct{}) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.anyUndialled(nodes), t.dialFinished
+}
+
+func (t *Tracker) anyUndialled(nodes []cluster.Node) bool {
+	return t.cfg.DialBack && slices.ContainsFunc(nodes, func(n cluster.Node) bool {
+		return n.Status == cluster.NodeAlive && t.contact(Agent(n)).pending()
+	})
+}

@@ -1,0 +1,112 @@
+package liveness
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// Heartbeat is a request together with the state that was read after leadership was confirmed for it.
+type Heartbeat struct {
+	// Request belongs to the Tracker once it is accepted.
+	Request *planev1.HeartbeatRequest
+	Arrived time.Time
+	Node    cluster.Node
+	// Owned has the owner epoch of each partition in Request.Sizes that the node owns.
+	Owned map[cluster.PartitionID]cluster.Epoch
+}
+
+// Renewal is the result of an accepted heartbeat.
+type Renewal struct {
+	// WantSizes asks the node for the sizes of all its partitions.
+	WantSizes bool
+	Orders    []*planev1.MoveOrder
+	Contact   Contact
+	// Replan is set if the report may change the plan or complete a drain.
+	Replan bool
+}
+
+// Renew renews a node's lease and stores its report. It fails with ReasonStaleIncarnation if the node must register
+// again.
+func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := h.Node
+	s := t.observe(n, h.Arrived)
+	// Invariant I10: deathProposed is set under this lock before MarkDead is proposed, so no lease is granted that
+	// the proposal could overtake.
+	if s.Incarnation != n.Incarnation || s.dead {
+		return Renewal{}, cluster.Errorf(cluster.ReasonStaleIncarnation,
+			"node %s: incarnation %d was declared dead or superseded", n.ID, n.Incarnation)
+	}
+	if s.deathProposed {
+		return Renewal{}, cluster.Errorf(cluster.ReasonStaleIncarnation,
+			"node %s was silent for too long: a verdict on incarnation %d is on its way", n.ID, n.Incarnation)
+	}
+	if h.Arrived.After(s.LastSeen) {
+		s.LastSeen = h.Arrived
+	}
+	t.recordSizes(h)
+	h.Request.Sizes = nil // can be large
+	before := s.Session
+	t.markMovesChanged(s)
+	s.record(h.Request, now)
+	t.markMovesChanged(s)
+	return Renewal{
+		WantSizes: !s.sizesComplete,
+		Orders:    s.takeOrders(),
+		Contact:   t.contact(Agent(n)),
+		Replan:    !before.Reported() || !maps.Equal(before.stuck, s.stuck) || drainProgressed(n, before, s.Session),
+	}, nil
+}
+
+func drainProgressed(n cluster.Node, before, after Session) bool {
+	return n.Draining && (before.IngressClosed(n) != after.IngressClosed(n) ||
+		before.Report.GetIngressRecords() != after.Report.GetIngressRecords() ||
+		before.Report.GetQuarantined() != after.Report.GetQuarantined())
+}
+
+// orderDeliveries is how many heartbeat responses carry an order. A response can be lost, and orders are idempotent.
+const orderDeliveries = 3
+
+type order struct {
+	partition cluster.PartitionID
+	message   *planev1.MoveOrder
+	remaining int // deliveries
+}
+
+// QueueOrder sends an order to a node with its next heartbeat responses. It replaces an earlier order for the same
+// partition. Orders do not survive an election.
+func (t *Tracker) QueueOrder(to cluster.NodeID, message *planev1.MoveOrder) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.session(to)
+	p := wire.PartitionFromProto(message.GetPartition())
+	s.orders = slices.DeleteFunc(s.orders, func(o order) bool { return o.partition == p })
+	s.orders = append(s.orders, order{p, message, orderDeliveries})
+}
+
+func (s *session) takeOrders() (out []*planev1.MoveOrder) {
+	for i := range s.orders {
+		out = append(out, s.orders[i].message)
+		s.orders[i].remaining--
+	}
+	s.orders = slices.DeleteFunc(s.orders, func(o order) bool { return o.remaining == 0 })
+	return out
+}
+
+// Rollbacks returns the last reports of the nodes that run on an older disk and have assessed what is missing.
+func (t *Tracker) Rollbacks() (out []*planev1.HeartbeatRequest) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.sessions {
+		if s.RollbackAssessed {
+			out = append(out, s.Report)
+		}
+	}
+	return out
+}

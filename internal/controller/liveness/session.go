@@ -1,0 +1,198 @@
+package liveness
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const (
+	// maxFlaps bounds how often the rebalance delay of a flapping node is doubled.
+	maxFlaps = 7
+	// stuckAttempts is the number of failed attempts after which a move stops holding a slot.
+	stuckAttempts = 3
+	// rateWindow is the time constant for smoothing a destination's copy rate.
+	rateWindow = 10 * time.Second
+	// rateAge is how long a rate stays valid after the destination last copied.
+	rateAge = 30 * time.Second
+)
+
+// Session is what the leader knows about one incarnation of a node. The Tracker replaces its reference fields and
+// never modifies what they point to, so a copy can be read without a lock.
+type Session struct {
+	Incarnation cluster.Incarnation
+	// LastSeen is the time of the last heartbeat, the registration or the election, whichever is latest.
+	LastSeen time.Time
+	// Report is the last heartbeat, without its sizes. It is nil until this leader has accepted one.
+	Report *planev1.HeartbeatRequest
+	// RollbackAssessed is set once a node that runs on an older disk has finished working out what is missing.
+	RollbackAssessed bool
+	// Rate is the smoothed rate at which the node copies as a destination, in bytes per second, as of RateAt.
+	Rate   float64
+	RateAt time.Time
+
+	joinedAt time.Time // when the node joined or recovered under this leader; zero if it was alive before
+	moves    []cluster.MoveProgress
+	stuck    map[cluster.PartitionID]cluster.MoveID
+	// landed counts bytes of flipped moves that the reported free space may not reflect yet: those since the last
+	// report, and those in the interval before it.
+	landed [2]cluster.Bytes
+}
+
+// session adds the state that only the Tracker uses.
+type session struct {
+	Session
+	reportedAt time.Time
+	dead       bool // according to the replicated state
+	// deathProposed is set before MarkDead is proposed, and cleared only if that can no longer be applied.
+	deathProposed bool
+	sizesComplete bool
+	orders        []order
+}
+
+func newSession(n cluster.Node, now time.Time) *session {
+	return &session{Session: Session{Incarnation: n.Incarnation, LastSeen: now}, dead: n.Status == cluster.NodeDead}
+}
+
+// Reported reports whether this leader has accepted a heartbeat of this incarnation.
+func (s Session) Reported() bool { return s.Report != nil }
+
+// IngressClosed reports whether the node has stopped accepting records for its current drain. A report for an earlier,
+// cancelled drain does not count, because the node may have accepted records since.
+func (s Session) IngressClosed(n cluster.Node) bool {
+	return s.Report.GetIngressClosed() && cluster.Revision(s.Report.GetClosedDrainRevision()) == n.DrainRevision
+}
+
+// SettledAt returns when a node that joined or recovered may receive moves. Each flap doubles the delay.
+func (s Session) SettledAt(n cluster.Node, delay time.Duration) time.Time {
+	if s.joinedAt.IsZero() {
+		return time.Time{}
+	}
+	return s.joinedAt.Add(delay << min(n.Flaps, maxFlaps))
+}
+
+// DiskFree returns the reported free space, less what has arrived since.
+func (s Session) DiskFree() cluster.Bytes {
+	free := cluster.Bytes(s.Report.GetDiskFreeBytes())
+	return free - min(free, s.landed[0]+s.landed[1])
+}
+
+// Progress returns what the node reported about a move to it.
+func (s Session) Progress(a cluster.Assignment) (cluster.MoveProgress, bool) {
+	return findMove(s.moves, a.Partition, a.MoveID)
+}
+
+// Stuck reports whether a move to the node is blocked or keeps failing.
+func (s Session) Stuck(a cluster.Assignment) bool {
+	return a.Moving() && s.stuck[a.Partition] == a.MoveID
+}
+
+// CopyRate returns Rate, or zero if the node has not copied recently.
+func (s Session) CopyRate(now time.Time) float64 {
+	if s.RateAt.IsZero() || now.Sub(s.RateAt) > rateAge {
+		return 0
+	}
+	return s.Rate
+}
+
+func findMove(moves []cluster.MoveProgress, p cluster.PartitionID, id cluster.MoveID) (cluster.MoveProgress, bool) {
+	for _, m := range moves {
+		if m.Partition == p && m.MoveID == id {
+			return m, true
+		}
+	}
+	return cluster.MoveProgress{}, false
+}
+
+// record stores a report and updates what is derived from it.
+func (s *session) record(req *planev1.HeartbeatRequest, now time.Time) {
+	var moves []cluster.MoveProgress
+	for _, m := range req.GetMoves() {
+		moves = append(moves, wire.MoveProgressFromProto(m))
+	}
+	elapsed := now.Sub(s.reportedAt)
+	if s.Reported() {
+		s.observeRate(s.moves, moves, now, elapsed)
+	}
+	s.moves = withRates(moves, s.moves, elapsed)
+	s.stuck = stuckMoves(s.moves, s.stuck)
+	before, after := s.Report.GetSetBack(), req.GetSetBack()
+	s.RollbackAssessed = before != nil && after != nil && before.GetPartitions() == after.GetPartitions()
+	s.sizesComplete = s.sizesComplete || req.GetSizesComplete()
+	s.landed = [2]cluster.Bytes{0, s.landed[0]}
+	s.Report = req
+	s.reportedAt = now
+}
+
+// stuckMoves returns the moves that should hold no slot. A move stays stuck until it copies again, so that a brief
+// attempt between two backoffs does not take a slot back.
+func stuckMoves(
+	moves []cluster.MoveProgress, before map[cluster.PartitionID]cluster.MoveID,
+) map[cluster.PartitionID]cluster.MoveID {
+	stuck := map[cluster.PartitionID]cluster.MoveID{}
+	for _, m := range moves {
+		switch m.Phase {
+		case cluster.PhaseBlocked:
+			stuck[m.Partition] = m.MoveID
+		case cluster.PhaseWaiting, cluster.PhasePending:
+			if before[m.Partition] == m.MoveID || m.Phase == cluster.PhaseWaiting && m.Attempt >= stuckAttempts {
+				stuck[m.Partition] = m.MoveID
+			}
+		}
+	}
+	return stuck
+}
+
+// withRates fills in each move's rate from two consecutive heartbeats. The destination only measures it at the end of
+// a pass, which for a large partition is near the end of the copy.
+func withRates(moves, before []cluster.MoveProgress, elapsed time.Duration) []cluster.MoveProgress {
+	out := slices.Clone(moves)
+	for i := range out {
+		m := &out[i]
+		b, ok := findMove(before, m.Partition, m.MoveID)
+		switch {
+		case !ok || b.Attempt != m.Attempt || m.Phase != cluster.PhaseCatchingUp:
+		case m.Done > b.Done && elapsed > 0:
+			m.BytesPerSecond = cluster.Bytes(float64(m.Done-b.Done) / elapsed.Seconds())
+		case m.BytesPerSecond == 0:
+			m.BytesPerSecond = b.BytesPerSecond
+		}
+	}
+	return out
+}
+
+// observeRate updates Rate from two consecutive reports. A move that is no longer reported has copied its remainder.
+func (s *session) observeRate(before, after []cluster.MoveProgress, now time.Time, elapsed time.Duration) {
+	var copied cluster.Bytes
+	copying := false
+	for _, b := range before {
+		busy := b.Phase == cluster.PhaseCatchingUp && b.Total > b.Done
+		copying = copying || busy
+		switch a, ok := findMove(after, b.Partition, b.MoveID); {
+		case !ok && busy:
+			copied += b.Total - b.Done
+		case ok && a.Done > b.Done:
+			copied += a.Done - b.Done
+		}
+	}
+	// Skip the interval in which the first move began: it copied for only part of it.
+	if !copying || elapsed <= 0 {
+		return
+	}
+	for _, a := range after {
+		if _, ok := findMove(before, a.Partition, a.MoveID); !ok {
+			copied += a.Done
+		}
+	}
+	sample := float64(copied) / elapsed.Seconds()
+	if s.CopyRate(now) == 0 {
+		s.Rate = sample
+	} else {
+		s.Rate += (sample - s.Rate) * (1 - math.Exp(-elapsed.Seconds()/rateWindow.Seconds()))
+	}
+	s.RateAt = now
+}

@@ -1,0 +1,95 @@
+package liveness
+
+import (
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// maxLostPeers bounds how many unreachable peers are taken from one node's report.
+const maxLostPeers = 10
+
+// Snapshot is an immutable copy of a Tracker's state.
+type Snapshot struct {
+	Config
+	Now time.Time
+	// WarmingUp is set while a new leader waits for the nodes' first reports.
+	WarmingUp bool
+	Sessions  map[cluster.NodeID]Session
+	Contacts  map[Daemon]Contact
+	// Sizes covers the partitions that the snapshot was taken for. TotalBytes covers all.
+	Sizes      map[cluster.PartitionID]cluster.Bytes
+	TotalBytes cluster.Bytes
+	// PeerFailures lists, by address, the agents that cannot reach it. Reporting counts the agents with a valid lease.
+	PeerFailures map[string][]PeerFailure
+	Reporting    int
+}
+
+// PeerFailure is one agent's report that it cannot reach another.
+type PeerFailure struct {
+	From  cluster.NodeID
+	Error string
+}
+
+// Snapshot copies the state of the given nodes and partitions.
+func (t *Tracker) Snapshot(nodes []cluster.Node, partitions []cluster.Assignment, now time.Time) Snapshot {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	out := Snapshot{
+		Config: t.cfg, Now: now, WarmingUp: t.warmingUp, TotalBytes: t.totalBytes,
+		Sessions:     make(map[cluster.NodeID]Session, len(nodes)),
+		Contacts:     make(map[Daemon]Contact, len(t.contacts)),
+		Sizes:        make(map[cluster.PartitionID]cluster.Bytes, min(len(partitions), len(t.sizes))),
+		PeerFailures: map[string][]PeerFailure{},
+	}
+	for d, c := range t.contacts {
+		out.Contacts[d] = *c
+	}
+	for _, a := range partitions {
+		if size := t.sizes[a.Partition]; size > 0 {
+			out.Sizes[a.Partition] = size
+		}
+	}
+	for _, n := range nodes {
+		s := t.sessions[n.ID]
+		if s == nil {
+			continue
+		}
+		out.Sessions[n.ID] = s.Session
+		if n.Status != cluster.NodeAlive || !s.Reported() || out.Silent(n.ID) {
+			continue
+		}
+		out.Reporting++
+		lost := s.Report.GetLostPeers()
+		for _, p := range lost[:min(len(lost), maxLostPeers)] {
+			out.PeerFailures[p.GetAddress()] = append(out.PeerFailures[p.GetAddress()], PeerFailure{n.ID, p.GetText()})
+		}
+	}
+	return out
+}
+
+// Silent reports whether a node has no valid lease. During warm-up, a node that has not reported yet is not silent.
+func (s Snapshot) Silent(id cluster.NodeID) bool {
+	session := s.Sessions[id]
+	if !session.Reported() {
+		return !s.WarmingUp
+	}
+	return s.Now.Sub(session.LastSeen) > s.LeaseTTL
+}
+
+// Isolated reports whether most other agents cannot reach a node. One report is not enough, because the reporter may
+// be the isolated one.
+func (s Snapshot) Isolated(n cluster.Node) bool {
+	failures := len(s.PeerFailures[n.Address])
+	return failures >= 2 && 2*failures > s.Reporting-1
+}
+
+// Unreachable reports whether the leader or most agents cannot reach a node, so that it must not receive partitions.
+func (s Snapshot) Unreachable(n cluster.Node) bool {
+	return s.DialBack && !s.Contacts[Agent(n)].reachable() || s.Isolated(n)
+}
+
+// Progress returns what a move's destination reported about it.
+func (s Snapshot) Progress(a cluster.Assignment) (cluster.MoveProgress, bool) {
+	return s.Sessions[a.Target].Progress(a)
+}

@@ -1,0 +1,91 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+)
+
+// MaxNamed bounds how many partitions a list names individually.
+const MaxNamed = 10
+
+// Blockers formats blockers, naming at most MaxNamed partitions.
+func Blockers(c *snapshot.Cluster, blockers []drain.Blocker) []string {
+	var out []string
+	named, end := 0, 0
+	for _, b := range blockers {
+		if b.Partition != nil {
+			named++
+			if named > MaxNamed {
+				continue
+			}
+			end = len(out) + 1
+		}
+		out = append(out, blockerText(c, b))
+	}
+	if named > MaxNamed {
+		out = slices.Insert(out, end, fmt.Sprintf("and %d more partitions", named-MaxNamed))
+	}
+	return out
+}
+
+func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
+	switch {
+	case b.Refusal != "":
+		return b.Refusal
+	case b.Unplaced != nil:
+		return fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), unplacedText(c, b))
+	case b.Move != nil:
+		return fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), moveText(c, b))
+	}
+	switch b.Reason {
+	case drain.Maintenance:
+		return fmt.Sprintf("node %s is in maintenance: nothing moves off it before \"cluster maintenance stop %s\"",
+			b.Node, b.Node)
+	case drain.Paused:
+		return "rebalancing is paused"
+	case drain.NodeDead:
+		return fmt.Sprintf("node %s is dead: its ingress queue and quarantine are unknown; start it once more", b.Node)
+	case drain.NotReported:
+		return fmt.Sprintf("node %s has not reported to the present leader yet", b.Node)
+	case drain.Ingress:
+		return "ingress queue holds " + english.Plural(b.Count, "record", "")
+	case drain.AcceptsRecords:
+		return fmt.Sprintf("node %s still accepts records", b.Node)
+	case drain.Quarantine:
+		return fmt.Sprintf("quarantine holds %s: old ones go after reclaim_after, those of a forced promotion once "+
+			"salvaged, others by \"cluster partition discard\"", english.Plural(b.Count, "copy", "copies"))
+	}
+	return string(b.Reason)
+}
+
+func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
+	text := b.Unplaced.Reason
+	if store := c.Topics[b.Partition.Topic].Store; store != "" && b.Reason == drain.NoReceivers {
+		text += fmt.Sprintf(" with the store %s: name it in agent.stores of a node that is to take the partition", store)
+	}
+	return text
+}
+
+func moveText(c *snapshot.Cluster, b drain.Blocker) string {
+	a := *b.Move
+	p, _ := c.Live.Progress(a)
+	switch b.Reason {
+	case drain.MoveBlocked:
+		return fmt.Sprintf("its move to %s is blocked: %s", a.Target, p.LastError)
+	case drain.MoveRetrying:
+		return fmt.Sprintf("its move to %s failed %d times and comes again by itself: %s", a.Target, p.Attempt, p.LastError)
+	}
+	copied := "none of it yet"
+	if p.Total > 0 {
+		copied = humanize.IBytes(uint64(p.Done)) + " of " + humanize.IBytes(uint64(p.Total))
+	}
+	why := cmp.Or(p.LastError, fmt.Sprintf("source %s is dead", a.Owner))
+	return fmt.Sprintf("its move to %s, which holds %s, waits: %s", a.Target, copied, why)
+}

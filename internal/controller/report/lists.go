@@ -1,0 +1,96 @@
+package report
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// Members lists the nodes with their last reports. The snapshot must include all assignments.
+func Members(c *snapshot.Cluster) *planev1.ListMembersResponse {
+	res := &planev1.ListMembersResponse{Revision: uint64(c.Revision)}
+	at := map[cluster.NodeID]*planev1.Member{}
+	for _, n := range c.Nodes {
+		m := &planev1.Member{Node: wire.NodeToProto(n), Owned: uint32(c.Holdings[n.ID].Owned), Unopened: uint32(c.Holdings[n.ID].Unopened)}
+		if e := c.Live.Sessions[n.ID]; e.Reported() {
+			m.DiskTotalBytes, m.DiskFreeBytes = e.Report.GetDiskTotalBytes(), e.Report.GetDiskFreeBytes()
+			m.IngressRecords, m.IngressBytes = e.Report.GetIngressRecords(), e.Report.GetIngressBytes()
+			m.Quarantined = e.Report.GetQuarantined()
+			m.HeartbeatAge = durationpb.New(max(0, c.Live.Now.Sub(e.LastSeen)))
+		}
+		if n.Draining {
+			blockers := drain.Blockers(c, n)
+			m.Blockers = Blockers(c, blockers)
+			for _, b := range blockers {
+				out := &planev1.DrainBlocker{
+					Reason: string(b.Reason), Text: blockerText(c, b), Act: b.NeedsOperator, Count: uint64(b.Count),
+				}
+				if b.Partition != nil {
+					out.Partition = c.Partition(*b.Partition)
+				}
+				m.DrainBlockers = append(m.DrainBlockers, out)
+			}
+			m.Drain = estimate(c, currentWorkload(c, func(id cluster.NodeID) bool { return id == n.ID }))
+		}
+		res.Members = append(res.Members, m)
+		at[n.ID] = m
+	}
+	for _, a := range c.Assignments {
+		owner, target := at[a.Owner], at[a.Target]
+		if owner != nil {
+			owner.Bytes += uint64(c.Live.Sizes[a.Partition])
+		}
+		if a.Moving() && owner != nil && target != nil {
+			owner.Outbound++
+			target.Inbound++
+		}
+	}
+	return res
+}
+
+// Moves lists the moves in flight and the partitions that should move but cannot.
+func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
+	res := &planev1.ListMovesResponse{Revision: uint64(c.Revision)}
+	res.Estimate = estimate(c, currentWorkload(c, nil))
+	res.Blocked = blockedToProto(c, c.Plan.Blocked)
+	for _, a := range c.Assignments {
+		if !a.Moving() {
+			continue
+		}
+		m := Move(a, c.Topics[a.Partition.Topic].Name, c.Live.Sessions[a.Target])
+		if p, _ := c.Live.Progress(a); p.BytesPerSecond > 0 && p.Total > p.Done {
+			m.Eta = durationpb.New(time.Duration(float64(p.Total-p.Done) / float64(p.BytesPerSecond) * float64(time.Second)))
+		}
+		res.Moves = append(res.Moves, m)
+	}
+	return res
+}
+
+// Move describes a move in flight, with the progress that its destination reported.
+func Move(a cluster.Assignment, topic string, destination liveness.Session) *planev1.Move {
+	out := &planev1.Move{Assignment: Assignment(a, topic)}
+	if p, ok := destination.Progress(a); ok {
+		out.Progress = progressToProto(p, topic)
+	}
+	return out
+}
+
+// Assignment returns an assignment's API message, including the topic name.
+func Assignment(a cluster.Assignment, topic string) *planev1.Assignment {
+	out := wire.AssignmentToProto(a)
+	out.Partition.Topic = topic
+	return out
+}
+
+func progressToProto(p cluster.MoveProgress, topic string) *planev1.MoveProgress {
+	out := wire.MoveProgressToProto(p)
+	out.Partition.Topic = topic
+	return out
+}

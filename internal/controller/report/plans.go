@@ -1,0 +1,185 @@
+package report
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/planner"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// SimulatedPlan describes a simulated plan.
+func SimulatedPlan(c *snapshot.Cluster, f planner.Foresight) *planev1.PlanMovesResponse {
+	res := &planev1.PlanMovesResponse{
+		Revision: uint64(c.Revision), Moves: plannedToProto(c, f), Bytes: uint64(f.Bytes),
+		Blocked: blockedToProto(c, f.Blocked), Nodes: nodesToProto(f.Nodes),
+	}
+	res.Estimate = estimate(c, simulatedWorkload(c, f))
+	note := func(format string, args ...any) { res.Notes = append(res.Notes, fmt.Sprintf(format, args...)) }
+	if c.Live.WarmingUp {
+		note("controller %s has just begun to lead and waits for the nodes' reports: sizes and disks may be missing", c.Self)
+	}
+	if f.Paused {
+		note("rebalancing is paused: nothing of this begins (resume: naradctl-plane cluster rebalance resume)")
+	}
+	for _, id := range f.Settling {
+		note("node %s receives nothing yet: it is silent, or joined or came back less than rebalance_delay=%s ago", id, c.Settings.RebalanceDelay)
+	}
+	return res
+}
+
+// SimulatedDrain describes the part of a simulated plan that drains the given nodes, and what would block them.
+func SimulatedDrain(c *snapshot.Cluster, f planner.Foresight, ids []cluster.NodeID) *planev1.DecommissionResponse {
+	f = f.About(ids)
+	res := &planev1.DecommissionResponse{
+		Revision: uint64(c.Revision), Moves: plannedToProto(c, f), Bytes: uint64(f.Bytes),
+		Blocked: blockedToProto(c, f.Blocked), Nodes: nodesToProto(f.Nodes),
+	}
+	blockers := drain.Unplaced(f.Blocked)
+	for _, id := range ids {
+		if n, ok := c.Node(id); ok && n.Status == cluster.NodeDead {
+			blockers = append(blockers, drain.Blocker{Reason: drain.NodeDead, Node: id})
+		}
+	}
+	if c.Settings.RebalancePaused && len(res.Moves) > 0 {
+		blockers = append(blockers, drain.Blocker{Reason: drain.Paused})
+	}
+	res.Blockers = Blockers(c, blockers)
+	l := newWorkload()
+	for _, a := range c.Assignments {
+		if a.Moving() && slices.Contains(ids, a.Owner) {
+			l.addMove(c, a)
+		}
+	}
+	for m := range allMoves(f) {
+		if !m.Cancel() && !m.Retarget {
+			l.add(m.From, m.To, m.Bytes)
+			l.waiting++
+		}
+	}
+	res.Estimate = estimate(c, l)
+	return res
+}
+
+// allMoves yields the moves of a plan with the reason why each has to wait. Those that start immediately come first.
+func allMoves(f planner.Foresight) iter.Seq2[planner.Move, string] {
+	return func(yield func(planner.Move, string) bool) {
+		for _, m := range f.Moves {
+			if !yield(m, "") {
+				return
+			}
+		}
+		for _, h := range f.Held {
+			if !yield(h.Move, h.Why) {
+				return
+			}
+		}
+	}
+}
+
+func plannedToProto(c *snapshot.Cluster, f planner.Foresight) (out []*planev1.PlannedMove) {
+	for m, waits := range allMoves(f) {
+		out = append(out, moveToProto(c, m, waits))
+	}
+	return out
+}
+
+func moveToProto(c *snapshot.Cluster, m planner.Move, waits string) *planev1.PlannedMove {
+	return &planev1.PlannedMove{
+		Partition: c.Partition(m.Partition), From: string(m.From), To: string(m.To), OldTarget: string(m.OldTarget), Bytes: uint64(m.Bytes),
+		Reason: m.Reason, Waits: waits,
+	}
+}
+
+func blockedToProto(c *snapshot.Cluster, list []planner.Blocked) (out []*planev1.BlockedMove) {
+	for _, b := range list {
+		out = append(out, &planev1.BlockedMove{Partition: c.Partition(b.Partition), Owner: string(b.Owner), Bytes: uint64(b.Bytes), Reason: b.Reason})
+	}
+	return out
+}
+
+func nodesToProto(list []planner.NodeForesight) (out []*planev1.NodeForesight) {
+	for _, n := range list {
+		out = append(out, &planev1.NodeForesight{
+			NodeId: string(n.Node), Added: n.Added, Alive: n.Alive, Draining: n.Draining,
+			OwnedBefore: uint32(n.Before), OwnedAfter: uint32(n.After), BytesBefore: uint64(n.BytesBefore), BytesAfter: uint64(n.BytesAfter),
+			MovesIn: uint32(n.In), MovesOut: uint32(n.Out), Inbound: uint32(n.Inbound), Outbound: uint32(n.Outbound),
+			DiskTotalBytes: uint64(n.DiskTotal), DiskUsedBeforeBytes: uint64(n.DiskBefore), DiskUsedAfterBytes: uint64(n.DiskAfter),
+		})
+	}
+	return out
+}
+
+var placements = map[planner.Placement]planev1.PlacementState{
+	planner.Settled:  planev1.PlacementState_PLACEMENT_STATE_SETTLED,
+	planner.Moving:   planev1.PlacementState_PLACEMENT_STATE_MOVING,
+	planner.Planned:  planev1.PlacementState_PLACEMENT_STATE_PLANNED,
+	planner.HeldBack: planev1.PlacementState_PLACEMENT_STATE_HELD_BACK,
+	planner.Stuck:    planev1.PlacementState_PLACEMENT_STATE_STUCK,
+	planner.Pinned:   planev1.PlacementState_PLACEMENT_STATE_PINNED,
+}
+
+// Explanation describes why a partition does or does not move.
+func Explanation(c *snapshot.Cluster, a cluster.Assignment, why planner.Explanation) *planev1.ExplainPartitionResponse {
+	res := &planev1.ExplainPartitionResponse{
+		Revision: uint64(c.Revision), Partition: c.Partition(a.Partition), Owner: string(a.Owner), Target: string(a.Target),
+		Bytes: uint64(c.Live.Sizes[a.Partition]), State: placements[why.Placement], Reasons: []string{why.Why},
+	}
+	if why.Move != nil {
+		waits := ""
+		if why.Placement == planner.HeldBack {
+			waits = why.Why
+		}
+		res.Planned = moveToProto(c, *why.Move, waits)
+	}
+	if p, ok := c.Live.Progress(a); ok && a.Moving() {
+		res.Progress = progressToProto(p, c.Topics[a.Partition.Topic].Name)
+	}
+	explainMore(c, a, why.Placement, res)
+	return res
+}
+
+// explainMore adds what the planner does not know.
+func explainMore(c *snapshot.Cluster, a cluster.Assignment, is planner.Placement, e *planev1.ExplainPartitionResponse) {
+	add := func(format string, args ...any) { e.Reasons = append(e.Reasons, fmt.Sprintf(format, args...)) }
+	owner, _ := c.Node(a.Owner)
+	switch is {
+	case planner.Moving:
+		e.NextCommand = "naradctl-plane cluster moves -o wide"
+		switch p, reported := c.Live.Progress(a); {
+		case !reported:
+			add("its destination %s has not reported the move yet", a.Target)
+		case p.LastError != "" && p.Phase == cluster.PhaseBlocked:
+			add("the move is blocked: %s", p.LastError)
+		case p.LastError != "":
+			add("attempt %d of it failed and comes again by itself: %s", p.Attempt, p.LastError)
+		default:
+			add("phase %s, %d of %d bytes are staged", p.Phase, p.Done, p.Total)
+		}
+		if owner.Status == cluster.NodeDead {
+			add("its source %s is dead: the copy is promoted after force_promote_after=%s if it is complete", a.Owner, c.Settings.ForcePromoteAfter)
+		}
+	case planner.HeldBack:
+		e.NextCommand = "naradctl-plane cluster moves"
+		if c.Settings.RebalancePaused {
+			e.NextCommand = "naradctl-plane cluster rebalance resume"
+		}
+	case planner.Stuck:
+		e.NextCommand = "naradctl-plane cluster members"
+	case planner.Pinned:
+		if owner.Status == cluster.NodeDead {
+			add("start the agent of %s again with its data directory", a.Owner)
+			e.NextCommand = "naradctl-plane cluster members"
+		}
+	}
+	if c.Settings.RebalancePaused && is == planner.Settled {
+		add("rebalancing is paused, too")
+	}
+	if c.Live.WarmingUp {
+		add("controller %s has just begun to lead and plans when all nodes have reported", c.Self)
+	}
+}

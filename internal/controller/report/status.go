@@ -1,0 +1,125 @@
+// Package report turns a snapshot of the cluster into what operators see: status findings, member and move lists,
+// time estimates and gauges. Its functions are pure: they take no locks, read no clock and change nothing.
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const (
+	fine       = planev1.ClusterVerdict_CLUSTER_VERDICT_OK
+	moving     = planev1.ClusterVerdict_CLUSTER_VERDICT_MOVING   // moves are in flight and nothing is wrong
+	stalled    = planev1.ClusterVerdict_CLUSTER_VERDICT_STALLED  // something should move but cannot
+	degraded   = planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED // something is dead, unreachable or failing
+	leaderless = planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER
+)
+
+// severity orders the verdicts, worst last.
+var severity = []planev1.ClusterVerdict{fine, moving, stalled, degraded, leaderless}
+
+// The commands that findings suggest.
+const (
+	nextControllers = "naradctl-plane cluster controllers list"
+	nextAgent       = "naradctl-plane agent --help"
+	nextMembers     = "naradctl-plane cluster members"
+	nextMoves       = "naradctl-plane cluster moves -o wide"
+	nextResume      = "naradctl-plane cluster rebalance resume"
+	nextAdd         = "naradctl-plane cluster plan --add 1"
+	nextSave        = "naradctl-plane cluster snapshot save"
+)
+
+// StatusInput is what the cluster status is derived from.
+type StatusInput struct {
+	// Cluster must include the assignments of snapshot.Unsettled.
+	*snapshot.Cluster
+	// Leading is set if this controller's leadership was confirmed. Otherwise only the replicated state is used.
+	Leading bool
+	// ControllerProblems holds what each controller reports about itself.
+	ControllerProblems map[consensus.ID][]string
+	// RolledBack explains why the controllers' state is known to be outdated. It is normally empty.
+	RolledBack string
+	// Colocated counts, by follower topic, the partitions that are on the same node as their parent.
+	Colocated map[cluster.TopicID]int
+}
+
+// status builds one response.
+type status struct {
+	StatusInput
+	out *planev1.GetClusterStatusResponse
+}
+
+// Status returns the cluster's verdict and the findings behind it.
+func Status(in StatusInput) *planev1.GetClusterStatusResponse {
+	s := status{in, &planev1.GetClusterStatusResponse{
+		Revision: uint64(in.Revision), Term: in.Consensus.Term,
+		Topics: uint32(len(in.Topics)), Partitions: uint32(in.Partitions),
+	}}
+	for _, a := range s.Assignments {
+		if a.Moving() {
+			s.out.MovesInFlight++
+		}
+	}
+	s.checkControllers()
+	s.checkMembership()
+	s.checkRestore()
+	if s.RolledBack != "" {
+		s.add(degraded, nextSave, "%s", s.RolledBack)
+	}
+	if !s.Leading {
+		s.addNoLeader()
+		return s.conclude()
+	}
+	s.out.Leader = string(s.Self)
+	s.out.Bytes = uint64(s.Live.TotalBytes)
+	if len(s.Nodes) == 0 {
+		s.add(degraded, nextAgent, "no agent has registered: there is nowhere to put a topic")
+	}
+	s.checkSalvage()
+	s.checkColocation()
+	s.checkLiveNodes()
+	s.checkCertificates()
+	s.checkFollowers()
+	s.checkPlan()
+	s.checkDrains()
+	if s.out.MovesInFlight > 0 {
+		s.add(moving, "", "moves in flight: %d", s.out.MovesInFlight)
+	}
+	return s.conclude()
+}
+
+// add appends a finding. next is the command to run next, if there is one.
+func (s status) add(v planev1.ClusterVerdict, next, format string, args ...any) *planev1.StatusFinding {
+	f := &planev1.StatusFinding{Verdict: v, Text: fmt.Sprintf(format, args...), NextCommand: next}
+	s.out.Findings = append(s.out.Findings, f)
+	return f
+}
+
+// conclude sorts the findings, worst first. The worst ones determine the verdict and the command to run next.
+func (s status) conclude() *planev1.GetClusterStatusResponse {
+	out := s.out
+	slices.SortStableFunc(out.Findings, func(a, b *planev1.StatusFinding) int {
+		return slices.Index(severity, b.GetVerdict()) - slices.Index(severity, a.GetVerdict())
+	})
+	out.Verdict = fine
+	if len(out.Findings) > 0 {
+		out.Verdict = out.Findings[0].GetVerdict()
+	}
+	for _, f := range out.Findings {
+		out.Reasons = append(out.Reasons, f.GetText())
+		if f.GetVerdict() == out.Verdict {
+			out.NextCommand = cmp.Or(out.NextCommand, f.GetNextCommand())
+		}
+	}
+	return out
+}
+
+func partitions(n int) string { return english.Plural(n, "partition", "") }

@@ -1,0 +1,119 @@
+package report
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
+)
+
+// CertificateNotice is how long before its expiry a certificate is reported.
+const CertificateNotice = 7 * 24 * time.Hour
+
+// checkControllers counts the controllers and reports those that are failing or missing.
+func (s status) checkControllers() {
+	st := s.Consensus
+	for _, m := range st.Members {
+		for _, problem := range s.ControllerProblems[m.ID] {
+			s.add(degraded, "", "controller %s: %s", m.Name, problem)
+		}
+		if m.Role == consensus.Learner {
+			s.out.Learners++
+		} else {
+			s.out.Voters++
+		}
+	}
+	if !s.Leading {
+		return
+	}
+	active := 0
+	for _, m := range st.Members {
+		switch {
+		case m.Role == consensus.Learner:
+		case m.Outdated:
+			s.add(degraded, "naradctl-plane cluster controllers remove "+m.Name,
+				"controller %s was started on an older copy of its data directory, and has ended: "+
+					"remove it, empty that directory, and start it with --join", m.Name)
+		case m.Active || m.ID == st.Self:
+			active++
+		default:
+			s.addInactiveVoter(m)
+		}
+	}
+	for _, text := range st.Trouble {
+		s.add(degraded, "", "%s", text)
+	}
+	// A single voter is a deliberate choice. Several voters of which none may fail are not.
+	voters := int(s.out.Voters)
+	if quorum := voters/2 + 1; st.Keeper == "" && voters > 1 && active <= quorum {
+		s.add(degraded, nextControllers,
+			"quorum at risk: of %d voters %d are active and %d are needed; losing one more stops all changes",
+			voters, active, quorum)
+	}
+}
+
+func (s status) addInactiveVoter(m consensus.MemberStatus) {
+	contact := s.Live.Contacts[liveness.Daemon{Controller: cluster.ControllerName(m.Name), Address: m.Address}]
+	if !contact.Responding(s.Live.Now) {
+		s.add(degraded, nextControllers, "controller %s is away: start it again with its data directory", m.Name)
+		return
+	}
+	s.add(degraded, nextControllers,
+		"controller %s answers at %s and does not follow the log, of which it lacks %s: look at its log and its disk",
+		m.Name, m.Address, english.Plural(int(m.Lag), "entry", "entries"))
+}
+
+func (s status) addNoLeader() {
+	next, remedy := nextControllers, "start controllers until most of them run"
+	if s.Consensus.Keeper != "" {
+		next, remedy = "", "they need "+s.Consensus.Keeper
+	}
+	s.add(leaderless, next, "the controllers have no leader: %s%s", remedy, NoLeaderDetail(s.Consensus))
+}
+
+// NoLeaderDetail returns a suffix for a "no leader" message: the unreachable voters, or the problems of the external
+// log. It is empty if there are none.
+func NoLeaderDetail(st consensus.Status) string {
+	if st.Keeper != "" {
+		return strings.Join(append([]string{""}, st.Trouble...), "; ")
+	}
+	var out []string
+	for _, m := range st.Members {
+		if m.Role == consensus.Voter && !m.Active && m.ID != st.Self {
+			out = append(out, fmt.Sprintf("%s (%s)", m.Name, m.Address))
+		}
+	}
+	if len(out) == 0 {
+		return ""
+	}
+	return "; not heard of: " + strings.Join(out, ", ")
+}
+
+// checkCertificates reports certificates that have expired or expire soon.
+func (s status) checkCertificates() {
+	now := s.Live.Now
+	check := func(d liveness.Daemon) {
+		expires := s.Live.Contacts[d].CertificateExpiry
+		if expires.IsZero() || expires.Sub(now) > CertificateNotice {
+			return
+		}
+		verb, cost := "expires", ""
+		if !expires.After(now) {
+			verb, cost = "expired", "nobody can connect to it; "
+		}
+		s.add(degraded, nextMembers, "the certificate of %s %s at %s, %s: %sreplace it; the files are read again without a restart",
+			d, verb, expires.UTC().Format(time.RFC3339), humanize.RelTime(expires, now, "ago", "from now"), cost)
+	}
+	for _, k := range s.Controllers {
+		check(liveness.Daemon{Controller: k.Name, Address: k.Address})
+	}
+	for _, n := range s.Nodes {
+		check(liveness.Agent(n))
+	}
+}
