@@ -199,7 +199,7 @@ scale: ## what planning costs with up to 10,000 nodes and 10 million partitions,
 release: ## write down what this version promises to programs; for a release only
 	$(BUF) build --exclude-source-info -o $(RELEASED)/proto.binpb
 	$(GO) run -C internal/tools ./goapi -dir $(CURDIR) -released $(CURDIR)/$(RELEASED)/go.export.zst -w $(GO_PACKAGES)
-	$(GO) test ./cmd/naradctl-plane -run TestReleasedNamesRemain -release
+	$(GO) test ./internal/cli -run TestReleasedNamesRemain -release
 
 .PHONY: golden
 golden: build build-faults ## keep what this version stores, for later ones to open; when a format has changed, and for a release

@@ -1,18 +1,5 @@
-// Command naradctl-plane is the control plane for single-owner partitions: its daemons and the tool that
-// operators use.
-//
-//   - controller and agent are the daemons, dev runs some of both in one process on loopback;
-//   - cluster, topic, produce and consume talk to running daemons;
-//   - config and version talk to nobody.
-//
-// This package holds flags, wiring, signals and printing, and no rule: what the daemons do is in the
-// packages that are wired here.
-//
-// Exit codes: 0 done, 1 error, 2 usage, 3 refused by a guard, 4 timed out waiting, 5 not found, 6 no leader.
-//
-// Files: root.go (the command tree and how it ends), usage.go (arguments, which follow from each command's use line), client.go, wait.go,
-// confirm.go and print.go (calls, waiting, questions and output), one file for each command group, serve.go and tls.go (a daemon's listener),
-// controller.go, agent.go and dev.go (wiring).
+// Command naradctl-plane moves single-owner partitions between hosts. One binary contains the controller, the agent
+// and the operator CLI. This package only sets up the process: commands are in internal/cli, daemons in internal/daemon.
 package main
 
 import (
@@ -21,20 +8,23 @@ import (
 	"runtime/debug"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/naradctl/naradctl-plane/internal/cli"
 )
 
 func main() {
 	crashBySignal()
-	os.Exit(execute(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	os.Exit(cli.Execute(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// crashBySignal has a panic, and a service manager's SIGABRT after a hang, end the process by a signal. Go's own exit status for both
-// is 2, which is that of a usage error: a service manager would not start the daemon again.
+// crashBySignal makes a panic, or the watchdog's SIGABRT, terminate the process with a signal. Go would exit
+// with status 2 in both cases, which is also the code of a usage error, so systemd would not restart the
+// daemon.
 func crashBySignal() {
 	if os.Getenv("GOTRACEBACK") != "" {
-		return // somebody looks for something
+		return // keep an explicit debugging setting
 	}
 	debug.SetTraceback("crash")
-	// Records are no business of a core file's.
+	// A core file would contain user data.
 	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{})
 }

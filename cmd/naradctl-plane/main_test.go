@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"io"
 	"os"
@@ -24,7 +25,7 @@ func TestCrashedDaemonIsStartedAgain(t *testing.T) {
 	for _, how := range []string{"panic", "watchdog"} {
 		cmd := exec.Command(os.Args[0], "-test.run=^TestCrashedDaemonIsStartedAgain$")
 		cmd.Env = append(os.Environ(), "CRASH_DIR="+t.TempDir())
-		var stderr buffer
+		var stderr bytes.Buffer
 		cmd.Stderr = &stderr
 		in, err := cmd.StdinPipe()
 		must(t, err)
@@ -46,5 +47,12 @@ func TestCrashedDaemonIsStartedAgain(t *testing.T) {
 		if !strings.Contains(stderr.String(), "goroutine ") {
 			t.Errorf("%s: nothing says where it was:\n%s", how, stderr.String())
 		}
+	}
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -100,7 +100,14 @@ var allowed = map[string][]string{
 	storeRPC:        {storev1},
 
 	// Wiring and tests see everything but each other.
-	"cmd/...":  {"*"},
+	"cmd/...":         {"internal/cli"},
+	"internal/cli":    {"*"},
+	"internal/daemon": {"*"},
+
+	"internal/buildinfo": {},
+	"internal/rpc/mtls":  {"internal/config", "internal/rpc/dial"},
+	"internal/drivers":   {"driver", "internal/drivers/execdriver"},
+
 	"test/...": {"*"},
 }
 
@@ -156,11 +163,11 @@ func TestTheTableCanFail(t *testing.T) {
 // owners are the packages that alone may import a library.
 var owners = map[string][]string{
 	"github.com/spf13/viper":        {"internal/config"},
-	"github.com/spf13/cobra":        {"cmd/naradctl-plane"},
+	"github.com/spf13/cobra":        {"internal/cli"},
 	"go.etcd.io/raft/v3":            {"consensus/etcdraft"},
 	"go.etcd.io/etcd/server/v3":     {"consensus/etcdraft"},
 	"go.etcd.io/etcd/client/v3":     {"consensus/etcd"},
-	"github.com/cockroachdb/pebble": {"fsm", "internal/host/resync", "internal/host/diskspace", "nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", "cmd/naradctl-plane"},
+	"github.com/cockroachdb/pebble": {"fsm", "internal/host/resync", "internal/host/diskspace", "nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", "internal/daemon"},
 }
 
 // TestLibrariesHaveOneHome: a library that shapes a package does not leak out of it.

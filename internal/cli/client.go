@@ -1,0 +1,172 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect/v2"
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
+)
+
+// clients are the services of the controllers and of the agents, whichever of them answers.
+type clients struct {
+	planev1connect.ClusterServiceClient
+	planev1connect.TopicServiceClient
+	planev1connect.NodeServiceClient
+	planev1connect.UpgradeServiceClient
+	planev1connect.AccessServiceClient
+	planev1connect.DirectoryServiceClient
+	nodev1connect.DataServiceClient
+	nodev1connect.GroupServiceClient
+	nodev1connect.FollowServiceClient
+}
+
+// connect returns the client of the cluster, or of the agents that --agent names. It is kept for the life of the command.
+func (a *app) connect() (*client.Client, error) {
+	if a.client != nil {
+		return a.client, nil
+	}
+	o := client.Options{TLS: a.creds.Client(), User: userName(), Token: a.token}
+	var err error
+	if a.addrs, err = addresses("--addr or NARADPLANE_ADDR", a.addrs, config.CheckController); err != nil {
+		return nil, err
+	}
+	o.Controllers = a.addrs
+	if o.Agents, err = addresses("--agent", a.agents, config.CheckAgent); err != nil {
+		return nil, err
+	}
+	c, err := client.New(o)
+	if err != nil {
+		return nil, withCode(codeUsage, err)
+	}
+	a.client = c
+	return c, nil
+}
+
+// addresses returns a flag's list as it was meant.
+func addresses(flag string, list []string, check func(string) error) ([]string, error) {
+	list, err := config.ParseList(list)
+	for _, address := range list {
+		err = errors.Join(err, check(address))
+	}
+	if err != nil {
+		return nil, withCode(codeUsage, fmt.Errorf("%s: %w", flag, err))
+	}
+	return list, nil
+}
+
+// connectOne returns a client of one controller, for a stream. The caller closes it.
+func (a *app) connectOne(address string) (*client.Client, error) {
+	c, err := client.New(client.Options{TLS: a.creds.Client(), User: userName(), Token: a.token, Controllers: []string{strings.TrimSpace(address)}})
+	if err != nil {
+		return nil, withCode(codeUsage, err)
+	}
+	return c, nil
+}
+
+// userName is user@host; empty when neither is known.
+func userName() string {
+	u, err := user.Current()
+	if err != nil {
+		return ""
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		return u.Username
+	}
+	return u.Username + "@" + host
+}
+
+// limit returns ctx bounded by --timeout. Commands that wait are unbounded unless it was given.
+func (a *app) limit(ctx context.Context, waits bool) (context.Context, context.CancelFunc) {
+	if waits && !a.timeoutSet {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, a.timeout)
+}
+
+// call asks the controllers or the agents until one answers with a result or a refusal, or --timeout has passed. Each mutation gets an id,
+// so that repeating it elsewhere after an unknown outcome does nothing twice.
+func call[Q, R any](ctx context.Context, a *app, method func(clients, context.Context, *Q) (*R, error), req *Q) (*R, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	c, err := a.connect()
+	if err != nil {
+		return nil, err
+	}
+	m := any(req).(proto.Message).ProtoReflect()
+	if id := m.Descriptor().Fields().ByName("request_id"); id != nil {
+		m.Set(id, protoreflect.ValueOfString(uuid.NewString()))
+	}
+	res, err := method(clients{c.Cluster(), c.Topics(), c.Nodes(), c.Upgrade(), c.Access(), c.Directories(), c.Data(), c.Groups(), c.Followers()}, ctx, req)
+	return res, a.explain(err)
+}
+
+// explain returns the refusal that err carries, or says what to do when nobody answered.
+func (a *app) explain(err error) error {
+	var nobody *client.UnreachableError
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, client.ErrNoAgent):
+		return fmt.Errorf("%w: start an agent (naradctl-plane agent), or see: naradctl-plane cluster members", client.ErrNoAgent)
+	case errors.As(err, &nobody):
+		flag := "--addr"
+		switch {
+		case a.joining:
+			flag = "--join"
+		case nobody.Party == "agent":
+			flag = "--agent"
+		}
+		said := fmt.Errorf("%w (%s)", err, a.remedy(nobody, flag))
+		if a.toAgents && nobody.Party == "controller" {
+			said = fmt.Errorf("%w; agents serve without controllers, too: --agent HOST:PORT", said)
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			return withCode(codeTimeout, said)
+		}
+		return said
+	}
+	if errors.Is(err, client.ErrOutcomeUnknown) {
+		if connect.CodeOf(err) == connect.CodeDeadlineExceeded {
+			return withCode(codeTimeout, err)
+		}
+		return err
+	}
+	answer := wire.ErrorFromConnect(err)
+	if cluster.ReasonOf(answer) == cluster.ReasonNoLeader {
+		return fmt.Errorf("%w (most of the controllers must run and reach each other; asked: %s)", answer, strings.Join(a.addrs, ", "))
+	}
+	return answer
+}
+
+// remedy says what to do when nobody answered. flag names other addresses.
+func (a *app) remedy(nobody *client.UnreachableError, flag string) string {
+	said := func(words string) bool {
+		return slices.ContainsFunc(nobody.Attempts, func(t client.Attempt) bool { return t.Err != nil && strings.Contains(t.Err.Error(), words) })
+	}
+	switch {
+	// A listener with TLS says so to who comes without, before it knows what is asked.
+	case a.creds == nil && (said("400 Bad Request") || said("HTTP request to an HTTPS server")):
+		return "it wants TLS: give --tls-cert, --tls-key and --tls-ca"
+	case a.creds != nil && (said("HTTP response to HTTPS client") || said("does not look like a TLS handshake")):
+		return "it does not use TLS: leave out --tls-cert, --tls-key and --tls-ca, and the variables NARADPLANE_TLS_…"
+	case said("x509: "), said("tls: "):
+		return "it runs; the certificates of both sides must be valid, and of one authority"
+	}
+	return "is it running? other addresses: " + flag
+}

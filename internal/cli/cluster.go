@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// clusterCommand is the group of operators' commands.
+func (a *app) clusterCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cluster",
+		Short: "See and change the cluster",
+		Long: `See and change the cluster. Every controller answers; what needs the leader is forwarded.
+
+Begin with the status: it says what is wrong, if anything, and which command to run next.
+
+  naradctl-plane cluster status`,
+	}
+	a.clientFlags(cmd)
+	cmd.AddCommand(a.statusCommand(), a.membersCommand(), a.movesCommand(), a.planCommand(), a.eventsCommand(), a.decommissionCommand(),
+		a.moveCommand(), a.controllersCommand(), a.settingsCommand(), a.rebalanceCommand(), a.maintenanceCommand(),
+		a.partitionCommand(), a.snapshotCommand(), a.upgradeCommand(), a.accessCommand())
+	return cmd
+}
+
+func (a *app) statusCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "One screen: a verdict, why, and the next command to run",
+		Long: `One screen: a verdict, why, and the next command to run.
+
+  OK         everything is where it should be
+  MOVING     moves run, nothing is wrong
+  DEGRADED   a node or a controller is away, a quorum is at risk, or a disk is nearly full
+  STALLED    something should move and can't; the reasons name it
+  NO LEADER  the controllers have no leader (exit code 6): most of them must run
+
+Partitions that are not being moved are served whatever the verdict.`,
+		Example: "  naradctl-plane cluster status\n  naradctl-plane cluster status -o json | jq -r .verdict",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			m, err := call(cmd.Context(), a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
+			if err != nil {
+				return err
+			}
+			if err := a.print(m, func(w io.Writer) { statusTable(w, m) }); err != nil {
+				return err
+			}
+			if m.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER {
+				why := "the controllers have no leader"
+				if f := m.GetFindings(); len(f) > 0 {
+					why, _, _ = strings.Cut(f[0].GetText(), ";")
+				}
+				return withCode(codeNoLeader, errors.New(why))
+			}
+			return nil
+		},
+	}
+}
+
+func statusTable(w io.Writer, m *planev1.GetClusterStatusResponse) {
+	fmt.Fprintln(w, strings.ToUpper(enumWord(m.GetVerdict(), "CLUSTER_VERDICT_")))
+	findings(w, m.GetFindings())
+	fmt.Fprintln(w)
+	row(w, "cluster", m.GetClusterId())
+	row(w, "controllers", fmt.Sprintf("%s, %s, leader %s, term %d", plural(int(m.GetVoters()), "voter"),
+		plural(int(m.GetLearners()), "learner"), cmp.Or(m.GetLeader(), "none"), m.GetTerm()))
+	row(w, "nodes", fmt.Sprintf("%d alive, %d dead, %d draining", m.GetNodesAlive(), m.GetNodesDead(), m.GetNodesDraining()))
+	row(w, "moves", fmt.Sprintf("%d in flight, %d blocked", m.GetMovesInFlight(), m.GetMovesBlocked()))
+	if e := m.GetEstimate(); e != nil {
+		row(w, "estimate", estimateLine(e))
+	}
+	data := fmt.Sprintf("%s, %s", plural(int(m.GetTopics()), "topic"), plural(int(m.GetPartitions()), "partition"))
+	if m.GetBytes() > 0 {
+		data += ", " + size(m.GetBytes()) // the leader's agents say so
+	}
+	row(w, "data", data)
+	row(w, "revision", m.GetRevision())
+}
+
+// findings prints reasons, and after those with the same remedy the command to run next.
+func findings(w io.Writer, list []*planev1.StatusFinding) {
+	for i, f := range list {
+		fmt.Fprintln(w, "  "+f.GetText())
+		next := f.GetNextCommand()
+		if next != "" && (i+1 == len(list) || list[i+1].GetNextCommand() != next) {
+			fmt.Fprintln(w, "    next: "+next)
+		}
+	}
+}

@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+)
+
+// interactive reports whether a person can be asked.
+func interactive(in io.Reader, out io.Writer) bool {
+	for _, f := range []any{in, out} {
+		file, ok := f.(*os.File)
+		if !ok {
+			return false
+		}
+		if info, err := file.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// confirm asks a person, and fails without a yes.
+func confirm(in io.Reader, out io.Writer, question string) error {
+	fmt.Fprint(out, question, " [y/N] ")
+	line, err := bufio.NewReader(in).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("read the answer: %w", err)
+	}
+	if a := strings.ToLower(strings.TrimSpace(line)); a != "y" && a != "yes" {
+		return withCode(codeError, errors.New("not confirmed; nothing was changed"))
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func (a *app) controllersCommand() *cobra.Command {
+	list := func(cmd *cobra.Command, _ []string) error {
+		return show(cmd.Context(), a, clients.ListControllers, &planev1.ListControllersRequest{}, controllersTable)
+	}
+	cmd := &cobra.Command{
+		Use:   "controllers",
+		Short: "List, add, promote and remove controllers, and transfer leadership",
+		Long: `List the controllers. A new one joins by itself, as a learner until it has caught up:
+
+  naradctl-plane controller --name ctl-4 --listen 10.0.0.4:7400 --insecure --join 10.0.0.1:7400`,
+		RunE: list,
+	}
+	cmd.AddCommand(
+		&cobra.Command{Use: "list", Short: "List the controllers", RunE: list},
+		a.addControllerCommand(), a.promoteControllerCommand(), a.removeControllerCommand(), a.transferCommand(),
+	)
+	return cmd
+}
+
+func controllersTable(w io.Writer, m *planev1.ListControllersResponse) {
+	row(w, "NAME", "ROLE", "LEADER", "ACTIVE", "LAG", "ADDRESS", "RAFT ID")
+	voters, active := 0, 0
+	for _, s := range m.GetControllers() {
+		c := s.GetController()
+		role := "learner"
+		if !c.GetLearner() {
+			role = "voter"
+			voters++
+			if s.GetActive() {
+				active++
+			}
+		}
+		row(w, c.GetName(), role, yes(s.GetLeader()), yes(s.GetActive()), s.GetLagEntries(), c.GetAddress(), c.GetRaftId())
+	}
+	// Controllers of version 0.1 count those that are away as well.
+	spare := max(0, min(int(m.GetFailureTolerance()), active-(voters/2+1)))
+	fmt.Fprintf(w, "term %d; %d of %s active, %d more may be away\n", m.GetTerm(), active, plural(voters, "voter"), spare)
+}
+
+func (a *app) addControllerCommand() *cobra.Command {
+	var address, store string
+	cmd := &cobra.Command{
+		Use:   "add NAME --address HOST:PORT --store-id UUID",
+		Short: "Admit a controller as a learner before it is started",
+		Long: `Admit a controller as a learner. One that is started with --join does so by itself; this is for when it
+must not be able to reach the cluster before it is admitted. The store id is in the file store-id of its
+data directory. It becomes a voter when it has caught up.`,
+		Example: "  naradctl-plane cluster controllers add ctl-4 --address 10.0.0.4:7400 --store-id 4f0c…",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if address == "" || store == "" {
+				return withCode(codeUsage, errors.New("--address and --store-id must be given; or start the controller with --join, which needs neither"))
+			}
+			req := &planev1.AddControllerRequest{Name: args[0], Address: address, StoreId: store}
+			return show(cmd.Context(), a, clients.AddController, req, func(w io.Writer, m *planev1.AddControllerResponse) {
+				fmt.Fprintf(w, "%s is admitted as a learner (raft id %d); start it with --join; it votes when it has caught up\n", args[0], m.GetController().GetRaftId())
+			})
+		},
+	}
+	cmd.Flags().StringVar(&address, "address", "", "host:port under which the others reach it")
+	cmd.Flags().StringVar(&store, "store-id", "", "identity of its data directory")
+	return cmd
+}
+
+func (a *app) promoteControllerCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "promote NAME",
+		Short: "Make a learner a voter now, or learn how far behind it is",
+		Long: `Make a learner a voter. The leader does so by itself once it has caught up; this says why it has not.
+Refused, with the number of entries, while it is behind.`,
+		Example: "  naradctl-plane cluster controllers promote ctl-4",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req := &planev1.PromoteControllerRequest{Name: args[0]}
+			return show(cmd.Context(), a, clients.PromoteController, req, func(w io.Writer, m *planev1.PromoteControllerResponse) {
+				if m.GetAlready() {
+					fmt.Fprintf(w, "%s is a voter already\n", args[0])
+				} else {
+					fmt.Fprintf(w, "%s is a voter\n", args[0])
+				}
+			})
+		},
+	}
+}
+
+func (a *app) removeControllerCommand() *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "remove NAME",
+		Short: "Remove a controller for ever",
+		Long: `Remove a controller for ever. Refused when it would leave fewer voters than min_voters, unless
+--force; a leader hands leadership over first. Its process stops by itself and says why; its data
+directory is of no use afterwards.`,
+		Example: "  naradctl-plane cluster controllers remove ctl-4",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req := &planev1.RemoveControllerRequest{Name: args[0], Force: force}
+			return show(cmd.Context(), a, clients.RemoveController, req, func(w io.Writer, _ *planev1.RemoveControllerResponse) {
+				fmt.Fprintf(w, "%s is no controller any more\n", args[0])
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "go below min_voters")
+	return cmd
+}
+
+func (a *app) transferCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "transfer-leader [NAME]",
+		Short: "Hand leadership to a voter; without a name to the most up-to-date one",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req := &planev1.TransferLeadershipRequest{}
+			if len(args) == 1 {
+				req.To = args[0]
+			}
+			return show(cmd.Context(), a, clients.TransferLeadership, req, func(w io.Writer, m *planev1.TransferLeadershipResponse) {
+				fmt.Fprintf(w, "%s leads\n", m.GetLeader())
+			})
+		},
+	}
+}

@@ -1,0 +1,267 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/internal/config"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const decommissionLong = `Drain nodes and remove them from the cluster.
+
+A draining node keeps serving what it owns and receives nothing new. Its partitions move away, its
+ingress queue empties, and when the last copy that it gave away was opened by its new owner, it is
+removed. If the node's record names a controller on the same host, that controller is removed too,
+behind two guards: never below min_voters, and never while it leads.
+
+The mark survives restarts of everything. Only --cancel clears it.
+
+Several ids are one plan: their partitions go to the nodes that stay, and never from one leaving
+node to another.
+
+  --dry-run   what would move where, and what would keep the nodes from leaving (exit code 3 then);
+              "refused" if the drain would not begin, "blocked" if it would begin and wait
+  --wait      return only when the nodes are no members any more; their processes may be stopped
+              and their data deleted then. Ctrl-C stops watching, not draining.`
+
+type decommission struct {
+	*app
+	ids                       []string
+	cancel, wait, dryRun, yes bool
+	reason                    string
+}
+
+func (a *app) decommissionCommand() *cobra.Command {
+	d := &decommission{app: a}
+	cmd := &cobra.Command{
+		Use: "decommission ID…", SuggestFor: []string{"drain", "remove"},
+		Short: "Drain nodes and remove them",
+		Long:  decommissionLong,
+		Example: `  naradctl-plane cluster decommission node-3 --dry-run
+  naradctl-plane cluster decommission node-3 node-4 --wait --reason "rack 7 is going"
+  naradctl-plane cluster decommission node-3 --cancel`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var err error
+			if d.ids, err = config.ParseList(args); err != nil || len(d.ids) == 0 {
+				return withCode(codeUsage, cmp.Or(err, errors.New("ID is missing")))
+			}
+			switch {
+			case d.cancel && (d.wait || d.dryRun):
+				return withCode(codeUsage, errors.New("--cancel goes neither with --wait nor with --dry-run"))
+			case d.cancel:
+				return d.runCancel(cmd.Context())
+			case d.dryRun:
+				return d.runDry(cmd.Context())
+			}
+			return d.run(cmd.Context(), cmd.InOrStdin())
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVar(&d.cancel, "cancel", false, "clear the mark; what has moved stays where it is")
+	f.BoolVar(&d.wait, "wait", false, "return when the nodes are removed")
+	f.BoolVar(&d.dryRun, "dry-run", false, "only say what would happen")
+	f.BoolVarP(&d.yes, "yes", "y", false, "do not ask, on a terminal")
+	f.StringVar(&d.reason, "reason", "", "note that is kept with the mark")
+	return cmd
+}
+
+func (d *decommission) ask(ctx context.Context, dryRun bool) (*planev1.DecommissionResponse, error) {
+	req := &planev1.DecommissionRequest{
+		Id: d.ids[0], OtherIds: d.ids[1:], DryRun: dryRun, Reason: d.reason,
+	}
+	return call(ctx, d.app, clients.Decommission, req)
+}
+
+func (d *decommission) runCancel(ctx context.Context) error {
+	for _, id := range d.ids {
+		req := &planev1.CancelDecommissionRequest{Id: id}
+		m, err := call(ctx, d.app, clients.CancelDecommission, req)
+		if err != nil {
+			return err
+		}
+		if err := d.print(m, func(w io.Writer) {
+			fmt.Fprintf(w, "%s is not draining any more; the planner will use it again\n", id)
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *decommission) runDry(ctx context.Context) error {
+	m, err := d.ask(ctx, true)
+	if err != nil {
+		return err
+	}
+	if err := d.print(m, func(w io.Writer) { dryRunTable(w, m) }); err != nil {
+		return err
+	}
+	names, blockers := strings.Join(d.ids, ", "), few(m.GetBlockers())
+	switch {
+	case blockers == "":
+		return nil
+	case m.GetAccepted():
+		return &exitError{code: codeRefused, word: "blocked", err: fmt.Errorf("the drain of %s would begin, and could not end until this is mended: %s", names, blockers)}
+	}
+	return withCode(codeRefused, fmt.Errorf("%s could not leave: %s", names, blockers))
+}
+
+func dryRunTable(w io.Writer, m *planev1.DecommissionResponse) {
+	if len(m.GetMoves()) > 0 {
+		plannedTable(w, m.GetMoves(), false)
+	}
+	blockedTable(w, m.GetBlocked())
+	if len(m.GetNodes()) > 0 {
+		fmt.Fprintln(w)
+		nodesTable(w, m.GetNodes())
+		if len(m.GetMoves()) > 0 || len(m.GetBlocked()) == 0 {
+			fmt.Fprintf(w, "\n%s\n", estimateLine(m.GetEstimate()))
+		}
+	}
+	for _, b := range m.GetBlockers() {
+		fmt.Fprintln(w, "blocked: "+b)
+	}
+	fmt.Fprintf(w, "dry run: %s, %s; nothing was changed\n", plural(len(m.GetMoves()), "move"), size(m.GetBytes()))
+}
+
+func (d *decommission) run(ctx context.Context, in io.Reader) error {
+	names := strings.Join(d.ids, ", ")
+	blocked := func(w io.Writer, m *planev1.DecommissionResponse) {
+		for _, b := range m.GetBlockers() {
+			fmt.Fprintf(w, "  blocked for now: %s\n", b)
+		}
+	}
+	if !d.yes && interactive(in, d.stderr) {
+		m, err := d.ask(ctx, true)
+		if err != nil {
+			return err
+		}
+		blocked(d.stderr, m)
+		question := fmt.Sprintf("Drain and remove %s: %s, %s. Go on?", names, plural(len(m.GetMoves()), "move"), estimateLine(m.GetEstimate()))
+		if err := confirm(in, d.stderr, question); err != nil {
+			return err
+		}
+	}
+	m, err := d.ask(ctx, false)
+	switch {
+	case err != nil:
+		return err
+	case d.wait:
+		// The answer that counts comes at the end; progress is for people.
+		fmt.Fprintf(d.stderr, "draining %s, until nothing is left there; Ctrl-C ends the watching, not the drain\n", names)
+		blocked(d.stderr, m)
+		return d.waitGone(ctx, names)
+	}
+	return d.print(m, func(w io.Writer) {
+		fmt.Fprintf(w, "draining %s: %s, %s\n", names, plural(len(m.GetMoves()), "move"), size(m.GetBytes()))
+		blocked(w, m)
+		fmt.Fprintln(w, "follow it: naradctl-plane cluster members")
+	})
+}
+
+// waitGone returns when none of the nodes is a member any more.
+func (d *decommission) waitGone(ctx context.Context, names string) error {
+	started, shown, but := time.Now(), newProgress(d.stderr), ""
+	defer shown.end()
+	return d.await(ctx, func(ctx context.Context) (bool, error) {
+		m, err := d.members(ctx)
+		if err != nil {
+			if ctx.Err() == nil && transient(err) {
+				shown.waiting(err)
+			}
+			return false, err
+		}
+		var left []*planev1.Member
+		for _, e := range m.GetMembers() {
+			switch id := e.GetNode().GetNodeId(); {
+			case !slices.Contains(d.ids, id):
+				continue
+			case !e.GetNode().GetDraining():
+				return true, withCode(codeError, fmt.Errorf("%s is not draining any more: somebody cancelled the decommission", id))
+			}
+			if left = append(left, e); len(e.GetNode().GetStores()) > 0 {
+				but = ", but for services that \"store release\" gave back: the agent's log names their directories"
+			}
+		}
+		if len(left) > 0 {
+			shown.step(standing(left))
+			return false, nil
+		}
+		shown.end()
+		return true, d.print(m, func(w io.Writer) {
+			verb := "is no member"
+			if len(d.ids) > 1 {
+				verb = "are no members"
+			}
+			fmt.Fprintf(w, "%s %s any more (%s): stop the process; its data may be deleted%s\n", names, verb, time.Since(started).Round(100*time.Millisecond), but)
+		})
+	}, func(ctx context.Context) error {
+		why := "interrupted"
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			why = "timed out"
+		}
+		return withCode(codeTimeout, fmt.Errorf("%s: stopped watching; the drain of %s goes on (see it: naradctl-plane cluster members; "+
+			"end it: naradctl-plane cluster decommission --cancel %s)", why, names, strings.Join(d.ids, " ")))
+	})
+}
+
+// standing is how much draining nodes have to give away, in bytes, in words that fit into a line of a terminal, and in a line with all.
+func standing(left []*planev1.Member) (bytes int64, words, line string) {
+	var parts []string
+	owned, blocked := 0, 0
+	var eta time.Duration
+	var rate uint64
+	for _, e := range left {
+		p := fmt.Sprintf("%s: owns %d (%s), %d leaving, %d unopened, %d records in its queue", e.GetNode().GetNodeId(), e.GetOwned(), size(e.GetBytes()),
+			e.GetOutbound(), e.GetUnopened(), e.GetIngressRecords())
+		if e.GetQuarantined() > 0 {
+			p += fmt.Sprintf(", %d in quarantine", e.GetQuarantined())
+		}
+		if len(e.GetBlockers()) > 0 {
+			p += "; " + few(e.GetBlockers())
+		}
+		if e.GetDrain().GetBytesPerSecond() > 0 {
+			p += "; " + estimateLine(e.GetDrain())
+		}
+		parts = append(parts, p)
+		bytes += int64(max(e.GetDrain().GetRemainingBytes(), e.GetIngressBytes()))
+		owned += int(e.GetOwned())
+		for _, b := range e.GetDrainBlockers() {
+			if b.GetPartition() != nil {
+				blocked++
+			}
+		}
+		eta, rate = max(eta, e.GetDrain().GetEta().AsDuration()), max(rate, e.GetDrain().GetBytesPerSecond())
+	}
+	words = plural(owned, "partition") + " left"
+	if blocked > 0 {
+		words += fmt.Sprintf(", %d blocked", blocked)
+	}
+	if eta > 0 {
+		words += ", about " + max(eta, time.Second).Round(time.Second).String()
+	}
+	if rate > 0 {
+		words += fmt.Sprintf(" at %s/s", size(rate))
+	}
+	return bytes, words, strings.Join(parts, " | ")
+}
+
+// shownBlockers bounds how many are printed in one line; -o json has all.
+const shownBlockers = 10
+
+// few is a list in a line of text.
+func few(list []string) string {
+	if n := len(list) - shownBlockers; n > 0 {
+		return strings.Join(list[:shownBlockers], "; ") + fmt.Sprintf("; and %d more (-o json has all)", n)
+	}
+	return strings.Join(list, "; ")
+}

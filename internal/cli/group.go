@@ -1,0 +1,239 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+)
+
+func (a *app) groupCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "group", Short: "List consumer groups, set them back or forward, delete them"}
+	a.clientFlags(cmd)
+	cmd.AddCommand(a.groupListCommand(), a.groupResetCommand(), a.groupDeleteCommand())
+	return cmd
+}
+
+func groupTable(w io.Writer, groups []*nodev1.ConsumerGroup) {
+	row(w, "GROUP", "PARTITIONS", "NOT ACKNOWLEDGED", "IDLE")
+	for _, g := range groups {
+		row(w, g.GetGroup(), g.GetPartitions(), g.GetLeft(), duration(g.GetIdle()))
+	}
+}
+
+func (a *app) groupListCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list TOPIC",
+		Short: "List a topic's consumer groups",
+		Long: `List a topic's consumer groups: on how many partitions each is known, how many records on them it has not
+acknowledged, and for how long nobody has used it, in whole minutes.`,
+		Example: "  naradctl-plane group list orders",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			m, err := call(cmd.Context(), a, clients.ListGroups, &nodev1.ListGroupsRequest{Topic: args[0]})
+			if err != nil {
+				return err
+			}
+			if err := a.print(m, func(w io.Writer) { groupTable(w, m.GetGroups()) }); err != nil {
+				return err
+			}
+			if len(m.GetUnavailable()) > 0 {
+				fmt.Fprintf(a.stderr, "some partitions could not be asked: %s\n", strings.Join(m.GetUnavailable(), "; "))
+			}
+			return nil
+		},
+	}
+	a.agentFlag(cmd)
+	return cmd
+}
+
+func (a *app) groupDeleteCommand() *cobra.Command {
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use: "delete TOPIC GROUP", SuggestFor: []string{"remove", "rm", "drop"},
+		Short: "Delete a consumer group",
+		Long: `Delete a consumer group: what it has acknowledged is forgotten. Records stay. If the group is used again it
+begins at the oldest record of each partition. See with --dry-run how long it has been idle.`,
+		Example: "  naradctl-plane group delete orders billing --dry-run\n  naradctl-plane group delete orders billing",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			topic, group := args[0], args[1]
+			if dryRun {
+				return a.wouldDelete(cmd.Context(), topic, group)
+			}
+			m, err := call(cmd.Context(), a, clients.DeleteGroup, &nodev1.DeleteGroupRequest{Topic: topic, Group: group})
+			if err != nil {
+				return err
+			}
+			if len(m.GetUnavailable()) > 0 {
+				return fmt.Errorf("%s is deleted on %s, and may still be on others; repeat the command when they can be asked: %s",
+					group, plural(int(m.GetPartitions()), "partition"), strings.Join(m.GetUnavailable(), "; "))
+			}
+			return a.print(m, func(w io.Writer) {
+				fmt.Fprintf(w, "deleted %s on %s\n", group, plural(int(m.GetPartitions()), "partition"))
+			})
+		},
+	}
+	a.agentFlag(cmd)
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be forgotten")
+	return cmd
+}
+
+// wouldDelete shows the group that a deletion is about.
+func (a *app) wouldDelete(ctx context.Context, topic, group string) error {
+	m, err := call(ctx, a, clients.ListGroups, &nodev1.ListGroupsRequest{Topic: topic})
+	if err != nil {
+		return err
+	}
+	m.Groups = slices.DeleteFunc(m.Groups, func(g *nodev1.ConsumerGroup) bool { return g.GetGroup() != group })
+	if len(m.Groups) == 0 && len(m.GetUnavailable()) == 0 {
+		return cluster.NoGroup(topic, group)
+	}
+	return a.print(m, func(w io.Writer) { groupTable(w, m.Groups) })
+}
+
+func (a *app) groupResetCommand() *cobra.Command {
+	var (
+		to         string
+		partitions []int
+		dryRun     bool
+	)
+	cmd := &cobra.Command{
+		Use: "reset TOPIC GROUP --to start|end|OFFSET|TIME", SuggestFor: []string{"seek", "rewind", "set"},
+		Short: "Set a consumer group back or forward",
+		Long: `Set a consumer group back or forward, on all partitions or some. --to says where it goes on:
+
+  start    the oldest record of each partition (earliest means the same)
+  end      what is produced from now on (latest means the same)
+  1234     the record with this offset
+  2h       the first record that is no older than this
+  2026-01-31T08:00:00Z   the first record that was produced then or later
+
+All records from there on are handed out, also those that the group had acknowledged. See with --dry-run
+what would come again and what would be passed over.
+
+Consumers may go on meanwhile. What they have got and not acknowledged they can't acknowledge any more.
+It comes again, unless it lies before the new position. A group that does not exist begins there: so one
+can begin with what is new.`,
+		Example: `  naradctl-plane group reset orders billing --to start --dry-run
+  naradctl-plane group reset orders billing --to 2h
+  naradctl-plane group reset orders billing --to 1234 --partition 3`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req := &nodev1.ResetGroupRequest{Topic: args[0], Group: args[1], DryRun: dryRun}
+			if err := setPosition(req, to, time.Now()); err != nil {
+				return withCode(codeUsage, err)
+			}
+			for _, i := range partitions {
+				if i < 0 || i >= cluster.MaxPartitions {
+					return withCode(codeUsage, fmt.Errorf("--partition %d: there is no such partition", i))
+				}
+				req.Partitions = append(req.Partitions, uint32(i))
+			}
+			return a.resetGroup(cmd.Context(), req)
+		},
+	}
+	a.agentFlag(cmd)
+	f := cmd.Flags()
+	f.StringVar(&to, "to", "", "where it goes on: start, end, an offset, a time in RFC 3339, or how long ago, such as 2h")
+	f.IntSliceVarP(&partitions, "partition", "p", nil, "only these partitions, such as 0,3")
+	f.BoolVar(&dryRun, "dry-run", false, "only say what would come again and what would be passed over")
+	// The flag is there: it can't fail.
+	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{"start", "end"}, cobra.ShellCompDirectiveNoFileComp))
+	return cmd
+}
+
+// setPosition understands --to.
+func setPosition(req *nodev1.ResetGroupRequest, to string, now time.Time) error {
+	switch to {
+	case "":
+		return errors.New("--to must say where the group goes on: start, end, an offset or a time")
+	case "start", "earliest":
+		req.To = &nodev1.ResetGroupRequest_Start{Start: true}
+		return nil
+	case "end", "latest":
+		req.To = &nodev1.ResetGroupRequest_End{End: true}
+		return nil
+	}
+	if n, err := strconv.ParseUint(to, 10, 64); err == nil {
+		req.To = &nodev1.ResetGroupRequest_Offset{Offset: n}
+		return nil
+	}
+	t, err := parseSince(to, now)
+	if err != nil {
+		return fmt.Errorf("--to %q is none of: start, end, an offset such as 1234, a time such as %s, or how long ago, such as 2h", to, now.UTC().Format(time.RFC3339))
+	}
+	req.To = &nodev1.ResetGroupRequest_Time{Time: timestamppb.New(t)}
+	return nil
+}
+
+func (a *app) resetGroup(ctx context.Context, req *nodev1.ResetGroupRequest) error {
+	m, err := call(ctx, a, clients.ResetGroup, req)
+	if err != nil {
+		return err
+	}
+	var again, skipped, handedOut uint64
+	var created int
+	var refused obstacles
+	var left int
+	var reason cluster.Reason
+	for _, p := range m.GetPartitions() {
+		if p.GetReason() != "" {
+			refused.add(fmt.Sprintf("%s/%d", req.GetTopic(), p.GetPartition()), p.GetMessage())
+			left++
+			reason = reasonNamed(p.GetReason())
+			continue
+		}
+		again, skipped, handedOut = again+p.GetAgain(), skipped+p.GetSkipped(), handedOut+p.GetHandedOut()
+		if p.GetCreated() {
+			created++
+		}
+	}
+	set := len(m.GetPartitions()) - left
+	err = a.print(m, func(w io.Writer) {
+		if set == 0 {
+			return
+		}
+		row(w, "PARTITION", "FROM", "TO", "COME AGAIN", "PASSED OVER")
+		for _, p := range m.GetPartitions() {
+			if p.GetReason() == "" {
+				row(w, p.GetPartition(), p.GetFrom(), p.GetTo(), p.GetAgain(), p.GetSkipped())
+			}
+		}
+		row(w, "all", "", "", again, skipped)
+	})
+	if err != nil {
+		return err
+	}
+	is, can := "is", "can't"
+	if req.GetDryRun() {
+		is, can = "would be", "could not"
+	}
+	if created > 0 && created == set {
+		fmt.Fprintf(a.stderr, "%s %s a new group: no partition that was asked knows it\n", req.GetGroup(), is)
+	}
+	if handedOut > 0 {
+		fmt.Fprintf(a.stderr, "consumers have %s in work, which they %s acknowledge any more\n", plural(int(handedOut), "record"), can)
+	}
+	if left > 0 {
+		return cluster.Errorf(reason, "%s is where it was on %s: %s", req.GetGroup(), plural(left, "partition"), refused)
+	}
+	return nil
+}
+
+// reasonNamed returns the reason of that name; a bug's for one that this version does not know.
+func reasonNamed(name string) cluster.Reason {
+	for _, r := range cluster.Reasons() {
+		if r.String() == name {
+			return r
+		}
+	}
+	return cluster.ReasonBug
+}

@@ -1,0 +1,192 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func (a *app) membersCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "members [ID…]", SuggestFor: []string{"nodes", "node", "agents"},
+		Short: "List the nodes with what they hold",
+		Long: `List the nodes with what they hold, and what a draining one waits for. With ids only those nodes, and then
+with every single partition that keeps them from leaving, and why.`,
+		Example: "  naradctl-plane cluster members\n  naradctl-plane cluster members -o wide\n  naradctl-plane cluster members node-3",
+		RunE: func(cmd *cobra.Command, ids []string) error {
+			m, err := a.members(cmd.Context())
+			if err == nil && len(ids) > 0 {
+				err = selectMembers(m, ids)
+			}
+			if err != nil {
+				return err
+			}
+			return a.print(m, func(w io.Writer) { a.membersTable(w, m, len(ids) > 0) })
+		},
+	}
+	cmd.AddCommand(a.forgetCommand())
+	return cmd
+}
+
+// selectMembers keeps the named nodes.
+func selectMembers(m *planev1.ListMembersResponse, ids []string) error {
+	for _, id := range ids {
+		if !slices.ContainsFunc(m.GetMembers(), func(e *planev1.Member) bool { return e.GetNode().GetNodeId() == id }) {
+			return cluster.NoNode(cluster.NodeID(id))
+		}
+	}
+	m.Members = slices.DeleteFunc(m.Members, func(e *planev1.Member) bool { return !slices.Contains(ids, e.GetNode().GetNodeId()) })
+	return nil
+}
+
+func (a *app) members(ctx context.Context) (*planev1.ListMembersResponse, error) {
+	return call(ctx, a, clients.ListMembers, &planev1.ListMembersRequest{})
+}
+
+// deadNodes is for a table that goes without it, if need be.
+func (a *app) deadNodes(ctx context.Context) map[string]bool {
+	dead := map[string]bool{}
+	m, _ := a.members(ctx)
+	for _, e := range m.GetMembers() {
+		dead[e.GetNode().GetNodeId()] = e.GetNode().GetStatus() == planev1.NodeStatus_NODE_STATUS_DEAD
+	}
+	return dead
+}
+
+func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool) {
+	row(w, append([]any{"NODE", "STATUS", "DRAINING", "OWNED", "IN", "OUT", "BYTES", "DISK FREE", "ZONE", "HEARTBEAT"},
+		a.more("ADDRESS", "INCARNATION", "INGRESS", "QUARANTINE", "UNOPENED", "VOTER", "JOINED", "STORE", "KEEPS")...)...)
+	for _, e := range m.GetMembers() {
+		n := e.GetNode()
+		free := ""
+		if e.GetDiskTotalBytes() > 0 {
+			free = fmt.Sprintf("%s (%d%%)", size(e.GetDiskFreeBytes()), e.GetDiskFreeBytes()*100/e.GetDiskTotalBytes())
+		}
+		heartbeat := "never"
+		if e.GetHeartbeatAge() != nil {
+			heartbeat = e.GetHeartbeatAge().AsDuration().Round(100*time.Millisecond).String() + " ago"
+		}
+		row(w, append([]any{
+			n.GetNodeId(), enumWord(n.GetStatus(), "NODE_STATUS_"), yes(n.GetDraining()), e.GetOwned(), e.GetInbound(),
+			e.GetOutbound(), size(e.GetBytes()), free, n.GetZone(), heartbeat,
+		}, a.more(n.GetAddress(), n.GetIncarnation(), fmt.Sprintf("%d (%s)", e.GetIngressRecords(), size(e.GetIngressBytes())),
+			e.GetQuarantined(), e.GetUnopened(), n.GetVoter(), timestamp(n.GetJoinedAt()), n.GetStoreId(), keeps(n))...)...)
+	}
+	for _, e := range m.GetMembers() {
+		if n := e.GetNode(); n.GetMaintenance() {
+			fmt.Fprintf(w, "%s is in maintenance%s\n", n.GetNodeId(), because(n.GetMaintenanceReason()))
+		}
+		if n := e.GetNode(); n.GetUnclaimed() {
+			fmt.Fprintf(w, "%s has not said since the restore what it holds\n", n.GetNodeId())
+		}
+		id := e.GetNode().GetNodeId()
+		blockers := e.GetBlockers()
+		if all && len(e.GetDrainBlockers()) > 0 {
+			blockers = nil
+			for _, b := range e.GetDrainBlockers() {
+				blockers = append(blockers, b.GetText())
+			}
+		}
+		for _, b := range blockers {
+			fmt.Fprintf(w, "%s is draining: %s\n", id, b)
+		}
+		if d := e.GetDrain(); d.GetRemainingBytes() > 0 || d.GetMovesInFlight()+d.GetMovesWaiting() > 0 {
+			fmt.Fprintf(w, "%s is draining: %s\n", id, estimateLine(d))
+		}
+		if n := len(e.GetDrainBlockers()); n > len(e.GetBlockers()) && !all {
+			fmt.Fprintf(w, "all that %s waits for: naradctl-plane cluster members %s\n", id, id)
+		}
+	}
+}
+
+// keeps names the stores of a node.
+func keeps(n *planev1.Node) string {
+	out := "log"
+	for _, s := range n.GetStores() {
+		out += " " + s.GetName()
+	}
+	return out
+}
+
+func because(reason string) string {
+	if reason == "" {
+		return ""
+	}
+	return ": " + reason
+}
+
+func (a *app) forgetCommand() *cobra.Command {
+	var accept, dryRun bool
+	cmd := &cobra.Command{
+		Use:   "forget ID --accept-loss",
+		Short: "Give up a dead node whose disk is gone",
+		Long: `Give up a dead node whose disk is gone. Its partitions begin anew, empty, on other nodes; what was on
+its disk alone is lost, and so is what waited in its ingress queue. Copies that other nodes still hold
+of them, from before they gave them away, are put into the topics again.
+
+Refused for a node that is alive, without --accept-loss, and while a destination holds part of a
+partition that could be promoted instead. When the disk turns up after all, start its agent: it can't
+serve what it held, and "cluster partition adopt" brings its records back. Of a service, such as a Redis,
+there are no records: put a backup in its place before, with "store replace".`,
+		Example: "  naradctl-plane cluster members forget node-3 --dry-run\n  naradctl-plane cluster members forget node-3 --accept-loss",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req := &planev1.ForgetMemberRequest{Id: args[0], AcceptLoss: accept, DryRun: dryRun}
+			return withBlockers(show(cmd.Context(), a, clients.ForgetMember, req, func(w io.Writer, m *planev1.ForgetMemberResponse) {
+				lostTable(w, args[0], m, dryRun)
+			}))
+		},
+	}
+	cmd.Flags().BoolVar(&accept, "accept-loss", false, "its partitions are lost, and that is accepted")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be lost")
+	return cmd
+}
+
+func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun bool) {
+	if len(m.GetLost()) > 0 {
+		row(w, "LOST", "BYTES", "BEGINS ANEW ON", "SALVAGED FROM", "COPY IN")
+		for _, l := range m.GetLost() {
+			row(w, partitionName(l.GetPartition()), size(l.GetBytes()), l.GetNewOwner(), strings.Join(l.GetSalvagedFrom(), ", "), l.GetCopyIn())
+		}
+	}
+	defer copiesLines(w, m.GetLost())
+	if dryRun {
+		for _, l := range m.GetLost() {
+			if l.GetStore() != "" {
+				name := partitionName(l.GetPartition())
+				fmt.Fprintf(w, "if you have a backup of %s, restore it first: naradctl-plane store replace %s --node NODE --dir DIRECTORY\n", name, name)
+			}
+		}
+		fmt.Fprintf(w, "dry run: forgetting %s would lose %s; nothing was changed\n", id, plural(len(m.GetLost()), "partition"))
+		return
+	}
+	fmt.Fprintf(w, "%s is forgotten; %s began anew\n", id, plural(len(m.GetLost()), "partition"))
+}
+
+// copiesLines names the commands that bring back what is lost from the topics that follow.
+func copiesLines(w io.Writer, lost []*planev1.LostPartition) {
+	told := map[string]bool{}
+	for _, l := range lost {
+		if topic := l.GetPartition().GetTopic(); l.GetCopyIn() != "" && !told[topic] {
+			told[topic] = true
+			fmt.Fprintf(w, "%s has the records of %s, but for %d that it had not taken when last heard of; bring them back once the node is forgotten: naradctl-plane topic fill %s --from %s\n",
+				l.GetCopyIn(), topic, l.GetCopyBehind(), topic, l.GetCopyIn())
+		}
+	}
+}
+
+// withBlockers prints a refusal with all that it lists.
+func withBlockers(err error) error {
+	e := cluster.AsError(err)
+	if e == nil || len(e.Blockers) == 0 || (len(e.Blockers) == 1 && strings.Contains(e.Message, e.Blockers[0])) {
+		return err
+	}
+	return withCode(exitCode(err), fmt.Errorf("%w\n  %s", err, strings.Join(e.Blockers, "\n  ")))
+}

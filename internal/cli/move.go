@@ -1,0 +1,203 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func (a *app) moveCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "move", Short: "Start, cancel, retry or promote one move by hand"}
+	cmd.AddCommand(a.moveStartCommand(), a.moveCancelCommand(), a.moveRetryCommand(), a.forcePromoteCommand())
+	return cmd
+}
+
+func (a *app) moveStartCommand() *cobra.Command {
+	var to string
+	cmd := &cobra.Command{
+		Use:   "start TOPIC/INDEX --to NODE",
+		Short: "Move one partition to a node",
+		Long: `Move one partition to a node. The planner evens partitions out again unless it is paused:
+
+  naradctl-plane cluster rebalance pause`,
+		Example: "  naradctl-plane cluster move start orders/3 --to node-2",
+		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
+			if to == "" {
+				return withCode(codeUsage, errors.New("--to must name a node (see: naradctl-plane cluster members)"))
+			}
+			req := &planev1.StartMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex(), To: to}
+			return show(cmd.Context(), a, clients.StartMove, req, func(w io.Writer, m *planev1.StartMoveResponse) {
+				as := m.GetAssignment()
+				fmt.Fprintf(w, "moving %s from %s to %s (move %d); watch it: naradctl-plane cluster moves --watch\n",
+					partitionName(p), as.GetOwner(), as.GetTarget(), as.GetMoveId())
+			})
+		}),
+	}
+	cmd.Flags().StringVar(&to, "to", "", "node to move to")
+	return cmd
+}
+
+func (a *app) moveCancelCommand() *cobra.Command {
+	var id uint64
+	cmd := &cobra.Command{
+		Use:   "cancel TOPIC/INDEX",
+		Short: "Cancel a move, or learn that it is too late",
+		Long: `Cancel a move. The answer is definite: cancelled, and the owner stays, or too late, and how the
+move had ended (exit code 3). The planner may start it again; pause it to prevent that.`,
+		Example: "  naradctl-plane cluster move cancel orders/3",
+		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
+			req := &planev1.CancelMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex(), MoveId: id}
+			m, err := call(cmd.Context(), a, clients.CancelMove, req)
+			if err != nil {
+				return err
+			}
+			err = a.print(m, func(w io.Writer) {
+				if m.GetCancelled() {
+					fmt.Fprintf(w, "cancelled: %s stays where it is\n", partitionName(p))
+				}
+			})
+			if err == nil && !m.GetCancelled() {
+				o := m.GetOutcome()
+				return withCode(codeRefused, fmt.Errorf("too late: move %d of %s had ended (%s, from %s to %s)", o.GetMoveId(),
+					partitionName(p), enumWord(o.GetKind(), "OUTCOME_KIND_"), o.GetSource(), o.GetDestination()))
+			}
+			return err
+		}),
+	}
+	cmd.Flags().Uint64Var(&id, "move", 0, "only this move id; 0 is the present one, whichever it is")
+	return cmd
+}
+
+func (a *app) moveRetryCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "retry TOPIC/INDEX",
+		Short: "End the back-off of a move that waits or is blocked",
+		Long: `End the back-off of a move that waits or is blocked: its destination tries again as soon as it is
+told, with its next heartbeat. For when what kept it away is mended, such as a full disk.`,
+		Example: "  naradctl-plane cluster move retry orders/3",
+		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
+			return show(cmd.Context(), a, clients.RetryMove, &planev1.RetryMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex()}, func(w io.Writer, m *planev1.RetryMoveResponse) {
+				v := m.GetMove()
+				was := enumWord(v.GetProgress().GetPhase(), "MOVE_PHASE_")
+				if e := v.GetProgress().GetLastError(); e != "" {
+					was += ": " + e
+				}
+				fmt.Fprintf(w, "%s tries again to take %s (it was %s)\n", v.GetAssignment().GetTarget(), partitionName(p), was)
+			})
+		}),
+	}
+}
+
+// onPartition runs a command whose argument is a partition.
+func onPartition(run func(*cobra.Command, *planev1.Partition) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		i := strings.LastIndexByte(args[0], '/')
+		n, err := strconv.ParseUint(args[0][i+1:], 10, 32)
+		if i <= 0 || err != nil {
+			return withCode(codeUsage, fmt.Errorf("%q is not a partition: write TOPIC/INDEX, such as orders/3", args[0]))
+		}
+		return run(cmd, &planev1.Partition{Topic: args[0][:i], Index: uint32(n)})
+	}
+}
+
+// readMove reads a partition and one move of it.
+func (a *app) readMove(ctx context.Context, p *planev1.Partition, move uint64) (*planev1.GetAssignmentResponse, error) {
+	return call(ctx, a, clients.GetAssignment, &planev1.GetAssignmentRequest{TopicId: p.GetTopicId(), Index: p.GetIndex(), MoveId: move})
+}
+
+type promotion struct {
+	*app
+	partition  *planev1.Partition
+	name       string
+	acceptLoss bool
+}
+
+// promoteWait bounds the wait for the destination's answer, unless --timeout was given.
+const promoteWait = time.Minute
+
+func (a *app) forcePromoteCommand() *cobra.Command {
+	p := &promotion{app: a}
+	cmd := &cobra.Command{
+		Use:   "force-promote TOPIC/INDEX",
+		Short: "Promote the copy of a move whose source is dead",
+		Long: `Have the destination of a move take the partition over with what it has copied, now, without waiting
+for force_promote_after. The source must be dead, and must have answered in this move.
+
+A copy that does not reach what the source had acknowledged is promoted only with --accept-loss; the
+answer says which offsets may be missing. When the source's disk comes back, everything that the copy
+never had is put into the topic again.`,
+		Example: "  naradctl-plane cluster move force-promote orders/3\n  naradctl-plane cluster move force-promote orders/3 --accept-loss",
+		RunE: onPartition(func(cmd *cobra.Command, which *planev1.Partition) error {
+			p.partition, p.name = which, partitionName(which)
+			return p.run(cmd.Context())
+		}),
+	}
+	cmd.Flags().BoolVar(&p.acceptLoss, "accept-loss", false, "promote a copy that is not complete, too")
+	return cmd
+}
+
+func (p *promotion) run(ctx context.Context) error {
+	if !p.timeoutSet {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, promoteWait)
+		defer cancel()
+	}
+	asked, err := call(ctx, p.app, clients.ForcePromoteMove, &planev1.ForcePromoteMoveRequest{Topic: p.partition.GetTopic(), Index: p.partition.GetIndex(), AcceptLoss: p.acceptLoss})
+	if err != nil {
+		return err
+	}
+	// What became of it: the outcome, or the gate that is shut.
+	as := asked.GetMove().GetAssignment()
+	began := time.Now()
+	var last *planev1.MoveProgress
+	return p.await(ctx, func(ctx context.Context) (bool, error) {
+		m, err := p.readMove(ctx, as.GetPartition(), as.GetMoveId())
+		if err == nil && m.GetMoveState() != planev1.MoveState_MOVE_STATE_CURRENT {
+			return true, p.ended(as, m, asked.GetKnownHwm())
+		}
+		// A gate that was shut before the order arrived says nothing about it.
+		if moves, err := p.moves(ctx, false, 0); err == nil && time.Since(began) > 2*pollInterval {
+			for _, v := range moves.GetMoves() {
+				if v.GetAssignment().GetMoveId() == as.GetMoveId() {
+					last = v.GetProgress()
+				}
+			}
+			switch why := last.GetLastError(); cluster.Gate(last.GetGate()) {
+			case cluster.GateCompleteness:
+				if !p.acceptLoss {
+					return true, withCode(codeRefused, fmt.Errorf("%s is not promoted: %s (override: --accept-loss)", p.name, why))
+				}
+			case cluster.GateReached, cluster.GateIncarnation:
+				return true, withCode(codeRefused, fmt.Errorf("%s can't be promoted: %s: what was copied may be another life's; bring %s back, or forget it", p.name, why, as.GetOwner()))
+			}
+		}
+		return false, err
+	}, func(context.Context) error {
+		return withCode(codeTimeout, fmt.Errorf("%s is not promoted yet (%s); see: naradctl-plane cluster moves -o wide", p.name, orDash(last.GetLastError())))
+	})
+}
+
+func (p *promotion) ended(as *planev1.Assignment, m *planev1.GetAssignmentResponse, hwm uint64) error {
+	o := m.GetOutcome()
+	if o.GetKind() != planev1.OutcomeKind_OUTCOME_KIND_FORCED {
+		return withCode(codeRefused, fmt.Errorf("%s was not promoted: the move ended otherwise (%s)", p.name, enumWord(o.GetKind(), "OUTCOME_KIND_")))
+	}
+	return p.print(m, func(w io.Writer) {
+		leo := o.GetPromotedLeo()
+		fmt.Fprintf(w, "%s is promoted: %s owns it, up to offset %d (exclusive)\n", p.name, as.GetTarget(), leo)
+		if n := o.GetMissingAtMost(); n > 0 {
+			fmt.Fprintf(w, "lost: at most %s, offsets %d to %d (exclusive); they come back when the disk of %s does\n", plural(int(n), "record"), leo, leo+n, as.GetOwner())
+		} else if p.acceptLoss && hwm == 0 {
+			fmt.Fprintf(w, "lost: what %s acknowledged from offset %d on is not known; it comes back when its disk does\n", as.GetOwner(), leo)
+		}
+	})
+}

@@ -1,0 +1,222 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func (a *app) movesCommand() *cobra.Command {
+	var history, watch bool
+	var limit uint32
+	cmd := &cobra.Command{
+		Use:   "moves",
+		Short: "List moves in flight, those that can't start, and ended ones",
+		Long: `List moves in flight and partitions that should move and can't, with the reason.
+
+Phases: pending (the destination has not begun), catching up (copying while the source accepts
+writes), frozen (the fixed tail is copied and verified), flipping, opening, waiting (an attempt
+failed, the next one comes by itself), blocked (the error names what is needed).
+
+FROZEN is for how long the partition takes no writes already. Before that, of a Redis or another
+service, it is about how long its clients are going to wait: ~3s.
+
+The time for all of it is what is left at the rates at which destinations copy; the last line says how it
+was estimated.
+
+--history adds ended moves with what they cost: bytes, time, the freeze, and how much was read
+while frozen, which is the tail and not the partition. The newest 10000 are kept.`,
+		Example: "  naradctl-plane cluster moves\n  naradctl-plane cluster moves --watch\n  naradctl-plane cluster moves --history -o wide",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if watch {
+				return a.watchMoves(cmd.Context(), history)
+			}
+			m, err := a.moves(cmd.Context(), history, limit)
+			if err != nil {
+				return err
+			}
+			return a.print(m, func(w io.Writer) { a.movesTable(w, m, history) })
+		},
+	}
+	cmd.Flags().BoolVar(&history, "history", false, "also ended moves, newest last")
+	cmd.Flags().Uint32VarP(&limit, "limit", "n", 100, "with --history, the newest so many; 0 for all that are kept")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "print a line at each change and end until interrupted; goes on through elections")
+	return cmd
+}
+
+func (a *app) moves(ctx context.Context, history bool, limit uint32) (*planev1.ListMovesResponse, error) {
+	return call(ctx, a, clients.ListMoves, &planev1.ListMovesRequest{History: history, HistoryLimit: limit})
+}
+
+func (a *app) moveHead() []any {
+	return append([]any{"PARTITION", "FROM", "TO", "PHASE", "DONE", "RATE", "LAG", "ETA", "FROZEN", "ATTEMPT", "REASON"},
+		a.more("MOVE", "HANDOFF", "PASSES", "STARTED", "LAST ERROR")...)
+}
+
+func (a *app) movesTable(w io.Writer, m *planev1.ListMovesResponse, history bool) {
+	if len(m.GetMoves()) == 0 {
+		fmt.Fprintln(w, "no moves in flight")
+	} else {
+		row(w, a.moveHead()...)
+		for _, v := range m.GetMoves() {
+			row(w, a.moveCells(v)...)
+		}
+	}
+	blockedTable(w, m.GetBlocked())
+	if e := m.GetEstimate(); e.GetMovesInFlight()+e.GetMovesWaiting() > 0 {
+		fmt.Fprintf(w, "\n%d in flight, %d wait; %s\n", e.GetMovesInFlight(), e.GetMovesWaiting(), estimateLine(e))
+	}
+	if history {
+		fmt.Fprintln(w)
+		a.historyTable(w, m.GetHistory())
+		fmt.Fprintf(w, "%d of %d ended moves that are kept (at most %d)\n", len(m.GetHistory()), m.GetHistoryKept(), m.GetHistoryKeptLimit())
+	}
+}
+
+func (a *app) moveCells(v *planev1.Move) []any {
+	as, p := v.GetAssignment(), v.GetProgress()
+	phase, done, rate, lag, attempt := "pending", "", "", "", ""
+	if p != nil {
+		phase = enumWord(p.GetPhase(), "MOVE_PHASE_")
+		done = fmt.Sprintf("%s/%s", size(p.GetDoneBytes()), size(p.GetTotalBytes()))
+		if p.GetBytesPerSecond() > 0 {
+			rate = size(p.GetBytesPerSecond()) + "/s"
+		}
+		lag = size(p.GetLagBytes())
+		attempt = strconv.Itoa(int(p.GetAttempt()))
+		if p.GetNonConverged() {
+			phase += " (non-converged)"
+		}
+	}
+	reason := as.GetReason()
+	if p.GetLastError() != "" && !a.wide() {
+		reason += "; " + p.GetLastError()
+	}
+	frozen := duration(p.GetFrozenFor())
+	if expected := p.GetFreezeForecast(); expected != nil {
+		frozen = "~" + duration(expected)
+	}
+	return append([]any{partitionName(as.GetPartition()), as.GetOwner(), as.GetTarget(), phase, done, rate, lag, duration(v.GetEta()), frozen, attempt, reason},
+		a.more(as.GetMoveId(), as.GetHandoff(), p.GetPasses(), timestamp(as.GetMoveStartedAt()), p.GetLastError())...)
+}
+
+func (a *app) historyTable(w io.Writer, list []*planev1.MoveRecord) {
+	row(w, append([]any{"ENDED", "PARTITION", "FROM", "TO", "HOW", "BYTES", "TOOK", "FREEZE", "ATTEMPTS", "REASON"},
+		a.more("MOVE", "PASSES", "CONVERGED", "READ FROZEN", "STARTED")...)...)
+	for _, r := range list {
+		s := r.GetStats()
+		row(w, append([]any{
+			timestamp(r.GetEndedAt()), partitionName(r.GetPartition()), r.GetSource(), r.GetDestination(),
+			enumWord(r.GetKind(), "OUTCOME_KIND_"), size(s.GetBytes()), duration(s.GetDuration()), duration(s.GetFreeze()),
+			s.GetAttempts(), r.GetReason(),
+		}, a.more(r.GetMoveId(), s.GetPasses(), yes(s.GetConverged()), size(s.GetFrozenReadBytes()), timestamp(r.GetStartedAt()))...)...)
+	}
+}
+
+// watchMoves prints a line when a move appears, changes or ends. With -o json or yaml it prints the whole answer
+// at each change. It goes on through the election of a leader.
+func (a *app) watchMoves(ctx context.Context, history bool) error {
+	ctx, stop := a.watching(ctx, true)
+	defer stop()
+	w, trouble := &movesWatch{app: a, last: map[string]string{}}, news{w: a.stderr}
+	table := a.output == "table" || a.output == "wide"
+	answered := false
+	for {
+		m, err := a.moves(ctx, history || table, watchedHistory)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil && (!answered || !transient(err)):
+			return err
+		case err != nil:
+			trouble.say("waiting: " + err.Error())
+		case table:
+			answered, trouble.last = true, ""
+			w.changed(m)
+		default:
+			answered, trouble.last = true, ""
+			if err := w.whole(m); err != nil {
+				return err
+			}
+		}
+		if !backoff.Sleep(ctx, pollInterval) {
+			return nil
+		}
+	}
+}
+
+// watchedHistory is how many ended moves a watch looks back over at each poll.
+const watchedHistory = 1000
+
+// movesWatch is what a watch has printed.
+type movesWatch struct {
+	*app
+	begun bool
+	seen  string            // the last whole answer
+	last  map[string]string // rows by partition and move
+	ended map[uint64]bool   // moves in the history, which is bounded
+}
+
+// whole prints the answer unless it is the last one.
+func (w *movesWatch) whole(m *planev1.ListMovesResponse) error {
+	b, err := encode(m)
+	if err != nil || string(b) == w.seen {
+		return err
+	}
+	w.seen = string(b)
+	_, err = w.streamed(m)
+	return err
+}
+
+// watchRow pads columns to usual widths: later rows are not known when one is printed.
+func watchRow(w io.Writer, cells ...any) {
+	widths := []int{20, 14, 10, 10, 13, 17, 11, 8, 7, 7, 7}
+	for i, c := range cells {
+		text := orDash(fmt.Sprint(c))
+		if i < len(widths) && i < len(cells)-1 {
+			fmt.Fprintf(w, "%-*s  ", widths[i], text)
+		} else {
+			fmt.Fprint(w, text, "  ")
+		}
+	}
+	fmt.Fprintln(w)
+}
+
+// changed prints the rows that differ from those before, and the moves that ended since.
+func (w *movesWatch) changed(m *planev1.ListMovesResponse) {
+	now := time.Now().UTC().Format(time.RFC3339)
+	if !w.begun {
+		watchRow(w.stdout, append([]any{"TIME"}, w.moveHead()...)...)
+	}
+	ended := map[uint64]bool{}
+	for _, r := range m.GetHistory() {
+		ended[r.GetMoveId()] = true
+		if w.begun && !w.ended[r.GetMoveId()] {
+			s := r.GetStats()
+			watchRow(w.stdout, timestamp(r.GetEndedAt()), partitionName(r.GetPartition()), r.GetSource(), r.GetDestination(),
+				enumWord(r.GetKind(), "OUTCOME_KIND_"), size(s.GetBytes()), fmt.Sprintf("in %s, frozen for %s, %s",
+					orDash(duration(s.GetDuration())), orDash(duration(s.GetFreeze())), r.GetReason()))
+		}
+	}
+	w.begun, w.ended = true, ended
+	present := map[string]bool{}
+	for _, v := range m.GetMoves() {
+		key := fmt.Sprintf("%s@%d", partitionName(v.GetAssignment().GetPartition()), v.GetAssignment().GetMoveId())
+		present[key] = true
+		// The time alone is no change.
+		cells := w.moveCells(v)
+		if text := fmt.Sprintln(cells...); w.last[key] != text {
+			w.last[key] = text
+			watchRow(w.stdout, append([]any{now}, cells...)...)
+		}
+	}
+	maps.DeleteFunc(w.last, func(key, _ string) bool { return !present[key] })
+}

@@ -1,0 +1,235 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+)
+
+const (
+	// batchRecords and batchBytes bound one produce request, well under the API's 4 MiB.
+	batchRecords = 500
+	batchBytes   = 1 << 20
+	// producePause is how long the input may pause before what was read is sent.
+	producePause = 10 * time.Millisecond
+)
+
+type produce struct {
+	*app
+	topic  string
+	format string
+	raw    bool
+	lineFormat
+}
+
+func (a *app) produceCommand() *cobra.Command {
+	p := &produce{app: a}
+	cmd := &cobra.Command{
+		Use:   "produce TOPIC [VALUE…]",
+		Short: "Produce records: the arguments, or each line of standard input",
+		Long: `Produce records: the arguments, or each line of standard input. When the command returns, every
+record is synced on a disk and will be delivered at least once, whatever moves or restarts. What is read
+leaves within moments, also while the input goes on. Ctrl-C ends it after what was read.
+
+Records of one key go to one partition. Without a key they are spread, up to 100 that come together to
+one partition. --key gives all records one key, --key-separator takes each line's from its beginning.
+
+A line ends with a line feed; a carriage return before it, as Windows writes, is no part of the record.
+An empty line is an empty record; with --key-separator or --format json it is passed over. Input that
+begins with a byte-order mark is taken as what that says, UTF-8 or UTF-16, and sent as UTF-8 without it.
+With --raw lines are sent byte for byte, all of this left as it is.
+
+With --format json each line is an object with a value and perhaps a key. A string stands for its text,
+anything else for the JSON that is written there; bytes that are no text go into valueBase64 and
+keyBase64. What consume --format json prints can be produced again.`,
+		Example: `  naradctl-plane produce orders hello world
+  naradctl-plane produce orders --key customer-7 '{"item":1}'
+  naradctl-plane produce orders --key-separator : <orders.txt          # customer-7:{"item":1}
+  naradctl-plane produce orders --format json <orders.jsonl            # {"key":"customer-7","value":{"item":1}}
+  tail -f access.log | naradctl-plane produce requests`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := p.understand(cmd, args[1:]); err != nil {
+				return withCode(codeUsage, err)
+			}
+			p.topic = args[0]
+			return p.run(cmd.Context(), args[1:], cmd.InOrStdin())
+		},
+	}
+	a.clientFlags(cmd)
+	f := cmd.Flags()
+	f.StringVarP(&p.key, "key", "k", "", "key of all records")
+	f.StringVar(&p.separator, "key-separator", "", "what ends the key at the beginning of each line, such as : or \\t")
+	f.StringVar(&p.format, "format", "text", "text: a line is a value; json: an object with key and value")
+	f.BoolVar(&p.raw, "raw", false, "send lines byte for byte: with carriage returns, byte-order mark and encoding")
+	a.agentFlag(cmd)
+	return cmd
+}
+
+// understand checks what the flags mean together.
+func (p *produce) understand(cmd *cobra.Command, values []string) (err error) {
+	given := func(name string) bool { return cmd.Flags().Changed(name) }
+	p.json = p.format == "json"
+	switch {
+	case p.format != "text" && !p.json:
+		return fmt.Errorf("--format %q: must be text or json", p.format)
+	case len(values) > 0 && (given("key-separator") || p.json || p.raw):
+		return errors.New("--key-separator, --format and --raw are for lines of standard input; an argument is a value as it is")
+	case p.json && (given("key") || given("key-separator") || p.raw):
+		return errors.New("--format json has keys of its own: leave out --key, --key-separator and --raw")
+	case given("key") && given("key-separator"):
+		return errors.New("--key is the key of all records, --key-separator takes it from each line: give one of them")
+	case given("key-separator") && p.separator == "":
+		return errors.New("--key-separator is empty")
+	}
+	if p.separator, err = unescape(p.separator); err != nil {
+		return fmt.Errorf("--key-separator: %w", err)
+	}
+	return nil
+}
+
+func (p *produce) run(ctx context.Context, values []string, in io.Reader) error {
+	ctx, stop := interruptible(ctx)
+	defer stop()
+	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
+	total := &nodev1.ProduceResponse{}
+	b := &batcher{send: func(batch []*nodev1.ProduceRecord) error {
+		// What was read is sent even when Ctrl-C came in between.
+		m, err := call(context.WithoutCancel(ctx), p.app, clients.Produce, &nodev1.ProduceRequest{Topic: p.topic, Records: batch})
+		total.Accepted += m.GetAccepted()
+		return err
+	}}
+	var err error
+	for _, v := range values {
+		if err = b.add(&nodev1.ProduceRecord{Key: []byte(p.key), Value: []byte(v)}); err != nil {
+			break
+		}
+	}
+	if len(values) == 0 {
+		err = b.stream(ctx, func(fn func(*nodev1.ProduceRecord) error) error { return p.read(in, fn) })
+	}
+	if !b.failed {
+		err = errors.Join(b.flush(), err) // what comes before a record that can't be sent is sent
+	}
+	switch {
+	case err != nil && total.Accepted > 0:
+		return fmt.Errorf("%s accepted, then: %w", plural(int(total.Accepted), "record"), err)
+	case err != nil:
+		return err
+	}
+	return p.print(total, func(w io.Writer) { fmt.Fprintf(w, "accepted %s\n", plural(int(total.Accepted), "record")) })
+}
+
+// read calls fn with the record of each line of in.
+func (p *produce) read(in io.Reader, fn func(*nodev1.ProduceRecord) error) error {
+	if !p.raw {
+		var mark string
+		if in, mark = asMarked(in); mark != "" {
+			fmt.Fprintf(p.stderr, "standard input begins with a byte-order mark: it is read as %s, and sent as UTF-8 without the mark (--raw sends the bytes as they are)\n", mark)
+		}
+	}
+	noted := p.raw || p.json
+	return eachLine(in, p.longest(), p.raw, func(number int, line []byte) error {
+		if !noted && (!utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0) {
+			noted = true
+			fmt.Fprintf(p.stderr, "line %d is no text in UTF-8: its bytes are sent as they are (iconv turns other encodings into UTF-8, --raw leaves out this note)\n", number)
+		}
+		r, err := p.record(line)
+		if err != nil {
+			return withCode(codeUsage, fmt.Errorf("line %d of standard input %w", number, err))
+		}
+		if r == nil {
+			return nil
+		}
+		return fn(r)
+	})
+}
+
+// stream adds the records that read finds until ctx ends, and sends them when no other comes for a moment.
+func (b *batcher) stream(ctx context.Context, read func(func(*nodev1.ProduceRecord) error) error) error {
+	records, done := make(chan *nodev1.ProduceRecord, 16), make(chan struct{})
+	defer close(done)
+	ended := make(chan error, 1)
+	go func() { // it ends with done, or with the process while it waits for input
+		defer close(records)
+		ended <- read(func(r *nodev1.ProduceRecord) error {
+			select {
+			case records <- r:
+				return nil
+			case <-done:
+				return errStopped
+			}
+		})
+	}()
+	pause := time.NewTimer(time.Hour)
+	defer pause.Stop()
+	for {
+		select {
+		case r, more := <-records:
+			if !more {
+				return <-ended
+			}
+			if err := b.add(r); err != nil {
+				return err
+			}
+			pause.Reset(producePause)
+		case <-pause.C:
+			if err := b.flush(); err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			for range len(records) {
+				if err := b.add(<-records); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+	}
+}
+
+var errStopped = errors.New("stopped")
+
+// batcher groups records into requests.
+type batcher struct {
+	send  func([]*nodev1.ProduceRecord) error
+	batch []*nodev1.ProduceRecord
+	bytes int
+	count int // of all batches
+	// failed says that a request was not answered with success. Nothing is sent after it.
+	failed bool
+}
+
+func (b *batcher) add(r *nodev1.ProduceRecord) error {
+	size := len(r.GetKey()) + len(r.GetValue())
+	if size > cluster.MaxRecordBytes || len(r.GetKey()) > cluster.MaxKeyBytes {
+		return withCode(codeUsage, fmt.Errorf("record %d has %d bytes, %d of them its key; at most %d and %d are allowed",
+			b.count+1, size, len(r.GetKey()), cluster.MaxRecordBytes, cluster.MaxKeyBytes))
+	}
+	if len(b.batch) == batchRecords || (len(b.batch) > 0 && b.bytes+size > batchBytes) {
+		if err := b.flush(); err != nil {
+			return err
+		}
+	}
+	b.batch = append(b.batch, r)
+	b.bytes += size
+	b.count++
+	return nil
+}
+
+func (b *batcher) flush() error {
+	if len(b.batch) == 0 {
+		return nil
+	}
+	err := b.send(b.batch)
+	b.batch, b.bytes, b.failed = nil, 0, err != nil
+	return err
+}

@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func (a *app) rebalanceCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rebalance",
+		Short: "Pause and resume the setting of targets",
+		Long: `Pause and resume the setting of targets. While it is paused the planner begins no move; moves that are
+under way go on, and drains wait. "cluster move start" works all the same.`,
+	}
+	set := func(use, short string, paused bool) *cobra.Command {
+		return &cobra.Command{
+			Use: use, Short: short, Example: "  naradctl-plane cluster rebalance " + use,
+			RunE: func(cmd *cobra.Command, _ []string) error {
+				req := &planev1.UpdateSettingsRequest{Settings: &planev1.Settings{RebalancePaused: &paused}}
+				return show(cmd.Context(), a, clients.UpdateSettings, req, func(w io.Writer, m *planev1.UpdateSettingsResponse) {
+					was := m.GetPrevious().GetRebalancePaused()
+					switch {
+					case was == paused && paused:
+						fmt.Fprintln(w, "rebalancing was paused already")
+					case was == paused:
+						fmt.Fprintln(w, "rebalancing was not paused")
+					case paused:
+						fmt.Fprintln(w, "rebalancing is paused; moves under way go on")
+					default:
+						fmt.Fprintln(w, "rebalancing goes on")
+					}
+				})
+			},
+		}
+	}
+	cmd.AddCommand(set("pause", "Begin no moves", true), set("resume", "Begin moves again", false), &cobra.Command{
+		Use: "status", Short: "Say whether moves are begun, and how many wait", Example: "  naradctl-plane cluster rebalance status",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			s, err := call(cmd.Context(), a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
+			if err != nil {
+				return err
+			}
+			if s.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER {
+				return withCode(codeNoLeader, errors.New("the controllers have no leader"))
+			}
+			m, err := call(cmd.Context(), a, clients.GetSettings, &planev1.GetSettingsRequest{})
+			if err != nil {
+				return err
+			}
+			return a.print(s, func(w io.Writer) {
+				state := "on"
+				if m.GetSettings().GetRebalancePaused() {
+					state = "paused"
+				}
+				row(w, "rebalancing", state)
+				row(w, "in flight", fmt.Sprintf("%d (at most %d)", s.GetMovesInFlight(), m.GetSettings().GetMaxInFlightMoves()))
+				row(w, "waiting", s.GetMovesWaiting())
+				row(w, "blocked", s.GetMovesBlocked())
+			})
+		},
+	})
+	return cmd
+}

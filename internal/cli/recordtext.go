@@ -1,0 +1,262 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/unicode/utf32"
+	"golang.org/x/text/transform"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+)
+
+// marks are the byte-order marks. One that begins another one comes behind it.
+var marks = []struct {
+	bytes, name string
+	encoding    encoding.Encoding
+}{
+	{"\xef\xbb\xbf", "UTF-8", encoding.Nop},
+	{"\xff\xfe\x00\x00", "UTF-32", utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM)},
+	{"\x00\x00\xfe\xff", "UTF-32", utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)},
+	{"\xff\xfe", "UTF-16", unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)},
+	{"\xfe\xff", "UTF-16", unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)},
+}
+
+// asMarked returns in as UTF-8 and without the byte-order mark that it begins with, and what that says; empty without one.
+func asMarked(in io.Reader) (io.Reader, string) {
+	r := bufio.NewReader(in)
+	for n := 1; ; n++ {
+		begin, err := r.Peek(n) // no more than is needed, since the input may pause
+		more := false
+		for _, m := range marks {
+			more = more || len(m.bytes) > len(begin) && strings.HasPrefix(m.bytes, string(begin))
+		}
+		if more && err == nil {
+			continue
+		}
+		for _, m := range marks {
+			if strings.HasPrefix(string(begin), m.bytes) {
+				_, _ = r.Discard(len(m.bytes)) // it was peeked at
+				return transform.NewReader(r, m.encoding.NewDecoder()), m.name
+			}
+		}
+		return r, ""
+	}
+}
+
+// eachLine calls fn with each line of in, of up to longest bytes, and its number. The end of a line is a line feed and, unless raw, a carriage
+// return before it.
+func eachLine(in io.Reader, longest int, raw bool, fn func(number int, line []byte) error) error {
+	s := bufio.NewScanner(in)
+	s.Buffer(make([]byte, 64<<10), longest+2) // with the end of the line
+	if raw {
+		s.Split(func(b []byte, end bool) (int, []byte, error) {
+			if i := bytes.IndexByte(b, '\n'); i >= 0 {
+				return i + 1, b[:i], nil
+			}
+			if end && len(b) > 0 {
+				return len(b), b, nil
+			}
+			return 0, nil, nil
+		})
+	}
+	lines := 0
+	for s.Scan() {
+		lines++
+		if err := fn(lines, s.Bytes()); err != nil {
+			return err
+		}
+	}
+	switch err := s.Err(); {
+	case errors.Is(err, bufio.ErrTooLong):
+		return withCode(codeUsage, fmt.Errorf("line %d of standard input is longer than %d bytes, which a record may have", lines+1, cluster.MaxRecordBytes))
+	case err != nil:
+		return fmt.Errorf("read standard input: %w", err)
+	}
+	return nil
+}
+
+// lineFormat says how a line is a record.
+type lineFormat struct {
+	key, separator string
+	json           bool
+}
+
+// longest is how long the line of a record may be.
+func (f lineFormat) longest() int {
+	if f.json {
+		return 7 * cluster.MaxRecordBytes // a byte takes up to six, as \u0000
+	}
+	return cluster.MaxRecordBytes + len(f.separator)
+}
+
+// record returns the record of a line; nil for one that has none.
+func (f lineFormat) record(line []byte) (*nodev1.ProduceRecord, error) {
+	switch {
+	case f.json:
+		return recordOfJSON(line)
+	case f.separator != "":
+		key, value, ok := bytes.Cut(line, []byte(f.separator))
+		switch {
+		case !ok && blank(line):
+			return nil, nil
+		case !ok:
+			return nil, fmt.Errorf("has no %q, which ends the key", f.separator)
+		}
+		return &nodev1.ProduceRecord{Key: bytes.Clone(key), Value: bytes.Clone(value)}, nil
+	}
+	return &nodev1.ProduceRecord{Key: []byte(f.key), Value: bytes.Clone(line)}, nil
+}
+
+// jsonRecord is a record as a line of JSON, for both directions. Bytes that are no text are in base64. Where and when it was is of no account to
+// produce.
+type jsonRecord struct {
+	Partition   uint32          `json:"partition"`
+	Offset      uint64          `json:"offset"`
+	Time        string          `json:"time"`
+	Key         json.RawMessage `json:"key,omitempty"`
+	KeyBase64   []byte          `json:"keyBase64,omitempty"`
+	Value       json.RawMessage `json:"value,omitempty"`
+	ValueBase64 []byte          `json:"valueBase64,omitempty"`
+}
+
+func blank(line []byte) bool { return len(bytes.TrimSpace(line)) == 0 }
+
+func recordOfJSON(line []byte) (*nodev1.ProduceRecord, error) {
+	if blank(line) {
+		return nil, nil
+	}
+	if !utf8.Valid(line) {
+		return nil, errors.New("is not in UTF-8, which JSON has to be: iconv turns other encodings into it")
+	}
+	var r jsonRecord
+	d := json.NewDecoder(bytes.NewReader(line))
+	d.DisallowUnknownFields()
+	err := d.Decode(&r)
+	if other := (*json.UnmarshalTypeError)(nil); errors.As(err, &other) {
+		err = fmt.Errorf("%s is of another kind: %s", cmp.Or(other.Field, "the line"), other.Value)
+	}
+	if err == nil && d.More() {
+		err = errors.New("more follows the object")
+	}
+	if err == nil && r.Value == nil && r.ValueBase64 == nil {
+		err = errors.New("value is missing")
+	}
+	if err != nil {
+		return nil, fmt.Errorf(`is no record such as {"key":"k","value":"v"}: %w`, err)
+	}
+	out := &nodev1.ProduceRecord{Key: r.KeyBase64, Value: r.ValueBase64}
+	if r.Key != nil {
+		out.Key = textOf(r.Key)
+	}
+	if r.Value != nil {
+		out.Value = textOf(r.Value)
+	}
+	return out, nil
+}
+
+// textOf returns a string's text, nothing for null, and anything else as it was written.
+func textOf(v json.RawMessage) []byte {
+	var s *string
+	if json.Unmarshal(v, &s) != nil {
+		return v
+	}
+	if s == nil {
+		return nil
+	}
+	return []byte(*s)
+}
+
+func jsonOfRecord(r *nodev1.ConsumedRecord) ([]byte, error) {
+	out := jsonRecord{Partition: r.GetPartition(), Offset: r.GetOffset(), Time: r.GetTime().AsTime().Format(time.RFC3339Nano)}
+	var err error
+	field := func(b []byte, text *json.RawMessage, base64 *[]byte) {
+		if !utf8.Valid(b) {
+			*base64 = b
+			return
+		}
+		var quoted bytes.Buffer
+		e := json.NewEncoder(&quoted)
+		e.SetEscapeHTML(false)
+		err = errors.Join(err, e.Encode(string(b)))
+		*text = quoted.Bytes()
+	}
+	if len(r.GetKey()) > 0 {
+		field(r.GetKey(), &out.Key, &out.KeyBase64)
+	}
+	field(r.GetValue(), &out.Value, &out.ValueBase64)
+	var line bytes.Buffer
+	e := json.NewEncoder(&line)
+	e.SetEscapeHTML(false)
+	err = errors.Join(err, e.Encode(out))
+	return line.Bytes(), err
+}
+
+// recordFormat writes a record as a line.
+type recordFormat func(r *nodev1.ConsumedRecord) ([]byte, error)
+
+const formatHelp = "%k key, %v value, %p partition, %o offset, %t topic, %d time, %% a percent sign"
+
+// parseRecordFormat understands consume's --format.
+func parseRecordFormat(topic, format string) (recordFormat, error) {
+	if format == "json" {
+		return jsonOfRecord, nil
+	}
+	text, err := unescape(format)
+	if err != nil {
+		return nil, fmt.Errorf("--format %q: %w", format, err)
+	}
+	text = strings.TrimSuffix(text, "\n") // a record ends its line in any case
+	if !strings.Contains(text, "%") {
+		return nil, fmt.Errorf("--format %q: write json, or a text with %s", format, formatHelp)
+	}
+	fields := map[byte]func(*nodev1.ConsumedRecord) []byte{
+		'k': (*nodev1.ConsumedRecord).GetKey,
+		'v': (*nodev1.ConsumedRecord).GetValue,
+		'p': func(r *nodev1.ConsumedRecord) []byte { return strconv.AppendUint(nil, uint64(r.GetPartition()), 10) },
+		'o': func(r *nodev1.ConsumedRecord) []byte { return strconv.AppendUint(nil, r.GetOffset(), 10) },
+		't': func(*nodev1.ConsumedRecord) []byte { return []byte(topic) },
+		'd': func(r *nodev1.ConsumedRecord) []byte { return r.GetTime().AsTime().AppendFormat(nil, time.RFC3339Nano) },
+		'%': func(*nodev1.ConsumedRecord) []byte { return []byte("%") },
+	}
+	var parts []func(*nodev1.ConsumedRecord) []byte
+	for text != "" {
+		before, after, found := strings.Cut(text, "%")
+		parts = append(parts, func(*nodev1.ConsumedRecord) []byte { return []byte(before) })
+		if !found {
+			break
+		}
+		if after == "" || fields[after[0]] == nil {
+			return nil, fmt.Errorf("--format %q: a %% is followed by one of: %s", format, formatHelp)
+		}
+		parts, text = append(parts, fields[after[0]]), after[1:]
+	}
+	return func(r *nodev1.ConsumedRecord) ([]byte, error) {
+		var line []byte
+		for _, part := range parts {
+			line = append(line, part(r)...)
+		}
+		return append(line, '\n'), nil
+	}, nil
+}
+
+// unescape understands \t and the like, which shells pass on as they are typed.
+func unescape(s string) (string, error) {
+	out, err := strconv.Unquote(`"` + strings.NewReplacer(`"`, `\"`, "\n", `\n`).Replace(s) + `"`)
+	if err != nil {
+		return "", errors.New(`after a backslash comes t for a tab, n for a line feed, xHH for a byte, or another backslash`)
+	}
+	return out, nil
+}

@@ -1,0 +1,206 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/internal/buildinfo"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/daemon"
+	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
+)
+
+// app is what all commands share. It is filled by the flags before a command runs.
+type app struct {
+	stdout, stderr io.Writer
+	output         string
+	addrs, agents  []string
+	timeout        time.Duration
+	timeoutSet     bool
+	tls            config.TLS
+	tokenFile      string
+	token          string
+	toAgents       bool              // the command has the flag --agent
+	joining        bool              // a new controller asks, not a person
+	notices        []string          // what may surprise in a daemon's configuration
+	creds          *mtls.Credentials // nil for plain HTTP
+	client         *client.Client    // made by the first call
+}
+
+// Execute runs the program and returns its exit code. Errors are printed once, here.
+func Execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	a := &app{stdout: stdout, stderr: stderr}
+	defer a.close()
+	root := a.root()
+	root.SetArgs(args)
+	root.SetIn(stdin)
+	err := root.ExecuteContext(ctx)
+	if err != nil {
+		fmt.Fprintf(stderr, "%s: %s%s\n", errorWord(err), strings.TrimSpace(err.Error()), a.whatExists(ctx, err))
+	}
+	return exitCode(err)
+}
+
+// errorWord tells a refusal, which is an answer, from a fault.
+func errorWord(err error) string {
+	if e, ok := errors.AsType[*exitError](err); ok && e.word != "" {
+		return e.word
+	}
+	if exitCode(err) == codeRefused {
+		return "refused"
+	}
+	return "error"
+}
+
+const rootLong = `naradctl-plane moves single-owner partitions between hosts without losing a record.
+
+Try it on this host, with nothing to configure:
+
+  naradctl-plane dev                                # controllers and agents in one process
+  naradctl-plane topic create orders --partitions 6
+  naradctl-plane produce orders hello world
+  naradctl-plane consume orders --group me --ack
+  naradctl-plane cluster status
+  naradctl-plane cluster decommission node-1 --wait
+
+Exit codes: 0 done, 1 error, 2 usage, 3 refused by a guard, 4 timed out waiting,
+5 not found, 6 no leader.`
+
+// close ends what the command has open.
+func (a *app) close() {
+	if a.client != nil {
+		a.client.Close()
+	}
+}
+
+// root returns the whole command tree.
+func (a *app) root() *cobra.Command {
+	root := &cobra.Command{
+		Use:           "naradctl-plane",
+		Short:         "Move single-owner partitions between hosts without losing a record",
+		Long:          rootLong,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Version:       buildinfo.Version,
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			return a.prepare(cmd)
+		},
+	}
+	root.SetOut(a.stdout)
+	root.SetErr(a.stderr)
+	root.SetFlagErrorFunc(flagError)
+	root.SetHelpCommand(helpCommand())
+	root.CompletionOptions.HiddenDefaultCmd = true
+	root.AddCommand(
+		a.controllerCommand(), a.agentCommand(), a.devCommand(),
+		a.clusterCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.routesCommand(), a.storeCommand(),
+		a.configCommand(), a.versionCommand(), a.manCommand(),
+	)
+	usageErrors(root)
+	a.complete(root)
+	return root
+}
+
+// clientFlags adds the flags of commands that ask the daemons.
+func (a *app) clientFlags(cmd *cobra.Command) {
+	addrs := []string{"127.0.0.1:7400"}
+	if env := os.Getenv("NARADPLANE_ADDR"); env != "" {
+		addrs = strings.Split(env, ",")
+	}
+	f := cmd.PersistentFlags()
+	f.StringSliceVar(&a.addrs, "addr", addrs, "host:port of controllers, comma-separated; each is tried (environment: NARADPLANE_ADDR)")
+	f.DurationVar(&a.timeout, "timeout", 10*time.Second, "limit of the whole command; commands that wait or follow have none unless it is given")
+	a.credentialsFlags(f.StringVar)
+	a.outputFlag(cmd)
+}
+
+// agentFlag is for commands that ask the agents.
+func (a *app) agentFlag(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&a.agents, "agent", nil, "host:port of agents; by default the controllers are asked for them")
+}
+
+func (a *app) outputFlag(cmd *cobra.Command) {
+	cmd.PersistentFlags().StringVarP(&a.output, "output", "o", "table", "table, wide, json or yaml; json is the API's message")
+}
+
+// prepare checks the shared flags.
+func (a *app) prepare(cmd *cobra.Command) error {
+	if f := cmd.Flags().Lookup("timeout"); f != nil {
+		a.timeoutSet = f.Changed
+		if a.timeout <= 0 {
+			return withCode(codeUsage, errors.New("--timeout must be positive"))
+		}
+	}
+	if cmd.Flags().Lookup("output") != nil && !slices.Contains([]string{"table", "wide", "json", "yaml"}, a.output) {
+		return withCode(codeUsage, fmt.Errorf("--output %q: must be table, wide, json or yaml", a.output))
+	}
+	a.toAgents = cmd.Flags().Lookup("agent") != nil
+	if cmd.Flags().Lookup("addr") != nil {
+		return a.dialCredentials()
+	}
+	return nil
+}
+
+// The exit codes. Scripts rely on them.
+const (
+	codeDone     = 0
+	codeError    = 1
+	codeUsage    = 2
+	codeRefused  = 3
+	codeTimeout  = 4
+	codeNotFound = 5
+	codeNoLeader = 6
+)
+
+// exitError is an error with the code that it ends the program with.
+type exitError struct {
+	code int
+	err  error
+	word string // that begins the line; empty for the code's own
+}
+
+func (e *exitError) Error() string { return e.err.Error() }
+func (e *exitError) Unwrap() error { return e.err }
+
+// withCode gives err an exit code.
+func withCode(code int, err error) error { return &exitError{code: code, err: err} }
+
+// exitCode returns the code that err ends the program with.
+func exitCode(err error) int {
+	if err == nil {
+		return codeDone
+	}
+	if e, ok := errors.AsType[*exitError](err); ok {
+		return e.code
+	}
+	if errors.As(err, new(daemon.PermanentError)) {
+		return codeRefused
+	}
+	if errors.As(err, new(daemon.ConfigError)) {
+		return codeUsage
+	}
+	switch cluster.ReasonOf(err) {
+	case cluster.ReasonInvalid:
+		return codeUsage
+	case cluster.ReasonNotFound:
+		return codeNotFound
+	case cluster.ReasonNoLeader:
+		return codeNoLeader
+	case cluster.ReasonBlocked, cluster.ReasonGate, cluster.ReasonForeignStore, cluster.ReasonStaleIncarnation, cluster.ReasonForbidden:
+		return codeRefused
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return codeTimeout
+	}
+	return codeError
+}

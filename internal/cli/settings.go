@@ -1,0 +1,236 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func (a *app) settingsCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "settings",
+		Short: "Read and change limits while the cluster runs",
+		Long: `Limits that change while the cluster runs. They are replicated and reach every agent within a
+heartbeat; moves in flight obey them at once.
+`,
+	}
+	for _, x := range cluster.AllSettings {
+		cmd.Long += fmt.Sprintf("\n  %-20s %s", x.Name, x.Help)
+	}
+	get := &cobra.Command{
+		Use:     "get",
+		Short:   "Print all settings",
+		Example: "  naradctl-plane cluster settings get",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return show(cmd.Context(), a, clients.GetSettings, &planev1.GetSettingsRequest{}, func(w io.Writer, m *planev1.GetSettingsResponse) {
+				settingsTable(w, m.GetSettings())
+			})
+		},
+	}
+	set := &cobra.Command{
+		Use:   "set KEY=VALUE…",
+		Short: "Change settings",
+		Long: `Change settings, all of them or none. What "cluster settings get" prints is taken, in each format: a size
+such as 50MiB, a time such as 250ms or 2m, a whole number, true or false.`,
+		Example: `  naradctl-plane cluster settings set copy_rate_per_node=50MiB max_in_flight_moves=4
+  naradctl-plane cluster settings set balance_by=bytes
+  naradctl-plane cluster settings set rebalance_paused=true
+  naradctl-plane cluster settings set force_promote_after=0s   # never promote
+  naradctl-plane cluster settings set copy_rate_per_node=unlimited`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			patch, err := parseSettings(args)
+			if err != nil {
+				return withCode(codeUsage, err)
+			}
+			req := &planev1.UpdateSettingsRequest{Settings: patch}
+			return show(cmd.Context(), a, clients.UpdateSettings, req, func(w io.Writer, m *planev1.UpdateSettingsResponse) {
+				settingsChanged(w, m.GetPrevious(), m.GetSettings())
+			})
+		},
+	}
+	cmd.AddCommand(get, set)
+	return cmd
+}
+
+func settingsTable(w io.Writer, s *planev1.Settings) {
+	m := s.ProtoReflect()
+	fields := m.Descriptor().Fields()
+	for i := range fields.Len() {
+		row(w, string(fields.Get(i).Name()), settingText(m, fields.Get(i)))
+	}
+}
+
+// settingsChanged prints what is different, old → new.
+func settingsChanged(w io.Writer, old, s *planev1.Settings) {
+	before, m := old.ProtoReflect(), s.ProtoReflect()
+	fields := m.Descriptor().Fields()
+	changed := false
+	for i := range fields.Len() {
+		f := fields.Get(i)
+		if was, now := settingText(before, f), settingText(m, f); was != now {
+			changed = true
+			fmt.Fprintf(w, "%s: %s → %s\n", f.Name(), was, now)
+		}
+	}
+	if !changed {
+		fmt.Fprintln(w, "nothing was changed: the settings were so already")
+	}
+}
+
+// settingText is a setting with its unit.
+func settingText(m protoreflect.Message, f protoreflect.FieldDescriptor) string {
+	switch {
+	case f.Kind() == protoreflect.MessageKind:
+		if d, ok := m.Get(f).Message().Interface().(*durationpb.Duration); ok && m.Has(f) {
+			return d.AsDuration().String()
+		}
+		return "-"
+	case f.Kind() == protoreflect.EnumKind:
+		return choiceName(f, f.Enum().Values().ByNumber(m.Get(f).Enum()))
+	case isBytes(f) && m.Get(f).Uint() == 0:
+		return unlimited
+	case isRate(f):
+		return exactSize(m.Get(f).Uint()) + "/s"
+	case isBytes(f):
+		return exactSize(m.Get(f).Uint())
+	case isPercent(f):
+		return fmt.Sprintf("%d%%", m.Get(f).Uint())
+	}
+	return fmt.Sprint(m.Get(f).Interface())
+}
+
+// choiceName is an enum's value as operators write it: BALANCE_BY_BYTES of balance_by is bytes.
+func choiceName(f protoreflect.FieldDescriptor, v protoreflect.EnumValueDescriptor) string {
+	if v == nil || v.Number() == 0 {
+		return "-"
+	}
+	return strings.ToLower(strings.TrimPrefix(string(v.Name()), strings.ToUpper(string(f.Name()))+"_"))
+}
+
+// parseChoice is the opposite of choiceName. It takes the API's name, too, as JSON has it.
+func parseChoice(f protoreflect.FieldDescriptor, text string) (protoreflect.Value, error) {
+	var names []string
+	values := f.Enum().Values()
+	for i := 1; i < values.Len(); i++ {
+		name := choiceName(f, values.Get(i))
+		if strings.EqualFold(text, name) || text == string(values.Get(i).Name()) {
+			return protoreflect.ValueOfEnum(values.Get(i).Number()), nil
+		}
+		names = append(names, name)
+	}
+	return protoreflect.Value{}, fmt.Errorf("%q is not %s", text, strings.Join(names, " or "))
+}
+
+// unlimited is how operators write a limit of zero.
+const unlimited = "unlimited"
+
+// isBytes reports whether a field counts bytes, isRate whether it does so in a second.
+func isBytes(f protoreflect.FieldDescriptor) bool { return f.Kind() == protoreflect.Uint64Kind }
+func isRate(f protoreflect.FieldDescriptor) bool  { return strings.Contains(string(f.Name()), "_rate_") }
+
+func isPercent(f protoreflect.FieldDescriptor) bool {
+	return strings.HasSuffix(string(f.Name()), "_percent")
+}
+
+// exactSize is a size for people that can be typed back: rounded only where nothing is lost.
+func exactSize(n uint64) string {
+	for _, text := range []string{size(n), humanize.Bytes(n)} {
+		if back, err := config.ParseSize(text); err == nil && back == n {
+			return text
+		}
+	}
+	return strconv.FormatUint(n, 10) + " B"
+}
+
+// parseSettings turns KEY=VALUE arguments into a patch. The message's own fields are the keys, so a new
+// setting needs no code here. It takes what the get command prints, in each format.
+func parseSettings(args []string) (*planev1.Settings, error) {
+	s := &planev1.Settings{}
+	m := s.ProtoReflect()
+	for i, arg := range args {
+		k, v, ok := strings.Cut(arg, "=")
+		f, err := settingOf(m.Descriptor().Fields(), strings.TrimSpace(k))
+		if err != nil {
+			return nil, err
+		}
+		if !ok {
+			return nil, fmt.Errorf("%s has no value: write %s", f.Name(), assignment(f, args[i+1:]))
+		}
+		if m.Has(f) {
+			return nil, fmt.Errorf("%s is given twice", f.Name())
+		}
+		value, err := parseSetting(f, strings.TrimSpace(v))
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", f.Name(), err)
+		}
+		m.Set(f, value)
+	}
+	return s, nil
+}
+
+// settingOf finds a setting by its name, or by the one that it has in JSON.
+func settingOf(fields protoreflect.FieldDescriptors, name string) (protoreflect.FieldDescriptor, error) {
+	if f := fields.ByName(protoreflect.Name(name)); f != nil {
+		return f, nil
+	}
+	if f := fields.ByJSONName(name); f != nil {
+		return f, nil
+	}
+	var names []string
+	for i := range fields.Len() {
+		names = append(names, string(fields.Get(i).Name()))
+	}
+	return nil, fmt.Errorf("there is no setting %q%s (the settings are %s)", name, config.DidYouMean(name, names), strings.Join(names, ", "))
+}
+
+// assignment proposes KEY=VALUE for a key that stands alone, with the value that follows it, if one does.
+func assignment(f protoreflect.FieldDescriptor, rest []string) string {
+	for len(rest) > 0 && (rest[0] == "=" || rest[0] == ":") {
+		rest = rest[1:]
+	}
+	if len(rest) == 0 || strings.Contains(rest[0], "=") {
+		return string(f.Name()) + "=VALUE"
+	}
+	return string(f.Name()) + "=" + rest[0]
+}
+
+func parseSetting(f protoreflect.FieldDescriptor, v string) (protoreflect.Value, error) {
+	switch f.Kind() {
+	case protoreflect.EnumKind:
+		return parseChoice(f, v)
+	case protoreflect.BoolKind:
+		b, err := config.ParseBool(v)
+		return protoreflect.ValueOfBool(b), err
+	case protoreflect.Uint32Kind:
+		if isPercent(f) {
+			v = strings.TrimSpace(strings.TrimSuffix(v, "%"))
+		}
+		n, err := strconv.ParseUint(v, 10, 32)
+		if err != nil {
+			return protoreflect.Value{}, fmt.Errorf("%q is not a whole number", v)
+		}
+		return protoreflect.ValueOfUint32(uint32(n)), nil
+	case protoreflect.Uint64Kind:
+		if v == unlimited {
+			return protoreflect.ValueOfUint64(0), nil
+		}
+		if isRate(f) {
+			v = strings.TrimSuffix(v, "/s")
+		}
+		n, err := config.ParseSize(v)
+		return protoreflect.ValueOfUint64(n), err
+	default:
+		d, err := config.ParseDuration(v)
+		return protoreflect.ValueOfMessage(durationpb.New(d).ProtoReflect()), err
+	}
+}

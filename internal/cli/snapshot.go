@@ -1,0 +1,234 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/daemon"
+	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
+)
+
+func (a *app) snapshotCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "snapshot",
+		Short: "Back the control plane up, and restore it",
+		Long: `Back the control plane up, and restore it when most controllers are lost for good.
+
+A backup holds who owns what, topics, nodes and settings. The partitions' data is the agents' own and
+is not in it.`,
+	}
+	cmd.AddCommand(a.snapshotSaveCommand(), a.snapshotRestoreCommand(), a.snapshotShowCommand())
+	return cmd
+}
+
+func (a *app) snapshotSaveCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "save FILE",
+		Short: "Write a backup to a file",
+		Long: `Write a backup of the control plane to a file. It is streamed from one controller while the cluster
+runs, and is as of the moment of the call. The file is checked and synced before it gets its name; an
+existing one is replaced then.`,
+		Example: "  naradctl-plane cluster snapshot save /backup/plane-$(date +%F).snap",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			h, size, err := a.saveSnapshot(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(a.stdout, "saved %s: %s, revision %d of cluster %s, by %s\n", args[0], humanize.IBytes(uint64(size)), h.Revision, h.ClusterID, h.Controller)
+			return nil
+		},
+	}
+}
+
+// saveSnapshot streams a backup into a file beside the named one, verifies it, and gives it the name.
+func (a *app) saveSnapshot(ctx context.Context, file string) (h fsm.BackupHeader, size int64, err error) {
+	ctx, cancel := a.limit(ctx, true)
+	defer cancel()
+	part, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".part-*")
+	if err != nil {
+		return h, 0, fmt.Errorf("make the backup's file: %w", err)
+	}
+	defer func() {
+		_ = part.Close()
+		if err != nil {
+			_ = os.Remove(part.Name())
+		}
+	}()
+	// A whole stream comes from one controller; after an error the next one begins anew.
+	if err := a.eachController(ctx, func(ctx context.Context, c planev1connect.ClusterServiceClient) error {
+		return receiveSnapshot(ctx, c, part)
+	}); err != nil {
+		return h, 0, err
+	}
+	if _, err := part.Seek(0, io.SeekStart); err != nil {
+		return h, 0, err
+	}
+	if h, err = fsm.VerifyBackup(part); err != nil {
+		return h, 0, fmt.Errorf("the backup did not arrive whole: %w", err)
+	}
+	if size, err = part.Seek(0, io.SeekEnd); err != nil {
+		return h, 0, err
+	}
+	if err := part.Sync(); err != nil {
+		return h, 0, fmt.Errorf("sync the backup: %w", err)
+	}
+	if err := os.Rename(part.Name(), file); err != nil {
+		return h, 0, fmt.Errorf("name the backup: %w", err)
+	}
+	return h, size, datadir.Sync(filepath.Dir(file))
+}
+
+func receiveSnapshot(ctx context.Context, c planev1connect.ClusterServiceClient, f *os.File) error {
+	if err := f.Truncate(0); err != nil {
+		return err
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	stream, err := c.SaveSnapshot(ctx, &planev1.SaveSnapshotRequest{})
+	if err != nil {
+		return err
+	}
+	defer stream.Close() //nolint:errcheck // Everything was read, or an error is returned.
+	for {
+		m, err := stream.Receive()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if _, err := f.Write(m.GetData()); err != nil {
+			return fmt.Errorf("write the backup: %w", err)
+		}
+	}
+}
+
+// eachController asks one controller after the other: what a stream is made of comes from one.
+func (a *app) eachController(ctx context.Context, fn func(context.Context, planev1connect.ClusterServiceClient) error) error {
+	var nobody client.UnreachableError
+	for _, address := range a.addrs {
+		c, err := a.connectOne(address)
+		if err != nil {
+			return err
+		}
+		err = fn(ctx, c.Cluster())
+		c.Close()
+		if err == nil {
+			return nil
+		}
+		if r := cluster.ReasonOf(wire.ErrorFromConnect(err)); r != 0 && r != cluster.ReasonNoLeader {
+			return a.explain(err)
+		}
+		nobody.Attempts = append(nobody.Attempts, client.Attempt{Address: strings.TrimSpace(address), Err: err})
+	}
+	nobody.Party = "controller"
+	return a.explain(&nobody)
+}
+
+func (a *app) snapshotShowCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "show FILE",
+		Short:   "Check a backup and say what it is of",
+		Example: "  naradctl-plane cluster snapshot show /backup/plane-2026-12-02.snap",
+		RunE: func(_ *cobra.Command, args []string) error {
+			f, err := os.Open(args[0])
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			h, err := fsm.VerifyBackup(f)
+			if err != nil {
+				return fmt.Errorf("%s: %w", args[0], err)
+			}
+			w := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
+			row(w, "cluster", h.ClusterID)
+			row(w, "revision", h.Revision)
+			row(w, "created", h.CreatedAt.Format(time.RFC3339))
+			row(w, "by", fmt.Sprintf("%s (%s)", h.Controller, h.Version))
+			return w.Flush()
+		},
+	}
+}
+
+const restoreLong = `Make the data directory of a new cluster's first controller from a backup.
+
+For when most controllers are lost for good. The steps:
+
+  1. Stop all old controllers and keep them from starting. (Agents may run on: they serve what is
+     not being moved.)
+  2. Restore on one host, start the controller there, at an address that the agents are configured
+     with.
+  3. Start the others with empty data directories and --join.
+  4. The agents come by themselves. Each says which copies it holds, and by that the partitions get
+     their owners, wherever they have moved since the backup. "cluster status" says what is missing.
+
+With --backend etcd the new cluster's log is in etcd, whatever kept the old one's: this is how a control
+plane moves from one to the other. The first controller brings the restored state to controller.etcd.prefix,
+which must hold nothing yet. The others start with the same configuration and empty data directories, and
+without --join.
+
+It is a new cluster with an id of its own: agents that have joined it refuse the old controllers. What
+was decided after the backup is not known to it. Nothing is deleted on its word that it can't know, and
+topics that were created since come back with the agents that hold them.`
+
+func (a *app) snapshotRestoreCommand() *cobra.Command {
+	var dir, name, advertise, backend string
+	cmd := &cobra.Command{
+		Use:   "restore FILE --data-dir DIR --name NAME --advertise HOST:PORT",
+		Short: "Make a new cluster's first controller from a backup",
+		Long:  restoreLong,
+		Example: `  naradctl-plane cluster snapshot restore plane.snap --data-dir /var/lib/naradctl-plane/controller \
+      --name ctl-1 --advertise 10.0.0.1:7400
+  naradctl-plane controller --name ctl-1 --listen 10.0.0.1:7400 --insecure
+  naradctl-plane controller --name ctl-2 --listen 10.0.0.2:7400 --insecure --join 10.0.0.1:7400`,
+		RunE: func(_ *cobra.Command, args []string) error {
+			if dir == "" || name == "" || advertise == "" {
+				return withCode(codeUsage, errors.New("--data-dir, --name and --advertise must be given"))
+			}
+			if err := errors.Join(config.CheckPath(dir), config.CheckController(advertise)); err != nil {
+				return withCode(codeUsage, err)
+			}
+			if err := cluster.ValidateControllerName(cluster.ControllerName(name)); err != nil {
+				return withCode(codeUsage, err)
+			}
+			if backend != config.BackendRaft && backend != config.BackendEtcd {
+				return withCode(codeUsage, fmt.Errorf("--backend must be raft or etcd, is %q", backend))
+			}
+			h, id, restored, err := daemon.Restore(args[0], dir, name, advertise, backend, userName())
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(a.stdout, "restored %s of %s (revision %d of cluster %s) to %s\n", args[0], h.CreatedAt.Format(time.RFC3339), h.Revision, h.ClusterID, dir)
+			fmt.Fprintf(a.stdout, "the new cluster is %s; its revisions begin at %d\n", id, restored.Base)
+			if backend == config.BackendEtcd {
+				fmt.Fprintf(a.stdout, "next: naradctl-plane controller --name %s --data-dir %s --listen %s --backend etcd --etcd-endpoints URL,…; then the others likewise\n", name, dir, advertise)
+			} else {
+				fmt.Fprintf(a.stdout, "next: naradctl-plane controller --name %s --data-dir %s --listen %s; then the others with --join %s\n", name, dir, advertise, advertise)
+			}
+			return nil
+		},
+	}
+	cmd.Flags().StringVar(&dir, "data-dir", "", "the controller's data directory; absent or empty")
+	cmd.Flags().StringVar(&name, "name", "", "the controller's name")
+	cmd.Flags().StringVar(&advertise, "advertise", "", "host:port under which the controller will be reached")
+	cmd.Flags().StringVar(&backend, "backend", config.BackendRaft, "what will keep the log: raft or etcd")
+	return cmd
+}

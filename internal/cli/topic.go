@@ -1,0 +1,250 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func (a *app) topicCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "topic", Short: "Create, list, describe and delete topics"}
+	a.clientFlags(cmd)
+	cmd.AddCommand(a.topicCreateCommand(), a.topicListCommand(), a.topicDescribeCommand(), a.topicDeleteCommand(), a.topicFillCommand())
+	return cmd
+}
+
+func (a *app) topicCreateCommand() *cobra.Command {
+	var (
+		partitions uint32
+		parent     string
+		store      string
+		follow     string
+		retention  time.Duration
+	)
+	cmd := &cobra.Command{
+		Use: "create NAME", SuggestFor: []string{"add", "new"},
+		Short: "Create a topic; its partitions are placed by the planner's rules",
+		Long: `Create a topic. Its partitions are placed on nodes that are alive, not draining and have room.
+
+--parent names a topic whose partition of the same index is kept on another node, where that costs
+nothing. It is about placement alone: no record is copied.
+
+--follow makes a second copy: each partition takes the records of the same partition of another topic, in order, and
+is kept on another node where that is possible. It has its own consumer groups and its own retention, and nobody can produce into it.
+"topic describe" says how far it is behind.
+
+--store names what keeps the partitions. The log is there on every node; "cluster members -o wide" shows which
+other stores the agents' configurations offer.`,
+		Example: `  naradctl-plane topic create orders --partitions 6
+  naradctl-plane topic create orders-audit --partitions 6 --parent orders --retention 168h
+  naradctl-plane topic create orders-copy --follow orders`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if follow != "" && parent != "" && parent != follow {
+				return withCode(codeUsage, fmt.Errorf("--parent %s and --follow %s name two topics: a topic is kept away from the one that it follows", parent, follow))
+			}
+			if follow != "" {
+				parent = follow
+				if !cmd.Flags().Changed("partitions") {
+					n, err := a.partitionsOf(cmd.Context(), follow)
+					if err != nil {
+						return err
+					}
+					partitions = n
+				}
+			}
+			req := &planev1.CreateTopicRequest{Name: args[0], Follow: follow != "", Partitions: partitions, Parent: parent, Store: store}
+			if retention != 0 {
+				req.Retention = durationpb.New(retention)
+			}
+			return withBlockers(show(cmd.Context(), a, clients.CreateTopic, req, func(w io.Writer, m *planev1.CreateTopicResponse) {
+				fmt.Fprintf(w, "created %s with %s\n", m.GetTopic().GetName(), plural(int(m.GetTopic().GetPartitions()), "partition"))
+			}))
+		},
+	}
+	f := cmd.Flags()
+	f.Uint32VarP(&partitions, "partitions", "p", 1, "number of partitions, 1 to 100000, for ever")
+	f.StringVar(&parent, "parent", "", "topic to keep same-index partitions away from")
+	f.StringVar(&follow, "follow", "", "topic whose records this one takes; it has as many partitions")
+	f.StringVar(&store, "store", "log", "what keeps the partitions")
+	f.DurationVar(&retention, "retention", 0, "how long records are kept, by their own time; 0 is for ever")
+	return cmd
+}
+
+// partitionsOf is how many partitions a topic has.
+func (a *app) partitionsOf(ctx context.Context, topic string) (uint32, error) {
+	m, err := call(ctx, a, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: topic})
+	return m.GetTopic().GetPartitions(), err
+}
+
+// followingLine says how far a topic is behind.
+func followingLine(f *planev1.Following) string {
+	line := fmt.Sprintf("%s follows %s and is %s behind", f.GetTopic(), f.GetParent(), plural(int(f.GetBehind()), "record"))
+	if f.GetMissed() > 0 {
+		line += fmt.Sprintf("; retention removed %s before they were taken", plural(int(f.GetMissed()), "record"))
+	}
+	if f.GetAhead() > 0 {
+		line += fmt.Sprintf("; it has %s that %s has lost (naradctl-plane topic fill %s --from %s)", plural(int(f.GetAhead()), "record"), f.GetParent(), f.GetParent(), f.GetTopic())
+	}
+	if f.GetStalled() > 0 {
+		line += fmt.Sprintf("; %s can't follow now: %s", plural(int(f.GetStalled()), "partition"), f.GetProblem())
+	}
+	return line
+}
+
+func (a *app) topicListCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "list",
+		Short: "List topics",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return show(cmd.Context(), a, clients.ListTopics, &planev1.ListTopicsRequest{}, func(w io.Writer, m *planev1.ListTopicsResponse) {
+				row(w, "TOPIC", "PARTITIONS", "PARENT", "RETENTION", "ID", "CREATED")
+				for _, t := range m.GetTopics() {
+					row(w, t.GetName(), t.GetPartitions(), t.GetParent(), duration(t.GetRetention()), t.GetTopicId(), timestamp(t.GetCreatedAt()))
+				}
+			})
+		},
+	}
+}
+
+func (a *app) topicDescribeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "describe NAME", SuggestFor: []string{"show", "get", "info"},
+		Short:   "Show where a topic's partitions are",
+		Example: "  naradctl-plane topic describe orders",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return show(cmd.Context(), a, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: args[0]}, func(w io.Writer, m *planev1.DescribeTopicResponse) {
+				t := m.GetTopic()
+				fmt.Fprintf(w, "%s: id %d, %s", t.GetName(), t.GetTopicId(), plural(int(t.GetPartitions()), "partition"))
+				if t.GetStore() != "" {
+					fmt.Fprintf(w, ", store %s", t.GetStore())
+				}
+				if t.GetParent() != "" {
+					fmt.Fprintf(w, ", parent %s", t.GetParent())
+				}
+				fmt.Fprintln(w)
+				for _, f := range append(m.GetFollowers(), m.GetFollowing()) {
+					if f != nil {
+						fmt.Fprintln(w, followingLine(f))
+					}
+				}
+				dead := a.deadNodes(cmd.Context())
+				row(w, "PARTITION", "OWNER", "TARGET", "EPOCH", "MOVE", "HANDOFF", "OPENED", "REASON")
+				for _, as := range m.GetAssignments() {
+					owner := as.GetOwner()
+					if dead[owner] {
+						owner += " (dead)"
+					}
+					handoff := fmt.Sprint(as.GetHandoff())
+					if as.GetGranted() {
+						handoff += " (live)"
+					}
+					row(w, partitionName(as.GetPartition()), owner, as.GetTarget(), as.GetEpoch(), as.GetMoveId(), handoff,
+						yes(as.GetOpened()), as.GetReason())
+				}
+			})
+		},
+	}
+}
+
+func (a *app) topicDeleteCommand() *cobra.Command {
+	var detach, yes bool
+	cmd := &cobra.Command{
+		Use: "delete NAME", SuggestFor: []string{"remove", "rm", "drop"},
+		Short: "Delete a topic",
+		Long: `Delete a topic and end its moves. The data is set aside on its nodes, and removed after the setting
+reclaim_after, a minute by default. A topic that is created again under the same name shares nothing with it.
+
+The services of a topic that another store keeps end, and their files go like records do. "store release"
+lets the services and their files be. On a terminal you are asked first.
+
+Topics that follow it keep it from being deleted. --detach leaves them the records that they have taken, and makes them topics of their own.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req := &planev1.DeleteTopicRequest{Name: args[0], Detach: detach}
+			if !yes && interactive(cmd.InOrStdin(), a.stderr) {
+				if err := a.confirmDeletion(cmd, args[0]); err != nil {
+					return err
+				}
+			}
+			return show(cmd.Context(), a, clients.DeleteTopic, req, func(w io.Writer, _ *planev1.DeleteTopicResponse) { fmt.Fprintf(w, "deleted %s\n", args[0]) })
+		},
+	}
+	cmd.Flags().BoolVar(&detach, "detach", false, "let the topics that follow it go on without it")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask, on a terminal")
+	return cmd
+}
+
+// confirmDeletion asks before records go, or services end.
+func (a *app) confirmDeletion(cmd *cobra.Command, topic string) error {
+	m, err := call(cmd.Context(), a, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: topic})
+	if err != nil {
+		return err
+	}
+	question := fmt.Sprintf("Delete topic %s with the records of %s?", topic, plural(int(m.GetTopic().GetPartitions()), "partition"))
+	if store := m.GetTopic().GetStore(); store != "" {
+		question = fmt.Sprintf("End the %s of %s and delete their files (store release %s keeps them)?",
+			plural(int(m.GetTopic().GetPartitions()), store+" service"), topic, topic)
+	}
+	return confirm(cmd.InOrStdin(), a.stderr, question)
+}
+
+func (a *app) topicFillCommand() *cobra.Command {
+	var from string
+	var dryRun, wait bool
+	cmd := &cobra.Command{
+		Use:   "fill TOPIC --from FOLLOWER",
+		Short: "Give a topic back what it has lost and a following topic still has",
+		Long: `Give a topic back what it has lost and a topic that follows it still has: all records of partitions that began anew because their
+disk was gone, and those that a forced promotion left behind. They come in their old order, behind what was produced since; consumers get them as
+new records. Until all are there, the partition takes no new ones: those go to other partitions, or wait.
+
+"cluster status" and "topic describe" say when there is something to get back. The partitions go on by themselves, whatever becomes of this
+command; run it again to see how far they are.`,
+		Example: "  naradctl-plane topic fill orders --from orders-copy --dry-run\n  naradctl-plane topic fill orders --from orders-copy --wait",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if from == "" {
+				return withCode(codeUsage, fmt.Errorf("--from must name the topic that follows %s (see: naradctl-plane topic describe %s)", args[0], args[0]))
+			}
+			return a.await(cmd.Context(), func(ctx context.Context) (bool, error) {
+				m, err := call(ctx, a, clients.FillTopic, &nodev1.FillTopicRequest{Topic: args[0], From: from, DryRun: dryRun})
+				if err != nil {
+					return true, err
+				}
+				if all := m.GetRestored() == m.GetRecords() && len(m.GetUnavailable()) == 0; wait && !dryRun && !all {
+					return false, nil
+				}
+				return true, a.print(m, func(w io.Writer) { printFill(w, args[0], from, m, dryRun) })
+			}, func(context.Context) error {
+				return withCode(codeTimeout, errors.New("stopped watching; the partitions go on"))
+			})
+		},
+	}
+	a.agentFlag(cmd)
+	cmd.Flags().StringVar(&from, "from", "", "topic that follows this one")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would come back")
+	cmd.Flags().BoolVar(&wait, "wait", false, "return when everything is back")
+	return cmd
+}
+
+func printFill(w io.Writer, topic, from string, m *nodev1.FillTopicResponse, dryRun bool) {
+	what := plural(int(m.GetRecords()), "record") + " on " + plural(int(m.GetPartitions()), "partition")
+	switch {
+	case m.GetRecords() == 0:
+		fmt.Fprintf(w, "%s has nothing that %s has lost\n", from, topic)
+	case dryRun && m.GetRestored() == 0:
+		fmt.Fprintf(w, "dry run: %s would come back from %s; nothing was changed\n", what, from)
+	default:
+		fmt.Fprintf(w, "%s: %d of %s are back from %s\n", topic, m.GetRestored(), what, from)
+	}
+	if len(m.GetUnavailable()) > 0 {
+		fmt.Fprintf(w, "some partitions can't be filled now, run it again: %s\n", strings.Join(m.GetUnavailable(), "; "))
+	}
+}

@@ -1,0 +1,224 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// usageErrors has each command take the arguments that its use line names, and end with the usage code and what is meant
+// for others and for unknown sub-commands. A group without a sub-command prints its help.
+func usageErrors(cmd *cobra.Command) {
+	cmd.SuggestionsMinimumDistance = 2
+	for _, c := range cmd.Commands() {
+		usageErrors(c)
+	}
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		wrong := wrongArguments(arguments(cmd), args)
+		switch {
+		case wrong == "":
+			return nil
+		case cmd.HasSubCommands():
+			return unknownCommand(cmd, args[0])
+		}
+		return withCode(codeUsage, fmt.Errorf("%s (usage: %s)", wrong, cmd.UseLine()))
+	}
+	if cmd.RunE == nil {
+		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	}
+}
+
+// arguments are the words of a use line before its flags: in brackets those that may be left out, with dots the last one if there may be more.
+func arguments(cmd *cobra.Command) (out []string) {
+	for _, word := range strings.Fields(cmd.Use)[1:] {
+		if strings.HasPrefix(word, "-") {
+			break
+		}
+		out = append(out, word)
+	}
+	return out
+}
+
+// bare is an argument's word alone.
+func bare(word string) string { return strings.Trim(word, "[]….") }
+
+// wrongArguments names the arguments that are missing, or the first that is too many; it is empty when they are as words want them.
+func wrongArguments(words, args []string) string {
+	var missing []string
+	for _, word := range words[min(len(args), len(words)):] {
+		if !strings.HasPrefix(word, "[") {
+			missing = append(missing, bare(word))
+		}
+	}
+	switch {
+	case len(missing) > 0:
+		return strings.Join(missing, " and ") + " is missing"
+	case len(args) > len(words) && !more(words):
+		return fmt.Sprintf("%q is too much; a value with spaces needs quotes", args[len(words)])
+	}
+	return ""
+}
+
+// more says that the last of the words may come again.
+func more(words []string) bool {
+	return len(words) > 0 && strings.ContainsAny(words[len(words)-1], "….")
+}
+
+// unknownCommand proposes a sub-command of cmd, or else one of that name elsewhere.
+func unknownCommand(cmd *cobra.Command, name string) error {
+	meant := cmd.SuggestionsFor(name)
+	if len(meant) == 0 {
+		meant = elsewhere(cmd.Root(), name)
+	}
+	hint := ""
+	if len(meant) > 0 {
+		hint = "; did you mean " + strings.Join(meant, " or ") + "?"
+	}
+	return withCode(codeUsage, fmt.Errorf("unknown command %q for %s%s (see: %s --help)", name, cmd.CommandPath(), hint, cmd.CommandPath()))
+}
+
+// elsewhere returns the commands below cmd that are called name, with all of their words: those nearest to the root.
+func elsewhere(cmd *cobra.Command, name string) []string {
+	called := func(other string) bool { return strings.EqualFold(other, name) }
+	for level := cmd.Commands(); len(level) > 0; {
+		var found []string
+		var below []*cobra.Command
+		for _, c := range level {
+			if c.IsAvailableCommand() && (called(c.Name()) || slices.ContainsFunc(c.SuggestFor, called)) {
+				found = append(found, c.CommandPath())
+			}
+			below = append(below, c.Commands()...)
+		}
+		if len(found) > 0 {
+			return found
+		}
+		level = below
+	}
+	return nil
+}
+
+// helpCommand is cobra's, but refuses what does not exist.
+func helpCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "help [COMMAND…]",
+		Short: "Help about any command",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			about, rest, err := cmd.Root().Find(args)
+			if err != nil {
+				return withCode(codeUsage, err)
+			}
+			if len(rest) > 0 {
+				return unknownCommand(about, rest[0])
+			}
+			about.InitDefaultHelpFlag()
+			return about.Help()
+		},
+	}
+}
+
+// flagError says what is wrong with a flag, and which one or what value may be meant.
+func flagError(cmd *cobra.Command, err error) error {
+	var value *pflag.InvalidValueError
+	var unknown *pflag.NotExistError
+	switch {
+	case errors.As(err, &value):
+		f := value.GetFlag()
+		err = fmt.Errorf("--%s: %s. %s", f.Name, wrongValue(f.Value.Type(), value.GetValue()), f.Usage)
+	case errors.As(err, &unknown) && unknown.GetSpecifiedShortnames() == "":
+		var names []string
+		cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, "--"+f.Name) })
+		err = fmt.Errorf("%w%s", err, config.DidYouMean("--"+unknown.GetSpecifiedName(), names))
+	}
+	return withCode(codeUsage, fmt.Errorf("%w (see: %s --help)", err, cmd.CommandPath()))
+}
+
+// wrongValue says what is wrong with a flag's value.
+func wrongValue(kind, value string) string {
+	var err error
+	switch kind {
+	case "duration":
+		var d time.Duration
+		if d, err = config.ParseDuration(value); err == nil {
+			return fmt.Sprintf("%q is no duration: write %s", value, config.FormatDuration(d))
+		}
+	case "size":
+		_, err = config.ParseSize(value)
+	case "int", "uint", "uint32", "uint64":
+		err = fmt.Errorf("%q is no %s: write a whole number in digits", value, kind)
+	}
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprintf("%q is no %s", value, kind)
+}
+
+// suggestTimeout bounds the look for a name that was meant. The error can wait for so long, and no longer.
+const suggestTimeout = 2 * time.Second
+
+// whatExists proposes the name that was meant by one that does not exist, and names the command that lists them.
+func (a *app) whatExists(ctx context.Context, err error) string {
+	ctx, cancel := context.WithTimeout(ctx, suggestTimeout)
+	defer cancel()
+	e := cluster.AsError(err)
+	switch {
+	case e == nil:
+		return ""
+	case e.Reason == cluster.ReasonAlreadyExists:
+		return " (see: naradctl-plane topic list)"
+	case e.Reason == cluster.ReasonInvalid && e.Kind == cluster.KindNode:
+		return config.DidYouMean(e.Name, a.nodeNames(ctx))
+	case e.Reason != cluster.ReasonNotFound:
+		return ""
+	}
+	list, names := "topic list", a.topicNames
+	switch e.Kind {
+	case cluster.KindMove:
+		list, names = "cluster moves --history", nil
+	case cluster.KindGroup:
+		list, names = "group list TOPIC", nil
+	case cluster.KindController:
+		list, names = "cluster controllers list", a.controllerNames
+	case cluster.KindNode:
+		list, names = "cluster members", a.nodeNames
+	}
+	meant := ""
+	if names != nil && e.Name != "" {
+		meant = config.DidYouMean(e.Name, names(ctx))
+	}
+	return meant + " (see: naradctl-plane " + list + ")"
+}
+
+// topicNames, nodeNames and controllerNames are what there is; nothing when nobody answers.
+func (a *app) topicNames(ctx context.Context) (out []string) {
+	m, _ := call(ctx, a, clients.ListTopics, &planev1.ListTopicsRequest{})
+	for _, t := range m.GetTopics() {
+		out = append(out, t.GetName())
+	}
+	return out
+}
+
+func (a *app) nodeNames(ctx context.Context) (out []string) {
+	m, _ := a.members(ctx)
+	for _, e := range m.GetMembers() {
+		out = append(out, e.GetNode().GetNodeId())
+	}
+	return out
+}
+
+func (a *app) controllerNames(ctx context.Context) (out []string) {
+	m, _ := call(ctx, a, clients.ListControllers, &planev1.ListControllersRequest{})
+	for _, s := range m.GetControllers() {
+		out = append(out, s.GetController().GetName())
+	}
+	return out
+}

@@ -1,0 +1,272 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.opentelemetry.io/otel/metric"
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
+	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	"github.com/naradctl/naradctl-plane/nodeagent"
+	"github.com/naradctl/naradctl-plane/nodeagent/dataplane"
+	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
+	"github.com/naradctl/naradctl-plane/nodeagent/stores"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// agentNode is an assembled agent: the node lifecycle, the data plane and the stores below both.
+type agentNode struct {
+	cfg     config.Agent
+	id      cluster.NodeID
+	log     *zap.Logger
+	ln      net.Listener
+	address string
+	creds   *mtls.Credentials // nil for plain HTTP
+	agent   *nodeagent.Agent
+	logs    *partitionlog.Store
+	stores  *stores.Stores // the log store and the directory stores
+	plane   *dataplane.Service
+	router  *dataplane.Router
+	meter   metric.Meter // nil for none
+	disk    *diskspace.Guard
+	// abandon cancels writes that are waiting for disk space.
+	abandon context.CancelFunc
+}
+
+// openAgent assembles an agent. Nothing is served or dialed yet. On success the agent owns ln.
+//
+// The parts are built in dependency order:
+//
+//  1. The router and the disk guard, which every other part reads.
+//  2. The node agent, which locks the data directory and holds the lease.
+//  3. The stores (agent_stores.go). The node agent opens them once it has the lock, because they check its lease.
+//  4. The data plane, which uses the node agent's database and the log store, and is then attached to the node agent.
+func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *zap.Logger) (*agentNode, error) {
+	life, abandon := context.WithCancel(context.Background())
+	n := &agentNode{
+		cfg: c, id: cluster.NodeID(c.NodeID), log: log, ln: ln, creds: creds, abandon: abandon,
+		address: advertised(c.AdvertiseAddress(), ln),
+		router:  dataplane.NewRouter(),
+		disk:    diskspace.New(c.DataDir, log),
+	}
+	var err error
+	n.agent, err = nodeagent.New(n.agentConfig(), nodeagent.Deps{
+		Log:       log,
+		TLS:       creds.Client(),
+		FS:        n.disk.FS(life, vfs.Default),
+		Room:      n.disk.Check,
+		OpenStore: n.openStores,
+		OnOpened:  n.setRetention,
+	})
+	if err != nil {
+		abandon()
+		return nil, err
+	}
+	if err := n.openPlane(c); err != nil {
+		abandon()
+		return nil, errors.Join(err, n.agent.Close())
+	}
+	n.agent.Attach(nodeagent.Plane{
+		Routes:    n.router,
+		Ingress:   n.plane,
+		Producer:  n.plane,
+		LostPeers: n.lostPeers,
+		Following: n.following,
+	})
+	return n, nil
+}
+
+func (n *agentNode) agentConfig() nodeagent.Config {
+	c := n.cfg
+	cfg := nodeagent.DefaultConfig()
+	cfg.NodeID = n.id
+	cfg.DataDir = c.DataDir
+	cfg.Listen = n.ln.Addr().String()
+	cfg.Advertise = n.address
+	cfg.Controllers = c.Controllers
+	cfg.FollowControllers = c.FollowControllers
+	cfg.Zone = c.Zone
+	cfg.CapacityWeight = uint32(c.CapacityWeight)
+	cfg.Voter = cluster.ControllerName(c.Voter)
+	cfg.HeartbeatInterval = c.HeartbeatInterval
+	return cfg
+}
+
+func (n *agentNode) openPlane(c config.Agent) error {
+	cfg := dataplane.DefaultConfig()
+	cfg.IngressMaxBytes = cluster.Bytes(c.IngressBytes)
+	cfg.DiskReserve = cluster.Bytes(c.MinDiskFree)
+	cfg.RerouteAfter = c.RerouteAfter
+	deps := dataplane.Deps{
+		DB:             n.agent.Pebble(),
+		Prefix:         []byte(nodeagent.IngressPrefix),
+		Logs:           dataplane.StoreLogs(n.logs, n.agent.Want),
+		Router:         n.router,
+		Self:           cluster.NodeID(c.NodeID),
+		LeaseTTL:       n.agent.LeaseTTL,
+		AcceptsProduce: n.agent.AcceptsProduce,
+		Allow:          access.Topic,
+		DiskFree:       func() (cluster.Bytes, error) { return n.disk.Space().Free, nil },
+		Room:           n.disk.Check,
+		Logger:         n.log,
+		Scheme:         n.creds.Scheme(),
+		HTTPClient:     &http.Client{Transport: dial.HTTP1(n.creds.Client(), 2*time.Second, cfg.AppendsPerOwner)},
+		WaitingClient:  &http.Client{Transport: dial.HTTP2(n.creds.Client(), 2*time.Second)},
+	}
+	var err error
+	if n.plane, err = dataplane.New(cfg, deps); err != nil {
+		return fmt.Errorf("open the ingress queue: %w", err)
+	}
+	return nil
+}
+
+// lostPeers maps the addresses of unreachable agents to the last error.
+func (n *agentNode) lostPeers() map[string]string {
+	lost := map[string]string{}
+	for _, p := range n.plane.LostPeers() {
+		lost[p.Address] = withoutAddress(p.Err).Error()
+	}
+	return lost
+}
+
+// following returns the state of follower partitions for the heartbeat.
+func (n *agentNode) following() []*planev1.FollowReport {
+	var out []*planev1.FollowReport
+	for _, f := range n.plane.Following() {
+		r := &planev1.FollowReport{
+			TopicId: uint64(f.Topic), Partitions: uint32(f.Partitions), Behind: f.Behind, Missed: f.Missed, Ahead: f.Ahead, Stalled: uint32(f.Stalled),
+		}
+		if f.Problem != nil {
+			r.Problem = f.Problem.Error()
+		}
+		out = append(out, r)
+	}
+	return out
+}
+
+// handler mounts everything on the agent's one listener.
+func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
+	mux := http.NewServeMux()
+	measured, err := agentCalls.Server(n.meter)
+	if err != nil {
+		return nil, err
+	}
+	server := connect.NewServer(measured, wire.Errors)
+	n.plane.Register(server)
+	n.stores.Register(server)
+	n.agent.Handlers(mux, server)
+	guard := &access.Guard{Access: n.agent.Access, Controllers: n.agent.Controllers, Nodes: n.router.Addresses, Node: n.router.Address}
+	known := access.Routes()
+	services, err := rest.NewHandler(rest.Options{
+		Server: server, MaxBytes: maxRequestBytes, Ready: n.agent.Ready, REST: []string{nodev1connect.DataServiceName, nodev1connect.GroupServiceName, nodev1connect.FollowServiceName}, Records: true,
+		Admit: func(r *http.Request) (context.Context, error) { return guard.Admit(known, r) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	mux.Handle("/", services)
+	mountHealth(mux, n.id, n.agent.Ready)
+	mountCommon(mux, metrics)
+	n.creds.AcceptTokens(guard.Tokens)
+	return guard.Wrap(known, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if list := r.Header.Get(controllersHeader); list != "" && r.URL.Path == "/healthz" {
+			n.agent.ControllersAt(strings.Split(list, ","))
+		}
+		mux.ServeHTTP(w, r)
+	})), nil
+}
+
+// run serves until ctx is canceled or the cluster rejects the node, then closes everything. It calls started
+// once the listener accepts requests.
+func (n *agentNode) run(ctx context.Context, metrics http.Handler, started func()) error {
+	handler, err := n.handler(metrics)
+	if err != nil {
+		return errors.Join(err, n.ln.Close(), n.agent.Close())
+	}
+	web := serveHTTP(n.ln, handler, n.creds, n.log)
+	started()
+	life, end := context.WithCancel(ctx)
+	defer end()
+	var wg sync.WaitGroup
+	failed := make(chan error, 2)
+	wg.Go(func() { n.plane.Run(life) })
+	wg.Go(func() { n.disk.Watch(life, func() {}) })
+	wg.Go(func() {
+		if err := n.agent.Run(life); err != nil {
+			failed <- err
+		}
+		end()
+	})
+	select {
+	case <-life.Done():
+	case err := <-web.failed:
+		if err != nil {
+			failed <- err
+		}
+	}
+	// Stop requests while their dependencies still run, then the background loops, then close the files.
+	web.stop(context.WithoutCancel(ctx))
+	end()
+	wg.Wait()
+	close(failed)
+	var errs []error
+	for err := range failed {
+		errs = append(errs, err)
+	}
+	if n.disk.CheckStart() != nil {
+		n.abandon()
+	}
+	defer n.abandon()
+	return errors.Join(append(errs, n.agent.Close())...)
+}
+
+// Agent is the agent daemon.
+func Agent(ctx context.Context, d *Env, c config.Config) error {
+	ln, creds, end, err := d.bind(ctx, "agent", "naradnode", c.TLS, c.Agent.Listen, c.Agent.AdvertiseAddress(), c.Agent.DataDir)
+	if err != nil {
+		return err
+	}
+	defer end()
+	n, err := openAgent(c.Agent, ln, creds, d.Log)
+	if err != nil {
+		return errors.Join(startError("agent", c.Agent.DataDir, err), ln.Close())
+	}
+	if err := n.observe(d.Meters.Meter("naradnode")); err != nil {
+		return errors.Join(err, n.agent.Close(), ln.Close())
+	}
+	var notify *notifier
+	err = n.run(ctx, d.Metrics, func() {
+		d.announce("agent %s listening on %s, advertised as %s", c.Agent.NodeID, ln.Addr(), n.address)
+		d.Log.Info("agent started", zap.String("node", c.Agent.NodeID), zap.String("listen", ln.Addr().String()),
+			zap.String("advertise", n.address), zap.String("data_dir", c.Agent.DataDir), zap.Strings("controllers", c.Agent.Controllers))
+		notify = notifyReady(d.Log, "serving on "+n.address, selfCheck(ln, n.address, creds))
+		context.AfterFunc(ctx, notify.stopping)
+	})
+	if errors.Is(err, nodeagent.ErrRemoved) {
+		// A completed decommission is a clean exit.
+		but := ""
+		if dirs := n.stores.Released(); len(dirs) > 0 {
+			but = fmt.Sprintf("; keep %s: services that were released have their files there", strings.Join(dirs, ", "))
+		}
+		d.announce("agent %s was decommissioned: it holds nothing that is needed; the data directory %s may be deleted%s", c.Agent.NodeID, c.Agent.DataDir, but)
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,135 @@
+package daemon
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/drivers"
+	"github.com/naradctl/naradctl-plane/nodeagent"
+	"github.com/naradctl/naradctl-plane/nodeagent/directory"
+	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
+	"github.com/naradctl/naradctl-plane/nodeagent/stores"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// openStores opens the built-in log and every configured directory store.
+func (n *agentNode) openStores(lease store.LeaseCheck) (*stores.Stores, error) {
+	var err error
+	if n.logs, err = n.openLogStore(lease); err != nil {
+		return nil, err
+	}
+	others := map[string]stores.Other{}
+	for _, s := range n.cfg.ParseStores() {
+		other, err := n.openDirectoryStore(s.Name, s.Address)
+		if err != nil {
+			errs := []error{fmt.Errorf("store %s: %w", s.Name, err)}
+			for _, opened := range others {
+				errs = append(errs, opened.Shutdown())
+			}
+			return nil, errors.Join(append(errs, n.logs.Shutdown())...)
+		}
+		others[s.Name] = other
+	}
+	n.stores = stores.New(n.logs, others, n.router.TopicByID)
+	return n.stores, nil
+}
+
+func (n *agentNode) openLogStore(lease store.LeaseCheck) (*partitionlog.Store, error) {
+	events := storeEvents{n}
+	return partitionlog.Open(partitionlog.Options{
+		Dir:           nodeagent.PartitionsDir(n.cfg.DataDir),
+		Lease:         lease,
+		SegmentBytes:  cluster.Bytes(n.cfg.SegmentBytes),
+		Room:          n.disk.Check,
+		ExpireGroups:  n.cfg.ExpireGroupsAfter,
+		Follows:       n.router.Follows,
+		Renumbered:    events.renumbered,
+		GroupsExpired: events.groupsExpired,
+		SweepFailed:   events.sweepFailed,
+	})
+}
+
+// openDirectoryStore opens one entry of agent.stores. Its services keep running when the agent exits.
+func (n *agentNode) openDirectoryStore(name, address string) (*directory.Store, error) {
+	root, err := filepath.Abs(cmp.Or(n.cfg.StoresDir, filepath.Join(n.cfg.DataDir, "stores")))
+	if err != nil {
+		return nil, err
+	}
+	dir := filepath.Join(root, name)
+	start, err := directory.Started(dir)
+	if err != nil {
+		return nil, err
+	}
+	// Each agent start numbers its driver calls above those of all earlier starts.
+	handle, err := drivers.Open(address, start<<32)
+	if err != nil {
+		return nil, err
+	}
+	events := storeEvents{n}
+	return directory.Open(directory.Options{
+		Dir:         dir,
+		Driver:      handle.Driver,
+		Starts:      handle.StartsService,
+		Stops:       handle.StopsUnit,
+		Name:        n.partitionName,
+		Adopted:     n.adopted,
+		Ended:       events.serviceExited,
+		Maintenance: events.inMaintenance,
+		Log:         n.log.With(zap.String("store", name)),
+	})
+}
+
+// storeEvents is how stores call the node agent. The stores are opened while the node agent is being constructed, so
+// they cannot hold a direct reference to it.
+type storeEvents struct{ node *agentNode }
+
+func (e storeEvents) renumbered(p cluster.PartitionID, missing uint64) {
+	e.node.agent.Renumbered(p, missing)
+}
+
+func (e storeEvents) serviceExited(p cluster.PartitionID, known bool) { e.node.agent.Ended(p, known) }
+
+func (e storeEvents) inMaintenance() bool { return e.node.agent.InMaintenance() }
+
+func (e storeEvents) groupsExpired(p cluster.PartitionID, groups []string) {
+	e.node.log.Info("consumer groups have expired", zap.Stringer("partition", p), zap.Int("count", len(groups)),
+		zap.Strings("groups", groups[:min(len(groups), 10)]),
+		zap.Duration("expire_groups_after", e.node.cfg.ExpireGroupsAfter))
+}
+
+func (e storeEvents) sweepFailed(err error) {
+	e.node.log.Warn("cannot free the space of deleted partitions; will retry", zap.Error(err))
+}
+
+// setRetention applies the topic's retention to an open log.
+func (n *agentNode) setRetention(p cluster.PartitionID, topic cluster.Topic) {
+	if topic.Retention <= 0 {
+		return
+	}
+	if l, err := n.logs.Log(p); err == nil {
+		l.SetRetention(topic.Retention)
+	}
+}
+
+// adopted returns the directory that a partition was adopted in on this node.
+func (n *agentNode) adopted(p cluster.PartitionID) (string, error) {
+	t, ok := n.router.TopicByID(p.Topic)
+	switch at := t.Adopted; {
+	case !ok:
+		return "", cluster.Errorf(cluster.ReasonNoLeader, "the topic of partition %s is not known yet", p)
+	case at.Path != "" && at.Node != n.id:
+		return "", cluster.Errorf(cluster.ReasonBlocked, "the files of partition %s were adopted on node %s, and are not here", p, at.Node)
+	default:
+		return at.Path, nil
+	}
+}
+
+func (n *agentNode) partitionName(p cluster.PartitionID) (string, bool) {
+	t, ok := n.router.TopicByID(p.Topic)
+	return cluster.FormatPartition(t.Name, p.Index), ok
+}

@@ -1,0 +1,296 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.opentelemetry.io/otel/metric"
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/buildinfo"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/controller"
+	"github.com/naradctl/naradctl-plane/internal/controller/api"
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
+	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
+)
+
+// handOverTimeout bounds the attempt of a stopping leader to hand leadership over.
+const handOverTimeout = 3 * time.Second
+
+// controllerNode is an assembled controller: consensus, the state machine, the leader loop and the API.
+type controllerNode struct {
+	cfg     config.Controller
+	log     *zap.Logger
+	meter   metric.Meter      // nil for none
+	creds   *mtls.Credentials // nil for plain HTTP
+	ln      net.Listener
+	address string
+	join    JoinFunc
+	backend openedBackend
+	machine *fsm.Machine
+	disk    *diskspace.Guard
+	// abandon cancels writes that are waiting for disk space.
+	abandon context.CancelFunc
+	// inner serves everything except Raft and metrics. It is replaced once the backend has started.
+	inner   atomic.Pointer[http.Handler]
+	serving atomic.Bool
+}
+
+// openController locks and opens the data directory, and joins the cluster if the directory is new and
+// controller.join is set. On success the controller owns ln.
+func openController(ctx context.Context, c config.Controller, ln net.Listener, creds *mtls.Credentials, join JoinFunc,
+	log *zap.Logger, meter metric.Meter) (*controllerNode, error) {
+	if _, err := os.Stat(filepath.Join(c.DataDir, restoringDir)); err == nil {
+		return nil, cluster.Errorf(cluster.ReasonBlocked, "a restore into %s was not completed: run \"naradctl-plane cluster snapshot restore\" again", c.DataDir)
+	}
+	n := &controllerNode{cfg: c, log: log, meter: meter, creds: creds, join: join, ln: ln, address: advertised(c.AdvertiseAddress(), ln)}
+	var err error
+	if n.backend, err = n.openBackend(ctx); err != nil {
+		return nil, err
+	}
+	n.disk = diskspace.New(c.DataDir, log)
+	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
+	n.abandon = abandon
+	n.machine, err = fsm.Open(filepath.Join(c.DataDir, "state"), fsm.Options{
+		FS: n.disk.FS(life, vfs.Default), Abandon: life.Done(), Logger: log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar(),
+	})
+	if err != nil {
+		abandon()
+		return nil, errors.Join(err, n.backend.close())
+	}
+	return n, nil
+}
+
+// addresses returns the addresses of all controllers in the replicated state.
+func (n *controllerNode) addresses() (all []string) {
+	for _, c := range fsm.Get(n.machine, fsm.Reader.Controllers) {
+		all = append(all, c.Address)
+	}
+	return all
+}
+
+// recorded returns a controller's address in the replicated state.
+func (n *controllerNode) recorded(id consensus.ID) string {
+	for _, c := range fsm.Get(n.machine, fsm.Reader.Controllers) {
+		if consensus.ID(c.RaftID) == id {
+			return c.Address
+		}
+	}
+	return ""
+}
+
+// handler mounts everything on the controller's one listener.
+func (n *controllerNode) handler(metrics http.Handler) http.Handler {
+	mux := http.NewServeMux()
+	mountCommon(mux, metrics)
+	if n.backend.peers != nil {
+		mux.Handle("/raft/v1/", n.backend.peers)
+	}
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		(*n.inner.Load()).ServeHTTP(w, r)
+	})
+	guard := n.guard()
+	n.creds.AcceptTokens(guard.Tokens)
+	return guard.Wrap(access.Routes(), mux)
+}
+
+// guard authorizes requests from the local replica, so it works without a leader.
+func (n *controllerNode) guard() *access.Guard {
+	return &access.Guard{
+		Access:      func() cluster.Access { return fsm.Get(n.machine, fsm.Reader.Access) },
+		Controllers: func() []string { return append(n.addresses(), n.address) },
+		Nodes: func() (out []string) {
+			for _, x := range fsm.Get(n.machine, fsm.Reader.Nodes) {
+				out = append(out, x.Address)
+			}
+			return out
+		},
+		Node: func(id cluster.NodeID) (address string, ok bool) {
+			n.machine.Read(func(r fsm.Reader) {
+				var x cluster.Node
+				x, ok = r.Node(id)
+				address = x.Address
+			})
+			return address, ok
+		},
+	}
+}
+
+func (n *controllerNode) answerWith(h http.Handler) { n.inner.Store(&h) }
+
+// run serves, finds the cluster, and leads when elected, until ctx ends or the backend stops. started is
+// called when the listener serves, which is before there is a leader.
+func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started func()) error {
+	n.answerWith(waitingHandler(n.backend.awaits))
+	web := serveHTTP(n.ln, n.handler(metrics), n.creds, n.log)
+	started()
+	backend, err := n.backend.start(ctx, controller.StateMachine{Machine: n.machine})
+	if err != nil {
+		web.stop(context.WithoutCancel(ctx))
+		return errors.Join(err, n.backend.close(), n.machine.Close())
+	}
+	lead, server, err := n.assemble(backend)
+	if err != nil {
+		web.stop(context.WithoutCancel(ctx))
+		return errors.Join(err, backend.Stop(), n.machine.Close())
+	}
+	n.answerWith(server)
+	n.serving.Store(true)
+
+	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	var wg sync.WaitGroup
+	var failure error
+	// Run returns when life is canceled or the backend stops; the backend's error is read below.
+	wg.Go(func() { _ = lead.Run(life) })
+	wg.Go(func() { n.disk.Watch(life, func() { lead.StandBack(life) }) })
+	select {
+	case <-ctx.Done():
+		handOver(ctx, backend, n.log)
+	case <-backend.Done():
+		failure = backend.Err()
+	case failure = <-web.failed:
+	}
+	// Close watches first so that agents fail over, then requests, then their dependencies.
+	server.Close()
+	web.stop(context.WithoutCancel(ctx))
+	end()
+	wg.Wait()
+	return errors.Join(failure, n.close(backend))
+}
+
+// close stops consensus and the state machine. On a full disk it skips the flush; the next start replays the
+// log.
+func (n *controllerNode) close(backend consensus.Backend) error {
+	defer n.abandon()
+	if err := n.disk.CheckStart(); err != nil {
+		n.log.Warn("stopping without writing the state", zap.Error(err))
+		n.abandon()
+		_ = backend.Stop()
+		_ = n.machine.Close()
+		return nil
+	}
+	return errors.Join(backend.Stop(), n.machine.Close())
+}
+
+// assemble creates the leader loop and the API server in front of it.
+func (n *controllerNode) assemble(backend runningBackend) (*controller.Controller, *api.Server, error) {
+	peers := dial.HTTP2(n.creds.Client(), 2*time.Second)
+	at := func(address string) *connect.Client {
+		return connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: peers}, n.creds.Scheme()+"://"+address))
+	}
+	cfg := controller.DefaultConfig()
+	cfg.Name = cluster.ControllerName(n.cfg.Name)
+	cfg.ClusterID = cluster.ClusterID(backend.ClusterID())
+	cfg.LeaseTTL = n.cfg.LeaseTTL
+	cfg.DeadAfter = n.cfg.DeadAfter
+	cfg.SlowTick = n.cfg.PlanInterval
+	cfg.Meter = n.meter
+	cfg.Version = buildinfo.Version
+	cfg.Dial = dialer(n.creds, n.addresses)
+	cfg.Room = n.disk.Check
+	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
+		return planev1connect.NewClusterServiceClient(at(address)).GetControllerState(ctx, &planev1.GetControllerStateRequest{})
+	}
+	cfg.Agent = func(address string) controller.Agent {
+		return controller.Agent{
+			DirectoryServiceClient: nodev1connect.NewDirectoryServiceClient(at(address)), CopyServiceClient: nodev1connect.NewCopyServiceClient(at(address)),
+		}
+	}
+	lead := controller.New(cfg, backend, n.machine, n.log)
+	measured, err := controllerCalls.Server(n.meter)
+	if err == nil && n.meter != nil {
+		err = observeDisk("naradplane", n.meter, n.disk)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	server, err := api.New(api.Deps{
+		Interceptors: []connect.ServerInterceptor{measured, n.guard().OwnNode()},
+		Controller:   lead, Backend: backend, Machine: n.machine, Logger: n.log,
+		Forward: peers, Scheme: n.creds.Scheme(),
+	})
+	return lead, server, err
+}
+
+// handOver transfers leadership before shutdown, which saves an election timeout.
+func handOver(ctx context.Context, b consensus.Backend, log *zap.Logger) {
+	st := b.Status()
+	other := func(m consensus.MemberStatus) bool { return m.Role == consensus.Voter && m.ID != st.Self }
+	if !st.IsLeader() || !slices.ContainsFunc(st.Members, other) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handOverTimeout)
+	defer cancel()
+	if err := b.TransferLeadership(ctx, 0); err != nil {
+		log.Info("leadership was not handed over, the others elect", zap.Error(err))
+	}
+}
+
+// Controller is the controller daemon.
+func Controller(ctx context.Context, d *Env, c config.Config) error {
+	ln, creds, end, err := d.bind(ctx, "controller", "naradplane", c.TLS, c.Controller.Listen, c.Controller.AdvertiseAddress(), c.Controller.DataDir)
+	if err != nil {
+		return err
+	}
+	defer end()
+	n, err := openController(ctx, c.Controller, ln, creds, d.join, d.Log, d.Meters.Meter("naradplane"))
+	if err != nil {
+		return errors.Join(startError("controller", c.Controller.DataDir, err), ln.Close())
+	}
+	err = n.run(ctx, d.Metrics, func() {
+		d.announce("controller %s listening on %s, advertised as %s", c.Controller.Name, ln.Addr(), n.address)
+		d.Log.Info("controller started", zap.String("name", c.Controller.Name), zap.String("listen", ln.Addr().String()),
+			zap.String("advertise", n.address), zap.String("data_dir", c.Controller.DataDir), zap.Strings("peers", c.Controller.Peers))
+		notify := notifyReady(d.Log, "serving on "+n.address, selfCheck(ln, n.address, creds))
+		context.AfterFunc(ctx, notify.stopping)
+	})
+	switch {
+	case errors.Is(err, consensus.ErrRemoved) && n.serving.Load():
+		// Removal from the cluster is a clean exit.
+		d.announce("controller %s was removed from the cluster: its data directory %s is of no use any more", c.Controller.Name, c.Controller.DataDir)
+		return nil
+	case err != nil && !n.serving.Load() && ctx.Err() == nil:
+		return startError("controller", c.Controller.DataDir, err)
+	case errors.Is(err, etcdraft.ErrOlderCopy):
+		return permanent(fmt.Errorf("controller %s ends: %w", c.Controller.Name, err))
+	case ctx.Err() != nil && errors.Is(err, context.Canceled):
+		return nil // asked to stop before the cluster was found
+	}
+	return err
+}
+
+// waitingHandler serves requests until the backend has started: live, not ready, and NO_LEADER for every call.
+func waitingHandler(why string) http.Handler {
+	mux := http.NewServeMux()
+	mountHealth(mux, "", func() []string { return []string{why} })
+	mux.Handle(rest.NewHealth(func() []string { return []string{why} },
+		planev1connect.NodeServiceName, planev1connect.TopicServiceName, planev1connect.ClusterServiceName, planev1connect.UpgradeServiceName))
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		rest.WriteError(w, r, cluster.NoLeader(time.Second, "no leader: %s", why))
+	})
+	return mux
+}

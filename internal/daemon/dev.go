@@ -1,0 +1,234 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/telemetry"
+	"github.com/naradctl/naradctl-plane/nodeagent"
+)
+
+// DevOptions describes a development cluster.
+type DevOptions struct {
+	DataDir     string
+	Controllers int
+	Agents      int
+}
+
+// Dev returns a daemon that runs controllers and agents in one process on loopback.
+func Dev(o DevOptions) Main {
+	return func(ctx context.Context, env *Env, c config.Config) error {
+		d := &dev{Env: env, base: c, DevOptions: o}
+		return d.run(ctx)
+	}
+}
+
+// dev is a running development cluster.
+type dev struct {
+	*Env
+	base config.Config
+	DevOptions
+
+	addresses []string // of the controllers
+	agentsAt  []string // what to print of the agents
+	parts     []devPart
+	nodes     []*agentNode
+	firstNode string // of those that were not decommissioned
+}
+
+// devPart is one controller or agent of a development cluster.
+type devPart struct {
+	name string
+	run  func(ctx context.Context, started func()) error
+}
+
+// run opens everything, runs it until ctx ends or a part fails, and waits for all.
+func (d *dev) run(ctx context.Context) error {
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	if err := d.addControllers(ctx); err != nil {
+		return err
+	}
+	var wg sync.WaitGroup
+	failed := make(chan error, d.Controllers+d.Agents)
+	d.start(ctx, end, &wg, failed)
+	// Start the agents after the controllers, which saves them a retry backoff.
+	err := d.addAgents()
+	if err != nil {
+		end()
+	} else {
+		d.start(ctx, end, &wg, failed)
+		if d.awaitAgents(ctx); ctx.Err() == nil {
+			d.greet()
+		}
+	}
+	wg.Wait()
+	close(failed)
+	for e := range failed {
+		err = errors.Join(err, e)
+	}
+	return err
+}
+
+// start runs the parts that were added and returns when all of them serve.
+func (d *dev) start(ctx context.Context, end context.CancelFunc, wg *sync.WaitGroup, failed chan<- error) {
+	var serving sync.WaitGroup
+	for _, p := range d.parts {
+		serving.Add(1)
+		once := sync.OnceFunc(serving.Done)
+		wg.Go(func() {
+			defer once()
+			err := p.run(ctx, once)
+			switch {
+			case errors.Is(err, nodeagent.ErrRemoved):
+				d.announce("%s was decommissioned and has stopped", p.name)
+			case err != nil && !(ctx.Err() != nil && errors.Is(err, context.Canceled)):
+				failed <- fmt.Errorf("%s: %w", p.name, err)
+				end()
+			}
+		})
+	}
+	serving.Wait()
+	d.parts = nil
+}
+
+// agentsReady bounds the wait for readiness. A draining agent never becomes ready.
+const agentsReady = 10 * time.Second
+
+// awaitAgents waits until the agents accept records, so that the commands in the greeting work immediately.
+func (d *dev) awaitAgents(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, agentsReady)
+	defer cancel()
+	for _, n := range d.nodes {
+		for len(n.agent.Ready()) > 0 && backoff.Sleep(ctx, 20*time.Millisecond) {
+		}
+	}
+}
+
+// listenNear binds a port, or a free one when it is taken and may differ.
+func listenNear(port int, fixed bool) (net.Listener, error) {
+	ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+	if err == nil || fixed {
+		return ln, err
+	}
+	return net.Listen("tcp", "127.0.0.1:0")
+}
+
+func (d *dev) addControllers(ctx context.Context) error {
+	var listeners []net.Listener
+	var peers []string
+	for i := range d.Controllers {
+		// Raft peers need the same addresses after a restart.
+		ln, err := listenNear(7400+i, d.Controllers > 1)
+		if err != nil {
+			return fmt.Errorf("controllers need the ports from 7400 on: %w", err)
+		}
+		listeners = append(listeners, ln)
+		d.addresses = append(d.addresses, ln.Addr().String())
+		peers = append(peers, fmt.Sprintf("ctl-%d=%s", i+1, ln.Addr()))
+	}
+	for i, ln := range listeners {
+		c := d.base.Controller
+		c.Name = fmt.Sprintf("ctl-%d", i+1)
+		c.Listen, c.Advertise = ln.Addr().String(), ""
+		c.DataDir = filepath.Join(d.DataDir, c.Name)
+		if d.Controllers > 1 {
+			c.Peers = peers
+		}
+		meters, page, err := telemetry.NewPage(initialHistograms("controller")...)
+		if err != nil {
+			return err
+		}
+		n, err := openController(ctx, c, ln, nil, d.join, d.Log.With(zap.String("controller", c.Name)), meters.Meter("naradplane"))
+		if err != nil {
+			return startError("controller", c.DataDir, err)
+		}
+		d.parts = append(d.parts, devPart{c.Name, func(ctx context.Context, started func()) error {
+			return n.run(ctx, page, started)
+		}})
+	}
+	return nil
+}
+
+func (d *dev) addAgents() error {
+	for i := range d.Agents {
+		ln, err := listenNear(7500+i, false)
+		if err != nil {
+			return err
+		}
+		c := d.base.Agent
+		c.NodeID = fmt.Sprintf("node-%d", i+1)
+		c.Listen, c.Advertise = ln.Addr().String(), ""
+		c.DataDir = filepath.Join(d.DataDir, c.NodeID)
+		c.Controllers = d.addresses
+		n, err := openAgent(c, ln, nil, d.Log.With(zap.String("agent", c.NodeID)))
+		if errors.Is(err, nodeagent.ErrRemoved) {
+			d.announce("%s was decommissioned in an earlier run and stays away (its data: %s)", c.NodeID, c.DataDir)
+			if err := ln.Close(); err != nil {
+				return err
+			}
+			continue
+		}
+		if err != nil {
+			return errors.Join(startError("agent", c.DataDir, err), ln.Close())
+		}
+		meters, page, err := telemetry.NewPage(initialHistograms("agent")...)
+		if err == nil {
+			err = n.observe(meters.Meter("naradnode"))
+		}
+		if err != nil {
+			return errors.Join(err, n.agent.Close(), ln.Close())
+		}
+		d.nodes = append(d.nodes, n)
+		d.firstNode = cmp.Or(d.firstNode, c.NodeID)
+		d.agentsAt = append(d.agentsAt, fmt.Sprintf("agent %s listening on %s", c.NodeID, ln.Addr()))
+		d.parts = append(d.parts, devPart{c.NodeID, func(ctx context.Context, started func()) error {
+			return n.run(ctx, page, started)
+		}})
+	}
+	return nil
+}
+
+// program returns the name that the binary was invoked with, so that printed commands can be pasted.
+func program() string {
+	if name := os.Args[0]; strings.HasSuffix(name, "naradctl-plane") && !strings.ContainsAny(name, " \t'\"") {
+		return name
+	}
+	return "naradctl-plane"
+}
+
+func (d *dev) greet() {
+	addr := ""
+	if d.addresses[0] != "127.0.0.1:7400" {
+		addr = " --addr " + strings.Join(d.addresses, ",")
+	}
+	for i, a := range d.addresses {
+		d.announce("controller ctl-%d listening on %s", i+1, a)
+	}
+	for _, line := range d.agentsAt {
+		d.announce("%s", line)
+	}
+	d.announce(`
+Ready. In another terminal:
+
+  %[3]s topic create orders --partitions 6%[1]s
+  seq 1000 | %[3]s produce orders%[1]s
+  %[3]s cluster members%[1]s
+  %[3]s cluster decommission %[4]s --wait%[1]s
+  %[3]s cluster moves --history%[1]s
+  %[3]s consume orders --group me --ack%[1]s
+
+Ctrl-C stops everything; the data stays in %[2]s.`, addr, d.DataDir, program(), d.firstNode)
+}

@@ -1,0 +1,112 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
+
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/nodeagent"
+	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
+)
+
+// maxGroups bounds the consumer groups of a node that have series of their own.
+const maxGroups = 100
+
+// observe registers an agent's metrics. Only those of consumer groups have labels, so that their number does not grow with partitions.
+func (n *agentNode) observe(m metric.Meter) error {
+	n.meter = m
+	b := instruments{meter: m}
+	b.counter("naradnode_ingress_accepted_records", "Records accepted durably from producers.", n.plane.Stats.Accepted.Load)
+	b.counter("naradnode_ingress_delivered_records", "Accepted records that an owner has acknowledged.", n.plane.Stats.Delivered.Load)
+	b.counter("naradnode_ingress_rerouted_records", "Delivered records that went to another partition than their own.", n.plane.Stats.Rerouted.Load)
+	b.counter("naradnode_append_refused", "Appends that an owner did not acknowledge and that were repeated.", n.plane.Stats.Refused.Load)
+	b.counter("naradnode_append_late", "Refused appends whose acknowledgement came later than lease_ttl.", n.plane.Stats.Late.Load)
+	b.counter("naradnode_consumed_records", "Records handed out by this node as owner.", n.plane.Stats.Consumed.Load)
+	b.counter("naradnode_redelivered_records", "Records handed out again.", n.plane.Stats.Redelivered.Load)
+	b.counter("naradnode_acked_records", "Records acknowledged by consumers.", n.plane.Stats.Acked.Load)
+	b.gauge("naradnode_ingress_records", "Records that wait in the ingress queue.", func() uint64 { records, _ := n.plane.Depth(); return records })
+	b.gauge("naradnode_ingress_bytes", "Bytes that wait in the ingress queue.", func() uint64 { _, bytes := n.plane.Depth(); return uint64(bytes) })
+	b.gauge("naradnode_lease_valid", "1 while the node's lease is valid.", func() uint64 { return bit(n.agent.LeaseValid()) })
+	b.gauge("naradnode_disk_full", "1 while the disk has less than its reserve left: the node takes no records and no copies.", func() uint64 { return bit(n.disk.Check() != nil) })
+	b.gauge("naradnode_partition_problems", "Partitions that something keeps from being served or moved.", n.lastingProblems)
+	b.counter("naradnode_services_ended", "Services of partitions that have ended by themselves.", func() uint64 { return uint64(n.agent.Endings()) })
+	b.gauge("naradnode_set_back_partitions", "Partitions that began anew since the agent's start, because its data directory is an older copy.",
+		func() uint64 { anew, _ := n.agent.SetBack(); return uint64(anew) })
+	b.gauge("naradnode_set_back_missing_records", "Records of those partitions that are known to be missing.",
+		func() uint64 { _, lost := n.agent.SetBack(); return lost })
+	_, err := m.Int64ObservableGauge("naradnode_group_behind_records",
+		metric.WithDescription("Records of this node's partitions that a consumer group has not acknowledged, for the groups that are behind most."),
+		metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
+			left := n.logs.Left()
+			for _, g := range furthestBehind(left, maxGroups) {
+				if t, ok := n.router.TopicByID(g.Topic); ok {
+					o.Observe(int64(left[g]), metric.WithAttributes(attribute.String("topic", t.Name), attribute.String("group", g.Group)))
+				}
+			}
+			return nil
+		}))
+	return errors.Join(b.err, err, observeDisk("naradnode", m, n.disk))
+}
+
+// lastingProblems counts the partitions with a problem older than nodeagent.ProblemAfter.
+func (n *agentNode) lastingProblems() (lasting uint64) {
+	for _, p := range n.agent.Problems() {
+		if time.Since(p.Since) >= nodeagent.ProblemAfter {
+			lasting++
+		}
+	}
+	return lasting
+}
+
+func bit(b bool) uint64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// furthestBehind returns the groups with the highest lag.
+func furthestBehind(left map[partitionlog.GroupOf]uint64, most int) []partitionlog.GroupOf {
+	groups := slices.SortedFunc(maps.Keys(left), func(a, b partitionlog.GroupOf) int {
+		return cmp.Or(cmp.Compare(left[b], left[a]), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Group, b.Group))
+	})
+	return groups[:min(len(groups), most)]
+}
+
+// observeDisk registers the disk gauges.
+func observeDisk(prefix string, m metric.Meter, disk *diskspace.Guard) error {
+	b := instruments{meter: m}
+	b.gauge(prefix+"_disk_free_bytes", "What this daemon's disk has left.", func() uint64 { return uint64(disk.Space().Free) })
+	b.gauge(prefix+"_disk_size_bytes", "How large this daemon's disk is.", func() uint64 { return uint64(disk.Space().Total) })
+	return b.err
+}
+
+// instruments registers observable metrics and keeps the first error.
+type instruments struct {
+	meter metric.Meter
+	err   error
+}
+
+func (b *instruments) counter(name, help string, value func() uint64) {
+	_, err := b.meter.Int64ObservableCounter(name, metric.WithDescription(help), observed(value))
+	b.err = cmp.Or(b.err, err)
+}
+
+func (b *instruments) gauge(name, help string, value func() uint64) {
+	_, err := b.meter.Int64ObservableGauge(name, metric.WithDescription(help), observed(value))
+	b.err = cmp.Or(b.err, err)
+}
+
+func observed(value func() uint64) metric.Int64ObservableOption {
+	return metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
+		o.Observe(int64(value()))
+		return nil
+	})
+}

@@ -1,0 +1,38 @@
+// Package drivers resolves a store's configured address to its driver. It does not manage partitions; that is the
+// job of nodeagent/directory.
+package drivers
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
+)
+
+// Handle is an open driver and the properties of it that the driver contract does not expose.
+type Handle struct {
+	Driver driver.Driver
+	// StartsService reports whether the driver runs one service process per partition.
+	StartsService bool
+	// StopsUnit reports whether stopping the partition stops the given systemd unit. It is nil if unknown.
+	StopsUnit func(partition, unit string) bool
+	// Close releases the connection to the driver. Services keep running.
+	Close func()
+}
+
+// Open returns the driver at address. Calls to an external driver get sequence numbers greater than after.
+func Open(address string, after uint64) (Handle, error) {
+	if file, ok := strings.CutPrefix(address, "exec:"); ok {
+		d, err := execdriver.Load(file)
+		if err != nil {
+			return Handle{}, err
+		}
+		return Handle{Driver: d, StartsService: true, StopsUnit: d.StopsUnit, Close: func() {}}, nil
+	}
+	c, err := driver.Dial(address, after)
+	if err != nil {
+		return Handle{}, fmt.Errorf("%w; exec:FILE runs the commands of a file", err)
+	}
+	return Handle{Driver: c, Close: c.Shutdown}, nil
+}

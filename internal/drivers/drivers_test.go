@@ -1,0 +1,31 @@
+package drivers
+
+import "testing"
+
+// TestStopNamesTheUnit: the examples are each about other services.
+func TestStopNamesTheUnit(t *testing.T) {
+	stops := func(address string) func(partition, unit string) bool {
+		h, err := Open(address, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(h.Close)
+		return h.StopsUnit
+	}
+	for _, tc := range []struct {
+		file, unit string
+		want       bool
+	}{
+		{"redis-server.yaml", "redis-server.service", true},
+		{"redis-server.yaml", "redis-redis-main-0.service", false},
+		{"redis.yaml", "redis-server.service", false},
+		{"redis.yaml", "redis-redis-main-0.service", true},
+	} {
+		if got := stops("exec:../../deploy/stores/"+tc.file)("redis-main/0", tc.unit); got != tc.want {
+			t.Errorf("%s stops %s: %t", tc.file, tc.unit, got)
+		}
+	}
+	if stops("unix:/run/tenants.sock") != nil {
+		t.Error("a driver in another process has no stop command")
+	}
+}

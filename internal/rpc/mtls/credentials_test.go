@@ -1,0 +1,83 @@
+package mtls
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/test/rig/testca"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestCertificatesAreReadAgain: a new pair is used by new connections; half a rotation leaves the old one.
+func TestCertificatesAreReadAgain(t *testing.T) {
+	ca := testca.New(t)
+	files := ca.Files(t, 1)
+	c, err := Load(files)
+	must(t, err)
+	serial := func() int64 {
+		c.mu.Lock()
+		c.mu.checked = time.Time{} // as if a second had passed
+		c.mu.Unlock()
+		cert, err := c.certificate()
+		must(t, err)
+		leaf, err := x509.ParseCertificate(cert.Certificate[0])
+		must(t, err)
+		return leaf.SerialNumber.Int64()
+	}
+	if n := serial(); n != 1 {
+		t.Errorf("serial number %d, want 1", n)
+	}
+	must(t, os.WriteFile(files.Cert, []byte("half a file"), 0o600))
+	if n := serial(); n != 1 {
+		t.Errorf("with a broken file: serial number %d, want 1", n)
+	}
+	ca.Reissue(t, files, 2)
+	if n := serial(); n != 2 {
+		t.Errorf("after the rotation: serial number %d, want 2", n)
+	}
+	if c.Server().MinVersion != tls.VersionTLS13 || c.Server().ClientAuth != tls.RequireAndVerifyClientCert {
+		t.Error("the server does not ask for TLS 1.3 with a client's certificate")
+	}
+}
+
+// TestCertificatesAsEditorsSaveThem: a mark before the first line would hide the first certificate of a bundle.
+func TestCertificatesAsEditorsSaveThem(t *testing.T) {
+	files := testca.New(t).Files(t, 7)
+	for _, path := range []string{files.Cert, files.Key, files.CA} {
+		text, err := os.ReadFile(path)
+		must(t, err)
+		must(t, os.WriteFile(path, []byte("\ufeff"+strings.ReplaceAll(string(text), "\n", "\r\n")), 0o600))
+	}
+	if _, err := Load(files); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestRotationToAnotherHostIsNotTaken: the certificate in use stays until there is one that others accept.
+func TestRotationToAnotherHostIsNotTaken(t *testing.T) {
+	ca := testca.New(t)
+	files := ca.Files(t, 1)
+	c, err := Load(files)
+	must(t, err)
+	must(t, c.ServeAt("127.0.0.1:7500", zap.NewNop()))
+	ca.Reissue(t, files, 2, func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 7)} })
+	c.mu.Lock()
+	c.mu.checked = time.Time{} // as if a second had passed
+	c.mu.Unlock()
+	if cert, err := c.certificate(); err != nil || cert.Leaf.SerialNumber.Int64() != 1 {
+		t.Errorf("after a rotation to another host's certificate: %v, %v", cert, err)
+	}
+}
