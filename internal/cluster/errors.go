@@ -15,7 +15,7 @@ const (
 	ReasonInvalid           Reason = iota + 1 // malformed request; Field
 	ReasonNotFound                            // unknown topic, node, move; Kind, Name
 	ReasonAlreadyExists                       // the name is taken
-	ReasonNoLeader                            // no leader, or stopping; RetryAfter
+	ReasonNoLeader                            // temporarily unavailable; Cause, RetryAfter
 	ReasonStaleEpoch                          // the expected assignment differs; Assignment
 	ReasonMoveMismatch                        // the move is not current; Assignment, Outcome
 	ReasonHandoffRevoked                      // the handoff is not the live grant, or the nonce differs
@@ -65,6 +65,8 @@ func (r Reason) String() string {
 type Error struct {
 	Reason  Reason
 	Message string
+	// Cause refines ReasonNoLeader.
+	Cause Cause
 	// Field names the request field, limit or gate.
 	Field string
 	// Kind and Name are what does not exist, or can't, where it has a name.

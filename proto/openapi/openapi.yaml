@@ -3488,6 +3488,15 @@ components:
                 nextCommand:
                     type: string
                     description: Empty when there is nothing to do.
+                cause:
+                    type: string
+                    description: For a finding about availability, a stable name such as "owner_dead", "damaged" or "disk_stalled".
+                node:
+                    type: string
+                    description: The node that the finding concerns, if cause is set.
+                partition:
+                    type: string
+                    description: The partition that the finding concerns, such as "orders/3". Empty if it concerns more than one.
             description: StatusFinding is one thing that is not as it should be, or that goes on.
         naradplane.v1.Topic:
             type: object

@@ -95,6 +95,7 @@ func ErrorToProto(e *cluster.Error) *planev1.ErrorDetail {
 	d := &planev1.ErrorDetail{
 		Reason:         planev1.ErrorReason(known(e.Reason)),
 		Field:          e.Field,
+		Cause:          string(e.Cause),
 		Kind:           string(e.Kind),
 		Name:           e.Name,
 		Owner:          string(e.Owner),
@@ -146,6 +147,7 @@ func errorFromProto(r cluster.Reason, message string, d *planev1.ErrorDetail) *c
 		Reason:       r,
 		Message:      message,
 		Field:        d.GetField(),
+		Cause:        cluster.Cause(d.GetCause()),
 		Kind:         cluster.Kind(d.GetKind()),
 		Name:         d.GetName(),
 		RetryAfter:   d.GetRetryAfter().AsDuration(),

@@ -404,7 +404,13 @@ type StatusFinding struct {
 	Verdict ClusterVerdict         `protobuf:"varint,1,opt,name=verdict,proto3,enum=naradplane.v1.ClusterVerdict" json:"verdict,omitempty"`
 	Text    string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// Empty when there is nothing to do.
-	NextCommand   string `protobuf:"bytes,3,opt,name=next_command,json=nextCommand,proto3" json:"next_command,omitempty"`
+	NextCommand string `protobuf:"bytes,3,opt,name=next_command,json=nextCommand,proto3" json:"next_command,omitempty"`
+	// For a finding about availability, a stable name such as "owner_dead", "damaged" or "disk_stalled".
+	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The node that the finding concerns, if cause is set.
+	Node string `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
+	// The partition that the finding concerns, such as "orders/3". Empty if it concerns more than one.
+	Partition     string `protobuf:"bytes,6,opt,name=partition,proto3" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -456,6 +462,27 @@ func (x *StatusFinding) GetText() string {
 func (x *StatusFinding) GetNextCommand() string {
 	if x != nil {
 		return x.NextCommand
+	}
+	return ""
+}
+
+func (x *StatusFinding) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *StatusFinding) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *StatusFinding) GetPartition() string {
+	if x != nil {
+		return x.Partition
 	}
 	return ""
 }
@@ -4094,11 +4121,14 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x05bytes\x18\x11 \x01(\x04R\x05bytes\x12#\n" +
 	"\rmoves_waiting\x18\x12 \x01(\rR\fmovesWaiting\x128\n" +
 	"\bfindings\x18\x13 \x03(\v2\x1c.naradplane.v1.StatusFindingR\bfindings\x123\n" +
-	"\bestimate\x18\x14 \x01(\v2\x17.naradplane.v1.EstimateR\bestimate\"\x7f\n" +
+	"\bestimate\x18\x14 \x01(\v2\x17.naradplane.v1.EstimateR\bestimate\"\xc7\x01\n" +
 	"\rStatusFinding\x127\n" +
 	"\averdict\x18\x01 \x01(\x0e2\x1d.naradplane.v1.ClusterVerdictR\averdict\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12!\n" +
-	"\fnext_command\x18\x03 \x01(\tR\vnextCommand\"\x14\n" +
+	"\fnext_command\x18\x03 \x01(\tR\vnextCommand\x12\x14\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x12\n" +
+	"\x04node\x18\x05 \x01(\tR\x04node\x12\x1c\n" +
+	"\tpartition\x18\x06 \x01(\tR\tpartition\"\x14\n" +
 	"\x12ListMembersRequest\"\xc0\x04\n" +
 	"\x06Member\x12'\n" +
 	"\x04node\x18\x01 \x01(\v2\x13.naradplane.v1.NodeR\x04node\x12\x14\n" +

@@ -34,7 +34,7 @@ const (
 	ErrorReason_ERROR_REASON_NOT_FOUND ErrorReason = 2
 	// The name is taken.
 	ErrorReason_ERROR_REASON_ALREADY_EXISTS ErrorReason = 3
-	// No leader, or stopping; retry_after.
+	// Temporarily unavailable, not necessarily for lack of a leader; cause, retry_after.
 	ErrorReason_ERROR_REASON_NO_LEADER ErrorReason = 4
 	// The expected assignment differs; assignment.
 	ErrorReason_ERROR_REASON_STALE_EPOCH ErrorReason = 5
@@ -160,8 +160,11 @@ type ErrorDetail struct {
 	Assignment     *Assignment          `protobuf:"bytes,11,opt,name=assignment,proto3" json:"assignment,omitempty"`
 	Outcome        *Outcome             `protobuf:"bytes,12,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// What is not found, or can't be: a topic, node, controller, group or move. Empty when it is nothing that has a name.
-	Kind          string `protobuf:"bytes,13,opt,name=kind,proto3" json:"kind,omitempty"`
-	Name          string `protobuf:"bytes,14,opt,name=name,proto3" json:"name,omitempty"`
+	Kind string `protobuf:"bytes,13,opt,name=kind,proto3" json:"kind,omitempty"`
+	Name string `protobuf:"bytes,14,opt,name=name,proto3" json:"name,omitempty"`
+	// With NO_LEADER, what is temporarily unavailable, such as "no_quorum", "owner_unavailable" or "stopping".
+	// Older servers leave it empty, and later versions may add causes.
+	Cause         string `protobuf:"bytes,15,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -294,11 +297,18 @@ func (x *ErrorDetail) GetName() string {
 	return ""
 }
 
+func (x *ErrorDetail) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 var File_naradplane_v1_error_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_error_proto_rawDesc = "" +
 	"\n" +
-	"\x19naradplane/v1/error.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/types.proto\"\xf1\x03\n" +
+	"\x19naradplane/v1/error.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/types.proto\"\x87\x04\n" +
 	"\vErrorDetail\x122\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1a.naradplane.v1.ErrorReasonR\x06reason\x12\x14\n" +
 	"\x05field\x18\x02 \x01(\tR\x05field\x12:\n" +
@@ -317,7 +327,8 @@ const file_naradplane_v1_error_proto_rawDesc = "" +
 	"assignment\x120\n" +
 	"\aoutcome\x18\f \x01(\v2\x16.naradplane.v1.OutcomeR\aoutcome\x12\x12\n" +
 	"\x04kind\x18\r \x01(\tR\x04kind\x12\x12\n" +
-	"\x04name\x18\x0e \x01(\tR\x04name*\xd1\x04\n" +
+	"\x04name\x18\x0e \x01(\tR\x04name\x12\x14\n" +
+	"\x05cause\x18\x0f \x01(\tR\x05cause*\xd1\x04\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ERROR_REASON_INVALID\x10\x01\x12\x1a\n" +
