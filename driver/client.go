@@ -21,30 +21,35 @@ import (
 
 const (
 	dialTimeout     = 2 * time.Second
-	maxMessageBytes = 1 << 20
+	maxMessageBytes = 2 * MaxSpecBytes // specs travel in base64
 )
 
-// Client asks a driver in another process. It implements Driver.
+// Client calls a driver in another process. It implements Driver and the optional interfaces. Probe, Offer and
+// Preflight return errors.ErrUnsupported if the driver lacks them.
 type Client struct {
 	http     *http.Client
 	service  storev1connect.StoreServiceClient
+	optional storev1connect.OptionalServiceClient
 	sequence atomic.Uint64
+	// features come from the latest successful Describe.
+	features  atomic.Pointer[[]string]
+	upstreams *endpoints
 }
 
 var _ Driver = (*Client)(nil)
 
-// CheckAddress says why address is not that of a driver: unix:/path of a socket, or host:port on loopback. Whoever reaches a driver can
-// close what it keeps, so none is asked over a network.
+// CheckAddress returns an error unless address is unix:/path or a loopback host:port. Drivers do not authenticate
+// their callers, so they are never reached over a network.
 func CheckAddress(address string) error {
 	if path, ok := strings.CutPrefix(address, "unix:"); ok {
 		if !filepath.IsAbs(path) {
-			return fmt.Errorf("%q is no address: write unix: and the socket's whole path", address)
+			return fmt.Errorf("%q is not a valid address: the socket path must be absolute", address)
 		}
 		return nil
 	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || port == "" {
-		return fmt.Errorf("%q is no address: write unix:/path/of/the/socket, or host:port on loopback such as 127.0.0.1:7600", address)
+		return fmt.Errorf("%q is not a valid address: use unix:/path, or a loopback address such as 127.0.0.1:7600", address)
 	}
 	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
 		return fmt.Errorf("%s is not on loopback: a driver runs on the agent's own host, at unix:/path or 127.0.0.1:port", address)
@@ -52,40 +57,41 @@ func CheckAddress(address string) error {
 	return nil
 }
 
-// Dial returns a client of the driver at an address as CheckAddress wants it. It connects with the first call. The client numbers its
-// calls from after on; a client that takes the place of another must begin above all numbers of that one.
+// Dial returns a client for an address that CheckAddress accepts. It connects on the first call. Sequence numbers
+// start above after, which must be at least the highest number that any previous client used.
 func Dial(address string, after uint64) (*Client, error) {
 	if err := CheckAddress(address); err != nil {
 		return nil, err
 	}
-	network, to := "tcp", address
-	if path, ok := strings.CutPrefix(address, "unix:"); ok {
-		network, to = "unix", path
-	}
-	dialer := &net.Dialer{Timeout: dialTimeout}
-	c := &Client{http: &http.Client{
-		// A driver that sends its caller elsewhere is not one, and no proxy is between the two.
+	c := &Client{upstreams: &endpoints{}, http: &http.Client{
+		// Redirects and proxies could send a call to another host.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			DialContext:        func(ctx context.Context, _, _ string) (net.Conn, error) { return dialer.DialContext(ctx, network, to) },
+			DialContext:        func(ctx context.Context, _, _ string) (net.Conn, error) { return dialAddress(ctx, address) },
 			DisableCompression: true, IdleConnTimeout: 10 * time.Second,
 		},
 	}}
 	c.sequence.Store(after)
 	transport := connecthttp.NewTransport(c.http, "http://localhost", connecthttp.WithProtoJSON(), connecthttp.WithReadMaxBytes(maxMessageBytes))
 	c.service = storev1connect.NewStoreServiceClient(connect.NewClient(transport))
+	c.optional = storev1connect.NewOptionalServiceClient(connect.NewClient(transport))
 	return c, nil
 }
 
-// Shutdown drops idle connections.
-func (c *Client) Shutdown() { c.http.CloseIdleConnections() }
+// Shutdown closes idle connections and replication streams.
+func (c *Client) Shutdown() {
+	c.http.CloseIdleConnections()
+	c.upstreams.closeAll()
+}
 
-// said makes errors short: what a driver says of itself is not repeated with the protocol's words.
-func said(call string, err error) error {
+// callError names the failed call, and strips the protocol's prefix from the driver's own message.
+func callError(call string, err error) error {
 	var e *connect.Error
 	switch {
 	case err == nil:
 		return nil
+	case errors.As(err, &e) && e.IsRemote() && e.Code() == connect.CodeUnimplemented:
+		return fmt.Errorf("%s: %w: %s", call, errors.ErrUnsupported, e.Message())
 	case errors.As(err, &e) && e.IsRemote() && e.Message() != "":
 		return fmt.Errorf("%s: the driver says: %s", call, e.Message())
 	}
@@ -95,7 +101,10 @@ func said(call string, err error) error {
 // Describe implements Driver.
 func (c *Client) Describe(ctx context.Context) (Description, error) {
 	r, err := c.service.Describe(ctx, &storev1.DescribeRequest{})
-	return Description{Version: r.GetVersion(), Needs: r.GetNeeds(), Started: r.GetStarted()}, said("describe", err)
+	if err == nil {
+		c.features.Store(&r.Features)
+	}
+	return Description{Version: r.GetVersion(), Needs: r.GetNeeds(), Started: r.GetStarted()}, callError("describe", err)
 }
 
 // Open implements Driver.
@@ -105,7 +114,7 @@ func (c *Client) Open(ctx context.Context, p Partition, fresh bool) error {
 
 func (c *Client) open(ctx context.Context, p Partition, fresh bool, sequence uint64) error {
 	_, err := c.service.Open(ctx, &storev1.OpenRequest{Partition: p.Name, Directory: p.Directory, Sequence: sequence, Fresh: fresh})
-	return said("open", err)
+	return callError("open", err)
 }
 
 // OpenLate is an Open that was overtaken by all other calls, as when a connection was slow. The driver must refuse it. For tests.
@@ -114,24 +123,25 @@ func (c *Client) OpenLate(ctx context.Context, p Partition) error { return c.ope
 // Freeze implements Driver.
 func (c *Client) Freeze(ctx context.Context, p Partition) (uint64, error) {
 	r, err := c.service.Freeze(ctx, &storev1.FreezeRequest{Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1)})
-	return r.GetPosition(), said("freeze", err)
+	return r.GetPosition(), callError("freeze", err)
 }
 
 // Close implements Driver.
 func (c *Client) Close(ctx context.Context, p Partition) error {
+	defer c.upstreams.close(p)
 	_, err := c.service.Close(ctx, &storev1.CloseRequest{Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1)})
-	return said("close", err)
+	return callError("close", err)
 }
 
 // Check implements Driver.
 func (c *Client) Check(ctx context.Context, p Partition) (uint64, error) {
 	r, err := c.service.Check(ctx, &storev1.CheckRequest{Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1)})
-	return r.GetPosition(), said("check", err)
+	return r.GetPosition(), callError("check", err)
 }
 
 // Files implements Driver.
 func (c *Client) Files(ctx context.Context, p Partition, hold time.Duration) (Files, error) {
 	seconds := min(int64(math.Ceil(hold.Seconds())), math.MaxUint32)
 	r, err := c.service.Files(ctx, &storev1.FilesRequest{Partition: p.Name, Directory: p.Directory, HoldSeconds: uint32(seconds)})
-	return Files{Sealed: r.GetSealed(), Appended: r.GetAppended(), Omitted: r.GetOmitted()}, said("files", err)
+	return Files{Sealed: r.GetSealed(), Appended: r.GetAppended(), Omitted: r.GetOmitted()}, callError("files", err)
 }

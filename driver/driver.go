@@ -1,11 +1,15 @@
-// Package driver is how a store lets the control plane move its partitions: Redis, PostgreSQL, files of your own, anything that
-// keeps a partition in a directory. Implement Driver, and serve it with Handler; or answer the same calls in any
-// language, as docs/drivers.md shows. Package drivertest tries a driver, and so does "naradctl-plane store test".
+// Package driver defines how a store lets the control plane move its partitions. It suits anything that keeps a
+// partition in a directory. Implement [Driver] and serve it with [Handler], or answer the same HTTP calls in any
+// language, as docs/drivers.md describes. Package drivertest and "naradctl-plane store test" check a driver.
 //
-// A driver opens, freezes and closes. It does not copy, compare, delete or decide who owns a partition: the agent beside it does.
+// A driver opens, freezes and closes partitions. The agent on the same host copies, verifies and deletes files, and
+// the controllers decide ownership.
 //
-// A partition is closed, frozen or open. Open, Freeze and Close lead there from each of the three, and each may be repeated. An error
-// means that nobody knows what was done; the agent then asks again, and never takes it for done.
+// A partition is closed, frozen or open. Open, Freeze and Close reach their state from any state, and are idempotent.
+// An error means that the outcome is unknown: the agent retries, and never assumes success.
+//
+// Three optional interfaces add health probes ([Prober]), checks before a move ([Preflighter]) and moves through the
+// store's own replication ([Replicator]).
 package driver
 
 import (
@@ -13,56 +17,57 @@ import (
 	"time"
 )
 
-// Partition is what a call is about.
+// Partition identifies the subject of a call.
 type Partition struct {
-	// Name is topic and number, such as "tenants/3".
+	// Name is the topic and index, such as "tenants/3".
 	Name string
 	// Directory is the absolute path of the partition's files.
 	Directory string
 }
 
-// Description is what a store is. Partitions move only between hosts where Version and Needs are the same.
+// Description identifies a store. Partitions move only between hosts with equal Version and Needs.
 type Description struct {
-	// Version is that of the files' format, such as "15" for all of PostgreSQL 15.
+	// Version is the version of the file format, such as "15" for every PostgreSQL 15 release.
 	Version string
-	// Needs is what else must be the same, such as "x86_64" if other processors can't use the files, or "glibc 2.36" for the order of
-	// strings in an index.
+	// Needs lists other properties that must match, such as "x86_64" if the files depend on the CPU architecture, or
+	// "glibc 2.36" if indexes depend on its collation order.
 	Needs []string
-	// Started is another one after each start of the driver. The agent then opens again what was open. Empty if partitions stay open
-	// and frozen without the driver.
+	// Started changes with each start of the driver, which makes the agent reopen its partitions. Leave it empty if
+	// partitions stay open or frozen without the driver.
 	Started string
 }
 
-// Files has patterns of file names, as path.Match has them. One without a slash holds in every directory, one with a slash for the path
-// below the partition's directory. What no pattern matches is copied and may change anywhere.
+// Files classifies a partition's files with path.Match patterns. A pattern without a slash matches a name in any
+// directory, and one with a slash matches a path relative to the partition. Other files may change anywhere.
 type Files struct {
-	// Sealed files never change once they are there.
+	// Sealed files never change once they exist.
 	Sealed []string
-	// Appended files only ever grow, but for an unfinished end of at most 16 MiB that a start after a crash cuts off.
+	// Appended files only grow, except that crash recovery may truncate up to 16 MiB.
 	Appended []string
-	// Omitted files and directories are not a part of a copy.
+	// Omitted files and directories are not copied.
 	Omitted []string
 }
 
-// Driver is what a store must offer. Calls for one partition come one after the other, those for several at once.
+// Driver is the required part of the contract. Calls for one partition are serialized. Calls for different partitions
+// may be concurrent.
 type Driver interface {
-	// Describe says what the store is. It is asked every few seconds.
+	// Describe identifies the store. It is called every few seconds.
 	Describe(ctx context.Context) (Description, error)
-	// Open lets clients read and write; after a freeze, what waited goes on. With fresh the partition may be new, and an empty
-	// directory is filled; else that is a lost disk, and an error. What is there is kept.
+	// Open lets clients read and write, and resumes writes that waited in a freeze. If fresh is true, an empty
+	// directory is initialized. Otherwise it indicates a lost disk and is an error. Existing data is always kept.
 	Open(ctx context.Context, p Partition, fresh bool) error
-	// Freeze ends writing until the next Open, however long that takes. When it returns, the write in progress has ended and is in the
-	// files, later ones wait or fail, and no process has a file of the partition open for writing or mapped. The directory may be away
-	// then, so that nothing else can start on it. The position says how far the data goes: it grows with what is written, and
-	// Check finds it in a copy. It is zero if the store has none, or the partition was closed.
+	// Freeze stops writes until the next Open, with no timeout. When it returns, every acknowledged write is in the
+	// files, later writes wait or fail, and no process has a file open for writing or mapped. The agent may then move
+	// the directory, so that nothing can start on it. The position grows with each write, and Check must find the
+	// same one in a copy. It is zero if the store has no position or the partition was closed.
 	Freeze(ctx context.Context, p Partition) (position uint64, err error)
-	// Close ends reading and writing; no process has a file open then. Writes that waited get an error that tells the client to
-	// try again elsewhere, and are not carried out.
+	// Close stops reads and writes and closes all files. Waiting writes are not executed: they fail with an error that
+	// makes the client retry elsewhere.
 	Close(ctx context.Context, p Partition) error
-	// Check opens a copy where no client reaches it and looks whether all is well. It may keep what it has loaded, and may repair what
-	// a start after a crash repairs. Open or Close comes next; until then the directory may be away.
+	// Check validates a copy without exposing it to clients. It may run crash recovery and keep the data loaded. The
+	// next call is Open or Close, and the directory may be absent until then.
 	Check(ctx context.Context, p Partition) (position uint64, err error)
-	// Files says how the store uses its files. A move copies them: for as long as hold the store should not rewrite large ones, if it can
-	// help it. Files is asked again while the move lasts; zero ends it.
+	// Files reports how the store uses its files. The store should avoid rewriting large files for the duration of
+	// hold, because a move is copying them. The agent renews the hold during the move, and zero ends it.
 	Files(ctx context.Context, p Partition, hold time.Duration) (Files, error)
 }

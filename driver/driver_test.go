@@ -142,3 +142,28 @@ func TestOnlyTheOwnHostIsAsked(t *testing.T) {
 		}
 	}
 }
+
+func TestUnlistedFeaturesAreNeverCalled(t *testing.T) {
+	handler := driver.Handler(&recorder{})
+	c := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/Describe") {
+			t.Errorf("the driver received %s", r.URL.Path)
+		}
+		handler.ServeHTTP(w, r)
+	}))
+	p := driver.Partition{Name: "a/0", Directory: "/a"}
+	_, offerErr := c.Offer(t.Context(), p)
+	_, preflightErr := c.Preflight(t.Context(), p, driver.Offer{})
+	for _, err := range []error{c.Probe(t.Context(), p), offerErr, preflightErr} {
+		if !errors.Is(err, errors.ErrUnsupported) {
+			t.Errorf("got %v", err)
+		}
+	}
+}
+
+func TestAMissingContentTypeIsNamed(t *testing.T) {
+	c := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) }))
+	if _, err := c.Describe(t.Context()); err == nil || !strings.Contains(err.Error(), "application/json") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -15,18 +15,21 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradstore/v1/storev1connect"
 )
 
-// Handler serves d. Listen on a unix socket that the agent alone can open, or on loopback. Late calls are refused, and calls for one
-// partition come to d one after the other.
+// Handler serves d and the optional interfaces that it implements. Listen on loopback, or on a unix socket that only
+// the agent can open. The handler serializes the calls that change a partition, and rejects those that arrive late.
 func Handler(d Driver) http.Handler {
 	server := connect.NewServer()
-	storev1connect.RegisterStoreServiceHandler(server, &service{driver: d, partitions: map[string]*order{}})
+	s := &service{driver: d, partitions: map[string]*order{}}
+	storev1connect.RegisterStoreServiceHandler(server, s)
+	storev1connect.RegisterOptionalServiceHandler(server, s)
 	mux := http.NewServeMux()
-	connecthttp.Mount(mux, server)
+	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxMessageBytes))
 	return mux
 }
 
 type service struct {
-	driver Driver
+	driver  Driver
+	sources endpoints
 
 	mu         sync.Mutex
 	partitions map[string]*order
@@ -44,19 +47,22 @@ type request interface {
 	GetDirectory() string
 }
 
+// orderedRequest is a request that changes a partition's state.
+type orderedRequest interface {
+	request
+	GetSequence() uint64
+}
+
 func partitionOf(r request) (Partition, error) {
 	p := Partition{Name: r.GetPartition(), Directory: r.GetDirectory()}
 	if p.Name == "" || !filepath.IsAbs(p.Directory) {
-		return p, connect.Errorf(connect.CodeInvalidArgument, "partition %q in directory %q: a name and an absolute path are needed", p.Name, p.Directory)
+		return p, connect.Errorf(connect.CodeInvalidArgument, "partition %q in directory %q: a name and an absolute path are required", p.Name, p.Directory)
 	}
 	return p, nil
 }
 
 // inOrder calls fn unless a later call has come already.
-func (s *service) inOrder(r interface {
-	request
-	GetSequence() uint64
-}, fn func(Partition) error) error {
+func (s *service) inOrder(r orderedRequest, fn func(Partition) error) error {
 	p, err := partitionOf(r)
 	if err != nil {
 		return err
@@ -71,7 +77,7 @@ func (s *service) inOrder(r interface {
 	o.Lock()
 	defer o.Unlock()
 	if r.GetSequence() < o.highest {
-		return connect.Errorf(connect.CodeAborted, "partition %s: call %d is late, %d was carried out already", p.Name, r.GetSequence(), o.highest)
+		return connect.Errorf(connect.CodeAborted, "partition %s: call %d is late, call %d has already run", p.Name, r.GetSequence(), o.highest)
 	}
 	o.highest = r.GetSequence()
 	return answer(fn(p))
@@ -83,13 +89,18 @@ func answer(err error) error {
 	if err == nil || errors.As(err, &already) {
 		return err
 	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		return connect.NewError(connect.CodeUnimplemented, err.Error()).WithCause(err)
+	}
 	return connect.NewError(connect.CodeUnknown, err.Error()).WithCause(err)
 }
 
 // Describe implements storev1connect.StoreServiceHandler.
 func (s *service) Describe(ctx context.Context, _ *storev1.DescribeRequest) (*storev1.DescribeResponse, error) {
 	d, err := s.driver.Describe(ctx)
-	return &storev1.DescribeResponse{Version: d.Version, Needs: d.Needs, Started: d.Started}, answer(err)
+	return &storev1.DescribeResponse{
+		Version: d.Version, Needs: d.Needs, Started: d.Started, Features: features(s.driver),
+	}, answer(err)
 }
 
 // Open implements storev1connect.StoreServiceHandler.

@@ -167,6 +167,9 @@ type MoveProgress struct {
 	FrozenFor time.Duration
 	// FreezeForecast is about how long the freeze will last that comes; zero when that is some milliseconds, or not known.
 	FreezeForecast time.Duration
+	// Warm reports that the move uses the store's replication. FallbackReason explains why a store that could does not.
+	Warm           bool
+	FallbackReason string
 }
 
 // SetAside is a copy of a partition on a node that does not serve it.

@@ -7,6 +7,285 @@ info:
     description: What a driver answers
     version: "1"
 paths:
+    /naradstore.v1.OptionalService/Cutover:
+        post:
+            tags:
+                - OptionalService
+            description: |-
+                Cutover is the Freeze of a warm move. All acknowledged writes are fsynced and sent to the standby, and no other is
+                 acknowledged until the next Open.
+            operationId: OptionalService_Cutover
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.CutoverRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.CutoverResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/DialSource:
+        post:
+            tags:
+                - OptionalService
+            description: DialSource returns where the agent connects for one replication stream.
+            operationId: OptionalService_DialSource
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.DialSourceRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.DialSourceResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/Offer:
+        post:
+            tags:
+                - OptionalService
+            description: Offer describes an open partition to a prospective destination. Read-only. Feature "preflight".
+            operationId: OptionalService_Offer
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.OfferRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.OfferResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/Position:
+        post:
+            tags:
+                - OptionalService
+            description: Position returns a current position of the source, which a standby reaches without further writes.
+            operationId: OptionalService_Position
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.PositionRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.PositionResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/Preflight:
+        post:
+            tags:
+                - OptionalService
+            description: Preflight checks an offer on the destination. Read-only. Feature "preflight".
+            operationId: OptionalService_Preflight
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.PreflightRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.PreflightResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/PrepareCutover:
+        post:
+            tags:
+                - OptionalService
+            description: PrepareCutover does work that shortens Cutover while clients are still served.
+            operationId: OptionalService_PrepareCutover
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.PrepareCutoverRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.PrepareCutoverResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/Probe:
+        post:
+            tags:
+                - OptionalService
+            description: Probe succeeds if the open partition answers requests. It writes no data. Feature "probe".
+            operationId: OptionalService_Probe
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.ProbeRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.ProbeResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/Prove:
+        post:
+            tags:
+                - OptionalService
+            description: Prove waits until the standby durably holds the final position, and detaches it. Only Open promotes it.
+            operationId: OptionalService_Prove
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.ProveRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.ProveResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/Standby:
+        post:
+            tags:
+                - OptionalService
+            description: Standby starts or resumes a standby that clients cannot reach, and reports its progress. It is polled.
+            operationId: OptionalService_Standby
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.StandbyRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.StandbyResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/StartReplication:
+        post:
+            tags:
+                - OptionalService
+            description: |-
+                StartReplication prepares an open source for one standby. This call and the following ones are the feature
+                 "replication".
+            operationId: OptionalService_StartReplication
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.StartReplicationRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.StartReplicationResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.OptionalService/StopReplication:
+        post:
+            tags:
+                - OptionalService
+            description: StopReplication undoes StartReplication. If the partition is not open, its directory may be absent.
+            operationId: OptionalService_StopReplication
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.StopReplicationRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.StopReplicationResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
     /naradstore.v1.StoreService/Check:
         post:
             tags:
@@ -223,6 +502,22 @@ components:
             type: object
             properties: {}
             description: CloseResponse says that nothing is open any more.
+        naradstore.v1.CutoverRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+                sequence:
+                    type: string
+            description: CutoverRequest is the input of Cutover.
+        naradstore.v1.CutoverResponse:
+            type: object
+            properties:
+                final:
+                    $ref: '#/components/schemas/naradstore.v1.Final'
+            description: CutoverResponse is the result of Cutover.
         naradstore.v1.DescribeRequest:
             type: object
             properties: {}
@@ -245,7 +540,38 @@ components:
                     description: |-
                         Another one after each start of the driver, such as a process id with its time. The agent then opens again what was open. Empty if
                          partitions stay open and frozen without the driver.
+                features:
+                    type: array
+                    items:
+                        type: string
+                    description: |-
+                        The parts of OptionalService that the driver implements: "probe", "preflight", "replication". The agent makes no other
+                         optional call.
             description: DescribeResponse is what the store is. Partitions move only between hosts whose answers have the same version and needs.
+        naradstore.v1.DialSourceRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+            description: DialSourceRequest is the input of DialSource.
+        naradstore.v1.DialSourceResponse:
+            type: object
+            properties:
+                endpoint:
+                    $ref: '#/components/schemas/naradstore.v1.Endpoint'
+            description: DialSourceResponse is the result of DialSource.
+        naradstore.v1.Endpoint:
+            type: object
+            properties:
+                address:
+                    type: string
+                    description: '"unix:/path", or "host:port" on loopback.'
+                token:
+                    type: string
+                    description: If set, the connecting side sends this text first, without a terminator.
+            description: Endpoint is the local end of a replication stream.
         naradstore.v1.FilesRequest:
             type: object
             properties:
@@ -281,6 +607,22 @@ components:
             description: |-
                 FilesResponse has patterns of file names, with *, ? and [a-z] as in a shell. One without a slash holds in every directory, one with a
                  slash for the path below the partition's directory. Temporary files and those about a running process are best omitted.
+        naradstore.v1.Final:
+            type: object
+            properties:
+                position:
+                    type: string
+                history:
+                    type: string
+                    description: The lineage to which position refers, such as a replication ID.
+                spec:
+                    type: string
+                    description: Opaque state that replication does not carry, at most 4 MiB.
+                    format: bytes
+                fallback:
+                    type: string
+                    description: What could not be replicated. If set, the agent reopens the source and continues with a file move.
+            description: Final identifies the last write of a frozen source.
         naradstore.v1.FreezeRequest:
             type: object
             properties:
@@ -300,6 +642,33 @@ components:
                         How far the data goes: it grows with what is written, and Check finds it in a copy. Zero if the store has no such number, or the
                          partition was closed.
             description: FreezeResponse says that nothing changes any more.
+        naradstore.v1.Offer:
+            type: object
+            properties:
+                plan:
+                    $ref: '#/components/schemas/naradstore.v1.Plan'
+                bytes:
+                    type: string
+                    description: The approximate size of a new standby. Zero means the size of the directory.
+                spec:
+                    type: string
+                    description: Opaque data for the destination's driver, at most 4 MiB. Agents never log or store it.
+                    format: bytes
+            description: Offer describes a partition to a prospective destination.
+        naradstore.v1.OfferRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+            description: OfferRequest is the input of Offer.
+        naradstore.v1.OfferResponse:
+            type: object
+            properties:
+                offer:
+                    $ref: '#/components/schemas/naradstore.v1.Offer'
+            description: OfferResponse is the result of Offer.
         naradstore.v1.OpenRequest:
             type: object
             properties:
@@ -322,5 +691,170 @@ components:
             type: object
             properties: {}
             description: OpenResponse says that clients can write.
+        naradstore.v1.Plan:
+            type: object
+            properties:
+                warm:
+                    type: boolean
+                    description: Use replication instead of a file copy.
+                reason:
+                    type: string
+                    description: Why a driver that supports replication chose a file move.
+                pauseMillis:
+                    type: integer
+                    description: How long clients are expected to wait. Zero leaves the estimate to the agent.
+                    format: uint32
+                blockers:
+                    type: array
+                    items:
+                        type: string
+                    description: What prevents the move by any method, each with a remedy.
+            description: Plan is one host's assessment of a move. A move is warm only if the plans of both hosts are.
+        naradstore.v1.PositionRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+            description: PositionRequest is the input of Position.
+        naradstore.v1.PositionResponse:
+            type: object
+            properties:
+                position:
+                    type: string
+                    description: In bytes of the replication stream.
+            description: PositionResponse is the result of Position.
+        naradstore.v1.PreflightRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+                offer:
+                    $ref: '#/components/schemas/naradstore.v1.Offer'
+            description: PreflightRequest is the input of Preflight.
+        naradstore.v1.PreflightResponse:
+            type: object
+            properties:
+                plan:
+                    $ref: '#/components/schemas/naradstore.v1.Plan'
+            description: PreflightResponse is the result of Preflight.
+        naradstore.v1.PrepareCutoverRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+            description: PrepareCutoverRequest is the input of PrepareCutover.
+        naradstore.v1.PrepareCutoverResponse:
+            type: object
+            properties: {}
+            description: PrepareCutoverResponse is the result of PrepareCutover.
+        naradstore.v1.ProbeRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+            description: ProbeRequest is the input of Probe.
+        naradstore.v1.ProbeResponse:
+            type: object
+            properties: {}
+            description: ProbeResponse is the result of Probe.
+        naradstore.v1.ProveRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+                sequence:
+                    type: string
+                final:
+                    $ref: '#/components/schemas/naradstore.v1.Final'
+            description: ProveRequest is the input of Prove.
+        naradstore.v1.ProveResponse:
+            type: object
+            properties: {}
+            description: ProveResponse is the result of Prove.
+        naradstore.v1.StandbyRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+                sequence:
+                    type: string
+                spec:
+                    type: string
+                    description: The result of StartReplication.
+                    format: bytes
+                upstream:
+                    allOf:
+                        - $ref: '#/components/schemas/naradstore.v1.Endpoint'
+                    description: Where the standby connects to reach the source.
+            description: StandbyRequest is the input of Standby.
+        naradstore.v1.StandbyResponse:
+            type: object
+            properties:
+                ready:
+                    type: boolean
+                    description: The initial copy is complete and durable, and the standby is streaming.
+                position:
+                    type: string
+                    description: How far the standby has applied the changes.
+                lost:
+                    type: string
+                    description: Why the standby can never catch up. The agent replaces it.
+            description: StandbyResponse is the result of Standby.
+        naradstore.v1.StartReplicationRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+                sequence:
+                    type: string
+            description: StartReplicationRequest is the input of StartReplication.
+        naradstore.v1.StartReplicationResponse:
+            type: object
+            properties:
+                spec:
+                    type: string
+                    description: Opaque data for Standby, at most 4 MiB.
+                    format: bytes
+            description: StartReplicationResponse is the result of StartReplication.
+        naradstore.v1.StopReplicationRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+                sequence:
+                    type: string
+            description: StopReplicationRequest is the input of StopReplication.
+        naradstore.v1.StopReplicationResponse:
+            type: object
+            properties: {}
+            description: StopReplicationResponse is the result of StopReplication.
 tags:
+    - name: OptionalService
+      description: |-
+        OptionalService has the calls that a driver enables with DescribeResponse.features. It shares the address of
+         StoreService. The fields partition, directory and sequence are those of OpenRequest. Calls without a sequence may
+         run concurrently with any other call.
     - name: StoreService
+      description: |-
+        StoreService is what a driver answers, so that the agent beside it can move the partitions of its store. It listens on a unix socket
+         or on loopback; each call is a POST with a JSON body.
+
+         A partition is closed, frozen or open. Open, Freeze and Close lead there from each of the three, and what is repeated does no harm.
+         When a driver starts, all partitions are closed until it is told to open them. An answer other than 200 means that nobody knows
+         what was done; the agent then asks again and never takes it for done.

@@ -744,6 +744,22 @@ paths:
                   schema:
                     type: integer
                     format: uint32
+                - name: to
+                  in: query
+                  description: |-
+                    A dry run of StartMove: plan only the move of partition topic/index to this node, and run its preflight checks.
+                     Cannot be combined with drain or add_nodes.
+                  schema:
+                    type: string
+                - name: topic
+                  in: query
+                  schema:
+                    type: string
+                - name: index
+                  in: query
+                  schema:
+                    type: integer
+                    format: uint32
             responses:
                 "200":
                     description: OK
@@ -2842,6 +2858,28 @@ components:
                     type: string
                     description: Absent when it can't be predicted.
             description: Move is a move in flight.
+        naradplane.v1.MoveForecast:
+            type: object
+            properties:
+                warm:
+                    type: boolean
+                    description: The move would use the store's replication instead of a file copy.
+                fallbackReason:
+                    type: string
+                    description: Why a store that supports warm moves would use a file copy.
+                pause:
+                    pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
+                    type: string
+                    description: How long clients are expected to wait. Absent if unknown.
+                blockers:
+                    type: array
+                    items:
+                        type: string
+                    description: What would prevent the move.
+                unchecked:
+                    type: string
+                    description: Why the checks could not run. If set, the method and the pause are unknown.
+            description: MoveForecast is the result of a move's preflight checks.
         naradplane.v1.MoveProgress:
             type: object
             properties:
@@ -2895,6 +2933,12 @@ components:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
                     description: 'Before the freeze, about how long it will last, with the opening. Absent for partitions of the log: it is some milliseconds.'
+                warm:
+                    type: boolean
+                    description: The move uses the store's replication instead of a file copy.
+                fallbackReason:
+                    type: string
+                    description: Why a store that supports warm moves uses a file copy.
             description: MoveProgress is a running move as its destination reports it; soft state of the leader.
         naradplane.v1.MoveRecord:
             type: object
@@ -3173,6 +3217,10 @@ components:
                     items:
                         type: string
                     description: What keeps the plan from being carried out, or from being complete; one sentence each.
+                requested:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.PlannedMove'
+                    description: The move requested with "to". Older controllers never set it.
             description: PlanMovesResponse is a plan. Nothing was changed.
         naradplane.v1.PlannedMove:
             type: object
@@ -3194,6 +3242,10 @@ components:
                 waits:
                     type: string
                     description: What holds it back for now; empty when it begins at once.
+                forecast:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.MoveForecast'
+                    description: Set in dry runs, for partitions of stores other than the log.
             description: PlannedMove is one move of a plan.
         naradplane.v1.PromoteControllerRequest:
             type: object

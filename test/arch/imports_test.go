@@ -52,7 +52,7 @@ var allowed = map[string][]string{
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
-	"transfer":                 {"internal/health", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff", "transfer/store", nodev1, nodeRPC},
+	"transfer":                 {"internal/rpc/relay", "internal/health", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff", "transfer/store", planev1, nodev1, nodeRPC},
 	"nodeagent/partitionlog":   {"internal/health", "internal/backoff", "internal/cluster", "internal/faults", "internal/host/resync", "transfer/store"},
 	"nodeagent/directory":      {"internal/health", "driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
 	"nodeagent/stores":         {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer", "transfer/store", nodev1, nodeRPC},
@@ -82,7 +82,8 @@ var allowed = map[string][]string{
 	"client": {"internal/backoff", "internal/rpc/dial", "internal/rpc/failover", planev1, planeRPC, nodev1, nodeRPC},
 
 	// Stores in other processes. Other programs import driver and its suite.
-	"driver":                      {storev1, storeRPC},
+	"driver":                      {"internal/rpc/relay", storev1, storeRPC},
+	"internal/rpc/relay":          {},
 	"driver/drivertest":           {"driver", "internal/host/openfiles"},
 	"internal/host/openfiles":     {},
 	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/host/openfiles"},

@@ -128,6 +128,8 @@ func MoveProgressToProto(p cluster.MoveProgress) *planev1.MoveProgress {
 		NonConverged:   p.NonConverged,
 		LastError:      p.LastError,
 		Gate:           string(p.Gate),
+		Warm:           p.Warm,
+		FallbackReason: p.FallbackReason,
 	}
 	if p.FrozenFor > 0 {
 		out.FrozenFor = durationpb.New(p.FrozenFor)
@@ -156,6 +158,8 @@ func MoveProgressFromProto(p *planev1.MoveProgress) cluster.MoveProgress {
 		Gate:           cluster.Gate(p.GetGate()),
 		FrozenFor:      p.GetFrozenFor().AsDuration(),
 		FreezeForecast: p.GetFreezeForecast().AsDuration(),
+		Warm:           p.GetWarm(),
+		FallbackReason: p.GetFallbackReason(),
 	}
 }
 

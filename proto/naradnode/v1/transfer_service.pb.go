@@ -7,7 +7,7 @@
 package nodev1
 
 import (
-	_ "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	v1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
@@ -321,7 +321,9 @@ type PartitionManifest struct {
 	LogStartOffset uint64         `protobuf:"varint,4,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	Groups         []*GroupOffset `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
 	// About how long clients would wait if the partition were frozen now. Absent is some milliseconds, or not known.
-	Pause         *durationpb.Duration `protobuf:"bytes,6,opt,name=pause,proto3" json:"pause,omitempty"`
+	Pause *durationpb.Duration `protobuf:"bytes,6,opt,name=pause,proto3" json:"pause,omitempty"`
+	// Set instead of files in a warm move.
+	Replication   *ReplicationState `protobuf:"bytes,20,opt,name=replication,proto3" json:"replication,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -398,12 +400,23 @@ func (x *PartitionManifest) GetPause() *durationpb.Duration {
 	return nil
 }
 
+func (x *PartitionManifest) GetReplication() *ReplicationState {
+	if x != nil {
+		return x.Replication
+	}
+	return nil
+}
+
 // BeginRequest opens a move.
 type BeginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Move  *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`
 	// The destination's node id.
-	Destination   string `protobuf:"bytes,2,opt,name=destination,proto3" json:"destination,omitempty"`
+	Destination string `protobuf:"bytes,2,opt,name=destination,proto3" json:"destination,omitempty"`
+	// Start replication. If false, replication that an earlier attempt started is stopped.
+	Warm bool `protobuf:"varint,20,opt,name=warm,proto3" json:"warm,omitempty"`
+	// Return an offer instead of a manifest, and leave the method unchanged. Older agents return a manifest.
+	OfferOnly     bool `protobuf:"varint,21,opt,name=offer_only,json=offerOnly,proto3" json:"offer_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -452,12 +465,28 @@ func (x *BeginRequest) GetDestination() string {
 	return ""
 }
 
+func (x *BeginRequest) GetWarm() bool {
+	if x != nil {
+		return x.Warm
+	}
+	return false
+}
+
+func (x *BeginRequest) GetOfferOnly() bool {
+	if x != nil {
+		return x.OfferOnly
+	}
+	return false
+}
+
 // BeginResponse answers Begin.
 type BeginResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The source's incarnation.
-	Incarnation   uint64             `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Manifest      *PartitionManifest `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	Incarnation uint64             `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Manifest    *PartitionManifest `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	// The response to offer_only. Absent if the partition is already stopped: the move then copies files without checks.
+	Offer         *MoveOffer `protobuf:"bytes,20,opt,name=offer,proto3" json:"offer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -502,6 +531,13 @@ func (x *BeginResponse) GetIncarnation() uint64 {
 func (x *BeginResponse) GetManifest() *PartitionManifest {
 	if x != nil {
 		return x.Manifest
+	}
+	return nil
+}
+
+func (x *BeginResponse) GetOffer() *MoveOffer {
+	if x != nil {
+		return x.Offer
 	}
 	return nil
 }
@@ -936,11 +972,434 @@ func (*NotifyOpenedResponse) Descriptor() ([]byte, []int) {
 	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{14}
 }
 
+// ReplicationState is the state of the source of a warm move.
+type ReplicationState struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Position uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	// The lineage of position. Set once the source is frozen.
+	History string `protobuf:"bytes,2,opt,name=history,proto3" json:"history,omitempty"`
+	// Opaque data for the destination's driver, in responses to Begin and PrepareHandoff. May contain secrets.
+	Spec          []byte `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicationState) Reset() {
+	*x = ReplicationState{}
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicationState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicationState) ProtoMessage() {}
+
+func (x *ReplicationState) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicationState.ProtoReflect.Descriptor instead.
+func (*ReplicationState) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ReplicationState) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *ReplicationState) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
+}
+
+func (x *ReplicationState) GetSpec() []byte {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+// MoveOffer is the source's assessment of a move.
+type MoveOffer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Plan  *v1.MoveForecast       `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
+	// The plan if the destination cannot run a standby.
+	Fallback *v1.MoveForecast `protobuf:"bytes,2,opt,name=fallback,proto3" json:"fallback,omitempty"`
+	// The approximate size of the copy.
+	Bytes uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Opaque data for the destination's driver. May contain secrets.
+	Spec          []byte `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveOffer) Reset() {
+	*x = MoveOffer{}
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveOffer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveOffer) ProtoMessage() {}
+
+func (x *MoveOffer) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveOffer.ProtoReflect.Descriptor instead.
+func (*MoveOffer) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *MoveOffer) GetPlan() *v1.MoveForecast {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *MoveOffer) GetFallback() *v1.MoveForecast {
+	if x != nil {
+		return x.Fallback
+	}
+	return nil
+}
+
+func (x *MoveOffer) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *MoveOffer) GetSpec() []byte {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+// PrepareCutoverRequest names a warm move.
+type PrepareCutoverRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Move          *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrepareCutoverRequest) Reset() {
+	*x = PrepareCutoverRequest{}
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrepareCutoverRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrepareCutoverRequest) ProtoMessage() {}
+
+func (x *PrepareCutoverRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrepareCutoverRequest.ProtoReflect.Descriptor instead.
+func (*PrepareCutoverRequest) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *PrepareCutoverRequest) GetMove() *MoveRef {
+	if x != nil {
+		return x.Move
+	}
+	return nil
+}
+
+// PrepareCutoverResponse is the result of PrepareCutover.
+type PrepareCutoverResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrepareCutoverResponse) Reset() {
+	*x = PrepareCutoverResponse{}
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrepareCutoverResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrepareCutoverResponse) ProtoMessage() {}
+
+func (x *PrepareCutoverResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrepareCutoverResponse.ProtoReflect.Descriptor instead.
+func (*PrepareCutoverResponse) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{18}
+}
+
+// CheckSourceRequest names a partition that the node owns.
+type CheckSourceRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckSourceRequest) Reset() {
+	*x = CheckSourceRequest{}
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckSourceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckSourceRequest) ProtoMessage() {}
+
+func (x *CheckSourceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckSourceRequest.ProtoReflect.Descriptor instead.
+func (*CheckSourceRequest) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *CheckSourceRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *CheckSourceRequest) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// CheckSourceResponse is the result of CheckSource.
+type CheckSourceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Absent if the partition is stopped.
+	Offer         *MoveOffer `protobuf:"bytes,1,opt,name=offer,proto3" json:"offer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckSourceResponse) Reset() {
+	*x = CheckSourceResponse{}
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckSourceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckSourceResponse) ProtoMessage() {}
+
+func (x *CheckSourceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckSourceResponse.ProtoReflect.Descriptor instead.
+func (*CheckSourceResponse) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *CheckSourceResponse) GetOffer() *MoveOffer {
+	if x != nil {
+		return x.Offer
+	}
+	return nil
+}
+
+// CheckDestinationRequest carries the source's offer.
+type CheckDestinationRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Offer         *MoveOffer             `protobuf:"bytes,3,opt,name=offer,proto3" json:"offer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckDestinationRequest) Reset() {
+	*x = CheckDestinationRequest{}
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckDestinationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckDestinationRequest) ProtoMessage() {}
+
+func (x *CheckDestinationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckDestinationRequest.ProtoReflect.Descriptor instead.
+func (*CheckDestinationRequest) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *CheckDestinationRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *CheckDestinationRequest) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *CheckDestinationRequest) GetOffer() *MoveOffer {
+	if x != nil {
+		return x.Offer
+	}
+	return nil
+}
+
+// CheckDestinationResponse is the result of CheckDestination.
+type CheckDestinationResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The combined result of both nodes.
+	Forecast      *v1.MoveForecast `protobuf:"bytes,1,opt,name=forecast,proto3" json:"forecast,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckDestinationResponse) Reset() {
+	*x = CheckDestinationResponse{}
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckDestinationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckDestinationResponse) ProtoMessage() {}
+
+func (x *CheckDestinationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_transfer_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckDestinationResponse.ProtoReflect.Descriptor instead.
+func (*CheckDestinationResponse) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CheckDestinationResponse) GetForecast() *v1.MoveForecast {
+	if x != nil {
+		return x.Forecast
+	}
+	return nil
+}
+
 var File_naradnode_v1_transfer_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\n" +
-	"#naradnode/v1/transfer_service.proto\x12\fnaradnode.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\"S\n" +
+	"#naradnode/v1/transfer_service.proto\x12\fnaradnode.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"S\n" +
 	"\aMoveRef\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -961,20 +1420,25 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\x04idle\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04idle\"1\n" +
 	"\vOffsetRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xa0\x02\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xe2\x02\n" +
 	"\x11PartitionManifest\x120\n" +
 	"\x05files\x18\x01 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05files\x12$\n" +
 	"\x0elog_end_offset\x18\x02 \x01(\x04R\flogEndOffset\x12%\n" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x04R\rhighWatermark\x12(\n" +
 	"\x10log_start_offset\x18\x04 \x01(\x04R\x0elogStartOffset\x121\n" +
 	"\x06groups\x18\x05 \x03(\v2\x19.naradnode.v1.GroupOffsetR\x06groups\x12/\n" +
-	"\x05pause\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05pause\"[\n" +
+	"\x05pause\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05pause\x12@\n" +
+	"\vreplication\x18\x14 \x01(\v2\x1e.naradnode.v1.ReplicationStateR\vreplication\"\x8e\x01\n" +
 	"\fBeginRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12 \n" +
-	"\vdestination\x18\x02 \x01(\tR\vdestination\"n\n" +
+	"\vdestination\x18\x02 \x01(\tR\vdestination\x12\x12\n" +
+	"\x04warm\x18\x14 \x01(\bR\x04warm\x12\x1d\n" +
+	"\n" +
+	"offer_only\x18\x15 \x01(\bR\tofferOnly\"\x9d\x01\n" +
 	"\rBeginResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12;\n" +
-	"\bmanifest\x18\x02 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\"n\n" +
+	"\bmanifest\x18\x02 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\x12-\n" +
+	"\x05offer\x18\x14 \x01(\v2\x17.naradnode.v1.MoveOfferR\x05offer\"n\n" +
 	"\x0fManifestRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x120\n" +
 	"\x05known\x18\x02 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05known\"q\n" +
@@ -999,14 +1463,42 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\x12KeepFrozenResponse\"@\n" +
 	"\x13NotifyOpenedRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\"\x16\n" +
-	"\x14NotifyOpenedResponse2\xcb\x03\n" +
+	"\x14NotifyOpenedResponse\"a\n" +
+	"\x10ReplicationState\x12\x1a\n" +
+	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x18\n" +
+	"\ahistory\x18\x02 \x01(\tR\ahistory\x12\x17\n" +
+	"\x04spec\x18\x03 \x01(\fB\x03\x80\x01\x01R\x04spec\"\xa4\x01\n" +
+	"\tMoveOffer\x12/\n" +
+	"\x04plan\x18\x01 \x01(\v2\x1b.naradplane.v1.MoveForecastR\x04plan\x127\n" +
+	"\bfallback\x18\x02 \x01(\v2\x1b.naradplane.v1.MoveForecastR\bfallback\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x17\n" +
+	"\x04spec\x18\x04 \x01(\fB\x03\x80\x01\x01R\x04spec\"B\n" +
+	"\x15PrepareCutoverRequest\x12)\n" +
+	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\"\x18\n" +
+	"\x16PrepareCutoverResponse\"E\n" +
+	"\x12CheckSourceRequest\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\"D\n" +
+	"\x13CheckSourceResponse\x12-\n" +
+	"\x05offer\x18\x01 \x01(\v2\x17.naradnode.v1.MoveOfferR\x05offer\"y\n" +
+	"\x17CheckDestinationRequest\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\x12-\n" +
+	"\x05offer\x18\x03 \x01(\v2\x17.naradnode.v1.MoveOfferR\x05offer\"S\n" +
+	"\x18CheckDestinationResponse\x127\n" +
+	"\bforecast\x18\x01 \x01(\v2\x1b.naradplane.v1.MoveForecastR\bforecast2\xcb\x03\n" +
 	"\x0fTransferService\x12H\n" +
 	"\x05Begin\x12\x1a.naradnode.v1.BeginRequest\x1a\x1b.naradnode.v1.BeginResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12Q\n" +
 	"\bManifest\x12\x1d.naradnode.v1.ManifestRequest\x1a\x1e.naradnode.v1.ManifestResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12c\n" +
 	"\x0ePrepareHandoff\x12#.naradnode.v1.PrepareHandoffRequest\x1a$.naradnode.v1.PrepareHandoffResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12W\n" +
 	"\n" +
 	"KeepFrozen\x12\x1f.naradnode.v1.KeepFrozenRequest\x1a .naradnode.v1.KeepFrozenResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12]\n" +
-	"\fNotifyOpened\x12!.naradnode.v1.NotifyOpenedRequest\x1a\".naradnode.v1.NotifyOpenedResponse\"\x06\x82\xb5\x18\x02\x10\x04B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
+	"\fNotifyOpened\x12!.naradnode.v1.NotifyOpenedRequest\x1a\".naradnode.v1.NotifyOpenedResponse\"\x06\x82\xb5\x18\x02\x10\x042y\n" +
+	"\x12ReplicationService\x12c\n" +
+	"\x0ePrepareCutover\x12#.naradnode.v1.PrepareCutoverRequest\x1a$.naradnode.v1.PrepareCutoverResponse\"\x06\x82\xb5\x18\x02\x10\x042\xd6\x01\n" +
+	"\rDryRunService\x12Z\n" +
+	"\vCheckSource\x12 .naradnode.v1.CheckSourceRequest\x1a!.naradnode.v1.CheckSourceResponse\"\x06\x82\xb5\x18\x02\x10\x03\x12i\n" +
+	"\x10CheckDestination\x12%.naradnode.v1.CheckDestinationRequest\x1a&.naradnode.v1.CheckDestinationResponse\"\x06\x82\xb5\x18\x02\x10\x03B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
 
 var (
 	file_naradnode_v1_transfer_service_proto_rawDescOnce sync.Once
@@ -1020,58 +1512,81 @@ func file_naradnode_v1_transfer_service_proto_rawDescGZIP() []byte {
 	return file_naradnode_v1_transfer_service_proto_rawDescData
 }
 
-var file_naradnode_v1_transfer_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_naradnode_v1_transfer_service_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_naradnode_v1_transfer_service_proto_goTypes = []any{
-	(*MoveRef)(nil),                // 0: naradnode.v1.MoveRef
-	(*ManifestFile)(nil),           // 1: naradnode.v1.ManifestFile
-	(*GroupOffset)(nil),            // 2: naradnode.v1.GroupOffset
-	(*OffsetRange)(nil),            // 3: naradnode.v1.OffsetRange
-	(*PartitionManifest)(nil),      // 4: naradnode.v1.PartitionManifest
-	(*BeginRequest)(nil),           // 5: naradnode.v1.BeginRequest
-	(*BeginResponse)(nil),          // 6: naradnode.v1.BeginResponse
-	(*ManifestRequest)(nil),        // 7: naradnode.v1.ManifestRequest
-	(*ManifestResponse)(nil),       // 8: naradnode.v1.ManifestResponse
-	(*PrepareHandoffRequest)(nil),  // 9: naradnode.v1.PrepareHandoffRequest
-	(*PrepareHandoffResponse)(nil), // 10: naradnode.v1.PrepareHandoffResponse
-	(*KeepFrozenRequest)(nil),      // 11: naradnode.v1.KeepFrozenRequest
-	(*KeepFrozenResponse)(nil),     // 12: naradnode.v1.KeepFrozenResponse
-	(*NotifyOpenedRequest)(nil),    // 13: naradnode.v1.NotifyOpenedRequest
-	(*NotifyOpenedResponse)(nil),   // 14: naradnode.v1.NotifyOpenedResponse
-	(*durationpb.Duration)(nil),    // 15: google.protobuf.Duration
+	(*MoveRef)(nil),                  // 0: naradnode.v1.MoveRef
+	(*ManifestFile)(nil),             // 1: naradnode.v1.ManifestFile
+	(*GroupOffset)(nil),              // 2: naradnode.v1.GroupOffset
+	(*OffsetRange)(nil),              // 3: naradnode.v1.OffsetRange
+	(*PartitionManifest)(nil),        // 4: naradnode.v1.PartitionManifest
+	(*BeginRequest)(nil),             // 5: naradnode.v1.BeginRequest
+	(*BeginResponse)(nil),            // 6: naradnode.v1.BeginResponse
+	(*ManifestRequest)(nil),          // 7: naradnode.v1.ManifestRequest
+	(*ManifestResponse)(nil),         // 8: naradnode.v1.ManifestResponse
+	(*PrepareHandoffRequest)(nil),    // 9: naradnode.v1.PrepareHandoffRequest
+	(*PrepareHandoffResponse)(nil),   // 10: naradnode.v1.PrepareHandoffResponse
+	(*KeepFrozenRequest)(nil),        // 11: naradnode.v1.KeepFrozenRequest
+	(*KeepFrozenResponse)(nil),       // 12: naradnode.v1.KeepFrozenResponse
+	(*NotifyOpenedRequest)(nil),      // 13: naradnode.v1.NotifyOpenedRequest
+	(*NotifyOpenedResponse)(nil),     // 14: naradnode.v1.NotifyOpenedResponse
+	(*ReplicationState)(nil),         // 15: naradnode.v1.ReplicationState
+	(*MoveOffer)(nil),                // 16: naradnode.v1.MoveOffer
+	(*PrepareCutoverRequest)(nil),    // 17: naradnode.v1.PrepareCutoverRequest
+	(*PrepareCutoverResponse)(nil),   // 18: naradnode.v1.PrepareCutoverResponse
+	(*CheckSourceRequest)(nil),       // 19: naradnode.v1.CheckSourceRequest
+	(*CheckSourceResponse)(nil),      // 20: naradnode.v1.CheckSourceResponse
+	(*CheckDestinationRequest)(nil),  // 21: naradnode.v1.CheckDestinationRequest
+	(*CheckDestinationResponse)(nil), // 22: naradnode.v1.CheckDestinationResponse
+	(*durationpb.Duration)(nil),      // 23: google.protobuf.Duration
+	(*v1.MoveForecast)(nil),          // 24: naradplane.v1.MoveForecast
 }
 var file_naradnode_v1_transfer_service_proto_depIdxs = []int32{
 	3,  // 0: naradnode.v1.GroupOffset.acked:type_name -> naradnode.v1.OffsetRange
-	15, // 1: naradnode.v1.GroupOffset.idle:type_name -> google.protobuf.Duration
+	23, // 1: naradnode.v1.GroupOffset.idle:type_name -> google.protobuf.Duration
 	1,  // 2: naradnode.v1.PartitionManifest.files:type_name -> naradnode.v1.ManifestFile
 	2,  // 3: naradnode.v1.PartitionManifest.groups:type_name -> naradnode.v1.GroupOffset
-	15, // 4: naradnode.v1.PartitionManifest.pause:type_name -> google.protobuf.Duration
-	0,  // 5: naradnode.v1.BeginRequest.move:type_name -> naradnode.v1.MoveRef
-	4,  // 6: naradnode.v1.BeginResponse.manifest:type_name -> naradnode.v1.PartitionManifest
-	0,  // 7: naradnode.v1.ManifestRequest.move:type_name -> naradnode.v1.MoveRef
-	1,  // 8: naradnode.v1.ManifestRequest.known:type_name -> naradnode.v1.ManifestFile
-	4,  // 9: naradnode.v1.ManifestResponse.manifest:type_name -> naradnode.v1.PartitionManifest
-	0,  // 10: naradnode.v1.PrepareHandoffRequest.move:type_name -> naradnode.v1.MoveRef
-	15, // 11: naradnode.v1.PrepareHandoffRequest.ttl:type_name -> google.protobuf.Duration
-	1,  // 12: naradnode.v1.PrepareHandoffRequest.known:type_name -> naradnode.v1.ManifestFile
-	4,  // 13: naradnode.v1.PrepareHandoffResponse.manifest:type_name -> naradnode.v1.PartitionManifest
-	15, // 14: naradnode.v1.PrepareHandoffResponse.frozen_for:type_name -> google.protobuf.Duration
-	0,  // 15: naradnode.v1.KeepFrozenRequest.move:type_name -> naradnode.v1.MoveRef
-	0,  // 16: naradnode.v1.NotifyOpenedRequest.move:type_name -> naradnode.v1.MoveRef
-	5,  // 17: naradnode.v1.TransferService.Begin:input_type -> naradnode.v1.BeginRequest
-	7,  // 18: naradnode.v1.TransferService.Manifest:input_type -> naradnode.v1.ManifestRequest
-	9,  // 19: naradnode.v1.TransferService.PrepareHandoff:input_type -> naradnode.v1.PrepareHandoffRequest
-	11, // 20: naradnode.v1.TransferService.KeepFrozen:input_type -> naradnode.v1.KeepFrozenRequest
-	13, // 21: naradnode.v1.TransferService.NotifyOpened:input_type -> naradnode.v1.NotifyOpenedRequest
-	6,  // 22: naradnode.v1.TransferService.Begin:output_type -> naradnode.v1.BeginResponse
-	8,  // 23: naradnode.v1.TransferService.Manifest:output_type -> naradnode.v1.ManifestResponse
-	10, // 24: naradnode.v1.TransferService.PrepareHandoff:output_type -> naradnode.v1.PrepareHandoffResponse
-	12, // 25: naradnode.v1.TransferService.KeepFrozen:output_type -> naradnode.v1.KeepFrozenResponse
-	14, // 26: naradnode.v1.TransferService.NotifyOpened:output_type -> naradnode.v1.NotifyOpenedResponse
-	22, // [22:27] is the sub-list for method output_type
-	17, // [17:22] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	23, // 4: naradnode.v1.PartitionManifest.pause:type_name -> google.protobuf.Duration
+	15, // 5: naradnode.v1.PartitionManifest.replication:type_name -> naradnode.v1.ReplicationState
+	0,  // 6: naradnode.v1.BeginRequest.move:type_name -> naradnode.v1.MoveRef
+	4,  // 7: naradnode.v1.BeginResponse.manifest:type_name -> naradnode.v1.PartitionManifest
+	16, // 8: naradnode.v1.BeginResponse.offer:type_name -> naradnode.v1.MoveOffer
+	0,  // 9: naradnode.v1.ManifestRequest.move:type_name -> naradnode.v1.MoveRef
+	1,  // 10: naradnode.v1.ManifestRequest.known:type_name -> naradnode.v1.ManifestFile
+	4,  // 11: naradnode.v1.ManifestResponse.manifest:type_name -> naradnode.v1.PartitionManifest
+	0,  // 12: naradnode.v1.PrepareHandoffRequest.move:type_name -> naradnode.v1.MoveRef
+	23, // 13: naradnode.v1.PrepareHandoffRequest.ttl:type_name -> google.protobuf.Duration
+	1,  // 14: naradnode.v1.PrepareHandoffRequest.known:type_name -> naradnode.v1.ManifestFile
+	4,  // 15: naradnode.v1.PrepareHandoffResponse.manifest:type_name -> naradnode.v1.PartitionManifest
+	23, // 16: naradnode.v1.PrepareHandoffResponse.frozen_for:type_name -> google.protobuf.Duration
+	0,  // 17: naradnode.v1.KeepFrozenRequest.move:type_name -> naradnode.v1.MoveRef
+	0,  // 18: naradnode.v1.NotifyOpenedRequest.move:type_name -> naradnode.v1.MoveRef
+	24, // 19: naradnode.v1.MoveOffer.plan:type_name -> naradplane.v1.MoveForecast
+	24, // 20: naradnode.v1.MoveOffer.fallback:type_name -> naradplane.v1.MoveForecast
+	0,  // 21: naradnode.v1.PrepareCutoverRequest.move:type_name -> naradnode.v1.MoveRef
+	16, // 22: naradnode.v1.CheckSourceResponse.offer:type_name -> naradnode.v1.MoveOffer
+	16, // 23: naradnode.v1.CheckDestinationRequest.offer:type_name -> naradnode.v1.MoveOffer
+	24, // 24: naradnode.v1.CheckDestinationResponse.forecast:type_name -> naradplane.v1.MoveForecast
+	5,  // 25: naradnode.v1.TransferService.Begin:input_type -> naradnode.v1.BeginRequest
+	7,  // 26: naradnode.v1.TransferService.Manifest:input_type -> naradnode.v1.ManifestRequest
+	9,  // 27: naradnode.v1.TransferService.PrepareHandoff:input_type -> naradnode.v1.PrepareHandoffRequest
+	11, // 28: naradnode.v1.TransferService.KeepFrozen:input_type -> naradnode.v1.KeepFrozenRequest
+	13, // 29: naradnode.v1.TransferService.NotifyOpened:input_type -> naradnode.v1.NotifyOpenedRequest
+	17, // 30: naradnode.v1.ReplicationService.PrepareCutover:input_type -> naradnode.v1.PrepareCutoverRequest
+	19, // 31: naradnode.v1.DryRunService.CheckSource:input_type -> naradnode.v1.CheckSourceRequest
+	21, // 32: naradnode.v1.DryRunService.CheckDestination:input_type -> naradnode.v1.CheckDestinationRequest
+	6,  // 33: naradnode.v1.TransferService.Begin:output_type -> naradnode.v1.BeginResponse
+	8,  // 34: naradnode.v1.TransferService.Manifest:output_type -> naradnode.v1.ManifestResponse
+	10, // 35: naradnode.v1.TransferService.PrepareHandoff:output_type -> naradnode.v1.PrepareHandoffResponse
+	12, // 36: naradnode.v1.TransferService.KeepFrozen:output_type -> naradnode.v1.KeepFrozenResponse
+	14, // 37: naradnode.v1.TransferService.NotifyOpened:output_type -> naradnode.v1.NotifyOpenedResponse
+	18, // 38: naradnode.v1.ReplicationService.PrepareCutover:output_type -> naradnode.v1.PrepareCutoverResponse
+	20, // 39: naradnode.v1.DryRunService.CheckSource:output_type -> naradnode.v1.CheckSourceResponse
+	22, // 40: naradnode.v1.DryRunService.CheckDestination:output_type -> naradnode.v1.CheckDestinationResponse
+	33, // [33:41] is the sub-list for method output_type
+	25, // [25:33] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_transfer_service_proto_init() }
@@ -1085,9 +1600,9 @@ func file_naradnode_v1_transfer_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradnode_v1_transfer_service_proto_rawDesc), len(file_naradnode_v1_transfer_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   23,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   3,
 		},
 		GoTypes:           file_naradnode_v1_transfer_service_proto_goTypes,
 		DependencyIndexes: file_naradnode_v1_transfer_service_proto_depIdxs,

@@ -1196,7 +1196,9 @@ type PlannedMove struct {
 	// The present target that is replaced or given up; empty for a new move.
 	OldTarget string `protobuf:"bytes,6,opt,name=old_target,json=oldTarget,proto3" json:"old_target,omitempty"`
 	// What holds it back for now; empty when it begins at once.
-	Waits         string `protobuf:"bytes,7,opt,name=waits,proto3" json:"waits,omitempty"`
+	Waits string `protobuf:"bytes,7,opt,name=waits,proto3" json:"waits,omitempty"`
+	// Set in dry runs, for partitions of stores other than the log.
+	Forecast      *MoveForecast `protobuf:"bytes,20,opt,name=forecast,proto3" json:"forecast,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1278,6 +1280,13 @@ func (x *PlannedMove) GetWaits() string {
 		return x.Waits
 	}
 	return ""
+}
+
+func (x *PlannedMove) GetForecast() *MoveForecast {
+	if x != nil {
+		return x.Forecast
+	}
+	return nil
 }
 
 // DecommissionResponse says what happens.
@@ -3767,7 +3776,12 @@ type PlanMovesRequest struct {
 	// As if these nodes drained, beside those that do.
 	Drain []string `protobuf:"bytes,1,rep,name=drain,proto3" json:"drain,omitempty"`
 	// As if so many empty nodes joined; at most 1000.
-	AddNodes      uint32 `protobuf:"varint,2,opt,name=add_nodes,json=addNodes,proto3" json:"add_nodes,omitempty"`
+	AddNodes uint32 `protobuf:"varint,2,opt,name=add_nodes,json=addNodes,proto3" json:"add_nodes,omitempty"`
+	// A dry run of StartMove: plan only the move of partition topic/index to this node, and run its preflight checks.
+	// Cannot be combined with drain or add_nodes.
+	To            string `protobuf:"bytes,20,opt,name=to,proto3" json:"to,omitempty"`
+	Topic         string `protobuf:"bytes,21,opt,name=topic,proto3" json:"topic,omitempty"`
+	Index         uint32 `protobuf:"varint,22,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3816,6 +3830,27 @@ func (x *PlanMovesRequest) GetAddNodes() uint32 {
 	return 0
 }
 
+func (x *PlanMovesRequest) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *PlanMovesRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PlanMovesRequest) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 // PlanMovesResponse is a plan. Nothing was changed.
 type PlanMovesResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -3830,7 +3865,9 @@ type PlanMovesResponse struct {
 	// For the plan and the moves in flight.
 	Estimate *Estimate `protobuf:"bytes,6,opt,name=estimate,proto3" json:"estimate,omitempty"`
 	// What keeps the plan from being carried out, or from being complete; one sentence each.
-	Notes         []string `protobuf:"bytes,7,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,7,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The move requested with "to". Older controllers never set it.
+	Requested     *PlannedMove `protobuf:"bytes,20,opt,name=requested,proto3" json:"requested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3910,6 +3947,13 @@ func (x *PlanMovesResponse) GetEstimate() *Estimate {
 func (x *PlanMovesResponse) GetNotes() []string {
 	if x != nil {
 		return x.Notes
+	}
+	return nil
+}
+
+func (x *PlanMovesResponse) GetRequested() *PlannedMove {
+	if x != nil {
+		return x.Requested
 	}
 	return nil
 }
@@ -4184,7 +4228,7 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x05 \x01(\tR\trequestId\"\xcc\x01\n" +
+	"request_id\x18\x05 \x01(\tR\trequestId\"\x85\x02\n" +
 	"\vPlannedMove\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -4193,7 +4237,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x1d\n" +
 	"\n" +
 	"old_target\x18\x06 \x01(\tR\toldTarget\x12\x14\n" +
-	"\x05waits\x18\a \x01(\tR\x05waits\"\xea\x02\n" +
+	"\x05waits\x18\a \x01(\tR\x05waits\x127\n" +
+	"\bforecast\x18\x14 \x01(\v2\x1b.naradplane.v1.MoveForecastR\bforecast\"\xea\x02\n" +
 	"\x14DecommissionResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x120\n" +
@@ -4383,10 +4428,13 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x0fremaining_bytes\x18\x03 \x01(\x04R\x0eremainingBytes\x12(\n" +
 	"\x10bytes_per_second\x18\x04 \x01(\x04R\x0ebytesPerSecond\x12&\n" +
 	"\x0fmoves_in_flight\x18\x05 \x01(\rR\rmovesInFlight\x12#\n" +
-	"\rmoves_waiting\x18\x06 \x01(\rR\fmovesWaiting\"E\n" +
+	"\rmoves_waiting\x18\x06 \x01(\rR\fmovesWaiting\"\x81\x01\n" +
 	"\x10PlanMovesRequest\x12\x14\n" +
 	"\x05drain\x18\x01 \x03(\tR\x05drain\x12\x1b\n" +
-	"\tadd_nodes\x18\x02 \x01(\rR\baddNodes\"\xac\x02\n" +
+	"\tadd_nodes\x18\x02 \x01(\rR\baddNodes\x12\x0e\n" +
+	"\x02to\x18\x14 \x01(\tR\x02to\x12\x14\n" +
+	"\x05topic\x18\x15 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05index\x18\x16 \x01(\rR\x05index\"\xe6\x02\n" +
 	"\x11PlanMovesResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x120\n" +
 	"\x05moves\x18\x02 \x03(\v2\x1a.naradplane.v1.PlannedMoveR\x05moves\x12\x14\n" +
@@ -4394,7 +4442,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\ablocked\x18\x04 \x03(\v2\x1a.naradplane.v1.BlockedMoveR\ablocked\x122\n" +
 	"\x05nodes\x18\x05 \x03(\v2\x1c.naradplane.v1.NodeForesightR\x05nodes\x123\n" +
 	"\bestimate\x18\x06 \x01(\v2\x17.naradplane.v1.EstimateR\bestimate\x12\x14\n" +
-	"\x05notes\x18\a \x03(\tR\x05notes\"E\n" +
+	"\x05notes\x18\a \x03(\tR\x05notes\x128\n" +
+	"\trequested\x18\x14 \x01(\v2\x1a.naradplane.v1.PlannedMoveR\trequested\"E\n" +
 	"\x17ExplainPartitionRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\"\x93\x03\n" +
@@ -4533,14 +4582,15 @@ var file_naradplane_v1_cluster_service_proto_goTypes = []any{
 	(*Assignment)(nil),                 // 61: naradplane.v1.Assignment
 	(*MoveProgress)(nil),               // 62: naradplane.v1.MoveProgress
 	(*MoveRecord)(nil),                 // 63: naradplane.v1.MoveRecord
-	(*Outcome)(nil),                    // 64: naradplane.v1.Outcome
-	(*Settings)(nil),                   // 65: naradplane.v1.Settings
-	(*Controller)(nil),                 // 66: naradplane.v1.Controller
-	(*timestamppb.Timestamp)(nil),      // 67: google.protobuf.Timestamp
-	(*ListEventsRequest)(nil),          // 68: naradplane.v1.ListEventsRequest
-	(*WatchEventsRequest)(nil),         // 69: naradplane.v1.WatchEventsRequest
-	(*ListEventsResponse)(nil),         // 70: naradplane.v1.ListEventsResponse
-	(*WatchEventsResponse)(nil),        // 71: naradplane.v1.WatchEventsResponse
+	(*MoveForecast)(nil),               // 64: naradplane.v1.MoveForecast
+	(*Outcome)(nil),                    // 65: naradplane.v1.Outcome
+	(*Settings)(nil),                   // 66: naradplane.v1.Settings
+	(*Controller)(nil),                 // 67: naradplane.v1.Controller
+	(*timestamppb.Timestamp)(nil),      // 68: google.protobuf.Timestamp
+	(*ListEventsRequest)(nil),          // 69: naradplane.v1.ListEventsRequest
+	(*WatchEventsRequest)(nil),         // 70: naradplane.v1.WatchEventsRequest
+	(*ListEventsResponse)(nil),         // 71: naradplane.v1.ListEventsResponse
+	(*WatchEventsResponse)(nil),        // 72: naradplane.v1.WatchEventsResponse
 }
 var file_naradplane_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: naradplane.v1.GetClusterStatusResponse.verdict:type_name -> naradplane.v1.ClusterVerdict
@@ -4562,90 +4612,92 @@ var file_naradplane_v1_cluster_service_proto_depIdxs = []int32{
 	63, // 16: naradplane.v1.ListMovesResponse.history:type_name -> naradplane.v1.MoveRecord
 	53, // 17: naradplane.v1.ListMovesResponse.estimate:type_name -> naradplane.v1.Estimate
 	60, // 18: naradplane.v1.PlannedMove.partition:type_name -> naradplane.v1.Partition
-	14, // 19: naradplane.v1.DecommissionResponse.moves:type_name -> naradplane.v1.PlannedMove
-	52, // 20: naradplane.v1.DecommissionResponse.nodes:type_name -> naradplane.v1.NodeForesight
-	53, // 21: naradplane.v1.DecommissionResponse.estimate:type_name -> naradplane.v1.Estimate
-	11, // 22: naradplane.v1.DecommissionResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	61, // 23: naradplane.v1.StartMoveResponse.assignment:type_name -> naradplane.v1.Assignment
-	64, // 24: naradplane.v1.CancelMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	65, // 25: naradplane.v1.GetSettingsResponse.settings:type_name -> naradplane.v1.Settings
-	65, // 26: naradplane.v1.UpdateSettingsRequest.settings:type_name -> naradplane.v1.Settings
-	65, // 27: naradplane.v1.UpdateSettingsResponse.settings:type_name -> naradplane.v1.Settings
-	65, // 28: naradplane.v1.UpdateSettingsResponse.previous:type_name -> naradplane.v1.Settings
-	66, // 29: naradplane.v1.ControllerState.controller:type_name -> naradplane.v1.Controller
-	27, // 30: naradplane.v1.ListControllersResponse.controllers:type_name -> naradplane.v1.ControllerState
-	66, // 31: naradplane.v1.AddControllerResponse.controller:type_name -> naradplane.v1.Controller
-	66, // 32: naradplane.v1.AddControllerResponse.controllers:type_name -> naradplane.v1.Controller
-	67, // 33: naradplane.v1.GetControllerStateResponse.started_at:type_name -> google.protobuf.Timestamp
-	60, // 34: naradplane.v1.LostPartition.partition:type_name -> naradplane.v1.Partition
-	42, // 35: naradplane.v1.ForgetMemberResponse.lost:type_name -> naradplane.v1.LostPartition
-	60, // 36: naradplane.v1.AdoptPartitionResponse.partition:type_name -> naradplane.v1.Partition
-	10, // 37: naradplane.v1.RetryMoveResponse.move:type_name -> naradplane.v1.Move
-	10, // 38: naradplane.v1.ForcePromoteMoveResponse.move:type_name -> naradplane.v1.Move
-	59, // 39: naradplane.v1.Estimate.eta:type_name -> google.protobuf.Duration
-	14, // 40: naradplane.v1.PlanMovesResponse.moves:type_name -> naradplane.v1.PlannedMove
-	11, // 41: naradplane.v1.PlanMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	52, // 42: naradplane.v1.PlanMovesResponse.nodes:type_name -> naradplane.v1.NodeForesight
-	53, // 43: naradplane.v1.PlanMovesResponse.estimate:type_name -> naradplane.v1.Estimate
-	60, // 44: naradplane.v1.ExplainPartitionResponse.partition:type_name -> naradplane.v1.Partition
-	1,  // 45: naradplane.v1.ExplainPartitionResponse.state:type_name -> naradplane.v1.PlacementState
-	14, // 46: naradplane.v1.ExplainPartitionResponse.planned:type_name -> naradplane.v1.PlannedMove
-	62, // 47: naradplane.v1.ExplainPartitionResponse.progress:type_name -> naradplane.v1.MoveProgress
-	2,  // 48: naradplane.v1.ClusterService.GetClusterStatus:input_type -> naradplane.v1.GetClusterStatusRequest
-	5,  // 49: naradplane.v1.ClusterService.ListMembers:input_type -> naradplane.v1.ListMembersRequest
-	9,  // 50: naradplane.v1.ClusterService.ListMoves:input_type -> naradplane.v1.ListMovesRequest
-	54, // 51: naradplane.v1.ClusterService.PlanMoves:input_type -> naradplane.v1.PlanMovesRequest
-	56, // 52: naradplane.v1.ClusterService.ExplainPartition:input_type -> naradplane.v1.ExplainPartitionRequest
-	68, // 53: naradplane.v1.ClusterService.ListEvents:input_type -> naradplane.v1.ListEventsRequest
-	69, // 54: naradplane.v1.ClusterService.WatchEvents:input_type -> naradplane.v1.WatchEventsRequest
-	13, // 55: naradplane.v1.ClusterService.Decommission:input_type -> naradplane.v1.DecommissionRequest
-	16, // 56: naradplane.v1.ClusterService.CancelDecommission:input_type -> naradplane.v1.CancelDecommissionRequest
-	18, // 57: naradplane.v1.ClusterService.StartMove:input_type -> naradplane.v1.StartMoveRequest
-	20, // 58: naradplane.v1.ClusterService.CancelMove:input_type -> naradplane.v1.CancelMoveRequest
-	22, // 59: naradplane.v1.ClusterService.GetSettings:input_type -> naradplane.v1.GetSettingsRequest
-	24, // 60: naradplane.v1.ClusterService.UpdateSettings:input_type -> naradplane.v1.UpdateSettingsRequest
-	26, // 61: naradplane.v1.ClusterService.ListControllers:input_type -> naradplane.v1.ListControllersRequest
-	29, // 62: naradplane.v1.ClusterService.AddController:input_type -> naradplane.v1.AddControllerRequest
-	31, // 63: naradplane.v1.ClusterService.RemoveController:input_type -> naradplane.v1.RemoveControllerRequest
-	33, // 64: naradplane.v1.ClusterService.TransferLeadership:input_type -> naradplane.v1.TransferLeadershipRequest
-	37, // 65: naradplane.v1.ClusterService.PromoteController:input_type -> naradplane.v1.PromoteControllerRequest
-	39, // 66: naradplane.v1.ClusterService.SaveSnapshot:input_type -> naradplane.v1.SaveSnapshotRequest
-	41, // 67: naradplane.v1.ClusterService.ForgetMember:input_type -> naradplane.v1.ForgetMemberRequest
-	44, // 68: naradplane.v1.ClusterService.AdoptPartition:input_type -> naradplane.v1.AdoptPartitionRequest
-	46, // 69: naradplane.v1.ClusterService.RetryMove:input_type -> naradplane.v1.RetryMoveRequest
-	48, // 70: naradplane.v1.ClusterService.ForcePromoteMove:input_type -> naradplane.v1.ForcePromoteMoveRequest
-	50, // 71: naradplane.v1.ClusterService.SetMaintenance:input_type -> naradplane.v1.SetMaintenanceRequest
-	35, // 72: naradplane.v1.ClusterService.GetControllerState:input_type -> naradplane.v1.GetControllerStateRequest
-	3,  // 73: naradplane.v1.ClusterService.GetClusterStatus:output_type -> naradplane.v1.GetClusterStatusResponse
-	8,  // 74: naradplane.v1.ClusterService.ListMembers:output_type -> naradplane.v1.ListMembersResponse
-	12, // 75: naradplane.v1.ClusterService.ListMoves:output_type -> naradplane.v1.ListMovesResponse
-	55, // 76: naradplane.v1.ClusterService.PlanMoves:output_type -> naradplane.v1.PlanMovesResponse
-	57, // 77: naradplane.v1.ClusterService.ExplainPartition:output_type -> naradplane.v1.ExplainPartitionResponse
-	70, // 78: naradplane.v1.ClusterService.ListEvents:output_type -> naradplane.v1.ListEventsResponse
-	71, // 79: naradplane.v1.ClusterService.WatchEvents:output_type -> naradplane.v1.WatchEventsResponse
-	15, // 80: naradplane.v1.ClusterService.Decommission:output_type -> naradplane.v1.DecommissionResponse
-	17, // 81: naradplane.v1.ClusterService.CancelDecommission:output_type -> naradplane.v1.CancelDecommissionResponse
-	19, // 82: naradplane.v1.ClusterService.StartMove:output_type -> naradplane.v1.StartMoveResponse
-	21, // 83: naradplane.v1.ClusterService.CancelMove:output_type -> naradplane.v1.CancelMoveResponse
-	23, // 84: naradplane.v1.ClusterService.GetSettings:output_type -> naradplane.v1.GetSettingsResponse
-	25, // 85: naradplane.v1.ClusterService.UpdateSettings:output_type -> naradplane.v1.UpdateSettingsResponse
-	28, // 86: naradplane.v1.ClusterService.ListControllers:output_type -> naradplane.v1.ListControllersResponse
-	30, // 87: naradplane.v1.ClusterService.AddController:output_type -> naradplane.v1.AddControllerResponse
-	32, // 88: naradplane.v1.ClusterService.RemoveController:output_type -> naradplane.v1.RemoveControllerResponse
-	34, // 89: naradplane.v1.ClusterService.TransferLeadership:output_type -> naradplane.v1.TransferLeadershipResponse
-	38, // 90: naradplane.v1.ClusterService.PromoteController:output_type -> naradplane.v1.PromoteControllerResponse
-	40, // 91: naradplane.v1.ClusterService.SaveSnapshot:output_type -> naradplane.v1.SaveSnapshotResponse
-	43, // 92: naradplane.v1.ClusterService.ForgetMember:output_type -> naradplane.v1.ForgetMemberResponse
-	45, // 93: naradplane.v1.ClusterService.AdoptPartition:output_type -> naradplane.v1.AdoptPartitionResponse
-	47, // 94: naradplane.v1.ClusterService.RetryMove:output_type -> naradplane.v1.RetryMoveResponse
-	49, // 95: naradplane.v1.ClusterService.ForcePromoteMove:output_type -> naradplane.v1.ForcePromoteMoveResponse
-	51, // 96: naradplane.v1.ClusterService.SetMaintenance:output_type -> naradplane.v1.SetMaintenanceResponse
-	36, // 97: naradplane.v1.ClusterService.GetControllerState:output_type -> naradplane.v1.GetControllerStateResponse
-	73, // [73:98] is the sub-list for method output_type
-	48, // [48:73] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	64, // 19: naradplane.v1.PlannedMove.forecast:type_name -> naradplane.v1.MoveForecast
+	14, // 20: naradplane.v1.DecommissionResponse.moves:type_name -> naradplane.v1.PlannedMove
+	52, // 21: naradplane.v1.DecommissionResponse.nodes:type_name -> naradplane.v1.NodeForesight
+	53, // 22: naradplane.v1.DecommissionResponse.estimate:type_name -> naradplane.v1.Estimate
+	11, // 23: naradplane.v1.DecommissionResponse.blocked:type_name -> naradplane.v1.BlockedMove
+	61, // 24: naradplane.v1.StartMoveResponse.assignment:type_name -> naradplane.v1.Assignment
+	65, // 25: naradplane.v1.CancelMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	66, // 26: naradplane.v1.GetSettingsResponse.settings:type_name -> naradplane.v1.Settings
+	66, // 27: naradplane.v1.UpdateSettingsRequest.settings:type_name -> naradplane.v1.Settings
+	66, // 28: naradplane.v1.UpdateSettingsResponse.settings:type_name -> naradplane.v1.Settings
+	66, // 29: naradplane.v1.UpdateSettingsResponse.previous:type_name -> naradplane.v1.Settings
+	67, // 30: naradplane.v1.ControllerState.controller:type_name -> naradplane.v1.Controller
+	27, // 31: naradplane.v1.ListControllersResponse.controllers:type_name -> naradplane.v1.ControllerState
+	67, // 32: naradplane.v1.AddControllerResponse.controller:type_name -> naradplane.v1.Controller
+	67, // 33: naradplane.v1.AddControllerResponse.controllers:type_name -> naradplane.v1.Controller
+	68, // 34: naradplane.v1.GetControllerStateResponse.started_at:type_name -> google.protobuf.Timestamp
+	60, // 35: naradplane.v1.LostPartition.partition:type_name -> naradplane.v1.Partition
+	42, // 36: naradplane.v1.ForgetMemberResponse.lost:type_name -> naradplane.v1.LostPartition
+	60, // 37: naradplane.v1.AdoptPartitionResponse.partition:type_name -> naradplane.v1.Partition
+	10, // 38: naradplane.v1.RetryMoveResponse.move:type_name -> naradplane.v1.Move
+	10, // 39: naradplane.v1.ForcePromoteMoveResponse.move:type_name -> naradplane.v1.Move
+	59, // 40: naradplane.v1.Estimate.eta:type_name -> google.protobuf.Duration
+	14, // 41: naradplane.v1.PlanMovesResponse.moves:type_name -> naradplane.v1.PlannedMove
+	11, // 42: naradplane.v1.PlanMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
+	52, // 43: naradplane.v1.PlanMovesResponse.nodes:type_name -> naradplane.v1.NodeForesight
+	53, // 44: naradplane.v1.PlanMovesResponse.estimate:type_name -> naradplane.v1.Estimate
+	14, // 45: naradplane.v1.PlanMovesResponse.requested:type_name -> naradplane.v1.PlannedMove
+	60, // 46: naradplane.v1.ExplainPartitionResponse.partition:type_name -> naradplane.v1.Partition
+	1,  // 47: naradplane.v1.ExplainPartitionResponse.state:type_name -> naradplane.v1.PlacementState
+	14, // 48: naradplane.v1.ExplainPartitionResponse.planned:type_name -> naradplane.v1.PlannedMove
+	62, // 49: naradplane.v1.ExplainPartitionResponse.progress:type_name -> naradplane.v1.MoveProgress
+	2,  // 50: naradplane.v1.ClusterService.GetClusterStatus:input_type -> naradplane.v1.GetClusterStatusRequest
+	5,  // 51: naradplane.v1.ClusterService.ListMembers:input_type -> naradplane.v1.ListMembersRequest
+	9,  // 52: naradplane.v1.ClusterService.ListMoves:input_type -> naradplane.v1.ListMovesRequest
+	54, // 53: naradplane.v1.ClusterService.PlanMoves:input_type -> naradplane.v1.PlanMovesRequest
+	56, // 54: naradplane.v1.ClusterService.ExplainPartition:input_type -> naradplane.v1.ExplainPartitionRequest
+	69, // 55: naradplane.v1.ClusterService.ListEvents:input_type -> naradplane.v1.ListEventsRequest
+	70, // 56: naradplane.v1.ClusterService.WatchEvents:input_type -> naradplane.v1.WatchEventsRequest
+	13, // 57: naradplane.v1.ClusterService.Decommission:input_type -> naradplane.v1.DecommissionRequest
+	16, // 58: naradplane.v1.ClusterService.CancelDecommission:input_type -> naradplane.v1.CancelDecommissionRequest
+	18, // 59: naradplane.v1.ClusterService.StartMove:input_type -> naradplane.v1.StartMoveRequest
+	20, // 60: naradplane.v1.ClusterService.CancelMove:input_type -> naradplane.v1.CancelMoveRequest
+	22, // 61: naradplane.v1.ClusterService.GetSettings:input_type -> naradplane.v1.GetSettingsRequest
+	24, // 62: naradplane.v1.ClusterService.UpdateSettings:input_type -> naradplane.v1.UpdateSettingsRequest
+	26, // 63: naradplane.v1.ClusterService.ListControllers:input_type -> naradplane.v1.ListControllersRequest
+	29, // 64: naradplane.v1.ClusterService.AddController:input_type -> naradplane.v1.AddControllerRequest
+	31, // 65: naradplane.v1.ClusterService.RemoveController:input_type -> naradplane.v1.RemoveControllerRequest
+	33, // 66: naradplane.v1.ClusterService.TransferLeadership:input_type -> naradplane.v1.TransferLeadershipRequest
+	37, // 67: naradplane.v1.ClusterService.PromoteController:input_type -> naradplane.v1.PromoteControllerRequest
+	39, // 68: naradplane.v1.ClusterService.SaveSnapshot:input_type -> naradplane.v1.SaveSnapshotRequest
+	41, // 69: naradplane.v1.ClusterService.ForgetMember:input_type -> naradplane.v1.ForgetMemberRequest
+	44, // 70: naradplane.v1.ClusterService.AdoptPartition:input_type -> naradplane.v1.AdoptPartitionRequest
+	46, // 71: naradplane.v1.ClusterService.RetryMove:input_type -> naradplane.v1.RetryMoveRequest
+	48, // 72: naradplane.v1.ClusterService.ForcePromoteMove:input_type -> naradplane.v1.ForcePromoteMoveRequest
+	50, // 73: naradplane.v1.ClusterService.SetMaintenance:input_type -> naradplane.v1.SetMaintenanceRequest
+	35, // 74: naradplane.v1.ClusterService.GetControllerState:input_type -> naradplane.v1.GetControllerStateRequest
+	3,  // 75: naradplane.v1.ClusterService.GetClusterStatus:output_type -> naradplane.v1.GetClusterStatusResponse
+	8,  // 76: naradplane.v1.ClusterService.ListMembers:output_type -> naradplane.v1.ListMembersResponse
+	12, // 77: naradplane.v1.ClusterService.ListMoves:output_type -> naradplane.v1.ListMovesResponse
+	55, // 78: naradplane.v1.ClusterService.PlanMoves:output_type -> naradplane.v1.PlanMovesResponse
+	57, // 79: naradplane.v1.ClusterService.ExplainPartition:output_type -> naradplane.v1.ExplainPartitionResponse
+	71, // 80: naradplane.v1.ClusterService.ListEvents:output_type -> naradplane.v1.ListEventsResponse
+	72, // 81: naradplane.v1.ClusterService.WatchEvents:output_type -> naradplane.v1.WatchEventsResponse
+	15, // 82: naradplane.v1.ClusterService.Decommission:output_type -> naradplane.v1.DecommissionResponse
+	17, // 83: naradplane.v1.ClusterService.CancelDecommission:output_type -> naradplane.v1.CancelDecommissionResponse
+	19, // 84: naradplane.v1.ClusterService.StartMove:output_type -> naradplane.v1.StartMoveResponse
+	21, // 85: naradplane.v1.ClusterService.CancelMove:output_type -> naradplane.v1.CancelMoveResponse
+	23, // 86: naradplane.v1.ClusterService.GetSettings:output_type -> naradplane.v1.GetSettingsResponse
+	25, // 87: naradplane.v1.ClusterService.UpdateSettings:output_type -> naradplane.v1.UpdateSettingsResponse
+	28, // 88: naradplane.v1.ClusterService.ListControllers:output_type -> naradplane.v1.ListControllersResponse
+	30, // 89: naradplane.v1.ClusterService.AddController:output_type -> naradplane.v1.AddControllerResponse
+	32, // 90: naradplane.v1.ClusterService.RemoveController:output_type -> naradplane.v1.RemoveControllerResponse
+	34, // 91: naradplane.v1.ClusterService.TransferLeadership:output_type -> naradplane.v1.TransferLeadershipResponse
+	38, // 92: naradplane.v1.ClusterService.PromoteController:output_type -> naradplane.v1.PromoteControllerResponse
+	40, // 93: naradplane.v1.ClusterService.SaveSnapshot:output_type -> naradplane.v1.SaveSnapshotResponse
+	43, // 94: naradplane.v1.ClusterService.ForgetMember:output_type -> naradplane.v1.ForgetMemberResponse
+	45, // 95: naradplane.v1.ClusterService.AdoptPartition:output_type -> naradplane.v1.AdoptPartitionResponse
+	47, // 96: naradplane.v1.ClusterService.RetryMove:output_type -> naradplane.v1.RetryMoveResponse
+	49, // 97: naradplane.v1.ClusterService.ForcePromoteMove:output_type -> naradplane.v1.ForcePromoteMoveResponse
+	51, // 98: naradplane.v1.ClusterService.SetMaintenance:output_type -> naradplane.v1.SetMaintenanceResponse
+	36, // 99: naradplane.v1.ClusterService.GetControllerState:output_type -> naradplane.v1.GetControllerStateResponse
+	75, // [75:100] is the sub-list for method output_type
+	50, // [50:75] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_cluster_service_proto_init() }

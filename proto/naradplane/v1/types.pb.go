@@ -1433,6 +1433,88 @@ func (x *MoveRecord) GetStats() *MoveStats {
 	return nil
 }
 
+// MoveForecast is the result of a move's preflight checks.
+type MoveForecast struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The move would use the store's replication instead of a file copy.
+	Warm bool `protobuf:"varint,1,opt,name=warm,proto3" json:"warm,omitempty"`
+	// Why a store that supports warm moves would use a file copy.
+	FallbackReason string `protobuf:"bytes,2,opt,name=fallback_reason,json=fallbackReason,proto3" json:"fallback_reason,omitempty"`
+	// How long clients are expected to wait. Absent if unknown.
+	Pause *durationpb.Duration `protobuf:"bytes,3,opt,name=pause,proto3" json:"pause,omitempty"`
+	// What would prevent the move.
+	Blockers []string `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
+	// Why the checks could not run. If set, the method and the pause are unknown.
+	Unchecked     string `protobuf:"bytes,5,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveForecast) Reset() {
+	*x = MoveForecast{}
+	mi := &file_naradplane_v1_types_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveForecast) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveForecast) ProtoMessage() {}
+
+func (x *MoveForecast) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_types_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveForecast.ProtoReflect.Descriptor instead.
+func (*MoveForecast) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *MoveForecast) GetWarm() bool {
+	if x != nil {
+		return x.Warm
+	}
+	return false
+}
+
+func (x *MoveForecast) GetFallbackReason() string {
+	if x != nil {
+		return x.FallbackReason
+	}
+	return ""
+}
+
+func (x *MoveForecast) GetPause() *durationpb.Duration {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+func (x *MoveForecast) GetBlockers() []string {
+	if x != nil {
+		return x.Blockers
+	}
+	return nil
+}
+
+func (x *MoveForecast) GetUnchecked() string {
+	if x != nil {
+		return x.Unchecked
+	}
+	return ""
+}
+
 // MoveProgress is a running move as its destination reports it; soft state of the leader.
 type MoveProgress struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1456,13 +1538,17 @@ type MoveProgress struct {
 	Gate string `protobuf:"bytes,14,opt,name=gate,proto3" json:"gate,omitempty"`
 	// Before the freeze, about how long it will last, with the opening. Absent for partitions of the log: it is some milliseconds.
 	FreezeForecast *durationpb.Duration `protobuf:"bytes,15,opt,name=freeze_forecast,json=freezeForecast,proto3" json:"freeze_forecast,omitempty"`
+	// The move uses the store's replication instead of a file copy.
+	Warm bool `protobuf:"varint,20,opt,name=warm,proto3" json:"warm,omitempty"`
+	// Why a store that supports warm moves uses a file copy.
+	FallbackReason string `protobuf:"bytes,21,opt,name=fallback_reason,json=fallbackReason,proto3" json:"fallback_reason,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MoveProgress) Reset() {
 	*x = MoveProgress{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[11]
+	mi := &file_naradplane_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1560,7 @@ func (x *MoveProgress) String() string {
 func (*MoveProgress) ProtoMessage() {}
 
 func (x *MoveProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[11]
+	mi := &file_naradplane_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1573,7 @@ func (x *MoveProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveProgress.ProtoReflect.Descriptor instead.
 func (*MoveProgress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MoveProgress) GetPartition() *Partition {
@@ -1595,6 +1681,20 @@ func (x *MoveProgress) GetFreezeForecast() *durationpb.Duration {
 	return nil
 }
 
+func (x *MoveProgress) GetWarm() bool {
+	if x != nil {
+		return x.Warm
+	}
+	return false
+}
+
+func (x *MoveProgress) GetFallbackReason() string {
+	if x != nil {
+		return x.FallbackReason
+	}
+	return ""
+}
+
 // Settings are the limits that operators change while the cluster runs. In an update an absent field
 // keeps its value.
 type Settings struct {
@@ -1628,7 +1728,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[12]
+	mi := &file_naradplane_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1740,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[12]
+	mi := &file_naradplane_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1753,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Settings) GetMaxInFlightMoves() uint32 {
@@ -1791,7 +1891,7 @@ type Controller struct {
 
 func (x *Controller) Reset() {
 	*x = Controller{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[13]
+	mi := &file_naradplane_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1803,7 +1903,7 @@ func (x *Controller) String() string {
 func (*Controller) ProtoMessage() {}
 
 func (x *Controller) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[13]
+	mi := &file_naradplane_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1816,7 +1916,7 @@ func (x *Controller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Controller.ProtoReflect.Descriptor instead.
 func (*Controller) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Controller) GetName() string {
@@ -1881,7 +1981,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[14]
+	mi := &file_naradplane_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +1993,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[14]
+	mi := &file_naradplane_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +2006,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Change) GetChange() isChange_Change {
@@ -2118,7 +2218,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[15]
+	mi := &file_naradplane_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2130,7 +2230,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[15]
+	mi := &file_naradplane_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2143,7 +2243,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Restored) GetFromRevision() uint64 {
@@ -2290,7 +2390,13 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"started_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x125\n" +
 	"\bended_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12.\n" +
-	"\x05stats\x18\t \x01(\v2\x18.naradplane.v1.MoveStatsR\x05stats\"\xbc\x04\n" +
+	"\x05stats\x18\t \x01(\v2\x18.naradplane.v1.MoveStatsR\x05stats\"\xb6\x01\n" +
+	"\fMoveForecast\x12\x12\n" +
+	"\x04warm\x18\x01 \x01(\bR\x04warm\x12'\n" +
+	"\x0ffallback_reason\x18\x02 \x01(\tR\x0efallbackReason\x12/\n" +
+	"\x05pause\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x05pause\x12\x1a\n" +
+	"\bblockers\x18\x04 \x03(\tR\bblockers\x12\x1c\n" +
+	"\tunchecked\x18\x05 \x01(\tR\tunchecked\"\xf9\x04\n" +
 	"\fMoveProgress\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12.\n" +
@@ -2311,7 +2417,9 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"frozen_for\x18\r \x01(\v2\x19.google.protobuf.DurationR\tfrozenFor\x12\x12\n" +
 	"\x04gate\x18\x0e \x01(\tR\x04gate\x12B\n" +
-	"\x0ffreeze_forecast\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x0efreezeForecast\"\xcb\b\n" +
+	"\x0ffreeze_forecast\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x0efreezeForecast\x12\x12\n" +
+	"\x04warm\x18\x14 \x01(\bR\x04warm\x12'\n" +
+	"\x0ffallback_reason\x18\x15 \x01(\tR\x0efallbackReason\"\xcb\b\n" +
 	"\bSettings\x122\n" +
 	"\x13max_in_flight_moves\x18\x01 \x01(\rH\x00R\x10maxInFlightMoves\x88\x01\x01\x120\n" +
 	"\x12max_moves_per_node\x18\x02 \x01(\rH\x01R\x0fmaxMovesPerNode\x88\x01\x01\x120\n" +
@@ -2414,7 +2522,7 @@ func file_naradplane_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_naradplane_v1_types_proto_goTypes = []any{
 	(NodeStatus)(0),               // 0: naradplane.v1.NodeStatus
 	(OutcomeKind)(0),              // 1: naradplane.v1.OutcomeKind
@@ -2431,65 +2539,67 @@ var file_naradplane_v1_types_proto_goTypes = []any{
 	(*Outcome)(nil),               // 12: naradplane.v1.Outcome
 	(*MoveStats)(nil),             // 13: naradplane.v1.MoveStats
 	(*MoveRecord)(nil),            // 14: naradplane.v1.MoveRecord
-	(*MoveProgress)(nil),          // 15: naradplane.v1.MoveProgress
-	(*Settings)(nil),              // 16: naradplane.v1.Settings
-	(*Controller)(nil),            // 17: naradplane.v1.Controller
-	(*Change)(nil),                // 18: naradplane.v1.Change
-	(*Restored)(nil),              // 19: naradplane.v1.Restored
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 21: google.protobuf.Duration
+	(*MoveForecast)(nil),          // 15: naradplane.v1.MoveForecast
+	(*MoveProgress)(nil),          // 16: naradplane.v1.MoveProgress
+	(*Settings)(nil),              // 17: naradplane.v1.Settings
+	(*Controller)(nil),            // 18: naradplane.v1.Controller
+	(*Change)(nil),                // 19: naradplane.v1.Change
+	(*Restored)(nil),              // 20: naradplane.v1.Restored
+	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 22: google.protobuf.Duration
 }
 var file_naradplane_v1_types_proto_depIdxs = []int32{
 	4,  // 0: naradplane.v1.SetAsideCopy.partition:type_name -> naradplane.v1.Partition
-	20, // 1: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
+	21, // 1: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
 	0,  // 2: naradplane.v1.Node.status:type_name -> naradplane.v1.NodeStatus
-	20, // 3: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
-	20, // 4: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	21, // 3: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
+	21, // 4: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	8,  // 5: naradplane.v1.Node.dead_hwms:type_name -> naradplane.v1.PartitionOffset
-	20, // 6: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
+	21, // 6: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
 	7,  // 7: naradplane.v1.Node.stores:type_name -> naradplane.v1.NodeStore
 	4,  // 8: naradplane.v1.PartitionOffset.partition:type_name -> naradplane.v1.Partition
-	21, // 9: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
-	20, // 10: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
+	22, // 9: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
+	21, // 10: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
 	10, // 11: naradplane.v1.Topic.adopted:type_name -> naradplane.v1.AdoptedDirectory
 	4,  // 12: naradplane.v1.Assignment.partition:type_name -> naradplane.v1.Partition
-	20, // 13: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
-	20, // 14: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
+	21, // 13: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
+	21, // 14: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
 	4,  // 15: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
 	1,  // 16: naradplane.v1.Outcome.kind:type_name -> naradplane.v1.OutcomeKind
-	21, // 17: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
-	21, // 18: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
+	22, // 17: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
+	22, // 18: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
 	4,  // 19: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
 	1,  // 20: naradplane.v1.MoveRecord.kind:type_name -> naradplane.v1.OutcomeKind
-	20, // 21: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
-	20, // 22: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
+	21, // 21: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
+	21, // 22: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
 	13, // 23: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
-	4,  // 24: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
-	2,  // 25: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
-	21, // 26: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
-	21, // 27: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
-	21, // 28: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
-	21, // 29: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
-	21, // 30: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
-	21, // 31: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
-	21, // 32: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
-	21, // 33: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
-	3,  // 34: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
-	6,  // 35: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
-	9,  // 36: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
-	11, // 37: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
-	4,  // 38: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
-	12, // 39: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
-	12, // 40: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
-	16, // 41: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
-	17, // 42: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
-	19, // 43: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
-	20, // 44: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	22, // 24: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
+	4,  // 25: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
+	2,  // 26: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
+	22, // 27: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
+	22, // 28: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
+	22, // 29: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
+	22, // 30: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
+	22, // 31: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
+	22, // 32: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
+	22, // 33: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
+	22, // 34: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
+	3,  // 35: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
+	6,  // 36: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
+	9,  // 37: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
+	11, // 38: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
+	4,  // 39: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
+	12, // 40: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
+	12, // 41: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
+	17, // 42: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
+	18, // 43: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
+	20, // 44: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
+	21, // 45: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
+	46, // [46:46] is the sub-list for method output_type
+	46, // [46:46] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_types_proto_init() }
@@ -2497,8 +2607,8 @@ func file_naradplane_v1_types_proto_init() {
 	if File_naradplane_v1_types_proto != nil {
 		return
 	}
-	file_naradplane_v1_types_proto_msgTypes[12].OneofWrappers = []any{}
-	file_naradplane_v1_types_proto_msgTypes[14].OneofWrappers = []any{
+	file_naradplane_v1_types_proto_msgTypes[13].OneofWrappers = []any{}
+	file_naradplane_v1_types_proto_msgTypes[15].OneofWrappers = []any{
 		(*Change_Node)(nil),
 		(*Change_NodeRemoved)(nil),
 		(*Change_Topic)(nil),
@@ -2518,7 +2628,7 @@ func file_naradplane_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_types_proto_rawDesc), len(file_naradplane_v1_types_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -69,7 +69,10 @@ type DescribeResponse struct {
 	Needs []string `protobuf:"bytes,2,rep,name=needs,proto3" json:"needs,omitempty"`
 	// Another one after each start of the driver, such as a process id with its time. The agent then opens again what was open. Empty if
 	// partitions stay open and frozen without the driver.
-	Started       string `protobuf:"bytes,3,opt,name=started,proto3" json:"started,omitempty"`
+	Started string `protobuf:"bytes,3,opt,name=started,proto3" json:"started,omitempty"`
+	// The parts of OptionalService that the driver implements: "probe", "preflight", "replication". The agent makes no other
+	// optional call.
+	Features      []string `protobuf:"bytes,4,rep,name=features,proto3" json:"features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,6 +126,13 @@ func (x *DescribeResponse) GetStarted() string {
 		return x.Started
 	}
 	return ""
+}
+
+func (x *DescribeResponse) GetFeatures() []string {
+	if x != nil {
+		return x.Features
+	}
+	return nil
 }
 
 // OpenRequest names a partition.
@@ -682,11 +692,12 @@ var File_naradstore_v1_store_proto protoreflect.FileDescriptor
 const file_naradstore_v1_store_proto_rawDesc = "" +
 	"\n" +
 	"\x19naradstore/v1/store.proto\x12\rnaradstore.v1\x1a\x1cgoogle/api/annotations.proto\"\x11\n" +
-	"\x0fDescribeRequest\"\\\n" +
+	"\x0fDescribeRequest\"x\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x14\n" +
 	"\x05needs\x18\x02 \x03(\tR\x05needs\x12\x18\n" +
-	"\astarted\x18\x03 \x01(\tR\astarted\"{\n" +
+	"\astarted\x18\x03 \x01(\tR\astarted\x12\x1a\n" +
+	"\bfeatures\x18\x04 \x03(\tR\bfeatures\"{\n" +
 	"\vOpenRequest\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\tR\tpartition\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12\x1a\n" +

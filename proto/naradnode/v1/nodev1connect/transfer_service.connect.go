@@ -14,6 +14,10 @@ import (
 const (
 	// TransferServiceName is the fully-qualified name of the TransferService service.
 	TransferServiceName = "naradnode.v1.TransferService"
+	// ReplicationServiceName is the fully-qualified name of the ReplicationService service.
+	ReplicationServiceName = "naradnode.v1.ReplicationService"
+	// DryRunServiceName is the fully-qualified name of the DryRunService service.
+	DryRunServiceName = "naradnode.v1.DryRunService"
 )
 
 // These constants are the procedure names of the RPCs defined in this package. They're exposed at
@@ -36,6 +40,14 @@ const (
 	// TransferServiceNotifyOpenedProcedure is the procedure name of the TransferService's NotifyOpened
 	// RPC.
 	TransferServiceNotifyOpenedProcedure = "/naradnode.v1.TransferService/NotifyOpened"
+	// ReplicationServicePrepareCutoverProcedure is the procedure name of the ReplicationService's
+	// PrepareCutover RPC.
+	ReplicationServicePrepareCutoverProcedure = "/naradnode.v1.ReplicationService/PrepareCutover"
+	// DryRunServiceCheckSourceProcedure is the procedure name of the DryRunService's CheckSource RPC.
+	DryRunServiceCheckSourceProcedure = "/naradnode.v1.DryRunService/CheckSource"
+	// DryRunServiceCheckDestinationProcedure is the procedure name of the DryRunService's
+	// CheckDestination RPC.
+	DryRunServiceCheckDestinationProcedure = "/naradnode.v1.DryRunService/CheckDestination"
 )
 
 var (
@@ -246,6 +258,182 @@ func (h transferServiceHandler) notifyOpened(ctx context.Context, _ connect.Spec
 		return err
 	}
 	res, err := h.svc.NotifyOpened(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+var (
+	replicationServicePrepareCutoverSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_naradnode_v1_transfer_service_proto.Services().ByName("ReplicationService").Methods().ByName("PrepareCutover"),
+			Procedure:  ReplicationServicePrepareCutoverProcedure,
+		}
+	})
+)
+
+// ReplicationServiceClient is a client for the naradnode.v1.ReplicationService service.
+type ReplicationServiceClient interface {
+	// PrepareCutover has the source of a warm move do work that shortens the freeze, such as a checkpoint.
+	PrepareCutover(context.Context, *v1.PrepareCutoverRequest) (*v1.PrepareCutoverResponse, error)
+}
+
+// NewReplicationServiceClient constructs a client for the naradnode.v1.ReplicationService service.
+// Multiple service clients may share a single connect.Client.
+func NewReplicationServiceClient(client *connect.Client) ReplicationServiceClient {
+	return &replicationServiceClient{client: client}
+}
+
+// ReplicationServiceHandler is an implementation of the naradnode.v1.ReplicationService service.
+type ReplicationServiceHandler interface {
+	// PrepareCutover has the source of a warm move do work that shortens the freeze, such as a checkpoint.
+	PrepareCutover(context.Context, *v1.PrepareCutoverRequest) (*v1.PrepareCutoverResponse, error)
+}
+
+// RegisterReplicationServiceHandler registers svc as the naradnode.v1.ReplicationService
+// implementation on server.
+func RegisterReplicationServiceHandler(server *connect.Server, svc ReplicationServiceHandler) {
+	adapter := replicationServiceHandler{svc: svc}
+	server.Register(
+		connect.Method{Spec: replicationServicePrepareCutoverSpec(), Handler: adapter.prepareCutover},
+	)
+}
+
+// UnimplementedReplicationServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedReplicationServiceHandler struct{}
+
+func (UnimplementedReplicationServiceHandler) PrepareCutover(context.Context, *v1.PrepareCutoverRequest) (*v1.PrepareCutoverResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, "naradnode.v1.ReplicationService.PrepareCutover is not implemented")
+}
+
+type replicationServiceClient struct {
+	client *connect.Client
+}
+
+func (c *replicationServiceClient) PrepareCutover(ctx context.Context, req *v1.PrepareCutoverRequest) (*v1.PrepareCutoverResponse, error) {
+	var res v1.PrepareCutoverResponse
+	if err := c.client.CallUnary(ctx, replicationServicePrepareCutoverSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+type replicationServiceHandler struct{ svc ReplicationServiceHandler }
+
+func (h replicationServiceHandler) prepareCutover(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.PrepareCutoverRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.PrepareCutover(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+var (
+	dryRunServiceCheckSourceSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_naradnode_v1_transfer_service_proto.Services().ByName("DryRunService").Methods().ByName("CheckSource"),
+			Procedure:  DryRunServiceCheckSourceProcedure,
+		}
+	})
+	dryRunServiceCheckDestinationSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_naradnode_v1_transfer_service_proto.Services().ByName("DryRunService").Methods().ByName("CheckDestination"),
+			Procedure:  DryRunServiceCheckDestinationProcedure,
+		}
+	})
+)
+
+// DryRunServiceClient is a client for the naradnode.v1.DryRunService service.
+type DryRunServiceClient interface {
+	// CheckSource runs the checks of a partition's owner.
+	CheckSource(context.Context, *v1.CheckSourceRequest) (*v1.CheckSourceResponse, error)
+	// CheckDestination runs the checks of a prospective destination.
+	CheckDestination(context.Context, *v1.CheckDestinationRequest) (*v1.CheckDestinationResponse, error)
+}
+
+// NewDryRunServiceClient constructs a client for the naradnode.v1.DryRunService service. Multiple
+// service clients may share a single connect.Client.
+func NewDryRunServiceClient(client *connect.Client) DryRunServiceClient {
+	return &dryRunServiceClient{client: client}
+}
+
+// DryRunServiceHandler is an implementation of the naradnode.v1.DryRunService service.
+type DryRunServiceHandler interface {
+	// CheckSource runs the checks of a partition's owner.
+	CheckSource(context.Context, *v1.CheckSourceRequest) (*v1.CheckSourceResponse, error)
+	// CheckDestination runs the checks of a prospective destination.
+	CheckDestination(context.Context, *v1.CheckDestinationRequest) (*v1.CheckDestinationResponse, error)
+}
+
+// RegisterDryRunServiceHandler registers svc as the naradnode.v1.DryRunService implementation on
+// server.
+func RegisterDryRunServiceHandler(server *connect.Server, svc DryRunServiceHandler) {
+	adapter := dryRunServiceHandler{svc: svc}
+	server.Register(
+		connect.Method{Spec: dryRunServiceCheckSourceSpec(), Handler: adapter.checkSource},
+		connect.Method{Spec: dryRunServiceCheckDestinationSpec(), Handler: adapter.checkDestination},
+	)
+}
+
+// UnimplementedDryRunServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedDryRunServiceHandler struct{}
+
+func (UnimplementedDryRunServiceHandler) CheckSource(context.Context, *v1.CheckSourceRequest) (*v1.CheckSourceResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, "naradnode.v1.DryRunService.CheckSource is not implemented")
+}
+
+func (UnimplementedDryRunServiceHandler) CheckDestination(context.Context, *v1.CheckDestinationRequest) (*v1.CheckDestinationResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, "naradnode.v1.DryRunService.CheckDestination is not implemented")
+}
+
+type dryRunServiceClient struct {
+	client *connect.Client
+}
+
+func (c *dryRunServiceClient) CheckSource(ctx context.Context, req *v1.CheckSourceRequest) (*v1.CheckSourceResponse, error) {
+	var res v1.CheckSourceResponse
+	if err := c.client.CallUnary(ctx, dryRunServiceCheckSourceSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *dryRunServiceClient) CheckDestination(ctx context.Context, req *v1.CheckDestinationRequest) (*v1.CheckDestinationResponse, error) {
+	var res v1.CheckDestinationResponse
+	if err := c.client.CallUnary(ctx, dryRunServiceCheckDestinationSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+type dryRunServiceHandler struct{ svc DryRunServiceHandler }
+
+func (h dryRunServiceHandler) checkSource(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.CheckSourceRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.CheckSource(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h dryRunServiceHandler) checkDestination(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.CheckDestinationRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.CheckDestination(ctx, &req)
 	if err != nil {
 		return err
 	}

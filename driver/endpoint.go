@@ -1,0 +1,80 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"sync"
+
+	"github.com/naradctl/naradctl-plane/internal/rpc/relay"
+	storev1 "github.com/naradctl/naradctl-plane/proto/naradstore/v1"
+)
+
+// endpoints passes dial functions to the other process as local listeners, one per partition.
+type endpoints struct {
+	mu        sync.Mutex
+	listeners map[string]*relay.Listener
+}
+
+// expose returns the partition's endpoint, which forwards new connections to dial.
+func (e *endpoints) expose(p Partition, dial relay.DialFunc) (*storev1.Endpoint, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	l := e.listeners[p.Name]
+	if l == nil {
+		var err error
+		if l, err = relay.Listen(dial); err != nil {
+			return nil, err
+		}
+		if e.listeners == nil {
+			e.listeners = map[string]*relay.Listener{}
+		}
+		e.listeners[p.Name] = l
+	}
+	l.SetDial(dial)
+	return &storev1.Endpoint{Address: l.Address, Token: l.Token}, nil
+}
+
+func (e *endpoints) close(p Partition) {
+	e.mu.Lock()
+	l := e.listeners[p.Name]
+	delete(e.listeners, p.Name)
+	e.mu.Unlock()
+	if l != nil {
+		l.Close()
+	}
+}
+
+func (e *endpoints) closeAll() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, l := range e.listeners {
+		l.Close()
+	}
+	clear(e.listeners)
+}
+
+// dialAddress connects to an address that CheckAddress accepts.
+func dialAddress(ctx context.Context, address string) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: dialTimeout}
+	if path, ok := strings.CutPrefix(address, "unix:"); ok {
+		return dialer.DialContext(ctx, "unix", path)
+	}
+	return dialer.DialContext(ctx, "tcp", address)
+}
+
+func dialEndpoint(ctx context.Context, e *storev1.Endpoint) (net.Conn, error) {
+	if err := CheckAddress(e.GetAddress()); err != nil {
+		return nil, err
+	}
+	conn, err := dialAddress(ctx, e.GetAddress())
+	if err != nil {
+		return nil, err
+	}
+	if _, err := io.WriteString(conn, e.GetToken()); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return conn, nil
+}
