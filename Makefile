@@ -43,7 +43,7 @@ demo: build build-faults $(if $(filter etcd,$(BACKEND)),etcd) ## real processes,
 
 .PHONY: demo-stores
 demo-stores: build build-faults ## Redis, PostgreSQL and SQLite files move under writes and kills, and a verdict (about three minutes)
-	@$(NEED) redis-server psql python3 rsync
+	@$(NEED) redis-server postgres psql python3 rsync
 	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/demo ./test/demo
 	@$(BIN)/demo stores --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(DEMO)
 
@@ -61,7 +61,7 @@ test: need ## everything CI runs
 
 .PHONY: need
 need: ## install what `make test` needs, or say how
-	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server psql grpc_python_plugin
+	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin
 
 .PHONY: steps
 steps:

@@ -65,8 +65,14 @@ It ends with 0 when all that was tried is well, and with 3 when something is not
 }
 
 func (a *app) testStore(ctx context.Context, address string, s storeTest) error {
+	state, err := os.MkdirTemp("", "naradctl-plane-driver-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(state)
 	// Later runs have higher numbers than earlier ones, as the driver wants it.
-	handle, err := drivers.Open(address, uint64(time.Now().UnixNano()))
+	node := drivers.Node{After: uint64(time.Now().UnixNano()), Host: "127.0.0.1", StateDir: state}
+	handle, err := drivers.Open(address, node)
 	if err != nil {
 		return withCode(codeUsage, err)
 	}
@@ -76,7 +82,7 @@ func (a *app) testStore(ctx context.Context, address string, s storeTest) error 
 	if err != nil {
 		return withCode(codeUsage, err)
 	}
-	subject := drivertest.Subject{Driver: d, Dir: dir, Topic: s.topic, Patience: s.patience, Starts: strings.HasPrefix(address, "exec:")}
+	subject := drivertest.Subject{Driver: d, Dir: dir, Topic: s.topic, Patience: s.patience, Starts: handle.StartsService}
 	client := func(command string) func(context.Context, driver.Partition, string) error {
 		if command == "" {
 			return nil

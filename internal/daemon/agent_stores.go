@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
+	"os"
 	"path/filepath"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers"
+	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
@@ -56,7 +59,11 @@ func (n *agentNode) openLogStore(lease store.LeaseCheck) (*partitionlog.Store, e
 
 // openDirectoryStore opens one entry of agent.stores. Its services keep running when the agent exits.
 func (n *agentNode) openDirectoryStore(name, address string) (*directory.Store, error) {
-	root, err := filepath.Abs(cmp.Or(n.cfg.StoresDir, filepath.Join(n.cfg.DataDir, "stores")))
+	root, err := n.storesRoot(name, address)
+	if err != nil {
+		return nil, err
+	}
+	host, _, err := net.SplitHostPort(n.address)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +73,7 @@ func (n *agentNode) openDirectoryStore(name, address string) (*directory.Store, 
 		return nil, err
 	}
 	// Each agent start numbers its driver calls above those of all earlier starts.
-	handle, err := drivers.Open(address, start<<32)
+	handle, err := drivers.Open(address, drivers.Node{After: start << 32, Host: host, StateDir: filepath.Join(dir, "driver")})
 	if err != nil {
 		return nil, err
 	}
@@ -82,6 +89,28 @@ func (n *agentNode) openDirectoryStore(name, address string) (*directory.Store, 
 		Maintenance: events.inMaintenance,
 		Log:         n.log.With(zap.String("store", name)),
 	})
+}
+
+// storesRoot returns the parent of a store's directory. The default is inside data_dir, which is private. The servers
+// of a built-in driver run as other users, so their default is beside it.
+func (n *agentNode) storesRoot(name, address string) (string, error) {
+	const packaged = "/var/lib/naradctl-plane"
+	dataDir, err := filepath.Abs(n.cfg.DataDir)
+	root := cmp.Or(n.cfg.StoresDir, filepath.Join(dataDir, "stores"))
+	if err != nil || !builtin.Is(address) {
+		return root, err
+	}
+	if _, err := os.Stat(filepath.Join(root, name)); n.cfg.StoresDir == "" && errors.Is(err, os.ErrNotExist) {
+		root = dataDir + "-stores"
+		if dataDir == packaged+"/agent" {
+			root = packaged + "-stores"
+		}
+	}
+	if _, err := os.Stat(root); !errors.Is(err, os.ErrNotExist) {
+		return root, err
+	}
+	// The umask must not lock the servers out.
+	return root, errors.Join(os.MkdirAll(root, 0o711), os.Chmod(root, 0o711))
 }
 
 // storeEvents is how stores call the node agent. The stores are opened while the node agent is being constructed, so

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
 )
 
@@ -21,8 +22,20 @@ type Handle struct {
 	Close func()
 }
 
-// Open returns the driver at address. Calls to an external driver get sequence numbers greater than after.
-func Open(address string, after uint64) (Handle, error) {
+// Node is what a driver needs to know about its caller.
+type Node struct {
+	// After is less than the sequence number of every call to an external driver.
+	After uint64
+	// Host is where the servers of a built-in driver listen, and StateDir holds that driver's own files.
+	Host, StateDir string
+}
+
+// Open returns the driver at address.
+func Open(address string, node Node) (Handle, error) {
+	if builtin.Is(address) {
+		d, err := builtin.New(address, node.Host, node.StateDir)
+		return Handle{Driver: d, StartsService: true, Close: func() {}}, err
+	}
 	if file, ok := strings.CutPrefix(address, "exec:"); ok {
 		d, err := execdriver.Load(file)
 		if err != nil {
@@ -30,9 +43,9 @@ func Open(address string, after uint64) (Handle, error) {
 		}
 		return Handle{Driver: d, StartsService: true, StopsUnit: d.StopsUnit, Close: func() {}}, nil
 	}
-	c, err := driver.Dial(address, after)
+	c, err := driver.Dial(address, node.After)
 	if err != nil {
-		return Handle{}, fmt.Errorf("%w; exec:FILE runs the commands of a file", err)
+		return Handle{}, fmt.Errorf("%w; exec:FILE runs the commands of a file; postgresql and redis are built in", err)
 	}
 	return Handle{Driver: c, Close: c.Shutdown}, nil
 }

@@ -5,7 +5,7 @@ import "testing"
 // TestStopNamesTheUnit: the examples are each about other services.
 func TestStopNamesTheUnit(t *testing.T) {
 	stops := func(address string) func(partition, unit string) bool {
-		h, err := Open(address, 0)
+		h, err := Open(address, Node{})
 		if err != nil {
 			t.Fatal(err)
 		}

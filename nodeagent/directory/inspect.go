@@ -88,6 +88,14 @@ func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (us
 			hindrances = append(hindrances, fmt.Sprintf("%s is started at boot, which fails after a move, since the agent alone may start it: systemctl disable %s", p.Unit, p.Unit))
 		}
 	}
+	// A built-in driver has to log in to the server, and knows what keeps it from moving.
+	if managed, ok := s.opts.Driver.(driver.Replicator); ok && s.opts.Starts && len(processes) > 0 {
+		offer, err := managed.Offer(ctx, driver.Partition{Name: partition, Directory: dir})
+		if err != nil {
+			return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "%v", err)
+		}
+		hindrances = append(hindrances, offer.Blockers...)
+	}
 	if err := renamable(dir); err != nil {
 		hindrances = append(hindrances, err.Error())
 	}

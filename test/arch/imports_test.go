@@ -88,6 +88,12 @@ var allowed = map[string][]string{
 	"internal/host/openfiles":     {},
 	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/host/openfiles"},
 
+	// Built-in database drivers.
+	"internal/drivers/builtin":    {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql", "internal/drivers/redis"},
+	"internal/drivers/dbhost":     {"driver", "internal/backoff"},
+	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace"},
+	"internal/drivers/redis":      {"driver", "internal/drivers/dbhost"},
+
 	// Generated.
 	planev1:   {},
 	nodev1:    {planev1},
@@ -107,7 +113,7 @@ var allowed = map[string][]string{
 
 	"internal/buildinfo": {},
 	"internal/rpc/mtls":  {"internal/config", "internal/rpc/dial"},
-	"internal/drivers":   {"driver", "internal/drivers/execdriver"},
+	"internal/drivers":   {"driver", "internal/drivers/builtin", "internal/drivers/execdriver"},
 
 	"test/...": {"*"},
 }

@@ -1,0 +1,45 @@
+// Package builtin resolves store addresses such as "postgresql" or "redis?password_file=/etc/redis/password" to the
+// database drivers that are compiled into the agent. It does not handle exec files or drivers in other processes.
+package builtin
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+	"github.com/naradctl/naradctl-plane/internal/drivers/postgresql"
+	"github.com/naradctl/naradctl-plane/internal/drivers/redis"
+)
+
+// Driver is what every built-in driver implements.
+type Driver interface {
+	driver.Driver
+	driver.Replicator
+	driver.Prober
+}
+
+var constructors = map[string]func(dbhost.Host) Driver{
+	"postgresql": func(host dbhost.Host) Driver { return postgresql.New(host) },
+	"redis":      func(host dbhost.Host) Driver { return redis.New(host) },
+}
+
+// Is reports whether an address names a built-in driver.
+func Is(address string) bool {
+	name, _, _ := strings.Cut(address, "?")
+	return constructors[name] != nil
+}
+
+// New returns the driver that an address names. nodeHost is the node's advertised host, and stateDir a directory for
+// the driver's own files.
+func New(address, nodeHost, stateDir string) (Driver, error) {
+	name, options, _ := strings.Cut(address, "?")
+	if !Is(name) {
+		return nil, fmt.Errorf("unknown driver %q: the built-in drivers are postgresql and redis", name)
+	}
+	host, err := dbhost.Parse(options, nodeHost, stateDir)
+	if err != nil {
+		return nil, fmt.Errorf("%s driver: %w", name, err)
+	}
+	return constructors[name](host), nil
+}

@@ -1,0 +1,14 @@
+//go:build !linux
+
+package dbhost
+
+import (
+	"errors"
+	"syscall"
+)
+
+func dieWithParent(*syscall.SysProcAttr) {}
+
+func (Account) impersonate(func() error) error {
+	return errors.New("the built-in database drivers require Linux")
+}

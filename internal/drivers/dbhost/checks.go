@@ -1,0 +1,83 @@
+package dbhost
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"strconv"
+	"syscall"
+
+	"github.com/dustin/go-humanize"
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+)
+
+// Messages returns the text of each error that is not nil.
+func Messages(errs ...error) []string {
+	var out []string
+	for _, err := range errs {
+		if err != nil {
+			out = append(out, err.Error())
+		}
+	}
+	return out
+}
+
+// CheckPort verifies that a server could listen on an address. "*" means all addresses.
+func CheckPort(host string, port int) error {
+	if host == "*" {
+		host = ""
+	}
+	address := net.JoinHostPort(host, strconv.Itoa(port))
+	listener, err := net.Listen("tcp", address)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return fmt.Errorf("%s: %w: stop the server that holds the port (see ss -ltnp sport = :%d)",
+			address, syscall.EADDRINUSE, port)
+	}
+	if err != nil {
+		return fmt.Errorf("the server cannot listen on %s here: bind it to all addresses or to its node's address, "+
+			"which the store's host option overrides: %w", address, err)
+	}
+	return listener.Close()
+}
+
+// CheckMemory verifies that the host has that many bytes of memory available.
+func CheckMemory(needed uint64) error {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return err
+	}
+	info, err := proc.Meminfo()
+	if err != nil || info.MemAvailableBytes == nil || *info.MemAvailableBytes >= needed {
+		return err
+	}
+	return fmt.Errorf("the server needs %s of memory, but only %s is available: free memory or choose another node",
+		humanize.IBytes(needed), humanize.IBytes(*info.MemAvailableBytes))
+}
+
+// CheckReach verifies that the account can traverse the existing parents of a data directory.
+func (a Account) CheckReach(dir string) error {
+	return a.Do(func() error {
+		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrPermission) {
+			return fmt.Errorf("user %s cannot reach %s: set agent.stores_dir to a path that it can traverse, "+
+				"such as /var/lib/naradctl-plane-stores", a.Name, dir)
+		}
+		return nil
+	})
+}
+
+// CanRead reports whether the account may read a path.
+func (a Account) CanRead(path string) bool { return a.access(path, unix.R_OK) == nil }
+
+// CanWrite reports whether the account may write to a path. A read-only mount does not count against it: systemd
+// shows most of the host read-only to the agent, but not to the servers.
+func (a Account) CanWrite(path string) bool {
+	err := a.access(path, unix.W_OK)
+	return err == nil || errors.Is(err, syscall.EROFS)
+}
+
+func (a Account) access(path string, mode uint32) error {
+	return a.Do(func() error { return unix.Faccessat(unix.AT_FDCWD, path, mode, unix.AT_EACCESS) })
+}

@@ -1,0 +1,191 @@
+// Package dbhost provides what the built-in database drivers need from their host: finding, starting and stopping
+// servers with or without systemd, acting as a server's user, checking resources, and relaying replication streams.
+// It knows no database protocol.
+//
+// A data directory is writable by the database's user, so nothing read from it is trusted with the agent's
+// privileges. Its files are accessed, and the programs they name are run, as that user.
+package dbhost
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+)
+
+// Host is the configuration of one store on one node.
+type Host struct {
+	// Address is the host name or IP address at which clients reach this node's servers.
+	Address string
+	// StateDir holds the notes that must not travel with a partition. Only the agent may write to it.
+	StateDir string
+	// Bin is the directory of the server's programs. Empty means the usual places.
+	Bin string
+	// User is the operating system user of new instances.
+	User string
+	// Port is the port of partition 0 of a new topic. Zero derives one from the topic's name.
+	Port int
+	// Login and PasswordFile are the driver's credentials for the database.
+	Login, PasswordFile string
+	// Systemd runs servers as transient units instead of detached processes.
+	Systemd bool
+}
+
+// Parse applies options such as "bin=/opt/pg/bin&port=5500" to the defaults for a node.
+func Parse(options, address, stateDir string) (Host, error) {
+	h := Host{Address: address, StateDir: stateDir, Systemd: systemdAvailable()}
+	// A plus sign in a path is not a space.
+	values, err := url.ParseQuery(strings.ReplaceAll(options, "+", "%2B"))
+	if err != nil {
+		return h, fmt.Errorf("options must have the form KEY=VALUE&KEY=VALUE: %w", err)
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if len(values[key]) != 1 || values.Get(key) == "" {
+			return h, fmt.Errorf("option %s needs exactly one value", key)
+		}
+		if err := h.set(key, values.Get(key)); err != nil {
+			return h, fmt.Errorf("option %s: %w", key, err)
+		}
+	}
+	return h, nil
+}
+
+func (h *Host) set(key, value string) (err error) {
+	if (key == "bin" || key == "password_file") && !filepath.IsAbs(value) {
+		return errors.New("must be an absolute path")
+	}
+	switch key {
+	case "bin":
+		h.Bin = value
+	case "host":
+		h.Address = value
+	case "login":
+		h.Login = value
+	case "password_file":
+		h.PasswordFile = value
+	case "user":
+		h.User = value
+	case "port":
+		if h.Port, err = strconv.Atoi(value); err != nil || h.Port < 1 || h.Port > maxPort {
+			return fmt.Errorf("must be a number from 1 to %d", maxPort)
+		}
+	case "systemd":
+		if h.Systemd, err = strconv.ParseBool(value); err != nil {
+			return errors.New("must be true or false")
+		}
+	default:
+		return errors.New("unknown; the options are bin, host, login, password_file, port, systemd and user")
+	}
+	return nil
+}
+
+// Password reads a partition's password, or returns "" if no file is configured. The file is read on every use, so it
+// can be rotated. {topic} in its path stands for the partition's topic.
+func (h Host) Password(partition string) (string, error) {
+	if h.PasswordFile == "" {
+		return "", nil
+	}
+	topic, _, _ := strings.Cut(partition, "/")
+	path := strings.ReplaceAll(h.PasswordFile, "{topic}", topic)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return "", fmt.Errorf("read password_file: %w", err)
+	}
+	password := strings.TrimRight(strings.TrimPrefix(string(text), "\ufeff"), "\r\n")
+	if password == "" || strings.ContainsAny(password, "\r\n\x00") {
+		return "", fmt.Errorf("password_file %s must contain the password as one line of UTF-8 text", path)
+	}
+	return password, nil
+}
+
+const (
+	maxPort = 65535
+	// Derived ports lie below Linux's ephemeral range.
+	firstDerivedPort = 10000
+	portBlocks       = 200
+	portsPerBlock    = 100
+)
+
+// PortFor returns the port of a new instance. An instance keeps its port when it moves, so that a client with a stale
+// route never reaches another database.
+func (h Host) PortFor(partition string) (int, error) {
+	topic, number, _ := strings.Cut(partition, "/")
+	index, err := strconv.Atoi(number)
+	if err != nil {
+		return 0, fmt.Errorf("invalid partition name %q", partition)
+	}
+	first := h.Port
+	if first == 0 {
+		hash := fnv.New32a()
+		hash.Write([]byte(topic))
+		first = firstDerivedPort + int(hash.Sum32()%portBlocks)*portsPerBlock
+	}
+	if first+index > maxPort {
+		return 0, fmt.Errorf("%s would need port %d: lower the store's port option", partition, first+index)
+	}
+	return first + index, nil
+}
+
+// Addresses returns the node's address, followed by the IP addresses to which it resolves.
+func (h Host) Addresses(ctx context.Context) []string {
+	// If the name does not resolve, bindings to its addresses stay as they are and CheckPort reports them.
+	resolved, _ := net.DefaultResolver.LookupHost(ctx, h.Address)
+	slices.Sort(resolved)
+	return slices.Compact(append([]string{h.Address}, resolved...))
+}
+
+// Rebind replaces the previous node's addresses in a list of listen addresses with this node's.
+func (h Host) Rebind(listen, previous []string) []string {
+	var out []string
+	for _, address := range listen {
+		// Redis marks an optional address with a leading dash.
+		if slices.Contains(previous, strings.TrimPrefix(address, "-")) {
+			address = h.Address
+		}
+		if !slices.Contains(out, address) {
+			out = append(out, address)
+		}
+	}
+	return out
+}
+
+// key is a short, stable name for a data directory.
+func key(dir string) string {
+	sum := sha256.Sum256([]byte(dir))
+	return fmt.Sprintf("%x", sum[:6])
+}
+
+// Poll calls check until it reports completion or an error. The interval starts short because clients may be waiting,
+// and grows with the elapsed time.
+func Poll(ctx context.Context, what string, check func() (done bool, err error)) error {
+	for start := time.Now(); ; {
+		if done, err := check(); done || err != nil {
+			return err
+		}
+		if !backoff.Sleep(ctx, min(time.Millisecond+time.Since(start)/50, 200*time.Millisecond)) {
+			return fmt.Errorf("waiting for %s: %w", what, ctx.Err())
+		}
+	}
+}
+
+// Table holds a driver's in-memory state for each data directory.
+type Table[T any] struct{ entries sync.Map }
+
+// Get returns the entry of a directory, creating a zero value if necessary.
+func (t *Table[T]) Get(dir string) *T {
+	entry, _ := t.entries.LoadOrStore(dir, new(T))
+	return entry.(*T)
+}

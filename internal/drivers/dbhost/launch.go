@@ -1,0 +1,163 @@
+package dbhost
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const (
+	unitPrefix = "naradctl-plane-db-"
+	unitNote   = "unit"
+)
+
+func systemdAvailable() bool { return os.Geteuid() == 0 && Exists("/run/systemd/system") }
+
+func systemctl(ctx context.Context, args ...string) (string, error) {
+	return Self().Run(ctx, "systemctl", args...)
+}
+
+// Server describes how to run a database server.
+type Server struct {
+	Partition, Dir string
+	Account        Account
+	Command        []string
+	// StopSignal makes the server shut down cleanly when the host does.
+	StopSignal syscall.Signal
+}
+
+func (s Server) unit() string {
+	topic, index, _ := strings.Cut(s.Partition, "/")
+	return fmt.Sprintf("%s%.100s-%s-%s.service", unitPrefix, topic, index, key(s.Dir))
+}
+
+// Launch starts a server that outlives the agent, and that nothing restarts after a crash or a reboot. It does not
+// wait for the server to become ready. The caller has verified that none runs in the directory.
+func (h Host) Launch(ctx context.Context, s Server) (Process, error) {
+	if err := ctx.Err(); err != nil {
+		return Process{}, err
+	}
+	if h.Systemd {
+		return s.launchUnit(ctx)
+	}
+	var log *os.File
+	err := s.Account.Do(func() (err error) {
+		log, err = os.OpenFile(filepath.Join(s.Dir, LogFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+		return err
+	})
+	if err != nil {
+		return Process{}, err
+	}
+	defer log.Close()
+	cmd := s.Account.command(context.Background(), s.Command[0], s.Command[1:]...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = s.Dir, log, log
+	if err := cmd.Start(); err != nil {
+		return Process{}, err
+	}
+	process := processOf(cmd.Process.Pid)
+	go func() { _ = cmd.Wait() }() // reaps the server if it exits before the agent does
+	return process, nil
+}
+
+func (s Server) launchUnit(ctx context.Context) (Process, error) {
+	// An abandoned request could start the server after a later call has found it stopped.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	// This waits for the unit of a previous run to be unloaded. Usually there is none.
+	_, _ = systemctl(ctx, "stop", s.unit())
+	args := []string{"--quiet", "--collect", "--unit", s.unit(), "--description", "naradctl-plane " + s.Partition,
+		"--service-type", "exec", "--uid", s.Account.Name, "--working-directory", s.Dir,
+		"-p", "KillMode=mixed", "-p", fmt.Sprintf("KillSignal=%d", s.StopSignal), "-p", "TimeoutStopSec=1h",
+		"-p", "OOMPolicy=continue", "-p", "LimitNOFILE=65535", "--"}
+	for _, arg := range s.Command {
+		args = append(args, strings.ReplaceAll(arg, "$", "$$"))
+	}
+	if _, err := Self().Run(ctx, "systemd-run", args...); err != nil {
+		return Process{}, err
+	}
+	return mainProcess(ctx, s.unit())
+}
+
+func mainProcess(ctx context.Context, unit string) (Process, error) {
+	text, err := systemctl(ctx, "show", "--value", "--property", "MainPID", unit)
+	if err != nil {
+		return Process{}, err
+	}
+	pid, err := strconv.Atoi(text)
+	return processOf(pid), err
+}
+
+// Exited returns the error for a server that exited unexpectedly, with the end of its log. logFile is the server's
+// own log file, if it has one.
+func (h Host) Exited(ctx context.Context, s Server, logFile string) error {
+	var output string
+	// Without a readable log the error still says that the server exited.
+	if h.Systemd {
+		output, _ = Self().Run(ctx, "journalctl", "--quiet", "--lines=8", "--output=cat", "_SYSTEMD_UNIT="+s.unit())
+	} else {
+		output, _ = s.Account.Run(ctx, "tail", "-n", "8", filepath.Join(s.Dir, LogFile))
+	}
+	if output == "" && logFile != "" {
+		output, _ = s.Account.Run(ctx, "tail", "-n", "8", logFile)
+	}
+	return fmt.Errorf("the server of %s exited: %s", s.Partition, lastLines(output))
+}
+
+// foreignUnit returns the unit of an adopted server, or "". A unit counts only if the server is its main process: a
+// server that was started by hand may belong to the unit of a login service or of the agent.
+func foreignUnit(ctx context.Context, p Process) (string, error) {
+	if !systemdAvailable() {
+		return "", nil
+	}
+	groups, _ := os.ReadFile(p.path("cgroup")) // a process that has exited has none
+	for line := range strings.Lines(string(groups)) {
+		unit := filepath.Base(strings.TrimSpace(line))
+		if !strings.HasSuffix(unit, ".service") || strings.HasPrefix(unit, unitPrefix) {
+			continue
+		}
+		if main, err := mainProcess(ctx, unit); err != nil || main == p {
+			return unit, err
+		}
+	}
+	return "", nil
+}
+
+// RememberUnit records the systemd unit of an adopted server, for StopUnit and StartUnit.
+func (h Host) RememberUnit(ctx context.Context, dir string, p Process) error {
+	unit, err := foreignUnit(ctx, p)
+	if err != nil || !p.Alive() {
+		return err
+	}
+	return h.SetNote(dir, unitNote, unit)
+}
+
+// StopUnit tells systemd to stop the remembered unit, so that it does not restart the server. It does not wait, and
+// does nothing unless p runs in that unit.
+func (h Host) StopUnit(ctx context.Context, dir string, p Process) error {
+	unit := h.Note(dir, unitNote)
+	groups, _ := os.ReadFile(p.path("cgroup")) // a process that has exited has none
+	if unit == "" || !strings.Contains(string(groups), "/"+unit+"\n") {
+		return nil
+	}
+	_, err := systemctl(ctx, "stop", "--no-block", unit)
+	return err
+}
+
+// StartUnit starts the remembered unit and returns the server that then runs in dir. It returns no process if there
+// is no such unit or the unit no longer serves dir; the caller then launches the server itself.
+func (h Host) StartUnit(ctx context.Context, g Program, dir string) (Process, error) {
+	unit := h.Note(dir, unitNote)
+	if unit == "" {
+		return Process{}, nil
+	}
+	if _, err := systemctl(ctx, "start", unit); ctx.Err() != nil {
+		return Process{}, err
+	}
+	server, _, err := g.Find(dir)
+	return server, err
+}

@@ -1,0 +1,90 @@
+package dbhost
+
+import (
+	"context"
+	"io"
+	"net"
+	"sync"
+)
+
+// Relay gives a standby a local address for its source, and forwards each connection through the agents' tunnel.
+type Relay struct {
+	listener net.Listener
+	cancel   context.CancelFunc
+	streams  sync.WaitGroup
+
+	mu   sync.Mutex
+	dial func(context.Context) (net.Conn, error)
+	err  error
+}
+
+// NewRelay serves a listener until Close. If admit is not nil, it selects the connections to forward.
+func NewRelay(listener net.Listener, dial func(context.Context) (net.Conn, error), admit func(net.Conn) bool) *Relay {
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &Relay{listener: listener, cancel: cancel, dial: dial}
+	r.streams.Go(func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				r.report(err)
+				return
+			}
+			if admit != nil && !admit(conn) {
+				_ = conn.Close()
+				continue
+			}
+			r.streams.Go(func() { r.forward(ctx, conn) })
+		}
+	})
+	return r
+}
+
+// Update sets the dial function for new connections. It returns the error of the latest dial, once.
+func (r *Relay) Update(dial func(context.Context) (net.Conn, error)) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	err := r.err
+	r.dial, r.err = dial, nil
+	return err
+}
+
+func (r *Relay) report(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.err = err
+}
+
+func (r *Relay) forward(ctx context.Context, standby net.Conn) {
+	defer standby.Close()
+	r.mu.Lock()
+	dial := r.dial
+	r.mu.Unlock()
+	source, err := dial(ctx)
+	r.report(err)
+	if err != nil {
+		return
+	}
+	defer context.AfterFunc(ctx, func() {
+		_ = standby.Close()
+		_ = source.Close()
+	})()
+	r.streams.Go(func() {
+		_, _ = io.Copy(standby, source)
+		// A half close lets the standby read the last bytes of a source that has stopped.
+		_ = standby.(interface{ CloseWrite() error }).CloseWrite()
+	})
+	// Acknowledgements that the source no longer accepts must not end the other direction.
+	_, _ = io.Copy(source, standby)
+	_, _ = io.Copy(io.Discard, standby)
+	_ = source.Close()
+}
+
+// Close ends all connections. It does nothing on a nil Relay.
+func (r *Relay) Close() {
+	if r == nil {
+		return
+	}
+	r.cancel()
+	_ = r.listener.Close()
+	r.streams.Wait()
+}

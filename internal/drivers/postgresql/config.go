@@ -1,0 +1,155 @@
+package postgresql
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+)
+
+// The configuration files. On a destination all of them are in the data directory.
+const (
+	mainFile  = "postgresql.conf"
+	autoFile  = "postgresql.auto.conf"
+	hbaFile   = "pg_hba.conf"
+	identFile = "pg_ident.conf"
+)
+
+// marker ends each line that the driver adds to a configuration file.
+const marker = "# set by naradctl-plane"
+
+// settings are server parameters by lower-case name.
+type settings map[string]string
+
+// locationSettings are dropped on a destination, where their defaults point into the data directory.
+var locationSettings = []string{"data_directory", "config_file", "hba_file", "ident_file", "external_pid_file"}
+
+// recoverySettings may be left over from a time when the source was a standby or was restored.
+var recoverySettings = []string{"primary_slot_name", "restore_command", "archive_cleanup_command",
+	"recovery_end_command", "recovery_min_apply_delay", "promote_trigger_file", "recovery_target",
+	"recovery_target_lsn", "recovery_target_name", "recovery_target_time", "recovery_target_xid",
+	"recovery_target_timeline", "wal_receiver_create_temp_slot", "sync_replication_slots"}
+
+// standbyLimits must be at least as high on a standby as on the running source.
+var standbyLimits = []string{"max_connections", "max_prepared_transactions", "max_locks_per_transaction",
+	"max_wal_senders", "max_worker_processes"}
+
+var tlsFileSettings = []string{"ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_crl_dir",
+	"ssl_dh_params_file"}
+
+var assignment = regexp.MustCompile(`^\s*([\w.$]+)\s*=?\s*(?:'((?:[^'\\]|\\.|'')*)'|"([^"]*)"|([^\s#]*))`)
+
+var (
+	escaper   = strings.NewReplacer(`\`, `\\`, `'`, `\'`, "\n", `\n`, "\r", `\r`)
+	unescaper = strings.NewReplacer(`\\`, `\`, `\'`, `'`, `''`, `'`, `\n`, "\n", `\r`, "\r")
+)
+
+// parseLine returns the name and value that a line of a configuration file assigns. The name is empty for a comment.
+func parseLine(line string) (name, value string) {
+	match := assignment.FindStringSubmatch(line)
+	if match == nil {
+		return "", ""
+	}
+	return strings.ToLower(match[1]), unescaper.Replace(match[2]) + match[3] + match[4]
+}
+
+// quote returns a string literal for a configuration file or a connection string.
+func quote(value string) string { return "'" + escaper.Replace(value) + "'" }
+
+// override comments out the assignments of the dropped and the given settings, and appends the given ones. Repeating
+// it does not grow the file.
+func override(text []byte, drop []string, values settings) []byte {
+	var out []byte
+	for line := range strings.Lines(string(text)) {
+		line = strings.TrimSuffix(line, "\n")
+		name, _ := parseLine(line)
+		if _, replaced := values[name]; replaced || slices.Contains(drop, name) {
+			if strings.HasSuffix(line, marker) {
+				continue
+			}
+			line = "#" + line
+		}
+		out = fmt.Appendln(out, line)
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		out = fmt.Appendf(out, "%s = %s %s\n", name, quote(values[name]), marker)
+	}
+	return out
+}
+
+// flatten reads a configuration file and replaces its include directives with the files that they name.
+func flatten(account dbhost.Account, path string, depth int) ([]byte, error) {
+	const maxDepth = 10 // PostgreSQL's own limit
+	if depth > maxDepth {
+		return nil, fmt.Errorf("%s: includes are nested more than %d deep", path, maxDepth)
+	}
+	text, err := account.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var out []byte
+	for line := range strings.Lines(string(text)) {
+		line = strings.TrimSuffix(line, "\n")
+		name, target := parseLine(line)
+		if name != "include" && name != "include_if_exists" && name != "include_dir" {
+			out = fmt.Appendln(out, line)
+			continue
+		}
+		files, err := includedFiles(name, resolve(filepath.Dir(path), target))
+		if err != nil {
+			return nil, err
+		}
+		out = fmt.Appendln(out, "# inlined by naradctl-plane:", line)
+		for _, file := range files {
+			included, err := flatten(account, file, depth+1)
+			if err != nil {
+				return nil, err
+			}
+			if out = append(out, included...); len(out) > driver.MaxSpecBytes {
+				return nil, fmt.Errorf("%s and its includes exceed %d bytes", path, driver.MaxSpecBytes)
+			}
+		}
+	}
+	return out, nil
+}
+
+func includedFiles(directive, target string) ([]string, error) {
+	if directive == "include_if_exists" && !dbhost.Exists(target) {
+		return nil, nil
+	}
+	if directive != "include_dir" {
+		return []string{target}, nil
+	}
+	entries, err := os.ReadDir(target)
+	var files []string
+	for _, entry := range entries {
+		if name := entry.Name(); strings.HasSuffix(name, ".conf") && name[0] != '.' && !entry.IsDir() {
+			files = append(files, filepath.Join(target, name))
+		}
+	}
+	return files, err
+}
+
+func resolve(dir, path string) string {
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(dir, path)
+}
+
+// splitList splits a comma-separated setting.
+func splitList(value string) []string {
+	var out []string
+	for item := range strings.SplitSeq(value, ",") {
+		if item = strings.Trim(strings.TrimSpace(item), `"`); item != "" {
+			out = append(out, item)
+		}
+	}
+	return out
+}

@@ -1,0 +1,235 @@
+// Package postgresql is the built-in driver for PostgreSQL 14 and later.
+//
+// It finds a server by its data directory and logs in as the server's operating system user. A warm move runs a
+// physical standby on the destination, whose pg_hba.conf admits only the driver. The cutover is a fast shutdown of the
+// source, and the proof is that the standby has replayed the shutdown checkpoint. The source's only change is a
+// temporary replication slot, which PostgreSQL drops with the driver's session.
+//
+// It does not manage the user's own standbys, tablespaces outside the data directory, or servers under an HA manager.
+package postgresql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+)
+
+// Program identifies the processes of a server.
+var Program = dbhost.Program{Names: []string{"postgres", "postmaster"}, WorkerTitles: []string{"postgres: "}}
+
+// Driver manages the PostgreSQL servers of one store on one node.
+type Driver struct {
+	host        dbhost.Host
+	description dbhost.DescriptionCache
+	instances   dbhost.Table[instance]
+}
+
+var (
+	_ driver.Driver     = (*Driver)(nil)
+	_ driver.Replicator = (*Driver)(nil)
+	_ driver.Prober     = (*Driver)(nil)
+)
+
+// instance is what the driver remembers about a data directory. No guarantee depends on it surviving a restart.
+type instance struct {
+	route atomic.Pointer[route] // the last login that worked
+
+	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
+	mu       sync.Mutex
+	recorded dbhost.Process // whose systemd unit has been looked up
+	stopped  dbhost.Process // shut down, and possibly still exiting
+	final    *driver.Final
+	slot     *task
+	backup   *task
+	relay    *dbhost.Relay
+	starts   int // of the current standby
+	// replayed is a standby's position, and active is when it last advanced or was streaming.
+	replayed uint64
+	active   time.Time
+}
+
+// reset ends the background work for a directory.
+func (m *instance) reset() {
+	m.slot.stop()
+	m.backup.stop()
+	m.relay.Close()
+	m.slot, m.backup, m.relay = nil, nil, nil
+}
+
+// task is work that continues between calls.
+type task struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	err    error // set before done is closed
+}
+
+func startTask(work func(context.Context) error) *task {
+	ctx, cancel := context.WithCancel(context.Background())
+	t := &task{cancel: cancel, done: make(chan struct{})}
+	go func() {
+		defer close(t.done)
+		defer cancel()
+		t.err = work(ctx)
+	}()
+	return t
+}
+
+func (t *task) running() bool {
+	if t == nil {
+		return false
+	}
+	select {
+	case <-t.done:
+		return false
+	default:
+		return true
+	}
+}
+
+func (t *task) stop() {
+	if t != nil {
+		t.cancel()
+		<-t.done
+	}
+}
+
+// New returns the driver for a host.
+func New(host dbhost.Host) *Driver { return &Driver{host: host} }
+
+func (d *Driver) lock(p driver.Partition) *instance {
+	m := d.instances.Get(p.Directory)
+	m.mu.Lock()
+	return m
+}
+
+// Open implements driver.Driver. It leaves a running server as it is, and promotes a proven standby.
+func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error {
+	m := d.lock(p)
+	defer m.mu.Unlock()
+	m.final = nil
+	if fresh {
+		if err := d.newServer(p).create(ctx); err != nil {
+			return err
+		}
+	}
+	s, err := d.load(p)
+	if err != nil {
+		return err
+	}
+	defer s.disconnect()
+	if s.Phase == syncing || m.backup != nil {
+		return fmt.Errorf("%s holds a standby that was never proven complete", p.Directory)
+	}
+	// A shutdown cannot be taken back.
+	if status, _ := s.postmaster(); status == "stopping" || s.running() && s.process == m.stopped {
+		if err := s.shutDown(ctx); err != nil {
+			return err
+		}
+	}
+	if !s.running() {
+		if err := s.start(ctx); err != nil {
+			return err
+		}
+	}
+	if err := s.awaitConnection(ctx); err != nil {
+		return err
+	}
+	if s.Phase == proven {
+		return s.promote(ctx)
+	}
+	return errors.Join(s.record(ctx), s.account.Remove(s.path(carriedWAL)))
+}
+
+// Freeze implements driver.Driver.
+func (d *Driver) Freeze(ctx context.Context, p driver.Partition) (uint64, error) {
+	defer d.lock(p).mu.Unlock()
+	s, err := d.stop(ctx, p)
+	if err != nil || s == nil {
+		return 0, err
+	}
+	return 0, s.packWAL(ctx)
+}
+
+// Close implements driver.Driver.
+func (d *Driver) Close(ctx context.Context, p driver.Partition) error {
+	defer d.lock(p).mu.Unlock()
+	_, err := d.stop(ctx, p)
+	return err
+}
+
+// stop ends everything that runs for a partition. It returns no server if the directory is fenced or missing.
+func (d *Driver) stop(ctx context.Context, p driver.Partition) (*server, error) {
+	m := d.instances.Get(p.Directory)
+	m.reset()
+	s, err := d.load(p)
+	if err != nil && !dbhost.Absent(err) {
+		// An interrupted base backup may leave a truncated state file, which must not prevent its removal.
+		if running, _, findErr := Program.Find(p.Directory); findErr != nil || running.PID != 0 {
+			return nil, err
+		}
+	}
+	if err == nil && s.running() {
+		if err := s.stop(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := errors.Join(m.stopped.Wait(ctx), Program.Kill(ctx, p.Directory)); err != nil {
+		return nil, err
+	}
+	return s, os.RemoveAll(dbhost.RunDir(p.Directory))
+}
+
+// Check implements driver.Driver. It opens the copy in single-user mode, which also runs crash recovery.
+func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) {
+	defer d.lock(p).mu.Unlock()
+	s, err := d.load(p)
+	if err != nil {
+		return 0, err
+	}
+	args, err := s.configure(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if s.Phase == proven || dbhost.Exists(s.path(standbySignal)) {
+		// Single-user mode refuses a standby.
+		_, err = s.readControl(ctx)
+	} else {
+		_, err = s.run(ctx, "postgres", append(append([]string{"--single"}, args...), "template1")...)
+	}
+	return 0, errors.Join(err, s.checkPorts())
+}
+
+// Files implements driver.Driver.
+func (d *Driver) Files(_ context.Context, p driver.Partition, _ time.Duration) (driver.Files, error) {
+	omitted := []string{"postmaster.pid", "postmaster.opts", "pgsql_tmp", "pg_internal.init*", ".s.PGSQL.*",
+		"*" + dbhost.TempSuffix, dbhost.LogFile}
+	if d.newServer(p).hasExternalWAL() {
+		omitted = append(omitted, walDir)
+	}
+	return driver.Files{Omitted: omitted}, nil
+}
+
+// Probe implements driver.Prober. If no other call is running, it also records configuration changes.
+func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
+	m := d.instances.Get(p.Directory)
+	idle := m.mu.TryLock()
+	if idle {
+		defer m.mu.Unlock()
+	}
+	s, err := d.connect(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer s.disconnect()
+	if !idle || s.Phase != serving {
+		return s.conn.Ping(ctx)
+	}
+	return s.record(ctx)
+}

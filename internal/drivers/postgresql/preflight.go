@@ -1,0 +1,124 @@
+package postgresql
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+)
+
+// Preflight implements driver.Preflighter.
+func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver.Offer) (driver.Plan, error) {
+	s := d.newServer(p)
+	source, err := decodeSpec(offer.Spec)
+	if err == nil {
+		err = s.inherit(ctx, source)
+	}
+	if err != nil {
+		return driver.Plan{Warm: true, Blockers: dbhost.Messages(err)}, ctx.Err()
+	}
+	problems := slices.Concat([]error{
+		s.account.CheckReach(p.Directory),
+		s.checkPorts(),
+		dbhost.CheckMemory(uint64(s.number("shared_buffers")) * uint64(s.number("block_size"))),
+		s.checkLogin(source),
+	}, s.checkPaths(), s.checkLibraries(ctx, source.Libraries), s.checkConfig(ctx, source.Locales))
+	return driver.Plan{Warm: true, Blockers: dbhost.Messages(problems...)}, ctx.Err()
+}
+
+// inherit adapts the source's configuration to this host, in memory.
+func (s *server) inherit(ctx context.Context, source spec) (err error) {
+	if s.account, err = dbhost.Lookup(source.User); err != nil {
+		return err
+	}
+	s.state = source.State
+	s.relocate(ctx)
+	return s.usePrograms(ctx, source.major())
+}
+
+func (s *server) checkLogin(source spec) error {
+	password, err := s.host.Password(s.partition.Name)
+	wrongPassword := source.Password != "" && password != source.Password
+	if err == nil && (wrongPassword || s.host.Login != "" && s.host.Login != s.Login) {
+		return errors.New("the driver could not log in after the move: give the store the same login and " +
+			"password_file contents on both nodes")
+	}
+	return err
+}
+
+// checkPaths looks for the files outside the data directory that belong to a host and therefore do not move.
+func (s *server) checkPaths() (problems []error) {
+	for _, name := range tlsFileSettings {
+		if path := s.Settings[name]; s.Settings["ssl"] == "on" && filepath.IsAbs(path) && !s.account.CanRead(path) {
+			problems = append(problems, fmt.Errorf("user %s cannot read %s (%s): install that file on this host",
+				s.account.Name, path, name))
+		}
+	}
+	logs := s.Settings["log_directory"]
+	if s.Settings["logging_collector"] == "on" && filepath.IsAbs(logs) && !s.account.CanWrite(logs) {
+		problems = append(problems, fmt.Errorf("log_directory is not writable: install -d -o %s %s", s.account.Name, logs))
+	}
+	return problems
+}
+
+func (s *server) checkLibraries(ctx context.Context, libraries []string) (problems []error) {
+	libdir, err := s.run(ctx, "pg_config", "--pkglibdir")
+	if err != nil {
+		// Some distributions ship pg_config only with the development files.
+		for _, dir := range []string{"../lib", "../lib/postgresql", "../lib64/pgsql"} {
+			if dbhost.Exists(filepath.Join(s.Bin, dir, "plpgsql.so")) {
+				libdir = filepath.Join(s.Bin, dir)
+			}
+		}
+		if libdir == "" {
+			return []error{fmt.Errorf("cannot locate PostgreSQL's libraries: install pg_config: %w", err)}
+		}
+	}
+	present := func(path string) bool {
+		path = strings.Replace(path, "$libdir", libdir, 1)
+		return s.account.CanRead(path) || s.account.CanRead(path+".so")
+	}
+	for _, library := range libraries {
+		candidates := []string{library}
+		for _, dir := range filepath.SplitList(s.Settings["dynamic_library_path"]) {
+			candidates = append(candidates, filepath.Join(dir, strings.TrimPrefix(library, "$libdir/")))
+		}
+		if !slices.ContainsFunc(candidates, present) {
+			problems = append(problems, fmt.Errorf("library %s is missing: install the extension's package", library))
+		}
+	}
+	return problems
+}
+
+// checkConfig has this host's server parse the configuration, and load each locale, in a scratch directory.
+func (s *server) checkConfig(ctx context.Context, locales []string) (problems []error) {
+	scratch, err := s.account.MakeRunDir(rand.Text())
+	if err != nil {
+		return []error{err}
+	}
+	defer os.RemoveAll(scratch)
+	if err := s.account.WriteFile(filepath.Join(scratch, mainFile), nil); err != nil {
+		return []error{err}
+	}
+	for _, locale := range locales {
+		if _, err := s.run(ctx, "postgres", "-C", "port", "-D", scratch, "-c", "lc_time="+locale); err != nil {
+			problems = append(problems, fmt.Errorf("locale %s is missing: add it to /etc/locale.gen and run locale-gen",
+				locale))
+		}
+	}
+	if err = s.writeConfig(scratch, s.Files); err == nil {
+		_, err = s.run(ctx, "postgres", "-C", "port", "-D", scratch)
+	}
+	if err != nil {
+		detail := strings.ReplaceAll(err.Error(), scratch+"/", "")
+		problems = append(problems, errors.New("the source's configuration does not work on this host: "+detail))
+	}
+	return problems
+}

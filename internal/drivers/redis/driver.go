@@ -1,0 +1,269 @@
+// Package redis is the built-in driver for standalone Redis and Valkey servers, version 7.0 and later.
+//
+// It finds a server by its working directory and reads its configuration with CONFIG GET and ACL LIST. A warm move
+// runs a replica without a TCP port on the destination. The cutover pauses writes only to read the final offset; the
+// freeze itself is the death of the source's process, after its append-only file has been synced.
+//
+// It does not manage Redis Cluster, Sentinel or the user's own replicas.
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+)
+
+// exitGrace is how long a server that dropped a connection may take to exit, for its log to explain the error.
+const exitGrace = time.Second
+
+// Program identifies the processes of a server.
+var Program = dbhost.Program{
+	Names:        []string{"redis-server", "valkey-server"},
+	WorkerTitles: []string{"redis-aof-", "redis-rdb-", "redis-module-", "valkey-aof-", "valkey-rdb-", "valkey-module-"},
+}
+
+// Driver manages the Redis servers of one store on one node.
+type Driver struct {
+	host        dbhost.Host
+	description dbhost.DescriptionCache
+	instances   dbhost.Table[instance]
+}
+
+var (
+	_ driver.Driver     = (*Driver)(nil)
+	_ driver.Replicator = (*Driver)(nil)
+	_ driver.Prober     = (*Driver)(nil)
+)
+
+// location is where a server last answered.
+type location struct {
+	process  dbhost.Process
+	endpoint dbhost.Endpoint
+	runID    string
+}
+
+// instance is what the driver remembers about a data directory. No guarantee depends on it surviving a restart.
+type instance struct {
+	known atomic.Pointer[location]
+
+	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
+	mu       sync.Mutex
+	recorded dbhost.Process // whose systemd unit has been looked up
+	killed   dbhost.Process // by Cutover, and possibly still exiting
+	final    *driver.Final
+	// replicating and holdUntil keep the settings for a warm move and for a file move from being undone.
+	replicating bool
+	holdUntil   time.Time
+	// savesBefore is the rdb_saves counter before the snapshot that replaces a temporary append-only file.
+	savesBefore string
+	relay       *dbhost.Relay
+}
+
+// The library would print every failed connection attempt. The driver returns these as errors.
+var silenceLibrary = sync.OnceFunc(logging.Disable)
+
+// New returns the driver for a host.
+func New(host dbhost.Host) *Driver {
+	silenceLibrary()
+	return &Driver{host: host}
+}
+
+func (d *Driver) lock(p driver.Partition) *instance {
+	m := d.instances.Get(p.Directory)
+	m.mu.Lock()
+	return m
+}
+
+var versionOutput = regexp.MustCompile(`^(?:(\w+) s|S)erver v=([0-9.]+)`)
+
+// findBinary returns a server of the wanted series, or of any if that is empty. A configured directory is the only
+// place searched; otherwise the directory in which the server last ran comes before PATH.
+func findBinary(ctx context.Context, account dbhost.Account, want, configured, last string) (string, string, error) {
+	dirs := []string{last, ""}
+	if configured != "" {
+		dirs = []string{configured}
+	}
+	found := "none"
+	for _, dir := range dirs {
+		for _, name := range Program.Names {
+			path, err := exec.LookPath(filepath.Join(dir, name))
+			if err != nil {
+				continue
+			}
+			output, err := account.Run(ctx, path, "--version")
+			if err != nil {
+				return "", "", err
+			}
+			if match := versionOutput.FindStringSubmatch(output); match != nil {
+				// Valkey 7.2 does not print its name.
+				if found = series(cmp.Or(match[1], "valkey"), match[2]); want == "" || found == want {
+					return path, found, nil
+				}
+			}
+		}
+	}
+	return "", "", fmt.Errorf("%s is not installed (found %s): install it, or add ?bin=/DIRECTORY to the store in "+
+		"agent.stores", cmp.Or(want, "redis-server"), found)
+}
+
+// Describe implements driver.Driver.
+func (d *Driver) Describe(ctx context.Context) (driver.Description, error) {
+	return d.description.Get(ctx, func(ctx context.Context) (driver.Description, error) {
+		_, version, err := findBinary(ctx, dbhost.Self(), "", d.host.Bin, "")
+		return driver.Description{Version: version}, err
+	})
+}
+
+// Open implements driver.Driver. It leaves a running server as it is, and promotes a proven standby.
+func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error {
+	m := d.lock(p)
+	defer m.mu.Unlock()
+	m.final = nil
+	if err := m.killed.Wait(ctx); err != nil {
+		return err
+	}
+	if fresh {
+		if err := d.create(p); err != nil {
+			return err
+		}
+	}
+	s, err := d.load(p)
+	if err != nil {
+		return err
+	}
+	defer s.disconnect()
+	if s.Phase == syncing {
+		return fmt.Errorf("%s holds a standby that was never proven complete", p.Directory)
+	}
+	if s.running() && s.Phase == stopping {
+		if err := s.resume(ctx); err != nil {
+			return err
+		}
+	}
+	if s.running() {
+		err = s.awaitConnection(ctx)
+	} else {
+		err = s.start(ctx, fresh)
+	}
+	if err != nil {
+		return err
+	}
+	return s.serve(ctx)
+}
+
+func (d *Driver) create(p driver.Partition) error {
+	if empty, err := dbhost.Empty(p.Directory); err != nil || !empty {
+		return err
+	}
+	account, err := d.host.NewAccount("redis", "valkey")
+	if err != nil {
+		return err
+	}
+	return account.MakeDir(p.Directory)
+}
+
+// Freeze implements driver.Driver.
+func (d *Driver) Freeze(ctx context.Context, p driver.Partition) (uint64, error) {
+	return 0, d.Close(ctx, p)
+}
+
+// Close implements driver.Driver.
+func (d *Driver) Close(ctx context.Context, p driver.Partition) error {
+	m := d.lock(p)
+	defer m.mu.Unlock()
+	m.closeRelay()
+	if err := m.killed.Wait(ctx); err != nil {
+		return err
+	}
+	s, err := d.load(p)
+	if err == nil {
+		defer s.disconnect()
+		err = s.stop(ctx)
+	} else if dbhost.Absent(err) {
+		err = nil
+	}
+	if err != nil {
+		return err
+	}
+	return os.RemoveAll(dbhost.RunDir(p.Directory))
+}
+
+// Check implements driver.Driver. It does not modify the copy.
+func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) {
+	defer d.lock(p).mu.Unlock()
+	s, err := d.load(p)
+	if err != nil {
+		return 0, err
+	}
+	if err := s.configure(ctx, false); err != nil {
+		return 0, err
+	}
+	binary, _, err := findBinary(ctx, s.account, s.Version, s.host.Bin, s.Bin)
+	if err != nil {
+		return 0, err
+	}
+	checker := strings.TrimSuffix(binary, "server") + "check-"
+	if aof := s.existingAOF(); aof != "" {
+		_, err = s.account.Run(ctx, checker+"aof", aof)
+	} else {
+		_, err = s.account.Run(ctx, checker+"rdb", s.dump())
+	}
+	return 0, errors.Join(err, s.checkPorts())
+}
+
+// Files implements driver.Driver.
+func (d *Driver) Files(ctx context.Context, p driver.Partition, hold time.Duration) (driver.Files, error) {
+	files := driver.Files{
+		Sealed:   []string{"*.base.rdb", "*.base.aof"},
+		Appended: []string{"*.incr.aof"},
+		Omitted:  []string{"temp-*", "*.sock", "*.pid", "*" + dbhost.TempSuffix, dbhost.LogFile},
+	}
+	if hold == 0 {
+		return files, nil
+	}
+	m := d.lock(p)
+	defer m.mu.Unlock()
+	s, err := d.connect(ctx, p)
+	if err != nil {
+		return files, nil // a hold only saves time, and a stopped server needs none
+	}
+	defer s.disconnect()
+	if _, err := s.record(ctx); err != nil {
+		return files, err
+	}
+	m.holdUntil = time.Now().Add(hold)
+	return files, s.change(ctx, settings{"auto-aof-rewrite-percentage": "0"})
+}
+
+// Probe implements driver.Prober. If no other call is running, it also records configuration changes and continues
+// to undo the settings of a finished move.
+func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
+	m := d.instances.Get(p.Directory)
+	idle := m.mu.TryLock()
+	if idle {
+		defer m.mu.Unlock()
+	}
+	s, err := d.connect(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer s.disconnect()
+	if err := s.client.Ping(ctx).Err(); err != nil || !idle || s.Phase != serving {
+		return err
+	}
+	return s.maintain(ctx)
+}

@@ -1,0 +1,152 @@
+package stores
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+	"github.com/naradctl/naradctl-plane/test/rig/harness"
+)
+
+// startRedis starts a server without the driver, from a configuration file outside its data directory.
+func startRedis(t *testing.T, config ...string) *side {
+	t.Helper()
+	t.Parallel()
+	s := newSide(t, "redis")
+	must(t, s.account.MakeDir(s.p.Directory))
+	config = append(config, "bind "+s.Host, "port "+Port(db), "dir "+strconv.Quote(s.p.Directory), "daemonize yes",
+		"pidfile redis.pid", "requirepass "+strconv.Quote(Password))
+	file := filepath.Join(s.Dir, "redis.conf")
+	must(t, os.WriteFile(file, []byte(strings.Join(config, "\r\n")), 0o644))
+	s.run("redis-server", file)
+	s.until("Redis answers", func() error { return harness.Check(s.redis("ping") == "PONG", "it does not") })
+	server := s.server()
+	s.open()
+	equal(t, "server after adoption", s.server(), server)
+	return s
+}
+
+// redis returns the reply to a command, or its error.
+func (s *side) redis(args ...any) string {
+	client := s.Redis(db)
+	defer client.Close()
+	reply, err := client.Do(s.ctx, args...).Result()
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprint(reply)
+}
+
+func (s *side) awaitNoAOF() {
+	s.t.Helper()
+	s.until("the temporary append-only file is gone", func() error {
+		return errors.Join(s.driver.Probe(s.ctx, s.p), harness.Check(!dbhost.Exists(s.path("appendonlydir")), "it exists"))
+	})
+	equal(s.t, "appendonly", s.redis("config", "get", "appendonly"), "[appendonly no]")
+}
+
+func TestBuiltinRedisCarriesItsConfiguration(t *testing.T) {
+	a := startRedis(t, "databases 40", `rename-command FLUSHALL ""`, "unixsocket redis.sock", "user gone on nopass")
+	b := newSide(t, "redis")
+	a.redis("set", "far", "away")
+	equal(t, "move", a.redis("move", "far", 39), "1")
+	a.redis("config", "set", "maxmemory", "1gb")
+	_, verify := writeTo(t, a, b)
+	b.follow(a)
+	a.redis("config", "set", "maxmemory-policy", "volatile-ttl")
+	a.redis("acl", "deluser", "gone")
+	equal(t, "setuser", a.redis("acl", "setuser", "app", "on", ">pw", `~a"pp:*`, "+get", "(~other:* +set)"), "OK")
+	// Redis 7.0 adds this flag to every user that it loads from a file.
+	usersOf := func(s *side) string { return strings.ReplaceAll(s.redis("acl", "list"), " sanitize-payload", "") }
+	users := usersOf(a)
+	b.takeOver(a)
+	b.awaitNoAOF()
+	for range 2 {
+		equal(t, "users", usersOf(b), users)
+		contains(t, b.redis("config", "get", "maxmemory*", "save"), "1073741824", "volatile-ttl", "3600 1")
+		contains(t, b.redis("info", "keyspace"), "db39:keys=1")
+		contains(t, b.redis("flushall"), "unknown command")
+		conn, err := dial(b.ctx, b.path("redis.sock"))
+		must(t, err)
+		must(t, conn.Close())
+		must(t, b.driver.Close(b.ctx, b.p))
+		b.open()
+	}
+	verify()
+}
+
+func TestBuiltinRedisDoesNotReopenAnOldSnapshot(t *testing.T) {
+	a, b := startRedis(t), newSide(t, "redis")
+	equal(t, "save", a.redis("save"), "OK")
+	_, verify := writeTo(t, a, b)
+	b.follow(a)
+	a.cutover()
+	a.restartDriver()
+	a.open()
+	verify()
+	a.awaitNoAOF()
+	a.crash()
+	a.open()
+	equal(t, "notes in the snapshot", a.redis("exists", "notes"), "1")
+}
+
+func TestBuiltinRedisWithoutFilesOrReplicationMoves(t *testing.T) {
+	a, b := startRedis(t, `save ""`, `rename-command PSYNC ""`), newSide(t, "redis")
+	_, verify := writeTo(t, a, b)
+	offer := a.offer()
+	equal(t, "warm", offer.Warm, false)
+	contains(t, offer.Reason, "psync")
+	b.copyFrom(a)
+	verify()
+	equal(t, "snapshot left behind", dbhost.Exists(b.path("dump.rdb")), false)
+}
+
+func TestBuiltinRedisStartsFromARestoredSnapshot(t *testing.T) {
+	a, b := startRedis(t), newSide(t, "redis")
+	a.redis("set", "key", "value")
+	a.redis("save")
+	must(t, b.account.MakeDir(b.p.Directory))
+	contains(t, fmt.Sprint(b.driver.Open(b.ctx, b.p, false)), "neither an append-only file nor a snapshot")
+	must(t, os.Rename(a.path("dump.rdb"), b.path("dump.rdb")))
+	b.open()
+	equal(t, "key", b.redis("get", "key"), "value")
+	equal(t, "appendonly", b.redis("config", "get", "appendonly"), "[appendonly yes]")
+}
+
+func TestBuiltinRedisPreflight(t *testing.T) {
+	a, b := startRedis(t), newSide(t, "redis")
+	equal(t, "blockers", b.blockers(a.offer()), "")
+	// Both hosts are one machine, so the offer is edited to describe a source that differs.
+	for _, c := range []struct{ field, replacement, want string }{
+		{`"version":"[^"]*"`, `"version":"redis 99.2"`, "redis 99.2 is not installed"},
+		{`"memory":\d+`, `"memory":1125899906842624`, "1.0 PiB of memory"},
+		{`"clock":"\d+`, `"clock":"2001`, "clocks"},
+		{`"user":"\w+"`, `"user":"no-such-user"`, "useradd"},
+		{`"users":`, `"directives":["loadmodule /missing/json.so"],"users":`, "/missing/json.so"},
+		{`"hz":"10"`, `"new-password":"hunter2"`, "new-password"},
+	} {
+		offer := a.offer()
+		offer.Spec = regexp.MustCompile(c.field).ReplaceAll(bytes.Clone(offer.Spec), []byte(c.replacement))
+		blockers := b.blockers(offer)
+		contains(t, blockers, c.want)
+		equal(t, "secret in "+blockers, strings.Contains(blockers, "hunter2"), false)
+	}
+	equal(t, "directory created", dbhost.Exists(b.p.Directory), false)
+
+	a.redis("replicaof", a.Host, 0)
+	contains(t, b.blockers(a.offer()), "REPLICAOF NO ONE")
+	a.redis("replicaof", "no", "one")
+	equal(t, "blockers", b.blockers(a.offer()), "")
+
+	a.redis("config", "set", "requirepass", "rotated")
+	contains(t, fmt.Sprint(a.driver.Probe(a.ctx, a.p)), "password_file")
+	must(t, os.WriteFile(filepath.Join(a.Dir, "password"), []byte("\ufeffrotated\r\n"), 0o600))
+	must(t, a.driver.Probe(a.ctx, a.p))
+}
