@@ -86,6 +86,7 @@ func nodeRecord(n cluster.Node) *storagev1.NodeRecord {
 		DrainReason: n.DrainReason, Voter: string(n.Voter), DeadAt: nanos(n.DeadAt), JoinedAt: nanos(n.JoinedAt),
 		CapacityWeight: n.Weight, Flaps: n.Flaps, AliveSince: nanos(n.AliveSince),
 		Unclaimed: n.Unclaimed, Maintenance: n.Maintenance, MaintenanceReason: n.MaintenanceReason, DeadHwmsUnknown: n.DeadHWMsUnknown,
+		Labels: string(n.Labels), AgentLabels: string(n.AgentLabels), DrainOverridesPins: n.DrainOverridesPins,
 	}
 	r.Stores = StoreRecords(n.Stores)
 	for _, h := range n.DeadHWMs {
@@ -103,7 +104,8 @@ func node(r *storagev1.NodeRecord) cluster.Node {
 		Voter: cluster.ControllerName(r.GetVoter()), DeadAt: fromNanos(r.GetDeadAt()), JoinedAt: fromNanos(r.GetJoinedAt()),
 		Weight: r.GetCapacityWeight(), Flaps: r.GetFlaps(), AliveSince: fromNanos(r.GetAliveSince()),
 		Unclaimed: r.GetUnclaimed(), Maintenance: r.GetMaintenance(), MaintenanceReason: r.GetMaintenanceReason(),
-		DeadHWMsUnknown: r.GetDeadHwmsUnknown(),
+		DeadHWMsUnknown: r.GetDeadHwmsUnknown(), DrainOverridesPins: r.GetDrainOverridesPins(),
+		Labels: cluster.Labels(r.GetLabels()), AgentLabels: cluster.Labels(r.GetAgentLabels()),
 	}
 	n.DeadHWMs = offsets(r.GetDeadHwms())
 	n.Stores = stores(r.GetStores())
@@ -120,7 +122,7 @@ func register(n *cluster.Node, c *storagev1.RegisterNode) {
 func StoreRecords(stores []cluster.NodeStore) []*storagev1.NodeStoreRecord {
 	var out []*storagev1.NodeStoreRecord
 	for _, s := range stores {
-		out = append(out, &storagev1.NodeStoreRecord{Name: s.Name, Fits: s.Fits})
+		out = append(out, &storagev1.NodeStoreRecord{Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff})
 	}
 	return out
 }
@@ -128,7 +130,7 @@ func StoreRecords(stores []cluster.NodeStore) []*storagev1.NodeStoreRecord {
 func stores(rs []*storagev1.NodeStoreRecord) []cluster.NodeStore {
 	var out []cluster.NodeStore
 	for _, r := range rs {
-		out = append(out, cluster.NodeStore{Name: r.GetName(), Fits: r.GetFits()})
+		out = append(out, cluster.NodeStore{Name: r.GetName(), Fits: r.GetFits(), BalanceOff: r.GetBalanceOff()})
 	}
 	return out
 }
@@ -160,6 +162,7 @@ func TopicRecord(t cluster.Topic) *storagev1.TopicRecord {
 	return &storagev1.TopicRecord{
 		TopicId: uint64(t.ID), Name: t.Name, Partitions: t.Partitions, ParentId: uint64(t.Parent),
 		RetentionNanos: int64(t.Retention), CreatedAt: nanos(t.CreatedAt), Store: t.Store, Follows: t.Follows, Adopted: AdoptedRecord(t.Adopted),
+		Require: string(t.Require), BalanceOff: t.BalanceOff, MaxPauseNanos: int64(t.MaxPause),
 	}
 }
 
@@ -168,7 +171,8 @@ func topic(r *storagev1.TopicRecord) cluster.Topic {
 		ID: cluster.TopicID(r.GetTopicId()), Name: r.GetName(), Partitions: r.GetPartitions(),
 		Parent: cluster.TopicID(r.GetParentId()), Retention: time.Duration(r.GetRetentionNanos()),
 		CreatedAt: fromNanos(r.GetCreatedAt()), Store: r.GetStore(), Follows: r.GetFollows(),
-		Adopted: adopted(r.GetAdopted()),
+		Adopted: adopted(r.GetAdopted()), Require: cluster.Constraints(r.GetRequire()),
+		BalanceOff: r.GetBalanceOff(), MaxPause: time.Duration(r.GetMaxPauseNanos()),
 	}
 }
 
@@ -178,7 +182,7 @@ func assignmentRecord(a cluster.Assignment) *storagev1.AssignmentRecord {
 		Epoch: uint64(a.Epoch), OwnerEpoch: uint64(a.OwnerEpoch), MoveId: uint64(a.MoveID), Handoff: uint32(a.Handoff),
 		Granted: a.Granted, GrantIncarnation: uint64(a.GrantIncarnation), Opened: a.Opened, Reason: a.Reason,
 		MoveStartedAt: nanos(a.MoveStartedAt), MovedAt: nanos(a.MovedAt), Unconfirmed: a.Unconfirmed, Fresh: a.Fresh,
-		Directory: a.Directory,
+		Directory: a.Directory, Pinned: a.Pinned,
 	}
 	if a.NonceHash != (cluster.NonceHash{}) {
 		r.NonceHash = a.NonceHash[:]
@@ -194,7 +198,7 @@ func assignment(r *storagev1.AssignmentRecord) cluster.Assignment {
 		Handoff: cluster.Handoff(r.GetHandoff()), Granted: r.GetGranted(),
 		GrantIncarnation: cluster.Incarnation(r.GetGrantIncarnation()), Opened: r.GetOpened(), Reason: r.GetReason(),
 		MoveStartedAt: fromNanos(r.GetMoveStartedAt()), MovedAt: fromNanos(r.GetMovedAt()),
-		Unconfirmed: r.GetUnconfirmed(), Fresh: r.GetFresh(), Directory: r.GetDirectory(),
+		Unconfirmed: r.GetUnconfirmed(), Fresh: r.GetFresh(), Directory: r.GetDirectory(), Pinned: r.GetPinned(),
 	}
 	copy(a.NonceHash[:], r.GetNonceHash())
 	return a
@@ -258,7 +262,7 @@ func SettingsRecord(s cluster.Settings) *storagev1.SettingsRecord {
 		HandoffTtl: int64(s.HandoffTTL), ReclaimAfter: int64(s.ReclaimAfter), ForcePromoteAfter: int64(s.ForcePromoteAfter),
 		RebalanceDelay: int64(s.RebalanceDelay), RebalancePaused: s.RebalancePaused, MinVoters: s.MinVoters,
 		HighDiskPercent: s.HighDiskPercent, MoveCooldown: int64(s.MoveCooldown), MaxAwayPercent: s.MaxAwayPercent,
-		BalanceBy: uint32(s.BalanceBy),
+		BalanceBy: uint32(s.BalanceBy), RebalanceWindow: s.RebalanceWindow,
 	}
 }
 
@@ -271,7 +275,7 @@ func settings(r *storagev1.SettingsRecord) cluster.Settings {
 		ForcePromoteAfter: time.Duration(r.GetForcePromoteAfter()), RebalanceDelay: time.Duration(r.GetRebalanceDelay()),
 		RebalancePaused: r.GetRebalancePaused(), MinVoters: r.GetMinVoters(), HighDiskPercent: r.GetHighDiskPercent(),
 		MoveCooldown: time.Duration(r.GetMoveCooldown()), MaxAwayPercent: r.GetMaxAwayPercent(),
-		BalanceBy: cluster.BalanceBy(r.GetBalanceBy()),
+		BalanceBy: cluster.BalanceBy(r.GetBalanceBy()), RebalanceWindow: r.GetRebalanceWindow(),
 	}
 	if s.MaxAwayPercent == 0 { // a record of a version that did not have it
 		s.MaxAwayPercent = cluster.DefaultSettings().MaxAwayPercent

@@ -39,7 +39,7 @@ func (st *state) setTarget(c *storagev1.SetTarget, a cluster.Assignment) Result 
 	if target == a.Target {
 		return refused(cluster.Invalid("target", "%s is the target of partition %s already", target, st.partitionName(p)))
 	}
-	if err := cmp.Or(st.checkReceiver(target), st.checkKeeper(target, st.topics[p.Topic].Store, a.Owner), st.checkSource(a)); err != nil {
+	if err := cmp.Or(st.checkReceiver(target), st.checkEligible(target, st.topics[p.Topic], a.Owner), st.checkSource(a)); err != nil {
 		return refused(err)
 	}
 	if a.Unconfirmed {
@@ -51,6 +51,10 @@ func (st *state) setTarget(c *storagev1.SetTarget, a cluster.Assignment) Result 
 	a = stable(a)
 	a.Target, a.MoveID = target, cluster.MoveID(st.next)
 	a.Reason, a.MoveStartedAt = c.GetReason(), st.now
+	if c.GetPin() && !a.Pinned {
+		a.Pinned = true
+		st.notePin(a)
+	}
 	st.putAssignment(a)
 	if st.byOperator() {
 		// What the planner does with single partitions is in the history of moves: it would push
@@ -87,7 +91,7 @@ func (st *state) unconfirmed(a cluster.Assignment) *cluster.Error {
 func stable(a cluster.Assignment) cluster.Assignment {
 	return cluster.Assignment{
 		Partition: a.Partition, Owner: a.Owner, OwnerEpoch: a.OwnerEpoch, Opened: a.Opened, Epoch: a.Epoch + 1,
-		MovedAt: a.MovedAt, Unconfirmed: a.Unconfirmed, Fresh: a.Fresh, Directory: a.Directory,
+		MovedAt: a.MovedAt, Unconfirmed: a.Unconfirmed, Fresh: a.Fresh, Directory: a.Directory, Pinned: a.Pinned,
 	}
 }
 

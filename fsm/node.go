@@ -162,16 +162,23 @@ func (st *state) setDraining(c *storagev1.SetDraining) Result {
 	}
 	for _, known := range st.order {
 		n := *known
-		if !drain[n.ID] || n.Draining == c.GetDraining() {
+		overridePins := c.GetDraining() && (c.GetOverridePins() || n.DrainOverridesPins)
+		if !drain[n.ID] || n.Draining == c.GetDraining() && n.DrainOverridesPins == overridePins {
 			continue
 		}
-		kind := cluster.EventDrainCancelled
-		n.Draining, n.DrainReason, n.DrainRevision = c.GetDraining(), "", 0
-		if n.Draining {
-			kind, n.DrainReason, n.DrainRevision = cluster.EventDrainBegun, c.GetReason(), st.next
+		kind, result := cluster.EventDrainBegun, "it owns "+partitions(st.owned[n.ID])
+		switch {
+		case !c.GetDraining():
+			kind, n.DrainReason, n.DrainRevision = cluster.EventDrainCancelled, "", 0
+		case !n.Draining:
+			n.DrainReason, n.DrainRevision = c.GetReason(), st.next
 		}
+		if overridePins {
+			result += "; pins are overridden"
+		}
+		n.Draining, n.DrainOverridesPins = c.GetDraining(), overridePins
 		st.putNode(n)
-		st.event(kind, string(n.ID), c.GetReason(), "it owns "+partitions(st.owned[n.ID]), n.ID)
+		st.event(kind, string(n.ID), c.GetReason(), result, n.ID)
 	}
 	return Result{}
 }

@@ -39,11 +39,16 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 		ID: cluster.TopicID(st.next), Name: c.GetName(), Partitions: uint32(len(c.GetOwners())), Parent: parent,
 		Retention: time.Duration(c.GetRetentionNanos()), CreatedAt: st.now,
 		Store: c.GetStore(), Follows: c.GetFollows(), Adopted: adopted(c.GetAdopted()),
+		Require: cluster.Constraints(c.GetRequire()), BalanceOff: c.GetBalanceOff(),
+		MaxPause: time.Duration(c.GetMaxPauseNanos()),
+	}
+	if err := t.ValidateConfig(); err != nil {
+		return refused(err)
 	}
 	as := make([]cluster.Assignment, len(c.GetOwners()))
 	for i, owner := range c.GetOwners() {
 		// The placement may be older than a drain or a verdict.
-		if err := cmp.Or(st.checkReceiver(cluster.NodeID(owner)), st.checkKeeper(cluster.NodeID(owner), c.GetStore(), "")); err != nil {
+		if err := cmp.Or(st.checkReceiver(cluster.NodeID(owner)), st.checkEligible(cluster.NodeID(owner), t, "")); err != nil {
 			return refused(err)
 		}
 		as[i] = cluster.Assignment{

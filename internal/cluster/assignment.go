@@ -39,6 +39,8 @@ type Assignment struct {
 	// Directory is where the copy that Fresh names is already, on Owner's host: an operator has restored it from a backup. Empty for
 	// one that is to be made.
 	Directory string
+	// Pinned keeps the planner from moving the partition. The pin survives changes of owner.
+	Pinned bool
 }
 
 // Moving reports whether a move is current.

@@ -103,6 +103,10 @@ const (
 	EventDirectoryReleased
 	EventPartitionReplaced
 	EventCopyDiscarded
+	EventTopicUpdated
+	EventNodeLabeled
+	EventPartitionPinned
+	EventPartitionUnpinned
 )
 
 var eventNames = [...]string{
@@ -112,6 +116,7 @@ var eventNames = [...]string{
 	"maintenance_begun", "maintenance_ended", "node_forgotten", "copy_adopted", "cluster_restored",
 	"level_raised", "older_copy", "access_changed",
 	"directory_adopted", "directory_released", "partition_replaced", "copy_discarded",
+	"topic_updated", "node_labeled", "partition_pinned", "partition_unpinned",
 }
 
 // EventKinds returns every kind, in order.

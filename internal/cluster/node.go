@@ -66,6 +66,10 @@ type Node struct {
 	Flaps uint32
 	// Stores are what the node can keep beside the log, by name.
 	Stores []NodeStore
+	// Labels are set by operators; AgentLabels come from the agent's configuration. See EffectiveLabels.
+	Labels, AgentLabels Labels
+	// DrainOverridesPins lets the current drain move pinned partitions.
+	DrainOverridesPins bool
 }
 
 // Keeps returns the node's store of a name. Every node keeps the log, whose name is empty.
@@ -120,6 +124,8 @@ type NodeStore struct {
 	Name string
 	// Fits is equal where data can move: version, architecture and what else it needs.
 	Fits string
+	// BalanceOff is the default of Topic.BalanceOff for new topics of this store.
+	BalanceOff bool
 }
 
 // LogStore is the name that people give the log, which every node has. Records leave it empty.

@@ -12,23 +12,24 @@ import (
 // machine and reach agents on their watch streams. Their names are those of the API's fields. The tags have all that the API, the
 // command line and the manual know of them.
 type Settings struct {
-	MaxInFlightMoves  uint32        `name:"max_in_flight_moves" default:"8" min:"1" max:"10000" help:"how many moves may run at once in the cluster. More shorten a drain, and take bandwidth from clients"`
-	MaxMovesPerNode   uint32        `name:"max_moves_per_node" default:"4" min:"1" max:"10000" help:"how many moves may run at once to one node, and how many from it"`
-	CopyRatePerNode   Bytes         `name:"copy_rate_per_node" help:"how many bytes a second a node may copy to itself. Inside a freeze there is no limit"`
-	LagBytes          Bytes         `name:"lag_bytes" default:"4194304" min:"1" help:"how much may be left to copy when a partition is frozen. More freezes it earlier, and for longer"`
-	FreezeBudget      time.Duration `name:"freeze_budget" default:"50ms" min:"1ns" help:"how long copying the rest may take then, by the rate so far"`
-	MaxPasses         uint32        `name:"max_passes" default:"20" min:"1" help:"after how many passes of copying a partition is frozen although more is left"`
-	StallPasses       uint32        `name:"stall_passes" default:"3" min:"1" help:"the same after so many passes in a row that did not leave less"`
+	MaxInFlightMoves  uint32        `name:"max_in_flight_moves" default:"8" min:"1" max:"10000" help:"maximum concurrent moves in the cluster. Higher values shorten drains but take bandwidth from clients"`
+	MaxMovesPerNode   uint32        `name:"max_moves_per_node" default:"4" min:"1" max:"10000" help:"maximum concurrent moves to one node and, separately, from one node"`
+	CopyRatePerNode   Bytes         `name:"copy_rate_per_node" help:"bandwidth limit for copies to one node, in bytes per second. Not applied during a freeze"`
+	LagBytes          Bytes         `name:"lag_bytes" default:"4194304" min:"1" help:"maximum bytes left to copy when a partition is frozen. Higher values freeze it earlier and for longer"`
+	FreezeBudget      time.Duration `name:"freeze_budget" default:"50ms" min:"1ns" help:"maximum estimated time to copy the remaining bytes when a partition is frozen"`
+	MaxPasses         uint32        `name:"max_passes" default:"20" min:"1" help:"number of copy passes after which a partition is frozen regardless of lag"`
+	StallPasses       uint32        `name:"stall_passes" default:"3" min:"1" help:"number of consecutive passes without a drop in lag after which a partition is frozen anyway"`
 	HandoffTTL        time.Duration `name:"handoff_ttl" default:"10s" min:"100ms" help:"how long a partition stays frozen while its copy makes no progress"`
-	ReclaimAfter      time.Duration `name:"reclaim_after" default:"1m" help:"how long a node keeps the old copy of a partition that has moved away"`
-	ForcePromoteAfter time.Duration `name:"force_promote_after" default:"2m" help:"how long a move waits for a dead source before its copy takes over, if that is complete. 0 waits for ever"`
-	RebalanceDelay    time.Duration `name:"rebalance_delay" default:"5s" help:"how long a node must be alive before it gets partitions. Doubled each time it dies within an hour after its return, up to 128 times as long"`
-	RebalancePaused   bool          `name:"rebalance_paused" help:"begins no moves. Those under way go on, and drains wait"`
-	MinVoters         uint32        `name:"min_voters" default:"3" min:"1" help:"how many controllers must be left when one is removed. Not used with backend etcd"`
-	HighDiskPercent   uint32        `name:"high_disk_percent" default:"90" min:"1" max:"100" help:"how full moves may make a node's disk"`
-	MoveCooldown      time.Duration `name:"move_cooldown" default:"2m" help:"how long a partition that has moved stays before it moves again for balance. Drains and dead targets do not wait for that"`
-	MaxAwayPercent    uint32        `name:"max_away_percent" default:"40" min:"1" max:"100" help:"no moves for balance begin while more of the nodes are dead or silent, since that is often a network. Drains go on"`
-	BalanceBy         BalanceBy     `name:"balance_by" default:"1" min:"1" max:"2" help:"what nodes share in proportion to their weights: the number of partitions, or their bytes"`
+	ReclaimAfter      time.Duration `name:"reclaim_after" default:"1m" help:"how long a node keeps its old copy of a partition after a move"`
+	ForcePromoteAfter time.Duration `name:"force_promote_after" default:"2m" help:"how long a move waits for a dead source before a complete copy is promoted. 0 disables automatic promotion"`
+	RebalanceDelay    time.Duration `name:"rebalance_delay" default:"5s" help:"how long a node must be alive before it receives partitions. Doubles each time the node dies within an hour of returning, up to 128 times"`
+	RebalancePaused   bool          `name:"rebalance_paused" help:"stops the planner from starting moves, including drains. Moves in flight continue"`
+	MinVoters         uint32        `name:"min_voters" default:"3" min:"1" help:"minimum number of voting controllers that must remain after a removal. Ignored with the etcd backend"`
+	HighDiskPercent   uint32        `name:"high_disk_percent" default:"90" min:"1" max:"100" help:"disk usage beyond which moves may not fill a node"`
+	MoveCooldown      time.Duration `name:"move_cooldown" default:"2m" help:"minimum time before balancing moves the same partition again. Does not delay drains or moves whose target died"`
+	MaxAwayPercent    uint32        `name:"max_away_percent" default:"40" min:"1" max:"100" help:"balancing is suspended while more than this share of nodes is dead or silent, which often indicates a network fault. Drains continue"`
+	BalanceBy         BalanceBy     `name:"balance_by" default:"1" min:"1" max:"2" help:"what is balanced across nodes in proportion to their weights: partitions or bytes"`
+	RebalanceWindow   string        `name:"rebalance_window" help:"when balancing moves may start, such as Mon-Fri 22:00-06:00 Europe/Berlin. Drains and manual moves start at any time"`
 }
 
 // BalanceBy says what is balanced between nodes.
@@ -64,7 +65,7 @@ var AllSettings = func() (out []Setting) {
 	return out
 }()
 
-// Of returns where the setting is in s: a *uint32, *Bytes, *time.Duration, *bool or *BalanceBy.
+// Of returns where the setting is in s: a *uint32, *Bytes, *time.Duration, *bool, *string or *BalanceBy.
 func (x Setting) Of(s *Settings) any { return x.value(s).Addr().Interface() }
 
 func (x Setting) value(s *Settings) reflect.Value { return reflect.ValueOf(s).Elem().Field(x.field) }
@@ -88,7 +89,8 @@ func (s Settings) Validate() error {
 			return Invalid(x.Name, "%s", wrong)
 		}
 	}
-	return nil
+	_, err := ParseWindow(s.RebalanceWindow)
+	return err
 }
 
 // wrong says how a value is out of its range; nothing when it is not.

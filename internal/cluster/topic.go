@@ -9,8 +9,9 @@ import (
 	"unicode"
 )
 
-// AgentLevel numbers what an agent of this version does, and is told with its heartbeats. Since 2 it follows topics; those before say nothing.
-const AgentLevel = 2
+// AgentLevel is the feature level that an agent reports in its heartbeats. Level 2 added follower topics, level 3
+// retention updates. Agents before level 2 report zero.
+const AgentLevel = 3
 
 // Topic is the replicated record of a topic.
 type Topic struct {
@@ -30,6 +31,12 @@ type Topic struct {
 	Follows bool
 	// Adopted is where the files of its one partition were before it; zero for others.
 	Adopted AdoptedDirectory
+	// Require restricts the nodes on which partitions are placed.
+	Require Constraints
+	// BalanceOff means that only drains and operators move the partitions.
+	BalanceOff bool
+	// MaxPause is the longest predicted pause with which a move may freeze a partition. Zero is unlimited.
+	MaxPause time.Duration
 }
 
 // AdoptedDirectory is one that was there before its partition.

@@ -443,6 +443,41 @@ paths:
                         application/json:
                             schema:
                                 $ref: '#/components/schemas/google.rpc.Status'
+    /v1/cluster/members/{id}/labels:
+        patch:
+            tags:
+                - PlacementService
+            description: LabelNode sets and removes node labels.
+            summary: Label node
+            operationId: PlacementService_LabelNode
+            security:
+                - certificate: [operator]
+                - token: [operator]
+            parameters:
+                - name: id
+                  in: path
+                  required: true
+                  schema:
+                    type: string
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradplane.v1.LabelNodeRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradplane.v1.LabelNodeResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
     /v1/cluster/members/{id}/maintenance:
         put:
             tags:
@@ -720,6 +755,47 @@ paths:
                         application/json:
                             schema:
                                 $ref: '#/components/schemas/google.rpc.Status'
+    /v1/cluster/partitions/{topic}/{index}/pin:
+        put:
+            tags:
+                - PlacementService
+            description: PinPartition pins or unpins a partition. The planner does not move a pinned partition.
+            summary: Pin partition
+            operationId: PlacementService_PinPartition
+            security:
+                - certificate: [operator]
+                - token: [operator]
+            parameters:
+                - name: topic
+                  in: path
+                  required: true
+                  schema:
+                    type: string
+                - name: index
+                  in: path
+                  required: true
+                  schema:
+                    type: integer
+                    format: uint32
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradplane.v1.PinPartitionRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradplane.v1.PinPartitionResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
     /v1/cluster/plan:
         get:
             tags:
@@ -760,6 +836,11 @@ paths:
                   schema:
                     type: integer
                     format: uint32
+                - name: overridePins
+                  in: query
+                  description: As if the drains also moved pinned partitions.
+                  schema:
+                    type: boolean
             responses:
                 "200":
                     description: OK
@@ -1230,6 +1311,42 @@ paths:
                         application/json:
                             schema:
                                 $ref: '#/components/schemas/naradplane.v1.DeleteTopicResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+        patch:
+            tags:
+                - PlacementService
+            description: |-
+                UpdateTopic changes a topic's retention and placement rules. Shortening the retention deletes records and
+                 requires the admin role.
+            summary: Update topic
+            operationId: PlacementService_UpdateTopic
+            security:
+                - certificate: [operator]
+                - token: [operator]
+            parameters:
+                - name: name
+                  in: path
+                  required: true
+                  schema:
+                    type: string
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradplane.v1.UpdateTopicRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradplane.v1.UpdateTopicResponse'
                 default:
                     description: Default error response
                     content:
@@ -1945,6 +2062,16 @@ components:
                 start:
                     type: boolean
                     description: 'Adopt it although no process uses it, and have the agent start the service there. Else that is refused: it may be an old copy.'
+                require:
+                    type: string
+                    description: Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
+                balance:
+                    type: boolean
+                    description: 'Whether the planner balances the topic. Absent uses the store''s default: off for the built-in database drivers.'
+                maxPause:
+                    pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
+                    type: string
+                    description: The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
             description: AdoptDirectoryRequest names a directory, and what it becomes.
         naradplane.v1.AdoptDirectoryResponse:
             type: object
@@ -1962,6 +2089,10 @@ components:
                     items:
                         type: string
                     description: What would keep the partition from moving to another node, each with a remedy.
+                topic:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.Topic'
+                    description: The topic, with defaults applied.
             description: AdoptDirectoryResponse answers AdoptDirectory.
         naradplane.v1.AdoptPartitionRequest:
             type: object
@@ -2047,6 +2178,9 @@ components:
                     type: string
                     description: When the owner became it by a move; absent before the first.
                     format: date-time
+                pinned:
+                    type: boolean
+                    description: The planner does not move the partition.
             description: Assignment is the replicated record of one partition.
         naradplane.v1.BlockedMove:
             type: object
@@ -2059,6 +2193,9 @@ components:
                     type: string
                 reason:
                     type: string
+                cause:
+                    type: string
+                    description: 'Classifies the reason: owner_dead, no_receivers, no_space, no_eligible_node, pinned or balance_off.'
             description: BlockedMove is a partition that should move and can't.
         naradplane.v1.CancelDecommissionResponse:
             type: object
@@ -2149,6 +2286,16 @@ components:
                 follow:
                     type: boolean
                     description: Each partition takes the records of the parent's partition of the same index, so there have to be as many.
+                require:
+                    type: string
+                    description: Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
+                balance:
+                    type: boolean
+                    description: 'Whether the planner balances the topic. Absent uses the store''s default: off for the built-in database drivers.'
+                maxPause:
+                    pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
+                    type: string
+                    description: The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
             description: CreateTopicRequest names a new topic.
         naradplane.v1.CreateTopicResponse:
             type: object
@@ -2176,6 +2323,9 @@ components:
                 requestId:
                     type: string
                     description: Identifies the request across retries; may be empty.
+                overridePins:
+                    type: boolean
+                    description: Also move pinned partitions. They stay pinned on their new nodes.
             description: DecommissionRequest names the nodes.
         naradplane.v1.DecommissionResponse:
             type: object
@@ -2343,6 +2493,10 @@ components:
                         - EVENT_KIND_DIRECTORY_RELEASED
                         - EVENT_KIND_PARTITION_REPLACED
                         - EVENT_KIND_COPY_DISCARDED
+                        - EVENT_KIND_TOPIC_UPDATED
+                        - EVENT_KIND_NODE_LABELED
+                        - EVENT_KIND_PARTITION_PINNED
+                        - EVENT_KIND_PARTITION_UNPINNED
                     type: string
                     format: enum
                 subject:
@@ -2660,6 +2814,40 @@ components:
                     type: string
                     description: 'Shown this once: only its hash is kept.'
             description: GrantAccessResponse answers GrantAccess.
+        naradplane.v1.LabelNodeRequest:
+            type: object
+            properties:
+                id:
+                    type: string
+                set:
+                    type: object
+                    additionalProperties:
+                        type: string
+                    description: Labels to add or overwrite. They take precedence over the agent's configuration.
+                remove:
+                    type: array
+                    items:
+                        type: string
+                    description: Keys to remove.
+                dryRun:
+                    type: boolean
+                    description: Report the effects without changing anything.
+                requestId:
+                    type: string
+                    description: Identifies the request across retries; may be empty.
+            description: LabelNodeRequest changes a node's labels, atomically.
+        naradplane.v1.LabelNodeResponse:
+            type: object
+            properties:
+                revision:
+                    type: string
+                dryRun:
+                    type: boolean
+                node:
+                    $ref: '#/components/schemas/naradplane.v1.Node'
+                placement:
+                    $ref: '#/components/schemas/naradplane.v1.PlacementEffect'
+            description: LabelNodeResponse reports the change and its effects.
         naradplane.v1.ListAccessResponse:
             type: object
             properties:
@@ -3073,6 +3261,19 @@ components:
                     items:
                         $ref: '#/components/schemas/naradplane.v1.NodeStore'
                     description: What it can keep beside the log, by name.
+                labels:
+                    type: object
+                    additionalProperties:
+                        type: string
+                    description: Labels set by operators. They take precedence over agent_labels.
+                agentLabels:
+                    type: object
+                    additionalProperties:
+                        type: string
+                    description: Labels from the agent's configuration.
+                drainOverridesPins:
+                    type: boolean
+                    description: The current drain also moves pinned partitions.
             description: Node is the replicated record of a data node.
         naradplane.v1.NodeForesight:
             type: object
@@ -3127,6 +3328,9 @@ components:
                 fits:
                     type: string
                     description: 'Partitions move only between nodes that say the same here: version, architecture and what else the data needs.'
+                balanceOff:
+                    type: boolean
+                    description: New topics of this store default to balancing off.
             description: NodeStore is a store that a node has.
         naradplane.v1.Outcome:
             type: object
@@ -3186,6 +3390,42 @@ components:
                     type: string
                     description: Exclusive where it is a high watermark or a log end offset.
             description: PartitionOffset is an offset in a partition.
+        naradplane.v1.PinPartitionRequest:
+            type: object
+            properties:
+                topic:
+                    type: string
+                index:
+                    type: integer
+                    format: uint32
+                pinned:
+                    type: boolean
+                    description: True pins, false unpins. Required.
+                requestId:
+                    type: string
+                    description: Identifies the request across retries; may be empty.
+            description: PinPartitionRequest names a partition.
+        naradplane.v1.PinPartitionResponse:
+            type: object
+            properties:
+                revision:
+                    type: string
+                assignment:
+                    $ref: '#/components/schemas/naradplane.v1.Assignment'
+            description: PinPartitionResponse returns the partition's assignment.
+        naradplane.v1.PlacementEffect:
+            type: object
+            properties:
+                moves:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.PlannedMove'
+                blocked:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.BlockedMove'
+                    description: Partitions that should move under the new rules but cannot.
+            description: PlacementEffect is what a rule change adds to the plan.
         naradplane.v1.PlanMovesResponse:
             type: object
             properties:
@@ -3374,6 +3614,28 @@ components:
                 partition:
                     $ref: '#/components/schemas/naradplane.v1.Partition'
             description: ReplacePartitionResponse answers ReplacePartition.
+        naradplane.v1.RetentionEffect:
+            type: object
+            properties:
+                records:
+                    type: string
+                bytes:
+                    type: string
+                laggingGroups:
+                    type: array
+                    items:
+                        type: string
+                    description: Consumer groups that have not acknowledged all of these records; at most 100.
+                unknownPartitions:
+                    type: integer
+                    description: Partitions that are missing from the totals.
+                    format: uint32
+                errors:
+                    type: array
+                    items:
+                        type: string
+                    description: Why owners could not be queried.
+            description: RetentionEffect is what a retention deletes immediately, as reported by the partitions' owners.
         naradplane.v1.RetryMoveRequest:
             type: object
             properties:
@@ -3498,6 +3760,9 @@ components:
                     type: string
                     description: What nodes share in proportion to their weights. BALANCE_BY_UNSPECIFIED is as absent.
                     format: enum
+                rebalanceWindow:
+                    type: string
+                    description: When balancing moves may start, for example "Mon-Fri 22:00-06:00 Europe/Berlin". Empty means always.
             description: |-
                 Settings are the limits that operators change while the cluster runs. In an update an absent field
                  keeps its value.
@@ -3513,6 +3778,9 @@ components:
                     type: string
                 requestId:
                     type: string
+                pin:
+                    type: boolean
+                    description: Also pin the partition, so that the planner does not move it again.
             description: StartMoveRequest names a partition and its new node.
         naradplane.v1.StartMoveResponse:
             type: object
@@ -3585,6 +3853,16 @@ components:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.AdoptedDirectory'
                     description: The directory that the topic's partition was adopted in, and the node where that was; absent for others.
+                require:
+                    type: string
+                    description: Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
+                balanceOff:
+                    type: boolean
+                    description: Only drains and operators move its partitions.
+                maxPause:
+                    pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
+                    type: string
+                    description: The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
             description: Topic is the replicated record of a topic.
         naradplane.v1.TransferLeadershipRequest:
             type: object
@@ -3611,6 +3889,52 @@ components:
                         - $ref: '#/components/schemas/naradplane.v1.Settings'
                     description: What the settings were before.
             description: UpdateSettingsResponse has every field set.
+        naradplane.v1.UpdateTopicRequest:
+            type: object
+            properties:
+                name:
+                    type: string
+                retention:
+                    pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
+                    type: string
+                    description: Zero keeps records forever. Only log topics have a retention.
+                require:
+                    type: string
+                    description: Replaces the constraints, for example "disk=nvme,rack!=r7". Empty removes them.
+                balance:
+                    type: boolean
+                    description: Whether the planner may move the topic's partitions for reasons other than a drain.
+                maxPause:
+                    pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
+                    type: string
+                    description: The longest predicted pause with which a move may freeze a partition. Zero removes the limit.
+                dryRun:
+                    type: boolean
+                    description: Report the effects without changing anything.
+                requestId:
+                    type: string
+                    description: Identifies the request across retries; may be empty.
+            description: UpdateTopicRequest changes the fields that are present, atomically.
+        naradplane.v1.UpdateTopicResponse:
+            type: object
+            properties:
+                revision:
+                    type: string
+                dryRun:
+                    type: boolean
+                topic:
+                    $ref: '#/components/schemas/naradplane.v1.Topic'
+                previous:
+                    $ref: '#/components/schemas/naradplane.v1.Topic'
+                placement:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.PlacementEffect'
+                    description: Present when a placement rule changes.
+                retention:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.RetentionEffect'
+                    description: Present when the retention gets shorter.
+            description: UpdateTopicResponse reports the change and its effects.
 tags:
     - name: AccessService
       description: AccessService is about who may do what.
@@ -3626,6 +3950,8 @@ tags:
       description: FollowService is about topics that follow others.
     - name: GroupService
       description: GroupService is about consumer groups. Any agent answers; it asks the owners of the topic's partitions.
+    - name: PlacementService
+      description: PlacementService changes topic configuration, node labels and pins. Every controller serves it.
     - name: TopicService
       description: TopicService administers topics. Every controller serves it.
     - name: UpgradeService

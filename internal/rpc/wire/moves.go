@@ -25,6 +25,7 @@ func AssignmentToProto(a cluster.Assignment) *planev1.Assignment {
 		Unconfirmed:   a.Unconfirmed,
 		Fresh:         a.Fresh,
 		Directory:     a.Directory,
+		Pinned:        a.Pinned,
 	}
 }
 
@@ -46,6 +47,7 @@ func AssignmentFromProto(a *planev1.Assignment) cluster.Assignment {
 		Unconfirmed:   a.GetUnconfirmed(),
 		Fresh:         a.GetFresh(),
 		Directory:     a.GetDirectory(),
+		Pinned:        a.GetPinned(),
 	}
 }
 

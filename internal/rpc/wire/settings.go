@@ -26,6 +26,8 @@ func SettingsToProto(s cluster.Settings) *planev1.Settings {
 			m.Set(f, protoreflect.ValueOfMessage(durationpb.New(*v).ProtoReflect()))
 		case *bool:
 			m.Set(f, protoreflect.ValueOfBool(*v))
+		case *string:
+			m.Set(f, protoreflect.ValueOfString(*v))
 		case *cluster.BalanceBy:
 			m.Set(f, protoreflect.ValueOfEnum(protoreflect.EnumNumber(*v)))
 		}
@@ -55,6 +57,8 @@ func ApplySettings(base cluster.Settings, patch *planev1.Settings) cluster.Setti
 			*v = m.Get(f).Message().Interface().(*durationpb.Duration).AsDuration()
 		case *bool:
 			*v = m.Get(f).Bool()
+		case *string:
+			*v = m.Get(f).String()
 		case *cluster.BalanceBy:
 			*v = cluster.BalanceBy(min(uint32(patch.GetBalanceBy()), math.MaxUint8)) // what is unknown does not validate
 		}

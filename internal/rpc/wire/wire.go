@@ -112,6 +112,7 @@ func NodeToProto(n cluster.Node) *planev1.Node {
 		AliveSince:     TimeToProto(n.AliveSince),
 		Unclaimed:      n.Unclaimed, Maintenance: n.Maintenance, MaintenanceReason: n.MaintenanceReason, DeadHwmsUnknown: n.DeadHWMsUnknown,
 		Stores: StoresToProto(n.Stores),
+		Labels: n.Labels.Map(), AgentLabels: n.AgentLabels.Map(), DrainOverridesPins: n.DrainOverridesPins,
 	}
 }
 
@@ -119,7 +120,7 @@ func NodeToProto(n cluster.Node) *planev1.Node {
 func StoresToProto(stores []cluster.NodeStore) []*planev1.NodeStore {
 	var out []*planev1.NodeStore
 	for _, s := range stores {
-		out = append(out, &planev1.NodeStore{Name: s.Name, Fits: s.Fits})
+		out = append(out, &planev1.NodeStore{Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff})
 	}
 	return out
 }
@@ -128,7 +129,7 @@ func StoresToProto(stores []cluster.NodeStore) []*planev1.NodeStore {
 func StoresFromProto(stores []*planev1.NodeStore) []cluster.NodeStore {
 	var out []cluster.NodeStore
 	for _, s := range stores {
-		out = append(out, cluster.NodeStore{Name: s.GetName(), Fits: s.GetFits()})
+		out = append(out, cluster.NodeStore{Name: s.GetName(), Fits: s.GetFits(), BalanceOff: s.GetBalanceOff()})
 	}
 	return out
 }
@@ -155,6 +156,8 @@ func NodeFromProto(n *planev1.Node) cluster.Node {
 		AliveSince: TimeFromProto(n.GetAliveSince()),
 		Unclaimed:  n.GetUnclaimed(), Maintenance: n.GetMaintenance(), MaintenanceReason: n.GetMaintenanceReason(),
 		DeadHWMsUnknown: n.GetDeadHwmsUnknown(), Stores: StoresFromProto(n.GetStores()),
+		Labels: cluster.LabelsOf(n.GetLabels()), AgentLabels: cluster.LabelsOf(n.GetAgentLabels()),
+		DrainOverridesPins: n.GetDrainOverridesPins(),
 	}
 }
 
@@ -177,6 +180,9 @@ func TopicToProto(t cluster.Topic) *planev1.Topic {
 		Store:      t.Store,
 		Follows:    t.Follows,
 		Adopted:    adoptedToProto(t.Adopted),
+		Require:    string(t.Require),
+		BalanceOff: t.BalanceOff,
+		MaxPause:   durationToProto(t.MaxPause),
 	}
 }
 
@@ -192,6 +198,9 @@ func TopicFromProto(t *planev1.Topic) cluster.Topic {
 		Store:      t.GetStore(),
 		Follows:    t.GetFollows(),
 		Adopted:    cluster.AdoptedDirectory{Node: cluster.NodeID(t.GetAdopted().GetNodeId()), Path: t.GetAdopted().GetDirectory()},
+		Require:    cluster.Constraints(t.GetRequire()),
+		BalanceOff: t.GetBalanceOff(),
+		MaxPause:   t.GetMaxPause().AsDuration(),
 	}
 }
 

@@ -28,6 +28,7 @@ func vocabulary[V any]() *rapid.Generator[V] {
 	return rapid.MakeCustom[V](rapid.MakeConfig{
 		Types: map[reflect.Type]*rapid.Generator[any]{
 			reflect.TypeFor[time.Time]():           at.AsAny(),
+			reflect.TypeFor[cluster.Labels]():      rapid.SampledFrom([]cluster.Labels{"", "a=b", "a=c,d=e"}).AsAny(),
 			reflect.TypeFor[time.Duration]():       rapid.Map(rapid.Int64Min(0), func(n int64) time.Duration { return time.Duration(n) }).AsAny(),
 			reflect.TypeFor[cluster.NodeStatus]():  rapid.SampledFrom([]cluster.NodeStatus{cluster.NodeAlive, cluster.NodeDead}).AsAny(),
 			reflect.TypeFor[cluster.OutcomeKind](): rapid.SampledFrom([]cluster.OutcomeKind{cluster.OutcomeFlipped, cluster.OutcomeForced, cluster.OutcomeCancelled}).AsAny(),

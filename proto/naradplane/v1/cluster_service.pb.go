@@ -942,11 +942,13 @@ func (x *Move) GetEta() *durationpb.Duration {
 
 // BlockedMove is a partition that should move and can't.
 type BlockedMove struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partition     *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Owner         string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Owner     string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Bytes     uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Reason    string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Classifies the reason: owner_dead, no_receivers, no_space, no_eligible_node, pinned or balance_off.
+	Cause         string `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1005,6 +1007,13 @@ func (x *BlockedMove) GetBytes() uint64 {
 func (x *BlockedMove) GetReason() string {
 	if x != nil {
 		return x.Reason
+	}
+	return ""
+}
+
+func (x *BlockedMove) GetCause() string {
+	if x != nil {
+		return x.Cause
 	}
 	return ""
 }
@@ -1114,7 +1123,9 @@ type DecommissionRequest struct {
 	DryRun bool   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Identifies the request across retries; may be empty.
-	RequestId     string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Also move pinned partitions. They stay pinned on their new nodes.
+	OverridePins  bool `protobuf:"varint,6,opt,name=override_pins,json=overridePins,proto3" json:"override_pins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1182,6 +1193,13 @@ func (x *DecommissionRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *DecommissionRequest) GetOverridePins() bool {
+	if x != nil {
+		return x.OverridePins
+	}
+	return false
 }
 
 // PlannedMove is one move of a plan.
@@ -1504,11 +1522,13 @@ func (x *CancelDecommissionResponse) GetRevision() uint64 {
 
 // StartMoveRequest names a partition and its new node.
 type StartMoveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
-	RequestId     string                 `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Topic     string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Index     uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	To        string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
+	RequestId string                 `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Also pin the partition, so that the planner does not move it again.
+	Pin           bool `protobuf:"varint,5,opt,name=pin,proto3" json:"pin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1569,6 +1589,13 @@ func (x *StartMoveRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *StartMoveRequest) GetPin() bool {
+	if x != nil {
+		return x.Pin
+	}
+	return false
 }
 
 // StartMoveResponse answers StartMove.
@@ -3779,9 +3806,13 @@ type PlanMovesRequest struct {
 	AddNodes uint32 `protobuf:"varint,2,opt,name=add_nodes,json=addNodes,proto3" json:"add_nodes,omitempty"`
 	// A dry run of StartMove: plan only the move of partition topic/index to this node, and run its preflight checks.
 	// Cannot be combined with drain or add_nodes.
-	To            string `protobuf:"bytes,20,opt,name=to,proto3" json:"to,omitempty"`
-	Topic         string `protobuf:"bytes,21,opt,name=topic,proto3" json:"topic,omitempty"`
-	Index         uint32 `protobuf:"varint,22,opt,name=index,proto3" json:"index,omitempty"`
+	To    string `protobuf:"bytes,20,opt,name=to,proto3" json:"to,omitempty"`
+	Topic string `protobuf:"bytes,21,opt,name=topic,proto3" json:"topic,omitempty"`
+	Index uint32 `protobuf:"varint,22,opt,name=index,proto3" json:"index,omitempty"`
+	// The labels of the added nodes.
+	AddLabels map[string]string `protobuf:"bytes,3,rep,name=add_labels,json=addLabels,proto3" json:"add_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// As if the drains also moved pinned partitions.
+	OverridePins  bool `protobuf:"varint,4,opt,name=override_pins,json=overridePins,proto3" json:"override_pins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3849,6 +3880,20 @@ func (x *PlanMovesRequest) GetIndex() uint32 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *PlanMovesRequest) GetAddLabels() map[string]string {
+	if x != nil {
+		return x.AddLabels
+	}
+	return nil
+}
+
+func (x *PlanMovesRequest) GetOverridePins() bool {
+	if x != nil {
+		return x.OverridePins
+	}
+	return false
 }
 
 // PlanMovesResponse is a plan. Nothing was changed.
@@ -4208,12 +4253,13 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"assignment\x18\x01 \x01(\v2\x19.naradplane.v1.AssignmentR\n" +
 	"assignment\x127\n" +
 	"\bprogress\x18\x02 \x01(\v2\x1b.naradplane.v1.MoveProgressR\bprogress\x12+\n" +
-	"\x03eta\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03eta\"\x89\x01\n" +
+	"\x03eta\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03eta\"\x9f\x01\n" +
 	"\vBlockedMove\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xcb\x02\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05cause\x18\x05 \x01(\tR\x05cause\"\xcb\x02\n" +
 	"\x11ListMovesResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
 	"\x05moves\x18\x02 \x03(\v2\x13.naradplane.v1.MoveR\x05moves\x124\n" +
@@ -4221,14 +4267,15 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\ahistory\x18\x04 \x03(\v2\x19.naradplane.v1.MoveRecordR\ahistory\x12!\n" +
 	"\fhistory_kept\x18\x05 \x01(\rR\vhistoryKept\x12,\n" +
 	"\x12history_kept_limit\x18\x06 \x01(\rR\x10historyKeptLimit\x123\n" +
-	"\bestimate\x18\a \x01(\v2\x17.naradplane.v1.EstimateR\bestimate\"\x92\x01\n" +
+	"\bestimate\x18\a \x01(\v2\x17.naradplane.v1.EstimateR\bestimate\"\xb7\x01\n" +
 	"\x13DecommissionRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\tother_ids\x18\x02 \x03(\tR\botherIds\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x05 \x01(\tR\trequestId\"\x85\x02\n" +
+	"request_id\x18\x05 \x01(\tR\trequestId\x12#\n" +
+	"\roverride_pins\x18\x06 \x01(\bR\foverridePins\"\x85\x02\n" +
 	"\vPlannedMove\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -4254,13 +4301,14 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\"8\n" +
 	"\x1aCancelDecommissionResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"m\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\x7f\n" +
 	"\x10StartMoveRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"j\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12\x10\n" +
+	"\x03pin\x18\x05 \x01(\bR\x03pin\"j\n" +
 	"\x11StartMoveResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x129\n" +
 	"\n" +
@@ -4428,13 +4476,19 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x0fremaining_bytes\x18\x03 \x01(\x04R\x0eremainingBytes\x12(\n" +
 	"\x10bytes_per_second\x18\x04 \x01(\x04R\x0ebytesPerSecond\x12&\n" +
 	"\x0fmoves_in_flight\x18\x05 \x01(\rR\rmovesInFlight\x12#\n" +
-	"\rmoves_waiting\x18\x06 \x01(\rR\fmovesWaiting\"\x81\x01\n" +
+	"\rmoves_waiting\x18\x06 \x01(\rR\fmovesWaiting\"\xb3\x02\n" +
 	"\x10PlanMovesRequest\x12\x14\n" +
 	"\x05drain\x18\x01 \x03(\tR\x05drain\x12\x1b\n" +
 	"\tadd_nodes\x18\x02 \x01(\rR\baddNodes\x12\x0e\n" +
 	"\x02to\x18\x14 \x01(\tR\x02to\x12\x14\n" +
 	"\x05topic\x18\x15 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05index\x18\x16 \x01(\rR\x05index\"\xe6\x02\n" +
+	"\x05index\x18\x16 \x01(\rR\x05index\x12M\n" +
+	"\n" +
+	"add_labels\x18\x03 \x03(\v2..naradplane.v1.PlanMovesRequest.AddLabelsEntryR\taddLabels\x12#\n" +
+	"\roverride_pins\x18\x04 \x01(\bR\foverridePins\x1a<\n" +
+	"\x0eAddLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe6\x02\n" +
 	"\x11PlanMovesResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x120\n" +
 	"\x05moves\x18\x02 \x03(\v2\x1a.naradplane.v1.PlannedMoveR\x05moves\x12\x14\n" +
@@ -4516,7 +4570,7 @@ func file_naradplane_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_naradplane_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_naradplane_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_naradplane_v1_cluster_service_proto_goTypes = []any{
 	(ClusterVerdict)(0),                // 0: naradplane.v1.ClusterVerdict
 	(PlacementState)(0),                // 1: naradplane.v1.PlacementState
@@ -4576,128 +4630,130 @@ var file_naradplane_v1_cluster_service_proto_goTypes = []any{
 	(*PlanMovesResponse)(nil),          // 55: naradplane.v1.PlanMovesResponse
 	(*ExplainPartitionRequest)(nil),    // 56: naradplane.v1.ExplainPartitionRequest
 	(*ExplainPartitionResponse)(nil),   // 57: naradplane.v1.ExplainPartitionResponse
-	(*Node)(nil),                       // 58: naradplane.v1.Node
-	(*durationpb.Duration)(nil),        // 59: google.protobuf.Duration
-	(*Partition)(nil),                  // 60: naradplane.v1.Partition
-	(*Assignment)(nil),                 // 61: naradplane.v1.Assignment
-	(*MoveProgress)(nil),               // 62: naradplane.v1.MoveProgress
-	(*MoveRecord)(nil),                 // 63: naradplane.v1.MoveRecord
-	(*MoveForecast)(nil),               // 64: naradplane.v1.MoveForecast
-	(*Outcome)(nil),                    // 65: naradplane.v1.Outcome
-	(*Settings)(nil),                   // 66: naradplane.v1.Settings
-	(*Controller)(nil),                 // 67: naradplane.v1.Controller
-	(*timestamppb.Timestamp)(nil),      // 68: google.protobuf.Timestamp
-	(*ListEventsRequest)(nil),          // 69: naradplane.v1.ListEventsRequest
-	(*WatchEventsRequest)(nil),         // 70: naradplane.v1.WatchEventsRequest
-	(*ListEventsResponse)(nil),         // 71: naradplane.v1.ListEventsResponse
-	(*WatchEventsResponse)(nil),        // 72: naradplane.v1.WatchEventsResponse
+	nil,                                // 58: naradplane.v1.PlanMovesRequest.AddLabelsEntry
+	(*Node)(nil),                       // 59: naradplane.v1.Node
+	(*durationpb.Duration)(nil),        // 60: google.protobuf.Duration
+	(*Partition)(nil),                  // 61: naradplane.v1.Partition
+	(*Assignment)(nil),                 // 62: naradplane.v1.Assignment
+	(*MoveProgress)(nil),               // 63: naradplane.v1.MoveProgress
+	(*MoveRecord)(nil),                 // 64: naradplane.v1.MoveRecord
+	(*MoveForecast)(nil),               // 65: naradplane.v1.MoveForecast
+	(*Outcome)(nil),                    // 66: naradplane.v1.Outcome
+	(*Settings)(nil),                   // 67: naradplane.v1.Settings
+	(*Controller)(nil),                 // 68: naradplane.v1.Controller
+	(*timestamppb.Timestamp)(nil),      // 69: google.protobuf.Timestamp
+	(*ListEventsRequest)(nil),          // 70: naradplane.v1.ListEventsRequest
+	(*WatchEventsRequest)(nil),         // 71: naradplane.v1.WatchEventsRequest
+	(*ListEventsResponse)(nil),         // 72: naradplane.v1.ListEventsResponse
+	(*WatchEventsResponse)(nil),        // 73: naradplane.v1.WatchEventsResponse
 }
 var file_naradplane_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: naradplane.v1.GetClusterStatusResponse.verdict:type_name -> naradplane.v1.ClusterVerdict
 	4,  // 1: naradplane.v1.GetClusterStatusResponse.findings:type_name -> naradplane.v1.StatusFinding
 	53, // 2: naradplane.v1.GetClusterStatusResponse.estimate:type_name -> naradplane.v1.Estimate
 	0,  // 3: naradplane.v1.StatusFinding.verdict:type_name -> naradplane.v1.ClusterVerdict
-	58, // 4: naradplane.v1.Member.node:type_name -> naradplane.v1.Node
-	59, // 5: naradplane.v1.Member.heartbeat_age:type_name -> google.protobuf.Duration
+	59, // 4: naradplane.v1.Member.node:type_name -> naradplane.v1.Node
+	60, // 5: naradplane.v1.Member.heartbeat_age:type_name -> google.protobuf.Duration
 	7,  // 6: naradplane.v1.Member.drain_blockers:type_name -> naradplane.v1.DrainBlocker
 	53, // 7: naradplane.v1.Member.drain:type_name -> naradplane.v1.Estimate
-	60, // 8: naradplane.v1.DrainBlocker.partition:type_name -> naradplane.v1.Partition
+	61, // 8: naradplane.v1.DrainBlocker.partition:type_name -> naradplane.v1.Partition
 	6,  // 9: naradplane.v1.ListMembersResponse.members:type_name -> naradplane.v1.Member
-	61, // 10: naradplane.v1.Move.assignment:type_name -> naradplane.v1.Assignment
-	62, // 11: naradplane.v1.Move.progress:type_name -> naradplane.v1.MoveProgress
-	59, // 12: naradplane.v1.Move.eta:type_name -> google.protobuf.Duration
-	60, // 13: naradplane.v1.BlockedMove.partition:type_name -> naradplane.v1.Partition
+	62, // 10: naradplane.v1.Move.assignment:type_name -> naradplane.v1.Assignment
+	63, // 11: naradplane.v1.Move.progress:type_name -> naradplane.v1.MoveProgress
+	60, // 12: naradplane.v1.Move.eta:type_name -> google.protobuf.Duration
+	61, // 13: naradplane.v1.BlockedMove.partition:type_name -> naradplane.v1.Partition
 	10, // 14: naradplane.v1.ListMovesResponse.moves:type_name -> naradplane.v1.Move
 	11, // 15: naradplane.v1.ListMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	63, // 16: naradplane.v1.ListMovesResponse.history:type_name -> naradplane.v1.MoveRecord
+	64, // 16: naradplane.v1.ListMovesResponse.history:type_name -> naradplane.v1.MoveRecord
 	53, // 17: naradplane.v1.ListMovesResponse.estimate:type_name -> naradplane.v1.Estimate
-	60, // 18: naradplane.v1.PlannedMove.partition:type_name -> naradplane.v1.Partition
-	64, // 19: naradplane.v1.PlannedMove.forecast:type_name -> naradplane.v1.MoveForecast
+	61, // 18: naradplane.v1.PlannedMove.partition:type_name -> naradplane.v1.Partition
+	65, // 19: naradplane.v1.PlannedMove.forecast:type_name -> naradplane.v1.MoveForecast
 	14, // 20: naradplane.v1.DecommissionResponse.moves:type_name -> naradplane.v1.PlannedMove
 	52, // 21: naradplane.v1.DecommissionResponse.nodes:type_name -> naradplane.v1.NodeForesight
 	53, // 22: naradplane.v1.DecommissionResponse.estimate:type_name -> naradplane.v1.Estimate
 	11, // 23: naradplane.v1.DecommissionResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	61, // 24: naradplane.v1.StartMoveResponse.assignment:type_name -> naradplane.v1.Assignment
-	65, // 25: naradplane.v1.CancelMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	66, // 26: naradplane.v1.GetSettingsResponse.settings:type_name -> naradplane.v1.Settings
-	66, // 27: naradplane.v1.UpdateSettingsRequest.settings:type_name -> naradplane.v1.Settings
-	66, // 28: naradplane.v1.UpdateSettingsResponse.settings:type_name -> naradplane.v1.Settings
-	66, // 29: naradplane.v1.UpdateSettingsResponse.previous:type_name -> naradplane.v1.Settings
-	67, // 30: naradplane.v1.ControllerState.controller:type_name -> naradplane.v1.Controller
+	62, // 24: naradplane.v1.StartMoveResponse.assignment:type_name -> naradplane.v1.Assignment
+	66, // 25: naradplane.v1.CancelMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	67, // 26: naradplane.v1.GetSettingsResponse.settings:type_name -> naradplane.v1.Settings
+	67, // 27: naradplane.v1.UpdateSettingsRequest.settings:type_name -> naradplane.v1.Settings
+	67, // 28: naradplane.v1.UpdateSettingsResponse.settings:type_name -> naradplane.v1.Settings
+	67, // 29: naradplane.v1.UpdateSettingsResponse.previous:type_name -> naradplane.v1.Settings
+	68, // 30: naradplane.v1.ControllerState.controller:type_name -> naradplane.v1.Controller
 	27, // 31: naradplane.v1.ListControllersResponse.controllers:type_name -> naradplane.v1.ControllerState
-	67, // 32: naradplane.v1.AddControllerResponse.controller:type_name -> naradplane.v1.Controller
-	67, // 33: naradplane.v1.AddControllerResponse.controllers:type_name -> naradplane.v1.Controller
-	68, // 34: naradplane.v1.GetControllerStateResponse.started_at:type_name -> google.protobuf.Timestamp
-	60, // 35: naradplane.v1.LostPartition.partition:type_name -> naradplane.v1.Partition
+	68, // 32: naradplane.v1.AddControllerResponse.controller:type_name -> naradplane.v1.Controller
+	68, // 33: naradplane.v1.AddControllerResponse.controllers:type_name -> naradplane.v1.Controller
+	69, // 34: naradplane.v1.GetControllerStateResponse.started_at:type_name -> google.protobuf.Timestamp
+	61, // 35: naradplane.v1.LostPartition.partition:type_name -> naradplane.v1.Partition
 	42, // 36: naradplane.v1.ForgetMemberResponse.lost:type_name -> naradplane.v1.LostPartition
-	60, // 37: naradplane.v1.AdoptPartitionResponse.partition:type_name -> naradplane.v1.Partition
+	61, // 37: naradplane.v1.AdoptPartitionResponse.partition:type_name -> naradplane.v1.Partition
 	10, // 38: naradplane.v1.RetryMoveResponse.move:type_name -> naradplane.v1.Move
 	10, // 39: naradplane.v1.ForcePromoteMoveResponse.move:type_name -> naradplane.v1.Move
-	59, // 40: naradplane.v1.Estimate.eta:type_name -> google.protobuf.Duration
-	14, // 41: naradplane.v1.PlanMovesResponse.moves:type_name -> naradplane.v1.PlannedMove
-	11, // 42: naradplane.v1.PlanMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	52, // 43: naradplane.v1.PlanMovesResponse.nodes:type_name -> naradplane.v1.NodeForesight
-	53, // 44: naradplane.v1.PlanMovesResponse.estimate:type_name -> naradplane.v1.Estimate
-	14, // 45: naradplane.v1.PlanMovesResponse.requested:type_name -> naradplane.v1.PlannedMove
-	60, // 46: naradplane.v1.ExplainPartitionResponse.partition:type_name -> naradplane.v1.Partition
-	1,  // 47: naradplane.v1.ExplainPartitionResponse.state:type_name -> naradplane.v1.PlacementState
-	14, // 48: naradplane.v1.ExplainPartitionResponse.planned:type_name -> naradplane.v1.PlannedMove
-	62, // 49: naradplane.v1.ExplainPartitionResponse.progress:type_name -> naradplane.v1.MoveProgress
-	2,  // 50: naradplane.v1.ClusterService.GetClusterStatus:input_type -> naradplane.v1.GetClusterStatusRequest
-	5,  // 51: naradplane.v1.ClusterService.ListMembers:input_type -> naradplane.v1.ListMembersRequest
-	9,  // 52: naradplane.v1.ClusterService.ListMoves:input_type -> naradplane.v1.ListMovesRequest
-	54, // 53: naradplane.v1.ClusterService.PlanMoves:input_type -> naradplane.v1.PlanMovesRequest
-	56, // 54: naradplane.v1.ClusterService.ExplainPartition:input_type -> naradplane.v1.ExplainPartitionRequest
-	69, // 55: naradplane.v1.ClusterService.ListEvents:input_type -> naradplane.v1.ListEventsRequest
-	70, // 56: naradplane.v1.ClusterService.WatchEvents:input_type -> naradplane.v1.WatchEventsRequest
-	13, // 57: naradplane.v1.ClusterService.Decommission:input_type -> naradplane.v1.DecommissionRequest
-	16, // 58: naradplane.v1.ClusterService.CancelDecommission:input_type -> naradplane.v1.CancelDecommissionRequest
-	18, // 59: naradplane.v1.ClusterService.StartMove:input_type -> naradplane.v1.StartMoveRequest
-	20, // 60: naradplane.v1.ClusterService.CancelMove:input_type -> naradplane.v1.CancelMoveRequest
-	22, // 61: naradplane.v1.ClusterService.GetSettings:input_type -> naradplane.v1.GetSettingsRequest
-	24, // 62: naradplane.v1.ClusterService.UpdateSettings:input_type -> naradplane.v1.UpdateSettingsRequest
-	26, // 63: naradplane.v1.ClusterService.ListControllers:input_type -> naradplane.v1.ListControllersRequest
-	29, // 64: naradplane.v1.ClusterService.AddController:input_type -> naradplane.v1.AddControllerRequest
-	31, // 65: naradplane.v1.ClusterService.RemoveController:input_type -> naradplane.v1.RemoveControllerRequest
-	33, // 66: naradplane.v1.ClusterService.TransferLeadership:input_type -> naradplane.v1.TransferLeadershipRequest
-	37, // 67: naradplane.v1.ClusterService.PromoteController:input_type -> naradplane.v1.PromoteControllerRequest
-	39, // 68: naradplane.v1.ClusterService.SaveSnapshot:input_type -> naradplane.v1.SaveSnapshotRequest
-	41, // 69: naradplane.v1.ClusterService.ForgetMember:input_type -> naradplane.v1.ForgetMemberRequest
-	44, // 70: naradplane.v1.ClusterService.AdoptPartition:input_type -> naradplane.v1.AdoptPartitionRequest
-	46, // 71: naradplane.v1.ClusterService.RetryMove:input_type -> naradplane.v1.RetryMoveRequest
-	48, // 72: naradplane.v1.ClusterService.ForcePromoteMove:input_type -> naradplane.v1.ForcePromoteMoveRequest
-	50, // 73: naradplane.v1.ClusterService.SetMaintenance:input_type -> naradplane.v1.SetMaintenanceRequest
-	35, // 74: naradplane.v1.ClusterService.GetControllerState:input_type -> naradplane.v1.GetControllerStateRequest
-	3,  // 75: naradplane.v1.ClusterService.GetClusterStatus:output_type -> naradplane.v1.GetClusterStatusResponse
-	8,  // 76: naradplane.v1.ClusterService.ListMembers:output_type -> naradplane.v1.ListMembersResponse
-	12, // 77: naradplane.v1.ClusterService.ListMoves:output_type -> naradplane.v1.ListMovesResponse
-	55, // 78: naradplane.v1.ClusterService.PlanMoves:output_type -> naradplane.v1.PlanMovesResponse
-	57, // 79: naradplane.v1.ClusterService.ExplainPartition:output_type -> naradplane.v1.ExplainPartitionResponse
-	71, // 80: naradplane.v1.ClusterService.ListEvents:output_type -> naradplane.v1.ListEventsResponse
-	72, // 81: naradplane.v1.ClusterService.WatchEvents:output_type -> naradplane.v1.WatchEventsResponse
-	15, // 82: naradplane.v1.ClusterService.Decommission:output_type -> naradplane.v1.DecommissionResponse
-	17, // 83: naradplane.v1.ClusterService.CancelDecommission:output_type -> naradplane.v1.CancelDecommissionResponse
-	19, // 84: naradplane.v1.ClusterService.StartMove:output_type -> naradplane.v1.StartMoveResponse
-	21, // 85: naradplane.v1.ClusterService.CancelMove:output_type -> naradplane.v1.CancelMoveResponse
-	23, // 86: naradplane.v1.ClusterService.GetSettings:output_type -> naradplane.v1.GetSettingsResponse
-	25, // 87: naradplane.v1.ClusterService.UpdateSettings:output_type -> naradplane.v1.UpdateSettingsResponse
-	28, // 88: naradplane.v1.ClusterService.ListControllers:output_type -> naradplane.v1.ListControllersResponse
-	30, // 89: naradplane.v1.ClusterService.AddController:output_type -> naradplane.v1.AddControllerResponse
-	32, // 90: naradplane.v1.ClusterService.RemoveController:output_type -> naradplane.v1.RemoveControllerResponse
-	34, // 91: naradplane.v1.ClusterService.TransferLeadership:output_type -> naradplane.v1.TransferLeadershipResponse
-	38, // 92: naradplane.v1.ClusterService.PromoteController:output_type -> naradplane.v1.PromoteControllerResponse
-	40, // 93: naradplane.v1.ClusterService.SaveSnapshot:output_type -> naradplane.v1.SaveSnapshotResponse
-	43, // 94: naradplane.v1.ClusterService.ForgetMember:output_type -> naradplane.v1.ForgetMemberResponse
-	45, // 95: naradplane.v1.ClusterService.AdoptPartition:output_type -> naradplane.v1.AdoptPartitionResponse
-	47, // 96: naradplane.v1.ClusterService.RetryMove:output_type -> naradplane.v1.RetryMoveResponse
-	49, // 97: naradplane.v1.ClusterService.ForcePromoteMove:output_type -> naradplane.v1.ForcePromoteMoveResponse
-	51, // 98: naradplane.v1.ClusterService.SetMaintenance:output_type -> naradplane.v1.SetMaintenanceResponse
-	36, // 99: naradplane.v1.ClusterService.GetControllerState:output_type -> naradplane.v1.GetControllerStateResponse
-	75, // [75:100] is the sub-list for method output_type
-	50, // [50:75] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	60, // 40: naradplane.v1.Estimate.eta:type_name -> google.protobuf.Duration
+	58, // 41: naradplane.v1.PlanMovesRequest.add_labels:type_name -> naradplane.v1.PlanMovesRequest.AddLabelsEntry
+	14, // 42: naradplane.v1.PlanMovesResponse.moves:type_name -> naradplane.v1.PlannedMove
+	11, // 43: naradplane.v1.PlanMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
+	52, // 44: naradplane.v1.PlanMovesResponse.nodes:type_name -> naradplane.v1.NodeForesight
+	53, // 45: naradplane.v1.PlanMovesResponse.estimate:type_name -> naradplane.v1.Estimate
+	14, // 46: naradplane.v1.PlanMovesResponse.requested:type_name -> naradplane.v1.PlannedMove
+	61, // 47: naradplane.v1.ExplainPartitionResponse.partition:type_name -> naradplane.v1.Partition
+	1,  // 48: naradplane.v1.ExplainPartitionResponse.state:type_name -> naradplane.v1.PlacementState
+	14, // 49: naradplane.v1.ExplainPartitionResponse.planned:type_name -> naradplane.v1.PlannedMove
+	63, // 50: naradplane.v1.ExplainPartitionResponse.progress:type_name -> naradplane.v1.MoveProgress
+	2,  // 51: naradplane.v1.ClusterService.GetClusterStatus:input_type -> naradplane.v1.GetClusterStatusRequest
+	5,  // 52: naradplane.v1.ClusterService.ListMembers:input_type -> naradplane.v1.ListMembersRequest
+	9,  // 53: naradplane.v1.ClusterService.ListMoves:input_type -> naradplane.v1.ListMovesRequest
+	54, // 54: naradplane.v1.ClusterService.PlanMoves:input_type -> naradplane.v1.PlanMovesRequest
+	56, // 55: naradplane.v1.ClusterService.ExplainPartition:input_type -> naradplane.v1.ExplainPartitionRequest
+	70, // 56: naradplane.v1.ClusterService.ListEvents:input_type -> naradplane.v1.ListEventsRequest
+	71, // 57: naradplane.v1.ClusterService.WatchEvents:input_type -> naradplane.v1.WatchEventsRequest
+	13, // 58: naradplane.v1.ClusterService.Decommission:input_type -> naradplane.v1.DecommissionRequest
+	16, // 59: naradplane.v1.ClusterService.CancelDecommission:input_type -> naradplane.v1.CancelDecommissionRequest
+	18, // 60: naradplane.v1.ClusterService.StartMove:input_type -> naradplane.v1.StartMoveRequest
+	20, // 61: naradplane.v1.ClusterService.CancelMove:input_type -> naradplane.v1.CancelMoveRequest
+	22, // 62: naradplane.v1.ClusterService.GetSettings:input_type -> naradplane.v1.GetSettingsRequest
+	24, // 63: naradplane.v1.ClusterService.UpdateSettings:input_type -> naradplane.v1.UpdateSettingsRequest
+	26, // 64: naradplane.v1.ClusterService.ListControllers:input_type -> naradplane.v1.ListControllersRequest
+	29, // 65: naradplane.v1.ClusterService.AddController:input_type -> naradplane.v1.AddControllerRequest
+	31, // 66: naradplane.v1.ClusterService.RemoveController:input_type -> naradplane.v1.RemoveControllerRequest
+	33, // 67: naradplane.v1.ClusterService.TransferLeadership:input_type -> naradplane.v1.TransferLeadershipRequest
+	37, // 68: naradplane.v1.ClusterService.PromoteController:input_type -> naradplane.v1.PromoteControllerRequest
+	39, // 69: naradplane.v1.ClusterService.SaveSnapshot:input_type -> naradplane.v1.SaveSnapshotRequest
+	41, // 70: naradplane.v1.ClusterService.ForgetMember:input_type -> naradplane.v1.ForgetMemberRequest
+	44, // 71: naradplane.v1.ClusterService.AdoptPartition:input_type -> naradplane.v1.AdoptPartitionRequest
+	46, // 72: naradplane.v1.ClusterService.RetryMove:input_type -> naradplane.v1.RetryMoveRequest
+	48, // 73: naradplane.v1.ClusterService.ForcePromoteMove:input_type -> naradplane.v1.ForcePromoteMoveRequest
+	50, // 74: naradplane.v1.ClusterService.SetMaintenance:input_type -> naradplane.v1.SetMaintenanceRequest
+	35, // 75: naradplane.v1.ClusterService.GetControllerState:input_type -> naradplane.v1.GetControllerStateRequest
+	3,  // 76: naradplane.v1.ClusterService.GetClusterStatus:output_type -> naradplane.v1.GetClusterStatusResponse
+	8,  // 77: naradplane.v1.ClusterService.ListMembers:output_type -> naradplane.v1.ListMembersResponse
+	12, // 78: naradplane.v1.ClusterService.ListMoves:output_type -> naradplane.v1.ListMovesResponse
+	55, // 79: naradplane.v1.ClusterService.PlanMoves:output_type -> naradplane.v1.PlanMovesResponse
+	57, // 80: naradplane.v1.ClusterService.ExplainPartition:output_type -> naradplane.v1.ExplainPartitionResponse
+	72, // 81: naradplane.v1.ClusterService.ListEvents:output_type -> naradplane.v1.ListEventsResponse
+	73, // 82: naradplane.v1.ClusterService.WatchEvents:output_type -> naradplane.v1.WatchEventsResponse
+	15, // 83: naradplane.v1.ClusterService.Decommission:output_type -> naradplane.v1.DecommissionResponse
+	17, // 84: naradplane.v1.ClusterService.CancelDecommission:output_type -> naradplane.v1.CancelDecommissionResponse
+	19, // 85: naradplane.v1.ClusterService.StartMove:output_type -> naradplane.v1.StartMoveResponse
+	21, // 86: naradplane.v1.ClusterService.CancelMove:output_type -> naradplane.v1.CancelMoveResponse
+	23, // 87: naradplane.v1.ClusterService.GetSettings:output_type -> naradplane.v1.GetSettingsResponse
+	25, // 88: naradplane.v1.ClusterService.UpdateSettings:output_type -> naradplane.v1.UpdateSettingsResponse
+	28, // 89: naradplane.v1.ClusterService.ListControllers:output_type -> naradplane.v1.ListControllersResponse
+	30, // 90: naradplane.v1.ClusterService.AddController:output_type -> naradplane.v1.AddControllerResponse
+	32, // 91: naradplane.v1.ClusterService.RemoveController:output_type -> naradplane.v1.RemoveControllerResponse
+	34, // 92: naradplane.v1.ClusterService.TransferLeadership:output_type -> naradplane.v1.TransferLeadershipResponse
+	38, // 93: naradplane.v1.ClusterService.PromoteController:output_type -> naradplane.v1.PromoteControllerResponse
+	40, // 94: naradplane.v1.ClusterService.SaveSnapshot:output_type -> naradplane.v1.SaveSnapshotResponse
+	43, // 95: naradplane.v1.ClusterService.ForgetMember:output_type -> naradplane.v1.ForgetMemberResponse
+	45, // 96: naradplane.v1.ClusterService.AdoptPartition:output_type -> naradplane.v1.AdoptPartitionResponse
+	47, // 97: naradplane.v1.ClusterService.RetryMove:output_type -> naradplane.v1.RetryMoveResponse
+	49, // 98: naradplane.v1.ClusterService.ForcePromoteMove:output_type -> naradplane.v1.ForcePromoteMoveResponse
+	51, // 99: naradplane.v1.ClusterService.SetMaintenance:output_type -> naradplane.v1.SetMaintenanceResponse
+	36, // 100: naradplane.v1.ClusterService.GetControllerState:output_type -> naradplane.v1.GetControllerStateResponse
+	76, // [76:101] is the sub-list for method output_type
+	51, // [51:76] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_cluster_service_proto_init() }
@@ -4714,7 +4770,7 @@ func file_naradplane_v1_cluster_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_cluster_service_proto_rawDesc), len(file_naradplane_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

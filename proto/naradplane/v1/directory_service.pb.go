@@ -10,6 +10,7 @@ import (
 	_ "google.golang.org/genproto/googleapis/api/annotations"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -37,7 +38,13 @@ type AdoptDirectoryRequest struct {
 	// Identifies the request across retries.
 	RequestId string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Adopt it although no process uses it, and have the agent start the service there. Else that is refused: it may be an old copy.
-	Start         bool `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`
+	Start bool `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`
+	// Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
+	Require string `protobuf:"bytes,8,opt,name=require,proto3" json:"require,omitempty"`
+	// Whether the planner balances the topic. Absent uses the store's default: off for the built-in database drivers.
+	Balance *bool `protobuf:"varint,9,opt,name=balance,proto3,oneof" json:"balance,omitempty"`
+	// The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
+	MaxPause      *durationpb.Duration `protobuf:"bytes,10,opt,name=max_pause,json=maxPause,proto3" json:"max_pause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -121,6 +128,27 @@ func (x *AdoptDirectoryRequest) GetStart() bool {
 	return false
 }
 
+func (x *AdoptDirectoryRequest) GetRequire() string {
+	if x != nil {
+		return x.Require
+	}
+	return ""
+}
+
+func (x *AdoptDirectoryRequest) GetBalance() bool {
+	if x != nil && x.Balance != nil {
+		return *x.Balance
+	}
+	return false
+}
+
+func (x *AdoptDirectoryRequest) GetMaxPause() *durationpb.Duration {
+	if x != nil {
+		return x.MaxPause
+	}
+	return nil
+}
+
 // AdoptDirectoryResponse answers AdoptDirectory.
 type AdoptDirectoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -129,7 +157,9 @@ type AdoptDirectoryResponse struct {
 	// The processes that use the directory, such as "redis-server (process 812)".
 	Users []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
 	// What would keep the partition from moving to another node, each with a remedy.
-	Hindrances    []string `protobuf:"bytes,3,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
+	Hindrances []string `protobuf:"bytes,3,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
+	// The topic, with defaults applied.
+	Topic         *Topic `protobuf:"bytes,4,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +211,13 @@ func (x *AdoptDirectoryResponse) GetUsers() []string {
 func (x *AdoptDirectoryResponse) GetHindrances() []string {
 	if x != nil {
 		return x.Hindrances
+	}
+	return nil
+}
+
+func (x *AdoptDirectoryResponse) GetTopic() *Topic {
+	if x != nil {
+		return x.Topic
 	}
 	return nil
 }
@@ -771,7 +808,7 @@ var File_naradplane_v1_directory_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\n" +
-	"%naradplane/v1/directory_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xc8\x01\n" +
+	"%naradplane/v1/directory_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xc5\x02\n" +
 	"\x15AdoptDirectoryRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x17\n" +
@@ -780,13 +817,20 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x06 \x01(\tR\trequestId\x12\x14\n" +
-	"\x05start\x18\a \x01(\bR\x05start\"j\n" +
+	"\x05start\x18\a \x01(\bR\x05start\x12\x18\n" +
+	"\arequire\x18\b \x01(\tR\arequire\x12\x1d\n" +
+	"\abalance\x18\t \x01(\bH\x00R\abalance\x88\x01\x01\x126\n" +
+	"\tmax_pause\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\bmaxPauseB\n" +
+	"\n" +
+	"\b_balance\"\x96\x01\n" +
 	"\x16AdoptDirectoryResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1e\n" +
 	"\n" +
 	"hindrances\x18\x03 \x03(\tR\n" +
-	"hindrances\"\xe8\x01\n" +
+	"hindrances\x12*\n" +
+	"\x05topic\x18\x04 \x01(\v2\x14.naradplane.v1.TopicR\x05topic\"\xe8\x01\n" +
 	"\x17ReplacePartitionRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -864,29 +908,33 @@ var file_naradplane_v1_directory_service_proto_goTypes = []any{
 	(*ReleaseDirectoryRequest)(nil),  // 8: naradplane.v1.ReleaseDirectoryRequest
 	(*ReleasedDirectory)(nil),        // 9: naradplane.v1.ReleasedDirectory
 	(*ReleaseDirectoryResponse)(nil), // 10: naradplane.v1.ReleaseDirectoryResponse
-	(*Partition)(nil),                // 11: naradplane.v1.Partition
-	(*SetAsideCopy)(nil),             // 12: naradplane.v1.SetAsideCopy
+	(*durationpb.Duration)(nil),      // 11: google.protobuf.Duration
+	(*Topic)(nil),                    // 12: naradplane.v1.Topic
+	(*Partition)(nil),                // 13: naradplane.v1.Partition
+	(*SetAsideCopy)(nil),             // 14: naradplane.v1.SetAsideCopy
 }
 var file_naradplane_v1_directory_service_proto_depIdxs = []int32{
-	11, // 0: naradplane.v1.ReplacePartitionResponse.partition:type_name -> naradplane.v1.Partition
-	12, // 1: naradplane.v1.ListCopiesResponse.copies:type_name -> naradplane.v1.SetAsideCopy
-	12, // 2: naradplane.v1.RemoveCopyResponse.copy:type_name -> naradplane.v1.SetAsideCopy
-	9,  // 3: naradplane.v1.ReleaseDirectoryResponse.directories:type_name -> naradplane.v1.ReleasedDirectory
-	0,  // 4: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
-	2,  // 5: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
-	4,  // 6: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
-	6,  // 7: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
-	8,  // 8: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
-	1,  // 9: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
-	3,  // 10: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
-	5,  // 11: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
-	7,  // 12: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
-	10, // 13: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
-	9,  // [9:14] is the sub-list for method output_type
-	4,  // [4:9] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	11, // 0: naradplane.v1.AdoptDirectoryRequest.max_pause:type_name -> google.protobuf.Duration
+	12, // 1: naradplane.v1.AdoptDirectoryResponse.topic:type_name -> naradplane.v1.Topic
+	13, // 2: naradplane.v1.ReplacePartitionResponse.partition:type_name -> naradplane.v1.Partition
+	14, // 3: naradplane.v1.ListCopiesResponse.copies:type_name -> naradplane.v1.SetAsideCopy
+	14, // 4: naradplane.v1.RemoveCopyResponse.copy:type_name -> naradplane.v1.SetAsideCopy
+	9,  // 5: naradplane.v1.ReleaseDirectoryResponse.directories:type_name -> naradplane.v1.ReleasedDirectory
+	0,  // 6: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
+	2,  // 7: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
+	4,  // 8: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
+	6,  // 9: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
+	8,  // 10: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
+	1,  // 11: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
+	3,  // 12: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
+	5,  // 13: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
+	7,  // 14: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
+	10, // 15: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
+	11, // [11:16] is the sub-list for method output_type
+	6,  // [6:11] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_directory_service_proto_init() }
@@ -896,6 +944,7 @@ func file_naradplane_v1_directory_service_proto_init() {
 	}
 	file_naradplane_v1_needs_proto_init()
 	file_naradplane_v1_types_proto_init()
+	file_naradplane_v1_directory_service_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -143,6 +143,14 @@ const (
 	EventKind_EVENT_KIND_PARTITION_REPLACED EventKind = 28
 	// A copy that lay aside on a node was removed.
 	EventKind_EVENT_KIND_COPY_DISCARDED EventKind = 29
+	// A topic's retention or placement rules changed.
+	EventKind_EVENT_KIND_TOPIC_UPDATED EventKind = 30
+	// A node's labels changed.
+	EventKind_EVENT_KIND_NODE_LABELED EventKind = 31
+	// A partition was pinned.
+	EventKind_EVENT_KIND_PARTITION_PINNED EventKind = 32
+	// A partition was unpinned.
+	EventKind_EVENT_KIND_PARTITION_UNPINNED EventKind = 33
 )
 
 // Enum value maps for EventKind.
@@ -178,6 +186,10 @@ var (
 		27: "EVENT_KIND_DIRECTORY_RELEASED",
 		28: "EVENT_KIND_PARTITION_REPLACED",
 		29: "EVENT_KIND_COPY_DISCARDED",
+		30: "EVENT_KIND_TOPIC_UPDATED",
+		31: "EVENT_KIND_NODE_LABELED",
+		32: "EVENT_KIND_PARTITION_PINNED",
+		33: "EVENT_KIND_PARTITION_UNPINNED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":         0,
@@ -210,6 +222,10 @@ var (
 		"EVENT_KIND_DIRECTORY_RELEASED":  27,
 		"EVENT_KIND_PARTITION_REPLACED":  28,
 		"EVENT_KIND_COPY_DISCARDED":      29,
+		"EVENT_KIND_TOPIC_UPDATED":       30,
+		"EVENT_KIND_NODE_LABELED":        31,
+		"EVENT_KIND_PARTITION_PINNED":    32,
+		"EVENT_KIND_PARTITION_UNPINNED":  33,
 	}
 )
 
@@ -732,7 +748,7 @@ const file_naradplane_v1_event_proto_rawDesc = "" +
 	"\x16ACTOR_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ACTOR_KIND_OPERATOR\x10\x01\x12\x15\n" +
 	"\x11ACTOR_KIND_LEADER\x10\x02\x12\x14\n" +
-	"\x10ACTOR_KIND_AGENT\x10\x03*\xb2\a\n" +
+	"\x10ACTOR_KIND_AGENT\x10\x03*\xb1\b\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EVENT_KIND_NODE_JOINED\x10\x01\x12\x1d\n" +
@@ -764,7 +780,11 @@ const file_naradplane_v1_event_proto_rawDesc = "" +
 	"\x1cEVENT_KIND_DIRECTORY_ADOPTED\x10\x1a\x12!\n" +
 	"\x1dEVENT_KIND_DIRECTORY_RELEASED\x10\x1b\x12!\n" +
 	"\x1dEVENT_KIND_PARTITION_REPLACED\x10\x1c\x12\x1d\n" +
-	"\x19EVENT_KIND_COPY_DISCARDED\x10\x1dB@Z>github.com/naradctl/naradctl-plane/proto/naradplane/v1;planev1b\x06proto3"
+	"\x19EVENT_KIND_COPY_DISCARDED\x10\x1d\x12\x1c\n" +
+	"\x18EVENT_KIND_TOPIC_UPDATED\x10\x1e\x12\x1b\n" +
+	"\x17EVENT_KIND_NODE_LABELED\x10\x1f\x12\x1f\n" +
+	"\x1bEVENT_KIND_PARTITION_PINNED\x10 \x12!\n" +
+	"\x1dEVENT_KIND_PARTITION_UNPINNED\x10!B@Z>github.com/naradctl/naradctl-plane/proto/naradplane/v1;planev1b\x06proto3"
 
 var (
 	file_naradplane_v1_event_proto_rawDescOnce sync.Once

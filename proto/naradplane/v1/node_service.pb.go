@@ -709,6 +709,8 @@ type HeartbeatRequest struct {
 	Opening      *Partition `protobuf:"bytes,20,opt,name=opening,proto3" json:"opening,omitempty"`
 	// What the node can keep beside the log, by name.
 	Stores []*NodeStore `protobuf:"bytes,21,rep,name=stores,proto3" json:"stores,omitempty"`
+	// The labels in the agent's configuration.
+	Labels map[string]string `protobuf:"bytes,40,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Numbers what the agent knows to do; zero for one that does not say it. Since 2 it follows topics.
 	Level uint32 `protobuf:"varint,22,opt,name=level,proto3" json:"level,omitempty"`
 	// What its partitions take of others, by topic.
@@ -894,6 +896,13 @@ func (x *HeartbeatRequest) GetOpening() *Partition {
 func (x *HeartbeatRequest) GetStores() []*NodeStore {
 	if x != nil {
 		return x.Stores
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
 	}
 	return nil
 }
@@ -2933,7 +2942,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xdc\b\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xdc\t\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -2957,11 +2966,15 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\bset_back\x18\x12 \x01(\v2\x16.naradplane.v1.SetBackR\asetBack\x12#\n" +
 	"\ropening_count\x18\x13 \x01(\rR\fopeningCount\x122\n" +
 	"\aopening\x18\x14 \x01(\v2\x18.naradplane.v1.PartitionR\aopening\x120\n" +
-	"\x06stores\x18\x15 \x03(\v2\x18.naradplane.v1.NodeStoreR\x06stores\x12\x14\n" +
+	"\x06stores\x18\x15 \x03(\v2\x18.naradplane.v1.NodeStoreR\x06stores\x12C\n" +
+	"\x06labels\x18( \x03(\v2+.naradplane.v1.HeartbeatRequest.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05level\x18\x16 \x01(\rR\x05level\x129\n" +
 	"\tfollowing\x18\x17 \x03(\v2\x1b.naradplane.v1.FollowReportR\tfollowing\x12#\n" +
 	"\rseen_revision\x18\x18 \x01(\x04R\fseenRevision\x123\n" +
-	"\x06health\x18\x19 \x01(\v2\x1b.naradplane.v1.HealthReportR\x06health\"\xea\x01\n" +
+	"\x06health\x18\x19 \x01(\v2\x1b.naradplane.v1.HealthReportR\x06health\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x01\n" +
 	"\fHealthReport\x12\x18\n" +
 	"\achecked\x18\x01 \x01(\rR\achecked\x128\n" +
 	"\bproblems\x18\x02 \x03(\v2\x1c.naradplane.v1.HealthProblemR\bproblems\x12H\n" +
@@ -3139,7 +3152,7 @@ func file_naradplane_v1_node_service_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_node_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(MoveState)(0),                    // 0: naradplane.v1.MoveState
 	(*RegisterNodeRequest)(nil),       // 1: naradplane.v1.RegisterNodeRequest
@@ -3179,92 +3192,94 @@ var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(*ReportOpenedResponse)(nil),      // 35: naradplane.v1.ReportOpenedResponse
 	(*ReportReclaimedRequest)(nil),    // 36: naradplane.v1.ReportReclaimedRequest
 	(*ReportReclaimedResponse)(nil),   // 37: naradplane.v1.ReportReclaimedResponse
-	nil,                               // 38: naradplane.v1.HealthReport.UnhealthyEntry
-	(*Node)(nil),                      // 39: naradplane.v1.Node
-	(*PartitionOffset)(nil),           // 40: naradplane.v1.PartitionOffset
-	(*Partition)(nil),                 // 41: naradplane.v1.Partition
-	(*Topic)(nil),                     // 42: naradplane.v1.Topic
-	(*MoveProgress)(nil),              // 43: naradplane.v1.MoveProgress
-	(*NodeStore)(nil),                 // 44: naradplane.v1.NodeStore
-	(*durationpb.Duration)(nil),       // 45: google.protobuf.Duration
-	(*Change)(nil),                    // 46: naradplane.v1.Change
-	(*Assignment)(nil),                // 47: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 48: naradplane.v1.Outcome
-	(*MoveStats)(nil),                 // 49: naradplane.v1.MoveStats
+	nil,                               // 38: naradplane.v1.HeartbeatRequest.LabelsEntry
+	nil,                               // 39: naradplane.v1.HealthReport.UnhealthyEntry
+	(*Node)(nil),                      // 40: naradplane.v1.Node
+	(*PartitionOffset)(nil),           // 41: naradplane.v1.PartitionOffset
+	(*Partition)(nil),                 // 42: naradplane.v1.Partition
+	(*Topic)(nil),                     // 43: naradplane.v1.Topic
+	(*MoveProgress)(nil),              // 44: naradplane.v1.MoveProgress
+	(*NodeStore)(nil),                 // 45: naradplane.v1.NodeStore
+	(*durationpb.Duration)(nil),       // 46: google.protobuf.Duration
+	(*Change)(nil),                    // 47: naradplane.v1.Change
+	(*Assignment)(nil),                // 48: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 49: naradplane.v1.Outcome
+	(*MoveStats)(nil),                 // 50: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
-	39, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
-	40, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
-	41, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
+	40, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
+	41, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
+	42, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
 	4,  // 3: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
 	3,  // 4: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
-	42, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
-	41, // 6: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
-	40, // 7: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
-	43, // 8: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
-	40, // 9: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
+	43, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
+	42, // 6: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
+	41, // 7: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
+	44, // 8: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
+	41, // 9: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
 	7,  // 10: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
 	14, // 11: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
 	13, // 12: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
 	8,  // 13: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
-	41, // 14: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
-	44, // 15: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
-	12, // 16: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
-	10, // 17: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
-	11, // 18: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	38, // 19: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	41, // 20: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	45, // 21: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	41, // 22: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	45, // 23: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	16, // 24: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	41, // 25: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	21, // 26: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	22, // 27: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	23, // 28: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	21, // 29: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	22, // 30: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	23, // 31: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	46, // 32: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	46, // 33: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	47, // 34: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 35: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	48, // 36: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	39, // 37: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	48, // 38: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	47, // 39: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	48, // 40: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	48, // 41: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	49, // 42: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	1,  // 43: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	9,  // 44: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	5,  // 45: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	17, // 46: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	19, // 47: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	24, // 48: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	26, // 49: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	28, // 50: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	30, // 51: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	32, // 52: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	34, // 53: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	36, // 54: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	2,  // 55: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	15, // 56: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	6,  // 57: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	18, // 58: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	20, // 59: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	25, // 60: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	27, // 61: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	29, // 62: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	31, // 63: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	33, // 64: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	35, // 65: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	37, // 66: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	55, // [55:67] is the sub-list for method output_type
-	43, // [43:55] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	42, // 14: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
+	45, // 15: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
+	38, // 16: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
+	12, // 17: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
+	10, // 18: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
+	11, // 19: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	39, // 20: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	42, // 21: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	46, // 22: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	42, // 23: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	46, // 24: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	16, // 25: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	42, // 26: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	21, // 27: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	22, // 28: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	23, // 29: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	21, // 30: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	22, // 31: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	23, // 32: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	47, // 33: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	47, // 34: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	48, // 35: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 36: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	49, // 37: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	40, // 38: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	49, // 39: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	48, // 40: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	49, // 41: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	49, // 42: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	50, // 43: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	1,  // 44: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	9,  // 45: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	5,  // 46: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	17, // 47: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	19, // 48: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	24, // 49: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	26, // 50: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	28, // 51: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	30, // 52: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	32, // 53: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	34, // 54: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	36, // 55: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	2,  // 56: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	15, // 57: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	6,  // 58: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	18, // 59: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	20, // 60: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	25, // 61: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	27, // 62: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	29, // 63: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	31, // 64: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	33, // 65: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	35, // 66: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	37, // 67: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	56, // [56:68] is the sub-list for method output_type
+	44, // [44:56] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }
@@ -3290,7 +3305,7 @@ func file_naradplane_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_node_service_proto_rawDesc), len(file_naradplane_v1_node_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

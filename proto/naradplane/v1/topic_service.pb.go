@@ -39,7 +39,13 @@ type CreateTopicRequest struct {
 	// What keeps the partitions; empty or "log" for the log. Nodes say which other stores they have.
 	Store string `protobuf:"bytes,6,opt,name=store,proto3" json:"store,omitempty"`
 	// Each partition takes the records of the parent's partition of the same index, so there have to be as many.
-	Follow        bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
+	Follow bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
+	// Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
+	Require string `protobuf:"bytes,8,opt,name=require,proto3" json:"require,omitempty"`
+	// Whether the planner balances the topic. Absent uses the store's default: off for the built-in database drivers.
+	Balance *bool `protobuf:"varint,9,opt,name=balance,proto3,oneof" json:"balance,omitempty"`
+	// The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
+	MaxPause      *durationpb.Duration `protobuf:"bytes,10,opt,name=max_pause,json=maxPause,proto3" json:"max_pause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -121,6 +127,27 @@ func (x *CreateTopicRequest) GetFollow() bool {
 		return x.Follow
 	}
 	return false
+}
+
+func (x *CreateTopicRequest) GetRequire() string {
+	if x != nil {
+		return x.Require
+	}
+	return ""
+}
+
+func (x *CreateTopicRequest) GetBalance() bool {
+	if x != nil && x.Balance != nil {
+		return *x.Balance
+	}
+	return false
+}
+
+func (x *CreateTopicRequest) GetMaxPause() *durationpb.Duration {
+	if x != nil {
+		return x.MaxPause
+	}
+	return nil
 }
 
 // CreateTopicResponse answers CreateTopic.
@@ -600,7 +627,7 @@ var File_naradplane_v1_topic_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_topic_service_proto_rawDesc = "" +
 	"\n" +
-	"!naradplane/v1/topic_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xe6\x01\n" +
+	"!naradplane/v1/topic_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xe3\x02\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -611,7 +638,13 @@ const file_naradplane_v1_topic_service_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x05 \x01(\tR\trequestId\x12\x14\n" +
 	"\x05store\x18\x06 \x01(\tR\x05store\x12\x16\n" +
-	"\x06follow\x18\a \x01(\bR\x06follow\"]\n" +
+	"\x06follow\x18\a \x01(\bR\x06follow\x12\x18\n" +
+	"\arequire\x18\b \x01(\tR\arequire\x12\x1d\n" +
+	"\abalance\x18\t \x01(\bH\x00R\abalance\x88\x01\x01\x126\n" +
+	"\tmax_pause\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\bmaxPauseB\n" +
+	"\n" +
+	"\b_balance\"]\n" +
 	"\x13CreateTopicResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
 	"\x05topic\x18\x02 \x01(\v2\x14.naradplane.v1.TopicR\x05topic\"\x13\n" +
@@ -680,25 +713,26 @@ var file_naradplane_v1_topic_service_proto_goTypes = []any{
 }
 var file_naradplane_v1_topic_service_proto_depIdxs = []int32{
 	9,  // 0: naradplane.v1.CreateTopicRequest.retention:type_name -> google.protobuf.Duration
-	10, // 1: naradplane.v1.CreateTopicResponse.topic:type_name -> naradplane.v1.Topic
-	10, // 2: naradplane.v1.ListTopicsResponse.topics:type_name -> naradplane.v1.Topic
-	10, // 3: naradplane.v1.DescribeTopicResponse.topic:type_name -> naradplane.v1.Topic
-	11, // 4: naradplane.v1.DescribeTopicResponse.assignments:type_name -> naradplane.v1.Assignment
-	6,  // 5: naradplane.v1.DescribeTopicResponse.following:type_name -> naradplane.v1.Following
-	6,  // 6: naradplane.v1.DescribeTopicResponse.followers:type_name -> naradplane.v1.Following
-	0,  // 7: naradplane.v1.TopicService.CreateTopic:input_type -> naradplane.v1.CreateTopicRequest
-	2,  // 8: naradplane.v1.TopicService.ListTopics:input_type -> naradplane.v1.ListTopicsRequest
-	4,  // 9: naradplane.v1.TopicService.DescribeTopic:input_type -> naradplane.v1.DescribeTopicRequest
-	7,  // 10: naradplane.v1.TopicService.DeleteTopic:input_type -> naradplane.v1.DeleteTopicRequest
-	1,  // 11: naradplane.v1.TopicService.CreateTopic:output_type -> naradplane.v1.CreateTopicResponse
-	3,  // 12: naradplane.v1.TopicService.ListTopics:output_type -> naradplane.v1.ListTopicsResponse
-	5,  // 13: naradplane.v1.TopicService.DescribeTopic:output_type -> naradplane.v1.DescribeTopicResponse
-	8,  // 14: naradplane.v1.TopicService.DeleteTopic:output_type -> naradplane.v1.DeleteTopicResponse
-	11, // [11:15] is the sub-list for method output_type
-	7,  // [7:11] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	9,  // 1: naradplane.v1.CreateTopicRequest.max_pause:type_name -> google.protobuf.Duration
+	10, // 2: naradplane.v1.CreateTopicResponse.topic:type_name -> naradplane.v1.Topic
+	10, // 3: naradplane.v1.ListTopicsResponse.topics:type_name -> naradplane.v1.Topic
+	10, // 4: naradplane.v1.DescribeTopicResponse.topic:type_name -> naradplane.v1.Topic
+	11, // 5: naradplane.v1.DescribeTopicResponse.assignments:type_name -> naradplane.v1.Assignment
+	6,  // 6: naradplane.v1.DescribeTopicResponse.following:type_name -> naradplane.v1.Following
+	6,  // 7: naradplane.v1.DescribeTopicResponse.followers:type_name -> naradplane.v1.Following
+	0,  // 8: naradplane.v1.TopicService.CreateTopic:input_type -> naradplane.v1.CreateTopicRequest
+	2,  // 9: naradplane.v1.TopicService.ListTopics:input_type -> naradplane.v1.ListTopicsRequest
+	4,  // 10: naradplane.v1.TopicService.DescribeTopic:input_type -> naradplane.v1.DescribeTopicRequest
+	7,  // 11: naradplane.v1.TopicService.DeleteTopic:input_type -> naradplane.v1.DeleteTopicRequest
+	1,  // 12: naradplane.v1.TopicService.CreateTopic:output_type -> naradplane.v1.CreateTopicResponse
+	3,  // 13: naradplane.v1.TopicService.ListTopics:output_type -> naradplane.v1.ListTopicsResponse
+	5,  // 14: naradplane.v1.TopicService.DescribeTopic:output_type -> naradplane.v1.DescribeTopicResponse
+	8,  // 15: naradplane.v1.TopicService.DeleteTopic:output_type -> naradplane.v1.DeleteTopicResponse
+	12, // [12:16] is the sub-list for method output_type
+	8,  // [8:12] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_topic_service_proto_init() }
@@ -708,6 +742,7 @@ func file_naradplane_v1_topic_service_proto_init() {
 	}
 	file_naradplane_v1_needs_proto_init()
 	file_naradplane_v1_types_proto_init()
+	file_naradplane_v1_topic_service_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -466,9 +466,15 @@ type Node struct {
 	// The revision by which the present drain began; zero when the node is not draining.
 	DrainRevision uint64 `protobuf:"varint,23,opt,name=drain_revision,json=drainRevision,proto3" json:"drain_revision,omitempty"`
 	// What it can keep beside the log, by name.
-	Stores        []*NodeStore `protobuf:"bytes,24,rep,name=stores,proto3" json:"stores,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stores []*NodeStore `protobuf:"bytes,24,rep,name=stores,proto3" json:"stores,omitempty"`
+	// Labels set by operators. They take precedence over agent_labels.
+	Labels map[string]string `protobuf:"bytes,25,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Labels from the agent's configuration.
+	AgentLabels map[string]string `protobuf:"bytes,26,rep,name=agent_labels,json=agentLabels,proto3" json:"agent_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The current drain also moves pinned partitions.
+	DrainOverridesPins bool `protobuf:"varint,27,opt,name=drain_overrides_pins,json=drainOverridesPins,proto3" json:"drain_overrides_pins,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -648,12 +654,35 @@ func (x *Node) GetStores() []*NodeStore {
 	return nil
 }
 
+func (x *Node) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Node) GetAgentLabels() map[string]string {
+	if x != nil {
+		return x.AgentLabels
+	}
+	return nil
+}
+
+func (x *Node) GetDrainOverridesPins() bool {
+	if x != nil {
+		return x.DrainOverridesPins
+	}
+	return false
+}
+
 // NodeStore is a store that a node has.
 type NodeStore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Partitions move only between nodes that say the same here: version, architecture and what else the data needs.
-	Fits          string `protobuf:"bytes,2,opt,name=fits,proto3" json:"fits,omitempty"`
+	Fits string `protobuf:"bytes,2,opt,name=fits,proto3" json:"fits,omitempty"`
+	// New topics of this store default to balancing off.
+	BalanceOff    bool `protobuf:"varint,3,opt,name=balance_off,json=balanceOff,proto3" json:"balance_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -700,6 +729,13 @@ func (x *NodeStore) GetFits() string {
 		return x.Fits
 	}
 	return ""
+}
+
+func (x *NodeStore) GetBalanceOff() bool {
+	if x != nil {
+		return x.BalanceOff
+	}
+	return false
 }
 
 // PartitionOffset is an offset in a partition.
@@ -776,7 +812,13 @@ type Topic struct {
 	// Each partition takes the records of the parent's partition of the same index. Clients can't produce into it.
 	Follows bool `protobuf:"varint,9,opt,name=follows,proto3" json:"follows,omitempty"`
 	// The directory that the topic's partition was adopted in, and the node where that was; absent for others.
-	Adopted       *AdoptedDirectory `protobuf:"bytes,10,opt,name=adopted,proto3" json:"adopted,omitempty"`
+	Adopted *AdoptedDirectory `protobuf:"bytes,10,opt,name=adopted,proto3" json:"adopted,omitempty"`
+	// Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
+	Require string `protobuf:"bytes,11,opt,name=require,proto3" json:"require,omitempty"`
+	// Only drains and operators move its partitions.
+	BalanceOff bool `protobuf:"varint,12,opt,name=balance_off,json=balanceOff,proto3" json:"balance_off,omitempty"`
+	// The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
+	MaxPause      *durationpb.Duration `protobuf:"bytes,13,opt,name=max_pause,json=maxPause,proto3" json:"max_pause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -881,6 +923,27 @@ func (x *Topic) GetAdopted() *AdoptedDirectory {
 	return nil
 }
 
+func (x *Topic) GetRequire() string {
+	if x != nil {
+		return x.Require
+	}
+	return ""
+}
+
+func (x *Topic) GetBalanceOff() bool {
+	if x != nil {
+		return x.BalanceOff
+	}
+	return false
+}
+
+func (x *Topic) GetMaxPause() *durationpb.Duration {
+	if x != nil {
+		return x.MaxPause
+	}
+	return nil
+}
+
 // AdoptedDirectory is one that was there before its partition.
 type AdoptedDirectory struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -964,7 +1027,9 @@ type Assignment struct {
 	// Where the copy that fresh names is already, on the owner's host; empty for one that is to be made.
 	Directory string `protobuf:"bytes,14,opt,name=directory,proto3" json:"directory,omitempty"`
 	// When the owner became it by a move; absent before the first.
-	MovedAt       *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`
+	MovedAt *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`
+	// The planner does not move the partition.
+	Pinned        bool `protobuf:"varint,21,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1102,6 +1167,13 @@ func (x *Assignment) GetMovedAt() *timestamppb.Timestamp {
 		return x.MovedAt
 	}
 	return nil
+}
+
+func (x *Assignment) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
 }
 
 // Outcome is the replicated record of an ended move, kept until its source has reclaimed or salvaged.
@@ -1721,9 +1793,11 @@ type Settings struct {
 	// Rebalancing holds while more of the nodes than this are dead or silent. In percent, 1 to 100.
 	MaxAwayPercent *uint32 `protobuf:"varint,16,opt,name=max_away_percent,json=maxAwayPercent,proto3,oneof" json:"max_away_percent,omitempty"`
 	// What nodes share in proportion to their weights. BALANCE_BY_UNSPECIFIED is as absent.
-	BalanceBy     BalanceBy `protobuf:"varint,17,opt,name=balance_by,json=balanceBy,proto3,enum=naradplane.v1.BalanceBy" json:"balance_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	BalanceBy BalanceBy `protobuf:"varint,17,opt,name=balance_by,json=balanceBy,proto3,enum=naradplane.v1.BalanceBy" json:"balance_by,omitempty"`
+	// When balancing moves may start, for example "Mon-Fri 22:00-06:00 Europe/Berlin". Empty means always.
+	RebalanceWindow *string `protobuf:"bytes,18,opt,name=rebalance_window,json=rebalanceWindow,proto3,oneof" json:"rebalance_window,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -1873,6 +1947,13 @@ func (x *Settings) GetBalanceBy() BalanceBy {
 		return x.BalanceBy
 	}
 	return BalanceBy_BALANCE_BY_UNSPECIFIED
+}
+
+func (x *Settings) GetRebalanceWindow() string {
+	if x != nil && x.RebalanceWindow != nil {
+		return *x.RebalanceWindow
+	}
+	return ""
 }
 
 // Controller is the replicated record of a consensus member.
@@ -2291,7 +2372,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tdirectory\x18\x05 \x01(\tR\tdirectory\x120\n" +
 	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
-	"\x04kept\x18\b \x01(\bR\x04kept\"\xad\x06\n" +
+	"\x04kept\x18\b \x01(\bR\x04kept\"\xdc\b\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -2315,13 +2396,24 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\valive_since\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"aliveSince\x12%\n" +
 	"\x0edrain_revision\x18\x17 \x01(\x04R\rdrainRevision\x120\n" +
-	"\x06stores\x18\x18 \x03(\v2\x18.naradplane.v1.NodeStoreR\x06stores\"3\n" +
+	"\x06stores\x18\x18 \x03(\v2\x18.naradplane.v1.NodeStoreR\x06stores\x127\n" +
+	"\x06labels\x18\x19 \x03(\v2\x1f.naradplane.v1.Node.LabelsEntryR\x06labels\x12G\n" +
+	"\fagent_labels\x18\x1a \x03(\v2$.naradplane.v1.Node.AgentLabelsEntryR\vagentLabels\x120\n" +
+	"\x14drain_overrides_pins\x18\x1b \x01(\bR\x12drainOverridesPins\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
+	"\x10AgentLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"T\n" +
 	"\tNodeStore\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04fits\x18\x02 \x01(\tR\x04fits\"a\n" +
+	"\x04fits\x18\x02 \x01(\tR\x04fits\x12\x1f\n" +
+	"\vbalance_off\x18\x03 \x01(\bR\n" +
+	"balanceOff\"a\n" +
 	"\x0fPartitionOffset\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xea\x02\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xdd\x03\n" +
 	"\x05Topic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
@@ -2336,10 +2428,14 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x05store\x18\b \x01(\tR\x05store\x12\x18\n" +
 	"\afollows\x18\t \x01(\bR\afollows\x129\n" +
 	"\aadopted\x18\n" +
-	" \x01(\v2\x1f.naradplane.v1.AdoptedDirectoryR\aadopted\"I\n" +
+	" \x01(\v2\x1f.naradplane.v1.AdoptedDirectoryR\aadopted\x12\x18\n" +
+	"\arequire\x18\v \x01(\tR\arequire\x12\x1f\n" +
+	"\vbalance_off\x18\f \x01(\bR\n" +
+	"balanceOff\x126\n" +
+	"\tmax_pause\x18\r \x01(\v2\x19.google.protobuf.DurationR\bmaxPause\"I\n" +
 	"\x10AdoptedDirectory\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
-	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xf7\x03\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\x8f\x04\n" +
 	"\n" +
 	"Assignment\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
@@ -2358,7 +2454,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\vunconfirmed\x18\f \x01(\bR\vunconfirmed\x12\x14\n" +
 	"\x05fresh\x18\r \x01(\x04R\x05fresh\x12\x1c\n" +
 	"\tdirectory\x18\x0e \x01(\tR\tdirectory\x125\n" +
-	"\bmoved_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\amovedAt\"\xd7\x02\n" +
+	"\bmoved_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\amovedAt\x12\x16\n" +
+	"\x06pinned\x18\x15 \x01(\bR\x06pinned\"\xd7\x02\n" +
 	"\aOutcome\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12.\n" +
@@ -2419,7 +2516,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x04gate\x18\x0e \x01(\tR\x04gate\x12B\n" +
 	"\x0ffreeze_forecast\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x0efreezeForecast\x12\x12\n" +
 	"\x04warm\x18\x14 \x01(\bR\x04warm\x12'\n" +
-	"\x0ffallback_reason\x18\x15 \x01(\tR\x0efallbackReason\"\xcb\b\n" +
+	"\x0ffallback_reason\x18\x15 \x01(\tR\x0efallbackReason\"\x90\t\n" +
 	"\bSettings\x122\n" +
 	"\x13max_in_flight_moves\x18\x01 \x01(\rH\x00R\x10maxInFlightMoves\x88\x01\x01\x120\n" +
 	"\x12max_moves_per_node\x18\x02 \x01(\rH\x01R\x0fmaxMovesPerNode\x88\x01\x01\x120\n" +
@@ -2442,7 +2539,9 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\rmove_cooldown\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\fmoveCooldown\x12-\n" +
 	"\x10max_away_percent\x18\x10 \x01(\rH\tR\x0emaxAwayPercent\x88\x01\x01\x127\n" +
 	"\n" +
-	"balance_by\x18\x11 \x01(\x0e2\x18.naradplane.v1.BalanceByR\tbalanceByB\x16\n" +
+	"balance_by\x18\x11 \x01(\x0e2\x18.naradplane.v1.BalanceByR\tbalanceBy\x12.\n" +
+	"\x10rebalance_window\x18\x12 \x01(\tH\n" +
+	"R\x0frebalanceWindow\x88\x01\x01B\x16\n" +
 	"\x14_max_in_flight_movesB\x15\n" +
 	"\x13_max_moves_per_nodeB\x15\n" +
 	"\x13_copy_rate_per_nodeB\f\n" +
@@ -2453,7 +2552,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x11_rebalance_pausedB\r\n" +
 	"\v_min_votersB\x14\n" +
 	"\x12_high_disk_percentB\x13\n" +
-	"\x11_max_away_percent\"\x88\x01\n" +
+	"\x11_max_away_percentB\x13\n" +
+	"\x11_rebalance_window\"\x88\x01\n" +
 	"\n" +
 	"Controller\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
@@ -2522,7 +2622,7 @@ func file_naradplane_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_naradplane_v1_types_proto_goTypes = []any{
 	(NodeStatus)(0),               // 0: naradplane.v1.NodeStatus
 	(OutcomeKind)(0),              // 1: naradplane.v1.OutcomeKind
@@ -2545,61 +2645,66 @@ var file_naradplane_v1_types_proto_goTypes = []any{
 	(*Controller)(nil),            // 18: naradplane.v1.Controller
 	(*Change)(nil),                // 19: naradplane.v1.Change
 	(*Restored)(nil),              // 20: naradplane.v1.Restored
-	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 22: google.protobuf.Duration
+	nil,                           // 21: naradplane.v1.Node.LabelsEntry
+	nil,                           // 22: naradplane.v1.Node.AgentLabelsEntry
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
 }
 var file_naradplane_v1_types_proto_depIdxs = []int32{
 	4,  // 0: naradplane.v1.SetAsideCopy.partition:type_name -> naradplane.v1.Partition
-	21, // 1: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
+	23, // 1: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
 	0,  // 2: naradplane.v1.Node.status:type_name -> naradplane.v1.NodeStatus
-	21, // 3: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
-	21, // 4: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	23, // 3: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
+	23, // 4: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	8,  // 5: naradplane.v1.Node.dead_hwms:type_name -> naradplane.v1.PartitionOffset
-	21, // 6: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
+	23, // 6: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
 	7,  // 7: naradplane.v1.Node.stores:type_name -> naradplane.v1.NodeStore
-	4,  // 8: naradplane.v1.PartitionOffset.partition:type_name -> naradplane.v1.Partition
-	22, // 9: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
-	21, // 10: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
-	10, // 11: naradplane.v1.Topic.adopted:type_name -> naradplane.v1.AdoptedDirectory
-	4,  // 12: naradplane.v1.Assignment.partition:type_name -> naradplane.v1.Partition
-	21, // 13: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
-	21, // 14: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
-	4,  // 15: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
-	1,  // 16: naradplane.v1.Outcome.kind:type_name -> naradplane.v1.OutcomeKind
-	22, // 17: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
-	22, // 18: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
-	4,  // 19: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
-	1,  // 20: naradplane.v1.MoveRecord.kind:type_name -> naradplane.v1.OutcomeKind
-	21, // 21: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
-	21, // 22: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
-	13, // 23: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
-	22, // 24: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
-	4,  // 25: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
-	2,  // 26: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
-	22, // 27: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
-	22, // 28: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
-	22, // 29: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
-	22, // 30: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
-	22, // 31: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
-	22, // 32: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
-	22, // 33: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
-	22, // 34: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
-	3,  // 35: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
-	6,  // 36: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
-	9,  // 37: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
-	11, // 38: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
-	4,  // 39: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
-	12, // 40: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
-	12, // 41: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
-	17, // 42: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
-	18, // 43: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
-	20, // 44: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
-	21, // 45: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	21, // 8: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
+	22, // 9: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
+	4,  // 10: naradplane.v1.PartitionOffset.partition:type_name -> naradplane.v1.Partition
+	24, // 11: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
+	23, // 12: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
+	10, // 13: naradplane.v1.Topic.adopted:type_name -> naradplane.v1.AdoptedDirectory
+	24, // 14: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
+	4,  // 15: naradplane.v1.Assignment.partition:type_name -> naradplane.v1.Partition
+	23, // 16: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
+	23, // 17: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
+	4,  // 18: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
+	1,  // 19: naradplane.v1.Outcome.kind:type_name -> naradplane.v1.OutcomeKind
+	24, // 20: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
+	24, // 21: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
+	4,  // 22: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
+	1,  // 23: naradplane.v1.MoveRecord.kind:type_name -> naradplane.v1.OutcomeKind
+	23, // 24: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
+	23, // 25: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
+	13, // 26: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
+	24, // 27: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
+	4,  // 28: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
+	2,  // 29: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
+	24, // 30: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
+	24, // 31: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
+	24, // 32: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
+	24, // 33: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
+	24, // 34: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
+	24, // 35: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
+	24, // 36: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
+	24, // 37: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
+	3,  // 38: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
+	6,  // 39: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
+	9,  // 40: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
+	11, // 41: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
+	4,  // 42: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
+	12, // 43: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
+	12, // 44: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
+	17, // 45: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
+	18, // 46: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
+	20, // 47: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
+	23, // 48: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_types_proto_init() }
@@ -2628,7 +2733,7 @@ func file_naradplane_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_types_proto_rawDesc), len(file_naradplane_v1_types_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

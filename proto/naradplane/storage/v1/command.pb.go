@@ -63,6 +63,9 @@ type Command struct {
 	//	*Command_SetNodeStores
 	//	*Command_SetAccess
 	//	*Command_ReplacePartition
+	//	*Command_UpdateTopic
+	//	*Command_SetNodeLabels
+	//	*Command_SetPinned
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -378,6 +381,33 @@ func (x *Command) GetReplacePartition() *ReplacePartition {
 	return nil
 }
 
+func (x *Command) GetUpdateTopic() *UpdateTopic {
+	if x != nil {
+		if x, ok := x.Command.(*Command_UpdateTopic); ok {
+			return x.UpdateTopic
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetNodeLabels() *SetNodeLabels {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetNodeLabels); ok {
+			return x.SetNodeLabels
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetPinned() *SetPinned {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetPinned); ok {
+			return x.SetPinned
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -495,6 +525,18 @@ type Command_ReplacePartition struct {
 	ReplacePartition *ReplacePartition `protobuf:"bytes,37,opt,name=replace_partition,json=replacePartition,proto3,oneof"`
 }
 
+type Command_UpdateTopic struct {
+	UpdateTopic *UpdateTopic `protobuf:"bytes,40,opt,name=update_topic,json=updateTopic,proto3,oneof"`
+}
+
+type Command_SetNodeLabels struct {
+	SetNodeLabels *SetNodeLabels `protobuf:"bytes,41,opt,name=set_node_labels,json=setNodeLabels,proto3,oneof"`
+}
+
+type Command_SetPinned struct {
+	SetPinned *SetPinned `protobuf:"bytes,42,opt,name=set_pinned,json=setPinned,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_MarkDead) isCommand_Command() {}
@@ -550,6 +592,12 @@ func (*Command_SetNodeStores) isCommand_Command() {}
 func (*Command_SetAccess) isCommand_Command() {}
 
 func (*Command_ReplacePartition) isCommand_Command() {}
+
+func (*Command_UpdateTopic) isCommand_Command() {}
+
+func (*Command_SetNodeLabels) isCommand_Command() {}
+
+func (*Command_SetPinned) isCommand_Command() {}
 
 // Noop changes nothing.
 type Noop struct {
@@ -921,10 +969,12 @@ func (x *MarkDead) GetHwmsUnknown() bool {
 
 // SetDraining marks or unmarks nodes; all or none.
 type SetDraining struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeIds       []string               `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
-	Draining      bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	NodeIds  []string               `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	Draining bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
+	Reason   string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The drain also moves pinned partitions.
+	OverridePins  bool `protobuf:"varint,4,opt,name=override_pins,json=overridePins,proto3" json:"override_pins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -978,6 +1028,13 @@ func (x *SetDraining) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *SetDraining) GetOverridePins() bool {
+	if x != nil {
+		return x.OverridePins
+	}
+	return false
 }
 
 // RemoveNode removes an empty node.
@@ -1047,7 +1104,11 @@ type CreateTopic struct {
 	// The partitions take the records of their parent's.
 	Follows bool `protobuf:"varint,6,opt,name=follows,proto3" json:"follows,omitempty"`
 	// Where the files of its one partition are already.
-	Adopted       *AdoptedRecord `protobuf:"bytes,7,opt,name=adopted,proto3" json:"adopted,omitempty"`
+	Adopted *AdoptedRecord `protobuf:"bytes,7,opt,name=adopted,proto3" json:"adopted,omitempty"`
+	// Placement constraints in canonical form.
+	Require       string `protobuf:"bytes,8,opt,name=require,proto3" json:"require,omitempty"`
+	BalanceOff    bool   `protobuf:"varint,9,opt,name=balance_off,json=balanceOff,proto3" json:"balance_off,omitempty"`
+	MaxPauseNanos int64  `protobuf:"varint,10,opt,name=max_pause_nanos,json=maxPauseNanos,proto3" json:"max_pause_nanos,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1131,6 +1192,220 @@ func (x *CreateTopic) GetAdopted() *AdoptedRecord {
 	return nil
 }
 
+func (x *CreateTopic) GetRequire() string {
+	if x != nil {
+		return x.Require
+	}
+	return ""
+}
+
+func (x *CreateTopic) GetBalanceOff() bool {
+	if x != nil {
+		return x.BalanceOff
+	}
+	return false
+}
+
+func (x *CreateTopic) GetMaxPauseNanos() int64 {
+	if x != nil {
+		return x.MaxPauseNanos
+	}
+	return 0
+}
+
+// UpdateTopic changes the fields of a topic that are present.
+type UpdateTopic struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	TopicId        uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	RetentionNanos *int64                 `protobuf:"varint,2,opt,name=retention_nanos,json=retentionNanos,proto3,oneof" json:"retention_nanos,omitempty"`
+	Require        *string                `protobuf:"bytes,3,opt,name=require,proto3,oneof" json:"require,omitempty"`
+	BalanceOff     *bool                  `protobuf:"varint,4,opt,name=balance_off,json=balanceOff,proto3,oneof" json:"balance_off,omitempty"`
+	MaxPauseNanos  *int64                 `protobuf:"varint,5,opt,name=max_pause_nanos,json=maxPauseNanos,proto3,oneof" json:"max_pause_nanos,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *UpdateTopic) Reset() {
+	*x = UpdateTopic{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateTopic) ProtoMessage() {}
+
+func (x *UpdateTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateTopic.ProtoReflect.Descriptor instead.
+func (*UpdateTopic) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *UpdateTopic) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *UpdateTopic) GetRetentionNanos() int64 {
+	if x != nil && x.RetentionNanos != nil {
+		return *x.RetentionNanos
+	}
+	return 0
+}
+
+func (x *UpdateTopic) GetRequire() string {
+	if x != nil && x.Require != nil {
+		return *x.Require
+	}
+	return ""
+}
+
+func (x *UpdateTopic) GetBalanceOff() bool {
+	if x != nil && x.BalanceOff != nil {
+		return *x.BalanceOff
+	}
+	return false
+}
+
+func (x *UpdateTopic) GetMaxPauseNanos() int64 {
+	if x != nil && x.MaxPauseNanos != nil {
+		return *x.MaxPauseNanos
+	}
+	return 0
+}
+
+// SetNodeLabels replaces one of a node's two label sets.
+type SetNodeLabels struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Comma-separated KEY=VALUE pairs.
+	Labels string `protobuf:"bytes,2,opt,name=labels,proto3" json:"labels,omitempty"`
+	// The incarnation whose configuration contains the labels; zero for labels set by an operator.
+	AgentIncarnation uint64 `protobuf:"varint,3,opt,name=agent_incarnation,json=agentIncarnation,proto3" json:"agent_incarnation,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *SetNodeLabels) Reset() {
+	*x = SetNodeLabels{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetNodeLabels) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetNodeLabels) ProtoMessage() {}
+
+func (x *SetNodeLabels) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetNodeLabels.ProtoReflect.Descriptor instead.
+func (*SetNodeLabels) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SetNodeLabels) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *SetNodeLabels) GetLabels() string {
+	if x != nil {
+		return x.Labels
+	}
+	return ""
+}
+
+func (x *SetNodeLabels) GetAgentIncarnation() uint64 {
+	if x != nil {
+		return x.AgentIncarnation
+	}
+	return 0
+}
+
+// SetPinned pins or unpins a partition.
+type SetPinned struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Pinned        bool                   `protobuf:"varint,2,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPinned) Reset() {
+	*x = SetPinned{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPinned) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPinned) ProtoMessage() {}
+
+func (x *SetPinned) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPinned.ProtoReflect.Descriptor instead.
+func (*SetPinned) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SetPinned) GetPartition() *PartitionRef {
+	if x != nil {
+		return x.Partition
+	}
+	return nil
+}
+
+func (x *SetPinned) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
 // DeleteTopic deletes a topic.
 type DeleteTopic struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1145,7 +1420,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[10]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1157,7 +1432,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[10]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1170,7 +1445,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteTopic) GetTopicId() uint64 {
@@ -1196,20 +1471,22 @@ func (x *DeleteTopic) GetReleased() string {
 
 // SetTarget begins a move, or retargets one.
 type SetTarget struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partition     *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	ExpectOwner   string                 `protobuf:"bytes,2,opt,name=expect_owner,json=expectOwner,proto3" json:"expect_owner,omitempty"`
-	ExpectTarget  string                 `protobuf:"bytes,3,opt,name=expect_target,json=expectTarget,proto3" json:"expect_target,omitempty"`
-	ExpectEpoch   uint64                 `protobuf:"varint,4,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"`
-	Target        string                 `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Partition    *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	ExpectOwner  string                 `protobuf:"bytes,2,opt,name=expect_owner,json=expectOwner,proto3" json:"expect_owner,omitempty"`
+	ExpectTarget string                 `protobuf:"bytes,3,opt,name=expect_target,json=expectTarget,proto3" json:"expect_target,omitempty"`
+	ExpectEpoch  uint64                 `protobuf:"varint,4,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"`
+	Target       string                 `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
+	Reason       string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Also pin the partition.
+	Pin           bool `protobuf:"varint,7,opt,name=pin,proto3" json:"pin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[11]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1498,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[11]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1511,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetTarget) GetPartition() *PartitionRef {
@@ -1279,6 +1556,13 @@ func (x *SetTarget) GetReason() string {
 	return ""
 }
 
+func (x *SetTarget) GetPin() bool {
+	if x != nil {
+		return x.Pin
+	}
+	return false
+}
+
 // CancelMove ends a move without a flip.
 type CancelMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1291,7 +1575,7 @@ type CancelMove struct {
 
 func (x *CancelMove) Reset() {
 	*x = CancelMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[12]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1303,7 +1587,7 @@ func (x *CancelMove) String() string {
 func (*CancelMove) ProtoMessage() {}
 
 func (x *CancelMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[12]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1316,7 +1600,7 @@ func (x *CancelMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelMove.ProtoReflect.Descriptor instead.
 func (*CancelMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CancelMove) GetPartition() *PartitionRef {
@@ -1354,7 +1638,7 @@ type GrantHandoff struct {
 
 func (x *GrantHandoff) Reset() {
 	*x = GrantHandoff{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[13]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1650,7 @@ func (x *GrantHandoff) String() string {
 func (*GrantHandoff) ProtoMessage() {}
 
 func (x *GrantHandoff) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[13]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1663,7 @@ func (x *GrantHandoff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoff.ProtoReflect.Descriptor instead.
 func (*GrantHandoff) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GrantHandoff) GetPartition() *PartitionRef {
@@ -1430,7 +1714,7 @@ type RevokeHandoff struct {
 
 func (x *RevokeHandoff) Reset() {
 	*x = RevokeHandoff{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[14]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1726,7 @@ func (x *RevokeHandoff) String() string {
 func (*RevokeHandoff) ProtoMessage() {}
 
 func (x *RevokeHandoff) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[14]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1739,7 @@ func (x *RevokeHandoff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoff.ProtoReflect.Descriptor instead.
 func (*RevokeHandoff) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RevokeHandoff) GetPartition() *PartitionRef {
@@ -1499,7 +1783,7 @@ type CompleteMove struct {
 
 func (x *CompleteMove) Reset() {
 	*x = CompleteMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[15]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1795,7 @@ func (x *CompleteMove) String() string {
 func (*CompleteMove) ProtoMessage() {}
 
 func (x *CompleteMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[15]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1808,7 @@ func (x *CompleteMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMove.ProtoReflect.Descriptor instead.
 func (*CompleteMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CompleteMove) GetPartition() *PartitionRef {
@@ -1570,7 +1854,7 @@ type ForceCompleteMove struct {
 
 func (x *ForceCompleteMove) Reset() {
 	*x = ForceCompleteMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[16]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1866,7 @@ func (x *ForceCompleteMove) String() string {
 func (*ForceCompleteMove) ProtoMessage() {}
 
 func (x *ForceCompleteMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[16]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1879,7 @@ func (x *ForceCompleteMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMove.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ForceCompleteMove) GetPartition() *PartitionRef {
@@ -1654,7 +1938,7 @@ type ReportOpened struct {
 
 func (x *ReportOpened) Reset() {
 	*x = ReportOpened{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[17]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1950,7 @@ func (x *ReportOpened) String() string {
 func (*ReportOpened) ProtoMessage() {}
 
 func (x *ReportOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[17]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1963,7 @@ func (x *ReportOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpened.ProtoReflect.Descriptor instead.
 func (*ReportOpened) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReportOpened) GetPartition() *PartitionRef {
@@ -1729,7 +2013,7 @@ type ReportReclaimed struct {
 
 func (x *ReportReclaimed) Reset() {
 	*x = ReportReclaimed{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[18]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +2025,7 @@ func (x *ReportReclaimed) String() string {
 func (*ReportReclaimed) ProtoMessage() {}
 
 func (x *ReportReclaimed) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[18]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +2038,7 @@ func (x *ReportReclaimed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimed.ProtoReflect.Descriptor instead.
 func (*ReportReclaimed) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReportReclaimed) GetPartition() *PartitionRef {
@@ -1788,7 +2072,7 @@ type SetSettings struct {
 
 func (x *SetSettings) Reset() {
 	*x = SetSettings{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1800,7 +2084,7 @@ func (x *SetSettings) String() string {
 func (*SetSettings) ProtoMessage() {}
 
 func (x *SetSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1813,7 +2097,7 @@ func (x *SetSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettings.ProtoReflect.Descriptor instead.
 func (*SetSettings) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetSettings) GetSettings() *SettingsRecord {
@@ -1837,7 +2121,7 @@ type PutController struct {
 
 func (x *PutController) Reset() {
 	*x = PutController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +2133,7 @@ func (x *PutController) String() string {
 func (*PutController) ProtoMessage() {}
 
 func (x *PutController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +2146,7 @@ func (x *PutController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutController.ProtoReflect.Descriptor instead.
 func (*PutController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PutController) GetName() string {
@@ -1910,7 +2194,7 @@ type RemoveController struct {
 
 func (x *RemoveController) Reset() {
 	*x = RemoveController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1922,7 +2206,7 @@ func (x *RemoveController) String() string {
 func (*RemoveController) ProtoMessage() {}
 
 func (x *RemoveController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1935,7 +2219,7 @@ func (x *RemoveController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveController.ProtoReflect.Descriptor instead.
 func (*RemoveController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RemoveController) GetName() string {
@@ -1960,7 +2244,7 @@ type ClaimPartitions struct {
 
 func (x *ClaimPartitions) Reset() {
 	*x = ClaimPartitions{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2256,7 @@ func (x *ClaimPartitions) String() string {
 func (*ClaimPartitions) ProtoMessage() {}
 
 func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2269,7 @@ func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimPartitions.ProtoReflect.Descriptor instead.
 func (*ClaimPartitions) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClaimPartitions) GetNodeId() string {
@@ -2034,7 +2318,7 @@ type SettlePartition struct {
 
 func (x *SettlePartition) Reset() {
 	*x = SettlePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2330,7 @@ func (x *SettlePartition) String() string {
 func (*SettlePartition) ProtoMessage() {}
 
 func (x *SettlePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2343,7 @@ func (x *SettlePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePartition.ProtoReflect.Descriptor instead.
 func (*SettlePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SettlePartition) GetPartition() *PartitionRef {
@@ -2088,7 +2372,7 @@ type Replacement struct {
 
 func (x *Replacement) Reset() {
 	*x = Replacement{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2100,7 +2384,7 @@ func (x *Replacement) String() string {
 func (*Replacement) ProtoMessage() {}
 
 func (x *Replacement) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2113,7 +2397,7 @@ func (x *Replacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
 func (*Replacement) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Replacement) GetPartition() *PartitionRef {
@@ -2150,7 +2434,7 @@ type ForgetNode struct {
 
 func (x *ForgetNode) Reset() {
 	*x = ForgetNode{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2446,7 @@ func (x *ForgetNode) String() string {
 func (*ForgetNode) ProtoMessage() {}
 
 func (x *ForgetNode) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2459,7 @@ func (x *ForgetNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetNode.ProtoReflect.Descriptor instead.
 func (*ForgetNode) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ForgetNode) GetNodeId() string {
@@ -2215,7 +2499,7 @@ type ReplacePartition struct {
 
 func (x *ReplacePartition) Reset() {
 	*x = ReplacePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +2511,7 @@ func (x *ReplacePartition) String() string {
 func (*ReplacePartition) ProtoMessage() {}
 
 func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +2524,7 @@ func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacePartition.ProtoReflect.Descriptor instead.
 func (*ReplacePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReplacePartition) GetPartition() *PartitionRef {
@@ -2289,7 +2573,7 @@ type AdoptCopy struct {
 
 func (x *AdoptCopy) Reset() {
 	*x = AdoptCopy{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2301,7 +2585,7 @@ func (x *AdoptCopy) String() string {
 func (*AdoptCopy) ProtoMessage() {}
 
 func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2314,7 +2598,7 @@ func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptCopy.ProtoReflect.Descriptor instead.
 func (*AdoptCopy) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AdoptCopy) GetPartition() *PartitionRef {
@@ -2343,7 +2627,7 @@ type SetMaintenance struct {
 
 func (x *SetMaintenance) Reset() {
 	*x = SetMaintenance{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2355,7 +2639,7 @@ func (x *SetMaintenance) String() string {
 func (*SetMaintenance) ProtoMessage() {}
 
 func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2368,7 +2652,7 @@ func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaintenance.ProtoReflect.Descriptor instead.
 func (*SetMaintenance) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetMaintenance) GetNodeId() string {
@@ -2404,7 +2688,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2416,7 +2700,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2429,7 +2713,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -2460,7 +2744,7 @@ type NoteEvent struct {
 
 func (x *NoteEvent) Reset() {
 	*x = NoteEvent{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2756,7 @@ func (x *NoteEvent) String() string {
 func (*NoteEvent) ProtoMessage() {}
 
 func (x *NoteEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2769,7 @@ func (x *NoteEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteEvent.ProtoReflect.Descriptor instead.
 func (*NoteEvent) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NoteEvent) GetKind() uint32 {
@@ -2527,7 +2811,7 @@ var File_naradplane_storage_v1_command_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xe5\x11\n" +
+	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xd3\x13\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\"\n" +
@@ -2569,7 +2853,11 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\x0fset_node_stores\x18# \x01(\v2$.naradplane.storage.v1.SetNodeStoresB\x04\x80\xb5\x18\x02H\x00R\rsetNodeStores\x12G\n" +
 	"\n" +
 	"set_access\x18$ \x01(\v2 .naradplane.storage.v1.SetAccessB\x04\x80\xb5\x18\x02H\x00R\tsetAccess\x12\\\n" +
-	"\x11replace_partition\x18% \x01(\v2'.naradplane.storage.v1.ReplacePartitionB\x04\x80\xb5\x18\x02H\x00R\x10replacePartitionB\t\n" +
+	"\x11replace_partition\x18% \x01(\v2'.naradplane.storage.v1.ReplacePartitionB\x04\x80\xb5\x18\x02H\x00R\x10replacePartition\x12M\n" +
+	"\fupdate_topic\x18( \x01(\v2\".naradplane.storage.v1.UpdateTopicB\x04\x80\xb5\x18\x03H\x00R\vupdateTopic\x12T\n" +
+	"\x0fset_node_labels\x18) \x01(\v2$.naradplane.storage.v1.SetNodeLabelsB\x04\x80\xb5\x18\x03H\x00R\rsetNodeLabels\x12G\n" +
+	"\n" +
+	"set_pinned\x18* \x01(\v2 .naradplane.storage.v1.SetPinnedB\x04\x80\xb5\x18\x03H\x00R\tsetPinnedB\t\n" +
 	"\acommand\"\x06\n" +
 	"\x04Noop\"?\n" +
 	"\fPartitionRef\x12\x19\n" +
@@ -2594,15 +2882,16 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12@\n" +
 	"\x04hwms\x18\x03 \x03(\v2,.naradplane.storage.v1.PartitionOffsetRecordR\x04hwms\x12!\n" +
-	"\fhwms_unknown\x18\x04 \x01(\bR\vhwmsUnknown\"\\\n" +
+	"\fhwms_unknown\x18\x04 \x01(\bR\vhwmsUnknown\"\x87\x01\n" +
 	"\vSetDraining\x12\x19\n" +
 	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"G\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12)\n" +
+	"\roverride_pins\x18\x04 \x01(\bB\x04\x80\xb5\x18\x03R\foverridePins\"G\n" +
 	"\n" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xfc\x01\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xf1\x02\n" +
 	"\vCreateTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12'\n" +
@@ -2610,18 +2899,43 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\x06owners\x18\x04 \x03(\tR\x06owners\x12\x1a\n" +
 	"\x05store\x18\x05 \x01(\tB\x04\x80\xb5\x18\x02R\x05store\x12\x1e\n" +
 	"\afollows\x18\x06 \x01(\bB\x04\x80\xb5\x18\x02R\afollows\x12D\n" +
-	"\aadopted\x18\a \x01(\v2$.naradplane.storage.v1.AdoptedRecordB\x04\x80\xb5\x18\x02R\aadopted\"h\n" +
+	"\aadopted\x18\a \x01(\v2$.naradplane.storage.v1.AdoptedRecordB\x04\x80\xb5\x18\x02R\aadopted\x12\x1e\n" +
+	"\arequire\x18\b \x01(\tB\x04\x80\xb5\x18\x03R\arequire\x12%\n" +
+	"\vbalance_off\x18\t \x01(\bB\x04\x80\xb5\x18\x03R\n" +
+	"balanceOff\x12,\n" +
+	"\x0fmax_pause_nanos\x18\n" +
+	" \x01(\x03B\x04\x80\xb5\x18\x03R\rmaxPauseNanos\"\x8c\x02\n" +
+	"\vUpdateTopic\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12,\n" +
+	"\x0fretention_nanos\x18\x02 \x01(\x03H\x00R\x0eretentionNanos\x88\x01\x01\x12\x1d\n" +
+	"\arequire\x18\x03 \x01(\tH\x01R\arequire\x88\x01\x01\x12$\n" +
+	"\vbalance_off\x18\x04 \x01(\bH\x02R\n" +
+	"balanceOff\x88\x01\x01\x12+\n" +
+	"\x0fmax_pause_nanos\x18\x05 \x01(\x03H\x03R\rmaxPauseNanos\x88\x01\x01B\x12\n" +
+	"\x10_retention_nanosB\n" +
+	"\n" +
+	"\b_requireB\x0e\n" +
+	"\f_balance_offB\x12\n" +
+	"\x10_max_pause_nanos\"m\n" +
+	"\rSetNodeLabels\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
+	"\x06labels\x18\x02 \x01(\tR\x06labels\x12+\n" +
+	"\x11agent_incarnation\x18\x03 \x01(\x04R\x10agentIncarnation\"f\n" +
+	"\tSetPinned\x12A\n" +
+	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12\x16\n" +
+	"\x06pinned\x18\x02 \x01(\bR\x06pinned\"h\n" +
 	"\vDeleteTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\x06detach\x18\x02 \x01(\bB\x04\x80\xb5\x18\x02R\x06detach\x12 \n" +
-	"\breleased\x18\x03 \x01(\tB\x04\x80\xb5\x18\x02R\breleased\"\xe9\x01\n" +
+	"\breleased\x18\x03 \x01(\tB\x04\x80\xb5\x18\x02R\breleased\"\x81\x02\n" +
 	"\tSetTarget\x12A\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12!\n" +
 	"\fexpect_owner\x18\x02 \x01(\tR\vexpectOwner\x12#\n" +
 	"\rexpect_target\x18\x03 \x01(\tR\fexpectTarget\x12!\n" +
 	"\fexpect_epoch\x18\x04 \x01(\x04R\vexpectEpoch\x12\x16\n" +
 	"\x06target\x18\x05 \x01(\tR\x06target\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"\x80\x01\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x16\n" +
+	"\x03pin\x18\a \x01(\bB\x04\x80\xb5\x18\x03R\x03pin\"\x80\x01\n" +
 	"\n" +
 	"CancelMove\x12A\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12\x17\n" +
@@ -2727,7 +3041,7 @@ func file_naradplane_storage_v1_command_proto_rawDescGZIP() []byte {
 	return file_naradplane_storage_v1_command_proto_rawDescData
 }
 
-var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*Command)(nil),               // 0: naradplane.storage.v1.Command
 	(*Noop)(nil),                  // 1: naradplane.storage.v1.Noop
@@ -2739,93 +3053,100 @@ var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*SetDraining)(nil),           // 7: naradplane.storage.v1.SetDraining
 	(*RemoveNode)(nil),            // 8: naradplane.storage.v1.RemoveNode
 	(*CreateTopic)(nil),           // 9: naradplane.storage.v1.CreateTopic
-	(*DeleteTopic)(nil),           // 10: naradplane.storage.v1.DeleteTopic
-	(*SetTarget)(nil),             // 11: naradplane.storage.v1.SetTarget
-	(*CancelMove)(nil),            // 12: naradplane.storage.v1.CancelMove
-	(*GrantHandoff)(nil),          // 13: naradplane.storage.v1.GrantHandoff
-	(*RevokeHandoff)(nil),         // 14: naradplane.storage.v1.RevokeHandoff
-	(*CompleteMove)(nil),          // 15: naradplane.storage.v1.CompleteMove
-	(*ForceCompleteMove)(nil),     // 16: naradplane.storage.v1.ForceCompleteMove
-	(*ReportOpened)(nil),          // 17: naradplane.storage.v1.ReportOpened
-	(*ReportReclaimed)(nil),       // 18: naradplane.storage.v1.ReportReclaimed
-	(*SetSettings)(nil),           // 19: naradplane.storage.v1.SetSettings
-	(*PutController)(nil),         // 20: naradplane.storage.v1.PutController
-	(*RemoveController)(nil),      // 21: naradplane.storage.v1.RemoveController
-	(*ClaimPartitions)(nil),       // 22: naradplane.storage.v1.ClaimPartitions
-	(*SettlePartition)(nil),       // 23: naradplane.storage.v1.SettlePartition
-	(*Replacement)(nil),           // 24: naradplane.storage.v1.Replacement
-	(*ForgetNode)(nil),            // 25: naradplane.storage.v1.ForgetNode
-	(*ReplacePartition)(nil),      // 26: naradplane.storage.v1.ReplacePartition
-	(*AdoptCopy)(nil),             // 27: naradplane.storage.v1.AdoptCopy
-	(*SetMaintenance)(nil),        // 28: naradplane.storage.v1.SetMaintenance
-	(*RaiseLevel)(nil),            // 29: naradplane.storage.v1.RaiseLevel
-	(*NoteEvent)(nil),             // 30: naradplane.storage.v1.NoteEvent
-	(*ActorRecord)(nil),           // 31: naradplane.storage.v1.ActorRecord
-	(*AccessRecord)(nil),          // 32: naradplane.storage.v1.AccessRecord
-	(*NodeStoreRecord)(nil),       // 33: naradplane.storage.v1.NodeStoreRecord
-	(*PartitionOffsetRecord)(nil), // 34: naradplane.storage.v1.PartitionOffsetRecord
-	(*AdoptedRecord)(nil),         // 35: naradplane.storage.v1.AdoptedRecord
-	(*MoveStatsRecord)(nil),       // 36: naradplane.storage.v1.MoveStatsRecord
-	(*SettingsRecord)(nil),        // 37: naradplane.storage.v1.SettingsRecord
-	(*ClaimRecord)(nil),           // 38: naradplane.storage.v1.ClaimRecord
-	(*TopicRecord)(nil),           // 39: naradplane.storage.v1.TopicRecord
+	(*UpdateTopic)(nil),           // 10: naradplane.storage.v1.UpdateTopic
+	(*SetNodeLabels)(nil),         // 11: naradplane.storage.v1.SetNodeLabels
+	(*SetPinned)(nil),             // 12: naradplane.storage.v1.SetPinned
+	(*DeleteTopic)(nil),           // 13: naradplane.storage.v1.DeleteTopic
+	(*SetTarget)(nil),             // 14: naradplane.storage.v1.SetTarget
+	(*CancelMove)(nil),            // 15: naradplane.storage.v1.CancelMove
+	(*GrantHandoff)(nil),          // 16: naradplane.storage.v1.GrantHandoff
+	(*RevokeHandoff)(nil),         // 17: naradplane.storage.v1.RevokeHandoff
+	(*CompleteMove)(nil),          // 18: naradplane.storage.v1.CompleteMove
+	(*ForceCompleteMove)(nil),     // 19: naradplane.storage.v1.ForceCompleteMove
+	(*ReportOpened)(nil),          // 20: naradplane.storage.v1.ReportOpened
+	(*ReportReclaimed)(nil),       // 21: naradplane.storage.v1.ReportReclaimed
+	(*SetSettings)(nil),           // 22: naradplane.storage.v1.SetSettings
+	(*PutController)(nil),         // 23: naradplane.storage.v1.PutController
+	(*RemoveController)(nil),      // 24: naradplane.storage.v1.RemoveController
+	(*ClaimPartitions)(nil),       // 25: naradplane.storage.v1.ClaimPartitions
+	(*SettlePartition)(nil),       // 26: naradplane.storage.v1.SettlePartition
+	(*Replacement)(nil),           // 27: naradplane.storage.v1.Replacement
+	(*ForgetNode)(nil),            // 28: naradplane.storage.v1.ForgetNode
+	(*ReplacePartition)(nil),      // 29: naradplane.storage.v1.ReplacePartition
+	(*AdoptCopy)(nil),             // 30: naradplane.storage.v1.AdoptCopy
+	(*SetMaintenance)(nil),        // 31: naradplane.storage.v1.SetMaintenance
+	(*RaiseLevel)(nil),            // 32: naradplane.storage.v1.RaiseLevel
+	(*NoteEvent)(nil),             // 33: naradplane.storage.v1.NoteEvent
+	(*ActorRecord)(nil),           // 34: naradplane.storage.v1.ActorRecord
+	(*AccessRecord)(nil),          // 35: naradplane.storage.v1.AccessRecord
+	(*NodeStoreRecord)(nil),       // 36: naradplane.storage.v1.NodeStoreRecord
+	(*PartitionOffsetRecord)(nil), // 37: naradplane.storage.v1.PartitionOffsetRecord
+	(*AdoptedRecord)(nil),         // 38: naradplane.storage.v1.AdoptedRecord
+	(*MoveStatsRecord)(nil),       // 39: naradplane.storage.v1.MoveStatsRecord
+	(*SettingsRecord)(nil),        // 40: naradplane.storage.v1.SettingsRecord
+	(*ClaimRecord)(nil),           // 41: naradplane.storage.v1.ClaimRecord
+	(*TopicRecord)(nil),           // 42: naradplane.storage.v1.TopicRecord
 }
 var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
-	31, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
+	34, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
 	3,  // 1: naradplane.storage.v1.Command.register_node:type_name -> naradplane.storage.v1.RegisterNode
 	6,  // 2: naradplane.storage.v1.Command.mark_dead:type_name -> naradplane.storage.v1.MarkDead
 	7,  // 3: naradplane.storage.v1.Command.set_draining:type_name -> naradplane.storage.v1.SetDraining
 	8,  // 4: naradplane.storage.v1.Command.remove_node:type_name -> naradplane.storage.v1.RemoveNode
 	9,  // 5: naradplane.storage.v1.Command.create_topic:type_name -> naradplane.storage.v1.CreateTopic
-	10, // 6: naradplane.storage.v1.Command.delete_topic:type_name -> naradplane.storage.v1.DeleteTopic
-	11, // 7: naradplane.storage.v1.Command.set_target:type_name -> naradplane.storage.v1.SetTarget
-	12, // 8: naradplane.storage.v1.Command.cancel_move:type_name -> naradplane.storage.v1.CancelMove
-	13, // 9: naradplane.storage.v1.Command.grant_handoff:type_name -> naradplane.storage.v1.GrantHandoff
-	14, // 10: naradplane.storage.v1.Command.revoke_handoff:type_name -> naradplane.storage.v1.RevokeHandoff
-	15, // 11: naradplane.storage.v1.Command.complete_move:type_name -> naradplane.storage.v1.CompleteMove
-	16, // 12: naradplane.storage.v1.Command.force_complete_move:type_name -> naradplane.storage.v1.ForceCompleteMove
-	17, // 13: naradplane.storage.v1.Command.report_opened:type_name -> naradplane.storage.v1.ReportOpened
-	18, // 14: naradplane.storage.v1.Command.report_reclaimed:type_name -> naradplane.storage.v1.ReportReclaimed
-	19, // 15: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
-	20, // 16: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
-	21, // 17: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
+	13, // 6: naradplane.storage.v1.Command.delete_topic:type_name -> naradplane.storage.v1.DeleteTopic
+	14, // 7: naradplane.storage.v1.Command.set_target:type_name -> naradplane.storage.v1.SetTarget
+	15, // 8: naradplane.storage.v1.Command.cancel_move:type_name -> naradplane.storage.v1.CancelMove
+	16, // 9: naradplane.storage.v1.Command.grant_handoff:type_name -> naradplane.storage.v1.GrantHandoff
+	17, // 10: naradplane.storage.v1.Command.revoke_handoff:type_name -> naradplane.storage.v1.RevokeHandoff
+	18, // 11: naradplane.storage.v1.Command.complete_move:type_name -> naradplane.storage.v1.CompleteMove
+	19, // 12: naradplane.storage.v1.Command.force_complete_move:type_name -> naradplane.storage.v1.ForceCompleteMove
+	20, // 13: naradplane.storage.v1.Command.report_opened:type_name -> naradplane.storage.v1.ReportOpened
+	21, // 14: naradplane.storage.v1.Command.report_reclaimed:type_name -> naradplane.storage.v1.ReportReclaimed
+	22, // 15: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
+	23, // 16: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
+	24, // 17: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
 	1,  // 18: naradplane.storage.v1.Command.noop:type_name -> naradplane.storage.v1.Noop
-	22, // 19: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
-	23, // 20: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
-	25, // 21: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
-	27, // 22: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
-	28, // 23: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
-	29, // 24: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
-	30, // 25: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
+	25, // 19: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
+	26, // 20: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
+	28, // 21: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
+	30, // 22: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
+	31, // 23: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
+	32, // 24: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
+	33, // 25: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
 	5,  // 26: naradplane.storage.v1.Command.set_node_stores:type_name -> naradplane.storage.v1.SetNodeStores
 	4,  // 27: naradplane.storage.v1.Command.set_access:type_name -> naradplane.storage.v1.SetAccess
-	26, // 28: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
-	32, // 29: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
-	33, // 30: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
-	34, // 31: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
-	35, // 32: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
-	2,  // 33: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 34: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 35: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 36: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 37: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 38: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 39: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
-	36, // 40: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	2,  // 41: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	37, // 42: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
-	38, // 43: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
-	39, // 44: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
-	2,  // 45: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 46: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
-	24, // 47: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
-	2,  // 48: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 49: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	29, // 28: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
+	10, // 29: naradplane.storage.v1.Command.update_topic:type_name -> naradplane.storage.v1.UpdateTopic
+	11, // 30: naradplane.storage.v1.Command.set_node_labels:type_name -> naradplane.storage.v1.SetNodeLabels
+	12, // 31: naradplane.storage.v1.Command.set_pinned:type_name -> naradplane.storage.v1.SetPinned
+	35, // 32: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
+	36, // 33: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
+	37, // 34: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
+	38, // 35: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
+	2,  // 36: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 37: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 38: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 39: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 40: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 41: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 42: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 43: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
+	39, // 44: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
+	2,  // 45: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	40, // 46: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
+	41, // 47: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
+	42, // 48: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
+	2,  // 49: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 50: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
+	27, // 51: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
+	2,  // 52: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 53: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_storage_v1_command_proto_init() }
@@ -2864,14 +3185,18 @@ func file_naradplane_storage_v1_command_proto_init() {
 		(*Command_SetNodeStores)(nil),
 		(*Command_SetAccess)(nil),
 		(*Command_ReplacePartition)(nil),
+		(*Command_UpdateTopic)(nil),
+		(*Command_SetNodeLabels)(nil),
+		(*Command_SetPinned)(nil),
 	}
+	file_naradplane_storage_v1_command_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_storage_v1_command_proto_rawDesc), len(file_naradplane_storage_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

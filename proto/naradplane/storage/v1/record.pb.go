@@ -51,9 +51,13 @@ type NodeRecord struct {
 	// By which the present drain began; zero when the node is not draining.
 	DrainRevision uint64 `protobuf:"varint,20,opt,name=drain_revision,json=drainRevision,proto3" json:"drain_revision,omitempty"`
 	// The stores that the node has beside the log, by name.
-	Stores        []*NodeStoreRecord `protobuf:"bytes,21,rep,name=stores,proto3" json:"stores,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stores []*NodeStoreRecord `protobuf:"bytes,21,rep,name=stores,proto3" json:"stores,omitempty"`
+	// Labels in canonical form: those set by operators, and those from the agent's configuration.
+	Labels             string `protobuf:"bytes,22,opt,name=labels,proto3" json:"labels,omitempty"`
+	AgentLabels        string `protobuf:"bytes,23,opt,name=agent_labels,json=agentLabels,proto3" json:"agent_labels,omitempty"`
+	DrainOverridesPins bool   `protobuf:"varint,24,opt,name=drain_overrides_pins,json=drainOverridesPins,proto3" json:"drain_overrides_pins,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NodeRecord) Reset() {
@@ -233,12 +237,35 @@ func (x *NodeRecord) GetStores() []*NodeStoreRecord {
 	return nil
 }
 
+func (x *NodeRecord) GetLabels() string {
+	if x != nil {
+		return x.Labels
+	}
+	return ""
+}
+
+func (x *NodeRecord) GetAgentLabels() string {
+	if x != nil {
+		return x.AgentLabels
+	}
+	return ""
+}
+
+func (x *NodeRecord) GetDrainOverridesPins() bool {
+	if x != nil {
+		return x.DrainOverridesPins
+	}
+	return false
+}
+
 // NodeStoreRecord is a store that a node has.
 type NodeStoreRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Its partitions move only between nodes that say the same here: version, architecture and what else the data needs.
-	Fits          string `protobuf:"bytes,2,opt,name=fits,proto3" json:"fits,omitempty"`
+	Fits string `protobuf:"bytes,2,opt,name=fits,proto3" json:"fits,omitempty"`
+	// New topics of this store default to balancing off.
+	BalanceOff    bool `protobuf:"varint,3,opt,name=balance_off,json=balanceOff,proto3" json:"balance_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -285,6 +312,13 @@ func (x *NodeStoreRecord) GetFits() string {
 		return x.Fits
 	}
 	return ""
+}
+
+func (x *NodeStoreRecord) GetBalanceOff() bool {
+	if x != nil {
+		return x.BalanceOff
+	}
+	return false
 }
 
 // PartitionOffsetRecord is an offset in a partition.
@@ -511,7 +545,11 @@ type TopicRecord struct {
 	// Its partitions take the records of their parent's.
 	Follows bool `protobuf:"varint,8,opt,name=follows,proto3" json:"follows,omitempty"`
 	// Where the files of its one partition were before it.
-	Adopted       *AdoptedRecord `protobuf:"bytes,9,opt,name=adopted,proto3" json:"adopted,omitempty"`
+	Adopted *AdoptedRecord `protobuf:"bytes,9,opt,name=adopted,proto3" json:"adopted,omitempty"`
+	// Placement constraints in canonical form.
+	Require       string `protobuf:"bytes,10,opt,name=require,proto3" json:"require,omitempty"`
+	BalanceOff    bool   `protobuf:"varint,11,opt,name=balance_off,json=balanceOff,proto3" json:"balance_off,omitempty"`
+	MaxPauseNanos int64  `protobuf:"varint,12,opt,name=max_pause_nanos,json=maxPauseNanos,proto3" json:"max_pause_nanos,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -609,6 +647,27 @@ func (x *TopicRecord) GetAdopted() *AdoptedRecord {
 	return nil
 }
 
+func (x *TopicRecord) GetRequire() string {
+	if x != nil {
+		return x.Require
+	}
+	return ""
+}
+
+func (x *TopicRecord) GetBalanceOff() bool {
+	if x != nil {
+		return x.BalanceOff
+	}
+	return false
+}
+
+func (x *TopicRecord) GetMaxPauseNanos() int64 {
+	if x != nil {
+		return x.MaxPauseNanos
+	}
+	return 0
+}
+
 // AdoptedRecord is a directory that became a partition.
 type AdoptedRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -687,6 +746,7 @@ type AssignmentRecord struct {
 	MovedAt int64 `protobuf:"varint,17,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`
 	// Where the copy that fresh names is already, on the owner's host; empty for one that is to be made.
 	Directory     string `protobuf:"bytes,18,opt,name=directory,proto3" json:"directory,omitempty"`
+	Pinned        bool   `protobuf:"varint,19,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -845,6 +905,13 @@ func (x *AssignmentRecord) GetDirectory() string {
 		return x.Directory
 	}
 	return ""
+}
+
+func (x *AssignmentRecord) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
 }
 
 // OutcomeRecord is an ended move, kept until its source has reclaimed or salvaged.
@@ -1202,9 +1269,10 @@ type SettingsRecord struct {
 	MoveCooldown      int64                  `protobuf:"varint,15,opt,name=move_cooldown,json=moveCooldown,proto3" json:"move_cooldown,omitempty"`
 	MaxAwayPercent    uint32                 `protobuf:"varint,16,opt,name=max_away_percent,json=maxAwayPercent,proto3" json:"max_away_percent,omitempty"`
 	// 1 by partitions, 2 by bytes.
-	BalanceBy     uint32 `protobuf:"varint,17,opt,name=balance_by,json=balanceBy,proto3" json:"balance_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	BalanceBy       uint32 `protobuf:"varint,17,opt,name=balance_by,json=balanceBy,proto3" json:"balance_by,omitempty"`
+	RebalanceWindow string `protobuf:"bytes,18,opt,name=rebalance_window,json=rebalanceWindow,proto3" json:"rebalance_window,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SettingsRecord) Reset() {
@@ -1354,6 +1422,13 @@ func (x *SettingsRecord) GetBalanceBy() uint32 {
 		return x.BalanceBy
 	}
 	return 0
+}
+
+func (x *SettingsRecord) GetRebalanceWindow() string {
+	if x != nil {
+		return x.RebalanceWindow
+	}
+	return ""
 }
 
 // ControllerRecord is a consensus member.
@@ -2381,7 +2456,7 @@ var File_naradplane_storage_v1_record_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\"naradplane/storage/v1/record.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\"\xe6\x05\n" +
+	"\"naradplane/storage/v1/record.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\"\xe5\x06\n" +
 	"\n" +
 	"NodeRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
@@ -2406,10 +2481,15 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\valive_since\x18\x13 \x01(\x03R\n" +
 	"aliveSince\x12%\n" +
 	"\x0edrain_revision\x18\x14 \x01(\x04R\rdrainRevision\x12D\n" +
-	"\x06stores\x18\x15 \x03(\v2&.naradplane.storage.v1.NodeStoreRecordB\x04\x80\xb5\x18\x02R\x06stores\"9\n" +
+	"\x06stores\x18\x15 \x03(\v2&.naradplane.storage.v1.NodeStoreRecordB\x04\x80\xb5\x18\x02R\x06stores\x12\x1c\n" +
+	"\x06labels\x18\x16 \x01(\tB\x04\x80\xb5\x18\x03R\x06labels\x12'\n" +
+	"\fagent_labels\x18\x17 \x01(\tB\x04\x80\xb5\x18\x03R\vagentLabels\x126\n" +
+	"\x14drain_overrides_pins\x18\x18 \x01(\bB\x04\x80\xb5\x18\x03R\x12drainOverridesPins\"`\n" +
 	"\x0fNodeStoreRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04fits\x18\x02 \x01(\tR\x04fits\"`\n" +
+	"\x04fits\x18\x02 \x01(\tR\x04fits\x12%\n" +
+	"\vbalance_off\x18\x03 \x01(\bB\x04\x80\xb5\x18\x03R\n" +
+	"balanceOff\"`\n" +
 	"\x15PartitionOffsetRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x16\n" +
@@ -2426,7 +2506,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\n" +
 	"expires_at\x18\x05 \x01(\x03R\texpiresAt\x12\x1d\n" +
 	"\n" +
-	"token_hash\x18\x06 \x01(\fR\ttokenHash\"\xc3\x02\n" +
+	"token_hash\x18\x06 \x01(\fR\ttokenHash\"\xb8\x03\n" +
 	"\vTopicRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
@@ -2439,10 +2519,15 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"created_at\x18\x06 \x01(\x03R\tcreatedAt\x12\x1a\n" +
 	"\x05store\x18\a \x01(\tB\x04\x80\xb5\x18\x02R\x05store\x12\x1e\n" +
 	"\afollows\x18\b \x01(\bB\x04\x80\xb5\x18\x02R\afollows\x12D\n" +
-	"\aadopted\x18\t \x01(\v2$.naradplane.storage.v1.AdoptedRecordB\x04\x80\xb5\x18\x02R\aadopted\"F\n" +
+	"\aadopted\x18\t \x01(\v2$.naradplane.storage.v1.AdoptedRecordB\x04\x80\xb5\x18\x02R\aadopted\x12\x1e\n" +
+	"\arequire\x18\n" +
+	" \x01(\tB\x04\x80\xb5\x18\x03R\arequire\x12%\n" +
+	"\vbalance_off\x18\v \x01(\bB\x04\x80\xb5\x18\x03R\n" +
+	"balanceOff\x12,\n" +
+	"\x0fmax_pause_nanos\x18\f \x01(\x03B\x04\x80\xb5\x18\x03R\rmaxPauseNanos\"F\n" +
 	"\rAdoptedRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
-	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\x90\x04\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xae\x04\n" +
 	"\x10AssignmentRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x14\n" +
@@ -2464,7 +2549,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\vunconfirmed\x18\x0f \x01(\bR\vunconfirmed\x12\x14\n" +
 	"\x05fresh\x18\x10 \x01(\x04R\x05fresh\x12\x19\n" +
 	"\bmoved_at\x18\x11 \x01(\x03R\amovedAt\x12\"\n" +
-	"\tdirectory\x18\x12 \x01(\tB\x04\x80\xb5\x18\x02R\tdirectory\"\xba\x02\n" +
+	"\tdirectory\x18\x12 \x01(\tB\x04\x80\xb5\x18\x02R\tdirectory\x12\x1c\n" +
+	"\x06pinned\x18\x13 \x01(\bB\x04\x80\xb5\x18\x03R\x06pinned\"\xba\x02\n" +
 	"\rOutcomeRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -2498,7 +2584,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"started_at\x18\b \x01(\x03R\tstartedAt\x12\x19\n" +
 	"\bended_at\x18\t \x01(\x03R\aendedAt\x12<\n" +
 	"\x05stats\x18\n" +
-	" \x01(\v2&.naradplane.storage.v1.MoveStatsRecordR\x05stats\"\xa0\x05\n" +
+	" \x01(\v2&.naradplane.storage.v1.MoveStatsRecordR\x05stats\"\xd1\x05\n" +
 	"\x0eSettingsRecord\x12-\n" +
 	"\x13max_in_flight_moves\x18\x01 \x01(\rR\x10maxInFlightMoves\x12+\n" +
 	"\x12max_moves_per_node\x18\x02 \x01(\rR\x0fmaxMovesPerNode\x12+\n" +
@@ -2521,7 +2607,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\rmove_cooldown\x18\x0f \x01(\x03R\fmoveCooldown\x12(\n" +
 	"\x10max_away_percent\x18\x10 \x01(\rR\x0emaxAwayPercent\x12\x1d\n" +
 	"\n" +
-	"balance_by\x18\x11 \x01(\rR\tbalanceBy\"\x8e\x01\n" +
+	"balance_by\x18\x11 \x01(\rR\tbalanceBy\x12/\n" +
+	"\x10rebalance_window\x18\x12 \x01(\tB\x04\x80\xb5\x18\x03R\x0frebalanceWindow\"\x8e\x01\n" +
 	"\x10ControllerRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\araft_id\x18\x02 \x01(\x04R\x06raftId\x12\x18\n" +

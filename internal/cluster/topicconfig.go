@@ -1,0 +1,84 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Property is a named value in the form that the command line accepts.
+type Property struct{ Name, Value string }
+
+// Config lists the properties of a topic that can be updated.
+func (t Topic) Config() []Property {
+	balance := "on"
+	if t.BalanceOff {
+		balance = "off"
+	}
+	return []Property{
+		{"retention", formatLimit(t.Retention, "forever")},
+		{"require", cmp.Or(string(t.Require), "none")},
+		{"balance", balance},
+		{"max-pause", formatLimit(t.MaxPause, "unlimited")},
+	}
+}
+
+// ConfigChanges lists the properties that differ, each as "name: old → new".
+func ConfigChanges(before, after Topic) (changes []string) {
+	old := before.Config()
+	for i, p := range after.Config() {
+		if p != old[i] {
+			changes = append(changes, fmt.Sprintf("%s: %s → %s", p.Name, old[i].Value, p.Value))
+		}
+	}
+	return changes
+}
+
+// formatLimit formats d without trailing zero units, such as "7d" or "1h30m".
+func formatLimit(d time.Duration, zero string) string {
+	const day = 24 * time.Hour
+	switch {
+	case d == 0:
+		return zero
+	case d%day == 0:
+		return fmt.Sprintf("%dd", d/day)
+	case d%time.Hour == 0:
+		return fmt.Sprintf("%dh", d/time.Hour)
+	case d%time.Minute == 0:
+		return strings.TrimSuffix(d.String(), "0s")
+	}
+	return d.String()
+}
+
+// ValidateConfig returns a ReasonInvalid error if an updatable property is out of range.
+func (t Topic) ValidateConfig() error {
+	switch {
+	case t.Retention < 0:
+		return Invalid("retention", "must not be negative")
+	case t.MaxPause < 0:
+		return Invalid("max_pause", "must not be negative")
+	}
+	canonical, err := ParseConstraints(string(t.Require))
+	if err == nil && canonical != t.Require {
+		return Invalid("require", "%q is not in canonical form (%s)", t.Require, canonical)
+	}
+	return err
+}
+
+// RetainsLongerThan reports whether t keeps records that other would delete.
+func (t Topic) RetainsLongerThan(other Topic) bool {
+	return other.Retention > 0 && (t.Retention == 0 || t.Retention > other.Retention)
+}
+
+// CheckConstraints returns a ReasonBlocked error if n does not satisfy the topic's constraints.
+func (t Topic) CheckConstraints(n Node) *Error {
+	labels := n.EffectiveLabels()
+	if t.Require.Match(labels, n.Zone) {
+		return nil
+	}
+	return Blocked(fmt.Sprintf("%s does not satisfy %s", n.ID, t.Require),
+		"topic %s requires %s, which node %s does not satisfy (labels: %s; zone: %s): "+
+			`choose another node, or label this one with "cluster members label"`,
+		t.Name, t.Require, n.ID, cmp.Or(labels, "none"), cmp.Or(n.Zone, "none"))
+}
