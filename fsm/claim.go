@@ -116,22 +116,29 @@ func (st *state) claim(r *storagev1.ClaimRecord) {
 	if !ok {
 		return
 	}
-	if !a.Unconfirmed {
+	if !a.Unconfirmed && !st.reopenConflict(a, r) {
 		if cluster.NodeID(r.GetNodeId()) != a.Owner || !r.GetActive() {
 			st.supersede(r, a, cluster.OutcomeForced)
 		}
 		return
 	}
+	st.putClaim(r)
+	if a.Unconfirmed {
+		st.settle(a, false)
+	}
+}
+
+func (st *state) putClaim(r *storagev1.ClaimRecord) {
 	st.keepClaim(r)
 	k := claimKeyOf(r)
-	st.set(keyClaim(p, k.node, k.identity), marshal(r))
-	st.settle(a, false)
+	st.set(keyClaim(claimedPartition(r), k.node, k.identity), marshal(r))
 }
 
 // settleAll confirms what can be when every node has said what it holds.
 func (st *state) settleAll() {
 	for _, n := range st.nodes {
 		if n.Unclaimed {
+			st.settleReplaceable()
 			return
 		}
 	}
@@ -150,6 +157,7 @@ func (st *state) settleAll() {
 func (st *state) settle(a cluster.Assignment, all bool) {
 	top := st.topClaim(a.Partition)
 	switch {
+	case st.mayBeReplaced(a):
 	case top != nil && (len(top.GetMarkers()) == 0 || all && st.knowsDestinations(top)):
 		st.confirm(a, cluster.NodeID(top.GetNodeId()), top)
 	case top == nil && all && !a.Opened:
@@ -187,11 +195,12 @@ func (st *state) topClaim(p cluster.PartitionID) *storagev1.ClaimRecord {
 
 // confirm settles who owns a partition. top is the owner's copy; nil when it has to make one.
 //
-// Invariant I1: beside flip, this and beginAnew are the only places where an owner changes. Nobody serves a partition that is not
+// Invariant I1: besides flip and revert, this and beginAnew are the only places where an owner changes. Nobody serves a partition that is not
 // confirmed but a node whose copy was never given away, and that is who is confirmed.
 func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storagev1.ClaimRecord) {
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.Unconfirmed = owner, after.Epoch, false, false
+	after.Failure = cluster.MoveFailure{}
 	if top != nil {
 		after.Fresh = 0 // there is a copy; none must be made in its place
 	} else if after.Fresh == 0 {
@@ -209,6 +218,9 @@ func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storag
 			st.supersede(c, after, kind)
 		}
 		st.dropClaim(c)
+	}
+	if top != nil && st.replaceable(a.Partition.Topic) {
+		st.rememberChoice(a.Partition, owner, top.GetIdentity())
 	}
 }
 

@@ -184,6 +184,12 @@ func assignmentRecord(a cluster.Assignment) *storagev1.AssignmentRecord {
 		MoveStartedAt: nanos(a.MoveStartedAt), MovedAt: nanos(a.MovedAt), Unconfirmed: a.Unconfirmed, Fresh: a.Fresh,
 		Directory: a.Directory, Pinned: a.Pinned,
 	}
+	if f := a.Failure; f != (cluster.MoveFailure{}) {
+		r.Failure = &storagev1.MoveFailureRecord{
+			MoveId: uint64(f.MoveID), Source: string(f.Source), Destination: string(f.Destination),
+			Cause: f.Cause, Stranded: f.Stranded,
+		}
+	}
 	if a.NonceHash != (cluster.NonceHash{}) {
 		r.NonceHash = a.NonceHash[:]
 	}
@@ -199,6 +205,11 @@ func assignment(r *storagev1.AssignmentRecord) cluster.Assignment {
 		GrantIncarnation: cluster.Incarnation(r.GetGrantIncarnation()), Opened: r.GetOpened(), Reason: r.GetReason(),
 		MoveStartedAt: fromNanos(r.GetMoveStartedAt()), MovedAt: fromNanos(r.GetMovedAt()),
 		Unconfirmed: r.GetUnconfirmed(), Fresh: r.GetFresh(), Directory: r.GetDirectory(), Pinned: r.GetPinned(),
+	}
+	f := r.GetFailure()
+	a.Failure = cluster.MoveFailure{
+		MoveID: cluster.MoveID(f.GetMoveId()), Cause: f.GetCause(), Stranded: f.GetStranded(),
+		Source: cluster.NodeID(f.GetSource()), Destination: cluster.NodeID(f.GetDestination()),
 	}
 	copy(a.NonceHash[:], r.GetNonceHash())
 	return a
@@ -226,6 +237,7 @@ func statsRecord(s cluster.MoveStats) *storagev1.MoveStatsRecord {
 	return &storagev1.MoveStatsRecord{
 		Bytes: uint64(s.Bytes), Duration: int64(s.Duration), Freeze: int64(s.Freeze), Passes: s.Passes,
 		Attempts: s.Attempts, Converged: s.Converged, FrozenReadBytes: uint64(s.FrozenReadBytes),
+		Downtime: int64(s.Downtime), Warm: s.Warm,
 	}
 }
 
@@ -233,7 +245,8 @@ func stats(r *storagev1.MoveStatsRecord) cluster.MoveStats {
 	return cluster.MoveStats{
 		Bytes: cluster.Bytes(r.GetBytes()), Duration: time.Duration(r.GetDuration()), Freeze: time.Duration(r.GetFreeze()),
 		Passes: r.GetPasses(), Attempts: r.GetAttempts(), Converged: r.GetConverged(),
-		FrozenReadBytes: cluster.Bytes(r.GetFrozenReadBytes()),
+		FrozenReadBytes: cluster.Bytes(r.GetFrozenReadBytes()), Downtime: time.Duration(r.GetDowntime()),
+		Warm: r.GetWarm(),
 	}
 }
 

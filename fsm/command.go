@@ -33,6 +33,8 @@ var handlers = []handler{
 	onPartition((*state).completeMove),
 	onPartition((*state).forceCompleteMove),
 	onPartition((*state).reportOpened),
+	onPartition((*state).reportOpenFailed),
+	onPartition((*state).resolveFailedMove),
 	on((*state).reportReclaimed),
 	onPartition((*state).replacePartition),
 	onPartition((*state).adoptCopy),

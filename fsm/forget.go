@@ -86,6 +86,12 @@ func (st *state) beginAnew(a cluster.Assignment, owner cluster.NodeID, directory
 	}
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.Fresh, after.Directory = owner, after.Epoch, false, uint64(st.next), directory
+	after.Failure = cluster.MoveFailure{}
+	if !a.Unconfirmed {
+		for _, c := range st.claimsOf(a.Partition) {
+			st.dropClaim(c) // the new copy supersedes any that is reported later
+		}
+	}
 	st.putAssignment(after)
 	st.keepEarlier(after, 0)
 	return after

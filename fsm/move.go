@@ -45,6 +45,12 @@ func (st *state) setTarget(c *storagev1.SetTarget, a cluster.Assignment) Result 
 	if a.Unconfirmed {
 		return refused(st.unconfirmed(a))
 	}
+	if a.Failed() {
+		if a.Failure.Stranded || !st.byOperator() {
+			return refused(st.failedMove(a))
+		}
+		a.Failure = cluster.MoveFailure{}
+	}
 	if a.Moving() {
 		st.endMove(a, cluster.OutcomeCancelled, cluster.Outcome{Epoch: a.Epoch + 1})
 	}
@@ -92,6 +98,7 @@ func stable(a cluster.Assignment) cluster.Assignment {
 	return cluster.Assignment{
 		Partition: a.Partition, Owner: a.Owner, OwnerEpoch: a.OwnerEpoch, Opened: a.Opened, Epoch: a.Epoch + 1,
 		MovedAt: a.MovedAt, Unconfirmed: a.Unconfirmed, Fresh: a.Fresh, Directory: a.Directory, Pinned: a.Pinned,
+		Failure: a.Failure,
 	}
 }
 
@@ -103,7 +110,7 @@ func (st *state) endMove(a cluster.Assignment, kind cluster.OutcomeKind, o clust
 	// target lets go. So one such record of a partition is kept, for who asks soon; a source that never learned of
 	// its move would report none of them.
 	for _, old := range st.outcomesOf(a.Partition, func(x cluster.Outcome) bool {
-		return x.Kind == cluster.OutcomeCancelled
+		return x.Kind == cluster.OutcomeCancelled && !x.Reverted() // the source still needs a reverted one
 	}) {
 		st.dropOutcome(old)
 	}
@@ -225,11 +232,16 @@ func (st *state) completeMove(c *storagev1.CompleteMove, a cluster.Assignment) R
 
 // flip makes the target the owner.
 //
-// Invariant I1: only here, in beginAnew (after a loss) and in confirm (after a restore) does an owner change.
+// Invariant I1: an owner changes only here, in revert (after a failed start), in beginAnew (after a loss) and in
+// confirm (after a restore).
 func (st *state) flip(a cluster.Assignment) cluster.Assignment {
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.MovedAt, after.Fresh = a.Target, after.Epoch, false, st.now, 0
 	after.Directory = ""
+	if a.Failure.Stranded {
+		after.Failure.Stranded = false
+		st.keepOriginal(a)
+	}
 	st.putAssignment(after)
 	return after
 }
@@ -313,6 +325,9 @@ func (st *state) reportOpened(c *storagev1.ReportOpened, a cluster.Assignment) R
 	p, id := a.Partition, cluster.NodeID(c.GetNodeId())
 	epoch, move := cluster.Epoch(c.GetEpoch()), cluster.MoveID(c.GetMoveId())
 	current := a.Owner == id && a.OwnerEpoch == epoch
+	if current && a.Failure.Stranded {
+		return refused(st.failedMove(a)) // a delayed report must not release the original copy
+	}
 	// Only a report about this very ownership lets the source delete its copy. An owner that was
 	// opened vouches for all ownerships before it, since its copy descends from theirs.
 	for _, o := range st.outcomesOf(p, func(o cluster.Outcome) bool {

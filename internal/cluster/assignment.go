@@ -41,7 +41,23 @@ type Assignment struct {
 	Directory string
 	// Pinned keeps the planner from moving the partition. The pin survives changes of owner.
 	Pinned bool
+	// Failure is set after a destination failed to start the service, until an operator retries or cancels the move.
+	Failure MoveFailure
 }
+
+// MoveFailure records a move whose destination could not start the partition's service after the flip.
+type MoveFailure struct {
+	MoveID      MoveID
+	Source      NodeID
+	Destination NodeID
+	// Cause is the destination's error.
+	Cause string
+	// Stranded means that Destination still owns the partition, and keeps the service stopped while this is set.
+	Stranded bool
+}
+
+// Failed reports whether a failed move awaits an operator. The planner does not move such a partition.
+func (a Assignment) Failed() bool { return a.Failure.MoveID != 0 }
 
 // Moving reports whether a move is current.
 func (a Assignment) Moving() bool { return a.Target != "" }
@@ -78,7 +94,7 @@ type Outcome struct {
 	Kind        OutcomeKind
 	Source      NodeID
 	Destination NodeID
-	// Handoff is the handoff that flipped; zero for the other kinds.
+	// Handoff is the handoff that flipped; zero if none did.
 	Handoff Handoff
 	// Epoch is the assignment's epoch after the move ended.
 	Epoch Epoch
@@ -91,6 +107,9 @@ type Outcome struct {
 	Opened bool
 }
 
+// Reverted reports whether the move flipped and was then rolled back to the source's original copy.
+func (o Outcome) Reverted() bool { return o.Kind == OutcomeCancelled && o.Handoff != 0 }
+
 // MoveStats is what the destination measured of a move.
 type MoveStats struct {
 	Bytes     Bytes
@@ -102,6 +121,10 @@ type MoveStats struct {
 	// FrozenReadBytes counts what was read from the source and re-read from the staged copy while
 	// the source was frozen: the proof that a freeze costs the tail only.
 	FrozenReadBytes Bytes
+	// Downtime runs from the start of the final freeze until the destination serves. Zero means unknown.
+	Downtime time.Duration
+	// Warm means that the partition moved by replication instead of a file copy.
+	Warm bool
 }
 
 // MoveRecord is one line of the bounded history of ended moves.

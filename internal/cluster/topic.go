@@ -10,7 +10,7 @@ import (
 )
 
 // AgentLevel is the feature level that an agent reports in its heartbeats. Level 2 added follower topics, level 3
-// retention updates. Agents before level 2 report zero.
+// retention updates and rollbacks after the flip. Agents before level 2 report zero.
 const AgentLevel = 3
 
 // Topic is the replicated record of a topic.

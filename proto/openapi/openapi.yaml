@@ -619,6 +619,11 @@ paths:
                   in: query
                   schema:
                     type: string
+                - name: acceptLoss
+                  in: query
+                  description: Return a stranded partition to the source's original copy, without any writes that the destination accepted.
+                  schema:
+                    type: boolean
             responses:
                 "200":
                     description: OK
@@ -2181,6 +2186,10 @@ components:
                 pinned:
                     type: boolean
                     description: The planner does not move the partition.
+                failure:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.MoveFailure'
+                    description: Set after a destination failed to start the service, until an operator retries or cancels the move.
             description: Assignment is the replicated record of one partition.
         naradplane.v1.BlockedMove:
             type: object
@@ -2213,6 +2222,9 @@ components:
                     description: 'False: too late, the move had ended; outcome says how.'
                 outcome:
                     $ref: '#/components/schemas/naradplane.v1.Outcome'
+                returning:
+                    type: boolean
+                    description: The move had flipped but the service is not up yet. The destination was told to stop it and give the partition back.
             description: CancelMoveResponse answers CancelMove.
         naradplane.v1.Controller:
             type: object
@@ -3046,6 +3058,22 @@ components:
                     type: string
                     description: Absent when it can't be predicted.
             description: Move is a move in flight.
+        naradplane.v1.MoveFailure:
+            type: object
+            properties:
+                moveId:
+                    type: string
+                source:
+                    type: string
+                destination:
+                    type: string
+                cause:
+                    type: string
+                    description: The destination's error.
+                stranded:
+                    type: boolean
+                    description: The destination still owns the partition and keeps its service stopped.
+            description: A move whose destination could not start the partition's service after the flip.
         naradplane.v1.MoveForecast:
             type: object
             properties:
@@ -3185,6 +3213,13 @@ components:
                 frozenReadBytes:
                     type: string
                     description: Bytes read from the source and re-read from the staged copy while the source was frozen.
+                downtime:
+                    pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
+                    type: string
+                    description: From the start of the final freeze until the destination served the partition. Absent when unknown.
+                warm:
+                    type: boolean
+                    description: The partition moved by replication instead of a file copy.
             description: MoveStats is what the destination measured of a move.
         naradplane.v1.Node:
             type: object

@@ -26,6 +26,7 @@ func AssignmentToProto(a cluster.Assignment) *planev1.Assignment {
 		Fresh:         a.Fresh,
 		Directory:     a.Directory,
 		Pinned:        a.Pinned,
+		Failure:       failureToProto(a.Failure),
 	}
 }
 
@@ -48,6 +49,24 @@ func AssignmentFromProto(a *planev1.Assignment) cluster.Assignment {
 		Fresh:         a.GetFresh(),
 		Directory:     a.GetDirectory(),
 		Pinned:        a.GetPinned(),
+		Failure:       failureFromProto(a.GetFailure()),
+	}
+}
+
+func failureToProto(f cluster.MoveFailure) *planev1.MoveFailure {
+	if f == (cluster.MoveFailure{}) {
+		return nil
+	}
+	return &planev1.MoveFailure{
+		MoveId: uint64(f.MoveID), Source: string(f.Source), Destination: string(f.Destination),
+		Cause: f.Cause, Stranded: f.Stranded,
+	}
+}
+
+func failureFromProto(f *planev1.MoveFailure) cluster.MoveFailure {
+	return cluster.MoveFailure{
+		MoveID: cluster.MoveID(f.GetMoveId()), Cause: f.GetCause(), Stranded: f.GetStranded(),
+		Source: cluster.NodeID(f.GetSource()), Destination: cluster.NodeID(f.GetDestination()),
 	}
 }
 
@@ -88,7 +107,7 @@ func MoveStatsToProto(s cluster.MoveStats) *planev1.MoveStats {
 	if s == (cluster.MoveStats{}) {
 		return nil
 	}
-	return &planev1.MoveStats{
+	out := &planev1.MoveStats{
 		Bytes:           uint64(s.Bytes),
 		Duration:        durationpb.New(s.Duration),
 		Freeze:          durationpb.New(s.Freeze),
@@ -96,7 +115,12 @@ func MoveStatsToProto(s cluster.MoveStats) *planev1.MoveStats {
 		Attempts:        s.Attempts,
 		Converged:       s.Converged,
 		FrozenReadBytes: uint64(s.FrozenReadBytes),
+		Warm:            s.Warm,
 	}
+	if s.Downtime != 0 {
+		out.Downtime = durationpb.New(s.Downtime)
+	}
+	return out
 }
 
 // MoveRecordToProto converts a line of the move history.

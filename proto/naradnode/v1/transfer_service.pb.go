@@ -797,7 +797,9 @@ type KeepFrozenRequest struct {
 	Move    *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`
 	Handoff uint32                 `protobuf:"varint,2,opt,name=handoff,proto3" json:"handoff,omitempty"`
 	// Grows with every step of the destination; a step that is not later does not extend the freeze.
-	Step          uint64 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
+	Step uint64 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
+	// If set, the destination abandons this handoff for the given reason, and the source revokes it immediately.
+	Abort         string `protobuf:"bytes,4,opt,name=abort,proto3" json:"abort,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -851,6 +853,13 @@ func (x *KeepFrozenRequest) GetStep() uint64 {
 		return x.Step
 	}
 	return 0
+}
+
+func (x *KeepFrozenRequest) GetAbort() string {
+	if x != nil {
+		return x.Abort
+	}
+	return ""
 }
 
 // KeepFrozenResponse answers KeepFrozen.
@@ -1455,11 +1464,12 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\x05nonce\x18\x03 \x01(\fR\x05nonce\x12;\n" +
 	"\bmanifest\x18\x04 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\x128\n" +
 	"\n" +
-	"frozen_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tfrozenFor\"l\n" +
+	"frozen_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tfrozenFor\"\x82\x01\n" +
 	"\x11KeepFrozenRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12\x18\n" +
 	"\ahandoff\x18\x02 \x01(\rR\ahandoff\x12\x12\n" +
-	"\x04step\x18\x03 \x01(\x04R\x04step\"\x14\n" +
+	"\x04step\x18\x03 \x01(\x04R\x04step\x12\x14\n" +
+	"\x05abort\x18\x04 \x01(\tR\x05abort\"\x14\n" +
 	"\x12KeepFrozenResponse\"@\n" +
 	"\x13NotifyOpenedRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\"\x16\n" +

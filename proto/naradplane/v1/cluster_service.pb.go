@@ -1657,8 +1657,10 @@ type CancelMoveRequest struct {
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Index uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// Zero for the present move, whichever it is.
-	MoveId        uint64 `protobuf:"varint,3,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
-	RequestId     string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	MoveId    uint64 `protobuf:"varint,3,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
+	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Return a stranded partition to the source's original copy, without any writes that the destination accepted.
+	AcceptLoss    bool `protobuf:"varint,30,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1721,13 +1723,22 @@ func (x *CancelMoveRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *CancelMoveRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
+}
+
 // CancelMoveResponse answers CancelMove.
 type CancelMoveResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// False: too late, the move had ended; outcome says how.
-	Cancelled     bool     `protobuf:"varint,2,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
-	Outcome       *Outcome `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Cancelled bool     `protobuf:"varint,2,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	Outcome   *Outcome `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The move had flipped but the service is not up yet. The destination was told to stop it and give the partition back.
+	Returning     bool `protobuf:"varint,30,opt,name=returning,proto3" json:"returning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1781,6 +1792,13 @@ func (x *CancelMoveResponse) GetOutcome() *Outcome {
 		return x.Outcome
 	}
 	return nil
+}
+
+func (x *CancelMoveResponse) GetReturning() bool {
+	if x != nil {
+		return x.Returning
+	}
+	return false
 }
 
 // GetSettingsRequest asks for the settings.
@@ -4313,17 +4331,20 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x129\n" +
 	"\n" +
 	"assignment\x18\x02 \x01(\v2\x19.naradplane.v1.AssignmentR\n" +
-	"assignment\"w\n" +
+	"assignment\"\x98\x01\n" +
 	"\x11CancelMoveRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
 	"\amove_id\x18\x03 \x01(\x04R\x06moveId\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"\x80\x01\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12\x1f\n" +
+	"\vaccept_loss\x18\x1e \x01(\bR\n" +
+	"acceptLoss\"\x9e\x01\n" +
 	"\x12CancelMoveResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
 	"\tcancelled\x18\x02 \x01(\bR\tcancelled\x120\n" +
-	"\aoutcome\x18\x03 \x01(\v2\x16.naradplane.v1.OutcomeR\aoutcome\"\x14\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x16.naradplane.v1.OutcomeR\aoutcome\x12\x1c\n" +
+	"\treturning\x18\x1e \x01(\bR\treturning\"\x14\n" +
 	"\x12GetSettingsRequest\"f\n" +
 	"\x13GetSettingsResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x123\n" +

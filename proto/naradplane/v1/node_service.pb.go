@@ -1371,7 +1371,11 @@ type MoveOrder struct {
 	// Promote the copy now, the source being dead; otherwise the back-off ends.
 	Promote bool `protobuf:"varint,3,opt,name=promote,proto3" json:"promote,omitempty"`
 	// Promote an incomplete copy, too.
-	AcceptLoss    bool `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	AcceptLoss bool `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	// Identifies the order across repeated deliveries. Zero from older controllers.
+	Id uint64 `protobuf:"varint,30,opt,name=id,proto3" json:"id,omitempty"`
+	// Interrupt the start of the service, so that the partition returns to its source.
+	Interrupt     bool `protobuf:"varint,31,opt,name=interrupt,proto3" json:"interrupt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1430,6 +1434,20 @@ func (x *MoveOrder) GetPromote() bool {
 func (x *MoveOrder) GetAcceptLoss() bool {
 	if x != nil {
 		return x.AcceptLoss
+	}
+	return false
+}
+
+func (x *MoveOrder) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *MoveOrder) GetInterrupt() bool {
+	if x != nil {
+		return x.Interrupt
 	}
 	return false
 }
@@ -1986,7 +2004,9 @@ type GetAssignmentResponse struct {
 	// The owner's record; absent with the assignment.
 	Owner *Node `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
 	// The cluster was restored from a backup that may be older than the topic: that it is not known says nothing.
-	UnknownTopic  bool `protobuf:"varint,6,opt,name=unknown_topic,json=unknownTopic,proto3" json:"unknown_topic,omitempty"`
+	UnknownTopic bool `protobuf:"varint,6,opt,name=unknown_topic,json=unknownTopic,proto3" json:"unknown_topic,omitempty"`
+	// The move can be rolled back if the destination fails to start the service.
+	Revertible    bool `protobuf:"varint,30,opt,name=revertible,proto3" json:"revertible,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2059,6 +2079,13 @@ func (x *GetAssignmentResponse) GetOwner() *Node {
 func (x *GetAssignmentResponse) GetUnknownTopic() bool {
 	if x != nil {
 		return x.UnknownTopic
+	}
+	return false
+}
+
+func (x *GetAssignmentResponse) GetRevertible() bool {
+	if x != nil {
+		return x.Revertible
 	}
 	return false
 }
@@ -2218,7 +2245,9 @@ type RevokeHandoffRequest struct {
 	MoveId  uint64                 `protobuf:"varint,3,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
 	Handoff uint32                 `protobuf:"varint,4,opt,name=handoff,proto3" json:"handoff,omitempty"`
 	// Why, for the log.
-	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Set by the destination to give the partition back after the flip. reason holds its error.
+	OpenFailure   *OpenFailure `protobuf:"bytes,30,opt,name=open_failure,json=openFailure,proto3" json:"open_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2288,6 +2317,86 @@ func (x *RevokeHandoffRequest) GetReason() string {
 	return ""
 }
 
+func (x *RevokeHandoffRequest) GetOpenFailure() *OpenFailure {
+	if x != nil {
+		return x.OpenFailure
+	}
+	return nil
+}
+
+// A destination's report that it could not start the service, and has stopped and fenced its copy.
+type OpenFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The destination.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The assignment epoch that the report applies to.
+	ExpectEpoch uint64 `protobuf:"varint,2,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"`
+	// The failed start changed no data file.
+	Unchanged bool `protobuf:"varint,3,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// The copy still contains everything that the source had.
+	Complete      bool `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenFailure) Reset() {
+	*x = OpenFailure{}
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenFailure) ProtoMessage() {}
+
+func (x *OpenFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenFailure.ProtoReflect.Descriptor instead.
+func (*OpenFailure) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *OpenFailure) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *OpenFailure) GetExpectEpoch() uint64 {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return 0
+}
+
+func (x *OpenFailure) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
+}
+
+func (x *OpenFailure) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
 // RevokeHandoffResponse is definite: from now on no flip of that handoff can happen that has not
 // happened already.
 type RevokeHandoffResponse struct {
@@ -2305,7 +2414,7 @@ type RevokeHandoffResponse struct {
 
 func (x *RevokeHandoffResponse) Reset() {
 	*x = RevokeHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2426,7 @@ func (x *RevokeHandoffResponse) String() string {
 func (*RevokeHandoffResponse) ProtoMessage() {}
 
 func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2439,7 @@ func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffResponse.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RevokeHandoffResponse) GetRevision() uint64 {
@@ -2376,7 +2485,7 @@ type CompleteMoveRequest struct {
 
 func (x *CompleteMoveRequest) Reset() {
 	*x = CompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2388,7 +2497,7 @@ func (x *CompleteMoveRequest) String() string {
 func (*CompleteMoveRequest) ProtoMessage() {}
 
 func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2401,7 +2510,7 @@ func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*CompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CompleteMoveRequest) GetTopicId() uint64 {
@@ -2450,7 +2559,7 @@ type CompleteMoveResponse struct {
 
 func (x *CompleteMoveResponse) Reset() {
 	*x = CompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2571,7 @@ func (x *CompleteMoveResponse) String() string {
 func (*CompleteMoveResponse) ProtoMessage() {}
 
 func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2584,7 @@ func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*CompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CompleteMoveResponse) GetRevision() uint64 {
@@ -2512,7 +2621,7 @@ type ForceCompleteMoveRequest struct {
 
 func (x *ForceCompleteMoveRequest) Reset() {
 	*x = ForceCompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2633,7 @@ func (x *ForceCompleteMoveRequest) String() string {
 func (*ForceCompleteMoveRequest) ProtoMessage() {}
 
 func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2646,7 @@ func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ForceCompleteMoveRequest) GetTopicId() uint64 {
@@ -2600,7 +2709,7 @@ type ForceCompleteMoveResponse struct {
 
 func (x *ForceCompleteMoveResponse) Reset() {
 	*x = ForceCompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2612,7 +2721,7 @@ func (x *ForceCompleteMoveResponse) String() string {
 func (*ForceCompleteMoveResponse) ProtoMessage() {}
 
 func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2625,7 +2734,7 @@ func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ForceCompleteMoveResponse) GetRevision() uint64 {
@@ -2660,7 +2769,7 @@ type ReportOpenedRequest struct {
 
 func (x *ReportOpenedRequest) Reset() {
 	*x = ReportOpenedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +2781,7 @@ func (x *ReportOpenedRequest) String() string {
 func (*ReportOpenedRequest) ProtoMessage() {}
 
 func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +2794,7 @@ func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedRequest.ProtoReflect.Descriptor instead.
 func (*ReportOpenedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReportOpenedRequest) GetTopicId() uint64 {
@@ -2740,7 +2849,7 @@ type ReportOpenedResponse struct {
 
 func (x *ReportOpenedResponse) Reset() {
 	*x = ReportOpenedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2752,7 +2861,7 @@ func (x *ReportOpenedResponse) String() string {
 func (*ReportOpenedResponse) ProtoMessage() {}
 
 func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2765,7 +2874,7 @@ func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedResponse.ProtoReflect.Descriptor instead.
 func (*ReportOpenedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReportOpenedResponse) GetRevision() uint64 {
@@ -2788,7 +2897,7 @@ type ReportReclaimedRequest struct {
 
 func (x *ReportReclaimedRequest) Reset() {
 	*x = ReportReclaimedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2800,7 +2909,7 @@ func (x *ReportReclaimedRequest) String() string {
 func (*ReportReclaimedRequest) ProtoMessage() {}
 
 func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2813,7 +2922,7 @@ func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedRequest.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReportReclaimedRequest) GetTopicId() uint64 {
@@ -2854,7 +2963,7 @@ type ReportReclaimedResponse struct {
 
 func (x *ReportReclaimedResponse) Reset() {
 	*x = ReportReclaimedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +2975,7 @@ func (x *ReportReclaimedResponse) String() string {
 func (*ReportReclaimedResponse) ProtoMessage() {}
 
 func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +2988,7 @@ func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedResponse.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReportReclaimedResponse) GetRevision() uint64 {
@@ -3010,13 +3119,15 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"want_sizes\x18\x03 \x01(\bR\twantSizes\x120\n" +
 	"\x06orders\x18\x04 \x03(\v2\x18.naradplane.v1.MoveOrderR\x06orders\x12 \n" +
 	"\vunreachable\x18\x05 \x01(\tR\vunreachable\x12%\n" +
-	"\x0eaccess_version\x18\x06 \x01(\x04R\raccessVersion\"\x97\x01\n" +
+	"\x0eaccess_version\x18\x06 \x01(\x04R\raccessVersion\"\xc5\x01\n" +
 	"\tMoveOrder\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12\x18\n" +
 	"\apromote\x18\x03 \x01(\bR\apromote\x12\x1f\n" +
 	"\vaccept_loss\x18\x04 \x01(\bR\n" +
-	"acceptLoss\"R\n" +
+	"acceptLoss\x12\x0e\n" +
+	"\x02id\x18\x1e \x01(\x04R\x02id\x12\x1c\n" +
+	"\tinterrupt\x18\x1f \x01(\bR\tinterrupt\"R\n" +
 	"\x10WatchNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12%\n" +
 	"\x0eafter_revision\x18\x02 \x01(\x04R\rafterRevision\"\xd4\x01\n" +
@@ -3046,7 +3157,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x14GetAssignmentRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
-	"\amove_id\x18\x03 \x01(\x04R\x06moveId\"\xa9\x02\n" +
+	"\amove_id\x18\x03 \x01(\x04R\x06moveId\"\xc9\x02\n" +
 	"\x15GetAssignmentResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x129\n" +
 	"\n" +
@@ -3056,7 +3167,10 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"move_state\x18\x03 \x01(\x0e2\x18.naradplane.v1.MoveStateR\tmoveState\x120\n" +
 	"\aoutcome\x18\x04 \x01(\v2\x16.naradplane.v1.OutcomeR\aoutcome\x12)\n" +
 	"\x05owner\x18\x05 \x01(\v2\x13.naradplane.v1.NodeR\x05owner\x12#\n" +
-	"\runknown_topic\x18\x06 \x01(\bR\funknownTopic\"\xb9\x01\n" +
+	"\runknown_topic\x18\x06 \x01(\bR\funknownTopic\x12\x1e\n" +
+	"\n" +
+	"revertible\x18\x1e \x01(\bR\n" +
+	"revertible\"\xb9\x01\n" +
 	"\x13GrantHandoffRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -3068,13 +3182,19 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x14GrantHandoffResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\ahandoff\x18\x02 \x01(\rR\ahandoff\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\x92\x01\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\xd1\x01\n" +
 	"\x14RevokeHandoffRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
 	"\amove_id\x18\x03 \x01(\x04R\x06moveId\x12\x18\n" +
 	"\ahandoff\x18\x04 \x01(\rR\ahandoff\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xba\x01\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12=\n" +
+	"\fopen_failure\x18\x1e \x01(\v2\x1a.naradplane.v1.OpenFailureR\vopenFailure\"\x83\x01\n" +
+	"\vOpenFailure\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12!\n" +
+	"\fexpect_epoch\x18\x02 \x01(\x04R\vexpectEpoch\x12\x1c\n" +
+	"\tunchanged\x18\x03 \x01(\bR\tunchanged\x12\x1a\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xba\x01\n" +
 	"\x15RevokeHandoffResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\arevoked\x18\x02 \x01(\bR\arevoked\x120\n" +
@@ -3152,7 +3272,7 @@ func file_naradplane_v1_node_service_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_node_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(MoveState)(0),                    // 0: naradplane.v1.MoveState
 	(*RegisterNodeRequest)(nil),       // 1: naradplane.v1.RegisterNodeRequest
@@ -3183,103 +3303,105 @@ var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(*GrantHandoffRequest)(nil),       // 26: naradplane.v1.GrantHandoffRequest
 	(*GrantHandoffResponse)(nil),      // 27: naradplane.v1.GrantHandoffResponse
 	(*RevokeHandoffRequest)(nil),      // 28: naradplane.v1.RevokeHandoffRequest
-	(*RevokeHandoffResponse)(nil),     // 29: naradplane.v1.RevokeHandoffResponse
-	(*CompleteMoveRequest)(nil),       // 30: naradplane.v1.CompleteMoveRequest
-	(*CompleteMoveResponse)(nil),      // 31: naradplane.v1.CompleteMoveResponse
-	(*ForceCompleteMoveRequest)(nil),  // 32: naradplane.v1.ForceCompleteMoveRequest
-	(*ForceCompleteMoveResponse)(nil), // 33: naradplane.v1.ForceCompleteMoveResponse
-	(*ReportOpenedRequest)(nil),       // 34: naradplane.v1.ReportOpenedRequest
-	(*ReportOpenedResponse)(nil),      // 35: naradplane.v1.ReportOpenedResponse
-	(*ReportReclaimedRequest)(nil),    // 36: naradplane.v1.ReportReclaimedRequest
-	(*ReportReclaimedResponse)(nil),   // 37: naradplane.v1.ReportReclaimedResponse
-	nil,                               // 38: naradplane.v1.HeartbeatRequest.LabelsEntry
-	nil,                               // 39: naradplane.v1.HealthReport.UnhealthyEntry
-	(*Node)(nil),                      // 40: naradplane.v1.Node
-	(*PartitionOffset)(nil),           // 41: naradplane.v1.PartitionOffset
-	(*Partition)(nil),                 // 42: naradplane.v1.Partition
-	(*Topic)(nil),                     // 43: naradplane.v1.Topic
-	(*MoveProgress)(nil),              // 44: naradplane.v1.MoveProgress
-	(*NodeStore)(nil),                 // 45: naradplane.v1.NodeStore
-	(*durationpb.Duration)(nil),       // 46: google.protobuf.Duration
-	(*Change)(nil),                    // 47: naradplane.v1.Change
-	(*Assignment)(nil),                // 48: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 49: naradplane.v1.Outcome
-	(*MoveStats)(nil),                 // 50: naradplane.v1.MoveStats
+	(*OpenFailure)(nil),               // 29: naradplane.v1.OpenFailure
+	(*RevokeHandoffResponse)(nil),     // 30: naradplane.v1.RevokeHandoffResponse
+	(*CompleteMoveRequest)(nil),       // 31: naradplane.v1.CompleteMoveRequest
+	(*CompleteMoveResponse)(nil),      // 32: naradplane.v1.CompleteMoveResponse
+	(*ForceCompleteMoveRequest)(nil),  // 33: naradplane.v1.ForceCompleteMoveRequest
+	(*ForceCompleteMoveResponse)(nil), // 34: naradplane.v1.ForceCompleteMoveResponse
+	(*ReportOpenedRequest)(nil),       // 35: naradplane.v1.ReportOpenedRequest
+	(*ReportOpenedResponse)(nil),      // 36: naradplane.v1.ReportOpenedResponse
+	(*ReportReclaimedRequest)(nil),    // 37: naradplane.v1.ReportReclaimedRequest
+	(*ReportReclaimedResponse)(nil),   // 38: naradplane.v1.ReportReclaimedResponse
+	nil,                               // 39: naradplane.v1.HeartbeatRequest.LabelsEntry
+	nil,                               // 40: naradplane.v1.HealthReport.UnhealthyEntry
+	(*Node)(nil),                      // 41: naradplane.v1.Node
+	(*PartitionOffset)(nil),           // 42: naradplane.v1.PartitionOffset
+	(*Partition)(nil),                 // 43: naradplane.v1.Partition
+	(*Topic)(nil),                     // 44: naradplane.v1.Topic
+	(*MoveProgress)(nil),              // 45: naradplane.v1.MoveProgress
+	(*NodeStore)(nil),                 // 46: naradplane.v1.NodeStore
+	(*durationpb.Duration)(nil),       // 47: google.protobuf.Duration
+	(*Change)(nil),                    // 48: naradplane.v1.Change
+	(*Assignment)(nil),                // 49: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 50: naradplane.v1.Outcome
+	(*MoveStats)(nil),                 // 51: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
-	40, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
-	41, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
-	42, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
+	41, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
+	42, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
+	43, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
 	4,  // 3: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
 	3,  // 4: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
-	43, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
-	42, // 6: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
-	41, // 7: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
-	44, // 8: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
-	41, // 9: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
+	44, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
+	43, // 6: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
+	42, // 7: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
+	45, // 8: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
+	42, // 9: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
 	7,  // 10: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
 	14, // 11: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
 	13, // 12: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
 	8,  // 13: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
-	42, // 14: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
-	45, // 15: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
-	38, // 16: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
+	43, // 14: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
+	46, // 15: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
+	39, // 16: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
 	12, // 17: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
 	10, // 18: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
 	11, // 19: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	39, // 20: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	42, // 21: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	46, // 22: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	42, // 23: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	46, // 24: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	40, // 20: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	43, // 21: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	47, // 22: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	43, // 23: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	47, // 24: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
 	16, // 25: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	42, // 26: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	43, // 26: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
 	21, // 27: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
 	22, // 28: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
 	23, // 29: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
 	21, // 30: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
 	22, // 31: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
 	23, // 32: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	47, // 33: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	47, // 34: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	48, // 35: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	48, // 33: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	48, // 34: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	49, // 35: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
 	0,  // 36: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	49, // 37: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	40, // 38: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	49, // 39: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	48, // 40: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	49, // 41: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	49, // 42: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	50, // 43: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	1,  // 44: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	9,  // 45: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	5,  // 46: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	17, // 47: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	19, // 48: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	24, // 49: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	26, // 50: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	28, // 51: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	30, // 52: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	32, // 53: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	34, // 54: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	36, // 55: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	2,  // 56: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	15, // 57: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	6,  // 58: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	18, // 59: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	20, // 60: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	25, // 61: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	27, // 62: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	29, // 63: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	31, // 64: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	33, // 65: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	35, // 66: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	37, // 67: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	56, // [56:68] is the sub-list for method output_type
-	44, // [44:56] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	50, // 37: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	41, // 38: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	29, // 39: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	50, // 40: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	49, // 41: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	50, // 42: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	50, // 43: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	51, // 44: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	1,  // 45: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	9,  // 46: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	5,  // 47: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	17, // 48: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	19, // 49: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	24, // 50: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	26, // 51: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	28, // 52: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	31, // 53: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	33, // 54: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	35, // 55: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	37, // 56: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	2,  // 57: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	15, // 58: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	6,  // 59: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	18, // 60: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	20, // 61: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	25, // 62: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	27, // 63: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	30, // 64: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	32, // 65: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	34, // 66: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	36, // 67: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	38, // 68: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	57, // [57:69] is the sub-list for method output_type
+	45, // [45:57] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }
@@ -3305,7 +3427,7 @@ func file_naradplane_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_node_service_proto_rawDesc), len(file_naradplane_v1_node_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

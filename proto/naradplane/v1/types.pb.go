@@ -1029,7 +1029,9 @@ type Assignment struct {
 	// When the owner became it by a move; absent before the first.
 	MovedAt *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`
 	// The planner does not move the partition.
-	Pinned        bool `protobuf:"varint,21,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	Pinned bool `protobuf:"varint,21,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// Set after a destination failed to start the service, until an operator retries or cancels the move.
+	Failure       *MoveFailure `protobuf:"bytes,30,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1176,6 +1178,92 @@ func (x *Assignment) GetPinned() bool {
 	return false
 }
 
+func (x *Assignment) GetFailure() *MoveFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+// A move whose destination could not start the partition's service after the flip.
+type MoveFailure struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	MoveId      uint64                 `protobuf:"varint,1,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
+	Source      string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	Destination string                 `protobuf:"bytes,3,opt,name=destination,proto3" json:"destination,omitempty"`
+	// The destination's error.
+	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The destination still owns the partition and keeps its service stopped.
+	Stranded      bool `protobuf:"varint,5,opt,name=stranded,proto3" json:"stranded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveFailure) Reset() {
+	*x = MoveFailure{}
+	mi := &file_naradplane_v1_types_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveFailure) ProtoMessage() {}
+
+func (x *MoveFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_types_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveFailure.ProtoReflect.Descriptor instead.
+func (*MoveFailure) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *MoveFailure) GetMoveId() uint64 {
+	if x != nil {
+		return x.MoveId
+	}
+	return 0
+}
+
+func (x *MoveFailure) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *MoveFailure) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
+func (x *MoveFailure) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *MoveFailure) GetStranded() bool {
+	if x != nil {
+		return x.Stranded
+	}
+	return false
+}
+
 // Outcome is the replicated record of an ended move, kept until its source has reclaimed or salvaged.
 type Outcome struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1200,7 +1288,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[8]
+	mi := &file_naradplane_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1212,7 +1300,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[8]
+	mi := &file_naradplane_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1225,7 +1313,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Outcome) GetPartition() *Partition {
@@ -1312,13 +1400,17 @@ type MoveStats struct {
 	Converged bool `protobuf:"varint,6,opt,name=converged,proto3" json:"converged,omitempty"`
 	// Bytes read from the source and re-read from the staged copy while the source was frozen.
 	FrozenReadBytes uint64 `protobuf:"varint,7,opt,name=frozen_read_bytes,json=frozenReadBytes,proto3" json:"frozen_read_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// From the start of the final freeze until the destination served the partition. Absent when unknown.
+	Downtime *durationpb.Duration `protobuf:"bytes,30,opt,name=downtime,proto3" json:"downtime,omitempty"`
+	// The partition moved by replication instead of a file copy.
+	Warm          bool `protobuf:"varint,31,opt,name=warm,proto3" json:"warm,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MoveStats) Reset() {
 	*x = MoveStats{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[9]
+	mi := &file_naradplane_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1422,7 @@ func (x *MoveStats) String() string {
 func (*MoveStats) ProtoMessage() {}
 
 func (x *MoveStats) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[9]
+	mi := &file_naradplane_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1435,7 @@ func (x *MoveStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStats.ProtoReflect.Descriptor instead.
 func (*MoveStats) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MoveStats) GetBytes() uint64 {
@@ -1395,6 +1487,20 @@ func (x *MoveStats) GetFrozenReadBytes() uint64 {
 	return 0
 }
 
+func (x *MoveStats) GetDowntime() *durationpb.Duration {
+	if x != nil {
+		return x.Downtime
+	}
+	return nil
+}
+
+func (x *MoveStats) GetWarm() bool {
+	if x != nil {
+		return x.Warm
+	}
+	return false
+}
+
 // MoveRecord is one ended move of the bounded history.
 type MoveRecord struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1414,7 +1520,7 @@ type MoveRecord struct {
 
 func (x *MoveRecord) Reset() {
 	*x = MoveRecord{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[10]
+	mi := &file_naradplane_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1426,7 +1532,7 @@ func (x *MoveRecord) String() string {
 func (*MoveRecord) ProtoMessage() {}
 
 func (x *MoveRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[10]
+	mi := &file_naradplane_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1439,7 +1545,7 @@ func (x *MoveRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRecord.ProtoReflect.Descriptor instead.
 func (*MoveRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MoveRecord) GetPartition() *Partition {
@@ -1524,7 +1630,7 @@ type MoveForecast struct {
 
 func (x *MoveForecast) Reset() {
 	*x = MoveForecast{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[11]
+	mi := &file_naradplane_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1642,7 @@ func (x *MoveForecast) String() string {
 func (*MoveForecast) ProtoMessage() {}
 
 func (x *MoveForecast) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[11]
+	mi := &file_naradplane_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1655,7 @@ func (x *MoveForecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveForecast.ProtoReflect.Descriptor instead.
 func (*MoveForecast) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MoveForecast) GetWarm() bool {
@@ -1620,7 +1726,7 @@ type MoveProgress struct {
 
 func (x *MoveProgress) Reset() {
 	*x = MoveProgress{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[12]
+	mi := &file_naradplane_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +1738,7 @@ func (x *MoveProgress) String() string {
 func (*MoveProgress) ProtoMessage() {}
 
 func (x *MoveProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[12]
+	mi := &file_naradplane_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +1751,7 @@ func (x *MoveProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveProgress.ProtoReflect.Descriptor instead.
 func (*MoveProgress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MoveProgress) GetPartition() *Partition {
@@ -1802,7 +1908,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[13]
+	mi := &file_naradplane_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +1920,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[13]
+	mi := &file_naradplane_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +1933,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Settings) GetMaxInFlightMoves() uint32 {
@@ -1972,7 +2078,7 @@ type Controller struct {
 
 func (x *Controller) Reset() {
 	*x = Controller{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[14]
+	mi := &file_naradplane_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1984,7 +2090,7 @@ func (x *Controller) String() string {
 func (*Controller) ProtoMessage() {}
 
 func (x *Controller) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[14]
+	mi := &file_naradplane_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1997,7 +2103,7 @@ func (x *Controller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Controller.ProtoReflect.Descriptor instead.
 func (*Controller) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Controller) GetName() string {
@@ -2062,7 +2168,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[15]
+	mi := &file_naradplane_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2074,7 +2180,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[15]
+	mi := &file_naradplane_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2087,7 +2193,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Change) GetChange() isChange_Change {
@@ -2299,7 +2405,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[16]
+	mi := &file_naradplane_v1_types_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2417,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[16]
+	mi := &file_naradplane_v1_types_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2430,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Restored) GetFromRevision() uint64 {
@@ -2435,7 +2541,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tmax_pause\x18\r \x01(\v2\x19.google.protobuf.DurationR\bmaxPause\"I\n" +
 	"\x10AdoptedDirectory\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
-	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\x8f\x04\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xc5\x04\n" +
 	"\n" +
 	"Assignment\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
@@ -2455,7 +2561,14 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x05fresh\x18\r \x01(\x04R\x05fresh\x12\x1c\n" +
 	"\tdirectory\x18\x0e \x01(\tR\tdirectory\x125\n" +
 	"\bmoved_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\amovedAt\x12\x16\n" +
-	"\x06pinned\x18\x15 \x01(\bR\x06pinned\"\xd7\x02\n" +
+	"\x06pinned\x18\x15 \x01(\bR\x06pinned\x124\n" +
+	"\afailure\x18\x1e \x01(\v2\x1a.naradplane.v1.MoveFailureR\afailure\"\x92\x01\n" +
+	"\vMoveFailure\x12\x17\n" +
+	"\amove_id\x18\x01 \x01(\x04R\x06moveId\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\tR\x06source\x12 \n" +
+	"\vdestination\x18\x03 \x01(\tR\vdestination\x12\x14\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x1a\n" +
+	"\bstranded\x18\x05 \x01(\bR\bstranded\"\xd7\x02\n" +
 	"\aOutcome\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12.\n" +
@@ -2467,7 +2580,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\fpromoted_leo\x18\b \x01(\x04R\vpromotedLeo\x12&\n" +
 	"\x0fmissing_at_most\x18\t \x01(\x04R\rmissingAtMost\x12\x16\n" +
 	"\x06opened\x18\n" +
-	" \x01(\bR\x06opened\"\x89\x02\n" +
+	" \x01(\bR\x06opened\"\xd4\x02\n" +
 	"\tMoveStats\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x125\n" +
 	"\bduration\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bduration\x121\n" +
@@ -2475,7 +2588,9 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x06passes\x18\x04 \x01(\rR\x06passes\x12\x1a\n" +
 	"\battempts\x18\x05 \x01(\rR\battempts\x12\x1c\n" +
 	"\tconverged\x18\x06 \x01(\bR\tconverged\x12*\n" +
-	"\x11frozen_read_bytes\x18\a \x01(\x04R\x0ffrozenReadBytes\"\x81\x03\n" +
+	"\x11frozen_read_bytes\x18\a \x01(\x04R\x0ffrozenReadBytes\x125\n" +
+	"\bdowntime\x18\x1e \x01(\v2\x19.google.protobuf.DurationR\bdowntime\x12\x12\n" +
+	"\x04warm\x18\x1f \x01(\bR\x04warm\"\x81\x03\n" +
 	"\n" +
 	"MoveRecord\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
@@ -2622,7 +2737,7 @@ func file_naradplane_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_naradplane_v1_types_proto_goTypes = []any{
 	(NodeStatus)(0),               // 0: naradplane.v1.NodeStatus
 	(OutcomeKind)(0),              // 1: naradplane.v1.OutcomeKind
@@ -2636,75 +2751,78 @@ var file_naradplane_v1_types_proto_goTypes = []any{
 	(*Topic)(nil),                 // 9: naradplane.v1.Topic
 	(*AdoptedDirectory)(nil),      // 10: naradplane.v1.AdoptedDirectory
 	(*Assignment)(nil),            // 11: naradplane.v1.Assignment
-	(*Outcome)(nil),               // 12: naradplane.v1.Outcome
-	(*MoveStats)(nil),             // 13: naradplane.v1.MoveStats
-	(*MoveRecord)(nil),            // 14: naradplane.v1.MoveRecord
-	(*MoveForecast)(nil),          // 15: naradplane.v1.MoveForecast
-	(*MoveProgress)(nil),          // 16: naradplane.v1.MoveProgress
-	(*Settings)(nil),              // 17: naradplane.v1.Settings
-	(*Controller)(nil),            // 18: naradplane.v1.Controller
-	(*Change)(nil),                // 19: naradplane.v1.Change
-	(*Restored)(nil),              // 20: naradplane.v1.Restored
-	nil,                           // 21: naradplane.v1.Node.LabelsEntry
-	nil,                           // 22: naradplane.v1.Node.AgentLabelsEntry
-	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
+	(*MoveFailure)(nil),           // 12: naradplane.v1.MoveFailure
+	(*Outcome)(nil),               // 13: naradplane.v1.Outcome
+	(*MoveStats)(nil),             // 14: naradplane.v1.MoveStats
+	(*MoveRecord)(nil),            // 15: naradplane.v1.MoveRecord
+	(*MoveForecast)(nil),          // 16: naradplane.v1.MoveForecast
+	(*MoveProgress)(nil),          // 17: naradplane.v1.MoveProgress
+	(*Settings)(nil),              // 18: naradplane.v1.Settings
+	(*Controller)(nil),            // 19: naradplane.v1.Controller
+	(*Change)(nil),                // 20: naradplane.v1.Change
+	(*Restored)(nil),              // 21: naradplane.v1.Restored
+	nil,                           // 22: naradplane.v1.Node.LabelsEntry
+	nil,                           // 23: naradplane.v1.Node.AgentLabelsEntry
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
 }
 var file_naradplane_v1_types_proto_depIdxs = []int32{
 	4,  // 0: naradplane.v1.SetAsideCopy.partition:type_name -> naradplane.v1.Partition
-	23, // 1: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
+	24, // 1: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
 	0,  // 2: naradplane.v1.Node.status:type_name -> naradplane.v1.NodeStatus
-	23, // 3: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
-	23, // 4: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	24, // 3: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
+	24, // 4: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	8,  // 5: naradplane.v1.Node.dead_hwms:type_name -> naradplane.v1.PartitionOffset
-	23, // 6: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
+	24, // 6: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
 	7,  // 7: naradplane.v1.Node.stores:type_name -> naradplane.v1.NodeStore
-	21, // 8: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
-	22, // 9: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
+	22, // 8: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
+	23, // 9: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
 	4,  // 10: naradplane.v1.PartitionOffset.partition:type_name -> naradplane.v1.Partition
-	24, // 11: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
-	23, // 12: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
+	25, // 11: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
+	24, // 12: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
 	10, // 13: naradplane.v1.Topic.adopted:type_name -> naradplane.v1.AdoptedDirectory
-	24, // 14: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
+	25, // 14: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
 	4,  // 15: naradplane.v1.Assignment.partition:type_name -> naradplane.v1.Partition
-	23, // 16: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
-	23, // 17: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
-	4,  // 18: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
-	1,  // 19: naradplane.v1.Outcome.kind:type_name -> naradplane.v1.OutcomeKind
-	24, // 20: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
-	24, // 21: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
-	4,  // 22: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
-	1,  // 23: naradplane.v1.MoveRecord.kind:type_name -> naradplane.v1.OutcomeKind
-	23, // 24: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
-	23, // 25: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
-	13, // 26: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
-	24, // 27: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
-	4,  // 28: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
-	2,  // 29: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
-	24, // 30: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
-	24, // 31: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
-	24, // 32: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
-	24, // 33: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
-	24, // 34: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
-	24, // 35: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
-	24, // 36: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
-	24, // 37: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
-	3,  // 38: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
-	6,  // 39: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
-	9,  // 40: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
-	11, // 41: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
-	4,  // 42: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
-	12, // 43: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
-	12, // 44: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
-	17, // 45: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
-	18, // 46: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
-	20, // 47: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
-	23, // 48: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	24, // 16: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
+	24, // 17: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
+	12, // 18: naradplane.v1.Assignment.failure:type_name -> naradplane.v1.MoveFailure
+	4,  // 19: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
+	1,  // 20: naradplane.v1.Outcome.kind:type_name -> naradplane.v1.OutcomeKind
+	25, // 21: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
+	25, // 22: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
+	25, // 23: naradplane.v1.MoveStats.downtime:type_name -> google.protobuf.Duration
+	4,  // 24: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
+	1,  // 25: naradplane.v1.MoveRecord.kind:type_name -> naradplane.v1.OutcomeKind
+	24, // 26: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
+	24, // 27: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
+	14, // 28: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
+	25, // 29: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
+	4,  // 30: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
+	2,  // 31: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
+	25, // 32: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
+	25, // 33: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
+	25, // 34: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
+	25, // 35: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
+	25, // 36: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
+	25, // 37: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
+	25, // 38: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
+	25, // 39: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
+	3,  // 40: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
+	6,  // 41: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
+	9,  // 42: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
+	11, // 43: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
+	4,  // 44: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
+	13, // 45: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
+	13, // 46: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
+	18, // 47: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
+	19, // 48: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
+	21, // 49: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
+	24, // 50: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_types_proto_init() }
@@ -2712,8 +2830,8 @@ func file_naradplane_v1_types_proto_init() {
 	if File_naradplane_v1_types_proto != nil {
 		return
 	}
-	file_naradplane_v1_types_proto_msgTypes[13].OneofWrappers = []any{}
-	file_naradplane_v1_types_proto_msgTypes[15].OneofWrappers = []any{
+	file_naradplane_v1_types_proto_msgTypes[14].OneofWrappers = []any{}
+	file_naradplane_v1_types_proto_msgTypes[16].OneofWrappers = []any{
 		(*Change_Node)(nil),
 		(*Change_NodeRemoved)(nil),
 		(*Change_Topic)(nil),
@@ -2733,7 +2851,7 @@ func file_naradplane_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_types_proto_rawDesc), len(file_naradplane_v1_types_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

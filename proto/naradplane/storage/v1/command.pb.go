@@ -49,6 +49,8 @@ type Command struct {
 	//	*Command_ForceCompleteMove
 	//	*Command_ReportOpened
 	//	*Command_ReportReclaimed
+	//	*Command_ReportOpenFailed
+	//	*Command_ResolveFailedMove
 	//	*Command_SetSettings
 	//	*Command_PutController
 	//	*Command_RemoveController
@@ -250,6 +252,24 @@ func (x *Command) GetReportReclaimed() *ReportReclaimed {
 	if x != nil {
 		if x, ok := x.Command.(*Command_ReportReclaimed); ok {
 			return x.ReportReclaimed
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReportOpenFailed() *ReportOpenFailed {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ReportOpenFailed); ok {
+			return x.ReportOpenFailed
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetResolveFailedMove() *ResolveFailedMove {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ResolveFailedMove); ok {
+			return x.ResolveFailedMove
 		}
 	}
 	return nil
@@ -468,6 +488,14 @@ type Command_ReportReclaimed struct {
 	ReportReclaimed *ReportReclaimed `protobuf:"bytes,23,opt,name=report_reclaimed,json=reportReclaimed,proto3,oneof"`
 }
 
+type Command_ReportOpenFailed struct {
+	ReportOpenFailed *ReportOpenFailed `protobuf:"bytes,50,opt,name=report_open_failed,json=reportOpenFailed,proto3,oneof"`
+}
+
+type Command_ResolveFailedMove struct {
+	ResolveFailedMove *ResolveFailedMove `protobuf:"bytes,51,opt,name=resolve_failed_move,json=resolveFailedMove,proto3,oneof"`
+}
+
 type Command_SetSettings struct {
 	SetSettings *SetSettings `protobuf:"bytes,24,opt,name=set_settings,json=setSettings,proto3,oneof"`
 }
@@ -564,6 +592,10 @@ func (*Command_ForceCompleteMove) isCommand_Command() {}
 func (*Command_ReportOpened) isCommand_Command() {}
 
 func (*Command_ReportReclaimed) isCommand_Command() {}
+
+func (*Command_ReportOpenFailed) isCommand_Command() {}
+
+func (*Command_ResolveFailedMove) isCommand_Command() {}
 
 func (*Command_SetSettings) isCommand_Command() {}
 
@@ -2001,6 +2033,163 @@ func (x *ReportOpened) GetStats() *MoveStatsRecord {
 	return nil
 }
 
+// The destination of a flipped move could not start the service, and has stopped and fenced its copy.
+type ReportOpenFailed struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Partition   *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	MoveId      uint64                 `protobuf:"varint,2,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
+	NodeId      string                 `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	ExpectEpoch uint64                 `protobuf:"varint,4,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"`
+	Cause       string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The failed start changed no data file.
+	Unchanged bool `protobuf:"varint,6,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// The copy still contains everything that the source had.
+	Complete      bool `protobuf:"varint,7,opt,name=complete,proto3" json:"complete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportOpenFailed) Reset() {
+	*x = ReportOpenFailed{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportOpenFailed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportOpenFailed) ProtoMessage() {}
+
+func (x *ReportOpenFailed) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportOpenFailed.ProtoReflect.Descriptor instead.
+func (*ReportOpenFailed) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ReportOpenFailed) GetPartition() *PartitionRef {
+	if x != nil {
+		return x.Partition
+	}
+	return nil
+}
+
+func (x *ReportOpenFailed) GetMoveId() uint64 {
+	if x != nil {
+		return x.MoveId
+	}
+	return 0
+}
+
+func (x *ReportOpenFailed) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ReportOpenFailed) GetExpectEpoch() uint64 {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return 0
+}
+
+func (x *ReportOpenFailed) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *ReportOpenFailed) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
+}
+
+func (x *ReportOpenFailed) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+// An operator's decision about a failed move.
+type ResolveFailedMove struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Partition   *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	ExpectEpoch uint64                 `protobuf:"varint,2,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"`
+	// Return a stranded partition to the source's original copy. Otherwise the failure is cleared.
+	Revert        bool `protobuf:"varint,3,opt,name=revert,proto3" json:"revert,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveFailedMove) Reset() {
+	*x = ResolveFailedMove{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveFailedMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveFailedMove) ProtoMessage() {}
+
+func (x *ResolveFailedMove) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveFailedMove.ProtoReflect.Descriptor instead.
+func (*ResolveFailedMove) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ResolveFailedMove) GetPartition() *PartitionRef {
+	if x != nil {
+		return x.Partition
+	}
+	return nil
+}
+
+func (x *ResolveFailedMove) GetExpectEpoch() uint64 {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return 0
+}
+
+func (x *ResolveFailedMove) GetRevert() bool {
+	if x != nil {
+		return x.Revert
+	}
+	return false
+}
+
 // ReportReclaimed says that the source has nothing left of an ended move.
 type ReportReclaimed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2013,7 +2202,7 @@ type ReportReclaimed struct {
 
 func (x *ReportReclaimed) Reset() {
 	*x = ReportReclaimed{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +2214,7 @@ func (x *ReportReclaimed) String() string {
 func (*ReportReclaimed) ProtoMessage() {}
 
 func (x *ReportReclaimed) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +2227,7 @@ func (x *ReportReclaimed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimed.ProtoReflect.Descriptor instead.
 func (*ReportReclaimed) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReportReclaimed) GetPartition() *PartitionRef {
@@ -2072,7 +2261,7 @@ type SetSettings struct {
 
 func (x *SetSettings) Reset() {
 	*x = SetSettings{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2084,7 +2273,7 @@ func (x *SetSettings) String() string {
 func (*SetSettings) ProtoMessage() {}
 
 func (x *SetSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2097,7 +2286,7 @@ func (x *SetSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettings.ProtoReflect.Descriptor instead.
 func (*SetSettings) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetSettings) GetSettings() *SettingsRecord {
@@ -2121,7 +2310,7 @@ type PutController struct {
 
 func (x *PutController) Reset() {
 	*x = PutController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2322,7 @@ func (x *PutController) String() string {
 func (*PutController) ProtoMessage() {}
 
 func (x *PutController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2335,7 @@ func (x *PutController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutController.ProtoReflect.Descriptor instead.
 func (*PutController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PutController) GetName() string {
@@ -2194,7 +2383,7 @@ type RemoveController struct {
 
 func (x *RemoveController) Reset() {
 	*x = RemoveController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2395,7 @@ func (x *RemoveController) String() string {
 func (*RemoveController) ProtoMessage() {}
 
 func (x *RemoveController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2219,7 +2408,7 @@ func (x *RemoveController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveController.ProtoReflect.Descriptor instead.
 func (*RemoveController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RemoveController) GetName() string {
@@ -2244,7 +2433,7 @@ type ClaimPartitions struct {
 
 func (x *ClaimPartitions) Reset() {
 	*x = ClaimPartitions{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2256,7 +2445,7 @@ func (x *ClaimPartitions) String() string {
 func (*ClaimPartitions) ProtoMessage() {}
 
 func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2269,7 +2458,7 @@ func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimPartitions.ProtoReflect.Descriptor instead.
 func (*ClaimPartitions) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ClaimPartitions) GetNodeId() string {
@@ -2318,7 +2507,7 @@ type SettlePartition struct {
 
 func (x *SettlePartition) Reset() {
 	*x = SettlePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2519,7 @@ func (x *SettlePartition) String() string {
 func (*SettlePartition) ProtoMessage() {}
 
 func (x *SettlePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2532,7 @@ func (x *SettlePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePartition.ProtoReflect.Descriptor instead.
 func (*SettlePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SettlePartition) GetPartition() *PartitionRef {
@@ -2372,7 +2561,7 @@ type Replacement struct {
 
 func (x *Replacement) Reset() {
 	*x = Replacement{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2573,7 @@ func (x *Replacement) String() string {
 func (*Replacement) ProtoMessage() {}
 
 func (x *Replacement) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2586,7 @@ func (x *Replacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
 func (*Replacement) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Replacement) GetPartition() *PartitionRef {
@@ -2434,7 +2623,7 @@ type ForgetNode struct {
 
 func (x *ForgetNode) Reset() {
 	*x = ForgetNode{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2635,7 @@ func (x *ForgetNode) String() string {
 func (*ForgetNode) ProtoMessage() {}
 
 func (x *ForgetNode) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2648,7 @@ func (x *ForgetNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetNode.ProtoReflect.Descriptor instead.
 func (*ForgetNode) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ForgetNode) GetNodeId() string {
@@ -2499,7 +2688,7 @@ type ReplacePartition struct {
 
 func (x *ReplacePartition) Reset() {
 	*x = ReplacePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2700,7 @@ func (x *ReplacePartition) String() string {
 func (*ReplacePartition) ProtoMessage() {}
 
 func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2713,7 @@ func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacePartition.ProtoReflect.Descriptor instead.
 func (*ReplacePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReplacePartition) GetPartition() *PartitionRef {
@@ -2573,7 +2762,7 @@ type AdoptCopy struct {
 
 func (x *AdoptCopy) Reset() {
 	*x = AdoptCopy{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2774,7 @@ func (x *AdoptCopy) String() string {
 func (*AdoptCopy) ProtoMessage() {}
 
 func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2787,7 @@ func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptCopy.ProtoReflect.Descriptor instead.
 func (*AdoptCopy) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AdoptCopy) GetPartition() *PartitionRef {
@@ -2627,7 +2816,7 @@ type SetMaintenance struct {
 
 func (x *SetMaintenance) Reset() {
 	*x = SetMaintenance{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2639,7 +2828,7 @@ func (x *SetMaintenance) String() string {
 func (*SetMaintenance) ProtoMessage() {}
 
 func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2652,7 +2841,7 @@ func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaintenance.ProtoReflect.Descriptor instead.
 func (*SetMaintenance) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetMaintenance) GetNodeId() string {
@@ -2688,7 +2877,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2889,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2902,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -2744,7 +2933,7 @@ type NoteEvent struct {
 
 func (x *NoteEvent) Reset() {
 	*x = NoteEvent{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2756,7 +2945,7 @@ func (x *NoteEvent) String() string {
 func (*NoteEvent) ProtoMessage() {}
 
 func (x *NoteEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2769,7 +2958,7 @@ func (x *NoteEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteEvent.ProtoReflect.Descriptor instead.
 func (*NoteEvent) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NoteEvent) GetKind() uint32 {
@@ -2811,7 +3000,7 @@ var File_naradplane_storage_v1_command_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xd3\x13\n" +
+	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\x94\x15\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\"\n" +
@@ -2834,7 +3023,9 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\rcomplete_move\x18\x14 \x01(\v2#.naradplane.storage.v1.CompleteMoveH\x00R\fcompleteMove\x12Z\n" +
 	"\x13force_complete_move\x18\x15 \x01(\v2(.naradplane.storage.v1.ForceCompleteMoveH\x00R\x11forceCompleteMove\x12J\n" +
 	"\rreport_opened\x18\x16 \x01(\v2#.naradplane.storage.v1.ReportOpenedH\x00R\freportOpened\x12S\n" +
-	"\x10report_reclaimed\x18\x17 \x01(\v2&.naradplane.storage.v1.ReportReclaimedH\x00R\x0freportReclaimed\x12G\n" +
+	"\x10report_reclaimed\x18\x17 \x01(\v2&.naradplane.storage.v1.ReportReclaimedH\x00R\x0freportReclaimed\x12]\n" +
+	"\x12report_open_failed\x182 \x01(\v2'.naradplane.storage.v1.ReportOpenFailedB\x04\x80\xb5\x18\x03H\x00R\x10reportOpenFailed\x12`\n" +
+	"\x13resolve_failed_move\x183 \x01(\v2(.naradplane.storage.v1.ResolveFailedMoveB\x04\x80\xb5\x18\x03H\x00R\x11resolveFailedMove\x12G\n" +
 	"\fset_settings\x18\x18 \x01(\v2\".naradplane.storage.v1.SetSettingsH\x00R\vsetSettings\x12M\n" +
 	"\x0eput_controller\x18\x19 \x01(\v2$.naradplane.storage.v1.PutControllerH\x00R\rputController\x12V\n" +
 	"\x11remove_controller\x18\x1a \x01(\v2'.naradplane.storage.v1.RemoveControllerH\x00R\x10removeController\x121\n" +
@@ -2972,7 +3163,19 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x17\n" +
 	"\amove_id\x18\x04 \x01(\x04R\x06moveId\x12<\n" +
-	"\x05stats\x18\x05 \x01(\v2&.naradplane.storage.v1.MoveStatsRecordR\x05stats\"\x86\x01\n" +
+	"\x05stats\x18\x05 \x01(\v2&.naradplane.storage.v1.MoveStatsRecordR\x05stats\"\xa4\x02\n" +
+	"\x10ReportOpenFailed\x12G\n" +
+	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefB\x04\x80\xb5\x18\x03R\tpartition\x12\x1d\n" +
+	"\amove_id\x18\x02 \x01(\x04B\x04\x80\xb5\x18\x03R\x06moveId\x12\x1d\n" +
+	"\anode_id\x18\x03 \x01(\tB\x04\x80\xb5\x18\x03R\x06nodeId\x12'\n" +
+	"\fexpect_epoch\x18\x04 \x01(\x04B\x04\x80\xb5\x18\x03R\vexpectEpoch\x12\x1a\n" +
+	"\x05cause\x18\x05 \x01(\tB\x04\x80\xb5\x18\x03R\x05cause\x12\"\n" +
+	"\tunchanged\x18\x06 \x01(\bB\x04\x80\xb5\x18\x03R\tunchanged\x12 \n" +
+	"\bcomplete\x18\a \x01(\bB\x04\x80\xb5\x18\x03R\bcomplete\"\xa3\x01\n" +
+	"\x11ResolveFailedMove\x12G\n" +
+	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefB\x04\x80\xb5\x18\x03R\tpartition\x12'\n" +
+	"\fexpect_epoch\x18\x02 \x01(\x04B\x04\x80\xb5\x18\x03R\vexpectEpoch\x12\x1c\n" +
+	"\x06revert\x18\x03 \x01(\bB\x04\x80\xb5\x18\x03R\x06revert\"\x86\x01\n" +
 	"\x0fReportReclaimed\x12A\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12\x17\n" +
@@ -3041,7 +3244,7 @@ func file_naradplane_storage_v1_command_proto_rawDescGZIP() []byte {
 	return file_naradplane_storage_v1_command_proto_rawDescData
 }
 
-var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*Command)(nil),               // 0: naradplane.storage.v1.Command
 	(*Noop)(nil),                  // 1: naradplane.storage.v1.Noop
@@ -3064,31 +3267,33 @@ var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*CompleteMove)(nil),          // 18: naradplane.storage.v1.CompleteMove
 	(*ForceCompleteMove)(nil),     // 19: naradplane.storage.v1.ForceCompleteMove
 	(*ReportOpened)(nil),          // 20: naradplane.storage.v1.ReportOpened
-	(*ReportReclaimed)(nil),       // 21: naradplane.storage.v1.ReportReclaimed
-	(*SetSettings)(nil),           // 22: naradplane.storage.v1.SetSettings
-	(*PutController)(nil),         // 23: naradplane.storage.v1.PutController
-	(*RemoveController)(nil),      // 24: naradplane.storage.v1.RemoveController
-	(*ClaimPartitions)(nil),       // 25: naradplane.storage.v1.ClaimPartitions
-	(*SettlePartition)(nil),       // 26: naradplane.storage.v1.SettlePartition
-	(*Replacement)(nil),           // 27: naradplane.storage.v1.Replacement
-	(*ForgetNode)(nil),            // 28: naradplane.storage.v1.ForgetNode
-	(*ReplacePartition)(nil),      // 29: naradplane.storage.v1.ReplacePartition
-	(*AdoptCopy)(nil),             // 30: naradplane.storage.v1.AdoptCopy
-	(*SetMaintenance)(nil),        // 31: naradplane.storage.v1.SetMaintenance
-	(*RaiseLevel)(nil),            // 32: naradplane.storage.v1.RaiseLevel
-	(*NoteEvent)(nil),             // 33: naradplane.storage.v1.NoteEvent
-	(*ActorRecord)(nil),           // 34: naradplane.storage.v1.ActorRecord
-	(*AccessRecord)(nil),          // 35: naradplane.storage.v1.AccessRecord
-	(*NodeStoreRecord)(nil),       // 36: naradplane.storage.v1.NodeStoreRecord
-	(*PartitionOffsetRecord)(nil), // 37: naradplane.storage.v1.PartitionOffsetRecord
-	(*AdoptedRecord)(nil),         // 38: naradplane.storage.v1.AdoptedRecord
-	(*MoveStatsRecord)(nil),       // 39: naradplane.storage.v1.MoveStatsRecord
-	(*SettingsRecord)(nil),        // 40: naradplane.storage.v1.SettingsRecord
-	(*ClaimRecord)(nil),           // 41: naradplane.storage.v1.ClaimRecord
-	(*TopicRecord)(nil),           // 42: naradplane.storage.v1.TopicRecord
+	(*ReportOpenFailed)(nil),      // 21: naradplane.storage.v1.ReportOpenFailed
+	(*ResolveFailedMove)(nil),     // 22: naradplane.storage.v1.ResolveFailedMove
+	(*ReportReclaimed)(nil),       // 23: naradplane.storage.v1.ReportReclaimed
+	(*SetSettings)(nil),           // 24: naradplane.storage.v1.SetSettings
+	(*PutController)(nil),         // 25: naradplane.storage.v1.PutController
+	(*RemoveController)(nil),      // 26: naradplane.storage.v1.RemoveController
+	(*ClaimPartitions)(nil),       // 27: naradplane.storage.v1.ClaimPartitions
+	(*SettlePartition)(nil),       // 28: naradplane.storage.v1.SettlePartition
+	(*Replacement)(nil),           // 29: naradplane.storage.v1.Replacement
+	(*ForgetNode)(nil),            // 30: naradplane.storage.v1.ForgetNode
+	(*ReplacePartition)(nil),      // 31: naradplane.storage.v1.ReplacePartition
+	(*AdoptCopy)(nil),             // 32: naradplane.storage.v1.AdoptCopy
+	(*SetMaintenance)(nil),        // 33: naradplane.storage.v1.SetMaintenance
+	(*RaiseLevel)(nil),            // 34: naradplane.storage.v1.RaiseLevel
+	(*NoteEvent)(nil),             // 35: naradplane.storage.v1.NoteEvent
+	(*ActorRecord)(nil),           // 36: naradplane.storage.v1.ActorRecord
+	(*AccessRecord)(nil),          // 37: naradplane.storage.v1.AccessRecord
+	(*NodeStoreRecord)(nil),       // 38: naradplane.storage.v1.NodeStoreRecord
+	(*PartitionOffsetRecord)(nil), // 39: naradplane.storage.v1.PartitionOffsetRecord
+	(*AdoptedRecord)(nil),         // 40: naradplane.storage.v1.AdoptedRecord
+	(*MoveStatsRecord)(nil),       // 41: naradplane.storage.v1.MoveStatsRecord
+	(*SettingsRecord)(nil),        // 42: naradplane.storage.v1.SettingsRecord
+	(*ClaimRecord)(nil),           // 43: naradplane.storage.v1.ClaimRecord
+	(*TopicRecord)(nil),           // 44: naradplane.storage.v1.TopicRecord
 }
 var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
-	34, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
+	36, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
 	3,  // 1: naradplane.storage.v1.Command.register_node:type_name -> naradplane.storage.v1.RegisterNode
 	6,  // 2: naradplane.storage.v1.Command.mark_dead:type_name -> naradplane.storage.v1.MarkDead
 	7,  // 3: naradplane.storage.v1.Command.set_draining:type_name -> naradplane.storage.v1.SetDraining
@@ -3102,51 +3307,55 @@ var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
 	18, // 11: naradplane.storage.v1.Command.complete_move:type_name -> naradplane.storage.v1.CompleteMove
 	19, // 12: naradplane.storage.v1.Command.force_complete_move:type_name -> naradplane.storage.v1.ForceCompleteMove
 	20, // 13: naradplane.storage.v1.Command.report_opened:type_name -> naradplane.storage.v1.ReportOpened
-	21, // 14: naradplane.storage.v1.Command.report_reclaimed:type_name -> naradplane.storage.v1.ReportReclaimed
-	22, // 15: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
-	23, // 16: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
-	24, // 17: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
-	1,  // 18: naradplane.storage.v1.Command.noop:type_name -> naradplane.storage.v1.Noop
-	25, // 19: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
-	26, // 20: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
-	28, // 21: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
-	30, // 22: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
-	31, // 23: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
-	32, // 24: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
-	33, // 25: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
-	5,  // 26: naradplane.storage.v1.Command.set_node_stores:type_name -> naradplane.storage.v1.SetNodeStores
-	4,  // 27: naradplane.storage.v1.Command.set_access:type_name -> naradplane.storage.v1.SetAccess
-	29, // 28: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
-	10, // 29: naradplane.storage.v1.Command.update_topic:type_name -> naradplane.storage.v1.UpdateTopic
-	11, // 30: naradplane.storage.v1.Command.set_node_labels:type_name -> naradplane.storage.v1.SetNodeLabels
-	12, // 31: naradplane.storage.v1.Command.set_pinned:type_name -> naradplane.storage.v1.SetPinned
-	35, // 32: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
-	36, // 33: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
-	37, // 34: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
-	38, // 35: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
-	2,  // 36: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 37: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 38: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 39: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 40: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 41: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 42: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 43: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
-	39, // 44: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	2,  // 45: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	40, // 46: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
-	41, // 47: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
-	42, // 48: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
-	2,  // 49: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 50: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
-	27, // 51: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
-	2,  // 52: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 53: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	23, // 14: naradplane.storage.v1.Command.report_reclaimed:type_name -> naradplane.storage.v1.ReportReclaimed
+	21, // 15: naradplane.storage.v1.Command.report_open_failed:type_name -> naradplane.storage.v1.ReportOpenFailed
+	22, // 16: naradplane.storage.v1.Command.resolve_failed_move:type_name -> naradplane.storage.v1.ResolveFailedMove
+	24, // 17: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
+	25, // 18: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
+	26, // 19: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
+	1,  // 20: naradplane.storage.v1.Command.noop:type_name -> naradplane.storage.v1.Noop
+	27, // 21: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
+	28, // 22: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
+	30, // 23: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
+	32, // 24: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
+	33, // 25: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
+	34, // 26: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
+	35, // 27: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
+	5,  // 28: naradplane.storage.v1.Command.set_node_stores:type_name -> naradplane.storage.v1.SetNodeStores
+	4,  // 29: naradplane.storage.v1.Command.set_access:type_name -> naradplane.storage.v1.SetAccess
+	31, // 30: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
+	10, // 31: naradplane.storage.v1.Command.update_topic:type_name -> naradplane.storage.v1.UpdateTopic
+	11, // 32: naradplane.storage.v1.Command.set_node_labels:type_name -> naradplane.storage.v1.SetNodeLabels
+	12, // 33: naradplane.storage.v1.Command.set_pinned:type_name -> naradplane.storage.v1.SetPinned
+	37, // 34: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
+	38, // 35: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
+	39, // 36: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
+	40, // 37: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
+	2,  // 38: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 39: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 40: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 41: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 42: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 43: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 44: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 45: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
+	41, // 46: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
+	2,  // 47: naradplane.storage.v1.ReportOpenFailed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 48: naradplane.storage.v1.ResolveFailedMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 49: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	42, // 50: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
+	43, // 51: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
+	44, // 52: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
+	2,  // 53: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 54: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
+	29, // 55: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
+	2,  // 56: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 57: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_storage_v1_command_proto_init() }
@@ -3171,6 +3380,8 @@ func file_naradplane_storage_v1_command_proto_init() {
 		(*Command_ForceCompleteMove)(nil),
 		(*Command_ReportOpened)(nil),
 		(*Command_ReportReclaimed)(nil),
+		(*Command_ReportOpenFailed)(nil),
+		(*Command_ResolveFailedMove)(nil),
 		(*Command_SetSettings)(nil),
 		(*Command_PutController)(nil),
 		(*Command_RemoveController)(nil),
@@ -3196,7 +3407,7 @@ func file_naradplane_storage_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_storage_v1_command_proto_rawDesc), len(file_naradplane_storage_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -745,8 +745,9 @@ type AssignmentRecord struct {
 	// When it became the owner by a move; zero before the first.
 	MovedAt int64 `protobuf:"varint,17,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`
 	// Where the copy that fresh names is already, on the owner's host; empty for one that is to be made.
-	Directory     string `protobuf:"bytes,18,opt,name=directory,proto3" json:"directory,omitempty"`
-	Pinned        bool   `protobuf:"varint,19,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	Directory     string             `protobuf:"bytes,18,opt,name=directory,proto3" json:"directory,omitempty"`
+	Pinned        bool               `protobuf:"varint,19,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	Failure       *MoveFailureRecord `protobuf:"bytes,30,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -914,6 +915,90 @@ func (x *AssignmentRecord) GetPinned() bool {
 	return false
 }
 
+func (x *AssignmentRecord) GetFailure() *MoveFailureRecord {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+// A move whose destination could not start the service.
+type MoveFailureRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MoveId        uint64                 `protobuf:"varint,1,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
+	Source        string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	Destination   string                 `protobuf:"bytes,3,opt,name=destination,proto3" json:"destination,omitempty"`
+	Cause         string                 `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	Stranded      bool                   `protobuf:"varint,5,opt,name=stranded,proto3" json:"stranded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveFailureRecord) Reset() {
+	*x = MoveFailureRecord{}
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveFailureRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveFailureRecord) ProtoMessage() {}
+
+func (x *MoveFailureRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveFailureRecord.ProtoReflect.Descriptor instead.
+func (*MoveFailureRecord) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *MoveFailureRecord) GetMoveId() uint64 {
+	if x != nil {
+		return x.MoveId
+	}
+	return 0
+}
+
+func (x *MoveFailureRecord) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *MoveFailureRecord) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
+func (x *MoveFailureRecord) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *MoveFailureRecord) GetStranded() bool {
+	if x != nil {
+		return x.Stranded
+	}
+	return false
+}
+
 // OutcomeRecord is an ended move, kept until its source has reclaimed or salvaged.
 type OutcomeRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -934,7 +1019,7 @@ type OutcomeRecord struct {
 
 func (x *OutcomeRecord) Reset() {
 	*x = OutcomeRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[8]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1031,7 @@ func (x *OutcomeRecord) String() string {
 func (*OutcomeRecord) ProtoMessage() {}
 
 func (x *OutcomeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[8]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +1044,7 @@ func (x *OutcomeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeRecord.ProtoReflect.Descriptor instead.
 func (*OutcomeRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{8}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OutcomeRecord) GetTopicId() uint64 {
@@ -1049,13 +1134,15 @@ type MoveStatsRecord struct {
 	Attempts        uint32                 `protobuf:"varint,5,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	Converged       bool                   `protobuf:"varint,6,opt,name=converged,proto3" json:"converged,omitempty"`
 	FrozenReadBytes uint64                 `protobuf:"varint,7,opt,name=frozen_read_bytes,json=frozenReadBytes,proto3" json:"frozen_read_bytes,omitempty"`
+	Downtime        int64                  `protobuf:"varint,30,opt,name=downtime,proto3" json:"downtime,omitempty"`
+	Warm            bool                   `protobuf:"varint,31,opt,name=warm,proto3" json:"warm,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *MoveStatsRecord) Reset() {
 	*x = MoveStatsRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[9]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1067,7 +1154,7 @@ func (x *MoveStatsRecord) String() string {
 func (*MoveStatsRecord) ProtoMessage() {}
 
 func (x *MoveStatsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[9]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1080,7 +1167,7 @@ func (x *MoveStatsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatsRecord.ProtoReflect.Descriptor instead.
 func (*MoveStatsRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{9}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MoveStatsRecord) GetBytes() uint64 {
@@ -1132,6 +1219,20 @@ func (x *MoveStatsRecord) GetFrozenReadBytes() uint64 {
 	return 0
 }
 
+func (x *MoveStatsRecord) GetDowntime() int64 {
+	if x != nil {
+		return x.Downtime
+	}
+	return 0
+}
+
+func (x *MoveStatsRecord) GetWarm() bool {
+	if x != nil {
+		return x.Warm
+	}
+	return false
+}
+
 // MoveHistoryRecord is an ended move of the bounded history.
 type MoveHistoryRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1151,7 +1252,7 @@ type MoveHistoryRecord struct {
 
 func (x *MoveHistoryRecord) Reset() {
 	*x = MoveHistoryRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[10]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1264,7 @@ func (x *MoveHistoryRecord) String() string {
 func (*MoveHistoryRecord) ProtoMessage() {}
 
 func (x *MoveHistoryRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[10]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1277,7 @@ func (x *MoveHistoryRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveHistoryRecord.ProtoReflect.Descriptor instead.
 func (*MoveHistoryRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{10}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MoveHistoryRecord) GetTopicId() uint64 {
@@ -1277,7 +1378,7 @@ type SettingsRecord struct {
 
 func (x *SettingsRecord) Reset() {
 	*x = SettingsRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[11]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1390,7 @@ func (x *SettingsRecord) String() string {
 func (*SettingsRecord) ProtoMessage() {}
 
 func (x *SettingsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[11]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1403,7 @@ func (x *SettingsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingsRecord.ProtoReflect.Descriptor instead.
 func (*SettingsRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SettingsRecord) GetMaxInFlightMoves() uint32 {
@@ -1445,7 +1546,7 @@ type ControllerRecord struct {
 
 func (x *ControllerRecord) Reset() {
 	*x = ControllerRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[12]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1558,7 @@ func (x *ControllerRecord) String() string {
 func (*ControllerRecord) ProtoMessage() {}
 
 func (x *ControllerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[12]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1571,7 @@ func (x *ControllerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControllerRecord.ProtoReflect.Descriptor instead.
 func (*ControllerRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ControllerRecord) GetName() string {
@@ -1525,7 +1626,7 @@ type RestoredRecord struct {
 
 func (x *RestoredRecord) Reset() {
 	*x = RestoredRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[13]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1638,7 @@ func (x *RestoredRecord) String() string {
 func (*RestoredRecord) ProtoMessage() {}
 
 func (x *RestoredRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[13]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1651,7 @@ func (x *RestoredRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredRecord.ProtoReflect.Descriptor instead.
 func (*RestoredRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RestoredRecord) GetFromRevision() uint64 {
@@ -1598,7 +1699,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[14]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +1711,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[14]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +1724,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BackupHeader) GetFormatVersion() uint32 {
@@ -1679,7 +1780,7 @@ type ClaimMarker struct {
 
 func (x *ClaimMarker) Reset() {
 	*x = ClaimMarker{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[15]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1792,7 @@ func (x *ClaimMarker) String() string {
 func (*ClaimMarker) ProtoMessage() {}
 
 func (x *ClaimMarker) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[15]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1805,7 @@ func (x *ClaimMarker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimMarker.ProtoReflect.Descriptor instead.
 func (*ClaimMarker) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClaimMarker) GetMoveId() uint64 {
@@ -1734,14 +1835,16 @@ type ClaimRecord struct {
 	// It came by a forced promotion.
 	Forced bool `protobuf:"varint,6,opt,name=forced,proto3" json:"forced,omitempty"`
 	// Moves that may have taken it over, oldest first.
-	Markers       []*ClaimMarker `protobuf:"bytes,7,rep,name=markers,proto3" json:"markers,omitempty"`
+	Markers []*ClaimMarker `protobuf:"bytes,7,rep,name=markers,proto3" json:"markers,omitempty"`
+	// This copy of a store's partition was chosen. The claim is kept to detect a newer copy that is reported late.
+	Confirmed     bool `protobuf:"varint,8,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClaimRecord) Reset() {
 	*x = ClaimRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[16]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1753,7 +1856,7 @@ func (x *ClaimRecord) String() string {
 func (*ClaimRecord) ProtoMessage() {}
 
 func (x *ClaimRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[16]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1766,7 +1869,7 @@ func (x *ClaimRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRecord.ProtoReflect.Descriptor instead.
 func (*ClaimRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClaimRecord) GetTopicId() uint64 {
@@ -1818,6 +1921,13 @@ func (x *ClaimRecord) GetMarkers() []*ClaimMarker {
 	return nil
 }
 
+func (x *ClaimRecord) GetConfirmed() bool {
+	if x != nil {
+		return x.Confirmed
+	}
+	return false
+}
+
 // OutcomeKeyRecord names an outcome.
 type OutcomeKeyRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1832,7 +1942,7 @@ type OutcomeKeyRecord struct {
 
 func (x *OutcomeKeyRecord) Reset() {
 	*x = OutcomeKeyRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[17]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1844,7 +1954,7 @@ func (x *OutcomeKeyRecord) String() string {
 func (*OutcomeKeyRecord) ProtoMessage() {}
 
 func (x *OutcomeKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[17]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1857,7 +1967,7 @@ func (x *OutcomeKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeKeyRecord.ProtoReflect.Descriptor instead.
 func (*OutcomeKeyRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OutcomeKeyRecord) GetTopicId() uint64 {
@@ -1922,7 +2032,7 @@ type ChangeRecord struct {
 
 func (x *ChangeRecord) Reset() {
 	*x = ChangeRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[18]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1934,7 +2044,7 @@ func (x *ChangeRecord) String() string {
 func (*ChangeRecord) ProtoMessage() {}
 
 func (x *ChangeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[18]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1947,7 +2057,7 @@ func (x *ChangeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecord.ProtoReflect.Descriptor instead.
 func (*ChangeRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ChangeRecord) GetChange() isChangeRecord_Change {
@@ -2144,7 +2254,7 @@ type RevisionRecord struct {
 
 func (x *RevisionRecord) Reset() {
 	*x = RevisionRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2156,7 +2266,7 @@ func (x *RevisionRecord) String() string {
 func (*RevisionRecord) ProtoMessage() {}
 
 func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2169,7 +2279,7 @@ func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionRecord.ProtoReflect.Descriptor instead.
 func (*RevisionRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RevisionRecord) GetRevision() uint64 {
@@ -2204,7 +2314,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2326,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2339,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ResultRecord) GetRevision() uint64 {
@@ -2295,7 +2405,7 @@ type ActorRecord struct {
 
 func (x *ActorRecord) Reset() {
 	*x = ActorRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2417,7 @@ func (x *ActorRecord) String() string {
 func (*ActorRecord) ProtoMessage() {}
 
 func (x *ActorRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2430,7 @@ func (x *ActorRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorRecord.ProtoReflect.Descriptor instead.
 func (*ActorRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ActorRecord) GetKind() uint32 {
@@ -2368,7 +2478,7 @@ type EventRecord struct {
 
 func (x *EventRecord) Reset() {
 	*x = EventRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2490,7 @@ func (x *EventRecord) String() string {
 func (*EventRecord) ProtoMessage() {}
 
 func (x *EventRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2503,7 @@ func (x *EventRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventRecord.ProtoReflect.Descriptor instead.
 func (*EventRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EventRecord) GetRevision() uint64 {
@@ -2527,7 +2637,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\x0fmax_pause_nanos\x18\f \x01(\x03B\x04\x80\xb5\x18\x03R\rmaxPauseNanos\"F\n" +
 	"\rAdoptedRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
-	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xae\x04\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xf8\x04\n" +
 	"\x10AssignmentRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x14\n" +
@@ -2550,7 +2660,14 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\x05fresh\x18\x10 \x01(\x04R\x05fresh\x12\x19\n" +
 	"\bmoved_at\x18\x11 \x01(\x03R\amovedAt\x12\"\n" +
 	"\tdirectory\x18\x12 \x01(\tB\x04\x80\xb5\x18\x02R\tdirectory\x12\x1c\n" +
-	"\x06pinned\x18\x13 \x01(\bB\x04\x80\xb5\x18\x03R\x06pinned\"\xba\x02\n" +
+	"\x06pinned\x18\x13 \x01(\bB\x04\x80\xb5\x18\x03R\x06pinned\x12H\n" +
+	"\afailure\x18\x1e \x01(\v2(.naradplane.storage.v1.MoveFailureRecordB\x04\x80\xb5\x18\x03R\afailure\"\xb6\x01\n" +
+	"\x11MoveFailureRecord\x12\x1d\n" +
+	"\amove_id\x18\x01 \x01(\x04B\x04\x80\xb5\x18\x03R\x06moveId\x12\x1c\n" +
+	"\x06source\x18\x02 \x01(\tB\x04\x80\xb5\x18\x03R\x06source\x12&\n" +
+	"\vdestination\x18\x03 \x01(\tB\x04\x80\xb5\x18\x03R\vdestination\x12\x1a\n" +
+	"\x05cause\x18\x04 \x01(\tB\x04\x80\xb5\x18\x03R\x05cause\x12 \n" +
+	"\bstranded\x18\x05 \x01(\bB\x04\x80\xb5\x18\x03R\bstranded\"\xba\x02\n" +
 	"\rOutcomeRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -2563,7 +2680,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\fpromoted_leo\x18\t \x01(\x04R\vpromotedLeo\x12&\n" +
 	"\x0fmissing_at_most\x18\n" +
 	" \x01(\x04R\rmissingAtMost\x12\x16\n" +
-	"\x06opened\x18\v \x01(\bR\x06opened\"\xd9\x01\n" +
+	"\x06opened\x18\v \x01(\bR\x06opened\"\x95\x02\n" +
 	"\x0fMoveStatsRecord\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x1a\n" +
 	"\bduration\x18\x02 \x01(\x03R\bduration\x12\x16\n" +
@@ -2571,7 +2688,9 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\x06passes\x18\x04 \x01(\rR\x06passes\x12\x1a\n" +
 	"\battempts\x18\x05 \x01(\rR\battempts\x12\x1c\n" +
 	"\tconverged\x18\x06 \x01(\bR\tconverged\x12*\n" +
-	"\x11frozen_read_bytes\x18\a \x01(\x04R\x0ffrozenReadBytes\"\xbb\x02\n" +
+	"\x11frozen_read_bytes\x18\a \x01(\x04R\x0ffrozenReadBytes\x12 \n" +
+	"\bdowntime\x18\x1e \x01(\x03B\x04\x80\xb5\x18\x03R\bdowntime\x12\x18\n" +
+	"\x04warm\x18\x1f \x01(\bB\x04\x80\xb5\x18\x03R\x04warm\"\xbb\x02\n" +
 	"\x11MoveHistoryRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -2633,7 +2752,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\aversion\x18\x06 \x01(\tR\aversion\"H\n" +
 	"\vClaimMarker\x12\x17\n" +
 	"\amove_id\x18\x01 \x01(\x04R\x06moveId\x12 \n" +
-	"\vdestination\x18\x02 \x01(\tR\vdestination\"\xe1\x01\n" +
+	"\vdestination\x18\x02 \x01(\tR\vdestination\"\x85\x02\n" +
 	"\vClaimRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -2641,7 +2760,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\bidentity\x18\x04 \x01(\x04R\bidentity\x12\x16\n" +
 	"\x06active\x18\x05 \x01(\bR\x06active\x12\x16\n" +
 	"\x06forced\x18\x06 \x01(\bR\x06forced\x12<\n" +
-	"\amarkers\x18\a \x03(\v2\".naradplane.storage.v1.ClaimMarkerR\amarkers\"\x96\x01\n" +
+	"\amarkers\x18\a \x03(\v2\".naradplane.storage.v1.ClaimMarkerR\amarkers\x12\"\n" +
+	"\tconfirmed\x18\b \x01(\bB\x04\x80\xb5\x18\x03R\tconfirmed\"\x96\x01\n" +
 	"\x10OutcomeKeyRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -2706,7 +2826,7 @@ func file_naradplane_storage_v1_record_proto_rawDescGZIP() []byte {
 	return file_naradplane_storage_v1_record_proto_rawDescData
 }
 
-var file_naradplane_storage_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_naradplane_storage_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_naradplane_storage_v1_record_proto_goTypes = []any{
 	(*NodeRecord)(nil),            // 0: naradplane.storage.v1.NodeRecord
 	(*NodeStoreRecord)(nil),       // 1: naradplane.storage.v1.NodeStoreRecord
@@ -2716,45 +2836,47 @@ var file_naradplane_storage_v1_record_proto_goTypes = []any{
 	(*TopicRecord)(nil),           // 5: naradplane.storage.v1.TopicRecord
 	(*AdoptedRecord)(nil),         // 6: naradplane.storage.v1.AdoptedRecord
 	(*AssignmentRecord)(nil),      // 7: naradplane.storage.v1.AssignmentRecord
-	(*OutcomeRecord)(nil),         // 8: naradplane.storage.v1.OutcomeRecord
-	(*MoveStatsRecord)(nil),       // 9: naradplane.storage.v1.MoveStatsRecord
-	(*MoveHistoryRecord)(nil),     // 10: naradplane.storage.v1.MoveHistoryRecord
-	(*SettingsRecord)(nil),        // 11: naradplane.storage.v1.SettingsRecord
-	(*ControllerRecord)(nil),      // 12: naradplane.storage.v1.ControllerRecord
-	(*RestoredRecord)(nil),        // 13: naradplane.storage.v1.RestoredRecord
-	(*BackupHeader)(nil),          // 14: naradplane.storage.v1.BackupHeader
-	(*ClaimMarker)(nil),           // 15: naradplane.storage.v1.ClaimMarker
-	(*ClaimRecord)(nil),           // 16: naradplane.storage.v1.ClaimRecord
-	(*OutcomeKeyRecord)(nil),      // 17: naradplane.storage.v1.OutcomeKeyRecord
-	(*ChangeRecord)(nil),          // 18: naradplane.storage.v1.ChangeRecord
-	(*RevisionRecord)(nil),        // 19: naradplane.storage.v1.RevisionRecord
-	(*ResultRecord)(nil),          // 20: naradplane.storage.v1.ResultRecord
-	(*ActorRecord)(nil),           // 21: naradplane.storage.v1.ActorRecord
-	(*EventRecord)(nil),           // 22: naradplane.storage.v1.EventRecord
+	(*MoveFailureRecord)(nil),     // 8: naradplane.storage.v1.MoveFailureRecord
+	(*OutcomeRecord)(nil),         // 9: naradplane.storage.v1.OutcomeRecord
+	(*MoveStatsRecord)(nil),       // 10: naradplane.storage.v1.MoveStatsRecord
+	(*MoveHistoryRecord)(nil),     // 11: naradplane.storage.v1.MoveHistoryRecord
+	(*SettingsRecord)(nil),        // 12: naradplane.storage.v1.SettingsRecord
+	(*ControllerRecord)(nil),      // 13: naradplane.storage.v1.ControllerRecord
+	(*RestoredRecord)(nil),        // 14: naradplane.storage.v1.RestoredRecord
+	(*BackupHeader)(nil),          // 15: naradplane.storage.v1.BackupHeader
+	(*ClaimMarker)(nil),           // 16: naradplane.storage.v1.ClaimMarker
+	(*ClaimRecord)(nil),           // 17: naradplane.storage.v1.ClaimRecord
+	(*OutcomeKeyRecord)(nil),      // 18: naradplane.storage.v1.OutcomeKeyRecord
+	(*ChangeRecord)(nil),          // 19: naradplane.storage.v1.ChangeRecord
+	(*RevisionRecord)(nil),        // 20: naradplane.storage.v1.RevisionRecord
+	(*ResultRecord)(nil),          // 21: naradplane.storage.v1.ResultRecord
+	(*ActorRecord)(nil),           // 22: naradplane.storage.v1.ActorRecord
+	(*EventRecord)(nil),           // 23: naradplane.storage.v1.EventRecord
 }
 var file_naradplane_storage_v1_record_proto_depIdxs = []int32{
 	2,  // 0: naradplane.storage.v1.NodeRecord.dead_hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
 	1,  // 1: naradplane.storage.v1.NodeRecord.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
 	4,  // 2: naradplane.storage.v1.AccessRecord.grants:type_name -> naradplane.storage.v1.GrantRecord
 	6,  // 3: naradplane.storage.v1.TopicRecord.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
-	9,  // 4: naradplane.storage.v1.MoveHistoryRecord.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	15, // 5: naradplane.storage.v1.ClaimRecord.markers:type_name -> naradplane.storage.v1.ClaimMarker
-	0,  // 6: naradplane.storage.v1.ChangeRecord.node:type_name -> naradplane.storage.v1.NodeRecord
-	5,  // 7: naradplane.storage.v1.ChangeRecord.topic:type_name -> naradplane.storage.v1.TopicRecord
-	7,  // 8: naradplane.storage.v1.ChangeRecord.assignment:type_name -> naradplane.storage.v1.AssignmentRecord
-	7,  // 9: naradplane.storage.v1.ChangeRecord.assignment_removed:type_name -> naradplane.storage.v1.AssignmentRecord
-	8,  // 10: naradplane.storage.v1.ChangeRecord.outcome:type_name -> naradplane.storage.v1.OutcomeRecord
-	17, // 11: naradplane.storage.v1.ChangeRecord.outcome_removed:type_name -> naradplane.storage.v1.OutcomeKeyRecord
-	11, // 12: naradplane.storage.v1.ChangeRecord.settings:type_name -> naradplane.storage.v1.SettingsRecord
-	12, // 13: naradplane.storage.v1.ChangeRecord.controller:type_name -> naradplane.storage.v1.ControllerRecord
-	7,  // 14: naradplane.storage.v1.ChangeRecord.before:type_name -> naradplane.storage.v1.AssignmentRecord
-	18, // 15: naradplane.storage.v1.RevisionRecord.changes:type_name -> naradplane.storage.v1.ChangeRecord
-	21, // 16: naradplane.storage.v1.EventRecord.actor:type_name -> naradplane.storage.v1.ActorRecord
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	8,  // 4: naradplane.storage.v1.AssignmentRecord.failure:type_name -> naradplane.storage.v1.MoveFailureRecord
+	10, // 5: naradplane.storage.v1.MoveHistoryRecord.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
+	16, // 6: naradplane.storage.v1.ClaimRecord.markers:type_name -> naradplane.storage.v1.ClaimMarker
+	0,  // 7: naradplane.storage.v1.ChangeRecord.node:type_name -> naradplane.storage.v1.NodeRecord
+	5,  // 8: naradplane.storage.v1.ChangeRecord.topic:type_name -> naradplane.storage.v1.TopicRecord
+	7,  // 9: naradplane.storage.v1.ChangeRecord.assignment:type_name -> naradplane.storage.v1.AssignmentRecord
+	7,  // 10: naradplane.storage.v1.ChangeRecord.assignment_removed:type_name -> naradplane.storage.v1.AssignmentRecord
+	9,  // 11: naradplane.storage.v1.ChangeRecord.outcome:type_name -> naradplane.storage.v1.OutcomeRecord
+	18, // 12: naradplane.storage.v1.ChangeRecord.outcome_removed:type_name -> naradplane.storage.v1.OutcomeKeyRecord
+	12, // 13: naradplane.storage.v1.ChangeRecord.settings:type_name -> naradplane.storage.v1.SettingsRecord
+	13, // 14: naradplane.storage.v1.ChangeRecord.controller:type_name -> naradplane.storage.v1.ControllerRecord
+	7,  // 15: naradplane.storage.v1.ChangeRecord.before:type_name -> naradplane.storage.v1.AssignmentRecord
+	19, // 16: naradplane.storage.v1.RevisionRecord.changes:type_name -> naradplane.storage.v1.ChangeRecord
+	22, // 17: naradplane.storage.v1.EventRecord.actor:type_name -> naradplane.storage.v1.ActorRecord
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_storage_v1_record_proto_init() }
@@ -2763,7 +2885,7 @@ func file_naradplane_storage_v1_record_proto_init() {
 		return
 	}
 	file_naradplane_storage_v1_level_proto_init()
-	file_naradplane_storage_v1_record_proto_msgTypes[18].OneofWrappers = []any{
+	file_naradplane_storage_v1_record_proto_msgTypes[19].OneofWrappers = []any{
 		(*ChangeRecord_Node)(nil),
 		(*ChangeRecord_NodeRemoved)(nil),
 		(*ChangeRecord_Topic)(nil),
@@ -2782,7 +2904,7 @@ func file_naradplane_storage_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_storage_v1_record_proto_rawDesc), len(file_naradplane_storage_v1_record_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

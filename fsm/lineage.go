@@ -1,0 +1,77 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+)
+
+// "store replace" supersedes a copy without leaving a marker on it. After a controller restore, an unmarked copy of a
+// store's partition is therefore not proof of ownership: another node may hold a newer one.
+
+// replaceable reports whether these rules apply to a topic.
+func (st *state) replaceable(t cluster.TopicID) bool {
+	return st.level >= 3 && st.topics[t].Store != ""
+}
+
+// mayBeReplaced reports whether an unconfirmed partition has to wait: for a node with its store that has not reported
+// its copies yet, or for an operator to resolve a conflict.
+func (st *state) mayBeReplaced(a cluster.Assignment) bool {
+	if !st.replaceable(a.Partition.Topic) {
+		return false
+	}
+	for _, n := range st.nodes {
+		if _, keeps := n.Keeps(st.topics[a.Partition.Topic].Store); keeps && n.Unclaimed {
+			return true
+		}
+	}
+	return st.chosenClaim(a.Partition) != nil
+}
+
+// settleReplaceable confirms the partitions of stores whose nodes have all reported.
+func (st *state) settleReplaceable() {
+	for _, id := range slices.Sorted(maps.Keys(st.assignments)) {
+		if !st.replaceable(id) {
+			continue
+		}
+		for _, a := range slices.Clone(st.assignments[id]) {
+			if a.Unconfirmed {
+				st.settle(a, false)
+			}
+		}
+	}
+}
+
+func (st *state) rememberChoice(p cluster.PartitionID, owner cluster.NodeID, identity uint64) {
+	st.putClaim(&storagev1.ClaimRecord{
+		TopicId: uint64(p.Topic), Index: p.Index, NodeId: string(owner), Identity: identity,
+		Active: true, Confirmed: true,
+	})
+}
+
+func (st *state) chosenClaim(p cluster.PartitionID) *storagev1.ClaimRecord {
+	for _, c := range st.claimsOf(p) {
+		if c.GetConfirmed() {
+			return c
+		}
+	}
+	return nil
+}
+
+// reopenConflict makes a partition unconfirmed again if a late claim is newer than the copy that was chosen. Both may
+// have accepted writes by now, so neither service is stopped until an operator picks one.
+func (st *state) reopenConflict(a cluster.Assignment, late *storagev1.ClaimRecord) bool {
+	chosen := st.chosenClaim(a.Partition)
+	newer := chosen != nil && late.GetActive() && late.GetIdentity() > chosen.GetIdentity()
+	if !newer || cluster.NodeID(late.GetNodeId()) == a.Owner {
+		return false
+	}
+	st.dropClaim(chosen)
+	st.rememberChoice(a.Partition, a.Owner, chosen.GetIdentity()) // it may have moved since
+	after := st.withoutMove(a)
+	after.Unconfirmed = true
+	st.putAssignment(after)
+	return true
+}

@@ -1,0 +1,128 @@
+package fsm
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+)
+
+// withDatabase returns a cluster of nodes a and b in which a serves db/0 of a store.
+func withDatabase(t *testing.T) *script {
+	s := scripted(t, "register id=a store=sa inc=1", "register id=b store=sb inc=1")
+	s.takes(&storagev1.RaiseLevel{Level: 3})
+	stores := StoreRecords([]cluster.NodeStore{{Name: "redis", Fits: "7"}})
+	for _, id := range []string{"a", "b"} {
+		s.takes(&storagev1.SetNodeStores{NodeId: id, Incarnation: 1, Stores: stores})
+	}
+	s.takes(&storagev1.CreateTopic{Name: "db", Store: "redis", Owners: []string{"a"}})
+	s.run("opened p=db/0 node=a epoch=1")
+	return s
+}
+
+// flippedDatabase also flips db/0 to b, and returns the report that b would send after a failed start.
+func flippedDatabase(t *testing.T) (*script, *storagev1.ReportOpenFailed) {
+	s := withDatabase(t)
+	s.runAll("drain id=a", "target p=db/0 to=b")
+	_, moving := s.partition("db/0")
+	s.runAll("grant p=db/0 node=a inc=1 nonce=x", "flip p=db/0 handoff=1 nonce=x")
+	p, a := s.partition("db/0")
+	return s, &storagev1.ReportOpenFailed{
+		Partition: p, MoveId: uint64(moving.MoveID), NodeId: "b", ExpectEpoch: uint64(a.Epoch), Cause: "bad config",
+	}
+}
+
+func (s *script) rejects(what proto.Message) {
+	s.t.Helper()
+	if r := do(s.t, s.m, Command(what)); r.Err == nil {
+		s.t.Errorf("%T was accepted: %v", what, what)
+	}
+}
+
+func (s *script) resolution(revert bool) *storagev1.ResolveFailedMove {
+	p, a := s.partition("db/0")
+	return &storagev1.ResolveFailedMove{Partition: p, ExpectEpoch: uint64(a.Epoch), Revert: revert}
+}
+
+func TestUnchangedCopyIsReverted(t *testing.T) {
+	s, report := flippedDatabase(t)
+	report.Unchanged = true
+	s.takes(report)
+	s.is(s.topic("db"), "a")
+	s.rejects(report)
+	s.run("target p=db/0 to=b by=leader")
+	if _, a := s.partition("db/0"); a.Moving() || a.Opened || a.Failure.Cause != "bad config" {
+		t.Errorf("after the planner's attempt: %+v", a)
+	}
+	s.runAll("target p=db/0 to=b by=alice", "cancel p=db/0")
+	if _, a := s.partition("db/0"); a.Failed() {
+		t.Error("the operator's move did not clear the failure")
+	}
+	if o := s.outcome(s.topic("db"), 0, report.MoveId); !o.Reverted() {
+		t.Errorf("the source can no longer learn of the rollback: %+v", o)
+	}
+}
+
+func TestExtendedCopyMovesBackToADrainingSource(t *testing.T) {
+	s, report := flippedDatabase(t)
+	report.Complete = true
+	s.takes(report)
+	s.is(s.topic("db"), "b")
+	_, back := s.partition("db/0")
+	s.runAll("grant p=db/0 node=b inc=1 nonce=y", "flip p=db/0 handoff=1 nonce=y")
+	s.is(s.topic("db"), "a")
+	if o := s.outcome(s.topic("db"), 0, report.MoveId); o.Kind != 0 {
+		t.Errorf("the original copy would be reclaimed: %+v", o)
+	}
+	_, a := s.partition("db/0")
+	report.MoveId, report.NodeId, report.ExpectEpoch = uint64(back.MoveID), "a", uint64(a.Epoch)
+	s.rejects(report)
+}
+
+func TestI1NoRevertWhileTheDestinationMayServe(t *testing.T) {
+	s, report := flippedDatabase(t)
+	s.rejects(s.resolution(true))
+	s.takes(report)
+	opened := &storagev1.ReportOpened{Partition: report.Partition, NodeId: "b", Epoch: report.ExpectEpoch}
+	s.rejects(opened)
+	s.takes(s.resolution(false))
+	report.Unchanged = true
+	s.rejects(report) // delayed past the retry
+	s.rejects(s.resolution(true))
+	s.takes(opened)
+	report.ExpectEpoch = s.resolution(false).ExpectEpoch
+	s.rejects(report)
+	s.is(s.topic("db"), "b")
+}
+
+func TestReplacedCopyNeverWinsAfterARestore(t *testing.T) {
+	before := withDatabase(t)
+	topic := before.topic("db")
+	snap, err := before.m.Snapshot()
+	must(t, err)
+	var backup bytes.Buffer
+	must(t, snap.WriteBackup(&backup, BackupHeader{ClusterID: "old", CreatedAt: time.Unix(1, 0), Controller: "ctl-1"}))
+	must(t, snap.Close())
+	copies := map[string]string{"a": fmt.Sprint("0 ", topic), "b": "0 500"}
+	for _, order := range [][2]string{{"a", "b"}, {"b", "a"}} {
+		s := imported(t, backup.Bytes())
+		s.claim(topic, order[0], copies[order[0]])
+		s.is(topic, "?")
+		s.claim(topic, order[1], copies[order[1]])
+		s.is(topic, "b")
+
+		// These nodes joined after the backup, so the controllers could not wait for them.
+		s.claim(topic, "older", "0 400")
+		s.is(topic, "b")
+		s.claim(topic, "newer", "0 600")
+		s.is(topic, "?")
+		p, _ := s.partition("db/0")
+		s.takes(&storagev1.SettlePartition{Partition: p, NodeId: "newer"})
+		s.is(topic, "newer")
+	}
+}
