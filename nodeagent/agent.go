@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,6 +101,9 @@ type Agent struct {
 	registeredOnce  sync.Once
 	registeredFirst chan struct{}
 	firstView       chan struct{} // closed when the control plane has sent one
+
+	// orderIDs identifies the orders of the previous heartbeat response. It is owned by the session's goroutine.
+	orderIDs []uint64
 
 	mu struct {
 		sync.Mutex
@@ -222,7 +226,9 @@ func (a *Agent) newReclaimer() *transfer.Reclaimer {
 	if producer == nil {
 		producer = noProducer{}
 	}
-	return a.source.Reclaimer(producer, a.reclaimAfter, a.addressOf)
+	r := a.source.Reclaimer(producer, a.reclaimAfter, a.addressOf)
+	r.Busy = a.mover.Busy
+	return r
 }
 
 // newPerformer makes what does the reconciler's decisions.
@@ -445,11 +451,18 @@ func (a *Agent) empty() bool {
 
 // orders passes on what operators ask of moves towards this node.
 func (a *Agent) orders(list []*planev1.MoveOrder) {
+	repeated := a.orderIDs
+	a.orderIDs = nil
 	for _, o := range list {
+		a.orderIDs = append(a.orderIDs, o.GetId())
 		p, m := wire.PartitionFromProto(o.GetPartition()), cluster.MoveID(o.GetMoveId())
-		if o.GetPromote() {
+		switch {
+		case o.GetId() != 0 && slices.Contains(repeated, o.GetId()):
+		case o.GetPromote():
 			a.mover.Promote(p, m, o.GetAcceptLoss())
-		} else {
+		case o.GetInterrupt():
+			a.mover.Interrupt(p, m)
+		default:
 			a.mover.Retry(p)
 		}
 	}

@@ -55,7 +55,7 @@ func (a *Agent) claims() (claims []*planev1.CopyClaim, topics []*planev1.Topic, 
 		}
 		claim := &planev1.CopyClaim{
 			Partition: wire.PartitionToProto(c.Partition), Identity: uint64(c.Identity),
-			Active: c.Place == store.Active && c.Pending == nil, Forced: forced,
+			Active: c.Place == store.Active && c.Pending == nil && c.Stranded == nil, Forced: forced,
 		}
 		for _, m := range a.source.MarkersOf(c.Partition) {
 			if m.Identity == c.Identity {

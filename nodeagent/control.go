@@ -11,6 +11,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 	"github.com/naradctl/naradctl-plane/transfer"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // nodeClient shortens the calls below.
@@ -126,7 +127,22 @@ func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, move clust
 	return transfer.MoveView{
 		Assignment: given(res.Assignment, wire.AssignmentFromProto), Owner: given(res.Owner, wire.NodeFromProto),
 		Current: res.GetMoveState() == planev1.MoveState_MOVE_STATE_CURRENT, Outcome: given(res.Outcome, wire.OutcomeFromProto),
+		Revertible: res.GetRevertible(),
 	}, nil
+}
+
+// ReportOpenFailed implements transfer.OpenFailureReporter.
+func (c control) ReportOpenFailed(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
+	s store.Stranding,
+) error {
+	req := &planev1.RevokeHandoffRequest{
+		TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(move), Reason: s.Cause,
+		OpenFailure: &planev1.OpenFailure{
+			NodeId: string(c.node), ExpectEpoch: uint64(s.Epoch), Unchanged: s.Unchanged, Complete: s.Complete,
+		},
+	}
+	_, err := call(ctx, c.client, "report a failed start", nodeClient.RevokeHandoff, req)
+	return err
 }
 
 func (c control) ReportOpened(ctx context.Context, p cluster.PartitionID, epoch cluster.Epoch,

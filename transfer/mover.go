@@ -242,7 +242,7 @@ func (m *Mover) SetSettings(s cluster.Settings) {
 	m.limiter.set(limit)
 	if promote {
 		for _, r := range m.running() {
-			r.send(move.Retried{}) // it may wait for a promotion by the old setting
+			r.send(move.Retried{Automatic: true}) // it may wait for a promotion by the old setting
 		}
 	}
 }

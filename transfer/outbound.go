@@ -242,6 +242,7 @@ func (o *outbound) perform(ctx context.Context, e handoff.Effect) {
 		o.answer(&nodev1.PrepareHandoffResponse{
 			Incarnation: uint64(o.step.Incarnation), Handoff: uint32(o.step.Handoff), Nonce: nonce[:],
 			Manifest: manifestToProto(o.manifest), FrozenFor: durationpb.New(o.src.cfg.Runtime.Now() - o.step.FrozenAt),
+			Revertible: store.RecoveryOf(o.src.cfg.Store, o.p) != nil,
 		})
 		o.crashed = o.observe(o.nameOf(e), true)
 	case handoff.Refuse:
@@ -249,7 +250,11 @@ func (o *outbound) perform(ctx context.Context, e handoff.Effect) {
 		if e.Later {
 			reason = cluster.ReasonBlocked
 		}
-		o.answer(cluster.Errorf(reason, "no handoff: %s", e.Message))
+		refusal := cluster.Errorf(reason, "no handoff: %s", e.Message)
+		if e.FreezeFailed {
+			refusal.Field = freezeField
+		}
+		o.answer(refusal)
 	case handoff.Wait:
 		o.wakeAt = max(e.Until, o.src.cfg.Runtime.Now()+time.Millisecond)
 	case handoff.Work:
@@ -353,7 +358,7 @@ func (o *outbound) revoke(ctx context.Context, h cluster.Handoff) (handoff.Event
 	}
 	switch {
 	case err != nil || ended == nil:
-	case ended.Kind == cluster.OutcomeCancelled:
+	case ended.Kind == cluster.OutcomeCancelled && !ended.Reverted():
 		return handoff.MoveRead{View: handoff.ViewCancelled}, nil
 	default:
 		return handoff.MoveRead{View: handoff.ViewAway}, nil
@@ -382,7 +387,8 @@ func (o *outbound) readMove(ctx context.Context) (handoff.MoveRead, error) {
 		return handoff.MoveRead{}, err
 	}
 	a := v.Assignment
-	taken := v.Outcome != nil && v.Outcome.Kind != cluster.OutcomeCancelled
+	// The copy of a reverted move is closed like any that has moved. The Reclaimer reinstates it.
+	taken := v.Outcome != nil && (v.Outcome.Kind != cluster.OutcomeCancelled || v.Outcome.Reverted())
 	switch {
 	case a == nil || taken || a.Owner != o.src.cfg.ID:
 		// Without an assignment the topic is gone, and whoever set it aside has closed it.

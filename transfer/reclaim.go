@@ -23,7 +23,9 @@ type Reclaimer struct {
 	source   *Source
 	producer Producer
 	// After is for how long a copy is kept when all other conditions hold.
-	After   func() time.Duration
+	After func() time.Duration
+	// Busy, if set, reports whether a move to this node is working on the partition.
+	Busy    func(cluster.PartitionID) bool
 	address func(cluster.NodeID) (string, bool)
 
 	mu struct {
@@ -74,6 +76,8 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 		return r.forced(ctx, m, v)
 	case v.Outcome != nil && v.Outcome.Kind == cluster.OutcomeFlipped:
 		return r.flipped(ctx, m, v)
+	case v.Outcome != nil && v.Outcome.Reverted() && v.Outcome.Epoch == v.Assignment.OwnerEpoch:
+		return r.reinstate(m)
 	case v.Forgotten() && m.Salvaged:
 		return r.finish(ctx, m, false)
 	case !v.Current && !r.holds(m):

@@ -63,7 +63,7 @@ func (r *run) flipResult(ctx context.Context, o cluster.Outcome, err error) (mov
 	case cluster.ReasonMoveMismatch, cluster.ReasonNotFound, cluster.ReasonStaleEpoch:
 		return r.notCurrent(ctx, err.Error())
 	}
-	return move.FlipRefused{Message: err.Error()}, nil
+	return move.FlipRefused{Message: err.Error(), Outage: r.overdue}, nil
 }
 
 // revoke makes a flip impossible, or says that it took place.

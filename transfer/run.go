@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +42,8 @@ type run struct {
 	steps     atomic.Uint64
 	// patientUntil is until when the step under way counts as progress by itself.
 	patientUntil atomic.Int64
+	// overdue means that the last check of the copy outlasted the freeze. It is owned by the work in flight.
+	overdue bool
 	// pause is the latest manifest's.
 	pause atomic.Int64
 
@@ -107,6 +110,11 @@ func (r *run) loop(ctx context.Context) {
 			r.busy = false
 			r.endTask()
 			r.input(ctx, e.Event)
+		case move.Hinted:
+			if r.st.Phase == move.Installing {
+				r.m.Interrupt(r.p, r.move)
+			}
+			r.input(ctx, e)
 		case move.Event:
 			r.input(ctx, e)
 		}
@@ -245,6 +253,8 @@ func (r *run) perform(ctx context.Context, eff move.Effect, cause move.Event) er
 			failed := move.Failed{}
 			if err != nil {
 				failed = r.failure(st.Phase, err)
+				failed.Outage = r.releaseSource(ctx, st, err)
+				failed.Message = strings.ToValidUTF8(failed.Message, "?")
 				result = failed
 			}
 			end(failed.Message)
@@ -288,7 +298,11 @@ func (r *run) progress() cluster.MoveProgress {
 		text = "" // it was about an attempt before this one, which runs well
 	}
 	var frozen time.Duration
-	if shown := st.Shown(); st.FrozenAt > 0 && st.Handoff > 0 && (shown == cluster.PhaseFrozen && st.Phase != move.Preparing || shown == cluster.PhaseFlipping) {
+	switch shown := st.Shown(); {
+	case st.Phase == move.Preparing:
+		frozen = r.m.cfg.Runtime.Now() - st.PreparingAt // stopping the service is downtime too
+	case st.FrozenAt == 0 || st.Handoff == 0:
+	case shown == cluster.PhaseFrozen, shown == cluster.PhaseFlipping, st.Phase == move.Opening:
 		frozen = st.FrozenFor + r.m.cfg.Runtime.Now() - st.FrozenAt
 	}
 	var forecast time.Duration

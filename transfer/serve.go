@@ -83,7 +83,7 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("find the copy of %s: %w", p.id, err)
-	case !ok || c.Pending != nil || !c.Open:
+	case !ok || c.Pending != nil || !c.Open && c.Stranded == nil:
 		return nil, cluster.Errorf(cluster.ReasonNotOwner, "partition %s is not open here yet", p.id)
 	case cluster.MoveID(c.Identity) >= move:
 		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is older than its copy", move, p.id)
@@ -182,6 +182,9 @@ func (s *Source) KeepFrozen(ctx context.Context, req *nodev1.KeepFrozenRequest) 
 	st, h := o.state(), cluster.Handoff(req.GetHandoff())
 	if st.Phase != handoff.Frozen || st.Handoff != h {
 		return nil, cluster.Errorf(cluster.ReasonHandoffRevoked, "handoff %d of move %d of %s is not frozen", h, o.move, o.p)
+	}
+	if cause := req.GetAbort(); cause != "" {
+		o.send(handoff.Aborted{Handoff: h, Cause: cluster.Excerpt(cause)})
 	}
 	o.send(handoff.Progressed{Handoff: h, Step: req.GetStep()})
 	return &nodev1.KeepFrozenResponse{}, nil

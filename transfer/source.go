@@ -329,6 +329,9 @@ func (s *Source) Observe(a cluster.Assignment) {
 		case a.Owner != s.cfg.ID && o.seen() != 0 && a.Epoch > o.seen():
 			o.send(handoff.MovedAway{})
 		case a.Owner != s.cfg.ID || a.MoveID != o.move:
+			if rec := store.RecoveryOf(s.cfg.Store, o.p); rec != nil && o.seen() != 0 && a.Epoch > o.seen() {
+				rec.CancelFreeze(o.move)
+			}
 			o.send(handoff.Hinted{})
 		}
 	}

@@ -58,6 +58,8 @@ type MoveView struct {
 	Current bool
 	// Outcome is how the move ended; nil while it is current, and when it is forgotten.
 	Outcome *cluster.Outcome
+	// Revertible means that the move can be rolled back if the destination fails to start the service.
+	Revertible bool
 }
 
 // Forgotten says that the move is neither current nor recorded. It was cancelled, or was reclaimed, long ago.

@@ -53,7 +53,7 @@ func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 	case move.Confirming:
 		return move.Succeeded{}, r.m.cfg.Store.ConfirmFlip(r.p, r.move)
 	case move.Opening:
-		return r.open(st.Epoch)
+		return r.openOrReturn(ctx, st)
 	case move.Reporting:
 		return r.report(ctx, st)
 	case move.Querying:
@@ -66,7 +66,7 @@ func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 
 // failure says what the error of a phase's work means for the move.
 func (r *run) failure(phase move.Phase, err error) move.Failed {
-	f := move.Failed{Message: err.Error()}
+	f := move.Failed{Message: err.Error(), Abandoned: errors.Is(err, errAbandoned)}
 	switch {
 	case errors.Is(err, syscall.ENOSPC):
 		f.Blocked, f.Message = true, r.fullDisk(err)
@@ -258,7 +258,7 @@ func (r *run) prepare(ctx context.Context) (move.Event, error) {
 	}
 	e := move.FreezeGranted{
 		Incarnation: cluster.Incarnation(res.GetIncarnation()), Handoff: cluster.Handoff(res.GetHandoff()),
-		HWM: m.HWM, FrozenFor: res.GetFrozenFor().AsDuration(),
+		HWM: m.HWM, FrozenFor: res.GetFrozenFor().AsDuration(), Revertible: res.GetRevertible(),
 	}
 	if len(res.GetNonce()) != len(e.Nonce) || e.Handoff == 0 {
 		return nil, cluster.Errorf(cluster.ReasonCorrupt, "handoff %d with a nonce of %d bytes", e.Handoff, len(res.GetNonce()))
@@ -324,7 +324,10 @@ func (r *run) verify(ctx context.Context, h cluster.Handoff) (move.Event, error)
 func (r *run) install(h cluster.Handoff) (move.Event, error) {
 	if s, ok := r.copy.staging.(store.Opening); ok {
 		r.patientUntil.Store(int64(r.m.cfg.Runtime.Now() + s.Patience()))
-		defer r.patientUntil.Store(0)
+		defer func() {
+			deadline := time.Duration(r.patientUntil.Swap(0)) + r.m.settings().HandoffTTL
+			r.overdue = r.m.cfg.Runtime.Now() > deadline
+		}()
 	}
 	if err := r.copy.staging.Install(store.Pending{MoveID: r.move, Handoff: h}); err != nil {
 		return nil, fmt.Errorf("install: %w", err)

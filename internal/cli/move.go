@@ -48,24 +48,34 @@ func (a *app) moveStartCommand() *cobra.Command {
 
 func (a *app) moveCancelCommand() *cobra.Command {
 	var id uint64
+	var acceptLoss bool
 	cmd := &cobra.Command{
 		Use:   "cancel TOPIC/INDEX",
 		Short: "Cancel a move, or learn that it is too late",
 		Long: `Cancel a move. The answer is definite: cancelled, and the owner stays, or too late, and how the
-move had ended (exit code 3). The planner may start it again; pause it to prevent that.`,
+move had ended (exit code 3). The planner may start it again; pause it to prevent that.
+
+For a store's partition, cancelling also interrupts a hung stop, check or start command. If a failed
+start changed the files on the destination, --accept-loss returns to the source's original copy.`,
 		Example: "  naradctl-plane cluster move cancel orders/3",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
-			req := &planev1.CancelMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex(), MoveId: id}
+			req := &planev1.CancelMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex(), MoveId: id, AcceptLoss: acceptLoss}
 			m, err := call(cmd.Context(), a, clients.CancelMove, req)
 			if err != nil {
 				return err
 			}
 			err = a.print(m, func(w io.Writer) {
-				if m.GetCancelled() {
+				switch o := m.GetOutcome(); {
+				case m.GetReturning():
+					fmt.Fprintf(w, "interrupting the start on %s: %s returns to %s unless the start completes first\n",
+						o.GetDestination(), partitionName(p), o.GetSource())
+				case m.GetCancelled() && acceptLoss && o != nil:
+					fmt.Fprintf(w, "cancelled: %s is owned by %s\n", partitionName(p), o.GetSource())
+				case m.GetCancelled():
 					fmt.Fprintf(w, "cancelled: %s stays where it is\n", partitionName(p))
 				}
 			})
-			if err == nil && !m.GetCancelled() {
+			if err == nil && !m.GetCancelled() && !m.GetReturning() {
 				o := m.GetOutcome()
 				return withCode(codeRefused, fmt.Errorf("too late: move %d of %s had ended (%s, from %s to %s)", o.GetMoveId(),
 					partitionName(p), enumWord(o.GetKind(), "OUTCOME_KIND_"), o.GetSource(), o.GetDestination()))
@@ -73,6 +83,8 @@ move had ended (exit code 3). The planner may start it again; pause it to preven
 			return err
 		}),
 	}
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false,
+		"after a failed start, return to the original copy without any writes that the destination accepted")
 	cmd.Flags().Uint64Var(&id, "move", 0, "only this move id; 0 is the present one, whichever it is")
 	return cmd
 }
@@ -81,12 +93,19 @@ func (a *app) moveRetryCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "retry TOPIC/INDEX",
 		Short: "End the back-off of a move that waits or is blocked",
-		Long: `End the back-off of a move that waits or is blocked: its destination tries again as soon as it is
-told, with its next heartbeat. For when what kept it away is mended, such as a full disk.`,
+		Long: `Retry a move after fixing what blocked it, such as a full disk. The destination tries again with
+its next heartbeat.
+
+This also resumes a store's move that was halted after two failed attempts, or rolled back because
+the service did not start on the destination.`,
 		Example: "  naradctl-plane cluster move retry orders/3",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			return show(cmd.Context(), a, clients.RetryMove, &planev1.RetryMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex()}, func(w io.Writer, m *planev1.RetryMoveResponse) {
 				v := m.GetMove()
+				if v.GetProgress() == nil {
+					fmt.Fprintf(w, "retrying %s; watch it: naradctl-plane cluster moves --watch\n", partitionName(p))
+					return
+				}
 				was := enumWord(v.GetProgress().GetPhase(), "MOVE_PHASE_")
 				if e := v.GetProgress().GetLastError(); e != "" {
 					was += ": " + e

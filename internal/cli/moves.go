@@ -33,7 +33,9 @@ The time for all of it is what is left at the rates at which destinations copy; 
 was estimated.
 
 --history adds ended moves with what they cost: bytes, time, the freeze, and how much was read
-while frozen, which is the tail and not the partition. The newest 10000 are kept.`,
+while frozen, which is the tail and not the partition. The newest 10000 are kept.
+FREEZE ends at the flip. DOWNTIME is what clients saw: from the start of the final freeze until the
+destination served. A dash means unknown.`,
 		Example: "  naradctl-plane cluster moves\n  naradctl-plane cluster moves --watch\n  naradctl-plane cluster moves --history -o wide",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {
@@ -110,14 +112,15 @@ func (a *app) moveCells(v *planev1.Move) []any {
 
 func (a *app) historyTable(w io.Writer, list []*planev1.MoveRecord) {
 	row(w, append([]any{"ENDED", "PARTITION", "FROM", "TO", "HOW", "BYTES", "TOOK", "FREEZE", "ATTEMPTS", "REASON"},
-		a.more("MOVE", "PASSES", "CONVERGED", "READ FROZEN", "STARTED")...)...)
+		append(a.more("MOVE", "PASSES", "CONVERGED", "READ FROZEN", "STARTED"), "DOWNTIME")...)...)
 	for _, r := range list {
 		s := r.GetStats()
-		row(w, append([]any{
+		cells := append([]any{
 			timestamp(r.GetEndedAt()), partitionName(r.GetPartition()), r.GetSource(), r.GetDestination(),
 			enumWord(r.GetKind(), "OUTCOME_KIND_"), size(s.GetBytes()), duration(s.GetDuration()), duration(s.GetFreeze()),
 			s.GetAttempts(), r.GetReason(),
-		}, a.more(r.GetMoveId(), s.GetPasses(), yes(s.GetConverged()), size(s.GetFrozenReadBytes()), timestamp(r.GetStartedAt()))...)...)
+		}, a.more(r.GetMoveId(), s.GetPasses(), yes(s.GetConverged()), size(s.GetFrozenReadBytes()), timestamp(r.GetStartedAt()))...)
+		row(w, append(cells, duration(s.GetDowntime()))...)
 	}
 }
 
@@ -202,8 +205,8 @@ func (w *movesWatch) changed(m *planev1.ListMovesResponse) {
 		if w.begun && !w.ended[r.GetMoveId()] {
 			s := r.GetStats()
 			watchRow(w.stdout, timestamp(r.GetEndedAt()), partitionName(r.GetPartition()), r.GetSource(), r.GetDestination(),
-				enumWord(r.GetKind(), "OUTCOME_KIND_"), size(s.GetBytes()), fmt.Sprintf("in %s, frozen for %s, %s",
-					orDash(duration(s.GetDuration())), orDash(duration(s.GetFreeze())), r.GetReason()))
+				enumWord(r.GetKind(), "OUTCOME_KIND_"), size(s.GetBytes()), fmt.Sprintf("in %s, frozen for %s%s, %s",
+					orDash(duration(s.GetDuration())), orDash(duration(s.GetFreeze())), downtimeNote(s), r.GetReason()))
 		}
 	}
 	w.begun, w.ended = true, ended
@@ -219,4 +222,11 @@ func (w *movesWatch) changed(m *planev1.ListMovesResponse) {
 		}
 	}
 	maps.DeleteFunc(w.last, func(key, _ string) bool { return !present[key] })
+}
+
+func downtimeNote(s *planev1.MoveStats) string {
+	if s.GetDowntime() == nil {
+		return ""
+	}
+	return ", downtime " + duration(s.GetDowntime())
 }

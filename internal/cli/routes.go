@@ -140,6 +140,7 @@ type routeTable struct {
 	mu        sync.Mutex
 	addresses map[string]string
 	topics    map[uint64]string
+	services  map[uint64]bool // topics of a store
 	routes    map[cluster.PartitionID]route
 }
 
@@ -152,6 +153,7 @@ func (t *routeTable) apply(e client.Event) []route {
 	owners, all := map[cluster.PartitionID]string{}, e.Reset
 	if e.Reset {
 		t.addresses, t.topics = map[string]string{}, map[uint64]string{}
+		t.services = map[uint64]bool{}
 	}
 	for _, c := range e.Changes {
 		switch c := c.GetChange().(type) {
@@ -160,15 +162,15 @@ func (t *routeTable) apply(e client.Event) []route {
 			t.addresses[c.Node.GetNodeId()] = c.Node.GetAddress()
 		case *planev1.Change_Topic:
 			t.topics[c.Topic.GetTopicId()] = c.Topic.GetName()
+			t.services[c.Topic.GetTopicId()] = c.Topic.GetStore() != ""
 		case *planev1.Change_TopicRemoved:
 			delete(t.topics, c.TopicRemoved)
+			delete(t.services, c.TopicRemoved)
 			all = true
 		case *planev1.Change_Assignment:
 			p := cluster.PartitionID{Topic: cluster.TopicID(c.Assignment.GetPartition().GetTopicId()), Index: c.Assignment.GetPartition().GetIndex()}
-			owners[p] = c.Assignment.GetOwner()
-			// After a restore the owner is what the backup says. Who was shown before is the better guess.
-			if old, known := t.routes[p]; known && c.Assignment.GetUnconfirmed() {
-				owners[p] = old.Node
+			if node := t.servingNode(p, c.Assignment); node != "" {
+				owners[p] = node
 			}
 		}
 	}
@@ -195,6 +197,20 @@ func (t *routeTable) apply(e client.Event) []route {
 		}
 	}
 	return inOrder(changed)
+}
+
+// servingNode returns the node to route a partition to, or "" if there is none yet.
+func (t *routeTable) servingNode(p cluster.PartitionID, a *planev1.Assignment) string {
+	previous := t.routes[p].Node
+	switch {
+	case a.GetUnconfirmed():
+		// After a restore the owner is only what the backup recorded.
+		return cmp.Or(previous, a.GetOwner())
+	case t.services[uint64(p.Topic)] && !a.GetOpened() && a.GetMovedAt() != nil:
+		// Until the service is up, its port on the new owner may belong to something else.
+		return cmp.Or(previous, a.GetFailure().GetSource())
+	}
+	return a.GetOwner()
 }
 
 func (t *routeTable) list() []route {

@@ -153,5 +153,6 @@ func (c *Controller) GetAssignment(ctx context.Context, req *planev1.GetAssignme
 			res.MoveState = planev1.MoveState_MOVE_STATE_FORGOTTEN
 		}
 	})
+	res.Revertible = res.Outcome != nil && c.revertible(p, move)
 	return res, nil
 }

@@ -165,5 +165,6 @@ func (c *Controller) matters(seen *cluster.Revision) bool {
 // relevant is false for grants and revocations of handoffs, which are most changes of a move.
 func relevant(ch cluster.Change) bool {
 	a, b := ch.Assignment, ch.Before
-	return a == nil || b == nil || a.Owner != b.Owner || a.Target != b.Target || a.MoveID != b.MoveID || a.Opened != b.Opened
+	return a == nil || b == nil || a.Owner != b.Owner || a.Target != b.Target || a.MoveID != b.MoveID || a.Opened != b.Opened ||
+		a.Failure != b.Failure || a.Unconfirmed != b.Unconfirmed
 }

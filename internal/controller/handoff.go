@@ -38,6 +38,13 @@ func (c *Controller) RevokeHandoff(ctx context.Context, req *planev1.RevokeHando
 	if err = cmp.Or(err, checkText("reason", req.GetReason(), maxText)); err != nil {
 		return nil, err
 	}
+	if f := req.GetOpenFailure(); f != nil {
+		r, err := c.do(asAgent(ctx, cluster.NodeID(f.GetNodeId())), "", &storagev1.ReportOpenFailed{
+			Partition: ref, MoveId: req.GetMoveId(), NodeId: f.GetNodeId(), ExpectEpoch: f.GetExpectEpoch(),
+			Cause: req.GetReason(), Unchanged: f.GetUnchanged(), Complete: f.GetComplete(),
+		})
+		return &planev1.RevokeHandoffResponse{Revision: uint64(r.Revision), Outcome: outcomeOf(r)}, err
+	}
 	r, err := c.do(ctx, "", &storagev1.RevokeHandoff{
 		Partition: ref, MoveId: req.GetMoveId(), Handoff: req.GetHandoff(), Reason: req.GetReason(),
 	})
@@ -114,6 +121,9 @@ func (c *Controller) ReportOpened(ctx context.Context, req *planev1.ReportOpened
 		cmd.Stats = &storagev1.MoveStatsRecord{
 			Bytes: m.GetBytes(), Duration: int64(m.GetDuration().AsDuration()), Freeze: int64(m.GetFreeze().AsDuration()),
 			Passes: m.GetPasses(), Attempts: m.GetAttempts(), Converged: m.GetConverged(), FrozenReadBytes: m.GetFrozenReadBytes(),
+		}
+		if c.Level() >= revertLevel {
+			cmd.Stats.Downtime, cmd.Stats.Warm = int64(m.GetDowntime().AsDuration()), m.GetWarm()
 		}
 	}
 	r, err := c.do(ctx, "", cmd)

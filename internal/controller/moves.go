@@ -88,6 +88,9 @@ func (c *Controller) CancelMove(ctx context.Context, req *planev1.CancelMoveRequ
 		return nil, err
 	}
 	move := cmp.Or(cluster.MoveID(req.GetMoveId()), a.MoveID)
+	if a.Failed() && (move == a.MoveID || move == a.Failure.MoveID) {
+		return c.cancelFailed(ctx, id, req, a)
+	}
 	r, ended := fsm.Result{}, false
 	if move == 0 || move != a.MoveID {
 		r, ended = c.ended(a.Partition, move)
@@ -110,6 +113,7 @@ func (c *Controller) CancelMove(ctx context.Context, req *planev1.CancelMoveRequ
 	res := &planev1.CancelMoveResponse{Revision: uint64(r.Revision), Cancelled: r.Outcome == nil || r.Outcome.Kind == cluster.OutcomeCancelled}
 	if r.Outcome != nil {
 		res.Outcome = wire.OutcomeToProto(*r.Outcome)
+		res.Returning = c.interruptStart(*r.Outcome)
 	}
 	return res, nil
 }

@@ -14,6 +14,13 @@ import (
 // RetryMove ends the back-off of a partition's move. Errors: ReasonNotFound without a move, ReasonBlocked when its destination is
 // not heard, ReasonNoLeader.
 func (c *Controller) RetryMove(ctx context.Context, req *planev1.RetryMoveRequest) (*planev1.RetryMoveResponse, error) {
+	a, err := c.find(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if a.Failed() && !a.Moving() {
+		return c.retryFailed(ctx, req, a)
+	}
 	m, _, err := c.orderMove(ctx, req, false, false)
 	return &planev1.RetryMoveResponse{Move: m}, err
 }
@@ -61,9 +68,13 @@ func (c *Controller) orderMove(ctx context.Context, req partitionRequest, promot
 	case promote && owner.Maintenance:
 		err = gate("maintenance", "its owner %s is in maintenance (override: cluster maintenance stop %s)", owner.ID, owner.ID)
 	default:
-		c.live.QueueOrder(a.Target, &planev1.MoveOrder{
+		order := &planev1.MoveOrder{
 			Partition: wire.PartitionToProto(a.Partition), MoveId: uint64(a.MoveID), Promote: promote, AcceptLoss: acceptLoss,
-		})
+		}
+		if !promote {
+			order.Id = uint64(time.Now().UnixNano()) // each delivery would allow another outage
+		}
+		c.live.QueueOrder(a.Target, order)
 		return report.Move(a, req.GetTopic(), c.live.Session(a.Target)), owner, nil
 	}
 	return nil, owner, err

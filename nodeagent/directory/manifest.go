@@ -109,7 +109,7 @@ func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manif
 	ctx, cancel := s.callTime()
 	defer cancel()
 	keep := hold
-	if frozen {
+	if r.Frozen {
 		keep = 0
 	}
 	use, err := s.opts.Driver.Files(ctx, s.partition(sl, *r), keep)

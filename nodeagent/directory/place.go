@@ -76,6 +76,8 @@ func (st *staging) Install(pending store.Pending) error {
 	}
 	ctx, cancel := s.callTime()
 	defer cancel()
+	ctx, done := sl.calls.during(ctx, st.move)
+	defer done()
 	position, err := s.opts.Driver.Check(ctx, s.partition(sl, *r))
 	if err != nil {
 		return fmt.Errorf("the store refuses the copy of partition %s: %w", p, err)
@@ -143,6 +145,8 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	case r.Pending == nil:
 		return nil
 	}
+	s.recordBaseline(sl, *r)
+	sl.startError = nil
 	r.Pending, r.Position = nil, 0
 	if err := s.set(sl, *r); err != nil {
 		return fmt.Errorf("confirm flip of partition %s: %w", p, err)

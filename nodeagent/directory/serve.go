@@ -26,6 +26,9 @@ func (s *Store) Open(p cluster.PartitionID, _ cluster.Epoch) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	r, open, err := s.servable(sl)
+	if err == nil && r.Stranded != nil {
+		return cluster.Errorf(cluster.ReasonBlocked, "%s is stopped after a failed start: %s", r.Name, r.Stranded.Cause)
+	}
 	if err != nil || open && !sl.view.ended {
 		return err
 	}
@@ -65,7 +68,7 @@ func (s *Store) serve(sl *slot, r record) error {
 	if taken && other != sl.p {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is still the name of a partition of a deleted topic, which has to be closed first", r.Name)
 	}
-	if r.Released {
+	if r.Released || r.Stranded != nil {
 		return nil
 	}
 	if err := s.files(sl, r).bringBack(); err != nil {
@@ -77,7 +80,7 @@ func (s *Store) serve(sl *slot, r record) error {
 	driver, _ := s.driverNow()
 	runs, err := s.runsAlready(ctx, r)
 	if err == nil && !runs {
-		err = s.opts.Driver.Open(ctx, s.partition(sl, r), r.Fresh)
+		err = s.start(ctx, sl, r)
 	}
 	if err != nil {
 		return err
@@ -224,9 +227,14 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		return e
 	case fenced(token) && !r.Frozen:
 		return nil // it serves: see OpenFrozen
-	case held != nil:
+	case held != nil, r.Stranded != nil:
 		sl.setOpen(true, &token)
 		return nil
+	}
+	if !fenced(token) {
+		var done context.CancelFunc
+		ctx, done = sl.calls.during(ctx, token.MoveID)
+		defer done()
 	}
 	r.Frozen = true
 	if err := s.set(sl, r); err != nil {

@@ -88,6 +88,9 @@ type slot struct {
 	tree  []byte // of the latest manifest
 	// service is under structure.
 	service service
+	// startError is the result of the last start of the active copy. Under structure.
+	startError error
+	calls      interrupter
 
 	// view is what Copies shows. open, ended and token change under structure, too: who holds that reads them without this lock.
 	view struct {
@@ -289,7 +292,8 @@ func (sl *slot) copies() []store.Copy {
 		active := where == activeSpot
 		out = append(out, store.Copy{
 			Partition: sl.p, Place: where.place, Identity: c.Identity, Pending: c.Pending,
-			Open: active && sl.view.open, Ended: active && sl.view.ended, Bytes: c.bytes,
+			Open: active && sl.view.open && c.Stranded == nil, Ended: active && sl.view.ended, Bytes: c.bytes,
+			Stranded: c.Stranded,
 		})
 	}
 	slices.SortFunc(out, func(a, b store.Copy) int {
@@ -437,6 +441,9 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 		return err
 	}
 	s.slot(p).view.copies[where] = &shown{r, size}
+	if where == activeSpot && r.Stranded != nil {
+		s.slot(p).view.open = true // readable for a move, but not served
+	}
 	if where == activeSpot && !r.Fresh {
 		s.mu.served[r.Name] = p // services go on without the agent
 	}

@@ -2380,6 +2380,10 @@ components:
             properties:
                 revision:
                     type: string
+                topic:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.Topic'
+                    description: The topic as it was before the deletion. Absent if the request was a repetition.
             description: DeleteTopicResponse answers DeleteTopic.
         naradplane.v1.DescribeTopicResponse:
             type: object

@@ -194,7 +194,7 @@ func TestStoresMoveWhileClientsWrite(t *testing.T) {
 }
 
 // TestAFileThatIsKeptOpen: no copy leaves while somebody may change it. The move says who it is, clients are served for most of the time, and
-// it goes on when the file is closed.
+// it continues when the file is closed and the move is retried.
 func TestAFileThatIsKeptOpen(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	load := e.notes([]string{"redis/0"})
@@ -210,13 +210,14 @@ func TestAFileThatIsKeptOpen(t *testing.T) {
 	defer kept.Close()
 	load.shipped("agent-2", "redis")
 	e.does("cluster", "decommission", "agent-1")
-	e.says("clients are served meanwhile", "cluster", "moves", "-o", "wide")
+	e.says("halted", "cluster", "moves", "-o", "wide")
 	e.says(fmt.Sprintf("(process %d)", os.Getpid()), "cluster", "moves", "-o", "wide")
 	load.more()
 	if n := len(load.Pauses()); n != 0 {
 		t.Errorf("it has moved %d times", n)
 	}
 	e.must(kept.Close())
+	e.does("cluster", "move", "retry", "redis/0")
 	e.until("it moves", func() error { return harness.Check(len(load.Pauses()) == 1, "it has not") })
 	load.kept()
 }

@@ -69,6 +69,8 @@ type State struct {
 	LastProgress time.Duration
 	FrozenAt     time.Duration
 	Step         uint64
+	// Aborted expires the current freeze regardless of TTL.
+	Aborted bool
 	// BegunAt is when the present freeze was begun; zero when there is none, and after a restart. Futile counts the freezes that ended
 	// without a flip, and Why is what ended the last one. The next is refused until RestUntil.
 	BegunAt   time.Duration
@@ -140,6 +142,12 @@ type Progressed struct {
 	Step    uint64
 }
 
+// Aborted reports that the destination has abandoned a handoff.
+type Aborted struct {
+	Handoff cluster.Handoff
+	Cause   string
+}
+
 // BytesRead says that the destination has read bytes.
 type BytesRead struct{}
 
@@ -193,6 +201,7 @@ func (Granted) event() string      { return "Granted" }
 func (GrantRefused) event() string { return "GrantRefused" }
 func (Froze) event() string        { return "Froze" }
 func (Progressed) event() string   { return "Progressed" }
+func (Aborted) event() string      { return "Aborted" }
 func (BytesRead) event() string    { return "BytesRead" }
 func (Ticked) event() string       { return "Ticked" }
 func (Revoked) event() string      { return "Revoked" }
@@ -219,6 +228,8 @@ type Answer struct{}
 type Refuse struct {
 	Message string
 	Later   bool
+	// FreezeFailed means that the freeze was attempted, which may have stopped the service.
+	FreezeFailed bool
 }
 
 // Wait asks for Ticked at a time; it replaces an earlier Wait.

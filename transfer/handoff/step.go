@@ -33,6 +33,11 @@ func Step(s State, in Input) (State, []Effect) {
 		if s.Phase == Frozen && e.Handoff == s.Handoff && e.Step > s.Step {
 			c.s.Step, c.s.LastProgress = e.Step, in.Now
 		}
+	case Aborted:
+		if s.Phase == Frozen && e.Handoff == s.Handoff {
+			c.s.Aborted, c.s.Why = true, e.Cause
+			c.idle()
+		}
 	case BytesRead:
 		if s.Phase == Frozen {
 			c.s.LastProgress = max(s.LastProgress, in.Now)
@@ -80,7 +85,7 @@ func (c *stepper) prepared(e Prepared) {
 	case Marked:
 		if c.in.Now < s.RestUntil {
 			s.Wanted = false
-			c.emit(Refuse{Later: true, Message: fmt.Sprintf("%d freezes led to nothing; the next is in %d s, so that clients are served meanwhile: %s",
+			c.emit(Refuse{Later: true, Message: fmt.Sprintf("%d freezes failed; the next is in %d s, so that clients are served meanwhile: %s",
 				s.Futile, (s.RestUntil-c.in.Now+time.Second-1)/time.Second, s.Why)})
 			return
 		}
@@ -106,7 +111,7 @@ func (c *stepper) prepared(e Prepared) {
 	}
 }
 
-func (c *stepper) expired() bool { return c.in.Now >= c.s.LastProgress+c.s.TTL }
+func (c *stepper) expired() bool { return c.s.Aborted || c.in.Now >= c.s.LastProgress+c.s.TTL }
 
 // fence forgets what the last incarnation was about. Its grants are revoked by the registration to come.
 func (c *stepper) fence() {
@@ -216,6 +221,7 @@ func (c *stepper) result(e Event) {
 		c.refuse(e.Message)
 		c.idle()
 	case Froze:
+		s.Aborted = false
 		s.Phase, s.FrozenAt, s.LastProgress, s.Step = Frozen, e.Since, c.in.Now, 0
 		if s.Wanted {
 			s.Wanted = false
@@ -335,7 +341,10 @@ func (c *stepper) failed(message string) {
 		s.RetryAt = 0
 	case Freezing:
 		s.Why = message
-		c.refuse(message)
+		if s.Wanted {
+			s.Wanted = false
+			c.emit(Refuse{Message: message, FreezeFailed: true})
+		}
 		s.RetryAt = 0
 		c.work(Revoking)
 		return

@@ -11,6 +11,9 @@ func (c *stepper) attempt() {
 	s := &c.s
 	if f, ok := c.in.Event.(Failed); ok {
 		s.Hinted = s.Hinted || f.Hint
+		if f.Outage {
+			c.countOutage(f.Message)
+		}
 		if s.Phase == Installing {
 			// The rename may have happened and its sync not. CompleteMove was not sent, so this is
 			// no guess (I8).
@@ -120,6 +123,7 @@ func (c *stepper) frozen(e FreezeGranted) {
 	s.ReadHWM = max(s.ReadHWM, e.HWM)
 	s.Meta = e.Meta
 	s.FrozenAt, s.FrozenFor = c.in.Now, e.FrozenFor
+	s.Revertible = e.Revertible
 	s.Stats.FrozenReadBytes = 0
 	// Invariant I7: the token is durable before the copy that waits for it can be installed.
 	c.emit(Save)

@@ -44,7 +44,10 @@ type SourceSeen struct {
 type Hinted struct{}
 
 // Retried says that an operator, or a change of the source, asks not to wait for the back-off.
-type Retried struct{}
+type Retried struct {
+	// Automatic means that no operator asked, so a halted move stays halted.
+	Automatic bool
+}
 
 // PromoteAsked says that an operator wants the copy promoted now, the source being dead; with AcceptLoss even when it is not
 // complete.
@@ -79,6 +82,7 @@ type FreezeGranted struct {
 	Nonce       cluster.Nonce
 	HWM         cluster.Offset
 	FrozenFor   time.Duration
+	Revertible  bool
 	Meta        []byte
 }
 
@@ -95,6 +99,8 @@ type FlipAnswered struct {
 type FlipRefused struct {
 	Message string
 	Ended   bool
+	// Outage is as in Failed.
+	Outage bool
 }
 
 // Promotable says that the staged copy is finalized without its source and ends at LEO.
@@ -126,6 +132,10 @@ type Failed struct {
 	Hint bool
 	// Gone: the active place does not hold this move's copy.
 	Gone bool
+	// Outage: a service was stopped for this attempt, and the failure is likely to recur.
+	Outage bool
+	// Abandoned: the flip was rolled back or superseded, so the copy must not be opened.
+	Abandoned bool
 }
 
 func (Started) event() string       { return "Started" }

@@ -16,6 +16,9 @@ func (c *stepper) outcome() {
 		c.flipped(e.Epoch, e.Forced)
 	case FlipRefused:
 		s.LastError, s.Ended = e.Message, e.Ended
+		if e.Outage {
+			c.countOutage("checking the copy took longer than the freeze allows (see handoff_ttl)")
+		}
 		if s.Phase == ForceFlipping {
 			s.ForceRefused = s.SourceIncarnation
 		}
@@ -33,6 +36,8 @@ func (c *stepper) outcome() {
 func (c *stepper) outcomeFailed(f Failed) {
 	s := &c.s
 	switch {
+	case f.Abandoned:
+		c.enter(Done)
 	case f.Gone:
 		// A copy that was installed is not in its place any more: the partition may have moved on.
 		s.Placed, s.Confirmed, s.LastError = false, false, f.Message
@@ -62,6 +67,9 @@ func (c *stepper) succeeded() {
 		s.Blocked, s.LastError = false, ""
 		c.enter(Opening)
 	case Opening:
+		if !s.Forced && s.FrozenAt > 0 {
+			s.Stats.Downtime = s.FrozenFor + c.in.Now - s.FrozenAt
+		}
 		c.enter(Reporting)
 	default: // Reporting, Dropping
 		c.enter(Done)
@@ -147,7 +155,7 @@ func (c *stepper) moveRead(e MoveRead) {
 
 // again begins another attempt of a move that is current, not faster than its back-off.
 func (c *stepper) again() {
-	if c.s.Failures == 0 || c.s.SourceDead {
+	if c.s.Failures == 0 || c.s.SourceDead || c.s.Outages >= MaxOutages {
 		c.start()
 		return
 	}

@@ -136,6 +136,11 @@ type State struct {
 	// Forced says that the outcome was a forced one; Epoch is the assignment's after it.
 	Forced bool          `json:"forced,omitempty"`
 	Epoch  cluster.Epoch `json:"epoch,omitempty"`
+	// Revertible means that the source can take the partition back after the flip.
+	Revertible bool `json:"revertible,omitempty"`
+	// Outages counts the failed attempts that stopped a service, and OutageCause is the latest error. See MaxOutages.
+	Outages     uint32 `json:"outages,omitempty"`
+	OutageCause string `json:"outage_cause,omitempty"`
 	// Stats are summed up over attempts and restarts.
 	Stats cluster.MoveStats `json:"stats"`
 
@@ -157,6 +162,8 @@ type State struct {
 	StartedAt time.Duration `json:"-"`
 	FrozenAt  time.Duration `json:"-"`
 	FrozenFor time.Duration `json:"-"`
+	// PreparingAt is when the freeze was requested.
+	PreparingAt time.Duration `json:"-"`
 	// Passes, Stalls, Missing and Bandwidth (bytes per second) belong to the present catch-up.
 	Passes    uint32        `json:"-"`
 	Stalls    uint32        `json:"-"`

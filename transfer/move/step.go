@@ -14,6 +14,9 @@ const (
 	MaxBackoff = 10 * time.Second
 )
 
+// MaxOutages is how often a move may stop a service in vain before it halts until an operator retries it.
+const MaxOutages = 2
+
 // queryEvery is after how many failed attempts in a row the move is read again: a lost hint must not
 // keep a move going that is over.
 const queryEvery = 4
@@ -42,6 +45,10 @@ func Step(s State, in Input) (State, []Effect) {
 	case Hinted:
 		c.hinted()
 	case Retried:
+		if s.Outages >= MaxOutages && !e.Automatic {
+			c.s.Outages, c.s.Failures, c.s.Blocked = MaxOutages-1, 0, false // one more attempt
+			c.emit(Save)
+		}
 		if !s.InFlight {
 			c.s.RetryAt = in.Now
 			c.ticked()
@@ -81,6 +88,9 @@ func (c *stepper) emit(e Effect) { c.out = append(c.out, e) }
 // enter goes to a phase and has its work done.
 func (c *stepper) enter(p Phase) {
 	c.s.Phase = p
+	if p == Preparing {
+		c.s.PreparingAt = c.in.Now
+	}
 	c.perform()
 }
 
@@ -132,7 +142,7 @@ func (c *stepper) ticked() {
 	case c.s.Phase == Waiting:
 		// A move that ended while this node was down is shown by no change, and a source that is gone for ever does not tell: what
 		// waits at a gate is read again after each wait.
-		c.s.Hinted = c.s.Hinted || c.s.SourceDead && c.s.Blocked
+		c.s.Hinted = c.s.Hinted || c.s.SourceDead && c.s.Blocked || c.s.Outages >= MaxOutages
 		c.start()
 	default:
 		c.perform()
@@ -147,6 +157,8 @@ func (c *stepper) hinted() {
 	switch {
 	case c.s.Phase == Waiting:
 		c.start()
+	case c.s.Phase == Opening && !c.s.InFlight:
+		c.perform() // the controllers may have decided about a failed start
 	case c.s.InFlight && interruptible(c.s.Phase):
 		c.emit(Interrupt)
 	}
@@ -201,6 +213,10 @@ func (c *stepper) start() {
 		c.enter(Querying)
 	case s.SourceDead:
 		c.sourceIsDead()
+	case s.Outages >= MaxOutages:
+		s.Blocked = true
+		s.LastError = s.OutageCause + `; halted to avoid more downtime: fix the cause and run "cluster move retry"`
+		c.waitUntil(c.in.Now + MaxBackoff)
 	default:
 		s.Passes, s.Stalls, s.NonConverged = 0, 0, false
 		s.Stats.Attempts++
@@ -257,6 +273,13 @@ func (c *stepper) waitUntil(at time.Duration) {
 	c.enter(Waiting)
 }
 
+// countOutage journals a failed attempt that stopped a service.
+func (c *stepper) countOutage(cause string) {
+	c.s.Outages++
+	c.s.OutageCause = cluster.Excerpt(cause)
+	c.emit(Save)
+}
+
 // retryAttempt gives the attempt up and begins another one later.
 func (c *stepper) retryAttempt(message string, blocked bool) {
 	s := &c.s
@@ -265,7 +288,7 @@ func (c *stepper) retryAttempt(message string, blocked bool) {
 	if s.Failures%queryEvery == 0 {
 		s.Hinted = true
 	}
-	if s.Hinted || s.Ended || s.SourceDead {
+	if s.Hinted || s.Ended || s.SourceDead || s.Outages >= MaxOutages {
 		c.start()
 		return
 	}

@@ -46,7 +46,7 @@ var Transitions = []Transition{
 	{Confirming, "Succeeded", []Phase{Opening}, "the marker is gone"},
 	{Confirming, "Failed", []Phase{Confirming, Querying}, "again after a back-off; read when the copy is gone"},
 	{Opening, "Succeeded", []Phase{Reporting}, "served here"},
-	{Opening, "Failed", []Phase{Opening, Querying}, "again after a back-off; read when the copy is gone"},
+	{Opening, "Failed", []Phase{Opening, Querying, Done}, "retried, unless the copy is gone or was given back"},
 	{Reporting, "Succeeded", []Phase{Done}, "the source may reclaim"},
 	{Reporting, "Failed", []Phase{Reporting}, "again after a back-off"},
 	{Querying, "MoveRead", []Phase{Querying, Waiting, Beginning, Measuring, Promoting, Confirming, RollingBack, Dropping, Done}, "current, ours, over, over with a dead owner, or long over"},

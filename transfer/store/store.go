@@ -131,6 +131,8 @@ type Copy struct {
 	Open bool
 	// Ended says that what served an open copy has ended by itself. Open has it started again.
 	Ended bool
+	// Stranded is set on an active copy that was stopped after a failed start. See Recovery.
+	Stranded *Stranding
 	// Bytes is what its files hold.
 	Bytes cluster.Bytes
 	// HWM is an open copy's high watermark; a store that does not say it leaves it zero, and is not told when its disk was set back.

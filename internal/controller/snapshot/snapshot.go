@@ -112,7 +112,7 @@ func Unsettled(r fsm.Reader) State {
 		}
 	}
 	for a := range r.Assignments() {
-		if a.Moving() || a.Unconfirmed || draining[a.Owner] {
+		if a.Moving() || a.Unconfirmed || a.Failed() || draining[a.Owner] {
 			s.Assignments = append(s.Assignments, a)
 		}
 	}

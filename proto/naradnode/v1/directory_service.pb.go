@@ -30,8 +30,10 @@ type InspectDirectoryRequest struct {
 	// The topic that is to have it, or has it already.
 	Topic string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
 	// It is a restored copy, to be this partition of the topic: the store has to open it, and the node must not serve that partition.
-	Restored      bool   `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
-	Index         uint32 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
+	Restored bool   `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
+	Index    uint32 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
+	// Do not run the store's check on a restored copy, because it may modify the files.
+	ReadOnly      bool `protobuf:"varint,30,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -99,6 +101,13 @@ func (x *InspectDirectoryRequest) GetIndex() uint32 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *InspectDirectoryRequest) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
 }
 
 // InspectDirectoryResponse answers InspectDirectory. What makes an adoption impossible is an error instead.
@@ -259,13 +268,14 @@ var File_naradnode_v1_directory_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\n" +
-	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x19naradplane/v1/needs.proto\"\x95\x01\n" +
+	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x19naradplane/v1/needs.proto\"\xb2\x01\n" +
 	"\x17InspectDirectoryRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12\x14\n" +
 	"\x05topic\x18\x03 \x01(\tR\x05topic\x12\x1a\n" +
 	"\brestored\x18\x04 \x01(\bR\brestored\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\rR\x05index\"P\n" +
+	"\x05index\x18\x05 \x01(\rR\x05index\x12\x1b\n" +
+	"\tread_only\x18\x1e \x01(\bR\breadOnly\"P\n" +
 	"\x18InspectDirectoryResponse\x12\x14\n" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12\x1e\n" +
 	"\n" +

@@ -721,7 +721,9 @@ type PrepareHandoffResponse struct {
 	Nonce    []byte             `protobuf:"bytes,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	Manifest *PartitionManifest `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	// How long the partition was frozen when this was answered.
-	FrozenFor     *durationpb.Duration `protobuf:"bytes,5,opt,name=frozen_for,json=frozenFor,proto3" json:"frozen_for,omitempty"`
+	FrozenFor *durationpb.Duration `protobuf:"bytes,5,opt,name=frozen_for,json=frozenFor,proto3" json:"frozen_for,omitempty"`
+	// The source reopens its copy if the move is rolled back after the flip. Older agents do not.
+	Revertible    bool `protobuf:"varint,30,opt,name=revertible,proto3" json:"revertible,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -789,6 +791,13 @@ func (x *PrepareHandoffResponse) GetFrozenFor() *durationpb.Duration {
 		return x.FrozenFor
 	}
 	return nil
+}
+
+func (x *PrepareHandoffResponse) GetRevertible() bool {
+	if x != nil {
+		return x.Revertible
+	}
+	return false
 }
 
 // KeepFrozenRequest reports progress inside a freeze.
@@ -1457,14 +1466,17 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\x15PrepareHandoffRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x120\n" +
-	"\x05known\x18\x03 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05known\"\xe1\x01\n" +
+	"\x05known\x18\x03 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05known\"\x81\x02\n" +
 	"\x16PrepareHandoffResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\ahandoff\x18\x02 \x01(\rR\ahandoff\x12\x14\n" +
 	"\x05nonce\x18\x03 \x01(\fR\x05nonce\x12;\n" +
 	"\bmanifest\x18\x04 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\x128\n" +
 	"\n" +
-	"frozen_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tfrozenFor\"\x82\x01\n" +
+	"frozen_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tfrozenFor\x12\x1e\n" +
+	"\n" +
+	"revertible\x18\x1e \x01(\bR\n" +
+	"revertible\"\x82\x01\n" +
 	"\x11KeepFrozenRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12\x18\n" +
 	"\ahandoff\x18\x02 \x01(\rR\ahandoff\x12\x12\n" +

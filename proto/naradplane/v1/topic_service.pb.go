@@ -580,8 +580,10 @@ func (x *DeleteTopicRequest) GetDetach() bool {
 
 // DeleteTopicResponse answers DeleteTopic.
 type DeleteTopicResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The topic as it was before the deletion. Absent if the request was a repetition.
+	Topic         *Topic `protobuf:"bytes,30,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -621,6 +623,13 @@ func (x *DeleteTopicResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *DeleteTopicResponse) GetTopic() *Topic {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
 }
 
 var File_naradplane_v1_topic_service_proto protoreflect.FileDescriptor
@@ -672,9 +681,10 @@ const file_naradplane_v1_topic_service_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x16\n" +
-	"\x06detach\x18\x03 \x01(\bR\x06detach\"1\n" +
+	"\x06detach\x18\x03 \x01(\bR\x06detach\"]\n" +
 	"\x13DeleteTopicResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision2\xea\x03\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
+	"\x05topic\x18\x1e \x01(\v2\x14.naradplane.v1.TopicR\x05topic2\xea\x03\n" +
 	"\fTopicService\x12s\n" +
 	"\vCreateTopic\x12!.naradplane.v1.CreateTopicRequest\x1a\".naradplane.v1.CreateTopicResponse\"\x1d\x82\xb5\x18\x04\b\x01\x10\x02\x82\xd3\xe4\x93\x02\x0f:\x01*\"\n" +
 	"/v1/topics\x12m\n" +
@@ -720,19 +730,20 @@ var file_naradplane_v1_topic_service_proto_depIdxs = []int32{
 	11, // 5: naradplane.v1.DescribeTopicResponse.assignments:type_name -> naradplane.v1.Assignment
 	6,  // 6: naradplane.v1.DescribeTopicResponse.following:type_name -> naradplane.v1.Following
 	6,  // 7: naradplane.v1.DescribeTopicResponse.followers:type_name -> naradplane.v1.Following
-	0,  // 8: naradplane.v1.TopicService.CreateTopic:input_type -> naradplane.v1.CreateTopicRequest
-	2,  // 9: naradplane.v1.TopicService.ListTopics:input_type -> naradplane.v1.ListTopicsRequest
-	4,  // 10: naradplane.v1.TopicService.DescribeTopic:input_type -> naradplane.v1.DescribeTopicRequest
-	7,  // 11: naradplane.v1.TopicService.DeleteTopic:input_type -> naradplane.v1.DeleteTopicRequest
-	1,  // 12: naradplane.v1.TopicService.CreateTopic:output_type -> naradplane.v1.CreateTopicResponse
-	3,  // 13: naradplane.v1.TopicService.ListTopics:output_type -> naradplane.v1.ListTopicsResponse
-	5,  // 14: naradplane.v1.TopicService.DescribeTopic:output_type -> naradplane.v1.DescribeTopicResponse
-	8,  // 15: naradplane.v1.TopicService.DeleteTopic:output_type -> naradplane.v1.DeleteTopicResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	10, // 8: naradplane.v1.DeleteTopicResponse.topic:type_name -> naradplane.v1.Topic
+	0,  // 9: naradplane.v1.TopicService.CreateTopic:input_type -> naradplane.v1.CreateTopicRequest
+	2,  // 10: naradplane.v1.TopicService.ListTopics:input_type -> naradplane.v1.ListTopicsRequest
+	4,  // 11: naradplane.v1.TopicService.DescribeTopic:input_type -> naradplane.v1.DescribeTopicRequest
+	7,  // 12: naradplane.v1.TopicService.DeleteTopic:input_type -> naradplane.v1.DeleteTopicRequest
+	1,  // 13: naradplane.v1.TopicService.CreateTopic:output_type -> naradplane.v1.CreateTopicResponse
+	3,  // 14: naradplane.v1.TopicService.ListTopics:output_type -> naradplane.v1.ListTopicsResponse
+	5,  // 15: naradplane.v1.TopicService.DescribeTopic:output_type -> naradplane.v1.DescribeTopicResponse
+	8,  // 16: naradplane.v1.TopicService.DeleteTopic:output_type -> naradplane.v1.DeleteTopicResponse
+	13, // [13:17] is the sub-list for method output_type
+	9,  // [9:13] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_topic_service_proto_init() }

@@ -1,0 +1,38 @@
+package report
+
+import (
+	"fmt"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// FailedMove describes the state of a partition whose destination could not start the service, and returns the
+// command that resolves it.
+func FailedMove(name string, a cluster.Assignment) (text, next string) {
+	f, retry := a.Failure, "naradctl-plane cluster move retry "+name
+	original := "naradctl-plane cluster move cancel " + name + " --accept-loss"
+	switch {
+	case !f.Stranded:
+		return fmt.Sprintf("failed to start on %s and was returned to %s: %s; fix the cause and run %q",
+			f.Destination, f.Source, f.Cause, retry), retry
+	case a.Moving():
+		return fmt.Sprintf("failed to start on %s and is down while it moves back to %s: %s; if that move is blocked, "+
+			"%q returns to the original copy", f.Destination, f.Source, f.Cause, original), nextMoves
+	}
+	return fmt.Sprintf("is down after a failed start on %s that changed its files: %s; %q returns to the original copy "+
+		"on %s, and %q starts the changed one", f.Destination, f.Cause, original, f.Source, retry), original
+}
+
+func (s status) checkFailedMoves() {
+	for _, a := range s.Assignments {
+		if !a.Failed() {
+			continue
+		}
+		verdict, name := stalled, s.Name(a.Partition)
+		if a.Failure.Stranded {
+			verdict = degraded
+		}
+		text, next := FailedMove(name, a)
+		s.add(verdict, next, "partition %s %s", name, text)
+	}
+}

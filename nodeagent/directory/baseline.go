@@ -1,0 +1,161 @@
+package directory
+
+import (
+	"encoding/gob"
+	"errors"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/driver"
+)
+
+const (
+	baselineName = "baseline"
+	// Only the most recently modified files get a checksum of their tail, because clients wait for the baseline.
+	tailFiles = 64
+	tailBytes = 4 << 10
+	// clockTick is the longest interval in which the kernel gives two writes the same timestamp.
+	clockTick = 10 * time.Millisecond
+)
+
+// baseline describes a copy's files before its service first starts, to find out later what a failed start did to
+// them. It is not fsynced: without a readable baseline the copy counts as modified.
+type baseline struct {
+	Patterns driver.Files
+	Position uint64
+	Taken    time.Time
+	Files    map[string]baselineFile
+}
+
+type baselineFile struct {
+	Inode, Size int64
+	Modified    time.Time
+	HasTail     bool
+	Tail        uint32
+}
+
+// drift is how a copy differs from its baseline, from best to worst.
+type drift int
+
+const (
+	driftNone      drift = iota
+	driftExtended        // files were added or appended to
+	driftModified        // files were overwritten or removed, as a database does in normal operation
+	driftTruncated       // data was cut off, so another start could serve an incomplete database
+)
+
+func statFiles(dir string, patterns driver.Files) (map[string]baselineFile, error) {
+	files := map[string]baselineFile{}
+	err := walk(dir, patterns, func(path string, info fs.FileInfo) error {
+		if info.Mode().IsRegular() {
+			files[path] = baselineFile{Inode: stampOf(info).inode, Size: info.Size(), Modified: info.ModTime()}
+		}
+		return nil
+	})
+	return files, err
+}
+
+// tailSum returns the checksum of the bytes just before the offset end.
+func tailSum(path string, end int64) (sum uint32, ok bool) {
+	f, err := os.Open(path)
+	if err != nil {
+		return 0, false
+	}
+	defer f.Close()
+	n := min(end, tailBytes)
+	hash := crc32.NewIEEE()
+	_, err = io.CopyN(hash, io.NewSectionReader(f, end-n, n), n)
+	return hash.Sum32(), err == nil
+}
+
+func takeBaseline(dir string, patterns driver.Files) (baseline, error) {
+	files, err := statFiles(dir, patterns)
+	newest := slices.SortedFunc(maps.Keys(files), func(a, b string) int {
+		return files[b].Modified.Compare(files[a].Modified)
+	})
+	for _, path := range newest[:min(len(newest), tailFiles)] {
+		f := files[path]
+		f.Tail, f.HasTail = tailSum(filepath.Join(dir, path), f.Size)
+		files[path] = f
+	}
+	return baseline{Patterns: patterns, Taken: time.Now(), Files: files}, err
+}
+
+// compare returns the worst difference between dir and the baseline, and describes it.
+func (b baseline) compare(dir string) (worst drift, detail string) {
+	now, err := statFiles(dir, b.Patterns)
+	if err != nil {
+		return driftTruncated, err.Error()
+	}
+	note := func(d drift, text string) {
+		if d > worst {
+			worst, detail = d, text
+		}
+	}
+	var total, removed int64
+	for _, path := range slices.Sorted(maps.Keys(b.Files)) {
+		was := b.Files[path]
+		is, exists := now[path]
+		delete(now, path)
+		total += was.Size
+		switch {
+		case !exists:
+			removed += was.Size
+			note(driftModified, path+" was removed")
+		case is.Size < was.Size:
+			note(driftTruncated, path+" was truncated")
+		case is.Inode != was.Inode:
+			note(driftModified, path+" was replaced")
+		case is.Size > was.Size && was.HasTail:
+			if sum, ok := tailSum(filepath.Join(dir, path), was.Size); !ok || sum != was.Tail {
+				note(driftModified, path+" was overwritten")
+			}
+			note(driftExtended, path+" has grown")
+		case is.Size > was.Size || !is.Modified.Equal(was.Modified):
+			note(driftModified, path+" was modified")
+		case b.racy(path):
+			note(driftExtended, path+" may have changed")
+		}
+	}
+	if len(now) > 0 {
+		note(driftExtended, "files were added")
+	}
+	if removed > total/2 {
+		note(driftTruncated, "most of the data was removed")
+	}
+	return worst, detail
+}
+
+// racy reports whether a write after the baseline could have left both size and timestamp of a file unchanged.
+func (b baseline) racy(path string) bool {
+	modified, resolution := b.Files[path].Modified, clockTick
+	if modified.Nanosecond() == 0 {
+		resolution = 2 * time.Second
+	}
+	return b.Taken.Sub(modified).Abs() < resolution && !b.Patterns.IsSealed(path) && !b.Patterns.IsAppended(path)
+}
+
+func (b baseline) write(dir string) error {
+	f, err := os.OpenFile(filepath.Join(dir, baselineName), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(gob.NewEncoder(f).Encode(b), f.Close())
+}
+
+func readBaseline(dir string) (baseline, error) {
+	var b baseline
+	f, err := os.Open(filepath.Join(dir, baselineName))
+	if err != nil {
+		return b, err
+	}
+	defer f.Close()
+	err = gob.NewDecoder(f).Decode(&b)
+	return b, err
+}

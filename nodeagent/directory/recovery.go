@@ -1,0 +1,202 @@
+package directory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// Recovery implements store.Recoverable.
+func (s *Store) Recovery(p cluster.PartitionID) store.Recovery { return recovery{s, s.slot(p)} }
+
+type recovery struct {
+	s  *Store
+	sl *slot
+}
+
+// interrupter cancels the driver call that holds a slot's structure lock.
+type interrupter struct {
+	mu        sync.Mutex
+	move      cluster.MoveID // that the running call belongs to
+	cancel    context.CancelFunc
+	cancelled cluster.MoveID // whose calls fail from now on
+}
+
+// during returns the context for a driver call that belongs to a move.
+func (i *interrupter) during(ctx context.Context, move cluster.MoveID) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.move, i.cancel = move, cancel
+	if move == i.cancelled {
+		cancel()
+	}
+	return ctx, cancel
+}
+
+func (c recovery) CancelFreeze(move cluster.MoveID) {
+	i := &c.sl.calls
+	i.mu.Lock()
+	i.cancelled = max(i.cancelled, move)
+	i.mu.Unlock()
+	c.Interrupt(move)
+}
+
+func (c recovery) Interrupt(move cluster.MoveID) {
+	i := &c.sl.calls
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.cancel != nil && i.move == move {
+		i.cancel()
+	}
+}
+
+// recordBaseline runs before a copy's flip is confirmed. A failure only rules out the automatic return.
+func (s *Store) recordBaseline(sl *slot, r record) {
+	ctx, cancel := s.callTime()
+	defer cancel()
+	var b baseline
+	patterns, err := s.opts.Driver.Files(ctx, s.partition(sl, r), 0)
+	if err == nil {
+		b, err = takeBaseline(s.files(sl, r).now(), patterns)
+	}
+	if err == nil {
+		b.Position = r.Position
+		err = b.write(s.activeDir(sl.p))
+	}
+	if err != nil {
+		s.log.Warn("cannot record the state of an arriving copy", zap.String("partition", r.Name), zap.Error(err))
+	}
+}
+
+// start has the driver open a copy. Until the first success, it refuses one that an earlier attempt has truncated.
+func (s *Store) start(ctx context.Context, sl *slot, r record) error {
+	if sl.startError != nil {
+		if b, err := readBaseline(s.activeDir(sl.p)); err == nil {
+			if d, _ := b.compare(s.files(sl, r).now()); d == driftTruncated {
+				return fmt.Errorf("%w (not retried, because data files were damaged)", sl.startError)
+			}
+		}
+	}
+	ctx, done := sl.calls.during(ctx, cluster.MoveID(r.Identity))
+	defer done()
+	if sl.startError = s.opts.Driver.Open(ctx, s.partition(sl, r), r.Fresh); sl.startError != nil {
+		return sl.startError
+	}
+	if err := os.Remove(filepath.Join(s.activeDir(sl.p), baselineName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.log.Warn("cannot remove the baseline of a copy", zap.String("partition", r.Name), zap.Error(err))
+	}
+	return nil
+}
+
+// Strand leaves the copy in the state of an incomplete freeze, so that a move can read it.
+func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
+	s, sl := c.s, c.sl
+	sl.structure.Lock()
+	defer sl.structure.Unlock()
+	r, open, err := s.servable(sl)
+	if err != nil || open {
+		return err // stranded already, or it did start
+	}
+	// A failed start has an unknown outcome: the service may be running and accepting writes.
+	if err := s.closeLocked(sl); err != nil {
+		return err
+	}
+	d, detail := driftModified, "the state of the files before the start is unknown"
+	b, err := readBaseline(s.activeDir(sl.p))
+	if err == nil {
+		d, detail = b.compare(s.files(sl, *r).now())
+	}
+	if d == driftModified && b.Position > 0 {
+		position, err := s.checkedPosition(sl, *r)
+		if err != nil {
+			return err
+		}
+		if position >= b.Position {
+			d = driftExtended
+		}
+	}
+	if d > driftExtended {
+		cause += "; " + detail
+	}
+	r.Frozen = true
+	r.Stranded = &store.Stranding{
+		Epoch: epoch, Cause: cluster.Excerpt(cause), Unchanged: d == driftNone, Complete: d <= driftExtended,
+	}
+	if err := s.set(sl, *r); err != nil {
+		return err
+	}
+	sl.setOpen(true, nil)
+	s.log.Error("service failed to start after a move and was stopped",
+		zap.String("partition", r.Name), zap.String("cause", cause))
+	return nil
+}
+
+// checkedPosition returns the position of a closed copy, or zero if the driver rejects it, and closes it again.
+func (s *Store) checkedPosition(sl *slot, r record) (uint64, error) {
+	if err := s.files(sl, r).bringBack(); err != nil {
+		return 0, err
+	}
+	ctx, cancel := s.callTime()
+	defer cancel()
+	position, err := s.opts.Driver.Check(ctx, s.partition(sl, r))
+	if err != nil {
+		position = 0
+	}
+	return position, s.closeLocked(sl)
+}
+
+func (c recovery) Resume() error {
+	sl := c.sl
+	sl.structure.Lock()
+	defer sl.structure.Unlock()
+	r, open := sl.active()
+	switch {
+	case r == nil || r.Stranded == nil:
+		return nil
+	case !open || sl.view.token != nil:
+		return cluster.Errorf(cluster.ReasonBlocked, "%s is being moved to another node", r.Name)
+	}
+	sl.setOpen(false, nil)
+	r.Stranded, r.Frozen, sl.startError = nil, false, nil
+	err := c.s.set(sl, *r)
+	if err != nil {
+		sl.setOpen(true, nil)
+	}
+	return err
+}
+
+func (c recovery) Reinstate(id store.Identity) error {
+	s, sl := c.s, c.sl
+	sl.structure.Lock()
+	defer sl.structure.Unlock()
+	if r, _ := sl.active(); r != nil {
+		if r.Identity == id {
+			return nil
+		}
+		return occupied(sl.p, *r)
+	}
+	from := spot{store.Quarantined, id}
+	original := sl.at(from)
+	if original == nil {
+		return cluster.NotFound("partition %s has no copy with identity %d", sl.p, id)
+	}
+	if err := rename(s.dir(sl.p, from), s.activeDir(sl.p)); err != nil {
+		return err
+	}
+	clear(sl.known)
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	sl.view.copies[activeSpot] = original
+	delete(sl.view.copies, from)
+	return nil
+}

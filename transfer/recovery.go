@@ -1,0 +1,169 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/move"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// This file holds the failure paths of partitions whose freeze stops a service (store.Recoverable). Before the flip,
+// a failed attempt releases the source immediately. After the flip, a failed start gives the partition back.
+
+// OpenFailureReporter is an optional interface of a ControlPlane. It is required if ReadMove sets Revertible.
+type OpenFailureReporter interface {
+	// ReportOpenFailed reports a stranded copy. It is refused unless the assignment is still at s.Epoch.
+	ReportOpenFailed(ctx context.Context, p cluster.PartitionID, move cluster.MoveID, s store.Stranding) error
+}
+
+const (
+	// quickFailure is how soon a first start must fail for a second attempt to be worth the downtime.
+	quickFailure = 5 * time.Second
+	// freezeField marks the refusal of a source that tried to freeze and failed.
+	freezeField = "freeze"
+)
+
+var errAbandoned = errors.New("this node no longer owns the partition through this move")
+
+func (r *run) recovery() store.Recovery { return store.RecoveryOf(r.m.cfg.Store, r.p) }
+
+// releaseSource asks the source to reopen after an attempt has failed during the freeze. It reports whether the
+// failure cost downtime and is likely to recur. A lost request is harmless, because the freeze also expires.
+func (r *run) releaseSource(ctx context.Context, st move.State, cause error) (outage bool) {
+	if ctx.Err() != nil || r.recovery() == nil {
+		return false
+	}
+	switch st.Phase {
+	case move.Preparing:
+		var refusal *cluster.Error
+		return errors.As(cause, &refusal) && refusal.Field == freezeField || errors.Is(cause, context.DeadlineExceeded)
+	case move.CopyingTail, move.Verifying, move.Installing:
+		req := &nodev1.KeepFrozenRequest{
+			Move: moveRef(r.p, r.move), Handoff: uint32(st.Handoff), Abort: cluster.Excerpt(cause.Error()),
+		}
+		_, err := askSource(ctx, r, defaultCallTimeout, peer.KeepFrozen, req)
+		if err != nil {
+			r.log.Debug("abort the handoff", zap.Error(err))
+		}
+		// A tail that failed because the source went away says nothing about the next attempt.
+		return err == nil || st.Phase != move.CopyingTail
+	}
+	return false
+}
+
+// Interrupt aborts a running check or start of a move's copy. After the flip, the partition then returns to its source.
+func (m *Mover) Interrupt(p cluster.PartitionID, id cluster.MoveID) {
+	if rec := store.RecoveryOf(m.cfg.Store, p); rec != nil {
+		rec.Interrupt(id)
+	}
+}
+
+// openOrReturn opens the copy after its flip, and gives the partition back if the service does not start.
+func (r *run) openOrReturn(ctx context.Context, st move.State) (move.Event, error) {
+	rec := r.recovery()
+	if rec == nil {
+		return r.open(st.Epoch)
+	}
+	// Invariant I1: only the attempt that directly follows the flip may assume that this node is the owner.
+	if first := st.FrozenAt > 0 && st.Failures == 0; !first {
+		if err := r.mayOpen(ctx, st, rec); err != nil {
+			return nil, err
+		}
+	}
+	begun := r.m.cfg.Runtime.Now()
+	event, cause := r.open(st.Epoch)
+	quick := r.m.cfg.Runtime.Now()-begun < quickFailure && !errors.Is(cause, context.Canceled)
+	if cause == nil || ctx.Err() != nil || !st.Revertible || quick && st.Failures == 0 {
+		return event, cause
+	}
+	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	if err == nil && v.Revertible {
+		// The next attempt finds the copy stranded and reports it.
+		err = rec.Strand(v.Assignment.Epoch, cause.Error())
+	}
+	return nil, errors.Join(cause, err)
+}
+
+// mayOpen returns nil if the service may be started. It reports a stranded copy and applies the controllers' decision.
+func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) error {
+	c, _, err := activeCopy(r.m.cfg.Store, r.p)
+	if err != nil {
+		return err
+	}
+	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	if err != nil {
+		return err
+	}
+	a := v.Assignment
+	switch {
+	case a == nil:
+		return errAbandoned
+	case a.Owner != r.m.cfg.ID:
+		return r.abandon(c, *a)
+	case a.Fresh != 0 || a.OwnerEpoch != st.Epoch && c.Stranded == nil:
+		return errAbandoned // replaced, or confirmed after a restore: the reconciler takes over
+	case c.Stranded == nil:
+		return nil
+	case a.Failure.Stranded:
+		return errors.New(c.Stranded.Cause)
+	case !a.Moving() && (a.Epoch > c.Stranded.Epoch || v.Outcome == nil):
+		// Invariant I1: no report that is still in flight can be applied any more.
+		return rec.Resume()
+	}
+	report := *c.Stranded
+	report.Epoch = a.Epoch
+	if control, ok := r.m.cfg.Control.(OpenFailureReporter); ok {
+		call, cancel := r.m.cfg.call(ctx)
+		defer cancel()
+		err = control.ReportOpenFailed(call, r.p, r.move, report)
+	}
+	return errors.Join(errors.New(report.Cause), err)
+}
+
+// abandon ends a move whose partition belongs to another node again. Invariant I9: the copy is deleted only if it
+// equals the original, and the original is being served.
+func (r *run) abandon(c store.Copy, a cluster.Assignment) error {
+	redundant := c.Stranded != nil && c.Stranded.Unchanged && a.Owner == r.sourceID && a.Fresh == 0
+	if !redundant {
+		return errAbandoned
+	}
+	if !a.Opened {
+		return fmt.Errorf("waiting for %s to reopen the partition", a.Owner)
+	}
+	if err := r.m.cfg.Store.Delete(r.p, store.Active, store.Identity(r.move)); err != nil {
+		return err
+	}
+	return errAbandoned
+}
+
+// reinstate hands the original copy of a reverted move back to the agent, which opens it like any partition it owns.
+func (r *Reclaimer) reinstate(m Marker) (time.Duration, error) {
+	if r.Busy != nil && r.Busy(m.Partition) {
+		return pollAfter, nil // a cancelled move back still uses the active place
+	}
+	if rec := store.RecoveryOf(r.Store, m.Partition); rec != nil {
+		if err := rec.Reinstate(m.Identity); err != nil {
+			return 0, fmt.Errorf("reinstate the original copy: %w", err)
+		}
+	}
+	for _, ended := range r.source.EndedOf(m.Partition) {
+		if ended.Identity != m.Identity || ended.MoveID > m.MoveID {
+			continue
+		}
+		if err := r.source.Forget(ended); err != nil {
+			return 0, err
+		}
+	}
+	r.logOf(m.Partition, m.MoveID).Warn("move rolled back, reopening the original copy")
+	if changed := r.source.cfg.OnEnded; changed != nil {
+		changed(m.Partition)
+	}
+	return 0, nil
+}
