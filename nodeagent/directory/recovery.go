@@ -8,10 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -79,7 +81,7 @@ func (s *Store) recordBaseline(sl *slot, r record) {
 }
 
 // start has the driver open a copy. Until the first success, it refuses one that an earlier attempt has truncated.
-func (s *Store) start(ctx context.Context, sl *slot, r record) error {
+func (s *Store) start(sl *slot, r record) error {
 	if sl.startError != nil {
 		if b, err := readBaseline(s.activeDir(sl.p)); err == nil {
 			if d, _ := b.compare(s.files(sl, r).now()); d == driftTruncated {
@@ -87,6 +89,9 @@ func (s *Store) start(ctx context.Context, sl *slot, r record) error {
 			}
 		}
 	}
+	loading := time.Duration(sl.at(activeSpot).bytes/readRate) * time.Second
+	ctx, cancel := context.WithTimeout(s.life, s.opts.DriverTimeout+loading)
+	defer cancel()
 	ctx, done := sl.calls.during(ctx, cluster.MoveID(r.Identity))
 	defer done()
 	if sl.startError = s.opts.Driver.Open(ctx, s.partition(sl, r), r.Fresh); sl.startError != nil {
@@ -96,6 +101,18 @@ func (s *Store) start(ctx context.Context, sl *slot, r record) error {
 		s.log.Warn("cannot remove the baseline of a copy", zap.String("partition", r.Name), zap.Error(err))
 	}
 	return nil
+}
+
+// exposeIfServed undoes the fence if a service started just before it was set. A driver only stops what serves the
+// partition's directory.
+func (s *Store) exposeIfServed(at files) error {
+	if !s.opts.Starts {
+		return nil
+	}
+	if servers, err := openfiles.Servers(at.away); err != nil || len(servers) == 0 {
+		return nil
+	}
+	return at.bringBack()
 }
 
 // Strand leaves the copy in the state of an incomplete freeze, so that a move can read it.

@@ -80,7 +80,7 @@ func (s *Store) serve(sl *slot, r record) error {
 	driver, _ := s.driverNow()
 	runs, err := s.runsAlready(ctx, r)
 	if err == nil && !runs {
-		err = s.start(ctx, sl, r)
+		err = s.start(sl, r)
 	}
 	if err != nil {
 		return err
@@ -141,6 +141,9 @@ func (s *Store) closeLocked(sl *slot) error {
 	other, taken := s.mu.served[r.Name]
 	s.mu.Unlock()
 	if !taken || other == sl.p {
+		if err := s.exposeIfServed(s.files(sl, *r)); err != nil {
+			return fmt.Errorf("close partition %s: %w", sl.p, err)
+		}
 		if err := s.opts.Driver.Close(ctx, s.partition(sl, *r)); err != nil {
 			return fmt.Errorf("close partition %s: %w", sl.p, err)
 		}

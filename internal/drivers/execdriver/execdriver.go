@@ -1,7 +1,7 @@
-// Package execdriver is the driver of services that can be stopped and started: a file names the commands. An opening starts the service, and is
-// confirmed when a process serves its directory. A freeze stops it, and is confirmed when no process can change its files any more.
+// Package execdriver drives a service through shell commands from a YAML file. Open starts the service and verifies
+// that a process serves its directory. Freeze stops it and verifies that no process can still modify its files.
 //
-// It keeps no state, so the agent may be restarted at any time while the service runs.
+// The driver keeps no durable state, so the agent can restart at any time while the service runs.
 package execdriver
 
 import (
@@ -12,11 +12,9 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -44,6 +42,12 @@ type Commands struct {
 	Release string `yaml:"release"`
 	// Check fails if the store could not be started on a copy; no client may reach what it starts. May be empty.
 	Check string `yaml:"check"`
+	// Offer runs on the source before a move, and Preflight on the destination with Offer's output in $offer. Both are
+	// optional and read-only. If one fails, the move is blocked before anything is stopped.
+	Offer     string `yaml:"offer"`
+	Preflight string `yaml:"preflight"`
+	// Health fails or hangs if the running service does not answer. May be empty.
+	Health string `yaml:"health"`
 	// Files are patterns.
 	Files struct {
 		Sealed   []string `yaml:"sealed"`
@@ -54,7 +58,8 @@ type Commands struct {
 
 // Driver runs commands.
 type Driver struct {
-	commands Commands
+	commands  Commands
+	stopGrace time.Duration
 
 	mu        sync.Mutex
 	described driver.Description
@@ -73,17 +78,13 @@ type held struct {
 var _ driver.Driver = (*Driver)(nil)
 
 const (
-	pollStopped = 10 * time.Millisecond
-	// linger is for how long files may be open after a stop. Clients wait meanwhile, and what is open then is somebody else's.
-	linger = 5 * time.Second
 	// appear is for how long nobody may serve a directory after a start.
 	appear      = 10 * time.Second
 	pollStarted = 50 * time.Millisecond
+	holdTime    = 30 * time.Second
 	releaseTime = 10 * time.Second
 	// describeEvery is how often the commands are run that say what the store is, which changes with its package.
 	describeEvery = time.Minute
-	// maxOutput is how much of a command's output an error has.
-	maxOutput = 1 << 10
 )
 
 // Load reads the commands from a YAML file.
@@ -109,13 +110,13 @@ func Load(path string) (*Driver, error) {
 func New(c Commands) (*Driver, error) {
 	for _, needed := range []struct{ key, command string }{{"version", c.Version}, {"start", c.Start}, {"stop", c.Stop}} {
 		if strings.TrimSpace(needed.command) == "" {
-			return nil, fmt.Errorf("%s: a command is missing", needed.key)
+			return nil, fmt.Errorf("%s: this command is required", needed.key)
 		}
 	}
 	if (c.Hold == "") != (c.Release == "") {
-		return nil, errors.New("hold, release: one of them is missing")
+		return nil, errors.New("hold and release must be set together")
 	}
-	d := &Driver{commands: c, held: map[string]held{}}
+	d := &Driver{commands: c, stopGrace: defaultStopGrace, held: map[string]held{}}
 	return d, d.files().Validate()
 }
 
@@ -139,7 +140,7 @@ func (d *Driver) Describe(ctx context.Context) (driver.Description, error) {
 		return out, err
 	}
 	if out.Version = number.FindString(text); out.Version == "" {
-		return out, fmt.Errorf("version: no number is in %q", text)
+		return out, fmt.Errorf("version: no number found in %q", text)
 	}
 	for _, command := range d.commands.Needs {
 		text, err := run(ctx, "needs", command, driver.Partition{})
@@ -188,38 +189,10 @@ func served(ctx context.Context, dir string) error {
 			return nil // who can't see the store's processes has the command's word alone
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("start has succeeded, but no process uses %s: does another service answer in its place, at the same port?", dir)
+			return fmt.Errorf("start succeeded, but no process uses %s: another service may be answering on its port", dir)
 		}
 		if !backoff.Sleep(ctx, pollStarted) {
 			return fmt.Errorf("no process uses %s yet: %w", dir, ctx.Err())
-		}
-	}
-}
-
-// Freeze implements driver.Driver.
-func (d *Driver) Freeze(ctx context.Context, p driver.Partition) (uint64, error) {
-	return 0, d.Close(ctx, p)
-}
-
-// Close implements driver.Driver.
-func (d *Driver) Close(ctx context.Context, p driver.Partition) error {
-	if _, err := run(ctx, "stop", d.commands.Stop, p); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, linger)
-	defer cancel()
-	files := d.files()
-	for {
-		uses, err := openfiles.Writers(p.Directory, func(path string, _ bool) bool { return files.IsOmitted(path) })
-		if err != nil || len(uses) == 0 {
-			return err
-		}
-		timer := time.NewTimer(pollStopped)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-			return fmt.Errorf("stop has succeeded, but %s", uses[0])
 		}
 	}
 }
@@ -253,6 +226,8 @@ func (d *Driver) hold(ctx context.Context, p driver.Partition, length time.Durat
 	if length == 0 {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, holdTime)
+	defer cancel()
 	if _, err := run(ctx, "hold", d.commands.Hold, p); err != nil {
 		return err
 	}
@@ -268,59 +243,4 @@ func (d *Driver) release(p driver.Partition) {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTime)
 	defer cancel()
 	_, _ = run(ctx, "release", d.commands.Release, p)
-}
-
-var (
-	placeholder = regexp.MustCompile(`\{(partition|topic|index|directory|key)\}`)
-	// plain values mean the same to sh in all quotes. Others become variables, so that none is ever read as a part of the command.
-	plain = regexp.MustCompile(`^[A-Za-z0-9/._-]+$`)
-)
-
-// run is Run with the values of a partition.
-func run(ctx context.Context, what, lines string, p driver.Partition) (string, error) {
-	text, err := Run(ctx, lines, p, "")
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", what, err)
-	}
-	return text, nil
-}
-
-// Run runs lines of sh and returns what they print. What they start may go on. {key} stands for key, which is for tests of a store.
-func Run(ctx context.Context, lines string, p driver.Partition, key string) (string, error) {
-	// A service that is left behind would keep a pipe open.
-	output, err := os.CreateTemp("", "naradctl-plane-command-")
-	if err != nil {
-		return "", err
-	}
-	defer output.Close()
-	if err := os.Remove(output.Name()); err != nil {
-		return "", err
-	}
-	topic, index, _ := strings.Cut(p.Name, "/")
-	values := map[string]string{"partition": p.Name, "topic": topic, "index": index, "directory": p.Directory, "key": key}
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-ec", placeholder.ReplaceAllStringFunc(lines, func(name string) string {
-		name = strings.Trim(name, "{}")
-		if plain.MatchString(values[name]) {
-			return values[name]
-		}
-		return "${" + name + "}"
-	}))
-	cmd.Env = os.Environ()
-	for name, value := range values {
-		cmd.Env = append(cmd.Env, name+"="+value)
-	}
-	cmd.Stdout, cmd.Stderr = output, output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	err = cmd.Run()
-	text := make([]byte, maxOutput)
-	n, _ := output.ReadAt(text, 0)
-	said := strings.TrimSpace(string(text[:n]))
-	switch {
-	case ctx.Err() != nil:
-		return "", fmt.Errorf("the command did not end in time: %w", ctx.Err())
-	case err != nil && said != "":
-		return "", fmt.Errorf("%w: %s", err, said)
-	}
-	return said, err
 }

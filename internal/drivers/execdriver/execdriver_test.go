@@ -97,7 +97,11 @@ func TestAStopThatDidNotStopIsNoFreeze(t *testing.T) {
 
 func TestACommandThatHangsIsEndedAndUnknown(t *testing.T) {
 	d := made(t, Commands{Version: "echo 1", Start: "true", Stop: "sleep 100 & wait"})
-	if err := d.Close(within(t, 100*time.Millisecond), driver.Partition{Name: "t/0", Directory: t.TempDir()}); err == nil || !strings.Contains(err.Error(), "in time") {
+	dir := t.TempDir()
+	f, err := os.Create(filepath.Join(dir, "data"))
+	must(t, err)
+	defer f.Close()
+	if err := d.Close(within(t, 100*time.Millisecond), driver.Partition{Name: "t/0", Directory: dir}); err == nil || !strings.Contains(err.Error(), "in time") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -1,9 +1,9 @@
-// Package openfiles tells which processes of the host can still change the files of a directory: a service that was
-// told to stop may go on, and what is copied then is worth nothing.
+// Package openfiles finds the processes that can modify a directory's files. A service may keep running after its stop
+// command has returned, and a copy taken then would be inconsistent.
 //
-// The kernel grants a read lease only on a file that nobody has open for writing, in whatever container; a mapping that can change a
-// file counts as well. /proc then tells who it is. Where leases can't be had, as on NFS or for files of somebody else, /proc alone must
-// do: a process that can't be looked into is an error there, never silence.
+// The kernel grants a read lease only if no process, in any container, has the file open or mapped for writing. /proc
+// then identifies the process. Where leases are unavailable (NFS, files of other users), only /proc is used, and a
+// process that cannot be inspected is an error.
 package openfiles
 
 import (
@@ -78,7 +78,8 @@ func writers(proc, dir string, omit func(string, bool) bool, lease func(path str
 		return nil, err
 	}
 	if unknown && len(out) == 0 && len(hidden) > 0 {
-		return nil, fmt.Errorf("can't tell whether %s is in use: %s can't be looked into, which takes root or the capabilities CAP_SYS_PTRACE and CAP_DAC_READ_SEARCH: %w",
+		return nil, fmt.Errorf("cannot determine whether %s is in use: inspecting %s requires root, or "+
+			"CAP_SYS_PTRACE and CAP_DAC_READ_SEARCH: %w",
 			dir, count(len(hidden)), hidden[0])
 	}
 	for _, u := range out {

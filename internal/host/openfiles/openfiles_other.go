@@ -1,6 +1,6 @@
 //go:build !linux
 
-// Package openfiles tells which processes of the host can still change the files of a directory. It does so on Linux alone.
+// Package openfiles finds the processes that can modify a directory's files. It requires Linux.
 package openfiles
 
 import "errors"
@@ -13,5 +13,5 @@ func (Use) String() string { return "" }
 
 // Writers can't tell.
 func Writers(string, func(path string, isDir bool) bool) ([]Use, error) {
-	return nil, errors.New("only Linux tells which files are in use")
+	return nil, errors.New("finding open files requires Linux")
 }

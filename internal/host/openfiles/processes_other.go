@@ -21,7 +21,7 @@ func (Process) Names(string) bool { return false }
 
 // Processes can't tell.
 func Processes(string) ([]Process, error) {
-	return nil, errors.New("only Linux tells which processes use a directory")
+	return nil, errors.New("finding the processes that use a directory requires Linux")
 }
 
 // Servers can't tell.
@@ -29,3 +29,6 @@ func Servers(string) ([]Process, error) { return Processes("") }
 
 // Runs can't tell.
 func (Process) Runs() bool { return false }
+
+// Idle is never certain on this platform.
+func Idle(string) bool { return false }

@@ -46,7 +46,7 @@ func Servers(dir string) ([]Process, error) {
 	}
 	uses, err := Writers(dir, nil)
 	if err == nil && len(uses) == 0 && hidden != nil {
-		err = fmt.Errorf("can't tell whether a process serves %s: those of its owner can't be looked into: %w", dir, hidden)
+		err = fmt.Errorf("cannot inspect the processes of the owner of %s: %w", dir, hidden)
 	}
 	for _, u := range uses {
 		if !slices.ContainsFunc(out, func(p Process) bool { return p.PID == u.PID }) {

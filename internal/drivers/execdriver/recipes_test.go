@@ -1,0 +1,99 @@
+package execdriver
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/driver"
+)
+
+// recipe loads a shipped file after replacing pairs of strings in it.
+func recipe(t *testing.T, name string, pairs ...string) *Driver {
+	t.Helper()
+	text, err := os.ReadFile("../../../deploy/stores/" + name)
+	must(t, err)
+	path := filepath.Join(t.TempDir(), name)
+	must(t, os.WriteFile(path, []byte(strings.NewReplacer(pairs...).Replace(string(text))), 0o600))
+	d, err := Load(path)
+	must(t, err)
+	return d
+}
+
+func wantBlocker(t *testing.T, plan driver.Plan, err error, want string) {
+	t.Helper()
+	must(t, err)
+	if got := strings.Join(plan.Blockers, "; "); !strings.Contains(got, want) || want == "" && got != "" {
+		t.Errorf("blockers are %q, want %q", got, want)
+	}
+}
+
+func TestStopLeavesAnUnrelatedServiceAlone(t *testing.T) {
+	running, cli := redisPage(t)
+	ctx := within(t, time.Minute)
+	other := driver.Partition{Name: "other/0", Directory: t.TempDir()}
+	must(t, running.Open(ctx, other, true))
+	d := made(t, Commands{Version: "echo 7", Start: "true", Stop: "redis-cli -p $REDIS_PORT shutdown"})
+	must(t, d.Close(ctx, driver.Partition{Name: "db/0", Directory: t.TempDir()}))
+	if got := cli("ping"); got != "PONG" {
+		t.Fatalf("the unrelated Redis answers %q", got)
+	}
+
+	d.commands.Stop += "; sleep 100"
+	d.stopGrace = 100 * time.Millisecond
+	if err := d.Close(ctx, other); !errors.Is(err, errStopHung) {
+		t.Errorf("a stop command that outlives its service: %v", err)
+	}
+}
+
+func TestErrorsKeepTheEndOfTheOutput(t *testing.T) {
+	_, err := Run(within(t, time.Minute), `seq 100000; printf 'the \377cause\n'; exit 1`, driver.Partition{}, "")
+	if err == nil || !strings.HasSuffix(err.Error(), "the ?cause") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestRecipesRejectUnfitDestinations(t *testing.T) {
+	conf := filepath.Join(t.TempDir(), "redis.conf")
+	must(t, os.WriteFile(conf, []byte("port 0\r\ndatabases 4\r\n"), 0o600))
+	for _, tc := range []struct{ file, offer, want string }{
+		{"redis.yaml", "", ""},
+		{"redis.yaml", "version 6.2\nmemory 1000", ""},
+		{"redis.yaml", "version 99.2", "upgrade"},
+		{"redis.yaml", "memory 999999999999999", "memory"},
+		{"redis-server.yaml", "version 6.2\ndatabases 4", ""},
+		{"redis-server.yaml", "version 99.2", "upgrade"},
+		{"redis-server.yaml", "databases 16", "databases 16"},
+		{"postgresql.yaml", "locale C", ""},
+		{"postgresql.yaml", "locale C\nlocale xx_XX.UTF-8", "xx_XX.UTF-8"},
+		{"postgresql.yaml", "library $libdir/$(exit 0)", "$(exit 0)"},
+	} {
+		d := recipe(t, tc.file, "/etc/redis/redis.conf", conf, "systemctl", "false")
+		plan, err := d.Preflight(within(t, time.Minute), driver.Partition{Name: "db/0"}, driver.Offer{Spec: []byte(tc.offer)})
+		wantBlocker(t, plan, err, tc.want)
+	}
+}
+
+func TestRecipesRejectUnfitSources(t *testing.T) {
+	ctx := within(t, time.Minute)
+	p := driver.Partition{Name: "db/0", Directory: t.TempDir()}
+	offer, err := recipe(t, "postgresql.yaml").Offer(ctx, p)
+	wantBlocker(t, offer.Plan, err, "postgresql.conf")
+
+	running, cli := redisPage(t)
+	must(t, running.Open(ctx, p, true))
+	conf := filepath.Join(t.TempDir(), "redis.conf")
+	must(t, os.WriteFile(conf, []byte("appendonly yes\nport "+os.Getenv("REDIS_PORT")+"\n"), 0o600))
+	d := recipe(t, "redis-server.yaml", "/etc/redis/redis.conf", conf, "systemctl", "false")
+	offer, err = d.Offer(ctx, p)
+	wantBlocker(t, offer.Plan, err, "")
+	plan, err := d.Preflight(ctx, p, offer)
+	wantBlocker(t, plan, err, "is in use")
+	cli("config", "set", "appendonly", "no")
+	cli("config", "set", "save", "")
+	offer, err = d.Offer(ctx, p)
+	wantBlocker(t, offer.Plan, err, "no data on disk")
+}

@@ -1,0 +1,71 @@
+package execdriver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+)
+
+const (
+	pollStopped = 10 * time.Millisecond
+	// linger is how long files may stay open after the stop command has returned.
+	linger = 5 * time.Second
+	// defaultStopGrace is how long the stop command may keep running after the service has exited.
+	defaultStopGrace = 30 * time.Second
+)
+
+var errStopHung = errors.New("it kept running after the service had exited")
+
+// Freeze implements driver.Driver.
+func (d *Driver) Freeze(ctx context.Context, p driver.Partition) (uint64, error) {
+	return 0, d.Close(ctx, p)
+}
+
+// Close implements driver.Driver. It skips the stop command if no process uses the directory, because the command
+// could then only stop an unrelated service with the same unit name or port.
+func (d *Driver) Close(ctx context.Context, p driver.Partition) error {
+	if openfiles.Idle(p.Directory) {
+		return nil
+	}
+	if err := d.stop(ctx, p); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, linger)
+	defer cancel()
+	files := d.files()
+	for {
+		uses, err := openfiles.Writers(p.Directory, func(path string, _ bool) bool { return files.IsOmitted(path) })
+		if err != nil || len(uses) == 0 {
+			return err
+		}
+		if !backoff.Sleep(ctx, pollStopped) {
+			return fmt.Errorf("stop succeeded, but %s", uses[0])
+		}
+	}
+}
+
+// stop runs the stop command. A service may take long to shut down, but a command that outlives it is killed.
+func (d *Driver) stop(ctx context.Context, p driver.Partition) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watchdog sync.WaitGroup
+	defer watchdog.Wait()
+	defer cancel(nil)
+	watchdog.Go(func() {
+		lastUsed := time.Now()
+		for backoff.Sleep(ctx, d.stopGrace/10) {
+			if !openfiles.Idle(p.Directory) {
+				lastUsed = time.Now()
+			} else if time.Since(lastUsed) > d.stopGrace {
+				cancel(errStopHung)
+			}
+		}
+	})
+	_, err := run(ctx, "stop", d.commands.Stop, p)
+	return err
+}

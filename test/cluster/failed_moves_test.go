@@ -1,0 +1,223 @@
+package cluster_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/stores"
+)
+
+// hookedStore is an exec store whose commands run scripts that a test can change at any time.
+type hookedStore struct {
+	e   *env
+	dir string
+}
+
+// withHooks rewrites the store's file, so that each command sources before-COMMAND and after-COMMAND.
+func (e *env) withHooks(s stores.Store) hookedStore {
+	h, file := hookedStore{e, e.TempDir()}, strings.TrimPrefix(s.Driver(), "exec:")
+	text, err := os.ReadFile(file)
+	e.must(err)
+	var commands map[string]any
+	e.must(yaml.Unmarshal(text, &commands))
+	for _, key := range []string{"start", "stop", "check"} {
+		h.set("before-"+key, "")
+		h.set("after-"+key, "")
+		commands[key] = strings.Join([]string{
+			"echo >>" + h.dir + "/ran-" + key, ". " + h.dir + "/before-" + key,
+			commands[key].(string), ". " + h.dir + "/after-" + key,
+		}, "\n")
+	}
+	text, err = yaml.Marshal(commands)
+	e.must(err)
+	e.must(os.WriteFile(file, text, 0o600))
+	return h
+}
+
+func (h hookedStore) set(hook, script string) {
+	h.e.must(os.WriteFile(filepath.Join(h.dir, hook), []byte(script+"\n"), 0o600))
+}
+
+// runs counts how often a command was run.
+func (h hookedStore) runs(command string) int {
+	text, _ := os.ReadFile(filepath.Join(h.dir, "ran-"+command))
+	return len(text)
+}
+
+// failingMove is a database db/0 on agent-1, under load, that is to move to agent-2.
+type failingMove struct {
+	*env
+	load                *notes
+	source, destination hookedStore
+}
+
+func adoptedForFailure(t *testing.T) (f failingMove, a, b *oldRedis) {
+	e := start(t, 1, 0, patient...)
+	a, b = newRedis(t), newRedis(t)
+	t.Cleanup(e.cluster.KillAll) // before the servers stop, or an agent would restart them
+	a.begin()
+	f = failingMove{e, e.notes([]string{"notes"}, a, b), e.withHooks(a), e.withHooks(b)}
+	e.host("agent-1", "redis", a)
+	e.host("agent-2", "redis", b)
+	e.does("store", "adopt", "db", "--store", "redis", "--node", "agent-1", "--dir", a.dir)
+	f.servedBy("agent-1")
+	return f, a, b
+}
+
+func (f failingMove) startMove() { f.does("cluster", "move", "start", "db/0", "--to", "agent-2") }
+
+func (f failingMove) servedBy(node string) {
+	f.Helper()
+	f.moved("db", 0, node)
+	f.load.more()
+}
+
+func TestRepeatedCheckFailureHaltsTheMove(t *testing.T) {
+	f, _, _ := adoptedForFailure(t)
+	f.does("cluster", "settings", "set", "handoff_ttl=5m") // the source must not need the timeout
+	f.destination.set("before-check", "echo broken copy; exit 1")
+	f.startMove()
+	if out := f.says("halted", "cluster", "status"); !strings.Contains(out, "broken copy") {
+		t.Errorf("status does not name the cause: %s", out)
+	}
+	f.load.more()
+	f.restart(f.cluster.Process("agent-2"))
+	f.says("halted", "cluster", "moves")
+	f.load.more()
+	if stops, others := f.source.runs("stop"), f.destination.runs("stop"); stops > 2 || others > 0 {
+		t.Errorf("stop ran %d times on the source and %d times on the destination", stops, others)
+	}
+	f.destination.set("before-check", "")
+	f.destination.set("before-start", "sleep 0.5")
+	f.says("db/0", "cluster", "move", "retry", "db/0")
+	f.servedBy("agent-2")
+	f.load.kept()
+
+	var moves planev1.ListMovesResponse
+	f.must(protojson.Unmarshal([]byte(f.does("cluster", "moves", "--history", "-o", "json")), &moves))
+	stats := moves.GetHistory()[0].GetStats()
+	if start := stats.GetDowntime().AsDuration() - stats.GetFreeze().AsDuration(); start.Seconds() < 0.5 {
+		t.Errorf("downtime does not include the start: %v", stats)
+	}
+}
+
+func TestCancelInterruptsHungCommands(t *testing.T) {
+	f, _, _ := adoptedForFailure(t)
+	for _, step := range []struct {
+		on   hookedStore
+		hook string
+	}{{f.source, "after-stop"}, {f.destination, "before-check"}, {f.destination, "before-start"}} {
+		hung := filepath.Join(t.TempDir(), "hung")
+		step.on.set(step.hook, "touch "+hung+"; sleep 290")
+		f.startMove()
+		f.until(step.hook+" hangs", func() error { _, err := os.Stat(hung); return err })
+		step.on.set(step.hook, "")
+		if routes := f.does("routes", "db"); strings.Contains(routes, "agent-2") {
+			t.Errorf("clients are routed to a service that is not up: %s", routes)
+		}
+		f.does("cluster", "move", "cancel", "db/0")
+		f.servedBy("agent-1")
+	}
+	f.load.kept()
+}
+
+func TestFailedStartReturnsToTheSource(t *testing.T) {
+	f, a, b := adoptedForFailure(t)
+	retry := []string{"cluster", "move", "retry", "db/0"}
+
+	t.Log("a bad configuration changes no file: the original directory is reopened, even during a drain")
+	f.destination.set("before-start", "redis-server --bogus-directive 1")
+	f.does("cluster", "decommission", "agent-1", "--yes")
+	if out := f.says("was returned to agent-1", "cluster", "status"); !strings.Contains(out, "bogus-directive") {
+		t.Errorf("status does not name the cause: %s", out)
+	}
+	f.servedBy("agent-1")
+	if dir, _ := a.call(f.ctx, "config", "get", "dir"); !strings.HasSuffix(dir, a.dir) {
+		t.Errorf("Redis runs in %q", dir)
+	}
+
+	t.Log("a start that empties the data is neither repeated nor moved back, also after restarts")
+	f.destination.set("before-start", `truncate -s 0 "$directory"/appendonlydir/*.aof; exit 1`)
+	starts := f.destination.runs("start")
+	f.does(retry...)
+	f.says("cluster move cancel db/0 --accept-loss", "cluster", "status")
+	f.destination.set("before-start", "")
+	f.restart(f.cluster.Process("agent-2"))
+	f.restart(f.cluster.Process("agent-1"))
+	f.wants(3, "override: --accept-loss", "cluster", "move", "cancel", "db/0")
+	f.does("cluster", "move", "cancel", "db/0", "--accept-loss")
+	f.servedBy("agent-1")
+	if n := f.destination.runs("start") - starts; n != 1 {
+		t.Errorf("the emptied copy was started %d times", n)
+	}
+
+	t.Log("a start that fails after accepting writes: the writes move back, and the original is kept")
+	f.destination.set("after-start", "redis-cli -p "+b.port+" set late 1; exit 1")
+	f.does(retry...)
+	f.says("was returned to agent-1", "cluster", "status")
+	f.servedBy("agent-1")
+	if late, err := a.call(f.ctx, "get", "late"); late != "1" {
+		t.Errorf("the destination's write is lost: %q, %v", late, err)
+	}
+	f.says(a.dir+".away", "cluster", "partition", "copies")
+
+	t.Log("a stranded copy can be started where it is")
+	f.destination.set("after-start", "")
+	f.destination.set("before-start", `touch "$directory"/appendonlydir/*; exit 1`)
+	f.does(retry...)
+	f.says("that changed its files", "cluster", "status")
+	f.destination.set("before-start", "")
+	f.does(retry...)
+	f.servedBy("agent-2")
+	f.load.kept()
+}
+
+func TestBlockedReturnFallsBackToTheOriginal(t *testing.T) {
+	f, a, _ := adoptedForFailure(t)
+	f.destination.set("before-start", `for f in "$directory"/appendonlydir/*.aof; do echo junk >>"$f"; done; exit 1`)
+	f.startMove()
+	f.says("halted", "cluster", "status")
+	f.does("cluster", "move", "cancel", "db/0", "--accept-loss")
+	f.servedBy("agent-1")
+	if dir, _ := a.call(f.ctx, "config", "get", "dir"); !strings.HasSuffix(dir, a.dir) {
+		t.Errorf("Redis runs in %q", dir)
+	}
+	f.does("cluster", "move", "cancel", "db/0")
+	f.says("OK", "cluster", "status")
+	f.load.kept()
+}
+
+func TestPostgreSQLReturnsAfterAFailedStart(t *testing.T) {
+	e := start(t, 1, 0, patient...)
+	f := failingMove{env: e, load: e.notes([]string{"db/0"})}
+	add := func(agent string) hookedStore {
+		s, err := stores.NewPostgreSQL("../../deploy/stores", stores.ShortDir(t))
+		e.must(err)
+		hooks, dir := e.withHooks(s), stores.ShortDir(t)
+		t.Cleanup(func() {
+			e.cluster.KillAll()
+			e.must(s.Stop())
+		})
+		e.host(agent, "postgresql", s, "--stores-dir", dir)
+		f.load.Add(f.load.writing, s)
+		return hooks
+	}
+	add("agent-1")
+	e.does("topic", "create", "db", "--partitions", "1", "--store", "postgresql")
+	f.servedBy("agent-1")
+	f.destination = add("agent-2")
+	f.destination.set("before-start", "export PGPORT=invalid")
+	f.startMove()
+	f.says("was returned to agent-1", "cluster", "status")
+	f.servedBy("agent-1")
+	f.destination.set("before-start", "")
+	f.does("cluster", "move", "retry", "db/0")
+	f.servedBy("agent-2")
+	f.load.kept()
+}
