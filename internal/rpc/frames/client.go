@@ -93,7 +93,7 @@ func (t *Transport) frame(ctx context.Context, timeout time.Duration, spec conne
 			if head == refused {
 				answer = errorOf(message)
 			} else if err := proto.Unmarshal(message, res); err != nil {
-				answer = connect.NewError(connect.CodeInternal, "the answer can't be decoded").WithCause(err)
+				answer = connect.NewError(connect.CodeInternal, "cannot decode the response").WithCause(err)
 			}
 			return nil
 		})
@@ -217,7 +217,7 @@ func (*unary) Close() error       { return nil }
 func (u *unary) Send(msg any) error {
 	m, ok := msg.(proto.Message)
 	if !ok {
-		return fmt.Errorf("%T is no protobuf message", msg)
+		return fmt.Errorf("%T is not a protobuf message", msg)
 	}
 	u.req = m
 	return nil

@@ -1,8 +1,9 @@
-// Package frames carries calls of one message each way over connections that do nothing else: the call's name and its message, and back the
-// answer, or why there is none. HTTP costs both sides more processor time than such a call itself does.
+// Package frames carries unary calls as length-prefixed frames on dedicated connections. For a small call, HTTP costs
+// more CPU than the call itself; docs/performance.md has the measurement.
 //
-// A connection begins as an HTTP/1.1 request for another protocol, so it needs no port, credentials or transport of its own. Who does not speak
-// it is asked by HTTP. One call is under way on each connection; a call that is given up closes it.
+// A connection starts as an HTTP/1.1 upgrade, so it shares the port and credentials of the HTTP API. Clients fall back
+// to HTTP if the upgrade is refused. A connection carries one call at a time, and cancelling the call closes it.
+// Streaming procedures are not supported.
 package frames
 
 import (
@@ -57,7 +58,7 @@ func write(w io.Writer, head string, m proto.Message) error {
 	b := append((*buf)[:0], 0, 0, 0, 0, byte(len(head)))
 	b, err := proto.MarshalOptions{}.MarshalAppend(append(b, head...), m)
 	if err != nil {
-		return connect.NewError(connect.CodeInternal, "the message can't be encoded").WithCause(err)
+		return connect.NewError(connect.CodeInternal, "cannot encode the message").WithCause(err)
 	}
 	*buf = b
 	binary.BigEndian.PutUint32(b, uint32(len(b)-lengthBytes))
@@ -66,7 +67,7 @@ func write(w io.Writer, head string, m proto.Message) error {
 }
 
 // errTooLarge is a frame that is longer than it may be. It was skipped.
-var errTooLarge = errors.New("the message is larger than allowed")
+var errTooLarge = errors.New("the message exceeds the size limit")
 
 // read waits for a frame with a message of up to limit bytes and gives it to use, which must not keep the message.
 func read(r *bufio.Reader, limit int, use func(head string, message []byte) error) error {
@@ -99,9 +100,12 @@ func read(r *bufio.Reader, limit int, use func(head string, message []byte) erro
 		}
 	}
 	if size == 0 || 1+int(b[0]) > size {
-		return fmt.Errorf("a frame of %d bytes has no head", size)
+		return fmt.Errorf("a frame of %d bytes has no valid header", size)
 	}
 	at := 1 + int(b[0])
+	if size-at > limit {
+		return errTooLarge
+	}
 	return use(string(b[1:at]), b[at:])
 }
 
@@ -121,7 +125,7 @@ func statusOf(err error) *spb.Status {
 func errorOf(message []byte) error {
 	var st spb.Status
 	if err := proto.Unmarshal(message, &st); err != nil {
-		return connect.NewError(connect.CodeInternal, "the error that was answered can't be read").WithCause(err)
+		return connect.NewError(connect.CodeInternal, "cannot decode the error response").WithCause(err)
 	}
 	e := connect.NewError(connect.Code(st.GetCode()), st.GetMessage()).WithRemote()
 	for _, d := range st.GetDetails() {

@@ -317,29 +317,3 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
-
-func BenchmarkCall(b *testing.B) {
-	for _, frames := range []bool{true, false} {
-		b.Run(map[bool]string{true: "frames", false: "http"}[frames], func(b *testing.B) {
-			calls := connect.NewServer()
-			nodev1connect.RegisterDataServiceHandler(calls, &log{produce: count})
-			mux := http.NewServeMux()
-			connecthttp.Mount(mux, calls)
-			if frames {
-				mux.Handle(Path, &Handler{Calls: calls, Codec: connectproto.NewBinaryCodec(), MaxBytes: limit, Admit: func(r *http.Request) (context.Context, error) { return r.Context(), nil }})
-			}
-			s := httptest.NewServer(mux)
-			defer s.Close()
-			t := &Transport{HTTP: s.Client(), URL: s.URL, MaxBytes: limit, Next: connecthttp.NewTransport(s.Client(), s.URL)}
-			defer t.CloseIdle()
-			data := nodev1connect.NewDataServiceClient(connect.NewClient(t))
-			req := request(strings.Repeat("x", 100))
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := data.Produce(b.Context(), req); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}

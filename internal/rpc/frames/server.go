@@ -3,11 +3,14 @@ package frames
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"sync"
 	"time"
 
@@ -16,10 +19,17 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// idleFor is how long a connection may have nothing to do, or half as long.
-const idleFor = 4 * time.Minute
+const (
+	// idleFor bounds the wait for a complete request, like the HTTP server's idle timeout. The deadline is only extended
+	// after half of it has passed, so a connection gets between one half and all of it.
+	idleFor = 4 * time.Minute
+	// defaultWriteTimeout bounds writing one response.
+	defaultWriteTimeout = 30 * time.Second
+	// watchAfter is how long a call runs before the server starts to watch for the client's disconnect.
+	watchAfter = 100 * time.Millisecond
+)
 
-// Handler serves calls of one message each way.
+// Handler serves unary calls.
 type Handler struct {
 	Calls *connect.Server
 	Codec connect.Codec
@@ -28,8 +38,11 @@ type Handler struct {
 	TooLarge error
 	// Admit judges a call as if it had come as an HTTP request, and returns its context.
 	Admit func(*http.Request) (context.Context, error)
+	// WriteTimeout bounds writing one response. Zero means 30 seconds.
+	WriteTimeout time.Duration
 
 	mu      sync.Mutex
+	streams map[string]bool       // streaming procedures; read-only after the first connection
 	servers map[*http.Server]bool // that say when they stop
 	conns   map[net.Conn]bool     // true while a call is under way
 	stopped bool
@@ -39,17 +52,17 @@ type Handler struct {
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Upgrade") != protocol {
 		w.Header().Set("Upgrade", protocol)
-		http.Error(w, "this address speaks "+protocol, http.StatusUpgradeRequired)
+		http.Error(w, "this endpoint requires an upgrade to "+protocol, http.StatusUpgradeRequired)
 		return
 	}
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
-		http.Error(w, protocol+" needs HTTP/1.1", http.StatusHTTPVersionNotSupported)
+		http.Error(w, protocol+" requires HTTP/1.1", http.StatusHTTPVersionNotSupported)
 		return
 	}
 	defer func() { _ = conn.Close() }() // nobody is left to tell
 	defer h.leave(conn)
-	if !h.enter(conn, r) {
+	if !h.enter(conn, r) || !h.limitWrite(conn) {
 		return
 	}
 	if _, err := conn.Write([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + protocol + "\r\n\r\n")); err != nil {
@@ -61,11 +74,19 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+func (h *Handler) limitWrite(conn net.Conn) bool {
+	return conn.SetWriteDeadline(time.Now().Add(cmp.Or(h.WriteTimeout, defaultWriteTimeout))) == nil
+}
+
 func (h *Handler) enter(conn net.Conn, r *http.Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.conns == nil {
 		h.conns, h.servers = map[net.Conn]bool{}, map[*http.Server]bool{}
+		h.streams = map[string]bool{}
+		for spec := range h.Calls.Specs() {
+			h.streams[spec.Procedure] = spec.StreamType != connect.StreamTypeUnary
+		}
 	}
 	// A server does not know the connections that were taken from it.
 	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && !h.servers[s] {
@@ -110,6 +131,8 @@ type served struct {
 	base *http.Request
 	// idleEnd is when reading ends without a call.
 	idleEnd time.Time
+	// staleCertificate closes the connection after a refusal, so that the peer can present a renewed certificate.
+	staleCertificate bool
 }
 
 // next serves one call. It is false when there is none after it.
@@ -130,7 +153,7 @@ func (s *served) next() bool {
 		res, refusal = s.call(name, message)
 		return nil
 	})
-	if err != nil && err != errTooLarge {
+	if err != nil && err != errTooLarge || !s.limitWrite(s.conn) {
 		return false
 	}
 	if refusal != nil {
@@ -138,7 +161,7 @@ func (s *served) next() bool {
 	} else {
 		err = write(s.conn, answered, res)
 	}
-	return err == nil && s.busy(s.conn, false)
+	return err == nil && !s.staleCertificate && s.busy(s.conn, false)
 }
 
 // call performs a call.
@@ -147,7 +170,11 @@ func (s *served) call(name string, message []byte) (proto.Message, error) {
 	r.Method, r.URL = http.MethodPost, &url.URL{Path: name}
 	ctx, err := s.Admit(&r)
 	if err != nil {
+		s.staleCertificate = r.TLS != nil && connect.CodeOf(err) == connect.CodePermissionDenied
 		return nil, err
+	}
+	if s.streams[name] {
+		return nil, connect.Errorf(connect.CodeUnimplemented, "%s is a streaming procedure: call it over HTTP", name)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -155,7 +182,7 @@ func (s *served) call(name string, message []byte) (proto.Message, error) {
 	defer stream.end()
 	err = s.Calls.Call(ctx, name, &connect.CallInfo{PeerAddr: s.base.RemoteAddr, Protocol: protocol, Codec: s.Codec.Name()}, stream)
 	if err == nil && stream.res == nil {
-		err = connect.NewError(connect.CodeInternal, "there is no answer")
+		err = connect.NewError(connect.CodeInternal, "the handler sent no response")
 	}
 	return stream.res, err
 }
@@ -163,38 +190,48 @@ func (s *served) call(name string, message []byte) (proto.Message, error) {
 // serverStream is a call as its handler sees it.
 type serverStream struct {
 	*served
-	ctx     context.Context
-	gone    context.CancelFunc
-	message []byte
-	res     proto.Message
-	// watched is closed when nobody looks any more whether the client is there; nil when nobody has.
-	watched chan struct{}
+	ctx      context.Context
+	gone     context.CancelFunc
+	message  []byte
+	res      proto.Message
+	received bool
+	// watcher starts watching for a disconnect; watching is done when that has ended.
+	watcher  *time.Timer
+	watching sync.WaitGroup
 }
 
-// Receive implements connect.ServerStream. A call that asks to wait ends when its client leaves.
+// Receive implements connect.ServerStream. It returns the request once, then io.EOF.
 func (s *serverStream) Receive(msg any) error {
+	if s.received {
+		return io.EOF
+	}
+	s.received = true
 	if err := s.Codec.UnmarshalRead(s.ctx, bytes.NewBuffer(s.message), msg); err != nil {
 		return err
 	}
+	delay := watchAfter
 	if m, ok := msg.(interface{ GetWait() *durationpb.Duration }); ok && m.GetWait().AsDuration() > 0 {
-		s.watched = make(chan struct{})
-		go func() {
-			defer close(s.watched)
-			// A client sends nothing before it has its answer.
-			if _, err := s.in.Peek(1); err != nil {
-				s.gone()
-			}
-		}()
+		delay = 0
 	}
+	s.watching.Add(1)
+	s.watcher = time.AfterFunc(delay, s.watch)
 	return nil
 }
 
-// end leaves the connection as it was.
+// watch cancels the call when the client disconnects. A client sends nothing before it has its response.
+func (s *serverStream) watch() {
+	defer s.watching.Done()
+	if _, err := s.in.Peek(1); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		s.gone()
+	}
+}
+
+// end stops the watcher, so that the next request can be read.
 func (s *serverStream) end() {
-	if s.watched != nil {
+	if s.watcher != nil && !s.watcher.Stop() {
 		s.idleEnd = time.Unix(1, 0)
-		_ = s.conn.SetReadDeadline(s.idleEnd) // where it fails, reading has ended
-		<-s.watched
+		_ = s.conn.SetReadDeadline(s.idleEnd) // if this fails, the read has failed too
+		s.watching.Wait()
 	}
 }
 
@@ -205,7 +242,7 @@ func (*serverStream) SendHeaders() error { return nil }
 func (s *serverStream) Send(msg any) error {
 	var ok bool
 	if s.res, ok = msg.(proto.Message); !ok {
-		return errors.New("the answer is no message")
+		return errors.New("the response is not a protobuf message")
 	}
 	return nil
 }
