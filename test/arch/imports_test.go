@@ -93,6 +93,10 @@ var allowed = map[string][]string{
 	"internal/drivers/dbhost":     {"driver", "internal/backoff"},
 	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace"},
 	"internal/drivers/redis":      {"driver", "internal/drivers/dbhost"},
+	// Files that the CLI writes.
+	"internal/host/atomicfile": {},
+	"internal/rpc/pki":         {"internal/cluster", "internal/config", "internal/host/atomicfile"},
+	"internal/cli/contexts":    {"internal/cluster", "internal/config", "internal/host/atomicfile"},
 
 	// Generated.
 	planev1:   {},

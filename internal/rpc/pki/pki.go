@@ -1,0 +1,201 @@
+// Package pki creates a cluster's CA and issues host and user certificates, as PEM files in one directory. It never
+// overwrites a key. It does not distribute or revoke certificates.
+package pki
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
+)
+
+const (
+	caName = "ca"
+	// backdate makes a new certificate valid on hosts whose clocks are behind.
+	backdate = time.Hour
+)
+
+// validName keeps a name usable as a file name, a common name and the name of a grant.
+var validName = regexp.MustCompile(`^[\pL\pN][\pL\pN_.@:+-]{0,63}$`)
+
+// Pair is a certificate and its key on disk.
+type Pair struct {
+	CertFile, KeyFile string
+	Cert              *x509.Certificate
+	key               crypto.Signer
+}
+
+func pairAt(dir, name string) *Pair {
+	return &Pair{CertFile: filepath.Join(dir, name+".crt"), KeyFile: filepath.Join(dir, name+".key")}
+}
+
+// Init creates a CA as ca.crt and ca.key in dir.
+func Init(dir string, validFor time.Duration) (*Pair, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	ca := pairAt(dir, caName)
+	template := &x509.Certificate{
+		// The suffix keeps the old and the new CA distinct during a rotation.
+		Subject:  pkix.Name{CommonName: "naradctl-plane CA " + rand.Text()[:8]},
+		NotAfter: time.Now().Add(validFor),
+		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		IsCA:     true, BasicConstraintsValid: true, MaxPathLenZero: true,
+	}
+	ca.Cert = template // it signs itself
+	return ca, ca.create(template, ca, "use another --dir for a new CA")
+}
+
+// Issue creates NAME.crt and NAME.key in dir, signed by the CA there. With hosts (DNS names or IP addresses) the
+// certificate is for daemons. Without, it is for a user and cannot identify a daemon.
+func Issue(dir, name string, hosts []string, validFor time.Duration) (*Pair, error) {
+	ca, template, err := prepare(dir, name, validFor)
+	if err != nil {
+		return nil, err
+	}
+	for _, host := range hosts {
+		if err := cluster.ValidateHost(host); err != nil {
+			return nil, err
+		}
+		withoutZone, _, _ := strings.Cut(host, "%")
+		if ip := net.ParseIP(withoutZone); ip.IsUnspecified() {
+			return nil, cluster.Invalid("host", "%s is a listen address: use the address that the daemon advertises", host)
+		} else if ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else if strings.Trim(host, "0123456789.") == "" {
+			return nil, cluster.Invalid("host", "%q is not a valid IP address", host)
+		} else {
+			template.DNSNames = append(template.DNSNames, strings.ToLower(strings.TrimSuffix(host, ".")))
+		}
+	}
+	if len(hosts) > 0 {
+		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
+	}
+	p := pairAt(dir, name)
+	return p, p.create(template, ca, "use --renew to extend the certificate, or move both files away for a new key")
+}
+
+// Renew replaces NAME.crt with a certificate for the same key, subject and hosts.
+func Renew(dir, name string, validFor time.Duration) (*Pair, error) {
+	ca, template, err := prepare(dir, name, validFor)
+	if err != nil {
+		return nil, err
+	}
+	p := pairAt(dir, name)
+	if err := p.load(); err != nil {
+		return nil, fmt.Errorf("read the certificate to renew: %w", err)
+	}
+	template.RawSubject, template.ExtKeyUsage = p.Cert.RawSubject, p.Cert.ExtKeyUsage
+	template.DNSNames, template.IPAddresses = p.Cert.DNSNames, p.Cert.IPAddresses
+	cert, err := p.sign(template, ca)
+	if err != nil {
+		return nil, err
+	}
+	return p, atomicfile.Replace(p.CertFile, cert, 0o644)
+}
+
+// prepare loads the CA and returns the template of a client certificate that does not outlive it.
+func prepare(dir, name string, validFor time.Duration) (*Pair, *x509.Certificate, error) {
+	if !validName.MatchString(name) || strings.EqualFold(name, caName) {
+		return nil, nil, cluster.Invalid("name", "%q must have 1 to 64 letters, digits or _.@:+- and must not be %q", name, caName)
+	}
+	ca := pairAt(dir, caName)
+	switch err := ca.load(); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, nil, fmt.Errorf("no CA: %w; set --dir, or create one with: naradctl-plane tls init", err)
+	case err != nil:
+		return nil, nil, fmt.Errorf("read the CA: %w", err)
+	case !ca.Cert.IsCA:
+		return nil, nil, fmt.Errorf("%s is not a CA certificate", ca.CertFile)
+	case time.Now().After(ca.Cert.NotAfter):
+		return nil, nil, fmt.Errorf("%s expired on %s: create a new CA", ca.CertFile, ca.Cert.NotAfter.Format(time.DateOnly))
+	}
+	template := &x509.Certificate{
+		Subject:               pkix.Name{CommonName: name},
+		NotAfter:              time.Now().Add(validFor),
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		BasicConstraintsValid: true,
+	}
+	if template.NotAfter.After(ca.Cert.NotAfter) {
+		template.NotAfter = ca.Cert.NotAfter
+	}
+	return ca, template, nil
+}
+
+func (p *Pair) load() error {
+	cert, err := config.ReadMarked(p.CertFile)
+	if err != nil {
+		return err
+	}
+	key, err := config.ReadMarked(p.KeyFile)
+	if err != nil {
+		return err
+	}
+	if strings.Contains(string(key), "ENCRYPTED") {
+		return fmt.Errorf("%s is encrypted: decrypt it with openssl pkey", p.KeyFile)
+	}
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return fmt.Errorf("%s and %s: %w", p.CertFile, p.KeyFile, err)
+	}
+	p.Cert, p.key = pair.Leaf, pair.PrivateKey.(crypto.Signer)
+	return nil
+}
+
+// sign sets p.Cert and returns it in PEM.
+func (p *Pair) sign(template *x509.Certificate, ca *Pair) ([]byte, error) {
+	template.NotBefore = time.Now().Add(-backdate)
+	der, err := x509.CreateCertificate(rand.Reader, template, ca.Cert, p.key.Public(), ca.key)
+	if err != nil {
+		return nil, fmt.Errorf("sign the certificate: %w", err)
+	}
+	p.Cert, err = x509.ParseCertificate(der)
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), err
+}
+
+// create generates a key and writes both files, or neither. remedy is the advice for when one of them exists.
+func (p *Pair) create(template *x509.Certificate, ca *Pair, remedy string) (err error) {
+	if p.key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
+		return err
+	}
+	key, err := x509.MarshalPKCS8PrivateKey(p.key)
+	if err != nil {
+		return err
+	}
+	cert, err := p.sign(template, ca)
+	if err != nil {
+		return err
+	}
+	write := func(path string, data []byte, mode fs.FileMode) error {
+		err := atomicfile.Create(path, data, mode)
+		if errors.Is(err, fs.ErrExist) {
+			return cluster.Errorf(cluster.ReasonBlocked, "%s already exists and was not changed: %s", path, remedy)
+		}
+		return err
+	}
+	if err := write(p.KeyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600); err != nil {
+		return err
+	}
+	if err := write(p.CertFile, cert, 0o644); err != nil {
+		return errors.Join(err, os.Remove(p.KeyFile))
+	}
+	return nil
+}
