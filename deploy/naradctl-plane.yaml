@@ -4,6 +4,9 @@
 # of controller.lease_ttl is NARADPLANE_CONTROLLER_LEASE_TTL, its flag is --lease-ttl; lists are separated by
 # commas there. Limits that change while the cluster runs are not here: naradctl-plane cluster settings.
 
+# Host names of reverse proxies. They are accepted as the Host of plain HTTP requests on loopback,
+# and as the Origin of browser requests.
+allowed_hosts: []
 # Permit a listen address that other hosts can reach although tls is not set: only on a network
 # that you trust.
 insecure: false

@@ -12,9 +12,11 @@ import (
 // AccessRecord returns the record of a list, for SetAccess and for agents. AccessOf is the way back.
 func AccessRecord(a cluster.Access) *storagev1.AccessRecord {
 	r := &storagev1.AccessRecord{Enforced: a.Enforced, Version: uint64(a.Version)}
+	r.ExactHosts, r.WildcardHosts = a.ExactHosts, a.WildcardHosts
 	for _, g := range a.Grants {
 		r.Grants = append(r.Grants, &storagev1.GrantRecord{
 			Name: g.Name, Role: uint32(g.Role), Produce: g.Produce, Consume: g.Consume, ExpiresAt: nanos(g.Expires), TokenHash: []byte(g.TokenHash),
+			Host: g.Host,
 		})
 	}
 	return r
@@ -23,10 +25,11 @@ func AccessRecord(a cluster.Access) *storagev1.AccessRecord {
 // AccessOf is documented at AccessRecord.
 func AccessOf(r *storagev1.AccessRecord) cluster.Access {
 	a := cluster.Access{Enforced: r.GetEnforced(), Version: cluster.Revision(r.GetVersion())}
+	a.ExactHosts, a.WildcardHosts = r.GetExactHosts(), r.GetWildcardHosts()
 	for _, g := range r.GetGrants() {
 		a.Grants = append(a.Grants, cluster.Grant{
 			Name: g.GetName(), Role: cluster.Role(g.GetRole()), Produce: g.GetProduce(), Consume: g.GetConsume(), Expires: fromNanos(g.GetExpiresAt()),
-			TokenHash: string(g.GetTokenHash()),
+			TokenHash: string(g.GetTokenHash()), Host: g.GetHost(),
 		})
 	}
 	return a
@@ -35,7 +38,7 @@ func AccessOf(r *storagev1.AccessRecord) cluster.Access {
 // setAccess replaces who may do what: a compare-and-swap, so that of two administrators none undoes what the other one did.
 func (st *state) setAccess(c *storagev1.SetAccess) Result {
 	if v := cluster.Revision(c.GetExpectVersion()); v != st.access.Version {
-		return refused(cluster.Errorf(cluster.ReasonStaleEpoch, "who may do what has changed at revision %d; ask again", st.access.Version))
+		return refused(cluster.Errorf(cluster.ReasonStaleEpoch, "the access list changed concurrently at revision %d; try again", st.access.Version))
 	}
 	a := AccessOf(c.GetAccess())
 	if len(a.Grants) > cluster.MaxGrants {
@@ -59,10 +62,23 @@ func (st *state) setAccess(c *storagev1.SetAccess) Result {
 	return Result{}
 }
 
+// dropAdmission deletes the admission of a daemon, if there is one, so that it cannot be used again.
+func (st *state) dropAdmission(name string) {
+	if g, _ := st.access.Grant(name); g.Host == "" {
+		return
+	}
+	st.access = st.access.Without(name)
+	st.access.Version = cluster.Revision(st.next)
+	st.set(keyAccess, marshal(AccessRecord(st.access)))
+}
+
 // accessChanges lists who got something else, and what.
 func accessChanges(was, is cluster.Access) (out [][2]string) {
 	if was.Enforced != is.Enforced {
 		out = append(out, [2]string{"", map[bool]string{true: "grants are needed from now on", false: "whoever has a certificate may do everything"}[is.Enforced]})
+	}
+	if is.ExactHosts && (!was.ExactHosts || !slices.Equal(was.WildcardHosts, is.WildcardHosts)) {
+		out = append(out, [2]string{"", fmt.Sprintf("hosts that may use a wildcard certificate: %d", len(is.WildcardHosts))})
 	}
 	for _, g := range is.Grants {
 		if old, ok := was.Grant(g.Name); !ok || describeGrant(old) != describeGrant(g) {
@@ -81,6 +97,9 @@ func accessChanges(was, is cluster.Access) (out [][2]string) {
 
 func describeGrant(g cluster.Grant) string {
 	parts := slices.DeleteFunc([]string{g.Role.String(), topicsOf("produces into", g.Produce), topicsOf("consumes", g.Consume)}, func(s string) bool { return s == "" })
+	if g.Host != "" {
+		parts = append(parts, "admitted at "+g.Host)
+	}
 	if !g.Expires.IsZero() {
 		parts = append(parts, fmt.Sprintf("until %s", g.Expires.Format("2006-01-02 15:04:05Z07:00")))
 	}

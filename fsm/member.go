@@ -83,6 +83,7 @@ func (st *state) removeController(c *storagev1.RemoveController) Result {
 		return Result{}
 	}
 	delete(st.controllers, name)
+	st.dropAdmission(cluster.ControllerAdmission + string(name))
 	st.delete(keyString(prefixController, string(name)))
 	st.change(cluster.Change{ControllerRemoved: name})
 	st.event(cluster.EventControllerRemoved, string(name), "", "")

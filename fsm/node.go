@@ -59,6 +59,9 @@ func (st *state) registerNode(c *storagev1.RegisterNode) Result {
 	}
 	st.putNode(n)
 	st.revokeGrantsOf(id)
+	if n.Address != old.Address {
+		st.dropAdmission(cluster.NodeAdmission + string(id))
+	}
 	st.registered(n, old, known)
 	return Result{}
 }

@@ -2,24 +2,29 @@ package nodeagent
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// accessList is who may do what, as the controllers said last. It is kept on disk, so that an agent that starts without them lets nobody in who
-// may not.
+// accessList is the agent's copy of the grants. It is stored, so that it also applies after a start without controllers.
 type accessList struct {
 	present atomic.Pointer[cluster.Access]
 	news    chan struct{}
+	syncing sync.Mutex
 }
 
 func (l *accessList) load(db *DB) error {
@@ -30,7 +35,7 @@ func (l *accessList) load(db *DB) error {
 	}
 	m := &planev1.SyncAccessResponse{}
 	if err := proto.Unmarshal(b, m); err != nil {
-		return fmt.Errorf("read who may do what: %w", err)
+		return fmt.Errorf("read the access list: %w", err)
 	}
 	a := wire.AccessFromProto(m)
 	l.present.Store(&a)
@@ -40,10 +45,15 @@ func (l *accessList) load(db *DB) error {
 // heard is called with the version that the leader has, which comes with each heartbeat's answer.
 func (l *accessList) heard(version uint64) {
 	if version != uint64(l.present.Load().Version) {
-		select {
-		case l.news <- struct{}{}:
-		default:
-		}
+		l.refresh()
+	}
+}
+
+// refresh schedules a sync. It does not block.
+func (l *accessList) refresh() {
+	select {
+	case l.news <- struct{}{}:
+	default:
 	}
 }
 
@@ -55,15 +65,20 @@ func (l *accessList) follow(ctx context.Context, c *Client, db *DB, log *zap.Log
 		case <-l.news:
 		}
 		if err := l.sync(ctx, c, db); err != nil && ctx.Err() == nil {
-			log.Warn("who may do what is not known anew; the list before holds, and the next heartbeat asks again", zap.Error(err))
+			log.Warn("cannot update the access list; the previous one stays in effect", zap.Error(err))
 			backoff.Sleep(ctx, time.Second)
 		}
 	}
 }
 
 func (l *accessList) sync(ctx context.Context, c *Client, db *DB) error {
+	l.syncing.Lock()
+	defer l.syncing.Unlock()
 	have := uint64(l.present.Load().Version)
 	m, err := c.access.SyncAccess(ctx, &planev1.SyncAccessRequest{Version: have})
+	if unimplemented(err) {
+		return nil
+	}
 	if err != nil {
 		return wire.ErrorFromConnect(err)
 	}
@@ -82,7 +97,15 @@ func (l *accessList) sync(ctx context.Context, c *Client, db *DB) error {
 	return nil
 }
 
-// Access says who may do what. The list is not to be changed.
+// unimplemented reports whether a controller predates access control. The cluster then cannot have any grants.
+func unimplemented(err error) bool {
+	e, ok := errors.AsType[*failover.UnreachableError](err)
+	return ok && slices.ContainsFunc(e.Attempts, func(a failover.Attempt) bool {
+		return connect.CodeOf(a.Err) == connect.CodeUnimplemented
+	})
+}
+
+// Access returns the current access list. The caller must not modify it.
 func (a *Agent) Access() cluster.Access { return *a.access.present.Load() }
 
 // Controllers are the addresses at which controllers are asked.

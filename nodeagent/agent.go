@@ -98,6 +98,9 @@ type Agent struct {
 	topics  topicRecords
 	endings atomic.Uint64
 
+	joined            atomic.Bool // see Joined
+	controllerMembers atomic.Pointer[[]string]
+
 	registeredOnce  sync.Once
 	registeredFirst chan struct{}
 	firstView       chan struct{} // closed when the control plane has sent one
@@ -158,6 +161,11 @@ func (a *Agent) build() error {
 	if err := a.access.load(a.db); err != nil {
 		return err
 	}
+	joined, err := a.db.joined()
+	if err != nil {
+		return err
+	}
+	a.joined.Store(joined)
 	a.mu.view = NewView()
 	a.client = NewClient(ClientOptions{
 		Controllers: a.cfg.Controllers, CallTimeout: a.cfg.CallTimeout, DialTimeout: a.cfg.DialTimeout,
@@ -379,6 +387,7 @@ func (a *Agent) boot(ctx context.Context) error {
 	}
 	a.mu.self = a.mu.view.Nodes[a.cfg.NodeID]
 	a.mu.view.Revision = seen // controllers that are behind it were put back to an earlier time
+	a.controllerMembers.Store(new(a.mu.view.ControllerAddresses()))
 	if a.cfg.FollowControllers {
 		a.client.Learn(a.mu.view.ControllerAddresses())
 	}
@@ -413,6 +422,7 @@ func (a *Agent) moves() Moves { return Moves{a.source, a.mover} }
 
 // registered lets the source side resolve what it fenced, and, the first time, moves go on.
 func (a *Agent) registered() {
+	a.joined.Store(true)
 	a.source.Registered()
 	a.registeredOnce.Do(func() { close(a.registeredFirst) })
 }
@@ -472,7 +482,7 @@ func (a *Agent) orders(list []*planev1.MoveOrder) {
 const maxControllers = 100
 
 // ControllersAt tells where the controllers are, as the leader says when it dials this node. It counts while none answers where they were
-// known to be.
+// known to be. The caller must have verified that a controller sent the list.
 func (a *Agent) ControllersAt(addresses []string) {
 	if a.cfg.FollowControllers && !a.session.LeaseValid() && len(addresses) <= maxControllers {
 		a.client.Learn(addresses)

@@ -38,12 +38,16 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 	controllers := a.mu.view.ControllerAddresses()
 	a.mu.Unlock()
 
+	a.controllerMembers.Store(&controllers)
 	a.moves().Tell(news)
 	// Copies that lie aside wait by the grace that there was, and services that have ended for the end of the maintenance.
 	all, moved := reset || grace || worked, reset
 	for _, c := range changes {
 		all = all || c.Topic != nil || c.TopicRemoved != 0
 		moved = moved || c.Controller != nil || c.ControllerRemoved != ""
+		if c.Settings != nil {
+			a.access.refresh() // a change of the access list is announced as a change of settings
+		}
 		if p, ok := c.Of(); ok {
 			a.rec.touch(p)
 		}

@@ -248,7 +248,7 @@ func (s *session) register(ctx context.Context) error {
 		case cluster.ReasonStaleIncarnation:
 			return errSuperseded
 		case cluster.ReasonForeignStore:
-			return fmt.Errorf("node %s is refused: %w", s.cfg.NodeID, err)
+			return errors.Join(fmt.Errorf("node %s is refused: %w", s.cfg.NodeID, err), s.db.setRefused(true))
 		case cluster.ReasonInvalid:
 			return fmt.Errorf("register node %s: %w", s.cfg.NodeID, err)
 		}
@@ -284,6 +284,9 @@ func (s *session) accept(ctx context.Context, e enrolment, inc cluster.Incarnati
 		return cluster.Errorf(cluster.ReasonForeignStore,
 			"data directory %s belongs to cluster %s, the controllers are of cluster %s: correct controllers, or give this node another data_dir",
 			s.cfg.DataDir, have, e.cluster)
+	}
+	if err := s.db.setRefused(false); err != nil {
+		return err
 	}
 	if e.claim {
 		if err := s.claim(ctx, inc); err != nil {

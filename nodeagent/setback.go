@@ -80,6 +80,9 @@ func (a *Agent) Renumbered(p cluster.PartitionID, missing uint64) {
 func (a *Agent) awaitRegistration(ctx context.Context) {
 	t := time.NewTimer(serveAlone)
 	defer t.Stop()
+	if a.Joined() != nil {
+		t.Stop() // nothing in this directory may be served without the controllers
+	}
 	select {
 	case <-a.registeredFirst:
 	case <-t.C:
@@ -98,12 +101,18 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 			viewed = true
 		case <-complain.C:
 			err := a.watches[0].failure()
+			if a.removedWhileDown(err) {
+				return 0, cmp.Or(a.db.SetRemoved(), ErrRemoved)
+			}
 			a.session.setProblem("no state of the cluster yet: %v", err)
-			a.log.Warn("no controller answers, trying on", zap.Strings("controllers", a.cfg.Controllers), zap.Error(err))
+			a.log.Warn("cannot get the cluster state from any controller, retrying", zap.Strings("controllers", a.cfg.Controllers), zap.Error(err))
 			complain.Reset(10 * time.Second)
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}
+	}
+	if err := a.awaitAccessList(ctx); err != nil {
+		return 0, err
 	}
 	a.mu.Lock()
 	self, ok := a.mu.view.Nodes[a.cfg.NodeID]

@@ -187,6 +187,9 @@ func (a *Agent) drained() bool {
 // AcceptsProduce returns nil, or a ReasonBlocked error that names other agents when this one is being
 // decommissioned and owns nothing any more.
 func (a *Agent) AcceptsProduce() error {
+	if err := a.Joined(); err != nil {
+		return err
+	}
 	if !a.drained() {
 		return nil
 	}

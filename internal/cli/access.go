@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -19,20 +21,22 @@ import (
 func (a *app) accessCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "access", SuggestFor: []string{"role", "roles", "user", "users", "token", "tokens"},
-		Short: "Say who may do what",
-		Long: `Say who may do what. Until it is enforced, whoever has a certificate of the cluster's authority may do everything.
+		Short: "Manage access control",
+		Long: `Manage access control. Until it is enforced, every certificate from the cluster's CA has full access.
 
-  viewer      looks
-  operator    moves partitions, drains nodes, creates topics, changes settings
-  admin       does everything
+  viewer      reads the cluster's state and metrics
+  operator    also moves partitions, drains nodes, creates topics and changes settings
+  admin       has full access
 
-Clients of topics need no role: --produce and --consume name what they may write to and read. Daemons need no grant: their certificates name
-their hosts, and an agent acts for the nodes of its host alone. A controller's own certificate may do everything, which is the way back in.`,
+Producers and consumers need no role, only --produce or --consume. Daemons need no grant, because
+their certificates name their hosts; a daemon on a new host needs "access admit". If you are locked
+out, use a controller's certificate, which always has full access.`,
 		Example: `  naradctl-plane cluster access grant alice --role admin              # the name in her certificate
   naradctl-plane cluster access grant billing --consume 'orders*' --token > billing.token
   naradctl-plane cluster access enforce on`,
 	}
 	cmd.AddCommand(a.accessListCommand(), a.accessGrantCommand(), a.accessRevokeCommand(), a.accessEnforceCommand(), a.accessCallsCommand())
+	cmd.AddCommand(a.accessAdmitCommand())
 	return cmd
 }
 
@@ -46,11 +50,14 @@ func (a *app) accessListCommand() *cobra.Command {
 					by := "certificate"
 					if g.GetToken() {
 						by = "token"
+					} else if g.GetHost() != "" {
+						by = "host:" + g.GetHost()
 					}
 					row(w, g.GetName(), roleWord(g.GetRole()), strings.Join(g.GetProduce(), " "), strings.Join(g.GetConsume(), " "), by, timestamp(g.GetExpiresAt()))
 				}
+				a.warnOfAccess(m.GetWarnings())
 				if !m.GetEnforced() {
-					fmt.Fprintln(w, "not enforced: whoever has a certificate of the cluster's authority may do everything")
+					fmt.Fprintln(w, "not enforced: every certificate from the cluster's CA has full access")
 				}
 			})
 		},
@@ -70,11 +77,13 @@ func (a *app) accessGrantCommand() *cobra.Command {
 	var token bool
 	cmd := &cobra.Command{
 		Use: "grant NAME", SuggestFor: []string{"add", "create", "set"},
-		Short: "Say what a name may do, in place of what was said before",
-		Long: `Say what a name may do, in place of what was said before. The name is the one in a client's certificate (its common name).
+		Short: "Set the permissions of a user or a program",
+		Long: `Set the permissions of NAME, replacing its previous role and topics. NAME is the common name of a
+client certificate.
 
---token makes a token instead, for clients without a certificate. It is printed this once, and only its hash is kept: put it into a file and use it with
---token-file, or send it as "Authorization: Bearer". Tokens are taken over TLS, and on this host's loopback.`,
+With --token, a token is created instead and printed once; it replaces any previous token. Use it
+with --token-file or as "Authorization: Bearer", over TLS or on loopback. Without --token, an
+unexpired token of NAME stays valid, and keeps its expiry unless you pass --until.`,
 		Example: `  naradctl-plane cluster access grant alice --role operator
   naradctl-plane cluster access grant shop --produce orders --produce 'returns-*'
   naradctl-plane cluster access grant ci --role viewer --token --until 2160h > ci.token`,
@@ -95,6 +104,9 @@ func (a *app) accessGrantCommand() *cobra.Command {
 				g.ExpiresAt = timestamppb.New(end)
 			}
 			return show(cmd.Context(), a, clients.GrantAccess, &planev1.GrantAccessRequest{Grant: g}, func(w io.Writer, m *planev1.GrantAccessResponse) {
+				if m.GetNotice() != "" {
+					fmt.Fprintf(a.stderr, "%s: %s\n", args[0], m.GetNotice())
+				}
 				if token {
 					fmt.Fprintln(w, m.GetToken())
 					return
@@ -104,26 +116,75 @@ func (a *app) accessGrantCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&role, "role", "", "viewer, operator or admin; none for a client of topics alone")
-	f.StringArrayVar(&produce, "produce", nil, "topic that it may write to, or the beginning of several with * behind it")
-	f.StringArrayVar(&consume, "consume", nil, "topic that it may read, likewise")
-	f.StringVar(&until, "until", "", "when it ends: a time such as 2027-03-31T12:00:00Z, or a duration from now; without, never")
-	f.BoolVar(&token, "token", false, "make a token for it, and print that")
+	f.StringVar(&role, "role", "", "viewer, operator or admin; omit for a producer or consumer")
+	f.StringArrayVar(&produce, "produce", nil, "topic to allow writing to, or a prefix followed by * (repeatable)")
+	f.StringArrayVar(&consume, "consume", nil, "topic to allow reading, or a prefix followed by * (repeatable)")
+	f.StringVar(&until, "until", "", "expiry, as a time (2027-03-31T12:00:00Z) or a duration from now")
+	f.BoolVar(&token, "token", false, "create a token and print it")
+	return cmd
+}
+
+func (a *app) warnOfAccess(warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(a.stderr, "warning:", warning)
+	}
+}
+
+func (a *app) accessAdmitCommand() *cobra.Command {
+	var host, until string
+	var controller bool
+	cmd := &cobra.Command{
+		Use: "admit NAME --host HOST", SuggestFor: []string{"join", "approve"},
+		Short: "Allow a node or a controller to join from a new host",
+		Long: `Allow the node NAME to join, or to move to another host, while access control is enforced. Its
+certificate must name HOST, without a wildcard. An agent that is already waiting joins within seconds.
+
+The host gets an agent's access immediately, or full access with --controller. A daemon that has
+joined stays a member after the admission expires.`,
+		Example: `  naradctl-plane cluster access admit node-4 --host node-4.example.com
+  naradctl-plane cluster access admit ctl-4 --host 10.0.0.4 --controller
+  naradctl-plane cluster access revoke node:node-4    # withdraw an unused admission`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if host == "" {
+				return withCode(codeUsage, errors.New("--host is required"))
+			}
+			end, err := endOf(until, time.Now())
+			if err != nil {
+				return withCode(codeUsage, fmt.Errorf("--until: %w", err))
+			}
+			g := &planev1.Grant{Name: cluster.NodeAdmission + args[0], Host: host, ExpiresAt: timestamppb.New(end)}
+			if controller {
+				g.Name = cluster.ControllerAdmission + args[0]
+			}
+			err = show(cmd.Context(), a, clients.GrantAccess, &planev1.GrantAccessRequest{Grant: g},
+				func(w io.Writer, _ *planev1.GrantAccessResponse) {
+					fmt.Fprintf(w, "%s may join from %s until %s\n", args[0], host, timestamp(g.GetExpiresAt()))
+				})
+			if e := cluster.AsError(err); e != nil && e.Field == "role" { // an older leader ignores the host
+				return withCode(codeRefused, errors.New("upgrade the controllers first (see: naradctl-plane cluster upgrade)"))
+			}
+			return err
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&host, "host", "", "DNS name or IP address in the daemon's certificate")
+	f.StringVar(&until, "until", "24h", "deadline for joining, as a time or a duration from now")
+	f.BoolVar(&controller, "controller", false, "admit a controller instead of a node")
 	return cmd
 }
 
 // endOf takes a time or a duration from now.
 func endOf(s string, now time.Time) (time.Time, error) {
-	if d, err := time.ParseDuration(s); err == nil {
+	if d, err := config.ParseDuration(s); err == nil {
 		if d <= 0 {
-			return now, fmt.Errorf("%s is over already", s)
+			return now, fmt.Errorf("%s is in the past", s)
 		}
 		return now.Add(d), nil
 	}
 	for _, layout := range []string{time.RFC3339, time.DateTime, time.DateOnly} {
 		if t, err := time.ParseInLocation(layout, s, time.Local); err == nil {
 			if t.Before(now) {
-				return t, fmt.Errorf("%s is over already", s)
+				return t, fmt.Errorf("%s is in the past", s)
 			}
 			return t, nil
 		}
@@ -134,7 +195,7 @@ func endOf(s string, now time.Time) (time.Time, error) {
 func (a *app) accessRevokeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke NAME", SuggestFor: []string{"delete", "remove", "rm"},
-		Short: "Take back what a name may do, at once",
+		Short: "Delete a grant and end its open calls",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return show(cmd.Context(), a, clients.RevokeAccess, &planev1.RevokeAccessRequest{Name: args[0]}, func(w io.Writer, _ *planev1.RevokeAccessResponse) {
 				fmt.Fprintf(w, "%s: revoked\n", args[0])
@@ -145,15 +206,17 @@ func (a *app) accessRevokeCommand() *cobra.Command {
 
 func (a *app) accessEnforceCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "enforce on|off", Short: "Say whether grants are needed",
-		Long: `Say whether grants are needed. Before "on", the cluster uses TLS, who asks is an administrator, and all programs have their grants: see "access list".
-"off" lets everybody with a certificate in again.`,
+		Use: "enforce on|off", Short: "Enable or disable access control",
+		Long: `Enable or disable access control. "on" requires TLS and the admin role; first check in "access list"
+that every program has a grant. It also stops accepting wildcard certificates for hosts that do not
+depend on one. "off" gives every certificate and token full access again.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] != "on" && args[0] != "off" {
-				return withCode(codeUsage, errors.New("say on or off"))
+				return withCode(codeUsage, errors.New("the argument must be on or off"))
 			}
 			req := &planev1.EnforceAccessRequest{Enforced: args[0] == "on"}
-			return withBlockers(show(cmd.Context(), a, clients.EnforceAccess, req, func(w io.Writer, _ *planev1.EnforceAccessResponse) {
+			return withBlockers(show(cmd.Context(), a, clients.EnforceAccess, req, func(w io.Writer, m *planev1.EnforceAccessResponse) {
+				a.warnOfAccess(m.GetWarnings())
 				fmt.Fprintf(w, "grants are enforced: %s\n", args[0])
 			}))
 		},
@@ -162,7 +225,7 @@ func (a *app) accessEnforceCommand() *cobra.Command {
 
 func (a *app) accessCallsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "calls", Short: "List all calls and routes, and what each needs",
+		Use: "calls", Short: "List the API calls and the permission that each requires",
 		RunE: func(*cobra.Command, []string) error {
 			w := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
 			row(w, "CALL", "NEEDS", "ROUTE")

@@ -41,7 +41,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	eventually(t, "the node has joined", func() bool { return strings.Contains(run(t, "", as(root, "cluster", "members")...).stdout, "alive") })
 
 	alice, oscar, vera, carl := person("alice"), person("oscar"), person("vera"), person("carl")
-	run(t, "", as(vera, "cluster", "access", "enforce", "on")...).is(t, codeRefused, "shut yourself out")
+	run(t, "", as(vera, "cluster", "access", "enforce", "on")...).is(t, codeRefused, "lock you out")
 	ok(t, "", as(root, "topic", "create", "orders")...)
 	eventually(t, "all controllers have said that they know grants", func() bool {
 		return run(t, "", as(root, "cluster", "access", "grant", "alice", "--role", "admin")...).code == codeDone
@@ -110,7 +110,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	defer client.CloseIdleConnections()
 	resp, err := client.Post("https://"+addrs[0]+"/naradplane.v1.NodeService/RegisterNode", "application/json", strings.NewReader(body))
 	must(t, err)
-	if text, _ := io.ReadAll(resp.Body); resp.Body.Close() != nil || !bytes.Contains(text, []byte("for their own node alone")) {
+	if text, _ := io.ReadAll(resp.Body); resp.Body.Close() != nil || !bytes.Contains(text, []byte("only act for its own node")) {
 		t.Errorf("an agent registers a node of another host: %s", text)
 	}
 

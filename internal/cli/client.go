@@ -162,11 +162,13 @@ func (a *app) remedy(nobody *client.UnreachableError, flag string) string {
 	switch {
 	// A listener with TLS says so to who comes without, before it knows what is asked.
 	case a.creds == nil && (said("400 Bad Request") || said("HTTP request to an HTTPS server")):
-		return "it wants TLS: give --tls-cert, --tls-key and --tls-ca"
+		return "the server requires TLS: set --tls-cert, --tls-key and --tls-ca"
 	case a.creds != nil && (said("HTTP response to HTTPS client") || said("does not look like a TLS handshake")):
-		return "it does not use TLS: leave out --tls-cert, --tls-key and --tls-ca, and the variables NARADPLANE_TLS_…"
+		return "the server does not use TLS: omit the --tls-* flags and NARADPLANE_TLS_* variables, and use --context none"
+	case a.token != "" && said("certificate required"):
+		return "the cluster has no tokens: this one was revoked, or belongs to another cluster"
 	case said("x509: "), said("tls: "):
-		return "it runs; the certificates of both sides must be valid, and of one authority"
+		return "the TLS handshake failed: both certificates must be valid and signed by the same CA"
 	}
 	return "is it running? other addresses: " + flag
 }

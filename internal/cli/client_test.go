@@ -19,9 +19,9 @@ func TestWithoutTheRightCredentials(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"--addr", secure.address(t, "ctl-1")}, "it wants TLS: give --tls-cert"},
-		{append([]string{"--addr", plain.address(t, "ctl-2")}, creds...), "it does not use TLS"},
-		{append([]string{"--addr", secure.address(t, "ctl-1")}, stranger...), "of one authority"},
+		{[]string{"--addr", secure.address(t, "ctl-1")}, "requires TLS: set --tls-cert"},
+		{append([]string{"--addr", plain.address(t, "ctl-2")}, creds...), "does not use TLS"},
+		{append([]string{"--addr", secure.address(t, "ctl-1")}, stranger...), "by the same CA"},
 		{[]string{"--addr", nobody(t)}, "is it running?"},
 	} {
 		r := run(t, "", append([]string{"cluster", "members", "--timeout", "1s"}, tc.args...)...)

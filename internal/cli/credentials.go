@@ -7,16 +7,23 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 )
 
-// credentialsFlags are the command line tool's.
-func (a *app) credentialsFlags(set func(p *string, name, value, usage string)) {
-	set(&a.tls.Cert, "tls-cert", os.Getenv("NARADPLANE_TLS_CERT"), "certificate in PEM, for daemons that use TLS (environment: NARADPLANE_TLS_CERT)")
-	set(&a.tls.Key, "tls-key", os.Getenv("NARADPLANE_TLS_KEY"), "its key (environment: NARADPLANE_TLS_KEY)")
-	set(&a.tokenFile, "token-file", os.Getenv("NARADPLANE_TOKEN_FILE"), "file with a token, in place of a certificate (environment: NARADPLANE_TOKEN_FILE)")
-	set(&a.tls.CA, "tls-ca", os.Getenv("NARADPLANE_TLS_CA"), "certificate of the authority (environment: NARADPLANE_TLS_CA)")
+// credentialsFlags adds the flags that select a context and the caller's credentials.
+func (a *app) credentialsFlags(cmd *cobra.Command) {
+	add := func(p *string, name, fromEnvironment, usage string) {
+		cmd.PersistentFlags().StringVar(p, name, fromEnvironment, usage+" (environment: "+variableOf(name)+")")
+	}
+	add(&a.context, "context", os.Getenv("NARADPLANE_CONTEXT"), `saved connection settings to use, or "none"`)
+	add(&a.tls.Cert, "tls-cert", os.Getenv("NARADPLANE_TLS_CERT"), "client certificate file")
+	add(&a.tls.Key, "tls-key", os.Getenv("NARADPLANE_TLS_KEY"), "client key file")
+	add(&a.tls.CA, "tls-ca", os.Getenv("NARADPLANE_TLS_CA"), "CA certificate file")
+	add(&a.tokenFile, "token-file", os.Getenv("NARADPLANE_TOKEN_FILE"), "token file, instead of a client certificate")
+	_ = cmd.RegisterFlagCompletionFunc("context", completeContexts) // the flag was just added
 }
 
 // dialCredentials loads what the flags name.
@@ -24,7 +31,7 @@ func (a *app) dialCredentials() error {
 	if a.tokenFile != "" {
 		b, err := config.ReadMarked(a.tokenFile)
 		if a.token = strings.TrimSpace(string(b)); err == nil && (a.token == "" || strings.ContainsAny(a.token, " \t\r\n")) {
-			err = errors.New("it holds no token, or more than one")
+			err = errors.New("the file must contain exactly one token")
 		}
 		if err != nil {
 			return withCode(codeUsage, fmt.Errorf("--token-file %s: %w", a.tokenFile, err))
@@ -38,7 +45,7 @@ func (a *app) dialCredentials() error {
 		files = []string{a.tls.CA}
 	}
 	if slices.Contains(files, "") {
-		return withCode(codeUsage, errors.New("--tls-cert, --tls-key and --tls-ca go together; with --token-file --tls-ca is enough"))
+		return withCode(codeUsage, errors.New("--tls-cert, --tls-key and --tls-ca must be set together; --token-file needs only --tls-ca"))
 	}
 	for _, path := range files {
 		if err := config.CheckPath(path); err != nil {

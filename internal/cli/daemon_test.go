@@ -368,8 +368,14 @@ func TestRESTTakesWhatCurlSends(t *testing.T) {
 		code, _ := post(produce, record)
 		return code == http.StatusOK
 	})
-	if code, body := post(produce, record, "Origin", "http://elsewhere.example"); code != http.StatusUnsupportedMediaType {
+	if code, body := post(produce, record, "Origin", "http://elsewhere.example"); code != http.StatusForbidden {
 		t.Errorf("a form of another page was accepted: %d %s", code, body)
+	}
+	rebound, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, "http://"+addr+"/v1/topics/t", nil)
+	must(t, err)
+	rebound.Host = "elsewhere.example"
+	if code, body := ask(rebound); code != http.StatusForbidden {
+		t.Errorf("a request for a foreign host was accepted: %d %s", code, body)
 	}
 	if code, body := post("http://"+node+"/v1/topics/t/consume", `{"group":"g","wait":"5s"}`); code != http.StatusOK || !strings.Contains(body, "aGVsbG8=") {
 		t.Errorf("consume: %d %s", code, body)

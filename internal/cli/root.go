@@ -28,6 +28,7 @@ type app struct {
 	timeout        time.Duration
 	timeoutSet     bool
 	tls            config.TLS
+	context        string
 	tokenFile      string
 	token          string
 	toAgents       bool              // the command has the flag --agent
@@ -104,6 +105,7 @@ func (a *app) root() *cobra.Command {
 	root.AddCommand(
 		a.controllerCommand(), a.agentCommand(), a.devCommand(),
 		a.clusterCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.routesCommand(), a.storeCommand(),
+		a.tlsCommand(), a.contextCommand(),
 		a.configCommand(), a.versionCommand(), a.manCommand(),
 	)
 	usageErrors(root)
@@ -120,7 +122,7 @@ func (a *app) clientFlags(cmd *cobra.Command) {
 	f := cmd.PersistentFlags()
 	f.StringSliceVar(&a.addrs, "addr", addrs, "host:port of controllers, comma-separated; each is tried (environment: NARADPLANE_ADDR)")
 	f.DurationVar(&a.timeout, "timeout", 10*time.Second, "limit of the whole command; commands that wait or follow have none unless it is given")
-	a.credentialsFlags(f.StringVar)
+	a.credentialsFlags(cmd)
 	a.outputFlag(cmd)
 }
 
@@ -145,8 +147,8 @@ func (a *app) prepare(cmd *cobra.Command) error {
 		return withCode(codeUsage, fmt.Errorf("--output %q: must be table, wide, json or yaml", a.output))
 	}
 	a.toAgents = cmd.Flags().Lookup("agent") != nil
-	if cmd.Flags().Lookup("addr") != nil {
-		return a.dialCredentials()
+	if cmd.Flags().Lookup("context") != nil {
+		return a.loadConnection(cmd)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
@@ -33,6 +34,8 @@ type Grant struct {
 	Expires time.Time
 	// TokenHash is the SHA-256 of a token.
 	TokenHash string
+	// Host makes the grant an admission: the daemon in Name may join with a certificate that names this host.
+	Host string
 }
 
 // Access is who may do what.
@@ -41,6 +44,9 @@ type Access struct {
 	Enforced bool
 	Version  Revision
 	Grants   []Grant // by name
+	// ExactHosts requires a daemon's certificate to name its host without a wildcard, except at WildcardHosts (sorted).
+	ExactHosts    bool
+	WildcardHosts []string
 }
 
 // MaxGrants bounds the grants of a cluster, MaxGrantTopics the topics of each.
@@ -54,13 +60,16 @@ var grantName = regexp.MustCompile(`^[^\s/\x00-\x1f]{1,200}$`)
 // Validate returns a ReasonInvalid error when the grant is not legal.
 func (g Grant) Validate() error {
 	if !grantName.MatchString(g.Name) {
-		return Invalid("name", "%q is no name: 1 to 200 characters, none of them a space or '/'", g.Name)
+		return Invalid("name", "%q must have 1 to 200 characters, without spaces or '/'", g.Name)
+	}
+	if g.Host != "" {
+		return g.validateAdmission()
 	}
 	if g.Role > RoleAdmin {
 		return Invalid("role", "must be viewer, operator or admin")
 	}
 	if g.Role == RoleNone && len(g.Produce)+len(g.Consume) == 0 {
-		return Invalid("role", "%s would get nothing: name a role, or topics", g.Name)
+		return Invalid("role", "the grant for %s is empty: set a role or topics", g.Name)
 	}
 	for i, topics := range [][]string{g.Produce, g.Consume} {
 		field := []string{"produce", "consume"}[i] // in order: the same words on all replicas
@@ -69,11 +78,43 @@ func (g Grant) Validate() error {
 		}
 		for _, t := range topics {
 			if name := strings.TrimSuffix(t, "*"); name != "" && ValidateTopicName(name) != nil || t == "" {
-				return Invalid(field, "%q is no topic, nor the beginning of one with * behind it", t)
+				return Invalid(field, "%q must be a topic name, or a prefix followed by *", t)
 			}
 		}
 	}
 	return nil
+}
+
+// Name prefixes of admissions.
+const (
+	NodeAdmission       = "node:"
+	ControllerAdmission = "controller:"
+)
+
+var dnsName = regexp.MustCompile(`^[\w-]{1,63}(\.[\w-]{1,63})*\.?$`)
+
+// ValidateHost returns a ReasonInvalid error unless host is one DNS name or IP address.
+func ValidateHost(host string) error {
+	if _, err := netip.ParseAddr(host); len(host) > 253 || err != nil && !dnsName.MatchString(host) {
+		return Invalid("host", "%q must be a DNS name or an IP address, without a port or wildcard", host)
+	}
+	return nil
+}
+
+func (g Grant) validateAdmission() error {
+	if g.Role != RoleNone || len(g.Produce)+len(g.Consume) > 0 || g.TokenHash != "" {
+		return Invalid("host", "cannot be combined with a role, topics or a token")
+	}
+	if err := ValidateHost(g.Host); err != nil {
+		return err
+	}
+	if id, ok := strings.CutPrefix(g.Name, NodeAdmission); ok {
+		return ValidateNodeID(NodeID(id))
+	}
+	if name, ok := strings.CutPrefix(g.Name, ControllerAdmission); ok {
+		return ValidateControllerName(ControllerName(name))
+	}
+	return Invalid("name", "must be node:ID or controller:NAME when host is set")
 }
 
 // Lives says whether the grant has not ended.

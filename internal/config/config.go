@@ -11,6 +11,8 @@ import (
 // Config is everything that is read at start. Each field's tags are its key and its description; the
 // description ends up in the sample file and in the help of its flag.
 type Config struct {
+	AllowedHosts []string `mapstructure:"allowed_hosts" desc:"Host names of reverse proxies. They are accepted as the Host of plain HTTP requests on loopback, and as the Origin of browser requests."`
+
 	Insecure   bool       `mapstructure:"insecure" desc:"Permit a listen address that other hosts can reach although tls is not set: only on a network that you trust."`
 	TLS        TLS        `mapstructure:"tls" desc:"Mutual TLS between all parts, with one private authority. All three files, on all of them, or none. Whoever has a certificate of that authority may do everything."`
 	Log        Log        `mapstructure:"log" desc:"Logs go to standard error."`
@@ -110,8 +112,9 @@ type Agent struct {
 // DefaultConfig returns the value of every key that nobody sets.
 func DefaultConfig() Config {
 	return Config{
-		Log:       Log{Level: "info", Format: "json"},
-		Telemetry: Telemetry{OTLPProtocol: "http/protobuf", Interval: 15 * time.Second},
+		AllowedHosts: []string{},
+		Log:          Log{Level: "info", Format: "json"},
+		Telemetry:    Telemetry{OTLPProtocol: "http/protobuf", Interval: 15 * time.Second},
 		Controller: Controller{
 			Listen:         "127.0.0.1:7400",
 			DataDir:        "naradplane-data/controller",

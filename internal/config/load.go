@@ -17,7 +17,7 @@ import (
 const EnvPrefix = "NARADPLANE_"
 
 // notKeys are variables with the prefix that other parts of the program read.
-var notKeys = []string{"NARADPLANE_FAULTS", "NARADPLANE_ADDR"}
+var notKeys = []string{"NARADPLANE_FAULTS", "NARADPLANE_ADDR", "NARADPLANE_CONTEXT", "NARADPLANE_TOKEN_FILE"}
 
 // serviceLink matches what Kubernetes tells each container of a service that is called naradplane.
 var serviceLink = regexp.MustCompile(`^NARADPLANE_(SERVICE_HOST|SERVICE_PORT|PORT)(_|$)`)

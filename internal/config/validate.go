@@ -194,6 +194,11 @@ func (c Config) ValidateAgent() error {
 }
 
 func (c Config) common(f *faults) {
+	for _, host := range c.AllowedHosts {
+		if cluster.ValidateHost(host) != nil {
+			f.add("allowed_hosts", "%q must be a host name, without a scheme, port or wildcard", host)
+		}
+	}
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, c.Log.Level) {
 		f.add("log.level", "must be debug, info, warn or error, is %q", c.Log.Level)
 	}

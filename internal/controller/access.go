@@ -3,7 +3,10 @@ package controller
 import (
 	"context"
 	"crypto/rand"
+	"crypto/x509"
 	"encoding/base64"
+	"slices"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -13,7 +16,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// granted says who may do what.
+// granted returns the access list.
 func (c *Controller) granted() cluster.Access { return fsm.Get(c.machine, fsm.Reader.Access) }
 
 // ListAccess answers on any controller.
@@ -22,7 +25,7 @@ func (c *Controller) ListAccess(ctx context.Context, _ *planev1.ListAccessReques
 		return nil, err
 	}
 	a := c.granted()
-	res := &planev1.ListAccessResponse{Enforced: a.Enforced}
+	res := &planev1.ListAccessResponse{Enforced: a.Enforced, Warnings: c.accessWarnings()}
 	for _, g := range a.Grants {
 		res.Grants = append(res.Grants, wire.GrantToProto(g))
 	}
@@ -30,7 +33,11 @@ func (c *Controller) ListAccess(ctx context.Context, _ *planev1.ListAccessReques
 }
 
 // SyncAccess gives agents the list when they have an older one.
-func (c *Controller) SyncAccess(_ context.Context, req *planev1.SyncAccessRequest) (*planev1.SyncAccessResponse, error) {
+func (c *Controller) SyncAccess(ctx context.Context, req *planev1.SyncAccessRequest) (*planev1.SyncAccessResponse, error) {
+	// A lagging follower must not bring back a revoked grant.
+	if err := c.Barrier(ctx); err != nil {
+		return nil, err
+	}
 	a := c.granted()
 	if uint64(a.Version) == req.GetVersion() {
 		return &planev1.SyncAccessResponse{Version: req.GetVersion()}, nil
@@ -41,7 +48,7 @@ func (c *Controller) SyncAccess(_ context.Context, req *planev1.SyncAccessReques
 // tokenPrefix lets people and scanners of source code see what a token is.
 const tokenPrefix = "npt_"
 
-// GrantAccess says what a name may do. A token that it makes is kept nowhere, only its hash.
+// GrantAccess creates or replaces a grant. Only the hash of a new token is stored.
 func (c *Controller) GrantAccess(ctx context.Context, req *planev1.GrantAccessRequest) (*planev1.GrantAccessResponse, error) {
 	if req.GetGrant().GetRole() > planev1.Access_ACCESS_ADMIN {
 		return nil, cluster.Invalid("role", "must be viewer, operator or admin")
@@ -55,10 +62,38 @@ func (c *Controller) GrantAccess(ctx context.Context, req *planev1.GrantAccessRe
 		res.Token = tokenPrefix + base64.RawURLEncoding.EncodeToString(b)
 		g.TokenHash = access.HashToken(res.Token)
 	}
-	return res, c.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) { return a.With(g), g.Validate() })
+	return res, c.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
+		now := time.Now()
+		previous, _ := a.Grant(g.Name)
+		g, res.Notice = inheritToken(g, previous, now)
+		a.Grants = slices.DeleteFunc(slices.Clone(a.Grants), func(x cluster.Grant) bool {
+			return x.Host != "" && !x.Lives(now) // an expired admission
+		})
+		return a.With(g), g.Validate()
+	})
 }
 
-// RevokeAccess takes back what a name may do.
+// inheritToken carries an unexpired token over to the grant that replaces previous, and describes the result.
+func inheritToken(g, previous cluster.Grant, now time.Time) (_ cluster.Grant, notice string) {
+	switch {
+	case previous.TokenHash == "":
+		return g, ""
+	case g.TokenHash != "":
+		return g, "the previous token is no longer valid"
+	case !previous.Lives(now):
+		return g, "the token had expired, so the grant now applies to a certificate; use --token for a new token"
+	}
+	g.TokenHash = previous.TokenHash
+	if g.Expires.IsZero() {
+		g.Expires = previous.Expires
+	}
+	if g.Expires.IsZero() {
+		return g, "the existing token stays valid"
+	}
+	return g, "the existing token stays valid until " + g.Expires.Format(time.RFC3339)
+}
+
+// RevokeAccess deletes a grant.
 func (c *Controller) RevokeAccess(ctx context.Context, req *planev1.RevokeAccessRequest) (*planev1.RevokeAccessResponse, error) {
 	return &planev1.RevokeAccessResponse{}, c.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
 		if _, ok := a.Grant(req.GetName()); !ok {
@@ -68,19 +103,57 @@ func (c *Controller) RevokeAccess(ctx context.Context, req *planev1.RevokeAccess
 	})
 }
 
-// EnforceAccess says whether grants are needed. Who turns it on must be able to turn it off again.
+// EnforceAccess enables or disables access control. Enabling it also restricts wildcard certificates to the hosts
+// that still depend on one.
 func (c *Controller) EnforceAccess(ctx context.Context, req *planev1.EnforceAccessRequest) (*planev1.EnforceAccessResponse, error) {
 	if who := access.CallerOf(ctx); req.GetEnforced() && !who.IsAdmin() {
-		e := cluster.Errorf(cluster.ReasonBlocked, "you would shut yourself out: ask with TLS, and as somebody who is an administrator then (naradctl-plane cluster access grant NAME --role admin)")
+		step := "connect with TLS as a user with the admin role"
 		if who != nil && who.Name != "" {
-			e.Message = "you would shut yourself out: first make " + who.Name + " an administrator (naradctl-plane cluster access grant " + who.Name + " --role admin)"
+			step = "first run: naradctl-plane cluster access grant " + who.Name + " --role admin"
 		}
-		return nil, e
+		return nil, cluster.Errorf(cluster.ReasonBlocked, "this would lock you out; %s", step)
 	}
-	return &planev1.EnforceAccessResponse{}, c.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
-		a.Enforced = req.GetEnforced()
+	// The restriction is not worth ending the possibility of a downgrade: it waits for the level.
+	restrict := req.GetEnforced() && c.Level() >= exactHostsLevel && c.cfg.Certificate != nil
+	var wildcards []string
+	if restrict {
+		wildcards = c.wildcardHosts(ctx)
+	}
+	err := c.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
+		a.Enforced, a.ExactHosts, a.WildcardHosts = req.GetEnforced(), restrict, wildcards
 		return a, nil
 	})
+	return &planev1.EnforceAccessResponse{Warnings: c.accessWarnings()}, err
+}
+
+const (
+	exactHostsLevel fsm.Level = 3
+	// certificateTimeout bounds fetching the certificates of all daemons.
+	certificateTimeout = 3 * time.Second
+)
+
+func (c *Controller) wildcardHosts(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, certificateTimeout)
+	defer cancel()
+	return access.WildcardHosts(c.granted(), c.daemonAddresses(), func(address string) (*x509.Certificate, error) {
+		return c.cfg.Certificate(ctx, address)
+	})
+}
+
+func (c *Controller) accessWarnings() []string {
+	return access.Warnings(c.granted(), c.daemonAddresses())
+}
+
+func (c *Controller) daemonAddresses() (addresses []string) {
+	c.machine.Read(func(r fsm.Reader) {
+		for _, k := range r.Controllers() {
+			addresses = append(addresses, k.Address)
+		}
+		for _, n := range r.Nodes() {
+			addresses = append(addresses, n.Address)
+		}
+	})
+	return addresses
 }
 
 func (c *Controller) changeAccess(ctx context.Context, change func(cluster.Access) (cluster.Access, error)) error {

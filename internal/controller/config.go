@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"crypto/x509"
 	"time"
 
 	"go.opentelemetry.io/otel/metric"
@@ -35,6 +36,8 @@ type Config struct {
 	// answers, another daemon does, or its certificate is refused. expires is when its certificate does, also of one that was
 	// refused; zero without TLS. Nil: nobody is dialled, and everybody counts as reachable.
 	Dial func(ctx context.Context, d Daemon) (expires time.Time, err error)
+	// Certificate returns the certificate that the daemon at an address serves. It may be nil.
+	Certificate func(ctx context.Context, address string) (*x509.Certificate, error)
 	// Room says why this controller's disk has no room for new topics and new moves; nil when it has.
 	Room func() error
 	// Meter makes the instruments; nil makes none.

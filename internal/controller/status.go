@@ -15,6 +15,7 @@ import (
 func (c *Controller) GetClusterStatus(ctx context.Context, _ *planev1.GetClusterStatusRequest) (*planev1.GetClusterStatusResponse, error) {
 	in := report.StatusInput{ControllerProblems: c.controllerProblems(ctx)}
 	in.Leading = c.Confirm(ctx) == nil
+	in.AccessWarnings = c.accessWarnings()
 	var state snapshot.State
 	c.machine.Read(func(r fsm.Reader) {
 		state = snapshot.Unsettled(r)

@@ -33,6 +33,8 @@ import (
 
 // agentNode is an assembled agent: the node lifecycle, the data plane and the stores below both.
 type agentNode struct {
+	browsers rest.BrowserGuard
+
 	cfg     config.Agent
 	id      cluster.NodeID
 	log     *zap.Logger
@@ -168,11 +170,14 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	server := connect.NewServer(measured, wire.Errors)
+	server := connect.NewServer(measured, access.Interceptor, wire.Errors)
 	n.plane.Register(server)
 	n.stores.Register(server)
 	n.agent.Handlers(mux, server)
-	guard := &access.Guard{Access: n.agent.Access, Controllers: n.agent.Controllers, Nodes: n.router.Addresses, Node: n.router.Address}
+	guard := &access.Guard{
+		Access: n.agent.Access, Available: n.agent.Joined,
+		Controllers: n.agent.ControllerMembers, Nodes: n.router.Addresses, Node: n.router.Address,
+	}
 	known := access.Routes()
 	services, err := rest.NewHandler(rest.Options{
 		Server: server, MaxBytes: maxRequestBytes, Ready: n.agent.Ready, REST: []string{nodev1connect.DataServiceName, nodev1connect.GroupServiceName, nodev1connect.FollowServiceName}, Records: true,
@@ -185,12 +190,7 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	mountHealth(mux, n.id, n.agent.Ready)
 	mountCommon(mux, metrics)
 	n.creds.AcceptTokens(guard.Tokens)
-	return guard.Wrap(known, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if list := r.Header.Get(controllersHeader); list != "" && r.URL.Path == "/healthz" {
-			n.agent.ControllersAt(strings.Split(list, ","))
-		}
-		mux.ServeHTTP(w, r)
-	})), nil
+	return n.browsers.Wrap(guard.Wrap(known, withControllerHints(n.agent.ControllersAt, mux))), nil
 }
 
 // run serves until ctx is canceled or the cluster rejects the node, then closes everything. It calls started
@@ -252,6 +252,7 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 		return errors.Join(err, n.agent.Close(), ln.Close())
 	}
 	var notify *notifier
+	n.browsers = browserGuard(c)
 	err = n.run(ctx, d.Metrics, func() {
 		d.announce("agent %s listening on %s, advertised as %s", c.Agent.NodeID, ln.Addr(), n.address)
 		d.Log.Info("agent started", zap.String("node", c.Agent.NodeID), zap.String("listen", ln.Addr().String()),

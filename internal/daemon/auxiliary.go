@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 )
 
 // serveDebug serves pprof on a separate listener. Validation restricts it to loopback, because profiles expose
@@ -38,6 +40,7 @@ func serveAuxiliary(key, address string, handler http.Handler, log *zap.Logger) 
 	if err != nil {
 		return nil, fmt.Errorf("%s: listen on %s: %w", key, address, err)
 	}
+	handler = rest.BrowserGuard{TrustedNetwork: true}.Wrap(handler) // scrapers may use any name
 	s := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, ErrorLog: zap.NewStdLog(log.Named("http"))}
 	done := make(chan struct{})
 	go func() {

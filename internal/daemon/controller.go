@@ -42,6 +42,8 @@ const handOverTimeout = 3 * time.Second
 
 // controllerNode is an assembled controller: consensus, the state machine, the leader loop and the API.
 type controllerNode struct {
+	browsers rest.BrowserGuard
+
 	cfg     config.Controller
 	log     *zap.Logger
 	meter   metric.Meter      // nil for none
@@ -114,7 +116,7 @@ func (n *controllerNode) handler(metrics http.Handler) http.Handler {
 	})
 	guard := n.guard()
 	n.creds.AcceptTokens(guard.Tokens)
-	return guard.Wrap(access.Routes(), mux)
+	return n.browsers.Wrap(guard.Wrap(access.Routes(), mux))
 }
 
 // guard authorizes requests from the local replica, so it works without a leader.
@@ -210,6 +212,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.SlowTick = n.cfg.PlanInterval
 	cfg.Meter = n.meter
 	cfg.Version = buildinfo.Version
+	cfg.Certificate = n.creds.PeerCertificate
 	cfg.Dial = dialer(n.creds, n.addresses)
 	cfg.Room = n.disk.Check
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
@@ -229,7 +232,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 		return nil, nil, err
 	}
 	server, err := api.New(api.Deps{
-		Interceptors: []connect.ServerInterceptor{measured, n.guard().OwnNode()},
+		Interceptors: []connect.ServerInterceptor{measured, access.Interceptor},
 		Controller:   lead, Backend: backend, Machine: n.machine, Logger: n.log,
 		Forward: peers, Scheme: n.creds.Scheme(),
 	})
@@ -261,6 +264,7 @@ func Controller(ctx context.Context, d *Env, c config.Config) error {
 	if err != nil {
 		return errors.Join(startError("controller", c.Controller.DataDir, err), ln.Close())
 	}
+	n.browsers = browserGuard(c)
 	err = n.run(ctx, d.Metrics, func() {
 		d.announce("controller %s listening on %s, advertised as %s", c.Controller.Name, ln.Addr(), n.address)
 		d.Log.Info("controller started", zap.String("name", c.Controller.Name), zap.String("listen", ln.Addr().String()),

@@ -60,6 +60,7 @@ func (d *Env) bind(ctx context.Context, section, prefix string, files config.TLS
 	if err != nil {
 		return nil, nil, nil, badConfig(err)
 	}
+	warnOfWildcard(creds, advertise, d.Log)
 	if end, err = watchExpiry(creds, prefix, d.Meters.Meter(prefix), d.Log); err != nil {
 		return nil, nil, nil, err
 	}

@@ -155,6 +155,7 @@ func (d *dev) addControllers(ctx context.Context) error {
 		if err != nil {
 			return startError("controller", c.DataDir, err)
 		}
+		n.browsers = browserGuard(d.base)
 		d.parts = append(d.parts, devPart{c.Name, func(ctx context.Context, started func()) error {
 			return n.run(ctx, page, started)
 		}})
@@ -191,6 +192,7 @@ func (d *dev) addAgents() error {
 		if err != nil {
 			return errors.Join(err, n.agent.Close(), ln.Close())
 		}
+		n.browsers = browserGuard(d.base)
 		d.nodes = append(d.nodes, n)
 		d.firstNode = cmp.Or(d.firstNode, c.NodeID)
 		d.agentsAt = append(d.agentsAt, fmt.Sprintf("agent %s listening on %s", c.NodeID, ln.Addr()))

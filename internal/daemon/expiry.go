@@ -56,9 +56,9 @@ func warnOfExpiry(c *mtls.Credentials, now time.Time, log *zap.Logger) bool {
 	fields := []zap.Field{zap.String("file", c.Files().Cert), zap.Time("expires", end)}
 	switch left := end.Sub(now); {
 	case left <= 0:
-		log.Error("the certificate has expired: nobody can connect to this daemon, nor it to others; replace the files, they are read again", fields...)
+		log.Error("the certificate has expired and new connections fail: replace the files; no restart is needed", fields...)
 	case left <= controller.CertificateNotice:
-		log.Warn("the certificate expires soon: replace the files, they are read again", fields...)
+		log.Warn("the certificate expires soon: replace the files; no restart is needed", fields...)
 	default:
 		return false
 	}

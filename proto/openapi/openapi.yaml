@@ -34,8 +34,8 @@ paths:
             tags:
                 - AccessService
             description: |-
-                GrantAccess says what a name may do, in place of what was said before. The name stands in a client's certificate, or belongs to a token
-                 that is made here.
+                GrantAccess creates or replaces a grant. The name is the common name of a client certificate, the name of a token,
+                 or, with host set, a daemon that may join.
             summary: Grant access
             operationId: AccessService_GrantAccess
             security:
@@ -64,7 +64,7 @@ paths:
         put:
             tags:
                 - AccessService
-            description: EnforceAccess says whether grants are needed. Without, whoever has a certificate of the cluster's authority may do everything.
+            description: EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full access.
             summary: Enforce access
             operationId: AccessService_EnforceAccess
             security:
@@ -93,7 +93,7 @@ paths:
         delete:
             tags:
                 - AccessService
-            description: RevokeAccess takes a grant back, at once.
+            description: RevokeAccess deletes a grant and ends the open calls that depend on it.
             summary: Revoke access
             operationId: AccessService_RevokeAccess
             security:
@@ -2433,10 +2433,15 @@ components:
             properties:
                 enforced:
                     type: boolean
-            description: EnforceAccessRequest says whether grants are needed.
+            description: EnforceAccessRequest enables or disables access control.
         naradplane.v1.EnforceAccessResponse:
             type: object
-            properties: {}
+            properties:
+                warnings:
+                    type: array
+                    items:
+                        type: string
+                    description: Weaknesses of the resulting configuration, each with its remedy.
             description: EnforceAccessResponse answers EnforceAccess.
         naradplane.v1.Estimate:
             type: object
@@ -2798,37 +2803,47 @@ components:
                         - ACCESS_PRODUCE
                         - ACCESS_CONSUME
                     type: string
-                    description: ACCESS_VIEWER, ACCESS_OPERATOR or ACCESS_ADMIN; absent for a client of topics alone.
+                    description: ACCESS_VIEWER, ACCESS_OPERATOR or ACCESS_ADMIN; absent for a client that only produces or consumes.
                     format: enum
                 produce:
                     type: array
                     items:
                         type: string
-                    description: Topics that it may write to and read; a "*" at the end stands for any.
+                    description: Topics that it may write to and read; a "*" at the end matches any suffix.
                 consume:
                     type: array
                     items:
                         type: string
                 expiresAt:
                     type: string
-                    description: When it ends; absent for never.
+                    description: Expiry time; absent for never.
                     format: date-time
                 token:
                     type: boolean
                     description: Whether it belongs to a token, and not to a certificate.
-            description: Grant is what a name may do.
+                host:
+                    type: string
+                    description: |-
+                        Makes the grant an admission: a daemon whose certificate names this host may join. The name is then "node:ID" or
+                         "controller:NAME", and role, topics and token are absent.
+            description: Grant holds the permissions of one name.
         naradplane.v1.GrantAccessRequest:
             type: object
             properties:
                 grant:
                     $ref: '#/components/schemas/naradplane.v1.Grant'
-            description: GrantAccessRequest holds a grant. With token set, a new token is made for it, and the one before is of no use any more.
+            description: |-
+                GrantAccessRequest holds a grant. With token set, a new token replaces the previous one. Without it, an unexpired
+                 token stays valid, and keeps its expiry time unless the grant sets one.
         naradplane.v1.GrantAccessResponse:
             type: object
             properties:
                 token:
                     type: string
-                    description: 'Shown this once: only its hash is kept.'
+                    description: 'Returned only once: the cluster stores its hash.'
+                notice:
+                    type: string
+                    description: What happened to the previous token of this name, if there was one.
             description: GrantAccessResponse answers GrantAccess.
         naradplane.v1.LabelNodeRequest:
             type: object
@@ -2873,6 +2888,11 @@ components:
                     type: array
                     items:
                         $ref: '#/components/schemas/naradplane.v1.Grant'
+                warnings:
+                    type: array
+                    items:
+                        type: string
+                    description: Weaknesses of the current configuration, each with its remedy.
             description: ListAccessResponse lists grants.
         naradplane.v1.ListControllersResponse:
             type: object
@@ -3976,7 +3996,7 @@ components:
             description: UpdateTopicResponse reports the change and its effects.
 tags:
     - name: AccessService
-      description: AccessService is about who may do what.
+      description: AccessService manages access control.
     - name: ClusterService
       description: |-
         ClusterService is the operators' view. Every controller serves it; mutations and soft state are

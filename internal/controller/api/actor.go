@@ -33,10 +33,9 @@ func withContext(next http.Handler) http.Handler {
 	})
 }
 
-// actorOf is who sent a request. A controller that forwards one is believed about it: with the cluster's
-// credentials everybody may do everything, so there is nothing to be gained by a lie.
+// actorOf returns who sent a request. Over TLS, only a controller may name another actor.
 func actorOf(r *http.Request) cluster.Actor {
-	if hops(r) > 0 {
+	if hops(r) > 0 && (r.TLS == nil || access.CallerOf(r.Context()).Forwarded()) {
 		if a, ok := decodeActor(r.Header.Get(actorHeader)); ok {
 			return a
 		}

@@ -72,7 +72,10 @@ func (s *Server) forward(next http.Handler) http.Handler {
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host = s.deps.Scheme, attemptOf(r.In).to.Address
-			r.Out.Host = r.In.Host
+			// This controller has checked Host and Origin against its own names, which the leader does not know.
+			r.Out.Host = ""
+			r.Out.Header.Del("Origin")
+			r.Out.Header.Del("Sec-Fetch-Site")
 			r.Out.Header.Set(hopHeader, strconv.Itoa(hops(r.In)+1))
 			r.Out.Header.Set(requestHeader, controller.RequestIDOf(r.In.Context()))
 			r.Out.Header.Set(access.CertificateHeader, access.CallerOf(r.In.Context()).Certificate())

@@ -47,6 +47,8 @@ type StatusInput struct {
 	ControllerProblems map[consensus.ID][]string
 	// RolledBack explains why the controllers' state is known to be outdated. It is normally empty.
 	RolledBack string
+	// AccessWarnings describe weaknesses of access control. They do not change the verdict.
+	AccessWarnings []string
 	// Colocated counts, by follower topic, the partitions that are on the same node as their parent.
 	Colocated map[cluster.TopicID]int
 }
@@ -88,6 +90,9 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	s.checkColocation()
 	s.checkLiveNodes()
 	s.checkCertificates()
+	for _, warning := range s.AccessWarnings {
+		s.add(fine, "", "warning: %s", warning)
+	}
 	s.checkFollowers()
 	s.checkPlan()
 	s.checkDrains()

@@ -3,48 +3,69 @@ package access
 import (
 	"context"
 	"crypto/sha256"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
 	"net"
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Caller is who sent a request, as far as something proves it.
-type Caller struct {
-	// Name is that of the certificate or of the token; empty when there is neither.
-	Name  string
-	grant cluster.Grant
-	// cert is the client's, also when a controller has forwarded the request.
-	cert       *x509.Certificate
-	controller bool
-	node       bool
-	enforced   bool
+const (
+	// ForwardedHeader marks a request that a controller forwards to the leader.
+	ForwardedHeader = "Naradplane-Forwarded"
+	// CertificateHeader carries the client's certificate in a forwarded request.
+	CertificateHeader = "Naradplane-Certificate"
+)
+
+// credentials are what a request proved about its sender. They do not change during a call.
+type credentials struct {
+	cert      *x509.Certificate // the client's, also in a forwarded request; nil with a token
+	tokenHash string
+	forwarded bool // by a controller
 }
 
-// IsAdmin says whether the caller may do everything, also when that is enforced. A controller's own certificate is the way back in for who
-// has lost all others.
-func (c *Caller) IsAdmin() bool {
-	return c != nil && (c.controller || c.grant.Role == cluster.RoleAdmin)
+// Caller is the sender of a request, with its permissions at the time of the check.
+type Caller struct {
+	// Name is the certificate's common name or the token's name. It is empty for an anonymous caller.
+	Name string
+
+	credentials
+	guard      *Guard
+	route      route
+	list       cluster.Access
+	grant      cluster.Grant
+	controller bool
+	// topic is the access that the handler asked for, kept so that it can be checked again.
+	topic atomic.Pointer[topicAccess]
 }
 
 type callerKey struct{}
 
-// CallerOf returns who sent the request of a context; nil without a guard.
+// CallerOf returns the sender of the request that ctx belongs to, or nil if there is no guard.
 func CallerOf(ctx context.Context) *Caller {
 	c, _ := ctx.Value(callerKey{}).(*Caller)
 	return c
 }
 
-// CertificateHeader carries a client's certificate to the leader, which judges by it. It is believed of controllers alone.
-const CertificateHeader = "Naradplane-Certificate"
+// IsAdmin reports whether the caller has full access when access control is enforced.
+func (c *Caller) IsAdmin() bool {
+	return c != nil && (c.controller || c.grant.Role == cluster.RoleAdmin)
+}
 
-// Certificate is the value of CertificateHeader for a request that is forwarded; empty when the client has none.
+// SpeaksForControllers reports whether the caller may tell an agent where the controllers are.
+func (c *Caller) SpeaksForControllers() bool {
+	return c != nil && (c.controller || !c.list.Enforced && c.guard.available() == nil)
+}
+
+// Forwarded reports whether an authenticated controller forwarded the request.
+func (c *Caller) Forwarded() bool { return c != nil && c.forwarded }
+
+// Certificate returns the value of CertificateHeader. It is empty if the client has no certificate.
 func (c *Caller) Certificate() string {
 	if c == nil || c.cert == nil {
 		return ""
@@ -52,77 +73,76 @@ func (c *Caller) Certificate() string {
 	return base64.StdEncoding.EncodeToString(c.cert.Raw)
 }
 
-// at says whether the caller's certificate names the host of an address.
-func (c *Caller) at(address string) bool { return names(c.cert, address) }
-
-func names(cert *x509.Certificate, address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	return err == nil && cert != nil && cert.VerifyHostname(host) == nil
-}
-
-// HashToken is what is kept of a token.
+// HashToken returns the stored form of a token.
 func HashToken(token string) string {
 	sum := sha256.Sum256([]byte(token))
 	return string(sum[:])
 }
 
-// identify finds out who sent a request.
-func (g *Guard) identify(r *http.Request) (*Caller, *cluster.Error) {
-	list := g.Access()
-	c := &Caller{enforced: list.Enforced, cert: peer(r.TLS)}
-	if c.controller = slices.ContainsFunc(g.Controllers(), c.at); c.controller && r.Header.Get(ForwardedHeader) != "" {
-		c.controller, c.cert = false, nil
-		if der, err := base64.StdEncoding.DecodeString(r.Header.Get(CertificateHeader)); err == nil && len(der) > 0 {
-			if c.cert, err = x509.ParseCertificate(der); err != nil {
-				return nil, forbidden("the certificate that was handed on can't be read: %v", err)
-			}
+// authenticate extracts the credentials of a request.
+func (g *Guard) authenticate(r *http.Request, list cluster.Access) (credentials, error) {
+	var c credentials
+	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+		c.cert = r.TLS.PeerCertificates[0]
+	}
+	if r.Header.Get(ForwardedHeader) != "" {
+		c.forwarded = g.isController(c.cert, list)
+		if !c.forwarded && list.Enforced {
+			return c, forbidden("only controllers may forward requests")
 		}
-		c.controller = slices.ContainsFunc(g.Controllers(), c.at)
 	}
-	if list.Enforced && r.Header.Get(ForwardedHeader) != "" && !slices.ContainsFunc(g.Controllers(), func(a string) bool { return names(peer(r.TLS), a) }) {
-		return nil, forbidden("only controllers hand on requests")
-	}
-	now := time.Now()
 	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
 		if r.TLS == nil && !loopback(r.RemoteAddr) {
-			return nil, forbidden("a token is not taken over plain HTTP: everybody on the way has read it; revoke it, and use TLS")
+			return c, forbidden("the token was sent over plain HTTP and may have been exposed: revoke it and use TLS")
 		}
-		hash := HashToken(strings.TrimSpace(token))
-		i := slices.IndexFunc(list.Grants, func(x cluster.Grant) bool { return x.TokenHash == hash })
-		if i < 0 {
-			return nil, forbidden("the token is not known: it was revoked, or belongs to another cluster")
-		}
-		c.grant, c.controller = list.Grants[i], false
-		if c.Name = c.grant.Name; !c.grant.Lives(now) {
-			return nil, forbidden("the token of %s has ended at %s", c.Name, c.grant.Expires.Format(time.RFC3339))
+		c.cert, c.tokenHash = nil, HashToken(strings.TrimSpace(token))
+		return c, nil
+	}
+	if c.forwarded {
+		var err error
+		if c.cert, err = decodeCertificate(r.Header.Get(CertificateHeader)); err != nil {
+			return c, forbidden("cannot parse the forwarded certificate: %v", err)
 		}
 		return c, nil
 	}
-	if c.cert == nil {
-		if r.TLS != nil && r.Header.Get(ForwardedHeader) == "" {
-			return nil, forbidden("neither a certificate nor a token: give --tls-cert and --tls-key, or --token-file")
-		}
-		return c, nil
-	}
-	c.Name = c.cert.Subject.CommonName
-	if grant, ok := list.Grant(c.Name); ok && grant.TokenHash == "" && grant.Lives(now) {
-		c.grant = grant
+	if r.TLS != nil && c.cert == nil {
+		return c, forbidden("a client certificate or a token is required: set --tls-cert and --tls-key, or --token-file")
 	}
 	return c, nil
 }
 
-func peer(s *tls.ConnectionState) *x509.Certificate {
-	if s == nil || len(s.PeerCertificates) == 0 {
-		return nil
+func decodeCertificate(header string) (*x509.Certificate, error) {
+	der, err := base64.StdEncoding.DecodeString(header)
+	if err != nil || len(der) == 0 {
+		return nil, err
 	}
-	return s.PeerCertificates[0]
+	return x509.ParseCertificate(der)
 }
 
-func loopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	ip := net.ParseIP(host)
-	return err == nil && ip != nil && ip.IsLoopback()
+// identify looks credentials up in an access list.
+func (g *Guard) identify(creds credentials, list cluster.Access) (*Caller, error) {
+	c := &Caller{credentials: creds, guard: g, list: list}
+	switch {
+	case creds.tokenHash != "":
+		i := slices.IndexFunc(list.Grants, func(x cluster.Grant) bool { return x.TokenHash == creds.tokenHash })
+		if i < 0 {
+			return nil, forbidden("unknown token: it was revoked or replaced, or belongs to another cluster")
+		}
+		c.Name, c.grant = list.Grants[i].Name, list.Grants[i]
+		if !c.grant.Lives(time.Now()) {
+			return nil, forbidden("the token of %s expired at %s", c.Name, c.grant.Expires.Format(time.RFC3339))
+		}
+	case creds.cert != nil:
+		c.Name = creds.cert.Subject.CommonName
+		c.controller = g.isController(creds.cert, list)
+		if grant, ok := list.Grant(c.Name); ok && grant.TokenHash == "" && grant.Lives(time.Now()) {
+			c.grant = grant
+		}
+	}
+	return c, nil
 }
+
+func loopback(address string) bool { return net.ParseIP(hostOf(address)).IsLoopback() }
 
 func forbidden(format string, args ...any) *cluster.Error {
 	return cluster.Errorf(cluster.ReasonForbidden, format, args...)

@@ -1,4 +1,4 @@
-// Package dial makes the transports by which programs and daemons speak to each other.
+// Package dial builds the HTTP transports of clients and daemons. It does not retry; see package failover.
 package dial
 
 import (

@@ -1,11 +1,10 @@
-// Package failover asks whichever controller of a cluster answers. Programs do so by the package client, agents by nodeagent.
+// Package failover sends calls and watches to whichever controller is available. It is shared by package client and
+// by the agents.
 //
-//   - Pool orders the controllers: the leader first, once an answer has named it, and those that are silent last.
-//   - Party repeats a call at one address after the other until there is an answer. What may have been applied is not reported as
-//     refused (invariant I8).
-//   - Watch makes one endless sequence of revisions of the streams of all controllers. It leaves out none and repeats none.
+//   - Pool orders the addresses: the known leader first, unreachable controllers last.
+//   - Party retries a call at each address in turn. A call that may have been applied is never reported as refused
+//     (invariant I8).
+//   - Watch resumes streams across controllers, and delivers every revision exactly once and in order.
 //
-// It does not know what is called, and it decides nothing by an error's text.
-//
-// Files: conns.go (connections), pool.go, call.go, watch.go, errors.go.
+// It does not interpret requests, and never branches on the text of an error.
 package failover

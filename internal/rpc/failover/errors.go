@@ -69,7 +69,7 @@ func shorten(err error) error {
 	}
 	var ce *connect.Error
 	if errors.As(err, &ce) && ce.Code() == connect.CodeUnimplemented {
-		return errors.New("an older version listens there, which does not know this request, or something else")
+		return errors.New("the server does not implement this request: it runs an older version, or is a different service")
 	}
 	if errors.As(err, &ce) && ce.Message() != "" {
 		return errors.New(ce.Message())

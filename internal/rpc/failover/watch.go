@@ -65,7 +65,7 @@ type Watch[C any] struct {
 const maxSnapshotChanges = 4_000_000
 
 // errLeft ends a stream whose watcher has left.
-var errLeft = errors.New("the watch was left")
+var errLeft = errors.New("the watcher stopped")
 
 // Run opens one stream after the other until yield returns false (nil), ctx ends, or the request is refused.
 func (w *Watch[C]) Run(ctx context.Context, yield func(Event[C]) bool) error {
@@ -94,6 +94,7 @@ func (w *Watch[C]) Run(ctx context.Context, yield func(Event[C]) bool) error {
 func (w *Watch[C]) round(ctx context.Context, yield func(Event[C]) bool) (progressed bool, err error) {
 	nobody := &UnreachableError{Party: "controller"}
 	addresses := w.Pool.ForWatches()
+	var refusal error // more useful to report than a controller that is down
 	for _, address := range addresses {
 		progressed, err = w.stream(ctx, address, yield)
 		if errors.Is(err, errLeft) || ctx.Err() != nil {
@@ -111,6 +112,7 @@ func (w *Watch[C]) round(ctx context.Context, yield func(Event[C]) bool) (progre
 			nobody.Attempts = append(nobody.Attempts, Attempt{address, err})
 		default:
 			w.Pool.Passed(address)
+			refusal = err
 		}
 		if progressed {
 			return true, err
@@ -119,7 +121,7 @@ func (w *Watch[C]) round(ctx context.Context, yield func(Event[C]) bool) (progre
 	if len(nobody.Attempts) == len(addresses) {
 		return false, nobody
 	}
-	return false, err
+	return false, refusal
 }
 
 // stream runs one stream to its end, and says whether anything arrived on it.
@@ -203,7 +205,7 @@ func (w *Watch[C]) snapshot(revision uint64, s *planev1.Snapshot, changes []C) (
 	case s.GetFirst():
 		w.partial = &Event[C]{Revision: revision, Reset: true}
 	case w.partial == nil || w.partial.Revision != revision:
-		return nil, fmt.Errorf("watch: a part of a snapshot of revision %d without its beginning", revision)
+		return nil, fmt.Errorf("watch: the snapshot of revision %d is missing its first part", revision)
 	}
 	w.partial.Changes = append(w.partial.Changes, changes...)
 	if len(w.partial.Changes) > maxSnapshotChanges {

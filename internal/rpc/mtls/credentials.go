@@ -2,8 +2,10 @@
 package mtls
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -73,7 +75,7 @@ func readPool(key, file string) (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s: %s holds no certificate in PEM", key, file)
+		return nil, fmt.Errorf("%s: %s contains no PEM certificate", key, file)
 	}
 	return pool, nil
 }
@@ -97,8 +99,8 @@ func (c *Credentials) verify(cert *tls.Certificate, address string) error {
 	}
 	leaf := cert.Leaf
 	if leaf.VerifyHostname(host) != nil {
-		return fmt.Errorf("tls.cert: %s does not name %s, the host that this daemon advertises, but %s: nobody could connect to it; "+
-			"get a certificate with %s among its subject alternative names, or advertise a host that it names",
+		return fmt.Errorf("tls.cert: %s does not name %s, the advertised host (subject alternative names: %s); "+
+			"advertise one of those, or issue another certificate: naradctl-plane tls issue NAME --host %s",
 			c.files.Cert, host, namesOf(leaf), host)
 	}
 	options := x509.VerifyOptions{Roots: c.pool, Intermediates: x509.NewCertPool(), CurrentTime: time.Now()}
@@ -113,7 +115,8 @@ func (c *Credentials) verify(cert *tls.Certificate, address string) error {
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		options.KeyUsages = []x509.ExtKeyUsage{use}
 		if _, err := leaf.Verify(options); err != nil {
-			return fmt.Errorf("tls.cert: the other daemons would refuse %s: %w; it must be signed by the authority in %s, and be good for servers and clients",
+			return fmt.Errorf("tls.cert: the other daemons would refuse %s: %w; "+
+				"it must be signed by the CA in %s and allow server and client authentication",
 				c.files.Cert, err, c.files.CA)
 		}
 	}
@@ -182,7 +185,7 @@ func (c *Credentials) certificate() (*tls.Certificate, error) {
 		}
 		if c.mu.log != nil && c.mu.refused != stamp {
 			c.mu.refused = stamp
-			c.mu.log.Warn("the new certificate is of no use; the one before stays in use",
+			c.mu.log.Warn("the new certificate is unusable; keeping the previous one",
 				zap.String("file", c.files.Cert), zap.Time("expires", c.mu.cert.Leaf.NotAfter), zap.Error(err))
 		}
 		return c.mu.cert, nil
@@ -261,3 +264,28 @@ func (c *Credentials) Expiry() time.Time {
 
 // Files returns the configuration that the credentials were loaded from.
 func (c *Credentials) Files() config.TLS { return c.files }
+
+// Leaf returns the current certificate, or nil if there is none.
+func (c *Credentials) Leaf() *x509.Certificate {
+	if c == nil {
+		return nil
+	}
+	cert, err := c.certificate()
+	if err != nil {
+		return nil
+	}
+	return cert.Leaf
+}
+
+// PeerCertificate returns the verified certificate that the daemon at address serves.
+func (c *Credentials) PeerCertificate(ctx context.Context, address string) (*x509.Certificate, error) {
+	if c == nil {
+		return nil, errors.New("TLS is not configured")
+	}
+	conn, err := (&tls.Dialer{Config: c.Client()}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close() }() // only the handshake matters
+	return conn.(*tls.Conn).ConnectionState().PeerCertificates[0], nil
+}

@@ -1,5 +1,5 @@
-// Command openapi is a plugin of protoc that has another one write the OpenAPI document, its arguments, and adds what that one does not know: a summary of each
-// operation, how callers prove who they are, and the role that each call needs. `make generate` runs it.
+// Command openapi is a protoc plugin that wraps the OpenAPI generator named in its arguments. It adds a summary for
+// each operation, the authentication schemes, and the role that each call requires. `make generate` runs it.
 package main
 
 import (

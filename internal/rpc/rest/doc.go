@@ -1,14 +1,13 @@
-// Package rest is what the listeners of controllers and agents have in common: Connect, gRPC and gRPC-Web for the services
-// of a server, REST under /v1/ for their methods with an HTTP annotation in the contract, reflection, gRPC's health check,
-// and the OpenAPI document.
+// Package rest builds the HTTP handler that controllers and agents share: Connect, gRPC and gRPC-Web, REST under /v1/
+// for annotated methods, reflection, gRPC health checks and the OpenAPI document. BrowserGuard protects it from
+// cross-site requests.
 //
-// It has no handlers of its own: a REST call is translated into a call of the service. Errors of REST are a google.rpc.Status
-// in JSON with one naradplane.v1.ErrorDetail, whoever refuses: the service, the translation, or the path that does not exist.
+// It implements no API methods: a REST request is transcoded into an RPC. Every REST error is a google.rpc.Status in
+// JSON with one naradplane.v1.ErrorDetail, whether it comes from the service, the transcoder or routing.
 //
-//   - A body that is no JSON, or has a field that the request does not, is refused as INVALID: a misspelt field must not
-//     be an option that silently does not apply.
-//   - A body over the limit is refused as LIMIT with status 413, before it is read when its length is known.
-//   - An error with a time to wait has it in the header Retry-After, too.
+//   - Malformed JSON and unknown fields are refused as INVALID, so a misspelled option is never ignored.
+//   - An oversized body is refused as LIMIT with status 413, before it is read if its length is known.
+//   - An error with a retry delay also sets the Retry-After header.
 //
-// All of it is safe for concurrent use. Files: handler.go, routes.go, codec.go, errors.go, health.go.
+// Everything in the package is safe for concurrent use.
 package rest

@@ -180,7 +180,7 @@ func writeRefusal(w http.ResponseWriter, code int, e *cluster.Error) {
 
 // tooLarge is the refusal of a body.
 func tooLarge(limit int64) *cluster.Error {
-	e := cluster.Errorf(cluster.ReasonLimit, "the request body is larger than %d bytes; send less at once", limit)
+	e := cluster.Errorf(cluster.ReasonLimit, "the request body is larger than %d bytes; split it into smaller requests", limit)
 	e.Field = "body"
 	return e
 }

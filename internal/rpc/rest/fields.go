@@ -26,7 +26,7 @@ const maxFields = maxElements + 100
 const maxCommas = 4 * maxElements
 
 func tooMany() error {
-	return wire.ErrorToConnect(cluster.Invalid("request", "its lists have more than %d elements; send several requests", maxElements))
+	return wire.ErrorToConnect(cluster.Invalid("request", "repeated fields have more than %d elements; send several requests", maxElements))
 }
 
 // codecs are the usual ones with these bounds.

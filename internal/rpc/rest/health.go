@@ -24,7 +24,7 @@ type health struct {
 // Check implements grpchealth.Checker.
 func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
 	if r.Service != "" && !slices.Contains(h.services, r.Service) {
-		return nil, connectv1.NewError(connectv1.CodeNotFound, fmt.Errorf("no service %q is served here", r.Service))
+		return nil, connectv1.NewError(connectv1.CodeNotFound, fmt.Errorf("unknown service %q", r.Service))
 	}
 	if len(h.ready()) > 0 {
 		return &grpchealth.CheckResponse{Status: grpchealth.StatusNotServing}, nil

@@ -9,6 +9,7 @@ import (
 func GrantToProto(g cluster.Grant) *planev1.Grant {
 	return &planev1.Grant{
 		Name: g.Name, Role: planev1.Access(g.Role), Produce: g.Produce, Consume: g.Consume, ExpiresAt: TimeToProto(g.Expires), Token: g.TokenHash != "",
+		Host: g.Host,
 	}
 }
 
@@ -16,12 +17,14 @@ func GrantToProto(g cluster.Grant) *planev1.Grant {
 func GrantFromProto(g *planev1.Grant) cluster.Grant {
 	return cluster.Grant{
 		Name: g.GetName(), Role: cluster.Role(g.GetRole()), Produce: g.GetProduce(), Consume: g.GetConsume(), Expires: TimeFromProto(g.GetExpiresAt()),
+		Host: g.GetHost(),
 	}
 }
 
 // AccessToProto converts who may do what, for agents.
 func AccessToProto(a cluster.Access) *planev1.SyncAccessResponse {
 	out := &planev1.SyncAccessResponse{Version: uint64(a.Version), Enforced: a.Enforced}
+	out.ExactHosts, out.WildcardHosts = a.ExactHosts, a.WildcardHosts
 	for _, g := range a.Grants {
 		out.Grants = append(out.Grants, GrantToProto(g))
 		out.TokenHashes = append(out.TokenHashes, []byte(g.TokenHash))
@@ -32,6 +35,7 @@ func AccessToProto(a cluster.Access) *planev1.SyncAccessResponse {
 // AccessFromProto is the way back.
 func AccessFromProto(m *planev1.SyncAccessResponse) cluster.Access {
 	a := cluster.Access{Version: cluster.Revision(m.GetVersion()), Enforced: m.GetEnforced()}
+	a.ExactHosts, a.WildcardHosts = m.GetExactHosts(), m.GetWildcardHosts()
 	for i, g := range m.GetGrants() {
 		grant := GrantFromProto(g)
 		if i < len(m.GetTokenHashes()) {

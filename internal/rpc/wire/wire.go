@@ -1,9 +1,7 @@
-// Package wire converts between the vocabulary (internal/cluster) and the API's messages
-// (naradplane.v1), both ways.
+// Package wire converts between the domain types of internal/cluster and the API messages of naradplane.v1.
 //
-// It decides nothing and validates nothing: a message from a client is judged where it is used. What
-// the vocabulary keeps from clients (a grant's nonce hash and incarnation) has no field in the messages
-// and comes back as zero.
+// It does not validate: a client's message is checked where it is used. Fields that are hidden from clients (a
+// handoff's nonce hash and incarnation) are not part of the messages and convert back as zero.
 //
 // A domain error travels as a Connect code and one ErrorDetail; clients branch on the detail's reason, never
 // on text. An error without a detail (a broken connection, a deadline, a cancelled call) never becomes a domain

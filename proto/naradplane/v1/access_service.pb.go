@@ -23,19 +23,22 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Grant is what a name may do.
+// Grant holds the permissions of one name.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// ACCESS_VIEWER, ACCESS_OPERATOR or ACCESS_ADMIN; absent for a client of topics alone.
+	// ACCESS_VIEWER, ACCESS_OPERATOR or ACCESS_ADMIN; absent for a client that only produces or consumes.
 	Role Access `protobuf:"varint,2,opt,name=role,proto3,enum=naradplane.v1.Access" json:"role,omitempty"`
-	// Topics that it may write to and read; a "*" at the end stands for any.
+	// Topics that it may write to and read; a "*" at the end matches any suffix.
 	Produce []string `protobuf:"bytes,3,rep,name=produce,proto3" json:"produce,omitempty"`
 	Consume []string `protobuf:"bytes,4,rep,name=consume,proto3" json:"consume,omitempty"`
-	// When it ends; absent for never.
+	// Expiry time; absent for never.
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// Whether it belongs to a token, and not to a certificate.
-	Token         bool `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
+	Token bool `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
+	// Makes the grant an admission: a daemon whose certificate names this host may join. The name is then "node:ID" or
+	// "controller:NAME", and role, topics and token are absent.
+	Host          string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,6 +115,13 @@ func (x *Grant) GetToken() bool {
 	return false
 }
 
+func (x *Grant) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 // ListAccessRequest asks for all grants.
 type ListAccessRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -151,9 +161,11 @@ func (*ListAccessRequest) Descriptor() ([]byte, []int) {
 
 // ListAccessResponse lists grants.
 type ListAccessResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Enforced      bool                   `protobuf:"varint,1,opt,name=enforced,proto3" json:"enforced,omitempty"`
-	Grants        []*Grant               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Enforced bool                   `protobuf:"varint,1,opt,name=enforced,proto3" json:"enforced,omitempty"`
+	Grants   []*Grant               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
+	// Weaknesses of the current configuration, each with its remedy.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -202,7 +214,15 @@ func (x *ListAccessResponse) GetGrants() []*Grant {
 	return nil
 }
 
-// GrantAccessRequest holds a grant. With token set, a new token is made for it, and the one before is of no use any more.
+func (x *ListAccessResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// GrantAccessRequest holds a grant. With token set, a new token replaces the previous one. Without it, an unexpired
+// token stays valid, and keeps its expiry time unless the grant sets one.
 type GrantAccessRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Grant         *Grant                 `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"`
@@ -250,8 +270,10 @@ func (x *GrantAccessRequest) GetGrant() *Grant {
 // GrantAccessResponse answers GrantAccess.
 type GrantAccessResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Shown this once: only its hash is kept.
-	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// Returned only once: the cluster stores its hash.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// What happened to the previous token of this name, if there was one.
+	Notice        string `protobuf:"bytes,2,opt,name=notice,proto3" json:"notice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +311,13 @@ func (*GrantAccessResponse) Descriptor() ([]byte, []int) {
 func (x *GrantAccessResponse) GetToken() string {
 	if x != nil {
 		return x.Token
+	}
+	return ""
+}
+
+func (x *GrantAccessResponse) GetNotice() string {
+	if x != nil {
+		return x.Notice
 	}
 	return ""
 }
@@ -375,7 +404,7 @@ func (*RevokeAccessResponse) Descriptor() ([]byte, []int) {
 	return file_naradplane_v1_access_service_proto_rawDescGZIP(), []int{6}
 }
 
-// EnforceAccessRequest says whether grants are needed.
+// EnforceAccessRequest enables or disables access control.
 type EnforceAccessRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Enforced      bool                   `protobuf:"varint,1,opt,name=enforced,proto3" json:"enforced,omitempty"`
@@ -422,7 +451,9 @@ func (x *EnforceAccessRequest) GetEnforced() bool {
 
 // EnforceAccessResponse answers EnforceAccess.
 type EnforceAccessResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Weaknesses of the resulting configuration, each with its remedy.
+	Warnings      []string `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -457,10 +488,17 @@ func (*EnforceAccessResponse) Descriptor() ([]byte, []int) {
 	return file_naradplane_v1_access_service_proto_rawDescGZIP(), []int{8}
 }
 
-// SyncAccessRequest asks for what is newer.
+func (x *EnforceAccessResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// SyncAccessRequest asks for the access list if it has changed.
 type SyncAccessRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of what the agent has.
+	// Version of the list that the agent has.
 	Version       uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -503,14 +541,17 @@ func (x *SyncAccessRequest) GetVersion() uint64 {
 	return 0
 }
 
-// SyncAccessResponse says who may do what; it has the version alone when the agent has the rest.
+// SyncAccessResponse is the access list. Only the version is set if the agent is up to date.
 type SyncAccessResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Version  uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	Enforced bool                   `protobuf:"varint,2,opt,name=enforced,proto3" json:"enforced,omitempty"`
 	Grants   []*Grant               `protobuf:"bytes,3,rep,name=grants,proto3" json:"grants,omitempty"`
 	// SHA-256 of each grant's token, in the same order; empty for none.
-	TokenHashes   [][]byte `protobuf:"bytes,4,rep,name=token_hashes,json=tokenHashes,proto3" json:"token_hashes,omitempty"`
+	TokenHashes [][]byte `protobuf:"bytes,4,rep,name=token_hashes,json=tokenHashes,proto3" json:"token_hashes,omitempty"`
+	// Whether a wildcard certificate identifies a daemon only at wildcard_hosts.
+	ExactHosts    bool     `protobuf:"varint,5,opt,name=exact_hosts,json=exactHosts,proto3" json:"exact_hosts,omitempty"`
+	WildcardHosts []string `protobuf:"bytes,6,rep,name=wildcard_hosts,json=wildcardHosts,proto3" json:"wildcard_hosts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -573,11 +614,25 @@ func (x *SyncAccessResponse) GetTokenHashes() [][]byte {
 	return nil
 }
 
+func (x *SyncAccessResponse) GetExactHosts() bool {
+	if x != nil {
+		return x.ExactHosts
+	}
+	return false
+}
+
+func (x *SyncAccessResponse) GetWildcardHosts() []string {
+	if x != nil {
+		return x.WildcardHosts
+	}
+	return nil
+}
+
 var File_naradplane_v1_access_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_access_service_proto_rawDesc = "" +
 	"\n" +
-	"\"naradplane/v1/access_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\"\xcb\x01\n" +
+	"\"naradplane/v1/access_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\"\xdf\x01\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x15.naradplane.v1.AccessR\x04role\x12\x18\n" +
@@ -585,28 +640,35 @@ const file_naradplane_v1_access_service_proto_rawDesc = "" +
 	"\aconsume\x18\x04 \x03(\tR\aconsume\x129\n" +
 	"\n" +
 	"expires_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x14\n" +
-	"\x05token\x18\x06 \x01(\bR\x05token\"\x13\n" +
-	"\x11ListAccessRequest\"^\n" +
+	"\x05token\x18\x06 \x01(\bR\x05token\x12\x12\n" +
+	"\x04host\x18\a \x01(\tR\x04host\"\x13\n" +
+	"\x11ListAccessRequest\"z\n" +
 	"\x12ListAccessResponse\x12\x1a\n" +
 	"\benforced\x18\x01 \x01(\bR\benforced\x12,\n" +
-	"\x06grants\x18\x02 \x03(\v2\x14.naradplane.v1.GrantR\x06grants\"@\n" +
+	"\x06grants\x18\x02 \x03(\v2\x14.naradplane.v1.GrantR\x06grants\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"@\n" +
 	"\x12GrantAccessRequest\x12*\n" +
-	"\x05grant\x18\x01 \x01(\v2\x14.naradplane.v1.GrantR\x05grant\"+\n" +
+	"\x05grant\x18\x01 \x01(\v2\x14.naradplane.v1.GrantR\x05grant\"C\n" +
 	"\x13GrantAccessResponse\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\tR\x05token\")\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\x12\x16\n" +
+	"\x06notice\x18\x02 \x01(\tR\x06notice\")\n" +
 	"\x13RevokeAccessRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
 	"\x14RevokeAccessResponse\"2\n" +
 	"\x14EnforceAccessRequest\x12\x1a\n" +
-	"\benforced\x18\x01 \x01(\bR\benforced\"\x17\n" +
-	"\x15EnforceAccessResponse\"-\n" +
+	"\benforced\x18\x01 \x01(\bR\benforced\"3\n" +
+	"\x15EnforceAccessResponse\x12\x1a\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"-\n" +
 	"\x11SyncAccessRequest\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x04R\aversion\"\x9b\x01\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"\xe3\x01\n" +
 	"\x12SyncAccessResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1a\n" +
 	"\benforced\x18\x02 \x01(\bR\benforced\x12,\n" +
 	"\x06grants\x18\x03 \x03(\v2\x14.naradplane.v1.GrantR\x06grants\x12!\n" +
-	"\ftoken_hashes\x18\x04 \x03(\fR\vtokenHashes2\xf2\x04\n" +
+	"\ftoken_hashes\x18\x04 \x03(\fR\vtokenHashes\x12\x1f\n" +
+	"\vexact_hosts\x18\x05 \x01(\bR\n" +
+	"exactHosts\x12%\n" +
+	"\x0ewildcard_hosts\x18\x06 \x03(\tR\rwildcardHosts2\xf2\x04\n" +
 	"\rAccessService\x12u\n" +
 	"\n" +
 	"ListAccess\x12 .naradplane.v1.ListAccessRequest\x1a!.naradplane.v1.ListAccessResponse\"\"\x82\xb5\x18\x04\b\x00\x10\x01\x82\xd3\xe4\x93\x02\x14\x12\x12/v1/cluster/access\x12{\n" +

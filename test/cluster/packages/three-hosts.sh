@@ -31,6 +31,9 @@ if [ -d /released ]; then
       install -m 0644 naradctl-plane.sysusers /usr/lib/sysusers.d/naradctl-plane.conf && systemd-sysusers &&
       install -m 0644 naradctl-plane-*.service /etc/systemd/system/ && mkdir -p /etc/naradctl-plane && systemctl daemon-reload"
   done
+  # The administrator has the current CLI, for the commands that the released one lacks.
+  dpkg -x naradctl-plane_new.deb /opt/current
+  PATH=/opt/current/usr/bin:$PATH
 else
   manual Install
 fi
@@ -48,7 +51,7 @@ if [ -d /released ]; then
   done
 fi
 manual Upgrade
-manual Access
+manual "Access control"
 
 say "a host is restarted"
 was=$(ssh node-2 cat /proc/sys/kernel/random/boot_id /proc/1/stat | md5sum)

@@ -389,7 +389,10 @@ type AccessRecord struct {
 	// By name.
 	Grants []*GrantRecord `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
 	// The revision of the last change.
-	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// Whether a wildcard certificate identifies a daemon only at wildcard_hosts, which are sorted.
+	ExactHosts    bool     `protobuf:"varint,4,opt,name=exact_hosts,json=exactHosts,proto3" json:"exact_hosts,omitempty"`
+	WildcardHosts []string `protobuf:"bytes,5,rep,name=wildcard_hosts,json=wildcardHosts,proto3" json:"wildcard_hosts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -445,6 +448,20 @@ func (x *AccessRecord) GetVersion() uint64 {
 	return 0
 }
 
+func (x *AccessRecord) GetExactHosts() bool {
+	if x != nil {
+		return x.ExactHosts
+	}
+	return false
+}
+
+func (x *AccessRecord) GetWildcardHosts() []string {
+	if x != nil {
+		return x.WildcardHosts
+	}
+	return nil
+}
+
 // GrantRecord is what a name may do. Role is the number of internal/cluster; expires_at is zero for never.
 type GrantRecord struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -454,7 +471,9 @@ type GrantRecord struct {
 	Consume   []string               `protobuf:"bytes,4,rep,name=consume,proto3" json:"consume,omitempty"`
 	ExpiresAt int64                  `protobuf:"varint,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// SHA-256 of the token; empty when the name stands in a certificate.
-	TokenHash     []byte `protobuf:"bytes,6,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"`
+	TokenHash []byte `protobuf:"bytes,6,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"`
+	// The host from which the named daemon may join; empty for the grant of a client.
+	Host          string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -529,6 +548,13 @@ func (x *GrantRecord) GetTokenHash() []byte {
 		return x.TokenHash
 	}
 	return nil
+}
+
+func (x *GrantRecord) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
 }
 
 // TopicRecord is a topic.
@@ -2603,11 +2629,14 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\x15PartitionOffsetRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\x80\x01\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\xd4\x01\n" +
 	"\fAccessRecord\x12\x1a\n" +
 	"\benforced\x18\x01 \x01(\bR\benforced\x12:\n" +
 	"\x06grants\x18\x02 \x03(\v2\".naradplane.storage.v1.GrantRecordR\x06grants\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"\xa7\x01\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\x12%\n" +
+	"\vexact_hosts\x18\x04 \x01(\bB\x04\x80\xb5\x18\x03R\n" +
+	"exactHosts\x12+\n" +
+	"\x0ewildcard_hosts\x18\x05 \x03(\tB\x04\x80\xb5\x18\x03R\rwildcardHosts\"\xc1\x01\n" +
 	"\vGrantRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\rR\x04role\x12\x18\n" +
@@ -2616,7 +2645,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\n" +
 	"expires_at\x18\x05 \x01(\x03R\texpiresAt\x12\x1d\n" +
 	"\n" +
-	"token_hash\x18\x06 \x01(\fR\ttokenHash\"\xb8\x03\n" +
+	"token_hash\x18\x06 \x01(\fR\ttokenHash\x12\x18\n" +
+	"\x04host\x18\a \x01(\tB\x04\x80\xb5\x18\x03R\x04host\"\xb8\x03\n" +
 	"\vTopicRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +

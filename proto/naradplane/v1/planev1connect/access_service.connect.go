@@ -79,14 +79,14 @@ var (
 type AccessServiceClient interface {
 	// ListAccess lists the grants, by name.
 	ListAccess(context.Context, *v1.ListAccessRequest) (*v1.ListAccessResponse, error)
-	// GrantAccess says what a name may do, in place of what was said before. The name stands in a client's certificate, or belongs to a token
-	// that is made here.
+	// GrantAccess creates or replaces a grant. The name is the common name of a client certificate, the name of a token,
+	// or, with host set, a daemon that may join.
 	GrantAccess(context.Context, *v1.GrantAccessRequest) (*v1.GrantAccessResponse, error)
-	// RevokeAccess takes a grant back, at once.
+	// RevokeAccess deletes a grant and ends the open calls that depend on it.
 	RevokeAccess(context.Context, *v1.RevokeAccessRequest) (*v1.RevokeAccessResponse, error)
-	// EnforceAccess says whether grants are needed. Without, whoever has a certificate of the cluster's authority may do everything.
+	// EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full access.
 	EnforceAccess(context.Context, *v1.EnforceAccessRequest) (*v1.EnforceAccessResponse, error)
-	// SyncAccess gives agents what they judge by.
+	// SyncAccess returns the access list to an agent.
 	SyncAccess(context.Context, *v1.SyncAccessRequest) (*v1.SyncAccessResponse, error)
 }
 
@@ -100,14 +100,14 @@ func NewAccessServiceClient(client *connect.Client) AccessServiceClient {
 type AccessServiceHandler interface {
 	// ListAccess lists the grants, by name.
 	ListAccess(context.Context, *v1.ListAccessRequest) (*v1.ListAccessResponse, error)
-	// GrantAccess says what a name may do, in place of what was said before. The name stands in a client's certificate, or belongs to a token
-	// that is made here.
+	// GrantAccess creates or replaces a grant. The name is the common name of a client certificate, the name of a token,
+	// or, with host set, a daemon that may join.
 	GrantAccess(context.Context, *v1.GrantAccessRequest) (*v1.GrantAccessResponse, error)
-	// RevokeAccess takes a grant back, at once.
+	// RevokeAccess deletes a grant and ends the open calls that depend on it.
 	RevokeAccess(context.Context, *v1.RevokeAccessRequest) (*v1.RevokeAccessResponse, error)
-	// EnforceAccess says whether grants are needed. Without, whoever has a certificate of the cluster's authority may do everything.
+	// EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full access.
 	EnforceAccess(context.Context, *v1.EnforceAccessRequest) (*v1.EnforceAccessResponse, error)
-	// SyncAccess gives agents what they judge by.
+	// SyncAccess returns the access list to an agent.
 	SyncAccess(context.Context, *v1.SyncAccessRequest) (*v1.SyncAccessResponse, error)
 }
 

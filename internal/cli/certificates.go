@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/rpc/pki"
+)
+
+// maxCertificateDays bounds --days.
+const maxCertificateDays = 36500
+
+func (a *app) tlsCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "tls", SuggestFor: []string{"cert", "certs", "certificate", "pki"},
+		Short: "Create a CA and certificates",
+		Long: `Create a CA and certificates for mutual TLS. These commands only write local files, and never
+overwrite a key.`,
+		Example: `  naradctl-plane tls init
+  naradctl-plane tls issue node-1 --host node-1.example.com --host 10.0.0.1
+  naradctl-plane tls issue alice`,
+	}
+	cmd.AddCommand(a.tlsInitCommand(), a.tlsIssueCommand())
+	return cmd
+}
+
+// certificateFlags are common to the tls commands.
+type certificateFlags struct {
+	dir  string
+	days int
+}
+
+func (f *certificateFlags) add(cmd *cobra.Command, days int) {
+	cmd.Flags().StringVar(&f.dir, "dir", ".", "directory of the CA and the certificates")
+	cmd.Flags().IntVar(&f.days, "days", days, "validity in days")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if f.days < 1 || f.days > maxCertificateDays {
+			return withCode(codeUsage, fmt.Errorf("--days must be 1 to %d", maxCertificateDays))
+		}
+		if err := config.CheckPath(f.dir); err != nil {
+			return withCode(codeUsage, fmt.Errorf("--dir: %w", err))
+		}
+		return nil
+	}
+}
+
+func (f *certificateFlags) validity() time.Duration { return time.Duration(f.days) * 24 * time.Hour }
+
+func (a *app) printPair(kind string, p *pki.Pair) {
+	fmt.Fprintf(a.stdout, "%s certificate: %s (valid until %s)\n", kind, p.CertFile, p.Cert.NotAfter.Format(time.DateOnly))
+	fmt.Fprintf(a.stdout, "%s key: %s\n", kind, p.KeyFile)
+}
+
+func (a *app) tlsInitCommand() *cobra.Command {
+	var flags certificateFlags
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Create a CA for a cluster",
+		Long: `Create a CA as ca.crt and ca.key. Every daemon and client needs ca.crt. Only "tls issue" needs
+ca.key: anyone who has it can get full access to the cluster.`,
+		Example: "  naradctl-plane tls init --dir pki",
+		RunE: func(*cobra.Command, []string) error {
+			ca, err := pki.Init(flags.dir, flags.validity())
+			if err != nil {
+				return err
+			}
+			a.printPair("CA", ca)
+			fmt.Fprintln(a.stdout, "Keep the key private, and do not copy it to the cluster's hosts.")
+			return nil
+		},
+	}
+	flags.add(cmd, 3650)
+	return cmd
+}
+
+func (a *app) tlsIssueCommand() *cobra.Command {
+	var flags certificateFlags
+	var hosts []string
+	var renew bool
+	cmd := &cobra.Command{
+		Use: "issue NAME", SuggestFor: []string{"create", "sign", "renew"},
+		Short: "Issue or renew a host or user certificate",
+		Long: `Create NAME.crt and NAME.key, signed by the CA in --dir. A certificate never outlives its CA.
+
+With --host, the certificate is for the daemons on one host, and must include the name or IP address
+that they advertise. Without --host, it is for a user or a program, and grants refer to it by NAME.`,
+		Example: `  naradctl-plane tls issue node-1 --host node-1.example.com --host 10.0.0.1
+  naradctl-plane tls issue alice --days 90
+  naradctl-plane tls issue node-1 --renew`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			hosts, err := config.ParseList(hosts)
+			var p *pki.Pair
+			switch {
+			case err != nil:
+				return withCode(codeUsage, fmt.Errorf("--host: %w", err))
+			case cmd.Flags().Changed("host") && len(hosts) == 0:
+				return withCode(codeUsage, errors.New("--host is empty"))
+			case renew && len(hosts) > 0:
+				return withCode(codeUsage, errors.New("--renew keeps the hosts and cannot be combined with --host"))
+			case renew:
+				p, err = pki.Renew(flags.dir, args[0], flags.validity())
+			default:
+				p, err = pki.Issue(flags.dir, args[0], hosts, flags.validity())
+			}
+			if err != nil {
+				return err
+			}
+			kind := "user"
+			if len(p.Cert.DNSNames)+len(p.Cert.IPAddresses) > 0 {
+				kind = "host"
+			}
+			a.printPair(kind, p)
+			return nil
+		},
+	}
+	flags.add(cmd, 365)
+	cmd.Flags().StringSliceVar(&hosts, "host", nil, "DNS name or IP address of the host (repeatable)")
+	cmd.Flags().BoolVar(&renew, "renew", false, "replace NAME.crt, keeping its key and hosts")
+	return cmd
+}

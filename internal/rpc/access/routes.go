@@ -1,0 +1,97 @@
+package access
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/naradctl/naradctl-plane/internal/rpc/frames"
+	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// Permissions that no RPC declares.
+const (
+	anyCaller       planev1.Access = -1
+	controllersOnly planev1.Access = -2
+)
+
+// paths are the endpoints other than our RPCs. An endpoint that is listed nowhere requires the admin role.
+var paths = map[string]planev1.Access{
+	"GET /healthz":            anyCaller,
+	"GET /readyz":             anyCaller,
+	"GET /openapi.yaml":       anyCaller,
+	"/grpc.health.v1.Health/": anyCaller,
+	"GET " + frames.Path:      anyCaller, // each call on the connection is checked
+
+	"GET /metrics":                               planev1.Access_ACCESS_VIEWER,
+	"/grpc.reflection.v1.ServerReflection/":      planev1.Access_ACCESS_VIEWER,
+	"/grpc.reflection.v1alpha.ServerReflection/": planev1.Access_ACCESS_VIEWER,
+
+	"GET /transfer/v1/": planev1.Access_ACCESS_NODE,
+	"/raft/v1/":         controllersOnly,
+}
+
+// route is an endpoint and the permission that it requires. It is a Handler only so that a ServeMux can match it.
+type route struct {
+	http.Handler
+	name string
+	need planev1.Access
+	// data is false for probes, metrics and other endpoints that describe the process.
+	data bool
+}
+
+// Need returns the permission that an RPC declares.
+func Need(m protoreflect.MethodDescriptor) planev1.Access {
+	return proto.GetExtension(m.Options(), planev1.E_Needs).(*planev1.Needs).GetAccess()
+}
+
+// Methods returns all RPCs of controllers, then those of agents.
+func Methods() (out []protoreflect.MethodDescriptor) {
+	for _, api := range []protoreflect.FullName{
+		planev1.File_naradplane_v1_cluster_service_proto.Package(),
+		nodev1.File_naradnode_v1_data_service_proto.Package(),
+	} {
+		var services []protoreflect.ServiceDescriptor
+		protoregistry.GlobalFiles.RangeFilesByPackage(api, func(file protoreflect.FileDescriptor) bool {
+			for i := range file.Services().Len() {
+				services = append(services, file.Services().Get(i))
+			}
+			return true
+		})
+		slices.SortFunc(services, func(a, b protoreflect.ServiceDescriptor) int { return cmp.Compare(a.Name(), b.Name()) })
+		for _, service := range services {
+			for i := range service.Methods().Len() {
+				out = append(out, service.Methods().Get(i))
+			}
+		}
+	}
+	return out
+}
+
+// Routes returns the table of all endpoints, for Guard.Wrap and Guard.Admit.
+func Routes() *http.ServeMux {
+	mux := http.NewServeMux()
+	for _, m := range Methods() {
+		for _, pattern := range append(rest.Patterns(m), "/"+string(m.Parent().FullName())+"/"+string(m.Name())) {
+			mux.Handle(pattern, route{name: string(m.Name()), need: Need(m), data: true})
+		}
+	}
+	for pattern, need := range paths {
+		mux.Handle(pattern, route{name: pattern, need: need, data: need == planev1.Access_ACCESS_NODE})
+	}
+	return mux
+}
+
+func routeOf(routes *http.ServeMux, r *http.Request) route {
+	h, _ := routes.Handler(r)
+	if to, ok := h.(route); ok {
+		return to
+	}
+	return route{name: r.URL.Path, need: planev1.Access_ACCESS_ADMIN}
+}

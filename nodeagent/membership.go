@@ -1,0 +1,90 @@
+package nodeagent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+)
+
+// refusedKey is set while the last answer to a registration was that the directory is not this node's.
+const refusedKey = metaPrefix + "refused"
+
+func (db *DB) setRefused(refused bool) error {
+	if refused {
+		return db.put(refusedKey, []byte{1})
+	}
+	if v, err := db.get(refusedKey); v == nil {
+		return err
+	}
+	if err := db.pebble.Delete([]byte(refusedKey), pebble.Sync); err != nil {
+		return fmt.Errorf("delete %s: %w", refusedKey, err)
+	}
+	return nil
+}
+
+// joined reports whether a cluster has registered the directory and has not refused it since.
+func (db *DB) joined() (bool, error) {
+	id, err := db.ClusterID()
+	if err != nil {
+		return false, err
+	}
+	refused, err := db.get(refusedKey)
+	return id != "" && refused == nil, err
+}
+
+// Joined returns a retryable error until the cluster has accepted the data directory. Until then the agent must serve
+// nothing: the directory may be an empty mount point, and records written to it would never be delivered.
+func (a *Agent) Joined() error {
+	if a.joined.Load() {
+		return nil
+	}
+	return cluster.NoLeader(100*time.Millisecond,
+		"node %s has not registered this data directory: check that its disk is mounted and a controller is reachable",
+		a.cfg.NodeID)
+}
+
+// awaitAccessList fetches the access list before the first registration, so that a new agent never serves without it.
+func (a *Agent) awaitAccessList(ctx context.Context) error {
+	if a.joined.Load() || a.deps.TLS == nil {
+		return nil
+	}
+	retry := backoff.New(100*time.Millisecond, 3*time.Second)
+	for {
+		err := a.access.sync(ctx, a.client, a.db)
+		if err == nil {
+			return nil
+		}
+		a.session.setProblem("fetch the access list: %v", err)
+		if !retry.Wait(ctx) {
+			return ctx.Err()
+		}
+	}
+}
+
+// removedWhileDown reports whether the node's watch is refused because its decommission completed before this start.
+func (a *Agent) removedWhileDown(watchErr error) bool {
+	e := cluster.AsError(wire.ErrorFromConnect(watchErr))
+	if e == nil || e.Reason != cluster.ReasonForbidden || e.Kind != cluster.KindNode {
+		return false
+	}
+	a.mu.Lock()
+	draining := a.mu.self.Draining
+	a.mu.Unlock()
+	copies, err := a.store.Copies()
+	return draining && err == nil && len(copies) == 0 && a.empty()
+}
+
+// ControllerMembers returns the controllers' addresses from the replicated state. Unlike Controllers, it excludes
+// configured and hinted addresses, so it is safe to base authorization on it.
+func (a *Agent) ControllerMembers() []string {
+	if members := a.controllerMembers.Load(); members != nil && len(*members) > 0 {
+		return *members
+	}
+	return a.cfg.Controllers // no state has been received yet
+}
