@@ -39,7 +39,7 @@ func main() {
 // demo is what the demos have in common: a cluster in a directory of their own, stages, kills inside moves, and a verdict as the last line.
 type demo struct {
 	release, faults, dir string
-	keep                 bool
+	keep, secured        bool
 	kills                bool             // whether there are any
 	cluster              *harness.Cluster // nil until it was started
 	armed                []*kill
@@ -67,6 +67,7 @@ func (d *demo) run(args []string, play func(context.Context) (string, error), en
 	flag.StringVar(&d.release, "release", "bin/naradctl-plane", "the release `binary`")
 	flag.StringVar(&d.faults, "faults", "bin/naradctl-plane-faults", "the `binary` with fault points")
 	flag.BoolVar(&d.keep, "keep", false, "keep the directory, with data and logs, for a look")
+	flag.BoolVar(&d.secured, "secured", false, "run with TLS and access control, each daemon on its own loopback address")
 	flag.StringVar(&d.dir, "dir", "", "work in `directory` instead of a temporary one; it must not exist")
 	_ = flag.CommandLine.Parse(args) // it ends the process when something is wrong
 	err := harness.Binaries(append(files, &d.release, &d.faults)...)
@@ -151,6 +152,9 @@ func (d *demo) perform(ctx context.Context, timeout time.Duration, stages []stag
 // start runs the controllers, which rebalance soon.
 func (d *demo) start(ctx context.Context, opts harness.Options) {
 	opts.Dir, opts.Release, opts.Faults = d.dir, d.release, d.faults
+	if opts.Secured = d.secured; d.secured {
+		d.sayf("  TLS is on and access control is enforced; each agent is admitted from a new address")
+	}
 	d.cluster = must.Get(harness.New(opts))
 	must.Do(d.cluster.Start(ctx))
 	must.Do(d.cluster.API.UpdateSettings(ctx, &planev1.Settings{RebalanceDelay: durationpb.New(time.Second), ReclaimAfter: durationpb.New(5 * time.Second)}))

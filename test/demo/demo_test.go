@@ -41,6 +41,9 @@ func TestVerdict(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "demo")
 			cmd := exec.Command(demo, "--release", release, "--faults", faults, "--dir", dir, "--load-mib", "32", "--min-records", "10000",
 				"--sabotage", c.sabotage)
+			if c.want == "PASS" {
+				cmd.Args = append(cmd.Args, "--secured") // the other cases cover plain HTTP
+			}
 			out, err := cmd.CombinedOutput()
 			m := verdictLine.FindStringSubmatch(string(out))
 			if m == nil {

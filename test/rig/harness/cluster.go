@@ -38,6 +38,9 @@ type Options struct {
 	Etcd []string
 	// ControllerArgs and AgentArgs are added to every command line.
 	ControllerArgs, AgentArgs []string
+	// Secured gives each daemon its own host and certificate, and enforces access control before any agent joins.
+	// It switches the whole process to TLS as an admin, until Plain is called.
+	Secured bool
 	// Debug makes each daemon serve profiles at its Process.Debug.
 	Debug bool
 	// FaultsFor says which processes run the binary with fault points; nil is none.
@@ -61,6 +64,8 @@ type Cluster struct {
 	Controllers []*Process
 	Agents      []*Process
 	API         *API
+
+	ca *Authority // of a secured cluster
 }
 
 // New prepares the controllers of a cluster; Start runs them.
@@ -69,6 +74,9 @@ func New(opts Options) (*Cluster, error) {
 		opts.Controllers = 3
 	}
 	c := &Cluster{Options: opts}
+	if err := c.createCA(); err != nil {
+		return nil, err
+	}
 	var peers []string
 	for i := range opts.Controllers {
 		p, err := c.process(fmt.Sprintf("ctl-%d", i+1))
@@ -98,7 +106,7 @@ func (c *Cluster) process(name string) (*Process, error) {
 	if c.Debug {
 		p.Debug = FreeAddress()
 	}
-	return p, nil
+	return p, c.Certify(p)
 }
 
 func (c *Cluster) place(name string) (p Placement, err error) {
@@ -107,6 +115,9 @@ func (c *Cluster) place(name string) (p Placement, err error) {
 	}
 	if err == nil && p.Listen == "" {
 		p.Listen = FreeAddress()
+		if c.Secured {
+			p.Listen = FreeHostAddress()
+		}
 		p.Advertise = p.Listen
 	}
 	p.DataDir = cmp.Or(p.DataDir, filepath.Join(c.Dir, name))
@@ -134,7 +145,7 @@ func (c *Cluster) finds(flag string, others []string) []string {
 }
 
 func (c *Cluster) controllerArgs(p *Process, extra ...string) []string {
-	return slices.Concat([]string{"controller", "--name", p.Name}, where(p), extra, c.ControllerArgs)
+	return slices.Concat([]string{"controller", "--name", p.Name}, where(p), c.tlsArgs(p), extra, c.ControllerArgs)
 }
 
 // ControllerAddresses lists the controllers' addresses.
@@ -158,7 +169,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 			return err
 		}
 	}
-	return Poll(ctx, "a controller leads", func() error {
+	err := Poll(ctx, "a controller leads", func() error {
 		for _, p := range c.Controllers {
 			if !p.Running() {
 				return Fatal(fmt.Errorf("%s ended: %v\n%s", p.Name, p.Err(), p.LogTail(2000)))
@@ -169,6 +180,10 @@ func (c *Cluster) Start(ctx context.Context) error {
 		s, err := c.API.Status(attempt)
 		return errors.Join(err, Check(s.GetLeader() != "", "no leader"))
 	})
+	if err != nil {
+		return err
+	}
+	return c.enforceAccess(ctx)
 }
 
 // AddController prepares and starts a controller that joins.
@@ -178,13 +193,18 @@ func (c *Cluster) AddController(name string) (*Process, error) {
 		return nil, err
 	}
 	p.Args = c.controllerArgs(p, c.finds("--join", c.ControllerAddresses())...)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := c.Admit(ctx, p); err != nil {
+		return nil, err
+	}
 	c.Controllers = append(c.Controllers, p)
 	c.API.SetAddresses(c.ControllerAddresses())
 	return p, p.Start()
 }
 
-// AddAgent prepares and starts an agent, and waits until it is a living member.
-func (c *Cluster) AddAgent(ctx context.Context, name string, extra ...string) (*Process, error) {
+// PrepareAgent adds an agent without admitting or starting it.
+func (c *Cluster) PrepareAgent(name string, extra ...string) (*Process, error) {
 	p, err := c.process(name)
 	if err != nil {
 		return nil, err
@@ -192,8 +212,21 @@ func (c *Cluster) AddAgent(ctx context.Context, name string, extra ...string) (*
 	if !slices.Contains(extra, "--controllers") {
 		extra = append(extra, "--controllers", strings.Join(c.ControllerAddresses(), ","))
 	}
-	p.Args = slices.Concat([]string{"agent", "--node-id", name}, where(p), extra, c.AgentArgs)
+	p.Args = slices.Concat([]string{"agent", "--node-id", name}, where(p), c.tlsArgs(p), extra, c.AgentArgs)
 	c.Agents = append(c.Agents, p)
+	return p, nil
+}
+
+// AddAgent prepares, admits and starts an agent, and waits until it is a living member.
+func (c *Cluster) AddAgent(ctx context.Context, name string, extra ...string) (*Process, error) {
+	p, err := c.PrepareAgent(name, extra...)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.Admit(ctx, p); err != nil {
+		c.Agents = c.Agents[:len(c.Agents)-1]
+		return nil, err
+	}
 	if err := p.Start(); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -71,7 +73,9 @@ func (p *Process) Start() error {
 		return err
 	}
 	cmd := exec.Command(p.Binary, p.Args...)
-	cmd.Env = append(os.Environ(), p.Env...)
+	// Released daemons refuse a variable that they do not know.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, contextVariable+"=") })
+	cmd.Env = append(cmd.Env, p.Env...)
 	cmd.Stdout, cmd.Stderr = logFile, logFile
 	// A process group of its own: Ctrl-C at the terminal is the harness's to handle.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
@@ -202,9 +206,11 @@ func (p *Process) LogTail(n int64) string {
 var given sync.Map
 
 // FreeAddress returns a loopback address whose port was free a moment ago and was not given out before. Nothing works without one: it panics.
-func FreeAddress() string {
+func FreeAddress() string { return freeAddressOn("127.0.0.1") }
+
+func freeAddressOn(host string) string {
 	for {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", host+":0")
 		if err != nil {
 			panic(fmt.Sprintf("no port is free: %v", err))
 		}
