@@ -408,10 +408,17 @@ const cacheKey = cachePrefix + "view"
 // SaveView replaces the cached view. It is not synced: it is a cache, and what safety needs is in the
 // markers.
 func (db *DB) SaveView(v *View, self cluster.NodeID) error {
-	c := cachedView{
+	return db.saveCachedView(newCachedView(v, self))
+}
+
+func newCachedView(v *View, self cluster.NodeID) cachedView {
+	return cachedView{
 		Revision: v.Revision, Settings: v.Settings, Assignments: v.Owned(self), Restored: v.Restored, Nodes: slices.Collect(maps.Values(v.Nodes)),
 		Topics: slices.Collect(maps.Values(v.Topics)), Controllers: slices.Collect(maps.Values(v.Controllers)),
 	}
+}
+
+func (db *DB) saveCachedView(c cachedView) error {
 	data, err := json.Marshal(c)
 	if err != nil {
 		return fmt.Errorf("encode the cached view: %w", err)

@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -73,7 +74,11 @@ func TestUnopenedPartitionsAreTold(t *testing.T) {
 	}{{0, 0}, {ProblemAfter / 2, 0}, {ProblemAfter, 2}} {
 		at := began.Add(c.after)
 		arrived := cluster.PartitionID{Topic: 4, Index: uint32(c.after / time.Second)} // another one each time, as in a drain
-		r.set(measured{at: at, opening: []cluster.PartitionID{{Topic: 3, Index: 1}, {Topic: 3, Index: 2}, arrived}})
+		m := measured{at: at}
+		for _, p := range []cluster.PartitionID{{Topic: 3, Index: 1}, {Topic: 3, Index: 2}, arrived} {
+			m.down = append(m.down, health.Problem{Partition: p, Cause: health.Opening})
+		}
+		r.set(m)
 		req := &planev1.HeartbeatRequest{}
 		r.fill(req, true)
 		if req.GetOpeningCount() != c.want {

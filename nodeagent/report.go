@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -20,8 +21,9 @@ type measured struct {
 	quarantined int
 	sizes       map[cluster.PartitionID]extent
 	outbound    []cluster.PartitionOffset // high watermarks, by partition
-	unserved    []Problem                 // by partition
-	opening     []cluster.PartitionID     // whose turn to be opened has not come
+	owned       int
+	faults      []health.Problem // detected by the stores
+	down        []health.Problem // owned and not served
 }
 
 // extent is how much a partition's copy holds, and how far it goes while it is served.
@@ -30,38 +32,23 @@ type extent struct {
 	hwm   cluster.Offset
 }
 
-// unservedNamed bounds the partitions whose problems a heartbeat names.
-const unservedNamed = 3
-
 // reporter makes heartbeats' soft state. Safe for concurrent use.
 type reporter struct {
+	health health.Monitor
+
 	mu struct {
 		sync.Mutex
 		now measured
 		// sent are the sizes that the leader has.
 		sent map[cluster.PartitionID]extent
-		// since is when each partition was first found unopened; late are those for which that is long ago.
-		since map[cluster.PartitionID]time.Time
-		late  []cluster.PartitionID
 	}
 }
 
 func (r *reporter) set(m measured) {
+	r.health.SetPartitions(m.at, m.owned, m.faults, m.down)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// Each is timed by itself: in a drain there is always one that has just arrived.
-	since := map[cluster.PartitionID]time.Time{}
-	r.mu.late = nil
-	for _, p := range m.opening {
-		at, known := r.mu.since[p]
-		if !known {
-			at = m.at
-		}
-		if since[p] = at; m.at.Sub(at) >= ProblemAfter {
-			r.mu.late = append(r.mu.late, p)
-		}
-	}
-	r.mu.now, r.mu.since = m, since
+	r.mu.now = m
 }
 
 // fill puts what was measured last into a request. Before the first measurement the sizes are not
@@ -74,13 +61,7 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	req.DiskFreeBytes = uint64(m.diskFree)
 	req.Quarantined = uint32(m.quarantined)
 	req.OutboundHwms = wire.PartitionOffsetsToProto(m.outbound)
-	req.UnservedCount = uint32(len(m.unserved))
-	if late := r.mu.late; len(late) > 0 {
-		req.OpeningCount, req.Opening = uint32(len(late)), wire.PartitionToProto(late[0])
-	}
-	for _, p := range m.unserved[:min(len(m.unserved), unservedNamed)] {
-		req.Unserved = append(req.Unserved, &planev1.PartitionProblem{Partition: wire.PartitionToProto(p.Partition), Text: p.Text})
-	}
+	fillHealth(req, r.health.Report())
 	sent := r.mu.sent
 	if all {
 		sent = nil

@@ -5,12 +5,14 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -21,6 +23,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	a.reporter.fill(req, all)
 	req.SetBack, req.Level = a.setBack.report(), cluster.AgentLevel
 	for _, m := range a.mover.Progress() {
+		m.LastError = strings.ToValidUTF8(m.LastError, "?") // it may quote a command's output
 		req.Moves = append(req.Moves, wire.MoveProgressToProto(m))
 	}
 	if a.plane.LostPeers != nil {
@@ -69,16 +72,21 @@ func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
 	return refused && time.Since(a.mu.refusedSince) >= ingressGrace, drain
 }
 
-// housekeep measures the disk and saves the cache, beside the heartbeats.
+// housekeep checks the partitions and saves the cached view. It runs apart from the heartbeats, which must continue
+// when a disk hangs.
 func (a *Agent) housekeep(ctx context.Context) {
+	var monitor sync.WaitGroup
+	defer monitor.Wait()
+	monitor.Go(func() { a.monitorHealth(ctx) })
 	for {
-		m, err := a.measure()
-		if err != nil {
-			a.log.Warn("copies could not be measured, reporting the last sizes", zap.Error(err))
-		} else {
-			a.reporter.set(m)
-		}
-		a.saveCache()
+		a.reporter.health.Run("the check of its partitions", health.Unreported, func() (health.Cause, error) {
+			m, err := a.measure()
+			if err == nil {
+				a.reporter.set(m)
+			}
+			a.saveCache()
+			return health.Unreported, err
+		})
 		if !backoff.Sleep(ctx, a.cfg.HeartbeatInterval) {
 			return
 		}
@@ -101,11 +109,10 @@ func (a *Agent) measure() (measured, error) {
 		return m, err
 	}
 	owned := a.ownedSet()
-	unserved := maps.Clone(owned)
+	m.owned = len(owned)
+	m.faults = a.partitionFaults(owned)
+	m.down = a.partitionsDown(owned, copies)
 	for _, c := range copies {
-		if c.Place == store.Active && c.Open && !c.Ended {
-			delete(unserved, c.Partition)
-		}
 		switch {
 		case c.Place == store.Quarantined:
 			m.quarantined++
@@ -118,34 +125,30 @@ func (a *Agent) measure() (measured, error) {
 			}
 		}
 	}
-	for _, p := range a.rec.problemList() {
-		if p.reclaim || !unserved[p.Partition] {
-			continue
-		}
-		if m.at.Sub(p.Since) >= ProblemAfter { // else it is one that waits for its turn
-			m.unserved = append(m.unserved, p)
-			delete(unserved, p.Partition)
-		}
-	}
-	m.opening = slices.SortedFunc(maps.Keys(unserved), cluster.PartitionID.Compare)
 	return m, nil
 }
 
+// saveCache writes the view to disk if it has changed. It holds no lock during I/O, so a hung disk blocks no heartbeat.
 func (a *Agent) saveCache() {
+	if a.deps.Room() != nil {
+		return // on a full disk the cache can wait
+	}
 	a.mu.Lock()
-	defer a.mu.Unlock()
-	// On a full disk the cache is what can wait.
-	if !a.mu.cacheDirty || !a.mu.synced || a.deps.Room() != nil {
+	// A node that has left keeps its last cache, whose drain mark tells the next start what happened.
+	_, member := a.mu.view.Nodes[a.cfg.NodeID]
+	if !a.mu.cacheDirty || !a.mu.synced || !member && a.mu.self.Draining {
+		a.mu.Unlock()
 		return
 	}
-	if _, ok := a.mu.view.Nodes[a.cfg.NodeID]; !ok && a.mu.self.Draining {
-		return // it has left: a start knows that by the drain, which the cache has
-	}
-	if err := a.db.SaveView(a.mu.view, a.cfg.NodeID); err != nil {
-		a.log.Warn("view not cached", zap.Error(err))
-		return
-	}
+	cached := newCachedView(a.mu.view, a.cfg.NodeID)
 	a.mu.cacheDirty = false
+	a.mu.Unlock()
+	if err := a.db.saveCachedView(cached); err != nil {
+		a.log.Warn("view not cached", zap.Error(err))
+		a.mu.Lock()
+		a.mu.cacheDirty = true
+		a.mu.Unlock()
+	}
 }
 
 func (a *Agent) freeDisk() (cluster.Bytes, error) {
@@ -229,10 +232,11 @@ func (a *Agent) Ready() []string {
 	if !synced {
 		out = append(out, "watch: no view of the cluster yet")
 	}
-	for _, err := range []error{a.AcceptsProduce(), a.deps.Room()} {
-		if err != nil {
-			out = append(out, err.Error())
-		}
+	if err := a.AcceptsProduce(); err != nil {
+		out = append(out, err.Error())
+	}
+	for _, p := range a.Health().Node {
+		out = append(out, string(p.Cause)+": "+p.Detail)
 	}
 	return out
 }

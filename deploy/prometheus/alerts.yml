@@ -54,6 +54,22 @@ groups:
           summary: The disk of {{ $labels.instance }} will be full within a day
           description: Add disks or nodes, or shorten a retention. "naradctl-plane cluster plan --add 1" shows what another node would take over.
           runbook_url: *manual
+      - alert: NaradplanePartitionsUnhealthy
+        expr: max by (cause) (naradplane_partitions_unhealthy{cause!~"owner_dead|unreachable|disk_.*"} unless on (instance) naradplane:former_leader) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $value }} partition(s) cannot be fully read or written: {{ $labels.cause }}'
+          description: '"naradctl-plane cluster status" names each partition, the underlying error and the remedy.'
+          runbook_url: &health https://github.com/naradctl/naradctl-plane/blob/main/docs/health.md#causes-and-remedies
+      - alert: NaradplaneNodeUnhealthy
+        expr: max by (cause) (naradplane_nodes_unhealthy{cause=~"disk_.*|ingress_full"} unless on (instance) naradplane:former_leader) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $value }} node(s) cannot accept records: {{ $labels.cause }}'
+          description: '"naradctl-plane cluster status" names each node, the underlying error and the remedy.'
+          runbook_url: *health
       - alert: NaradplanePartitionProblems
         expr: naradnode_partition_problems > 0
         for: 5m

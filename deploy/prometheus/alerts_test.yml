@@ -100,3 +100,18 @@ tests:
       - expr: *firing
         eval_time: 3m
         exp_samples: []
+  # A stalled disk raises one alert, not a second one for its partitions. A short freeze raises none.
+  - interval: 30s
+    input_series:
+      - {series: 'naradplane_revision{instance="c1"}', values: '1x10'}
+      - {series: 'naradplane_nodes{instance="c1", status="alive"}', values: '3x10'}
+      - {series: 'naradplane_nodes_unhealthy{instance="c1", cause="disk_stalled"}', values: '1x10'}
+      - {series: 'naradplane_partitions_unhealthy{instance="c1", cause="disk_stalled"}', values: '4x10'}
+      - {series: 'naradplane_partitions_unhealthy{instance="c1", cause="damaged"}', values: '1x10'}
+      - {series: 'naradplane_partitions_unhealthy{instance="c1", cause="frozen"}', values: '0x5 1 0x3'}
+    promql_expr_test:
+      - expr: count by (alertname, cause) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="NaradplaneNodeUnhealthy", cause="disk_stalled"}', value: 1}
+          - {labels: '{alertname="NaradplanePartitionsUnhealthy", cause="damaged"}', value: 1}

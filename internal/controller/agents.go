@@ -34,7 +34,7 @@ func (c *Controller) RegisterNode(ctx context.Context, req *planev1.RegisterNode
 			req.GetNodeId(), id, c.cfg.ClusterID)
 	}
 	node := cluster.NodeID(req.GetNodeId())
-	known := c.live.Watermarks(node)
+	known := c.Reached(node)
 	if err := c.Confirm(ctx); err != nil {
 		return nil, err
 	}

@@ -96,7 +96,7 @@ func (c *Controller) awaitDials(ctx context.Context, nodes []cluster.Node) {
 	}
 }
 
-// checkTarget refuses an unreachable node as the destination of a move.
+// checkTarget refuses a node that is unreachable or has a failing disk as the destination of a move.
 func (c *Controller) checkTarget(ctx context.Context, id cluster.NodeID) error {
 	n, ok := c.node(id)
 	if !ok || n.Status != cluster.NodeAlive {
@@ -104,7 +104,9 @@ func (c *Controller) checkTarget(ctx context.Context, id cluster.NodeID) error {
 	}
 	c.awaitDials(ctx, []cluster.Node{n})
 	live := c.live.Snapshot(fsm.Get(c.machine, fsm.Reader.Nodes), nil, c.now())
-	switch {
+	switch disk := live.Sessions[id].DiskProblem(); {
+	case disk != nil:
+		return cluster.Blocked("", "node %s cannot receive partitions: it reports %s: %s", id, disk.GetCause(), disk.GetDetail())
 	case live.Isolated(n):
 		first := live.PeerFailures[n.Address][0]
 		return cluster.Blocked(fmt.Sprintf("most other agents do not reach node %s", id),

@@ -50,12 +50,14 @@ func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatReques
 	}
 	var n cluster.Node
 	var ok bool
-	owned := map[cluster.PartitionID]cluster.Epoch{}
+	beat := liveness.Heartbeat{Request: req, Arrived: arrived, Owned: map[cluster.PartitionID]cluster.Epoch{}}
 	c.machine.Read(func(r fsm.Reader) {
 		n, ok = r.Node(id)
+		beat.Node = n
+		beat.OwnedCount = r.Owned(id)
 		for _, z := range req.GetSizes() {
 			if a, found := r.Assignment(wire.PartitionFromProto(z.GetPartition())); found && a.Owner == id {
-				owned[a.Partition] = a.OwnerEpoch
+				beat.Owned[a.Partition] = a.OwnerEpoch
 			}
 		}
 	})
@@ -73,7 +75,7 @@ func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatReques
 	if err := c.behind(id, cluster.Revision(req.GetSeenRevision())); err != nil {
 		return nil, err
 	}
-	renewal, err := c.live.Renew(liveness.Heartbeat{Request: req, Arrived: arrived, Node: n, Owned: owned}, c.now())
+	renewal, err := c.live.Renew(beat, c.now())
 	if err != nil {
 		return nil, err
 	}

@@ -46,6 +46,8 @@ var gaugeHelp = map[string]string{
 	"naradplane_topic_missed_records": "Records that retention removed before a following topic took them, by topic.",
 	"naradplane_disk_full":            "1 while this controller's disk has less than its reserve left.",
 	"naradplane_leads":                "1 while this controller leads.",
+	"naradplane_partitions_unhealthy": "Partitions that cannot be fully read or written, by cause.",
+	"naradplane_nodes_unhealthy":      "Nodes with a node-level problem, by cause.",
 	"naradplane_partitions_unserved":  "Partitions that nobody serves, by reason.",
 }
 
@@ -128,6 +130,8 @@ func (c *Controller) observe(set func(name string, n int, label ...string)) (dra
 	all("naradplane_nodes", "status", g.NodesByStatus)
 	all("naradplane_drain_blocked", "reason", g.DrainBlockers)
 	all("naradplane_partitions_unserved", "reason", g.Unserved)
+	all("naradplane_partitions_unhealthy", "cause", g.UnhealthyPartitions)
+	all("naradplane_nodes_unhealthy", "cause", g.UnhealthyNodes)
 	set("naradplane_nodes_unreachable", g.Unreachable)
 	set("naradplane_drain_left_bytes", int(g.Drain.GetRemainingBytes()))
 	if g.Drain.GetEta() == nil {

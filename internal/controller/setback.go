@@ -12,6 +12,12 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
+// Reached returns the high watermarks that a node reported for partitions that it has owned ever since. A node that
+// restarts with less on its disk learns from them that the disk was rolled back.
+func (c *Controller) Reached(id cluster.NodeID) []cluster.PartitionOffset {
+	return c.live.Watermarks(id)
+}
+
 // noteOlderCopies writes an event of each node and controller that was started on an older copy of its data directory.
 func (c *Controller) noteOlderCopies(ctx context.Context) error {
 	for _, cmd := range c.olderCopies() {

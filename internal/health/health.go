@@ -35,8 +35,41 @@ const (
 	ServiceDown Cause = "service_down"
 )
 
-// Problem is one reason why a partition cannot be fully served.
+// Causes that concern a whole node and make it unready.
+const (
+	// DiskStalled means that a synced write takes longer than Grace.
+	DiskStalled Cause = "disk_stalled"
+	// DiskError means that a synced write fails.
+	DiskError Cause = "disk_error"
+	// DiskFull means that producers are refused for lack of free space.
+	DiskFull Cause = "disk_full"
+	// IngressFull means that producers are refused because the ingress queue is at its limit.
+	IngressFull Cause = "ingress_full"
+	// Unreported means that no recent check covers the node's partitions.
+	Unreported Cause = "unreported"
+)
+
+// Causes that only the leader can detect.
+const (
+	// OwnerDead means that the node has been declared dead.
+	OwnerDead Cause = "owner_dead"
+	// OwnerSilent means that the node has sent no heartbeat for a lease.
+	OwnerSilent Cause = "owner_silent"
+	// Unreachable means that the leader or other agents cannot connect to the node.
+	Unreachable Cause = "unreachable"
+)
+
+// The causes by group, and all of them.
+var (
+	PartitionCauses = []Cause{Damaged, IOError, OpenFailed, Opening, Frozen, CommandHung, ServiceDown}
+	NodeCauses      = []Cause{DiskStalled, DiskError, DiskFull, IngressFull, Unreported}
+	LeaderCauses    = []Cause{OwnerDead, OwnerSilent, Unreachable}
+	Causes          = slices.Concat(PartitionCauses, NodeCauses, LeaderCauses)
+)
+
+// Problem is one reason why a partition or a node cannot be fully served.
 type Problem struct {
+	// Partition is zero for a problem of the node.
 	Partition cluster.PartitionID
 	Cause     Cause
 	// Detail is the underlying error.

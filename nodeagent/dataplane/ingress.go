@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -37,6 +38,9 @@ type ingress struct {
 		total    amount
 		inMemory uint64
 		broken   error
+		// refusingSince is when the current run of refusals began, and refusedBytes the size of the last one.
+		refusingSince time.Time
+		refusedBytes  uint64
 	}
 }
 
@@ -164,9 +168,11 @@ func (in *ingress) reserve(want amount) error {
 		return err
 	}
 	if have := in.mu.total.bytes; have+want.bytes > in.maxBytes {
+		in.noteRefusal(want.bytes)
 		return notNow(cluster.ReasonLimit, "ingress_bytes",
 			"the ingress queue holds %d bytes and %d more exceed ingress_bytes, %d", have, want.bytes, in.maxBytes)
 	}
+	in.mu.refusingSince = time.Time{}
 	in.mu.total.add(want)
 	return nil
 }

@@ -21,7 +21,7 @@ var wallUses = map[string][]string{
 	"internal/controller/propose.go":                   {"UnixNano"},                // what records show
 	"internal/controller/api/events.go":                {"AsTime"},                  // what is asked for of what records show
 	"internal/controller/report/estimate.go":           {"Round"},                   // of a duration
-	"internal/controller/report/status_nodes.go":       {"Round"},                   // of a duration
+	"internal/controller/report/health.go":             {"Round"},                   // of a duration
 	"internal/rpc/wire/wire.go":                        {"AsTime"},                  // what records show
 	"nodeagent/changed_linux.go":                       {"Unix"},                    // how old a copy is, as it is shown
 	"nodeagent/dataplane/owned.go":                     {"UnixMilli"},               // a record's time

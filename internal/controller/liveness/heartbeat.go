@@ -18,6 +18,8 @@ type Heartbeat struct {
 	Node    cluster.Node
 	// Owned has the owner epoch of each partition in Request.Sizes that the node owns.
 	Owned map[cluster.PartitionID]cluster.Epoch
+	// OwnedCount is the number of all partitions that the node owns.
+	OwnedCount int
 }
 
 // Renewal is the result of an accepted heartbeat.
@@ -54,13 +56,15 @@ func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
 	h.Request.Sizes = nil // can be large
 	before := s.Session
 	t.markMovesChanged(s)
+	s.trackCoverage(h)
 	s.record(h.Request, now)
 	t.markMovesChanged(s)
 	return Renewal{
 		WantSizes: !s.sizesComplete,
 		Orders:    s.takeOrders(),
 		Contact:   t.contact(Agent(n)),
-		Replan:    !before.Reported() || !maps.Equal(before.stuck, s.stuck) || drainProgressed(n, before, s.Session),
+		Replan: !before.Reported() || !maps.Equal(before.stuck, s.stuck) || drainProgressed(n, before, s.Session) ||
+			before.DiskProblem().GetCause() != s.DiskProblem().GetCause(),
 	}, nil
 }
 

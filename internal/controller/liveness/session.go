@@ -31,6 +31,8 @@ type Session struct {
 	Report *planev1.HeartbeatRequest
 	// RollbackAssessed is set once a node that runs on an older disk has finished working out what is missing.
 	RollbackAssessed bool
+	// Unreported is the number of owned partitions that the node's health reports have persistently not covered.
+	Unreported int
 	// Rate is the smoothed rate at which the node copies as a destination, in bytes per second, as of RateAt.
 	Rate   float64
 	RateAt time.Time
@@ -49,9 +51,10 @@ type session struct {
 	reportedAt time.Time
 	dead       bool // according to the replicated state
 	// deathProposed is set before MarkDead is proposed, and cleared only if that can no longer be applied.
-	deathProposed bool
-	sizesComplete bool
-	orders        []order
+	deathProposed  bool
+	sizesComplete  bool
+	uncoveredSince time.Time // see trackCoverage
+	orders         []order
 }
 
 func newSession(n cluster.Node, now time.Time) *session {

@@ -2,11 +2,13 @@ package report
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/drain"
 	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -17,8 +19,10 @@ type Gauges struct {
 	NodesByStatus map[string]int
 	DrainBlockers map[string]int
 	Unserved      map[string]int
-	Unreachable   int
-	Followers     []Follower
+	// UnhealthyNodes and UnhealthyPartitions are keyed by health.Cause.
+	UnhealthyNodes, UnhealthyPartitions map[string]int
+	Unreachable                         int
+	Followers                           []Follower
 	// Drain estimates the remaining work of all drains.
 	Drain *planev1.Estimate
 }
@@ -40,6 +44,9 @@ func Measure(c *snapshot.Cluster) Gauges {
 		DrainBlockers: zeros(drain.Reasons...),
 		Unserved:      zeros("owner_dead", "unconfirmed", "opening", "problem"),
 		Followers:     Followers(c),
+
+		UnhealthyNodes:      zeros(slices.Concat(health.NodeCauses, health.LeaderCauses)...),
+		UnhealthyPartitions: zeros(health.Causes...),
 	}
 	unconfirmed := map[cluster.NodeID]int{}
 	for _, a := range c.Assignments {
@@ -54,6 +61,7 @@ func Measure(c *snapshot.Cluster) Gauges {
 	}
 	draining := map[cluster.NodeID]bool{}
 	for _, n := range c.Nodes {
+		g.addOutages(c, n)
 		if n.Draining {
 			draining[n.ID] = true
 			for _, b := range drain.Blockers(c, n) {

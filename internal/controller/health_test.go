@@ -1,0 +1,101 @@
+package controller
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// reportHealth makes an agent send a health report that covers the given number of partitions.
+func (l *lab) reportHealth(id cluster.NodeID, checked uint32, problems ...*planev1.HealthProblem) {
+	r := &planev1.HealthReport{Checked: checked, Problems: problems, Unhealthy: map[string]uint32{}}
+	for _, p := range problems {
+		if p.Partition != nil {
+			r.Unhealthy[p.Cause]++
+		}
+	}
+	l.agent(id, func(a *agent) { a.report.Health = r })
+	l.beat()
+}
+
+func TestEveryReportedCauseReachesStatusAndMetrics(t *testing.T) {
+	inMeasuredLab(t, func(l *lab, measure func() map[string]int64) {
+		l.join("a")
+		topic := l.topic("t", 2)
+		for _, cause := range slices.Concat(health.PartitionCauses, health.NodeCauses, []health.Cause{"newer"}) {
+			problem := &planev1.HealthProblem{Cause: string(cause), Detail: "the underlying error"}
+			gauge, partition := "naradplane_nodes_unhealthy", ""
+			if slices.Contains(health.PartitionCauses, cause) {
+				problem.Partition = &planev1.Partition{TopicId: uint64(topic.ID), Index: 1}
+				gauge, partition = "naradplane_partitions_unhealthy", "t/1"
+			}
+			series := gauge + "{cause=" + strings.Replace(string(cause), "newer", "other", 1) + "}"
+			l.reportHealth("a", 2, problem)
+			s := l.status()
+			if s.Verdict != degraded || measure()[series] != 1 {
+				t.Fatalf("%s = %d, status %v", series, measure()[series], s)
+			}
+			f := s.Findings[0]
+			if f.Cause != string(cause) || f.Node != "a" || f.Partition != partition || !strings.Contains(f.Text, problem.Detail) {
+				t.Errorf("%s: finding %v", cause, f)
+			}
+			l.reportHealth("a", 2)
+			if s := l.status(); s.Verdict != fine || measure()[series] != 0 {
+				t.Errorf("%s is still shown after recovery: %v", cause, s)
+			}
+		}
+	})
+}
+
+func TestPartitionThatNoReportCoversIsUnhealthy(t *testing.T) {
+	inMeasuredLab(t, func(l *lab, measure func() map[string]int64) {
+		l.join("a")
+		l.topic("t", 3)
+		l.pass(time.Minute)
+		if s := l.status(); s.Verdict != fine {
+			t.Fatalf("an older agent without health reports: %v", s)
+		}
+		l.reportHealth("a", 1)
+		for range 10 {
+			l.agent("a", func(a *agent) { a.report.SeenRevision ^= 1 })
+			l.pass(2 * time.Second)
+		}
+		if s := l.status(); s.Verdict != fine {
+			t.Fatalf("an agent that lags but follows the state: %v", s)
+		}
+		l.pass(12 * time.Second)
+		says(t, l.status(), degraded, "node a has not picked up 2 partitions", nextMembers)
+		l.agent("a", func(a *agent) { a.silent = true })
+		l.pass(12 * time.Second)
+		g := measure()
+		if g["naradplane_partitions_unhealthy{cause=owner_silent}"] != 3 || g["naradplane_partitions_unhealthy{cause=unreported}"] != 0 {
+			t.Errorf("each partition must be counted once: %v", g)
+		}
+	})
+}
+
+func TestNodeWithAFailingDiskReceivesNothing(t *testing.T) {
+	for _, cause := range []health.Cause{health.DiskStalled, health.DiskError, health.DiskFull} {
+		inLab(t, 1, func(l *lab) {
+			l.join("a", "b")
+			l.reportHealth("b", 0, &planev1.HealthProblem{Cause: string(cause), Detail: "the underlying error"})
+			l.topic("t", 6)
+			l.pass(time.Minute)
+			if got := l.owners(); got["b"] != 0 {
+				t.Errorf("%s: owners and targets are %v", cause, got)
+			}
+			_, err := l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
+			if e := l.wants(cluster.ReasonBlocked, err); !strings.Contains(e.Message, "the underlying error") {
+				t.Errorf("%s: the refusal lacks the cause: %v", cause, e)
+			}
+			l.reportHealth("b", 0)
+			l.pass(time.Second)
+			l.wantMoves(3, "after the disk has recovered")
+		})
+	}
+}

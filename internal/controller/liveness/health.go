@@ -1,0 +1,39 @@
+package liveness
+
+import (
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/health"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// Problem returns the node-level problem with one of the given causes from the node's last report, or nil.
+func (s Session) Problem(causes ...health.Cause) *planev1.HealthProblem {
+	for _, p := range s.Report.GetHealth().GetProblems() {
+		if p.GetPartition() == nil && slices.Contains(causes, health.Cause(p.GetCause())) {
+			return p
+		}
+	}
+	return nil
+}
+
+// DiskProblem returns the problem that makes the node unfit to receive partitions, or nil.
+func (s Session) DiskProblem() *planev1.HealthProblem {
+	return s.Problem(health.DiskStalled, health.DiskError, health.DiskFull)
+}
+
+// trackCoverage compares the partitions that a report covers with those that the node owns. The two differ briefly
+// after each assignment, so a gap counts only once the node's view of the cluster has stopped advancing.
+func (s *session) trackCoverage(h Heartbeat) {
+	missing := h.OwnedCount - int(h.Request.GetHealth().GetChecked())
+	s.Unreported = 0
+	switch {
+	case h.Request.GetHealth() == nil || missing <= 0:
+		s.uncoveredSince = time.Time{}
+	case s.uncoveredSince.IsZero() || h.Request.GetSeenRevision() != s.Report.GetSeenRevision():
+		s.uncoveredSince = h.Arrived
+	case h.Arrived.Sub(s.uncoveredSince) >= health.Grace:
+		s.Unreported = missing
+	}
+}

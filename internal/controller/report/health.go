@@ -1,0 +1,238 @@
+package report
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// outage is one reason why a node, or some of its partitions, cannot be fully served. Status findings and health
+// gauges are both derived from outages, so they always agree.
+type outage struct {
+	cause health.Cause
+	// wholeNode is set if the problem is the node's rather than that of particular partitions.
+	wholeNode bool
+	// affected is the number of partitions that are unhealthy because of it. partition names the only one, if known.
+	affected  int
+	partition string
+	// text describes the problem and its remedy, and next is the command to run.
+	text, next string
+}
+
+// outages returns what is wrong with a node, most fundamental first. It is empty only while the node holds a lease, is
+// reachable, and reports that it serves every partition that it owns. After an election or a registration, the node has
+// one lease to send its first report.
+func outages(c *snapshot.Cluster, n cluster.Node) []outage {
+	if n.Status == cluster.NodeDead {
+		return []outage{deadOutage(c, n)}
+	}
+	session, known := c.Live.Sessions[n.ID]
+	if !known {
+		return nil // it has only just registered
+	}
+	owned := c.Holdings[n.ID].Owned
+	var out []outage
+	if silence := c.Live.Now.Sub(session.LastSeen); silence > c.Live.LeaseTTL {
+		out = append(out, outage{
+			cause: health.OwnerSilent, wholeNode: true, affected: owned, next: nextMembers,
+			text: fmt.Sprintf("node %s has been silent for %s", n.ID, silence.Round(time.Second)),
+		})
+	} else if text := reachability(c, n); text != "" {
+		out = append(out, outage{cause: health.Unreachable, wholeNode: true, affected: owned, text: text, next: nextMembers})
+	}
+	reported := healthOf(session.Report)
+	for _, p := range reported.GetProblems() {
+		if p.GetPartition() == nil {
+			out = append(out, nodeOutage(n, owned, p))
+		}
+	}
+	if session.Unreported > 0 {
+		out = append(out, outage{
+			cause: health.Unreported, wholeNode: true, affected: session.Unreported, next: nextMembers,
+			text: fmt.Sprintf("node %s has not picked up %s assigned to it: its view is stuck at revision %d; "+
+				"check its log and restart its agent", n.ID, partitions(session.Unreported), session.Report.GetSeenRevision()),
+		})
+	}
+	for _, cause := range slices.Sorted(maps.Keys(reported.GetUnhealthy())) {
+		out = append(out, partitionOutages(c, n, reported, health.Cause(cause))...)
+	}
+	return out
+}
+
+// healthOf returns a heartbeat's health report. For older agents it is built from the fields that they do send.
+func healthOf(req *planev1.HeartbeatRequest) *planev1.HealthReport {
+	if req.GetHealth() != nil {
+		return req.GetHealth()
+	}
+	out := &planev1.HealthReport{Unhealthy: map[string]uint32{
+		string(health.OpenFailed): req.GetUnservedCount(),
+		string(health.Opening):    req.GetOpeningCount(),
+	}}
+	for _, p := range req.GetUnserved() {
+		out.Problems = append(out.Problems,
+			&planev1.HealthProblem{Partition: p.GetPartition(), Cause: string(health.OpenFailed), Detail: p.GetText()})
+	}
+	if req.GetOpeningCount() > 0 {
+		out.Problems = append(out.Problems, &planev1.HealthProblem{Partition: req.GetOpening(), Cause: string(health.Opening)})
+	}
+	return out
+}
+
+// deadOutage describes a dead node. One that owns nothing may have left after the backup that was restored.
+func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
+	o := outage{cause: health.OwnerDead, wholeNode: true, affected: c.Holdings[n.ID].Owned}
+	if o.affected == 0 {
+		o.text = fmt.Sprintf("node %s is dead and owns nothing: restart its agent, or forget the node if its host is "+
+			"permanently gone", n.ID)
+		o.next = fmt.Sprintf("naradctl-plane cluster members forget %s --accept-loss", n.ID)
+		return o
+	}
+	o.text = fmt.Sprintf("node %s is dead and owns %s: restart its agent with its data directory; if the disk is gone, "+
+		"review what would be lost", n.ID, partitions(o.affected))
+	o.next = fmt.Sprintf("naradctl-plane cluster members forget %s --dry-run", n.ID)
+	return o
+}
+
+// reachability explains why the leader or other agents cannot reach a node. It is empty if they can.
+func reachability(c *snapshot.Cluster, n cluster.Node) string {
+	owned := c.Holdings[n.ID].Owned
+	if why := DialFailure(c.Self, n, c.Live.Contacts[liveness.Agent(n)]); why != "" {
+		impact := "it receives no partitions"
+		if owned > 0 {
+			impact = fmt.Sprintf("other agents cannot use the %s that it owns, and %s", partitions(owned), impact)
+		}
+		return fmt.Sprintf("%s; %s: check its agent.advertise, its certificate and the network", why, impact)
+	}
+	failures := c.Live.PeerFailures[n.Address]
+	// Calls to a node with a stalled disk time out too, and the network is not to blame.
+	if len(failures) == 0 || c.Live.Sessions[n.ID].Problem(health.DiskStalled) != nil {
+		return ""
+	}
+	impact := ""
+	if c.Live.Isolated(n) {
+		impact = ", and it receives no partitions"
+	}
+	return fmt.Sprintf("%d of %d other agents do not reach node %s at %s (%s: %s); they cannot use the %s that it owns%s: "+
+		"check the network between them",
+		len(failures), c.Live.Reporting-1, n.ID, n.Address, failures[0].From, failures[0].Error, partitions(owned), impact)
+}
+
+func nodeOutage(n cluster.Node, owned int, p *planev1.HealthProblem) outage {
+	o := outage{cause: health.Cause(p.GetCause()), wholeNode: true, affected: owned, next: nextMembers + " " + string(n.ID)}
+	what, remedy := "is unhealthy", "check its log and restart its agent"
+	switch o.cause {
+	case health.DiskStalled, health.DiskError:
+		what = "cannot write to its disk"
+		remedy = "it receives no partitions; check the device and the kernel log, and decommission the node if the " +
+			"disk is unreliable"
+		o.next = fmt.Sprintf("naradctl-plane cluster decommission %s --dry-run", n.ID)
+	case health.DiskFull:
+		what = "refuses producers"
+		remedy = "it receives no partitions; " + freeSpaceRemedy
+		o.next = nextAdd
+	case health.IngressFull:
+		what = "refuses producers"
+		remedy = "restore the partitions that its queued records are waiting for, or raise agent.ingress_bytes"
+		o.affected = 0 // its partitions still take records through other agents
+	}
+	o.text = fmt.Sprintf("node %s %s: it reports %s; %s", n.ID, what, describe(p), remedy)
+	return o
+}
+
+// partitionOutages describes up to MaxNamed of a node's partitions with one cause, and sums up the rest.
+func partitionOutages(c *snapshot.Cluster, n cluster.Node, r *planev1.HealthReport, cause health.Cause) (out []outage) {
+	var others []string
+	for _, p := range r.GetProblems() {
+		switch {
+		case p.GetPartition() == nil || p.GetCause() != string(cause):
+		case len(out) < MaxNamed:
+			out = append(out, partitionOutage(c, n, p))
+		default:
+			others = append(others, c.Name(wire.PartitionFromProto(p.GetPartition())))
+		}
+	}
+	if more := int(r.GetUnhealthy()[string(cause)]) - len(out); more > 0 {
+		text := fmt.Sprintf("node %s reports %s for %s", n.ID, cause, english.Plural(more, "more partition", ""))
+		if len(others) > 0 {
+			text += ", including " + strings.Join(others, ", ")
+		}
+		out = append(out, outage{cause: cause, affected: more, text: text, next: nextMembers})
+	}
+	return out
+}
+
+func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProblem) outage {
+	id := wire.PartitionFromProto(p.GetPartition())
+	o := outage{cause: health.Cause(p.GetCause()), affected: 1, partition: c.Name(id), next: nextMembers}
+	a, _ := c.Assignment(id)
+	isLog := c.Topics[id.Topic].Store == ""
+	state, remedy := "is not served", "fix the cause; the agent retries automatically"
+	switch {
+	case o.cause == health.Damaged && isLog:
+		state, remedy = "is damaged", "verify it to see the affected offsets and how to repair it"
+		o.next = "naradctl-plane cluster partition verify " + o.partition
+	case o.cause == health.Opening:
+		state, remedy = "is not served yet", "partitions that clients request are opened first"
+		o.next = ""
+	case a.Moving() && (o.cause == health.Frozen || o.cause == health.CommandHung):
+		remedy = fmt.Sprintf("wait for the move to %s, or cancel it to resume service on %s", a.Target, n.ID)
+		o.next = "naradctl-plane cluster move cancel " + o.partition
+	case o.cause == health.ServiceDown && n.Maintenance:
+		remedy = "services are not restarted during maintenance"
+		o.next = fmt.Sprintf("naradctl-plane cluster maintenance stop %s", n.ID)
+	case o.cause == health.ServiceDown:
+		remedy = "check the service's log; the agent restarts a service that has exited, but never kills a hung one"
+	case isLog:
+		remedy = "fix the cause and restart the agent"
+	}
+	o.text = fmt.Sprintf("partition %s %s: its owner %s reports %s; %s", o.partition, state, n.ID, describe(p), remedy)
+	return o
+}
+
+// describe formats a problem as "open_failed for 12s: exit status 1".
+func describe(p *planev1.HealthProblem) string {
+	text := p.GetCause()
+	if d := p.GetDuration().AsDuration(); d >= time.Second {
+		text += " for " + d.Round(time.Second).String()
+	}
+	return text + because(p.GetDetail())
+}
+
+func (s status) addOutages(n cluster.Node) {
+	for _, o := range outages(s.Cluster, n) {
+		f := s.add(degraded, o.next, "%s", o.text)
+		f.Cause = string(o.cause)
+		f.Node = string(n.ID)
+		f.Partition = o.partition
+	}
+}
+
+// addOutages counts each of a node's partitions under its most fundamental cause only.
+func (g *Gauges) addOutages(c *snapshot.Cluster, n cluster.Node) {
+	uncounted := c.Holdings[n.ID].Owned
+	nodeCauses := map[string]bool{}
+	for _, o := range outages(c, n) {
+		label := string(o.cause)
+		if !slices.Contains(health.Causes, o.cause) {
+			label = "other" // from a newer agent; the number of series stays bounded
+		}
+		if o.wholeNode && !nodeCauses[label] {
+			nodeCauses[label] = true
+			g.UnhealthyNodes[label]++
+		}
+		count := min(o.affected, uncounted)
+		g.UnhealthyPartitions[label] += count
+		uncounted -= count
+	}
+}

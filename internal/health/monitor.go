@@ -1,0 +1,124 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// Grace is how long an operation or an outage may last before it is reported. Together with one check interval and
+// one heartbeat interval, it puts a problem into the cluster status within 15 seconds.
+const Grace = 7 * time.Second
+
+// Report is a node's health at one moment.
+type Report struct {
+	// Checked is the number of owned partitions in the last completed check.
+	Checked int
+	// Node has at most one problem per cause, and Partitions at most one per partition. Both are sorted.
+	Node, Partitions []Problem
+}
+
+// Monitor merges the results of an agent's checks into one Report. A check that does not finish is itself a problem,
+// so a report never stays healthy for lack of news. The zero value is ready for use. All methods are safe for
+// concurrent use and never wait for a check.
+type Monitor struct {
+	mu         sync.Mutex
+	checks     map[string]*check
+	checked    int
+	partitions []Problem
+	downSince  map[cluster.PartitionID]time.Time
+}
+
+type check struct {
+	running *Problem // reported if the current run exceeds Grace
+	failed  *Problem // result of the last run
+}
+
+// Run runs a node-level check, which returns an error and its cause, or a nil error. Once it has been running for Grace,
+// the report shows the cause ifStalled. name describes the check to operators; checks of one name must not overlap.
+func (m *Monitor) Run(name string, ifStalled Cause, fn func() (Cause, error)) {
+	started := time.Now()
+	m.mu.Lock()
+	if m.checks == nil {
+		m.checks = map[string]*check{}
+	}
+	c := m.checks[name]
+	if c == nil {
+		c = &check{}
+		m.checks[name] = c
+	}
+	c.running = &Problem{Cause: ifStalled, Detail: name + " has not completed", Since: started}
+	m.mu.Unlock()
+
+	cause, err := fn()
+	if took := time.Since(started); err == nil && took >= Grace {
+		// It takes a timely run to clear the problem, so that a very slow disk does not flap.
+		cause, err = ifStalled, fmt.Errorf("%s took %s", name, took.Round(time.Second))
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c.running = nil
+	switch {
+	case err == nil:
+		c.failed = nil
+	case c.failed != nil && c.failed.Cause == cause:
+		c.failed.Detail = err.Error()
+	default:
+		c.failed = &Problem{Cause: cause, Detail: err.Error(), Since: started}
+	}
+}
+
+// SetPartitions records a check of all owned partitions. faults were detected by stores and are reported immediately.
+// down lists the partitions that are not being served. That is normal for a moment during a start or a move, so each
+// is reported only once it has been down for Grace.
+func (m *Monitor) SetPartitions(now time.Time, checked int, faults, down []Problem) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	problems := slices.Clone(faults)
+	downSince := make(map[cluster.PartitionID]time.Time, len(down))
+	for _, p := range down {
+		p.Since = cmp.Or(m.downSince[p.Partition], now)
+		downSince[p.Partition] = p.Since
+		if now.Sub(p.Since) >= Grace {
+			problems = append(problems, p)
+		}
+	}
+	// The sort is stable, so a store's diagnosis takes precedence.
+	slices.SortStableFunc(problems, func(a, b Problem) int { return a.Partition.Compare(b.Partition) })
+	m.partitions = slices.CompactFunc(problems, func(a, b Problem) bool { return a.Partition == b.Partition })
+	m.checked = checked
+	m.downSince = downSince
+}
+
+// Report returns the current report. Callers must not modify it.
+func (m *Monitor) Report() Report {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var node []Problem
+	for _, c := range m.checks {
+		if c.running != nil && time.Since(c.running.Since) >= Grace {
+			node = append(node, *c.running)
+		} else if c.failed != nil {
+			node = append(node, *c.failed)
+		}
+	}
+	slices.SortFunc(node, func(a, b Problem) int {
+		return cmp.Or(cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Detail, b.Detail))
+	})
+	node = slices.CompactFunc(node, func(a, b Problem) bool { return a.Cause == b.Cause })
+	return Report{Checked: m.checked, Node: node, Partitions: m.partitions}
+}
+
+// Counts returns the number of problems by cause.
+func (r Report) Counts() map[Cause]int {
+	out := map[Cause]int{}
+	for _, p := range slices.Concat(r.Node, r.Partitions) {
+		out[p.Cause]++
+	}
+	return out
+}

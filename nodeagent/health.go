@@ -1,0 +1,218 @@
+package nodeagent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+	"unicode"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+const (
+	// probeFile is overwritten and synced in each probed directory.
+	probeFile = ".health-probe"
+	// probeInterval is the pause between two probes of a directory.
+	probeInterval = 2 * time.Second
+)
+
+// Health returns what this node currently cannot serve, and why. It never blocks on a disk or a store.
+func (a *Agent) Health() health.Report { return a.reporter.health.Report() }
+
+// monitorHealth runs the node-level checks and logs changes until ctx ends. Each check has its own goroutine, because
+// any of them can hang.
+func (a *Agent) monitorHealth(ctx context.Context) {
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	every := func(interval time.Duration, fn func()) {
+		loops.Go(func() {
+			fn()
+			for backoff.Sleep(ctx, interval) {
+				fn()
+			}
+		})
+	}
+	monitor := &a.reporter.health
+	fs := vfs.Root(a.deps.FS) // without the wrapper that waits for free space
+	for _, dir := range append([]string{a.cfg.DataDir}, a.store.Roots()...) {
+		every(probeInterval, func() {
+			monitor.Run("a test write to "+dir, health.DiskStalled, func() (health.Cause, error) {
+				err := probeDisk(fs, dir)
+				if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+					return health.DiskFull, err
+				}
+				return health.DiskError, err
+			})
+		})
+	}
+	every(a.cfg.HeartbeatInterval, func() { monitor.Run("the free space check", health.DiskStalled, a.checkAdmission) })
+	logged := map[health.Cause]bool{}
+	every(a.cfg.HeartbeatInterval, func() { logged = a.logHealth(logged) })
+}
+
+// probeDisk proves that a directory's disk completes a synced write. It overwrites in place, so that it needs no new
+// space after the first run.
+func probeDisk(fs vfs.FS, dir string) error {
+	f, err := fs.OpenReadWrite(fs.PathJoin(dir, probeFile), vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteAt([]byte("naradctl-plane rewrites this file to check the disk.\n"), 0); err == nil {
+		err = f.SyncData()
+	}
+	if err = cmp.Or(err, f.Close()); err != nil {
+		return fmt.Errorf("test write to %s: %w", dir, err)
+	}
+	return nil
+}
+
+// admissionChecker is an Ingress that can tell whether it currently refuses producers.
+type admissionChecker interface {
+	CheckAdmission() (health.Cause, error)
+}
+
+func (a *Agent) checkAdmission() (health.Cause, error) {
+	if err := a.deps.Room(); err != nil {
+		return health.DiskFull, err
+	}
+	if ingress, ok := a.plane.Ingress.(admissionChecker); ok {
+		return ingress.CheckAdmission()
+	}
+	return "", nil
+}
+
+// logHealth logs each cause when it appears and when it is resolved. It returns the current causes.
+func (a *Agent) logHealth(before map[health.Cause]bool) map[health.Cause]bool {
+	current := a.Health()
+	causes := map[health.Cause]bool{}
+	for _, p := range current.Node {
+		if !before[p.Cause] {
+			a.log.Error("node is unhealthy", zap.String("cause", string(p.Cause)), zap.String("error", p.Detail))
+		}
+		causes[p.Cause] = true
+	}
+	for _, p := range current.Partitions {
+		if !before[p.Cause] && !causes[p.Cause] {
+			a.log.Warn("partitions are unhealthy", zap.String("cause", string(p.Cause)),
+				zap.Int("count", current.Counts()[p.Cause]), zap.Stringer("first", p.Partition), zap.String("error", p.Detail))
+		}
+		causes[p.Cause] = true
+	}
+	for cause := range before {
+		if !causes[cause] {
+			a.log.Info("health problem resolved", zap.String("cause", string(cause)))
+		}
+	}
+	return causes
+}
+
+// partitionFaults returns the problems that the stores have detected in owned partitions.
+func (a *Agent) partitionFaults(owned map[cluster.PartitionID]bool) []health.Problem {
+	return slices.DeleteFunc(a.store.Problems(), func(p health.Problem) bool { return !owned[p.Partition] })
+}
+
+// partitionsDown returns every owned partition that has no open, running and writable copy. It does no I/O.
+func (a *Agent) partitionsDown(owned map[cluster.PartitionID]bool, copies []store.Copy) []health.Problem {
+	lastError := map[cluster.PartitionID]string{}
+	for _, p := range a.rec.problemList() {
+		if !p.reclaim {
+			lastError[p.Partition] = p.Text
+		}
+	}
+	var down []health.Problem
+	add := func(p cluster.PartitionID, cause health.Cause, detail string) {
+		down = append(down, health.Problem{Partition: p, Cause: cause, Detail: cmp.Or(lastError[p], detail)})
+	}
+	closed := maps.Clone(owned)
+	for _, c := range copies {
+		p := c.Partition
+		if c.Place != store.Active || !c.Open || !owned[p] {
+			continue
+		}
+		delete(closed, p)
+		switch {
+		case c.Ended:
+			add(p, health.ServiceDown, "the service has exited")
+		case a.source.HasMarker(p) && a.store.Frozen(p) != nil:
+			add(p, health.Frozen, "writes are stopped for a move")
+		}
+	}
+	for p := range closed {
+		if lastError[p] != "" {
+			add(p, health.OpenFailed, "")
+		} else {
+			add(p, health.Opening, "the store has not finished opening it")
+		}
+	}
+	return down
+}
+
+// Limits of a heartbeat's health report.
+const (
+	maxReportedPartitions = 100
+	maxDetailBytes        = 1024
+	// maxLegacyPartitions applies to the field that older controllers read.
+	maxLegacyPartitions = 3
+)
+
+// fillHealth adds a report to a heartbeat, also in the form that older controllers understand.
+func fillHealth(req *planev1.HeartbeatRequest, r health.Report) {
+	req.Health = &planev1.HealthReport{Checked: uint32(r.Checked), Unhealthy: map[string]uint32{}}
+	for _, p := range r.Node {
+		req.Health.Problems = append(req.Health.Problems, problemToProto(p, nil))
+	}
+	listed := 0
+	for _, p := range r.Partitions {
+		req.Health.Unhealthy[string(p.Cause)]++
+		partition := wire.PartitionToProto(p.Partition)
+		if p.Cause == health.Opening {
+			req.OpeningCount++
+			if req.Opening != nil {
+				continue // one example is enough; thousands of them would crowd out real faults
+			}
+			req.Opening = partition
+		} else {
+			req.UnservedCount++
+			if len(req.Unserved) < maxLegacyPartitions {
+				req.Unserved = append(req.Unserved, &planev1.PartitionProblem{Partition: partition, Text: oneLine(p.Detail)})
+			}
+		}
+		if listed < maxReportedPartitions {
+			req.Health.Problems = append(req.Health.Problems, problemToProto(p, partition))
+			listed++
+		}
+	}
+}
+
+func problemToProto(p health.Problem, partition *planev1.Partition) *planev1.HealthProblem {
+	return &planev1.HealthProblem{
+		Partition: partition, Cause: string(p.Cause), Detail: oneLine(p.Detail),
+		Duration: durationpb.New(time.Since(p.Since)),
+	}
+}
+
+// oneLine makes an error safe to send and print. It may quote a command's output, and invalid UTF-8 would make the
+// whole heartbeat fail to encode. Long text loses its middle, since the cause is usually at either end.
+func oneLine(text string) string {
+	const gap = " ... "
+	if keep := (maxDetailBytes - len(gap)) / 2; len(text) > maxDetailBytes {
+		text = text[:keep] + gap + text[len(text)-keep:]
+	}
+	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), unicode.IsControl), " ")
+}
