@@ -1,152 +1,147 @@
 # Configuration of naradctl-plane: every key with its default.
 #
-# A value comes from the first of: command line flag, environment variable, this file, default. The variable
-# of controller.lease_ttl is NARADPLANE_CONTROLLER_LEASE_TTL, its flag is --lease-ttl; lists are separated by
-# commas there. Limits that change while the cluster runs are not here: naradctl-plane cluster settings.
+# Precedence: command-line flag, environment variable, this file, default. For controller.lease_ttl the flag
+# is --lease-ttl and the variable is NARADPLANE_CONTROLLER_LEASE_TTL; both take comma-separated lists.
+# Settings that can change at runtime are not here: see naradctl-plane cluster settings.
 
 # Host names of reverse proxies. They are accepted as the Host of plain HTTP requests on loopback,
 # and as the Origin of browser requests.
 allowed_hosts: []
-# Permit a listen address that other hosts can reach although tls is not set: only on a network
-# that you trust.
+# Allow a non-loopback listen address without TLS. Use only on a trusted network.
 insecure: false
-# Mutual TLS between all parts, with one private authority. All three files, on all of them, or
-# none. Whoever has a certificate of that authority may do everything.
+# Mutual TLS with a private CA. Set all three files on every daemon, or on none. Any certificate
+# from the CA has full access until access control is enabled (cluster access enforce on).
 tls:
-  # Certificate in PEM, for serving and for dialling; it names the advertised host. Read again when
-  # it changes.
+  # PEM certificate for server and client use. Must name the advertised host. Reloaded when it
+  # changes.
   cert: ""
-  # The certificate's key in PEM. Read again when it changes.
+  # PEM private key of the certificate. Reloaded when it changes.
   key: ""
-  # Certificates of the authority in PEM, or of several while one takes the place of another. Read
-  # at start.
+  # PEM bundle of trusted CAs; list both during a CA rotation. Read at startup.
   ca: ""
-  # Also speak plain HTTP with who does not speak TLS: while a running cluster is being secured, one
-  # daemon after the other.
+  # Also accept and use plain HTTP. Only for enabling TLS on a running cluster with a rolling
+  # restart.
   optional: false
 # Logs go to standard error.
 log:
-  # debug, info, warn or error. Debug logs each message; it is for one host and some minutes.
+  # debug, info, warn or error. Debug logs every message; enable it briefly and on one host.
   level: info
   # json or console.
   format: json
-# Metrics are on /metrics of each daemon; these keys push them, and traces, elsewhere too.
+# Each daemon serves /metrics. These keys also export metrics and traces over OTLP.
 telemetry:
-  # URL of an OTLP collector, such as http://127.0.0.1:4318. Empty: OpenTelemetry's OTEL_ variables
-  # say whether and where something is pushed.
+  # URL of an OTLP collector, such as http://127.0.0.1:4318. If empty, the standard OTEL_
+  # environment variables apply.
   otlp_endpoint: ""
-  # How otlp_endpoint is spoken to: http/protobuf or grpc.
+  # Protocol of otlp_endpoint: http/protobuf or grpc.
   otlp_protocol: http/protobuf
-  # host:port that serves /metrics alone, without TLS and credentials. Empty: it is on the daemon's
-  # own port only.
+  # Additional host:port that serves only /metrics, without TLS or authentication. Empty disables
+  # it.
   metrics_listen: ""
   # How often metrics are pushed.
   interval: 15s
   # Also push traces to otlp_endpoint.
   traces: false
-# For finding out what a daemon does with its time and memory.
+# CPU and memory profiling.
 debug:
-  # host:port on loopback that serves profiles under /debug/pprof/, without credentials. Empty
-  # serves none.
+  # Loopback host:port that serves /debug/pprof/ without authentication. Empty disables it.
   listen: ""
 # Used by naradctl-plane controller.
 controller:
-  # The controller's name, unique in the cluster, for ever. Empty: the short host name.
+  # Permanent, unique name of the controller. Defaults to the short host name.
   name: ""
-  # host:port to listen on. A port of 0 takes a free one.
+  # host:port to listen on. Port 0 selects a free port.
   listen: 127.0.0.1:7400
-  # host:port that others dial. Empty: the listen address, which must then name one address.
+  # host:port that peers and clients connect to. Defaults to the listen address, which must then not
+  # be a wildcard.
   advertise: ""
-  # Directory of the log and the state. Never shared, never copied to another controller.
+  # Directory for the consensus log and the state. Do not share it or copy it to another controller.
   data_dir: naradplane-data/controller
-  # The first controllers of a new cluster, as name=host:port, this one included, alike on all of
-  # them. Empty: a cluster of one. Ignored once the cluster exists.
+  # Initial controllers of a new cluster as name=host:port, including this one, identical on all.
+  # Empty starts a single-controller cluster. Ignored once the cluster exists.
   peers: []
-  # host:port of controllers of an existing cluster that this one is to join. Not together with
-  # peers.
+  # host:port of controllers of an existing cluster to join. Cannot be combined with peers.
   join: []
-  # What keeps the log of commands: raft, which is the controllers themselves, or etcd, a cluster
-  # that is there already. Alike on all controllers, and for ever: a backup moves a control plane
-  # from one to the other.
+  # Consensus backend: raft (embedded) or etcd (an existing etcd cluster). Must be the same on all
+  # controllers. To change it, restore a backup.
   backend: raft
   # Used with backend etcd.
   etcd:
-    # URLs of its members, such as https://10.0.0.1:2379: all of them, so that one may be away.
+    # URLs of the etcd members, such as https://10.0.0.1:2379. List all of them for failover.
     endpoints: []
-    # What all keys begin with. Each control plane in one etcd has a prefix of its own.
+    # Key prefix. Each control plane that shares an etcd needs its own.
     prefix: /naradctl-plane
-    # Certificates in PEM of the authority that signed etcd's. Empty: those that the host trusts. Read
-    # at start.
+    # PEM bundle of the CA of etcd's certificates. Defaults to the system trust store. Read at
+    # startup.
     ca: ""
-    # Certificate in PEM to show to etcd, if it asks for one. Read again when it changes.
+    # PEM client certificate for etcd. Reloaded when it changes.
     cert: ""
-    # The certificate's key in PEM. Read again when it changes.
+    # PEM private key of the certificate. Reloaded when it changes.
     key: ""
-    # User of an etcd with authentication. It must be allowed to read and write the prefix.
+    # etcd user name. Needs read and write permission on the prefix.
     user: ""
-    # File with the user's password. Read at start.
+    # File that contains the user's password. Read at startup.
     password_file: ""
-  # How long a node may acknowledge writes to a partition that is being moved away without hearing
-  # from the leader. Longer rides out longer stalls and delays a forced promotion.
+  # How long a node may acknowledge writes to a moving partition without a heartbeat response. A
+  # longer lease tolerates longer stalls but delays forced promotion.
   lease_ttl: 10s
-  # Silence after which a node is declared dead. More than twice lease_ttl, so that it has stopped
-  # acknowledging by then.
+  # Time without a heartbeat after which a node is declared dead. Must exceed twice lease_ttl, so
+  # that its lease has expired.
   dead_after: 30s
-  # The consensus clock's tick.
+  # Interval of the consensus clock.
   tick: 100ms
-  # Ticks without a leader before an election. Fewer fail over faster and elect needlessly on slow
-  # disks. At least 5 times heartbeat_ticks. With backend etcd another controller leads after three
-  # times that, in whole seconds.
+  # Election timeout in ticks, at least 5 times heartbeat_ticks. Lower values fail over faster but
+  # cause spurious elections on slow disks. With the etcd backend, failover takes three times as
+  # long, in whole seconds.
   election_ticks: 10
   # Ticks between the leader's heartbeats.
   heartbeat_ticks: 1
-  # How often the leader plans without a reason to. It plans at once when something changes.
+  # Interval of periodic planning. The leader also plans immediately after each change.
   plan_interval: 5s
 # Used by naradctl-plane agent.
 agent:
-  # The node's name, unique in the cluster, for ever. Empty: the short host name.
+  # Permanent, unique name of the node. Defaults to the short host name.
   node_id: ""
-  # host:port to listen on. A port of 0 takes a free one.
+  # host:port to listen on. Port 0 selects a free port.
   listen: 127.0.0.1:7500
-  # host:port that others dial. Empty: the listen address, which must then name one address.
+  # host:port that peers and clients connect to. Defaults to the listen address, which must then not
+  # be a wildcard.
   advertise: ""
-  # Directory of the partitions and the agent's own records. Never shared, never copied to another
-  # node.
+  # Directory for partitions and the agent's state. Do not share it or copy it to another node.
   data_dir: naradplane-data/agent
   # host:port of the controllers, in any order.
   controllers: ['127.0.0.1:7400']
-  # Use the controllers that the cluster names as well, so that all of the list may be replaced one
-  # by one. Off where a node reaches controllers only by the listed addresses, such as a proxy's.
+  # Discover further controllers from the cluster, so that the listed ones can be replaced. Disable
+  # if the controllers are reachable only at the listed addresses, such as through a proxy.
   follow_controllers: true
   # Failure zone, such as a rack. Partitions of a topic are spread over zones. May be empty.
   zone: ""
-  # How much the node should hold beside the others, 1 to 1000. A node of weight 3 gets three times
-  # the partitions of a node of weight 1.
+  # Relative capacity, 1 to 1000. A node of weight 3 gets three times the partitions of a node of
+  # weight 1.
   capacity_weight: 1
   # Stores beside the log, as name=address. The address is that of a driver on this host, unix:/path
   # of a socket or host:port on loopback, or exec:/path of a file with commands. Partitions of a
   # topic are kept by agents that have its store under the same name.
   stores: []
-  # Absolute path of the directory in which each of the stores has one for its partitions. Services
-  # that run as other users must get there. Empty: stores in data_dir.
+  # Absolute path under which each store keeps its partitions. The users that run the services must
+  # be able to traverse it. Defaults to stores in data_dir.
   stores_dir: ""
-  # Name of the controller on the same host, which a decommission then removes too. May be empty.
+  # Name of a controller on the same host, which is removed when the node is decommissioned.
+  # Optional.
   voter: ""
   # How often the node reports to the leader. At most a third of the controllers' lease_ttl.
   heartbeat_interval: 2s
-  # How long a record without a key waits for a frozen partition before it goes to another one of
-  # its topic. One with a key waits for up to 30s, so that it keeps its order.
+  # How long an unkeyed record waits for a frozen partition before it is rerouted to another one. A
+  # keyed record waits up to 30s to preserve key order.
   reroute_after: 20ms
   # Size at which a log segment is sealed. A move re-reads sealed segments before the freeze, the
   # active one as it grows.
   segment_bytes: 64MiB
-  # How much may wait in the ingress queue before produce is refused as overload. Its records are on
-  # disk.
+  # Size limit of the on-disk ingress queue. Produce requests are refused while it is full.
   ingress_bytes: 1GiB
-  # How long nobody may use a consumer group before it is forgotten; it would begin at the oldest
-  # record then. Only time counts in which its partition was served. Alike on all agents, since
-  # groups move with their partitions. 0 keeps them for ever.
+  # Idle time after which a consumer group is deleted; it then restarts at the oldest record. Counts
+  # only while the partition is served. Use the same value on all agents. 0 disables expiry.
   expire_groups_after: 720h
-  # Free disk space below which produce is refused, so that partitions can still append. 0 never
-  # refuses.
+  # Free disk space below which produce requests are refused, so that queued records can still be
+  # appended. 0 disables the check.
   min_disk_free: 256MiB

@@ -223,7 +223,7 @@ func (a *Agent) buildTransfer() (err error) {
 func (a *Agent) clusterID() cluster.ClusterID {
 	id, err := a.db.ClusterID()
 	if err != nil {
-		a.log.Debug("a trace without the cluster's id", zap.Error(err))
+		a.log.Debug("cannot read the cluster ID for tracing", zap.Error(err))
 	}
 	return id
 }
@@ -397,7 +397,7 @@ func (a *Agent) boot(ctx context.Context) error {
 	}
 	if err := a.fence(ctx); err != nil {
 		// Nothing is open yet, and what could not be opened frozen stays closed.
-		a.log.Error("marked partitions that can't be opened for reading stay closed", zap.Error(err))
+		a.log.Error("cannot open partitions with outbound markers; they stay closed", zap.Error(err))
 	}
 	a.rec.touchAll()
 	return nil

@@ -116,7 +116,7 @@ func (a *Agent) resume(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		a.log.Warn("journaled moves not taken up yet, retrying", zap.Error(err))
+		a.log.Warn("cannot resume journaled moves, retrying", zap.Error(err))
 		if !b.Wait(ctx) {
 			return
 		}

@@ -30,9 +30,9 @@ func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outco
 		return "moved to " + string(move.Destination), false
 	case move != nil && move.Kind == cluster.OutcomeForced && !s.Service:
 		if m.Damage != "" {
-			return "a part of it can't be read: " + m.Damage, true
+			return "it is partly unreadable: " + m.Damage, true
 		}
-		return fmt.Sprintf("%s took over without it; its records are put into the topic", move.Destination), false
+		return fmt.Sprintf("%s was promoted without it; its records are being salvaged", move.Destination), false
 	}
 	return "the owner's copy did not come from this one", true
 }
@@ -73,11 +73,11 @@ func MayDiscard(v transfer.MoveView, self cluster.NodeID, c store.Copy) (ok bool
 	a := v.Assignment
 	switch {
 	case a == nil:
-		return false, "its topic was deleted, and it goes by itself"
+		return false, "its topic was deleted, and it is removed automatically"
 	case a.Unconfirmed:
-		return false, "the controllers were restored from a backup, and who owns the partition is not settled"
+		return false, "the controllers were restored from a backup, and the partition's owner is not confirmed yet"
 	case c.Place == store.Staged || c.Pending != nil:
-		return false, "a move works on it"
+		return false, "a move is using it"
 	case a.Owner == self && c.Place == store.Active:
 		return false, "it is the owner's"
 	case a.Target == self:
@@ -108,7 +108,7 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 	ok, why := MayDiscard(v, a.cfg.NodeID, copies[i])
 	if marker, move := a.tookAway(copies[i]); ok && move != nil {
 		if reason, kept := WhyAside(a.situation(p), copies[i], marker, move); !kept {
-			ok, why = false, reason+", and then it goes by itself"
+			ok, why = false, reason+", and is then removed automatically"
 		}
 	}
 	if !ok {

@@ -27,7 +27,7 @@ func TestWhatLiesAside(t *testing.T) {
 		{"a deleted topic's", Situation{}, aside(store.Quarantined, 7), transfer.Marker{}, nil, "deleted", false},
 		{"moved away", Situation{Assignment: theirs(3)}, activeCopy(7, false), transfer.Marker{}, flipped, "moved to other", false},
 		{"came home, older one aside", Situation{Assignment: mine(5, true)}, aside(store.Quarantined, 7), transfer.Marker{}, flipped, "moved to other", false},
-		{"promoted without it", Situation{Assignment: theirs(3)}, aside(store.Quarantined, 7), transfer.Marker{}, forced, "put into the topic", false},
+		{"promoted without it", Situation{Assignment: theirs(3)}, aside(store.Quarantined, 7), transfer.Marker{}, forced, "being salvaged", false},
 		{"promoted without it, damaged", Situation{Assignment: theirs(3)}, aside(store.Quarantined, 7), transfer.Marker{Damage: "no frame"}, forced, "no frame", true},
 		{"a service's, replaced", Situation{Assignment: theirs(3), Service: true}, aside(store.Quarantined, 7), transfer.Marker{}, forced, "did not come from this one", true},
 		{"without a record, by a view of what is this node's alone", Situation{}, activeCopy(7, false), transfer.Marker{}, nil, "did not come from this one", true},

@@ -120,7 +120,7 @@ func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, move clust
 	case cluster.Revision(res.GetRevision()) < seen:
 		return transfer.MoveView{}, unsettled("the controllers are at revision %d, and this node has seen %d", res.GetRevision(), seen)
 	case res.GetUnknownTopic():
-		return transfer.MoveView{}, unsettled("topic %d was made after the backup that the controllers were restored from, and is not known to them", p.Topic)
+		return transfer.MoveView{}, unsettled("topic %d is newer than the backup that the controllers were restored from", p.Topic)
 	case res.GetAssignment().GetUnconfirmed():
 		return transfer.MoveView{}, unsettled("partition %s waits for its confirmation: the controllers were restored from a backup", p)
 	}

@@ -112,7 +112,7 @@ func Decide(s Situation) []Action {
 		// Restored controllers don't know who owns it. What is open was never given away and stays so; nothing else happens.
 		if s.Nameless != "" && len(s.Copies) > 0 {
 			return []Action{{Kind: ActProblem, Problem: fmt.Sprintf("a copy of a topic %s that is newer than the backup from which the controllers were restored, "+
-				"and another topic has that name since: it is kept as it is, and belongs to no topic", s.Nameless)}}
+				"and its name has been reused: it is kept unchanged and belongs to no topic", s.Nameless)}}
 		}
 		return nil
 	}
@@ -254,7 +254,7 @@ func decideForeign(s Situation, active *store.Copy) []Action {
 	case active.Open:
 		return []Action{{Kind: ActClose, Identity: active.Identity}}
 	}
-	return []Action{{Kind: ActProblem, Problem: "a copy of a partition that another node owns, and no record of how that came about; " +
+	return []Action{{Kind: ActProblem, Problem: "a copy of a partition that another node owns, with no record of a move; " +
 		"it is kept until \"naradctl-plane cluster partition discard\" removes it"}}
 }
 

@@ -81,7 +81,7 @@ func (f *Performer) Act(ctx context.Context, p cluster.PartitionID, act Action, 
 	}
 	v, err := f.Control.ReadMove(ctx, p, move)
 	if err != nil && act.Kind == ActReopen {
-		err = fmt.Errorf("its service has ended, and is not started before a controller says that this node still owns it: %w", err)
+		err = fmt.Errorf("its service has exited, and restarts once a controller confirms that this node still owns it: %w", err)
 	}
 	if err != nil {
 		return 0, "", err
@@ -110,7 +110,7 @@ func (f *Performer) Act(ctx context.Context, p cluster.PartitionID, act Action, 
 // create makes an empty copy.
 func (f *Performer) create(p cluster.PartitionID, act Action, v transfer.MoveView) error {
 	if ok, why := MayCreate(v, f.Self, act.Epoch); !ok {
-		return cluster.Errorf(cluster.ReasonStaleEpoch, "no copy of %s is made: %s; the view is behind", p, why)
+		return cluster.Errorf(cluster.ReasonStaleEpoch, "not creating a copy of %s: %s; the local view is stale", p, why)
 	}
 	if dir := v.Assignment.Directory; dir != "" {
 		return f.Store.CreateAt(p, act.Identity, dir)
@@ -132,7 +132,7 @@ func (f *Performer) open(p cluster.PartitionID, epoch cluster.Epoch) error {
 // node was cut off and its view stood still.
 func (f *Performer) reopen(p cluster.PartitionID, epoch cluster.Epoch, v transfer.MoveView) error {
 	if a := v.Assignment; a == nil || a.Owner != f.Self || a.Unconfirmed {
-		return cluster.Errorf(cluster.ReasonStaleEpoch, "the service of %s has ended, and the controllers don't say that this node owns it; the view is behind", p)
+		return cluster.Errorf(cluster.ReasonStaleEpoch, "the service of %s has exited, and the controllers do not confirm this node as its owner; the local view is stale", p)
 	}
 	return f.open(p, epoch)
 }
@@ -151,12 +151,12 @@ func (f *Performer) close(p cluster.PartitionID, id store.Identity) error {
 // retire sets the copy of a deleted topic aside, unless the view is behind a topic that was just created.
 func (f *Performer) retire(p cluster.PartitionID, id store.Identity, v transfer.MoveView) (time.Duration, string, error) {
 	if v.Assignment != nil {
-		return time.Second, "the view has no such topic and the controllers have", nil
+		return time.Second, "the topic exists on the controllers but not yet in the local view", nil
 	}
 	if err := f.Store.Quarantine(p, id); err != nil {
 		return 0, "", err
 	}
-	f.Log.Info("topic deleted, copy set aside", zap.Stringer("partition", p))
+	f.Log.Info("topic deleted, copy quarantined", zap.Stringer("partition", p))
 	f.Changed(p)
 	return 0, "", nil
 }
@@ -219,7 +219,7 @@ func (f *Performer) aside(p cluster.PartitionID, id store.Identity, v transfer.M
 	if err := f.Store.Quarantine(p, id); err != nil {
 		return 0, "", err
 	}
-	f.Log.Warn("older copy set aside, since its partition began anew", zap.Stringer("partition", p), zap.Uint64("identity", uint64(id)))
+	f.Log.Warn("old copy quarantined because its partition was recreated", zap.Stringer("partition", p), zap.Uint64("identity", uint64(id)))
 	f.Changed(p)
 	return 0, "", nil
 }

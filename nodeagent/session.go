@@ -148,7 +148,7 @@ func (s *session) Problem() string {
 		return ""
 	}
 	if s.mu.problem == "" {
-		return "the lease has run out"
+		return "the lease has expired"
 	}
 	return s.mu.problem
 }
@@ -253,7 +253,7 @@ func (s *session) register(ctx context.Context) error {
 			return fmt.Errorf("register node %s: %w", s.cfg.NodeID, err)
 		}
 		s.setProblem("registration: %v", err)
-		s.log.Warn("registration did not succeed, retrying", zap.Error(err))
+		s.log.Warn("registration failed, retrying", zap.Error(err))
 		if e := cluster.AsError(err); e != nil && e.RetryAfter > 0 && !backoff.Sleep(ctx, min(e.RetryAfter, 5*time.Second)) {
 			return ctx.Err()
 		}
@@ -329,7 +329,7 @@ func (s *session) reincarnate(ctx context.Context) error {
 	s.mu.Lock()
 	s.mu.registered = false
 	s.mu.lease.end()
-	s.mu.problem = "declared dead, or superseded: registering anew"
+	s.mu.problem = "declared dead or superseded: registering again"
 	old := s.mu.incarnation
 	s.mu.Unlock()
 	// Invariant I7: closed to handoffs since registered is false, and marked partitions are frozen,
@@ -340,7 +340,7 @@ func (s *session) reincarnate(ctx context.Context) error {
 		if err == nil {
 			break
 		}
-		s.setProblem("marked partitions can't be frozen, not registering before they are: %v", err)
+		s.setProblem("cannot freeze partitions with outbound markers, which must precede registration: %v", err)
 		s.log.Error("marked partitions can't be frozen, retrying", zap.Error(err))
 		if !b.Wait(ctx) {
 			return ctx.Err()
@@ -424,7 +424,7 @@ func (s *session) heartbeat(ctx context.Context, inc cluster.Incarnation, sent t
 	s.mu.unreachable = res.GetUnreachable()
 	s.mu.Unlock()
 	if news {
-		s.log.Error("others can't connect to this node: correct agent.advertise, the certificate or the network",
+		s.log.Error("peers cannot connect to this node: check agent.advertise, the certificate and the firewall",
 			zap.String("advertise", s.cfg.AdvertiseAddress()), zap.String("reason", res.GetUnreachable()))
 	}
 	s.hooks.accepted(req)

@@ -72,7 +72,7 @@ func (a *Agent) SetBack() (partitions int, records uint64) {
 // Renumbered takes note of a partition whose log was set back; the partition store calls it.
 func (a *Agent) Renumbered(p cluster.PartitionID, missing uint64) {
 	a.setBack.note(p, missing)
-	a.log.Error("the partition's log is older than what the cluster knew of it: it goes on with new offsets", zap.Stringer("partition", p),
+	a.log.Error("the partition's log was rolled back: continuing at new offsets", zap.Stringer("partition", p),
 		zap.Uint64("records_missing", missing))
 }
 
@@ -166,7 +166,7 @@ func (a *Agent) reached(known []cluster.PartitionOffset) {
 			continue
 		}
 		if err := a.store.Reached(c.Partition, hwm, !ok); err != nil {
-			a.log.Error("a log that was set back can't get new offsets yet: it stays closed", zap.Stringer("partition", c.Partition), zap.Error(err))
+			a.log.Error("cannot renumber a rolled-back log yet: it stays closed", zap.Stringer("partition", c.Partition), zap.Error(err))
 		}
 	}
 	if older && !unknown {

@@ -27,7 +27,7 @@ func (a *Agent) describe(reset bool, rev cluster.Revision, changes []cluster.Cha
 	}
 	a.mu.Unlock()
 	if err := a.db.saveTopics(a.topics, put, gone); err != nil {
-		a.log.Error("topics not recorded beside their partitions; a restore from an older backup would not know them", zap.Error(err))
+		a.log.Error("cannot persist topic metadata locally; a restore from an older backup would not recover these topics", zap.Error(err))
 	}
 }
 

@@ -49,7 +49,7 @@ func (c *Client) watch(open opener, apply folder, idle time.Duration, log *zap.L
 		if failover.DetailOf(err).GetReason() == planev1.ErrorReason_ERROR_REASON_REVISION_COMPACTED {
 			log.Info("watch fell behind, starting from a snapshot")
 		} else {
-			log.Debug("no controller has a stream for the watch, trying on", zap.Error(err))
+			log.Debug("no controller accepts the watch, retrying", zap.Error(err))
 		}
 	}
 	return w

@@ -280,7 +280,7 @@ func TestFirstControllerOfThreeIsReady(t *testing.T) {
 	if code, body := get(t, base+"/healthz"); code != http.StatusOK {
 		t.Errorf("/healthz: %d %s", code, body)
 	}
-	if code, body := get(t, base+"/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(body, "other first controllers") {
+	if code, body := get(t, base+"/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(body, "all initial controllers") {
 		t.Errorf("/readyz: %d %s", code, body)
 	}
 	if code, body := get(t, base+"/v1/cluster/status"); code != http.StatusServiceUnavailable || !strings.Contains(body, "no leader") {

@@ -27,7 +27,7 @@ func checkAddress(text, usual string) error {
 	case err != nil:
 		return err
 	case host == "" || port == "0":
-		return fmt.Errorf("%q is not host:port, such as 10.0.0.1:%s: nobody can dial it", text, usual)
+		return fmt.Errorf("%q is not host:port, such as 10.0.0.1:%s: it cannot be dialed", text, usual)
 	}
 	return nil
 }
@@ -38,7 +38,7 @@ func checkPeerAddress(text string) error {
 		return err
 	}
 	if host, _, _ := net.SplitHostPort(text); unspecified(host) {
-		return fmt.Errorf("%q is not host:port of one host: it is where a daemon listens, and others can't dial it", text)
+		return fmt.Errorf("%q is not host:port of one host: it is a wildcard listen address, which cannot be dialed", text)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func (c Config) backend(f *faults) {
 			f.add("controller.peers", "must be empty with controller.backend etcd: the controllers find each other by controller.etcd.prefix")
 		}
 		if len(cc.Join) > 0 {
-			f.add("controller.join", "must be empty with controller.backend etcd: a controller joins those with its controller.etcd.prefix")
+			f.add("controller.join", "must be empty with controller.backend etcd: controllers with the same controller.etcd.prefix join automatically")
 		}
 		cc.Etcd.check(f, c.Insecure)
 	default:
@@ -36,7 +36,7 @@ func (e Etcd) check(f *faults, insecure bool) {
 		u, err := url.Parse(text)
 		switch {
 		case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
-			f.add("controller.etcd.endpoints", "%q is no URL: write https://%s, or http:// if etcd has no TLS", text, strings.TrimLeft(text, "/"))
+			f.add("controller.etcd.endpoints", "%q is not a URL: write https://%s, or http:// if etcd has no TLS", text, strings.TrimLeft(text, "/"))
 		case strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil:
 			f.add("controller.etcd.endpoints", "%s must end after the port; keys go under controller.etcd.prefix, and users into controller.etcd.user", u.Redacted())
 		case u.Port() == "":
@@ -54,13 +54,13 @@ func (e Etcd) check(f *faults, insecure bool) {
 		f.add("controller.etcd.endpoints", "must be https when controller.etcd.ca, cert or key is set")
 	}
 	if (e.Cert == "") != (e.Key == "") {
-		f.add("controller.etcd.cert", "needs controller.etcd.key, and the other way round")
+		f.add("controller.etcd.cert", "must be set together with controller.etcd.key")
 	}
 	if (e.User == "") != (e.PasswordFile == "") {
-		f.add("controller.etcd.user", "needs controller.etcd.password_file, and the other way round")
+		f.add("controller.etcd.user", "must be set together with controller.etcd.password_file")
 	}
 	if p := strings.TrimRight(e.Prefix, "/"); p == "" || p[0] != '/' || strings.ContainsAny(p, " \t\x00") {
-		f.add("controller.etcd.prefix", "must begin with / and name something, such as /naradctl-plane, is %q", e.Prefix)
+		f.add("controller.etcd.prefix", "must be a non-empty path that starts with /, such as /naradctl-plane, is %q", e.Prefix)
 	}
 	f.path("controller.etcd.ca", e.CA, false)
 	f.path("controller.etcd.cert", e.Cert, false)

@@ -13,22 +13,22 @@ import (
 type Config struct {
 	AllowedHosts []string `mapstructure:"allowed_hosts" desc:"Host names of reverse proxies. They are accepted as the Host of plain HTTP requests on loopback, and as the Origin of browser requests."`
 
-	Insecure   bool       `mapstructure:"insecure" desc:"Permit a listen address that other hosts can reach although tls is not set: only on a network that you trust."`
-	TLS        TLS        `mapstructure:"tls" desc:"Mutual TLS between all parts, with one private authority. All three files, on all of them, or none. Whoever has a certificate of that authority may do everything."`
+	Insecure   bool       `mapstructure:"insecure" desc:"Allow a non-loopback listen address without TLS. Use only on a trusted network."`
+	TLS        TLS        `mapstructure:"tls" desc:"Mutual TLS with a private CA. Set all three files on every daemon, or on none. Any certificate from the CA has full access until access control is enabled (cluster access enforce on)."`
 	Log        Log        `mapstructure:"log" desc:"Logs go to standard error."`
-	Telemetry  Telemetry  `mapstructure:"telemetry" desc:"Metrics are on /metrics of each daemon; these keys push them, and traces, elsewhere too."`
-	Debug      Debug      `mapstructure:"debug" desc:"For finding out what a daemon does with its time and memory."`
+	Telemetry  Telemetry  `mapstructure:"telemetry" desc:"Each daemon serves /metrics. These keys also export metrics and traces over OTLP."`
+	Debug      Debug      `mapstructure:"debug" desc:"CPU and memory profiling."`
 	Controller Controller `mapstructure:"controller" desc:"Used by naradctl-plane controller."`
 	Agent      Agent      `mapstructure:"agent" desc:"Used by naradctl-plane agent."`
 }
 
 // TLS names the files of a part's credentials.
 type TLS struct {
-	Cert string `mapstructure:"cert" desc:"Certificate in PEM, for serving and for dialling; it names the advertised host. Read again when it changes."`
-	Key  string `mapstructure:"key" desc:"The certificate's key in PEM. Read again when it changes."`
-	CA   string `mapstructure:"ca" desc:"Certificates of the authority in PEM, or of several while one takes the place of another. Read at start."`
+	Cert string `mapstructure:"cert" desc:"PEM certificate for server and client use. Must name the advertised host. Reloaded when it changes."`
+	Key  string `mapstructure:"key" desc:"PEM private key of the certificate. Reloaded when it changes."`
+	CA   string `mapstructure:"ca" desc:"PEM bundle of trusted CAs; list both during a CA rotation. Read at startup."`
 	// Optional comes last in the sample.
-	Optional bool `mapstructure:"optional" desc:"Also speak plain HTTP with who does not speak TLS: while a running cluster is being secured, one daemon after the other."`
+	Optional bool `mapstructure:"optional" desc:"Also accept and use plain HTTP. Only for enabling TLS on a running cluster with a rolling restart."`
 }
 
 // Enabled reports whether TLS is asked for.
@@ -36,77 +36,77 @@ func (t TLS) Enabled() bool { return t != TLS{} }
 
 // Log says what is logged and how.
 type Log struct {
-	Level  string `mapstructure:"level" desc:"debug, info, warn or error. Debug logs each message; it is for one host and some minutes."`
+	Level  string `mapstructure:"level" desc:"debug, info, warn or error. Debug logs every message; enable it briefly and on one host."`
 	Format string `mapstructure:"format" desc:"json or console."`
 }
 
 // Telemetry says where metrics and traces go.
 type Telemetry struct {
-	OTLPEndpoint  string        `mapstructure:"otlp_endpoint" desc:"URL of an OTLP collector, such as http://127.0.0.1:4318. Empty: OpenTelemetry's OTEL_ variables say whether and where something is pushed."`
-	OTLPProtocol  string        `mapstructure:"otlp_protocol" desc:"How otlp_endpoint is spoken to: http/protobuf or grpc."`
-	MetricsListen string        `mapstructure:"metrics_listen" desc:"host:port that serves /metrics alone, without TLS and credentials. Empty: it is on the daemon's own port only."`
+	OTLPEndpoint  string        `mapstructure:"otlp_endpoint" desc:"URL of an OTLP collector, such as http://127.0.0.1:4318. If empty, the standard OTEL_ environment variables apply."`
+	OTLPProtocol  string        `mapstructure:"otlp_protocol" desc:"Protocol of otlp_endpoint: http/protobuf or grpc."`
+	MetricsListen string        `mapstructure:"metrics_listen" desc:"Additional host:port that serves only /metrics, without TLS or authentication. Empty disables it."`
 	Interval      time.Duration `mapstructure:"interval" desc:"How often metrics are pushed."`
 	Traces        bool          `mapstructure:"traces" desc:"Also push traces to otlp_endpoint."`
 }
 
 // Debug says where profiles are served.
 type Debug struct {
-	Listen string `mapstructure:"listen" desc:"host:port on loopback that serves profiles under /debug/pprof/, without credentials. Empty serves none."`
+	Listen string `mapstructure:"listen" desc:"Loopback host:port that serves /debug/pprof/ without authentication. Empty disables it."`
 }
 
 // Controller configures a controller.
 type Controller struct {
-	Name      string `mapstructure:"name" desc:"The controller's name, unique in the cluster, for ever. Empty: the short host name."`
-	Listen    string `mapstructure:"listen" desc:"host:port to listen on. A port of 0 takes a free one."`
-	Advertise string `mapstructure:"advertise" desc:"host:port that others dial. Empty: the listen address, which must then name one address."`
-	DataDir   string `mapstructure:"data_dir" desc:"Directory of the log and the state. Never shared, never copied to another controller."`
+	Name      string `mapstructure:"name" desc:"Permanent, unique name of the controller. Defaults to the short host name."`
+	Listen    string `mapstructure:"listen" desc:"host:port to listen on. Port 0 selects a free port."`
+	Advertise string `mapstructure:"advertise" desc:"host:port that peers and clients connect to. Defaults to the listen address, which must then not be a wildcard."`
+	DataDir   string `mapstructure:"data_dir" desc:"Directory for the consensus log and the state. Do not share it or copy it to another controller."`
 
-	Peers []string `mapstructure:"peers" desc:"The first controllers of a new cluster, as name=host:port, this one included, alike on all of them. Empty: a cluster of one. Ignored once the cluster exists."`
-	Join  []string `mapstructure:"join" desc:"host:port of controllers of an existing cluster that this one is to join. Not together with peers."`
+	Peers []string `mapstructure:"peers" desc:"Initial controllers of a new cluster as name=host:port, including this one, identical on all. Empty starts a single-controller cluster. Ignored once the cluster exists."`
+	Join  []string `mapstructure:"join" desc:"host:port of controllers of an existing cluster to join. Cannot be combined with peers."`
 
-	Backend string `mapstructure:"backend" desc:"What keeps the log of commands: raft, which is the controllers themselves, or etcd, a cluster that is there already. Alike on all controllers, and for ever: a backup moves a control plane from one to the other."`
+	Backend string `mapstructure:"backend" desc:"Consensus backend: raft (embedded) or etcd (an existing etcd cluster). Must be the same on all controllers. To change it, restore a backup."`
 	Etcd    Etcd   `mapstructure:"etcd" desc:"Used with backend etcd."`
 
-	LeaseTTL  time.Duration `mapstructure:"lease_ttl" desc:"How long a node may acknowledge writes to a partition that is being moved away without hearing from the leader. Longer rides out longer stalls and delays a forced promotion."`
-	DeadAfter time.Duration `mapstructure:"dead_after" desc:"Silence after which a node is declared dead. More than twice lease_ttl, so that it has stopped acknowledging by then."`
+	LeaseTTL  time.Duration `mapstructure:"lease_ttl" desc:"How long a node may acknowledge writes to a moving partition without a heartbeat response. A longer lease tolerates longer stalls but delays forced promotion."`
+	DeadAfter time.Duration `mapstructure:"dead_after" desc:"Time without a heartbeat after which a node is declared dead. Must exceed twice lease_ttl, so that its lease has expired."`
 
-	Tick           time.Duration `mapstructure:"tick" desc:"The consensus clock's tick."`
-	ElectionTicks  int           `mapstructure:"election_ticks" desc:"Ticks without a leader before an election. Fewer fail over faster and elect needlessly on slow disks. At least 5 times heartbeat_ticks. With backend etcd another controller leads after three times that, in whole seconds."`
+	Tick           time.Duration `mapstructure:"tick" desc:"Interval of the consensus clock."`
+	ElectionTicks  int           `mapstructure:"election_ticks" desc:"Election timeout in ticks, at least 5 times heartbeat_ticks. Lower values fail over faster but cause spurious elections on slow disks. With the etcd backend, failover takes three times as long, in whole seconds."`
 	HeartbeatTicks int           `mapstructure:"heartbeat_ticks" desc:"Ticks between the leader's heartbeats."`
-	PlanInterval   time.Duration `mapstructure:"plan_interval" desc:"How often the leader plans without a reason to. It plans at once when something changes."`
+	PlanInterval   time.Duration `mapstructure:"plan_interval" desc:"Interval of periodic planning. The leader also plans immediately after each change."`
 }
 
 // Etcd says where the etcd cluster is that keeps the log.
 type Etcd struct {
-	Endpoints    []string `mapstructure:"endpoints" desc:"URLs of its members, such as https://10.0.0.1:2379: all of them, so that one may be away."`
-	Prefix       string   `mapstructure:"prefix" desc:"What all keys begin with. Each control plane in one etcd has a prefix of its own."`
-	CA           string   `mapstructure:"ca" desc:"Certificates in PEM of the authority that signed etcd's. Empty: those that the host trusts. Read at start."`
-	Cert         string   `mapstructure:"cert" desc:"Certificate in PEM to show to etcd, if it asks for one. Read again when it changes."`
-	Key          string   `mapstructure:"key" desc:"The certificate's key in PEM. Read again when it changes."`
-	User         string   `mapstructure:"user" desc:"User of an etcd with authentication. It must be allowed to read and write the prefix."`
-	PasswordFile string   `mapstructure:"password_file" desc:"File with the user's password. Read at start."`
+	Endpoints    []string `mapstructure:"endpoints" desc:"URLs of the etcd members, such as https://10.0.0.1:2379. List all of them for failover."`
+	Prefix       string   `mapstructure:"prefix" desc:"Key prefix. Each control plane that shares an etcd needs its own."`
+	CA           string   `mapstructure:"ca" desc:"PEM bundle of the CA of etcd's certificates. Defaults to the system trust store. Read at startup."`
+	Cert         string   `mapstructure:"cert" desc:"PEM client certificate for etcd. Reloaded when it changes."`
+	Key          string   `mapstructure:"key" desc:"PEM private key of the certificate. Reloaded when it changes."`
+	User         string   `mapstructure:"user" desc:"etcd user name. Needs read and write permission on the prefix."`
+	PasswordFile string   `mapstructure:"password_file" desc:"File that contains the user's password. Read at startup."`
 }
 
 // Agent configures a node agent.
 type Agent struct {
-	NodeID            string   `mapstructure:"node_id" desc:"The node's name, unique in the cluster, for ever. Empty: the short host name."`
-	Listen            string   `mapstructure:"listen" desc:"host:port to listen on. A port of 0 takes a free one."`
-	Advertise         string   `mapstructure:"advertise" desc:"host:port that others dial. Empty: the listen address, which must then name one address."`
-	DataDir           string   `mapstructure:"data_dir" desc:"Directory of the partitions and the agent's own records. Never shared, never copied to another node."`
+	NodeID            string   `mapstructure:"node_id" desc:"Permanent, unique name of the node. Defaults to the short host name."`
+	Listen            string   `mapstructure:"listen" desc:"host:port to listen on. Port 0 selects a free port."`
+	Advertise         string   `mapstructure:"advertise" desc:"host:port that peers and clients connect to. Defaults to the listen address, which must then not be a wildcard."`
+	DataDir           string   `mapstructure:"data_dir" desc:"Directory for partitions and the agent's state. Do not share it or copy it to another node."`
 	Controllers       []string `mapstructure:"controllers" desc:"host:port of the controllers, in any order."`
-	FollowControllers bool     `mapstructure:"follow_controllers" desc:"Use the controllers that the cluster names as well, so that all of the list may be replaced one by one. Off where a node reaches controllers only by the listed addresses, such as a proxy's."`
+	FollowControllers bool     `mapstructure:"follow_controllers" desc:"Discover further controllers from the cluster, so that the listed ones can be replaced. Disable if the controllers are reachable only at the listed addresses, such as through a proxy."`
 	Zone              string   `mapstructure:"zone" desc:"Failure zone, such as a rack. Partitions of a topic are spread over zones. May be empty."`
-	CapacityWeight    int      `mapstructure:"capacity_weight" desc:"How much the node should hold beside the others, 1 to 1000. A node of weight 3 gets three times the partitions of a node of weight 1."`
+	CapacityWeight    int      `mapstructure:"capacity_weight" desc:"Relative capacity, 1 to 1000. A node of weight 3 gets three times the partitions of a node of weight 1."`
 	Stores            []string `mapstructure:"stores" desc:"Stores beside the log, as name=address. The address is that of a driver on this host, unix:/path of a socket or host:port on loopback, or exec:/path of a file with commands. Partitions of a topic are kept by agents that have its store under the same name."`
-	StoresDir         string   `mapstructure:"stores_dir" desc:"Absolute path of the directory in which each of the stores has one for its partitions. Services that run as other users must get there. Empty: stores in data_dir."`
-	Voter             string   `mapstructure:"voter" desc:"Name of the controller on the same host, which a decommission then removes too. May be empty."`
+	StoresDir         string   `mapstructure:"stores_dir" desc:"Absolute path under which each store keeps its partitions. The users that run the services must be able to traverse it. Defaults to stores in data_dir."`
+	Voter             string   `mapstructure:"voter" desc:"Name of a controller on the same host, which is removed when the node is decommissioned. Optional."`
 
 	HeartbeatInterval time.Duration `mapstructure:"heartbeat_interval" desc:"How often the node reports to the leader. At most a third of the controllers' lease_ttl."`
-	RerouteAfter      time.Duration `mapstructure:"reroute_after" desc:"How long a record without a key waits for a frozen partition before it goes to another one of its topic. One with a key waits for up to 30s, so that it keeps its order."`
+	RerouteAfter      time.Duration `mapstructure:"reroute_after" desc:"How long an unkeyed record waits for a frozen partition before it is rerouted to another one. A keyed record waits up to 30s to preserve key order."`
 	SegmentBytes      Size          `mapstructure:"segment_bytes" desc:"Size at which a log segment is sealed. A move re-reads sealed segments before the freeze, the active one as it grows."`
-	IngressBytes      Size          `mapstructure:"ingress_bytes" desc:"How much may wait in the ingress queue before produce is refused as overload. Its records are on disk."`
-	ExpireGroupsAfter time.Duration `mapstructure:"expire_groups_after" desc:"How long nobody may use a consumer group before it is forgotten; it would begin at the oldest record then. Only time counts in which its partition was served. Alike on all agents, since groups move with their partitions. 0 keeps them for ever."`
-	MinDiskFree       Size          `mapstructure:"min_disk_free" desc:"Free disk space below which produce is refused, so that partitions can still append. 0 never refuses."`
+	IngressBytes      Size          `mapstructure:"ingress_bytes" desc:"Size limit of the on-disk ingress queue. Produce requests are refused while it is full."`
+	ExpireGroupsAfter time.Duration `mapstructure:"expire_groups_after" desc:"Idle time after which a consumer group is deleted; it then restarts at the oldest record. Counts only while the partition is served. Use the same value on all agents. 0 disables expiry."`
+	MinDiskFree       Size          `mapstructure:"min_disk_free" desc:"Free disk space below which produce requests are refused, so that queued records can still be appended. 0 disables the check."`
 }
 
 // DefaultConfig returns the value of every key that nobody sets.

@@ -232,7 +232,7 @@ func TestPeersNeverDialThemselves(t *testing.T) {
 		want        string
 	}{
 		{[]string{"ctl-1=127.0.0.1:7400", "ctl-2=127.0.0.1:7401"}, nil, ""},
-		{[]string{"ctl-1=127.0.0.1:7402", "ctl-2=127.0.0.1:7401"}, nil, "others are to dial 127.0.0.1:7400"},
+		{[]string{"ctl-1=127.0.0.1:7402", "ctl-2=127.0.0.1:7401"}, nil, "it advertises 127.0.0.1:7400"},
 		{[]string{"ctl-1=127.0.0.1:7400", "ctl-2=127.0.0.1:7400"}, nil, "ctl-2"},
 		{[]string{"ctl-3=127.0.0.1:7403", "ctl-2=127.0.0.1:7401"}, nil, "does not list this controller"},
 		{[]string{"ctl-1=127.0.0.1:7400", "ctl-1=127.0.0.1:7401"}, nil, "twice"},

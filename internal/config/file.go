@@ -49,7 +49,7 @@ func readFile(path string) (*file, error) {
 		return nil, explainYAML(path, text, err)
 	}
 	if err := d.Decode(&more); !errors.Is(err, io.EOF) && !(err == nil && isNull(more.Content[0])) {
-		return nil, fmt.Errorf("%s has a second document after a line of ---, which would not be read: make one of them", path)
+		return nil, fmt.Errorf("%s has a second document after a line of ---, which would be ignored: merge the two", path)
 	}
 	f.section(doc.Content[0], "", 0)
 	return f, nil
@@ -75,11 +75,11 @@ func explainYAML(path string, text []byte, err error) error {
 		indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 		switch {
 		case strings.HasPrefix(line, "```"):
-			return fmt.Errorf("%w; line %d is a fence of Markdown: delete it", err, n)
+			return fmt.Errorf("%w; line %d is a Markdown code fence: delete it", err, n)
 		case strings.Contains(indent, "\t"):
 			return fmt.Errorf("%w; line %d is indented with a tab, and YAML takes spaces only", err, n)
 		case strings.ContainsFunc(before, func(r rune) bool { return r > unicode.MaxASCII && trim(string(r)) == "" }):
-			return fmt.Errorf("%w; line %d has a space of another kind, as web pages have them: type it anew", err, n)
+			return fmt.Errorf("%w; line %d has a non-ASCII space, as copied from web pages: retype it", err, n)
 		}
 	}
 	return err
@@ -167,7 +167,7 @@ func (f *file) entry(k, v *yaml.Node, name string, merges int) {
 	case yaml.SequenceNode:
 		g.texts, g.unclear = f.scalars(kind, v.Content...)
 	default:
-		g.unclear = errors.New("must be a value, not keys with values of their own")
+		g.unclear = errors.New("must be a value, not a mapping")
 	}
 	f.given[name] = g
 }
@@ -180,7 +180,7 @@ func (f *file) scalars(kind reflect.Type, nodes ...*yaml.Node) ([]string, error)
 			n = n.Alias
 		}
 		if n.Kind != yaml.ScalarNode {
-			return nil, errors.New("must be a list of single values; what has a colon and a space, or a bracket within, needs quotes")
+			return nil, errors.New("must be a list of single values; quote any element that contains a bracket, or a colon followed by a space")
 		}
 		if isNull(n) {
 			continue

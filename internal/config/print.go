@@ -80,9 +80,9 @@ func wrap(text string, width int) string {
 
 const sampleHead = `# Configuration of naradctl-plane: every key with its default.
 #
-# A value comes from the first of: command line flag, environment variable, this file, default. The variable
-# of controller.lease_ttl is NARADPLANE_CONTROLLER_LEASE_TTL, its flag is --lease-ttl; lists are separated by
-# commas there. Limits that change while the cluster runs are not here: naradctl-plane cluster settings.
+# Precedence: command-line flag, environment variable, this file, default. For controller.lease_ttl the flag
+# is --lease-ttl and the variable is NARADPLANE_CONTROLLER_LEASE_TTL; both take comma-separated lists.
+# Settings that can change at runtime are not here: see naradctl-plane cluster settings.
 
 `
 

@@ -36,12 +36,12 @@ func readText(path string) ([]byte, error) {
 		return nil, err
 	}
 	if i := bytes.IndexByte(text, 0); i >= 0 {
-		return nil, fmt.Errorf("%s is no text in UTF-8: it has a zero byte in line %d; save it as UTF-8", path, lineOf(text, i))
+		return nil, fmt.Errorf("%s is not UTF-8 text: it has a zero byte in line %d; save it as UTF-8", path, lineOf(text, i))
 	}
 	for i := 0; i < len(text); {
 		r, n := utf8.DecodeRune(text[i:])
 		if r == utf8.RuneError && n == 1 {
-			return nil, fmt.Errorf("%s is not in UTF-8: see the letters beyond ASCII in line %d; save it as UTF-8", path, lineOf(text, i))
+			return nil, fmt.Errorf("%s is not in UTF-8: check the non-ASCII characters in line %d; save it as UTF-8", path, lineOf(text, i))
 		}
 		i += n
 	}
@@ -62,7 +62,7 @@ const quotes = "\"'`“”„‟‘’‚«»"
 // whose reader keeps them. No value of a key has any.
 func checkPlain(s string) error {
 	if bare := strings.Trim(s, quotes); bare != s {
-		return fmt.Errorf("%s has quotes that belong to the value: write %s", s, bare)
+		return fmt.Errorf("%s includes literal quotes: write %s", s, bare)
 	}
 	return nil
 }
@@ -71,7 +71,7 @@ func checkPlain(s string) error {
 // working directory.
 func CheckPath(path string) error {
 	if strings.HasPrefix(path, "~") || strings.HasPrefix(path, "$") {
-		return fmt.Errorf("%q is not replaced by anything here: write the whole path, or ./%s for what is really called so", path, path)
+		return fmt.Errorf("%q is not expanded here: write the whole path, or ./%s for a file of that name", path, path)
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func TestWhatMayMeanTwoThingsIsRefused(t *testing.T) {
 		"agent: {capacity_weight: 010}":                     `write "010", or "8"`,
 		"agent: {capacity_weight: 2.5}":                     `agent.capacity_weight: "2.5" is not a whole number`,
 		"agent: {zone: a}\n---\nagent: {zone: b}":           "a second document",
-		"agent: {zone: “rack”}":                             "quotes that belong to the value: write rack",
+		"agent: {zone: “rack”}":                             "literal quotes: write rack",
 		"agent: {heartbeat_interval: 2}":                    "it has no unit; write 2s for seconds or 2ms for milliseconds",
 		"agent: {heartbeat_interval: '1,5s'}":               "write 1.5s",
 		"agent: {heartbeat_interval: 1 min}":                "write 1m",
@@ -92,9 +92,9 @@ func TestWhatMayMeanTwoThingsIsRefused(t *testing.T) {
 		"agent: {listen: ['a:1', 'b:1']}":                   "agent.listen: must be one value, not a list",
 		"agent: {controllers: [{a: b}]}":                    "agent.controllers: must be a list of single values",
 		"agent:\n\tzone: a":                                 "line 2 is indented with a tab",
-		"agent:\n  zone:\u00a0a\n  listen: b":               "line 2 has a space of another kind",
-		"```yaml\nagent: {}\n```":                           "line 1 is a fence of Markdown",
-		"# caf\xe9\nagent: {zone: a}":                       "is not in UTF-8: see the letters beyond ASCII in line 1",
+		"agent:\n  zone:\u00a0a\n  listen: b":               "line 2 has a non-ASCII space",
+		"```yaml\nagent: {}\n```":                           "line 1 is a Markdown code fence",
+		"# caf\xe9\nagent: {zone: a}":                       "is not in UTF-8: check the non-ASCII characters in line 1",
 		"a\x00g\x00e\x00n\x00t\x00:\x00":                    "save it as UTF-8",
 		"agnet: {zone: a}":                                  "line 1: unknown key agnet; did you mean agent?",
 		"agent: {zonne: a}":                                 "unknown key agent.zonne; did you mean agent.zone?",
@@ -142,8 +142,8 @@ func TestAddressesAsTheyAreTyped(t *testing.T) {
 		"10.0.0.1:7400": "", "[fe80::1%eth0]:7400": "", "ctl_1.example:7400": "", "rack.12:7400": "", "0.0.0.0:7400": "",
 		"http://10.0.0.1:7400/v1": "write 10.0.0.1:7400", "10.0.0.1": "write 10.0.0.1:7400", "ctl-1": "write ctl-1:7400",
 		"::1:7400": "write [::1]:7400", "::1": "write [::1]:7400", "2001:db8::7": "write [2001:db8::7]:7400",
-		"10.0.0.300:7400": "is not host:port, such as", ":7400": "nobody can dial it",
-		"10.0.0.1:0": "nobody can dial it", "10.0.0.1:http": "not host:port", "a:1;b:2": "not host:port", "": "not host:port",
+		"10.0.0.300:7400": "is not host:port, such as", ":7400": "it cannot be dialed",
+		"10.0.0.1:0": "it cannot be dialed", "10.0.0.1:http": "not host:port", "a:1;b:2": "not host:port", "": "not host:port",
 	} {
 		wants(t, text, CheckController(text), want)
 	}
@@ -153,11 +153,11 @@ func TestAddressesAsTheyAreTyped(t *testing.T) {
 func TestNamesAndPathsAsTheyAreTyped(t *testing.T) {
 	for env, want := range map[string]string{
 		"NARADPLANE_AGENT_NODE_ID=Node 1":                  "write node-1",
-		"NARADPLANE_AGENT_DATA_DIR=~/narad":                "or ./~/narad for what is really called so",
+		"NARADPLANE_AGENT_DATA_DIR=~/narad":                "or ./~/narad for a file of that name",
 		"NARADPLANE_AGENT_DATA_DIR=$HOME/narad":            "write the whole path",
-		"NARADPLANE_TLS_CA=~/ca.pem":                       "tls.ca: \"~/ca.pem\" is not replaced",
+		"NARADPLANE_TLS_CA=~/ca.pem":                       "tls.ca: \"~/ca.pem\" is not expanded",
 		"NARADPLANE_AGENT_CONTROLLERS=http://10.0.0.1":     `agent.controllers: "http://10.0.0.1" is not host:port: write 10.0.0.1:7400`,
-		"NARADPLANE_AGENT_CONTROLLERS=0.0.0.0:7400":        "others can't dial it",
+		"NARADPLANE_AGENT_CONTROLLERS=0.0.0.0:7400":        "which cannot be dialed",
 		"NARADPLANE_AGENT_LISTEN=127.0.0.1":                "write 127.0.0.1:7500",
 		"NARADPLANE_AGENT_DATA_DIR=" + `"/var/lib/x"`:      "write /var/lib/x",
 		"NARADPLANE_AGENT_HEARTBEAT_INTERVAL=":             "is empty: write a duration",

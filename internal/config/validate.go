@@ -60,7 +60,7 @@ func (c Config) ValidateController() error {
 // it must not find itself anywhere else, so that it never dials itself.
 func (cc Controller) peers(f *faults) {
 	if len(cc.Peers) > 0 && len(cc.Join) > 0 {
-		f.add("controller.join", "must be empty when controller.peers is set: a controller either founds a cluster or joins one")
+		f.add("controller.join", "must be empty when controller.peers is set: a controller either bootstraps a cluster or joins one")
 	}
 	self := cc.AdvertiseAddress()
 	var names, addrs []string
@@ -78,7 +78,7 @@ func (cc Controller) peers(f *faults) {
 		case string(p.Name) == cc.Name:
 			found = true
 			if p.Address != self {
-				f.add("controller.peers", "lists this controller, %s, at %s, but others are to dial %s (controller.advertise)", cc.Name, p.Address, self)
+				f.add("controller.peers", "lists this controller, %s, at %s, but it advertises %s (controller.advertise)", cc.Name, p.Address, self)
 			}
 		case p.Address == self:
 			f.add("controller.peers", "gives %s the address of this controller, %s", p.Name, self)
@@ -162,7 +162,7 @@ func (c Config) ValidateAgent() error {
 		case err != nil:
 			f.add("agent.stores", "%v", err)
 		case names[s.Name]:
-			f.add("agent.stores", "%s is there twice", s.Name)
+			f.add("agent.stores", "%s is listed twice", s.Name)
 		}
 		names[s.Name] = true
 	}

@@ -57,7 +57,7 @@ func ParseList(texts []string) ([]string, error) {
 				return nil, err
 			}
 			if fields := strings.Fields(part); len(fields) > 1 {
-				return nil, fmt.Errorf("%q has a space within: separate the elements by commas: %s", part, strings.Join(fields, ","))
+				return nil, fmt.Errorf("%q contains a space: separate the elements by commas: %s", part, strings.Join(fields, ","))
 			}
 			if part != "" {
 				list = append(list, part)

@@ -264,7 +264,7 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 		// A completed decommission is a clean exit.
 		but := ""
 		if dirs := n.stores.Released(); len(dirs) > 0 {
-			but = fmt.Sprintf("; keep %s: services that were released have their files there", strings.Join(dirs, ", "))
+			but = fmt.Sprintf("; keep %s: it contains the files of released services", strings.Join(dirs, ", "))
 		}
 		d.announce("agent %s was decommissioned: it holds nothing that is needed; the data directory %s may be deleted%s", c.Agent.NodeID, c.Agent.DataDir, but)
 		return nil

@@ -47,7 +47,7 @@ func serveAuxiliary(key, address string, handler http.Handler, log *zap.Logger) 
 		defer close(done)
 		_ = s.Serve(ln) // it ends with stop; nothing depends on it
 	}()
-	log.Info("served beside the API", zap.String("key", key), zap.Stringer("address", ln.Addr()))
+	log.Info("auxiliary listener started", zap.String("key", key), zap.Stringer("address", ln.Addr()))
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()

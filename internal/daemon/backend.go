@@ -84,7 +84,7 @@ func (n *controllerNode) openRaft(ctx context.Context) (openedBackend, error) {
 		start: func(ctx context.Context, sm consensus.StateMachine) (runningBackend, error) {
 			return started(node.Start(ctx, sm))
 		},
-		close: node.Close, peers: node.Handler(), awaits: "the other first controllers were not all reached yet",
+		close: node.Close, peers: node.Handler(), awaits: "waiting for all initial controllers",
 	}, nil
 }
 
@@ -113,7 +113,7 @@ func (n *controllerNode) openEtcd() (openedBackend, error) {
 		start: func(ctx context.Context, sm consensus.StateMachine) (runningBackend, error) {
 			return started(node.Start(ctx, sm))
 		},
-		close: node.Close, awaits: "etcd was not reached yet at " + strings.Join(e.Endpoints, ", "),
+		close: node.Close, awaits: "waiting for etcd at " + strings.Join(e.Endpoints, ", "),
 	}, nil
 }
 

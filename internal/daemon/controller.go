@@ -249,7 +249,7 @@ func handOver(ctx context.Context, b consensus.Backend, log *zap.Logger) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handOverTimeout)
 	defer cancel()
 	if err := b.TransferLeadership(ctx, 0); err != nil {
-		log.Info("leadership was not handed over, the others elect", zap.Error(err))
+		log.Info("leadership transfer failed; the other controllers will hold an election", zap.Error(err))
 	}
 }
 
@@ -275,12 +275,12 @@ func Controller(ctx context.Context, d *Env, c config.Config) error {
 	switch {
 	case errors.Is(err, consensus.ErrRemoved) && n.serving.Load():
 		// Removal from the cluster is a clean exit.
-		d.announce("controller %s was removed from the cluster: its data directory %s is of no use any more", c.Controller.Name, c.Controller.DataDir)
+		d.announce("controller %s was removed from the cluster: its data directory %s can be deleted", c.Controller.Name, c.Controller.DataDir)
 		return nil
 	case err != nil && !n.serving.Load() && ctx.Err() == nil:
 		return startError("controller", c.Controller.DataDir, err)
 	case errors.Is(err, etcdraft.ErrOlderCopy):
-		return permanent(fmt.Errorf("controller %s ends: %w", c.Controller.Name, err))
+		return permanent(fmt.Errorf("controller %s is exiting: %w", c.Controller.Name, err))
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		return nil // asked to stop before the cluster was found
 	}

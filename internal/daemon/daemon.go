@@ -133,7 +133,7 @@ func exitIfStopHangs(ctx context.Context, ended <-chan struct{}, stderr io.Write
 	select {
 	case <-ended:
 	case <-t.C:
-		fmt.Fprintf(stderr, "error: not stopped within %s, giving up; the next start recovers\n", stopTimeout)
+		fmt.Fprintf(stderr, "error: shutdown timed out after %s; exiting, and recovering at the next start\n", stopTimeout)
 		os.Exit(1)
 	}
 }

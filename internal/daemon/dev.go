@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +44,7 @@ type dev struct {
 	agentsAt  []string // what to print of the agents
 	parts     []devPart
 	nodes     []*agentNode
-	firstNode string // of those that were not decommissioned
+	lastNode  string // the node that the greeting decommissions, so that port 7500 keeps serving
 }
 
 // devPart is one controller or agent of a development cluster.
@@ -133,7 +132,7 @@ func (d *dev) addControllers(ctx context.Context) error {
 		// Raft peers need the same addresses after a restart.
 		ln, err := listenNear(7400+i, d.Controllers > 1)
 		if err != nil {
-			return fmt.Errorf("controllers need the ports from 7400 on: %w", err)
+			return fmt.Errorf("the controllers need consecutive ports starting at 7400: %w", err)
 		}
 		listeners = append(listeners, ln)
 		d.addresses = append(d.addresses, ln.Addr().String())
@@ -176,7 +175,7 @@ func (d *dev) addAgents() error {
 		c.Controllers = d.addresses
 		n, err := openAgent(c, ln, nil, d.Log.With(zap.String("agent", c.NodeID)))
 		if errors.Is(err, nodeagent.ErrRemoved) {
-			d.announce("%s was decommissioned in an earlier run and stays away (its data: %s)", c.NodeID, c.DataDir)
+			d.announce("%s was decommissioned in an earlier run and is not started (its data: %s)", c.NodeID, c.DataDir)
 			if err := ln.Close(); err != nil {
 				return err
 			}
@@ -194,7 +193,7 @@ func (d *dev) addAgents() error {
 		}
 		n.browsers = browserGuard(d.base)
 		d.nodes = append(d.nodes, n)
-		d.firstNode = cmp.Or(d.firstNode, c.NodeID)
+		d.lastNode = c.NodeID
 		d.agentsAt = append(d.agentsAt, fmt.Sprintf("agent %s listening on %s", c.NodeID, ln.Addr()))
 		d.parts = append(d.parts, devPart{c.NodeID, func(ctx context.Context, started func()) error {
 			return n.run(ctx, page, started)
@@ -226,11 +225,10 @@ func (d *dev) greet() {
 Ready. In another terminal:
 
   %[3]s topic create orders --partitions 6%[1]s
-  seq 1000 | %[3]s produce orders%[1]s
-  %[3]s cluster members%[1]s
-  %[3]s cluster decommission %[4]s --wait%[1]s
+  seq 100000 | %[3]s produce orders%[1]s
+  %[3]s cluster decommission %[4]s --wait --yes%[1]s
   %[3]s cluster moves --history%[1]s
-  %[3]s consume orders --group me --ack%[1]s
+  %[3]s consume orders --group me --ack%[1]s | wc -l
 
-Ctrl-C stops everything; the data stays in %[2]s.`, addr, d.DataDir, program(), d.firstNode)
+Press Ctrl-C to stop. The data is kept in %[2]s.`, addr, d.DataDir, program(), d.lastNode)
 }

@@ -37,7 +37,7 @@ func isPermanent(err error) bool {
 
 // startError adds the daemon and its directory to a startup failure, and marks permanent ones.
 func startError(daemon, dir string, err error) error {
-	wrapped := fmt.Errorf("%s does not start with data directory %s: %w", daemon, dir, err)
+	wrapped := fmt.Errorf("%s cannot start with data directory %s: %w", daemon, dir, err)
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
 		wrapped = fmt.Errorf("%w; the directory must be writable for this user, or choose another one with --data-dir", wrapped)
 	}

@@ -119,7 +119,7 @@ func emptyForRestore(dir string) error {
 		if owner := datadir.Owner(dir); owner != "" {
 			what = "it is the data directory of " + owner
 		}
-		return cluster.Blocked(dir+" is not empty", "%s is not empty (%s): a restore makes a new controller; choose another directory, or set this one aside", dir, what)
+		return cluster.Blocked(dir+" is not empty", "%s is not empty (%s): a restore creates a new controller; choose another directory, or rename this one", dir, what)
 	}
 	return nil
 }

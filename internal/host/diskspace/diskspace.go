@@ -78,7 +78,7 @@ func (g *Guard) CheckStart() error {
 }
 
 func (g *Guard) short(s Space, least cluster.Bytes) error {
-	e := cluster.Errorf(cluster.ReasonBlocked, "the disk of %s is full: %s free, at least %s are needed; make room, it goes on by itself",
+	e := cluster.Errorf(cluster.ReasonBlocked, "the disk of %s is full: %s free, at least %s are needed; the daemon resumes automatically once space is freed",
 		g.dir, humanize.IBytes(uint64(s.Free)), humanize.IBytes(uint64(least)))
 	e.RetryAfter = look
 	return e
@@ -101,12 +101,12 @@ func (g *Guard) Watch(ctx context.Context, short func()) {
 		switch err := g.Check(); {
 		case err != nil:
 			if !full {
-				g.log.Error("too little room on the disk", zap.Error(err))
+				g.log.Error("free disk space is below the reserve", zap.Error(err))
 			}
 			full = true
 			short()
 		case full:
-			g.log.Info("the disk has room again", zap.String("dir", g.dir))
+			g.log.Info("free disk space has recovered", zap.String("dir", g.dir))
 			full = false
 		}
 		if !backoff.Sleep(ctx, look) {
