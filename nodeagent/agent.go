@@ -212,6 +212,7 @@ func (a *Agent) buildTransfer() (err error) {
 			}
 		},
 		FreeDisk: a.freeDisk,
+		Topic:    a.store.Topic,
 	})
 	if err != nil {
 		return fmt.Errorf("load the move journal: %w", err)
@@ -318,6 +319,7 @@ func (a *Agent) StoreID() cluster.StoreID { return a.db.StoreID() }
 // reads on mux. The caller mounts the server.
 func (a *Agent) Handlers(mux *http.ServeMux, server *connect.Server) {
 	a.source.RegisterConnect(server)
+	a.mover.RegisterConnect(server)
 	nodev1connect.RegisterCopyServiceHandler(server, copyService{a})
 	mux.Handle("GET /transfer/v1/", a.source.Handler())
 }

@@ -56,6 +56,9 @@ func manifestToProto(m store.Manifest) *nodev1.PartitionManifest {
 	if m.Pause > 0 {
 		out.Pause = durationpb.New(m.Pause)
 	}
+	if r := m.Replication; r != nil {
+		out.Replication = &nodev1.ReplicationState{Position: r.Position, History: r.History, Spec: r.Spec}
+	}
 	more := make(map[string]store.GroupProgress, len(m.Progress))
 	for _, g := range m.Progress {
 		more[g.Group] = g
@@ -82,6 +85,9 @@ func manifestFromProto(m *nodev1.PartitionManifest) (store.Manifest, error) {
 	if m == nil || out.HWM > out.LEO || out.LogStart > out.LEO {
 		return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: log start %d, high watermark %d, end %d",
 			out.LogStart, out.HWM, out.LEO)
+	}
+	if r := m.GetReplication(); r != nil {
+		out.Replication = &store.Replication{Position: r.GetPosition(), History: r.GetHistory(), Spec: r.GetSpec()}
 	}
 	seen := make(map[string]bool, len(out.Files))
 	for _, f := range out.Files {
@@ -135,6 +141,8 @@ type journaled struct {
 	Groups   []store.GroupOffset   `json:"groups,omitempty"`
 	Progress []store.GroupProgress `json:"progress,omitempty"`
 	Pause    time.Duration         `json:"-"`
+	// Replication may contain secrets, and a standby is never promoted without its source.
+	Replication *store.Replication `json:"-"`
 }
 
 const metaVersion = 1

@@ -1,41 +1,41 @@
-// Package transfer performs moves: it is the shell around the step functions of transfer/move (the
-// destination's side) and transfer/handoff (the source's side).
+// Package transfer executes moves. It is the I/O shell around two pure state machines: transfer/move for the
+// destination and transfer/handoff for the source. It does not decide placement or know file formats, and never acts
+// on its local view of ownership alone. docs/move-protocol.md describes the protocol.
 //
-// It copies, stages, syncs, verifies, installs and asks for the flip; it serves copy reads, freezes and
-// thaws; it reclaims and salvages what a move left behind. It does not decide where partitions go, does not
-// know the file format (that is transfer/store's), and never acts on ownership by its local view alone.
+// A [Mover] runs a node's inbound moves and a [Source] its outbound ones. A [Reclaimer] deletes or salvages the copies
+// that Source.Ended lists. At startup, call Source.Fence before serving anything. After the node has registered, call
+// Source.Registered and Mover.Resume.
 //
-// A Mover is the destination's side of all moves of a node, a Source the source's. A Reclaimer works on what Source.Ended lists.
-// At a start Source.Fence comes before anything is served; after the registration come Source.Registered and Mover.Resume.
+// # Phases
 //
-// # The way of a move
+// Mover.Observe starts a run when the watch shows this node as a target. The source starts an outbound once its Marker
+// is durable.
 //
-// The watch shows an assignment whose target is this node. Mover.Observe begins a run for it, which works in the phases that move.Step decides;
-// at the source an outbound does the same with handoff.Step, from when its Marker is durable.
+//	destination: run                     messages                       source: outbound
+//	beginning                            Begin: offer, then manifest    marked
+//	measuring, copying                   Manifest, bulk reads           marked, serving clients
+//	preparing                            final manifest and nonce       granting, freezing, frozen
+//	copying_tail, verifying, installing  KeepFrozen, bulk reads         frozen; on expiry revoking, thawing
+//	flipping                             (decided by the controllers)
+//	confirming, opening, reporting       NotifyOpened, or the watch     redirecting, flipped
 //
-//	destination: run                     between them                              source: outbound
-//	beginning                            BeginRequest, store.Manifest              marked
-//	measuring, copying …                 ManifestRequest, bulk reads of files      marked: serves clients
-//	preparing                            the last manifest, a nonce                granting, freezing, frozen
-//	copying_tail, verifying, installing  KeepFrozenRequest, bulk reads             frozen; if that ends: revoking, thawing
-//	flipping                             (the controllers alone know the outcome)
-//	confirming, opening, reporting       NotifyOpenedRequest, or the watch         redirecting, flipped
-//	                                                                               Reclaimer removes the copy after the grace
+// A warm move has the same phases. Its manifest is a replication position, a tunnel replaces the bulk reads, and a
+// standby replaces the staging directory. See store.Replicating.
 //
-// # Rules
+// # Invariants
 //
-// Invariant I5, I8: an installed copy is rolled back on a final answer only. Invariant I6: a freeze ends by
-// a committed revocation, cancellation or flip. Invariant I7: journal and markers are synced before the
-// work that they announce. Invariant I9: staging, stale copies and quarantine go after a linearizable read.
+//   - I5, I8: an installed copy is rolled back only after a final answer.
+//   - I6: only a committed revocation, cancellation or flip ends a freeze.
+//   - I7: the journal and markers are fsynced before the work that they announce.
+//   - I9: staged, stale and quarantined copies are deleted only after a linearizable read.
 //
-// Faults: a crash at any point repeats at most the work of the last phase, which is idempotent; bytes that
-// arrive damaged are fetched again; a source that does not answer is retried with back-off for as long as
-// the move is current; an unknown outcome is asked for again with the same token.
+// # Failures
 //
-// Concurrency: each move and each marked partition has one goroutine that owns its state; others send to
-// it. Close waits for all. Goroutines, waiting and time come from a Runtime, so that a simulation runs all of this in an order of its own.
+// Every phase is idempotent, and a crash repeats at most the last one. Damaged bytes are fetched again. An unreachable
+// source is retried with backoff while the move is current. A request with an unknown outcome is repeated unchanged.
 //
-// Files: transfer.go (what others implement), node.go (what both sides have in common), runtime.go, common.go, convert.go; mover.go, run.go,
-// work.go, resolve.go, promote.go, reconcile.go, pull.go, patch.go (destination); source.go, outbound.go, serve.go, marker.go, promoted.go
-// (source); reclaim.go (reclaim and salvage).
+// # Concurrency
+//
+// One goroutine owns the state of each move and each marker, and Close waits for all of them. Goroutines and time come
+// from a [Runtime], so the simulation can schedule them deterministically.
 package transfer

@@ -20,6 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	"github.com/naradctl/naradctl-plane/nodeagent/directory"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
@@ -39,6 +40,12 @@ type node struct {
 	segment cluster.Bytes
 	// wrapStore may change the store that the mover sees.
 	wrapStore func(store.PartitionStore) store.PartitionStore
+	// openDirectories, if set before start, opens the store that the node uses instead of the log.
+	openDirectories func() (*directory.Store, error)
+	directories     *directory.Store
+	// maxPause is the limit of every topic. unauthorized makes the source reject callers as other nodes.
+	maxPause     atomic.Int64
+	unauthorized atomic.Bool
 	// freeDisk is set before start; nil measures nothing.
 	freeDisk func() (cluster.Bytes, error)
 	// settings and wrap are set before start.
@@ -118,9 +125,17 @@ func (n *node) keepCopies() (release func()) {
 	return func() { grace.Store(0) }
 }
 
+// moved returns the store whose partitions the node moves.
+func (n *node) moved() store.PartitionStore {
+	if n.directories != nil {
+		return n.directories
+	}
+	return n.store
+}
+
 func (n *node) copies() []store.Copy {
 	n.t.Helper()
-	copies, err := n.store.Copies()
+	copies, err := n.moved().Copies()
 	must(n.t, err)
 	return copies
 }
@@ -159,16 +174,26 @@ func (n *node) boot() {
 		Dir: "store", FS: fs, SegmentBytes: n.segment, RetentionInterval: -1, Lease: func() bool { return true },
 	})
 	must(t, err)
+	if n.openDirectories != nil {
+		n.directories, err = n.openDirectories()
+		must(t, err)
+	}
 	n.mu.Lock()
 	n.inc++
 	n.reg = false
 	n.mu.Unlock()
 	n.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16, DisableCompression: true}}
 	self := transfer.Node{
-		ID: n.id, Store: n.store, Control: nodePlane{n.p, n.id}, Journal: n.journal, HTTP: n.client, CallTimeout: 2 * time.Second,
+		ID: n.id, Store: n.moved(), Control: nodePlane{n.p, n.id}, Journal: n.journal, HTTP: n.client, CallTimeout: 2 * time.Second,
 	}
 	n.source, err = transfer.NewSource(transfer.SourceConfig{
 		Node: self, Session: n.session,
+		Authorize: func(_ context.Context, want cluster.NodeID) error {
+			if n.unauthorized.Load() {
+				return fmt.Errorf("the caller is not %s", want)
+			}
+			return nil
+		},
 		Observe: func(_ cluster.PartitionID, effect string, after bool) error {
 			return n.observeSource(effect, after)
 		},
@@ -181,9 +206,12 @@ func (n *node) boot() {
 		Node: self, Settings: n.settings, ProgressTimeout: 2 * time.Second, Open: n.source.Owned,
 		Observe:  func(_ cluster.PartitionID, effect string) error { return (*n.observe.Load())(effect) },
 		FreeDisk: n.freeDisk,
+		Topic: func(cluster.TopicID) (cluster.Topic, bool) {
+			return cluster.Topic{Name: "t", MaxPause: time.Duration(n.maxPause.Load())}, true
+		},
 	})
 	must(t, err)
-	n.reclaim = n.reclaimer(n.store)
+	n.reclaim = n.reclaimer(n.moved())
 	server := connect.NewServer(wire.Errors)
 	n.source.RegisterConnect(server)
 	mux := http.NewServeMux()
@@ -286,7 +314,7 @@ func (n *node) watch(stop chan struct{}) {
 // serve creates the copy of an initial placement, once, and opens what the node owns.
 func (n *node) serve(a cluster.Assignment) {
 	if a.OwnerEpoch == 1 && !a.Opened {
-		if err := n.store.Create(a.Partition, store.Identity(a.Partition.Topic)); err != nil {
+		if err := n.moved().Create(a.Partition, store.Identity(a.Partition.Topic)); err != nil {
 			return
 		}
 	}
@@ -308,6 +336,9 @@ func (n *node) kill() {
 	n.wg.Wait()
 	n.client.CloseIdleConnections()
 	_ = n.store.Shutdown()
+	if n.directories != nil {
+		_ = n.directories.Shutdown()
+	}
 }
 
 func (n *node) restart() {

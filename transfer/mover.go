@@ -56,6 +56,8 @@ type MoverConfig struct {
 	// FreeDisk, when set, returns the free bytes of the store's disk: a copy that does not fit is
 	// reported as blocked before bytes are pulled.
 	FreeDisk func() (cluster.Bytes, error)
+	// Topic, when set, looks up a topic. A move whose expected pause exceeds the topic's MaxPause is blocked.
+	Topic func(cluster.TopicID) (cluster.Topic, bool)
 	// Streams bounds the files in flight of one move; zero is 4. With one, its bytes are read and written in turn.
 	Streams int
 	// ProgressTimeout ends a pull or a call that makes no progress; zero is 10 s.

@@ -89,7 +89,12 @@ type peer = nodev1connect.TransferServiceClient
 func ask[Q, A any](ctx context.Context, n *Node, address string, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
 	ctx, cancel := n.Runtime.Timeout(ctx, timeout)
 	defer cancel()
-	transport := connecthttp.NewTransport(n.HTTP, n.BaseURL(address), connecthttp.WithCompressors(), connecthttp.WithReadMaxBytes(maxMessageBytes))
-	answer, err := call(nodev1connect.NewTransferServiceClient(connect.NewClient(transport)), ctx, req)
+	answer, err := call(nodev1connect.NewTransferServiceClient(n.connect(address)), ctx, req)
 	return answer, wire.ErrorFromConnect(err)
+}
+
+// connect returns an RPC client of the node at an address.
+func (n *Node) connect(address string) *connect.Client {
+	return connect.NewClient(connecthttp.NewTransport(n.HTTP, n.BaseURL(address),
+		connecthttp.WithCompressors(), connecthttp.WithReadMaxBytes(maxMessageBytes)))
 }

@@ -46,6 +46,12 @@ type outbound struct {
 	// epoch is of the assignment at which the node was last known as the owner; zero is unknown.
 	epoch atomic.Uint64
 
+	// warm is set once the destination has asked for replication. Cancelling streams closes its connections.
+	warm         atomic.Bool
+	streams      context.Context
+	closeStreams context.CancelFunc
+	streamCount  atomic.Int32
+
 	// shown is step, for others.
 	shown atomic.Pointer[handoff.State]
 
@@ -70,6 +76,7 @@ func newOutbound(s *Source, p *part, m Marker, st handoff.State, epoch cluster.E
 		src: s, part: p, p: m.Partition, move: m.MoveID, identity: m.Identity,
 		inbox: newInbox(s.cfg.Runtime), wakeAt: never, step: st, log: s.cfg.logOf(m.Partition, m.MoveID),
 	}
+	o.streams, o.closeStreams = context.WithCancel(context.Background())
 	o.shown.Store(&st)
 	o.shared.marker, o.shared.files = m, map[string]store.File{}
 	o.epoch.Store(uint64(epoch))
@@ -125,6 +132,7 @@ func (o *outbound) send(e handoff.Event) bool { return o.inbox.post(message{even
 
 func (o *outbound) loop(ctx context.Context) {
 	ctx = o.src.cfg.traced(ctx, o.move)
+	defer o.closeStreams()
 	defer o.end(ctx)
 	o.input(ctx, handoff.Ticked{})
 	for o.step.Phase != handoff.Gone && o.crashed == nil {
@@ -331,7 +339,7 @@ func (o *outbound) freeze(ctx context.Context, h cluster.Handoff) (handoff.Event
 	since := o.src.cfg.Runtime.Now()
 	err := o.src.cfg.Store.Freeze(ctx, o.p, store.FreezeToken{MoveID: o.move, Handoff: h})
 	if err == nil {
-		o.manifest, err = o.src.cfg.Store.Manifest(o.p, known)
+		o.manifest, err = o.currentManifest(ctx, known)
 	}
 	if err == nil {
 		o.remember(o.manifest)
@@ -375,6 +383,9 @@ func (o *outbound) redirect() error {
 		err = o.src.cfg.Store.Close(o.p)
 	}
 	o.part.mu.Unlock()
+	if err == nil {
+		o.endReplication()
+	}
 	if err == nil && o.src.cfg.OnRedirected != nil {
 		o.src.cfg.OnRedirected(o.p)
 	}
@@ -405,6 +416,7 @@ func (o *outbound) readMove(ctx context.Context) (handoff.MoveRead, error) {
 
 // unmark reports that nothing is left of a cancelled move, and removes its marker.
 func (o *outbound) unmark(ctx context.Context) error {
+	o.endReplication()
 	call, cancel := o.src.cfg.call(ctx)
 	defer cancel()
 	if err := o.src.cfg.Control.ReportReclaimed(call, o.p, o.move); err != nil && !Definite(err) {

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -19,6 +20,11 @@ const notifyTimeout = time.Second
 
 // promote finalizes the staged copy without its source, and records what it is made of.
 func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
+	if len(meta) == 0 {
+		// Only a warm move has no manifest. Its source does not check the lease, and may still be accepting writes.
+		return nil, cluster.Errorf(cluster.ReasonGate,
+			"a standby is never promoted without its source: restart %s, or see naradctl-plane store replace --help", r.sourceID)
+	}
 	m := r.copy.manifest
 	if r.copy.staging == nil || r.copy.incarnation == 0 {
 		var err error

@@ -47,6 +47,9 @@ var errGone = errors.New("the source does not list it any more")
 // While the partition is not frozen, the node's copy rate applies, and what is complete is compared: sealed files, and the active
 // one as far as it is listed.
 func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
+	if r.standby != nil {
+		return r.standby.catchUp(ctx, frozen)
+	}
 	r.passBytes.Store(0)
 	r.copy.staging.Hurry(frozen)
 	var damage error

@@ -12,6 +12,9 @@ import (
 // adopt makes m the manifest that the next pull works on: staged bytes that can't be a prefix of what m lists
 // are cut off, and the rest is measured.
 func (r *run) adopt(m store.Manifest, inc cluster.Incarnation) (move.Measured, error) {
+	if m.Replication != nil {
+		return move.Measured{}, fmt.Errorf("source %s is still replicating", r.sourceID)
+	}
 	r.pause.Store(int64(m.Pause))
 	staged := r.staged()
 	listed := map[string]bool{}

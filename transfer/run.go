@@ -46,10 +46,14 @@ type run struct {
 	overdue bool
 	// pause is the latest manifest's.
 	pause atomic.Int64
+	// plan is the result of the latest preflight.
+	plan atomic.Pointer[movePlan]
 
 	// shown is st, for others.
 	shown atomic.Pointer[move.State]
 	copy  stagedCopy
+	// standby takes the place of copy.staging in a warm move.
+	standby *standby
 }
 
 // stagedCopy is what an attempt knows of the source and of the staged copy.
@@ -137,6 +141,7 @@ func (r *run) close(ctx context.Context) {
 }
 
 func (r *run) release() error {
+	r.closeTunnel()
 	if r.copy.staging == nil {
 		return nil
 	}
@@ -307,9 +312,11 @@ func (r *run) progress() cluster.MoveProgress {
 	}
 	var forecast time.Duration
 	if st.Shown() == cluster.PhaseCatchingUp {
-		forecast = time.Duration(r.pause.Load())
+		forecast = r.expectedPause()
 	}
+	plan := r.currentPlan()
 	return cluster.MoveProgress{
+		Warm: plan.Warm, FallbackReason: plan.Reason,
 		Partition: r.p, MoveID: r.move, Phase: st.Shown(), Done: st.Total - min(missing, st.Total), Total: st.Total,
 		BytesPerSecond: st.Bandwidth, Lag: missing, Passes: st.Stats.Passes, Attempt: st.Stats.Attempts,
 		Converged: st.Stats.Converged, NonConverged: st.NonConverged, LastError: text, Gate: st.Gate(), FrozenFor: frozen, FreezeForecast: forecast,

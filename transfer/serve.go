@@ -34,7 +34,10 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	if err != nil {
 		return nil, err
 	}
-	m, err := s.cfg.Store.Manifest(id, nil)
+	if req.GetOfferOnly() {
+		return o.offer(ctx)
+	}
+	m, err := o.begin(ctx, req.GetWarm())
 	if err != nil {
 		return nil, fmt.Errorf("manifest of %s: %w", id, err)
 	}
@@ -141,7 +144,10 @@ func (s *Source) Manifest(ctx context.Context, req *nodev1.ManifestRequest) (*no
 	if err != nil {
 		return nil, err
 	}
-	m, err := s.cfg.Store.Manifest(o.p, filesFromProto(req.GetKnown()))
+	if err := o.authorizeIfWarm(ctx); err != nil {
+		return nil, err
+	}
+	m, err := o.currentManifest(ctx, filesFromProto(req.GetKnown()))
 	if err != nil {
 		return nil, fmt.Errorf("manifest of %s: %w", o.p, err)
 	}
@@ -153,6 +159,9 @@ func (s *Source) Manifest(ctx context.Context, req *nodev1.ManifestRequest) (*no
 func (s *Source) PrepareHandoff(ctx context.Context, req *nodev1.PrepareHandoffRequest) (*nodev1.PrepareHandoffResponse, error) {
 	inc, o, err := s.begun(req.GetMove())
 	if err != nil {
+		return nil, err
+	}
+	if err := o.authorizeIfWarm(ctx); err != nil {
 		return nil, err
 	}
 	ev := handoff.Prepared{Incarnation: inc, TTL: req.GetTtl().AsDuration()}
@@ -202,7 +211,7 @@ func (s *Source) NotifyOpened(ctx context.Context, req *nodev1.NotifyOpenedReque
 	return &nodev1.NotifyOpenedResponse{}, nil
 }
 
-// Handler serves the bulk reads under BulkPath.
+// Handler serves bulk reads and replication streams under BulkPath.
 func (s *Source) Handler() http.Handler { return http.HandlerFunc(s.serveBulk) }
 
 // bulk is a parsed bulk request.
@@ -213,6 +222,10 @@ type bulk struct {
 }
 
 func (s *Source) serveBulk(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Upgrade") == tunnelProtocol {
+		s.serveStream(w, r)
+		return
+	}
 	b, status, err := s.parseBulk(r)
 	if err != nil {
 		http.Error(w, err.Error(), status)

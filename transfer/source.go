@@ -47,6 +47,9 @@ type SourceConfig struct {
 	OnRedirected func(p cluster.PartitionID)
 	// OnEnded, when set, is called when Ended has another marker. It must not block.
 	OnEnded func(p cluster.PartitionID)
+	// Authorize, when set, returns an error unless the caller of a request is the given node. It restricts offers and
+	// replication to the destination of the move.
+	Authorize func(ctx context.Context, node cluster.NodeID) error
 	// FreezeTimeout bounds the wait for the append in progress; zero is 10 s.
 	FreezeTimeout time.Duration
 	// Observe, when set, is called before and after something is done, with the name of the phase or of the effect; an error
@@ -120,6 +123,7 @@ func (s *Source) Close() {
 // RegisterConnect registers the TransferService on server, whose errors wire.Errors makes.
 func (s *Source) RegisterConnect(server *connect.Server) {
 	nodev1connect.RegisterTransferServiceHandler(server, s)
+	nodev1connect.RegisterReplicationServiceHandler(server, s)
 }
 
 func (s *Source) part(id cluster.PartitionID) *part {

@@ -24,11 +24,11 @@ func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 	case move.Beginning:
 		return r.begin(ctx)
 	case move.Measuring:
-		return r.measure(ctx, st.SourceIncarnation)
+		return r.measure(ctx, st)
 	case move.Copying:
 		return r.copyPass(ctx)
 	case move.Preparing:
-		return r.prepare(ctx)
+		return r.prepare(ctx, st)
 	case move.CopyingTail:
 		defer r.keepFrozen(ctx, st.Handoff)()
 		return r.copyTail(ctx, st.Handoff)
@@ -70,7 +70,7 @@ func (r *run) failure(phase move.Phase, err error) move.Failed {
 	switch {
 	case errors.Is(err, syscall.ENOSPC):
 		f.Blocked, f.Message = true, r.fullDisk(err)
-	case errors.Is(err, errNoRoom):
+	case errors.Is(err, errNoRoom), errors.Is(err, errPreflight):
 		f.Blocked = true
 	case cluster.ReasonOf(err) == cluster.ReasonMoveMismatch:
 		f.Hint = true
@@ -107,7 +107,12 @@ func (r *run) sourceAddress() (string, error) {
 }
 
 func (r *run) begin(ctx context.Context) (move.Event, error) {
-	res, err := askSource(ctx, r, r.m.longCall(), peer.Begin, &nodev1.BeginRequest{Move: moveRef(r.p, r.move), Destination: string(r.m.cfg.ID)})
+	plan, err := r.preflight(ctx)
+	if err != nil {
+		return nil, err
+	}
+	req := &nodev1.BeginRequest{Move: moveRef(r.p, r.move), Destination: string(r.m.cfg.ID), Warm: plan.Warm}
+	res, err := askSource(ctx, r, r.m.longCall(), peer.Begin, req)
 	if err != nil {
 		return nil, fmt.Errorf("begin at %s: %w", r.sourceID, err)
 	}
@@ -115,15 +120,18 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 	if err != nil {
 		return nil, err
 	}
+	inc := cluster.Incarnation(res.GetIncarnation())
+	if plan.Warm {
+		return r.beginWarm(ctx, m, inc, plan.bytes)
+	}
 	if err := r.stage(ctx); err != nil {
 		return nil, err
 	}
-	inc := cluster.Incarnation(res.GetIncarnation())
 	e, err := r.adopt(m, inc)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.checkRoom(e.Missing); err != nil {
+	if err := r.m.checkRoom(r.p, e.Missing); err != nil {
 		return nil, err
 	}
 	return move.Begun{Incarnation: inc, Measured: e}, nil
@@ -134,6 +142,7 @@ func (r *run) stage(ctx context.Context) error {
 	if r.copy.staging != nil {
 		return nil
 	}
+	r.closeTunnel()
 	if err := r.clearPlace(ctx); err != nil {
 		return err
 	}
@@ -176,15 +185,15 @@ func (r *run) clearPlace(ctx context.Context) error {
 }
 
 // checkRoom refuses a copy that does not fit beside those that are being made.
-func (r *run) checkRoom(missing cluster.Bytes) error {
-	if r.m.cfg.FreeDisk == nil || missing == 0 {
+func (m *Mover) checkRoom(p cluster.PartitionID, missing cluster.Bytes) error {
+	if m.cfg.FreeDisk == nil || missing == 0 {
 		return nil
 	}
-	free, err := r.m.cfg.FreeDisk()
+	free, err := m.cfg.FreeDisk()
 	if err != nil {
 		return fmt.Errorf("measure free disk: %w", err)
 	}
-	others := r.m.promised(r.p)
+	others := m.promised(p)
 	if missing <= free-min(others, free) {
 		return nil
 	}
@@ -210,23 +219,37 @@ func (r *run) fullDisk(err error) string {
 
 // measure goes on with the copy of an incarnation of the source. The staging directory may be closed, after a restart or when
 // a copy did not verify: what is staged counts by its digests then.
-func (r *run) measure(ctx context.Context, copied cluster.Incarnation) (move.Event, error) {
-	if err := r.stage(ctx); err != nil {
+func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
+	if st.Reaching && len(st.Meta) == 0 {
+		// A standby is never promoted without its source, so catching up with a dead one gains nothing.
+		return nil, fmt.Errorf("source %s is dead", r.sourceID)
+	}
+	if r.standby == nil {
+		if err := r.stage(ctx); err != nil {
+			return nil, err
+		}
+	}
+	m, err := r.fetchManifest(ctx, st.SourceIncarnation)
+	if err != nil {
 		return nil, err
 	}
-	res, err := askSource(ctx, r, r.m.longCall(), peer.Manifest, &nodev1.ManifestRequest{Move: moveRef(r.p, r.move), Known: filesToProto(r.known())})
+	if r.standby != nil {
+		return r.standby.measure(ctx, m, st.SourceIncarnation)
+	}
+	return r.adopt(m, st.SourceIncarnation)
+}
+
+// fetchManifest returns the source's manifest, unless the source has restarted since the given incarnation.
+func (r *run) fetchManifest(ctx context.Context, copied cluster.Incarnation) (store.Manifest, error) {
+	req := &nodev1.ManifestRequest{Move: moveRef(r.p, r.move), Known: filesToProto(r.known())}
+	res, err := askSource(ctx, r, r.m.longCall(), peer.Manifest, req)
 	if err != nil {
-		return nil, fmt.Errorf("manifest of %s: %w", r.sourceID, err)
+		return store.Manifest{}, fmt.Errorf("manifest of %s: %w", r.sourceID, err)
 	}
-	m, err := manifestFromProto(res.GetManifest())
-	if err != nil {
-		return nil, err
+	if inc := cluster.Incarnation(res.GetIncarnation()); inc != copied {
+		return store.Manifest{}, fmt.Errorf("source %s is in incarnation %d now", r.sourceID, inc)
 	}
-	inc := cluster.Incarnation(res.GetIncarnation())
-	if inc != copied {
-		return nil, fmt.Errorf("source %s is in incarnation %d now", r.sourceID, inc)
-	}
-	return r.adopt(m, inc)
+	return manifestFromProto(res.GetManifest())
 }
 
 func (r *run) copyPass(ctx context.Context) (move.Event, error) {
@@ -242,7 +265,10 @@ func (r *run) copyPass(ctx context.Context) (move.Event, error) {
 	return move.Copied{Bytes: n, Elapsed: elapsed}, nil
 }
 
-func (r *run) prepare(ctx context.Context) (move.Event, error) {
+func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
+	if err := r.recheck(ctx, st); err != nil {
+		return nil, err
+	}
 	if err := r.hit(faults.MoveConverged, 0); err != nil {
 		return nil, err
 	}
@@ -268,6 +294,9 @@ func (r *run) prepare(ctx context.Context) (move.Event, error) {
 		return nil, fmt.Errorf("source %s is in incarnation %d now", r.sourceID, e.Incarnation)
 	}
 	copy(e.Nonce[:], res.GetNonce())
+	if r.standby != nil {
+		return e, r.standby.adopt(m, e.Incarnation)
+	}
 	measured, err := r.adopt(m, e.Incarnation)
 	if err != nil {
 		return nil, err
@@ -313,7 +342,7 @@ func (r *run) copyTail(ctx context.Context, h cluster.Handoff) (move.Event, erro
 
 // verify proves the staged copy. Invariant I5.
 func (r *run) verify(ctx context.Context, h cluster.Handoff) (move.Event, error) {
-	n, err := r.copy.staging.Finalize(ctx, r.finalManifest())
+	n, err := r.finalize(ctx)
 	if err != nil {
 		// What differs was cut off or will be by the next comparison; nothing that was believed of it counts.
 		return nil, errors.Join(fmt.Errorf("verify: %w", err), r.release())
@@ -321,7 +350,17 @@ func (r *run) verify(ctx context.Context, h cluster.Handoff) (move.Event, error)
 	return move.Verified{Read: n}, r.hit(faults.MoveVerified, h)
 }
 
+func (r *run) finalize(ctx context.Context) (read cluster.Bytes, err error) {
+	if r.standby != nil {
+		return 0, r.standby.prove(ctx)
+	}
+	return r.copy.staging.Finalize(ctx, r.finalManifest())
+}
+
 func (r *run) install(h cluster.Handoff) (move.Event, error) {
+	if r.standby != nil {
+		return r.standby.install(h)
+	}
 	if s, ok := r.copy.staging.(store.Opening); ok {
 		r.patientUntil.Store(int64(r.m.cfg.Runtime.Now() + s.Patience()))
 		defer func() {

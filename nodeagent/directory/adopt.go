@@ -68,7 +68,8 @@ const endPoll = 100 * time.Millisecond
 // runsAlready says whether the service of an adopted directory runs. The driver may know it by another name than it has, and would
 // start a second one on the same files.
 func (s *Store) runsAlready(ctx context.Context, r record) (bool, error) {
-	if r.Adopted == "" || !s.opts.Starts {
+	// A replicating driver finds the running server itself, and may have to lift the pause of a failed cutover.
+	if r.Adopted == "" || !s.opts.Starts || s.replicates() {
 		return false, nil
 	}
 	for end := time.Now().Add(s.opts.EndTime); ; {
@@ -141,6 +142,9 @@ func (s *Store) forget(sl *slot, r record) error {
 func (s *Store) Released() (dirs []string) {
 	found, _ := filepath.Glob(filepath.Join(s.opts.Dir, "active", "*", dataName)) // the pattern is right
 	for _, dir := range found {
+		if _, err := os.Stat(filepath.Join(filepath.Dir(dir), standbyName)); err == nil {
+			continue
+		}
 		info, err := os.Stat(dir)
 		if _, none := os.Stat(filepath.Join(filepath.Dir(dir), recordName)); err == nil && info.IsDir() && errors.Is(none, fs.ErrNotExist) {
 			dirs = append(dirs, dir)

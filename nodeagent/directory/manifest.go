@@ -116,6 +116,7 @@ func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manif
 	if err != nil {
 		return store.Manifest{}, fmt.Errorf("manifest of partition %s: %w", p, err)
 	}
+	sl.heldFiles.Store(&heldFiles{use, time.Now().Add(keep)})
 	have := map[string]store.File{}
 	for _, f := range known {
 		have[f.Name] = f

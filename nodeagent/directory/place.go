@@ -218,6 +218,10 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		return occupied(p, c.record)
 	case place == store.Active && c.Released:
 		return s.forget(sl, c.record)
+	case sl.holdsStandby(where):
+		if err := s.retireStandby(sl); err != nil {
+			return fmt.Errorf("delete partition %s: %w", p, err)
+		}
 	case place == store.Active:
 		if err := s.closeLocked(sl); err != nil {
 			return fmt.Errorf("delete partition %s: %w", p, err)

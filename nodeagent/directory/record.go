@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -41,6 +42,10 @@ type record struct {
 	Released bool `json:"released,omitempty"`
 	// Opening is how long the driver took to open it last, roughly and in whole seconds.
 	Opening time.Duration `json:"opening,omitempty"`
+	// Replicating is the warm move for which the driver may have changed the source. It is zero once that is undone.
+	Replicating cluster.MoveID `json:"replicating,omitempty"`
+	// Fallback names a move that has to copy files although the driver offers replication.
+	Fallback *fallback `json:"fallback,omitempty"`
 }
 
 // makeDir makes a directory through which services get, whatever the agent's mask is.

@@ -195,7 +195,13 @@ func unused(dir string, files driver.Files) error {
 
 // SetOutbound implements store.PartitionStore. No lease is looked at: such a partition is never promoted without its source but by an
 // operator, who confirms that the source is off.
-func (s *Store) SetOutbound(cluster.PartitionID, bool) {}
+func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if sl := s.mu.slots[p]; sl != nil {
+		sl.replication.outbound.Store(outbound)
+	}
+}
 
 func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
 	sl := s.locked(p)
@@ -245,6 +251,20 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	}
 	// If the service had ended by itself: nobody starts it now.
 	sl.setEnded(false)
+	if err := s.stopWrites(ctx, sl, r, token); err != nil {
+		// Whatever it is now, it counts as frozen until it is thawed.
+		s.log.Warn("a partition can't be frozen for its move", zap.String("partition", r.Name), zap.Error(err))
+		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
+	}
+	sl.setOpen(true, &token)
+	return nil
+}
+
+// stopWrites has the driver freeze the partition, and fences its directory.
+func (s *Store) stopWrites(ctx context.Context, sl *slot, r record, token store.FreezeToken) error {
+	if r.Replicating == token.MoveID && !fenced(token) {
+		return s.cutover(ctx, sl, r, token)
+	}
 	position, err := s.opts.Driver.Freeze(ctx, s.partition(sl, r))
 	if err == nil && position > 0 {
 		r.Position = position
@@ -253,13 +273,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	if err == nil {
 		err = s.away(ctx, sl, r, whyFrozen)
 	}
-	if err != nil {
-		// Whatever it is now, it counts as frozen until it is thawed.
-		s.log.Warn("a partition can't be frozen for its move", zap.String("partition", r.Name), zap.Error(err))
-		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
-	}
-	sl.setOpen(true, &token)
-	return nil
+	return err
 }
 
 // later says that a token is held that takes precedence over t.

@@ -62,6 +62,9 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	if held {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
+	if err := s.retireStandby(sl); err != nil {
+		return nil, fmt.Errorf("stage partition %s: %w", p, err)
+	}
 	st := &staging{s: s, sl: sl, move: move, dir: s.dir(p, staged(move))}
 	st.mu.files = map[string]*stagedFile{}
 	if err := st.load(ctx); err != nil {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -91,6 +92,11 @@ type slot struct {
 	// startError is the result of the last start of the active copy. Under structure.
 	startError error
 	calls      interrupter
+
+	heldFiles   atomic.Pointer[heldFiles]
+	replication replicationState
+	// standby is nil unless the active directory holds a standby. It changes under structure.
+	standby atomic.Pointer[standby]
 
 	// view is what Copies shows. open, ended and token change under structure, too: who holds that reads them without this lock.
 	view struct {
@@ -281,6 +287,9 @@ func (s *Store) Where(c store.Copy) string {
 	if shown == nil {
 		return dir
 	}
+	if s.slot(c.Partition).holdsStandby(where) {
+		dir = s.activeDir(c.Partition)
+	}
 	return shown.files(dir).now()
 }
 
@@ -333,6 +342,9 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	directory, err := in()
 	if err != nil {
 		return err
+	}
+	if err := s.retireStandby(sl); err != nil {
+		return fmt.Errorf("create partition %s: %w", p, err)
 	}
 	next := record{Identity: id, Name: name, Fresh: directory == "", Adopted: directory}
 	dir := s.activeDir(p)
@@ -430,10 +442,14 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	r, err := readRecord(dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist) && where == activeSpot:
-		return nil // Create was not completed
+		return s.loadStandby(p) // or Create was not completed
 	case errors.Is(err, os.ErrNotExist):
 		r = record{Identity: where.id}
 	case err != nil:
+		return err
+	}
+	// A crash may have left the marker in a standby that was installed or retired.
+	if err := removeStandbyMarker(dir); err != nil {
 		return err
 	}
 	size, err := sizeOf(r.files(dir).now())

@@ -68,6 +68,7 @@ func (s *Store) Look() {
 		if !sl.structure.TryLock() {
 			continue
 		}
+		s.expireReplication(sl)
 		known := sl.view.ended
 		ended := s.hasEnded(sl, until)
 		sl.structure.Unlock()

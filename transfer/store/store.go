@@ -72,6 +72,8 @@ type Manifest struct {
 	// Pause is about how long clients would wait if the partition were frozen now: until its files are read again and it is open elsewhere. Zero is
 	// some milliseconds, or not known.
 	Pause time.Duration
+	// Replication is set instead of Files in a warm move.
+	Replication *Replication
 }
 
 // Bytes is the sum of the files' sizes.

@@ -1,0 +1,186 @@
+package directory
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+const (
+	// defaultWarmPause is the expected pause of a warm move whose driver gives no estimate.
+	defaultWarmPause = time.Second
+	// hotFileAge is how recently a file must have changed for the estimate to assume that a freeze re-reads it.
+	hotFileAge = time.Minute
+)
+
+var _ store.Replicating = (*Store)(nil)
+
+// Offer implements store.Replicating.
+func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (*store.Offer, error) {
+	sl := s.slot(p)
+	r, open := sl.active()
+	switch {
+	case r == nil || !open:
+		return nil, notOpen(p)
+	case r.Frozen && (r.Replicating != 0 || !s.frozenFor(p, move)):
+		// A full copy must never start inside a freeze.
+		return nil, stillFrozen(*r)
+	case r.Frozen:
+		return nil, nil
+	}
+	offer, err := s.driverOffer(ctx, s.partition(sl, *r))
+	if err != nil {
+		return nil, fmt.Errorf("preflight of %s on the source: %w", r.Name, err)
+	}
+	if r.Adopted != "" {
+		if err := renamable(r.Adopted); err != nil {
+			offer.Blockers = append(offer.Blockers, err.Error())
+		}
+	}
+	files, size, err := s.planFileMove(ctx, sl, *r, move == 0)
+	if err != nil {
+		return nil, fmt.Errorf("preflight of %s on the source: %w", r.Name, err)
+	}
+	files.Blockers = slices.Concat(offer.Blockers, files.Blockers)
+	out := &store.Offer{Plan: files, Fallback: files, Bytes: size, Spec: offer.Spec}
+	switch {
+	case !offer.Warm:
+		out.Reason = offer.Reason
+		out.Pause = cmp.Or(offer.Pause, files.Pause)
+	case r.Fallback != nil && r.Fallback.Move == move:
+		out.Reason = r.Fallback.Reason
+	default:
+		out.Plan = store.Plan{Warm: true, Pause: cmp.Or(offer.Pause, defaultWarmPause), Blockers: offer.Blockers}
+		out.Bytes = cmp.Or(cluster.Bytes(offer.Bytes), size)
+	}
+	return out, nil
+}
+
+// frozenFor reports whether a handoff of the move holds the current freeze.
+func (s *Store) frozenFor(p cluster.PartitionID, move cluster.MoveID) bool {
+	token := s.Frozen(p)
+	return token != nil && token.MoveID == move && !fenced(*token)
+}
+
+func stillFrozen(r record) error {
+	return fmt.Errorf("%s is still frozen by an earlier attempt", r.Name)
+}
+
+// driverOffer returns the driver's offer, which is empty if it has no preflight checks.
+func (s *Store) driverOffer(ctx context.Context, p driver.Partition) (driver.Offer, error) {
+	d, ok := s.opts.Driver.(driver.Preflighter)
+	if !ok {
+		return driver.Offer{}, nil
+	}
+	offer, err := d.Offer(ctx, p)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return driver.Offer{}, nil
+	}
+	offer.Warm = offer.Warm && s.replicates()
+	return offer, cmp.Or(err, checkSpec(offer.Spec))
+}
+
+func checkSpec(spec []byte) error {
+	if len(spec) > driver.MaxSpecBytes {
+		return fmt.Errorf("the driver returned a spec of %d bytes; the limit is %d", len(spec), driver.MaxSpecBytes)
+	}
+	return nil
+}
+
+// planFileMove estimates a file move from metadata alone. Only a dry run looks for entries that cannot be copied: a
+// real move finds them when it builds its first manifest.
+func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun bool) (store.Plan, cluster.Bytes, error) {
+	use, err := s.filePatterns(ctx, sl, r)
+	if err != nil {
+		return store.Plan{}, 0, err
+	}
+	dir := s.files(sl, r).now()
+	var size, reread int64
+	err = walk(dir, use, func(path string, info fs.FileInfo) error {
+		if !info.Mode().IsRegular() {
+			return nil
+		}
+		size += info.Size()
+		switch {
+		case use.IsSealed(path) || time.Since(info.ModTime()) > hotFileAge:
+		case use.IsAppended(path):
+			reread += min(info.Size(), unfinished)
+		default:
+			reread += info.Size()
+		}
+		return ctx.Err()
+	})
+	plan := store.Plan{Pause: r.pause(reread)}
+	if err == nil && dryRun {
+		plan.Blockers, err = carried(dir, use)
+	}
+	return plan, cluster.Bytes(size), err
+}
+
+// heldFiles is the driver's answer to the latest request to leave large files alone.
+type heldFiles struct {
+	patterns driver.Files
+	until    time.Time
+}
+
+// filePatterns returns the driver's patterns without starting a hold or ending one that a move relies on.
+func (s *Store) filePatterns(ctx context.Context, sl *slot, r record) (driver.Files, error) {
+	if held := sl.heldFiles.Load(); held != nil && time.Now().Before(held.until) {
+		return held.patterns, nil
+	}
+	sl.structure.Lock()
+	defer sl.structure.Unlock()
+	return s.opts.Driver.Files(ctx, s.partition(sl, r), 0)
+}
+
+// Preflight implements store.Replicating.
+func (s *Store) Preflight(ctx context.Context, p cluster.PartitionID, offer store.Offer) (store.Plan, error) {
+	sl := s.slot(p)
+	if len(offer.Blockers) > 0 || sl.standby.Load() != nil {
+		// An existing standby passed these checks, and now holds the resources that they look for.
+		return offer.Plan, nil
+	}
+	name, err := s.name(p)
+	if err != nil {
+		return store.Plan{}, err
+	}
+	var local driver.Plan
+	if d, ok := s.opts.Driver.(driver.Preflighter); ok {
+		remote := driver.Offer{Plan: driver.Plan(offer.Plan), Bytes: uint64(offer.Bytes), Spec: offer.Spec}
+		local, err = d.Preflight(ctx, s.partition(sl, record{Name: name}), remote)
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+			return store.Plan{}, fmt.Errorf("preflight of %s on the destination: %w", name, err)
+		}
+	}
+	local.Warm = local.Warm && s.replicates()
+	return combine(offer, local), nil
+}
+
+// combine merges the source's offer with the destination's plan.
+func combine(offer store.Offer, local driver.Plan) store.Plan {
+	plan := offer.Plan
+	if offer.Warm && !local.Warm {
+		plan = offer.Fallback
+		plan.Reason = cmp.Or(local.Reason, "the destination's driver does not support warm moves")
+	}
+	plan.Pause = max(plan.Pause, local.Pause)
+	plan.Blockers = slices.Concat(plan.Blockers, local.Blockers)
+	return plan
+}
+
+// name returns the name under which the driver knows a partition.
+func (s *Store) name(p cluster.PartitionID) (string, error) {
+	name, ok := s.opts.Name(p)
+	if !ok {
+		return "", cluster.Errorf(cluster.ReasonNoLeader, "the topic of partition %s is not known yet", p)
+	}
+	return name, nil
+}

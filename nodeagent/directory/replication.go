@@ -1,0 +1,246 @@
+package directory
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// This file is the source's side of a warm move. record.Replicating is written before the driver changes anything, and
+// cleared only after the driver has undone those changes on a running service.
+
+const (
+	// replicationIdle is how long the source stays prepared for a destination that has stopped calling.
+	replicationIdle = 5 * time.Minute
+	// undoTimeout bounds one attempt to undo the preparation.
+	undoTimeout = 10 * time.Second
+)
+
+// fallback records that a move cannot be warm, which was discovered only after writes had stopped.
+type fallback struct {
+	Move   cluster.MoveID `json:"move"`
+	Reason string         `json:"reason"`
+}
+
+// replicationState is the source's in-memory state of a warm move.
+type replicationState struct {
+	// expires is when the preparation is undone. It is nil until the first call after the agent starts.
+	expires atomic.Pointer[time.Time]
+	// outbound reports that a move still has a marker for the partition.
+	outbound atomic.Bool
+	// final is the result of the latest cutover.
+	final atomic.Pointer[finalPosition]
+}
+
+type finalPosition struct {
+	store.Replication
+	token store.FreezeToken
+}
+
+func (rs *replicationState) expireIn(d time.Duration) {
+	at := time.Now().Add(d)
+	rs.expires.Store(&at)
+}
+
+func (s *Store) replicates() bool {
+	_, ok := s.opts.Driver.(driver.Replicator)
+	return ok
+}
+
+func (s *Store) replicator() (driver.Replicator, error) {
+	d, ok := s.opts.Driver.(driver.Replicator)
+	if !ok {
+		return nil, errors.New("the store's driver does not support warm moves")
+	}
+	return d, nil
+}
+
+// StartReplication implements store.Replicating.
+func (s *Store) StartReplication(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) ([]byte, error) {
+	d, err := s.replicator()
+	if err != nil {
+		return nil, err
+	}
+	sl := s.locked(p)
+	defer sl.structure.Unlock()
+	r, open := sl.active()
+	switch {
+	case r == nil || !open:
+		return nil, notOpen(p)
+	case r.Released:
+		return nil, released(*r)
+	case r.Frozen:
+		return nil, stillFrozen(*r)
+	case r.Replicating > move:
+		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s was superseded", move, r.Name)
+	}
+	if r.Replicating != move {
+		if err := s.undoReplication(sl); err != nil {
+			return nil, err
+		}
+		r.Replicating = move
+		if err := s.set(sl, *r); err != nil {
+			return nil, err
+		}
+	}
+	sl.replication.expireIn(replicationIdle)
+	spec, err := d.StartReplication(ctx, s.partition(sl, *r))
+	if err = cmp.Or(err, checkSpec(spec)); err != nil {
+		return nil, fmt.Errorf("start replication of %s: %w", r.Name, err)
+	}
+	return spec, nil
+}
+
+// StopReplication implements store.Replicating.
+func (s *Store) StopReplication(p cluster.PartitionID, move cluster.MoveID) error {
+	sl := s.locked(p)
+	defer sl.structure.Unlock()
+	r, open := sl.active()
+	if r == nil || r.Replicating == 0 || r.Replicating > move {
+		return nil
+	}
+	sl.replication.expireIn(0)
+	if open && r.Frozen {
+		return stillFrozen(*r)
+	}
+	return s.undoReplication(sl)
+}
+
+// undoReplication has the driver undo its preparation, if there is one. The caller holds sl.structure.
+func (s *Store) undoReplication(sl *slot) error {
+	r, open := sl.active()
+	if r == nil || r.Replicating == 0 {
+		return nil
+	}
+	// If the store was reconfigured with a file-only driver, nothing can be undone.
+	if d, ok := s.opts.Driver.(driver.Replicator); ok && !s.nameTaken(sl, r.Name) {
+		ctx, cancel := context.WithTimeout(s.life, undoTimeout)
+		defer cancel()
+		if err := d.StopReplication(ctx, s.partition(sl, *r)); err != nil {
+			return fmt.Errorf("stop replication of %s: %w", r.Name, err)
+		}
+	}
+	if !open || sl.view.ended {
+		return nil // repeated if this copy is served again
+	}
+	r.Replicating = 0
+	return s.set(sl, *r)
+}
+
+// nameTaken reports whether the driver uses the name for a partition of another topic.
+func (s *Store) nameTaken(sl *slot, name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	other, taken := s.mu.served[name]
+	return taken && other != sl.p
+}
+
+// expireReplication undoes a preparation whose move has ended or whose destination is silent. The caller holds
+// sl.structure.
+func (s *Store) expireReplication(sl *slot) {
+	r, open := sl.active()
+	if r == nil || r.Replicating == 0 || !open || r.Frozen || sl.view.ended {
+		return
+	}
+	rs := &sl.replication
+	if rs.expires.Load() == nil {
+		rs.expireIn(replicationIdle)
+	}
+	if rs.outbound.Load() && time.Now().Before(*rs.expires.Load()) {
+		return
+	}
+	if err := s.undoReplication(sl); err != nil {
+		s.log.Warn("cannot clean up after a warm move; retrying", zap.Error(err))
+	}
+}
+
+// source returns the driver and the partition if the source is prepared for the move. It does not take sl.structure,
+// because a standby may have to reconnect during the cutover.
+func (s *Store) source(p cluster.PartitionID, move cluster.MoveID) (driver.Replicator, driver.Partition, error) {
+	sl := s.slot(p)
+	r, open := sl.active()
+	if r == nil || !open || r.Replicating != move {
+		return nil, driver.Partition{}, fmt.Errorf("partition %s is not replicating for move %d", p, move)
+	}
+	sl.replication.expireIn(replicationIdle)
+	d, err := s.replicator()
+	return d, s.partition(sl, *r), err
+}
+
+// Replication implements store.Replicating.
+func (s *Store) Replication(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (*store.Replication, error) {
+	sl := s.slot(p)
+	r, _ := sl.active()
+	if r == nil || r.Replicating != move {
+		return nil, nil
+	}
+	if r.Frozen {
+		final, token := sl.replication.final.Load(), s.Frozen(p)
+		if final == nil || token == nil || final.token != *token {
+			return nil, stillFrozen(*r)
+		}
+		state := final.Replication
+		return &state, nil
+	}
+	d, partition, err := s.source(p, move)
+	if err != nil {
+		return nil, err
+	}
+	position, err := d.Position(ctx, partition)
+	if err != nil {
+		return nil, fmt.Errorf("read the replication position of %s: %w", r.Name, err)
+	}
+	return &store.Replication{Position: position}, nil
+}
+
+// DialSource implements store.Replicating.
+func (s *Store) DialSource(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (net.Conn, error) {
+	d, partition, err := s.source(p, move)
+	if err != nil {
+		return nil, err
+	}
+	return d.DialSource(ctx, partition)
+}
+
+// PrepareCutover implements store.Replicating.
+func (s *Store) PrepareCutover(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) error {
+	d, partition, err := s.source(p, move)
+	if err != nil {
+		return err
+	}
+	return d.PrepareCutover(ctx, partition)
+}
+
+// cutover is the freeze of a warm move. The caller holds sl.structure and has recorded the freeze.
+func (s *Store) cutover(ctx context.Context, sl *slot, r record, token store.FreezeToken) error {
+	d, err := s.replicator()
+	if err != nil {
+		return err
+	}
+	final, err := d.Cutover(ctx, s.partition(sl, r))
+	if err = cmp.Or(err, checkSpec(final.Spec)); err != nil {
+		return err
+	}
+	if final.Fallback != "" {
+		r.Fallback = &fallback{Move: token.MoveID, Reason: final.Fallback}
+		return errors.Join(fmt.Errorf("falling back to a file move: %s", final.Fallback), s.set(sl, r))
+	}
+	// Invariant I6: the freeze outlasts the service's supervisor, the agent and a reboot.
+	at := s.files(sl, r)
+	if err := at.takeAway(fmt.Sprintf(whyFrozen, at.away)); err != nil {
+		return err
+	}
+	state := store.Replication{Position: final.Position, History: final.History, Spec: final.Spec}
+	sl.replication.final.Store(&finalPosition{state, token})
+	return nil
+}

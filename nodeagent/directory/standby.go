@@ -1,0 +1,205 @@
+package directory
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// This file is the destination's side of a warm move. A running database's directory cannot be renamed, so a standby
+// lives in the active directory from the start. Until it is installed it has standbyName instead of a record, and
+// counts as its move's staged copy. Releases without warm moves ignore a directory that has no record.
+
+const standbyName = "standby.json"
+
+// standby is a standby that has not been installed. Its unexported fields are guarded by slot.structure.
+type standby struct {
+	Move cluster.MoveID `json:"move"`
+	Name string         `json:"name"`
+
+	// detached means that the standby will not follow its source again.
+	detached bool
+	proven   bool
+	// measured means that the size of the initial copy was recorded.
+	measured bool
+}
+
+func (sb *standby) record() record { return record{Identity: store.Identity(sb.Move), Name: sb.Name} }
+
+// Standby implements store.Replicating.
+func (s *Store) Standby(
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, from store.Upstream,
+) (store.StandbyStatus, error) {
+	d, err := s.replicator()
+	if err != nil {
+		return store.StandbyStatus{}, err
+	}
+	sl := s.locked(p)
+	defer sl.structure.Unlock()
+	if r, _ := sl.active(); r != nil {
+		return store.StandbyStatus{}, occupied(p, *r)
+	}
+	sb := sl.standby.Load()
+	if sb == nil || sb.Move != move || sb.detached {
+		if sb, err = s.createStandby(sl, move); err != nil {
+			return store.StandbyStatus{}, fmt.Errorf("create a standby of partition %s: %w", p, err)
+		}
+	}
+	status, err := d.Standby(ctx, s.partition(sl, sb.record()), driver.Upstream(from))
+	switch {
+	case err != nil:
+		return store.StandbyStatus{}, fmt.Errorf("standby of %s: %w", sb.Name, err)
+	case status.Lost != "":
+		sb.detached = true
+		return store.StandbyStatus{}, fmt.Errorf("the standby of %s must be rebuilt: %s", sb.Name, status.Lost)
+	case status.Ready && !sb.measured:
+		if size, err := sizeOf(s.files(sl, sb.record()).data); err == nil {
+			sb.measured = true
+			s.addStandby(sl, sb, size)
+		}
+	}
+	return store.StandbyStatus{Ready: status.Ready, Position: status.Position}, nil
+}
+
+// createStandby replaces whatever the move has staged with an empty standby directory.
+func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
+	name, err := s.name(sl.p)
+	if err != nil {
+		return nil, err
+	}
+	if s.nameTaken(sl, name) {
+		return nil, blocked("%s is still in use by a deleted topic, whose partition must be closed first", name)
+	}
+	if err := s.retireStandby(sl); err != nil {
+		return nil, err
+	}
+	dir := s.activeDir(sl.p)
+	if err := errors.Join(s.discard(s.dir(sl.p, staged(move))), s.discard(dir)); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(makeDir(dir), os.Mkdir(filepath.Join(dir, dataName), 0o700)); err != nil {
+		return nil, err
+	}
+	sb := &standby{Move: move, Name: name}
+	text, err := json.Marshal(sb)
+	if err != nil {
+		return nil, err
+	}
+	// The marker is durable before the driver starts a process that a restarted agent would have to stop.
+	if err := errors.Join(replaceFile(filepath.Join(dir, standbyName), text), syncDir(filepath.Dir(dir))); err != nil {
+		return nil, err
+	}
+	s.addStandby(sl, sb, 0)
+	return sb, nil
+}
+
+func (s *Store) addStandby(sl *slot, sb *standby, size cluster.Bytes) {
+	s.mu.Lock()
+	s.mu.served[sb.Name] = sl.p
+	s.mu.Unlock()
+	sl.standby.Store(sb)
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	sl.view.copies[staged(sb.Move)] = &shown{record: sb.record(), bytes: size}
+}
+
+// loadStandby registers the standby in an active directory that has no record, if there is one.
+func (s *Store) loadStandby(p cluster.PartitionID) error {
+	path := filepath.Join(s.activeDir(p), standbyName)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	sb := &standby{}
+	if err := json.Unmarshal(text, sb); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	size, err := sizeOf(filesIn(s.activeDir(p)).data)
+	s.addStandby(s.slot(p), sb, size)
+	return err
+}
+
+// retireStandby stops the standby, if there is one, and turns it into an ordinary staged copy. It deletes no data (I9).
+// The caller holds sl.structure.
+func (s *Store) retireStandby(sl *slot) error {
+	sb := sl.standby.Load()
+	if sb == nil {
+		return nil
+	}
+	sb.detached, sb.proven = true, false
+	ctx, cancel := s.callTime()
+	defer cancel()
+	if err := s.opts.Driver.Close(ctx, s.partition(sl, sb.record())); err != nil {
+		return fmt.Errorf("stop the standby of %s: %w", sb.Name, err)
+	}
+	dir := s.dir(sl.p, staged(sb.Move))
+	if err := rename(s.activeDir(sl.p), dir); err != nil {
+		return err
+	}
+	s.freeName(sl, sb.record())
+	sl.standby.Store(nil)
+	return removeStandbyMarker(dir)
+}
+
+// holdsStandby reports whether the copy at a spot is a standby.
+func (sl *slot) holdsStandby(where spot) bool {
+	sb := sl.standby.Load()
+	return sb != nil && where == staged(sb.Move)
+}
+
+func removeStandbyMarker(dir string) error { return os.RemoveAll(filepath.Join(dir, standbyName)) }
+
+// ProveStandby implements store.Replicating. Invariant I5.
+func (s *Store) ProveStandby(ctx context.Context, p cluster.PartitionID, move cluster.MoveID, final store.Replication) error {
+	d, err := s.replicator()
+	if err != nil {
+		return err
+	}
+	sl := s.locked(p)
+	defer sl.structure.Unlock()
+	sb := sl.standby.Load()
+	if sb == nil || sb.Move != move || sb.detached {
+		return cluster.NotFound("partition %s has no standby of move %d", p, move)
+	}
+	sb.detached = true
+	want := driver.Final{Position: final.Position, History: final.History, Spec: final.Spec}
+	if err := d.Prove(ctx, s.partition(sl, sb.record()), want); err != nil {
+		return fmt.Errorf("prove position %d on the standby of %s: %w", final.Position, sb.Name, err)
+	}
+	sb.proven = true
+	return nil
+}
+
+// InstallStandby implements store.Replicating. Invariant I1: it does not promote, and Open refuses a pending copy.
+func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) error {
+	sl := s.locked(p)
+	defer sl.structure.Unlock()
+	sb := sl.standby.Load()
+	if sb == nil || sb.Move != pending.MoveID || !sb.proven {
+		return cluster.Errorf(cluster.ReasonBug, "partition %s has no proven standby of move %d", p, pending.MoveID)
+	}
+	r := sb.record()
+	r.Pending = &pending
+	if err := r.write(s.activeDir(p)); err != nil {
+		return fmt.Errorf("install partition %s: %w", p, err)
+	}
+	sl.known = map[string]knownFile{}
+	sl.standby.Store(nil)
+	sl.view.Lock()
+	sl.view.copies[activeSpot] = &shown{record: r, bytes: sl.view.copies[staged(sb.Move)].bytes}
+	delete(sl.view.copies, staged(sb.Move))
+	sl.view.Unlock()
+	sl.setOpen(false, nil)
+	return removeStandbyMarker(s.activeDir(p))
+}

@@ -1,0 +1,209 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect/v2"
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/transfer/move"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// errPreflight marks the errors of checks that block a move before anything is stopped.
+var errPreflight = errors.New("preflight failed")
+
+// replicating returns the store of p if it has preflight checks and warm moves, and nil otherwise.
+func replicating(st store.PartitionStore, p cluster.PartitionID) (store.Replicating, error) {
+	type router interface {
+		Replicating(cluster.PartitionID) (store.Replicating, error)
+	}
+	if r, ok := st.(router); ok {
+		return r.Replicating(p)
+	}
+	r, _ := st.(store.Replicating)
+	return r, nil
+}
+
+// requireReplicating is replicating for requests that are invalid for other stores.
+func requireReplicating(st store.PartitionStore, p cluster.PartitionID) (store.Replicating, error) {
+	r, err := replicating(st, p)
+	if err == nil && r == nil {
+		err = cluster.Invalid("partition", "the store of %s has no preflight checks or warm moves", p)
+	}
+	return r, err
+}
+
+// movePlan is the method of an attempt. The zero value is a file move without an estimate.
+type movePlan struct {
+	store.Plan
+	bytes cluster.Bytes
+	// stopped means that clients are already waiting, so that blocking the move would only prolong the pause.
+	stopped bool
+}
+
+// planMove runs the preflight checks of both nodes and selects the method.
+func (r *run) planMove(ctx context.Context) (movePlan, error) {
+	st, err := replicating(r.m.cfg.Store, r.p)
+	if st == nil || err != nil {
+		return movePlan{}, err
+	}
+	req := &nodev1.BeginRequest{Move: moveRef(r.p, r.move), Destination: string(r.m.cfg.ID), OfferOnly: true}
+	res, err := askSource(ctx, r, r.m.longCall(), peer.Begin, req)
+	switch {
+	case err != nil:
+		return movePlan{}, fmt.Errorf("begin at %s: %w", r.sourceID, err)
+	case res.GetManifest() != nil:
+		reason := fmt.Sprintf("%s runs a release without preflight checks and warm moves", r.sourceID)
+		return movePlan{Plan: store.Plan{Reason: reason}}, nil
+	case res.GetOffer() == nil:
+		return movePlan{stopped: true}, nil
+	}
+	offer := offerFromProto(res.GetOffer())
+	ctx, cancel := r.m.cfg.Runtime.Timeout(ctx, r.m.longCall())
+	defer cancel()
+	plan, err := st.Preflight(ctx, r.p, offer)
+	return movePlan{Plan: plan, bytes: offer.Bytes}, err
+}
+
+func (r *run) currentPlan() movePlan { return *cmp.Or(r.plan.Load(), &movePlan{}) }
+
+// preflight plans an attempt, publishes the plan and returns an error if the move must not proceed.
+func (r *run) preflight(ctx context.Context) (movePlan, error) {
+	plan, err := r.planMove(ctx)
+	if err != nil {
+		return plan, err
+	}
+	if old := r.currentPlan(); old.Warm != plan.Warm || old.Reason != plan.Reason {
+		r.log.Info("move method selected", zap.Bool("warm", plan.Warm), zap.String("fallback_reason", plan.Reason),
+			zap.Duration("expected_pause", plan.Pause))
+	}
+	r.plan.Store(&plan)
+	return plan, r.admit(plan)
+}
+
+// recheck repeats the preflight immediately before the freeze, because the copy may have taken hours.
+func (r *run) recheck(ctx context.Context, st move.State) error {
+	plan, err := r.preflight(ctx)
+	if err != nil {
+		return err
+	}
+	if plan.Warm != (r.standby != nil) {
+		return errors.New("the method of the move has changed; starting a new attempt")
+	}
+	plan.Pause = r.expectedPause()
+	if st.NonConverged && st.Bandwidth > 0 {
+		plan.Pause += time.Duration(float64(st.Missing) / float64(st.Bandwidth) * float64(time.Second))
+	}
+	if err := r.admit(plan); err != nil || r.standby == nil {
+		return err
+	}
+	return r.standby.beforeFreeze(ctx, plan.Pause)
+}
+
+// expectedPause is the plan's estimate, or the manifest's if there is none.
+func (r *run) expectedPause() time.Duration {
+	return cmp.Or(r.currentPlan().Pause, time.Duration(r.pause.Load()))
+}
+
+func (r *run) admit(plan movePlan) error {
+	if blockers := r.m.blockers(r.p, plan.Plan); len(blockers) > 0 && !plan.stopped {
+		return fmt.Errorf("%w: %s", errPreflight, strings.Join(blockers, "; "))
+	}
+	return nil
+}
+
+// blockers returns the plan's blockers, and adds one if its pause exceeds the topic's limit.
+func (m *Mover) blockers(p cluster.PartitionID, plan store.Plan) []string {
+	if m.cfg.Topic == nil {
+		return plan.Blockers
+	}
+	topic, _ := m.cfg.Topic(p.Topic)
+	if topic.MaxPause == 0 || plan.Pause <= topic.MaxPause {
+		return plan.Blockers
+	}
+	text := fmt.Sprintf("the expected pause of %s exceeds the topic's limit of %s",
+		plan.Pause.Round(time.Millisecond), topic.MaxPause)
+	if plan.Reason != "" {
+		text += ", and a warm move is not possible: " + plan.Reason
+	}
+	// The margin keeps the advice valid when the estimate varies.
+	enough := (plan.Pause*3/2 + time.Second).Truncate(time.Second)
+	text += fmt.Sprintf(" (to allow it: naradctl-plane topic update %s --max-pause %s)", topic.Name, enough)
+	return append(slices.Clone(plan.Blockers), text)
+}
+
+// RegisterConnect registers the DryRunService on server.
+func (m *Mover) RegisterConnect(server *connect.Server) {
+	nodev1connect.RegisterDryRunServiceHandler(server, dryRunService{m})
+}
+
+// dryRunService runs the checks of a real move without starting one.
+type dryRunService struct{ m *Mover }
+
+func (s dryRunService) CheckSource(ctx context.Context, req *nodev1.CheckSourceRequest) (*nodev1.CheckSourceResponse, error) {
+	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
+	st, err := requireReplicating(s.m.cfg.Store, p)
+	if err != nil {
+		return nil, err
+	}
+	offer, err := st.Offer(ctx, p, 0)
+	return &nodev1.CheckSourceResponse{Offer: offerToProto(offer)}, err
+}
+
+func (s dryRunService) CheckDestination(
+	ctx context.Context, req *nodev1.CheckDestinationRequest,
+) (*nodev1.CheckDestinationResponse, error) {
+	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
+	st, err := requireReplicating(s.m.cfg.Store, p)
+	if err != nil {
+		return nil, err
+	}
+	offer := offerFromProto(req.GetOffer())
+	plan, err := st.Preflight(ctx, p, offer)
+	if err != nil {
+		return nil, err
+	}
+	plan.Blockers = s.m.blockers(p, plan)
+	if err := s.m.checkRoom(p, offer.Bytes); err != nil && !s.m.Busy(p) {
+		plan.Blockers = append(plan.Blockers, err.Error())
+	}
+	return &nodev1.CheckDestinationResponse{Forecast: planToProto(plan)}, nil
+}
+
+func planToProto(p store.Plan) *planev1.MoveForecast {
+	return &planev1.MoveForecast{Warm: p.Warm, FallbackReason: p.Reason, Pause: durationpb.New(p.Pause), Blockers: p.Blockers}
+}
+
+func planFromProto(p *planev1.MoveForecast) store.Plan {
+	return store.Plan{
+		Warm: p.GetWarm(), Reason: p.GetFallbackReason(), Pause: p.GetPause().AsDuration(), Blockers: p.GetBlockers(),
+	}
+}
+
+func offerToProto(o *store.Offer) *nodev1.MoveOffer {
+	if o == nil {
+		return nil
+	}
+	return &nodev1.MoveOffer{
+		Plan: planToProto(o.Plan), Fallback: planToProto(o.Fallback), Bytes: uint64(o.Bytes), Spec: o.Spec,
+	}
+}
+
+func offerFromProto(o *nodev1.MoveOffer) store.Offer {
+	return store.Offer{
+		Plan: planFromProto(o.GetPlan()), Fallback: planFromProto(o.GetFallback()),
+		Bytes: cluster.Bytes(o.GetBytes()), Spec: o.GetSpec(),
+	}
+}

@@ -1,0 +1,250 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	"github.com/naradctl/naradctl-plane/transfer/move"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+const (
+	// A standby is polled at intervals that double from minStandbyPoll to maxStandbyPoll.
+	minStandbyPoll = 2 * time.Millisecond
+	maxStandbyPoll = 250 * time.Millisecond
+	// sourcePoll is how often a long catch-up confirms that the source is still replicating.
+	sourcePoll = 2 * time.Second
+	// standbyStall is how long a standby may make no progress before the attempt fails. The next attempt resumes the
+	// same standby, so this only makes the stall visible.
+	standbyStall = 2 * time.Minute
+	// prepareCutoverTimeout bounds the source's checkpoint.
+	prepareCutoverTimeout = 5 * time.Minute
+)
+
+var errStandbyNotReady = errors.New("the standby has stopped streaming")
+
+// standby does the work of a warm move's phases on the destination. The phases are those of a file move: replication
+// lag takes the place of missing bytes, and the driver's proof takes the place of digests. It outlives failed
+// attempts, so that they do not interrupt replication. The work in flight owns it.
+type standby struct {
+	r      *run
+	store  store.Replicating
+	tunnel *tunnel
+
+	spec []byte
+	size cluster.Bytes
+	// source is the state in the latest manifest.
+	source store.Replication
+	// prepared means that the standby has caught up after a PrepareCutover in this attempt.
+	prepared bool
+	// counted is how many of the tunnel's bytes are included in the move's statistics.
+	counted uint64
+	// pause is the expected length of the coming freeze.
+	pause time.Duration
+}
+
+// beginWarm starts an attempt of a warm move.
+func (r *run) beginWarm(ctx context.Context, m store.Manifest, inc cluster.Incarnation, size cluster.Bytes) (move.Event, error) {
+	if err := r.attachStandby(ctx, m, size); err != nil {
+		return nil, err
+	}
+	measured, err := r.standby.measure(ctx, m, inc)
+	return move.Begun{Incarnation: inc, Measured: measured}, err
+}
+
+func (r *run) attachStandby(ctx context.Context, m store.Manifest, size cluster.Bytes) error {
+	if m.Replication == nil {
+		return fmt.Errorf("source %s did not start replication", r.sourceID)
+	}
+	if r.standby == nil {
+		st, err := requireReplicating(r.m.cfg.Store, r.p)
+		if err = errors.Join(err, r.release()); err != nil {
+			return err
+		}
+		if err := errors.Join(r.clearPlace(ctx), r.checkRoomForStandby(size)); err != nil {
+			return err
+		}
+		r.forgetStaged()
+		r.standby = &standby{r: r, store: st, tunnel: newTunnel(ctx, r)}
+	}
+	r.standby.spec = m.Replication.Spec
+	r.standby.size = size
+	r.standby.prepared = false
+	r.standby.tunnel.throttle()
+	return nil
+}
+
+// checkRoomForStandby checks the free space for the part of a standby that earlier attempts have not written.
+func (r *run) checkRoomForStandby(size cluster.Bytes) error {
+	copies, err := CopiesOf(r.m.cfg.Store, r.p)
+	if err != nil {
+		return err
+	}
+	for _, c := range copies {
+		if c.Identity == store.Identity(r.move) {
+			size -= min(size, c.Bytes)
+		}
+	}
+	return r.m.checkRoom(r.p, size)
+}
+
+// closeTunnel ends replication. The standby itself keeps running until the store promotes or stops it.
+func (r *run) closeTunnel() {
+	if r.standby != nil {
+		r.standby.tunnel.close()
+		r.standby = nil
+	}
+}
+
+// adopt records the source's state from a manifest.
+func (s *standby) adopt(m store.Manifest, inc cluster.Incarnation) error {
+	if m.Replication == nil {
+		return fmt.Errorf("source %s has stopped replicating", s.r.sourceID)
+	}
+	s.source = *m.Replication
+	s.r.copy.incarnation = inc
+	return nil
+}
+
+func (s *standby) poll(ctx context.Context) (store.StandbyStatus, error) {
+	ctx, cancel := s.r.m.cfg.Runtime.Timeout(ctx, s.r.m.longCall())
+	defer cancel()
+	return s.store.Standby(ctx, s.r.p, s.r.move, store.Upstream{Spec: s.spec, Dial: s.tunnel.dial})
+}
+
+// measure compares the standby with the source's manifest.
+func (s *standby) measure(ctx context.Context, m store.Manifest, inc cluster.Incarnation) (move.Measured, error) {
+	if err := s.adopt(m, inc); err != nil {
+		return move.Measured{}, err
+	}
+	status, err := s.poll(ctx)
+	if err != nil {
+		return move.Measured{}, err
+	}
+	s.r.passBytes.Store(0)
+	out := move.Measured{Total: s.size, Missing: s.size}
+	if status.Ready {
+		out.Missing = cluster.Bytes(s.source.Position - min(s.source.Position, status.Position))
+		out.Total = max(out.Total, out.Missing)
+	}
+	if !status.Ready || !s.prepared {
+		out.Unconfirmed = 1
+	}
+	return out, nil
+}
+
+// catchUp is one pass. It waits for the measured position, and then has the source prepare for the freeze.
+func (s *standby) catchUp(ctx context.Context, frozen bool) (cluster.Bytes, error) {
+	if frozen {
+		return s.newBytes(), nil // the proof waits for the tail
+	}
+	if err := s.await(ctx, s.source.Position); err != nil {
+		return 0, err
+	}
+	if err := s.r.hit(faults.MoveFileStaged, 0); err != nil {
+		return 0, err
+	}
+	address, err := s.r.sourceAddress()
+	if err != nil {
+		return 0, err
+	}
+	ctx, cancel := s.r.m.cfg.Runtime.Timeout(ctx, prepareCutoverTimeout)
+	defer cancel()
+	source := nodev1connect.NewReplicationServiceClient(s.r.m.cfg.connect(address))
+	if _, err := source.PrepareCutover(ctx, &nodev1.PrepareCutoverRequest{Move: moveRef(s.r.p, s.r.move)}); err != nil {
+		return 0, fmt.Errorf("prepare the cutover on %s: %w", s.r.sourceID, wire.ErrorFromConnect(err))
+	}
+	s.prepared = true
+	return s.newBytes(), nil
+}
+
+// await polls until the standby is ready and has reached a position.
+func (s *standby) await(ctx context.Context, position uint64) error {
+	clock := s.r.m.cfg.Runtime
+	progressAt, checkedAt := clock.Now(), clock.Now()
+	var last uint64
+	for wait := minStandbyPoll; ; wait = min(2*wait, maxStandbyPoll) {
+		status, err := s.poll(ctx)
+		if err != nil || status.Ready && status.Position >= position {
+			return err
+		}
+		progress := status.Position
+		if !status.Ready {
+			// Keepalives are not progress.
+			progress += s.tunnel.received.Load() / minPortion
+		}
+		if progress != last {
+			last, progressAt = progress, clock.Now()
+		}
+		if clock.Now()-progressAt > standbyStall {
+			return fmt.Errorf("the standby has made no progress for %s; see its log on %s", standbyStall, s.r.m.cfg.ID)
+		}
+		if clock.Now()-checkedAt > sourcePoll {
+			if err := s.checkSource(ctx); err != nil {
+				return err
+			}
+			checkedAt = clock.Now()
+		}
+		if err := sleep(ctx, clock, wait); err != nil {
+			return err
+		}
+	}
+}
+
+// checkSource fails if the source has restarted, has stopped replicating or cannot be dialed. It also keeps the
+// source's preparation from expiring.
+func (s *standby) checkSource(ctx context.Context) error {
+	m, err := s.r.fetchManifest(ctx, s.r.copy.incarnation)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.adopt(m, s.r.copy.incarnation), s.tunnel.takeError())
+}
+
+// newBytes returns how many bytes were replicated since the previous call.
+func (s *standby) newBytes() cluster.Bytes {
+	before := s.counted
+	s.counted = s.tunnel.received.Load()
+	return cluster.Bytes(s.counted - before)
+}
+
+// beforeFreeze confirms that the standby is streaming and lifts the rate limit, because clients are about to wait.
+func (s *standby) beforeFreeze(ctx context.Context, pause time.Duration) error {
+	status, err := s.poll(ctx)
+	if err != nil {
+		return err
+	}
+	if !status.Ready {
+		return errStandbyNotReady
+	}
+	s.pause = pause
+	s.tunnel.unthrottle()
+	return nil
+}
+
+// prove returns once the standby durably holds the source's final position. Invariant I5.
+func (s *standby) prove(ctx context.Context) error {
+	clock := s.r.m.cfg.Runtime
+	limit := s.r.m.settings().HandoffTTL + 2*s.pause
+	s.r.patientUntil.Store(int64(clock.Now() + limit))
+	defer s.r.patientUntil.Store(0)
+	ctx, cancel := clock.Timeout(ctx, limit)
+	defer cancel()
+	return s.store.ProveStandby(ctx, s.r.p, s.r.move, s.source)
+}
+
+// install makes the proven standby the pending copy. It is not promoted until the flip has committed.
+func (s *standby) install(h cluster.Handoff) (move.Event, error) {
+	s.r.closeTunnel()
+	if err := s.store.InstallStandby(s.r.p, store.Pending{MoveID: s.r.move, Handoff: h}); err != nil {
+		return nil, fmt.Errorf("install: %w", err)
+	}
+	return move.Succeeded{}, s.r.hit(faults.MoveInstalled, h)
+}

@@ -1,0 +1,141 @@
+package transfer
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/naradctl/naradctl-plane/internal/rpc/relay"
+)
+
+// tunnelProtocol is the HTTP Upgrade token of a replication stream.
+const tunnelProtocol = "narad-replication/1"
+
+// tunnel is the destination's end of one move's replication streams. Each stream is an upgraded request to the
+// source agent's listener, so it has the same TLS, access control and rate limit as a file copy.
+type tunnel struct {
+	r *run
+	// ctx carries the move's trace. Cancelling it closes all streams.
+	ctx   context.Context
+	close context.CancelFunc
+
+	received atomic.Uint64
+
+	mu sync.Mutex
+	// limited is cancelled when the rate limit is lifted, which also wakes the reads that wait for it.
+	limited context.Context
+	lift    context.CancelFunc
+	// dialErr is the result of the latest dial. Databases retry silently, so the move reports it.
+	dialErr error
+}
+
+func newTunnel(ctx context.Context, r *run) *tunnel {
+	t := &tunnel{r: r}
+	t.ctx, t.close = context.WithCancel(context.WithoutCancel(ctx))
+	t.limited, t.lift = context.WithCancel(t.ctx)
+	return t
+}
+
+func (t *tunnel) throttle() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.limited.Err() != nil {
+		t.limited, t.lift = context.WithCancel(t.ctx)
+	}
+}
+
+func (t *tunnel) unthrottle() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.lift()
+}
+
+func (t *tunnel) takeError() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	err := t.dialErr
+	t.dialErr = nil
+	return err
+}
+
+// dial opens a stream. ctx bounds only the dial.
+func (t *tunnel) dial(ctx context.Context) (net.Conn, error) {
+	call, cancel := context.WithTimeout(t.ctx, t.r.m.cfg.ProgressTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	conn, err := t.upgrade(call)
+	if err != nil {
+		err = fmt.Errorf("open a replication stream to %s: %w", t.r.sourceID, err)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.dialErr = err
+	return conn, err
+}
+
+func (t *tunnel) upgrade(ctx context.Context) (net.Conn, error) {
+	address, err := t.r.sourceAddress()
+	if err != nil {
+		return nil, err
+	}
+	// The response body has no deadlines, so the stream also needs the underlying connection.
+	s := &stream{tunnel: t}
+	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { s.Conn = info.Conn }}
+	url := fmt.Sprintf("%s%s%d/%d", t.r.m.cfg.BaseURL(address), BulkPath, t.r.p.Topic, t.r.p.Index)
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Upgrade", tunnelProtocol)
+	req.Header.Set(HeaderMoveID, strconv.FormatUint(uint64(t.r.move), 10))
+	res, err := t.r.m.cfg.HTTP.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if res.StatusCode != http.StatusSwitchingProtocols || s.Conn == nil {
+		text, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10)) // the status alone will do
+		return nil, errors.Join(&statusError{res.StatusCode, string(bytes.TrimSpace(text))}, res.Body.Close())
+	}
+	s.body = res.Body
+	s.unregister = context.AfterFunc(t.ctx, func() { _ = res.Body.Close() })
+	return s, nil
+}
+
+// stream is one replication connection. Reads are rate limited and count as the move's progress.
+type stream struct {
+	net.Conn
+	body       io.ReadCloser
+	tunnel     *tunnel
+	unregister func() bool
+}
+
+func (s *stream) Read(b []byte) (int, error) {
+	t := s.tunnel
+	n, err := s.body.Read(b[:min(len(b), t.r.m.portion())])
+	t.mu.Lock()
+	limited := t.limited
+	t.mu.Unlock()
+	if limited.Err() == nil {
+		_ = t.r.m.limiter.wait(limited, n) // fails only when the limit is lifted
+	}
+	t.received.Add(uint64(n))
+	t.r.passBytes.Add(uint64(n))
+	return n, err
+}
+
+// CloseWrite half-closes the stream.
+func (s *stream) CloseWrite() error { return relay.CloseWrite(s.Conn) }
+
+func (s *stream) Close() error {
+	s.unregister()
+	return s.body.Close()
+}
