@@ -7,23 +7,23 @@ import (
 	"strings"
 )
 
-// Validate says which pattern is none.
+// Validate returns an error for the first malformed pattern.
 func (f Files) Validate() error {
 	for _, pattern := range slices.Concat(f.Sealed, f.Appended, f.Omitted) {
 		if _, err := path.Match(pattern, ""); err != nil || pattern == "" {
-			return fmt.Errorf("files: %q is no pattern", pattern)
+			return fmt.Errorf("files: %q is not a valid pattern", pattern)
 		}
 	}
 	return nil
 }
 
-// IsSealed tells of a file, by its path below the partition's directory, that it never changes.
+// IsSealed reports whether a file never changes. The path is relative to the partition's directory.
 func (f Files) IsSealed(file string) bool { return matches(f.Sealed, file) }
 
-// IsAppended tells of a file that it only grows.
+// IsAppended reports whether a file only grows.
 func (f Files) IsAppended(file string) bool { return matches(f.Appended, file) }
 
-// IsOmitted tells of a file or directory that it is no part of a copy, by itself or by a directory above it.
+// IsOmitted reports whether a path or one of its parents is excluded from copies.
 func (f Files) IsOmitted(file string) bool {
 	for ; file != "." && file != "/"; file = path.Dir(file) {
 		if matches(f.Omitted, file) {

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -17,7 +19,7 @@ func describes(t *trial, ctx context.Context) error {
 	return t.do(ctx, func(ctx context.Context) error {
 		again, err := t.Driver.Describe(ctx)
 		if err == nil && fmt.Sprint(again) != fmt.Sprint(t.Description) {
-			err = fmt.Errorf("it says %v first, then %v", t.Description, again)
+			err = fmt.Errorf("it reported %v, then %v", t.Description, again)
 		}
 		if err == nil && t.Version == "" {
 			err = errors.New("version is empty: name the version of the files' format")
@@ -40,14 +42,14 @@ func refusesEmpty(t *trial, ctx context.Context) error {
 	}
 	refused := lost.reopen(ctx)
 	if err := lost.close(ctx); err != nil {
-		return fmt.Errorf("it can't be closed after that: %w", err)
+		return fmt.Errorf("close after the refused open: %w", err)
 	}
 	if refused == nil {
 		return errors.New("it was opened")
 	}
 	left, err := os.ReadDir(lost.p.Directory)
 	if err == nil && len(left) > 0 {
-		err = fmt.Errorf("it was refused, and %s was made in it all the same", left[0].Name())
+		err = fmt.Errorf("it was refused, but %s was created in it", left[0].Name())
 	}
 	return err
 }
@@ -60,7 +62,7 @@ func keeps(t *trial, ctx context.Context) error {
 		return err
 	}
 	if t.Write == nil || t.Read == nil {
-		return leftOut("there is no command that writes, and one that reads")
+		return noClient
 	}
 	return nil
 }
@@ -79,10 +81,6 @@ func saysFiles(t *trial, ctx context.Context) error {
 }
 
 func freezes(t *trial, ctx context.Context) error {
-	sealed, err := digests(t.p.Directory, t.files)
-	if err != nil {
-		return err
-	}
 	stop := t.load(ctx)
 	position, err := t.freeze(ctx)
 	if err == nil {
@@ -94,19 +92,10 @@ func freezes(t *trial, ctx context.Context) error {
 	}
 	again, err := t.freeze(ctx)
 	if err != nil {
-		return fmt.Errorf("the second time: %w", err)
+		return fmt.Errorf("repeated freeze: %w", err)
 	}
 	if again != position {
-		return fmt.Errorf("the position was %d, and is %d when it is asked for again", position, again)
-	}
-	now, err := digests(t.p.Directory, t.files)
-	if err != nil {
-		return err
-	}
-	for name, was := range sealed {
-		if is, there := now[name]; there && t.files.IsSealed(name) && is != was {
-			return fmt.Errorf("%s is said to be sealed, and has changed", name)
-		}
+		return fmt.Errorf("the position was %d, but a repeated freeze reports %d", position, again)
 	}
 	return nil
 }
@@ -136,29 +125,54 @@ func refusesLate(t *trial, ctx context.Context) error {
 		OpenLate(context.Context, driver.Partition) error
 	})
 	if !ok {
-		return leftOut("calls inside of a process are not late")
+		return leftOut("in-process calls cannot arrive late")
 	}
 	if err := t.halt(ctx); err != nil {
 		return err
 	}
 	if t.do(ctx, func(ctx context.Context) error { return late.OpenLate(ctx, t.p) }) == nil {
-		return errors.New("an opening with a lower sequence than the freeze's was carried out")
+		return errors.New("an Open with a lower sequence than the freeze was executed")
 	}
 	return t.refusesWrites("frozen")(ctx)
 }
 
 func copies(t *trial, ctx context.Context) error {
+	start := time.Now()
+	for round := 0; round < minCopies || round < maxCopies && time.Since(start) < copyBudget; round++ {
+		if err := t.moveFiles(ctx, round); err != nil || t.Write == nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// freezeAndCopy freezes immediately after an acknowledged write, and copies immediately after the freeze. Even rounds
+// add concurrent writers. Odd rounds vary the number of writes, so that no batch size hides a missing flush.
+func (t *trial) freezeAndCopy(ctx context.Context, to string, round int) (position uint64, err error) {
+	if round%2 == 0 {
+		stop := t.load(ctx)
+		defer func() { t.acked = append(t.acked, stop()...) }()
+	}
+	for range 1 + round/2 {
+		// Some stores reject concurrent writers.
+		if err := t.write(ctx); err != nil && round%2 == 1 {
+			return 0, err
+		}
+	}
+	if position, err = t.freeze(ctx); err != nil {
+		return 0, err
+	}
+	return position, copyFiles(t.p.Directory, to, t.files)
+}
+
+// moveFiles does a file move into a new directory.
+func (t *trial) moveFiles(ctx context.Context, round int) error {
 	if err := t.reopen(ctx); err != nil {
 		return err
 	}
-	stop := t.load(ctx)
-	position, err := t.freeze(ctx)
-	t.acked = append(t.acked, stop()...)
+	there := driver.Partition{Name: t.p.Name, Directory: filepath.Join(t.Dir, fmt.Sprintf("copy-%d", round))}
+	position, err := t.freezeAndCopy(ctx, there.Directory, round)
 	if err != nil {
-		return err
-	}
-	there := driver.Partition{Name: t.p.Name, Directory: filepath.Join(t.Dir, "copy")}
-	if err := copyFiles(t.p.Directory, there.Directory, t.files); err != nil {
 		return err
 	}
 	left, err := digests(t.p.Directory, t.files)
@@ -178,10 +192,10 @@ func copies(t *trial, ctx context.Context) error {
 		return fmt.Errorf("the copy is refused: %w", err)
 	}
 	if found != position && found > 0 && position > 0 {
-		return fmt.Errorf("the copy goes to position %d, the freeze said %d", found, position)
+		return fmt.Errorf("the copy ends at position %d, but the freeze reported %d", found, position)
 	}
 	if err := t.whileAway(func() error { return t.refusesWrites("checked")(ctx) }); err != nil {
-		return fmt.Errorf("%w: nobody knows yet whether it becomes the owner", err)
+		return fmt.Errorf("%w: it is not the owner yet", err)
 	}
 	if err := inOrder(ctx, t.reopen, t.hasAll, t.write); err != nil {
 		return err
@@ -223,6 +237,40 @@ func repeats(t *trial, ctx context.Context) error {
 	return t.hasAll(ctx)
 }
 
+// rejectsWaiting closes a frozen partition while writes are waiting, as the source does after the flip.
+func rejectsWaiting(t *trial, ctx context.Context) error {
+	if t.Write == nil {
+		return noClient
+	}
+	if err := inOrder(ctx, t.reopen, t.halt); err != nil {
+		return err
+	}
+	writing, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var acked atomic.Int32
+	var wg sync.WaitGroup
+	for range writers {
+		key := t.newKey()
+		wg.Go(func() {
+			// Retrying keeps a write waiting even if the store or the client times out quickly.
+			for t.Write(writing, t.p, key) != nil {
+				if wait(writing, pace) != nil {
+					return
+				}
+			}
+			acked.Add(1)
+		})
+	}
+	settle := func(ctx context.Context) error { return wait(ctx, 2*t.writeWait()) }
+	err := inOrder(ctx, settle, t.close, settle)
+	cancel()
+	wg.Wait()
+	if n := acked.Load(); n > 0 {
+		return fmt.Errorf("%d of %d writes sent after the freeze were acknowledged", n, writers)
+	}
+	return err
+}
+
 func closes(t *trial, ctx context.Context) error {
 	if err := t.halt(ctx); err != nil {
 		return err
@@ -241,7 +289,10 @@ func closes(t *trial, ctx context.Context) error {
 	return inOrder(ctx, t.refusesWrites("frozen"), t.reopen, t.hasAll)
 }
 
-const noRestart = leftOut("there is no command that kills the driver and starts it again")
+const (
+	noClient  = leftOut("it needs --write and --read")
+	noRestart = leftOut("it needs --restart")
+)
 
 // restart kills the driver and waits until it answers again.
 func (t *trial) restart(ctx context.Context) error {
@@ -302,7 +353,7 @@ func killed(t *trial, ctx context.Context) error {
 			err = p.Kill()
 		}
 		if err != nil {
-			return leftOut(fmt.Sprintf("%s can't be killed: %v", s, err))
+			return leftOut(fmt.Sprintf("%s cannot be killed: %v", s, err))
 		}
 	}
 	return t.do(ctx, func(ctx context.Context) error {

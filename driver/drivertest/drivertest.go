@@ -1,8 +1,8 @@
-// Package drivertest tries a driver from outside: order, repetition, calls whose answers are lost, a freeze under writes, a copy that
-// must open, a crash. It says what is wrong and which loss it leads to. "naradctl-plane store test" prints what it finds; a
-// driver's own tests run it too.
+// Package drivertest is the conformance suite for drivers. It checks call ordering, idempotence, freezes under writes,
+// copies, file patterns, crashes and, if the driver implements them, probes, preflight checks and warm moves. Each
+// failure names its consequence. "naradctl-plane store test" prints the results, and Go tests can call Run.
 //
-// It uses partitions and directories of its own, and leaves them closed. It does not try how a store survives a power cut.
+// The suite uses its own partitions and directories, and leaves them closed. It does not simulate power loss.
 package drivertest
 
 import (
@@ -18,12 +18,15 @@ import (
 // Subject is a driver with what the suite needs to try it.
 type Subject struct {
 	Driver driver.Driver
+	// Destination runs the standbys of warm moves, for stores whose source and standby need different addresses. The
+	// default is Driver.
+	Destination driver.Driver
 	// Dir is an empty directory in which the driver can make those of its partitions.
 	Dir string
 	// Topic is that of the partitions; empty is "store-test".
 	Topic string
 	// Write writes something under a key as a client does, and returns nil when the store has acknowledged it. It ends with its context.
-	// Without it nothing is known about freezes under writes, nor whether a copy has everything.
+	// Without it the suite cannot detect lost writes.
 	Write func(ctx context.Context, p driver.Partition, key string) error
 	// Read returns nil if a client finds what Write wrote under a key.
 	Read func(ctx context.Context, p driver.Partition, key string) error
@@ -65,29 +68,35 @@ func (l leftOut) Error() string { return string(l) }
 type blocked struct{ error }
 
 var checks = []check{
-	{"it says what it is", "partitions move only between hosts that can read each other's files", describes},
-	{"a new partition opens", "without it there is nothing to move", opensNew},
-	{"an empty directory is refused unless the partition is new", "a disk that was not mounted would come back as an empty store, and clients would write into it", refusesEmpty},
-	{"what is written is there after closing and opening", "a move closes the partition at one host and opens it at another", keeps},
-	{"opening as new keeps what is there", "the answer to the first opening may have been lost, so that it is asked for again", freshKeeps},
-	{"it says how its files are used", "a file that counts as sealed and changes is not copied again", saysFiles},
-	{"a freeze ends writing until the next open", "the new owner would not have what the old one acknowledges after the freeze", freezes},
-	{"a frozen partition needs no directory", "the agent takes it away, so that a reboot or an operator can't start the store on it", frozenAway},
-	{"a late call is refused", "an opening that was held up would end a freeze that came after it", refusesLate},
-	{"a copy opens and has everything that was acknowledged", "this is what a move does", copies},
-	{"writing goes on after a freeze that led to nothing", "a move may be cancelled while the partition is frozen", thaws},
-	{"a call whose answer is lost can be repeated", "the agent asks again when a connection breaks or when it was restarted", repeats},
-	{"a closed partition has no open files and takes no writes", "its directory is deleted or goes to another host", closes},
-	{"a frozen partition stays frozen when the driver crashes", "it would acknowledge writes that the new owner does not have", crashFrozen},
-	{"what was acknowledged survives a crash of the driver", "nothing else keeps it", crashOpen},
+	{"it reports a stable version", "partitions move only between hosts that can read each other's files", describes},
+	{"a new partition opens", "all other checks depend on it", opensNew},
+	{"an empty directory is refused unless the partition is new",
+		"an unmounted disk would come back as an empty store and accept writes", refusesEmpty},
+	{"writes survive closing and reopening", "a move closes the partition on one host and opens it on another", keeps},
+	{"opening as new keeps existing data", "the agent repeats the first Open if its response is lost", freshKeeps},
+	{"its file patterns are valid", "the agent uses them to decide what to copy", saysFiles},
+	{"a freeze ends writing until the next open", "the new owner would lack writes acknowledged after the freeze", freezes},
+	{"a frozen partition needs no directory",
+		"the agent fences the directory, so that a reboot or an operator cannot start the store on it", frozenAway},
+	{"a late call is refused", "a delayed Open would end a later freeze", refusesLate},
+	{"a copy opens and has everything that was acknowledged", "this is what a file move does", copies},
+	{"writes resume after a cancelled freeze", "a move may be cancelled while the partition is frozen", thaws},
+	{"a call can be repeated after a lost response", "the agent retries after a broken connection or a restart", repeats},
+	{"closing rejects the writes that waited in a freeze",
+		"the copy is already final, so the new owner would lack them", rejectsWaiting},
+	{"a closed partition has no open files and takes no writes", "its directory is deleted or moved to another host", closes},
+	{"sealed files never change and appended files only grow",
+		"the agent does not re-read them, so the copy would be stale", patternsHold},
+	{"a frozen partition stays frozen when the driver crashes", "it would acknowledge writes that the new owner lacks", crashFrozen},
+	{"acknowledged writes survive a crash of the driver", "there is no other copy", crashOpen},
 }
 
 var startsAgain = check{
-	"a service that was killed starts again", "it stays down after a crash or a lack of memory: nobody but the agent may start it", killed,
+	"a service that was killed starts again", "only the agent may start it, so it would stay down after a crash", killed,
 }
 
-// Run tries the driver and tells report of each check as it ends. It returns how many failed. An error means that the driver could
-// not be tried at all.
+// Run tests the driver, calls report after each check, and returns the number of failed checks. An error means that
+// the suite could not run.
 func Run(ctx context.Context, s Subject, report func(Result)) (failed int, err error) {
 	if s.Topic == "" {
 		s.Topic = "store-test"
@@ -95,20 +104,23 @@ func Run(ctx context.Context, s Subject, report func(Result)) (failed int, err e
 	if s.Patience <= 0 {
 		s.Patience = time.Minute
 	}
+	if s.Destination == nil {
+		s.Destination = s.Driver
+	}
 	d, err := s.Driver.Describe(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("the driver does not answer: %w", err)
 	}
 	t := &trial{Description: d, Subject: s, p: driver.Partition{Name: s.Topic + "/0", Directory: s.Dir + "/0"}}
 	defer func() { err = errors.Join(err, t.end(context.WithoutCancel(ctx))) }()
-	stopped, all := "", checks
+	stopped, all := "", slices.Concat(checks, optionalChecks)
 	if s.Starts {
-		all = append(slices.Clone(checks), startsAgain)
+		all = append(all, startsAgain)
 	}
 	for _, c := range all {
 		r := Result{Check: c.name, Why: c.why}
 		if stopped != "" {
-			r.Problem, r.LeftOut = "not tried, since "+stopped, true
+			r.Problem, r.LeftOut = "skipped because "+stopped, true
 			report(r)
 			continue
 		}
@@ -119,6 +131,8 @@ func Run(ctx context.Context, s Subject, report func(Result)) (failed int, err e
 		var out leftOut
 		var stop blocked
 		switch {
+		case errors.Is(err, errNotImplemented):
+			continue
 		case errors.As(err, &out):
 			r.Problem, r.LeftOut = string(out), true
 		case err != nil:

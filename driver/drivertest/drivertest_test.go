@@ -15,23 +15,28 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/driver/drivertest"
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
 // notes is a store that appends keys to one file for each partition, with one flaw or none.
 type notes struct {
 	flaw string
 
-	mu       sync.Mutex
-	starts   int
-	state    string // open, frozen or closed
-	dir      string
-	file     *os.File // while open
-	buffered []string // by the flaw "buffers"
-	frozen   time.Time
-	kept     []*os.File
+	mu        sync.Mutex
+	starts    int
+	state     string // open, frozen or closed
+	dir       string
+	file      *os.File // while open
+	buffered  []string // by the flaw "buffers"
+	frozen    time.Time
+	kept      []*os.File
+	writes    int
+	unflushed string // by the flaw "flushes in pairs"
 }
 
 var errNotServed = errors.New("not served now")
+
+func isCopy(dir string) bool { return strings.HasPrefix(filepath.Base(dir), "copy") }
 
 func (n *notes) path() string { return filepath.Join(n.dir, "notes") }
 
@@ -51,7 +56,10 @@ func (n *notes) Open(_ context.Context, p driver.Partition, fresh bool) error {
 	if n.state == "open" && n.dir == p.Directory {
 		return nil
 	}
-	if n.flaw != "old directory" || n.dir == "" || filepath.Base(p.Directory) != "copy" {
+	if err := n.flush(); err != nil {
+		return err
+	}
+	if n.flaw != "old directory" || n.dir == "" || !isCopy(p.Directory) {
 		n.dir = p.Directory
 	}
 	n.release()
@@ -75,6 +83,7 @@ func (n *notes) Open(_ context.Context, p driver.Partition, fresh bool) error {
 
 // release closes the file.
 func (n *notes) release() {
+	n.unflushed = ""
 	if n.flaw == "keeps files open" {
 		n.kept = append(n.kept, n.file)
 	} else if n.file != nil {
@@ -99,9 +108,10 @@ func (n *notes) Freeze(context.Context, driver.Partition) (uint64, error) {
 func (n *notes) Close(context.Context, driver.Partition) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	err := n.flush()
 	n.release()
 	n.state = "closed"
-	return nil
+	return err
 }
 
 func (n *notes) Check(_ context.Context, p driver.Partition) (uint64, error) {
@@ -117,6 +127,10 @@ func (n *notes) Files(context.Context, driver.Partition, time.Duration) (driver.
 	switch n.flaw {
 	case "seals what changes":
 		f.Sealed = []string{"notes"}
+	case "seals a checkpoint":
+		f.Sealed = []string{"checkpoint"}
+	case "appends a checkpoint":
+		f.Appended = []string{"checkpoint"}
 	case "no pattern":
 		f.Omitted = []string{"["}
 	}
@@ -130,9 +144,12 @@ func (n *notes) OpenLate(ctx context.Context, p driver.Partition) error {
 	return errors.New("late")
 }
 
-func (n *notes) write(_ context.Context, _ driver.Partition, key string) error {
+func (n *notes) write(ctx context.Context, _ driver.Partition, key string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.flaw == "acks on close" && n.state == "frozen" && n.awaitThaw(ctx) == "closed" {
+		return nil
+	}
 	thawed := n.flaw == "thaws by itself" && n.state == "frozen" && time.Since(n.frozen) > 50*time.Millisecond
 	if thawed {
 		f, err := os.OpenFile(n.path(), os.O_WRONLY|os.O_APPEND, 0)
@@ -150,7 +167,35 @@ func (n *notes) write(_ context.Context, _ driver.Partition, key string) error {
 		n.buffered = append(n.buffered, key)
 		return nil
 	}
+	if n.flaw == "flushes in pairs" {
+		if n.unflushed += key + "\n"; strings.Count(n.unflushed, "\n") == 2 {
+			return n.flush()
+		}
+		return nil
+	}
 	_, err := n.file.WriteString(key + "\n")
+	if n.writes++; err == nil && n.writes%1000 == 1 {
+		err = os.WriteFile(filepath.Join(n.dir, "checkpoint"), fmt.Appendf(nil, "%08d", n.writes), 0o600)
+	}
+	return err
+}
+
+// awaitThaw releases the lock until the freeze or ctx ends, and returns the state.
+func (n *notes) awaitThaw(ctx context.Context) string {
+	for n.state == "frozen" && ctx.Err() == nil {
+		n.mu.Unlock()
+		backoff.Sleep(ctx, time.Millisecond)
+		n.mu.Lock()
+	}
+	return n.state
+}
+
+func (n *notes) flush() error {
+	if n.unflushed == "" {
+		return nil
+	}
+	_, err := n.file.WriteString(n.unflushed)
+	n.unflushed = ""
 	return err
 }
 
@@ -161,7 +206,8 @@ func (n *notes) read(_ context.Context, _ driver.Partition, key string) error {
 		return errNotServed
 	}
 	text, err := os.ReadFile(n.path())
-	if err == nil && !bytes.Contains(text, []byte(key+"\n")) && (!slices.Contains(n.buffered, key) || filepath.Base(n.dir) == "copy") {
+	text = append(text, n.unflushed...)
+	if err == nil && !bytes.Contains(text, []byte(key+"\n")) && (!slices.Contains(n.buffered, key) || isCopy(n.dir)) {
 		err = errors.New(key + " is missing")
 	}
 	return err
@@ -211,19 +257,23 @@ func TestASoundDriverPasses(t *testing.T) {
 // TestEachFlawIsFound: a suite that finds nothing shows nothing.
 func TestEachFlawIsFound(t *testing.T) {
 	for flaw, want := range map[string]string{
-		"same start":         "started is the same",
-		"opens nothing":      "an empty directory is refused",
-		"new again":          "opening as new keeps what is there",
-		"old directory":      "a copy opens",
-		"keeps files open":   "open for writing",
-		"freezes not":        "a freeze ends writing",
-		"thaws by itself":    "a freeze ends writing",
-		"checks in public":   "a checked partition",
-		"seals what changes": "is said to be sealed, and has changed",
-		"no pattern":         "is no pattern",
-		"takes late calls":   "a late call is refused",
-		"buffers":            "a copy opens and has everything",
-		"forgets its freeze": "stays frozen when the driver crashes",
+		"same start":           "started is the same",
+		"opens nothing":        "an empty directory is refused",
+		"new again":            "opening as new keeps existing data",
+		"old directory":        "a copy opens",
+		"keeps files open":     "open for writing",
+		"freezes not":          "a freeze ends writing",
+		"thaws by itself":      "a freeze ends writing",
+		"checks in public":     "a checked partition",
+		"seals what changes":   "matches a sealed pattern, but has changed",
+		"seals a checkpoint":   "checkpoint matches a sealed pattern",
+		"appends a checkpoint": "checkpoint matches an appended pattern",
+		"flushes in pairs":     "a copy opens and has everything",
+		"acks on close":        "writes sent after the freeze were acknowledged",
+		"no pattern":           "is not a valid pattern",
+		"takes late calls":     "a late call is refused",
+		"buffers":              "a copy opens and has everything",
+		"forgets its freeze":   "stays frozen when the driver crashes",
 	} {
 		t.Run(flaw, func(t *testing.T) {
 			t.Parallel()

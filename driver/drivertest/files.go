@@ -17,6 +17,9 @@ import (
 // walk calls fn for all that a copy has, by path below dir; "." is dir itself.
 func walk(dir string, files driver.Files, fn func(rel string, info fs.FileInfo) error) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) && path != dir {
+			return nil // the running store removed it
+		}
 		if err != nil {
 			return err
 		}
@@ -31,6 +34,9 @@ func walk(dir string, files driver.Files, fn func(rel string, info fs.FileInfo) 
 			return nil
 		}
 		info, err := d.Info()
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
 		if err != nil {
 			return err
 		}
@@ -87,7 +93,7 @@ func copyFiles(from, to string, files driver.Files) error {
 				return err
 			}
 		case info.Mode()&fs.ModeSymlink != 0:
-			return &fs.PathError{Op: "copy", Path: filepath.Join(from, rel), Err: errors.New("a link can't be copied to another host: name it in omitted, or keep the files in the directory")}
+			return &fs.PathError{Op: "copy", Path: filepath.Join(from, rel), Err: errors.New("a symlink cannot be copied to another host: list it in omitted, or keep the files in the directory")}
 		default:
 			return nil // sockets and the like are of a running process
 		}

@@ -15,13 +15,18 @@ import (
 const (
 	// frozenFor is for how long writers try during a freeze.
 	frozenFor = 300 * time.Millisecond
-	// refusalWait is how long one write may wait before it counts as not acknowledged.
+	// refusalWait is the minimum of writeWait.
 	refusalWait = 200 * time.Millisecond
 	writers     = 4
 	// pace is how long a client waits before its next write.
 	pace = 5 * time.Millisecond
 	// remembered is how many keys at either end are looked for again after all of them were found.
 	remembered = 5
+	// A freeze that does not flush loses data only if a buffer happens to be non-empty. The copy is therefore checked at
+	// least minCopies times, and up to maxCopies times within copyBudget.
+	minCopies  = 4
+	maxCopies  = 12
+	copyBudget = 3 * time.Second
 )
 
 // trial is the state of one run.
@@ -31,6 +36,8 @@ type trial struct {
 	p     driver.Partition
 	files driver.Files
 	keys  int
+	// latency is the longest time that a single write to the open partition has taken.
+	latency time.Duration
 	// acked are the keys whose writes were acknowledged.
 	acked []string
 }
@@ -82,21 +89,34 @@ func (t *trial) halt(ctx context.Context) error {
 // end closes the partition wherever it is.
 func (t *trial) end(ctx context.Context) error {
 	if err := t.close(ctx); err != nil {
-		return fmt.Errorf("partition %s in %s is left as it is: %w", t.p.Name, t.p.Directory, err)
+		return fmt.Errorf("partition %s in %s could not be closed: %w", t.p.Name, t.p.Directory, err)
 	}
 	return nil
 }
+
+func (t *trial) newKey() string {
+	t.keys++
+	return fmt.Sprintf("key_%d", t.keys)
+}
+
+func (t *trial) writeKey(ctx context.Context, key string) error {
+	return t.do(ctx, func(ctx context.Context) error { return t.Write(ctx, t.p, key) })
+}
+
+// writeWait is how long a write may take before it counts as not acknowledged. It adapts to slow clients and hosts,
+// where a fixed limit would make every write look refused.
+func (t *trial) writeWait() time.Duration { return max(refusalWait, 3*t.latency) }
 
 // write writes under a new key.
 func (t *trial) write(ctx context.Context) error {
 	if t.Write == nil {
 		return nil
 	}
-	t.keys++
-	key := fmt.Sprintf("key_%d", t.keys)
-	if err := t.do(ctx, func(ctx context.Context) error { return t.Write(ctx, t.p, key) }); err != nil {
-		return fmt.Errorf("a client can't write to an open partition: %w", err)
+	key, start := t.newKey(), time.Now()
+	if err := t.writeKey(ctx, key); err != nil {
+		return fmt.Errorf("a client cannot write to an open partition: %w", err)
 	}
+	t.latency = max(t.latency, time.Since(start))
 	t.acked = append(t.acked, key)
 	return nil
 }
@@ -107,10 +127,9 @@ func (t *trial) refusesWrites(state string) func(context.Context) error {
 		if t.Write == nil {
 			return nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, refusalWait)
+		ctx, cancel := context.WithTimeout(ctx, t.writeWait())
 		defer cancel()
-		t.keys++
-		if t.Write(ctx, t.p, fmt.Sprintf("key_%d", t.keys)) == nil {
+		if t.Write(ctx, t.p, t.newKey()) == nil {
 			return fmt.Errorf("a write was acknowledged by a %s partition", state)
 		}
 		return nil
@@ -130,7 +149,7 @@ func (t *trial) hasAll(ctx context.Context) error {
 		}
 	}
 	if len(missing) > 0 {
-		return fmt.Errorf("%d of %d acknowledged writes are missing, %s for one: %w", len(missing), len(t.acked), missing[0], last)
+		return fmt.Errorf("%d of %d acknowledged writes are missing, including %s: %w", len(missing), len(t.acked), missing[0], last)
 	}
 	if n := len(t.acked); n > 2*remembered {
 		t.acked = slices.Concat(t.acked[:remembered], t.acked[n-remembered:])
@@ -149,12 +168,12 @@ func (t *trial) load(ctx context.Context) (stop func() []string) {
 	var acked []string
 	first := make(chan struct{}, writers)
 	t.keys++
-	round, p := t.keys, t.p
+	round, p, limit := t.keys, t.p, t.writeWait()
 	for w := range writers {
 		wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				key := fmt.Sprintf("key_%d_%d_%d", round, w, n)
-				one, end := context.WithTimeout(ctx, refusalWait)
+				one, end := context.WithTimeout(ctx, limit)
 				if t.Write(one, p, key) == nil {
 					mu.Lock()
 					acked = append(acked, key)

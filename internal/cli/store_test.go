@@ -45,7 +45,7 @@ func TestStoreTestSaysWhatIsWrongAndWhy(t *testing.T) {
 	address := strings.TrimPrefix(s.URL, "http://")
 	got := run(t, "", "store", "test", address, "--dir", dir, "--write", "true", "--read", "true")
 	for _, want := range []string{
-		"ok         it says what it is", "FAILED     an empty directory is refused unless the partition is new: it was opened", "why it matters: a disk that was not mounted",
+		"ok         it reports a stable version", "FAILED     an empty directory is refused unless the partition is new: it was opened", "why it matters: an unmounted disk",
 		"FAILED     a freeze ends writing", "not tried  a frozen partition stays frozen when the driver crashes",
 	} {
 		if !strings.Contains(got.stdout, want) {
