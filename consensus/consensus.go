@@ -1,19 +1,17 @@
-// Package consensus is the contract of the ordered, durable command log that the controllers share:
-// propose, barrier, leadership, membership. It knows nothing of partitions; commands and results are
-// opaque to it.
+// Package consensus defines the ordered, durable command log that controllers share: proposals, read barriers,
+// leadership and membership. Commands and results are opaque to it.
 //
-// Backends: consensus/etcdraft (the default), whose members vote, and consensus/etcd, over an etcd cluster that is there
-// already. Both pass the suite in consensus/consensustest.
+// consensus/etcdraft (the default) replicates the log with Raft, and consensus/etcd stores it in an existing etcd
+// cluster. Both pass the suite in consensus/consensustest.
 //
-// Rules that every Backend upholds:
+// Every Backend guarantees:
 //
-//   - Order: all members apply the same commands in the same order, each once.
-//   - Durability: a proposal that was answered survives the loss of any minority of disks.
-//   - Unknown outcome: a proposal that failed with ErrOutcomeUnknown may be applied now, later or
-//     never; every other error means that it will never be applied.
-//   - Barrier: when it returns nil, the local state machine has applied everything that was committed
-//     anywhere before the call began.
-//   - A state machine error or a broken log stops the backend (Done, Err); it never skips an entry.
+//   - Order: all members apply the same commands in the same order, exactly once.
+//   - Durability: an acknowledged proposal survives the loss of any minority of disks.
+//   - Unknown outcome: a proposal that failed with ErrOutcomeUnknown may be applied now, later or never. Any other
+//     error means that it will never be applied.
+//   - Barrier: when it returns nil, the local state machine has applied everything committed before the call.
+//   - A state machine error or a corrupt log stops the backend (Done, Err). It never skips an entry.
 package consensus
 
 import (
@@ -99,7 +97,7 @@ var (
 	// ErrRefused: the log takes nothing at present, or not this; the proposal will never be applied.
 	ErrRefused = errors.New("consensus: refused")
 	// ErrElsewhere: the members do not vote, so there is no membership to change; see Status.Keeper.
-	ErrElsewhere = errors.New("consensus: the log's keeper manages its own members")
+	ErrElsewhere = errors.New("consensus: membership is managed by the external log store")
 	// ErrNotReady: a learner is too far behind to be promoted, or no transferee is up to date.
 	ErrNotReady = errors.New("consensus: member is not caught up")
 )

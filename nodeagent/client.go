@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
+	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -29,6 +30,10 @@ type ClientOptions struct {
 	DialTimeout time.Duration
 	// TLS is used when it is set; otherwise plain HTTP.
 	TLS *tls.Config
+	// Rounds is how many times every address is tried before a call fails; the default is 3.
+	Rounds int
+	// Log is ignored. Failures are returned to the caller.
+	Log *zap.Logger
 }
 
 // rounds is how often all controllers are asked before a call fails.
@@ -51,6 +56,9 @@ func NewClient(o ClientOptions) *Client {
 	if o.DialTimeout <= 0 {
 		o.DialTimeout = DefaultConfig().DialTimeout
 	}
+	if o.Rounds <= 0 {
+		o.Rounds = rounds
+	}
 	c := &Client{
 		pool: failover.NewPool(o.Controllers),
 		// Most messages are small, and the leader's processor is the scarcest of all: nothing is compressed.
@@ -67,9 +75,9 @@ func NewClient(o ClientOptions) *Client {
 			Passing: []planev1.ErrorReason{planev1.ErrorReason_ERROR_REASON_BUG},
 		}})
 	}
-	c.all = planev1connect.NewNodeServiceClient(party(rounds, c.pool.ForCalls))
+	c.all = planev1connect.NewNodeServiceClient(party(o.Rounds, c.pool.ForCalls))
 	c.one = planev1connect.NewNodeServiceClient(party(1, func() []string { return c.pool.ForCalls()[:1] }))
-	c.access = planev1connect.NewAccessServiceClient(party(rounds, c.pool.ForCalls))
+	c.access = planev1connect.NewAccessServiceClient(party(o.Rounds, c.pool.ForCalls))
 	return c
 }
 

@@ -1,7 +1,5 @@
-// Package backend has what every consensus.Backend needs: its end, and those who wait for what becomes of their proposals. It knows nothing
-// of how a log is kept.
-//
-// Files: life.go, proposals.go.
+// Package backend provides the parts that every consensus.Backend shares: lifecycle, tracking of pending proposals, and
+// batching of read barriers. It does not store the log.
 package backend
 
 import (
@@ -94,7 +92,7 @@ func AwaitSuccessor(ctx context.Context, b consensus.Backend, limit time.Duratio
 		select {
 		case <-changed:
 		case <-late.C:
-			return fmt.Errorf("nobody took over in time: %w", consensus.ErrNotReady)
+			return fmt.Errorf("no member took over leadership in time: %w", consensus.ErrNotReady)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-b.Done():

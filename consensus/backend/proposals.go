@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -19,8 +20,8 @@ type Proposals[K comparable] struct {
 	// Offered are the commands that nobody has taken yet. Their callers stand behind them, so none is left when who takes them ends.
 	Offered chan *Proposal[K]
 
-	mu   sync.Mutex
-	open int
+	mu          sync.Mutex
+	open, limit int
 	// expected are those whose entries may be in the log.
 	expected map[K]*Proposal[K]
 	// term is the last applied entry's. Terms never fall along the log.
@@ -44,6 +45,12 @@ type answer struct {
 // NewProposals returns none.
 func NewProposals[K comparable]() *Proposals[K] {
 	return &Proposals[K]{Offered: make(chan *Proposal[K]), expected: map[K]*Proposal[K]{}}
+}
+
+// WithLimit sets the maximum number of proposals in flight; zero selects the default. Call it before any proposal.
+func (ps *Proposals[K]) WithLimit(n int) *Proposals[K] {
+	ps.limit = n
+	return ps
 }
 
 // Propose offers a command and waits for what becomes of it. ErrNotLeader when over is done and nobody has taken it.
@@ -96,7 +103,7 @@ func unknown(err error) error { return fmt.Errorf("%w: %w", consensus.ErrOutcome
 func (ps *Proposals[K]) add() error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if ps.open >= maxProposals {
+	if ps.open >= cmp.Or(ps.limit, maxProposals) {
 		return consensus.ErrBusy
 	}
 	ps.open++

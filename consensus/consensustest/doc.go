@@ -1,10 +1,6 @@
-// Package consensustest is the suite that every consensus.Backend passes, and the small persistent state
-// machine that it runs on.
+// Package consensustest is the conformance suite for consensus.Backend. It tests only the public contract. A backend's
+// tests call Run with a Factory.
 //
-// It tests the contract of package consensus and nothing of a backend's inside. A backend's own tests give
-// Run a Factory.
-//
-// Machine keeps every command that it applied, in order, and refuses a gap; Disk is what survives a crash of it. Network is for Factories.
-//
-// Files: machine.go, network.go; suite.go the harness; cases.go the cases of all backends; members.go those of one whose members vote.
+// Machine is a small state machine that records every applied command and rejects gaps. Disk is the part of it that
+// survives a crash. Network lets a Factory partition members.
 package consensustest

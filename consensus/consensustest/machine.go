@@ -33,7 +33,8 @@ func (s state) copy() state {
 
 // Disk is what survives the crash of a Machine. The zero value is an empty one. Safe for concurrent use.
 type Disk struct {
-	mu struct {
+	path string // set by OpenDisk
+	mu   struct {
 		sync.Mutex
 		state
 	}
@@ -49,10 +50,14 @@ func (d *Disk) Clone() *Disk {
 }
 
 // set makes s durable.
-func (d *Disk) set(s state) {
+func (d *Disk) set(s state) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.state = s.copy()
+	if d.path == "" {
+		return nil
+	}
+	return s.writeFile(d.path)
 }
 
 // Machine is a state machine over a Disk. It makes itself durable every FlushEvery entries, so that after a
@@ -167,24 +172,27 @@ func (m *Machine) Apply(entries []consensus.Entry) ([]any, error) {
 		}
 	}
 	if m.mu.Applied-m.mu.durable >= m.FlushEvery {
-		m.flush()
+		return results, m.flush()
 	}
 	return results, nil
 }
 
-func (m *Machine) flush() {
-	if !m.mu.closed {
-		m.disk.set(m.mu.state)
-		m.mu.durable = m.mu.Applied
+func (m *Machine) flush() error {
+	if m.mu.closed {
+		return nil
 	}
+	if err := m.disk.set(m.mu.state); err != nil {
+		return err
+	}
+	m.mu.durable = m.mu.Applied
+	return nil
 }
 
 // Flush implements consensus.StateMachine.
 func (m *Machine) Flush() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.flush()
-	return nil
+	return m.flush()
 }
 
 // AppliedIndex implements consensus.StateMachine.
@@ -254,6 +262,5 @@ func (m *Machine) Restore(r io.Reader) error {
 	defer m.mu.Unlock()
 	m.mu.state = s
 	m.mu.restores++
-	m.flush()
-	return nil
+	return m.flush()
 }

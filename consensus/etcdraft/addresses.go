@@ -35,7 +35,7 @@ func (t *transport) foundAt(id consensus.ID, address string) {
 	if !ok || m.Address == address {
 		return
 	}
-	t.log.Info("member has another address now", zap.String("peer", m.Name), zap.String("from", m.Address), zap.String("to", address))
+	t.log.Info("member address changed", zap.String("peer", m.Name), zap.String("from", m.Address), zap.String("to", address))
 	t.mu.moved[id] = address
 }
 

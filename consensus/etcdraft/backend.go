@@ -89,7 +89,8 @@ func startBackend(n *Node, d *Driver) *Backend {
 		appends:   make(chan []*raftpb.Message),
 		applies:   make(chan []applyJob),
 		flush:     make(chan struct{}),
-		proposals: backend.NewProposals[ProposalID](), questions: backend.NewQuestions[committed](), nonce: rand.Uint64(),
+		proposals: backend.NewProposals[ProposalID]().WithLimit(n.cfg.MaxProposals),
+		questions: backend.NewQuestions[committed](), nonce: rand.Uint64(),
 	}
 	b.loop.lastHeard, b.loop.following = map[uint64]uint64{}, map[uint64]following{}
 	b.loop.outdated = map[uint64]bool{}
@@ -383,7 +384,7 @@ func (b *Backend) maybeCompact() error {
 	if err != nil {
 		return err
 	}
-	applied, trail := b.sm.AppliedIndex(), b.cfg.SnapshotEntries/2
+	applied, trail := b.sm.AppliedIndex(), b.cfg.TrailEntries
 	if applied < first+b.cfg.SnapshotEntries+trail {
 		return nil
 	}

@@ -48,8 +48,18 @@ type Config struct {
 	// HeartbeatTicks is how often a leader shows a sign of life; default 1.
 	HeartbeatTicks int
 	// SnapshotEntries is how many entries are kept before the log is compacted; default 10,000. More
-	// cost memory and start-up time. Half as many stay for followers that lag; one that is further behind needs a snapshot.
+	// cost memory and start-up time.
 	SnapshotEntries uint64
+	// TrailEntries are kept after a compaction for lagging followers; default half of SnapshotEntries.
+	TrailEntries uint64
+	// MaxMessageBytes limits the entries in one message; default 1 MiB.
+	MaxMessageBytes uint64
+	// MaxInflightMessages limits unacknowledged messages per follower; default 256.
+	MaxInflightMessages int
+	// MaxProposals limits proposals in flight on this member; default 4096.
+	MaxProposals int
+	// SegmentBytes is the size of a log file; default 16 MiB. It is process-wide: the first call of New decides.
+	SegmentBytes int64
 	// Scheme is "http" (default) or "https".
 	Scheme string
 	// Locate returns the address that a member was known to have last, beside what the configuration says, which is where it was
@@ -64,6 +74,9 @@ func (c Config) withDefaults() Config {
 	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
 	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 1)
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 10_000)
+	c.TrailEntries = cmp.Or(c.TrailEntries, c.SnapshotEntries/2)
+	c.MaxMessageBytes = cmp.Or(c.MaxMessageBytes, 1<<20)
+	c.MaxInflightMessages = cmp.Or(c.MaxInflightMessages, 256)
 	c.Scheme = cmp.Or(c.Scheme, "http")
 	return c
 }
@@ -90,6 +103,8 @@ func (c Config) Validate() error {
 		names[p.Name], addresses[p.Address] = true, true
 	}
 	check(c.Join != nil || len(c.InitialMembers) == 0 || names[c.Name], "initial members do not list this member, %q", c.Name)
+	check(c.SegmentBytes == 0 || c.SegmentBytes >= 64<<10, "segment size %d is below 64 KiB", c.SegmentBytes)
+	check(c.MaxProposals >= 0 && c.MaxInflightMessages > 0, "in-flight limits must be positive")
 	check(c.Scheme == "http" || c.Scheme == "https", "scheme %q is neither http nor https", c.Scheme)
 	return errors.Join(errs...)
 }
@@ -104,7 +119,7 @@ var (
 	// store, member or cluster.
 	ErrForeignStore = errors.New("etcdraft: wiped or foreign disk")
 	// ErrStateMismatch: the state machine and the log do not fit together.
-	ErrStateMismatch = errors.New("etcdraft: state and log do not fit together")
+	ErrStateMismatch = errors.New("etcdraft: state and log are inconsistent")
 )
 
 // DamageError says where a log is damaged. It is never repaired by cutting off synced entries.

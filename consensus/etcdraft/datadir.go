@@ -78,7 +78,7 @@ func (d *dataDir) load() error {
 	}
 	boot := &raftv1.Bootstrap{}
 	if err := proto.Unmarshal(raw, boot); err != nil {
-		return &DamageError{File: d.path(bootstrapFile), Reason: "it does not decode: " + err.Error()}
+		return &DamageError{File: d.path(bootstrapFile), Reason: "cannot decode it: " + err.Error()}
 	}
 	d.mu.boot = boot
 	return nil
@@ -102,7 +102,7 @@ func (d *dataDir) loadStoreID() error {
 	}
 	id, err := uuid.NewRandom()
 	if err != nil {
-		return fmt.Errorf("make a store id: %w", err)
+		return fmt.Errorf("generate a store id: %w", err)
 	}
 	if err := datadir.Replace(d.path(storeIDFile), []byte(id.String()+"\n")); err != nil {
 		return fmt.Errorf("write the store id: %w", err)

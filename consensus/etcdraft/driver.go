@@ -324,7 +324,7 @@ func (d *Driver) Restore(meta *raftpb.SnapshotMetadata) (err error) {
 		return fmt.Errorf("restore the snapshot at index %d: %w", meta.GetIndex(), err)
 	}
 	if got := d.sm.AppliedIndex(); got != meta.GetIndex() {
-		return fmt.Errorf("restore the snapshot at index %d: the state machine says index %d", meta.GetIndex(), got)
+		return fmt.Errorf("restore the snapshot at index %d: the state machine is at index %d", meta.GetIndex(), got)
 	}
 	ms, err := decodeMembership(d.sm.Metadata())
 	if err != nil {

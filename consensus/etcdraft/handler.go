@@ -56,20 +56,20 @@ func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refu
 	defer t.mu.Unlock()
 	b := t.mu.backend
 	if b == nil || t.mu.closed {
-		return nil, refuse(http.StatusServiceUnavailable, "controller %s does not run yet", t.cfg.Name)
+		return nil, refuse(http.StatusServiceUnavailable, "controller %s is still starting", t.cfg.Name)
 	}
 	ms := t.mu.members
 	from := consensus.ID(env.GetFrom())
 	switch {
 	case env.GetClusterId() != ms.clusterID:
-		return nil, refuse(http.StatusConflict, "controller %s belongs to cluster %s, you to %s; if both were just started, "+
+		return nil, refuse(http.StatusConflict, "controller %s belongs to cluster %s, the caller to %s; if both were just started, "+
 			"initial_members differ: they must list the same names in the same order", t.cfg.Name, ms.clusterID, env.GetClusterId())
 	case env.GetTo() != uint64(b.self):
 		return nil, refuse(http.StatusConflict, "controller %s is member %d, not %d; check that addresses lead to the right hosts", t.cfg.Name, b.self, env.GetTo())
 	case t.mu.older:
-		return nil, refuse(http.StatusPreconditionFailed, "controller %s runs on an older copy of its directory, and ends", t.cfg.Name)
+		return nil, refuse(http.StatusPreconditionFailed, "controller %s runs on an older copy of its directory and is stopping", t.cfg.Name)
 	case env.GetToStoreId() != "" && env.GetToStoreId() != t.dir.storeID:
-		return nil, refuse(http.StatusConflict, "controller %s has store id %s, you know it with %s", t.cfg.Name, t.dir.storeID, env.GetToStoreId())
+		return nil, refuse(http.StatusConflict, "controller %s has store id %s, the caller expects %s", t.cfg.Name, t.dir.storeID, env.GetToStoreId())
 	case ms.removed[from]:
 		return nil, refuse(http.StatusGone, "member %d was removed from the cluster", from)
 	}
@@ -84,7 +84,7 @@ func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refu
 		return b, nil
 	}
 	if known.StoreID != env.GetFromStoreId() {
-		return nil, refuse(http.StatusConflict, "member %d (%s) is known with store id %s, you have %s: a wiped or foreign disk; remove the "+
+		return nil, refuse(http.StatusConflict, "member %d (%s) is known with store id %s, but the caller has %s: a wiped or foreign disk; remove the "+
 			"member and join again", from, known.Name, known.StoreID, env.GetFromStoreId())
 	}
 	return b, nil
@@ -120,7 +120,7 @@ func (t *transport) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	}
 	m := &raftpb.Message{}
 	if ms := env.GetMessages(); len(ms) != 1 || proto.Unmarshal(ms[0], m) != nil || addressed(m, env) != nil || m.GetType() != raftpb.MsgSnap {
-		http.Error(w, "a snapshot comes with one snapshot message", http.StatusBadRequest)
+		http.Error(w, "a snapshot requires exactly one snapshot message", http.StatusBadRequest)
 		return
 	}
 	meta := m.GetSnapshot().GetMetadata()

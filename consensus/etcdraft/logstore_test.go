@@ -9,12 +9,13 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
+	"github.com/naradctl/naradctl-plane/consensus/etcdraft/logstoretest"
 )
 
 func TestLogStoreInMemory(t *testing.T) {
-	testLogStore(t, func(*testing.T) *logFixture {
-		m := etcdraft.NewMemLog(threeVoters())
-		f := &logFixture{Store: m}
+	logstoretest.Run(t, func(*testing.T) *logstoretest.Fixture {
+		m := etcdraft.NewMemLog(logstoretest.Conf())
+		f := &logstoretest.Fixture{Store: m}
 		f.Crash = func(applied uint64) (etcdraft.LogStore, error) {
 			next, err := m.Crash(applied, 0)
 			if err != nil {
@@ -29,9 +30,9 @@ func TestLogStoreInMemory(t *testing.T) {
 
 // A crash is a copy of the files while they are open.
 func TestLogStoreOnDisk(t *testing.T) {
-	testLogStore(t, func(t *testing.T) *logFixture {
+	logstoretest.Run(t, func(t *testing.T) *logstoretest.Fixture {
 		dir := filepath.Join(t.TempDir(), "wal")
-		f := &logFixture{Store: newWAL(t, dir)}
+		f := &logstoretest.Fixture{Store: newWAL(t, dir)}
 		f.Crash = func(applied uint64) (etcdraft.LogStore, error) {
 			image := filepath.Join(t.TempDir(), "wal")
 			if err := os.CopyFS(image, os.DirFS(dir)); err != nil {
@@ -51,7 +52,7 @@ func TestLogStoreOnDisk(t *testing.T) {
 
 func newWAL(t *testing.T, dir string) etcdraft.LogStore {
 	t.Helper()
-	must(t, etcdraft.CreateWAL(dir, threeVoters()))
+	must(t, etcdraft.CreateWAL(dir, logstoretest.Conf()))
 	s, err := etcdraft.OpenWAL(dir, 1)
 	must(t, err)
 	t.Cleanup(func() { _ = s.Close() })
@@ -64,7 +65,7 @@ func filledWAL(t *testing.T, batches uint64) string {
 	dir := filepath.Join(t.TempDir(), "wal")
 	s := newWAL(t, dir)
 	for i := range batches {
-		must(t, s.Save(hardState(2, 1, 1+3*i), entries(2+3*i, 4+3*i, 2)))
+		must(t, s.Save(logstoretest.State(2, 1, 1+3*i), logstoretest.Entries(2+3*i, 4+3*i, 2)))
 	}
 	must(t, s.Close())
 	return dir
@@ -137,7 +138,7 @@ func TestC51TornTailStarts(t *testing.T) {
 			if err != nil || last < 1+3*(batches-1) {
 				t.Fatalf("torn at %d by %s: the log ends at %d (%v), want at least %d", cut, how, last, err, 1+3*(batches-1))
 			}
-			if err := s.Save(hardState(3, 1, last), entries(last+1, last+1, 3)); err != nil {
+			if err := s.Save(logstoretest.State(3, 1, last), logstoretest.Entries(last+1, last+1, 3)); err != nil {
 				t.Fatalf("append after a torn tail: %v", err)
 			}
 			must(t, s.Close())
@@ -190,7 +191,7 @@ func TestC51MissingFileRefused(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "wal")
 	s := newWAL(t, dir)
 	for i := range uint64(40) {
-		must(t, s.Save(hardState(2, 1, 1+200*i), entries(2+200*i, 201+200*i, 2)))
+		must(t, s.Save(logstoretest.State(2, 1, 1+200*i), logstoretest.Entries(2+200*i, 201+200*i, 2)))
 	}
 	must(t, s.Close())
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
@@ -228,20 +229,27 @@ func TestCompactionDeletesFiles(t *testing.T) {
 	}
 	for round := range 20 {
 		for range 100 {
-			must(t, s.Save(hardState(2, 1, next-1), entries(next, next+49, 2)))
+			must(t, s.Save(logstoretest.State(2, 1, next-1), logstoretest.Entries(next, next+49, 2)))
 			next += 50
 		}
-		must(t, s.Compact(snapshotMeta(next-100, 2)))
+		must(t, s.Compact(logstoretest.Meta(next-100, 2)))
 		if n := count(); n > 8 {
 			t.Fatalf("round %d: %d log files are left", round, n)
 		}
 	}
-	want := dump(t, s)
+	want := logstoretest.Dump(t, s)
 	must(t, s.Close())
 	s, err := etcdraft.OpenWAL(dir, next-60)
 	must(t, err)
 	defer s.Close() //nolint:errcheck // Only read.
-	if got := dump(t, s); strings.SplitN(got, "\n", 2)[1] != strings.SplitN(want, "\n", 2)[1] {
+	if got := logstoretest.Dump(t, s); strings.SplitN(got, "\n", 2)[1] != strings.SplitN(want, "\n", 2)[1] {
 		t.Fatalf("entries after a restart:\n%s\nwant\n%s", got, want)
+	}
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -139,10 +139,10 @@ func (b *Backend) transferTarget(to uint64) (uint64, error) {
 	ms, progress := b.driver.members.Load(), b.driver.progress()
 	if to != 0 {
 		if !ms.isVoter(consensus.ID(to)) {
-			return 0, fmt.Errorf("member %d is no voter", to)
+			return 0, fmt.Errorf("member %d is not a voter", to)
 		}
 		if !b.follows(to) {
-			return 0, fmt.Errorf("member %d does not follow the log: %w", to, consensus.ErrNotReady)
+			return 0, fmt.Errorf("member %d is not replicating: %w", to, consensus.ErrNotReady)
 		}
 		return to, nil
 	}
@@ -156,7 +156,7 @@ func (b *Backend) transferTarget(to uint64) (uint64, error) {
 		}
 	}
 	if best == 0 {
-		return 0, fmt.Errorf("no other voter follows the log: %w", consensus.ErrNotReady)
+		return 0, fmt.Errorf("no other voter is replicating: %w", consensus.ErrNotReady)
 	}
 	return best, nil
 }

@@ -43,6 +43,15 @@ func BootstrapMetadata(clusterID string, members []consensus.Member) []byte {
 	return membershipOf(bootstrapOf(clusterID, members)).encode()
 }
 
+// ClusterOf returns the cluster id in a state machine's metadata.
+func ClusterOf(metadata []byte) (string, error) {
+	ms, err := decodeMembership(metadata)
+	if err != nil {
+		return "", err
+	}
+	return ms.clusterID, nil
+}
+
 func bootstrapOf(clusterID string, members []consensus.Member) *raftv1.Bootstrap {
 	boot := &raftv1.Bootstrap{ClusterId: clusterID}
 	for _, m := range members {
@@ -129,7 +138,7 @@ func (ms *membership) apply(cc *raftpb.ConfChange) (*membership, error) {
 	id := consensus.ID(cc.GetNodeId())
 	next := &membership{ms.clusterID, maps.Clone(ms.members), maps.Clone(ms.removed)}
 	if ms.removed[id] {
-		return nil, fmt.Errorf("%w: member id %d was removed and never comes back", errRefused, id)
+		return nil, fmt.Errorf("%w: member id %d was removed and cannot be reused", errRefused, id)
 	}
 	switch cc.GetType() {
 	case raftpb.ConfChangeAddLearnerNode:

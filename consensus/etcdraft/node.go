@@ -28,6 +28,7 @@ func New(cfg Config, logger *zap.Logger) (*Node, error) {
 		return nil, fmt.Errorf("consensus configuration: %w", err)
 	}
 	cfg = cfg.withDefaults()
+	setSegmentSize(cfg.SegmentBytes)
 	dir, err := openDataDir(cfg.DataDir, cfg.Name)
 	if err != nil {
 		return nil, err
@@ -123,7 +124,7 @@ func (n *Node) createLog(boot *raftv1.Bootstrap, id consensus.ID, conf *raftpb.C
 func (n *Node) createJoining(sm consensus.StateMachine) error {
 	j := n.cfg.Join
 	if j.Self.StoreID != n.dir.storeID || j.Self.Name != n.cfg.Name {
-		return fmt.Errorf("%w: admitted were name %q and store %s, this directory is name %q and store %s; remove "+
+		return fmt.Errorf("%w: the cluster admitted name %q and store %s, but this directory has name %q and store %s; remove "+
 			"member %d and join again", ErrForeignStore, j.Self.Name, j.Self.StoreID, n.cfg.Name, n.dir.storeID, j.Self.ID)
 	}
 	if j.ClusterID == "" || j.Self.ID == 0 {
@@ -139,7 +140,7 @@ func (n *Node) createJoining(sm consensus.StateMachine) error {
 func (n *Node) recover(head *raftv1.WALMetadata, log LogStore, sm consensus.StateMachine) (*Driver, error) {
 	if head.GetStoreId() == n.dir.storeID && head.GetName() != n.cfg.Name {
 		return nil, &misnamedError{fmt.Sprintf("%s is the data directory of controller %q, and this one is called %q: a controller keeps its name, "+
-			"also when its host gets another; start it with --name %s", n.cfg.DataDir, head.GetName(), n.cfg.Name, head.GetName())}
+			"even if its host is renamed; start it with --name %s", n.cfg.DataDir, head.GetName(), n.cfg.Name, head.GetName())}
 	}
 	if head.GetStoreId() != n.dir.storeID || head.GetName() != n.cfg.Name {
 		return nil, fmt.Errorf("%w: the log in %s was written by %q with store id %s, this is %q with store id %s; "+
@@ -150,7 +151,7 @@ func (n *Node) recover(head *raftv1.WALMetadata, log LogStore, sm consensus.Stat
 	d, err := NewDriver(DriverConfig{
 		ID: id, Log: log, StateMachine: sm, ClusterID: head.GetClusterId(), Incoming: n.transport.spool,
 		ElectionTicks: n.cfg.ElectionTicks, HeartbeatTicks: n.cfg.HeartbeatTicks,
-		MaxMessageBytes: 1 << 20, MaxInflightMessages: 256,
+		MaxMessageBytes: n.cfg.MaxMessageBytes, MaxInflightMessages: n.cfg.MaxInflightMessages,
 		Logger: n.log,
 	})
 	if err != nil {
@@ -160,7 +161,7 @@ func (n *Node) recover(head *raftv1.WALMetadata, log LogStore, sm consensus.Stat
 	m, ok := members.members[id]
 	switch {
 	case members.clusterID != head.GetClusterId():
-		return nil, fmt.Errorf("%w: the log is of cluster %s, the state of cluster %s", ErrForeignStore, head.GetClusterId(), members.clusterID)
+		return nil, fmt.Errorf("%w: the log belongs to cluster %s, but the state to cluster %s", ErrForeignStore, head.GetClusterId(), members.clusterID)
 	case members.removed[id]:
 		return nil, removedError(n.cfg.Name, id)
 	case ok && m.StoreID != n.dir.storeID:
@@ -176,6 +177,6 @@ func (n *Node) Close() error {
 }
 
 func removedError(name string, id consensus.ID) error {
-	return fmt.Errorf("%w: member %d (%s) was removed from the cluster and its id never comes back; to use this host "+
+	return fmt.Errorf("%w: member %d (%s) was removed from the cluster and its id cannot be reused; to use this host "+
 		"again, empty the data directory and start the controller with --join", consensus.ErrRemoved, id, name)
 }

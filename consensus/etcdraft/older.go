@@ -35,12 +35,12 @@ func (b *Backend) older(m *raftpb.Message) bool {
 	if !b.driver.forgot(m) {
 		return false
 	}
-	b.loop.older = fmt.Errorf("%w: %s has confirmed entry %d to the leader, and its log ends with %d; %s",
+	b.loop.older = fmt.Errorf("%w: %s acknowledged entry %d to the leader, but its log ends at %d; %s",
 		ErrOlderCopy, b.cfg.Name, m.GetCommit(), b.driver.lastIndex, b.node.rejoin())
 	b.loop.olderUntil = b.loop.ticks + lingerOlder*uint64(b.cfg.ElectionTicks)
-	b.log.Error("this controller ends: it must not vote", zap.Error(b.loop.older))
+	b.log.Error("stopping: this controller must not vote", zap.Error(b.loop.older))
 	if err := datadir.Replace(b.node.dir.path(olderFile), []byte(b.loop.older.Error()+"\n")); err != nil {
-		b.log.Error("the directory could not be marked: don't start it again", zap.Error(err))
+		b.log.Error("the directory could not be marked as outdated: do not restart this controller", zap.Error(err))
 	}
 	b.transport.endInbound()
 	return true
@@ -57,7 +57,7 @@ func (n *Node) checkOlder() error {
 	if _, err := os.Stat(n.dir.path(olderFile)); err != nil {
 		return nil
 	}
-	return fmt.Errorf("%w, as a leader has found; %s", ErrOlderCopy, n.rejoin())
+	return fmt.Errorf("%w, as detected by a leader; %s", ErrOlderCopy, n.rejoin())
 }
 
 // endInbound has the others ask anew whether they may send.

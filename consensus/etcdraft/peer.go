@@ -89,7 +89,7 @@ func (p *peer) send(first *raftpb.Message) error {
 	if p.stream == nil {
 		places := p.t.places(p.member.ID)
 		if len(places) == 0 {
-			return errors.New("it has no address but this member's own")
+			return errors.New("its only known address is this member's own")
 		}
 		m := p.member
 		m.Address = places[p.turn%len(places)]
@@ -163,14 +163,14 @@ func (p *peer) settle(err error) {
 		if p.failing {
 			p.failing = false
 			p.complained = time.Time{}
-			p.t.log.Info("peer answers again", zap.String("peer", p.member.Name))
+			p.t.log.Info("peer is reachable again", zap.String("peer", p.member.Name))
 		}
 		return
 	}
 	p.failing = true
 	if time.Since(p.complained) > complainEvery {
 		p.complained = time.Now()
-		p.t.log.Warn("peer does not take messages; trying on", zap.String("peer", p.member.Name), zap.Error(err))
+		p.t.log.Warn("peer is unreachable; retrying", zap.String("peer", p.member.Name), zap.Error(err))
 	}
 	p.t.unreachable(p.member.ID)
 	backoff.Sleep(p.ctx, p.t.cfg.TickInterval)

@@ -66,7 +66,7 @@ func (b *Backend) read(ctx context.Context) (committed, error) {
 	case c := <-r.answer:
 		return c, nil
 	case <-late.C:
-		return committed{}, errors.New("nobody has answered")
+		return committed{}, errors.New("no member has responded")
 	case <-ctx.Done():
 		return committed{}, ctx.Err()
 	}

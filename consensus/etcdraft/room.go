@@ -29,7 +29,7 @@ func (b *Backend) write(fn func() error) error {
 	if !ok || !errors.Is(err, syscall.ENOSPC) {
 		return err
 	}
-	b.log.Error("the log can't be written, waiting for room on its disk", zap.Error(err))
+	b.log.Error("cannot write the log; waiting for free disk space", zap.Error(err))
 	for errors.Is(err, syscall.ENOSPC) {
 		if !backoff.Sleep(b.Stopping, roomRetry) {
 			return consensus.ErrStopped
@@ -39,7 +39,7 @@ func (b *Backend) write(fn func() error) error {
 		}
 	}
 	if err == nil {
-		b.log.Info("the log is written again")
+		b.log.Info("log writes have resumed")
 	}
 	return err
 }
@@ -58,7 +58,7 @@ func (l *walLog) reopen() error {
 	}
 	_, fresh, err := openWALLog(l.dir, l.SnapshotMeta().GetIndex(), l.log)
 	if err != nil {
-		return fmt.Errorf("open the log again: %w", err)
+		return fmt.Errorf("reopen the log: %w", err)
 	}
 	l.w = fresh.w
 	return nil
@@ -68,11 +68,11 @@ func (l *walLog) reopen() error {
 func (l *walLog) probe() (err error) {
 	f, err := os.CreateTemp(l.dir, "room-*.tmp")
 	if err != nil {
-		return fmt.Errorf("look for room: %w", err)
+		return fmt.Errorf("check free space: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
 	if err := fileutil.Preallocate(f, 2*wal.SegmentSizeBytes, true); err != nil {
-		return fmt.Errorf("look for room: %w", err)
+		return fmt.Errorf("check free space: %w", err)
 	}
 	return nil
 }

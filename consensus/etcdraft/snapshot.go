@@ -165,7 +165,7 @@ func writeSnapshot(w io.Writer, env *raftv1.Envelope, snap io.WriterTo, progress
 func readLength(r io.Reader) (int, error) {
 	var b [4]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
-		return 0, fmt.Errorf("read a snapshot: it breaks off: %w", err)
+		return 0, fmt.Errorf("read a snapshot: truncated stream: %w", err)
 	}
 	return int(binary.BigEndian.Uint32(b[:])), nil
 }
@@ -180,7 +180,7 @@ func readSnapshotHeader(r io.Reader) (*raftv1.SnapshotHeader, error) {
 	}
 	raw := make([]byte, n)
 	if _, err := io.ReadFull(r, raw); err != nil {
-		return nil, fmt.Errorf("read a snapshot: its header breaks off: %w", err)
+		return nil, fmt.Errorf("read a snapshot: truncated header: %w", err)
 	}
 	h := &raftv1.SnapshotHeader{}
 	if err := proto.Unmarshal(raw, h); err != nil {
@@ -213,7 +213,7 @@ func copyChunks(w io.Writer, r io.Reader) error {
 		return fmt.Errorf("read a snapshot: its digest is missing: %w", err)
 	}
 	if got, want := h.Sum64(), binary.BigEndian.Uint64(sum[:]); got != want {
-		return fmt.Errorf("read a snapshot: its digest is %016x, sent was %016x", got, want)
+		return fmt.Errorf("read a snapshot: its digest is %016x, expected %016x", got, want)
 	}
 	return nil
 }

@@ -16,6 +16,16 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
+func TestSingleMemberStartsWithoutWaiting(t *testing.T) {
+	c := newRawCluster(t, 1, 1<<30)
+	cfg := c.config(c.hosts[0])
+	cfg.InitialMembers = nil
+	if err := c.tryStart(consensustest.Context(t), c.hosts[0], cfg); err != nil {
+		t.Fatal(err)
+	}
+	consensustest.Propose(t, c, "x")
+}
+
 // Two of three first members wait for the third, and say whom they wait for.
 func TestBootstrapWaitsForAll(t *testing.T) {
 	c := newRawCluster(t, 3, 1<<30)

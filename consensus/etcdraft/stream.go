@@ -52,7 +52,7 @@ type outStream struct {
 	}
 }
 
-var errSilent = errors.New("it takes no messages")
+var errSilent = errors.New("the peer accepts no messages")
 
 // openStream asks a member to take a stream. What the answer says otherwise is judged as in judge.
 func (t *transport) openStream(ctx context.Context, m consensus.Member) (*outStream, error) {
@@ -180,7 +180,7 @@ func (t *transport) serveStream(w http.ResponseWriter, r *http.Request) {
 		err = proto.Unmarshal(raw, env)
 	}
 	if err != nil || r.Header.Get("Upgrade") != streamProtocol {
-		http.Error(w, fmt.Sprintf("this path takes streams of %s with an envelope: %v", streamProtocol, err), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("this path requires streams of %s with an envelope: %v", streamProtocol, err), http.StatusBadRequest)
 		return
 	}
 	b, no := t.check(env, r.Header.Get(headerAddress))

@@ -35,11 +35,11 @@ type walLog struct {
 func createWALLog(dir string, head *raftv1.WALMetadata, conf *raftpb.ConfState, log *zap.Logger) error {
 	meta, err := proto.MarshalOptions{Deterministic: true}.Marshal(head)
 	if err != nil {
-		return fmt.Errorf("encode the head of the log: %w", err)
+		return fmt.Errorf("encode the log header: %w", err)
 	}
 	tmp := dir + newSuffix
 	if err := os.RemoveAll(tmp); err != nil {
-		return fmt.Errorf("remove a half-made log: %w", err)
+		return fmt.Errorf("remove an incomplete log: %w", err)
 	}
 	w, err := wal.Create(log.Named("wal"), tmp, meta)
 	if err != nil {
@@ -51,7 +51,7 @@ func createWALLog(dir string, head *raftv1.WALMetadata, conf *raftpb.ConfState, 
 			err = w.Save(state, nil)
 		}
 		if err != nil {
-			return errors.Join(fmt.Errorf("write the head of the log: %w", err), w.Close())
+			return errors.Join(fmt.Errorf("write the log header: %w", err), w.Close())
 		}
 	}
 	if err := w.Close(); err != nil {
@@ -75,16 +75,16 @@ func openWALLog(dir string, applied uint64, log *zap.Logger) (*raftv1.WALMetadat
 	}
 	head := &raftv1.WALMetadata{}
 	if err := proto.Unmarshal(scan.metadata, head); err != nil || head.GetRaftId() == 0 {
-		return nil, nil, &DamageError{File: dir, Reason: "its head names no member"}
+		return nil, nil, &DamageError{File: dir, Reason: "its header names no member"}
 	}
 	v, err := replayRecords(scan.records, applied)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the log %s: %w", dir, err)
 	}
 	if scan.torn {
-		log.Warn("the log ends in a write that was never completed; cutting it off, a copy is kept", zap.String("dir", dir))
+		log.Warn("truncating a torn write at the end of the log; a copy is kept", zap.String("dir", dir))
 		if !wal.Repair(log.Named("wal"), dir) {
-			return nil, nil, fmt.Errorf("cut off the torn end of the log %s", dir)
+			return nil, nil, fmt.Errorf("truncate the torn end of the log %s", dir)
 		}
 	}
 	// What is read here counts as synced from now on. Files before the last are: the next one is begun after the sync that ends them.

@@ -74,7 +74,7 @@ func scanWAL(dir string) (*walScan, error) {
 	for i, f := range files {
 		if i > 0 && f.seq != files[i-1].seq+1 {
 			return nil, &DamageError{File: filepath.Join(dir, f.name),
-				Reason: fmt.Sprintf("the file before it is missing: it should be number %d, found is number %d", f.seq-1, files[i-1].seq)}
+				Reason: fmt.Sprintf("the previous file is missing: expected number %d, found %d", f.seq-1, files[i-1].seq)}
 		}
 		crc, err = s.scanFile(filepath.Join(dir, f.name), crc, i == 0, i == len(files)-1)
 		if err != nil {
@@ -160,7 +160,7 @@ func (s *walScan) endOfFile(f *os.File, path string, off int64, last bool, derr 
 	case !errors.Is(derr, io.EOF) && !errors.Is(derr, io.ErrUnexpectedEOF):
 		return damage(derr.Error())
 	case !last:
-		return damage("it breaks off although another file follows")
+		return damage("it is truncated although another file follows")
 	case laterBatch(rest, s.lastEntry()):
 		return damage("a later batch, written after this place had been synced, is intact")
 	}

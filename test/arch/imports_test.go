@@ -49,6 +49,10 @@ var allowed = map[string][]string{
 	"consensus/etcd":          {"consensus", "consensus/backend", "internal/backoff", "internal/host/datadir", "internal/host/hostclock"},
 	"consensus/consensustest": {"consensus"},
 
+	// Test support for other modules.
+	"consensus/memory":                {"consensus"},
+	"consensus/etcdraft/logstoretest": {"consensus/etcdraft"},
+
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
@@ -175,7 +179,7 @@ func TestTheTableCanFail(t *testing.T) {
 var owners = map[string][]string{
 	"github.com/spf13/viper":        {"internal/config"},
 	"github.com/spf13/cobra":        {"internal/cli"},
-	"go.etcd.io/raft/v3":            {"consensus/etcdraft"},
+	"go.etcd.io/raft/v3":            {"consensus/etcdraft", "consensus/etcdraft/logstoretest"},
 	"go.etcd.io/etcd/server/v3":     {"consensus/etcdraft"},
 	"go.etcd.io/etcd/client/v3":     {"consensus/etcd"},
 	"github.com/cockroachdb/pebble": {"fsm", "internal/host/resync", "internal/host/diskspace", "nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", "internal/daemon"},
