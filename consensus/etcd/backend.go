@@ -34,7 +34,7 @@ type Backend struct {
 	keys     keyspace
 	log      *zap.Logger
 	dir      *dataDir
-	cli      *clientv3.Client
+	cli      client
 	leases   etcdserverpb.LeaseClient
 	sm       consensus.StateMachine
 	now      func() time.Time
@@ -60,6 +60,7 @@ type Backend struct {
 		over <-chan struct{}
 		// head is how far the log is known to go; applied is up to where it is applied, and appliedTerm of which term that record is.
 		head, applied, appliedTerm uint64
+		checkpoint                 checkpoint
 		trouble                    []string
 		// published is what Status last said of who leads; changed is closed when that changes, stirred whenever something here does.
 		published struct {
@@ -73,9 +74,9 @@ type Backend struct {
 
 var _ consensus.Backend = (*Backend)(nil)
 
-func newBackend(n *Node, cli *clientv3.Client, sm consensus.StateMachine) *Backend {
+func newBackend(n *Node, cli client, sm consensus.StateMachine) *Backend {
 	b := &Backend{
-		Life: backend.NewLife(), cfg: n.cfg, keys: keyspace(n.cfg.Prefix), log: n.log, dir: n.dir, cli: cli, leases: clientv3.RetryLeaseClient(cli), sm: sm,
+		Life: backend.NewLife(), cfg: n.cfg, keys: keyspace(n.cfg.Prefix), log: n.log, dir: n.dir, cli: cli, leases: clientv3.RetryLeaseClient(cli.Client), sm: sm,
 		now:       new(hostclock.Clock).Now,
 		proposals: backend.NewProposals[place](), questions: backend.NewQuestions[known](), writing: make(chan struct{}, 1),
 	}
@@ -83,6 +84,7 @@ func newBackend(n *Node, cli *clientv3.Client, sm consensus.StateMachine) *Backe
 		b.now = n.now
 	}
 	b.mu.self, b.mu.head, b.mu.applied = n.dir.ID, sm.AppliedIndex(), sm.AppliedIndex()
+	b.mu.checkpoint = n.dir.checkpoint
 	b.mu.changed, b.mu.stirred = make(chan struct{}), make(chan struct{})
 	return b
 }
@@ -102,7 +104,7 @@ func (b *Backend) repeat(what string, fn func(context.Context) error) error {
 			return f.error
 		}
 		if b.Stopping.Err() == nil && err != nil && !errors.Is(err, errAgain) {
-			b.log.Info("etcd: tried again", zap.String("what", what), zap.Error(err))
+			b.log.Info("retrying an etcd operation", zap.String("what", what), zap.Error(err))
 		}
 		if !backoff.Sleep(b.Stopping, retryPause) {
 			return nil

@@ -53,14 +53,14 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	check(c.Name != "" && !strings.Contains(c.Name, "/"), "%q is not a name", c.Name)
+	check(c.Name != "" && !strings.Contains(c.Name, "/"), "invalid controller name %q", c.Name)
 	check(c.AdvertiseAddress != "", "advertise address is empty")
 	check(c.DataDir != "", "data directory is empty")
-	check(len(c.Endpoints) > 0, "there are no endpoints")
-	check(c.Prefix != "", "prefix is empty: the whole of etcd would be this cluster's")
+	check(len(c.Endpoints) > 0, "no endpoints are set")
+	check(c.Prefix != "", "prefix must not be empty")
 	for _, e := range c.Endpoints {
 		check(strings.HasPrefix(e, "http://") || strings.HasPrefix(e, "https://"), "endpoint %q is neither an http nor an https URL", e)
-		check(strings.HasPrefix(e, "https://") == (c.TLS != nil), "endpoint %q and TLS do not fit together", e)
+		check(strings.HasPrefix(e, "https://") == (c.TLS != nil), "endpoint %q does not match the TLS setting", e)
 	}
 	return errors.Join(errs...)
 }
@@ -68,7 +68,7 @@ func (c Config) Validate() error {
 // Errors that say why a controller does not start, or ends. Each message carries the remedy.
 var (
 	// ErrForeign: the prefix, the data directory or the name belongs to somebody else.
-	ErrForeign = errors.New("etcd: not this controller's")
+	ErrForeign = errors.New("etcd: identity mismatch")
 	// ErrSetBack: etcd has less than this controller has applied.
-	ErrSetBack = errors.New("etcd was set back, or its keys were deleted")
+	ErrSetBack = errors.New("etcd was rolled back, or its keys were deleted")
 )

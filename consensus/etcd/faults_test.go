@@ -240,21 +240,7 @@ func TestUserOfThePrefix(t *testing.T) {
 		t.Cleanup(func() { _ = cli.Close() })
 		return cli
 	}
-	ctx, admin := consensustest.Context(t), dial("", "")
-	for _, step := range []func() error{
-		func() error { _, err := admin.UserAdd(ctx, "root", "secret"); return err },
-		func() error { _, err := admin.UserGrantRole(ctx, "root", "root"); return err },
-		func() error { _, err := admin.RoleAdd(ctx, "plane"); return err },
-		func() error {
-			_, err := admin.RoleGrantPermission(ctx, "plane", "/test/", clientv3.GetPrefixRangeEnd("/test/"), clientv3.PermissionType(clientv3.PermReadWrite))
-			return err
-		},
-		func() error { _, err := admin.UserAdd(ctx, "plane", "password"); return err },
-		func() error { _, err := admin.UserGrantRole(ctx, "plane", "plane"); return err },
-		func() error { _, err := admin.AuthEnable(ctx); return err },
-	} {
-		must(t, step())
-	}
+	enableAuth(t, dial("", ""))
 	c := newClusterWith(t, on, 2, 20, dial("root", "secret"), func(cfg *etcd.Config) { cfg.TLS, cfg.User, cfg.Password = trust, "plane", "password" })
 	consensustest.ProposeMany(t, c, 50)
 	l := consensustest.Leader(t, c)
@@ -270,7 +256,7 @@ func TestUserOfThePrefix(t *testing.T) {
 	node, err := etcd.New(cfg, c.log)
 	must(t, err)
 	defer node.Close()
-	if _, err := node.Start(consensustest.Context(t), consensustest.Open(&consensustest.Disk{})); !errors.Is(err, etcd.ErrForeign) || !strings.Contains(err.Error(), "does not let user") {
+	if _, err := node.Start(consensustest.Context(t), consensustest.Open(&consensustest.Disk{})); !errors.Is(err, etcd.ErrForeign) || !strings.Contains(err.Error(), "rejected user") {
 		t.Errorf("a wrong password: %v", err)
 	}
 }

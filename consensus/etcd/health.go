@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -34,8 +36,10 @@ func (b *Backend) runHealth() error {
 		news := !slices.Equal(found, b.mu.trouble)
 		b.mu.trouble = found
 		b.mu.Unlock()
-		if news {
-			b.log.Info("etcd's health", zap.Strings("trouble", found))
+		if news && len(found) > 0 {
+			b.log.Warn("etcd is unhealthy", zap.Strings("trouble", found))
+		} else if news {
+			b.log.Info("etcd is healthy again")
 		}
 		if len(found) == 0 {
 			// What fails is looked into at once.
@@ -58,11 +62,57 @@ func (b *Backend) look(ctx context.Context) []string {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, lookIll)
 			defer cancel()
-			answers[i], errs[i] = b.cli.Status(ctx, e)
+			answers[i], errs[i] = b.memberStatus(ctx, e)
 		})
 	}
+	denied := b.checkAccess(ctx)
 	wg.Wait()
+	if denied != nil {
+		return []string{fmt.Sprintf("etcd denies access to %s/ (%s): check the controller's etcd user, password and role",
+			b.keys, brief(denied))}
+	}
 	return judge(b.cfg.Endpoints, answers, errs)
+}
+
+// checkAccess returns an error if etcd rejects this controller's credentials or permissions.
+func (b *Backend) checkAccess(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, lookIll)
+	defer cancel()
+	if _, err := b.cli.Get(ctx, b.keys.head(), clientv3.WithSerializable()); refused(err) {
+		return err
+	}
+	return nil
+}
+
+// memberStatus returns one member's status. Some etcd releases restrict the Status call to root. There the result is
+// assembled from calls that other users may make, and lacks the database size.
+func (b *Backend) memberStatus(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {
+	status, err := b.cli.Status(ctx, endpoint)
+	// Some releases send this error without its gRPC code.
+	if err == nil || !refused(err) && !strings.Contains(err.Error(), "permission denied") {
+		return status, err
+	}
+	conn, err := b.cli.Dial(endpoint)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	read := &etcdserverpb.RangeRequest{Key: []byte(b.keys.head()), Serializable: true}
+	_, err = etcdserverpb.NewKVClient(conn).Range(clientv3.WithRequireLeader(ctx), read)
+	if errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
+		return &clientv3.StatusResponse{}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	const unidentifiedLeader = 1
+	status = &clientv3.StatusResponse{Leader: unidentifiedLeader}
+	// Alarms may be restricted, too. Refused writes still name them.
+	alarms, _ := etcdserverpb.NewMaintenanceClient(conn).Alarm(ctx, &etcdserverpb.AlarmRequest{})
+	for _, alarm := range alarms.GetAlarms() {
+		status.Errors = append(status.Errors, alarm.GetAlarm().String())
+	}
+	return status, nil
 }
 
 // judge says what the members' answers mean.
@@ -87,10 +137,10 @@ func judge(endpoints []string, answers []*clientv3.StatusResponse, errs []error)
 		said := strings.Join(a.Errors, " ")
 		full := strings.Contains(said, "NOSPACE")
 		if full {
-			add("etcd takes no changes, its space quota is used up (alarm NOSPACE): compact and defragment it, then \"etcdctl alarm disarm\"")
+			add("etcd rejects writes because its space quota is exhausted (alarm NOSPACE): compact and defragment it, then \"etcdctl alarm disarm\"")
 		}
 		if strings.Contains(said, "CORRUPT") {
-			add("etcd takes no changes, it found its data corrupt (alarm CORRUPT): see its documentation on data corruption")
+			add("etcd rejects writes because its data is corrupt (alarm CORRUPT): see its documentation on data corruption")
 		}
 		if used := float64(a.DbSize); !full && a.DbSizeQuota > 0 && used > nearlyFull*float64(a.DbSizeQuota) {
 			add(fmt.Sprintf("etcd has nearly used up its space quota, %s: compact and defragment it", humanize.IBytes(uint64(a.DbSizeQuota))))
@@ -99,7 +149,7 @@ func judge(endpoints []string, answers []*clientv3.StatusResponse, errs []error)
 	if len(silent) > 0 {
 		text := "etcd does not answer at " + strings.Join(silent, ", ")
 		if led {
-			text += ", others do"
+			text += "; other members do"
 		}
 		add(text)
 	}

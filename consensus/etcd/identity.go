@@ -37,14 +37,14 @@ type metadata struct {
 // Metadata is the record of a state machine that belongs to a cluster.
 func Metadata(cluster string) []byte { return []byte(marshal(metadata{cluster})) }
 
-// clusterOf reads what Metadata wrote; empty for a state that has none yet.
-func clusterOf(raw []byte) (string, error) {
+// ClusterOf returns the cluster id in a state machine's metadata, or "" if it has no metadata yet.
+func ClusterOf(raw []byte) (string, error) {
 	if raw == nil {
 		return "", nil
 	}
 	var m metadata
 	if err := json.Unmarshal(raw, &m); err != nil || m.EtcdCluster == "" {
-		return "", fmt.Errorf("%w: the state in the data directory is of a controller with backend raft; move it with "+
+		return "", fmt.Errorf("%w: the state in the data directory belongs to the raft backend; migrate it with "+
 			"\"naradctl-plane cluster snapshot save\" and \"restore --backend etcd\"", ErrForeign)
 	}
 	return m.EtcdCluster, nil
@@ -55,6 +55,8 @@ type dataDir struct {
 	path string
 	lock *datadir.Lock
 	identity
+	// checkpoint is the one on disk.
+	checkpoint checkpoint
 }
 
 func openDataDir(dir, name string) (*dataDir, error) {
@@ -69,6 +71,9 @@ func openDataDir(dir, name string) (*dataDir, error) {
 	if err := d.load(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+	if d.checkpoint, err = loadCheckpoint(dir); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
 	return d, nil
 }
 
@@ -80,10 +85,10 @@ func (d *dataDir) load() error {
 		return d.save(d.identity)
 	}
 	if err != nil {
-		return fmt.Errorf("read who this controller is: %w", err)
+		return fmt.Errorf("read the controller identity: %w", err)
 	}
 	if err := json.Unmarshal(raw, &d.identity); err != nil || d.StoreID == "" {
-		return fmt.Errorf("%w: %s is damaged; nothing in this directory is the only copy: empty it, and start again", ErrForeign, file)
+		return fmt.Errorf("%w: %s is corrupt: empty the directory and restart; the state is reloaded from etcd", ErrForeign, file)
 	}
 	return nil
 }
@@ -91,7 +96,7 @@ func (d *dataDir) load() error {
 // save replaces the identity; it is durable on return.
 func (d *dataDir) save(id identity) error {
 	if err := datadir.Replace(filepath.Join(d.path, IdentityFile), []byte(marshal(id)+"\n")); err != nil {
-		return fmt.Errorf("write who this controller is: %w", err)
+		return fmt.Errorf("write the controller identity: %w", err)
 	}
 	d.identity = id
 	return nil

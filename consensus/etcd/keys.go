@@ -51,7 +51,7 @@ func formatIndex(i uint64) string { return fmt.Sprintf("%020d", i) }
 func parseIndex(b []byte) (uint64, error) {
 	i, err := strconv.ParseUint(string(b), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%q is no index: %w", b, err)
+		return 0, fmt.Errorf("invalid index %q: %w", b, err)
 	}
 	return i, nil
 }
@@ -112,13 +112,13 @@ func (r record) encode() []byte {
 
 func decodeRecord(b []byte) (r record, err error) {
 	if len(b) == 0 || b[0] != format {
-		return r, errors.New("it is none, or a newer version's")
+		return r, errors.New("unknown record format")
 	}
 	b = b[1:]
 	number := func() uint64 {
 		n, size := binary.Uvarint(b)
 		if size <= 0 {
-			err = errors.New("it breaks off")
+			err = errors.New("truncated record")
 			return 0
 		}
 		b = b[size:]
@@ -127,7 +127,7 @@ func decodeRecord(b []byte) (r record, err error) {
 	r.term, r.first = number(), number()
 	parts, n := number(), number()
 	if err == nil && (r.term == 0 || r.first == 0 || parts > maxParts || n > uint64(len(b)) || parts > 0 && n > 0) {
-		err = errors.New("its head makes no sense")
+		err = errors.New("invalid record header")
 	}
 	if err != nil {
 		return record{}, err
@@ -136,13 +136,13 @@ func decodeRecord(b []byte) (r record, err error) {
 	for range n {
 		size := number()
 		if err != nil || size > uint64(len(b)) {
-			return record{}, errors.New("it breaks off")
+			return record{}, errors.New("truncated record")
 		}
 		r.commands = append(r.commands, b[:size:size])
 		b = b[size:]
 	}
 	if len(b) > 0 {
-		return record{}, errors.New("something follows its end")
+		return record{}, errors.New("trailing bytes after the record")
 	}
 	return r, nil
 }

@@ -75,7 +75,7 @@ func TestWhatIsWrongWithEtcd(t *testing.T) {
 		want    []string
 	}{
 		"well":        {[]*status{well, well, well}, make([]error, 3), nil},
-		"one is away": {[]*status{well, nil, well}, []error{nil, down, nil}, []string{"does not answer at b (connection refused), others do"}},
+		"one is away": {[]*status{well, nil, well}, []error{nil, down, nil}, []string{"does not answer at b (connection refused); other members do"}},
 		"no quorum":   {[]*status{{}, nil, nil}, []error{nil, down, down}, []string{"does not answer at b (connection refused), c", "no quorum: no leader is known to a"}},
 		"no space":    {[]*status{full, full, full}, make([]error, 3), []string{"alarm NOSPACE"}},
 		"nearly full": {[]*status{well, {Leader: 1, DbSize: 95, DbSizeQuota: 100}, well}, make([]error, 3), []string{"nearly used up"}},

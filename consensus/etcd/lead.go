@@ -101,16 +101,11 @@ func (b *Backend) setTerm(n uint64, over <-chan struct{}) {
 // begin writes the term's first record. Nothing of an earlier term can come after it.
 func (t *term) begin(ctx context.Context) error {
 	for {
-		resp, err := t.b.get(ctx, t.b.keys.head())
+		head, err := t.b.verifyLog(ctx)
 		if err != nil {
 			return err
 		}
-		if len(resp.Kvs) == 0 {
-			return fatal("%w: %s is missing", ErrSetBack, t.b.keys.head())
-		}
-		if t.head, err = parseIndex(resp.Kvs[0].Value); err != nil {
-			return fatal("%w: %s: %w", ErrForeign, t.b.keys.head(), err)
-		}
+		t.head = head
 		err = t.append(ctx, record{term: t.number, first: t.head + 1})
 		if err == nil {
 			// Of what was written before, only what is ahead of the beginning got through.
@@ -198,11 +193,11 @@ func (t *term) append(ctx context.Context, r record) error {
 			return nil
 		case refused(err) && !doubt:
 			b.answered()
-			return fmt.Errorf("%w: etcd says: %w", consensus.ErrRefused, err)
+			return fmt.Errorf("%w: etcd: %w", consensus.ErrRefused, err)
 		case !refused(err):
 			doubt = true
 		}
-		b.log.Debug("a record was not written yet", zap.Uint64("index", last), zap.Error(err))
+		b.log.Debug("retrying a log append", zap.Uint64("index", last), zap.Error(err))
 		if !backoff.Sleep(ctx, retryPause) {
 			return ctx.Err()
 		}
@@ -216,7 +211,7 @@ func (t *term) fenced(ctx context.Context, ops ...clientv3.Op) error {
 	})
 	switch {
 	case err != nil && refused(err):
-		return fmt.Errorf("%w: etcd says: %w", consensus.ErrRefused, err)
+		return fmt.Errorf("%w: etcd: %w", consensus.ErrRefused, err)
 	case err != nil:
 		return err
 	case !resp.Succeeded:

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -24,25 +25,25 @@ func (b *Backend) runLog() error { return b.repeat("follow the log", b.followLog
 
 // followLog applies the log: what is there, and then what comes.
 func (b *Backend) followLog(ctx context.Context) error {
+	if _, err := b.verifyLog(ctx); err != nil {
+		return err
+	}
 	revision, err := b.catchUp(ctx)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-	defer cancel()
-	for r := range b.cli.Watch(ctx, b.keys.log(), clientv3.WithPrefix(), clientv3.WithRev(revision+1), clientv3.WithFilterDelete()) {
-		if err := r.Err(); err != nil {
-			return err // Also when others have compacted the history: the keys are still there.
-		}
-		kvs := make([]*mvccpb.KeyValue, len(r.Events))
-		for i, e := range r.Events {
+	return b.watch(ctx, &etcdserverpb.WatchCreateRequest{
+		Key:           []byte(b.keys.log()),
+		RangeEnd:      []byte(clientv3.GetPrefixRangeEnd(b.keys.log())),
+		StartRevision: revision + 1,
+		Filters:       []etcdserverpb.WatchCreateRequest_FilterType{etcdserverpb.WatchCreateRequest_NODELETE},
+	}, func(events []*mvccpb.Event) error {
+		kvs := make([]*mvccpb.KeyValue, len(events))
+		for i, e := range events {
 			kvs[i] = e.Kv
 		}
-		if err := b.apply(ctx, kvs); err != nil {
-			return err
-		}
-	}
-	return errors.New("the watch ended")
+		return b.apply(ctx, kvs)
+	})
 }
 
 // catchUp applies what the log has, and returns as of which revision that is all.
@@ -57,18 +58,11 @@ func (b *Backend) catchUp(ctx context.Context) (revision int64, err error) {
 			return 0, err
 		}
 		head, records := resp.Responses[0].GetResponseRange().Kvs, resp.Responses[1].GetResponseRange().Kvs
-		if len(head) == 0 {
-			return 0, fatal("%w: %s is missing; empty the data directories and restore a backup with \"naradctl-plane cluster snapshot restore --backend etcd\"",
-				ErrSetBack, b.keys.head())
+		last, err := b.checkHead(head, applied)
+		if err != nil {
+			return 0, err
 		}
-		last, err := parseIndex(head[0].Value)
-		switch {
-		case err != nil:
-			return 0, fatal("%w: %s: %w", ErrForeign, b.keys.head(), err)
-		case last < applied:
-			return 0, fatal("%w: its log ends at index %d, and this controller has applied %d; to go on with what etcd has, empty the data directory %s, and start again",
-				ErrSetBack, last, applied, b.cfg.DataDir)
-		case last == applied:
+		if last == applied {
 			return resp.Header.Revision, nil
 		}
 		err = errGap
@@ -92,7 +86,7 @@ func (b *Backend) apply(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 	for _, kv := range kvs {
 		r, err := decodeRecord(kv.Value)
 		if err != nil {
-			return fatal("%w: %s does not decode: %w", ErrForeign, kv.Key, err)
+			return fatal("%w: cannot decode %s: %w", ErrForeign, kv.Key, err)
 		}
 		if r.last() < next {
 			continue
@@ -125,6 +119,7 @@ func (b *Backend) apply(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 	if err != nil {
 		return fatal("apply entries %d to %d: %w", entries[0].Index, next-1, err)
 	}
+	b.advanceCheckpoint(next-1, kvs[len(kvs)-1].Value)
 	for i, e := range entries {
 		at := place{terms[i], e.Index}
 		if e.Metadata != nil {
@@ -152,14 +147,14 @@ func (b *Backend) restoreState(ctx context.Context) error {
 	}
 	applied := b.sm.AppliedIndex()
 	if s.Index <= applied {
-		return fmt.Errorf("%w behind index %d, and the newest snapshot is of %d", errGap, applied, s.Index)
+		return fmt.Errorf("%w after index %d, and the latest snapshot is at index %d", errGap, applied, s.Index)
 	}
 	b.log.Info("restoring a snapshot", zap.Uint64("applied", applied), zap.Uint64("index", s.Index), zap.Int64("bytes", s.Bytes))
 	if err := b.sm.Restore(&valueReader{ctx: ctx, b: b, prefix: s.Key, parts: s.Parts, want: &s.Hash}); err != nil {
 		return fmt.Errorf("restore the snapshot of index %d: %w", s.Index, err) // The old state is whole.
 	}
-	if of, err := clusterOf(b.sm.Metadata()); err != nil || of != b.dir.Cluster || b.sm.AppliedIndex() != s.Index {
-		return fatal("%w: the snapshot %s is of cluster %q at index %d", ErrForeign, s.Key, of, b.sm.AppliedIndex())
+	if of, err := ClusterOf(b.sm.Metadata()); err != nil || of != b.dir.Cluster || b.sm.AppliedIndex() != s.Index {
+		return fatal("%w: the snapshot %s belongs to cluster %q at index %d", ErrForeign, s.Key, of, b.sm.AppliedIndex())
 	}
 	b.proposals.Fail(consensus.ErrOutcomeUnknown, nil)
 	b.appliedTo(s.Index, 0)
@@ -173,7 +168,7 @@ func (b *Backend) newestState(ctx context.Context) (s stateRecord, err error) {
 		return s, err
 	}
 	if err := json.Unmarshal(resp.Kvs[0].Value, &s); err != nil {
-		return s, fmt.Errorf("%s does not decode: %w", b.keys.state(), err)
+		return s, fmt.Errorf("cannot decode %s: %w", b.keys.state(), err)
 	}
 	return s, nil
 }

@@ -2,7 +2,6 @@ package etcd
 
 import (
 	"context"
-	"errors"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -22,6 +21,7 @@ func (b *Backend) read(ctx context.Context) (k known, err error) {
 			backoff.Sleep(ctx, retryPause)
 		}
 	}()
+	applied, _ := b.position()
 	attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	resp, err := b.cli.Txn(attempt).Then(clientv3.OpGet(b.keys.head()), clientv3.OpGet(b.keys.election(), clientv3.WithFirstCreate()...)).Commit()
@@ -29,10 +29,8 @@ func (b *Backend) read(ctx context.Context) (k known, err error) {
 		return k, err
 	}
 	head, first := resp.Responses[0].GetResponseRange().Kvs, resp.Responses[1].GetResponseRange().Kvs
-	if len(head) == 0 {
-		return k, errors.New("the log has no head")
-	}
-	if k.head, err = parseIndex(head[0].Value); err != nil {
+	if k.head, err = b.checkHead(head, applied); err != nil {
+		b.End(err)
 		return k, err
 	}
 	if len(first) > 0 {

@@ -20,7 +20,7 @@ import (
 const takenFor = 15 * time.Second
 
 // errAgain: somebody else was quicker; look again.
-var errAgain = errors.New("the keys changed meanwhile")
+var errAgain = errors.New("the keys changed concurrently")
 
 // firstRegistration registers, and waits for etcd to do so unless the controller was registered before.
 func (b *Backend) firstRegistration(ctx context.Context) error {
@@ -65,17 +65,20 @@ func (b *Backend) register(ctx context.Context) error {
 	}
 	var c clusterRecord
 	if err := json.Unmarshal(whose.Kvs[0].Value, &c); err != nil || c.ID == "" {
-		return fatal("%w: %s in etcd is no record of a control plane: choose another prefix", ErrForeign, b.keys.cluster())
+		return fatal("%w: %s in etcd was not written by naradctl-plane: choose another prefix", ErrForeign, b.keys.cluster())
 	}
 	switch {
 	case c.Format != format:
 		return fatal("%w: the keys under %s have format %d, this program reads %d: use the version that wrote them", ErrForeign, b.keys, c.Format, format)
 	case b.dir.Founds && c.ID != b.dir.Cluster:
 		return fatal("%w: a restored state needs a prefix of its own, and %s holds cluster %s: choose another prefix, or delete that cluster's "+
-			"keys if it is of no use any more, with all its controllers stopped: etcdctl del --prefix %s/", ErrForeign, b.keys, c.ID, b.keys)
+			"keys if it is obsolete and all its controllers are stopped: etcdctl del --prefix %s/", ErrForeign, b.keys, c.ID, b.keys)
 	case b.dir.Cluster != "" && c.ID != b.dir.Cluster:
-		return fatal("%w: %s holds cluster %s, and %s is of cluster %s: check endpoints and prefix, or empty the directory to join that cluster",
+		return fatal("%w: %s holds cluster %s, and %s belongs to cluster %s: check endpoints and prefix, or empty the directory to join that cluster",
 			ErrForeign, b.keys, c.ID, b.cfg.DataDir, b.dir.Cluster)
+	}
+	if _, err := b.verifyLog(ctx); err != nil {
+		return err
 	}
 	want := controllerRecord{ID: uint64(b.dir.ID), Address: b.cfg.AdvertiseAddress, StoreID: b.dir.StoreID, Applied: b.sm.AppliedIndex()}
 	var have controllerRecord
@@ -83,7 +86,7 @@ func (b *Backend) register(ctx context.Context) error {
 	conditions := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(self), "=", 0)}
 	if len(mine.Kvs) > 0 {
 		if err := json.Unmarshal(mine.Kvs[0].Value, &have); err != nil {
-			return fatal("%w: %s in etcd is damaged: delete it, and start again", ErrForeign, self)
+			return fatal("%w: %s in etcd is corrupt: delete it and restart", ErrForeign, self)
 		}
 		conditions = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(self), "=", mine.Kvs[0].ModRevision)}
 	}
@@ -103,7 +106,7 @@ func (b *Backend) register(ctx context.Context) error {
 			}
 		}
 		if b.dir.Cluster != "" {
-			return fatal("%w: controller %s has another data directory since: empty %s, and give this controller a name of its own", ErrForeign, b.cfg.Name, b.cfg.DataDir)
+			return fatal("%w: controller %s is now registered with another data directory: empty %s and give this controller a different name", ErrForeign, b.cfg.Name, b.cfg.DataDir)
 		}
 		want.ID, want.StoreID = have.ID, have.StoreID
 	}
@@ -144,19 +147,18 @@ func (b *Backend) found(ctx context.Context) error {
 		c.ID, c.Controllers = b.dir.Cluster, uint64(b.dir.ID)
 		s, err := b.saveState(ctx, 0, func(ctx context.Context, ops ...clientv3.Op) error { return b.commit(ctx, nil, ops...) })
 		if err != nil {
-			return fmt.Errorf("bring the restored state to etcd: %w", err)
+			return fmt.Errorf("upload the restored state to etcd: %w", err)
 		}
 		ops = append(ops, clientv3.OpPut(b.keys.state(), marshal(s)))
 	case b.dir.Cluster != "":
-		return fatal("%w: there is nothing under %s, and %s is of cluster %s: check endpoints and prefix; if etcd has lost the keys for good, "+
-			"restore a backup with \"naradctl-plane cluster snapshot restore --backend etcd\"", ErrSetBack, b.keys, b.cfg.DataDir, b.dir.Cluster)
+		return b.rolledBack("prefix %s is empty (check the endpoints and the prefix first)", b.keys)
 	}
 	ops = append(ops, clientv3.OpPut(b.keys.cluster(), marshal(c)), clientv3.OpPut(b.keys.head(), formatIndex(b.sm.AppliedIndex())))
 	err := b.commit(ctx, []clientv3.Cmp{
 		clientv3.Compare(clientv3.CreateRevision(b.keys.cluster()), "=", 0), clientv3.Compare(clientv3.CreateRevision(b.keys.head()), "=", 0),
 	}, ops...)
 	if err == nil {
-		b.log.Info("a new cluster begins", zap.String("prefix", string(b.keys)), zap.String("cluster", c.ID), zap.Uint64("index", b.sm.AppliedIndex()))
+		b.log.Info("created a new cluster", zap.String("prefix", string(b.keys)), zap.String("cluster", c.ID), zap.Uint64("index", b.sm.AppliedIndex()))
 		err = errAgain // now there is a cluster to register with
 	}
 	return err

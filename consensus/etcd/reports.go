@@ -23,6 +23,7 @@ const (
 func (b *Backend) runReports() error {
 	key, told := b.keys.controllers()+b.cfg.Name, uint64(0)
 	for backoff.Sleep(b.Stopping, reportEvery) {
+		b.saveCheckpoint()
 		// The state keeps up with the log, so that a start needs little of it.
 		if b.sm.AppliedIndex()-b.sm.DurableIndex() >= b.cfg.SnapshotEntries {
 			if err := b.sm.Flush(); err != nil {
@@ -65,7 +66,7 @@ func (t *term) runForget(ctx context.Context) {
 		b.mu.Unlock()
 		for _, name := range gone {
 			if t.fenced(ctx, clientv3.OpDelete(b.keys.controllers()+name)) == nil {
-				b.log.Info("a controller that stays away was forgotten", zap.String("controller", name))
+				b.log.Info("removed the record of a controller that has been down for a day", zap.String("controller", name))
 				delete(away, name)
 			}
 		}

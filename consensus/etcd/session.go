@@ -14,7 +14,7 @@ import (
 const renewals = 4
 
 // errLeaseOver: the lease has run out, or was revoked.
-var errLeaseOver = errors.New("the lease is over")
+var errLeaseOver = errors.New("the lease has expired")
 
 // lease keeps a controller's key in the election.
 type lease struct {

@@ -36,7 +36,7 @@ func (t *term) runSnapshots(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			b.log.Warn("the log was not cut; tried again", zap.Error(err))
+			b.log.Warn("log truncation failed; retrying", zap.Error(err))
 			if !backoff.Sleep(ctx, 5*time.Second) {
 				return
 			}
@@ -89,7 +89,7 @@ func (t *term) cut(ctx context.Context, upTo uint64) error {
 			clientv3.OpDelete(b.keys.log(), clientv3.WithRange(b.keys.record(at))),
 			clientv3.OpDelete(b.keys.parts(), clientv3.WithRange(b.keys.parts()+formatIndex(at))),
 		); err != nil {
-			return fmt.Errorf("cut the log: %w", err)
+			return fmt.Errorf("truncate the log: %w", err)
 		}
 	}
 	return nil

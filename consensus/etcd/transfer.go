@@ -62,7 +62,7 @@ func (b *Backend) passOn(ctx context.Context, term uint64, to consensus.ID) erro
 	}
 	b.mu.Unlock()
 	if heir.id == 0 {
-		return fmt.Errorf("no other controller lives that could lead: %w", consensus.ErrNotReady)
+		return fmt.Errorf("no other controller is running: %w", consensus.ErrNotReady)
 	}
 	attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -71,9 +71,9 @@ func (b *Backend) passOn(ctx context.Context, term uint64, to consensus.ID) erro
 	).Then(ops...).Commit()
 	switch {
 	case err != nil:
-		return fmt.Errorf("hand leadership over: %w", err)
+		return fmt.Errorf("transfer leadership: %w", err)
 	case !resp.Succeeded:
-		return fmt.Errorf("the candidates changed meanwhile: %w", consensus.ErrNotReady)
+		return fmt.Errorf("the candidates changed concurrently: %w", consensus.ErrNotReady)
 	}
 	return nil
 }

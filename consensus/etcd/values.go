@@ -72,7 +72,7 @@ func (r *valueReader) Read(p []byte) (int, error) {
 	for len(r.rest) == 0 {
 		if r.next == r.parts {
 			if sum := r.hash.Sum64(); r.want != nil && sum != *r.want {
-				return 0, fmt.Errorf("%s has digest %016x, written was %016x", r.prefix, sum, *r.want)
+				return 0, fmt.Errorf("%s has digest %016x, expected %016x", r.prefix, sum, *r.want)
 			}
 			return 0, io.EOF
 		}

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -102,8 +102,10 @@ func (b *Backend) runView() error { return b.repeat("watch the controllers", b.w
 func (b *Backend) watchView(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	defer cancel()
-	from, to := b.keys.controllers(), clientv3.WithRange(clientv3.GetPrefixRangeEnd(b.keys.election()))
-	resp, err := try(ctx, b, func(ctx context.Context) (*clientv3.GetResponse, error) { return b.cli.Get(ctx, from, to) })
+	from, to := b.keys.controllers(), clientv3.GetPrefixRangeEnd(b.keys.election())
+	resp, err := try(ctx, b, func(ctx context.Context) (*clientv3.GetResponse, error) {
+		return b.cli.Get(ctx, from, clientv3.WithRange(to))
+	})
 	if err != nil {
 		return err
 	}
@@ -114,21 +116,21 @@ func (b *Backend) watchView(ctx context.Context) error {
 	}
 	b.stirLocked()
 	b.mu.Unlock()
-	for r := range b.cli.Watch(ctx, from, to, clientv3.WithRev(resp.Header.Revision+1)) {
-		if err := r.Err(); err != nil {
-			return err
-		}
+	request := &etcdserverpb.WatchCreateRequest{
+		Key: []byte(from), RangeEnd: []byte(to), StartRevision: resp.Header.Revision + 1,
+	}
+	return b.watch(ctx, request, func(events []*mvccpb.Event) error {
 		b.mu.Lock()
-		for _, e := range r.Events {
+		defer b.mu.Unlock()
+		for _, e := range events {
 			if e.Type == mvccpb.Event_DELETE {
 				b.mu.view.remove(b.keys, string(e.Kv.Key))
 			} else {
 				b.mu.view.put(b.keys, e.Kv)
 			}
+			b.mu.view.revision = max(b.mu.view.revision, e.Kv.ModRevision)
 		}
-		b.mu.view.revision = max(b.mu.view.revision, r.Header.Revision)
 		b.stirLocked()
-		b.mu.Unlock()
-	}
-	return errors.New("the watch ended")
+		return nil
+	})
 }

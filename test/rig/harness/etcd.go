@@ -29,7 +29,11 @@ type Etcd struct {
 const AutoTLS = "--auto-tls"
 
 // BuildEtcd makes the server, unless it is there, and returns its path. It comes from a module of its own, test/bench/rivals.
+// CLUSTER_TEST_ETCD names a server to use instead.
 func BuildEtcd() (string, error) {
+	if binary := os.Getenv("CLUSTER_TEST_ETCD"); binary != "" {
+		return binary, nil
+	}
 	goMod, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
 		return "", fmt.Errorf("locate the module: %w", err)
@@ -73,8 +77,9 @@ func StartEtcd(ctx context.Context, binary, dir string, n int, args ...string) (
 		initial = append(initial, name+"="+peers[i])
 	}
 	for i, m := range c.Members {
+		m.DataDir = filepath.Join(dir, m.Name)
 		m.Args = append([]string{
-			"--name", m.Name, "--data-dir", filepath.Join(dir, m.Name), "--listen-client-urls", c.Endpoints[i], "--advertise-client-urls", c.Endpoints[i],
+			"--name", m.Name, "--data-dir", m.DataDir, "--listen-client-urls", c.Endpoints[i], "--advertise-client-urls", c.Endpoints[i],
 			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i], "--initial-cluster", strings.Join(initial, ","),
 			"--log-level", "error",
 		}, args...)
@@ -96,6 +101,32 @@ func (c *Etcd) WaitHealthy(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// Backup copies the members' data directories. It restarts the cluster to get a consistent copy.
+func (c *Etcd) Backup(ctx context.Context) error {
+	return c.whileStopped(ctx, func(dir string) error {
+		return exec.CommandContext(ctx, "cp", "-a", "--sparse=always", dir, dir+".backup").Run()
+	})
+}
+
+// RollBack restarts the cluster from the copy that Backup made.
+func (c *Etcd) RollBack(ctx context.Context) error {
+	return c.whileStopped(ctx, func(dir string) error {
+		return errors.Join(os.RemoveAll(dir), os.Rename(dir+".backup", dir))
+	})
+}
+
+func (c *Etcd) whileStopped(ctx context.Context, change func(dataDir string) error) error {
+	if err := c.Stop(); err != nil {
+		return err
+	}
+	for _, m := range c.Members {
+		if err := errors.Join(change(m.DataDir), m.Start()); err != nil {
+			return err
+		}
+	}
+	return c.WaitHealthy(ctx)
 }
 
 // Stop ends all members at once.
