@@ -5,22 +5,24 @@ TOOL    := $(GO) tool -modfile=internal/tools/go.mod
 BUF     := $(TOOL) buf
 BIN     := bin
 NEED    := internal/tools/need
+COMMIT  := $(shell git describe --always --dirty --abbrev=12 --exclude='*' 2>/dev/null)
+STAMP   := -ldflags '-X github.com/naradctl/naradctl-plane/internal/buildinfo.linkedCommit=$(COMMIT)'
 
-# Debian has servers there, nginx for one.
+# Debian installs servers such as nginx there.
 export PATH := $(PATH):/usr/sbin
 
 .PHONY: help
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 21
 
 .PHONY: build
 build: ## build bin/naradctl-plane
 	@$(NEED)
-	CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/naradctl-plane ./cmd/naradctl-plane
+	CGO_ENABLED=0 $(GO) build -trimpath $(STAMP) -o $(BIN)/naradctl-plane ./cmd/naradctl-plane
 
 VERSION ?= $(shell $(BIN)/naradctl-plane version | sed 's/^[^ ]* //; s/[ -].*//')~$(shell git log -1 --format=%cd.%h --date=format:%Y%m%d%H%M)
 .PHONY: packages
-packages: build ## .deb and .rpm with units, manual pages and completion, in bin/; VERSION=1.2.3 names a release
+packages: build ## build .deb and .rpm packages in bin/; VERSION=1.2.3 sets the version
 	@rm -rf $(BIN)/package && mkdir -p $(BIN)/package/completion && $(BIN)/naradctl-plane man $(BIN)/package/man
 	@GO='$(GO)' internal/tools/licences >$(BIN)/package/licences
 	@for shell in bash zsh fish; do $(BIN)/naradctl-plane completion $$shell >$(BIN)/package/completion/naradctl-plane.$$shell; done
@@ -28,47 +30,58 @@ packages: build ## .deb and .rpm with units, manual pages and completion, in bin
 	  -f deploy/package/nfpm.yaml -p $$kind -t $(BIN)/; done
 
 .PHONY: packages-test
-packages-test: packages ## install the package into Debians with their own systemd, and do what docs/installing.md says
+packages-test: packages ## test the package and docs/installing.md in systemd containers (needs root)
 	@$(NEED) debootstrap systemd-nspawn ip
 	@test/cluster/packages/run.sh "$$(ls -t $(BIN)/*.deb | head -n 1)" $(ROOT)
 
 .PHONY: build-faults
 build-faults: ## build bin/naradctl-plane-faults, the binary with fault points
-	CGO_ENABLED=0 $(GO) build -trimpath -tags faults -o $(BIN)/naradctl-plane-faults ./cmd/naradctl-plane
+	CGO_ENABLED=0 $(GO) build -trimpath -tags faults $(STAMP) -o $(BIN)/naradctl-plane-faults ./cmd/naradctl-plane
 
 .PHONY: demo
-demo: build build-faults $(if $(filter etcd,$(BACKEND)),etcd) ## real processes, real kills, a verdict (about two minutes); BACKEND=etcd keeps the log in etcd
+demo: build build-faults $(if $(filter etcd,$(BACKEND)),etcd) ## run a real cluster under load and kills (about 2 minutes); BACKEND=etcd uses etcd
 	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/demo ./test/demo
 	@$(BIN)/demo --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(if $(filter etcd,$(BACKEND)),--etcd $(BIN)/etcd) $(DEMO)
 
 .PHONY: demo-stores
-demo-stores: build build-faults ## Redis, PostgreSQL and SQLite files move under writes and kills, and a verdict (about three minutes)
+demo-stores: build build-faults ## move Redis, PostgreSQL and SQLite under writes and kills (about 3 minutes)
 	@$(NEED) redis-server postgres psql python3 rsync
 	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/demo ./test/demo
 	@$(BIN)/demo stores --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(DEMO)
 
 # The server comes from a module of its own, so that the product does not depend on it.
 .PHONY: etcd
-etcd: ## bin/etcd, for tests and measurements
+etcd: ## build bin/etcd for tests and benchmarks
 	@cd test/bench/rivals && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3
 
-# The steps of `make test`. After a failure `make STEP ONLY="package package"` runs a step's packages that failed.
-STEPS := lint unit sim-short planted-short model-short cluster clients upgrade
+# The steps of `make test`. ONLY="package ..." limits unit and cluster to some packages.
+STEPS := lint unit sim-short planted-short model-short cluster clients upgrade cross
 
 .PHONY: test
-test: need ## everything CI runs
+test: need ## run everything that CI runs
 	@$(MAKE) --no-print-directory $(STEPS)
 
 .PHONY: need
-need: ## install what `make test` needs, or say how
-	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin
+need: ## install the test dependencies, or print how to
+	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy
 
-.PHONY: steps
-steps:
-	@echo $(STEPS)
+.PHONY: cross
+cross: ## check that the binary compiles for macOS and Linux on arm64
+	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) build -trimpath -o /dev/null ./cmd/naradctl-plane
+	CGO_ENABLED=0 GOOS=linux GOARCH=arm64 $(GO) build -trimpath -o /dev/null ./cmd/naradctl-plane
+
+.PHONY: lint-typescript
+lint-typescript:
+	cd clients/typescript && npm ci --no-audit --no-fund && npm run lint
+
+.PHONY: lint-python
+lint-python:
+	@$(NEED) ruff mypy
+	git ls-files -z '*.py' | xargs -0 ruff check --no-cache
+	git ls-files -z '*.py' | xargs -0 mypy --strict --cache-dir /dev/null
 
 .PHONY: lint
-lint: modules ## vet, formats, protobuf lint, generated code up to date
+lint: modules lint-typescript lint-python ## lint Go, protobuf, TypeScript and Python; check generated code and compatibility
 	$(GO) vet ./...
 	$(GO) vet -tags faults ./...
 	$(TOOL) staticcheck ./...
@@ -84,17 +97,16 @@ modules:
 	@for mod in $$(git ls-files '*/go.mod'); do \
 	  out=$$($(GO) list -C $$(dirname $$mod) -deps ./... 2>&1) || { echo "$$mod: $$out" >&2; exit 1; }; done
 
-# The contract is compared with where this branch left main: origin's, or else the local one. A checkout without
-# either, as a first commit or a shallow clone of a branch has it, has nothing to compare with.
-# The release is compared by files that its own source wrote (make release). FILE, in buf.yaml, is the strictest of buf's
-# categories: it holds for generated code, for JSON and for stored data alike.
-RELEASED    := test/released/surface
-GO_PACKAGES := ./client ./proto/... ./consensus ./transfer/store ./planner
+# APIs are compared with each release's recorded surface (make release). The protobuf API is also compared with the
+# merge base with main, if the checkout has one. buf's FILE category covers generated code, JSON and stored data.
+RELEASED := $(CURDIR)/test/released/surface
+SURFACES  = $(addprefix $(RELEASED)/,$(shell cat test/released/RELEASES))
+HEAD      = $(shell git rev-parse --short=7 HEAD)
 
 .PHONY: breaking
-breaking: ## changes that would break programs written against the release, clients or stored data
-	$(BUF) breaking --against $(RELEASED)/proto.binpb
-	@$(GO) run -C internal/tools ./goapi -dir $(CURDIR) -released $(CURDIR)/$(RELEASED)/go.export.zst $(GO_PACKAGES)
+breaking: ## check the Go and protobuf APIs against every release
+	for surface in $(SURFACES); do $(BUF) breaking --against $$surface/proto.binpb || exit; done
+	@$(GO) run -C internal/tools ./goapi -dir $(CURDIR) $(SURFACES)
 	@for ref in refs/remotes/origin/main refs/heads/main; do \
 	  git rev-parse -q --verify "$$ref^{commit}" >/dev/null 2>&1 || continue; \
 	  base=$$(git merge-base HEAD $$ref 2>/dev/null) || base=$$(git rev-parse $$ref); \
@@ -105,7 +117,7 @@ breaking: ## changes that would break programs written against the release, clie
 	done; echo "buf breaking: no main to compare with"
 
 .PHONY: unit
-unit: ## unit, script and property tests with the race detector
+unit: ## run unit, script and property tests with the race detector
 	$(GO) test -race $(or $(ONLY),./client/... ./cmd/... ./consensus/... ./driver/... ./fsm/... ./internal/... ./nodeagent/... ./planner/... ./transfer/... ./test/arch/... ./test/bench/...)
 
 .PHONY: sim-short
@@ -122,52 +134,52 @@ sim: ## simulate: SEED=n replays one run, N=1000 [FROM=n] runs many
 		-sim.commit=$$(git rev-parse --short HEAD) $(SIM)
 
 .PHONY: planted
-planted: ## plant known bugs one at a time; the simulation has to catch each
+planted: ## check that the simulation catches each known bug
 	@$(GO) run ./test/sim/planted $(PLANTED)
 
 PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier
 .PHONY: planted-short
-planted-short: ## plant a few of the known bugs, one of each kind
+planted-short: ## the same for one bug of each kind
 	@$(GO) run ./test/sim/planted -seeds 40 -only $(PLANTED_SHORT)
 
 .PHONY: model
-model: ## search every state of the move protocol's model, with and without each of its rules; needs spin and gcc
+model: ## model-check the move protocol with and without each rule (needs spin and gcc)
 	@$(GO) run ./test/model $(MODEL)
 
 .PHONY: model-short
-model-short: ## search a small configuration of the model, and a few mutations
+model-short: ## the same for a small configuration and a few rules
 	@$(GO) test ./test/model
 	@$(GO) run ./test/model -short
 
 .PHONY: cluster
-cluster: build build-faults ## tests on real processes
+cluster: build build-faults ## run the tests on real processes
 	CLUSTER_TEST_RELEASE=$(CURDIR)/$(BIN)/naradctl-plane CLUSTER_TEST_FAULTS=$(CURDIR)/$(BIN)/naradctl-plane-faults \
 	$(GO) test -count=1 -timeout 20m $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/rig/... ./test/released ./test/stores)
 
 .PHONY: upgrade
-upgrade: build ## a rolling upgrade from the released version under load, and one step back; needs the released commit in history
+upgrade: build ## test a rolling upgrade from each release under load (needs git history)
 	@$(GO) run ./test/released upgrade -present $(BIN)/naradctl-plane $(UPGRADE)
 
 D ?= 10m
 .PHONY: chaos
-chaos: ## a schedule of faults from a seed: D=10m [SEED=n] [CHAOS="-only kill,split"]
+chaos: ## run a seeded fault schedule: D=10m [SEED=n] [CHAOS="-only kill,split"]
 	@test/cluster/chaos/clock.sh $(BIN)/naradctl-plane-chaos
 	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/chaos ./test/cluster/chaos
 	@$(BIN)/chaos -d $(D) -seed $(SEED) -clock -binary $(BIN)/naradctl-plane-chaos $(CHAOS)
 
 .PHONY: chaos-upgrade
-chaos-upgrade: build-faults ## the same with daemons that change between the released and the present version
+chaos-upgrade: build-faults ## the same with mixed versions; RELEASE=commit selects an older release
 	@test/released/build.sh $(BIN)/released-faults faults
 	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/chaos ./test/cluster/chaos
 	@$(BIN)/chaos -d $(D) -seed $(SEED) -binary $(BIN)/naradctl-plane-faults -released $(BIN)/released-faults $(CHAOS)
 
 T ?= 60s
 .PHONY: fuzz
-fuzz: ## fuzz every decoder and every request for T=60s each; FUZZ=pattern chooses
+fuzz: ## run each fuzz target for T=60s; FUZZ=pattern selects targets
 	@test/fuzz.sh $(T) '$(or $(FUZZ),.)'
 
 .PHONY: clients
-clients: build ## the clients in Go and TypeScript, gRPC, the OpenAPI document and docs/clients.md on real processes
+clients: build ## test the Go and TypeScript clients, gRPC, OpenAPI and docs/clients.md
 	CLUSTER_TEST_RELEASE=$(CURDIR)/$(BIN)/naradctl-plane $(GO) test -count=1 -timeout 15m ./test/cluster/clients/...
 
 .PHONY: generate-typescript
@@ -176,11 +188,11 @@ generate-typescript: ## regenerate the TypeScript messages from proto/
 	$(BUF) generate --template clients/typescript/buf.gen.yaml
 
 .PHONY: bench
-bench: bench-build ## measure everything, as one table; BENCH="-only copy,freeze" some of it, BENCH=-list names it
+bench: bench-build ## run the benchmarks; BENCH="-only copy,freeze" selects some, BENCH=-list lists them
 	@$(BIN)/bench -release $(BIN)/naradctl-plane $(BENCH)
 
 .PHONY: bench-json
-bench-json: bench-build ## the same, one JSON object for each row
+bench-json: bench-build ## the same with JSON output
 	@$(BIN)/bench -json -release $(BIN)/naradctl-plane $(BENCH)
 
 # etcd, NATS and their clients come from a module of their own. Without them, the rows that compare with them are skipped.
@@ -192,18 +204,22 @@ bench-build: build
 	  echo "bench: etcd and NATS can't be built; their rows will be skipped" >&2
 
 .PHONY: scale
-scale: ## what planning costs with up to 10,000 nodes and 10 million partitions, by a model
+scale: ## measure planner cost for up to 10,000 nodes and 10 million partitions
 	@$(GO) run ./test/bench scale $(SCALE)
 
 .PHONY: release
-release: ## write down what this version promises to programs; for a release only
-	$(BUF) build --exclude-source-info -o $(RELEASED)/proto.binpb
-	$(GO) run -C internal/tools ./goapi -dir $(CURDIR) -released $(CURDIR)/$(RELEASED)/go.export.zst -w $(GO_PACKAGES)
+release: ## record this commit's APIs as a release
+	mkdir -p $(RELEASED)/$(HEAD)
+	$(BUF) build --exclude-source-info -o $(RELEASED)/$(HEAD)/proto.binpb
+	$(GO) run -C internal/tools ./goapi -dir $(CURDIR) -w $(RELEASED)/$(HEAD)
 	$(GO) test ./internal/cli -run TestReleasedNamesRemain -release
+	$(GO) test ./fsm -run TestNewFieldsHaveTheirLevel -release
+	grep -qx $(HEAD) test/released/RELEASES || echo $(HEAD) >>test/released/RELEASES
 
 .PHONY: golden
-golden: build build-faults ## keep what this version stores, for later ones to open; when a format has changed, and for a release
-	$(GO) run ./test/released golden -name $$(git rev-parse --short=7 HEAD)
+golden: build build-faults ## record this version's stored data for compatibility tests
+	$(GO) run ./test/released golden -name $(HEAD)
+	$(GO) run ./test/released golden -name $(HEAD)-etcd -etcd
 
 .PHONY: generate
 generate: ## regenerate Go and the OpenAPI document from proto/
@@ -211,7 +227,7 @@ generate: ## regenerate Go and the OpenAPI document from proto/
 	$(BUF) generate --template proto/naradstore/buf.gen.yaml
 
 .PHONY: dashboards
-dashboards: ## regenerate deploy/grafana from its program
+dashboards: ## regenerate the dashboards in deploy/grafana
 	cd deploy/grafana && $(GO) run . .
 
 .PHONY: generate-check

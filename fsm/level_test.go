@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"cmp"
+	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,12 +17,14 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
+var release = flag.Bool("release", false, "record the fields of the newest level")
+
 // TestNewFieldsHaveTheirLevel: testdata/fields-N.txt lists the fields that commands and records had when level N was released. A
 // field that came later says since when it is there, or controllers of an older version would stop at the first command that has
 // it. Fields of a message that came later need no level: the field that holds the message has one.
 func TestNewFieldsHaveTheirLevel(t *testing.T) {
 	released := map[string]Level{}
-	holders := map[string]bool{}
+	holders := map[string]Level{} // the level that introduced each message
 	for l := FirstLevel; ; l++ {
 		list, err := os.ReadFile(filepath.Join("testdata", fmt.Sprintf("fields-%d.txt", l)))
 		if err != nil {
@@ -29,10 +34,9 @@ func TestNewFieldsHaveTheirLevel(t *testing.T) {
 			break
 		}
 		for _, line := range strings.Fields(string(list)) {
-			if _, ok := released[line]; !ok {
-				released[line] = l
-			}
-			holders[line[:strings.LastIndexByte(line, '.')]] = true
+			holder := line[:strings.LastIndexByte(line, '.')]
+			released[line] = cmp.Or(released[line], l)
+			holders[holder] = cmp.Or(holders[holder], l)
 		}
 	}
 	now := map[string]bool{}
@@ -41,14 +45,18 @@ func TestNewFieldsHaveTheirLevel(t *testing.T) {
 			f := m.Fields().Get(i)
 			name := fmt.Sprintf("%s=%d:%s", strings.TrimPrefix(string(f.FullName()), "naradplane.storage.v1."), f.Number(), f.Kind())
 			now[name] = true
-			since := max(FirstLevel, sinceOf()[f.FullName()])
+			since := max(holders[string(m.Name())], sinceOf()[f.FullName()])
 			switch was, ok := released[name]; {
 			case ok && since != was:
 				t.Errorf("%s is there since level %d, not %d", name, was, since)
-			case !ok && holders[string(m.Name())] && (since == FirstLevel || since > NewestLevel):
+			case !ok && holders[string(m.Name())] != 0 && since != NewestLevel:
 				t.Errorf("%s is new: give it [(since) = %d]", name, NewestLevel)
 			}
 		}
+	}
+	if *release {
+		list := strings.Join(slices.Sorted(maps.Keys(now)), "\n") + "\n"
+		must(t, os.WriteFile(fmt.Sprintf("testdata/fields-%d.txt", NewestLevel), []byte(list), 0o644))
 	}
 	for name := range released {
 		if !now[name] {

@@ -13,12 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
-	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -124,10 +123,10 @@ func settingNamesAndTypes() []string {
 
 func routes() []string {
 	var out []string
-	for _, file := range []protoreflect.FileDescriptor{
-		planev1.File_naradplane_v1_cluster_service_proto, planev1.File_naradplane_v1_topic_service_proto,
-		planev1.File_naradplane_v1_node_service_proto, nodev1.File_naradnode_v1_data_service_proto,
-	} {
+	for file := range protoregistry.GlobalFiles.RangeFiles {
+		if !strings.HasPrefix(string(file.Package()), "narad") {
+			continue
+		}
 		for i := range file.Services().Len() {
 			s := file.Services().Get(i)
 			for j := range s.Methods().Len() {

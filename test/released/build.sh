@@ -1,8 +1,9 @@
 #!/bin/sh
-# Builds the released version from history: build.sh BINARY [TAGS]. It ends with 3 where the clone has not that history.
+# build.sh BINARY [TAGS] builds a release from git history: commit $RELEASE, or else the latest one.
+# It exits with 3 if the clone does not have that commit.
 set -e
-commit=$(cat "$(dirname "$0")/COMMIT")
-git cat-file -e "$commit^{commit}" 2>/dev/null || { echo "this clone has not the history of the released commit $commit" >&2; exit 3; }
+commit=${RELEASE:-$(tail -n 1 "$(dirname "$0")/RELEASES")}
+git cat-file -e "$commit^{commit}" 2>/dev/null || { echo "this clone does not have the released commit $commit" >&2; exit 3; }
 case $1 in /*) out=$1 ;; *) out=$PWD/$1 ;; esac
 source=$(mktemp -d)
 trap 'rm -rf "$source"' EXIT

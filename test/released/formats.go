@@ -26,6 +26,7 @@ var Formats = []string{
 	"nodeagent/partitionlog.frameVersion",
 	"nodeagent/partitionlog.stateVersion",
 	aheadFormat,
+	"consensus/etcd.format",  // keys and records in etcd
 	"transfer.markerVersion", // outbound markers
 	"transfer.metaVersion",   // what a promotion needs of a manifest
 }

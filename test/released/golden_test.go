@@ -57,10 +57,11 @@ func TestEveryFormatHasASet(t *testing.T) {
 // opened is a set that the present version has opened.
 type opened struct {
 	*testing.T
-	ctx     context.Context
-	dir     string
-	set     *Set
-	cluster *harness.Cluster
+	ctx      context.Context
+	dir      string
+	set      *Set
+	cluster  *harness.Cluster
+	services services
 }
 
 // TestReleasedDataOpensWhole: the present version opens what each released one left when it was killed: the controllers have the
@@ -82,6 +83,11 @@ func TestReleasedDataOpensWhole(t *testing.T) {
 			o.agents()
 			o.audit()
 			o.movesEnd()
+			if len(o.set.TenantOwners) > 0 {
+				o.checkFollower()
+				o.checkTenants()
+				o.checkGrants()
+			}
 			o.sameFiles()
 			o.must(o.cluster.Stop())
 			o.backup()
@@ -99,7 +105,13 @@ func open(t *testing.T, name, binary string) *opened {
 	o.set, err = Read(sets, name)
 	o.must(err)
 	o.must(unpack(filepath.Join(sets, name+".tar.gz"), o.dir))
-	o.cluster, err = harness.New(harness.Options{Dir: o.dir, Release: binary, Place: place, AgentArgs: []string{"--min-disk-free", "0"}})
+	t.Cleanup(func() { o.must(o.services.kill()) })
+	options := harness.Options{Dir: o.dir, Release: binary, Place: place, AgentArgs: []string{"--min-disk-free", "0"}}
+	if o.set.Etcd {
+		options.Etcd, err = o.services.startEtcd(ctx, o.dir)
+		o.must(err)
+	}
+	o.cluster, err = harness.New(options)
 	o.must(err)
 	t.Cleanup(func() {
 		o.cluster.KillAll()
@@ -142,7 +154,14 @@ func (o *opened) state() {
 func (o *opened) agents() {
 	o.Helper()
 	for i := range 3 {
-		_, err := o.cluster.AddAgent(o.ctx, fmt.Sprintf("agent-%d", i+4))
+		name := fmt.Sprintf("agent-%d", i+4)
+		var args []string
+		var err error
+		if len(o.set.TenantOwners) > 0 {
+			args, err = o.services.startTenants("../..", name)
+			o.must(err)
+		}
+		_, err = o.cluster.AddAgent(o.ctx, name, args...)
 		o.must(err)
 	}
 	o.must(o.cluster.API.UpdateSettings(o.ctx, &planev1.Settings{HandoffTtl: durationpb.New(5 * time.Second), ReclaimAfter: durationpb.New(0)}))
@@ -151,7 +170,7 @@ func (o *opened) agents() {
 // audit reads everything as the group of before and as a new one.
 func (o *opened) audit() {
 	o.Helper()
-	fresh := o.consume("audit", func(seen map[uint64]bool) bool { return uint64(len(seen)) == o.set.Acknowledged })
+	fresh := o.consume(topic, "audit", func(seen map[uint64]bool) bool { return uint64(len(seen)) == o.set.Acknowledged })
 	for i, p := range o.set.Partitions {
 		for offset, want := range p.Records {
 			if got, ok := fresh[spot{uint32(i), uint64(offset)}]; !ok || got != want {
@@ -168,7 +187,7 @@ func (o *opened) audit() {
 			acked[p.Records[len(p.Records)-1]] = true
 		}
 	}
-	rest := o.consume(group, func(seen map[uint64]bool) bool { return uint64(len(seen)+len(acked)) >= o.set.Acknowledged })
+	rest := o.consume(topic, group, func(seen map[uint64]bool) bool { return uint64(len(seen)+len(acked)) >= o.set.Acknowledged })
 	for at, n := range rest {
 		if acked[n] {
 			o.Errorf("partition %d (%s): record %d at offset %d was acknowledged, and came again", at.partition, o.set.Partitions[at.partition].Story, n, at.offset)
@@ -183,7 +202,7 @@ type spot struct {
 }
 
 // consume reads a group's records until those seen are enough.
-func (o *opened) consume(group string, enough func(map[uint64]bool) bool) map[spot]uint64 {
+func (o *opened) consume(topic, group string, enough func(map[uint64]bool) bool) map[spot]uint64 {
 	o.Helper()
 	out, seen := map[spot]uint64{}, map[uint64]bool{}
 	o.must(harness.Poll(o.ctx, "group "+group+" gets every record", func() error {

@@ -1,14 +1,13 @@
-// Released holds what released versions have left to the present one, and tests both together.
+// Released tests the current version against earlier releases.
 //
-//	released upgrade	replaces the daemons of a released cluster one by one, under load and with moves going on (`make upgrade`)
-//	released golden	keeps what a version stores, for later ones to open (`make golden`)
+//	released upgrade	runs a rolling upgrade from each release, under load and during moves (`make upgrade`)
+//	released golden	records what a version stores, for later versions to open (`make golden`)
 //
-// A golden set has the directories of controllers and agents that were killed in the middle of moves, and a backup, with what is in them written
-// beside. A test opens each with the present version and audits all of it. Controllers know each other by address, so a set has fixed ones, on
-// loopback: one set is open at a time on a host.
+// A golden set holds the directories of controllers and agents that were killed during moves, a backup, and a
+// description of their content. A test opens each set with the current version and verifies all of it. Sets use fixed
+// loopback addresses, so only one can be open per host.
 //
-// Files: upgrade.go; stage.go (making a set), set.go (its files), pack.go (directories as an archive), formats.go (the numbers that a set stands
-// for). COMMIT and build.sh are about the latest release, surface has the names and packages that it promised.
+// RELEASES lists the released commits, oldest first. surface holds their APIs and names.
 package main
 
 import (

@@ -34,6 +34,11 @@ type Set struct {
 	Acknowledged uint64 `json:"acknowledged"`
 	// Partitions are those of the topic.
 	Partitions []Partition `json:"partitions"`
+	// Etcd is set if the controllers' log is in etcd.
+	Etcd bool `json:"etcd,omitempty"`
+	// TenantOwners are the owners of the directory store's partitions once their moves have finished. A set that has
+	// them also has a following topic and grants.
+	TenantOwners []string `json:"tenant_owners,omitempty"`
 }
 
 // Partition is one partition of a set.

@@ -45,9 +45,12 @@ type Stage struct {
 	Release, Faults, Source string
 	// Dir is where it works, and Out where the set goes, under Name.
 	Dir, Out, Name string
+	// Etcd selects the etcd backend.
+	Etcd bool
 
-	cluster *harness.Cluster
-	set     *Set
+	services services
+	cluster  *harness.Cluster
+	set      *Set
 }
 
 func makeSet(ctx context.Context, args []string) (err error) {
@@ -57,6 +60,7 @@ func makeSet(ctx context.Context, args []string) (err error) {
 	flags.StringVar(&s.Source, "source", ".", "`directory` of its source")
 	flags.StringVar(&s.Out, "out", "test/released/testdata", "`directory` for the set")
 	flags.StringVar(&s.Name, "name", "", "name of the set: the version's commit")
+	flags.BoolVar(&s.Etcd, "etcd", false, "use the etcd backend")
 	_ = flags.Parse(args) // it exits itself
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
@@ -77,28 +81,42 @@ func (s *Stage) Make(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, release()) }()
-	s.set = &Set{Partitions: make([]Partition, len(stories))}
+	s.set = &Set{Partitions: make([]Partition, len(stories)), Etcd: s.Etcd}
 	if s.set.Formats, err = FormatsOf(s.Source); err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, s.services.kill()) }()
+	names := []string{backupFile, tokenFile}
+	var endpoints []string
+	if s.Etcd {
+		names = append(names, etcdDir)
+		if endpoints, err = s.services.startEtcd(ctx, s.Dir); err != nil {
+			return err
+		}
+	}
 	s.cluster, err = harness.New(harness.Options{
-		Dir: s.Dir, Release: s.Release, Faults: s.Faults, FaultsFor: func(string) bool { return true }, Place: place,
+		Etcd: endpoints,
+		Dir:  s.Dir, Release: s.Release, Faults: s.Faults, FaultsFor: func(string) bool { return true }, Place: place,
 		AgentArgs: []string{"--segment-bytes", "4096", "--reroute-after", "1m", "--min-disk-free", "0"},
 	})
 	if err != nil {
 		return err
 	}
 	defer s.cluster.KillAll()
-	for _, step := range []func(context.Context) error{s.start, s.settle, s.tell, s.add, s.backup, s.note} {
+	for _, step := range []func(context.Context) error{
+		s.start, s.settle, s.addGrants, s.addFollower, s.addTenants, s.tell, s.add, s.backup, s.note,
+	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
 	s.cluster.KillAll()
+	if err := s.services.kill(); err != nil {
+		return err
+	}
 	if s.set.DatabaseForm, err = databaseForm(s.Dir); err != nil {
 		return err
 	}
-	names := []string{backupFile}
 	for _, p := range slices.Concat(s.cluster.Controllers, s.cluster.Agents) {
 		names = append(names, p.Name)
 	}
@@ -110,15 +128,18 @@ func (s *Stage) start(ctx context.Context) error {
 		return err
 	}
 	for i := range 3 {
-		if _, err := s.cluster.AddAgent(ctx, fmt.Sprintf("agent-%d", i+4)); err != nil {
+		name := fmt.Sprintf("agent-%d", i+4)
+		args, err := s.services.startTenants(s.Source, name)
+		if err != nil {
+			return err
+		}
+		if _, err := s.cluster.AddAgent(ctx, name, args...); err != nil {
 			return err
 		}
 	}
-	// The set is to have all that the version can store. The first one has no levels.
-	if s.set.Formats["fsm.NewestLevel"] != "" {
-		if err := s.command(ctx, "cluster", "upgrade", "--finish"); err != nil {
-			return err
-		}
+	// The set should contain everything that the version can store.
+	if err := s.command(ctx, "cluster", "upgrade", "--finish"); err != nil {
+		return err
 	}
 	err := s.cluster.API.UpdateSettings(ctx, &planev1.Settings{
 		RebalancePaused: new(true), ReclaimAfter: durationpb.New(time.Hour), HandoffTtl: durationpb.New(time.Hour), ForcePromoteAfter: durationpb.New(0),

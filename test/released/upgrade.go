@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"flag"
 	"fmt"
@@ -27,9 +28,12 @@ const (
 	noHistory = 3
 )
 
-// upgradeAll upgrades two clusters under load: once with the leader last, and once with it first and with TLS. In between some daemons go one
-// step back. The last line is the verdict of a ledger of every record. The released version is built from the repository's history; where that
-// is missing, as in a shallow clone, it says so and tests nothing.
+//go:embed RELEASES
+var releases string
+
+// upgradeAll upgrades two clusters per release under load: one with the leader last, and one with the leader first
+// and TLS. Some daemons are downgraded along the way. Releases are built from git history; one that a shallow clone
+// lacks is reported as not tested.
 func upgradeAll(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("upgrade", flag.ExitOnError)
 	present := flags.String("present", "bin/naradctl-plane", "the present version's `binary`")
@@ -46,21 +50,34 @@ func upgradeAll(ctx context.Context, args []string) error {
 	} else {
 		defer os.RemoveAll(dir)
 	}
-	if *old == "" {
-		*old = filepath.Join(dir, "released")
-		out, err := exec.CommandContext(ctx, "test/released/build.sh", *old).CombinedOutput()
-		if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == noHistory {
+	if *old != "" {
+		return upgradeFrom(ctx, *old, *present, dir, *secured)
+	}
+	for _, commit := range strings.Fields(releases) {
+		fmt.Println("upgrading from", commit)
+		binary := filepath.Join(dir, "released-"+commit)
+		build := exec.CommandContext(ctx, "test/released/build.sh", binary)
+		build.Env = append(os.Environ(), "RELEASE="+commit)
+		out, err := build.CombinedOutput()
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == noHistory {
 			fmt.Printf("upgrade: not tested: %s", out)
-			return nil
+			continue
 		}
 		if err != nil {
-			return fmt.Errorf("build the released version: %w\n%s", err, out)
+			return fmt.Errorf("build release %s: %w\n%s", commit, err, out)
+		}
+		if err := upgradeFrom(ctx, binary, *present, filepath.Join(dir, commit), *secured); err != nil {
+			return fmt.Errorf("from %s: %w", commit, err)
 		}
 	}
+	return nil
+}
+
+func upgradeFrom(ctx context.Context, old, present, dir string, secured bool) error {
 	sum := verdict{}
 	for _, leaderFirst := range []bool{false, true} {
 		u := &upgrade{
-			old: *old, present: *present, leaderFirst: leaderFirst, secured: leaderFirst || *secured,
+			old: old, present: present, leaderFirst: leaderFirst, secured: leaderFirst || secured,
 			dir: filepath.Join(dir, map[bool]string{false: "last", true: "first"}[leaderFirst]),
 		}
 		sum.add(u.run(ctx))
@@ -171,6 +188,9 @@ func (u *upgrade) underLoad(ctx context.Context) error {
 	if err == nil {
 		err = u.commands(ctx, u.old)
 	}
+	if err == nil {
+		err = u.finish(ctx)
+	}
 	rest()
 	<-moved
 	u.load.StopProducers()
@@ -225,12 +245,48 @@ func (u *upgrade) replaceAll(ctx context.Context) error {
 		if err := u.versions(ctx, p); err != nil {
 			return err
 		}
+		if err := u.useLevelTwo(ctx, p); err != nil {
+			return err
+		}
 		// One step back, where others of its kind are old still or all are new already.
 		if i == 1 || i == 4 {
 			if err := errors.Join(u.replace(ctx, p, u.old), u.replace(ctx, p, u.present)); err != nil {
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+// useLevelTwo checks that a mixed cluster keeps the features of level 2, if the release has them.
+func (u *upgrade) useLevelTwo(ctx context.Context, replaced *harness.Process) error {
+	// The first release has no such command.
+	if exec.CommandContext(ctx, u.old, "cluster", "access", "calls").Run() != nil {
+		return nil
+	}
+	for _, line := range []string{
+		"cluster access grant after-" + replaced.Name + " --role viewer --token",
+		"topic create copy-" + replaced.Name + " --follow by-hand-" + filepath.Base(u.present),
+	} {
+		if err := u.runPresent(ctx, line); err != nil {
+			return fmt.Errorf("after replacing %s: %w", replaced.Name, err)
+		}
+	}
+	return nil
+}
+
+// finish raises the feature level and checks that the cluster stays healthy.
+func (u *upgrade) finish(ctx context.Context) error {
+	if err := u.runPresent(ctx, "cluster upgrade --finish"); err != nil {
+		return err
+	}
+	return u.noAlarm(ctx)
+}
+
+func (u *upgrade) runPresent(ctx context.Context, line string) error {
+	args := append(strings.Fields(line), harness.Reach(u.cluster.ControllerAddresses()...)...)
+	if out, err := exec.CommandContext(ctx, u.present, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", line, err, out)
 	}
 	return nil
 }

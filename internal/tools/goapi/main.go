@@ -1,7 +1,10 @@
-// Command goapi compares what other programs import of this module with a release, as a file of export data has it, and
-// fails on what would break them. With -w it writes that file.
+// Command goapi fails if a change would break a Go program written against a release.
 //
-// It looks at the packages that are given, not at what those expose of internal packages.
+//	goapi -dir MODULE SURFACE...   compare the module with each recorded surface
+//	goapi -dir MODULE -w SURFACE   record the module's surface
+//
+// It covers every package that another module can import, except those under test/. A surface is a directory with the
+// release's export data and, optionally, a list of accepted incompatibilities.
 package main
 
 import (
@@ -13,7 +16,11 @@ import (
 	"go/token"
 	"go/types"
 	"io"
+	"io/fs"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/exp/apidiff"
@@ -21,43 +28,67 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
+const (
+	exportFile     = "go.export.zst"
+	exceptionsFile = "go.exceptions.txt"
+)
+
 func main() {
 	dir := flag.String("dir", ".", "the module's directory")
-	file := flag.String("released", "", "file of the released export data")
-	write := flag.Bool("w", false, "write the file")
+	write := flag.Bool("w", false, "record the surface instead of comparing with it")
 	flag.Parse()
-	if err := run(*dir, *file, *write, flag.Args()); err != nil {
+	if err := run(*dir, *write, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "goapi:", err)
 		os.Exit(1)
 	}
 }
 
-func run(dir, file string, write bool, patterns []string) error {
-	present, err := load(dir, patterns)
+func run(dir string, write bool, surfaces []string) error {
+	if len(surfaces) == 0 {
+		return errors.New("usage: goapi [-dir MODULE] [-w] SURFACE")
+	}
+	module, present, err := load(dir)
 	if err != nil {
 		return err
 	}
 	if write {
-		return save(file, present)
+		return save(filepath.Join(surfaces[0], exportFile), present)
 	}
-	released, err := read(file)
+	for _, surface := range surfaces {
+		err = errors.Join(err, compare(surface, module, present))
+	}
+	return err
+}
+
+// compare prints every incompatible change that the surface does not list as an exception.
+func compare(surface, module string, present []*types.Package) error {
+	released, err := read(filepath.Join(surface, exportFile))
 	if err != nil {
 		return err
 	}
+	text, err := os.ReadFile(filepath.Join(surface, exceptionsFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	exceptions := strings.Split(string(text), "\n")
 	broken := 0
 	for _, p := range released {
 		for _, message := range incompatible(p, present) {
-			fmt.Printf("%s: %s\n", p.Path(), message)
-			broken++
+			line := strings.ReplaceAll(p.Path()+": "+message, module+"/", "")
+			if !slices.Contains(exceptions, line) {
+				fmt.Println(line)
+				broken++
+			}
 		}
 	}
 	if broken > 0 {
-		return fmt.Errorf("%d changes break programs written against the release: keep the old declaration beside the new one; a new contract gets a new package", broken)
+		return fmt.Errorf("%d changes break programs written against %s: keep the old declaration and add a new one",
+			broken, filepath.Base(surface))
 	}
 	return nil
 }
 
-// incompatible says what a released package's importers would stumble over.
+// incompatible lists the changes that break importers of a released package.
 func incompatible(released *types.Package, present []*types.Package) []string {
 	for _, p := range present {
 		if p.Path() != released.Path() {
@@ -74,19 +105,32 @@ func incompatible(released *types.Package, present []*types.Package) []string {
 	return []string{"the package is gone"}
 }
 
-func load(dir string, patterns []string) ([]*types.Package, error) {
-	list, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedTypes}, patterns...)
+// load returns the module's path and the types of its importable packages.
+func load(dir string) (module string, out []*types.Package, err error) {
+	all, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedModule}, "./...")
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
-	var out []*types.Package
+	var paths []string
+	for _, p := range all {
+		if p.Module == nil {
+			return "", nil, fmt.Errorf("load %s: %v", p.ID, p.Errors)
+		}
+		module = p.Module.Path
+		elements := strings.Split(strings.TrimPrefix(p.PkgPath, module+"/"), "/")
+		private := slices.Contains(elements, "internal") || slices.Contains(elements, "node_modules")
+		if p.Name != "main" && elements[0] != "test" && !private {
+			paths = append(paths, p.PkgPath)
+		}
+	}
+	list, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedTypes}, paths...)
 	for _, p := range list {
 		for _, e := range p.Errors {
 			err = errors.Join(err, e)
 		}
 		out = append(out, p.Types)
 	}
-	return out, err
+	return module, out, err
 }
 
 // save writes each package as its path, its length and its export data, all of it compressed. What the packages share is

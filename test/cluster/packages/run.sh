@@ -19,7 +19,7 @@ ip link set cluster up
 ssh-keygen -q -t ed25519 -N '' -f "$work/key"
 if [ "${FROM:-}" = released ]; then
   mkdir "$work/released"
-  (cd "$here/../../.." && test/released/build.sh "$work/released/naradctl-plane" "" && git archive "$(cat test/released/COMMIT)" deploy/systemd | tar x -C "$work/released" --strip-components=2)
+  (cd "$here/../../.." && test/released/build.sh "$work/released/naradctl-plane" "" && git archive "${RELEASE:-$(tail -n 1 test/released/RELEASES)}" deploy/systemd | tar x -C "$work/released" --strip-components=2)
 fi
 
 host() { # host NAME ADDRESS [STORY]: a host that boots now, and goes through the story
