@@ -2,28 +2,50 @@
 package buildinfo
 
 import (
+	_ "embed"
 	"fmt"
 	"runtime/debug"
+	"strings"
 )
 
 // Version is set by the linker in released binaries.
 var Version = "0.2.0-dev"
 
-// Commit returns the source revision as a suffix for the version, or "" if the build did not record it.
+// linkedCommit is set by the Makefile, because Go records no commit in a git worktree or with -buildvcs=false.
+var linkedCommit string
+
+// archivedCommit is filled in by git archive.
+//
+//go:embed archive.txt
+var archivedCommit string
+
+// Commit returns the source revision as a suffix for the version.
 func Commit() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
-		return ""
+		info = &debug.BuildInfo{}
 	}
-	of := map[string]string{}
+	return " (" + describe(info, linkedCommit, archivedCommit) + ")"
+}
+
+func describe(info *debug.BuildInfo, linked, archived string) string {
+	settings := map[string]string{}
 	for _, s := range info.Settings {
-		of[s.Key] = s.Value
+		settings[s.Key] = s.Value
+	}
+	commit, modified := strings.CutSuffix(linked, "-dirty")
+	if commit == "" {
+		commit, modified = settings["vcs.revision"], settings["vcs.modified"] == "true"
 	}
 	switch {
-	case of["vcs.revision"] == "":
-		return ""
-	case of["vcs.modified"] == "true":
-		return fmt.Sprintf(" (%.12s, changed)", of["vcs.revision"])
+	case !strings.HasPrefix(archived, "$"):
+		return fmt.Sprintf("%.12s", archived)
+	case modified:
+		return fmt.Sprintf("%.12s, changed", commit)
+	case commit != "":
+		return fmt.Sprintf("%.12s", commit)
+	case strings.HasPrefix(info.Main.Version, "v"):
+		return info.Main.Version
 	}
-	return fmt.Sprintf(" (%.12s)", of["vcs.revision"])
+	return "commit unknown"
 }
