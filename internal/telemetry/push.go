@@ -1,9 +1,11 @@
 package telemetry
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	prombridge "go.opentelemetry.io/contrib/bridges/prometheus"
@@ -14,6 +16,7 @@ import (
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.uber.org/zap"
 )
 
 // GRPC is the Config.Protocol of collectors that are asked by gRPC; all others are by HTTP.
@@ -31,42 +34,63 @@ func asked(signal string) bool {
 
 func disabled() bool { return strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") }
 
-// pushMetrics returns what pushes metrics; nil when nobody asks for it. The process's own and the libraries' go along.
-func (c Config) pushMetrics(ctx context.Context) (reader sdkmetric.Reader, err error) {
-	process := prombridge.NewMetricProducer()
-	switch {
-	case disabled():
-		return nil, nil
-	case c.OTLPEndpoint == "" && asked("METRICS"):
-		autoexport.WithFallbackMetricProducer(func(context.Context) (sdkmetric.Producer, error) { return process, nil })
-		reader, err = autoexport.NewMetricReader(ctx)
-	case c.OTLPEndpoint == "":
-		return nil, nil
-	default:
-		var push sdkmetric.Exporter
-		if c.Protocol == GRPC {
-			push, err = otlpmetricgrpc.New(ctx, otlpmetricgrpc.WithEndpointURL(c.OTLPEndpoint))
-		} else {
-			push, err = otlpmetrichttp.New(ctx, otlpmetrichttp.WithEndpointURL(signalURL(c.OTLPEndpoint, "/v1/metrics")))
-		}
-		if err == nil {
-			reader = sdkmetric.NewPeriodicReader(push, sdkmetric.WithInterval(c.Interval), sdkmetric.WithProducer(process))
-		}
+// fromEnvironment creates one exporter for each name in OTEL_<signal>_EXPORTER, a comma-separated list. These variables
+// are often set for a whole host, so an invalid entry is logged and skipped instead of stopping the daemon.
+func fromEnvironment[T any](log *zap.Logger, signal string, create func() (T, error)) (exporters []T) {
+	if !asked(signal) {
+		return nil
 	}
-	if err != nil {
-		return nil, fmt.Errorf("set up pushing metrics: %w", err)
+	variable := "OTEL_" + signal + "_EXPORTER"
+	list := os.Getenv(variable)
+	// autoexport accepts a single name, and only from the environment.
+	defer os.Setenv(variable, list)
+	names := strings.Fields(strings.ToLower(strings.ReplaceAll(cmp.Or(list, "otlp"), ",", " ")))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		_ = os.Setenv(variable, name) // cannot fail for a value that came from the environment
+		exporter, err := create()
+		if err != nil {
+			log.Warn("ignoring a telemetry exporter", zap.String(variable, name), zap.Error(err))
+			continue
+		}
+		exporters = append(exporters, exporter)
 	}
-	return reader, nil
+	return exporters
 }
 
-// pushTraces returns what pushes traces; nil when nobody asks for it.
-func (c Config) pushTraces(ctx context.Context) (push sdktrace.SpanExporter, err error) {
+// pushMetrics returns the readers that push metrics, including those of the process and of libraries.
+func (c Config) pushMetrics(ctx context.Context, log *zap.Logger) (_ []sdkmetric.Reader, err error) {
+	process := prombridge.NewMetricProducer()
+	var push sdkmetric.Exporter
 	switch {
 	case disabled():
 		return nil, nil
-	case c.OTLPEndpoint == "" && asked("TRACES"):
-		push, err = autoexport.NewSpanExporter(ctx)
-	case c.OTLPEndpoint == "" || !c.Traces:
+	case c.OTLPEndpoint == "":
+		autoexport.WithFallbackMetricProducer(func(context.Context) (sdkmetric.Producer, error) { return process, nil })
+		create := func() (sdkmetric.Reader, error) { return autoexport.NewMetricReader(ctx) }
+		return fromEnvironment(log, "METRICS", create), nil
+	case c.Protocol == GRPC:
+		push, err = otlpmetricgrpc.New(ctx, otlpmetricgrpc.WithEndpointURL(c.OTLPEndpoint))
+	default:
+		push, err = otlpmetrichttp.New(ctx, otlpmetrichttp.WithEndpointURL(signalURL(c.OTLPEndpoint, "/v1/metrics")))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("create the metrics exporter: %w", err)
+	}
+	reader := sdkmetric.NewPeriodicReader(push, sdkmetric.WithInterval(c.Interval), sdkmetric.WithProducer(process))
+	return []sdkmetric.Reader{reader}, nil
+}
+
+// pushTraces returns the exporters that push traces.
+func (c Config) pushTraces(ctx context.Context, log *zap.Logger) (_ []sdktrace.SpanExporter, err error) {
+	var push sdktrace.SpanExporter
+	switch {
+	case disabled():
+		return nil, nil
+	case c.OTLPEndpoint == "":
+		create := func() (sdktrace.SpanExporter, error) { return autoexport.NewSpanExporter(ctx) }
+		return fromEnvironment(log, "TRACES", create), nil
+	case !c.Traces:
 		return nil, nil
 	case c.Protocol == GRPC:
 		push, err = otlptracegrpc.New(ctx, otlptracegrpc.WithEndpointURL(c.OTLPEndpoint))
@@ -74,9 +98,9 @@ func (c Config) pushTraces(ctx context.Context) (push sdktrace.SpanExporter, err
 		push, err = otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(signalURL(c.OTLPEndpoint, "/v1/traces")))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("set up pushing traces: %w", err)
+		return nil, fmt.Errorf("create the trace exporter: %w", err)
 	}
-	return push, nil
+	return []sdktrace.SpanExporter{push}, nil
 }
 
 // signalURL is where a collector takes a signal by HTTP; a base URL alone would be used as it is.

@@ -42,6 +42,16 @@ func TestStandardVariables(t *testing.T) {
 		{"nothing is asked for", nil, nil},
 		{"an endpoint", map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "URL"}, []string{"/v1/metrics", "/v1/traces"}},
 		{"metrics alone", map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "URL", "OTEL_TRACES_EXPORTER": "none"}, []string{"/v1/metrics"}},
+		{"lists and invalid entries", map[string]string{
+			"OTEL_EXPORTER_OTLP_ENDPOINT": "URL",
+			"OTEL_METRICS_EXPORTER":       "none, OTLP,",
+			"OTEL_TRACES_EXPORTER":        "otlp,console,unknown",
+			"OTEL_RESOURCE_ATTRIBUTES":    "team=a,",
+		}, []string{"/v1/metrics", "/v1/traces"}},
+		{"an unknown protocol", map[string]string{
+			"OTEL_EXPORTER_OTLP_ENDPOINT": "URL",
+			"OTEL_EXPORTER_OTLP_PROTOCOL": "unknown",
+		}, nil},
 		{"disabled", map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "URL", "OTEL_SDK_DISABLED": "true"}, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -53,7 +63,7 @@ func TestStandardVariables(t *testing.T) {
 			for k, v := range c.env {
 				t.Setenv(k, strings.ReplaceAll(v, "URL", server.URL))
 			}
-			tel, err := New(t.Context(), Config{Level: "error", Format: "json", Interval: time.Hour, Service: "test", Instance: "t-1"})
+			tel, err := New(t.Context(), Config{Level: "error", Format: "json", Interval: time.Hour, Service: "controller", Instance: "t-1"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -80,7 +90,7 @@ func TestStandardVariables(t *testing.T) {
 				t.Fatal(err)
 			}
 			text := m.String()
-			for _, want := range []string{"my-plane", "t-1", "go_goroutines"} {
+			for _, want := range []string{"my-plane", "t-1/controller", "go_goroutines"} {
 				if !strings.Contains(text, want) {
 					t.Errorf("%s was not pushed", want)
 				}

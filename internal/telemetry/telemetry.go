@@ -1,13 +1,10 @@
-// Package telemetry sets up what a daemon says about itself: a zap logger, OpenTelemetry metrics on a
-// Prometheus page and, on request, pushed to an OTLP collector with traces.
+// Package telemetry sets up a daemon's logger, its Prometheus endpoint and, optionally, OTLP export of metrics and
+// traces. It defines only the RPC metrics; other packages use the global providers that New installs.
 //
-// It defines no metric but that of calls. Rooms take a logger or use the global meter and tracer providers, which
-// New sets.
+// Telemetry never stops a daemon. An unreachable collector causes dropped data and at most one warning per minute, and
+// invalid OTEL_* variables are logged and ignored.
 //
-// Faults: a collector that can't be reached costs dropped data and one warning at most each minute; it never
-// blocks the daemon. Shutdown is bounded by its context.
-//
-// Concurrency: New and Shutdown are called once each; everything else is safe for concurrent use.
+// Call New and Shutdown once each. Everything else is safe for concurrent use.
 package telemetry
 
 import (
@@ -53,6 +50,14 @@ type Config struct {
 	Version string
 	// Histograms are on the page before they have seen anything.
 	Histograms []Histogram
+}
+
+// instanceID distinguishes a controller from the agent on the same host: both are named after the host by default.
+func (c Config) instanceID() string {
+	if c.Service == "controller" {
+		return c.Instance + "/controller"
+	}
+	return c.Instance
 }
 
 // Telemetry is what New set up. Shutdown ends it.
@@ -105,11 +110,11 @@ func New(ctx context.Context, c Config) (*Telemetry, error) {
 	// What the environment says of the service comes last and counts.
 	res, err := resource.New(ctx, resource.WithAttributes(
 		attribute.String("service.name", "naradplane-"+c.Service),
-		attribute.String("service.instance.id", c.Instance),
+		attribute.String("service.instance.id", c.instanceID()),
 		attribute.String("service.version", c.Version),
 	), resource.WithFromEnv())
 	if err != nil {
-		return nil, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err)
+		log.Warn("ignoring invalid entries of OTEL_RESOURCE_ATTRIBUTES", zap.Error(err))
 	}
 	read, page, err := newPage(c.Histograms)
 	if err != nil {
@@ -117,15 +122,22 @@ func New(ctx context.Context, c Config) (*Telemetry, error) {
 	}
 	t := &Telemetry{Log: log, Metrics: page}
 	options := []sdkmetric.Option{sdkmetric.WithResource(res), sdkmetric.WithReader(read)}
-	if push, err := c.pushMetrics(ctx); err != nil {
+	readers, err := c.pushMetrics(ctx, log)
+	if err != nil {
 		return nil, err
-	} else if push != nil {
-		options = append(options, sdkmetric.WithReader(push))
 	}
-	if push, err := c.pushTraces(ctx); err != nil {
+	for _, reader := range readers {
+		options = append(options, sdkmetric.WithReader(reader))
+	}
+	exporters, err := c.pushTraces(ctx, log)
+	if err != nil {
 		return nil, err
-	} else if push != nil {
-		t.traces = sdktrace.NewTracerProvider(sdktrace.WithResource(res), sdktrace.WithBatcher(push), sdktrace.WithIDGenerator(tracing.IDs{}))
+	}
+	if len(exporters) > 0 {
+		t.traces = sdktrace.NewTracerProvider(sdktrace.WithResource(res), sdktrace.WithIDGenerator(tracing.IDs{}))
+		for _, exporter := range exporters {
+			t.traces.RegisterSpanProcessor(sdktrace.NewBatchSpanProcessor(exporter))
+		}
 		otel.SetTracerProvider(t.traces)
 		otel.SetTextMapPropagator(propagation.TraceContext{})
 		tracing.Begin()
