@@ -39,15 +39,18 @@ is not in it.`,
 }
 
 func (a *app) snapshotSaveCommand() *cobra.Command {
-	return &cobra.Command{
+	var dir string
+	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Write a backup to a file",
-		Long: `Write a backup of the control plane to a file. It is streamed from one controller while the cluster
-runs, and is as of the moment of the call. The file is checked and synced before it gets its name; an
-existing one is replaced then.`,
+		Long: `Write a point-in-time backup of the control plane, streamed from a running controller. The backup is
+verified and synced before it replaces FILE.
+
+With --data-dir, read the state of a stopped controller instead. Use this after losing the quorum or
+after an etcd rollback. If that controller crashed, its most recent changes may be missing.`,
 		Example: "  naradctl-plane cluster snapshot save /backup/plane-$(date +%F).snap",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			h, size, err := a.saveSnapshot(cmd.Context(), args[0])
+			h, size, err := a.saveSnapshot(cmd.Context(), args[0], dir)
 			if err != nil {
 				return err
 			}
@@ -55,10 +58,12 @@ existing one is replaced then.`,
 			return nil
 		},
 	}
+	cmd.Flags().StringVar(&dir, "data-dir", "", "read a stopped controller's data directory instead of the cluster")
+	return cmd
 }
 
 // saveSnapshot streams a backup into a file beside the named one, verifies it, and gives it the name.
-func (a *app) saveSnapshot(ctx context.Context, file string) (h fsm.BackupHeader, size int64, err error) {
+func (a *app) saveSnapshot(ctx context.Context, file, dir string) (h fsm.BackupHeader, size int64, err error) {
 	ctx, cancel := a.limit(ctx, true)
 	defer cancel()
 	part, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".part-*")
@@ -71,10 +76,15 @@ func (a *app) saveSnapshot(ctx context.Context, file string) (h fsm.BackupHeader
 			_ = os.Remove(part.Name())
 		}
 	}()
-	// A whole stream comes from one controller; after an error the next one begins anew.
-	if err := a.eachController(ctx, func(ctx context.Context, c planev1connect.ClusterServiceClient) error {
-		return receiveSnapshot(ctx, c, part)
-	}); err != nil {
+	if dir != "" {
+		err = daemon.ExportBackup(dir, part)
+	} else {
+		// After an error, the next controller starts the stream from the beginning.
+		err = a.eachController(ctx, func(ctx context.Context, c planev1connect.ClusterServiceClient) error {
+			return receiveSnapshot(ctx, c, part)
+		})
+	}
+	if err != nil {
 		return h, 0, err
 	}
 	if _, err := part.Seek(0, io.SeekStart); err != nil {
