@@ -33,6 +33,7 @@ func enableAuth(t *testing.T, admin *clientv3.Client) {
 
 // A restart of etcd invalidates its tokens. Debian 12's etcd 3.4 also rejects a login that carries one.
 func TestPasswordUserSurvivesRestart(t *testing.T) {
+	t.Parallel()
 	installed, err := exec.LookPath("etcd")
 	if err != nil {
 		t.Fatalf(`%v: run "make need"`, err)

@@ -36,7 +36,11 @@ func (n *Node) findBootstrap(ctx context.Context, sm consensus.StateMachine) (*r
 		}
 		return bootstrapOf(ms.clusterID, ms.sorted()), nil // Likewise.
 	}
-	return n.poll(ctx, n.cfg.InitialMembers)
+	peers := n.cfg.InitialMembers
+	if len(peers) == 0 {
+		peers = []Peer{{Name: n.cfg.Name, Address: n.cfg.AdvertiseAddress}}
+	}
+	return n.poll(ctx, peers)
 }
 
 // poll asks all peers in rounds until one round reaches everybody and finds what the round before found. Two
