@@ -127,9 +127,17 @@ func (c *Controller) begin(ctx context.Context, w snapshot.State) error {
 	if len(w.Nodes) > 0 || c.Level() >= fsm.NewestLevel || slices.ContainsFunc(c.backend.Status().Members, away) {
 		return nil
 	}
-	err := c.raise(ctx, fsm.NewestLevel)
+	// With older controllers in the cluster, settle for the highest level that all of them support.
+	common := fsm.NewestLevel
+	for _, p := range c.programs(ctx) {
+		common = min(common, fsm.Level(p.GetLevel()))
+	}
+	if common <= c.Level() {
+		return nil
+	}
+	err := c.raise(ctx, common)
 	if cluster.ReasonOf(err) == cluster.ReasonBlocked {
-		return nil // an older version is among them
+		return nil // a controller has become unreachable; the next round retries
 	}
 	return err
 }

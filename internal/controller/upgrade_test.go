@@ -79,3 +79,30 @@ func TestNewClusterHasTheNewestLevel(t *testing.T) {
 		}
 	})
 }
+
+// Controllers that support only level 2 block level 3, but not the features of level 2.
+func TestLevelTwoWorksWithOlderControllers(t *testing.T) {
+	for _, initial := range []fsm.Level{1, 2} {
+		var supported atomic.Uint32
+		supported.Store(uint32(initial))
+		ask := func(context.Context, string) (*planev1.GetControllerStateResponse, error) {
+			return &planev1.GetControllerStateResponse{Level: supported.Load()}, nil
+		}
+		inLabWith(t, 3, func(c *Config) { c.Ask = ask }, func(l *lab) {
+			c := l.leader()
+			l.join("a")
+			if c.Level() != initial {
+				t.Errorf("a new cluster has level %d, want %d", c.Level(), initial)
+			}
+			supported.Store(2)
+			note := fsm.Command(&storagev1.NoteEvent{Kind: 1, Subject: "x"})
+			if r, err := c.Propose(l.ctx, note); err != nil || !r.Changed {
+				t.Errorf("a level 2 command at level %d: %+v, %v", initial, r, err)
+			}
+			_, err := c.FinishUpgrade(l.ctx, nil)
+			if cluster.ReasonOf(err) != cluster.ReasonBlocked || c.Level() != 2 {
+				t.Errorf("finish: %v, level %d", err, c.Level())
+			}
+		})
+	}
+}
