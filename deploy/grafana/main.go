@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 
 	"github.com/grafana/grafana-foundation-sdk/go/common"
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
@@ -29,49 +30,49 @@ type board struct {
 
 var boards = []board{
 	{name: "cluster", title: "Cluster", panels: []panel{
-		{"Nodes", "short", "Dead nodes keep their partitions from being served until they are back, or given up.", [][2]string{
+		{"Nodes", "short", "A dead node's partitions are unavailable until it returns or is forgotten.", [][2]string{
 			{"{{status}}", `sum by (status) (naradplane_nodes)`},
 			{"unreachable", `sum(naradplane_nodes_unreachable)`}}},
-		{"Controllers that lead", "short", "With none, nothing is decided: start controllers until most of them run.", [][2]string{
+		{"Leader", "short", "1 while there is a leader. At 0, start a quorum of controllers.", [][2]string{
 			{"leaders", `sum(naradplane_leads) or vector(0)`}}},
-		{"Partitions that nobody serves", "short", "By reason. naradctl-plane cluster status names their nodes, and what to do.", [][2]string{
+		{"Unavailable partitions", "short", "By reason. naradctl-plane cluster status names their nodes, and what to do.", [][2]string{
 			{"{{reason}}", `sum by (reason) (naradplane_partitions_unserved)`}}},
-		{"Controllers that answer", "short", "Most of them must run, or nothing is decided. Partitions are served all the same.", [][2]string{
+		{"Controllers up", "short", "Changes need a quorum. Agents keep serving without one.", [][2]string{
 			{"controllers", `count(naradplane_revision)`}}},
-		{"Partitions that something keeps from being served or moved", "short", "naradctl-plane cluster status names them.", [][2]string{
+		{"Partitions with problems", "short", "naradctl-plane cluster status names them.", [][2]string{
 			{"{{instance}}", `naradnode_partition_problems`}}},
-		{"Disks", "percentunit", "How full they are.", [][2]string{
+		{"Disks", "percentunit", "Fraction of space used.", [][2]string{
 			{"{{instance}}", `1 - naradnode_disk_free_bytes / naradnode_disk_size_bytes`},
 			{"{{instance}}", `1 - naradplane_disk_free_bytes / naradplane_disk_size_bytes`}}},
-		{"Disks below their reserve", "short", "A node takes no records then, and a controller does not lead.", [][2]string{
+		{"Disks below their reserve", "short", "A full node rejects records, and a full controller does not lead.", [][2]string{
 			{"nodes", `sum(naradnode_disk_full)`},
 			{"controllers", `sum(naradplane_disk_full)`}}},
-		{"Leases", "short", "1 while the controllers hear the node.", [][2]string{
+		{"Leases", "short", "1 while the node's lease is valid.", [][2]string{
 			{"{{instance}}", `naradnode_lease_valid`}}},
 		{"Certificates", "d", "Days until they expire. Files that are replaced are read again without a restart.", [][2]string{
 			{"{{instance}}", `(naradnode_certificate_expiry_timestamp_seconds - time()) / 86400`},
 			{"{{instance}}", `(naradplane_certificate_expiry_timestamp_seconds - time()) / 86400`}}},
-		{"Changes of the state", "ops", "Topics, moves, settings, registrations.", [][2]string{
+		{"State changes", "ops", "Topics, moves, settings, registrations.", [][2]string{
 			{"revisions", `max(rate(naradplane_revision[$__rate_interval]))`}}},
 	}},
 	{name: "moves", title: "Moves", panels: []panel{
-		{"Under way", "short", "Frozen is when producers are served by other partitions.", [][2]string{
+		{"Moves in flight", "short", "By phase.", [][2]string{
 			{"{{phase}}", `sum by (phase) (naradplane_moves_in_flight)`}}},
-		{"Ended", "ops", "Forced ones were promoted without their source.", [][2]string{
+		{"Finished moves", "ops", "Forced ones were promoted without their source.", [][2]string{
 			{"{{outcome}}", `sum by (outcome) (rate(naradplane_moves_total[$__rate_interval]))`}}},
-		{"Copied", "Bps", "", [][2]string{
+		{"Copy throughput", "Bps", "", [][2]string{
 			{"bytes", `sum(rate(naradplane_move_bytes_total[$__rate_interval]))`}}},
-		{"Freezes", "s", "How long a partition takes no records while it changes hands.", [][2]string{
-			{"half", `histogram_quantile(0.5, sum by (le) (rate(naradplane_move_freeze_seconds_bucket[$__rate_interval])))`},
-			{"99 %", `histogram_quantile(0.99, sum by (le) (rate(naradplane_move_freeze_seconds_bucket[$__rate_interval])))`}}},
+		{"Freeze duration", "s", "How long a partition accepts no writes during a handoff.", [][2]string{
+			{"p50", `histogram_quantile(0.5, sum by (le) (rate(naradplane_move_freeze_seconds_bucket[$__rate_interval])))`},
+			{"p99", `histogram_quantile(0.99, sum by (le) (rate(naradplane_move_freeze_seconds_bucket[$__rate_interval])))`}}},
 		{"Retries, and freezes before the copy had caught up", "ops", "", [][2]string{
 			{"retries", `sum(rate(naradplane_move_retries_total[$__rate_interval]))`},
 			{"not caught up", `sum(rate(naradplane_move_non_converged_total[$__rate_interval]))`}}},
-		{"What draining nodes still have to give away", "bytes", "", [][2]string{
+		{"Bytes left to drain", "bytes", "", [][2]string{
 			{"bytes", `sum(naradplane_drain_left_bytes)`}}},
-		{"How long that will take", "s", "A gap while nothing is known to estimate it by.", [][2]string{
+		{"Estimated drain time", "s", "Empty until a copy rate has been measured.", [][2]string{
 			{"time", `max(naradplane_drain_left_seconds)`}}},
-		{"What drains wait for", "short", "naradctl-plane cluster members NODE names each partition.", [][2]string{
+		{"Drain blockers", "short", "naradctl-plane cluster members NODE names each partition.", [][2]string{
 			{"{{reason}}", `sum by (reason) (naradplane_drain_blocked) or vector(0)`}}},
 	}},
 	{name: "records", title: "Records", panels: []panel{
@@ -79,47 +80,58 @@ var boards = []board{
 			{"accepted", `sum(rate(naradnode_ingress_accepted_records_total[$__rate_interval]))`},
 			{"consumed", `sum(rate(naradnode_consumed_records_total[$__rate_interval]))`},
 			{"acknowledged", `sum(rate(naradnode_acked_records_total[$__rate_interval]))`}}},
-		{"Consumer groups that are behind most", "short", "Records that they have not acknowledged.", [][2]string{
+		{"Consumer lag (top 20)", "short", "Unacknowledged records per group.", [][2]string{
 			{"{{topic}} {{group}}", `topk(20, sum by (topic, group) (naradnode_group_behind_records))`}}},
-		{"Copies that are behind", "short", "Records that a topic has not taken yet of the one that it follows.", [][2]string{
+		{"Follower lag", "short", "Records not yet copied from the followed topic.", [][2]string{
 			{"{{topic}}", `max by (topic) (naradplane_topic_behind_records)`}}},
-		{"Records that copies have missed", "short", "Retention removed them before they were taken.", [][2]string{
+		{"Records missed by followers", "short", "Retention removed them before they were copied.", [][2]string{
 			{"{{topic}}", `max by (topic) (naradplane_topic_missed_records)`}}},
-		{"Handed out again", "ops", "Not acknowledged in time, or lost with an owner.", [][2]string{
+		{"Redeliveries", "ops", "Not acknowledged in time, or lost with an owner.", [][2]string{
 			{"{{instance}}", `rate(naradnode_redelivered_records_total[$__rate_interval])`}}},
-		{"Waiting for their owner", "short", "Accepted and durable, and not in a partition yet.", [][2]string{
+		{"Ingress queue", "short", "Accepted and durable, and not in a partition yet.", [][2]string{
 			{"{{instance}}", `naradnode_ingress_records`}}},
-		{"Went to another partition", "ops", "Because their own was frozen or its owner away.", [][2]string{
+		{"Rerouted records", "ops", "Their partition was frozen or its owner unreachable.", [][2]string{
 			{"{{instance}}", `rate(naradnode_ingress_rerouted_records_total[$__rate_interval])`}}},
-		{"Appends that were repeated", "ops", "An owner refused them, or answered too late.", [][2]string{
+		{"Append retries", "ops", "An owner refused them, or answered too late.", [][2]string{
 			{"refused", `sum(rate(naradnode_append_refused_total[$__rate_interval]))`},
 			{"late", `sum(rate(naradnode_append_late_total[$__rate_interval]))`}}},
 	}},
 	{name: "calls", title: "Calls", panels: []panel{
-		{"By method", "reqps", "Of controllers and agents, but for what agents ask of each other for each record.", [][2]string{
+		{"Request rate", "reqps", "By method, excluding per-record calls between agents.", [][2]string{
 			{"{{rpc_method}}", `sum by (rpc_method) (rate(rpc_server_call_duration_seconds_count[$__rate_interval])) > 0`}}},
 		{"Errors", "reqps", "By method and code. The manual lists what each means.", [][2]string{
 			{"{{rpc_method}} {{rpc_response_status_code}}", `sum by (rpc_method, rpc_response_status_code) (rate(rpc_server_call_failures_total{rpc_response_status_code!="CANCELED"}[$__rate_interval])) > 0`}}},
-		{"Time that 99 % take at most", "s", "Consumers and watches wait for what is new: theirs is long in peace.", [][2]string{
+		{"Latency (p99)", "s", "Consume and watch calls block by design.", [][2]string{
 			{"{{rpc_method}}", `histogram_quantile(0.99, sum by (rpc_method, le) (rate(rpc_server_call_duration_seconds_bucket[$__rate_interval]))) > 0`}}},
 	}},
 	{name: "node", title: "One node", byNode: true, panels: []panel{
 		{"Records", "ops", "", [][2]string{
 			{"accepted", `rate(naradnode_ingress_accepted_records_total{instance="$node"}[$__rate_interval])`},
 			{"consumed", `rate(naradnode_consumed_records_total{instance="$node"}[$__rate_interval])`}}},
-		{"Waiting for their owner", "bytes", "", [][2]string{
+		{"Ingress queue", "bytes", "", [][2]string{
 			{"bytes", `naradnode_ingress_bytes{instance="$node"}`}}},
-		{"Heard by the controllers", "short", "", [][2]string{
+		{"Lease valid", "short", "", [][2]string{
 			{"lease", `naradnode_lease_valid{instance="$node"}`}}},
 		{"Partitions with a problem", "short", "", [][2]string{
 			{"partitions", `naradnode_partition_problems{instance="$node"}`}}},
-		{"Disk", "percentunit", "How full it is.", [][2]string{
+		{"Disk", "percentunit", "Fraction of space used.", [][2]string{
 			{"disk", `1 - naradnode_disk_free_bytes{instance="$node"} / naradnode_disk_size_bytes{instance="$node"}`}}},
-		{"Processor time", "percentunit", "1 is one processor.", [][2]string{
+		{"CPU", "percentunit", "100% is one core.", [][2]string{
 			{"agent", `rate(process_cpu_seconds_total{instance="$node"}[$__rate_interval])`}}},
 		{"Memory", "bytes", "", [][2]string{
 			{"resident", `process_resident_memory_bytes{instance="$node"}`}}},
 	}},
+}
+
+// leaderGauge matches the gauges that describe the leader or that only the leader reports.
+var leaderGauge = regexp.MustCompile(
+	`naradplane_(leads|nodes\w*|moves_in_flight|partitions_\w+|drain_\w+|topic_\w+)(\{[^}]*\})?`)
+
+// fromCurrentLeader restricts those gauges to the controller that reported them last. Series pushed over OTLP are not
+// marked stale, so a former leader's would be counted for another five minutes.
+func fromCurrentLeader(query string) string {
+	const leader = `topk(1, timestamp(naradplane_nodes{status="alive"}))`
+	return leaderGauge.ReplaceAllString(query, "($0 and on (instance) "+leader+")")
 }
 
 func main() {
@@ -159,8 +171,12 @@ func build(b board) (dashboard.Dashboard, error) {
 	}
 	for _, p := range b.panels {
 		t := timeseries.NewPanelBuilder().Title(p.title).Description(p.why).Unit(p.unit).Min(0).Datasource(source).Span(12).Height(8)
+		t.Legend(common.NewVizLegendOptionsBuilder().ShowLegend(true).
+			DisplayMode(common.LegendDisplayModeList).Placement(common.LegendPlacementBottom))
+		t.Tooltip(common.NewVizTooltipOptionsBuilder().Mode(common.TooltipDisplayModeMulti).Sort(common.SortOrderDescending))
 		for i, q := range p.queries {
-			t.WithTarget(prometheus.NewDataqueryBuilder().RefId(string(rune('A' + i))).LegendFormat(q[0]).Expr(q[1]))
+			t.WithTarget(prometheus.NewDataqueryBuilder().RefId(string(rune('A' + i))).LegendFormat(q[0]).
+				Expr(fromCurrentLeader(q[1])))
 		}
 		d.WithPanel(t)
 	}

@@ -121,10 +121,17 @@ func (e *env) graphs(p prometheus) {
 			Panels []struct {
 				Title   string
 				Targets []struct{ Expr string }
+				Options struct {
+					Legend  struct{ ShowLegend bool }
+					Tooltip struct{ Mode string }
+				}
 			}
 		}
 		e.must(json.Unmarshal(text, &board))
 		for _, panel := range board.Panels {
+			if !panel.Options.Legend.ShowLegend || panel.Options.Tooltip.Mode == "" {
+				e.Errorf("%s, %s: no legend or no tooltip", filepath.Base(file), panel.Title)
+			}
 			for _, target := range panel.Targets {
 				n++
 				query := strings.NewReplacer("$__rate_interval", "10s", "$node", e.cluster.Agents[0].Address).Replace(target.Expr)
