@@ -1619,6 +1619,144 @@ paths:
                         application/json:
                             schema:
                                 $ref: '#/components/schemas/google.rpc.Status'
+    /v1/topics/{topic}/partitions/{partition}/records:
+        get:
+            tags:
+                - LogService
+            description: Peek reads records without a consumer group and without side effects. Any agent answers.
+            summary: Peek
+            operationId: LogService_Peek
+            security:
+                - certificate: [consume]
+                - token: [consume]
+            parameters:
+                - name: topic
+                  in: path
+                  required: true
+                  schema:
+                    type: string
+                - name: partition
+                  in: path
+                  required: true
+                  schema:
+                    type: integer
+                    format: uint32
+                - name: offset
+                  in: query
+                  description: The first offset to read. A negative value counts back from the end. Cannot be combined with time.
+                  schema:
+                    type: string
+                - name: time
+                  in: query
+                  description: Start at the first record produced at or after this time.
+                  schema:
+                    type: string
+                    format: date-time
+                - name: maxRecords
+                  in: query
+                  description: At most 10000; zero means 100. A response holds about 1 MiB at most.
+                  schema:
+                    type: integer
+                    format: uint32
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradnode.v1.PeekResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /v1/topics/{topic}/partitions/{partition}/repair:
+        post:
+            tags:
+                - LogService
+            description: |-
+                RepairPartition rewrites the files known to be damaged, restoring records from a follower or from the followed
+                 topic. It returns BLOCKED if that would lose more than the request accepts. Only the owner answers.
+            summary: Repair partition
+            operationId: LogService_RepairPartition
+            security:
+                - certificate: [admin]
+                - token: [admin]
+            parameters:
+                - name: topic
+                  in: path
+                  required: true
+                  schema:
+                    type: string
+                - name: partition
+                  in: path
+                  required: true
+                  schema:
+                    type: integer
+                    format: uint32
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradnode.v1.RepairPartitionRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradnode.v1.RepairPartitionResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /v1/topics/{topic}/partitions/{partition}/verify:
+        post:
+            tags:
+                - LogService
+            description: |-
+                VerifyPartition checks the next part of a partition's files against their checksums. Only the owner answers;
+                 other agents return NOT_OWNER with its address.
+            summary: Verify partition
+            operationId: LogService_VerifyPartition
+            security:
+                - certificate: [operator]
+                - token: [operator]
+            parameters:
+                - name: topic
+                  in: path
+                  required: true
+                  schema:
+                    type: string
+                - name: partition
+                  in: path
+                  required: true
+                  schema:
+                    type: integer
+                    format: uint32
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradnode.v1.VerifyPartitionRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradnode.v1.VerifyPartitionResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
     /v1/topics/{topic}/produce:
         post:
             tags:
@@ -1712,6 +1850,22 @@ components:
                     items:
                         $ref: '#/components/schemas/naradnode.v1.ReceiptError'
             description: AckResponse says how many were confirmed.
+        naradnode.v1.BlockingRecord:
+            type: object
+            properties:
+                partition:
+                    type: integer
+                    format: uint32
+                offset:
+                    type: string
+                deliveryCount:
+                    type: integer
+                    description: As in ConsumedRecord.
+                    format: uint32
+                stalled:
+                    type: boolean
+                    description: The partition has reached the limit of unacknowledged records and delivers no new ones.
+            description: BlockingRecord is a group's oldest unacknowledged record in a partition.
         naradnode.v1.ConsumeRequest:
             type: object
             properties:
@@ -1748,6 +1902,19 @@ components:
                     items:
                         type: string
                     description: Partitions that could not be asked, one sentence each; their records come later.
+                damaged:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.RecordRange'
+                    description: Records that the group cannot receive until their partition is repaired. At most 100 ranges.
+                lost:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.RecordRange'
+                    description: Records that this call skipped because an operator accepted their loss.
+                reserved:
+                    type: string
+                    description: 'In a response without records: how many records of the group are reserved and not yet acknowledged.'
             description: ConsumeResponse holds the reserved records.
         naradnode.v1.ConsumedRecord:
             type: object
@@ -1769,6 +1936,12 @@ components:
                 receipt:
                     type: string
                     description: Opaque; for Ack and Extend.
+                deliveryCount:
+                    type: integer
+                    description: |-
+                        How often the group has received this record, starting at 1. It is a lower bound: counting starts again when the
+                         partition moves or its owner restarts. Zero if the owner's version does not count.
+                    format: uint32
             description: ConsumedRecord is a reserved record.
         naradnode.v1.ConsumerGroup:
             type: object
@@ -1786,6 +1959,11 @@ components:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
                     description: For how long nobody has used it on any of them, in whole minutes.
+                blocking:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.BlockingRecord'
+                    description: Unacknowledged records that hold back a partition's committed offset. At most 10, stalled partitions first.
             description: ConsumerGroup is what the partitions know of a group.
         naradnode.v1.DeleteGroupResponse:
             type: object
@@ -1825,6 +2003,22 @@ components:
                     items:
                         $ref: '#/components/schemas/naradnode.v1.ReceiptError'
             description: ExtendResponse says how many were extended.
+        naradnode.v1.FileDamage:
+            type: object
+            properties:
+                file:
+                    type: string
+                    description: The path on the owner.
+                position:
+                    type: string
+                    description: The byte position at which the damage starts.
+                cause:
+                    type: string
+                records:
+                    allOf:
+                        - $ref: '#/components/schemas/naradnode.v1.RecordRange'
+                    description: The unreadable records; absent if no record is affected.
+            description: FileDamage is a damaged region of a file.
         naradnode.v1.FillTopicRequest:
             type: object
             properties:
@@ -1905,6 +2099,38 @@ components:
                 message:
                     type: string
             description: PartitionReset is what became of a group on one partition.
+        naradnode.v1.PeekResponse:
+            type: object
+            properties:
+                records:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.ConsumedRecord'
+                    description: The records have no receipt and no delivery count.
+                nextOffset:
+                    type: string
+                    description: The offset of the next page.
+                startOffset:
+                    type: string
+                    description: The partition's oldest offset.
+                endOffset:
+                    type: string
+                    description: The offset after the partition's newest record.
+                partitions:
+                    type: integer
+                    description: The number of partitions in the topic.
+                    format: uint32
+                damaged:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.RecordRange'
+                    description: Offsets in this page that cannot be read until the partition is repaired.
+                lost:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.RecordRange'
+                    description: Offsets in this page whose loss an operator accepted.
+            description: PeekResponse is one page of records.
         naradnode.v1.ProduceRecord:
             type: object
             properties:
@@ -1931,6 +2157,9 @@ components:
                     description: |-
                         Records without a key go to partitions of the agent that is asked, when it has some. For clients that spread their requests over
                          the owners themselves; the partitions of others would stay empty otherwise.
+                queue:
+                    type: boolean
+                    description: Queue the records at this agent without trying their owners first. Clients set it after an owner stopped responding.
             description: ProduceRequest holds at most 4 MiB and 100,000 records.
         naradnode.v1.ProduceResponse:
             type: object
@@ -1955,6 +2184,81 @@ components:
                 message:
                     type: string
             description: ReceiptError is a receipt that was not accepted.
+        naradnode.v1.RecordRange:
+            type: object
+            properties:
+                partition:
+                    type: integer
+                    format: uint32
+                first:
+                    type: string
+                last:
+                    type: string
+                    description: Inclusive.
+                estimated:
+                    type: boolean
+                    description: The end of the log was destroyed, so last is an upper bound.
+            description: RecordRange is a range of offsets in one partition.
+        naradnode.v1.RepairPartitionRequest:
+            type: object
+            properties:
+                topic:
+                    type: string
+                partition:
+                    type: integer
+                    format: uint32
+                dryRun:
+                    type: boolean
+                    description: Report what would be restored and lost, and change nothing.
+                acceptLoss:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.RecordRange'
+                    description: 'The offsets that may be given up: the lost ranges of a dry run.'
+                acceptStateLoss:
+                    type: boolean
+                    description: Allow rebuilding an unreadable state file, which loses the consumer groups' positions.
+            description: RepairPartitionRequest names a partition and the loss that is acceptable.
+        naradnode.v1.RepairPartitionResponse:
+            type: object
+            properties:
+                node:
+                    type: string
+                    description: The owner.
+                damage:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.FileDamage'
+                    description: The damage that was repaired; empty if there was none.
+                restored:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.RecordRange'
+                    description: Records restored at their original offsets.
+                sources:
+                    type: array
+                    items:
+                        type: string
+                    description: The topics that supplied them.
+                lost:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.RecordRange'
+                    description: Records given up. Their offsets are not reused.
+                stateLost:
+                    type: boolean
+                    description: 'The state file was rebuilt: consumer groups restart at the oldest record.'
+                keptFiles:
+                    type: array
+                    items:
+                        type: string
+                    description: Paths on the owner at which the damaged files are kept.
+                warnings:
+                    type: array
+                    items:
+                        type: string
+                    description: Topics that may hold the records but could not be used, each with the cause.
+            description: RepairPartitionResponse describes a repair.
         naradnode.v1.ResetGroupRequest:
             type: object
             properties:
@@ -1996,6 +2300,46 @@ components:
                     items:
                         $ref: '#/components/schemas/naradnode.v1.PartitionReset'
             description: ResetGroupResponse has an entry for each partition that was asked for, by index.
+        naradnode.v1.VerifyPartitionRequest:
+            type: object
+            properties:
+                topic:
+                    type: string
+                partition:
+                    type: integer
+                    format: uint32
+                offset:
+                    type: string
+                    description: Zero, or next_offset of the previous response.
+            description: VerifyPartitionRequest selects the part to verify.
+        naradnode.v1.VerifyPartitionResponse:
+            type: object
+            properties:
+                node:
+                    type: string
+                    description: The owner.
+                records:
+                    type: string
+                    description: The number of intact records.
+                bytes:
+                    type: string
+                    description: The number of bytes verified.
+                totalBytes:
+                    type: string
+                    description: The size of the whole partition.
+                damage:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.FileDamage'
+                lost:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradnode.v1.RecordRange'
+                    description: Offsets whose loss was accepted in an earlier repair.
+                nextOffset:
+                    type: string
+                    description: The offset for the next request; zero when the end was reached.
+            description: VerifyPartitionResponse describes the verified part.
         naradplane.v1.Actor:
             type: object
             properties:
@@ -4009,6 +4353,8 @@ tags:
       description: FollowService is about topics that follow others.
     - name: GroupService
       description: GroupService is about consumer groups. Any agent answers; it asks the owners of the topic's partitions.
+    - name: LogService
+      description: LogService reads, verifies and repairs the log of one partition.
     - name: PlacementService
       description: PlacementService changes topic configuration, node labels and pins. Every controller serves it.
     - name: TopicService

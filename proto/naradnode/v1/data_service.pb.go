@@ -87,7 +87,9 @@ type ProduceRequest struct {
 	Records []*ProduceRecord       `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// Records without a key go to partitions of the agent that is asked, when it has some. For clients that spread their requests over
 	// the owners themselves; the partitions of others would stay empty otherwise.
-	Near          bool `protobuf:"varint,3,opt,name=near,proto3" json:"near,omitempty"`
+	Near bool `protobuf:"varint,3,opt,name=near,proto3" json:"near,omitempty"`
+	// Queue the records at this agent without trying their owners first. Clients set it after an owner stopped responding.
+	Queue         bool `protobuf:"varint,4,opt,name=queue,proto3" json:"queue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,6 +141,13 @@ func (x *ProduceRequest) GetRecords() []*ProduceRecord {
 func (x *ProduceRequest) GetNear() bool {
 	if x != nil {
 		return x.Near
+	}
+	return false
+}
+
+func (x *ProduceRequest) GetQueue() bool {
+	if x != nil {
+		return x.Queue
 	}
 	return false
 }
@@ -297,7 +306,10 @@ type ConsumedRecord struct {
 	Value     []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
 	Time      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
 	// Opaque; for Ack and Extend.
-	Receipt       string `protobuf:"bytes,6,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Receipt string `protobuf:"bytes,6,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	// How often the group has received this record, starting at 1. It is a lower bound: counting starts again when the
+	// partition moves or its owner restarts. Zero if the owner's version does not count.
+	DeliveryCount uint32 `protobuf:"varint,7,opt,name=delivery_count,json=deliveryCount,proto3" json:"delivery_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -374,19 +386,103 @@ func (x *ConsumedRecord) GetReceipt() string {
 	return ""
 }
 
+func (x *ConsumedRecord) GetDeliveryCount() uint32 {
+	if x != nil {
+		return x.DeliveryCount
+	}
+	return 0
+}
+
+// RecordRange is a range of offsets in one partition.
+type RecordRange struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	First     uint64                 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
+	// Inclusive.
+	Last uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	// The end of the log was destroyed, so last is an upper bound.
+	Estimated     bool `protobuf:"varint,4,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordRange) Reset() {
+	*x = RecordRange{}
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordRange) ProtoMessage() {}
+
+func (x *RecordRange) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordRange.ProtoReflect.Descriptor instead.
+func (*RecordRange) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RecordRange) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *RecordRange) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *RecordRange) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *RecordRange) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
+	}
+	return false
+}
+
 // ConsumeResponse holds the reserved records.
 type ConsumeResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Partitions that could not be asked, one sentence each; their records come later.
-	Unavailable   []string `protobuf:"bytes,2,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
+	Unavailable []string `protobuf:"bytes,2,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
+	// Records that the group cannot receive until their partition is repaired. At most 100 ranges.
+	Damaged []*RecordRange `protobuf:"bytes,3,rep,name=damaged,proto3" json:"damaged,omitempty"`
+	// Records that this call skipped because an operator accepted their loss.
+	Lost []*RecordRange `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
+	// In a response without records: how many records of the group are reserved and not yet acknowledged.
+	Reserved      uint64 `protobuf:"varint,5,opt,name=reserved,proto3" json:"reserved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[5]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -398,7 +494,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[5]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -411,7 +507,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{5}
+	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ConsumeResponse) GetRecords() []*ConsumedRecord {
@@ -428,6 +524,27 @@ func (x *ConsumeResponse) GetUnavailable() []string {
 	return nil
 }
 
+func (x *ConsumeResponse) GetDamaged() []*RecordRange {
+	if x != nil {
+		return x.Damaged
+	}
+	return nil
+}
+
+func (x *ConsumeResponse) GetLost() []*RecordRange {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *ConsumeResponse) GetReserved() uint64 {
+	if x != nil {
+		return x.Reserved
+	}
+	return 0
+}
+
 // AckRequest confirms records.
 type AckRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -440,7 +557,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[6]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -452,7 +569,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[6]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -465,7 +582,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{6}
+	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AckRequest) GetTopic() string {
@@ -495,7 +612,7 @@ type ReceiptError struct {
 
 func (x *ReceiptError) Reset() {
 	*x = ReceiptError{}
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[7]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -507,7 +624,7 @@ func (x *ReceiptError) String() string {
 func (*ReceiptError) ProtoMessage() {}
 
 func (x *ReceiptError) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[7]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -520,7 +637,7 @@ func (x *ReceiptError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptError.ProtoReflect.Descriptor instead.
 func (*ReceiptError) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{7}
+	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReceiptError) GetReceipt() string {
@@ -555,7 +672,7 @@ type AckResponse struct {
 
 func (x *AckResponse) Reset() {
 	*x = AckResponse{}
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[8]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +684,7 @@ func (x *AckResponse) String() string {
 func (*AckResponse) ProtoMessage() {}
 
 func (x *AckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[8]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +697,7 @@ func (x *AckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckResponse.ProtoReflect.Descriptor instead.
 func (*AckResponse) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{8}
+	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AckResponse) GetAcked() uint32 {
@@ -610,7 +727,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[9]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -622,7 +739,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[9]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -635,7 +752,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{9}
+	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExtendRequest) GetTopic() string {
@@ -670,7 +787,7 @@ type ExtendResponse struct {
 
 func (x *ExtendResponse) Reset() {
 	*x = ExtendResponse{}
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[10]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +799,7 @@ func (x *ExtendResponse) String() string {
 func (*ExtendResponse) ProtoMessage() {}
 
 func (x *ExtendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_data_service_proto_msgTypes[10]
+	mi := &file_naradnode_v1_data_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +812,7 @@ func (x *ExtendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendResponse.ProtoReflect.Descriptor instead.
 func (*ExtendResponse) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{10}
+	return file_naradnode_v1_data_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExtendResponse) GetExtended() uint32 {
@@ -719,11 +836,12 @@ const file_naradnode_v1_data_service_proto_rawDesc = "" +
 	"\x1fnaradnode/v1/data_service.proto\x12\fnaradnode.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\"7\n" +
 	"\rProduceRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"q\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\x87\x01\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x125\n" +
 	"\arecords\x18\x02 \x03(\v2\x1b.naradnode.v1.ProduceRecordR\arecords\x12\x12\n" +
-	"\x04near\x18\x03 \x01(\bR\x04near\"L\n" +
+	"\x04near\x18\x03 \x01(\bR\x04near\x12\x14\n" +
+	"\x05queue\x18\x04 \x01(\bR\x05queue\"L\n" +
 	"\x0fProduceResponse\x12\x1a\n" +
 	"\baccepted\x18\x01 \x01(\rR\baccepted\x12\x1d\n" +
 	"\n" +
@@ -735,17 +853,26 @@ const file_naradnode_v1_data_service_proto_rawDesc = "" +
 	"maxRecords\x12\x1b\n" +
 	"\tmax_bytes\x18\x04 \x01(\x04R\bmaxBytes\x12-\n" +
 	"\x04wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12H\n" +
-	"\x12visibility_timeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x11visibilityTimeout\"\xb8\x01\n" +
+	"\x12visibility_timeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x11visibilityTimeout\"\xdf\x01\n" +
 	"\x0eConsumedRecord\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12.\n" +
 	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
-	"\areceipt\x18\x06 \x01(\tR\areceipt\"k\n" +
+	"\areceipt\x18\x06 \x01(\tR\areceipt\x12%\n" +
+	"\x0edelivery_count\x18\a \x01(\rR\rdeliveryCount\"s\n" +
+	"\vRecordRange\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
+	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x1c\n" +
+	"\testimated\x18\x04 \x01(\bR\testimated\"\xeb\x01\n" +
 	"\x0fConsumeResponse\x126\n" +
 	"\arecords\x18\x01 \x03(\v2\x1c.naradnode.v1.ConsumedRecordR\arecords\x12 \n" +
-	"\vunavailable\x18\x02 \x03(\tR\vunavailable\">\n" +
+	"\vunavailable\x18\x02 \x03(\tR\vunavailable\x123\n" +
+	"\adamaged\x18\x03 \x03(\v2\x19.naradnode.v1.RecordRangeR\adamaged\x12-\n" +
+	"\x04lost\x18\x04 \x03(\v2\x19.naradnode.v1.RecordRangeR\x04lost\x12\x1a\n" +
+	"\breserved\x18\x05 \x01(\x04R\breserved\">\n" +
 	"\n" +
 	"AckRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
@@ -782,44 +909,47 @@ func file_naradnode_v1_data_service_proto_rawDescGZIP() []byte {
 	return file_naradnode_v1_data_service_proto_rawDescData
 }
 
-var file_naradnode_v1_data_service_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_naradnode_v1_data_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_naradnode_v1_data_service_proto_goTypes = []any{
 	(*ProduceRecord)(nil),         // 0: naradnode.v1.ProduceRecord
 	(*ProduceRequest)(nil),        // 1: naradnode.v1.ProduceRequest
 	(*ProduceResponse)(nil),       // 2: naradnode.v1.ProduceResponse
 	(*ConsumeRequest)(nil),        // 3: naradnode.v1.ConsumeRequest
 	(*ConsumedRecord)(nil),        // 4: naradnode.v1.ConsumedRecord
-	(*ConsumeResponse)(nil),       // 5: naradnode.v1.ConsumeResponse
-	(*AckRequest)(nil),            // 6: naradnode.v1.AckRequest
-	(*ReceiptError)(nil),          // 7: naradnode.v1.ReceiptError
-	(*AckResponse)(nil),           // 8: naradnode.v1.AckResponse
-	(*ExtendRequest)(nil),         // 9: naradnode.v1.ExtendRequest
-	(*ExtendResponse)(nil),        // 10: naradnode.v1.ExtendResponse
-	(*durationpb.Duration)(nil),   // 11: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*RecordRange)(nil),           // 5: naradnode.v1.RecordRange
+	(*ConsumeResponse)(nil),       // 6: naradnode.v1.ConsumeResponse
+	(*AckRequest)(nil),            // 7: naradnode.v1.AckRequest
+	(*ReceiptError)(nil),          // 8: naradnode.v1.ReceiptError
+	(*AckResponse)(nil),           // 9: naradnode.v1.AckResponse
+	(*ExtendRequest)(nil),         // 10: naradnode.v1.ExtendRequest
+	(*ExtendResponse)(nil),        // 11: naradnode.v1.ExtendResponse
+	(*durationpb.Duration)(nil),   // 12: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
 }
 var file_naradnode_v1_data_service_proto_depIdxs = []int32{
 	0,  // 0: naradnode.v1.ProduceRequest.records:type_name -> naradnode.v1.ProduceRecord
-	11, // 1: naradnode.v1.ConsumeRequest.wait:type_name -> google.protobuf.Duration
-	11, // 2: naradnode.v1.ConsumeRequest.visibility_timeout:type_name -> google.protobuf.Duration
-	12, // 3: naradnode.v1.ConsumedRecord.time:type_name -> google.protobuf.Timestamp
+	12, // 1: naradnode.v1.ConsumeRequest.wait:type_name -> google.protobuf.Duration
+	12, // 2: naradnode.v1.ConsumeRequest.visibility_timeout:type_name -> google.protobuf.Duration
+	13, // 3: naradnode.v1.ConsumedRecord.time:type_name -> google.protobuf.Timestamp
 	4,  // 4: naradnode.v1.ConsumeResponse.records:type_name -> naradnode.v1.ConsumedRecord
-	7,  // 5: naradnode.v1.AckResponse.errors:type_name -> naradnode.v1.ReceiptError
-	11, // 6: naradnode.v1.ExtendRequest.visibility_timeout:type_name -> google.protobuf.Duration
-	7,  // 7: naradnode.v1.ExtendResponse.errors:type_name -> naradnode.v1.ReceiptError
-	1,  // 8: naradnode.v1.DataService.Produce:input_type -> naradnode.v1.ProduceRequest
-	3,  // 9: naradnode.v1.DataService.Consume:input_type -> naradnode.v1.ConsumeRequest
-	6,  // 10: naradnode.v1.DataService.Ack:input_type -> naradnode.v1.AckRequest
-	9,  // 11: naradnode.v1.DataService.Extend:input_type -> naradnode.v1.ExtendRequest
-	2,  // 12: naradnode.v1.DataService.Produce:output_type -> naradnode.v1.ProduceResponse
-	5,  // 13: naradnode.v1.DataService.Consume:output_type -> naradnode.v1.ConsumeResponse
-	8,  // 14: naradnode.v1.DataService.Ack:output_type -> naradnode.v1.AckResponse
-	10, // 15: naradnode.v1.DataService.Extend:output_type -> naradnode.v1.ExtendResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	5,  // 5: naradnode.v1.ConsumeResponse.damaged:type_name -> naradnode.v1.RecordRange
+	5,  // 6: naradnode.v1.ConsumeResponse.lost:type_name -> naradnode.v1.RecordRange
+	8,  // 7: naradnode.v1.AckResponse.errors:type_name -> naradnode.v1.ReceiptError
+	12, // 8: naradnode.v1.ExtendRequest.visibility_timeout:type_name -> google.protobuf.Duration
+	8,  // 9: naradnode.v1.ExtendResponse.errors:type_name -> naradnode.v1.ReceiptError
+	1,  // 10: naradnode.v1.DataService.Produce:input_type -> naradnode.v1.ProduceRequest
+	3,  // 11: naradnode.v1.DataService.Consume:input_type -> naradnode.v1.ConsumeRequest
+	7,  // 12: naradnode.v1.DataService.Ack:input_type -> naradnode.v1.AckRequest
+	10, // 13: naradnode.v1.DataService.Extend:input_type -> naradnode.v1.ExtendRequest
+	2,  // 14: naradnode.v1.DataService.Produce:output_type -> naradnode.v1.ProduceResponse
+	6,  // 15: naradnode.v1.DataService.Consume:output_type -> naradnode.v1.ConsumeResponse
+	9,  // 16: naradnode.v1.DataService.Ack:output_type -> naradnode.v1.AckResponse
+	11, // 17: naradnode.v1.DataService.Extend:output_type -> naradnode.v1.ExtendResponse
+	14, // [14:18] is the sub-list for method output_type
+	10, // [10:14] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_data_service_proto_init() }
@@ -833,7 +963,7 @@ func file_naradnode_v1_data_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradnode_v1_data_service_proto_rawDesc), len(file_naradnode_v1_data_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

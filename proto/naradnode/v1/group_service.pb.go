@@ -88,7 +88,9 @@ type ConsumerGroup struct {
 	// Records on them that it has not acknowledged.
 	Left uint64 `protobuf:"varint,3,opt,name=left,proto3" json:"left,omitempty"`
 	// For how long nobody has used it on any of them, in whole minutes.
-	Idle          *durationpb.Duration `protobuf:"bytes,4,opt,name=idle,proto3" json:"idle,omitempty"`
+	Idle *durationpb.Duration `protobuf:"bytes,4,opt,name=idle,proto3" json:"idle,omitempty"`
+	// Unacknowledged records that hold back a partition's committed offset. At most 10, stalled partitions first.
+	Blocking      []*BlockingRecord `protobuf:"bytes,5,rep,name=blocking,proto3" json:"blocking,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -151,6 +153,84 @@ func (x *ConsumerGroup) GetIdle() *durationpb.Duration {
 	return nil
 }
 
+func (x *ConsumerGroup) GetBlocking() []*BlockingRecord {
+	if x != nil {
+		return x.Blocking
+	}
+	return nil
+}
+
+// BlockingRecord is a group's oldest unacknowledged record in a partition.
+type BlockingRecord struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Offset    uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// As in ConsumedRecord.
+	DeliveryCount uint32 `protobuf:"varint,3,opt,name=delivery_count,json=deliveryCount,proto3" json:"delivery_count,omitempty"`
+	// The partition has reached the limit of unacknowledged records and delivers no new ones.
+	Stalled       bool `protobuf:"varint,4,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlockingRecord) Reset() {
+	*x = BlockingRecord{}
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlockingRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlockingRecord) ProtoMessage() {}
+
+func (x *BlockingRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlockingRecord.ProtoReflect.Descriptor instead.
+func (*BlockingRecord) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *BlockingRecord) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *BlockingRecord) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *BlockingRecord) GetDeliveryCount() uint32 {
+	if x != nil {
+		return x.DeliveryCount
+	}
+	return 0
+}
+
+func (x *BlockingRecord) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
 // ListGroupsResponse lists groups.
 type ListGroupsResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -163,7 +243,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[2]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -175,7 +255,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[2]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -188,7 +268,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{2}
+	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*ConsumerGroup {
@@ -218,7 +298,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[3]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -230,7 +310,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[3]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -243,7 +323,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{3}
+	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DeleteGroupRequest) GetTopic() string {
@@ -280,7 +360,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[4]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -292,7 +372,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[4]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -305,7 +385,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{4}
+	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeleteGroupResponse) GetPartitions() uint32 {
@@ -348,7 +428,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[5]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -360,7 +440,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[5]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -373,7 +453,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{5}
+	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -510,7 +590,7 @@ type PartitionReset struct {
 
 func (x *PartitionReset) Reset() {
 	*x = PartitionReset{}
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[6]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +602,7 @@ func (x *PartitionReset) String() string {
 func (*PartitionReset) ProtoMessage() {}
 
 func (x *PartitionReset) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[6]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +615,7 @@ func (x *PartitionReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionReset.ProtoReflect.Descriptor instead.
 func (*PartitionReset) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{6}
+	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PartitionReset) GetPartition() uint32 {
@@ -611,7 +691,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[7]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +703,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_group_service_proto_msgTypes[7]
+	mi := &file_naradnode_v1_group_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +716,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{7}
+	return file_naradnode_v1_group_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ResetGroupResponse) GetPartitions() []*PartitionReset {
@@ -653,14 +733,20 @@ const file_naradnode_v1_group_service_proto_rawDesc = "" +
 	" naradnode/v1/group_service.proto\x12\fnaradnode.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\"O\n" +
 	"\x11ListGroupsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12$\n" +
-	"\x0eowned_topic_id\x18\x02 \x01(\x04R\fownedTopicId\"\x88\x01\n" +
+	"\x0eowned_topic_id\x18\x02 \x01(\x04R\fownedTopicId\"\xc2\x01\n" +
 	"\rConsumerGroup\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x01(\rR\n" +
 	"partitions\x12\x12\n" +
 	"\x04left\x18\x03 \x01(\x04R\x04left\x12-\n" +
-	"\x04idle\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04idle\"k\n" +
+	"\x04idle\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04idle\x128\n" +
+	"\bblocking\x18\x05 \x03(\v2\x1c.naradnode.v1.BlockingRecordR\bblocking\"\x87\x01\n" +
+	"\x0eBlockingRecord\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12%\n" +
+	"\x0edelivery_count\x18\x03 \x01(\rR\rdeliveryCount\x12\x18\n" +
+	"\astalled\x18\x04 \x01(\bR\astalled\"k\n" +
 	"\x12ListGroupsResponse\x123\n" +
 	"\x06groups\x18\x01 \x03(\v2\x1b.naradnode.v1.ConsumerGroupR\x06groups\x12 \n" +
 	"\vunavailable\x18\x02 \x03(\tR\vunavailable\"f\n" +
@@ -720,35 +806,37 @@ func file_naradnode_v1_group_service_proto_rawDescGZIP() []byte {
 	return file_naradnode_v1_group_service_proto_rawDescData
 }
 
-var file_naradnode_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_naradnode_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_naradnode_v1_group_service_proto_goTypes = []any{
 	(*ListGroupsRequest)(nil),     // 0: naradnode.v1.ListGroupsRequest
 	(*ConsumerGroup)(nil),         // 1: naradnode.v1.ConsumerGroup
-	(*ListGroupsResponse)(nil),    // 2: naradnode.v1.ListGroupsResponse
-	(*DeleteGroupRequest)(nil),    // 3: naradnode.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),   // 4: naradnode.v1.DeleteGroupResponse
-	(*ResetGroupRequest)(nil),     // 5: naradnode.v1.ResetGroupRequest
-	(*PartitionReset)(nil),        // 6: naradnode.v1.PartitionReset
-	(*ResetGroupResponse)(nil),    // 7: naradnode.v1.ResetGroupResponse
-	(*durationpb.Duration)(nil),   // 8: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
+	(*BlockingRecord)(nil),        // 2: naradnode.v1.BlockingRecord
+	(*ListGroupsResponse)(nil),    // 3: naradnode.v1.ListGroupsResponse
+	(*DeleteGroupRequest)(nil),    // 4: naradnode.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),   // 5: naradnode.v1.DeleteGroupResponse
+	(*ResetGroupRequest)(nil),     // 6: naradnode.v1.ResetGroupRequest
+	(*PartitionReset)(nil),        // 7: naradnode.v1.PartitionReset
+	(*ResetGroupResponse)(nil),    // 8: naradnode.v1.ResetGroupResponse
+	(*durationpb.Duration)(nil),   // 9: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
 }
 var file_naradnode_v1_group_service_proto_depIdxs = []int32{
-	8, // 0: naradnode.v1.ConsumerGroup.idle:type_name -> google.protobuf.Duration
-	1, // 1: naradnode.v1.ListGroupsResponse.groups:type_name -> naradnode.v1.ConsumerGroup
-	9, // 2: naradnode.v1.ResetGroupRequest.time:type_name -> google.protobuf.Timestamp
-	6, // 3: naradnode.v1.ResetGroupResponse.partitions:type_name -> naradnode.v1.PartitionReset
-	0, // 4: naradnode.v1.GroupService.ListGroups:input_type -> naradnode.v1.ListGroupsRequest
-	3, // 5: naradnode.v1.GroupService.DeleteGroup:input_type -> naradnode.v1.DeleteGroupRequest
-	5, // 6: naradnode.v1.GroupService.ResetGroup:input_type -> naradnode.v1.ResetGroupRequest
-	2, // 7: naradnode.v1.GroupService.ListGroups:output_type -> naradnode.v1.ListGroupsResponse
-	4, // 8: naradnode.v1.GroupService.DeleteGroup:output_type -> naradnode.v1.DeleteGroupResponse
-	7, // 9: naradnode.v1.GroupService.ResetGroup:output_type -> naradnode.v1.ResetGroupResponse
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	9,  // 0: naradnode.v1.ConsumerGroup.idle:type_name -> google.protobuf.Duration
+	2,  // 1: naradnode.v1.ConsumerGroup.blocking:type_name -> naradnode.v1.BlockingRecord
+	1,  // 2: naradnode.v1.ListGroupsResponse.groups:type_name -> naradnode.v1.ConsumerGroup
+	10, // 3: naradnode.v1.ResetGroupRequest.time:type_name -> google.protobuf.Timestamp
+	7,  // 4: naradnode.v1.ResetGroupResponse.partitions:type_name -> naradnode.v1.PartitionReset
+	0,  // 5: naradnode.v1.GroupService.ListGroups:input_type -> naradnode.v1.ListGroupsRequest
+	4,  // 6: naradnode.v1.GroupService.DeleteGroup:input_type -> naradnode.v1.DeleteGroupRequest
+	6,  // 7: naradnode.v1.GroupService.ResetGroup:input_type -> naradnode.v1.ResetGroupRequest
+	3,  // 8: naradnode.v1.GroupService.ListGroups:output_type -> naradnode.v1.ListGroupsResponse
+	5,  // 9: naradnode.v1.GroupService.DeleteGroup:output_type -> naradnode.v1.DeleteGroupResponse
+	8,  // 10: naradnode.v1.GroupService.ResetGroup:output_type -> naradnode.v1.ResetGroupResponse
+	8,  // [8:11] is the sub-list for method output_type
+	5,  // [5:8] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_group_service_proto_init() }
@@ -756,7 +844,7 @@ func file_naradnode_v1_group_service_proto_init() {
 	if File_naradnode_v1_group_service_proto != nil {
 		return
 	}
-	file_naradnode_v1_group_service_proto_msgTypes[5].OneofWrappers = []any{
+	file_naradnode_v1_group_service_proto_msgTypes[6].OneofWrappers = []any{
 		(*ResetGroupRequest_Start)(nil),
 		(*ResetGroupRequest_End)(nil),
 		(*ResetGroupRequest_Offset)(nil),
@@ -768,7 +856,7 @@ func file_naradnode_v1_group_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradnode_v1_group_service_proto_rawDesc), len(file_naradnode_v1_group_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

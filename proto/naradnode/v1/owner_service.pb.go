@@ -425,7 +425,13 @@ type ConsumeOwnedResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Partitions that the asked node does not own.
-	NotOwned      []uint32 `protobuf:"varint,2,rep,packed,name=not_owned,json=notOwned,proto3" json:"not_owned,omitempty"`
+	NotOwned []uint32 `protobuf:"varint,2,rep,packed,name=not_owned,json=notOwned,proto3" json:"not_owned,omitempty"`
+	// As in ConsumeResponse.
+	Damaged  []*RecordRange `protobuf:"bytes,3,rep,name=damaged,proto3" json:"damaged,omitempty"`
+	Lost     []*RecordRange `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
+	Reserved uint64         `protobuf:"varint,5,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	// Why a partition withholds records, by partition index.
+	Problems      map[uint32]string `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -470,6 +476,34 @@ func (x *ConsumeOwnedResponse) GetRecords() []*ConsumedRecord {
 func (x *ConsumeOwnedResponse) GetNotOwned() []uint32 {
 	if x != nil {
 		return x.NotOwned
+	}
+	return nil
+}
+
+func (x *ConsumeOwnedResponse) GetDamaged() []*RecordRange {
+	if x != nil {
+		return x.Damaged
+	}
+	return nil
+}
+
+func (x *ConsumeOwnedResponse) GetLost() []*RecordRange {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *ConsumeOwnedResponse) GetReserved() uint64 {
+	if x != nil {
+		return x.Reserved
+	}
+	return 0
+}
+
+func (x *ConsumeOwnedResponse) GetProblems() map[uint32]string {
+	if x != nil {
+		return x.Problems
 	}
 	return nil
 }
@@ -711,10 +745,17 @@ const file_naradnode_v1_owner_service_proto_rawDesc = "" +
 	"maxRecords\x12\x1b\n" +
 	"\tmax_bytes\x18\x05 \x01(\x04R\bmaxBytes\x12-\n" +
 	"\x04wait\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12H\n" +
-	"\x12visibility_timeout\x18\a \x01(\v2\x19.google.protobuf.DurationR\x11visibilityTimeout\"k\n" +
+	"\x12visibility_timeout\x18\a \x01(\v2\x19.google.protobuf.DurationR\x11visibilityTimeout\"\xf6\x02\n" +
 	"\x14ConsumeOwnedResponse\x126\n" +
 	"\arecords\x18\x01 \x03(\v2\x1c.naradnode.v1.ConsumedRecordR\arecords\x12\x1b\n" +
-	"\tnot_owned\x18\x02 \x03(\rR\bnotOwned\"-\n" +
+	"\tnot_owned\x18\x02 \x03(\rR\bnotOwned\x123\n" +
+	"\adamaged\x18\x03 \x03(\v2\x19.naradnode.v1.RecordRangeR\adamaged\x12-\n" +
+	"\x04lost\x18\x04 \x03(\v2\x19.naradnode.v1.RecordRangeR\x04lost\x12\x1a\n" +
+	"\breserved\x18\x05 \x01(\x04R\breserved\x12L\n" +
+	"\bproblems\x18\x06 \x03(\v20.naradnode.v1.ConsumeOwnedResponse.ProblemsEntryR\bproblems\x1a;\n" +
+	"\rProblemsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"-\n" +
 	"\x0fAckOwnedRequest\x12\x1a\n" +
 	"\breceipts\x18\x01 \x03(\tR\breceipts\"\\\n" +
 	"\x10AckOwnedResponse\x12\x14\n" +
@@ -744,7 +785,7 @@ func file_naradnode_v1_owner_service_proto_rawDescGZIP() []byte {
 	return file_naradnode_v1_owner_service_proto_rawDescData
 }
 
-var file_naradnode_v1_owner_service_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_naradnode_v1_owner_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_naradnode_v1_owner_service_proto_goTypes = []any{
 	(*AppendRecord)(nil),          // 0: naradnode.v1.AppendRecord
 	(*PartitionBatch)(nil),        // 1: naradnode.v1.PartitionBatch
@@ -757,33 +798,38 @@ var file_naradnode_v1_owner_service_proto_goTypes = []any{
 	(*AckOwnedResponse)(nil),      // 8: naradnode.v1.AckOwnedResponse
 	(*ExtendOwnedRequest)(nil),    // 9: naradnode.v1.ExtendOwnedRequest
 	(*ExtendOwnedResponse)(nil),   // 10: naradnode.v1.ExtendOwnedResponse
-	(*durationpb.Duration)(nil),   // 11: google.protobuf.Duration
-	(*ConsumedRecord)(nil),        // 12: naradnode.v1.ConsumedRecord
-	(*ReceiptError)(nil),          // 13: naradnode.v1.ReceiptError
+	nil,                           // 11: naradnode.v1.ConsumeOwnedResponse.ProblemsEntry
+	(*durationpb.Duration)(nil),   // 12: google.protobuf.Duration
+	(*ConsumedRecord)(nil),        // 13: naradnode.v1.ConsumedRecord
+	(*RecordRange)(nil),           // 14: naradnode.v1.RecordRange
+	(*ReceiptError)(nil),          // 15: naradnode.v1.ReceiptError
 }
 var file_naradnode_v1_owner_service_proto_depIdxs = []int32{
 	0,  // 0: naradnode.v1.PartitionBatch.records:type_name -> naradnode.v1.AppendRecord
 	1,  // 1: naradnode.v1.AppendRequest.batches:type_name -> naradnode.v1.PartitionBatch
 	3,  // 2: naradnode.v1.AppendResponse.results:type_name -> naradnode.v1.PartitionAppendResult
-	11, // 3: naradnode.v1.ConsumeOwnedRequest.wait:type_name -> google.protobuf.Duration
-	11, // 4: naradnode.v1.ConsumeOwnedRequest.visibility_timeout:type_name -> google.protobuf.Duration
-	12, // 5: naradnode.v1.ConsumeOwnedResponse.records:type_name -> naradnode.v1.ConsumedRecord
-	13, // 6: naradnode.v1.AckOwnedResponse.errors:type_name -> naradnode.v1.ReceiptError
-	11, // 7: naradnode.v1.ExtendOwnedRequest.visibility_timeout:type_name -> google.protobuf.Duration
-	13, // 8: naradnode.v1.ExtendOwnedResponse.errors:type_name -> naradnode.v1.ReceiptError
-	2,  // 9: naradnode.v1.OwnerService.Append:input_type -> naradnode.v1.AppendRequest
-	5,  // 10: naradnode.v1.OwnerService.ConsumeOwned:input_type -> naradnode.v1.ConsumeOwnedRequest
-	7,  // 11: naradnode.v1.OwnerService.AckOwned:input_type -> naradnode.v1.AckOwnedRequest
-	9,  // 12: naradnode.v1.OwnerService.ExtendOwned:input_type -> naradnode.v1.ExtendOwnedRequest
-	4,  // 13: naradnode.v1.OwnerService.Append:output_type -> naradnode.v1.AppendResponse
-	6,  // 14: naradnode.v1.OwnerService.ConsumeOwned:output_type -> naradnode.v1.ConsumeOwnedResponse
-	8,  // 15: naradnode.v1.OwnerService.AckOwned:output_type -> naradnode.v1.AckOwnedResponse
-	10, // 16: naradnode.v1.OwnerService.ExtendOwned:output_type -> naradnode.v1.ExtendOwnedResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	12, // 3: naradnode.v1.ConsumeOwnedRequest.wait:type_name -> google.protobuf.Duration
+	12, // 4: naradnode.v1.ConsumeOwnedRequest.visibility_timeout:type_name -> google.protobuf.Duration
+	13, // 5: naradnode.v1.ConsumeOwnedResponse.records:type_name -> naradnode.v1.ConsumedRecord
+	14, // 6: naradnode.v1.ConsumeOwnedResponse.damaged:type_name -> naradnode.v1.RecordRange
+	14, // 7: naradnode.v1.ConsumeOwnedResponse.lost:type_name -> naradnode.v1.RecordRange
+	11, // 8: naradnode.v1.ConsumeOwnedResponse.problems:type_name -> naradnode.v1.ConsumeOwnedResponse.ProblemsEntry
+	15, // 9: naradnode.v1.AckOwnedResponse.errors:type_name -> naradnode.v1.ReceiptError
+	12, // 10: naradnode.v1.ExtendOwnedRequest.visibility_timeout:type_name -> google.protobuf.Duration
+	15, // 11: naradnode.v1.ExtendOwnedResponse.errors:type_name -> naradnode.v1.ReceiptError
+	2,  // 12: naradnode.v1.OwnerService.Append:input_type -> naradnode.v1.AppendRequest
+	5,  // 13: naradnode.v1.OwnerService.ConsumeOwned:input_type -> naradnode.v1.ConsumeOwnedRequest
+	7,  // 14: naradnode.v1.OwnerService.AckOwned:input_type -> naradnode.v1.AckOwnedRequest
+	9,  // 15: naradnode.v1.OwnerService.ExtendOwned:input_type -> naradnode.v1.ExtendOwnedRequest
+	4,  // 16: naradnode.v1.OwnerService.Append:output_type -> naradnode.v1.AppendResponse
+	6,  // 17: naradnode.v1.OwnerService.ConsumeOwned:output_type -> naradnode.v1.ConsumeOwnedResponse
+	8,  // 18: naradnode.v1.OwnerService.AckOwned:output_type -> naradnode.v1.AckOwnedResponse
+	10, // 19: naradnode.v1.OwnerService.ExtendOwned:output_type -> naradnode.v1.ExtendOwnedResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_owner_service_proto_init() }
@@ -798,7 +844,7 @@ func file_naradnode_v1_owner_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradnode_v1_owner_service_proto_rawDesc), len(file_naradnode_v1_owner_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

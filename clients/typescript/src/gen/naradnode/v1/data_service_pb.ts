@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradnode/v1/data_service.proto.
  */
 export const file_naradnode_v1_data_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch9uYXJhZG5vZGUvdjEvZGF0YV9zZXJ2aWNlLnByb3RvEgxuYXJhZG5vZGUudjEiKwoNUHJvZHVjZVJlY29yZBILCgNrZXkYASABKAwSDQoFdmFsdWUYAiABKAwiWwoOUHJvZHVjZVJlcXVlc3QSDQoFdG9waWMYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLm5hcmFkbm9kZS52MS5Qcm9kdWNlUmVjb3JkEgwKBG5lYXIYAyABKAgiNwoPUHJvZHVjZVJlc3BvbnNlEhAKCGFjY2VwdGVkGAEgASgNEhIKCndhaXRpbmdfYXQYAiABKAkitgEKDkNvbnN1bWVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC21heF9yZWNvcmRzGAMgASgNEhEKCW1heF9ieXRlcxgEIAEoBBInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjUKEnZpc2liaWxpdHlfdGltZW91dBgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKKAQoOQ29uc3VtZWRSZWNvcmQSEQoJcGFydGl0aW9uGAEgASgNEg4KBm9mZnNldBgCIAEoBBILCgNrZXkYAyABKAwSDQoFdmFsdWUYBCABKAwSKAoEdGltZRgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHcmVjZWlwdBgGIAEoCSJVCg9Db25zdW1lUmVzcG9uc2USLQoHcmVjb3JkcxgBIAMoCzIcLm5hcmFkbm9kZS52MS5Db25zdW1lZFJlY29yZBITCgt1bmF2YWlsYWJsZRgCIAMoCSItCgpBY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHJlY2VpcHRzGAIgAygJIkAKDFJlY2VpcHRFcnJvchIPCgdyZWNlaXB0GAEgASgJEg4KBnJlYXNvbhgCIAEoCRIPCgdtZXNzYWdlGAMgASgJIkgKC0Fja1Jlc3BvbnNlEg0KBWFja2VkGAEgASgNEioKBmVycm9ycxgCIAMoCzIaLm5hcmFkbm9kZS52MS5SZWNlaXB0RXJyb3IiZwoNRXh0ZW5kUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCghyZWNlaXB0cxgCIAMoCRI1ChJ2aXNpYmlsaXR5X3RpbWVvdXQYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iTgoORXh0ZW5kUmVzcG9uc2USEAoIZXh0ZW5kZWQYASABKA0SKgoGZXJyb3JzGAIgAygLMhoubmFyYWRub2RlLnYxLlJlY2VpcHRFcnJvcjLNAwoLRGF0YVNlcnZpY2UScwoHUHJvZHVjZRIcLm5hcmFkbm9kZS52MS5Qcm9kdWNlUmVxdWVzdBodLm5hcmFkbm9kZS52MS5Qcm9kdWNlUmVzcG9uc2UiK4K1GAIQBYLT5JMCHzoBKiIaL3YxL3RvcGljcy97dG9waWN9L3Byb2R1Y2UScwoHQ29uc3VtZRIcLm5hcmFkbm9kZS52MS5Db25zdW1lUmVxdWVzdBodLm5hcmFkbm9kZS52MS5Db25zdW1lUmVzcG9uc2UiK4K1GAIQBoLT5JMCHzoBKiIaL3YxL3RvcGljcy97dG9waWN9L2NvbnN1bWUSYwoDQWNrEhgubmFyYWRub2RlLnYxLkFja1JlcXVlc3QaGS5uYXJhZG5vZGUudjEuQWNrUmVzcG9uc2UiJ4K1GAIQBoLT5JMCGzoBKiIWL3YxL3RvcGljcy97dG9waWN9L2FjaxJvCgZFeHRlbmQSGy5uYXJhZG5vZGUudjEuRXh0ZW5kUmVxdWVzdBocLm5hcmFkbm9kZS52MS5FeHRlbmRSZXNwb25zZSIqgrUYAhAGgtPkkwIeOgEqIhkvdjEvdG9waWNzL3t0b3BpY30vZXh0ZW5kQj5aPGdpdGh1Yi5jb20vbmFyYWRjdGwvbmFyYWRjdGwtcGxhbmUvcHJvdG8vbmFyYWRub2RlL3YxO25vZGV2MWIGcHJvdG8z", [file_google_api_annotations, file_google_protobuf_duration, file_google_protobuf_timestamp, file_naradplane_v1_needs]);
+  fileDesc("Ch9uYXJhZG5vZGUvdjEvZGF0YV9zZXJ2aWNlLnByb3RvEgxuYXJhZG5vZGUudjEiKwoNUHJvZHVjZVJlY29yZBILCgNrZXkYASABKAwSDQoFdmFsdWUYAiABKAwiagoOUHJvZHVjZVJlcXVlc3QSDQoFdG9waWMYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLm5hcmFkbm9kZS52MS5Qcm9kdWNlUmVjb3JkEgwKBG5lYXIYAyABKAgSDQoFcXVldWUYBCABKAgiNwoPUHJvZHVjZVJlc3BvbnNlEhAKCGFjY2VwdGVkGAEgASgNEhIKCndhaXRpbmdfYXQYAiABKAkitgEKDkNvbnN1bWVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC21heF9yZWNvcmRzGAMgASgNEhEKCW1heF9ieXRlcxgEIAEoBBInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjUKEnZpc2liaWxpdHlfdGltZW91dBgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKiAQoOQ29uc3VtZWRSZWNvcmQSEQoJcGFydGl0aW9uGAEgASgNEg4KBm9mZnNldBgCIAEoBBILCgNrZXkYAyABKAwSDQoFdmFsdWUYBCABKAwSKAoEdGltZRgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHcmVjZWlwdBgGIAEoCRIWCg5kZWxpdmVyeV9jb3VudBgHIAEoDSJQCgtSZWNvcmRSYW5nZRIRCglwYXJ0aXRpb24YASABKA0SDQoFZmlyc3QYAiABKAQSDAoEbGFzdBgDIAEoBBIRCgllc3RpbWF0ZWQYBCABKAgivAEKD0NvbnN1bWVSZXNwb25zZRItCgdyZWNvcmRzGAEgAygLMhwubmFyYWRub2RlLnYxLkNvbnN1bWVkUmVjb3JkEhMKC3VuYXZhaWxhYmxlGAIgAygJEioKB2RhbWFnZWQYAyADKAsyGS5uYXJhZG5vZGUudjEuUmVjb3JkUmFuZ2USJwoEbG9zdBgEIAMoCzIZLm5hcmFkbm9kZS52MS5SZWNvcmRSYW5nZRIQCghyZXNlcnZlZBgFIAEoBCItCgpBY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHJlY2VpcHRzGAIgAygJIkAKDFJlY2VpcHRFcnJvchIPCgdyZWNlaXB0GAEgASgJEg4KBnJlYXNvbhgCIAEoCRIPCgdtZXNzYWdlGAMgASgJIkgKC0Fja1Jlc3BvbnNlEg0KBWFja2VkGAEgASgNEioKBmVycm9ycxgCIAMoCzIaLm5hcmFkbm9kZS52MS5SZWNlaXB0RXJyb3IiZwoNRXh0ZW5kUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCghyZWNlaXB0cxgCIAMoCRI1ChJ2aXNpYmlsaXR5X3RpbWVvdXQYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iTgoORXh0ZW5kUmVzcG9uc2USEAoIZXh0ZW5kZWQYASABKA0SKgoGZXJyb3JzGAIgAygLMhoubmFyYWRub2RlLnYxLlJlY2VpcHRFcnJvcjLNAwoLRGF0YVNlcnZpY2UScwoHUHJvZHVjZRIcLm5hcmFkbm9kZS52MS5Qcm9kdWNlUmVxdWVzdBodLm5hcmFkbm9kZS52MS5Qcm9kdWNlUmVzcG9uc2UiK4K1GAIQBYLT5JMCHzoBKiIaL3YxL3RvcGljcy97dG9waWN9L3Byb2R1Y2UScwoHQ29uc3VtZRIcLm5hcmFkbm9kZS52MS5Db25zdW1lUmVxdWVzdBodLm5hcmFkbm9kZS52MS5Db25zdW1lUmVzcG9uc2UiK4K1GAIQBoLT5JMCHzoBKiIaL3YxL3RvcGljcy97dG9waWN9L2NvbnN1bWUSYwoDQWNrEhgubmFyYWRub2RlLnYxLkFja1JlcXVlc3QaGS5uYXJhZG5vZGUudjEuQWNrUmVzcG9uc2UiJ4K1GAIQBoLT5JMCGzoBKiIWL3YxL3RvcGljcy97dG9waWN9L2FjaxJvCgZFeHRlbmQSGy5uYXJhZG5vZGUudjEuRXh0ZW5kUmVxdWVzdBocLm5hcmFkbm9kZS52MS5FeHRlbmRSZXNwb25zZSIqgrUYAhAGgtPkkwIeOgEqIhkvdjEvdG9waWNzL3t0b3BpY30vZXh0ZW5kQj5aPGdpdGh1Yi5jb20vbmFyYWRjdGwvbmFyYWRjdGwtcGxhbmUvcHJvdG8vbmFyYWRub2RlL3YxO25vZGV2MWIGcHJvdG8z", [file_google_api_annotations, file_google_protobuf_duration, file_google_protobuf_timestamp, file_naradplane_v1_needs]);
 
 /**
  * ProduceRecord is a record to be accepted.
@@ -67,6 +67,13 @@ export type ProduceRequest = Message<"naradnode.v1.ProduceRequest"> & {
    * @generated from field: bool near = 3;
    */
   near: boolean;
+
+  /**
+   * Queue the records at this agent without trying their owners first. Clients set it after an owner stopped responding.
+   *
+   * @generated from field: bool queue = 4;
+   */
+  queue: boolean;
 };
 
 /**
@@ -194,6 +201,14 @@ export type ConsumedRecord = Message<"naradnode.v1.ConsumedRecord"> & {
    * @generated from field: string receipt = 6;
    */
   receipt: string;
+
+  /**
+   * How often the group has received this record, starting at 1. It is a lower bound: counting starts again when the
+   * partition moves or its owner restarts. Zero if the owner's version does not count.
+   *
+   * @generated from field: uint32 delivery_count = 7;
+   */
+  deliveryCount: number;
 };
 
 /**
@@ -202,6 +217,44 @@ export type ConsumedRecord = Message<"naradnode.v1.ConsumedRecord"> & {
  */
 export const ConsumedRecordSchema: GenMessage<ConsumedRecord> = /*@__PURE__*/
   messageDesc(file_naradnode_v1_data_service, 4);
+
+/**
+ * RecordRange is a range of offsets in one partition.
+ *
+ * @generated from message naradnode.v1.RecordRange
+ */
+export type RecordRange = Message<"naradnode.v1.RecordRange"> & {
+  /**
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * @generated from field: uint64 first = 2;
+   */
+  first: bigint;
+
+  /**
+   * Inclusive.
+   *
+   * @generated from field: uint64 last = 3;
+   */
+  last: bigint;
+
+  /**
+   * The end of the log was destroyed, so last is an upper bound.
+   *
+   * @generated from field: bool estimated = 4;
+   */
+  estimated: boolean;
+};
+
+/**
+ * Describes the message naradnode.v1.RecordRange.
+ * Use `create(RecordRangeSchema)` to create a new message.
+ */
+export const RecordRangeSchema: GenMessage<RecordRange> = /*@__PURE__*/
+  messageDesc(file_naradnode_v1_data_service, 5);
 
 /**
  * ConsumeResponse holds the reserved records.
@@ -220,6 +273,27 @@ export type ConsumeResponse = Message<"naradnode.v1.ConsumeResponse"> & {
    * @generated from field: repeated string unavailable = 2;
    */
   unavailable: string[];
+
+  /**
+   * Records that the group cannot receive until their partition is repaired. At most 100 ranges.
+   *
+   * @generated from field: repeated naradnode.v1.RecordRange damaged = 3;
+   */
+  damaged: RecordRange[];
+
+  /**
+   * Records that this call skipped because an operator accepted their loss.
+   *
+   * @generated from field: repeated naradnode.v1.RecordRange lost = 4;
+   */
+  lost: RecordRange[];
+
+  /**
+   * In a response without records: how many records of the group are reserved and not yet acknowledged.
+   *
+   * @generated from field: uint64 reserved = 5;
+   */
+  reserved: bigint;
 };
 
 /**
@@ -227,7 +301,7 @@ export type ConsumeResponse = Message<"naradnode.v1.ConsumeResponse"> & {
  * Use `create(ConsumeResponseSchema)` to create a new message.
  */
 export const ConsumeResponseSchema: GenMessage<ConsumeResponse> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_data_service, 5);
+  messageDesc(file_naradnode_v1_data_service, 6);
 
 /**
  * AckRequest confirms records.
@@ -253,7 +327,7 @@ export type AckRequest = Message<"naradnode.v1.AckRequest"> & {
  * Use `create(AckRequestSchema)` to create a new message.
  */
 export const AckRequestSchema: GenMessage<AckRequest> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_data_service, 6);
+  messageDesc(file_naradnode_v1_data_service, 7);
 
 /**
  * ReceiptError is a receipt that was not accepted.
@@ -284,7 +358,7 @@ export type ReceiptError = Message<"naradnode.v1.ReceiptError"> & {
  * Use `create(ReceiptErrorSchema)` to create a new message.
  */
 export const ReceiptErrorSchema: GenMessage<ReceiptError> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_data_service, 7);
+  messageDesc(file_naradnode_v1_data_service, 8);
 
 /**
  * AckResponse says how many were confirmed.
@@ -308,7 +382,7 @@ export type AckResponse = Message<"naradnode.v1.AckResponse"> & {
  * Use `create(AckResponseSchema)` to create a new message.
  */
 export const AckResponseSchema: GenMessage<AckResponse> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_data_service, 8);
+  messageDesc(file_naradnode_v1_data_service, 9);
 
 /**
  * ExtendRequest extends reservations.
@@ -339,7 +413,7 @@ export type ExtendRequest = Message<"naradnode.v1.ExtendRequest"> & {
  * Use `create(ExtendRequestSchema)` to create a new message.
  */
 export const ExtendRequestSchema: GenMessage<ExtendRequest> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_data_service, 9);
+  messageDesc(file_naradnode_v1_data_service, 10);
 
 /**
  * ExtendResponse says how many were extended.
@@ -363,7 +437,7 @@ export type ExtendResponse = Message<"naradnode.v1.ExtendResponse"> & {
  * Use `create(ExtendResponseSchema)` to create a new message.
  */
 export const ExtendResponseSchema: GenMessage<ExtendResponse> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_data_service, 10);
+  messageDesc(file_naradnode_v1_data_service, 11);
 
 /**
  * DataService is what producers and consumers ask of any agent; the agent routes to the owners.

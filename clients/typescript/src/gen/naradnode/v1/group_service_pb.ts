@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradnode/v1/group_service.proto.
  */
 export const file_naradnode_v1_group_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBuYXJhZG5vZGUvdjEvZ3JvdXBfc2VydmljZS5wcm90bxIMbmFyYWRub2RlLnYxIjoKEUxpc3RHcm91cHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDm93bmVkX3RvcGljX2lkGAIgASgEImkKDUNvbnN1bWVyR3JvdXASDQoFZ3JvdXAYASABKAkSEgoKcGFydGl0aW9ucxgCIAEoDRIMCgRsZWZ0GAMgASgEEicKBGlkbGUYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iVgoSTGlzdEdyb3Vwc1Jlc3BvbnNlEisKBmdyb3VwcxgBIAMoCzIbLm5hcmFkbm9kZS52MS5Db25zdW1lckdyb3VwEhMKC3VuYXZhaWxhYmxlGAIgAygJIkoKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIWCg5vd25lZF90b3BpY19pZBgDIAEoBCI+ChNEZWxldGVHcm91cFJlc3BvbnNlEhIKCnBhcnRpdGlvbnMYASABKA0SEwoLdW5hdmFpbGFibGUYAiADKAki0gEKEVJlc2V0R3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhIKCnBhcnRpdGlvbnMYAyADKA0SDwoFc3RhcnQYBCABKAhIABINCgNlbmQYBSABKAhIABIQCgZvZmZzZXQYBiABKARIABIqCgR0aW1lGAcgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcEgAEg8KB2RyeV9ydW4YCCABKAgSFgoOb3duZWRfdG9waWNfaWQYCSABKARCBAoCdG8iowEKDlBhcnRpdGlvblJlc2V0EhEKCXBhcnRpdGlvbhgBIAEoDRIMCgRmcm9tGAIgASgEEgoKAnRvGAMgASgEEg0KBWFnYWluGAQgASgEEg8KB3NraXBwZWQYBSABKAQSEgoKaGFuZGVkX291dBgGIAEoBBIPCgdjcmVhdGVkGAkgASgIEg4KBnJlYXNvbhgHIAEoCRIPCgdtZXNzYWdlGAggASgJIkYKElJlc2V0R3JvdXBSZXNwb25zZRIwCgpwYXJ0aXRpb25zGAEgAygLMhwubmFyYWRub2RlLnYxLlBhcnRpdGlvblJlc2V0MpoDCgxHcm91cFNlcnZpY2USeAoKTGlzdEdyb3VwcxIfLm5hcmFkbm9kZS52MS5MaXN0R3JvdXBzUmVxdWVzdBogLm5hcmFkbm9kZS52MS5MaXN0R3JvdXBzUmVzcG9uc2UiJ4K1GAIQBoLT5JMCGxIZL3YxL3RvcGljcy97dG9waWN9L2dyb3VwcxKDAQoLRGVsZXRlR3JvdXASIC5uYXJhZG5vZGUudjEuRGVsZXRlR3JvdXBSZXF1ZXN0GiEubmFyYWRub2RlLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2UiL4K1GAIQBoLT5JMCIyohL3YxL3RvcGljcy97dG9waWN9L2dyb3Vwcy97Z3JvdXB9EokBCgpSZXNldEdyb3VwEh8ubmFyYWRub2RlLnYxLlJlc2V0R3JvdXBSZXF1ZXN0GiAubmFyYWRub2RlLnYxLlJlc2V0R3JvdXBSZXNwb25zZSI4grUYAhAGgtPkkwIsOgEqIicvdjEvdG9waWNzL3t0b3BpY30vZ3JvdXBzL3tncm91cH0vcmVzZXRCPlo8Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZG5vZGUvdjE7bm9kZXYxYgZwcm90bzM", [file_google_api_annotations, file_google_protobuf_duration, file_google_protobuf_timestamp, file_naradplane_v1_needs]);
+  fileDesc("CiBuYXJhZG5vZGUvdjEvZ3JvdXBfc2VydmljZS5wcm90bxIMbmFyYWRub2RlLnYxIjoKEUxpc3RHcm91cHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDm93bmVkX3RvcGljX2lkGAIgASgEIpkBCg1Db25zdW1lckdyb3VwEg0KBWdyb3VwGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SDAoEbGVmdBgDIAEoBBInCgRpZGxlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEi4KCGJsb2NraW5nGAUgAygLMhwubmFyYWRub2RlLnYxLkJsb2NraW5nUmVjb3JkIlwKDkJsb2NraW5nUmVjb3JkEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQSFgoOZGVsaXZlcnlfY291bnQYAyABKA0SDwoHc3RhbGxlZBgEIAEoCCJWChJMaXN0R3JvdXBzUmVzcG9uc2USKwoGZ3JvdXBzGAEgAygLMhsubmFyYWRub2RlLnYxLkNvbnN1bWVyR3JvdXASEwoLdW5hdmFpbGFibGUYAiADKAkiSgoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhYKDm93bmVkX3RvcGljX2lkGAMgASgEIj4KE0RlbGV0ZUdyb3VwUmVzcG9uc2USEgoKcGFydGl0aW9ucxgBIAEoDRITCgt1bmF2YWlsYWJsZRgCIAMoCSLSAQoRUmVzZXRHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEgoKcGFydGl0aW9ucxgDIAMoDRIPCgVzdGFydBgEIAEoCEgAEg0KA2VuZBgFIAEoCEgAEhAKBm9mZnNldBgGIAEoBEgAEioKBHRpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wSAASDwoHZHJ5X3J1bhgIIAEoCBIWCg5vd25lZF90b3BpY19pZBgJIAEoBEIECgJ0byKjAQoOUGFydGl0aW9uUmVzZXQSEQoJcGFydGl0aW9uGAEgASgNEgwKBGZyb20YAiABKAQSCgoCdG8YAyABKAQSDQoFYWdhaW4YBCABKAQSDwoHc2tpcHBlZBgFIAEoBBISCgpoYW5kZWRfb3V0GAYgASgEEg8KB2NyZWF0ZWQYCSABKAgSDgoGcmVhc29uGAcgASgJEg8KB21lc3NhZ2UYCCABKAkiRgoSUmVzZXRHcm91cFJlc3BvbnNlEjAKCnBhcnRpdGlvbnMYASADKAsyHC5uYXJhZG5vZGUudjEuUGFydGl0aW9uUmVzZXQymgMKDEdyb3VwU2VydmljZRJ4CgpMaXN0R3JvdXBzEh8ubmFyYWRub2RlLnYxLkxpc3RHcm91cHNSZXF1ZXN0GiAubmFyYWRub2RlLnYxLkxpc3RHcm91cHNSZXNwb25zZSIngrUYAhAGgtPkkwIbEhkvdjEvdG9waWNzL3t0b3BpY30vZ3JvdXBzEoMBCgtEZWxldGVHcm91cBIgLm5hcmFkbm9kZS52MS5EZWxldGVHcm91cFJlcXVlc3QaIS5uYXJhZG5vZGUudjEuRGVsZXRlR3JvdXBSZXNwb25zZSIvgrUYAhAGgtPkkwIjKiEvdjEvdG9waWNzL3t0b3BpY30vZ3JvdXBzL3tncm91cH0SiQEKClJlc2V0R3JvdXASHy5uYXJhZG5vZGUudjEuUmVzZXRHcm91cFJlcXVlc3QaIC5uYXJhZG5vZGUudjEuUmVzZXRHcm91cFJlc3BvbnNlIjiCtRgCEAaC0+STAiw6ASoiJy92MS90b3BpY3Mve3RvcGljfS9ncm91cHMve2dyb3VwfS9yZXNldEI+WjxnaXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkbm9kZS92MTtub2RldjFiBnByb3RvMw", [file_google_api_annotations, file_google_protobuf_duration, file_google_protobuf_timestamp, file_naradplane_v1_needs]);
 
 /**
  * ListGroupsRequest names a topic.
@@ -73,6 +73,13 @@ export type ConsumerGroup = Message<"naradnode.v1.ConsumerGroup"> & {
    * @generated from field: google.protobuf.Duration idle = 4;
    */
   idle?: Duration | undefined;
+
+  /**
+   * Unacknowledged records that hold back a partition's committed offset. At most 10, stalled partitions first.
+   *
+   * @generated from field: repeated naradnode.v1.BlockingRecord blocking = 5;
+   */
+  blocking: BlockingRecord[];
 };
 
 /**
@@ -81,6 +88,44 @@ export type ConsumerGroup = Message<"naradnode.v1.ConsumerGroup"> & {
  */
 export const ConsumerGroupSchema: GenMessage<ConsumerGroup> = /*@__PURE__*/
   messageDesc(file_naradnode_v1_group_service, 1);
+
+/**
+ * BlockingRecord is a group's oldest unacknowledged record in a partition.
+ *
+ * @generated from message naradnode.v1.BlockingRecord
+ */
+export type BlockingRecord = Message<"naradnode.v1.BlockingRecord"> & {
+  /**
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * @generated from field: uint64 offset = 2;
+   */
+  offset: bigint;
+
+  /**
+   * As in ConsumedRecord.
+   *
+   * @generated from field: uint32 delivery_count = 3;
+   */
+  deliveryCount: number;
+
+  /**
+   * The partition has reached the limit of unacknowledged records and delivers no new ones.
+   *
+   * @generated from field: bool stalled = 4;
+   */
+  stalled: boolean;
+};
+
+/**
+ * Describes the message naradnode.v1.BlockingRecord.
+ * Use `create(BlockingRecordSchema)` to create a new message.
+ */
+export const BlockingRecordSchema: GenMessage<BlockingRecord> = /*@__PURE__*/
+  messageDesc(file_naradnode_v1_group_service, 2);
 
 /**
  * ListGroupsResponse lists groups.
@@ -106,7 +151,7 @@ export type ListGroupsResponse = Message<"naradnode.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_group_service, 2);
+  messageDesc(file_naradnode_v1_group_service, 3);
 
 /**
  * DeleteGroupRequest names a group.
@@ -137,7 +182,7 @@ export type DeleteGroupRequest = Message<"naradnode.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_group_service, 3);
+  messageDesc(file_naradnode_v1_group_service, 4);
 
 /**
  * DeleteGroupResponse answers DeleteGroup.
@@ -165,7 +210,7 @@ export type DeleteGroupResponse = Message<"naradnode.v1.DeleteGroupResponse"> & 
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_group_service, 4);
+  messageDesc(file_naradnode_v1_group_service, 5);
 
 /**
  * ResetGroupRequest says where a group is to go on.
@@ -249,7 +294,7 @@ export type ResetGroupRequest = Message<"naradnode.v1.ResetGroupRequest"> & {
  * Use `create(ResetGroupRequestSchema)` to create a new message.
  */
 export const ResetGroupRequestSchema: GenMessage<ResetGroupRequest> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_group_service, 5);
+  messageDesc(file_naradnode_v1_group_service, 6);
 
 /**
  * PartitionReset is what became of a group on one partition.
@@ -320,7 +365,7 @@ export type PartitionReset = Message<"naradnode.v1.PartitionReset"> & {
  * Use `create(PartitionResetSchema)` to create a new message.
  */
 export const PartitionResetSchema: GenMessage<PartitionReset> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_group_service, 6);
+  messageDesc(file_naradnode_v1_group_service, 7);
 
 /**
  * ResetGroupResponse has an entry for each partition that was asked for, by index.
@@ -339,7 +384,7 @@ export type ResetGroupResponse = Message<"naradnode.v1.ResetGroupResponse"> & {
  * Use `create(ResetGroupResponseSchema)` to create a new message.
  */
 export const ResetGroupResponseSchema: GenMessage<ResetGroupResponse> = /*@__PURE__*/
-  messageDesc(file_naradnode_v1_group_service, 7);
+  messageDesc(file_naradnode_v1_group_service, 8);
 
 /**
  * GroupService is about consumer groups. Any agent answers; it asks the owners of the topic's partitions.
