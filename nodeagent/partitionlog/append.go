@@ -14,12 +14,12 @@ import (
 const (
 	// MaxAppendBytes bounds the frames of one Append.
 	MaxAppendBytes = 32 << 20
-	// maxGroupBytes bounds what is written with one sync, unless a single Append is larger.
-	maxGroupBytes = 8 << 20
+	// maxBatchBytes bounds what is written with one sync, unless a single Append is larger.
+	maxBatchBytes = 8 << 20
 	// maxQueueBytes bounds what waits for the write lock. More is refused with LIMIT.
 	maxQueueBytes = 64 << 20
 	queueRetry    = 10 * time.Millisecond
-	// maxPooledBuffer keeps a rare large group from pinning its memory.
+	// maxPooledBuffer keeps a rare large batch from pinning its memory.
 	maxPooledBuffer = 2 << 20
 )
 
@@ -117,7 +117,7 @@ func (l *Log) await(ctx context.Context, req *appendReq) (cluster.Offset, error)
 		case <-req.done:
 			return release(req)
 		case l.write <- struct{}{}:
-			l.writeGroup()
+			l.flush()
 			<-l.write
 		case <-ctx.Done():
 			if l.withdraw(req) {
@@ -161,22 +161,22 @@ func (l *Log) withdraw(req *appendReq) bool {
 	return false
 }
 
-// take takes the next group out of the queue. An empty one comes of a freeze or a close in between.
-func (l *Log) take() (group []*appendReq, bytes int) {
+// take takes the next batch out of the queue. An empty one comes of a freeze or a close in between.
+func (l *Log) take() (batch []*appendReq, bytes int) {
 	l.queue.Lock()
 	defer l.queue.Unlock()
 	n := 0
-	for n < len(l.queue.reqs) && (n == 0 || bytes+l.queue.reqs[n].bytes <= maxGroupBytes) {
+	for n < len(l.queue.reqs) && (n == 0 || bytes+l.queue.reqs[n].bytes <= maxBatchBytes) {
 		bytes += l.queue.reqs[n].bytes
 		n++
 	}
-	group = l.queue.reqs[:n:n]
+	batch = l.queue.reqs[:n:n]
 	l.queue.reqs = l.queue.reqs[n:]
 	if len(l.queue.reqs) == 0 {
 		l.queue.reqs = nil
 	}
 	l.queue.bytes -= bytes
-	return group, bytes
+	return batch, bytes
 }
 
 // refuseLocked empties the queue; the caller finishes what it returns.
@@ -186,38 +186,43 @@ func (l *Log) refuseLocked() []*appendReq {
 	return reqs
 }
 
-// writeGroup writes, syncs and acknowledges what waits. The write lock is held. The freeze check is in
+// flush writes, syncs and acknowledges what waits. The write lock is held. The freeze check is in
 // enqueue and freeze, which empties the queue: what is taken here was accepted before the freeze, and the
 // freeze waits for this lock.
-func (l *Log) writeGroup() {
-	group, bytes := l.take()
-	if len(group) == 0 {
+func (l *Log) flush() {
+	batch, bytes := l.take()
+	if len(batch) == 0 {
 		return
 	}
 	// Invariant I10: a lease that has run out already is seen before anything is written, so that a
 	// fenced owner does not write, hide and cut over and over.
 	if !l.leased() {
-		finish(group, 0, l.fenced())
+		finish(batch, 0, l.fenced())
 		return
 	}
 	if err := l.store.opts.Room(); err != nil {
-		finish(group, 0, fmt.Errorf("append to partition %s: %w", l.p, err))
+		finish(batch, 0, fmt.Errorf("append to partition %s: %w", l.p, err))
 		return
 	}
+	l.store.files.writing <- struct{}{}
+	defer func() { <-l.store.files.writing }()
+	defer l.releaseFile()
 	if err := l.prepare(); err != nil {
-		finish(group, 0, fmt.Errorf("append to partition %s: %w", l.p, err))
+		l.reportIO(err)
+		finish(batch, 0, fmt.Errorf("append to partition %s: %w", l.p, err))
 		return
 	}
 	buf := bufPool.Get().(*[]byte)
 	if cap(*buf) < bytes {
 		*buf = make([]byte, 0, bytes)
 	}
-	first, err := l.commit(group, (*buf)[:0])
+	first, err := l.commit(batch, (*buf)[:0])
 	if cap(*buf) <= maxPooledBuffer {
 		bufPool.Put(buf)
 	}
-	finish(group, first, err)
+	finish(batch, first, err)
 	if err == nil {
+		l.reportIO(nil)
 		l.raiseFloor()
 	}
 }
@@ -228,14 +233,14 @@ func (l *Log) fenced() error {
 	return cluster.Errorf(cluster.ReasonNoLeader, "partition %s: the lease has run out while the partition is being moved", l.p)
 }
 
-// commit writes a group at the end of the active segment. The write lock is held and prepare has
+// commit writes a batch at the end of the active segment. The write lock is held and prepare has
 // succeeded.
-func (l *Log) commit(group []*appendReq, buf []byte) (cluster.Offset, error) {
+func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 	// The view's segment, leo and run change under the write lock only, which is held.
 	g := l.view.segs[len(l.view.segs)-1]
 	first := l.view.leo
 	off, last, idx := first, g.last, g.idx
-	for _, req := range group {
+	for _, req := range batch {
 		for i := range req.recs {
 			r := &req.recs[i]
 			idx = idx.add(g.base, off, g.size+int64(len(buf)))
@@ -297,6 +302,7 @@ func (l *Log) commit(group []*appendReq, buf []byte) (cluster.Offset, error) {
 
 // failed hides what may have reached the disk and returns err. The write lock is held.
 func (l *Log) failed(err error) error {
+	l.reportIO(err)
 	// Invariant I3: see commit.
 	_ = l.save(l.changedState(func() { l.view.hidden = true }))
 	return err

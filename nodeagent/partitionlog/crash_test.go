@@ -396,9 +396,9 @@ func TestC29TornTailChangesIdentity(t *testing.T) {
 	// Damage below what is known to be synced is no torn tail.
 	must(t, s.Close(part))
 	flip(t, fs, fs.PathJoin(s.activeDir(part), name), 20)
-	err = s.Open(part, 3)
+	_, err = serve(t, s, 3).Read(0, 1, 1)
 	if cluster.ReasonOf(err) != cluster.ReasonCorrupt {
-		t.Fatalf("opening a log with damage in what was synced: %v, want CORRUPT", err)
+		t.Fatalf("reading a log with damage in what was synced: %v, want CORRUPT", err)
 	}
 }
 

@@ -95,11 +95,11 @@ func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (c
 		return read, err
 	}
 	f.compared = f.size
-	if files := st.sorted(); !st.hurried.Load() && f != files[len(files)-1] {
+	if files := st.sorted(); f.file != nil && !st.hurried.Load() && f != files[len(files)-1] {
 		// Consumers begin where they are, near the end. What is copied has no need of the pages that others use.
 		dropCached(f.file)
 	}
-	return read, nil
+	return read, f.close()
 }
 
 // firstDifference returns the first block in which digests differ, or -1.

@@ -174,7 +174,7 @@ func (l *Log) GoOn(follower cluster.TopicID, history uint64, from cluster.Offset
 
 // Hold keeps records from an offset on beyond their retention, for a topic that follows; see Options.FollowHold.
 func (l *Log) Hold(follower cluster.TopicID, from cluster.Offset) error {
-	if err := l.usable(); err != nil {
+	if err := l.checkOpen(); err != nil {
 		return err
 	}
 	name := fmt.Sprintf("%s%d", holdPrefix, follower)

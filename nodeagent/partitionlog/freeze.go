@@ -120,11 +120,17 @@ func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manif
 			return store.Manifest{}, err
 		}
 	}
+	if err := l.usable(); err != nil {
+		return store.Manifest{}, err
+	}
 	l.view.RLock()
 	defer l.view.RUnlock()
 	m := store.Manifest{LEO: l.view.leo, HWM: l.view.hwm, LogStart: l.view.logStart}
 	m.Groups, m.Progress = l.groupsLocked(s.opts.Uptime())
 	for _, g := range l.view.segs {
+		if g.survey != nil {
+			return store.Manifest{}, g.survey.damage[0]
+		}
 		if g.size == 0 {
 			continue
 		}

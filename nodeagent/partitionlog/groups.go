@@ -97,7 +97,7 @@ func (l *Log) Commit(group string, off cluster.Offset, acked cluster.OffsetRange
 	if err := cluster.ValidateGroupName(group); err != nil {
 		return err
 	}
-	if err := l.usable(); err != nil {
+	if err := l.checkOpen(); err != nil {
 		return err
 	}
 	l.view.Lock()
@@ -150,7 +150,7 @@ func (l *Log) Use(group string) bool {
 
 // DeleteGroup forgets a group durably, and reports whether there was one. Under its name a new one may begin.
 func (l *Log) DeleteGroup(group string) (bool, error) {
-	if err := l.usable(); err != nil {
+	if err := l.checkOpen(); err != nil {
 		return false, err
 	}
 	if _, _, ok := l.Position(group); !ok {

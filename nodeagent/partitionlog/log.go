@@ -1,9 +1,6 @@
 package partitionlog
 
 import (
-	"fmt"
-	iofs "io/fs"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +29,16 @@ type Log struct {
 	newFile  bool
 	tailLeft bool
 	cutSeq   uint64
+	// keepsFile means that the log holds a token of descriptors.idle. It is guarded by the write lock.
+	keepsFile bool
+
+	// failing means that an I/O error is reported for the log.
+	failing atomic.Bool
+	// monitored belongs to the monitor's goroutine.
+	monitored struct {
+		movingSince time.Time
+		verified    bool
+	}
 
 	queue struct {
 		sync.Mutex
@@ -170,34 +177,14 @@ func (l *Log) usableLocked() error {
 	return nil
 }
 
-// damage ends service: appends and reads fail with e from now on. The bytes stay. It returns e.
-func (l *Log) damage(e *cluster.Error) error {
+// checkOpen returns NOT_OWNER if the log is closed. Reads and consumer groups also work on a damaged log.
+func (l *Log) checkOpen() error {
 	l.queue.Lock()
-	if l.queue.damage == nil {
-		l.queue.damage = e
-	}
-	reqs := l.refuseLocked()
-	l.queue.Unlock()
-	finish(reqs, 0, e)
-	return e
-}
-
-// damaged is damage for what was read of a segment, unless the segment went away meanwhile: a file that is swept gets shorter
-// under those who still read it.
-func (l *Log) damaged(g *segment, e *cluster.Error) error {
-	l.queue.Lock()
-	closed := l.queue.closed
-	l.queue.Unlock()
-	if closed {
+	defer l.queue.Unlock()
+	if l.queue.closed {
 		return notOwner(l.p)
 	}
-	l.view.RLock()
-	there := slices.Contains(l.view.segs, g)
-	l.view.RUnlock()
-	if !there {
-		return fmt.Errorf("read segment %s of partition %s: %w", g.name, l.p, iofs.ErrNotExist)
-	}
-	return l.damage(e)
+	return nil
 }
 
 // lock takes the write lock, which the caller gives back; NOT_OWNER when the log has ended.
@@ -215,7 +202,7 @@ func (l *Log) close() error {
 	l.queue.Lock()
 	l.queue.closed = true
 	reqs := l.refuseLocked()
-	damaged := l.queue.damage != nil
+	l.store.problems.Clear(l.p)
 	l.queue.Unlock()
 	finish(reqs, 0, notOwner(l.p))
 	l.write <- struct{}{} // never given back: nothing is written after this
@@ -225,13 +212,16 @@ func (l *Log) close() error {
 		err = l.file.Close()
 		l.file = nil
 	}
+	if l.keepsFile {
+		<-l.store.files.idle
+	}
 	l.view.Lock()
 	l.wake()
 	l.view.ended = true
 	l.view.Unlock()
 	// A floor at the end, and a state that is known to be durable, spare the next opening its syncs. Without them the log is
-	// recovered all the same, so a failure is not the caller's business; nor is the floor of a log that can't be trusted.
-	if !damaged && !l.tailLeft && !l.saved() {
+	// recovered all the same, so a failure is not the caller's business.
+	if !l.tailLeft && !l.saved() {
 		_ = l.save(l.changedSize())
 	}
 	l.saver.Lock()
@@ -316,7 +306,9 @@ func (l *Log) stateLocked() *state {
 	st := &state{Identity: l.copyID, LogStart: l.view.logStart, Hidden: l.view.hidden, HWM: l.view.hwm}
 	st.Segments = make([]segmentState, len(l.view.segs))
 	for i, g := range l.view.segs {
-		st.Segments[i] = segmentState{Base: g.base, Cut: g.cut, Sealed: g.sealed, Size: g.size, LastTime: g.last}
+		// Recovery reads every segment that is not listed as sealed, so known damage survives a restart.
+		sealed := g.sealed && g.survey == nil
+		st.Segments[i] = segmentState{Base: g.base, Cut: g.cut, Sealed: sealed, Size: g.size, LastTime: g.last}
 	}
 	st.Groups, st.Progress = l.groupsLocked(l.view.written)
 	return st

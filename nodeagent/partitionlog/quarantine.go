@@ -1,8 +1,8 @@
 package partitionlog
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -35,24 +35,26 @@ func (s *Store) ReadQuarantined(p cluster.PartitionID, id store.Identity, from c
 		if i+1 < len(files) && files[i+1].base <= from {
 			continue
 		}
-		var fnErr error
-		err := readFrames(s.fs, s.fs.PathJoin(dir, f.name), 0, f.size, scanChunk, func(r store.Record, _, _ int64) bool {
-			if r.Offset >= from {
-				fnErr = fn(r)
-			}
-			return fnErr == nil
-		})
-		if fnErr != nil {
-			return fnErr
+		x := extent{path: s.fs.PathJoin(dir, f.name), base: f.base, end: unknownEnd, size: f.size}
+		if i+1 < len(files) {
+			x.end = files[i+1].base
 		}
-		if bad, ok := errors.AsType[*badFrame](err); ok {
-			if i+1 < len(files) && damage == nil { // the last one's torn tail is no damage
-				damage = corrupt(p, f.name, bad.pos, "no frame")
+		found, err := surveyor{fs: s.fs, onRecord: func(r store.Record) error {
+			if r.Offset < from || IsPlaceholder(r) {
+				return nil
 			}
-			continue
-		}
+			r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
+			return fn(r)
+		}}.run(context.Background(), x)
 		if err != nil {
-			return fmt.Errorf("read quarantined partition %s: %w", p, err)
+			return err
+		}
+		if len(found.damage) > 0 && damage == nil {
+			d := found.damage[0]
+			torn, err := s.tornAt(x.path, x.size, d.Position, d.From)
+			if x.end != unknownEnd || !torn || err != nil {
+				damage = d
+			}
 		}
 	}
 	return damage

@@ -1,10 +1,12 @@
 package partitionlog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sort"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,7 +18,7 @@ import (
 // badFrame says where bytes were no frame.
 type badFrame struct{ pos int64 }
 
-func (e *badFrame) Error() string { return fmt.Sprintf("no frame at %d", e.pos) }
+func (e *badFrame) Error() string { return fmt.Sprintf("invalid record at byte %d", e.pos) }
 
 const (
 	minReadChunk   = 64 << 10
@@ -71,12 +73,16 @@ func readFrames(fs vfs.FS, path string, pos, limit int64, chunk int, fn func(r s
 // Read returns up to maxRecords records (at least one, if there is one) from an offset on, below the HWM
 // only, whose keys and values together take up to maxBytes, or one larger record. From below the log start it begins at the log start; from
 // the HWM on there is nothing. The records are the caller's.
+//
+// The records are consecutive and include placeholders. They end before any damage; if the first one is unreadable,
+// the error is a Damage.
 func (l *Log) Read(from cluster.Offset, maxRecords int, maxBytes cluster.Bytes) ([]store.Record, error) {
 	maxRecords = max(maxRecords, 1)
 	var out []store.Record
 	var bytes cluster.Bytes
+	var inspected *segment
 	for {
-		if err := l.usable(); err != nil {
+		if err := l.checkOpen(); err != nil {
 			return nil, err
 		}
 		l.view.RLock()
@@ -99,8 +105,17 @@ func (l *Log) Read(from cluster.Offset, maxRecords int, maxBytes cluster.Bytes) 
 			return out, nil
 		}
 		recs, full, err := l.readSegment(g, from, min(end, hwm), end, size, maxRecords-len(out), maxBytes, &bytes, len(out) == 0)
-		if notExist(err) && l.LogStart() > from {
+		if err != nil && len(out) > 0 {
+			return out, nil // the next call meets the error
+		}
+		if err != nil && l.LogStart() > from {
 			continue // retention was faster
+		}
+		if suggestsDamage(err) && g != inspected {
+			inspected, bytes = g, 0
+			if _, err = l.inspect(context.Background(), g, nil); err == nil {
+				continue
+			}
 		}
 		if err != nil {
 			return nil, err
@@ -126,13 +141,26 @@ func (l *Log) readSegment(g *segment, from, to, end cluster.Offset, size int64, 
 	}
 	l.view.RLock()
 	pos := g.idx.locate(g.base, from)
+	found := g.survey
 	l.view.RUnlock()
+	if found != nil {
+		pos = found.idx.locate(g.base, from)
+		if i := sort.Search(len(found.damage), func(i int) bool { return found.damage[i].To > from }); i < len(found.damage) {
+			d := found.damage[i]
+			if d.From <= from {
+				return nil, false, d
+			}
+			size = d.Position
+		} else {
+			size = max(size, found.size)
+		}
+	}
 	// What is asked for is a bound and seldom what there is: begin with little, and read more as needed.
 	chunk := int(min(max(int64(maxBytes-min(*bytes, maxBytes)), minReadChunk), firstReadChunk))
 	next, began := cluster.Offset(0), false
 	gap := int64(-1)
 	err = readFrames(l.store.fs, l.path(g.name), pos, size, chunk, func(r store.Record, start, _ int64) bool {
-		if began && r.Offset != next {
+		if began && r.Offset != next || !began && r.Offset > from {
 			gap = start
 			return false
 		}
@@ -152,12 +180,14 @@ func (l *Log) readSegment(g *segment, from, to, end cluster.Offset, size int64, 
 		recs = append(recs, r)
 		return len(recs) < maxRecords
 	})
-	bad := (*badFrame)(nil)
 	switch {
-	case errors.As(err, &bad):
-		return nil, false, l.damaged(g, corrupt(l.p, g.name, bad.pos, "no frame"))
+	case err != nil && !slices.Contains(l.segments(), g):
+		// Retention removed the file, and the sweeper shortens it under its readers.
+		return nil, false, fmt.Errorf("read segment %s: %w", g.name, os.ErrNotExist)
 	case gap >= 0:
-		return nil, false, l.damaged(g, corrupt(l.p, g.name, gap, "want record %d", next))
+		return nil, false, &badFrame{gap}
+	case err == nil && len(recs) == 0 && !full:
+		return nil, false, &badFrame{size}
 	case err != nil:
 		return nil, false, err
 	}

@@ -1,9 +1,11 @@
 package partitionlog
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"maps"
+	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/resync"
@@ -53,7 +55,7 @@ func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.
 	if err := l.recoverSegments(st, files, proven); err != nil {
 		return nil, err
 	}
-	if err := l.recoverActive(st, proven); err != nil {
+	if err := l.recoverActive(st, proven, sl.reached.hwm); err != nil {
 		return nil, err
 	}
 	l.resumeFill()
@@ -78,57 +80,67 @@ func (l *Log) recoverSegments(st *state, files []dirFile, proven map[string]*sca
 	for _, g := range st.Segments {
 		listed[g.Base] = g
 	}
-	if len(files) > 0 && files[0].base > st.LogStart {
-		return corrupt(l.p, segmentName(st.LogStart), 0, "missing; the first segment is %s, the log start %d", files[0].name, st.LogStart)
-	}
-	missing := maps.Clone(listed)
+	files = withMissing(files, st)
 	var cut uint32
-	var unread int64
 	for i, f := range files {
-		g := &segment{base: f.base, name: f.name, size: f.size, cut: cut}
-		ls, ok := listed[f.base]
-		if ok {
+		g := &segment{base: f.base, name: f.name, size: f.size, cut: cut, sealed: i+1 < len(files)}
+		if ls, ok := listed[f.base]; ok {
 			g.cut, g.last = ls.Cut, ls.LastTime
-			delete(missing, f.base)
 		}
 		cut = g.cut
-		g.sealed = i+1 < len(files)
 		l.view.segs = append(l.view.segs, g)
-		if s := proven[f.name]; s != nil && s.size == f.size {
+	}
+	var unread int64
+	for i, g := range l.view.segs {
+		if s := proven[g.name]; s != nil && s.size == g.size {
 			g.learn(s)
 			continue
 		}
 		if !g.sealed {
 			continue
 		}
-		if ok && ls.Sealed && ls.Size != f.size {
-			return corrupt(l.p, f.name, min(ls.Size, f.size), "the file has %d bytes, was sealed with %d", f.size, ls.Size)
-		}
-		if !ok || !ls.Sealed {
-			// Sealed, and nobody could say so any more: its last sync may have failed, too.
-			if err := l.resync(g, min(ls.Size, f.size), f.size); err != nil {
+		ls := listed[g.base]
+		if !ls.Sealed && g.size > 0 {
+			// The state file does not know that it was sealed, so its last sync may have failed too.
+			if err := l.resync(g, min(ls.Size, g.size), g.size); err != nil {
 				return err
 			}
 		}
-		if unread += f.size; !ok || !ls.Sealed || unread <= verifyOnOpen {
+		if unread += g.size; !ls.Sealed || ls.Size != g.size || unread <= verifyOnOpen {
 			if err := l.ensureKnown(g, files[i+1].base); err != nil {
 				return err
 			}
 		}
 	}
-	for base, g := range missing {
-		// A segment of which no byte was known to be synced may never have reached the disk.
-		if g.Size > 0 && (base >= st.LogStart || len(files) == 0) {
-			return corrupt(l.p, segmentName(base), 0, "missing; it had %d bytes", g.Size)
+	return nil
+}
+
+// withMissing adds an empty entry for each segment that must exist and does not.
+func withMissing(files []dirFile, st *state) []dirFile {
+	add := func(base cluster.Offset) {
+		i, found := slices.BinarySearchFunc(files, base, func(f dirFile, b cluster.Offset) int {
+			return cmp.Compare(f.base, b)
+		})
+		if !found {
+			files = slices.Insert(files, i, dirFile{name: segmentName(base), base: base})
 		}
 	}
-	return nil
+	for i, g := range st.Segments {
+		// A last segment without synced bytes may never have reached the disk.
+		if g.Base >= st.LogStart && (g.Size > 0 || i+1 < len(st.Segments)) {
+			add(g.Base)
+		}
+	}
+	if len(files) > 0 && files[0].base > st.LogStart {
+		add(st.LogStart)
+	}
+	return files
 }
 
 // recoverActive finds the end of the last complete frame, which is the HWM unless the state file says
 // that it is lower. It cuts what is after it, and makes durable what is before: after a mere restart it may be in memory
 // only, and it will be shown to readers, copied, and appended to.
-func (l *Log) recoverActive(st *state, proven map[string]*scanned) error {
+func (l *Log) recoverActive(st *state, proven map[string]*scanned, reached cluster.Offset) error {
 	if len(l.view.segs) == 0 {
 		return l.recoverEnds(st, st.LogStart)
 	}
@@ -144,12 +156,25 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanned) error {
 	}
 	onDisk := g.size
 	s, err := scan(context.Background(), l.store.fs, l.path(g.name), g.base, onDisk)
+	if suggestsDamage(err) {
+		return l.recoverDamaged(st, g, floor)
+	}
 	if err != nil {
 		return err
 	}
 	good, end := s.chk.good, s.chk.next
 	if good < floor {
-		return corrupt(l.p, g.name, good, "no frame; %d bytes were synced", floor)
+		return l.recoverDamaged(st, g, floor)
+	}
+	if good < onDisk && (!st.Hidden || end < st.HWM) {
+		torn, err := l.store.tornAt(l.path(g.name), onDisk, good, end)
+		if err != nil {
+			return err
+		}
+		// The controllers may know that the bad record was acknowledged.
+		if !torn || s.bad && end < reached {
+			return l.recoverDamaged(st, g, floor)
+		}
 	}
 	if good < s.size {
 		// The digests are to be those of what stays.
@@ -176,6 +201,34 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanned) error {
 		return err
 	}
 	return truncateFile(l.store.fs, l.path(g.name), good)
+}
+
+func (s *Store) tornAt(path string, size, pos int64, next cluster.Offset) (bool, error) {
+	f, err := s.fs.Open(path)
+	if err != nil {
+		return false, fmt.Errorf("scan segment: %w", err)
+	}
+	w := &window{ctx: context.Background(), file: f, size: size}
+	torn := w.torn(pos, next)
+	return torn, errors.Join(w.err, f.Close())
+}
+
+// recoverDamaged opens a log whose active segment is damaged. Nothing is cut.
+func (l *Log) recoverDamaged(st *state, g *segment, floor int64) error {
+	onDisk := g.size
+	g.size, g.endUnknown = max(onDisk, floor), true
+	found, err := l.inspect(context.Background(), g, nil)
+	if err != nil {
+		return err
+	}
+	if len(found.damage) == 0 {
+		return fmt.Errorf("segment %s: two reads gave different results", g.name)
+	}
+	if onDisk > floor {
+		_ = l.resync(g, floor, onDisk) // bad sectors must not keep the log closed; the repair rewrites the file
+	}
+	st.Hidden = st.Hidden && st.HWM <= found.next // otherwise the hidden tail was destroyed too
+	return l.recoverEnds(st, found.next)
 }
 
 // recoverEnds sets LEO and HWM. Invariant I3: without an HWM in the state file everything that is

@@ -1,6 +1,7 @@
 package partitionlog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,6 +36,19 @@ type reached struct {
 
 func (r reached) behind(l *Log) bool { return r.anew || l.LEO() < r.hwm }
 
+// needsRenumbering reports whether l was rolled back and can be rewritten. For a damaged log the decision waits
+// until the repair, which may restore its end. The structure lock is held.
+func (sl *slot) needsRenumbering(l *Log) bool {
+	if !sl.reached.behind(l) {
+		sl.reached = reached{}
+		return false
+	}
+	for _, g := range l.segments() {
+		_, _ = l.inspect(context.Background(), g, nil) // the rewrite reports read errors
+	}
+	return !l.isDamaged()
+}
+
 // Reached says which high watermark the active copy of a partition is known to have had on this node. A log that ends below it was set
 // back: its records are renumbered, now or when it is opened, before anything is appended. With anew it was set back in any case.
 // Options.Renumbered hears of it.
@@ -51,8 +65,7 @@ func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) er
 	if l == nil {
 		return nil
 	}
-	if !sl.reached.behind(l) {
-		sl.reached = reached{}
+	if !sl.needsRenumbering(l) {
 		return nil
 	}
 	// Who has the log open finds it closed, and gets the new one.

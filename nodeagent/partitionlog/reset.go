@@ -1,6 +1,7 @@
 package partitionlog
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -35,7 +36,7 @@ func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, er
 		return Reset{}, err
 	}
 	defer func() { <-l.write }()
-	if err := l.usable(); err != nil {
+	if err := l.checkOpen(); err != nil {
 		return Reset{}, err
 	}
 	if t := l.Frozen(); t != nil {
@@ -93,6 +94,8 @@ func resetOf(old position, to cluster.Offset) Reset {
 // OffsetAt returns the first record that is not older than a time in milliseconds; the HWM without one. Records' times need not ascend.
 func (l *Log) OffsetAt(ms int64) (cluster.Offset, error) {
 	from := cluster.Offset(0)
+	// Unreadable records directly before the match may match too.
+	damaged := unknownEnd
 	for {
 		l.view.RLock()
 		hwm := l.view.hwm
@@ -105,13 +108,19 @@ func (l *Log) OffsetAt(ms int64) (cluster.Offset, error) {
 		}
 		l.view.RUnlock()
 		records, err := l.Read(from, 10_000, 4<<20)
+		if d, ok := errors.AsType[Damage](err); ok {
+			damaged = min(damaged, d.From)
+			from = d.To
+			continue
+		}
 		if err != nil || len(records) == 0 {
-			return hwm, err
+			return min(hwm, damaged), err
 		}
 		for _, r := range records {
 			if r.Time >= ms {
-				return r.Offset, nil
+				return min(r.Offset, damaged), nil
 			}
+			damaged = unknownEnd
 		}
 		from = records[len(records)-1].Offset + 1
 	}

@@ -31,6 +31,7 @@ func (l *Log) enforceRetention() error {
 		return nil
 	}
 	defer func() { <-l.write }()
+	defer l.releaseFile()
 	if l.usable() != nil || l.Frozen() != nil {
 		return nil
 	}

@@ -1,8 +1,10 @@
 package partitionlog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io/fs"
 	"slices"
 	"sync"
 
@@ -25,6 +27,13 @@ type segment struct {
 
 	reading sync.Mutex // held while a sealed segment is being read
 	known   bool       // idx and digests are right
+
+	// survey is set while the segment is damaged, and then replaces idx.
+	survey *survey
+	// endUnknown marks an active segment that was already damaged when the log was opened.
+	endUnknown bool
+	// stamp belongs to the monitor's goroutine.
+	stamp fileStamp
 }
 
 // identity names the file's content: a cut makes it another file.
@@ -56,12 +65,12 @@ func (g *segment) seal() {
 }
 
 // ensureKnown reads a sealed segment that nobody has read since the log was opened: its frames, digests
-// and index. end is the offset that it must end at. The active one is known from the start. Damage makes the log corrupt.
+// and index. end is the offset that it must end at. The active one is known from the start. Damage is recorded, not returned.
 func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 	look := func() (known bool, size int64) {
 		l.view.RLock()
 		defer l.view.RUnlock()
-		return g.known, g.size
+		return g.known || g.survey != nil, g.size
 	}
 	if known, _ := look(); known {
 		return nil // as mostly: nobody waits for another one's reading
@@ -73,11 +82,18 @@ func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 		return nil
 	}
 	s, err := scan(context.Background(), l.store.fs, l.path(g.name), g.base, size)
-	if err != nil {
+	if err != nil && !suggestsDamage(err) {
 		return err
 	}
-	if s.chk.good != size || s.chk.next != end {
-		return l.damaged(g, corrupt(l.p, g.name, s.chk.good, "sealed segment of %d bytes ends at record %d, want %d", size, s.chk.next, end))
+	if err != nil || s.chk.good != size || s.chk.next != end {
+		found, inspectErr := l.inspect(context.Background(), g, nil)
+		if inspectErr != nil || len(found.damage) > 0 {
+			return inspectErr
+		}
+		if !slices.Contains(l.segments(), g) {
+			err = fs.ErrNotExist // retention removed it
+		}
+		return fmt.Errorf("read segment %s: %w", g.name, cmp.Or(err, errBadFrame))
 	}
 	l.view.Lock()
 	g.learn(s)

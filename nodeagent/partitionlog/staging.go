@@ -469,10 +469,7 @@ func (st *staging) Remove(name string) error {
 func (st *staging) closeFiles() error {
 	var errs []error
 	for _, f := range st.sorted() {
-		if f.file != nil {
-			errs = append(errs, f.file.Close())
-			f.file = nil
-		}
+		errs = append(errs, f.close())
 	}
 	return errors.Join(errs...)
 }
@@ -487,5 +484,15 @@ func (st *staging) Close() error {
 	st.sl.view.Lock()
 	delete(st.sl.view.held, st.move)
 	st.sl.view.Unlock()
+	return err
+}
+
+// close releases the file's descriptor. A partition may have more segments than the process may open.
+func (f *stagedFile) close() error {
+	if f.file == nil {
+		return nil
+	}
+	err := f.file.Close()
+	f.file = nil
 	return err
 }

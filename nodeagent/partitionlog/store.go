@@ -16,6 +16,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -54,6 +55,12 @@ type Options struct {
 	// Renumbered is told of a log that was set back and got new offsets, and how many records are known to be missing; see Reached. It must
 	// not block. Nil ignores it.
 	Renumbered func(p cluster.PartitionID, missing uint64)
+	// Damaged is called when damage is first found in a partition. It must not block, and may be nil.
+	Damaged func(p cluster.PartitionID, err error)
+	// ScrubRate limits the background verification of open logs, in bytes per second. Zero disables it.
+	ScrubRate cluster.Bytes
+	// MaxOpenFiles bounds the descriptors used for appends. Zero is a quarter of the process's limit.
+	MaxOpenFiles int
 }
 
 const (
@@ -80,6 +87,10 @@ type Store struct {
 	trash atomic.Uint64 // numbers what is being removed
 	dirty chan struct{} // the trash has something new
 
+	files    descriptors
+	problems health.Set
+	scrubbed atomic.Uint64
+
 	opened     time.Time
 	lastServed atomic.Int64 // when clients' records were appended last, since opened; zero is never
 	copying    sync.Mutex   // held for each step of copying that makes way for clients
@@ -96,6 +107,8 @@ type slot struct {
 	p        cluster.PartitionID
 	outbound atomic.Bool
 
+	// repairing serializes repairs. It is taken before structure.
+	repairing sync.Mutex
 	// structure is held while copies are made, opened, closed, renamed or removed.
 	structure sync.Mutex
 	// carry is what Finalize proved of the files that the next opening will find. Under structure.
@@ -165,7 +178,11 @@ func Open(opts Options) (*Store, error) {
 	if opts.Renumbered == nil {
 		opts.Renumbered = func(cluster.PartitionID, uint64) {}
 	}
+	if opts.Damaged == nil {
+		opts.Damaged = func(cluster.PartitionID, error) {}
+	}
 	s := &Store{opts: opts, fs: opts.FS, opened: time.Now(), dirty: make(chan struct{}, 1)}
+	s.files = newDescriptors(cmp.Or(opts.MaxOpenFiles, defaultMaxOpenFiles()))
 	s.life, s.end = context.WithCancel(context.Background())
 	if s.opts.Uptime == nil {
 		s.opts.Uptime = func() time.Duration { return time.Since(s.opened) }
@@ -181,6 +198,11 @@ func Open(opts Options) (*Store, error) {
 				_ = s.EnforceRetention() // an error comes again with the next append, which says it to somebody
 			}
 		})
+	}
+	if opts.ScrubRate > 0 {
+		c := newScrubber(s)
+		s.done.Go(func() { c.scrub(s.life) })
+		s.done.Go(func() { c.monitor(s.life) })
 	}
 	if s.fs == vfs.Default {
 		s.done.Go(s.sweepLoop)
@@ -388,7 +410,9 @@ func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *stor
 	case m == nil:
 		return cluster.NotFound("partition %s has no active copy here", p)
 	case m.damaged != nil:
-		return corrupt(p, stateName, 0, "%v", m.damaged)
+		err := corrupt(p, stateName, 0, "%v", m.damaged)
+		s.problems.Report(p, health.Damaged, err)
+		return err
 	case m.pending != nil:
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s waits for the flip of move %d", p, m.pending.MoveID)
 	}
@@ -398,18 +422,28 @@ func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *stor
 	if closed {
 		return cluster.Errorf(cluster.ReasonNotOwner, "partition %s: the store is closed", p)
 	}
-	l, err := openLog(s, sl, m, epoch, token)
-	if err == nil && sl.reached.behind(l) {
-		l, err = s.renumber(sl, m, l)
-	}
+	l, err := s.openChecked(sl, epoch, token)
 	if err != nil {
 		return fmt.Errorf("open partition %s: %w", p, err)
 	}
-	sl.carry, sl.reached = nil, reached{}
 	sl.view.Lock()
 	sl.view.log = l
 	sl.view.Unlock()
 	return nil
+}
+
+// openChecked recovers the active copy and renumbers it if it was rolled back. The structure lock is held.
+func (s *Store) openChecked(sl *slot, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
+	s.problems.Clear(sl.p)
+	l, err := openLog(s, sl, sl.view.active, epoch, token)
+	if err != nil {
+		return nil, err
+	}
+	sl.carry = nil
+	if sl.needsRenumbering(l) {
+		return s.renumber(sl, sl.view.active, l)
+	}
+	return l, nil
 }
 
 // Close implements store.PartitionStore.
@@ -423,6 +457,7 @@ func (s *Store) Close(p cluster.PartitionID) error {
 func (s *Store) closeLocked(sl *slot) error {
 	l := sl.view.log
 	if l == nil {
+		s.problems.Clear(sl.p)
 		return nil
 	}
 	sl.view.Lock()

@@ -122,6 +122,9 @@ func (l *Log) cutSegment() error {
 		if err := l.ensureKnown(prev, g.base); err != nil {
 			return err
 		}
+		if damage := l.Damage(); len(damage) > 0 {
+			return damage[0]
+		}
 		l.cutSeq = l.changedState(func() {
 			prev.sealed = false
 			prev.cut = g.cut

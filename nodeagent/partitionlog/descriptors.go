@@ -1,0 +1,37 @@
+package partitionlog
+
+import "syscall"
+
+// defaultMaxOpenFiles leaves most of the process's descriptors to connections, reads and the agent's database.
+func defaultMaxOpenFiles() int {
+	limit := syscall.Rlimit{Cur: 1024}
+	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) // on failure, assume the common default
+	return int(min(limit.Cur/4, 8192))
+}
+
+// descriptors bounds the file descriptors used for appends, whatever the number of partitions.
+type descriptors struct {
+	// idle has a token for each log that keeps its active segment open between appends.
+	idle chan struct{}
+	// writing has a token for each append in progress, which uses up to two descriptors.
+	writing chan struct{}
+}
+
+func newDescriptors(limit int) descriptors {
+	return descriptors{idle: make(chan struct{}, limit/2), writing: make(chan struct{}, max(limit/4, 1))}
+}
+
+// releaseFile closes the active segment unless the log may keep it open. Opening it again costs far less than the
+// sync of an append, so no recency is tracked. The caller holds the write lock.
+func (l *Log) releaseFile() {
+	if l.file == nil || l.keepsFile {
+		return
+	}
+	select {
+	case l.store.files.idle <- struct{}{}:
+		l.keepsFile = true
+	default:
+		_ = l.file.Close() // its content is synced, or will be cut
+		l.file = nil
+	}
+}
