@@ -23,8 +23,8 @@ type chunk struct {
 	records   []store.Record
 	// size is the value's length plus chunkOverhead: what counts against limits.
 	size uint64
-	// carried says that its owner has acknowledged it, so that the queue need not take it.
-	carried bool
+	// appended says that its owner has acknowledged it, so that the queue need not take it.
+	appended bool
 }
 
 // keyed says whether a record has a key.

@@ -37,12 +37,14 @@ type Config struct {
 	// DiskReserve is the free space on the agent's disk below which produce is refused with LIMIT, so
 	// that the partitions' owners on the same disk can still append. Zero switches the guard off.
 	DiskReserve cluster.Bytes
-	// RerouteAfter is how long a batch waits for its own partition before another one gets it. One with keys waits for keysWait, unless
+	// RerouteAfter is how long a batch waits for its own partition before another one gets it. One with keys waits for keyOrderTimeout, unless
 	// the owner is dead.
 	RerouteAfter time.Duration
 	// DispatchMemory bounds accepted records that are kept in memory for their dispatch. What exceeds
 	// it is read back from the database.
 	DispatchMemory cluster.Bytes
+	// BatchBytes bounds one append of queued records to a partition. Zero is 1 MiB.
+	BatchBytes cluster.Bytes
 	// AppendsPerOwner bounds the appends in flight to one owner. Each holds up to batchBytes.
 	AppendsPerOwner int
 	// RequestTimeout bounds one call to a peer. Less than the time to sync batchBytes on a busy disk
@@ -50,8 +52,8 @@ type Config struct {
 	RequestTimeout time.Duration
 	// VisibilityTimeout is how long records are reserved when the consumer does not say.
 	VisibilityTimeout time.Duration
-	// MaxReservations bounds, per group and partition, the records between the committed offset and the
-	// newest reserved one. At the limit only records whose reservation ran out are handed out.
+	// MaxReservations bounds the delivered and unacknowledged records per group and partition. At the limit only
+	// records whose reservation has expired are delivered.
 	MaxReservations int
 	// MaxGroups bounds the groups of one partition that are in memory. At the limit a consume by a
 	// further group is refused with LIMIT.

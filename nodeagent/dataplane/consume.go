@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -85,6 +86,7 @@ func (h dataHandler) Consume(ctx context.Context, req *nodev1.ConsumeRequest) (*
 	for fruitless := 0; ; fruitless++ {
 		changed := s.router.TopicChanged(c.topic.ID)
 		c.unavailable = map[uint32]string{}
+		c.resp.Damaged, c.resp.Reserved = nil, 0
 		owners := c.owners()
 		if err := c.collect(ctx, owners); err != nil {
 			return nil, err
@@ -168,7 +170,7 @@ func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 			return nil
 		}
 		req := c.request(o, uint32(c.records), 0)
-		resp, err := c.s.askOwner(ctx, o.route, 0, req)
+		resp, err := c.s.reserveAt(ctx, c.s.peers.to(o.route), req)
 		if err != nil {
 			if errors.Is(err, errPeerDown) {
 				c.s.probe(c.s.peers.to(o.route))
@@ -180,6 +182,7 @@ func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 			continue
 		}
 		c.miss(fmt.Sprintf("its owner %s does not serve it at the moment", o.route.Owner), resp.GetNotOwned()...)
+		c.noteWithheld(resp)
 		if !c.take(resp.GetRecords()) {
 			c.giveBack(ctx, resp.GetRecords())
 			return nil
@@ -189,6 +192,23 @@ func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 		}
 	}
 	return nil
+}
+
+// noteWithheld passes on an owner's account of the records that it did not deliver.
+func (c *consumer) noteWithheld(resp *nodev1.ConsumeOwnedResponse) {
+	for _, d := range resp.GetDamaged() {
+		name := cluster.FormatPartition(c.topic.Name, d.GetPartition())
+		c.miss(fmt.Sprintf("it has damaged records; run \"naradctl-plane cluster partition repair %s\"", name),
+			d.GetPartition())
+		if len(c.resp.Damaged) < maxUnavailable {
+			c.resp.Damaged = append(c.resp.Damaged, d)
+		}
+	}
+	for index, problem := range resp.GetProblems() {
+		c.miss(problem, index)
+	}
+	c.resp.Lost = append(c.resp.Lost, resp.GetLost()...)
+	c.resp.Reserved += resp.GetReserved()
 }
 
 // take adds an owner's records. It returns false, and adds none, when they exceed what was left: an owner
@@ -233,13 +253,14 @@ func (c *consumer) await(ctx context.Context, owners []ownerParts, changed <-cha
 		req := c.request(o, 0, wait) // what is left to fetch changes while some still ask
 		c.asking.Go(func() {
 			// A call that waits must not be the probe of a peer: nobody else would ask it meanwhile.
-			if p := c.s.peers.to(o.route); p.failing() {
+			p := c.s.peers.to(o.route)
+			if p.failing() {
 				if c.s.answers(ctx, p) {
 					sign <- o.route.Owner
 				}
 				return
 			}
-			resp, err := c.s.askOwner(ctx, o.route, wait+c.s.cfg.RequestTimeout, req)
+			resp, err := request(ctx, p, wait+c.s.cfg.RequestTimeout, p.waiting.ConsumeOwned, req)
 			if err == nil && len(resp.GetNotOwned()) < len(o.indexes) {
 				sign <- o.route.Owner
 			}
@@ -261,6 +282,9 @@ func (c *consumer) await(ctx context.Context, owners []ownerParts, changed <-cha
 }
 
 func (c *consumer) answer() *nodev1.ConsumeResponse {
+	if len(c.resp.GetRecords()) > 0 {
+		c.resp.Reserved = 0 // not every owner was asked
+	}
 	indexes := slices.Sorted(maps.Keys(c.unavailable))
 	for n, i := range indexes {
 		if n == maxUnavailable {
@@ -272,17 +296,48 @@ func (c *consumer) answer() *nodev1.ConsumeResponse {
 	return c.resp
 }
 
-// askOwner calls ConsumeOwned at the owner. Without a timeout it is one of several that are asked in turn: see peer.ask.
-func (s *Service) askOwner(ctx context.Context, to Route, timeout time.Duration, req *nodev1.ConsumeOwnedRequest) (resp *nodev1.ConsumeOwnedResponse, err error) {
-	p := s.peers.to(to)
-	if timeout > 0 {
-		return request(ctx, p, timeout, p.waiting.ConsumeOwned, req)
+// lateAnswerTimeout is how long an owner's answer is still awaited after the consumer has given up on it.
+const lateAnswerTimeout = 5 * time.Minute
+
+// reserveAt reserves records at an owner. If the owner is slow, the request is not cancelled, because the owner may
+// process it anyway. Its answer is awaited in the background and the records in it are released.
+func (s *Service) reserveAt(
+	ctx context.Context, p *peer, req *nodev1.ConsumeOwnedRequest,
+) (*nodev1.ConsumeOwnedResponse, error) {
+	if p.here {
+		return p.client.ConsumeOwned(ctx, req)
 	}
-	err = p.ask(ctx, s.cfg.RequestTimeout, func(ctx context.Context) error {
-		resp, err = p.client.ConsumeOwned(ctx, req)
-		return err
+	type answer struct {
+		resp *nodev1.ConsumeOwnedResponse
+		err  error
+	}
+	var got answer
+	err := p.ask(ctx, s.cfg.RequestTimeout, func(ctx context.Context) error {
+		if err := s.enter(); err != nil {
+			return err
+		}
+		answered := make(chan answer)
+		go func() {
+			defer s.leave()
+			detached, cancel := context.WithTimeout(s.life, lateAnswerTimeout)
+			defer cancel()
+			resp, err := p.client.ConsumeOwned(detached, req)
+			select {
+			case answered <- answer{resp, err}:
+			case <-ctx.Done():
+				if len(resp.GetRecords()) > 0 {
+					_, _, _ = extending(0)(detached, p, receiptsOf(resp.GetRecords())) // otherwise they expire
+				}
+			}
+		}()
+		select {
+		case got = <-answered:
+			return got.err
+		case <-ctx.Done():
+			return connect.NewError(connect.CodeDeadlineExceeded, "the owner did not answer in time").WithCause(ctx.Err())
+		}
 	})
-	return resp, err
+	return got.resp, err
 }
 
 // probe asks an owner for nothing, beside whoever noticed that it does not answer. Each owner has one probe at a time.

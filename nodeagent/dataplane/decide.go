@@ -75,9 +75,9 @@ func backoff(failures int) time.Duration {
 	return min(minBackoff<<min(failures-1, maxBackoffExp), maxBackoff)
 }
 
-// keysWait is how long records with a key wait for their own partition while its owner lives, since they lose their order in another one. Freezes
-// are shorter; a partition that waits for an operator must not fill the queue.
-const keysWait = 30 * time.Second
+// keyOrderTimeout is how long queued records with a key wait for a live owner before they are rerouted, which gives up
+// key order. Freezes are shorter, and a partition that waits for an operator must not fill the queue.
+const keyOrderTimeout = 30 * time.Second
 
 // decide says what to do next. Pure; the attempt returned has the trouble's begin noted.
 func decide(a attempt, s situation, rerouteAfter time.Duration) (decision, attempt) {
@@ -105,7 +105,7 @@ func decide(a attempt, s situation, rerouteAfter time.Duration) (decision, attem
 	}
 	until := minTime(retryAt, s.now.Add(maxWait))
 	if s.keyed && s.route.Alive {
-		rerouteAfter = max(rerouteAfter, keysWait)
+		rerouteAfter = max(rerouteAfter, keyOrderTimeout)
 	}
 	if s.others && !a.overload {
 		at := a.since.Add(rerouteAfter)

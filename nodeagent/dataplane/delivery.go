@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -67,7 +68,7 @@ func (v *Delivery) Next() Step {
 			return Step{Kind: StepPause, Until: v.pause}
 		}
 		if v.batch == nil {
-			batch, err := v.d.s.in.take(v.p, batchBytes)
+			batch, err := v.d.s.in.take(v.p, uint64(cmp.Or(v.d.s.cfg.BatchBytes, batchBytes)))
 			if err != nil {
 				v.unusable(err)
 				continue

@@ -1,47 +1,62 @@
-// Package dataplane is what producers and consumers talk to on an agent: it accepts records durably,
-// brings them to the partitions' owners, hands records out under reservations, and keeps the committed
-// offsets of consumer groups moving.
+// Package dataplane serves producers and consumers on an agent. It accepts records durably, delivers them to the
+// owners of their partitions, reserves records for consumer groups and commits their offsets.
 //
-// It does not store partitions (nodeagent/partitionlog does), moves nothing, and decides nothing about
-// ownership: it follows the routes that it is told.
+// It does not store partitions (see nodeagent/partitionlog), move them or decide who owns them.
 //
 // # Produce
 //
-// A record is acknowledged when it is synced in the ingress queue of the agent that was asked; a
-// dispatcher then appends it to the partition's owner. So a produce neither fails nor waits because of a
-// move. Rules:
+// A record takes one of two paths, and is acknowledged after one fsync on either:
 //
-//   - I2: an entry leaves the ingress queue only after an owner's acknowledgement, or after the topic is
-//     known to be deleted (its id is a revision that the routes have passed without it).
-//   - I10: an acknowledgement that arrives later than lease_ttl after its commit was sent is treated as
-//     unknown, and the batch is sent again. All of delivery is at least once.
-//   - A refused batch goes to the new owner as soon as that is known; after reroute_after it goes to
-//     another living partition of the topic, but with keys only when its own is away for much longer, or its
-//     owner dead. A topic with one partition waits in the queue.
-//   - Back-off, memory and the one append in flight are per partition, and slots and circuit breakers are
-//     per owner, so that nothing stuck holds up anything else.
+//   - Direct append (direct.go): the agent appends it at the partition's owner.
+//   - Ingress queue (ingress.go, dispatcher.go): if the owner is frozen, unreachable or slow, the agent stores the
+//     record in its own database and delivers it later. A produce therefore never fails because of a move.
+//
+// A queued record is removed only after an owner acknowledged it, or after its topic was deleted (I2). An
+// acknowledgement that takes longer than lease_ttl counts as unknown, and the record is sent again (I10). Queued
+// records without a key are rerouted to another partition after reroute_after. Backoff and memory are per partition,
+// and concurrency limits and circuit breakers are per owner, so one stuck partition delays no other.
+//
+// # Batching
+//
+// Three stages batch by the same rule, without a linger timer: a call is sent immediately if no request is in flight
+// to its destination. Otherwise it joins the pending batch, which is flushed when that request completes.
+//
+//	stage                    destination      a batch shares
+//	client.produceBatcher    topic and agent  one Produce request
+//	directAppender           owner            one Append request
+//	partitionlog.Log.Append  partition        one write and fsync
+//
+// # Key order
+//
+// Records with the same key are first stored in the order in which they were acknowledged, because a record never
+// overtakes one that is queued. Each place that upholds this is marked "key order":
+//
+//  1. An agent appends directly only while its queue for the partition is empty (directAppender.route).
+//  2. If it queued records, it names itself in ProduceResponse.waiting_at. The client then pins those keys to this
+//     agent until a response no longer does (client/keyorder.go).
+//  3. A draining agent delays its refusal of keyed records until its queue for their partitions is empty, because
+//     the client will retry elsewhere (waitForQueuedKeys).
+//  4. Queued records with a key are rerouted only after keyOrderTimeout, or when their owner is dead (decide).
+//
+// docs/clients.md lists the cases in which order is lost.
 //
 // # Consume
 //
-// Reservations are soft state of the owner's open log: they end with it. The committed offset is the end
-// of the contiguous acknowledged prefix and never passes a record that was not acknowledged (I4). What was
-// acknowledged above it is kept beside it, as ranges, so that it is not delivered again by the next opening. A
-// receipt names the epoch at which its log was opened; another epoch answers STALE_RECEIPT.
+// Reservations and delivery counts live in the owner's memory and end when the log is closed. The committed offset is
+// the end of the contiguous acknowledged prefix (I4). Later acknowledgements are stored with it as ranges. A receipt
+// names the epoch at which its log was opened, and is refused with STALE_RECEIPT in any other.
 //
-// # Faults
+// Damaged records stay unacknowledged and are reported in every response, while the records around them are
+// delivered. Placeholders of lost records are reported once and acknowledged automatically.
 //
-// A crash of the agent: the queue is in its database and is delivered after the restart; what was
-// delivered but not yet durably removed is delivered twice. A dead or silent peer: appends time out, a
-// breaker leaves one probe at a time, other owners' partitions go on. A full queue or disk: LIMIT with
-// retry-after, never a loss. A lagging controller: routes never go back in revision.
+// # Failures
+//
+// After a crash the queue is delivered again, so records may be stored twice. Appends to a silent peer time out, and
+// its circuit breaker then allows one probe at a time. A full queue or disk returns LIMIT with a retry delay. Routes
+// never go back to an earlier revision.
 //
 // # Concurrency
 //
-// Service and Router are safe for concurrent use. Each partition with something to deliver has one
-// goroutine, which Run waits for.
-//
-// Files: service.go (wiring), logs.go (what is needed of partition logs), config.go, wait.go,
-// router.go, express.go (straight to the owners), chunk.go (queue entries), ingress.go and queue.go (durable queue), decide.go (pure),
-// delivery.go (steps), dispatcher.go, peers.go, produce.go, consume.go, ack.go and receipts.go (client side), groups.go and reset.go
-// (groups), owner.go, owned.go and settle.go (owner side), reservations.go (pure), follow.go and fill.go (topics that follow others).
+// Service and Router are safe for concurrent use. Each partition with queued records has one goroutine, which Run
+// waits for.
 package dataplane

@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -144,7 +145,9 @@ func (s *Service) groupsHere(id cluster.TopicID) *nodev1.ListGroupsResponse {
 	all := map[string]*nodev1.ConsumerGroup{}
 	for _, o := range s.ownedOf(id) {
 		for _, g := range o.log.Groups() {
-			addGroup(all, &nodev1.ConsumerGroup{Group: g.Name, Partitions: 1, Left: g.Left, Idle: durationpb.New(g.Idle)})
+			addGroup(all, &nodev1.ConsumerGroup{
+				Group: g.Name, Partitions: 1, Left: g.Left, Idle: durationpb.New(g.Idle), Blocking: o.blocking(g.Name),
+			})
 		}
 	}
 	return &nodev1.ListGroupsResponse{Groups: byName(all)}
@@ -173,9 +176,25 @@ func addGroup(all map[string]*nodev1.ConsumerGroup, g *nodev1.ConsumerGroup) {
 	}
 	had.Partitions += g.GetPartitions()
 	had.Left += g.GetLeft()
+	had.Blocking = append(had.Blocking, g.GetBlocking()...)
+	slices.SortFunc(had.Blocking, stalledFirst)
+	had.Blocking = had.Blocking[:min(len(had.Blocking), maxBlocking)]
 	if g.GetIdle().AsDuration() < had.GetIdle().AsDuration() {
 		had.Idle = g.GetIdle()
 	}
+}
+
+// maxBlocking bounds the blocking records listed per group.
+const maxBlocking = 10
+
+func stalledFirst(a, b *nodev1.BlockingRecord) int {
+	switch {
+	case a.GetStalled() == b.GetStalled():
+		return cmp.Compare(a.GetPartition(), b.GetPartition())
+	case a.GetStalled():
+		return -1
+	}
+	return 1
 }
 
 func byName(all map[string]*nodev1.ConsumerGroup) []*nodev1.ConsumerGroup {

@@ -138,7 +138,7 @@ func (n *testNode) start() {
 		},
 		DiskFree:   func() (cluster.Bytes, error) { return n.free, nil },
 		HTTPClient: &http.Client{Transport: dial.HTTP1(nil, time.Second, n.c.cfg.AppendsPerOwner)}, WaitingClient: &http.Client{Transport: dial.HTTP2(nil, time.Second)},
-		Scheme: "http"})
+		Scheme: "http", Store: n.store})
 	if err != nil {
 		t.Fatal(err)
 	}

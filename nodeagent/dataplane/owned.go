@@ -3,6 +3,8 @@ package dataplane
 import (
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -242,6 +244,8 @@ type budget struct {
 	visibility time.Duration
 	// any says that a record was handed out, so that one that exceeds bytes is not.
 	any bool
+	// lost collects the placeholders that were skipped.
+	lost []*nodev1.RecordRange
 }
 
 // consumedSize is what a record counts against max_bytes: about its encoded length with its receipt, so
@@ -258,8 +262,18 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 	res.advance(o.log.LogStart())
 	now := o.now()
 	var out []*nodev1.ConsumedRecord
+	var lost cluster.OffsetRanges
+	defer func() { b.lost = append(b.lost, rangesToWire(o.partition, lost)...) }()
 	take := func(from cluster.Offset, count int) (full bool, err error) {
-		records, err := o.log.Read(from, count, max(b.bytes, 1))
+		ahead := count
+		if lost.Has(from - 1) {
+			ahead = MaxConsumeRecords // placeholders come in long runs
+		}
+		records, err := o.log.Read(from, ahead, max(b.bytes, 1))
+		if d, ok := errors.AsType[partitionlog.Damage](err); ok {
+			res.skipDamaged(d.From, d.To, now)
+			return false, nil
+		}
 		if err != nil {
 			return true, err
 		}
@@ -268,6 +282,16 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 		res.advance(o.log.LogStart())
 		for i := range records {
 			r := &records[i]
+			if partitionlog.IsPlaceholder(*r) {
+				if !res.skipLost(r.Offset) {
+					return false, nil
+				}
+				lost = lost.Add(r.Offset)
+				continue
+			}
+			if count--; count < 0 {
+				return false, nil
+			}
 			size := consumedSize(r.Key, r.Value, g.name)
 			if b.any && size > b.bytes {
 				return true, nil
@@ -281,19 +305,21 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 		}
 		return b.any && b.bytes == 0, nil
 	}
-	due := res.expired(now, min(n, b.records))
-	for len(due) > 0 {
+	for due := res.expired(now, min(n, b.records)); len(due) > 0; {
 		run := 1
 		for run < len(due) && due[run] == due[run-1]+1 {
 			run++
 		}
-		had := len(out)
+		had, held := len(out), len(res.held)
 		full, err := take(due[0], run)
 		stats.Redelivered.Add(uint64(len(out) - had))
 		if err != nil || full {
 			return out, err
 		}
 		due = due[run:]
+		if len(res.held) < held { // some were damaged or removed, so others take their place
+			due = res.expired(now, min(n-len(out), b.records))
+		}
 	}
 	// What was acknowledged before the partition was opened here lies between.
 	for hwm := o.log.HWM(); ; {
@@ -302,18 +328,71 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 		if from >= hwm || count <= 0 {
 			return out, nil
 		}
-		had := len(out)
-		if full, err := take(from, count); err != nil || full || len(out) == had {
+		if full, err := take(from, count); err != nil || full || res.next <= from {
 			return out, err
 		}
 	}
 }
 
-func (o *owned) record(r *store.Record, g *group) *nodev1.ConsumedRecord {
-	return &nodev1.ConsumedRecord{Partition: o.partition.Index, Offset: uint64(r.Offset), Key: r.Key, Value: r.Value,
+func consumedRecord(p cluster.PartitionID, r *store.Record) *nodev1.ConsumedRecord {
+	return &nodev1.ConsumedRecord{
+		Partition: p.Index, Offset: uint64(r.Offset), Key: r.Key, Value: r.Value,
 		Time: timestamppb.New(time.UnixMilli(r.Time)),
-		Receipt: receipt{partition: o.partition, group: g.name, offset: r.Offset, nonce: g.mu.nonce,
-			epoch: o.epoch}.String()}
+	}
+}
+
+func (o *owned) record(r *store.Record, g *group) *nodev1.ConsumedRecord {
+	out := consumedRecord(o.partition, r)
+	out.Receipt = receipt{partition: o.partition, group: g.name, offset: r.Offset, nonce: g.mu.nonce, epoch: o.epoch}.String()
+	out.DeliveryCount = g.mu.res.held[r.Offset].deliveries
+	return out
+}
+
+// describeWithheld adds to a response what the group cannot receive from this partition now.
+func (o *owned) describeWithheld(g *group, resp *nodev1.ConsumeOwnedResponse) {
+	damage := damageOf(o.log)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	res := g.mu.res
+	for _, d := range damage {
+		unacknowledged, _ := res.acked.Next(max(d.From, res.committed), d.To)
+		if unacknowledged < d.To && len(resp.Damaged) < maxUnavailable {
+			resp.Damaged = append(resp.Damaged, damageToWire(o.partition, d))
+		}
+	}
+	if len(resp.GetRecords()) > 0 {
+		return
+	}
+	resp.Reserved += uint64(len(res.held))
+	if next, _ := res.fresh(); res.full() && next < o.log.HWM() {
+		addProblem(resp, o.partition, fmt.Sprintf(
+			"the group has reached the limit of %d unacknowledged records, the oldest at offset %d", res.limit, res.committed))
+	}
+}
+
+func addProblem(resp *nodev1.ConsumeOwnedResponse, p cluster.PartitionID, problem string) {
+	if resp.Problems == nil {
+		resp.Problems = map[uint32]string{}
+	}
+	resp.Problems[p.Index] = problem
+}
+
+// blocking returns the group's oldest unacknowledged record if it holds the group back; otherwise nil.
+func (o *owned) blocking(name string) []*nodev1.BlockingRecord {
+	committed, acked, _ := o.log.Position(name)
+	b := &nodev1.BlockingRecord{Partition: o.partition.Index, Offset: uint64(committed)}
+	o.mu.Lock()
+	g := o.mu.groups[name]
+	o.mu.Unlock()
+	if g != nil {
+		g.mu.Lock()
+		b.DeliveryCount, b.Stalled = g.mu.res.held[committed].deliveries, g.mu.res.full()
+		g.mu.Unlock()
+	}
+	if len(acked) == 0 && !b.Stalled && b.DeliveryCount < 2 {
+		return nil
+	}
+	return []*nodev1.BlockingRecord{b}
 }
 
 // ready reports whether reserve would hand out something, and otherwise when a reservation may run out.

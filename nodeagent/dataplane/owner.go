@@ -81,7 +81,7 @@ func (h ownerHandler) ConsumeOwned(ctx context.Context, req *nodev1.ConsumeOwned
 			_, _, err := s.settleOwned(context.WithoutCancel(ctx), receiptsOf(resp.GetRecords()), s.extendBy(0))
 			return nil, errors.Join(cerr, err)
 		}
-		if err != nil || len(resp.GetRecords()) > 0 || w.ready || ctx.Err() != nil || !s.deps.Now().Before(end) ||
+		if err != nil || len(resp.GetRecords())+len(resp.GetLost()) > 0 || w.ready || ctx.Err() != nil || !s.deps.Now().Before(end) ||
 			len(resp.GetNotOwned()) == len(req.GetIndexes()) {
 			return resp, err
 		}
@@ -122,6 +122,7 @@ func (op *ownedPartitions) round(ctx context.Context, req *nodev1.ConsumeOwnedRe
 		g, err := o.group(req.GetGroup(), true, op.cfg)
 		if err != nil {
 			failed = err
+			addProblem(resp, p, err.Error())
 			resp.NotOwned = append(resp.NotOwned, i)
 			continue
 		}
@@ -142,13 +143,24 @@ func (op *ownedPartitions) round(ctx context.Context, req *nodev1.ConsumeOwnedRe
 			if b.records == 0 || (b.any && b.bytes == 0) || ctx.Err() != nil {
 				break
 			}
+			lost := len(b.lost)
 			records, err := src.o.reserve(src.g, n, &b, op.stats)
+			if len(b.lost) > lost {
+				_ = src.g.commit(src.o.log) // if this fails, the loss is reported again after a restart
+			}
+			if err != nil && cluster.ReasonOf(err) != cluster.ReasonNotOwner {
+				addProblem(resp, src.o.partition, err.Error())
+			}
 			resp.Records = append(resp.Records, records...)
 			if err != nil && n == share {
 				// Closed meanwhile, or not readable: its records come from elsewhere or later.
 				resp.NotOwned = append(resp.NotOwned, src.o.partition.Index)
 			}
 		}
+	}
+	resp.Lost = b.lost
+	for _, src := range sources {
+		src.o.describeWithheld(src.g, resp)
 	}
 	op.stats.Consumed.Add(uint64(len(resp.GetRecords())))
 	if len(resp.GetRecords()) == 0 {
@@ -203,6 +215,9 @@ func receiptsOf(records []*nodev1.ConsumedRecord) []string {
 
 func (s *Service) extendBy(d time.Duration) settleFunc {
 	return func(r *reservations, o cluster.Offset, nonce uint64) settlement {
+		if d == 0 {
+			return r.release(o, nonce, s.deps.Now())
+		}
 		return r.extend(o, nonce, s.deps.Now().Add(d))
 	}
 }

@@ -45,6 +45,7 @@ type peer struct {
 	waiting nodev1connect.OwnerServiceClient
 	groups  nodev1connect.GroupServiceClient
 	follow  nodev1connect.FollowServiceClient
+	logs    nodev1connect.LogServiceClient
 	// slots bounds appends in flight, so that a silent owner can hold only so much memory.
 	slots chan struct{}
 
@@ -104,7 +105,8 @@ func (ps *peers) at(address string) *peer {
 	often := connect.NewClient(&frames.Transport{HTTP: ps.deps.HTTPClient, URL: url, MaxBytes: maxPeerMessage, Next: dial(ps.deps.HTTPClient)})
 	patient := connect.NewClient(dial(ps.deps.WaitingClient))
 	p := &peer{address: address, client: nodev1connect.NewOwnerServiceClient(often), groups: nodev1connect.NewGroupServiceClient(often),
-		waiting: nodev1connect.NewOwnerServiceClient(patient), follow: nodev1connect.NewFollowServiceClient(patient), slots: make(chan struct{}, ps.slots)}
+		waiting: nodev1connect.NewOwnerServiceClient(patient), follow: nodev1connect.NewFollowServiceClient(patient),
+		logs: nodev1connect.NewLogServiceClient(patient), slots: make(chan struct{}, ps.slots)}
 	ps.mu.byAddress[address] = p
 	return p
 }
@@ -199,9 +201,6 @@ func (p *peer) failing() bool {
 // ask is call for who has others to ask as well: it leaves a peer alone that did not answer the last call, until a probe
 // was answered, and waits for an answer no longer than the peer's patience.
 func (p *peer) ask(ctx context.Context, most time.Duration, fn func(context.Context) error) error {
-	if p.here {
-		return fn(ctx)
-	}
 	p.mu.Lock()
 	if p.mu.failures > 0 {
 		p.mu.Unlock()

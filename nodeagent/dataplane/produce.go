@@ -22,31 +22,31 @@ type dataHandler struct {
 
 // Produce accepts records.
 func (h dataHandler) Produce(ctx context.Context, req *nodev1.ProduceRequest) (*nodev1.ProduceResponse, error) {
-	waits, err := h.s.produce(ctx, req)
-	if err != nil {
-		if h.served && h.s.deps.AcceptsProduce() != nil {
-			h.s.letPass(ctx, req)
+	if err := validateProduce(req); err != nil {
+		return nil, err
+	}
+	if err := h.s.deps.Allow(ctx, true, req.GetTopic()); err != nil {
+		return nil, err
+	}
+	if err := h.s.deps.AcceptsProduce(); err != nil {
+		if h.served && cluster.ReasonOf(err) == cluster.ReasonBlocked {
+			h.s.waitForQueuedKeys(ctx, req)
 		}
 		return nil, err
 	}
+	queued, err := h.s.produce(ctx, req)
+	if err != nil {
+		return nil, err
+	}
 	res := &nodev1.ProduceResponse{Accepted: uint32(len(req.GetRecords()))}
-	if waits {
+	if queued {
 		res.WaitingAt = string(h.s.deps.Self)
 	}
 	return res, nil
 }
 
 // produce accepts records, and says whether some of them wait in the queue.
-func (s *Service) produce(ctx context.Context, req *nodev1.ProduceRequest) (waits bool, err error) {
-	if err := validateProduce(req); err != nil {
-		return false, err
-	}
-	if err := s.deps.Allow(ctx, true, req.GetTopic()); err != nil {
-		return false, err
-	}
-	if err := s.deps.AcceptsProduce(); err != nil {
-		return false, err
-	}
+func (s *Service) produce(ctx context.Context, req *nodev1.ProduceRequest) (queued bool, err error) {
 	now := s.deps.Now().UnixMilli()
 	records := make([]store.Record, len(req.GetRecords()))
 	for i, r := range req.GetRecords() {
@@ -64,23 +64,23 @@ func (s *Service) produce(ctx context.Context, req *nodev1.ProduceRequest) (wait
 	if req.GetNear() {
 		near = s.deps.Self
 	}
-	return s.accept(ctx, topic.ID, records, near)
+	return s.accept(ctx, topic.ID, records, near, req.GetQueue())
 }
 
-// passPoll is how often it is looked whether records have left the queue.
-const passPoll = 2 * time.Millisecond
+// queuePoll is how often waitForQueuedKeys checks the queue.
+const queuePoll = 2 * time.Millisecond
 
-// letPass returns when nothing waits here any more for the partitions of a request's keys, or when they lose their order in any case. The client of a
-// refused request goes to another agent, and must not overtake what this one has accepted before.
-func (s *Service) letPass(ctx context.Context, req *nodev1.ProduceRequest) {
+// waitForQueuedKeys waits until nothing is queued for the partitions of the request's keys. Key order: the client will
+// retry at another agent, and must not overtake the records accepted here.
+func (s *Service) waitForQueuedKeys(ctx context.Context, req *nodev1.ProduceRequest) {
 	t, _ := s.router.Topic(req.GetTopic())
-	end := time.Now().Add(keysWait)
+	end := time.Now().Add(keyOrderTimeout)
 	for _, r := range req.GetRecords() {
 		if len(r.GetKey()) == 0 || t.Partitions == 0 {
 			continue
 		}
 		p := cluster.PartitionID{Topic: t.ID, Index: PartitionOf(r.GetKey(), t.Partitions)}
-		for !s.in.idle(p) && time.Now().Before(end) && wait(ctx, s.life.Done(), time.Now().Add(passPoll)) {
+		for !s.in.idle(p) && time.Now().Before(end) && wait(ctx, s.life.Done(), time.Now().Add(queuePoll)) {
 		}
 	}
 }
@@ -132,7 +132,7 @@ func (s *Service) Produce(ctx context.Context, topic cluster.TopicID, records []
 			size += len(records[n].Key) + len(records[n].Value)
 			n++
 		}
-		if _, err := s.accept(ctx, topic, records[:n], ""); err != nil {
+		if _, err := s.accept(ctx, topic, records[:n], "", false); err != nil {
 			return err
 		}
 		records = records[n:]
@@ -141,8 +141,10 @@ func (s *Service) Produce(ctx context.Context, topic cluster.TopicID, records []
 }
 
 // accept makes records durable, all or none, and says whether some wait in the queue. Those without a key go to partitions of near, if there
-// are any.
-func (s *Service) accept(ctx context.Context, topic cluster.TopicID, records []store.Record, near cluster.NodeID) (waits bool, err error) {
+// are any. With queueOnly no direct append is tried.
+func (s *Service) accept(
+	ctx context.Context, topic cluster.TopicID, records []store.Record, near cluster.NodeID, queueOnly bool,
+) (queued bool, err error) {
 	if err := s.enter(); err != nil {
 		return false, err
 	}
@@ -168,7 +170,10 @@ func (s *Service) accept(ctx context.Context, topic cluster.TopicID, records []s
 	if err := s.in.reserve(all); err != nil {
 		return false, err
 	}
-	left := s.express.carry(chunks)
+	left := chunks
+	if !queueOnly {
+		left = s.direct.append(chunks)
+	}
 	all.sub(amountOf(left...))
 	s.in.release(all)
 	if len(left) > 0 {

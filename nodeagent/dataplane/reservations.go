@@ -11,7 +11,7 @@ import (
 // reservations is what one group holds of one partition. Pure: the caller brings time, nonces and
 // records. Not safe for concurrent use.
 //
-// Every offset in [committed, next) is either reserved (its time may have run out) or acknowledged out of
+// Every offset in [committed, next) is reserved (its time may have run out), damaged, or acknowledged out of
 // order; nothing else is reserved. committed is therefore the end of the contiguous acknowledged prefix. From next on are
 // only offsets that were acknowledged before the partition was opened here; they are passed over.
 //
@@ -34,6 +34,8 @@ type reservations struct {
 type hold struct {
 	nonce    uint64
 	deadline time.Time
+	// deliveries counts the reservations that may have reached a consumer.
+	deliveries uint32
 }
 
 // newReservations begins where a group stands. It takes acked over.
@@ -45,9 +47,45 @@ func newReservations(committed cluster.Offset, acked cluster.OffsetRanges, limit
 
 // fresh returns the next offset that was neither reserved nor acknowledged, and how many from there on may be reserved.
 func (r *reservations) fresh() (from cluster.Offset, room int) {
-	end := r.committed + cluster.Offset(r.limit)
-	from, until := r.acked.Next(r.next, end)
-	return from, int(until - min(until, from))
+	from, until := r.acked.Next(r.next, math.MaxUint64)
+	return from, int(min(uint64(until-from), r.limit-min(r.limit, uint64(len(r.held)))))
+}
+
+// full reports whether the limit of unacknowledged records is reached.
+func (r *reservations) full() bool { return uint64(len(r.held)) >= r.limit }
+
+// skipDamaged stops offering the offsets in [from, to) without acknowledging them, so committed stays before them.
+// A repair reopens the log, and the new reservations offer them again.
+func (r *reservations) skipDamaged(from, to cluster.Offset, now time.Time) {
+	for o, h := range r.held {
+		if from <= o && o < to && !h.deadline.After(now) {
+			delete(r.held, o)
+		}
+	}
+	if next, _ := r.fresh(); from <= next && next < to {
+		r.next = to
+	}
+}
+
+// skipLost acknowledges the next fresh offset without delivering it. It returns false for any other offset.
+func (r *reservations) skipLost(o cluster.Offset) bool {
+	if next, _ := r.fresh(); o != next {
+		return false
+	}
+	r.next = o + 1
+	r.acks++
+	r.acked = r.acked.Add(o)
+	r.settle()
+	return true
+}
+
+// release ends a reservation that never reached a consumer.
+func (r *reservations) release(o cluster.Offset, nonce uint64, now time.Time) settlement {
+	if s := r.check(o, nonce); s != settled {
+		return s
+	}
+	r.hold(o, nonce, now, max(r.held[o].deliveries, 1)-1)
+	return settled
 }
 
 // expired returns, in ascending order, up to n offsets whose time ran out. They stay what they are until
@@ -86,12 +124,12 @@ func (r *reservations) reserve(o cluster.Offset, nonce uint64, now, deadline tim
 		}
 		r.next = o + 1
 	}
-	r.hold(o, nonce, deadline)
+	r.hold(o, nonce, deadline, r.held[o].deliveries+1)
 	return true
 }
 
-func (r *reservations) hold(o cluster.Offset, nonce uint64, deadline time.Time) {
-	r.held[o] = hold{nonce, deadline}
+func (r *reservations) hold(o cluster.Offset, nonce uint64, deadline time.Time, deliveries uint32) {
+	r.held[o] = hold{nonce, deadline, deliveries}
 	heap.Push(&r.expiries, expiry{deadline, o, nonce})
 	// Extensions leave outdated entries behind; without this they would be bounded by nothing.
 	if len(r.expiries) > 2*len(r.held)+64 {
@@ -132,7 +170,7 @@ func (r *reservations) extend(o cluster.Offset, nonce uint64, deadline time.Time
 	if s := r.check(o, nonce); s != settled {
 		return s
 	}
-	r.hold(o, nonce, deadline)
+	r.hold(o, nonce, deadline, r.held[o].deliveries)
 	return settled
 }
 

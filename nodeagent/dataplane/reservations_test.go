@@ -46,7 +46,13 @@ func TestI4CommittedOffsetNeverSkips(t *testing.T) {
 			for model[from] != nil {
 				from++
 			}
-			for o := from; model[o] == nil && o < committed()+limit; o++ {
+			free := limit
+			for _, s := range model {
+				if !s.acked {
+					free--
+				}
+			}
+			for o := from; model[o] == nil && room < free; o++ {
 				room++
 			}
 			return from, room

@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/hostclock"
+	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 )
 
@@ -41,6 +42,10 @@ type Deps struct {
 	Scheme                    string
 	// Now is the clock of reservations, deliveries and record times; nil is time.Now.
 	Now func() time.Time
+	// Store holds the Logs, and is used to verify and repair them. May be nil: both are then refused.
+	Store *partitionlog.Store
+	// Repaired is called after a repair, so that a closed partition is opened. May be nil.
+	Repaired func(cluster.PartitionID)
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -52,7 +57,7 @@ type Service struct {
 	router     *Router
 	in         *ingress
 	dispatcher *dispatcher
-	express    *express
+	direct     *directAppender
 	peers      *peers
 	owned      *ownedPartitions
 	followers  *followers
@@ -105,9 +110,9 @@ func New(cfg Config, deps Deps) (*Service, error) {
 	s.peers = newPeers(deps, cfg.AppendsPerOwner)
 	s.disk = diskGuard{free: deps.DiskFree, reserve: cfg.DiskReserve, now: deps.Now}
 	s.peers.here = &peer{here: true, client: s.Owner(), waiting: s.Owner(), groups: groupHandler{s, anybody}, follow: followHandler{s, anybody},
-		slots: make(chan struct{}, cfg.AppendsPerOwner)}
+		logs: logHandler{s}, slots: make(chan struct{}, cfg.AppendsPerOwner)}
 	s.dispatcher = &dispatcher{s: s, leaseNow: leaseNow}
-	s.express = &express{d: s.dispatcher, lanes: map[cluster.NodeID]*lane{}}
+	s.direct = &directAppender{d: s.dispatcher, pending: map[cluster.NodeID]*pendingBatch{}}
 	s.owned = newOwnedPartitions(cfg, deps, &s.Stats)
 	s.followers = &followers{s: s}
 	s.followers.mu.running, s.followers.mu.filling = map[cluster.PartitionID]*follower{}, map[cluster.PartitionID]bool{}
@@ -120,6 +125,7 @@ func (s *Service) Register(server *connect.Server) {
 	nodev1connect.RegisterOwnerServiceHandler(server, s.Owner())
 	nodev1connect.RegisterGroupServiceHandler(server, s.Groups())
 	nodev1connect.RegisterFollowServiceHandler(server, s.Follow())
+	nodev1connect.RegisterLogServiceHandler(server, logHandler{s})
 }
 
 // Data, Owner, Groups and Follow are the clients' side, the owner's side, consumer groups and what followers ask, for who does without a server, such
@@ -150,7 +156,7 @@ func (s *Service) Run(ctx context.Context) {
 		}
 	})
 	wg.Go(func() { s.followers.run(ctx) })
-	s.express.open.Store(true)
+	s.direct.open.Store(true)
 	<-ctx.Done()
 	s.gate.Lock()
 	s.gate.stopping = true
@@ -158,7 +164,7 @@ func (s *Service) Run(ctx context.Context) {
 	s.end()
 	wg.Wait()
 	s.requests.Wait()
-	s.express.wg.Wait()
+	s.direct.wg.Wait()
 	s.owned.clear()
 }
 

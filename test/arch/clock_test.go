@@ -25,6 +25,8 @@ var wallUses = map[string][]string{
 	"internal/rpc/wire/wire.go":                        {"AsTime"},                  // what records show
 	"nodeagent/changed_linux.go":                       {"Unix"},                    // how old a copy is, as it is shown
 	"nodeagent/dataplane/owned.go":                     {"UnixMilli"},               // a record's time
+	"nodeagent/dataplane/peek.go":                      {"AsTime", "UnixMilli"},     // compared with record times
+	"nodeagent/partitionlog/scrub.go":                  {"UnixMilli"},               // compared with record times
 	"nodeagent/dataplane/produce.go":                   {"UnixMilli"},               // a record's time
 	"nodeagent/dataplane/reset.go":                     {"AsTime", "UnixMilli"},     // what records' times are compared with
 	"nodeagent/directory/manifest.go":                  {"UnixNano"},                // what a file's own times are compared with

@@ -126,11 +126,11 @@ func TestWhatComesMeanwhileGoesTogether(t *testing.T) {
 	for i := range others {
 		wg.Go(func() { c.nodes["a"].produce("orders", nil, fmt.Sprint(i)) })
 	}
-	e := c.nodes["a"].svc.express
+	e := c.nodes["a"].svc.direct
 	eventually.Holds(t, "the others waiting", func() bool {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		return len(e.lanes["b"].waiting) == others
+		return len(e.pending["b"].calls) == others
 	})
 	close(release)
 	wg.Wait()
