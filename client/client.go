@@ -57,7 +57,8 @@ type Client struct {
 	controllers *failover.Party
 	agents      *failover.Party
 	routes      *routes
-	together    together
+	batcher     produceBatcher
+	hung        hungAgents
 
 	cluster   planev1connect.ClusterServiceClient
 	topics    planev1connect.TopicServiceClient
@@ -65,6 +66,7 @@ type Client struct {
 	data      nodev1connect.DataServiceClient
 	groups    nodev1connect.GroupServiceClient
 	followers nodev1connect.FollowServiceClient
+	logs      nodev1connect.LogServiceClient
 	upgrade   planev1connect.UpgradeServiceClient
 	access    planev1connect.AccessServiceClient
 	dirs      planev1connect.DirectoryServiceClient
@@ -100,11 +102,12 @@ func New(o Options) (*Client, error) {
 	}
 	c.agents = &failover.Party{
 		Name: "agent", Conns: toAgents, Timeout: c.attemptTimeout, Patience: o.Patience, Pick: c.pickAgents,
+		Attempt:  c.attemptAgent,
 		Harmless: true, // delivery is at least once
 		// One that drains takes no more records; another one does.
 		Passing: []planev1.ErrorReason{planev1.ErrorReason_ERROR_REASON_BLOCKED, planev1.ErrorReason_ERROR_REASON_NOT_OWNER},
 	}
-	c.together.ways = map[way]*batch{}
+	c.batcher.pending = map[destination]*pendingBatch{}
 	c.routes = newRoutes(c)
 	plane := connect.NewClient(failover.Transport{Party: c.controllers, Perform: c.askControllers}, o.Interceptors...)
 	c.cluster = planev1connect.NewClusterServiceClient(plane)
@@ -117,6 +120,7 @@ func New(o Options) (*Client, error) {
 	c.data = nodev1connect.NewDataServiceClient(agents)
 	c.groups = nodev1connect.NewGroupServiceClient(agents)
 	c.followers = nodev1connect.NewFollowServiceClient(agents)
+	c.logs = nodev1connect.NewLogServiceClient(agents)
 	return c, nil
 }
 
@@ -176,6 +180,9 @@ func (c *Client) Data() nodev1connect.DataServiceClient { return c.data }
 // Groups is about consumer groups.
 func (c *Client) Groups() nodev1connect.GroupServiceClient { return c.groups }
 
+// Logs peeks at, verifies and repairs partitions.
+func (c *Client) Logs() nodev1connect.LogServiceClient { return c.logs }
+
 // Followers is about topics that follow others.
 func (c *Client) Followers() nodev1connect.FollowServiceClient { return c.followers }
 
@@ -188,34 +195,39 @@ func (c *Client) askAgents(ctx context.Context, spec connect.Spec, req, res prot
 	if !ok {
 		return public(c.agents.Call(ctx, spec, req, res))
 	}
-	through, err := c.routes.way(ctx, p.GetTopic(), p.GetRecords()...)
+	node, err := c.routes.nodeFor(ctx, p.GetTopic(), p.GetRecords()...)
 	if err != nil {
 		return public(err)
 	}
-	return c.together.produce(ctx, through, p, res.(*nodev1.ProduceResponse), func(ctx context.Context, p *nodev1.ProduceRequest, res *nodev1.ProduceResponse) error {
+	send := func(ctx context.Context, p *nodev1.ProduceRequest, res *nodev1.ProduceResponse) error {
 		if len(c.opts.Agents) == 0 && !p.GetNear() {
-			// The routes have spread the calls over the agents already.
-			p = &nodev1.ProduceRequest{Topic: p.GetTopic(), Records: p.GetRecords(), Near: true}
+			// The routes have already spread the calls over the agents.
+			p = &nodev1.ProduceRequest{Topic: p.GetTopic(), Records: p.GetRecords(), Near: true, Queue: p.GetQueue()}
 		}
-		asked := time.Now()
+		sent := time.Now()
 		err := public(c.agents.Call(ctx, spec, p, res))
 		if err == nil {
-			c.routes.heard(p.GetTopic(), p.GetRecords(), res.GetWaitingAt(), asked)
+			c.routes.updatePins(p.GetTopic(), p.GetRecords(), res.GetWaitingAt(), sent)
 		}
 		return err
-	})
+	}
+	return c.batcher.submit(ctx, node, p, res.(*nodev1.ProduceResponse), send)
 }
 
 func (c *Client) pickAgents(ctx context.Context, req proto.Message) ([]string, error) {
 	if len(c.opts.Agents) > 0 {
-		return c.opts.Agents, nil
+		return c.hungLast(c.opts.Agents, req), nil
 	}
-	return c.routes.agents(ctx, req)
+	addresses, err := c.routes.agents(ctx, req)
+	return c.hungLast(addresses, req), err
 }
 
 // attemptTimeout bounds one attempt.
 func (c *Client) attemptTimeout(req proto.Message) time.Duration {
-	if r, ok := req.(*nodev1.ConsumeRequest); ok {
+	switch r := req.(type) {
+	case *nodev1.VerifyPartitionRequest, *nodev1.RepairPartitionRequest:
+		return max(c.opts.AttemptTimeout, time.Hour) // only the owner can answer, at the speed of its disk
+	case *nodev1.ConsumeRequest:
 		return c.opts.AttemptTimeout + max(r.GetWait().AsDuration(), 0)
 	}
 	return c.opts.AttemptTimeout

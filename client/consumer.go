@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,13 +44,14 @@ type Consumer struct {
 
 	mu struct {
 		sync.Mutex
-		held    map[string]struct{} // receipts that are reserved and not acknowledged
-		acks    []string
-		acking  int
-		changed chan struct{} // closed when held or acks have become fewer
-		more    chan struct{} // closed when there are acks
-		refused int
-		err     error // a refusal that another attempt will not change
+		held        map[string]struct{} // receipts that are reserved and not acknowledged
+		acks        []string
+		acking      int
+		changed     chan struct{} // closed when held or acks have become fewer
+		more        chan struct{} // closed when there are acks
+		refused     int
+		unavailable []string
+		err         error // a refusal that another attempt will not change
 	}
 }
 
@@ -60,6 +62,9 @@ type Message struct {
 	Key       []byte
 	Value     []byte
 	Time      time.Time
+	// DeliveryCount is how often the group has received the record, starting at 1. It is a lower bound: counting
+	// starts again when the partition moves or its owner restarts. It is zero if the owner's version does not count.
+	DeliveryCount uint32
 
 	receipt string
 	k       *Consumer
@@ -100,6 +105,14 @@ func (k *Consumer) Next(ctx context.Context) (*Message, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+// Unavailable describes the partitions that withheld records from the latest fetch, for example because their owner
+// is down or their files are damaged. The consumer keeps trying them.
+func (k *Consumer) Unavailable() []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Clone(k.mu.unavailable)
 }
 
 // Ack says that the record is done with. It returns at once; acknowledgements go out together. Until one has arrived the record may come again.
@@ -172,13 +185,14 @@ func (k *Consumer) fetch(ctx context.Context) {
 		}
 		wait.Reset()
 		k.mu.Lock()
+		k.mu.unavailable = res.GetUnavailable()
 		for _, r := range res.GetRecords() {
 			k.mu.held[r.GetReceipt()] = struct{}{}
 		}
 		k.mu.Unlock()
 		for _, r := range res.GetRecords() {
 			m := &Message{Partition: r.GetPartition(), Offset: r.GetOffset(), Key: r.GetKey(), Value: r.GetValue(),
-				Time: r.GetTime().AsTime(), receipt: r.GetReceipt(), k: k}
+				Time: r.GetTime().AsTime(), DeliveryCount: r.GetDeliveryCount(), receipt: r.GetReceipt(), k: k}
 			select {
 			case k.ready <- m:
 			case <-ctx.Done():

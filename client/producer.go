@@ -185,13 +185,13 @@ func (p *Producer) take() []*Sent {
 	return batch
 }
 
-// spread delivers a batch, each record by its way.
+// spread delivers a batch, with one request per destination node.
 func (p *Producer) spread(ctx context.Context, batch []*Sent) {
 	within, cancel := context.WithDeadline(ctx, batch[0].at.Add(p.opts.Patience))
 	defer cancel()
-	ways := map[string][]*Sent{}
+	byNode := map[string][]*Sent{}
 	for _, s := range batch {
-		through, err := p.c.routes.way(within, p.topic, s.record)
+		node, err := p.c.routes.nodeFor(within, p.topic, s.record)
 		if err != nil && within.Err() != nil {
 			if err = public(err); ctx.Err() != nil {
 				err = ErrClosed
@@ -199,10 +199,10 @@ func (p *Producer) spread(ctx context.Context, batch []*Sent) {
 			p.settle(batch, err)
 			return
 		}
-		ways[through] = append(ways[through], s)
+		byNode[node] = append(byNode[node], s)
 	}
 	var wg sync.WaitGroup
-	for _, part := range ways {
+	for _, part := range byNode {
 		wg.Go(func() { p.deliver(ctx, part) })
 	}
 	wg.Wait()

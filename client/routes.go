@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -26,8 +23,8 @@ type routes struct {
 	wg   sync.WaitGroup
 	lock sync.Mutex
 	of   map[string]*table
-	// kept counts the keepers of all tables.
-	kept atomic.Int64
+	// pins counts the pins of all tables.
+	pins atomic.Int64
 }
 
 func newRoutes(c *Client) *routes {
@@ -44,7 +41,7 @@ func (r *routes) close() {
 // agents returns whom to ask about a topic: the owners of its partitions, then other living nodes, then those that drain.
 // It waits for the controllers' first answer, until ctx ends or no controller could be reached.
 //
-// A request with records goes by its way first. Without a key that is the owner of any partition, so that the agents get as many as they own.
+// The first is the node for the request's keys or partition, or else the owner of a random partition.
 func (r *routes) agents(ctx context.Context, req any) ([]string, error) {
 	topic := ""
 	if t, ok := req.(interface{ GetTopic() string }); ok {
@@ -54,78 +51,29 @@ func (r *routes) agents(ctx context.Context, req any) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	first := func() string { return t.staying(rand.Uint64()) }
-	if p, ok := req.(*nodev1.ProduceRequest); ok {
+	first := func() string { return t.ownerUnlessDraining(rand.Uint64()) }
+	switch req := req.(type) {
+	case *nodev1.ProduceRequest:
 		first = func() string {
-			if through := t.way(p.GetRecords()); through != "" {
-				return through
+			if node := t.nodeFor(req.GetRecords()); node != "" {
+				return node
 			}
-			return t.staying(t.stay(time.Now()))
+			return t.ownerUnlessDraining(t.sticky(time.Now()))
 		}
+	case interface{ GetPartition() uint32 }:
+		first = func() string { return t.mu.owners[req.GetPartition()] }
 	}
 	return t.agents(ctx, r.c.opts.Patience, first)
-}
-
-// way names the node that records with keys go through, "" when any will do. Records of a key keep their order only as long as they go the
-// same way, since an agent that can't deliver a record at once keeps it in a queue of its own. An error is that no agent is known.
-func (r *routes) way(ctx context.Context, topic string, records ...*nodev1.ProduceRecord) (string, error) {
-	if len(records) == 0 || len(records[0].GetKey()) == 0 && r.kept.Load() == 0 || len(r.c.opts.Agents) > 0 {
-		return "", nil
-	}
-	t, err := r.table(topic)
-	if err != nil {
-		return "", err
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.mu.known {
-		t.mu.Unlock()
-		_, err = t.agents(ctx, r.c.opts.Patience, func() string { return "" })
-		t.mu.Lock()
-	}
-	if err != nil {
-		return "", err
-	}
-	return t.way(records), nil
-}
-
-// heard notes where records wait that an agent has accepted, "" when nowhere. asked is when it was asked.
-func (r *routes) heard(topic string, records []*nodev1.ProduceRecord, waitingAt string, asked time.Time) {
-	if waitingAt == "" && r.kept.Load() == 0 || len(r.c.opts.Agents) > 0 {
-		return
-	}
-	t, err := r.table(topic)
-	if err != nil {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	before, now := len(t.mu.keepers), time.Now()
-	if now.Sub(t.mu.swept) > keepersFor {
-		t.mu.swept = now
-		maps.DeleteFunc(t.mu.keepers, func(_ uint64, k keeper) bool { return now.Sub(k.since) > keepersFor })
-	}
-	for _, record := range records {
-		if len(record.GetKey()) == 0 {
-			continue
-		}
-		if key := xxhash.Sum64(record.GetKey()); waitingAt != "" {
-			t.mu.keepers[key] = keeper{waitingAt, now}
-		} else if t.mu.keepers[key].since.Before(asked) { // what somebody else has sent since may wait still
-			delete(t.mu.keepers, key)
-		}
-	}
-	r.kept.Add(int64(len(t.mu.keepers) - before))
 }
 
 func (r *routes) table(topic string) (*table, error) {
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	if len(r.c.opts.Controllers) == 0 {
-		return nil, errors.New("client: without Controllers nobody knows the agents; name some in Agents")
+		return nil, errors.New("client: either Controllers or Agents must be set")
 	}
 	if r.ctx.Err() != nil {
-		return nil, errors.New("client: it was closed")
+		return nil, errors.New("client: the client is closed")
 	}
 	t := r.of[topic]
 	if t == nil {
@@ -145,33 +93,22 @@ type table struct {
 		failed  error         // why none has
 		nodes   map[string]*planev1.Node
 		owners  map[uint32]string
-		keepers map[uint64]keeper // by the key's hash
-		swept   time.Time         // when old keepers were forgotten
-		ranked  [][]string        // addresses; nil when they have to be ranked anew
+		pins    map[uint64]pin // by the key's hash
+		swept   time.Time      // when old pins were forgotten
+		ranked  [][]string     // addresses; nil when they have to be ranked anew
 
-		number uint64 // of records without a key, for stayFor after since
+		number uint64 // of records without a key, for stickyFor after since
 		since  time.Time
 	}
 }
 
-// keeper is a node where records of a key wait for their partition's owner, and when the client heard of it. Later ones go there, too, so
-// that they stay behind.
-type keeper struct {
-	node  string
-	since time.Time
-}
+// stickyFor is how long records without a key go to the same agent. A busy connection answers sooner than an idle one,
+// and the period is short enough for partitions to fill evenly.
+const stickyFor = 10 * time.Millisecond
 
-// keepersFor is how long a keeper is remembered, at least, whose key does not come again. What waits for longer than an agent's reroute_after
-// loses its order in any case.
-const keepersFor = time.Minute
-
-// stayFor is how long records without a key go to the same agent. An agent and a connection that are busy already answer sooner than others. It
-// is short, so that partitions fill evenly.
-const stayFor = 10 * time.Millisecond
-
-// stay returns the number of records without a key. The caller holds the lock.
-func (t *table) stay(now time.Time) uint64 {
-	if now.Sub(t.mu.since) > stayFor {
+// sticky returns the number that selects the partition for records without a key. The caller holds the lock.
+func (t *table) sticky(now time.Time) uint64 {
+	if now.Sub(t.mu.since) > stickyFor {
 		t.mu.number, t.mu.since = rand.Uint64(), now
 	}
 	return t.mu.number
@@ -180,7 +117,7 @@ func (t *table) stay(now time.Time) uint64 {
 func newTable() *table {
 	t := &table{}
 	t.mu.changed = make(chan struct{})
-	t.mu.keepers = map[uint64]keeper{}
+	t.mu.pins = map[uint64]pin{}
 	return t
 }
 
@@ -192,27 +129,12 @@ func (t *table) owner(number uint64) string {
 	return t.mu.owners[uint32(number%uint64(len(t.mu.owners)))]
 }
 
-// staying is owner, but none that drains.
-func (t *table) staying(number uint64) string {
+// ownerUnlessDraining is like owner, but returns no draining node.
+func (t *table) ownerUnlessDraining(number uint64) string {
 	if o := t.owner(number); !t.mu.nodes[o].GetDraining() {
 		return o
 	}
 	return ""
-}
-
-// way is the way of records: where earlier ones of their keys wait, or the owner of the first one's partition.
-func (t *table) way(records []*nodev1.ProduceRecord) string {
-	if len(t.mu.keepers) > 0 {
-		for _, r := range records {
-			if k, ok := t.mu.keepers[xxhash.Sum64(r.GetKey())]; ok && len(r.GetKey()) > 0 {
-				return k.node
-			}
-		}
-	}
-	if len(records) == 0 || len(records[0].GetKey()) == 0 {
-		return ""
-	}
-	return t.owner(xxhash.Sum64(records[0].GetKey())) // as the agents place it
 }
 
 // follow keeps the table up to date until ctx ends.
@@ -300,13 +222,15 @@ func (t *table) look(first func() string) ([]string, <-chan struct{}, error) {
 		t.rank()
 	}
 	list := make([]string, 0, len(t.mu.nodes))
-	for _, rank := range t.mu.ranked {
-		if n := len(rank); n > 0 {
-			at := rand.IntN(n)
-			list = append(append(list, rank[at:]...), rank[:at]...)
-		}
-	}
 	address := t.mu.nodes[first()].GetAddress()
+	for _, rank := range t.mu.ranked {
+		// All clients fail over from an agent to the same successor, so a key's records end up in one queue.
+		at, _ := slices.BinarySearch(rank, address)
+		if address == "" {
+			at = rand.IntN(max(len(rank), 1))
+		}
+		list = append(append(list, rank[at:]...), rank[:at]...)
+	}
 	if i := slices.Index(list, address); i > 0 {
 		copy(list[1:], list[:i])
 		list[0] = address
@@ -335,5 +259,8 @@ func (t *table) rank() {
 			rank = 0
 		}
 		t.mu.ranked[rank] = append(t.mu.ranked[rank], n.GetAddress())
+	}
+	for _, rank := range t.mu.ranked {
+		slices.Sort(rank)
 	}
 }

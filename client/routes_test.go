@@ -97,7 +97,7 @@ func TestKeysStayBehindWhatWaits(t *testing.T) {
 	record := &nodev1.ProduceRecord{Key: []byte("k")}
 	want := func(what, node string) {
 		t.Helper()
-		if got, err := r.way(t.Context(), "orders", record); err != nil || got != node {
+		if got, err := r.nodeFor(t.Context(), "orders", record); err != nil || got != node {
 			t.Errorf("%s: by way of %s, %v, want %s", what, got, err, node)
 		}
 		list, err := r.agents(t.Context(), &nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{record}})
@@ -107,13 +107,13 @@ func TestKeysStayBehindWhatWaits(t *testing.T) {
 	}
 	want("nothing waits", "new")
 	early := time.Now()
-	r.heard("orders", []*nodev1.ProduceRecord{record}, "old", time.Now())
+	r.updatePins("orders", []*nodev1.ProduceRecord{record}, "old", time.Now())
 	want("one waits at the old owner", "old")
-	r.heard("orders", []*nodev1.ProduceRecord{record}, "", early)
+	r.updatePins("orders", []*nodev1.ProduceRecord{record}, "", early)
 	want("an answer to an earlier call", "old")
-	r.heard("orders", []*nodev1.ProduceRecord{record}, "", time.Now())
+	r.updatePins("orders", []*nodev1.ProduceRecord{record}, "", time.Now())
 	want("nothing waits any more", "new")
-	if n := r.kept.Load(); n != 0 {
+	if n := r.pins.Load(); n != 0 {
 		t.Errorf("%d keys are remembered", n)
 	}
 }

@@ -40,6 +40,8 @@ type Party struct {
 	Pool *Pool
 	// Timeout bounds one attempt at one address, so that a silent host does not use up a call's time.
 	Timeout func(req proto.Message) time.Duration
+	// Attempt, if set, performs each attempt instead of Conns. last marks the final address of a round.
+	Attempt func(ctx context.Context, address string, last bool, spec connect.Spec, req, res proto.Message) error
 	// Patience is how long a call goes on while nobody answers at all. Each address is asked once in any case.
 	Patience time.Duration
 	// Rounds bounds how often each address is asked. Zero leaves it to the context, and to Patience.
@@ -91,7 +93,7 @@ func (c *call) round(addresses []string, res proto.Message) (passed, err error, 
 	c.tried = nil
 	for i := 0; i < len(addresses); i++ {
 		address := addresses[i]
-		err := c.attempt(address, res)
+		err := c.attempt(address, i+1 == len(addresses), res)
 		if err == nil {
 			return nil, nil, true
 		}
@@ -127,8 +129,11 @@ func (c *call) round(addresses []string, res proto.Message) (passed, err error, 
 	return passed, nil, false
 }
 
-func (c *call) attempt(address string, res proto.Message) error {
+func (c *call) attempt(address string, last bool, res proto.Message) error {
 	proto.Reset(res)
+	if c.Attempt != nil {
+		return c.Attempt(c.ctx, address, last, c.spec, c.req, res)
+	}
 	err := c.Conns.At(address).Call(c.ctx, c.Timeout(c.req), c.spec, c.req, res)
 	if c.Pool == nil {
 		return err

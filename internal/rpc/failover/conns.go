@@ -1,8 +1,10 @@
 package failover
 
 import (
+	"context"
 	"net/http"
 	"sync"
+	"time"
 
 	"connectrpc.com/connect/v2/connecthttp"
 
@@ -42,6 +44,22 @@ func (c *Conns) At(address string) *frames.Transport {
 		c.to[address] = t
 	}
 	return t
+}
+
+// Hangs reports whether an address leaves a health check unanswered for timeout. Any response counts as an answer.
+func (c *Conns) Hangs(ctx context.Context, address string, timeout time.Duration) bool {
+	probe, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(probe, http.MethodHead, c.scheme+address+"/healthz", nil)
+	if err != nil {
+		return false
+	}
+	res, err := c.http.Do(req)
+	if err != nil {
+		return probe.Err() != nil && ctx.Err() == nil
+	}
+	_ = res.Body.Close() // it is empty
+	return false
 }
 
 // CloseIdle drops the connections that are not in use. One that was kept may lead nowhere without ever reporting it.
