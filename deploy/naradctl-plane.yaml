@@ -134,6 +134,9 @@ agent:
   # How long an unkeyed record waits for a frozen partition before it is rerouted to another one. A
   # keyed record waits up to 30s to preserve key order.
   reroute_after: 20ms
+  # Maximum bytes per second that the background scrub reads to find corrupt log files. 0 disables
+  # all background checks.
+  scrub_rate: 16MiB
   # Size at which a log segment is sealed. A move re-reads sealed segments before the freeze, the
   # active one as it grows.
   segment_bytes: 64MiB

@@ -33,6 +33,7 @@ type clients struct {
 	nodev1connect.DataServiceClient
 	nodev1connect.GroupServiceClient
 	nodev1connect.FollowServiceClient
+	nodev1connect.LogServiceClient
 }
 
 // connect returns the client of the cluster, or of the agents that --agent names. It is kept for the life of the command.
@@ -112,7 +113,7 @@ func call[Q, R any](ctx context.Context, a *app, method func(clients, context.Co
 	if id := m.Descriptor().Fields().ByName("request_id"); id != nil {
 		m.Set(id, protoreflect.ValueOfString(uuid.NewString()))
 	}
-	res, err := method(clients{c.Cluster(), c.Topics(), c.Nodes(), c.Upgrade(), c.Access(), c.Directories(), c.Data(), c.Groups(), c.Followers()}, ctx, req)
+	res, err := method(clients{c.Cluster(), c.Topics(), c.Nodes(), c.Upgrade(), c.Access(), c.Directories(), c.Data(), c.Groups(), c.Followers(), c.Logs()}, ctx, req)
 	return res, a.explain(err)
 }
 

@@ -20,48 +20,51 @@ import (
 const consumeWait = time.Second
 
 type consume struct {
-	*app
-	topic, group string
-	max          uint64
-	follow, ack  bool
-	visibility   time.Duration
-	format       string
-	line         recordFormat
+	recordPrinter
+	group       string
+	max         uint64
+	follow, ack bool
+	visibility  time.Duration
+
+	printed uint64
+	// waitingSince is when the present wait for withheld records began.
+	waitingSince time.Time
+	// disrupted means that an owner did not answer at some point, so reserved records may be undelivered.
+	disrupted bool
+	// warning is the last warning printed with --follow.
+	warning string
 }
 
 func (a *app) consumeCommand() *cobra.Command {
-	c := &consume{app: a}
+	c := &consume{recordPrinter: recordPrinter{app: a}}
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC --group GROUP",
-		Short: "Consume records of a group",
-		Long: `Consume records of a group: what is there, or with --follow what comes. Each record is reserved for
-the group for a while (--visibility) and comes again unless it is acknowledged (--ack). Delivery is at
-least once; a move may deliver a record again, and never skips one.
+		Short: "Consume records as a member of a consumer group",
+		Long: `Print the records that a consumer group has not acknowledged, and with --follow wait for more. Each record
+is reserved for --visibility, and is delivered again unless it is acknowledged with --ack. Delivery is at
+least once: a move may repeat a record, but never skips one.
 
-Each line has partition, offset, key and value, with tabs between them. --format prints something else:
-json, an object a line with key and value as text, or a text in which these stand for a record's parts:
+If a partition is damaged, or stays unavailable for --timeout, the command prints the other records, names
+the partition and exits with code 1.
 
-  %v value   %k key   %p partition   %o offset   %t topic   %d time   %% a percent sign
+Each line has the partition, offset, key and value, separated by tabs. --format json prints one object per
+line, with key and value as text. Any other --format is a template:
 
--o json and -o yaml have the API's message, with key and value in base64.`,
+  %v value   %k key   %p partition   %o offset   %t topic   %d time   %c delivery count   %% percent sign
+
+-o json and -o yaml print the API message, with key and value in base64.`,
 		Example: `  naradctl-plane consume orders --group billing --ack
   naradctl-plane consume orders --group billing --follow --ack --format json | jq .value
-  naradctl-plane consume orders --group billing --format %v          # values alone
+  naradctl-plane consume orders --group billing --format %v          # values only
   naradctl-plane consume orders --group billing --format '%k\t%v'
-  naradctl-plane consume orders --group look --max 10        # they come again after 30 s`,
+  naradctl-plane consume orders --group look --max 10        # delivered again after 30 s`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.topic = args[0]
 			if c.group == "" {
 				return withCode(codeUsage, errors.New("--group must name the consumer group; it is created by its first consume"))
 			}
-			if c.format != "" {
-				if a.output == "json" || a.output == "yaml" {
-					return withCode(codeUsage, errors.New("--format and --output both say how records are printed: give one of them"))
-				}
-				var err error
-				if c.line, err = parseRecordFormat(c.topic, c.format); err != nil {
-					return withCode(codeUsage, err)
-				}
+			if err := c.parseFormat(); err != nil {
+				return withCode(codeUsage, err)
 			}
 			return c.run(cmd.Context())
 		},
@@ -69,11 +72,11 @@ json, an object a line with key and value as text, or a text in which these stan
 	a.clientFlags(cmd)
 	f := cmd.Flags()
 	f.StringVarP(&c.group, "group", "g", "", "consumer group")
-	f.Uint64VarP(&c.max, "max", "n", 0, "stop after so many records; 0 is no limit")
+	f.Uint64VarP(&c.max, "max", "n", 0, "stop after this many records; 0 means no limit")
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for more until interrupted")
-	f.BoolVar(&c.ack, "ack", false, "acknowledge what was printed")
+	f.BoolVar(&c.ack, "ack", false, "acknowledge the printed records")
 	f.DurationVar(&c.visibility, "visibility", 30*time.Second, "how long records stay reserved")
-	f.StringVar(&c.format, "format", "", "how a record is printed: json, or a text such as %v or '%k %v'")
+	c.formatFlag(cmd)
 	a.agentFlag(cmd)
 	return cmd
 }
@@ -81,7 +84,7 @@ json, an object a line with key and value as text, or a text in which these stan
 func (c *consume) run(ctx context.Context) error {
 	ctx, stop := c.watching(ctx, true)
 	defer stop()
-	var got uint64
+	var last *nodev1.ConsumeResponse
 	var again repeats
 	for wait := consumeWait; ; {
 		request := &nodev1.ConsumeRequest{
@@ -89,15 +92,19 @@ func (c *consume) run(ctx context.Context) error {
 			Wait: durationpb.New(wait), VisibilityTimeout: durationpb.New(c.visibility),
 		}
 		if c.max > 0 {
-			request.MaxRecords = uint32(min(batchRecords, c.max-got))
+			request.MaxRecords = uint32(min(batchRecords, c.max-c.printed))
 		}
 		m, err := call(ctx, c.app, clients.Consume, request)
 		switch {
+		case errors.Is(ctx.Err(), context.DeadlineExceeded) && !c.follow:
+			fmt.Fprintln(c.stderr, "stopped by --timeout; more records may remain")
+			return c.incomplete(last)
 		case ctx.Err() != nil:
 			return nil
 		case err != nil:
 			return err
 		}
+		last = m
 		over := len(m.GetRecords()) == 0
 		if !c.ack && !c.follow {
 			m.Records = again.drop(m.GetRecords())
@@ -109,14 +116,73 @@ func (c *consume) run(ctx context.Context) error {
 		if err := c.confirm(ctx, m); err != nil {
 			return err
 		}
-		got += uint64(len(m.GetRecords()))
-		if got > 0 && !c.follow && len(m.GetUnavailable()) == 0 {
-			wait = 0 // the owners are there, and what is left comes at once
-		}
-		if (c.max > 0 && got >= c.max) || (over && !c.follow) {
-			c.unavailable(m)
+		c.disrupted = c.disrupted || mayRecover(m)
+		switch {
+		case c.max > 0 && c.printed >= c.max:
+			c.warn(m)
 			return nil
+		case c.follow:
+			c.warn(m)
+		case !over:
+			wait, c.waitingSince = 0, time.Time{}
+		case c.keepWaiting(m):
+			wait = consumeWait
+		default:
+			return c.incomplete(m)
 		}
+	}
+}
+
+// mayRecover reports whether a partition is unavailable for a reason other than damage.
+func mayRecover(m *nodev1.ConsumeResponse) bool {
+	damaged := map[uint32]bool{}
+	for _, r := range m.GetDamaged() {
+		damaged[r.GetPartition()] = true
+	}
+	return len(m.GetUnavailable()) > len(damaged)
+}
+
+// reservedElsewhere returns how many of the group's reserved records this command has not printed.
+func (c *consume) reservedElsewhere(m *nodev1.ConsumeResponse) int {
+	if c.ack {
+		return int(m.GetReserved())
+	}
+	return int(m.GetReserved() - min(m.GetReserved(), c.printed))
+}
+
+// keepWaiting reports whether to ask again after an empty response, because withheld records may still arrive.
+func (c *consume) keepWaiting(m *nodev1.ConsumeResponse) bool {
+	if !mayRecover(m) && c.reservedElsewhere(m) == 0 {
+		return false
+	}
+	if c.waitingSince.IsZero() {
+		c.waitingSince = time.Now()
+		return true
+	}
+	return c.disrupted && time.Since(c.waitingSince) < c.timeout
+}
+
+// incomplete reports the records that the last response withheld. Those of other consumers are not an error.
+func (c *consume) incomplete(m *nodev1.ConsumeResponse) error {
+	c.reportRanges(m.GetDamaged(), "damaged")
+	if n := c.reservedElsewhere(m); n > 0 {
+		fmt.Fprintf(c.stderr, "%s not printed: reserved by another consumer of the group or by an interrupted request, "+
+			"until acknowledged or the visibility timeout ends\n", plural(n, "record"))
+	}
+	if len(m.GetUnavailable()) > 0 {
+		return fmt.Errorf("the read is incomplete: %s", describeUnavailable(m))
+	}
+	return nil
+}
+
+// warn reports unavailable partitions whenever they change.
+func (c *consume) warn(m *nodev1.ConsumeResponse) {
+	text := describeUnavailable(m)
+	if text != "" && text != c.warning {
+		fmt.Fprintf(c.stderr, "some partitions are unavailable: %s\n", text)
+	}
+	if text != "" || len(m.GetRecords()) == 0 { // a response with records may not cover every owner
+		c.warning = text
 	}
 }
 
@@ -150,26 +216,12 @@ func (r *repeats) drop(records []*nodev1.ConsumedRecord) []*nodev1.ConsumedRecor
 func (r *repeats) over() bool { return r.since > 0 && r.since >= r.count }
 
 func (c *consume) show(m *nodev1.ConsumeResponse) error {
+	c.reportLost(m.GetLost())
 	for _, r := range m.GetRecords() {
-		if c.line != nil {
-			line, err := c.line(r)
-			if err == nil {
-				_, err = c.stdout.Write(line)
-			}
-			if err != nil {
-				return err
-			}
-			continue
-		}
-		if done, err := c.streamed(r); done {
-			if err != nil {
-				return err
-			}
-			continue
-		}
-		if _, err := fmt.Fprintf(c.stdout, "%d\t%d\t%s\t%s\n", r.GetPartition(), r.GetOffset(), r.GetKey(), r.GetValue()); err != nil {
+		if err := c.printRecord(r); err != nil {
 			return err
 		}
+		c.printed++
 	}
 	return nil
 }
@@ -186,26 +238,23 @@ func (c *consume) confirm(ctx context.Context, m *nodev1.ConsumeResponse) error 
 	// Records that were printed are acknowledged even when Ctrl-C came in between.
 	res, err := call(context.WithoutCancel(ctx), c.app, clients.Ack, req)
 	if err != nil {
-		return fmt.Errorf("acknowledge %s (they may come again): %w", plural(len(req.Receipts), "record"), err)
+		return fmt.Errorf("acknowledge %s (they may be delivered again): %w", plural(len(req.Receipts), "record"), err)
 	}
 	refused := map[string]int{}
 	for _, e := range res.GetErrors() {
 		refused[e.GetReason()+": "+e.GetMessage()]++
 	}
 	for _, why := range slices.Sorted(maps.Keys(refused)) {
-		fmt.Fprintf(c.stderr, "%s not acknowledged, and may come again: %s\n", plural(refused[why], "record"), why)
+		fmt.Fprintf(c.stderr, "%s not acknowledged, and may be delivered again: %s\n", plural(refused[why], "record"), why)
 	}
 	return nil
 }
 
-// unavailable reports partitions that were not asked, so that "nothing" is not mistaken for "empty".
-func (c *consume) unavailable(m *nodev1.ConsumeResponse) {
-	var away obstacles
-	for _, s := range m.GetUnavailable() { // "orders/3: why"
-		partition, why, _ := strings.Cut(s, ": ")
-		away.add(partition, why)
+func describeUnavailable(m *nodev1.ConsumeResponse) string {
+	var unavailable obstacles
+	for _, s := range m.GetUnavailable() { // "orders/3: cause"
+		partition, cause, _ := strings.Cut(s, ": ")
+		unavailable.add(partition, cause)
 	}
-	if len(away) > 0 {
-		fmt.Fprintf(c.stderr, "some partitions could not be asked: %s\n", away)
-	}
+	return unavailable.String()
 }

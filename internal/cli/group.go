@@ -18,7 +18,7 @@ import (
 )
 
 func (a *app) groupCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "group", Short: "List consumer groups, set them back or forward, delete them"}
+	cmd := &cobra.Command{Use: "group", Short: "List, reset and delete consumer groups"}
 	a.clientFlags(cmd)
 	cmd.AddCommand(a.groupListCommand(), a.groupResetCommand(), a.groupDeleteCommand())
 	return cmd
@@ -31,12 +31,32 @@ func groupTable(w io.Writer, groups []*nodev1.ConsumerGroup) {
 	}
 }
 
+// reportBlocking names the records that hold groups back.
+func (a *app) reportBlocking(topic string, groups []*nodev1.ConsumerGroup) {
+	if a.output == "json" || a.output == "yaml" {
+		return
+	}
+	for _, g := range groups {
+		for _, b := range g.GetBlocking() {
+			text := fmt.Sprintf("%s: the oldest unacknowledged record of %s is offset %d",
+				g.GetGroup(), cluster.FormatPartition(topic, b.GetPartition()), b.GetOffset())
+			if n := b.GetDeliveryCount(); n > 0 {
+				text += ", delivered " + plural(int(n), "time")
+			}
+			if b.GetStalled() {
+				text += "; no new records are delivered until some are acknowledged"
+			}
+			fmt.Fprintln(a.stderr, text)
+		}
+	}
+}
+
 func (a *app) groupListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list TOPIC",
 		Short: "List a topic's consumer groups",
-		Long: `List a topic's consumer groups: on how many partitions each is known, how many records on them it has not
-acknowledged, and for how long nobody has used it, in whole minutes.`,
+		Long: `List a topic's consumer groups, with their number of partitions, unacknowledged records (lag) and idle time
+in whole minutes. Records that hold a group back are named on standard error; read them with "topic peek".`,
 		Example: "  naradctl-plane group list orders",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, err := call(cmd.Context(), a, clients.ListGroups, &nodev1.ListGroupsRequest{Topic: args[0]})
@@ -46,8 +66,9 @@ acknowledged, and for how long nobody has used it, in whole minutes.`,
 			if err := a.print(m, func(w io.Writer) { groupTable(w, m.GetGroups()) }); err != nil {
 				return err
 			}
+			a.reportBlocking(args[0], m.GetGroups())
 			if len(m.GetUnavailable()) > 0 {
-				fmt.Fprintf(a.stderr, "some partitions could not be asked: %s\n", strings.Join(m.GetUnavailable(), "; "))
+				fmt.Fprintf(a.stderr, "some partitions are unavailable: %s\n", strings.Join(m.GetUnavailable(), "; "))
 			}
 			return nil
 		},
@@ -61,8 +82,8 @@ func (a *app) groupDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete TOPIC GROUP", SuggestFor: []string{"remove", "rm", "drop"},
 		Short: "Delete a consumer group",
-		Long: `Delete a consumer group: what it has acknowledged is forgotten. Records stay. If the group is used again it
-begins at the oldest record of each partition. See with --dry-run how long it has been idle.`,
+		Long: `Delete a consumer group and its acknowledgements. The records are kept. If the group is used again, it starts
+at the oldest record of each partition. Use --dry-run to see how long it has been idle.`,
 		Example: "  naradctl-plane group delete orders billing --dry-run\n  naradctl-plane group delete orders billing",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			topic, group := args[0], args[1]
@@ -74,7 +95,7 @@ begins at the oldest record of each partition. See with --dry-run how long it ha
 				return err
 			}
 			if len(m.GetUnavailable()) > 0 {
-				return fmt.Errorf("%s is deleted on %s, and may still be on others; repeat the command when they can be asked: %s",
+				return fmt.Errorf("%s was deleted on %s and may remain on others; repeat the command when they are available: %s",
 					group, plural(int(m.GetPartitions()), "partition"), strings.Join(m.GetUnavailable(), "; "))
 			}
 			return a.print(m, func(w io.Writer) {
@@ -83,7 +104,7 @@ begins at the oldest record of each partition. See with --dry-run how long it ha
 		},
 	}
 	a.agentFlag(cmd)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be forgotten")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the group without deleting it")
 	return cmd
 }
 
@@ -108,21 +129,20 @@ func (a *app) groupResetCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "reset TOPIC GROUP --to start|end|OFFSET|TIME", SuggestFor: []string{"seek", "rewind", "set"},
-		Short: "Set a consumer group back or forward",
-		Long: `Set a consumer group back or forward, on all partitions or some. --to says where it goes on:
+		Short: "Rewind or advance a consumer group",
+		Long: `Rewind or advance a consumer group on all or some partitions. --to sets the next record to deliver:
 
-  start    the oldest record of each partition (earliest means the same)
-  end      what is produced from now on (latest means the same)
-  1234     the record with this offset
-  2h       the first record that is no older than this
-  2026-01-31T08:00:00Z   the first record that was produced then or later
+  start, earliest        the oldest record of each partition
+  end, latest            the next record to be produced
+  1234                   the record at this offset
+  2h                     the first record of the last two hours
+  2026-01-31T08:00:00Z   the first record produced at or after this time
 
-All records from there on are handed out, also those that the group had acknowledged. See with --dry-run
-what would come again and what would be passed over.
+All records from there on are delivered, including those already acknowledged. Use --dry-run to see how many
+would be repeated or skipped.
 
-Consumers may go on meanwhile. What they have got and not acknowledged they can't acknowledge any more.
-It comes again, unless it lies before the new position. A group that does not exist begins there: so one
-can begin with what is new.`,
+Consumers may keep running. Their outstanding receipts become invalid, and those records are delivered again
+unless they precede the new position. A group that does not exist is created at the position.`,
 		Example: `  naradctl-plane group reset orders billing --to start --dry-run
   naradctl-plane group reset orders billing --to 2h
   naradctl-plane group reset orders billing --to 1234 --partition 3`,
@@ -142,9 +162,9 @@ can begin with what is new.`,
 	}
 	a.agentFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&to, "to", "", "where it goes on: start, end, an offset, a time in RFC 3339, or how long ago, such as 2h")
+	f.StringVar(&to, "to", "", "new position: start, end, an offset, a time in RFC 3339, or a duration ago, such as 2h")
 	f.IntSliceVarP(&partitions, "partition", "p", nil, "only these partitions, such as 0,3")
-	f.BoolVar(&dryRun, "dry-run", false, "only say what would come again and what would be passed over")
+	f.BoolVar(&dryRun, "dry-run", false, "show how many records would be repeated or skipped")
 	// The flag is there: it can't fail.
 	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{"start", "end"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
@@ -154,7 +174,7 @@ can begin with what is new.`,
 func setPosition(req *nodev1.ResetGroupRequest, to string, now time.Time) error {
 	switch to {
 	case "":
-		return errors.New("--to must say where the group goes on: start, end, an offset or a time")
+		return errors.New("--to is required: start, end, an offset or a time")
 	case "start", "earliest":
 		req.To = &nodev1.ResetGroupRequest_Start{Start: true}
 		return nil
@@ -212,18 +232,18 @@ func (a *app) resetGroup(ctx context.Context, req *nodev1.ResetGroupRequest) err
 	if err != nil {
 		return err
 	}
-	is, can := "is", "can't"
+	is, can := "is", "can"
 	if req.GetDryRun() {
-		is, can = "would be", "could not"
+		is, can = "would be", "could"
 	}
 	if created > 0 && created == set {
-		fmt.Fprintf(a.stderr, "%s %s a new group: no partition that was asked knows it\n", req.GetGroup(), is)
+		fmt.Fprintf(a.stderr, "%s %s a new group: it does not exist on the selected partitions\n", req.GetGroup(), is)
 	}
 	if handedOut > 0 {
-		fmt.Fprintf(a.stderr, "consumers have %s in work, which they %s acknowledge any more\n", plural(int(handedOut), "record"), can)
+		fmt.Fprintf(a.stderr, "consumers hold %s that they %s no longer acknowledge\n", plural(int(handedOut), "record"), can)
 	}
 	if left > 0 {
-		return cluster.Errorf(reason, "%s is where it was on %s: %s", req.GetGroup(), plural(left, "partition"), refused)
+		return cluster.Errorf(reason, "%s was not reset on %s: %s", req.GetGroup(), plural(left, "partition"), refused)
 	}
 	return nil
 }

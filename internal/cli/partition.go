@@ -16,8 +16,9 @@ import (
 )
 
 func (a *app) partitionCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "partition", Short: "Bring copies of partitions back, list and remove them"}
+	cmd := &cobra.Command{Use: "partition", Short: "Verify and repair partitions, and manage their copies"}
 	cmd.AddCommand(a.adoptCommand(), a.copiesCommand(), a.discardCommand())
+	cmd.AddCommand(a.verifyCommand(), a.repairCommand())
 	return cmd
 }
 

@@ -35,22 +35,21 @@ func (a *app) produceCommand() *cobra.Command {
 	p := &produce{app: a}
 	cmd := &cobra.Command{
 		Use:   "produce TOPIC [VALUE…]",
-		Short: "Produce records: the arguments, or each line of standard input",
-		Long: `Produce records: the arguments, or each line of standard input. When the command returns, every
-record is synced on a disk and will be delivered at least once, whatever moves or restarts. What is read
-leaves within moments, also while the input goes on. Ctrl-C ends it after what was read.
+		Short: "Produce records from arguments or standard input",
+		Long: `Produce one record per argument, or per line of standard input. When the command succeeds, every record is
+synced to disk and will be delivered at least once. Input is sent as it arrives. Ctrl-C sends what was
+already read, and then stops.
 
-Records of one key go to one partition. Without a key they are spread, up to 100 that come together to
-one partition. --key gives all records one key, --key-separator takes each line's from its beginning.
+Records with the same key go to the same partition. Records without a key are spread over the partitions in
+runs of up to 100. --key sets one key for all records; --key-separator splits each line into key and value.
 
-A line ends with a line feed; a carriage return before it, as Windows writes, is no part of the record.
-An empty line is an empty record; with --key-separator or --format json it is passed over. Input that
-begins with a byte-order mark is taken as what that says, UTF-8 or UTF-16, and sent as UTF-8 without it.
-With --raw lines are sent byte for byte, all of this left as it is.
+Lines end with LF or CRLF. An empty line is an empty record, but is skipped with --key-separator or
+--format json. Input with a byte-order mark is converted to UTF-8 and sent without the mark. --raw disables
+these conversions.
 
-With --format json each line is an object with a value and perhaps a key. A string stands for its text,
-anything else for the JSON that is written there; bytes that are no text go into valueBase64 and
-keyBase64. What consume --format json prints can be produced again.`,
+With --format json the input is a sequence of objects, one per line or pretty-printed, each with a "value"
+and an optional "key". A string is sent as its text, and any other type as JSON. Use "valueBase64" and
+"keyBase64" for binary data. The output of consume --format json is valid input.`,
 		Example: `  naradctl-plane produce orders hello world
   naradctl-plane produce orders --key customer-7 '{"item":1}'
   naradctl-plane produce orders --key-separator : <orders.txt          # customer-7:{"item":1}
@@ -67,9 +66,9 @@ keyBase64. What consume --format json prints can be produced again.`,
 	a.clientFlags(cmd)
 	f := cmd.Flags()
 	f.StringVarP(&p.key, "key", "k", "", "key of all records")
-	f.StringVar(&p.separator, "key-separator", "", "what ends the key at the beginning of each line, such as : or \\t")
-	f.StringVar(&p.format, "format", "text", "text: a line is a value; json: an object with key and value")
-	f.BoolVar(&p.raw, "raw", false, "send lines byte for byte: with carriage returns, byte-order mark and encoding")
+	f.StringVar(&p.separator, "key-separator", "", "separator between key and value on each line, such as : or \\t")
+	f.StringVar(&p.format, "format", "text", "input format: text (one value per line) or json (objects with key and value)")
+	f.BoolVar(&p.raw, "raw", false, "send lines byte for byte, keeping carriage returns, byte-order mark and encoding")
 	a.agentFlag(cmd)
 	return cmd
 }
@@ -82,11 +81,11 @@ func (p *produce) understand(cmd *cobra.Command, values []string) (err error) {
 	case p.format != "text" && !p.json:
 		return fmt.Errorf("--format %q: must be text or json", p.format)
 	case len(values) > 0 && (given("key-separator") || p.json || p.raw):
-		return errors.New("--key-separator, --format and --raw are for lines of standard input; an argument is a value as it is")
+		return errors.New("--key-separator, --format and --raw apply to standard input and cannot be combined with value arguments")
 	case p.json && (given("key") || given("key-separator") || p.raw):
-		return errors.New("--format json has keys of its own: leave out --key, --key-separator and --raw")
+		return errors.New("--format json cannot be combined with --key, --key-separator or --raw")
 	case given("key") && given("key-separator"):
-		return errors.New("--key is the key of all records, --key-separator takes it from each line: give one of them")
+		return errors.New("--key cannot be combined with --key-separator")
 	case given("key-separator") && p.separator == "":
 		return errors.New("--key-separator is empty")
 	}
@@ -136,11 +135,14 @@ func (p *produce) read(in io.Reader, fn func(*nodev1.ProduceRecord) error) error
 			fmt.Fprintf(p.stderr, "standard input begins with a byte-order mark: it is read as %s, and sent as UTF-8 without the mark (--raw sends the bytes as they are)\n", mark)
 		}
 	}
-	noted := p.raw || p.json
+	if p.json {
+		return eachJSONRecord(in, p.longest(), fn)
+	}
+	noted := p.raw
 	return eachLine(in, p.longest(), p.raw, func(number int, line []byte) error {
 		if !noted && (!utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0) {
 			noted = true
-			fmt.Fprintf(p.stderr, "line %d is no text in UTF-8: its bytes are sent as they are (iconv turns other encodings into UTF-8, --raw leaves out this note)\n", number)
+			fmt.Fprintf(p.stderr, "line %d is not UTF-8 text and is sent unchanged (convert it with iconv, or use --raw to hide this note)\n", number)
 		}
 		r, err := p.record(line)
 		if err != nil {

@@ -81,7 +81,7 @@ func eachLine(in io.Reader, longest int, raw bool, fn func(number int, line []by
 	}
 	switch err := s.Err(); {
 	case errors.Is(err, bufio.ErrTooLong):
-		return withCode(codeUsage, fmt.Errorf("line %d of standard input is longer than %d bytes, which a record may have", lines+1, cluster.MaxRecordBytes))
+		return withCode(codeUsage, fmt.Errorf("line %d of standard input is longer than %d bytes, the maximum record size", lines+1, cluster.MaxRecordBytes))
 	case err != nil:
 		return fmt.Errorf("read standard input: %w", err)
 	}
@@ -104,16 +104,13 @@ func (f lineFormat) longest() int {
 
 // record returns the record of a line; nil for one that has none.
 func (f lineFormat) record(line []byte) (*nodev1.ProduceRecord, error) {
-	switch {
-	case f.json:
-		return recordOfJSON(line)
-	case f.separator != "":
+	if f.separator != "" {
 		key, value, ok := bytes.Cut(line, []byte(f.separator))
 		switch {
 		case !ok && blank(line):
 			return nil, nil
 		case !ok:
-			return nil, fmt.Errorf("has no %q, which ends the key", f.separator)
+			return nil, fmt.Errorf("has no key separator %q", f.separator)
 		}
 		return &nodev1.ProduceRecord{Key: bytes.Clone(key), Value: bytes.Clone(value)}, nil
 	}
@@ -123,13 +120,14 @@ func (f lineFormat) record(line []byte) (*nodev1.ProduceRecord, error) {
 // jsonRecord is a record as a line of JSON, for both directions. Bytes that are no text are in base64. Where and when it was is of no account to
 // produce.
 type jsonRecord struct {
-	Partition   uint32          `json:"partition"`
-	Offset      uint64          `json:"offset"`
-	Time        string          `json:"time"`
-	Key         json.RawMessage `json:"key,omitempty"`
-	KeyBase64   []byte          `json:"keyBase64,omitempty"`
-	Value       json.RawMessage `json:"value,omitempty"`
-	ValueBase64 []byte          `json:"valueBase64,omitempty"`
+	Partition     uint32          `json:"partition"`
+	Offset        uint64          `json:"offset"`
+	Time          string          `json:"time"`
+	DeliveryCount uint32          `json:"deliveryCount,omitempty"`
+	Key           json.RawMessage `json:"key,omitempty"`
+	KeyBase64     []byte          `json:"keyBase64,omitempty"`
+	Value         json.RawMessage `json:"value,omitempty"`
+	ValueBase64   []byte          `json:"valueBase64,omitempty"`
 }
 
 func blank(line []byte) bool { return len(bytes.TrimSpace(line)) == 0 }
@@ -139,23 +137,23 @@ func recordOfJSON(line []byte) (*nodev1.ProduceRecord, error) {
 		return nil, nil
 	}
 	if !utf8.Valid(line) {
-		return nil, errors.New("is not in UTF-8, which JSON has to be: iconv turns other encodings into it")
+		return nil, errors.New("is not valid UTF-8, which JSON requires; convert it with iconv")
 	}
 	var r jsonRecord
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.DisallowUnknownFields()
 	err := d.Decode(&r)
 	if other := (*json.UnmarshalTypeError)(nil); errors.As(err, &other) {
-		err = fmt.Errorf("%s is of another kind: %s", cmp.Or(other.Field, "the line"), other.Value)
+		err = fmt.Errorf("%s has the wrong type: %s", cmp.Or(other.Field, "the line"), other.Value)
 	}
 	if err == nil && d.More() {
-		err = errors.New("more follows the object")
+		err = errors.New("unexpected data after the object")
 	}
 	if err == nil && r.Value == nil && r.ValueBase64 == nil {
 		err = errors.New("value is missing")
 	}
 	if err != nil {
-		return nil, fmt.Errorf(`is no record such as {"key":"k","value":"v"}: %w`, err)
+		return nil, fmt.Errorf(`is not a record such as {"key":"k","value":"v"}: %w`, err)
 	}
 	out := &nodev1.ProduceRecord{Key: r.KeyBase64, Value: r.ValueBase64}
 	if r.Key != nil {
@@ -181,6 +179,7 @@ func textOf(v json.RawMessage) []byte {
 
 func jsonOfRecord(r *nodev1.ConsumedRecord) ([]byte, error) {
 	out := jsonRecord{Partition: r.GetPartition(), Offset: r.GetOffset(), Time: r.GetTime().AsTime().Format(time.RFC3339Nano)}
+	out.DeliveryCount = r.GetDeliveryCount()
 	var err error
 	field := func(b []byte, text *json.RawMessage, base64 *[]byte) {
 		if !utf8.Valid(b) {
@@ -207,7 +206,7 @@ func jsonOfRecord(r *nodev1.ConsumedRecord) ([]byte, error) {
 // recordFormat writes a record as a line.
 type recordFormat func(r *nodev1.ConsumedRecord) ([]byte, error)
 
-const formatHelp = "%k key, %v value, %p partition, %o offset, %t topic, %d time, %% a percent sign"
+const formatHelp = "%k key, %v value, %p partition, %o offset, %t topic, %d time, %c delivery count, %% percent sign"
 
 // parseRecordFormat understands consume's --format.
 func parseRecordFormat(topic, format string) (recordFormat, error) {
@@ -220,13 +219,14 @@ func parseRecordFormat(topic, format string) (recordFormat, error) {
 	}
 	text = strings.TrimSuffix(text, "\n") // a record ends its line in any case
 	if !strings.Contains(text, "%") {
-		return nil, fmt.Errorf("--format %q: write json, or a text with %s", format, formatHelp)
+		return nil, fmt.Errorf("--format %q: must be json, or a template with %s", format, formatHelp)
 	}
 	fields := map[byte]func(*nodev1.ConsumedRecord) []byte{
 		'k': (*nodev1.ConsumedRecord).GetKey,
 		'v': (*nodev1.ConsumedRecord).GetValue,
 		'p': func(r *nodev1.ConsumedRecord) []byte { return strconv.AppendUint(nil, uint64(r.GetPartition()), 10) },
 		'o': func(r *nodev1.ConsumedRecord) []byte { return strconv.AppendUint(nil, r.GetOffset(), 10) },
+		'c': func(r *nodev1.ConsumedRecord) []byte { return fmt.Append(nil, r.GetDeliveryCount()) },
 		't': func(*nodev1.ConsumedRecord) []byte { return []byte(topic) },
 		'd': func(r *nodev1.ConsumedRecord) []byte { return r.GetTime().AsTime().AppendFormat(nil, time.RFC3339Nano) },
 		'%': func(*nodev1.ConsumedRecord) []byte { return []byte("%") },
@@ -239,7 +239,7 @@ func parseRecordFormat(topic, format string) (recordFormat, error) {
 			break
 		}
 		if after == "" || fields[after[0]] == nil {
-			return nil, fmt.Errorf("--format %q: a %% is followed by one of: %s", format, formatHelp)
+			return nil, fmt.Errorf("--format %q: %% must be followed by one of: %s", format, formatHelp)
 		}
 		parts, text = append(parts, fields[after[0]]), after[1:]
 	}
@@ -256,7 +256,7 @@ func parseRecordFormat(topic, format string) (recordFormat, error) {
 func unescape(s string) (string, error) {
 	out, err := strconv.Unquote(`"` + strings.NewReplacer(`"`, `\"`, "\n", `\n`).Replace(s) + `"`)
 	if err != nil {
-		return "", errors.New(`after a backslash comes t for a tab, n for a line feed, xHH for a byte, or another backslash`)
+		return "", errors.New(`a backslash must be followed by t (tab), n (line feed), xHH (a byte) or another backslash`)
 	}
 	return out, nil
 }

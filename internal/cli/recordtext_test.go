@@ -34,11 +34,13 @@ func TestProduceReadsLines(t *testing.T) {
 		"UTF-16 from Windows":                 {utf16("\ufeffä\r\nb€\r\n", 1, 0), "", []string{"=ä", "=b€"}, "read as UTF-16"},
 		"UTF-16, the other order":             {utf16("\ufeffä\n", 0, 1), "", []string{"=ä"}, "read as UTF-16"},
 		"a mark and no more":                  {"\ufeff", "", nil, "read as UTF-8"},
-		"the beginning of a mark":             {"\xef", "", []string{"=\xef"}, "line 1 is no text in UTF-8"},
-		"UTF-16 without a mark":               {utf16("a\n", 1, 0), "", []string{"=a\x00", "=\x00"}, "line 1 is no text in UTF-8"},
+		"the beginning of a mark":             {"\xef", "", []string{"=\xef"}, "line 1 is not UTF-8 text"},
+		"UTF-16 without a mark":               {utf16("a\n", 1, 0), "", []string{"=a\x00", "=\x00"}, "line 1 is not UTF-8 text"},
 		"raw":                                 {"\ufeffa\r\n\xff\x00\nb", "--raw", []string{"=\ufeffa\r", "=\xff\x00", "=b"}, ""},
 		"keys":                                {"k:a:b\r\n\r\n:c\n", "--key-separator=:", []string{"k=a:b", "=c"}, ""},
 		"keys before a tab":                   {"k\ta\n", `--key-separator=\t`, []string{"k=a"}, ""},
+		"pretty-printed JSON": {"{\r\n  \"key\": \"}\\\"{\",\r\n  \"value\": {\r\n    \"b\": [1, 2]\r\n  }\r\n}\r\n{\n\"value\": \"x y\"}",
+			"--format=json", []string{`}"{={"b":[1,2]}`, "=x y"}, ""},
 		"JSON": {"\ufeff" + `{"key":"k","value":"ä\n"}` + "\r\n\n" + `{"key":7,"value":{"b": 1}}` + "\n" + `{"value":null}` + "\n" + `{"keyBase64":"/w==","valueBase64":"AA=="}`,
 			"--format=json", []string{"k=ä\n", `7={"b": 1}`, "=", "\xff=\x00"}, "read as UTF-8"},
 	} {
@@ -63,7 +65,9 @@ func TestProduceReadsLines(t *testing.T) {
 func TestProduceNamesTheLineThatIsNoRecord(t *testing.T) {
 	for flag, in := range map[string]string{
 		"--key-separator=:": "k:a\nno key\n", "--format=json": `{"value":"a"}` + "\n" + `{"vlaue":"b"}`, "--format=json ": `{"value":1}` + "\n" + `{"key":"b"}`,
-		" --format=json": `{"value":1}` + "\n" + "{\"value\":\"h\xe4\"}",
+		"  --format=json": `{"value":1}` + "\n{\n\"value\": 2\n",
+		"--format=json  ": `{"value":1}` + "\n[\n{\"value\": 2}\n]",
+		" --format=json":  `{"value":1}` + "\n" + "{\"value\":\"h\xe4\"}",
 	} {
 		a := serveAnswers(t)
 		got := run(t, in, "produce", "orders", strings.TrimSpace(flag), "--agent", a.address)

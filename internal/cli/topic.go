@@ -19,6 +19,7 @@ func (a *app) topicCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "topic", Short: "Create, list, describe and delete topics"}
 	a.clientFlags(cmd)
 	cmd.AddCommand(a.topicCreateCommand(), a.topicListCommand(), a.topicDescribeCommand(), a.topicDeleteCommand(), a.topicFillCommand())
+	cmd.AddCommand(a.topicPeekCommand())
 	return cmd
 }
 

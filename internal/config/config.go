@@ -103,6 +103,7 @@ type Agent struct {
 
 	HeartbeatInterval time.Duration `mapstructure:"heartbeat_interval" desc:"How often the node reports to the leader. At most a third of the controllers' lease_ttl."`
 	RerouteAfter      time.Duration `mapstructure:"reroute_after" desc:"How long an unkeyed record waits for a frozen partition before it is rerouted to another one. A keyed record waits up to 30s to preserve key order."`
+	ScrubRate         Size          `mapstructure:"scrub_rate" desc:"Maximum bytes per second that the background scrub reads to find corrupt log files. 0 disables all background checks."`
 	SegmentBytes      Size          `mapstructure:"segment_bytes" desc:"Size at which a log segment is sealed. A move re-reads sealed segments before the freeze, the active one as it grows."`
 	IngressBytes      Size          `mapstructure:"ingress_bytes" desc:"Size limit of the on-disk ingress queue. Produce requests are refused while it is full."`
 	ExpireGroupsAfter time.Duration `mapstructure:"expire_groups_after" desc:"Idle time after which a consumer group is deleted; it then restarts at the oldest record. Counts only while the partition is served. Use the same value on all agents. 0 disables expiry."`
@@ -138,6 +139,7 @@ func DefaultConfig() Config {
 			CapacityWeight:    1,
 			HeartbeatInterval: 2 * time.Second,
 			RerouteAfter:      20 * time.Millisecond,
+			ScrubRate:         16 << 20,
 			SegmentBytes:      64 << 20,
 			IngressBytes:      1 << 30,
 			ExpireGroupsAfter: 30 * 24 * time.Hour,

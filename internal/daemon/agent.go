@@ -120,6 +120,8 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		DB:             n.agent.Pebble(),
 		Prefix:         []byte(nodeagent.IngressPrefix),
 		Logs:           dataplane.StoreLogs(n.logs, n.agent.Want),
+		Store:          n.logs,
+		Repaired:       n.agent.Reconcile,
 		Router:         n.router,
 		Self:           cluster.NodeID(c.NodeID),
 		LeaseTTL:       n.agent.LeaseTTL,
@@ -180,7 +182,7 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	}
 	known := access.Routes()
 	services, err := rest.NewHandler(rest.Options{
-		Server: server, MaxBytes: maxRequestBytes, Ready: n.agent.Ready, REST: []string{nodev1connect.DataServiceName, nodev1connect.GroupServiceName, nodev1connect.FollowServiceName}, Records: true,
+		Server: server, MaxBytes: maxRequestBytes, Ready: n.agent.Ready, REST: []string{nodev1connect.DataServiceName, nodev1connect.GroupServiceName, nodev1connect.FollowServiceName, nodev1connect.LogServiceName}, Records: true,
 		Admit: func(r *http.Request) (context.Context, error) { return guard.Admit(known, r) },
 	})
 	if err != nil {

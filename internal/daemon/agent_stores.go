@@ -53,6 +53,8 @@ func (n *agentNode) openLogStore(lease store.LeaseCheck) (*partitionlog.Store, e
 		Follows:       n.router.Follows,
 		Renumbered:    events.renumbered,
 		GroupsExpired: events.groupsExpired,
+		ScrubRate:     cluster.Bytes(n.cfg.ScrubRate),
+		Damaged:       events.damaged,
 		SweepFailed:   events.sweepFailed,
 	})
 }
@@ -116,6 +118,10 @@ func (n *agentNode) storesRoot(name, address string) (string, error) {
 // storeEvents is how stores call the node agent. The stores are opened while the node agent is being constructed, so
 // they cannot hold a direct reference to it.
 type storeEvents struct{ node *agentNode }
+
+func (e storeEvents) damaged(p cluster.PartitionID, err error) {
+	e.node.log.Error("found a damaged partition file", zap.Stringer("partition", p), zap.Error(err))
+}
 
 func (e storeEvents) renumbered(p cluster.PartitionID, missing uint64) {
 	e.node.agent.Renumbered(p, missing)

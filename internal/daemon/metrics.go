@@ -30,6 +30,7 @@ func (n *agentNode) observe(m metric.Meter) error {
 	b.counter("naradnode_append_late", "Refused appends whose acknowledgement came later than lease_ttl.", n.plane.Stats.Late.Load)
 	b.counter("naradnode_consumed_records", "Records delivered to consumers by this node as owner.", n.plane.Stats.Consumed.Load)
 	b.counter("naradnode_redelivered_records", "Records redelivered to consumers.", n.plane.Stats.Redelivered.Load)
+	b.counter("naradnode_scrubbed_bytes", "Bytes of logs verified by the background scrub.", n.logs.ScrubbedBytes)
 	b.counter("naradnode_acked_records", "Records acknowledged by consumers.", n.plane.Stats.Acked.Load)
 	b.gauge("naradnode_ingress_records", "Records in the ingress queue.", func() uint64 { records, _ := n.plane.Depth(); return records })
 	b.gauge("naradnode_ingress_bytes", "Bytes in the ingress queue.", func() uint64 { _, bytes := n.plane.Depth(); return uint64(bytes) })

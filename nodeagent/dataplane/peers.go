@@ -249,7 +249,7 @@ const (
 	// lostAfter is for how long, and forgetAfter how lately, an agent must have failed to answer to be told of. Who is not asked any
 	// more may be back.
 	lostAfter   = 10 * time.Second
-	forgetAfter = 30 * time.Second
+	forgetAfter = 10 * time.Second
 	// maxLost bounds how many are told.
 	maxLost = 10
 )

@@ -1,0 +1,217 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// repairTimeout bounds a repair request unless --timeout is given. It rewrites whole segments.
+const repairTimeout = time.Hour
+
+func (a *app) verifyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "verify TOPIC/INDEX", SuggestFor: []string{"check", "scrub", "fsck"},
+		Short: "Check a partition's files for corruption",
+		Long: `Read every record of a partition from its owner's disk and check its checksum. The partition stays in
+service. If it is damaged, the command lists the files and offsets, and exits with code 1.
+
+Agents also do this in the background, at agent.scrub_rate.`,
+		Example: "  naradctl-plane cluster partition verify orders/3",
+		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
+			m, err := a.verifyPartition(cmd.Context(), p)
+			if err != nil {
+				return err
+			}
+			err = a.print(m, func(w io.Writer) {
+				fmt.Fprintf(w, "%s on %s: %s, %s verified\n",
+					partitionName(p), m.GetNode(), plural(int(m.GetRecords()), "intact record"), size(m.GetBytes()))
+				if len(m.GetLost()) > 0 {
+					fmt.Fprintf(w, "lost in earlier repairs: %s\n", describeRanges(m.GetLost()))
+				}
+				damageTable(w, m.GetDamage())
+			})
+			if err != nil || len(m.GetDamage()) == 0 {
+				return err
+			}
+			return fmt.Errorf("%s is damaged; run: naradctl-plane cluster partition repair %[1]s", partitionName(p))
+		}),
+	}
+	a.agentFlag(cmd)
+	return cmd
+}
+
+// verifyPartition verifies all parts of a partition and sums up the results.
+func (a *app) verifyPartition(ctx context.Context, p *planev1.Partition) (*nodev1.VerifyPartitionResponse, error) {
+	bar := newProgress(a.stderr)
+	defer bar.end()
+	total := &nodev1.VerifyPartitionResponse{}
+	req := &nodev1.VerifyPartitionRequest{Topic: p.GetTopic(), Partition: p.GetIndex()}
+	for {
+		m, err := call(ctx, a, clients.VerifyPartition, req)
+		if err != nil {
+			return nil, err
+		}
+		total.Node, total.TotalBytes = m.GetNode(), m.GetTotalBytes()
+		total.Records += m.GetRecords()
+		total.Bytes += m.GetBytes()
+		total.Damage = append(total.Damage, m.GetDamage()...)
+		total.Lost = append(total.Lost, m.GetLost()...)
+		if req.Offset = m.GetNextOffset(); req.Offset == 0 {
+			return total, nil
+		}
+		done := min(total.Bytes, total.TotalBytes)
+		text := fmt.Sprintf("verified %d%%", 100*done/max(total.TotalBytes, 1))
+		bar.step(int64(total.TotalBytes-done), text, text)
+	}
+}
+
+func damageTable(w io.Writer, damage []*nodev1.FileDamage) {
+	if len(damage) > 0 {
+		row(w, "OFFSETS", "CAUSE", "BYTE", "FILE")
+	}
+	for _, d := range damage {
+		row(w, formatRange(d.GetRecords()), d.GetCause(), d.GetPosition(), d.GetFile())
+	}
+}
+
+func formatRange(r *nodev1.RecordRange) string {
+	switch {
+	case r == nil:
+		return "-"
+	case r.GetEstimated():
+		return fmt.Sprintf("%d to at most %d", r.GetFirst(), r.GetLast())
+	case r.GetFirst() == r.GetLast():
+		return fmt.Sprint(r.GetFirst())
+	}
+	return fmt.Sprintf("%d-%d", r.GetFirst(), r.GetLast())
+}
+
+// describeRanges returns text such as "3 records (offsets 7, 10-11)".
+func describeRanges(ranges []*nodev1.RecordRange) string {
+	var count int
+	var bound string
+	var texts []string
+	for _, r := range ranges {
+		count += int(r.GetLast() - r.GetFirst() + 1)
+		texts = append(texts, formatRange(r))
+		if r.GetEstimated() {
+			bound = "up to "
+		}
+	}
+	noun := "offsets"
+	if count == 1 {
+		noun = "offset"
+	}
+	return fmt.Sprintf("%s%s (%s %s)", bound, plural(count, "record"), noun, strings.Join(texts, ", "))
+}
+
+type partitionRepair struct {
+	*app
+	acceptLoss, dryRun, yes bool
+}
+
+func (a *app) repairCommand() *cobra.Command {
+	r := &partitionRepair{app: a}
+	cmd := &cobra.Command{
+		Use:   "repair TOPIC/INDEX",
+		Short: "Repair a damaged partition",
+		Long: `Verify a partition and rewrite its damaged files, so that it accepts records and can be moved again.
+
+Unreadable records are restored at their offsets from a topic that follows this one, or from the topic that
+this one follows. If some cannot be restored, the command lists their offsets and changes nothing unless
+--accept-loss is given. Lost offsets are not reused, and the damaged files are kept on the owner.`,
+		Example: `  naradctl-plane cluster partition repair orders/3 --dry-run
+  naradctl-plane cluster partition repair orders/3
+  naradctl-plane cluster partition repair orders/3 --accept-loss`,
+		RunE: onPartition(r.run),
+	}
+	f := cmd.Flags()
+	f.BoolVar(&r.acceptLoss, "accept-loss", false, "give up the records that cannot be restored")
+	f.BoolVar(&r.dryRun, "dry-run", false, "show what would be restored and lost, and repair nothing")
+	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation")
+	a.agentFlag(cmd)
+	return cmd
+}
+
+func (r *partitionRepair) run(cmd *cobra.Command, p *planev1.Partition) error {
+	ctx, name := cmd.Context(), partitionName(p)
+	if _, err := r.verifyPartition(ctx, p); err != nil {
+		return err
+	}
+	if !r.timeoutSet {
+		r.timeout = repairTimeout
+	}
+	req := &nodev1.RepairPartitionRequest{Topic: p.GetTopic(), Partition: p.GetIndex(), DryRun: true}
+	m, err := call(ctx, r.app, clients.RepairPartition, req)
+	if err != nil {
+		return err
+	}
+	for _, warning := range m.GetWarnings() {
+		fmt.Fprintf(r.stderr, "warning: %s\n", warning)
+	}
+	if !r.dryRun && len(m.GetDamage()) > 0 {
+		if err := r.confirmLoss(cmd.InOrStdin(), name, describeLoss(m)); err != nil {
+			return err
+		}
+		req.DryRun = false
+		req.AcceptLoss, req.AcceptStateLoss = m.GetLost(), m.GetStateLost()
+		if m, err = call(ctx, r.app, clients.RepairPartition, req); err != nil {
+			return err
+		}
+	}
+	return r.print(m, func(w io.Writer) { r.report(w, name, m) })
+}
+
+// describeLoss returns what a repair gives up; empty if nothing.
+func describeLoss(m *nodev1.RepairPartitionResponse) string {
+	switch {
+	case m.GetStateLost():
+		return "the positions of all consumer groups, which restart at the oldest record"
+	case len(m.GetLost()) > 0:
+		return describeRanges(m.GetLost())
+	}
+	return ""
+}
+
+func (r *partitionRepair) confirmLoss(in io.Reader, name, loss string) error {
+	switch {
+	case loss == "":
+		return nil
+	case !r.acceptLoss:
+		return withCode(codeRefused, fmt.Errorf("repairing %s would lose %s; nothing was changed. "+
+			"To accept that, run: naradctl-plane cluster partition repair %[1]s --accept-loss", name, loss))
+	case r.yes || !interactive(in, r.stderr):
+		return nil
+	}
+	return confirm(in, r.stderr, fmt.Sprintf("Repairing %s loses %s. Continue?", name, loss))
+}
+
+func (r *partitionRepair) report(w io.Writer, name string, m *nodev1.RepairPartitionResponse) {
+	if len(m.GetDamage()) == 0 {
+		fmt.Fprintf(w, "%s is not damaged; nothing to repair\n", name)
+		return
+	}
+	repaired, restored, lost := "repaired", "restored", "lost"
+	if r.dryRun {
+		repaired, restored, lost = "would repair", "would restore", "would lose"
+	}
+	damageTable(w, m.GetDamage())
+	fmt.Fprintf(w, "\n%s %s on %s\n", repaired, name, m.GetNode())
+	if len(m.GetRestored()) > 0 {
+		fmt.Fprintf(w, "%s %s from %s\n", restored, describeRanges(m.GetRestored()), strings.Join(m.GetSources(), ", "))
+	}
+	if loss := describeLoss(m); loss != "" {
+		fmt.Fprintf(w, "%s %s\n", lost, loss)
+	}
+	for _, path := range m.GetKeptFiles() {
+		fmt.Fprintf(w, "kept the damaged file as %s\n", path)
+	}
+}

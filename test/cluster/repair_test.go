@@ -1,0 +1,144 @@
+package cluster_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/test/rig/harness"
+)
+
+// startWithRecords starts a cluster with the topic "orders", whose one partition holds 300 numbered records in
+// three segments.
+func startWithRecords(t *testing.T, agents int) *env {
+	e := startWith(t, 1, agents, func(o *harness.Options) {
+		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient)
+		o.AgentArgs = slices.Concat(o.AgentArgs, []string{"--segment-bytes", "4KiB"})
+	})
+	e.create("orders", 1)
+	owner, _ := e.filesOf("orders")
+	for values := range slices.Chunk(numberedValues(0, 300), 100) {
+		e.does(append([]string{"produce", "orders", "--agent", owner.Address}, values...)...)
+	}
+	e.says("-0299", "topic", "peek", "orders")
+	return e
+}
+
+func numberedValues(from, to int) (out []string) {
+	for i := from; i < to; i++ {
+		out = append(out, fmt.Sprintf("numbered-record-%04d", i))
+	}
+	return out
+}
+
+// wantValues checks the numbered records in a command's output.
+func (e *env) wantValues(output string, want ...[]string) {
+	e.Helper()
+	if got := regexp.MustCompile(`numbered-record-\d+`).FindAllString(output, -1); !slices.Equal(got, slices.Concat(want...)) {
+		e.Fatalf("want %d records, got %d:\n%s", len(slices.Concat(want...)), len(got), output)
+	}
+}
+
+// filesOf returns the owner and the segment files of a topic's first partition.
+func (e *env) filesOf(topic string) (*harness.Process, []string) {
+	a := e.assignment(topic, 0)
+	owner := e.cluster.Process(a.GetOwner())
+	files, err := filepath.Glob(filepath.Join(owner.Partition(a.GetPartition().GetTopicId(), 0), "*.log"))
+	e.must(err)
+	return owner, files
+}
+
+// corrupt flips one bit of a numbered record.
+func (e *env) corrupt(topic string, number int) {
+	e.Helper()
+	_, files := e.filesOf(topic)
+	for _, name := range files {
+		content, err := os.ReadFile(name)
+		e.must(err)
+		if at := bytes.Index(content, []byte(numberedValues(number, number+1)[0])); at >= 0 {
+			f, err := os.OpenFile(name, os.O_WRONLY, 0)
+			e.must(err)
+			e.must2(f.WriteAt([]byte{content[at] ^ 1}, int64(at)))
+			e.must(f.Close())
+			return
+		}
+	}
+	e.Fatalf("%s has no record %d", topic, number)
+}
+
+// Follows the advice of status and the errors, from a flipped bit to a drained node.
+func TestDamagedPartitionIsRepairedAndDrained(t *testing.T) {
+	e := startWithRecords(t, 2)
+	owner, _ := e.filesOf("orders")
+	e.wants(0, "300 intact records", "cluster", "partition", "verify", "orders/0")
+	e.corrupt("orders", 150)
+	e.says("cluster partition repair orders/0", "cluster", "status")
+	e.wants(1, "299 intact records", "cluster", "partition", "verify", "orders/0")
+	intact := slices.Concat(numberedValues(0, 150), numberedValues(151, 300))
+	e.wantValues(e.wants(1, "(offset 150) damaged", "consume", "orders", "-g", "g", "--ack"), intact)
+	e.wantValues(e.wants(1, "(offset 150) damaged", "topic", "peek", "orders"), intact)
+	e.wants(0, "orders/0 is offset 150", "group", "list", "orders")
+	e.does("produce", "orders", "numbered-record-0300")
+
+	e.does("cluster", "decommission", owner.Name, "--yes")
+	e.says("is damaged", "cluster", "moves", "-o", "json")
+	e.wants(3, "would lose 1 record (offset 150)", "cluster", "partition", "repair", "orders/0")
+	e.wants(0, "lost 1 record (offset 150)", "cluster", "partition", "repair", "orders/0", "--accept-loss")
+	e.moved("orders", 0, e.another(owner.Name))
+	e.says("-0300", "topic", "peek", "orders")
+	e.wantValues(e.wants(0, "(offset 150) skipped", "consume", "orders", "-g", "g", "--ack"), numberedValues(300, 301))
+	e.wants(0, "earlier repairs: 1 record (offset 150)", "cluster", "partition", "verify", "orders/0")
+}
+
+func TestFollowerAndParentRepairEachOther(t *testing.T) {
+	e := startWithRecords(t, 2)
+	e.does("topic", "create", "copy", "--follow", "orders")
+	e.says("-0299", "topic", "peek", "copy")
+	owner, files := e.filesOf("orders")
+	e.must(owner.Stop(30 * time.Second))
+	e.corrupt("orders", 50)
+	e.must(os.Remove(files[2]))
+	e.corrupt("copy", 120)
+	e.starts(owner)
+	e.says("199 intact records", "cluster", "partition", "verify", "orders/0")
+	e.wantValues(e.wants(1, "200 to at most", "consume", "orders", "-g", "g", "--ack"),
+		numberedValues(0, 50), numberedValues(51, 200))
+	e.says("restored 101 records (offsets 50, 200-299) from copy", "cluster", "partition", "repair", "orders/0")
+	e.says("restored 1 record (offset 120) from orders", "cluster", "partition", "repair", "copy/0")
+	e.wantValues(e.does("consume", "orders", "-g", "g", "--ack"), numberedValues(50, 51), numberedValues(200, 300))
+	e.does("produce", "orders", "numbered-record-0300", "--agent", owner.Address)
+	e.wantValues(e.says("300\t\tnumbered-record-0300", "topic", "peek", "copy"), numberedValues(0, 301))
+
+	// A rebuilt state file costs the groups' positions and no record, and the partition still moves.
+	e.pause()
+	e.must(owner.Stop(30 * time.Second))
+	e.must(os.Remove(filepath.Join(filepath.Dir(files[0]), "state")))
+	e.must(owner.Start())
+	e.says("lost the positions", "cluster", "partition", "repair", "orders/0", "--accept-loss")
+	e.move("orders", 0, e.another(owner.Name))
+	e.wantValues(e.does("consume", "orders", "-g", "g", "--ack"), numberedValues(0, 301))
+}
+
+func TestPeekSelectsRecordsWithoutSideEffects(t *testing.T) {
+	e := startWithRecords(t, 2)
+	owner, _ := e.filesOf("orders")
+	peek := func(flags ...string) []string {
+		other := e.cluster.Process(e.another(owner.Name))
+		return append([]string{"topic", "peek", "orders", "--agent", other.Address}, flags...)
+	}
+	e.wantValues(e.does(peek("-p", "0", "--offset", "98", "--max", "5")...), numberedValues(98, 103))
+	e.wantValues(e.does(peek("--offset", "-2", "--format", "json")...), numberedValues(298, 300))
+	produced := e.does(peek("--offset", "200", "--max", "1", "--format", "%d")...)
+	e.wantValues(e.does(peek("--since", produced[:len(produced)-1])...), numberedValues(200, 300))
+	e.wants(0, "has no offset 999", peek("--offset", "999")...)
+	e.wants(5, "has no partition 1", peek("-p", "1")...)
+	e.wants(2, "cannot be combined", peek("--offset", "1", "--since", "1h")...)
+	e.wants(0, "offset 0, delivery 1", "consume", "orders", "-g", "g", "-n", "1", "--visibility", "1h",
+		"--format", "offset %o, delivery %c")
+	e.wantValues(e.wants(0, "1 record not printed", "consume", "orders", "-g", "g", "--ack"), numberedValues(1, 300))
+}
