@@ -44,7 +44,7 @@ func (a *Agent) Joined() error {
 	if a.joined.Load() {
 		return nil
 	}
-	return cluster.NoLeader(100*time.Millisecond,
+	return cluster.Unavailable(cluster.CauseStarting,
 		"node %s has not registered this data directory: check that its disk is mounted and a controller is reachable",
 		a.cfg.NodeID)
 }

@@ -42,7 +42,8 @@ const handOverTimeout = 3 * time.Second
 
 // controllerNode is an assembled controller: consensus, the state machine, the leader loop and the API.
 type controllerNode struct {
-	browsers rest.BrowserGuard
+	browsers   rest.BrowserGuard
+	discovered atomic.Pointer[discoveredLeader]
 
 	cfg     config.Controller
 	log     *zap.Logger
@@ -123,7 +124,7 @@ func (n *controllerNode) handler(metrics http.Handler) http.Handler {
 func (n *controllerNode) guard() *access.Guard {
 	return &access.Guard{
 		Access:      func() cluster.Access { return fsm.Get(n.machine, fsm.Reader.Access) },
-		Controllers: func() []string { return append(n.addresses(), n.address) },
+		Controllers: n.trustedControllers,
 		Nodes: func() (out []string) {
 			for _, x := range fsm.Get(n.machine, fsm.Reader.Nodes) {
 				out = append(out, x.Address)
@@ -168,6 +169,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 	var failure error
 	// Run returns when life is canceled or the backend stops; the backend's error is read below.
 	wg.Go(func() { _ = lead.Run(life) })
+	wg.Go(func() { n.discoverLeader(life, backend) })
 	wg.Go(func() { n.disk.Watch(life, func() { lead.StandBack(life) }) })
 	select {
 	case <-ctx.Done():

@@ -64,8 +64,8 @@ func (e *env) followAdmitAdvice(p *harness.Process) {
 	e.must(e.cluster.WaitReady(e.ctx, p))
 }
 
-// TestSecuredClusterChangesItsHosts: with access control enforced, a node and a controller join from new hosts, a
-// node moves to another host, and a decommissioned agent exits.
+// TestSecuredClusterChangesItsHosts: with access control enforced, a node joins from a new host, moves to another
+// one, and exits when it is decommissioned.
 func TestSecuredClusterChangesItsHosts(t *testing.T) {
 	e := startSecured(t, 1, 2)
 	e.create("orders", 3)
@@ -84,13 +84,26 @@ func TestSecuredClusterChangesItsHosts(t *testing.T) {
 	e.must(e.cluster.Certify(p))
 	e.followAdmitAdvice(p)
 
-	e.must2(e.cluster.AddController("ctl-2"))
-	e.must(e.cluster.API.AwaitVoters(e.ctx, 2))
-
 	e.must2(e.cluster.CLI(e.ctx, "cluster", "decommission", p.Name, "--wait", "--yes"))
 	e.until("the decommissioned agent exits", func() error { return harness.Check(!p.Running(), "it runs") })
 	e.must(p.Err())
 	e.verdict()
+}
+
+// TestSecuredControllerAcceptsANewLeader: a controller joins from a new host and becomes the leader while another one
+// is down. That one has never heard of it, and still catches up.
+func TestSecuredControllerAcceptsANewLeader(t *testing.T) {
+	e := startSecured(t, 3, 1)
+	down := e.cluster.Controllers[2]
+	e.must(down.Stop(time.Minute))
+	e.must2(e.cluster.AddController("ctl-4"))
+	e.must(e.cluster.API.AwaitVoters(e.ctx, 4))
+	e.until("the new controller leads", func() error {
+		_, err := harness.Call(e.ctx, e.cluster.API, harness.Clients.TransferLeadership,
+			&planev1.TransferLeadershipRequest{To: "ctl-4"})
+		return err
+	})
+	e.must(e.cluster.StartAgain(e.ctx, down))
 }
 
 // bearer is an HTTP client that authenticates with a token.

@@ -100,6 +100,9 @@ func (o *openCall) Receive(msg any) error {
 	if err := o.ServerStream.Receive(msg); err != nil {
 		return err
 	}
+	if revoke, ok := msg.(*planev1.RevokeHandoffRequest); ok && revoke.GetOpenFailure() != nil {
+		msg = revoke.GetOpenFailure() // only the destination may report that it cannot open a partition
+	}
 	if req, ok := msg.(nodeRequest); ok && o.forNode {
 		o.request.Store(&req)
 		return wire.ErrorToConnect(o.recheck())

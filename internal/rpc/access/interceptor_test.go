@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 // TestOpenCallsEndWithinASecond runs on a fake clock. Access is lost one minute into each call.
@@ -60,5 +61,31 @@ func TestOpenCallsEndWithinASecond(t *testing.T) {
 				t.Errorf("%s: %v after %s, want %s", c.name, err, time.Since(start), c.want)
 			}
 		})
+	}
+}
+
+// decoded is a stream whose request is already in the message passed to Receive.
+type decoded struct{ connect.ServerStream }
+
+func (decoded) Receive(any) error { return nil }
+
+func TestAgentsReportOnlyForTheirOwnNode(t *testing.T) {
+	for host, allowed := range map[string]bool{"n1.example": true, "n2.example": false} {
+		for method, req := range map[string]any{
+			"Heartbeat":     &planev1.HeartbeatRequest{NodeId: "n1"},
+			"RevokeHandoff": &planev1.RevokeHandoffRequest{OpenFailure: &planev1.OpenFailure{NodeId: "n1"}},
+		} {
+			spec := connect.Spec{Procedure: "/naradplane.v1.NodeService/" + method}
+			caller, err := admit(guardOf(&cluster.Access{Enforced: true}), certFor(host), spec.Procedure)
+			if err != nil {
+				t.Fatal(err)
+			}
+			err = Interceptor(func(_ context.Context, _ connect.Spec, stream connect.ServerStream) error {
+				return stream.Receive(req)
+			})(context.WithValue(t.Context(), callerKey{}, caller), spec, decoded{})
+			if (err == nil) != allowed {
+				t.Errorf("%s from %s: %v", method, host, err)
+			}
+		}
 	}
 }
