@@ -137,6 +137,9 @@ func (st *state) cancelMove(c *storagev1.CancelMove, a cluster.Assignment) Resul
 		}
 		return st.mismatch(a, move)
 	}
+	if a.Failure.Stranded {
+		return refused(st.failedMove(a)) // the service is down until this move completes
+	}
 	o := st.endMove(a, cluster.OutcomeCancelled, cluster.Outcome{Epoch: a.Epoch + 1})
 	after := stable(a)
 	st.putAssignment(after)

@@ -74,7 +74,7 @@ func TestExtendedCopyMovesBackToADrainingSource(t *testing.T) {
 	s.takes(report)
 	s.is(s.topic("db"), "b")
 	_, back := s.partition("db/0")
-	s.runAll("grant p=db/0 node=b inc=1 nonce=y", "flip p=db/0 handoff=1 nonce=y")
+	s.runAll("cancel p=db/0 by=leader", "grant p=db/0 node=b inc=1 nonce=y", "flip p=db/0 handoff=1 nonce=y")
 	s.is(s.topic("db"), "a")
 	if o := s.outcome(s.topic("db"), 0, report.MoveId); o.Kind != 0 {
 		t.Errorf("the original copy would be reclaimed: %+v", o)

@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -25,7 +27,9 @@ func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outco
 	case c.Place == store.Staged, c.Pending != nil, s.Unknown, a != nil && a.Unconfirmed, c.Place == store.Active && (!s.Topic || s.Busy || a != nil && a.Owner == s.Self):
 		return "", false
 	case !s.Topic:
-		return "its topic was deleted", false
+		return "its topic was deleted", c.AdoptedAs != ""
+	case c.Stranded != nil && move == nil:
+		return "its service failed to start here", true
 	case move != nil && move.Kind == cluster.OutcomeFlipped:
 		return "moved to " + string(move.Destination), false
 	case move != nil && move.Kind == cluster.OutcomeForced && !s.Service:
@@ -38,9 +42,9 @@ func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outco
 }
 
 // setAside lists the copies on this node that lie aside.
-func (a *Agent) setAside() ([]cluster.SetAside, error) {
+func (a *Agent) setAside() ([]*planev1.SetAsideCopy, error) {
 	copies, err := a.store.Copies()
-	var out []cluster.SetAside
+	var out []*planev1.SetAsideCopy
 	for _, c := range copies {
 		s := a.situation(c.Partition)
 		marker, move := a.tookAway(c)
@@ -49,8 +53,11 @@ func (a *Agent) setAside() ([]cluster.SetAside, error) {
 			continue
 		}
 		dir := a.store.Where(c)
-		out = append(out, cluster.SetAside{Partition: c.Partition, Node: a.cfg.NodeID, Identity: uint64(c.Identity), Bytes: c.Bytes, Reason: why, Kept: kept,
-			Directory: dir, Since: renamedAt(dir)})
+		topic, _, _ := strings.Cut(c.AdoptedAs, "/")
+		out = append(out, wire.SetAsideToProto(cluster.SetAside{
+			Partition: c.Partition, Node: a.cfg.NodeID, Identity: uint64(c.Identity), Bytes: c.Bytes,
+			Reason: why, Kept: kept, Directory: dir, Since: renamedAt(dir),
+		}, topic))
 	}
 	return out, err
 }
@@ -72,6 +79,7 @@ func (a *Agent) tookAway(c store.Copy) (*transfer.Marker, *cluster.Outcome) {
 func MayDiscard(v transfer.MoveView, self cluster.NodeID, c store.Copy) (ok bool, why string) {
 	a := v.Assignment
 	switch {
+	case a == nil && c.AdoptedAs != "" && c.Place == store.Quarantined:
 	case a == nil:
 		return false, "its topic was deleted, and it is removed automatically"
 	case a.Unconfirmed:
@@ -127,11 +135,7 @@ type copyService struct{ a *Agent }
 
 func (s copyService) ListCopies(context.Context, *nodev1.ListCopiesRequest) (*nodev1.ListCopiesResponse, error) {
 	list, err := s.a.setAside()
-	res := &nodev1.ListCopiesResponse{}
-	for _, c := range list {
-		res.Copies = append(res.Copies, wire.SetAsideToProto(c, ""))
-	}
-	return res, err
+	return &nodev1.ListCopiesResponse{Copies: list}, err
 }
 
 func (s copyService) RemoveCopy(ctx context.Context, req *nodev1.RemoveCopyRequest) (*nodev1.RemoveCopyResponse, error) {

@@ -129,7 +129,7 @@ func Decide(s Situation) []Action {
 				aside = append(aside, Action{Kind: ActStaging, Identity: c.Identity})
 			}
 		case store.Quarantined:
-			if !slices.Contains(s.Marked, c.Identity) && s.Synced && s.Adopted == 0 {
+			if !slices.Contains(s.Marked, c.Identity) && s.Synced && s.Adopted == 0 && c.AdoptedAs == "" {
 				aside = append(aside, Action{Kind: ActRemove, Place: store.Quarantined, Identity: c.Identity})
 			}
 		}

@@ -96,6 +96,7 @@ func TestDecide(t *testing.T) {
 		{"staging of a deleted topic", Situation{Copies: copies(aside(store.Staged, 9))}, "staging identity=9", true},
 		{"topic deleted", Situation{Copies: copies(activeCopy(7, true))}, "retire identity=7", true},
 		{"topic deleted, set aside", Situation{Copies: copies(aside(store.Quarantined, 7))}, "remove quarantined identity=7", true},
+		{"adopted data outlives its topic", Situation{Copies: copies(store.Copy{Place: store.Quarantined, AdoptedAs: "db/0"})}, "", true},
 		{"quarantine of a move is the reclaimer's", Situation{Assignment: theirs(5), Marked: ids(7), Copies: copies(aside(store.Quarantined, 7))}, "", false},
 		{"returned home and restarted, older copy aside", Situation{Assignment: mine(8, true), Marked: ids(7), Copies: copies(activeCopy(12, false), aside(store.Quarantined, 7))}, "open epoch=8", false},
 		{"returned home, older copy aside", Situation{Assignment: mine(8, true), OpenEpoch: 8, Marked: ids(7), Copies: copies(activeCopy(12, true), aside(store.Quarantined, 7))}, "", false},

@@ -182,6 +182,9 @@ service is stopped, --start has the agent start it there.
 					return withCode(codeUsage, errors.New(f.name+" is missing"))
 				}
 			}
+			if !a.timeoutSet {
+				a.timeout = openWait
+			}
 			req.Topic, req.Directory = args[0], cluster.CleanDirectory(req.GetDirectory())
 			return withBlockers(show(cmd.Context(), a, clients.AdoptDirectory, req, func(w io.Writer, m *planev1.AdoptDirectoryResponse) { adopted(w, req, m) }))
 		},
@@ -356,7 +359,8 @@ func (r *replacement) foresee(w io.Writer, m *planev1.ReplacePartitionResponse) 
 	case len(m.GetUsers()) > 0:
 		fmt.Fprintf(w, ", which %s uses\nlost is what clients wrote after the backup was made\n", strings.Join(m.GetUsers(), ", "))
 	default:
-		fmt.Fprintln(w, ", which its store can open\nlost is what clients wrote after the backup was made")
+		fmt.Fprintln(w, " (not checked yet: the store's check may modify it)\n"+
+			"lost is what clients wrote after the backup was made")
 	}
 	if m.GetPreviousOwner() != r.req.GetNodeId() {
 		fmt.Fprintf(w, "two services take writes if the host of %s still runs: switch it off first\n", m.GetPreviousOwner())
@@ -382,4 +386,16 @@ func (r *replacement) opened(ctx context.Context, p *planev1.Partition) error {
 	}, func(context.Context) error {
 		return withCode(codeTimeout, fmt.Errorf("%s is %s on %s from now on, and is not served yet; see: naradctl-plane cluster status", r.name(), r.what(), r.req.GetNodeId()))
 	})
+}
+
+// printUndoDelete explains what happens to the data of a deleted topic that was adopted.
+func printUndoDelete(w io.Writer, t *planev1.Topic) {
+	if t.GetAdopted() == nil {
+		return
+	}
+	fmt.Fprintf(w, `its service is stopped, and the adopted data stays quarantined
+  find it:   naradctl-plane cluster partition copies
+  undo:      naradctl-plane store adopt %s --store %s --node NODE --dir DIRECTORY --start
+  erase it:  naradctl-plane cluster partition discard %[1]s/0 --from NODE
+`, t.GetName(), t.GetStore())
 }

@@ -164,8 +164,9 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 		Long: `Delete a topic and end its moves. The data is set aside on its nodes, and removed after the setting
 reclaim_after, a minute by default. A topic that is created again under the same name shares nothing with it.
 
-The services of a topic that another store keeps end, and their files go like records do. "store release"
-lets the services and their files be. On a terminal you are asked first.
+A store's services are stopped and their files deleted in the same way, except that adopted data stays
+quarantined until "cluster partition discard". "store release" leaves services and files untouched.
+On a terminal you are asked first.
 
 Topics that follow it keep it from being deleted. --detach leaves them the records that they have taken, and makes them topics of their own.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -175,7 +176,10 @@ Topics that follow it keep it from being deleted. --detach leaves them the recor
 					return err
 				}
 			}
-			return show(cmd.Context(), a, clients.DeleteTopic, req, func(w io.Writer, _ *planev1.DeleteTopicResponse) { fmt.Fprintf(w, "deleted %s\n", args[0]) })
+			return show(cmd.Context(), a, clients.DeleteTopic, req, func(w io.Writer, m *planev1.DeleteTopicResponse) {
+				fmt.Fprintf(w, "deleted %s\n", args[0])
+				printUndoDelete(w, m.GetTopic())
+			})
 		},
 	}
 	cmd.Flags().BoolVar(&detach, "detach", false, "let the topics that follow it go on without it")
@@ -193,6 +197,9 @@ func (a *app) confirmDeletion(cmd *cobra.Command, topic string) error {
 	if store := m.GetTopic().GetStore(); store != "" {
 		question = fmt.Sprintf("End the %s of %s and delete their files (store release %s keeps them)?",
 			plural(int(m.GetTopic().GetPartitions()), store+" service"), topic, topic)
+	}
+	if m.GetTopic().GetAdopted() != nil {
+		question = fmt.Sprintf("Stop the service of %s and quarantine its files (store release %[1]s leaves it running)?", topic)
 	}
 	return confirm(cmd.InOrStdin(), a.stderr, question)
 }

@@ -71,7 +71,7 @@ func (c *Controller) ListCopies(ctx context.Context, req *planev1.ListCopiesRequ
 				res.Unheard = append(res.Unheard, string(n.ID))
 			}
 			for _, k := range found.GetCopies() {
-				k.Partition.Topic = topics[k.GetPartition().GetTopicId()]
+				k.Partition.Topic = cmp.Or(topics[k.GetPartition().GetTopicId()], k.GetPartition().GetTopic())
 				res.Copies = append(res.Copies, k)
 			}
 		})
@@ -92,10 +92,6 @@ func (c *Controller) RemoveCopy(ctx context.Context, req *planev1.RemoveCopyRequ
 	if err := cmp.Or(cluster.ValidateTopicName(req.GetTopic()), CheckNode("node_id", req.GetNodeId())); err != nil {
 		return nil, err
 	}
-	a, err := c.partition(req)
-	if err != nil {
-		return nil, err
-	}
 	id := cluster.NodeID(req.GetNodeId())
 	aside, err := c.ListCopies(ctx, &planev1.ListCopiesRequest{NodeId: req.GetNodeId()})
 	if err != nil {
@@ -103,12 +99,17 @@ func (c *Controller) RemoveCopy(ctx context.Context, req *planev1.RemoveCopyRequ
 	}
 	name := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
 	list := slices.DeleteFunc(aside.GetCopies(), func(k *planev1.SetAsideCopy) bool {
-		return wire.PartitionFromProto(k.GetPartition()) != a.Partition || req.GetIdentity() != 0 && k.GetIdentity() != req.GetIdentity()
+		return k.GetPartition().GetTopic() != req.GetTopic() || k.GetPartition().GetIndex() != req.GetIndex() ||
+			req.GetIdentity() != 0 && k.GetIdentity() != req.GetIdentity()
 	})
 	switch {
 	case len(aside.GetUnheard()) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "node %s does not answer: start its agent", id)
 	case len(list) == 0:
+		// The topic may be gone: adopted data outlives it.
+		if _, err := c.partition(req); err != nil {
+			return nil, err
+		}
 		return nil, cluster.NotFound("no such copy of %s lies aside on node %s", name, id)
 	case len(list) > 1:
 		var ids []string
@@ -119,7 +120,9 @@ func (c *Controller) RemoveCopy(ctx context.Context, req *planev1.RemoveCopyRequ
 	}
 	n, _ := c.node(id)
 	gone := list[0]
-	discard := &nodev1.RemoveCopyRequest{TopicId: uint64(a.Partition.Topic), Index: a.Partition.Index, Identity: gone.GetIdentity()}
+	discard := &nodev1.RemoveCopyRequest{
+		TopicId: gone.GetPartition().GetTopicId(), Index: req.GetIndex(), Identity: gone.GetIdentity(),
+	}
 	if _, err := c.cfg.Agent(n.Address).RemoveCopy(ctx, discard); err != nil {
 		return nil, wire.ErrorFromConnect(err)
 	}

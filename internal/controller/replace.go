@@ -15,6 +15,9 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// readOnlyLevel is the first agent level that honours InspectDirectoryRequest.ReadOnly.
+const readOnlyLevel = 3
+
 // ReplacePartition puts a restored backup, or nothing, in the place of a store's partition whose copy is lost. Errors: ReasonNotFound; ReasonInvalid
 // for a partition of the log or a directory that can't be it; ReasonBlocked, with nothing changed, while its owner lives or serves it, and without a
 // confirmation; ReasonStaleEpoch when it has changed meanwhile.
@@ -56,6 +59,10 @@ func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplaceP
 		return res, nil
 	}
 	backup := &nodev1.InspectDirectoryRequest{Store: t.Store, Topic: req.GetTopic(), Index: req.GetIndex(), Directory: dir, Restored: true}
+	backup.ReadOnly = req.GetDryRun() || !req.GetConfirmed()
+	if backup.ReadOnly && dir != "" && c.live.Session(by).Report.GetLevel() < readOnlyLevel {
+		backup.Restored = false // an older agent would run the check regardless
+	}
 	if res.Users, res.Hindrances, err = c.inspect(ctx, to, backup); err != nil {
 		return nil, err
 	}

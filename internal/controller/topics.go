@@ -193,5 +193,9 @@ func (c *Controller) DeleteTopic(ctx context.Context, req *planev1.DeleteTopicRe
 	if cluster.ReasonOf(err) == cluster.ReasonNotFound {
 		err = cluster.NoTopic(req.GetName())
 	}
-	return &planev1.DeleteTopicResponse{Revision: uint64(r.Revision)}, err
+	res := &planev1.DeleteTopicResponse{Revision: uint64(r.Revision)}
+	if t.ID != 0 {
+		res.Topic = wire.TopicToProto(t)
+	}
+	return res, err
 }

@@ -81,15 +81,16 @@ func (n *agentNode) openDirectoryStore(name, address string) (*directory.Store, 
 	}
 	events := storeEvents{n}
 	return directory.Open(directory.Options{
-		Dir:         dir,
-		Driver:      handle.Driver,
-		Starts:      handle.StartsService,
-		Stops:       handle.StopsUnit,
-		Name:        n.partitionName,
-		Adopted:     n.adopted,
-		Ended:       events.serviceExited,
-		Maintenance: events.inMaintenance,
-		Log:         n.log.With(zap.String("store", name)),
+		Dir:          dir,
+		Driver:       handle.Driver,
+		Starts:       handle.StartsService,
+		Stops:        handle.StopsUnit,
+		Name:         n.partitionName,
+		Adopted:      n.adopted,
+		TopicAdopted: n.topicAdopted,
+		Ended:        events.serviceExited,
+		Maintenance:  events.inMaintenance,
+		Log:          n.log.With(zap.String("store", name)),
 	})
 }
 
@@ -162,6 +163,11 @@ func (n *agentNode) adopted(p cluster.PartitionID) (string, error) {
 	default:
 		return at.Path, nil
 	}
+}
+
+func (n *agentNode) topicAdopted(p cluster.PartitionID) bool {
+	t, _ := n.router.TopicByID(p.Topic)
+	return t.Adopted.Path != ""
 }
 
 func (n *agentNode) partitionName(p cluster.PartitionID) (string, bool) {

@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // An adopted directory stays where it is, so that the service runs on with the settings that it has. Its partition's record refers to it; when
@@ -26,7 +27,7 @@ const whyMoved = "The files that were here became a partition of naradctl-plane.
 // removeAdopted removes the files of a copy that lies where it was adopted, whole or not at all, and leaves the plain file there. Its path alone
 // does not make a directory the copy's: people bring files back, start services on them, and have them adopted again.
 func (s *Store) removeAdopted(r record) error {
-	if r.Adopted == "" || s.adoptedAgain(r) {
+	if r.Adopted == "" || s.adoptedAgain(r.Identity, r.files("")) {
 		return nil
 	}
 	at := r.files("")
@@ -48,14 +49,13 @@ func (s *Store) removeAdopted(r record) error {
 }
 
 // adoptedAgain says whether the files of a copy belong to a later one by now.
-func (s *Store) adoptedAgain(r record) bool {
-	own := r.files("")
+func (s *Store) adoptedAgain(id store.Identity, own files) bool {
 	for _, sl := range s.allSlots() {
 		sl.view.Lock()
 		copies := slices.Collect(maps.Values(sl.view.copies))
 		sl.view.Unlock()
 		for _, c := range copies {
-			if at := c.files(""); c.Adopted != "" && c.Identity > r.Identity && (overlap(at.data, own.away) || overlap(at.away, own.away)) {
+			if at := c.files(""); c.Adopted != "" && c.Identity > id && (overlap(at.data, own.away) || overlap(at.away, own.away)) {
 				return true
 			}
 		}

@@ -24,19 +24,23 @@ func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindranc
 	return s.inspect(ctx, cluster.FormatPartition(topic, 0), dir, "topic create makes new partitions")
 }
 
-// InspectRestored is Inspect of a restored copy that is to take the place of a lost one. What is whole, its store can open: better that it
-// says so before anything has changed.
-func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
+// PreviewRestored is Inspect for a restored backup that is to replace a lost partition. It modifies nothing.
+func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
 	for _, sl := range s.allSlots() {
-		if r, open := sl.active(); open && r.Name == partition {
+		if r, open := sl.active(); open && r.Name == partition && r.Stranded == nil {
 			return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "%s is served here, from %s: nothing is lost that could be replaced", partition, s.files(sl, *r).now())
 		}
 	}
 	if dir == "" {
 		return nil, nil, nil
 	}
-	users, hindrances, err = s.inspect(ctx, partition, dir, "restore the backup there first; --fresh begins with nothing instead")
-	if err != nil || len(users) > 0 {
+	return s.inspect(ctx, partition, dir, "restore the backup there first, or use --fresh to start empty")
+}
+
+// InspectRestored is PreviewRestored followed by the driver's check, which may run recovery on the files.
+func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
+	users, hindrances, err = s.PreviewRestored(ctx, partition, dir)
+	if err != nil || len(users) > 0 || dir == "" {
 		return users, hindrances, err
 	}
 	p := driver.Partition{Name: partition, Directory: dir}

@@ -146,7 +146,7 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 		return nil
 	}
 	s.recordBaseline(sl, *r)
-	sl.startError = nil
+	sl.startError, r.TopicAdopted = nil, s.opts.TopicAdopted(p)
 	r.Pending, r.Position = nil, 0
 	if err := s.set(sl, *r); err != nil {
 		return fmt.Errorf("confirm flip of partition %s: %w", p, err)

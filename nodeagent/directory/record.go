@@ -36,6 +36,8 @@ type record struct {
 	Position uint64 `json:"position,omitempty"`
 	// Adopted is the directory in which the files were before they were a partition's, and stay; empty when they are beside the record.
 	Adopted string `json:"adopted,omitempty"`
+	// TopicAdopted marks a copy that descends from an adopted directory. Deleting the topic does not delete it.
+	TopicAdopted bool `json:"topic_adopted,omitempty"`
 	// Stranded is set while the service is kept stopped after a failed start. Such a copy is also Frozen.
 	Stranded *store.Stranding `json:"stranded,omitempty"`
 	// Released copies are nobody's business any more: they are forgotten when their topic is gone.

@@ -93,7 +93,9 @@ func (s *Store) serve(sl *slot, r record) error {
 	if runs {
 		took = r.Opening
 	}
-	if !r.Fresh && !r.Frozen && took < max(2*r.Opening, time.Second) {
+	unmarked := r.adoptedAs() == "" && s.opts.TopicAdopted(sl.p) // moved here by an older version
+	r.TopicAdopted = r.TopicAdopted || unmarked
+	if !r.Fresh && !r.Frozen && !unmarked && took < max(2*r.Opening, time.Second) {
 		return nil
 	}
 	r.Fresh, r.Frozen, r.Position, r.Opening = false, false, 0, took

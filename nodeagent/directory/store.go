@@ -30,6 +30,8 @@ type Options struct {
 	Name func(cluster.PartitionID) (string, bool)
 	// Adopted returns the directory here that a partition was adopted in; empty for those that begin with nothing. May be nil.
 	Adopted func(cluster.PartitionID) (string, error)
+	// TopicAdopted reports whether the partition's topic was created by adopting a directory on any node. May be nil.
+	TopicAdopted func(cluster.PartitionID) bool
 	// Starts says that the driver starts a process on the files. One that runs on an adopted directory already serves it.
 	Starts bool
 	// Stops says whether the driver's command that stops a partition is about a unit of systemd. May be nil.
@@ -147,6 +149,9 @@ func Open(opts Options) (*Store, error) {
 	opts.DriverTimeout = cmp.Or(opts.DriverTimeout, 5*time.Minute)
 	if opts.Adopted == nil {
 		opts.Adopted = func(cluster.PartitionID) (string, error) { return "", nil }
+	}
+	if opts.TopicAdopted == nil {
+		opts.TopicAdopted = func(cluster.PartitionID) bool { return false }
 	}
 	if opts.Ended == nil {
 		opts.Ended = func(cluster.PartitionID, bool) {}
@@ -302,7 +307,7 @@ func (sl *slot) copies() []store.Copy {
 		out = append(out, store.Copy{
 			Partition: sl.p, Place: where.place, Identity: c.Identity, Pending: c.Pending,
 			Open: active && sl.view.open && c.Stranded == nil, Ended: active && sl.view.ended, Bytes: c.bytes,
-			Stranded: c.Stranded,
+			Stranded: c.Stranded, AdoptedAs: c.adoptedAs(),
 		})
 	}
 	slices.SortFunc(out, func(a, b store.Copy) int {
@@ -355,6 +360,9 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	err = s.set(sl, next)
 	if err == nil {
 		err = syncDir(filepath.Dir(dir))
+	}
+	if err == nil && directory != "" {
+		err = s.disownReadopted()
 	}
 	if err != nil {
 		return fmt.Errorf("create partition %s: %w", p, err)
@@ -425,7 +433,7 @@ func (s *Store) load() error {
 			}
 		}
 	}
-	return nil
+	return s.disownReadopted()
 }
 
 func (s *Store) loadCopy(place store.Place, name string) error {

@@ -18,6 +18,11 @@ func (s *Stores) Register(server *connect.Server) {
 	nodev1connect.RegisterDirectoryServiceHandler(server, service{s})
 }
 
+// previewer is an optional interface of Other: InspectRestored without any step that may modify the files.
+type previewer interface {
+	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
+}
+
 // service implements nodev1connect.DirectoryServiceHandler.
 type service struct{ s *Stores }
 
@@ -27,9 +32,13 @@ func (h service) InspectDirectory(ctx context.Context, req *nodev1.InspectDirect
 		return nil, err
 	}
 	var users, hindrances []string
-	if req.GetRestored() {
-		users, hindrances, err = other.InspectRestored(ctx, cluster.FormatPartition(req.GetTopic(), req.GetIndex()), req.GetDirectory())
-	} else {
+	partition := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
+	switch preview, ok := other.(previewer); {
+	case req.GetRestored() && req.GetReadOnly() && ok:
+		users, hindrances, err = preview.PreviewRestored(ctx, partition, req.GetDirectory())
+	case req.GetRestored() && !req.GetReadOnly():
+		users, hindrances, err = other.InspectRestored(ctx, partition, req.GetDirectory())
+	default:
 		users, hindrances, err = other.Inspect(ctx, req.GetTopic(), req.GetDirectory())
 	}
 	return &nodev1.InspectDirectoryResponse{Users: users, Hindrances: hindrances}, err

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/stores"
 )
 
@@ -220,4 +221,38 @@ func TestPostgreSQLReturnsAfterAFailedStart(t *testing.T) {
 	f.does("cluster", "move", "retry", "db/0")
 	f.servedBy("agent-2")
 	f.load.kept()
+}
+
+func TestDeletedAdoptedTopicCanBeRestored(t *testing.T) {
+	f, _, _ := adoptedForFailure(t)
+	f.does("cluster", "settings", "set", "reclaim_after=1s")
+	copies := func(want int) []*planev1.SetAsideCopy {
+		var list planev1.ListCopiesResponse
+		f.until("the copies are listed", func() error {
+			f.must(protojson.Unmarshal([]byte(f.does("cluster", "partition", "copies", "-o", "json")), &list))
+			return harness.Check(len(list.GetCopies()) == want && len(list.GetUnheard()) == 0, "got %v", &list)
+		})
+		return list.GetCopies()
+	}
+	f.startMove()
+	f.servedBy("agent-2")
+	copies(0)
+	f.wants(0, "store adopt db --store redis", "topic", "delete", "db")
+	kept := copies(1)[0]
+	if !kept.GetKept() {
+		t.Fatalf("the data will be deleted: %v", kept)
+	}
+	f.does("store", "adopt", "db", "--store", "redis", "--node", "agent-2", "--dir", kept.GetDirectory(), "--start")
+	f.servedBy("agent-2")
+	copies(0) // the live directory is not offered for discard
+	f.restart(f.cluster.Process("agent-2"))
+	copies(0)
+	f.load.kept()
+
+	f.does("topic", "delete", "db")
+	kept = copies(1)[0]
+	f.does("cluster", "partition", "discard", "db/0", "--from", "agent-2", "--yes")
+	if _, err := os.Stat(kept.GetDirectory()); !os.IsNotExist(err) {
+		t.Errorf("%s was not discarded: %v", kept.GetDirectory(), err)
+	}
 }

@@ -396,6 +396,8 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	empty := t.TempDir()
 	e.wants(2, "is empty", append(replace, "--dir", empty, "--yes")...)
 	e.must(os.WriteFile(filepath.Join(empty, "dump.rdb"), []byte("REDIS0011"), 0o600))
+	e.wants(0, "not checked yet", append(replace, "--dir", empty, "--dry-run")...) // the check may modify a backup
+	e.wants(3, "override: --yes", append(replace, "--dir", empty)...)
 	e.wants(3, "the store can't open", append(replace, "--dir", empty, "--yes")...)
 	e.wants(0, "lost is what clients wrote after the backup was made", append(dir, "--dry-run")...)
 	e.wants(3, "switch it off first (override: --yes)", dir...)

@@ -135,6 +135,8 @@ type Copy struct {
 	Ended bool
 	// Stranded is set on an active copy that was stopped after a failed start. See Recovery.
 	Stranded *Stranding
+	// AdoptedAs is the partition's name if its data was adopted. Deleting the topic only quarantines such a copy.
+	AdoptedAs string
 	// Bytes is what its files hold.
 	Bytes cluster.Bytes
 	// HWM is an open copy's high watermark; a store that does not say it leaves it zero, and is not told when its disk was set back.

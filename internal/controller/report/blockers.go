@@ -75,6 +75,10 @@ func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
 
 func moveText(c *snapshot.Cluster, b drain.Blocker) string {
 	a := *b.Move
+	if a.Failed() && !a.Moving() {
+		text, _ := FailedMove(c.Name(a.Partition), a)
+		return text
+	}
 	p, _ := c.Live.Progress(a)
 	switch b.Reason {
 	case drain.MoveBlocked:

@@ -61,6 +61,12 @@ func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
 	res.Estimate = estimate(c, currentWorkload(c, nil))
 	res.Blocked = blockedToProto(c, c.Plan.Blocked)
 	for _, a := range c.Assignments {
+		if a.Failed() && !a.Moving() {
+			text, _ := FailedMove(c.Name(a.Partition), a)
+			res.Blocked = append(res.Blocked, &planev1.BlockedMove{
+				Partition: c.Partition(a.Partition), Owner: string(a.Owner), Bytes: uint64(c.Live.Sizes[a.Partition]), Reason: text,
+			})
+		}
 		if !a.Moving() {
 			continue
 		}

@@ -1,0 +1,41 @@
+package directory
+
+import (
+	"maps"
+
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// disownReadopted forgets the quarantined copies whose files have since been adopted by a newer copy. Otherwise a live
+// directory would be listed as a leftover, and could be discarded.
+func (s *Store) disownReadopted() error {
+	for _, sl := range s.allSlots() {
+		sl.view.Lock()
+		copies := maps.Clone(sl.view.copies)
+		sl.view.Unlock()
+		for where, c := range copies {
+			dir, r := s.dir(sl.p, where), c.record
+			if where.place != store.Quarantined || !r.Released && !s.adoptedAgain(r.Identity, r.files(dir)) {
+				continue
+			}
+			if !r.Released {
+				r.Released = true
+				if err := r.write(dir); err != nil {
+					return err
+				}
+			}
+			sl.view.Lock()
+			delete(sl.view.copies, where)
+			sl.view.Unlock()
+		}
+	}
+	return nil
+}
+
+// adoptedAs returns the partition's name if its data existed before the cluster did, and "" otherwise.
+func (r record) adoptedAs() string {
+	if r.Pending == nil && (r.Adopted != "" || r.TopicAdopted) {
+		return r.Name
+	}
+	return ""
+}
