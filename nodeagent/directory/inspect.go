@@ -85,19 +85,11 @@ func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (us
 				"%s seems to be a part of what %s uses, which works in %s: name that directory; if the service needs nothing else there, start it in %s", dir, p, parent, dir)
 		}
 		users = append(users, p.String())
-		if p.Unit != "" && s.opts.Stops != nil && !s.opts.Stops(partition, p.Unit) {
-			hindrances = append(hindrances, fmt.Sprintf("the store's stop command does not name %s, to which %s belongs: it would run on, and not be moved", p.Unit, p))
-		}
-		if p.Unit != "" && atBoot(p.Unit) {
-			hindrances = append(hindrances, fmt.Sprintf("%s is started at boot, which fails after a move, since the agent alone may start it: systemctl disable %s", p.Unit, p.Unit))
-		}
 	}
-	// A built-in driver has to log in to the server, and knows what keeps it from moving.
-	if managed, ok := s.opts.Driver.(driver.Replicator); ok && s.opts.Starts && len(processes) > 0 {
-		offer, err := managed.Offer(ctx, driver.Partition{Name: partition, Directory: dir})
-		if err != nil {
-			return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "%v", err)
-		}
+	hindrances = s.unitProblems(partition, processes)
+	if len(processes) > 0 {
+		// An error only means that the driver cannot tell yet. Every move repeats the check.
+		offer, _ := s.driverOffer(ctx, driver.Partition{Name: partition, Directory: dir})
 		hindrances = append(hindrances, offer.Blockers...)
 	}
 	if err := renamable(dir); err != nil {
@@ -105,6 +97,26 @@ func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (us
 	}
 	inside, err := carried(dir, use)
 	return users, append(hindrances, inside...), err
+}
+
+// unitProblems reports how the systemd units of a directory's processes would interfere with a move.
+func (s *Store) unitProblems(partition string, processes []openfiles.Process) (problems []string) {
+	seen := map[string]bool{"": true}
+	for _, p := range processes {
+		if seen[p.Unit] {
+			continue
+		}
+		seen[p.Unit] = true
+		if s.opts.Stops != nil && !s.opts.Stops(partition, p.Unit) {
+			problems = append(problems, fmt.Sprintf(
+				"the store's stop command does not name %s, which runs %s: it would keep running", p.Unit, p))
+		}
+		if atBoot(p.Unit) {
+			problems = append(problems, fmt.Sprintf(
+				"%s is started at boot, but only the agent may start it: systemctl disable %[1]s", p.Unit))
+		}
+	}
+	return problems
 }
 
 // adoptable refuses what is no directory of a service. It says whether the partition of that name has it already.

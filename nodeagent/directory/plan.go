@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -30,6 +31,8 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	switch {
 	case r == nil || !open:
 		return nil, notOpen(p)
+	case r.Stranded != nil:
+		return nil, nil // the service is down, so only a file move can return it
 	case r.Frozen && (r.Replicating != 0 || !s.frozenFor(p, move)):
 		// A full copy must never start inside a freeze.
 		return nil, stillFrozen(*r)
@@ -44,6 +47,11 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 		if err := renamable(r.Adopted); err != nil {
 			offer.Blockers = append(offer.Blockers, err.Error())
 		}
+	}
+	if r.Adopted != "" && move == 0 {
+		// These are inferred from unit names, so dry runs report them but they do not block a real move.
+		processes, _ := openfiles.Processes(r.Adopted)
+		offer.Blockers = append(offer.Blockers, s.unitProblems(r.Name, processes)...)
 	}
 	files, size, err := s.planFileMove(ctx, sl, *r, move == 0)
 	if err != nil {
