@@ -23,10 +23,11 @@ func TestLostPeersAreTold(t *testing.T) {
 		t.Errorf("one failure is told of: %v", got)
 	}
 	later := now.Add(lostAfter + time.Second)
+	lost.mu.last = later // it still fails then
 	if got := ps.lost(later); len(got) != 1 || got[0].Address != "10.0.0.2:7500" || !errors.Is(got[0].Err, refused) {
 		t.Errorf("after %s: %v", lostAfter, got)
 	}
-	if got := ps.lost(now.Add(forgetAfter + time.Second)); len(got) != 0 {
+	if got := ps.lost(later.Add(forgetAfter + time.Second)); len(got) != 0 {
 		t.Errorf("who is not asked any more is told of: %v", got)
 	}
 	lost.mu.Lock()
