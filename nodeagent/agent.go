@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
@@ -195,6 +196,7 @@ func (a *Agent) buildTransfer() (err error) {
 	}
 	a.source, err = transfer.NewSource(transfer.SourceConfig{
 		Node: node, Session: a.session.Incarnation, OnRedirected: a.rec.touch, OnEnded: a.rec.touch,
+		Authorize: access.Node,
 	})
 	if err != nil {
 		return fmt.Errorf("load outbound markers: %w", err)

@@ -46,8 +46,7 @@ type outbound struct {
 	// epoch is of the assignment at which the node was last known as the owner; zero is unknown.
 	epoch atomic.Uint64
 
-	// warm is set once the destination has asked for replication. Cancelling streams closes its connections.
-	warm         atomic.Bool
+	// Cancelling streams closes the replication connections of a warm move.
 	streams      context.Context
 	closeStreams context.CancelFunc
 	streamCount  atomic.Int32

@@ -24,6 +24,11 @@ import (
 // errPreflight marks the errors of checks that block a move before anything is stopped.
 var errPreflight = errors.New("preflight failed")
 
+// beforeFreezeError marks a failure of the preparing phase that happened before the freeze was requested.
+type beforeFreezeError struct{ error }
+
+func (e beforeFreezeError) Unwrap() error { return e.error }
+
 // replicating returns the store of p if it has preflight checks and warm moves, and nil otherwise.
 func replicating(st store.PartitionStore, p cluster.PartitionID) (store.Replicating, error) {
 	type router interface {

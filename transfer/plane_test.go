@@ -229,7 +229,7 @@ func (n nodePlane) ReportOpened(ctx context.Context, p cluster.PartitionID, epoc
 	if st != nil {
 		c.Stats = &storagev1.MoveStatsRecord{
 			Bytes: uint64(st.Bytes), Duration: int64(st.Duration), Freeze: int64(st.Freeze), Passes: st.Passes,
-			Attempts: st.Attempts, Converged: st.Converged, FrozenReadBytes: uint64(st.FrozenReadBytes),
+			Attempts: st.Attempts, Converged: st.Converged, FrozenReadBytes: uint64(st.FrozenReadBytes), Warm: st.Warm,
 		}
 	}
 	_, err := n.do(ctx, c)

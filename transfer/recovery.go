@@ -37,7 +37,7 @@ func (r *run) recovery() store.Recovery { return store.RecoveryOf(r.m.cfg.Store,
 // releaseSource asks the source to reopen after an attempt has failed during the freeze. It reports whether the
 // failure cost downtime and is likely to recur. A lost request is harmless, because the freeze also expires.
 func (r *run) releaseSource(ctx context.Context, st move.State, cause error) (outage bool) {
-	if ctx.Err() != nil || r.recovery() == nil {
+	if ctx.Err() != nil || r.recovery() == nil || errors.As(cause, new(beforeFreezeError)) {
 		return false
 	}
 	switch st.Phase {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/rpc/relay"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/handoff"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -28,7 +29,12 @@ func (o *outbound) offer(ctx context.Context) (*nodev1.BeginResponse, error) {
 	if err != nil {
 		return nil, err
 	}
+	state := o.state()
 	offer, err := st.Offer(ctx, o.p, o.move)
+	if err != nil && state.Phase == handoff.Frozen {
+		// The destination has started over, and a standby cannot catch up with a stopped source.
+		o.send(handoff.Aborted{Handoff: state.Handoff, Cause: "the destination started a new attempt"})
+	}
 	return &nodev1.BeginResponse{Offer: offerToProto(offer)}, err
 }
 
@@ -45,20 +51,13 @@ func (s *Source) PrepareCutover(ctx context.Context, req *nodev1.PrepareCutoverR
 	return &nodev1.PrepareCutoverResponse{}, st.PrepareCutover(ctx, o.p, o.move)
 }
 
-// authorize admits only the move's destination. Specs contain credentials, and a stream reaches the database itself.
+// authorize admits only the move's destination if the store can replicate. Specs contain credentials, and a stream
+// reaches the database itself.
 func (o *outbound) authorize(ctx context.Context) error {
-	if o.src.cfg.Authorize == nil {
-		return nil
+	if st, err := replicating(o.src.cfg.Store, o.p); st == nil || o.src.cfg.Authorize == nil {
+		return err
 	}
 	return o.src.cfg.Authorize(ctx, o.markerNow().Destination)
-}
-
-// authorizeIfWarm is authorize for the calls that file moves use too.
-func (o *outbound) authorizeIfWarm(ctx context.Context) error {
-	if !o.warm.Load() {
-		return nil
-	}
-	return o.authorize(ctx)
 }
 
 func (o *outbound) authorizedStore(ctx context.Context) (store.Replicating, error) {
@@ -71,7 +70,7 @@ func (o *outbound) authorizedStore(ctx context.Context) (store.Replicating, erro
 // begin switches the source to the method that the destination selected, and returns the first manifest.
 func (o *outbound) begin(ctx context.Context, warm bool) (store.Manifest, error) {
 	if !warm {
-		if err := o.authorizeIfWarm(ctx); err != nil {
+		if err := o.authorize(ctx); err != nil {
 			return store.Manifest{}, err
 		}
 		if err := o.stopReplication(); err != nil {
@@ -83,7 +82,6 @@ func (o *outbound) begin(ctx context.Context, warm bool) (store.Manifest, error)
 	if err != nil {
 		return store.Manifest{}, err
 	}
-	o.warm.Store(true)
 	spec, err := st.StartReplication(ctx, o.p, o.move)
 	if err != nil {
 		return store.Manifest{}, err

@@ -144,7 +144,7 @@ func (s *Source) Manifest(ctx context.Context, req *nodev1.ManifestRequest) (*no
 	if err != nil {
 		return nil, err
 	}
-	if err := o.authorizeIfWarm(ctx); err != nil {
+	if err := o.authorize(ctx); err != nil {
 		return nil, err
 	}
 	m, err := o.currentManifest(ctx, filesFromProto(req.GetKnown()))
@@ -161,7 +161,7 @@ func (s *Source) PrepareHandoff(ctx context.Context, req *nodev1.PrepareHandoffR
 	if err != nil {
 		return nil, err
 	}
-	if err := o.authorizeIfWarm(ctx); err != nil {
+	if err := o.authorize(ctx); err != nil {
 		return nil, err
 	}
 	ev := handoff.Prepared{Incarnation: inc, TTL: req.GetTtl().AsDuration()}

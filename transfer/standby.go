@@ -56,7 +56,7 @@ func (r *run) beginWarm(ctx context.Context, m store.Manifest, inc cluster.Incar
 		return nil, err
 	}
 	measured, err := r.standby.measure(ctx, m, inc)
-	return move.Begun{Incarnation: inc, Measured: measured}, err
+	return move.Begun{Incarnation: inc, Measured: measured, Warm: true}, err
 }
 
 func (r *run) attachStandby(ctx context.Context, m store.Manifest, size cluster.Bytes) error {
@@ -217,6 +217,9 @@ func (s *standby) newBytes() cluster.Bytes {
 
 // beforeFreeze confirms that the standby is streaming and lifts the rate limit, because clients are about to wait.
 func (s *standby) beforeFreeze(ctx context.Context, pause time.Duration) error {
+	if err := s.checkSource(ctx); err != nil {
+		return err
+	}
 	status, err := s.poll(ctx)
 	if err != nil {
 		return err

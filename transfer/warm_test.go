@@ -96,7 +96,7 @@ func newWarmRig(t *testing.T) *warmRig {
 	r := &warmRig{t: t, src: &database{dir: t.TempDir()}, dst: &database{dir: t.TempDir()}}
 	r.p, r.a, r.b = hosts(t)
 	for n, db := range map[*node]*database{r.a: r.src, r.b: r.dst} {
-		n.settings.HandoffTTL = 3 * time.Second
+		n.settings.HandoffTTL = time.Hour // recovery must not wait for a freeze to expire
 		n.openDirectories = func() (*directory.Store, error) {
 			name := func(cluster.PartitionID) (string, bool) { return databaseName.Name, true }
 			return directory.Open(directory.Options{Dir: db.dir, Driver: db, Name: name})
@@ -181,7 +181,7 @@ func TestWarmMoveThereAndBack(t *testing.T) {
 	r := newWarmRig(t)
 	move := r.start()
 	eventually.Holds(t, "moved", func() bool { return r.p.settled(r.id, "b") })
-	if stats := r.p.record(move).Stats; stats.Bytes < 1<<20 {
+	if stats := r.p.record(move).Stats; !stats.Warm || stats.Bytes < 1<<20 {
 		t.Errorf("recorded %+v", stats)
 	}
 	r.p.setTarget(r.id, "a")

@@ -267,7 +267,7 @@ func (r *run) copyPass(ctx context.Context) (move.Event, error) {
 
 func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 	if err := r.recheck(ctx, st); err != nil {
-		return nil, err
+		return nil, beforeFreezeError{err}
 	}
 	if err := r.hit(faults.MoveConverged, 0); err != nil {
 		return nil, err

@@ -207,6 +207,9 @@ func (c recovery) Reinstate(id store.Identity) error {
 	if original == nil {
 		return cluster.NotFound("partition %s has no copy with identity %d", sl.p, id)
 	}
+	if err := s.retireStandby(sl); err != nil {
+		return err
+	}
 	if err := rename(s.dir(sl.p, from), s.activeDir(sl.p)); err != nil {
 		return err
 	}

@@ -173,6 +173,8 @@ func (s *Store) ProveStandby(ctx context.Context, p cluster.PartitionID, move cl
 		return cluster.NotFound("partition %s has no standby of move %d", p, move)
 	}
 	sb.detached = true
+	ctx, done := sl.calls.during(ctx, move)
+	defer done()
 	want := driver.Final{Position: final.Position, History: final.History, Spec: final.Spec}
 	if err := d.Prove(ctx, s.partition(sl, sb.record()), want); err != nil {
 		return fmt.Errorf("prove position %d on the standby of %s: %w", final.Position, sb.Name, err)

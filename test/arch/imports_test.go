@@ -61,7 +61,7 @@ var allowed = map[string][]string{
 	"nodeagent/directory":      {"internal/health", "driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
 	"nodeagent/stores":         {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer", "transfer/store", nodev1, nodeRPC},
 	"nodeagent/dataplane":      {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/health", "nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
+	"nodeagent": {"internal/rpc/access", "internal/health", "nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
 		"transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
 
 	// What the leader knows, and pure functions over it.

@@ -28,6 +28,7 @@ func (c *stepper) attempt() {
 	case Begun:
 		s.Reached, s.SourceIncarnation = true, e.Incarnation
 		s.Handoff, s.Nonce = 0, cluster.Nonce{}
+		s.Stats.Warm = e.Warm
 		c.measured(e.Measured, true)
 	case Measured:
 		c.measured(e, false)

@@ -57,6 +57,8 @@ type PromoteAsked struct{ AcceptLoss bool }
 type Begun struct {
 	Incarnation cluster.Incarnation
 	Measured
+	// Warm means that this attempt uses replication.
+	Warm bool
 }
 
 // Measured compares the source's manifest with what is staged.

@@ -87,5 +87,13 @@ type peeked struct {
 	r *bufio.Reader
 }
 
+// CloseWrite half-closes the connection, so that a replication stream can end without losing its tail.
+func (p *peeked) CloseWrite() error {
+	if tcp, ok := p.Conn.(*net.TCPConn); ok {
+		return tcp.CloseWrite()
+	}
+	return p.Close()
+}
+
 // Read implements net.Conn.
 func (p *peeked) Read(b []byte) (int, error) { return p.r.Read(b) }
