@@ -15,7 +15,7 @@ func TestPageHasEveryMutation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "| without the rule | breaks | mutation |\n|---|---|---|\n"
+	want := "| Rule removed | Invariant broken | Mutation |\n|---|---|---|\n"
 	for _, c := range all {
 		if c.Kind == kindMutation {
 			want += fmt.Sprintf("| %s | %s | `%s` |\n", c.What, c.Invariant, c.Name)

@@ -10,7 +10,9 @@
  *   CRA CRB CRC crashes of each node, VMAX verdicts, LCH leader changes; FORCE leases, verdicts and forced promotion of A;
  *   OFFSETS a consumer group; RETENTION; HAND an operator who proposes flips without a nonce; PAUSE a process that stops between
  *   the lease check and the acknowledgement (I10 leaves that to the dispatcher); STORE a service in a process of its own, which outlives its
- *   agent and is fenced by that only if it was frozen; LIVE faults end, everything settles. */
+ *   agent and is fenced by that only if it was frozen; WARM (with STORE) the copy is a standby: it receives unsynced writes,
+ *   resynchronizes when the source's history changes, and is proven by position and history instead of digests;
+ *   LIVE faults end, everything settles. */
 #ifndef N
 #define N 2
 #endif
@@ -125,6 +127,23 @@ byte gone=0;                        /* ghost: records that retention removed */
 #define GONE(i) (false)
 #endif
 
+#ifdef WARM
+byte his[3], shis[3], mhis[4], dhis[3]; /* history: of a source (changes with each crash), of a standby, in the manifest, as B got it */
+#define MOVEW(to,from) to=from
+#define FOLLOWS(n) (shis[n]==his[msrc[sm[n]]])
+#define COPY_UNSYNCED
+#else
+#define MOVEW(to,from) skip
+#define FOLLOWS(n) (true)
+#endif
+#ifdef FREEZE_EXPIRES               /* the database lifts its own pause, unknown to the agent */
+#define WRITABLE(n) (bel[n] && fz[n]<2 && pfm[n]==0)
+#elif defined(PROMOTE_EARLY)        /* the proof promotes */
+#define WRITABLE(n) ((bel[n] && fz[n]==0) || pfm[n]!=0)
+#else
+#define WRITABLE(n) (bel[n] && fz[n]==0 && pfm[n]==0)
+#endif
+
 /* ---- what must hold. "0==rule" is false; it is there so that the assertion that fails names the rule: I1 to I10, or case C21 ---- */
 #define MUST(rule,e) assert((e)||0==rule)
 #define ASIDE(i,m) (endk[m]==2 && ex[msrc[m]] && HAS(lg[msrc[m]],i))
@@ -143,7 +162,7 @@ byte gone=0;                        /* ghost: records that retention removed */
 #define CHECKR skip
 #endif
 #define CHECK MUST(2, KEPT(1)); MUST(2, KEPT(2)); MUST(2, KEPT(3)); CHECK4; CHECKR
-#define SERVES(n) (up[n] && ex[n] && bel[n] && fz[n]==0 && pfm[n]==0)
+#define SERVES(n) (up[n] && ex[n] && WRITABLE(n))
 #define SETTLED (SERVES(owner) && (owner==0||!SERVES(0)) && (owner==1||!SERVES(1)) && (owner==2||!SERVES(2)) && \
    q[0]==0 && q[1]==0 && (!(acked&2)||HAS(lg[owner],1)) && (!(acked&4)||HAS(lg[owner],2)))
 #define CRMAX(n) ((n)==0->CRA:((n)==1->CRB:CRC))
@@ -158,7 +177,7 @@ bit fr[3];                          /* durable: a freeze was asked for, and no t
 #define FENCED(n) 2
 #endif
 #define THAW(n) LOSE(n); NOTE(n,0)
-#define FORGET(n) bh[n]=0; bg[n]=0; dl[n]=0; dhw[n]=0; FORGETO(n); FORGETR(n)
+#define FORGET(n) bh[n]=0; bg[n]=0; dl[n]=0; dhw[n]=0; FORGETO(n); FORGETR(n); MOVEW(dhis[n],0)
 #ifdef OFFSETS
 #define FORGETO(n) dcom[n]=0
 #define MOVEO(to,from) to=from
@@ -201,6 +220,7 @@ inline moved_away(n) {
 }
 inline roll_back(n) {
   st[n]=lg[n]; sd[n]=FILLED(TRUNC(lg[n],du[n])); MOVEO(scom[n],com[n]);
+  MOVEW(st[n],0); MOVEW(sd[n],0);   /* a proven standby is detached, so it is rebuilt */
   WIPE(n); pfm[n]=0; pfh[n]=0; ph[n]=0; FORGET(n); CHECK
 }
 
@@ -230,7 +250,11 @@ inline roll_back(n) {
 #define OTHER(n,k) (SLOT(st[n],k)!=0 && (k)>=DSTART(n) && SLOT(st[n],k)!=SLOT(dl[n],k))
 #define DIFFERS(n) (OTHER(n,0)||OTHER(n,1)||OTHER(n,2)||OTHER(n,3))
 #define SYNCED(n) (sd[n]==FILLED(st[n]))
-#if VERIFY==0
+#if defined(WARM) && defined(ANY_HISTORY)
+ #define VERIFIED(n) (LEN(st[n])==LEN(dl[n]))
+#elif defined(WARM)
+ #define VERIFIED(n) (LEN(st[n])>=LEN(dl[n]) && shis[n]==dhis[n])
+#elif VERIFY==0
  #define VERIFIED(n) (FROM(st[n],DSTART(n))==dl[n])
 #elif VERIFY==1
  #define VERIFIED(n) WHOLE(n)
@@ -245,7 +269,7 @@ inline roll_back(n) {
      && endk[m]==0 && FRESH(m)!=0 && (gm[n]<m || ga[n]==0) -> gm[n]=m; ga[n]=FRESH(m); grq[IX(m,ga[n])]=myi[n]; \
      printf("%d send GrantHandoff(%d) nonce %d incarnation %d\n",n,m,ga[n],myi[n]) }
 #define FREEZE(m,h) :: atomic { up[n] && gm[n]==m && ga[n]!=0 && fz[n]==0 && bel[n] && ex[n] && (gra[IX(m,ga[n])]&BITM(h)) && !APPENDING(n) -> \
-     fz[n]=1; gh[n]=h; NOTE(n,1); ml[m]=lg[n]; mhw[m]=hw[n]; mh[m]=h; mg[m]=ga[n]; MOVEO(mcom[m],com[n]); MOVER(mls[m],ls[n]); \
+     fz[n]=1; gh[n]=h; NOTE(n,1); ml[m]=lg[n]; mhw[m]=hw[n]; mh[m]=h; mg[m]=ga[n]; MOVEO(mcom[m],com[n]); MOVER(mls[m],ls[n]); MOVEW(mhis[m],his[n]); \
      printf("%d freezes, manifest of (%d,%d) nonce %d\n",n,m,h,ga[n]) }
 #define UNMARK(m) :: atomic { up[n] && (mk[n]&BITM(m)) && endk[m]==3 && !(fz[n]!=0 && gm[n]==m) && bel[n] && fz[n]!=2 && owner==n -> \
      mk[n]=mk[n]&(~BITM(m)); if :: gm[n]==m -> THAW(n) :: else fi; printf("%d drops marker %d\n",n,m) }
@@ -255,7 +279,7 @@ proctype Node(byte n) {
  do
  /* ---------- crash and start ---------- */
  :: atomic { up[n] && cr[n]<CRMAX(n) && !calm -> printf("%d CRASH\n",n);
-    cr[n]++; up[n]=0; cst[n]=0; cid[n]=0; ph[n]=0; FORGET(n); reg[n]=0; bel[n]=0; rc[n]=0; LOSE(n);
+    cr[n]++; up[n]=0; cst[n]=0; cid[n]=0; ph[n]=0; FORGET(n); reg[n]=0; bel[n]=0; rc[n]=0; LOSE(n); MOVEW(his[n],cr[n]);
 #ifdef FORCE
     if :: n==0 -> lease=0 :: else fi;
 #endif
@@ -265,7 +289,9 @@ proctype Node(byte n) {
     :: SYNCED(n) -> skip
     :: !SYNCED(n) -> st[n]=(st[n] & ((sd[n]&1->7:0)|(sd[n]&2->56:0)|(sd[n]&4->448:0)|(sd[n]&8->3584:0)))
     :: !SYNCED(n) -> sd[n]=FILLED(st[n])
+#ifndef WARM                                 /* a database recovers a prefix */
     :: !SYNCED(n) && (sd[n]&1)==0 -> st[n]=st[n]&(~7)
+#endif
     fi;
     sd[n]=FILLED(st[n]);
     CHECK }
@@ -404,19 +430,27 @@ proctype Node(byte n) {
 #ifndef NO_MARKER
     mk[s]=mk[s]|BITM(mv);
 #endif
-    if :: sm[n]=mv; ph[n]=1; printf("%d Begin(%d)\n",n,mv); if :: st[n]!=0 && SYNCED(n) -> skip :: st[n]=0; sd[n]=0; MOVEO(scom[n],0) fi
+    if :: sm[n]=mv; ph[n]=1; printf("%d Begin(%d)\n",n,mv); if :: st[n]!=0 && SYNCED(n) -> skip :: st[n]=0; sd[n]=0; MOVEO(scom[n],0) fi;
+          MOVEW(st[n],0); MOVEW(sd[n],0); MOVEW(shis[n],his[s])
        :: !calm -> printf("%d Begin(%d), answer lost\n",n,mv) fi; s=0 }
  :: atomic { up[n] && mv!=0 && target==n && ph[n]==0 && pfm[n]==0 && sm[n]==mv -> ph[n]=1; printf("%d resumes move %d\n",n,mv) }
  :: atomic { up[n] && ph[n]>=1 && ph[n]<=3 && endk[sm[n]]!=0 -> ph[n]=0; FORGET(n); printf("%d sees move %d over\n",n,sm[n]) }
- :: atomic { up[n] && ph[n]>=1 && ph[n]<=3 && up[msrc[sm[n]]] && ex[msrc[sm[n]]] && NEXT(st[n],START(msrc[sm[n]]))<SHOWN(msrc[sm[n]]) ->
+ :: atomic { up[n] && ph[n]>=1 && ph[n]<=3 && up[msrc[sm[n]]] && ex[msrc[sm[n]]] && FOLLOWS(n) && NEXT(st[n],START(msrc[sm[n]]))<SHOWN(msrc[sm[n]]) ->
     s=msrc[sm[n]]; k=NEXT(st[n],START(s)); st[n]=st[n]|(SLOT(lg[s],k)<<(3*k)); MOVEO(scom[n],com[s]);
     printf("%d copies slot %d = r%d\n",n,k,SLOT(lg[s],k)); k=0; s=0 }
  :: atomic { up[n] && ph[n]>=1 && ph[n]<=3 && !SYNCED(n) -> sd[n]=FILLED(st[n]); printf("%d syncs staging\n",n) }
  :: atomic { up[n] && ph[n]==1 && mv==sm[n] -> prp[mv]=1; ph[n]=2; printf("%d PrepareHandoff(%d)\n",n,mv) }
  :: atomic { up[n] && ph[n]==2 && mh[sm[n]]!=0 && mv==sm[n] && live && hn==mh[mv] -> ph[n]=3;
-    bh[n]=mh[mv]; bg[n]=mg[mv]; dl[n]=ml[mv]; dhw[n]=mhw[mv]; MOVEO(dcom[n],mcom[mv]); MOVER(dls[n],mls[mv]); printf("%d gets manifest (%d,%d)\n",n,mv,bh[n]) }
+    bh[n]=mh[mv]; bg[n]=mg[mv]; dl[n]=ml[mv]; dhw[n]=mhw[mv]; MOVEO(dcom[n],mcom[mv]); MOVER(dls[n],mls[mv]); MOVEW(dhis[n],mhis[mv]); printf("%d gets manifest (%d,%d)\n",n,mv,bh[n]) }
  :: atomic { up[n] && ph[n]==3 && mv==sm[n] && !(live && hn==bh[n]) -> ph[n]=1; FORGET(n); printf("%d sees its handoff revoked\n",n) }
-#if VERIFY==0
+#ifdef WARM
+ :: atomic { up[n] && ph[n]>=1 && ph[n]<=3 && up[msrc[sm[n]]] && !FOLLOWS(n) ->
+    st[n]=0; sd[n]=0; shis[n]=his[msrc[sm[n]]]; printf("%d standby resynchronizes\n",n) }
+#ifdef RESYNC_AFTER_PROOF
+ :: atomic { up[n] && pfm[n]!=0 && lg[n]!=0 && owner!=n && up[owner] && !FOLLOWS(n) ->
+    lg[n]=0; du[n]=0; printf("%d proven standby resynchronizes\n",n) }
+#endif
+#elif VERIFY==0
  :: atomic { up[n] && ph[n]==3 && (DIFFERS(n) || LEN(st[n])>LEN(dl[n])) -> st[n]=0; sd[n]=0; printf("%d digests differ: fetches again\n",n) }
 #elif VERIFY==1
  :: atomic { up[n] && ph[n]==3 && LEN(st[n])>LEN(dl[n]) -> st[n]=TRUNC(st[n],LEN(dl[n])); sd[n]=sd[n]&ONES(LEN(dl[n])); printf("%d cuts to the manifest\n",n) }

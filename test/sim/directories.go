@@ -93,6 +93,7 @@ func (w *World) storeClient(p *proc) {
 // checkDirectoryFlipped holds at the revision of a flip: the old owner's service has ended, and the copy has what was acknowledged.
 func (w *World) checkDirectoryFlipped(o cluster.Outcome) {
 	w.carried++
+	w.flippedTo[ownership{o.Partition, o.Destination}] = true
 	s, d := w.node(o.Source), w.node(o.Destination)
 	if at := s.service.of(o.Partition); at != nil && at.file != nil {
 		w.violated("I6", "%s flips by move %d and the service of %s takes writes", o.Partition, o.MoveID, s.id)
@@ -132,7 +133,7 @@ func (w *World) unstored(n *node, p cluster.PartitionID) string {
 	if missing := w.missingAt(n, p); len(missing) > 0 {
 		return fmt.Sprintf("I2: %s at %s lacks %v, which were acknowledged", p, n.id, missing)
 	}
-	return ""
+	return w.replicationLeft(n, p)
 }
 
 // createDirectories makes a topic whose partitions are directories, once the nodes have said that they keep such.

@@ -32,6 +32,11 @@ type served struct {
 	wait  []*string // writes that came during a freeze; nil once they were told to go elsewhere
 	// ends says that a freeze was asked for since it was opened. What came of that or not: it counts as frozen.
 	ends bool
+	// prepared is the durable effect of StartReplication, and sent is what has left for the standby.
+	prepared bool
+	sent     []byte
+	// replica is set while a standby runs.
+	replica *replica
 }
 
 const (
@@ -73,6 +78,9 @@ func (s *service) Open(_ context.Context, p driver.Partition, fresh bool) error 
 		return err
 	}
 	at := s.part(p)
+	if err := s.promote(at, p.Directory); err != nil {
+		return err
+	}
 	if err := at.start(p.Directory, fresh); err != nil {
 		return err
 	}
@@ -89,9 +97,13 @@ func (at *served) start(dir string, fresh bool) error {
 	if at.state == "open" {
 		return nil
 	}
+	if isStandby(dir) {
+		return errors.New("a standby accepts no writes")
+	}
 	flags := os.O_WRONLY | os.O_APPEND
 	if fresh {
 		flags |= os.O_CREATE
+		at.prepared = false
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}
@@ -108,7 +120,7 @@ func (at *served) stop() {
 	if at.file != nil {
 		_ = at.file.Close()
 	}
-	at.file, at.state = nil, ""
+	at.file, at.state, at.replica = nil, "", nil
 }
 
 // Freeze implements driver.Driver. Sometimes a process stays behind that can still write, though all seems well.
@@ -141,6 +153,9 @@ func (s *service) Close(_ context.Context, p driver.Partition) error {
 
 // Check implements driver.Driver.
 func (s *service) Check(_ context.Context, p driver.Partition) (uint64, error) {
+	if at := s.parts[p.Name]; at != nil {
+		at.prepared = false // this is a new copy
+	}
 	keys, err := readKeys(p.Directory)
 	return uint64(len(keys)), err
 }

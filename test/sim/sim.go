@@ -42,6 +42,8 @@ type Result struct {
 	Taken int
 	// Returned counts the records that followed topics got back, Resets how often a group was set back or forward.
 	Returned, Resets int
+	// Warm counts the standbys that were promoted.
+	Warm int
 	// Carried counts the flips of partitions that are directories.
 	Carried int
 	// Undecided counts the histories of assignments that took too long to judge.
@@ -55,6 +57,7 @@ type Result struct {
 func Run(seed uint64, opts Options) Result {
 	w := &World{Seed: seed, opts: opts, rng: rand.New(rand.NewPCG(seed, 0x6e61726164))}
 	w.trace.hash.Reset()
+	w.flippedTo = map[ownership]bool{}
 	w.stored, w.directories = map[cluster.PartitionID][]string{}, map[cluster.TopicID]bool{}
 	w.opts.segment = cluster.Bytes(500 + w.rng.IntN(4000))
 	w.opts.pace = w.between(20*time.Millisecond, 200*time.Millisecond)
@@ -94,7 +97,8 @@ func Run(seed uint64, opts Options) Result {
 	sum := w.trace.hash.Sum128().Bytes()
 	return Result{
 		Seed: seed, Hash: hex.EncodeToString(sum[:]), Events: w.count, Virtual: w.now, Acked: len(w.book.acked),
-		Flips: w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned, Resets: w.book.places.count(), Carried: w.carried, Undecided: w.undecided, Violation: w.bad, Tail: w.Tail(),
+		Flips: w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned, Resets: w.book.places.count(), Carried: w.carried,
+		Warm: w.warm, Undecided: w.undecided, Violation: w.bad, Tail: w.Tail(),
 	}
 }
 

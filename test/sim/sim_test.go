@@ -59,6 +59,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	start := time.Now()
 	said := start
 	var events uint64
+	warm := 0
 	violations, acked, flips, forced, taken, returned, resets, carried, undecided := 0, 0, 0, 0, 0, 0, 0, 0, 0
 	for seed := from; seed < from+uint64(n); seed++ {
 		if *nFlag > 0 && time.Since(said) > 15*time.Second {
@@ -68,6 +69,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		res := simulate(t, seed)
 		events += res.Events
 		acked, flips, forced = acked+res.Acked, flips+res.Flips, forced+res.Forced
+		warm += res.Warm
 		taken, carried, undecided = taken+res.Taken, carried+res.Carried, undecided+res.Undecided
 		returned, resets = returned+res.Returned, resets+res.Resets
 		if res.Violation != nil {
@@ -94,6 +96,10 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		}
 	}
 	t.Logf("%d records acknowledged, %d flips, %d of directories, %d promotions, %d records taken by followers and %d given back, %d resets of groups; %d histories of assignments took too long to judge", acked, flips, carried, forced, taken, returned, resets, undecided)
+	t.Logf("%d moves were warm", warm)
+	if (warm == 0 || warm == carried) && n > 10 {
+		t.Error("the simulation did not cover both warm moves and file moves")
+	}
 	summary = fmt.Sprintf("sim: seeds=%d violations=%d events=%d events_per_s=%.0f", n, violations, events, float64(events)/time.Since(start).Seconds())
 	if (flips == 0 || taken == 0 || carried == 0 || returned == 0 || resets == 0) && n > 10 {
 		t.Error("nothing was moved, no directory was, nothing followed or was given back, or no group was reset: the simulation shows nothing")

@@ -35,6 +35,9 @@ type World struct {
 	// stored are the keys that a service has acknowledged. Files of services are below dir.
 	stored map[cluster.PartitionID][]string
 	dir    string
+	// flippedTo has the flips that allow a standby's promotion, and warm counts those promotions.
+	flippedTo map[ownership]bool
+	warm      int
 	// directories are the topics whose partitions such services keep, carried counts their flips.
 	directories map[cluster.TopicID]bool
 	carried     int
