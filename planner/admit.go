@@ -1,7 +1,7 @@
 package planner
 
 import (
-	"fmt"
+	"math"
 	"strconv"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -34,13 +34,14 @@ const (
 	cancelled
 	retargeted
 	draining
+	separating
 	rebalancing
 	classes
 )
 
 func (s *state) classOf(i int32) class {
 	switch {
-	case s.dest[i] == none && (!s.unsettled[i] || s.kinds[i] == leaving):
+	case s.dest[i] == none && (!s.unsettled[i] || s.kinds[i] == leaving && !s.nodes[s.target[i]].Excluded):
 		return staying
 	case s.dest[i] == none:
 		return cancelled
@@ -48,6 +49,8 @@ func (s *state) classOf(i int32) class {
 		return retargeted
 	case s.kinds[i] == leaving:
 		return draining
+	case s.purposes[i] == leaveSharedNode || s.purposes[i] == leaveSharedZone:
+		return separating
 	}
 	return rebalancing
 }
@@ -65,8 +68,11 @@ type round struct {
 // admit takes up of the plan what the limits allow now. ok is false when something does not fit where it was
 // planned to go, since disks have changed: then the plan has to be made anew.
 func (m *memo) admit(lim Limits) (r Result, ok bool) {
-	a := round{state: &m.state, lim: lim, reasons: make([]string, len(m.nodes))}
-	a.Result = Result{Blocked: m.blocked, Cooling: m.cooling}
+	r = Result{Blocked: m.blocked, Cooling: m.cooling, Separable: m.separable}
+	if m.planned == 0 && len(m.moving) == 0 {
+		return r, true
+	}
+	a := round{Result: r, state: &m.state, lim: lim, reasons: make([]string, len(m.nodes))}
 	a.count()
 	if lim.MaxInFlight == 0 && !lim.Paused {
 		a.Moves = make([]Move, 0, m.planned)
@@ -82,9 +88,14 @@ func (m *memo) admit(lim Limits) (r Result, ok bool) {
 		}
 	}
 	for c := retargeted; c < classes; c++ {
+		backlog := a.Waiting > 0 && !lim.Paused
 		for _, i := range m.todo[c] {
 			// What was taken up since the plan was made has another class now.
 			if m.classOf(i) != c {
+				continue
+			}
+			if lim.WindowClosed && m.kinds[i] != leaving {
+				a.postpone(i)
 				continue
 			}
 			if lim.HoldRebalancing && m.kinds[i] != leaving {
@@ -92,10 +103,13 @@ func (m *memo) admit(lim Limits) (r Result, ok bool) {
 				a.hold(i, heldOnHold)
 				continue
 			}
+			// A compensating move must not overtake the move that it compensates, or the next plan could undo it.
+			if backlog && m.purposes[i] == restoreBalance {
+				a.wait(i, heldCompensation)
+				continue
+			}
 			if lim.Paused || !a.fits(i) {
-				a.Waiting++
-				a.WaitingBytes += m.bytes[i]
-				a.hold(i, "")
+				a.wait(i, "")
 				continue
 			}
 			if size, d := m.size(i), m.dest[i]; a.room[d] != unlimited {
@@ -110,15 +124,32 @@ func (m *memo) admit(lim Limits) (r Result, ok bool) {
 	return a.Result, true
 }
 
+func (a *round) wait(i int32, why string) {
+	a.Waiting++
+	a.WaitingBytes += a.bytes[i]
+	a.hold(i, why)
+}
+
+// postpone defers a balancing move until the window opens. A move that has lost its target does not wait that long.
+func (a *round) postpone(i int32) {
+	if a.unsettled[i] && !a.lim.Paused {
+		a.cancel(i)
+		return
+	}
+	a.Deferred++
+	a.hold(i, heldWindow)
+}
+
 // count takes the slots and the room of what is in a move already.
 func (a *round) count() {
 	n := len(a.nodes)
 	a.slots = slots{src: make([]int32, n), dst: make([]int32, n)}
 	a.room = make([]int64, n)
-	a.slots.all = a.elsewhere.all
+	a.slots.all = a.elsewhere.moves
 	for i := range a.nodes {
-		id := a.nodes[i].ID
-		a.slots.src[i], a.slots.dst[i] = a.elsewhere.src[id], a.elsewhere.dst[id]
+		if u := a.elsewhere.nodes[a.nodes[i].ID]; u != nil {
+			a.slots.src[i], a.slots.dst[i] = u.src, u.dst
+		}
 		a.room[i] = a.facts.room(i, a.lim.HighDiskPercent)
 	}
 	kept := a.moving[:0]
@@ -143,7 +174,7 @@ func (a *round) count() {
 // those of the move that it replaces, and may use them even when limits were lowered meanwhile.
 func (a *round) fits(i int32) bool {
 	sl, from, to := &a.slots, a.owner[i], a.dest[i]
-	all, per := a.lim.MaxInFlight, int32(min(a.lim.MaxPerNode, len(a.owner)))
+	all, per := a.lim.MaxInFlight, int32(min(a.lim.MaxPerNode, math.MaxInt32))
 	held := a.holds(i)
 	if !held {
 		if all > 0 && sl.all >= all || per > 0 && sl.src[from] >= per {
@@ -183,8 +214,16 @@ func (a *round) move(i int32) Move {
 	switch {
 	case m.Retarget:
 		m.Reason = "retarget: " + a.plight(target)
+	case a.purposes[i] == leaveSharedNode:
+		m.Reason = "separate: follower and parent share node " + string(m.From)
+	case a.purposes[i] == leaveSharedZone:
+		m.Reason = "separate: follower and parent share zone " + strconv.Quote(a.nodes[from].Zone)
+	case a.purposes[i] == restoreBalance:
+		m.Reason = "separate: keeps nodes balanced while a follower is separated from its parent"
 	case a.reasons[from] != "":
 		m.Reason = a.reasons[from]
+	case a.kinds[i] == leaving && !a.nodes[from].Draining:
+		m.Reason = "constraint: " + a.plight(from)
 	case a.kinds[i] == leaving:
 		m.Reason = "drain " + string(m.From)
 	case a.lim.ByBytes:
@@ -194,13 +233,13 @@ func (a *round) move(i int32) Move {
 		m.Reason = "rebalance: " + string(m.From) + " has " + strconv.Itoa(int(a.start.cnt[from])) +
 			", share is " + strconv.Itoa(int(a.share[from]))
 	}
-	if !m.Retarget {
+	if !m.Retarget && a.purposes[i] == 0 {
 		a.reasons[from] = m.Reason
 	}
 	return m
 }
 
-// plight says why a target is no good.
+// plight explains why a partition should not be on node n.
 func (s *state) plight(n int32) string {
 	name := string(s.nodes[n].ID)
 	switch {
@@ -208,61 +247,10 @@ func (s *state) plight(n int32) string {
 		return name + " is not a member"
 	case !s.nodes[n].Alive:
 		return name + " is dead"
+	case !s.nodes[n].Draining:
+		return name + " does not satisfy " + string(s.pool.require)
 	}
 	return name + " is draining"
-}
-
-// hindered lists what should move and can't.
-func (s *state) hindered() []Blocked {
-	if s.leaving == 0 && s.surplus == 0 && !s.stranded {
-		return nil
-	}
-	var out []Blocked
-	for k := range s.kinds {
-		i, reason := int32(k), ""
-		switch kind := s.kinds[i]; {
-		case kind == leaving && s.dest[i] == none:
-			reason = s.whyUnplaced(i, func(int32) bool { return true })
-		case kind == fixed && s.stranded && s.ownerDeadBlocks(i):
-			reason = BlockedOwnerDead
-		case kind == home && s.dest[i] == none && s.surplus > 0 && s.excess[s.pos[i]] > 0:
-			// Rounds ran out before the shares fitted the rooms. Which of the node's partitions is
-			// reported is arbitrary; the number is not.
-			s.excess[s.pos[i]]--
-			s.surplus--
-			reason = s.whyUnplaced(i, s.accepts)
-		}
-		if reason != "" {
-			out = append(out, Blocked{
-				Partition: s.id(i), Owner: s.name(s.owner[i]), Target: s.name(s.target[i]), Bytes: s.bytes[i], Reason: reason})
-		}
-	}
-	return out
-}
-
-// ownerDeadBlocks reports whether partition i, which is left where it is, should move: its owner is
-// dead and drains or is no member, or its owner and its target are both dead.
-func (s *state) ownerDeadBlocks(i int32) bool {
-	o, t := s.owner[i], s.target[i]
-	if s.nodes[o].Alive || t != none && s.nodes[t].Alive {
-		return false
-	}
-	return t != none || int(o) >= s.members || s.nodes[o].Draining
-}
-
-// whyUnplaced names the roomiest of the receivers that would take one more partition.
-func (s *state) whyUnplaced(i int32, takes func(n int32) bool) string {
-	best := none
-	for _, n := range s.recv {
-		if takes(n) && (best == none || s.room[n] > s.room[best]) {
-			best = n
-		}
-	}
-	if best == none {
-		return BlockedNoReceivers
-	}
-	return fmt.Sprintf("%s: needs %s, %s has %s", BlockedNoSpace, formatBytes(s.bytes[i]), s.nodes[best].ID,
-		formatBytes(cluster.Bytes(max(s.room[best], 0))))
 }
 
 // formatBytes renders b in binary units with at most one decimal, rounded down.

@@ -15,13 +15,14 @@ import (
 // admits what the limits allow now. It is a memo, not a decision: a board that was made from the present view
 // makes as many moves.
 //
-// All its partitions are of one store: see [Stores].
+// All its partitions are in one pool: see [Stores].
 //
 // A Board is not safe for concurrent use. What it returns is the caller's.
 type Board struct {
 	facts
-	store string
-	memo  memo
+	memo memo
+	// staleNodes tells Stores to recompute which nodes the board needs.
+	staleNodes bool
 }
 
 // NewBoard returns a board of v, which it does not keep.
@@ -46,8 +47,9 @@ func (b *Board) View() View {
 		for i := t.begin; i < t.end; i++ {
 			p := Partition{
 				ID: cluster.PartitionID{Topic: t.id, Index: b.index[i]}, Owner: b.name(b.owner[i]), Target: b.name(b.target[i]),
-				Epoch: b.epoch[i], Parent: t.parentID, Store: b.store, Bytes: b.bytes[i],
-				Stuck: b.marks[i]&stuck != 0, Cooling: b.marks[i]&cooling != 0,
+				Epoch: b.epoch[i], Parent: t.parentID, Store: b.pool.store, Require: b.pool.require, Bytes: b.bytes[i],
+				Stuck: b.marks[i]&stuck != 0, Cooling: b.marks[i]&cooling != 0, Follows: t.follows,
+				Pinned: b.marks[i]&pinned != 0, BalanceOff: b.marks[i]&balanceOff != 0, Held: b.marks[i]&held != 0,
 			}
 			p.Staged = b.staged[p.ID]
 			v.Partitions = append(v.Partitions, p)
@@ -58,7 +60,7 @@ func (b *Board) View() View {
 
 // Plan decides what should move, like the function of this name.
 func (b *Board) Plan(lim Limits) Result {
-	if r, ok := b.recall(lim); ok {
+	if r, ok := b.recall(lim); ok && !b.memo.maySeparateMore(r) {
 		return r
 	}
 	b.remake(lim)
@@ -104,12 +106,19 @@ func (b *Board) SetNode(n Node) bool {
 }
 
 // Set adds or replaces one partition.
-func (b *Board) Set(p Partition) {
+func (b *Board) Set(p Partition) { b.set(&p) }
+
+func (b *Board) set(p *Partition) {
 	owner, target := b.intern(p.Owner), none
 	if p.Target != "" {
 		target = b.intern(p.Target)
 	}
 	i := b.locate(p)
+	marks := stuck.when(p.Stuck) | cooling.when(p.Cooling) |
+		pinned.when(p.Pinned) | balanceOff.when(p.BalanceOff) | held.when(p.Held)
+	if (marks^b.marks[i])&immobile != 0 {
+		b.forget()
+	}
 	if b.memo.valid {
 		b.follow(i, owner, target, p.Cooling)
 		b.weighAnew(i, p.Bytes)
@@ -119,13 +128,7 @@ func (b *Board) Set(p Partition) {
 		b.moving = append(b.moving, i)
 	}
 	b.owner[i], b.target[i], b.epoch[i], b.bytes[i] = owner, target, p.Epoch, p.Bytes
-	b.marks[i] &= listed
-	if p.Stuck {
-		b.marks[i] |= stuck
-	}
-	if p.Cooling {
-		b.marks[i] |= cooling
-	}
+	b.marks[i] = b.marks[i]&listed | marks
 	if target != none && p.Staged > 0 {
 		b.staged[p.ID] = p.Staged
 	} else {
@@ -159,7 +162,7 @@ func (b *Board) DropTopic(id cluster.TopicID) {
 }
 
 // locate returns the index of a partition, which it adds when there is none.
-func (b *Board) locate(p Partition) int32 {
+func (b *Board) locate(p *Partition) int32 {
 	k, known := b.searchTopic(p.ID.Topic)
 	if !known {
 		begin := int32(len(b.owner))
@@ -169,8 +172,8 @@ func (b *Board) locate(p Partition) int32 {
 		b.topics = slices.Insert(b.topics, k, topic{id: p.ID.Topic, begin: begin, end: begin})
 	}
 	t := &b.topics[k]
-	if t.parentID != p.Parent || !known {
-		t.parentID, b.linked = p.Parent, false
+	if t.parentID != p.Parent || t.follows != p.Follows || !known {
+		t.parentID, t.follows, b.linked = p.Parent, p.Follows, false
 		b.forget()
 	}
 	i, ok := b.search(t, p.ID.Index)

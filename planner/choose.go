@@ -4,7 +4,8 @@ package planner
 const (
 	// apart: no related partition is or will be there.
 	apart int32 = iota
-	// passing: a related partition is there, but is on its way to another node.
+	// passing: a related partition is there, but is on its way to another node. For a new follower, its
+	// parent is in the same zone.
 	passing
 	// together: a related partition is there to stay, or will be there.
 	together
@@ -47,6 +48,12 @@ func (s *state) beside(n int32) int32 {
 		if s.owner[j] == n {
 			near = passing
 		}
+	}
+	switch cost := s.sharingCost(s.parents, n); {
+	case cost >= sharedNodeCost:
+		return together
+	case cost > 0:
+		return passing
 	}
 	return near
 }
@@ -141,7 +148,7 @@ func (s *state) scan(w wish, from, to int) (int32, found) {
 			continue
 		}
 		near := apart
-		if len(s.rel) > 0 {
+		if len(s.rel)+len(s.parents) > 0 {
 			if near = s.beside(n); near > w.near {
 				continue
 			}
@@ -184,6 +191,9 @@ func (s *state) prefer(a, b int32) bool {
 	}
 	if s.lighter(a, b) {
 		return true
+	}
+	if s.otherPools != nil && s.otherPools[a]*wb != s.otherPools[b]*wa {
+		return s.otherPools[a]*wb < s.otherPools[b]*wa && !s.lighter(b, a)
 	}
 	return a < b && !s.lighter(b, a)
 }

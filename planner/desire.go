@@ -90,6 +90,7 @@ func (s *state) desire() {
 	if !s.lim.ByBytes {
 		s.repair()
 	}
+	s.separate()
 }
 
 // attempt makes a plan from scratch. To pack is to place leaving partitions by size and room alone.

@@ -1,66 +1,50 @@
-// Package planner decides which partitions should move, and where new ones are placed.
+// Package planner decides which partitions should move and where new ones are placed.
 //
-// It is pure: from a [View] of the cluster and [Limits] to a [Result], the same input always giving the
-// same output. It proposes nothing and logs nothing; its caller does. Planning is
-// level-triggered: the plan follows from the state alone, so a plan that was lost, carried out in
-// part or overtaken by events is simply made again. A [Board] is a view that is kept, for who plans again and
-// again: it remembers its plan as long as nothing happens but what was planned.
+// Planning is a pure function from a [View] and [Limits] to a [Result]; the caller executes the moves. It is
+// level-triggered: a plan depends only on the current state, so a lost, partly executed or outdated plan is simply
+// recomputed. Callers that plan repeatedly keep a [Stores], which caches the plan while the cluster follows it.
 //
 // # Model
 //
-// A receiver is a node that is alive, not draining, not silent and not settling (a settling node has joined too
-// recently; when nothing else is left, settling and silent nodes are receivers too). A movable partition is
-// one that counts at a receiver, or whose owner is alive and draining. A partition in a move counts at its
-// target and can't be picked. One that cools down since its last move counts at its owner and is picked only to
-// leave a draining node. A partition whose owner is dead stays where it is and does not count.
+// A pool is the set of partitions with the same store and constraints. Each pool is balanced independently.
+//
+// A receiver is an eligible node that is alive and reachable, and not draining, in maintenance, silent or settling.
+// Silent and settling nodes become receivers if there are no others. A moving partition counts at its target. A
+// partition whose owner is dead stays in place and is not counted.
 //
 // # Rules
 //
-// Balance: of T movable partitions a receiver of weight w among receivers of weight W in all has the quota T·w/W,
-// and ends with floor or ceil of it. Weights that nobody sets are equal. A receiver whose disk has no room
-// for more counts for what it can hold, and the rest is shared by the others.
+// In order of precedence:
 //
-// Balance by bytes, [Limits.ByBytes]: a receiver's quota is of the bytes instead, each partition weighing a MiB more than it
-// holds. When a receiver is far from its quota, partitions move from those above theirs to those below until all
-// are near, or nothing helps. What drains goes first, largest first. Bytes then come before all preferences but
-// anti-affinity.
+//  1. Eligibility and space. A destination has the partition's store, satisfies its constraints, and stays within
+//     [Limits.HighDiskPercent] including incoming data. Space that a source will free later is not counted.
+//  2. Pins. A pinned partition moves only in a drain that overrides pins, and one with balancing off only in a drain.
+//     Both count toward their owner's share.
+//  3. Drains and constraints. Partitions leave nodes that are draining or violate their constraints, regardless of
+//     cooldown and rebalance window.
+//  4. Balance. With T partitions and total weight W, a receiver of weight w ends with T·w/W, rounded up or down. If
+//     free space or pins prevent that, the other receivers share the rest. With [Limits.ByBytes], sizes plus 1 MiB per
+//     partition are balanced instead: balancing starts at 10% from a share and stops at 5%.
+//  5. Follower separation. A follower is kept off its parent's node, and then out of its zone, with extra moves if
+//     necessary. This is a bounded local search.
+//  6. Minimal movement. Apart from rule 5, balancing by count makes the fewest possible moves.
+//  7. Preferences. Among minimal plans, a greedy choice keeps children off their parent's node, spreads each topic
+//     across nodes and then zones, and evens out bytes. Preferences never add a move.
 //
-// Minimal movement: what a draining node owns moves once; apart from that, nodes above their quota
-// keep the ceil slots, and only what is above a node's share moves. A partition on a node within
-// its share is never touched.
+// The planner first computes the complete desired placement and then admits moves in order as far as the limits
+// allow. The remainder is counted in the [Result]; partitions that cannot be placed are in [Result.Blocked].
+// Replanning while moves run converges without oscillation.
 //
-// Preferences choose among the plans of that minimal size, in this order: a partition is kept off the
-// node where its parent's or child's partition of the same index is or will be (anti-affinity); each
-// topic is spread evenly over the nodes; then over the zones; then bytes are evened out. They never
-// cost a move and never break the balance. They are greedy with a bounded repair, not an optimum.
+// # Failures
 //
-// Room: no destination is filled beyond [Limits.HighDiskPercent], counting what is on its way and what
-// is planned. What the source will free is not counted, since it frees it only after the reclaim grace.
-//
-// Fixpoint: planning on the planned state yields nothing; every rebalance move goes from a node above
-// its share to one below, so planning again while moves run never oscillates.
-//
-// Two layers: the whole desired placement is computed first; then moves are admitted in order as far as
-// the limits allow. What is not admitted is counted in [Result.Waiting]; what can't be placed at all is in
-// [Result.Blocked] with its reason.
-//
-// # Faults
-//
-//   - A target that died or drains before its move ended: the move is retargeted, or cancelled when the
-//     partition is well off at its owner. Not when the owner is dead: the target may hold the only
-//     living copy, and promotes it.
-//   - A move that makes no progress holds no slot, so that it never holds up the others.
-//   - A node that flaps is settling when it is back, so it draws no moves until it stays.
-//   - A destination that fills up meanwhile: moves towards it are not planned any more.
+//   - If a target dies, drains or stops satisfying the constraints, the move is retargeted or cancelled. The exception
+//     is a dead owner, because the target may then hold the only surviving copy.
+//   - A move that makes no progress releases its slot, so it does not delay others.
+//   - A flapping node is settling when it returns, and receives nothing until it is stable.
+//   - A destination that fills up gets no further moves.
 //
 // # Concurrency and cost
 //
-// Functions share no state and may run concurrently. Arguments are only read. A plan takes O((P + N)
-// log N) for P partitions and N nodes, with a bounded number of destinations looked at for each move. A
-// board that remembers its plan takes O(N) and what waits to be moved.
-//
-// Files: planner.go (types, functions), board.go (the kept view), memo.go (the remembered plan), facts.go (the
-// view as arrays), index.go (what counts where), share.go (how many each node should hold), desire.go (which
-// partition moves where), choose.go (the order of preference), level.go (balance by bytes), repair.go (second
-// thoughts about preferences), admit.go (limits, reasons), place.go (new topics), drain.go (the dry run).
+// Functions share no state, do not modify their arguments and may run concurrently. A plan takes O((P + N) log N) for
+// P partitions and N nodes. Admitting moves from a cached plan takes O(N) plus the number of waiting moves.
 package planner

@@ -24,7 +24,20 @@ const (
 	cooling
 	// listed partitions are in moving.
 	listed
+	pinned
+	balanceOff
+	held
+
+	// immobile are the marks that exempt a partition from balancing.
+	immobile = pinned | balanceOff | held
 )
+
+func (m mark) when(set bool) mark {
+	if set {
+		return m
+	}
+	return 0
+}
 
 // facts are a view as arrays. Node and partition indices follow the order of keys, so that ties that are broken by
 // index are broken by key. The arrays are apart, so that a pass reads no more than it needs.
@@ -48,7 +61,11 @@ type facts struct {
 	children []int32 // of topics, indexed by topic.kids
 	linked   bool    // children and the topics' relations are up to date
 
-	elsewhere taken // by moves of other stores
+	pool pool
+	// Set by Stores: the moves, number of partitions, and parent or follower topics of the other pools.
+	elsewhere       usage
+	otherPartitions int
+	remote          map[cluster.TopicID][]remoteTopic
 }
 
 // topic is one topic's run of partitions.
@@ -59,6 +76,7 @@ type topic struct {
 	parent     int32 // index of the parent topic, or none
 	kids       [2]int32
 	related    bool
+	follows    bool
 	// Of the plan being made.
 	counted int32 // movable partitions
 	leaving int32
@@ -181,10 +199,16 @@ func (f *facts) link() {
 // room returns how many bytes may come to node i, before what is on its way from this board.
 func (f *facts) room(i, percent int) int64 {
 	room := roomOf(&f.nodes[i], percent)
-	if more := f.elsewhere.coming[f.nodes[i].ID]; more > 0 && room != unlimited {
-		return saturatingSub(room, more)
+	if u := f.elsewhere.nodes[f.nodes[i].ID]; u != nil && u.incoming > 0 && room != unlimited {
+		return saturatingSub(room, u.incoming)
 	}
 	return room
+}
+
+// budgetShare returns this pool's part of a search budget that all pools share.
+func (f *facts) budgetShare(budget int) int {
+	share := int64(budget) * int64(len(f.owner)+1) / int64(len(f.owner)+f.otherPartitions+1)
+	return max(int(share), budget/20)
 }
 
 // roomOf returns how many bytes may be added to nd before its disk passes percent.

@@ -2,6 +2,7 @@ package planner
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 
@@ -16,8 +17,10 @@ type Held struct {
 }
 
 const (
-	heldPaused = "rebalancing is paused"
-	heldOnHold = "rebalancing is on hold"
+	heldPaused       = "rebalancing is paused"
+	heldOnHold       = "rebalancing is on hold"
+	heldWindow       = "the rebalance window is closed"
+	heldCompensation = "drains and separating moves start first"
 )
 
 // hold lists what the limits hold back, when that is asked for. Without a reason one of the limits is it.
@@ -40,7 +43,7 @@ func (a *round) hold(i int32, why string) {
 // limit says why the planned move of partition i does not fit.
 func (a *round) limit(i int32) string {
 	from, to := a.owner[i], a.dest[i]
-	all, per := a.lim.MaxInFlight, int32(min(a.lim.MaxPerNode, len(a.owner)))
+	all, per := a.lim.MaxInFlight, int32(min(a.lim.MaxPerNode, math.MaxInt32))
 	has := a.holds(i)
 	switch {
 	case a.lim.Paused:
@@ -60,6 +63,10 @@ type WhatIf struct {
 	// Add is how many empty nodes join. They are alike: with the smallest disk of those that are known, each in
 	// one of the present zones in turn.
 	Add int
+	// AddLabels are the labels of the added nodes.
+	AddLabels Labels
+	// OverridePins lets pinned partitions leave the nodes in Drain.
+	OverridePins bool
 }
 
 // MaxAdd bounds WhatIf.Add.
@@ -167,9 +174,13 @@ func foresee(v View, lim Limits) (*Stores, Result) {
 
 // addUp adds what another store foresees of the nodes.
 func addUp(sum, more []NodeForesight) []NodeForesight {
+	index := make(map[NodeID]int, len(sum))
+	for i, n := range sum {
+		index[n.Node] = i
+	}
 	for _, m := range more {
-		i := slices.IndexFunc(sum, func(n NodeForesight) bool { return n.Node == m.Node })
-		if i < 0 {
+		i, ok := index[m.Node]
+		if !ok {
 			sum = append(sum, m)
 			continue
 		}
@@ -196,6 +207,7 @@ func (w WhatIf) apply(v View) (View, error) {
 			return v, cluster.NoNode(id)
 		}
 		out[k].Draining = true
+		out[k].OverridePins = out[k].OverridePins || w.OverridePins
 	}
 	if w.Add < 0 || w.Add > MaxAdd {
 		return v, cluster.Invalid("add_nodes", "must be 0 to %d, is %d", MaxAdd, w.Add)
@@ -218,7 +230,7 @@ func (w WhatIf) apply(v View) (View, error) {
 		if taken[id] {
 			continue
 		}
-		n := Node{ID: id, Alive: true, DiskTotal: disk, DiskFree: disk}
+		n := Node{ID: id, Alive: true, DiskTotal: disk, DiskFree: disk, Labels: w.AddLabels}
 		if len(zones) > 0 {
 			n.Zone = zones[i%len(zones)]
 		}
@@ -298,7 +310,7 @@ const (
 	HeldBack
 	// Stuck: it should move and can't.
 	Stuck
-	// Pinned: it can't be moved where it is, and need not.
+	// Pinned: a rule or the state of its owner keeps it in place.
 	Pinned
 )
 
@@ -309,6 +321,8 @@ type Explanation struct {
 	Why string
 	// Move is the planned or held one; nil otherwise.
 	Move *Move
+	// Cause is set when Placement is Stuck.
+	Cause Cause
 }
 
 // Explain says why a partition does not move, or that it does; false when the view does not have it.
@@ -320,48 +334,65 @@ func Explain(v View, lim Limits, p cluster.PartitionID) (Explanation, bool) {
 	all, r := foresee(v, lim)
 	for k := range r.Moves {
 		if r.Moves[k].Partition == p {
-			return Explanation{Planned, r.Moves[k].Reason, &r.Moves[k]}, true
+			return Explanation{Placement: Planned, Why: r.Moves[k].Reason, Move: &r.Moves[k]}, true
 		}
 	}
 	for k := range r.Held {
 		if h := &r.Held[k]; h.Move.Partition == p {
-			return Explanation{HeldBack, h.Move.Reason + "; waits: " + h.Why, &h.Move}, true
+			return Explanation{Placement: HeldBack, Why: h.Move.Reason + "; waits: " + h.Why, Move: &h.Move}, true
 		}
 	}
 	for _, b := range r.Blocked {
 		if b.Partition == p {
-			return Explanation{Stuck, b.Reason, nil}, true
+			return Explanation{Placement: Stuck, Why: b.Reason, Cause: b.Cause}, true
 		}
 	}
-	s := &all.board(v.Partitions[k].Store).memo.state
-	return s.whyStays(s.at(s.findTopic(p.Topic), p.Index)), true
+	s := &all.board(pool{v.Partitions[k].Store, v.Partitions[k].Require}).memo.state
+	placement, why := s.whyStays(s.at(s.findTopic(p.Topic), p.Index))
+	return Explanation{Placement: placement, Why: why}, true
 }
 
 // whyStays explains a partition that is not in the plan.
-func (s *state) whyStays(i int32) Explanation {
+func (s *state) whyStays(i int32) (Placement, string) {
 	o := s.owner[i]
 	owner := string(s.name(o))
 	switch {
 	case s.target[i] != none:
-		return Explanation{Moving, "it is moving to " + string(s.name(s.target[i])), nil}
+		return Moving, "it is moving to " + string(s.name(s.target[i]))
 	case int(o) >= s.members:
-		return Explanation{Pinned, "its owner " + owner + " is not a member", nil}
+		return Pinned, "its owner " + owner + " is not a member"
 	case !s.nodes[o].Alive:
-		return Explanation{Pinned, "its owner " + owner + " is dead, and nobody else has its data", nil}
-	case s.kinds[i] == fixed && s.nodes[o].Unreachable:
-		return Explanation{Pinned, "its owner " + owner + " can't be dialled; what it owns stays meanwhile", nil}
-	case s.kinds[i] == fixed && s.nodes[o].Lacking:
-		return Explanation{Pinned, "its owner " + owner + " does not report its store any more; what it owns stays meanwhile", nil}
-	case s.kinds[i] == fixed && s.nodes[o].Silent:
-		return Explanation{Pinned, "its owner " + owner + " is silent; what it owns stays meanwhile", nil}
+		return Pinned, "its owner " + owner + " is dead, and no other node has its data"
+	case s.marks[i]&held != 0:
+		return Pinned, "it is held in place until an operator retries its move"
+	case s.marks[i]&pinned != 0:
+		return Pinned, "it is pinned to " + owner
+	case s.marks[i]&balanceOff != 0:
+		return Pinned, "balancing is off for its topic: only drains and manual moves relocate it"
 	case s.kinds[i] == fixed:
-		return Explanation{Pinned, "its owner " + owner + " joined or came back too recently (rebalance_delay); what it owns stays meanwhile", nil}
+		return Pinned, "its owner " + owner + " " + whyInactive(s.nodes[o]) + ", so its partitions stay in place"
 	case s.kinds[i] == resting:
-		return Explanation{Settled, "it moved a moment ago and rests; it would only move to leave a draining node", nil}
+		return Settled, "it moved recently and is exempt from balancing until move_cooldown has passed"
 	case s.lim.ByBytes:
-		return Explanation{Settled, fmt.Sprintf("it is at its desired place: %s is to hold about %s and holds %s; moving it would not bring the nodes nearer to their shares, or they are near enough",
-			owner, formatBytes(s.byteShare(o)), formatBytes(cluster.Bytes(s.start.load[o]))), nil}
+		return Settled, fmt.Sprintf("no move is needed: %s holds %s and its share is about %s; "+
+			"the nodes are balanced, or moving this partition would not improve the balance",
+			owner, formatBytes(Bytes(s.start.load[o])), formatBytes(s.byteShare(o)))
 	}
-	return Explanation{Settled, fmt.Sprintf("it is at its desired place: %s is to hold %d of %d movable partitions on %d receivers, and holds %d",
-		owner, s.cnt[o], s.total, len(s.recv), s.start.cnt[o]), nil}
+	return Settled, fmt.Sprintf("no move is needed: %s holds %d and its share is %d of %d partitions on %d eligible nodes",
+		owner, s.start.cnt[o], s.cnt[o], s.total, len(s.recv))
+}
+
+// whyInactive explains why a live node takes no part in balancing.
+func whyInactive(n Node) string {
+	switch {
+	case n.Maintenance:
+		return "is in maintenance"
+	case n.Unreachable:
+		return "is unreachable or its disk is failing"
+	case n.Lacking:
+		return "no longer reports the partition's store"
+	case n.Silent:
+		return "is silent"
+	}
+	return "joined or returned too recently (rebalance_delay)"
 }

@@ -12,14 +12,18 @@ type kind uint8
 const (
 	// fixed partitions stay where they are and are not counted: owner dead, or on a settling node.
 	fixed kind = iota
-	// pinned partitions are in a move; they count at the target and can't be picked.
-	pinned
+	// inFlight partitions are in a move; they count at the target and can't be picked.
+	inFlight
 	// resting partitions moved a moment ago; they count at their owner and can't be picked.
 	resting
 	// home partitions count at their owner and may be picked.
 	home
-	// leaving partitions are on a draining node and must go.
+	// leaving partitions are on a draining or excluded node and must go.
 	leaving
+	// anchored partitions count at their owner and are exempt from balancing.
+	anchored
+	// restrained partitions should leave their owner, but a pin or disabled balancing forbids it. They are not counted.
+	restrained
 )
 
 // state is the facts and the plan being made of them.
@@ -28,20 +32,22 @@ type state struct {
 	lim Limits
 
 	// By node.
-	isRecv []bool
-	kindAt []kind // of a partition that is here and in no move
-	zone   []int32
-	weight []int64
-	cnt    []int32 // movable partitions counted here, planned moves included
-	homes  []int32 // partitions here that may be picked, before planning
-	room   []int64 // bytes that may still come; may be negative
-	load   []int64 // bytes counted here, planned moves included
-	low    []int32 // share without a ceil slot; none for a node that sheds or is no receiver
-	plus   []bool  // the share may have a ceil slot beyond low
-	capac  []int32 // upper bound of the share, by room
-	excess []int32 // partitions still to shed
-	share  []int32 // share of a node that sheds, for the reason
-	start  counts  // cnt, room and load before planning
+	isRecv  []bool
+	kindAt  []kind // of a partition that is here and in no move
+	zone    []int32
+	weight  []int64
+	cnt     []int32 // movable partitions counted here, planned moves included
+	homes   []int32 // partitions here that may be picked, before planning
+	room    []int64 // bytes that may still come; may be negative
+	load    []int64 // bytes counted here, planned moves included
+	low     []int32 // share without a ceil slot; none for a node that sheds or is no receiver
+	plus    []bool  // the share may have a ceil slot beyond low
+	capac   []int32 // upper bound of the share, by room
+	excess  []int32 // partitions still to shed
+	share   []int32 // share of a node that sheds, for the reason
+	floor   []int32 // share without a ceil slot, also for a node that sheds
+	anchors []int32 // partitions counted here that balancing can never move
+	start   counts  // cnt, room and load before planning
 
 	// By partition.
 	kinds []kind
@@ -83,6 +89,18 @@ type state struct {
 	fair   int64
 	uneven bool
 
+	zoneNames []string // sorted; indexed by zone
+	multiZone bool     // the receivers span more than one zone
+
+	// Results of follower separation.
+	purposes    map[int32]purpose
+	separable   []PartitionID
+	unseparated bool // some pair still shares a node or zone
+
+	// Only used when a new topic is placed.
+	parents    []peer  // of the follower partition being placed
+	otherPools []int64 // by node: partitions of other pools
+
 	explain bool // list what the limits hold back, and why
 }
 
@@ -102,6 +120,7 @@ func newState(f *facts, lim Limits) *state {
 func (s *state) reset(f *facts, lim Limits) {
 	f.link()
 	s.facts, s.lim, s.noRoom, s.cursor, s.tight = f, lim, unlimited, 0, false
+	s.purposes, s.separable, s.unseparated = nil, nil, false
 	s.indexNodes()
 	s.indexPartitions()
 	s.start = counts{slices.Clone(s.cnt), slices.Clone(s.room), slices.Clone(s.load)}
@@ -129,17 +148,20 @@ func (s *state) indexNodes() {
 	s.cnt, s.homes, s.low, s.capac = sized(s.cnt, n), sized(s.homes, n), sized(s.low, n), sized(s.capac, n)
 	s.excess, s.share, s.tcnt = sized(s.excess, n), sized(s.share, n), sized(s.tcnt, n)
 	s.room, s.load = sized(s.room, n), sized(s.load, n)
+	s.floor, s.anchors = sized(s.floor, n), sized(s.anchors, n)
 	zones := make([]string, 0, n)
 	settled := false
 	for i := range s.nodes {
 		nd := &s.nodes[i]
 		zones = append(zones, nd.Zone)
-		settled = settled || nd.Alive && !nd.Draining && !nd.Maintenance && !nd.Unreachable && !nd.Lacking && !nd.Settling && !nd.Silent
+		settled = settled || nd.Alive && !nd.Draining && !nd.Maintenance && !nd.Unreachable &&
+			!nd.Lacking && !nd.Excluded && !nd.Settling && !nd.Silent
 		s.room[i] = s.facts.room(i, s.lim.HighDiskPercent)
 		s.weight[i] = int64(min(max(nd.Weight, 1), MaxWeight))
 	}
 	slices.Sort(zones)
 	zones = slices.Compact(zones)
+	s.zoneNames, s.multiZone = zones, false
 	s.zcnt = sized(s.zcnt, len(zones))
 	s.recv, s.weighs, s.lightest, s.heaviest = s.recv[:0], 0, MaxWeight, 1
 	for i := range s.nodes {
@@ -151,9 +173,12 @@ func (s *state) indexNodes() {
 		case nd.Draining:
 			s.kindAt[i] = leaving
 		case nd.Unreachable, nd.Lacking:
+		case nd.Excluded:
+			s.kindAt[i] = leaving
 		case !nd.Settling && !nd.Silent || !settled:
 			s.kindAt[i], s.isRecv[i] = home, true
 			s.recv = append(s.recv, int32(i))
+			s.multiZone = s.multiZone || s.zone[i] != s.zone[s.recv[0]]
 			s.weighs += s.weight[i]
 			s.lightest, s.heaviest = min(s.lightest, s.weight[i]), max(s.heaviest, s.weight[i])
 		}
@@ -176,8 +201,11 @@ func (s *state) indexPartitions() {
 			if s.target[i] != none {
 				k, at = s.inMove(i, k)
 			}
+			if s.marks[i]&immobile != 0 {
+				k = s.restrict(i, k, at)
+			}
 			switch k {
-			case fixed:
+			case fixed, restrained:
 			case leaving:
 				at = none
 				t.leaving++
@@ -207,6 +235,24 @@ func (s *state) indexPartitions() {
 	}
 }
 
+// restrict returns the kind of immobile partition i, which would otherwise be of kind k on node n.
+func (s *state) restrict(i int32, k kind, n int32) kind {
+	switch node := &s.nodes[n]; {
+	case k == inFlight:
+		s.anchors[n]++
+	case k == home:
+		s.anchors[n]++
+		return anchored
+	case k != leaving:
+	case s.marks[i]&held != 0:
+		return fixed
+	case !node.Draining || s.marks[i]&pinned != 0 && !node.OverridePins:
+		s.stranded = true
+		return restrained
+	}
+	return k
+}
+
 // strandedNodes reports whether a node may hold what can neither stay nor leave.
 func (s *state) strandedNodes() bool {
 	for i := range s.nodes {
@@ -229,16 +275,16 @@ func (s *state) inMove(i int32, k kind) (kind, int32) {
 		if more := s.coming(i); s.room[target] != unlimited && more > 0 {
 			s.room[target] = saturatingSub(s.room[target], more)
 		}
-		if !s.nodes[target].Draining || !ownerAlive {
+		if !s.nodes[target].Draining && !s.nodes[target].Excluded || !ownerAlive || s.marks[i]&held != 0 {
 			// A dead owner's move is left alone even when the target drains: the target promotes its copy
 			// and sheds it afterwards.
 			if s.isRecv[target] {
-				return pinned, target
+				return inFlight, target
 			}
 			return fixed, target
 		}
 	}
-	s.unsettled[i] = ownerAlive
+	s.unsettled[i] = ownerAlive && s.marks[i]&held == 0
 	return k, o
 }
 

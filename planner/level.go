@@ -289,6 +289,10 @@ func (s *state) fitting(from, to int32, mine []int32) int {
 		case !s.better(i, from, to):
 		case s.room[to] < s.size(i):
 			s.tight = true
+		case s.addsSharing(i, to):
+			if second < 0 && s.outweighsSeparation(i, from, to) {
+				second = at
+			}
 		default:
 			if s.relate(s.topicOf(i), i); s.beside(to) == apart {
 				return at
@@ -298,4 +302,14 @@ func (s *state) fitting(from, to int32, mine []int32) int {
 		}
 	}
 	return second
+}
+
+// outweighsSeparation reports whether moving partition i improves the balance by more than follower separation
+// tolerates. Otherwise separation would undo the move.
+func (s *state) outweighsSeparation(i, from, to int32) bool {
+	if s.near(from, unevenPercent) && s.near(to, unevenPercent) {
+		return false
+	}
+	tolerance := s.shareOf(to) / 100 * unevenPercent
+	return (s.held(to)+s.heft(i)+tolerance)*s.weight[from] < s.held(from)*s.weight[to]
 }

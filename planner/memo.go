@@ -17,6 +17,14 @@ type memo struct {
 	// drift is by how much partitions were found lighter or heavier since the plan was made, in KiB. Only counted when
 	// bytes are balanced.
 	drift int64
+	// progressed is set when a move or a cooldown has ended since the plan was made.
+	progressed bool
+}
+
+// maySeparateMore reports whether the plan, whose remainder is r, is used up and a new one could separate more
+// followers from their parents.
+func (m *memo) maySeparateMore(r Result) bool {
+	return m.progressed && (m.unseparated || len(m.remote) > 0) && len(r.Moves)+r.Waiting+r.OnHold+r.Deferred == 0
 }
 
 // forget makes the next plan a new one.
@@ -38,7 +46,7 @@ func (b *Board) remake(lim Limits) {
 		}
 	}
 	m.short = m.surplus > 0 || m.uneven
-	m.drift = 0
+	m.drift, m.progressed = 0, false
 	m.blocked = m.hindered()
 	m.cooling = m.kept()
 	m.valid = true
@@ -89,10 +97,13 @@ func (b *Board) follow(i, owner, target int32, cools bool) {
 	case owner == was && target == had:
 	case owner == was && target != none && target == m.dest[i]:
 		// It was started as planned: from now on it is a move in flight.
-		m.kinds[i], m.dest[i], m.unsettled[i] = pinned, none, false
+		m.kinds[i], m.dest[i], m.unsettled[i] = inFlight, none, false
 	case owner == was && target == none && m.classOf(i) == cancelled:
 		m.unsettled[i] = false
-	case owner == had && target == none && k == pinned:
+	case owner == had && target == none && k == inFlight && b.marks[i]&immobile != 0:
+		m.kinds[i], m.progressed = anchored, true
+	case owner == had && target == none && k == inFlight:
+		m.progressed = true
 		// It flipped, and counts where it counted. Now it may be picked.
 		if m.kinds[i] = home; m.short {
 			b.forget()
@@ -106,6 +117,7 @@ func (b *Board) follow(i, owner, target int32, cools bool) {
 	case cools && k == home && m.dest[i] == none:
 		m.kinds[i] = resting
 	case !cools && k == resting:
+		m.progressed = true
 		if m.kinds[i] = home; m.short {
 			b.forget()
 		}

@@ -19,10 +19,18 @@ type Request struct {
 	Store string
 	// OnSettling lets settling nodes receive as well: a new topic moves nothing.
 	OnSettling bool
+	// Require and Follows are as in [Partition].
+	Require Constraints
+	Follows bool
 }
 
 // Place returns the owners of a new topic's partitions; see the function of this name.
 func (b *Board) Place(lim Limits, req Request) ([]cluster.NodeID, error) {
+	return b.placeAmong([]*Board{b}, lim, req)
+}
+
+// placeAmong places a new topic on b. boards are all pools, including b.
+func (b *Board) placeAmong(boards []*Board, lim Limits, req Request) ([]cluster.NodeID, error) {
 	if req.Count < 0 {
 		return nil, cluster.Invalid("partitions", "must not be negative, is %d", req.Count)
 	}
@@ -42,12 +50,38 @@ func (b *Board) Place(lim Limits, req Request) ([]cluster.NodeID, error) {
 	} else {
 		s.raise(req.Count)
 	}
-	owners := s.placeTopic(req)
+	var followed []remoteTopic
+	for _, other := range boards {
+		if req.Follows && other.findTopic(req.Parent) != none {
+			followed = append(followed, remoteTopic{board: other, id: req.Parent})
+		}
+		if req.Require != "" && other != b {
+			s.countOtherPool(other)
+		}
+	}
+	owners := s.placeTopic(req, followed)
 	out := make([]cluster.NodeID, len(owners))
 	for k, n := range owners {
 		out[k] = s.nodes[n].ID
 	}
 	return out, nil
+}
+
+// countOtherPool adds a pool to the tie-breaker that keeps small topics with different constraints from all starting
+// on the same node.
+func (s *state) countOtherPool(other *Board) {
+	if s.otherPools == nil {
+		s.otherPools = make([]int64, len(s.nodes))
+	}
+	owned := make([]int64, len(other.nodes))
+	for _, n := range other.owner {
+		owned[n]++
+	}
+	for n, count := range owned {
+		if local, ok := s.byID[other.nodes[n].ID]; ok {
+			s.otherPools[local] += count
+		}
+	}
 }
 
 // maxBlockers bounds the nodes that an error names.
@@ -70,8 +104,10 @@ func (s *state) noReceivers() *cluster.Error {
 			why = "in maintenance"
 		case nd.Lacking:
 			why = "does not have the store"
+		case nd.Excluded:
+			why = "does not satisfy " + string(s.pool.require)
 		case nd.Unreachable:
-			why = "can't be dialled"
+			why = "unreachable, or its disk is failing"
 		case !s.isRecv[i] && nd.Silent:
 			why = "silent"
 		case !s.isRecv[i]:
@@ -164,11 +200,14 @@ func (s *state) waterline(count int64) line {
 }
 
 // placeTopic chooses the owners of the new topic by index.
-func (s *state) placeTopic(req Request) []int32 {
+func (s *state) placeTopic(req Request, followed []remoteTopic) []int32 {
 	parent := s.findTopic(req.Parent)
 	owners := make([]int32, req.Count)
 	relate := func(k int) {
-		s.rel = s.rel[:0]
+		s.rel, s.parents = s.rel[:0], s.parents[:0]
+		for _, r := range followed {
+			s.parents = s.appendRemotePeer(s.parents, r, uint32(k))
+		}
 		if parent != none {
 			if j := s.at(parent, uint32(k)); j != none {
 				s.rel = append(s.rel, j)
@@ -200,7 +239,9 @@ func (s *state) placeTopic(req Request) []int32 {
 				continue
 			}
 			relate(o)
-			if s.beside(owners[k])+mine < s.beside(owners[o])+near {
+			theirs := s.beside(owners[k])
+			leavesParent := req.Follows && near == together && theirs != together
+			if leavesParent || theirs+mine < s.beside(owners[o])+near {
 				owners[k], owners[o] = owners[o], owners[k]
 				near = mine
 			}

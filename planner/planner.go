@@ -43,6 +43,13 @@ type Node struct {
 	DiskTotal cluster.Bytes
 	// DiskFree is what is left of DiskTotal.
 	DiskFree cluster.Bytes
+	// Labels are matched against Partition.Require, together with Zone under the key "zone".
+	Labels Labels
+	// Excluded nodes violate the constraints being planned for. They receive nothing and shed what they own. [Stores]
+	// derives it from Labels.
+	Excluded bool
+	// OverridePins lets pinned partitions leave this node while it is draining.
+	OverridePins bool
 }
 
 // Partition is an assignment as the planner sees it.
@@ -68,6 +75,17 @@ type Partition struct {
 	// Stuck says that the destination of the current move reports that it waits or is blocked. A stuck
 	// move holds no slot.
 	Stuck bool
+	// Follows marks a copy of the parent's partition with the same index, which is kept on another node and in
+	// another zone even if that takes extra moves. It is equal for all partitions of a topic.
+	Follows bool
+	// Pinned partitions move only off a draining node with OverridePins.
+	Pinned bool
+	// BalanceOff partitions move only off a draining node.
+	BalanceOff bool
+	// Held partitions are left entirely to the caller: never moved, retargeted or cancelled, even in a drain.
+	Held bool
+	// Require restricts the nodes that may receive the partition. It is equal for all partitions of a topic.
+	Require Constraints
 }
 
 // Limits bounds what a plan may start. The zero value limits nothing.
@@ -86,6 +104,9 @@ type Limits struct {
 	ByBytes bool
 	// Paused stops all new targets, retargets and cancellations; everything is Waiting then.
 	Paused bool
+	// WindowClosed defers balancing and follower separation. Drains and moves required by constraints continue. A
+	// balancing move that loses its target is cancelled.
+	WindowClosed bool
 }
 
 // LimitsOf returns the limits that the cluster's settings ask for.
@@ -101,8 +122,8 @@ func LimitsOf(s cluster.Settings) Limits {
 
 // Result is a plan: what should be proposed now, and what can't be.
 type Result struct {
-	// Moves is to be proposed in this order: cancellations, retargets, drains, rebalancing; by partition
-	// within each.
+	// Moves is to be proposed in this order: cancellations, retargets, drains, follower separation,
+	// rebalancing; by partition within each.
 	Moves []Move
 	// Blocked lists, by partition, what should move and can't, whatever the limits.
 	Blocked []Blocked
@@ -116,6 +137,11 @@ type Result struct {
 	Cooling int
 	// Held lists what is waiting or on hold, in the order in which it will be admitted. Only [Foresee] fills it.
 	Held []Held
+	// Deferred counts the moves that WindowClosed postpones. They are not in Waiting.
+	Deferred int
+	// Separable lists, in order, the followers that shared a node with their parent when the plan was made, and that
+	// this plan separates or a plan after the cooldown will.
+	Separable []PartitionID
 }
 
 // Move is one change of a target.
@@ -138,7 +164,7 @@ type Move struct {
 // Cancel reports whether m cancels the current move.
 func (m Move) Cancel() bool { return m.To == "" }
 
-// Reasons of Blocked. BlockedNoSpace is a prefix; the figures follow it.
+// The text of Blocked.Reason for CauseOwnerDead, CauseNoReceivers and CauseNoSpace. BlockedNoSpace is a prefix.
 const (
 	BlockedOwnerDead   = "owner dead"
 	BlockedNoReceivers = "no receivers"
@@ -152,8 +178,9 @@ type Blocked struct {
 	// Target is the current target; empty when the partition is stable.
 	Target cluster.NodeID
 	Bytes  cluster.Bytes
-	// Reason is one of the Blocked constants, or begins with it.
+	// Reason describes the cause to a person.
 	Reason string
+	Cause  Cause
 }
 
 // Plan decides what should move. It never fails: what can't be placed is in Result.Blocked. Places in

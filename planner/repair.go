@@ -37,7 +37,7 @@ func (e *exchange) better(f *exchange) bool {
 }
 
 func (s *state) repair() {
-	s.budget = repairBudget
+	s.budget = s.budgetShare(repairBudget)
 	moved := s.moved()
 	if len(moved) == 0 {
 		return
@@ -71,7 +71,7 @@ func (s *state) homesOfSources() [][]int32 {
 			sources = append(sources, n)
 		}
 	}
-	return s.homesOf(sources, min(maxCandidates, maxHomes/max(1, len(sources))))
+	return s.homesOf(sources, min(maxCandidates, s.budgetShare(maxHomes)/max(1, len(sources))))
 }
 
 // homesOf lists by node the partitions that some nodes might shed and keep, up to a number for each.
@@ -248,22 +248,12 @@ func (s *state) topicSquares(t, a, b int32) int64 {
 // commit carries e out.
 func (s *state) commit(e exchange, homes [][]int32) {
 	shift := func(i, to int32) {
-		size := s.size(i)
-		from := s.pos[i]
-		s.cnt[from]--
-		s.load[from] -= size
-		if s.room[from] != unlimited && s.dest[i] != none {
-			s.room[from] += size
-		}
-		s.pos[i], s.dest[i] = to, to
-		if s.kinds[i] == home && to == s.owner[i] {
+		s.relocate(i, to)
+		s.dest[i] = to
+		if to == s.owner[i] {
 			s.dest[i] = none
 			homes[to] = append(homes[to], i)
-		} else if s.room[to] != unlimited {
-			s.room[to] = saturatingSub(s.room[to], size)
 		}
-		s.cnt[to]++
-		s.load[to] = saturatingAdd(s.load[to], size)
 	}
 	shift(e.i, e.posI)
 	if e.j != none {

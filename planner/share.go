@@ -53,14 +53,45 @@ func (s *state) shares() {
 	}
 }
 
-// divide shares the movable partitions out by weight below each receiver's bound: everyone gets min(bound,
-// floor(quota)), and extra of those whose quota is no whole number get one more.
+// divide sets each receiver's share. If immobile partitions make an even division impossible, the receivers that they
+// fill keep exactly those, and the others share the rest.
 func (s *state) divide() {
-	byBound := slices.Clone(s.recv)
+	nodes, left, weighs := slices.Clone(s.recv), int64(s.total), s.weighs
+	for s.divideAmong(nodes, left, weighs); !s.anchorsFit(nodes); s.divideAmong(nodes, left, weighs) {
+		nodes = slices.DeleteFunc(nodes, func(n int32) bool {
+			s.plus[n] = false
+			if s.anchors[n] <= s.low[n] {
+				return false
+			}
+			s.low[n] = s.anchors[n]
+			left -= int64(s.anchors[n])
+			weighs -= s.weight[n]
+			return true
+		})
+	}
+	copy(s.floor, s.low)
+}
+
+// anchorsFit reports whether the shares can be rounded so that every node keeps its immobile partitions.
+func (s *state) anchorsFit(nodes []int32) bool {
+	ceilSlots := s.extra
+	for _, n := range nodes {
+		switch over := s.anchors[n] - s.low[n]; {
+		case over == 1 && s.plus[n]:
+			ceilSlots--
+		case over > 0:
+			return false
+		}
+	}
+	return ceilSlots >= 0
+}
+
+// divideAmong distributes left partitions by weight, up to each node's bound: every node gets min(bound, floor(quota)),
+// and extra of those with a fractional quota get one more. It sorts byBound.
+func (s *state) divideAmong(byBound []int32, left, weighs int64) {
 	slices.SortFunc(byBound, func(a, b int32) int {
 		return cmp.Or(cmp.Compare(int64(s.capac[a])*s.weight[b], int64(s.capac[b])*s.weight[a]), cmp.Compare(a, b))
 	})
-	left, weighs := int64(s.total), s.weighs
 	s.extra = 0
 	for k, n := range byBound {
 		if int64(s.capac[n])*weighs <= left*s.weight[n] {
@@ -93,9 +124,11 @@ func (s *state) keepCeil(above []int32) {
 	}
 	if s.extra > 0 && s.extra < may {
 		pairs := s.relatedPairs()
+		needsCeil := func(n int32) int32 { return max(0, s.anchors[n]-s.low[n]) }
 		held := func(n int32) int { return int(min(0, s.homes[n]-(s.cnt[n]-s.low[n]))) }
 		slices.SortFunc(above, func(a, b int32) int {
 			return cmp.Or(
+				cmp.Compare(needsCeil(b), needsCeil(a)),
 				cmp.Compare(held(a), held(b)),
 				cmp.Compare(s.cnt[b]-s.low[b], s.cnt[a]-s.low[a]),
 				cmp.Compare(pairs[a], pairs[b]),
@@ -119,7 +152,7 @@ const pairsUpTo = 200_000
 // relatedPairs counts by node the partitions that may be picked and sit beside a related one.
 func (s *state) relatedPairs() []int32 {
 	pairs := make([]int32, len(s.nodes))
-	if len(s.owner) > pairsUpTo {
+	if len(s.owner)+s.otherPartitions > pairsUpTo {
 		return pairs
 	}
 	for ti := range s.topics {

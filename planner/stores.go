@@ -1,84 +1,158 @@
 package planner
 
 import (
+	"cmp"
+	"maps"
 	"slices"
-	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Keepers are the nodes that keep a store, by the store's name, sorted by id. The empty store is kept by all.
+// Keepers maps the name of a store to the nodes that have it, sorted by ID. Every node has the empty store.
 type Keepers map[string][]cluster.NodeID
 
-// Stores has a [Board] for each store. A partition stays within its store, so each is balanced by itself, among the nodes that keep
-// it. What they share is disks and the limits on moves: there drains of any store come before balance in another.
-//
-// Like a Board it is not safe for concurrent use.
-type Stores struct {
-	nodes   []Node
-	keepers Keepers
-	boards  []*Board // by store; the one of the empty name is always there
+// pool identifies the partitions that share a set of eligible nodes. The zero value admits every node.
+type pool struct {
+	store   string
+	require cluster.Constraints
 }
 
-// NewStores returns the boards of v, which it does not keep.
+// classify returns n with its eligibility for the pool filled in.
+func (p pool) classify(n Node, keepers Keepers) Node {
+	if p.store != "" {
+		_, keeps := slices.BinarySearch(keepers[p.store], n.ID)
+		n.Lacking = !keeps
+	}
+	n.Excluded = !p.require.Match(n.Labels, n.Zone)
+	return n
+}
+
+// Stores holds one [Board] per pool: the partitions with the same store and the same constraints. Each pool is
+// balanced independently across its eligible nodes. Pools share disks and concurrency limits, and a drain in any pool
+// takes precedence over balancing in another.
+//
+// Stores is not safe for concurrent use.
+type Stores struct {
+	nodes   []Node // sorted by ID
+	keepers Keepers
+	boards  []*Board // sorted by pool; the zero pool always exists
+	last    *Board   // the most recently used board
+	// linked is set while the boards' cross-pool follower links are current.
+	linked bool
+}
+
+// NewStores returns the boards of v. It does not retain v.
 func NewStores(v View) *Stores {
-	s := &Stores{boards: []*Board{NewBoard(View{})}}
+	b := NewBoard(View{})
+	s := &Stores{boards: []*Board{b}, last: b}
 	s.SetNodes(v.Nodes, v.Keepers)
 	parts := sortedBy(v.Partitions, func(a, b Partition) int { return a.ID.Compare(b.ID) })
-	s.boards[0].grow(len(parts))
+	b.grow(len(parts))
 	for i := range parts {
 		s.Set(parts[i])
 	}
 	return s
 }
 
-// SetNodes replaces what is known of the nodes.
+// SetNodes replaces all nodes.
 func (s *Stores) SetNodes(nodes []Node, keepers Keepers) {
-	s.nodes, s.keepers = nodes, keepers
-	for _, b := range s.boards {
-		b.SetNodes(s.nodesOf(b.store))
+	nodes = sortedBy(nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
+	sameNodes := slices.EqualFunc(nodes, s.nodes, func(a, b Node) bool { return a.ID == b.ID })
+	if sameNodes && maps.EqualFunc(keepers, s.keepers, slices.Equal) {
+		for i := range nodes {
+			if nodes[i] != s.nodes[i] {
+				s.setNode(i, nodes[i])
+			}
+		}
+		return
+	}
+	s.nodes, s.keepers = slices.Clone(nodes), maps.Clone(keepers)
+	for store, ids := range keepers {
+		s.keepers[store] = slices.Clone(ids)
+	}
+	s.boards[0].SetNodes(nodes)
+	for _, b := range s.boards[1:] {
+		b.staleNodes = true
 	}
 }
 
-// nodesOf is what a store's board has to know of the nodes.
-func (s *Stores) nodesOf(store string) []Node {
-	if store == "" {
-		return s.nodes
+// SetNode replaces one node. If the node is not a member, it changes nothing and returns false.
+func (s *Stores) SetNode(n Node) bool {
+	i, ok := slices.BinarySearchFunc(s.nodes, n, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
+	if ok {
+		s.setNode(i, n)
 	}
-	keepers := s.keepers[store]
-	out := slices.Clone(s.nodes)
-	for i := range out {
-		_, keeps := slices.BinarySearch(keepers, out[i].ID)
-		out[i].Lacking = !keeps
-	}
-	return out
+	return ok
 }
 
-// board returns the board of a store, which it makes when there is none.
-func (s *Stores) board(store string) *Board {
-	if store == "" {
-		return s.boards[0]
+func (s *Stores) setNode(i int, n Node) {
+	relabeled := n.Labels != s.nodes[i].Labels || n.Zone != s.nodes[i].Zone
+	s.nodes[i] = n
+	s.boards[0].setNode(i, n)
+	for _, b := range s.boards[1:] {
+		b.staleNodes = b.staleNodes || relabeled
+		if _, known := b.byID[n.ID]; known {
+			b.SetNode(b.pool.classify(n, s.keepers))
+		}
 	}
-	i, ok := slices.BinarySearchFunc(s.boards, store, func(b *Board, store string) int { return strings.Compare(b.store, store) })
+}
+
+// syncNodes gives a board the nodes that are eligible for its pool or that its partitions refer to. Omitting the
+// others keeps the cost of many disjoint pools close to that of one.
+func (s *Stores) syncNodes(b *Board) {
+	if !b.staleNodes {
+		return
+	}
+	nodes := make([]Node, 0, len(b.nodes)+1)
+	for _, n := range s.nodes {
+		n = b.pool.classify(n, s.keepers)
+		if _, known := b.byID[n.ID]; known || !n.Lacking && !n.Excluded {
+			nodes = append(nodes, n)
+		}
+	}
+	b.SetNodes(nodes)
+	b.staleNodes = false
+}
+
+// board returns the board of a pool, creating it if necessary.
+func (s *Stores) board(p pool) *Board {
+	if s.last.pool == p {
+		return s.last
+	}
+	i, ok := slices.BinarySearchFunc(s.boards, p, func(b *Board, p pool) int {
+		return cmp.Or(cmp.Compare(b.pool.store, p.store), cmp.Compare(b.pool.require, p.require))
+	})
 	if !ok {
-		b := NewBoard(View{Nodes: s.nodesOf(store)})
-		b.store, b.memo.explain = store, s.boards[0].memo.explain
+		b := NewBoard(View{})
+		b.pool, b.staleNodes = p, true
+		s.syncNodes(b)
 		s.boards = slices.Insert(s.boards, i, b)
 	}
-	return s.boards[i]
+	s.last = s.boards[i]
+	return s.last
 }
 
-// Set adds or replaces one partition. Its store is the one with which it was added.
-func (s *Stores) Set(p Partition) { s.board(p.Store).Set(p) }
+// Set adds or replaces one partition. To change the Store or Require of a topic, call DropTopic first.
+func (s *Stores) Set(p Partition) {
+	b := s.board(pool{p.Store, p.Require})
+	known := len(b.nodes)
+	b.set(&p)
+	b.staleNodes = b.staleNodes || len(b.nodes) > known
+	s.linked = s.linked && b.linked
+	for _, r := range b.remote[p.ID.Topic] {
+		r.board.memo.progressed = r.board.memo.progressed || b.memo.progressed
+	}
+}
 
-// DropTopic forgets a topic and its partitions.
+// DropTopic removes a topic and its partitions.
 func (s *Stores) DropTopic(id cluster.TopicID) {
 	for _, b := range s.boards {
 		b.DropTopic(id)
 	}
+	s.linked = false
 }
 
-// View returns what the boards know, for plans that are not carried out.
+// View returns a copy of the current state, for dry runs.
 func (s *Stores) View() View {
 	v := View{Nodes: slices.Clone(s.nodes), Keepers: s.keepers}
 	for _, b := range s.boards {
@@ -90,83 +164,143 @@ func (s *Stores) View() View {
 	return v
 }
 
-// Place returns the owners of a new topic's partitions; see the function of this name.
+// Place returns the owners of a new topic's partitions. See the function [Place].
 func (s *Stores) Place(lim Limits, req Request) ([]cluster.NodeID, error) {
-	b := s.board(req.Store)
-	b.elsewhere = s.takenBeside(b, nil)
-	return b.Place(lim, req)
+	b := s.board(pool{req.Store, req.Require})
+	s.prepare()
+	b.elsewhere = s.inFlight()
+	b.elsewhere.addBoard(b, nil, -1)
+	owners, err := b.placeAmong(s.boards, lim, req)
+	if cluster.ReasonOf(err) == cluster.ReasonBlocked {
+		// The board omits ineligible nodes, but the error should explain those too.
+		nodes := slices.Clone(s.nodes)
+		for i, n := range nodes {
+			nodes[i] = b.pool.classify(n, s.keepers)
+			nodes[i].Settling = n.Settling && !req.OnSettling
+		}
+		all := NewBoard(View{Nodes: nodes})
+		all.pool = b.pool
+		return nil, newState(&all.facts, lim).noReceivers()
+	}
+	return owners, err
 }
 
-// Plan decides what should move, like the function of this name.
+// prepare updates what each board knows about the nodes and the other boards.
+func (s *Stores) prepare() {
+	total := 0
+	for _, b := range s.boards {
+		s.syncNodes(b)
+		total += b.Len()
+	}
+	for _, b := range s.boards {
+		b.otherPartitions = total - b.Len()
+	}
+	s.linkPools()
+}
+
+// Plan decides what should move. See the function [Plan].
 func (s *Stores) Plan(lim Limits) Result {
+	s.prepare()
 	if len(s.boards) == 1 {
 		return s.boards[0].Plan(lim)
 	}
-	planned, urgent := map[*Board][]Move{}, map[cluster.PartitionID]bool{}
-	first := lim
-	first.HoldRebalancing = true
-	for _, b := range s.boards {
-		b.elsewhere = s.takenBeside(b, planned)
-		planned[b] = b.Plan(first).Moves
-		for _, m := range planned[b] {
-			urgent[m.Partition] = true
+	used, results := s.inFlight(), make([]Result, len(s.boards))
+	plan := func(i int, lim Limits) {
+		b := s.boards[i]
+		used.addBoard(b, results[i].Moves, -1)
+		b.elsewhere = used
+		results[i] = b.Plan(lim)
+		used.addBoard(b, results[i].Moves, 1)
+	}
+	// The first pass admits drains, the second one balancing.
+	drainsOnly := lim
+	drainsOnly.HoldRebalancing = true
+	for i, b := range s.boards {
+		if b.Len() > 0 || b.memo.explain {
+			plan(i, drainsOnly)
 		}
 	}
 	var out Result
-	for _, b := range s.boards {
-		b.elsewhere = s.takenBeside(b, planned)
-		r := b.Plan(lim)
-		planned[b] = r.Moves
-		out.Moves = append(out.Moves, r.Moves...)
-		out.Blocked = append(out.Blocked, r.Blocked...)
-		out.Held = append(out.Held, r.Held...)
-		out.Waiting, out.WaitingBytes = out.Waiting+r.Waiting, out.WaitingBytes+r.WaitingBytes
-		out.OnHold, out.Cooling = out.OnHold+r.OnHold, out.Cooling+r.Cooling
-	}
-	slices.SortStableFunc(out.Moves, func(a, b Move) int {
-		switch {
-		case urgent[a.Partition] == urgent[b.Partition]:
-			return 0
-		case urgent[a.Partition]:
-			return -1
+	var urgent, balancing [][]Move
+	for i, first := range results {
+		if first.OnHold == 0 || lim.HoldRebalancing {
+			urgent = append(urgent, first.Moves)
+		} else {
+			admitted := map[cluster.PartitionID]bool{}
+			for _, m := range first.Moves {
+				admitted[m.Partition] = true
+			}
+			plan(i, lim)
+			urgent = append(urgent, those(results[i].Moves, func(m Move) bool { return admitted[m.Partition] }))
+			balancing = append(balancing, those(results[i].Moves, func(m Move) bool { return !admitted[m.Partition] }))
 		}
-		return 1
-	})
+		out.addBacklog(results[i])
+	}
+	out.Moves = slices.Concat(append(urgent, balancing...)...)
 	slices.SortFunc(out.Blocked, func(a, b Blocked) int { return a.Partition.Compare(b.Partition) })
+	out.Separable = sortedSet(out.Separable)
 	return out
 }
 
-// taken is what moves of other stores take of the slots and disks that all share.
-type taken struct {
-	all      int
-	src, dst map[cluster.NodeID]int32
-	coming   map[cluster.NodeID]int64
+// addBacklog adds everything in other except its Moves.
+func (r *Result) addBacklog(other Result) {
+	r.Blocked = append(r.Blocked, other.Blocked...)
+	r.Held = append(r.Held, other.Held...)
+	r.Separable = append(r.Separable, other.Separable...)
+	r.Waiting += other.Waiting
+	r.WaitingBytes += other.WaitingBytes
+	r.OnHold += other.OnHold
+	r.Deferred += other.Deferred
+	r.Cooling += other.Cooling
 }
 
-func (t *taken) add(from, to cluster.NodeID, bytes int64) {
-	t.all++
-	t.src[from]++
-	t.dst[to]++
-	t.coming[to] = saturatingAdd(t.coming[to], bytes)
+// usage is the share of move slots and disk space that a set of moves occupies.
+type usage struct {
+	moves int
+	nodes map[cluster.NodeID]*nodeUsage
 }
 
-// takenBeside sums up what all boards but one have in flight, or have planned a moment ago.
-func (s *Stores) takenBeside(one *Board, planned map[*Board][]Move) taken {
-	t := taken{src: map[cluster.NodeID]int32{}, dst: map[cluster.NodeID]int32{}, coming: map[cluster.NodeID]int64{}}
+type nodeUsage struct {
+	src, dst int32
+	incoming int64
+}
+
+// inFlight returns the usage of the moves in flight in all pools.
+func (s *Stores) inFlight() usage {
+	u := usage{nodes: map[cluster.NodeID]*nodeUsage{}}
 	for _, b := range s.boards {
-		if b == one {
-			continue
-		}
-		for _, i := range b.moving {
-			if b.holds(i) {
-				t.add(b.name(b.owner[i]), b.name(b.target[i]), b.coming(i))
-			}
-		}
-		for _, m := range planned[b] {
-			if !m.Cancel() {
-				t.add(m.From, m.To, signed(m.Bytes))
-			}
+		u.addBoard(b, nil, 1)
+	}
+	return u
+}
+
+// addBoard adds (sign 1) or subtracts (sign -1) a board's moves in flight and its planned moves.
+func (u *usage) addBoard(b *Board, planned []Move, sign int32) {
+	for _, i := range b.moving {
+		if b.holds(i) {
+			u.add(b.name(b.owner[i]), b.name(b.target[i]), b.coming(i), sign)
 		}
 	}
-	return t
+	for _, m := range planned {
+		if !m.Cancel() {
+			u.add(m.From, m.To, signed(m.Bytes), sign)
+		}
+	}
+}
+
+func (u *usage) add(from, to cluster.NodeID, bytes int64, sign int32) {
+	u.moves += int(sign)
+	u.node(from).src += sign
+	dst := u.node(to)
+	dst.dst += sign
+	dst.incoming = saturatingAdd(dst.incoming, int64(sign)*bytes)
+}
+
+func (u *usage) node(id cluster.NodeID) *nodeUsage {
+	n := u.nodes[id]
+	if n == nil {
+		n = &nodeUsage{}
+		u.nodes[id] = n
+	}
+	return n
 }
