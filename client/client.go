@@ -68,6 +68,7 @@ type Client struct {
 	followers nodev1connect.FollowServiceClient
 	logs      nodev1connect.LogServiceClient
 	upgrade   planev1connect.UpgradeServiceClient
+	placement planev1connect.PlacementServiceClient
 	access    planev1connect.AccessServiceClient
 	dirs      planev1connect.DirectoryServiceClient
 }
@@ -113,6 +114,7 @@ func New(o Options) (*Client, error) {
 	c.cluster = planev1connect.NewClusterServiceClient(plane)
 	c.topics = planev1connect.NewTopicServiceClient(plane)
 	c.nodes = planev1connect.NewNodeServiceClient(plane)
+	c.placement = planev1connect.NewPlacementServiceClient(plane)
 	c.upgrade = planev1connect.NewUpgradeServiceClient(plane)
 	c.access = planev1connect.NewAccessServiceClient(plane)
 	c.dirs = planev1connect.NewDirectoryServiceClient(plane)
@@ -167,6 +169,9 @@ func (c *Client) Nodes() planev1connect.NodeServiceClient { return c.nodes }
 
 // Upgrade is about controllers of several versions.
 func (c *Client) Upgrade() planev1connect.UpgradeServiceClient { return c.upgrade }
+
+// Placement updates topics, node labels and pins.
+func (c *Client) Placement() planev1connect.PlacementServiceClient { return c.placement }
 
 // Access is about who may do what.
 func (c *Client) Access() planev1connect.AccessServiceClient { return c.access }

@@ -116,6 +116,8 @@ agent:
   follow_controllers: true
   # Failure zone, such as a rack. Partitions of a topic are spread over zones. May be empty.
   zone: ""
+  # Node labels as KEY=VALUE, such as disk=nvme. Topics select nodes by label with --require.
+  labels: []
   # Relative capacity, 1 to 1000. A node of weight 3 gets three times the partitions of a node of
   # weight 1.
   capacity_weight: 1

@@ -57,6 +57,7 @@ func (st *state) claimPartitions(c *storagev1.ClaimPartitions) Result {
 	}
 	for _, t := range c.GetTopics() {
 		st.revive(id, topic(t))
+		st.keepLongerRetention(id, topic(t))
 	}
 	for _, r := range c.GetClaims() {
 		r.NodeId = string(id)

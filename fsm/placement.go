@@ -97,3 +97,17 @@ func (st *state) notePin(a cluster.Assignment) {
 func (st *state) checkEligible(id cluster.NodeID, t cluster.Topic, from cluster.NodeID) *cluster.Error {
 	return cmp.Or(st.checkKeeper(id, t.Store, from), t.CheckConstraints(st.nodes[id]))
 }
+
+// keepLongerRetention adopts the retention that a node knows for a topic after a restore, if it is longer than the
+// backup's. Otherwise restoring a backup from before the retention was extended would delete records.
+func (st *state) keepLongerRetention(from cluster.NodeID, claimed cluster.Topic) {
+	old, ok := st.topics[claimed.ID]
+	if !ok || st.level < 3 || !claimed.RetainsLongerThan(old) {
+		return
+	}
+	t := old
+	t.Retention = claimed.Retention
+	st.putTopic(t)
+	st.event(cluster.EventTopicUpdated, t.Name, "the node had a longer retention than the restored backup",
+		strings.Join(cluster.ConfigChanges(old, t), ", "), from)
+}

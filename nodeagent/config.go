@@ -33,6 +33,8 @@ type Config struct {
 	Zone string
 	// CapacityWeight is how much the node should hold beside the others, 1 to cluster.MaxWeight; zero means 1.
 	CapacityWeight uint32
+	// Labels are comma-separated KEY=VALUE pairs that topics can require.
+	Labels cluster.Labels
 	// Voter names the controller on this host; decommissioning the node then removes both. May be
 	// empty.
 	Voter cluster.ControllerName

@@ -32,6 +32,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 			req.LostPeers = append(req.LostPeers, &planev1.LostPeer{Address: address, Text: lost[address]})
 		}
 	}
+	req.Labels = a.cfg.Labels.Map()
 	req.Stores = wire.StoresToProto(a.store.Keeps())
 	if a.plane.Following != nil {
 		req.Following = a.plane.Following()

@@ -93,7 +93,7 @@ func TestExitCodes(t *testing.T) {
 		"none given":          {nil, []string{"cluster", "settings", "set"}, codeUsage, "KEY=VALUE is missing"},
 		"too much":            {nil, []string{"topic", "create", "my", "orders"}, codeUsage, `"orders" is too much; a value with spaces needs quotes`},
 		"too much, daemon":    {nil, []string{"controller", "start"}, codeUsage, `"start" is too much`},
-		"bad duration":        {nil, []string{"topic", "create", "x", "--retention", "7d"}, codeUsage, `--retention: "7d" is not a duration: write 168h`},
+		"bad duration":        {nil, []string{"topic", "create", "x", "--retention", "7days"}, codeUsage, `--retention: "7days" is not a duration: write 168h`},
 		"bad size":            {nil, []string{"agent", "--segment-bytes", "1,5MiB"}, codeUsage, "write 1.5MiB or 15MiB"},
 		"quoted address":      {nil, []string{"cluster", "status", "--addr", "'10.0.0.1:7400'"}, codeUsage, "write 10.0.0.1:7400"},
 		"URL as address":      {nil, []string{"cluster", "status", "--addr", "http://10.0.0.1:7400/"}, codeUsage, "write 10.0.0.1:7400"},

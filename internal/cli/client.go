@@ -26,6 +26,7 @@ import (
 type clients struct {
 	planev1connect.ClusterServiceClient
 	planev1connect.TopicServiceClient
+	planev1connect.PlacementServiceClient
 	planev1connect.NodeServiceClient
 	planev1connect.UpgradeServiceClient
 	planev1connect.AccessServiceClient
@@ -113,7 +114,7 @@ func call[Q, R any](ctx context.Context, a *app, method func(clients, context.Co
 	if id := m.Descriptor().Fields().ByName("request_id"); id != nil {
 		m.Set(id, protoreflect.ValueOfString(uuid.NewString()))
 	}
-	res, err := method(clients{c.Cluster(), c.Topics(), c.Nodes(), c.Upgrade(), c.Access(), c.Directories(), c.Data(), c.Groups(), c.Followers(), c.Logs()}, ctx, req)
+	res, err := method(clients{c.Cluster(), c.Topics(), c.Placement(), c.Nodes(), c.Upgrade(), c.Access(), c.Directories(), c.Data(), c.Groups(), c.Followers(), c.Logs()}, ctx, req)
 	return res, a.explain(err)
 }
 

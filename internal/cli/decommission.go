@@ -38,6 +38,7 @@ type decommission struct {
 	ids                       []string
 	cancel, wait, dryRun, yes bool
 	reason                    string
+	overridePins              bool
 }
 
 func (a *app) decommissionCommand() *cobra.Command {
@@ -57,6 +58,8 @@ func (a *app) decommissionCommand() *cobra.Command {
 			switch {
 			case d.cancel && (d.wait || d.dryRun):
 				return withCode(codeUsage, errors.New("--cancel goes neither with --wait nor with --dry-run"))
+			case d.cancel && d.overridePins:
+				return withCode(codeUsage, errors.New("--cancel cannot be combined with --override-pins"))
 			case d.cancel:
 				return d.runCancel(cmd.Context())
 			case d.dryRun:
@@ -70,13 +73,14 @@ func (a *app) decommissionCommand() *cobra.Command {
 	f.BoolVar(&d.wait, "wait", false, "return when the nodes are removed")
 	f.BoolVar(&d.dryRun, "dry-run", false, "only say what would happen")
 	f.BoolVarP(&d.yes, "yes", "y", false, "do not ask, on a terminal")
+	f.BoolVar(&d.overridePins, "override-pins", false, "also move pinned partitions; they stay pinned on their new nodes")
 	f.StringVar(&d.reason, "reason", "", "note that is kept with the mark")
 	return cmd
 }
 
 func (d *decommission) ask(ctx context.Context, dryRun bool) (*planev1.DecommissionResponse, error) {
 	req := &planev1.DecommissionRequest{
-		Id: d.ids[0], OtherIds: d.ids[1:], DryRun: dryRun, Reason: d.reason,
+		Id: d.ids[0], OtherIds: d.ids[1:], DryRun: dryRun, Reason: d.reason, OverridePins: d.overridePins,
 	}
 	return call(ctx, d.app, clients.Decommission, req)
 }

@@ -32,7 +32,7 @@ with every single partition that keeps them from leaving, and why.`,
 			return a.print(m, func(w io.Writer) { a.membersTable(w, m, len(ids) > 0) })
 		},
 	}
-	cmd.AddCommand(a.forgetCommand())
+	cmd.AddCommand(a.forgetCommand(), a.labelCommand())
 	return cmd
 }
 
@@ -81,6 +81,9 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 			e.GetQuarantined(), e.GetUnopened(), n.GetVoter(), timestamp(n.GetJoinedAt()), n.GetStoreId(), keeps(n))...)...)
 	}
 	for _, e := range m.GetMembers() {
+		if n := e.GetNode(); len(n.GetLabels())+len(n.GetAgentLabels()) > 0 {
+			printLabels(w, n)
+		}
 		if n := e.GetNode(); n.GetMaintenance() {
 			fmt.Fprintf(w, "%s is in maintenance%s\n", n.GetNodeId(), because(n.GetMaintenanceReason()))
 		}

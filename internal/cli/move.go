@@ -23,18 +23,21 @@ func (a *app) moveCommand() *cobra.Command {
 
 func (a *app) moveStartCommand() *cobra.Command {
 	var to string
+	var pin bool
 	cmd := &cobra.Command{
 		Use:   "start TOPIC/INDEX --to NODE",
 		Short: "Move one partition to a node",
-		Long: `Move one partition to a node. The planner evens partitions out again unless it is paused:
-
-  naradctl-plane cluster rebalance pause`,
+		Long: `Move one partition to a node. The node must satisfy the topic's constraints. Balancing can move the
+partition again after move_cooldown; use --pin to prevent that.`,
 		Example: "  naradctl-plane cluster move start orders/3 --to node-2",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			if to == "" {
 				return withCode(codeUsage, errors.New("--to must name a node (see: naradctl-plane cluster members)"))
 			}
-			req := &planev1.StartMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex(), To: to}
+			if err := a.checkPlacementSupport(cmd.Context(), pin); err != nil {
+				return err
+			}
+			req := &planev1.StartMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex(), To: to, Pin: pin}
 			return show(cmd.Context(), a, clients.StartMove, req, func(w io.Writer, m *planev1.StartMoveResponse) {
 				as := m.GetAssignment()
 				fmt.Fprintf(w, "moving %s from %s to %s (move %d); watch it: naradctl-plane cluster moves --watch\n",
@@ -43,6 +46,7 @@ func (a *app) moveStartCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&to, "to", "", "node to move to")
+	cmd.Flags().BoolVar(&pin, "pin", false, "also pin the partition, so that the planner does not move it again")
 	return cmd
 }
 

@@ -16,9 +16,10 @@ import (
 )
 
 func (a *app) partitionCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "partition", Short: "Verify and repair partitions, and manage their copies"}
+	cmd := &cobra.Command{Use: "partition", Short: "Pin, verify and repair partitions, and manage their copies"}
 	cmd.AddCommand(a.adoptCommand(), a.copiesCommand(), a.discardCommand())
 	cmd.AddCommand(a.verifyCommand(), a.repairCommand())
+	cmd.AddCommand(a.pinCommand(), a.unpinCommand())
 	return cmd
 }
 

@@ -8,26 +8,26 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-const planLong = `What the planner would do now, or what if nodes left or joined. It changes nothing.
+const planLong = `Show the planner's current plan, or simulate adding and draining nodes. Nothing is changed.
 
-The table has the moves in the order in which they begin: first those that begin at once, then those
-that a limit holds back, and which. Below it is what can't move, and why; every node before and after;
-and how long it will take, and what that estimate is made from.
+Moves are listed in the order in which they start. They are followed by blocked partitions, each node's
+load before and after, and the estimated time.
 
-  --explain   also why each move is made and what it waits for
-  --drain     as if these nodes were draining; several are one plan
-  --add       as if so many empty nodes joined, each with a disk like the smallest one here`
+Several --drain nodes are planned together. Each --add node is empty, has every store, and has a disk
+the size of the smallest in the cluster.`
 
 func (a *app) planCommand() *cobra.Command {
 	req := &planev1.PlanMovesRequest{}
 	var explain bool
+	var addLabels []string
 	cmd := &cobra.Command{
 		Use:   "plan",
-		Short: "What the planner would do now, or what if",
+		Short: "Show the current plan, or simulate adding and draining nodes",
 		Long:  planLong,
 		Example: `  naradctl-plane cluster plan
   naradctl-plane cluster plan --explain --drain node-3,node-4
@@ -38,13 +38,20 @@ func (a *app) planCommand() *cobra.Command {
 			if req.Drain, err = config.ParseList(req.Drain); err != nil {
 				return withCode(codeUsage, fmt.Errorf("--drain: %w", err))
 			}
+			labels, err := cluster.ParseLabels(strings.Join(addLabels, ","))
+			if err != nil {
+				return withCode(codeUsage, err)
+			}
+			req.AddLabels = labels.Map()
 			return show(cmd.Context(), a, clients.PlanMoves, req, func(w io.Writer, m *planev1.PlanMovesResponse) { a.planTable(w, m, explain) })
 		},
 	}
 	f := cmd.Flags()
-	f.BoolVar(&explain, "explain", false, "why each move is made, and what it waits for")
-	f.StringSliceVar(&req.Drain, "drain", nil, "as if these nodes were draining")
-	f.Uint32Var(&req.AddNodes, "add", 0, "as if so many empty nodes joined")
+	f.BoolVar(&explain, "explain", false, "also show what each move is waiting for")
+	f.StringSliceVar(&req.Drain, "drain", nil, "simulate draining these nodes")
+	f.BoolVar(&req.OverridePins, "override-pins", false, "with --drain, also move pinned partitions")
+	f.Uint32Var(&req.AddNodes, "add", 0, "simulate adding this many empty nodes")
+	f.StringSliceVar(&addLabels, "add-labels", nil, "with --add, the labels of the new nodes, such as disk=nvme")
 	cmd.AddCommand(a.whyNotCommand())
 	return cmd
 }
@@ -151,19 +158,19 @@ func estimateLine(e *planev1.Estimate) string {
 	return fmt.Sprintf("%s; %s, by %s", left, about, e.GetBasis())
 }
 
-const whyNotLong = `Why a partition does not move, or that it does.
+const whyNotLong = `Explain why a partition does or does not move, and which placement rules apply to it.
 
-  settled    it is where it should be
+  settled    no move is needed
   moving     a move is in flight
-  planned    a move begins with the next round of the planner
-  held back  it should move; a limit, a cap or a pause holds it back for now
-  stuck      it should move and can't: no room, no receivers, a dead owner
-  pinned     it can't be moved where it is, and need not`
+  planned    a move starts in the next planning round
+  held back  a move is waiting for a concurrency limit, a pause or the rebalance window
+  stuck      it should move but cannot: no free space, no eligible node, a pin or a dead owner
+  pinned     it stays in place: it is pinned, balancing is off, or its owner is unavailable`
 
 func (a *app) whyNotCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "why-not TOPIC/INDEX",
-		Short:   "Why a partition does not move",
+		Short:   "Explain why a partition does not move",
 		Long:    whyNotLong,
 		Example: "  naradctl-plane cluster plan why-not orders/3",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {

@@ -13,9 +13,14 @@ import (
 func (a *app) rebalanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rebalance",
-		Short: "Pause and resume the setting of targets",
-		Long: `Pause and resume the setting of targets. While it is paused the planner begins no move; moves that are
-under way go on, and drains wait. "cluster move start" works all the same.`,
+		Short: "Pause and resume automatic moves",
+		Long: `Pause and resume automatic moves. While paused, the planner starts no moves, including those of drains.
+Moves in flight continue, and "cluster move start" still works.
+
+To restrict balancing without stopping drains, set a window or turn balancing off for a topic:
+
+  naradctl-plane cluster settings set rebalance_window="Sat,Sun 01:00-05:00 UTC"
+  naradctl-plane topic update orders --balance off`,
 	}
 	set := func(use, short string, paused bool) *cobra.Command {
 		return &cobra.Command{
@@ -38,8 +43,8 @@ under way go on, and drains wait. "cluster move start" works all the same.`,
 			},
 		}
 	}
-	cmd.AddCommand(set("pause", "Begin no moves", true), set("resume", "Begin moves again", false), &cobra.Command{
-		Use: "status", Short: "Say whether moves are begun, and how many wait", Example: "  naradctl-plane cluster rebalance status",
+	cmd.AddCommand(set("pause", "Stop starting automatic moves", true), set("resume", "Resume automatic moves", false), &cobra.Command{
+		Use: "status", Short: "Show the rebalancing state and move counts", Example: "  naradctl-plane cluster rebalance status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := call(cmd.Context(), a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
 			if err != nil {
@@ -58,6 +63,9 @@ under way go on, and drains wait. "cluster move start" works all the same.`,
 					state = "paused"
 				}
 				row(w, "rebalancing", state)
+				if window := m.GetSettings().GetRebalanceWindow(); window != "" {
+					row(w, "window", window)
+				}
 				row(w, "in flight", fmt.Sprintf("%d (at most %d)", s.GetMovesInFlight(), m.GetSettings().GetMaxInFlightMoves()))
 				row(w, "waiting", s.GetMovesWaiting())
 				row(w, "blocked", s.GetMovesBlocked())

@@ -108,6 +108,7 @@ func (a *app) root() *cobra.Command {
 		a.tlsCommand(), a.contextCommand(),
 		a.configCommand(), a.versionCommand(), a.manCommand(),
 	)
+	acceptDays(root)
 	usageErrors(root)
 	a.complete(root)
 	return root

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strconv"
@@ -45,12 +46,16 @@ such as 50MiB, a time such as 250ms or 2m, a whole number, true or false.`,
 		Example: `  naradctl-plane cluster settings set copy_rate_per_node=50MiB max_in_flight_moves=4
   naradctl-plane cluster settings set balance_by=bytes
   naradctl-plane cluster settings set rebalance_paused=true
+  naradctl-plane cluster settings set rebalance_window="Mon-Fri 22:00-06:00 Europe/Berlin"
   naradctl-plane cluster settings set force_promote_after=0s   # never promote
   naradctl-plane cluster settings set copy_rate_per_node=unlimited`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			patch, err := parseSettings(args)
 			if err != nil {
 				return withCode(codeUsage, err)
+			}
+			if err := a.checkPlacementSupport(cmd.Context(), patch.GetRebalanceWindow() != ""); err != nil {
+				return err
 			}
 			req := &planev1.UpdateSettingsRequest{Settings: patch}
 			return show(cmd.Context(), a, clients.UpdateSettings, req, func(w io.Writer, m *planev1.UpdateSettingsResponse) {
@@ -95,6 +100,8 @@ func settingText(m protoreflect.Message, f protoreflect.FieldDescriptor) string 
 			return d.AsDuration().String()
 		}
 		return "-"
+	case f.Kind() == protoreflect.StringKind:
+		return cmp.Or(m.Get(f).String(), always)
 	case f.Kind() == protoreflect.EnumKind:
 		return choiceName(f, f.Enum().Values().ByNumber(m.Get(f).Enum()))
 	case isBytes(f) && m.Get(f).Uint() == 0:
@@ -133,6 +140,9 @@ func parseChoice(f protoreflect.FieldDescriptor, text string) (protoreflect.Valu
 
 // unlimited is how operators write a limit of zero.
 const unlimited = "unlimited"
+
+// always is how operators write an empty rebalance window.
+const always = "always"
 
 // isBytes reports whether a field counts bytes, isRate whether it does so in a second.
 func isBytes(f protoreflect.FieldDescriptor) bool { return f.Kind() == protoreflect.Uint64Kind }
@@ -208,6 +218,11 @@ func parseSetting(f protoreflect.FieldDescriptor, v string) (protoreflect.Value,
 	switch f.Kind() {
 	case protoreflect.EnumKind:
 		return parseChoice(f, v)
+	case protoreflect.StringKind:
+		if strings.EqualFold(v, always) {
+			v = ""
+		}
+		return protoreflect.ValueOfString(strings.Join(strings.Fields(v), " ")), nil
 	case protoreflect.BoolKind:
 		b, err := config.ParseBool(v)
 		return protoreflect.ValueOfBool(b), err

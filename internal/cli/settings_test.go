@@ -29,6 +29,8 @@ func withEverySetting(n uint64) *planev1.Settings {
 			v = protoreflect.ValueOfEnum(protoreflect.EnumNumber(1 + n%2))
 		case protoreflect.BoolKind:
 			v = protoreflect.ValueOfBool(n%2 == 1)
+		case protoreflect.StringKind:
+			v = protoreflect.ValueOfString([]string{"", "Mon-Fri 22:00-06:00; Sun Europe/Berlin"}[n%2])
 		case protoreflect.Uint32Kind:
 			v = protoreflect.ValueOfUint32(uint32(n))
 		case protoreflect.Uint64Kind:

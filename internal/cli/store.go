@@ -160,12 +160,13 @@ func (s storeTest) directory() (dir string, remove func() error, err error) {
 
 func (a *app) storeAdoptCommand() *cobra.Command {
 	req := &planev1.AdoptDirectoryRequest{}
+	var rules ruleFlags
 	cmd := &cobra.Command{
 		Use:   "adopt TOPIC --store STORE --node NODE --dir DIRECTORY",
 		Short: "Make a running service's directory a partition, where it lies",
 		Long: `Make the directory of a service that runs already the one partition of a new topic. Nothing is copied or
 renamed, and the service runs on. From then on it moves like every partition: when its node is drained,
-by "cluster move start", or to balance the nodes that have the store.
+by "cluster move start", or, unless --balance is off, to balance the nodes that have the store.
 
 Each line of the answer that begins with "before a move" is in the way of a move, and not of the adoption.
 --dry-run prints them and changes nothing. Adopting again what is adopted does no harm.
@@ -185,6 +186,10 @@ service is stopped, --start has the agent start it there.
 			if !a.timeoutSet {
 				a.timeout = openWait
 			}
+			if err := a.checkPlacementSupport(cmd.Context(), rules.given()); err != nil {
+				return err
+			}
+			req.Require, req.Balance, req.MaxPause = rules.constraints(), rules.balance, rules.maxPause
 			req.Topic, req.Directory = args[0], cluster.CleanDirectory(req.GetDirectory())
 			return withBlockers(show(cmd.Context(), a, clients.AdoptDirectory, req, func(w io.Writer, m *planev1.AdoptDirectoryResponse) { adopted(w, req, m) }))
 		},
@@ -195,6 +200,7 @@ service is stopped, --start has the agent start it there.
 	f.StringVar(&req.NodeId, "node", "", "node on whose host the directory is")
 	f.StringVar(&req.Directory, "dir", "", "the directory's whole path on that host")
 	f.BoolVar(&req.DryRun, "dry-run", false, "only say what would keep it from moving")
+	rules.register(cmd)
 	f.BoolVar(&req.Start, "start", false, "the service is stopped: have the agent start it in the directory")
 	return cmd
 }
@@ -210,6 +216,7 @@ func adopted(w io.Writer, req *planev1.AdoptDirectoryRequest, m *planev1.AdoptDi
 		use = "the agent starts its service"
 	}
 	fmt.Fprintf(w, "%s on %s %s; %s\n", req.GetDirectory(), req.GetNodeId(), state, use)
+	printBalancing(w, m.GetTopic())
 	for _, h := range m.GetHindrances() {
 		fmt.Fprintf(w, "before a move: %s\n", h)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -16,10 +15,11 @@ import (
 )
 
 func (a *app) topicCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "topic", Short: "Create, list, describe and delete topics"}
+	cmd := &cobra.Command{Use: "topic", Short: "Create, list, describe, update and delete topics"}
 	a.clientFlags(cmd)
-	cmd.AddCommand(a.topicCreateCommand(), a.topicListCommand(), a.topicDescribeCommand(), a.topicDeleteCommand(), a.topicFillCommand())
 	cmd.AddCommand(a.topicPeekCommand())
+	cmd.AddCommand(a.topicCreateCommand(), a.topicListCommand(), a.topicDescribeCommand(), a.topicUpdateCommand(),
+		a.topicDeleteCommand(), a.topicFillCommand())
 	return cmd
 }
 
@@ -29,24 +29,25 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		parent     string
 		store      string
 		follow     string
-		retention  time.Duration
+		retention  *durationpb.Duration
+		rules      ruleFlags
 	)
 	cmd := &cobra.Command{
 		Use: "create NAME", SuggestFor: []string{"add", "new"},
-		Short: "Create a topic; its partitions are placed by the planner's rules",
-		Long: `Create a topic. Its partitions are placed on nodes that are alive, not draining and have room.
+		Short: "Create a topic",
+		Long: `Create a topic. Its partitions are placed on live nodes that are not draining, have free space and
+satisfy --require. If the topic already exists, the error lists what differs; see "topic update".
 
---parent names a topic whose partition of the same index is kept on another node, where that costs
-nothing. It is about placement alone: no record is copied.
+--follow creates a read-only second copy of another topic. Each partition replicates the parent's
+partition with the same index, in order. It is kept on another node and in another zone whenever
+balance allows, and has its own consumer groups and retention. "topic describe" shows its lag.
 
---follow makes a second copy: each partition takes the records of the same partition of another topic, in order, and
-is kept on another node where that is possible. It has its own consumer groups and its own retention, and nobody can produce into it.
-"topic describe" says how far it is behind.
+--parent only affects placement: partitions avoid the node of the parent's partition with the same
+index if that takes no extra moves. No records are copied.
 
---store names what keeps the partitions. The log is there on every node; "cluster members -o wide" shows which
-other stores the agents' configurations offer.`,
-		Example: `  naradctl-plane topic create orders --partitions 6
-  naradctl-plane topic create orders-audit --partitions 6 --parent orders --retention 168h
+--store selects the storage backend. Every node has the log; "cluster members -o wide" lists the others.`,
+		Example: `  naradctl-plane topic create orders --partitions 6 --require disk=nvme
+  naradctl-plane topic create orders-audit --partitions 6 --parent orders --retention 7d
   naradctl-plane topic create orders-copy --follow orders`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if follow != "" && parent != "" && parent != follow {
@@ -62,21 +63,28 @@ other stores the agents' configurations offer.`,
 					partitions = n
 				}
 			}
-			req := &planev1.CreateTopicRequest{Name: args[0], Follow: follow != "", Partitions: partitions, Parent: parent, Store: store}
-			if retention != 0 {
-				req.Retention = durationpb.New(retention)
+			if err := a.checkPlacementSupport(cmd.Context(), rules.given()); err != nil {
+				return err
+			}
+			req := &planev1.CreateTopicRequest{
+				Name: args[0], Follow: follow != "", Partitions: partitions, Parent: parent, Store: store,
+				Retention: retention, Require: rules.constraints(), Balance: rules.balance, MaxPause: rules.maxPause,
 			}
 			return withBlockers(show(cmd.Context(), a, clients.CreateTopic, req, func(w io.Writer, m *planev1.CreateTopicResponse) {
 				fmt.Fprintf(w, "created %s with %s\n", m.GetTopic().GetName(), plural(int(m.GetTopic().GetPartitions()), "partition"))
+				if m.GetTopic().GetBalanceOff() {
+					printBalancing(w, m.GetTopic())
+				}
 			}))
 		},
 	}
 	f := cmd.Flags()
-	f.Uint32VarP(&partitions, "partitions", "p", 1, "number of partitions, 1 to 100000, for ever")
-	f.StringVar(&parent, "parent", "", "topic to keep same-index partitions away from")
-	f.StringVar(&follow, "follow", "", "topic whose records this one takes; it has as many partitions")
-	f.StringVar(&store, "store", "log", "what keeps the partitions")
-	f.DurationVar(&retention, "retention", 0, "how long records are kept, by their own time; 0 is for ever")
+	f.Uint32VarP(&partitions, "partitions", "p", 1, "number of partitions, 1 to 100000; cannot be changed later")
+	f.StringVar(&parent, "parent", "", "topic whose same-index partitions should be on other nodes")
+	f.StringVar(&follow, "follow", "", "topic to replicate; also sets the number of partitions")
+	f.StringVar(&store, "store", "log", "store that holds the partitions")
+	f.Var(limitFlag{&retention}, "retention", retentionHelp)
+	rules.register(cmd)
 	return cmd
 }
 
@@ -131,7 +139,7 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 				if t.GetParent() != "" {
 					fmt.Fprintf(w, ", parent %s", t.GetParent())
 				}
-				fmt.Fprintln(w)
+				printTopicRules(w, m)
 				for _, f := range append(m.GetFollowers(), m.GetFollowing()) {
 					if f != nil {
 						fmt.Fprintln(w, followingLine(f))

@@ -151,6 +151,8 @@ func wrongValue(kind, value string) string {
 		if d, err = config.ParseDuration(value); err == nil {
 			return fmt.Sprintf("%q is no duration: write %s", value, config.FormatDuration(d))
 		}
+	case "on|off":
+		err = fmt.Errorf("%q is not on or off", value)
 	case "size":
 		_, err = config.ParseSize(value)
 	case "int", "uint", "uint32", "uint64":

@@ -96,6 +96,7 @@ type Agent struct {
 	Controllers       []string `mapstructure:"controllers" desc:"host:port of the controllers, in any order."`
 	FollowControllers bool     `mapstructure:"follow_controllers" desc:"Discover further controllers from the cluster, so that the listed ones can be replaced. Disable if the controllers are reachable only at the listed addresses, such as through a proxy."`
 	Zone              string   `mapstructure:"zone" desc:"Failure zone, such as a rack. Partitions of a topic are spread over zones. May be empty."`
+	Labels            []string `mapstructure:"labels" desc:"Node labels as KEY=VALUE, such as disk=nvme. Topics select nodes by label with --require."`
 	CapacityWeight    int      `mapstructure:"capacity_weight" desc:"Relative capacity, 1 to 1000. A node of weight 3 gets three times the partitions of a node of weight 1."`
 	Stores            []string `mapstructure:"stores" desc:"Stores beside the log, as name=address. The address is that of a driver on this host, unix:/path of a socket or host:port on loopback, or exec:/path of a file with commands. Partitions of a topic are kept by agents that have its store under the same name."`
 	StoresDir         string   `mapstructure:"stores_dir" desc:"Absolute path under which each store keeps its partitions. The users that run the services must be able to traverse it. Defaults to stores in data_dir."`

@@ -151,6 +151,9 @@ func (c Config) ValidateAgent() error {
 			f.add("agent.controllers", "%s is this agent's own address", addr)
 		}
 	}
+	if _, err := a.ParseLabels(); err != nil {
+		f.add("agent.labels", "%s", strings.TrimPrefix(err.Error(), "labels: "))
+	}
 	if a.CapacityWeight < 1 || a.CapacityWeight > cluster.MaxWeight {
 		f.add("agent.capacity_weight", "must be 1 to %d, is %d", cluster.MaxWeight, a.CapacityWeight)
 	}
@@ -273,3 +276,8 @@ func (cc Controller) AdvertiseAddress() string { return cmp.Or(cc.Advertise, cc.
 
 // AdvertiseAddress is what others dial.
 func (a Agent) AdvertiseAddress() string { return cmp.Or(a.Advertise, a.Listen) }
+
+// ParseLabels returns agent.labels in canonical form.
+func (a Agent) ParseLabels() (cluster.Labels, error) {
+	return cluster.ParseLabels(strings.Join(a.Labels, ","))
+}

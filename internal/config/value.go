@@ -96,7 +96,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	if t == "" {
 		return 0, errors.New("is empty: write a duration, such as 250ms, 10s or 1h30m")
 	}
-	d, err := time.ParseDuration(t)
+	d, err := time.ParseDuration(ExpandDays(t))
 	if err == nil {
 		return d, nil
 	}

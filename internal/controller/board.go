@@ -21,6 +21,8 @@ type board struct {
 	cooldown time.Duration    // with which partitions were judged
 	cools    coolingHeap
 	stores   storeTable // with which partitions were taken over
+	// topics holds the record with which each topic was added to the planner.
+	topics map[cluster.TopicID]cluster.Topic
 }
 
 // followLimit bounds the revisions that are read at once.
@@ -60,6 +62,7 @@ func (c *Controller) follow(w snapshot.State, now time.Time) error {
 func (c *Controller) rebuild(w snapshot.State, term uint64, now time.Time) {
 	b := &c.board
 	*b = board{planner: planner.NewStores(planner.View{}), term: term, cooldown: w.Settings.MoveCooldown, stores: storesOf(w.Nodes)}
+	b.topics = map[cluster.TopicID]cluster.Topic{}
 	var topics []cluster.Topic
 	c.machine.Read(func(r fsm.Reader) { b.revision, topics = r.Revision(), r.Topics() })
 	slices.SortFunc(topics, func(a, b cluster.Topic) int { return int(int64(a.ID) - int64(b.ID)) })
@@ -76,9 +79,13 @@ func (c *Controller) rebuild(w snapshot.State, term uint64, now time.Time) {
 	}
 }
 
-// errOtherKind says that a partition has an owner now whose store differs from the last one's: it was lost and begins anew, or
-// was settled after a restore.
-var errOtherKind = errors.New("a partition is of another kind now")
+// errOtherKind means that the board must be rebuilt: a topic's placement rules changed, or a lost or restored
+// partition has a new owner with a different version of its store.
+var errOtherKind = errors.New("the placement rules of a partition have changed")
+
+func samePlacement(a, b cluster.Topic) bool {
+	return a.Require == b.Require && a.BalanceOff == b.BalanceOff && a.Parent == b.Parent && a.Follows == b.Follows
+}
 
 func (c *Controller) changedKind(ch cluster.Change) bool {
 	if len(c.board.stores) == 0 || ch.Before == nil || ch.Before.Owner == ch.Assignment.Owner {
@@ -110,7 +117,12 @@ func (c *Controller) changedPartitions() ([]cluster.PartitionID, error) {
 					if was := ch.Before; was != nil && was.Moving() && was.Target == ch.Assignment.Owner {
 						c.live.Flipped(*was)
 					}
+				case ch.Topic != nil:
+					if old, known := b.topics[ch.Topic.ID]; known && !samePlacement(old, *ch.Topic) {
+						return nil, errOtherKind
+					}
 				case ch.TopicRemoved != 0:
+					delete(b.topics, ch.TopicRemoved)
 					b.planner.DropTopic(ch.TopicRemoved)
 				case ch.AssignmentRemoved != nil:
 					c.live.RemovePartition(*ch.AssignmentRemoved)
@@ -142,7 +154,11 @@ func (c *Controller) putPartitions(ids []cluster.PartitionID, now time.Time) {
 // take takes over one partition.
 func (c *Controller) take(a cluster.Assignment, t cluster.Topic, now time.Time) {
 	b := &c.board
-	p := c.plannerPartition(a, t, b.stores, b.cooldown, now)
+	// t can be newer than the board's revision. Using it before the rebuild would put the topic into two pools.
+	if _, known := b.topics[t.ID]; !known {
+		b.topics[t.ID] = t
+	}
+	p := c.plannerPartition(a, b.topics[t.ID], b.stores, b.cooldown, now)
 	if p.Cooling {
 		heap.Push(&b.cools, cooling{a.Partition, coolUntil(a, b.cooldown)})
 	}

@@ -18,6 +18,7 @@ import (
 type Agent struct {
 	nodev1connect.DirectoryServiceClient
 	nodev1connect.CopyServiceClient
+	nodev1connect.RetentionServiceClient
 }
 
 // inspect asks a node who uses a directory, and what would keep it from moving; the error says why it can't be a partition.
@@ -64,8 +65,19 @@ func (c *Controller) AdoptDirectory(ctx context.Context, req *planev1.AdoptDirec
 	case moved != "":
 		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s was %s on %s, and has moved since: %s has it", topic, at.Path, at.Node, moved)
 	}
-	res := &planev1.AdoptDirectoryResponse{}
-	var err error
+	if !exists {
+		t = cluster.Topic{Name: topic, Partitions: 1, Store: store, Adopted: at, BalanceOff: balanceOffByDefault(nodes, store)}
+	}
+	wanted, err := withRules(t, req, req.Balance)
+	switch violation := wanted.CheckConstraints(n); {
+	case err != nil:
+		return nil, err
+	case exists && wanted != t:
+		return nil, c.topicExists(t, wanted)
+	case !exists && violation != nil:
+		return nil, violation
+	}
+	res := &planev1.AdoptDirectoryResponse{Topic: wire.TopicToProto(wanted)}
 	if res.Users, res.Hindrances, err = c.inspect(ctx, n, &nodev1.InspectDirectoryRequest{Store: store, Topic: topic, Directory: at.Path}); err != nil {
 		return nil, err
 	}
@@ -82,10 +94,8 @@ func (c *Controller) AdoptDirectory(ctx context.Context, req *planev1.AdoptDirec
 	case req.GetDryRun():
 		return res, nil
 	}
-	r, err := c.do(ctx, id, &storagev1.CreateTopic{
-		Name: topic, Store: store, Owners: []string{string(at.Node)}, Adopted: fsm.AdoptedRecord(at),
-	})
-	res.Revision = uint64(r.Revision)
+	r, err := c.do(ctx, id, createCommand(wanted, "", []string{string(at.Node)}))
+	res.Revision, res.Topic.TopicId = uint64(r.Revision), r.Value
 	return res, err
 }
 

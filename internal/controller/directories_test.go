@@ -21,7 +21,7 @@ type hosts struct {
 	err      error
 }
 
-func (h *hosts) agent(string) Agent { return Agent{h, h} }
+func (h *hosts) agent(string) Agent { return Agent{DirectoryServiceClient: h, CopyServiceClient: h} }
 
 func (h *hosts) InspectDirectory(context.Context, *nodev1.InspectDirectoryRequest) (*nodev1.InspectDirectoryResponse, error) {
 	if h.stopped {

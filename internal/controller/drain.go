@@ -30,7 +30,7 @@ func (c *Controller) Decommission(ctx context.Context, req *planev1.Decommission
 	}
 	defer done()
 	w := c.readFull()
-	plan, err := c.simulate(w, planner.WhatIf{Drain: ids})
+	plan, err := c.simulate(w, planner.WhatIf{Drain: ids, OverridePins: req.GetOverridePins()})
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,9 @@ func (c *Controller) Decommission(ctx context.Context, req *planev1.Decommission
 	case len(refusals) > 0:
 		return nil, refusals[0]
 	}
-	res.Revision, err = c.setDraining(ctx, ids, true, req.GetReason(), id)
+	res.Revision, err = c.setDraining(ctx, id, &storagev1.SetDraining{
+		NodeIds: cluster.Names[string](ids), Draining: true, Reason: req.GetReason(), OverridePins: req.GetOverridePins(),
+	})
 	c.wake()
 	return res, err
 }
@@ -77,15 +79,15 @@ func (c *Controller) CancelDecommission(ctx context.Context, req *planev1.Cancel
 		return nil, err
 	}
 	defer done()
-	rev, err := c.setDraining(ctx, []cluster.NodeID{cluster.NodeID(req.GetId())}, false, "", id)
+	rev, err := c.setDraining(ctx, id, &storagev1.SetDraining{NodeIds: []string{req.GetId()}})
 	return &planev1.CancelDecommissionResponse{Revision: rev}, err
 }
 
-func (c *Controller) setDraining(ctx context.Context, ids []cluster.NodeID, on bool, reason, requestID string) (uint64, error) {
-	r, err := c.do(ctx, requestID, &storagev1.SetDraining{NodeIds: cluster.Names[string](ids), Draining: on, Reason: reason})
+func (c *Controller) setDraining(ctx context.Context, requestID string, cmd *storagev1.SetDraining) (uint64, error) {
+	r, err := c.do(ctx, requestID, cmd)
 	if err == nil {
-		c.log.Info("draining changed", zap.Any("nodes", ids), zap.Bool("draining", on), zap.String("reason", reason),
-			zap.Uint64("revision", uint64(r.Revision)))
+		c.log.Info("draining changed", zap.Strings("nodes", cmd.GetNodeIds()), zap.Bool("draining", cmd.GetDraining()),
+			zap.String("reason", cmd.GetReason()), zap.Uint64("revision", uint64(r.Revision)))
 	}
 	return uint64(r.Revision), err
 }

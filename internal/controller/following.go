@@ -6,9 +6,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 )
 
-// colocatedFollowers counts, by follower topic, the partitions that are on the same node as their parent.
-func colocatedFollowers(r fsm.Reader) map[cluster.TopicID]int {
-	out := map[cluster.TopicID]int{}
+// colocatedFollowers lists, by follower topic, the partitions that are on the same node as their parent.
+func colocatedFollowers(r fsm.Reader) map[cluster.TopicID][]cluster.PartitionID {
+	out := map[cluster.TopicID][]cluster.PartitionID{}
 	for _, t := range r.Topics() {
 		if !t.Follows {
 			continue
@@ -16,7 +16,7 @@ func colocatedFollowers(r fsm.Reader) map[cluster.TopicID]int {
 		for _, a := range r.TopicAssignments(t.ID) {
 			parent, ok := r.Assignment(cluster.PartitionID{Topic: t.Parent, Index: a.Partition.Index})
 			if ok && parent.Owner == a.Owner {
-				out[t.ID]++
+				out[t.ID] = append(out[t.ID], a.Partition)
 			}
 		}
 	}

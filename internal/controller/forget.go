@@ -93,15 +93,22 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 	return out
 }
 
-// replace chooses who begins the lost partitions anew, store by store.
+// replace chooses new owners for the lost partitions, pool by pool. Constraints that no remaining node satisfies do not
+// block the recovery; the status reports them afterwards.
 func (c *Controller) replace(w snapshot.State, all []*planev1.LostPartition) error {
-	view, stores := c.view(w, c.now(), true), storesOf(w.Nodes)
-	byStore := map[string][]*planev1.LostPartition{}
+	view, limits := c.view(w, c.now(), true), planner.LimitsOf(w.Settings)
+	byPool := map[cluster.Topic][]*planev1.LostPartition{}
 	for _, l := range all {
-		byStore[l.GetStore()] = append(byStore[l.GetStore()], l)
+		t := w.Topics[cluster.TopicID(l.GetPartition().GetTopicId())]
+		pool := cluster.Topic{Store: t.Store, Require: t.Require}
+		byPool[pool] = append(byPool[pool], l)
 	}
-	for store, lost := range byStore {
-		owners, err := planner.Place(view, planner.LimitsOf(w.Settings), planner.Request{Count: len(lost), Store: stores.commonKind(store)})
+	for pool, lost := range byPool {
+		owners, err := planner.Place(view, limits, placementRequest(w.Nodes, pool, len(lost)))
+		if err != nil && pool.Require != "" {
+			pool.Require = ""
+			owners, err = planner.Place(view, limits, placementRequest(w.Nodes, pool, len(lost)))
+		}
 		if err != nil {
 			return err
 		}

@@ -82,6 +82,7 @@ func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatReques
 	if renewal.Replan {
 		c.wake()
 	}
+	c.recordAgentLabels(ctx, req)
 	c.keepStores(ctx, id, inc, wire.StoresFromProto(req.GetStores()))
 	return &planev1.HeartbeatResponse{
 		LeaseTtl:      durationpb.New(c.cfg.LeaseTTL),

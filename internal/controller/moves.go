@@ -53,7 +53,7 @@ func (c *Controller) StartMove(ctx context.Context, req *planev1.StartMoveReques
 	}
 	r, err := c.do(ctx, id, &storagev1.SetTarget{
 		Partition: partitionRef(a.Partition), ExpectOwner: string(a.Owner), ExpectTarget: string(a.Target),
-		ExpectEpoch: uint64(a.Epoch), Target: req.GetTo(), Reason: "operator",
+		ExpectEpoch: uint64(a.Epoch), Target: req.GetTo(), Reason: "operator", Pin: req.GetPin(),
 	})
 	if err == nil && r.Assignment == nil {
 		r.Assignment, err = c.madeAt(r.Revision, a.Partition)

@@ -98,7 +98,11 @@ func (c *Controller) expireNodes(ctx context.Context, w snapshot.State, now time
 // due returns the time until the next deadline that requires a round.
 func (c *Controller) due(w snapshot.State, now time.Time) time.Duration {
 	deadlines := append(c.live.Deadlines(w.Nodes, w.Settings.RebalanceDelay), c.plans.backoffUntil())
-	if c.plans.result().Cooling > 0 && len(c.board.cools) > 0 {
+	plan := c.plans.result()
+	if plan.Deferred > 0 {
+		deadlines = append(deadlines, nextMinute(now))
+	}
+	if plan.Cooling+len(plan.Separable) > 0 && len(c.board.cools) > 0 {
 		deadlines = append(deadlines, c.board.cools[0].until)
 	}
 	next := c.cfg.SlowTick
@@ -120,7 +124,7 @@ func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) 
 		return nil
 	}
 	unavailable := c.unavailableNodes(w, now)
-	p := c.board.planner.Plan(limitsFor(w, unavailable))
+	p := c.board.planner.Plan(limitsFor(w, unavailable, now))
 	// Partitions that wait for their confirmation after a restore have no owner in the view; the status tells of them.
 	p.Blocked = slices.DeleteFunc(p.Blocked, func(b planner.Blocked) bool { return b.Owner == "" })
 	c.plans.setResult(snapshot.Plan{Result: p, Unavailable: unavailable})
@@ -156,7 +160,7 @@ func (c *Controller) proposeMove(ctx context.Context, m *planner.Move) {
 	case cluster.ReasonOf(err) == cluster.ReasonNoLeader:
 		c.log.Debug("target not set: not the leader", zap.Error(err))
 	default:
-		c.log.Warn("target not set; planned again from the state", zap.Error(err))
+		c.log.Warn("cannot set the target; will replan", zap.Error(err))
 	}
 	c.wake()
 }
@@ -181,7 +185,7 @@ func (c *Controller) setTarget(ctx context.Context, m *planner.Move) error {
 		zap.String("target", string(m.To)), zap.String("old_target", string(m.OldTarget)), zap.String("reason", m.Reason),
 	}
 	if r.Err != nil {
-		c.log.Info("target refused; planned again from the state", append(fields, zap.Error(r.Err))...)
+		c.log.Info("target refused; will replan", append(fields, zap.Error(r.Err))...)
 		return nil
 	}
 	move := cluster.MoveID(r.Value)
@@ -228,8 +232,9 @@ func (c *Controller) unavailableNodes(w snapshot.State, now time.Time) (count in
 
 // limitsFor returns the planner's limits. Rebalancing is suspended while many nodes are unavailable, because that is
 // usually a short network failure.
-func limitsFor(w snapshot.State, unavailable int) planner.Limits {
+func limitsFor(w snapshot.State, unavailable int, now time.Time) planner.Limits {
 	limits := planner.LimitsOf(w.Settings)
 	limits.HoldRebalancing = unavailable*100 > int(w.Settings.MaxAwayPercent)*len(w.Nodes)
+	limits.WindowClosed = windowAt(w.Settings, now).Closed()
 	return limits
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -35,7 +36,7 @@ func (c *Controller) UpdateSettings(ctx context.Context, req *planev1.UpdateSett
 	defer done()
 	old := fsm.Get(c.machine, fsm.Reader.Settings)
 	set := wire.ApplySettings(old, req.GetSettings())
-	if err := set.Validate(); err != nil {
+	if err := cmp.Or(set.Validate(), windowAt(set, c.now()).Err); err != nil {
 		return nil, err
 	}
 	r, err := c.do(ctx, id, &storagev1.SetSettings{Settings: fsm.SettingsRecord(set)})

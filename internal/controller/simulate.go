@@ -20,7 +20,11 @@ func (c *Controller) PlanMoves(ctx context.Context, req *planev1.PlanMovesReques
 	if len(req.GetDrain()) > maxDrainIDs {
 		return nil, cluster.Invalid("drain", "must be at most %d, are %d", maxDrainIDs, len(req.GetDrain()))
 	}
-	what := planner.WhatIf{Add: int(req.GetAddNodes())}
+	labels, err := cluster.NewLabels(req.GetAddLabels())
+	if err != nil {
+		return nil, err
+	}
+	what := planner.WhatIf{Add: int(req.GetAddNodes()), AddLabels: labels, OverridePins: req.GetOverridePins()}
 	for _, id := range req.GetDrain() {
 		if err := CheckNode("drain", id); err != nil {
 			return nil, err
@@ -46,7 +50,7 @@ func (c *Controller) simulate(w snapshot.State, what planner.WhatIf) (planner.Fo
 
 // limits returns the limits of the planner's next round.
 func (c *Controller) limits(w snapshot.State, now time.Time) planner.Limits {
-	return limitsFor(w, c.unavailableNodes(w, now))
+	return limitsFor(w, c.unavailableNodes(w, now), now)
 }
 
 // ExplainPartition says why a partition does not move, or that it does. Errors: ReasonNotFound, ReasonNoLeader.

@@ -33,16 +33,22 @@ func (c *Controller) CreateTopic(ctx context.Context, req *planev1.CreateTopicRe
 		if err := c.Confirm(ctx); err != nil {
 			return nil, err
 		}
-		owners, err := c.place(ctx, req)
+		wanted, err := c.requestedTopic(req)
 		if err != nil {
 			return nil, err
 		}
-		r, err := c.do(ctx, id, &storagev1.CreateTopic{
-			Name: req.GetName(), Parent: req.GetParent(), RetentionNanos: int64(req.GetRetention().AsDuration()), Owners: owners,
-			Store: storeName(req.GetStore()), Follows: req.GetFollow(),
-		})
+		var r fsm.Result
+		owners, err := c.place(ctx, wanted)
+		if err == nil {
+			r, err = c.do(ctx, id, createCommand(wanted, req.GetParent(), owners))
+		}
+		if reason := cluster.ReasonOf(err); reason == cluster.ReasonAlreadyExists || reason == cluster.ReasonBlocked {
+			if existing, ok := c.topicByName(wanted.Name); ok {
+				return nil, c.topicExists(existing, wanted)
+			}
+		}
 		if r.Err != nil && r.Err.Reason == cluster.ReasonBlocked && attempt < placeAttempts {
-			continue // a node that was placed on died or began to drain before the entry was applied
+			continue // a chosen node died or started draining before the entry was applied
 		}
 		if err != nil {
 			return nil, err
@@ -84,32 +90,37 @@ func checkTopic(req *planev1.CreateTopicRequest) error {
 			return cluster.Invalid("parent", "%v", err)
 		}
 	}
-	if d := req.GetRetention(); d != nil {
-		if err := d.CheckValid(); err != nil {
-			return cluster.Invalid("retention", "%v", err)
-		}
-		if d.AsDuration() < 0 {
-			return cluster.Invalid("retention", "must not be negative, is %s", d.AsDuration())
-		}
+	return checkDuration("retention", req.GetRetention())
+}
+
+// requestedTopic returns the topic that a request describes, with its store's defaults.
+func (c *Controller) requestedTopic(req *planev1.CreateTopicRequest) (cluster.Topic, error) {
+	parent, ok := c.topicByName(req.GetParent())
+	if req.GetParent() != "" && !ok {
+		e := cluster.NoTopic(req.GetParent())
+		e.Message = "parent " + e.Message
+		return cluster.Topic{}, e
 	}
-	return nil
+	t := cluster.Topic{
+		Name: req.GetName(), Partitions: req.GetPartitions(), Parent: parent.ID, Follows: req.GetFollow(),
+		Retention: req.GetRetention().AsDuration(), Store: storeName(req.GetStore()),
+	}
+	t.BalanceOff = balanceOffByDefault(fsm.Get(c.machine, fsm.Reader.Nodes), t.Store)
+	return withRules(t, req, req.Balance)
+}
+
+func createCommand(t cluster.Topic, parent string, owners []string) *storagev1.CreateTopic {
+	return &storagev1.CreateTopic{
+		Name: t.Name, Parent: parent, Owners: owners, RetentionNanos: int64(t.Retention),
+		Store: t.Store, Follows: t.Follows, Adopted: fsm.AdoptedRecord(t.Adopted),
+		Require: string(t.Require), BalanceOff: t.BalanceOff, MaxPauseNanos: int64(t.MaxPause),
+	}
 }
 
 // place returns the owner of each partition.
-func (c *Controller) place(ctx context.Context, topic *planev1.CreateTopicRequest) ([]string, error) {
+func (c *Controller) place(ctx context.Context, t cluster.Topic) ([]string, error) {
 	w, now := c.readSummary(), c.now()
-	var parentID cluster.TopicID
-	for _, t := range w.Topics {
-		if t.Name == topic.GetParent() {
-			parentID = t.ID
-		}
-	}
-	if topic.GetParent() != "" && parentID == 0 {
-		e := cluster.NoTopic(topic.GetParent())
-		e.Message = "parent " + e.Message
-		return nil, e
-	}
-	if topic.GetFollow() {
+	if t.Follows {
 		if err := c.checkFollowers(w); err != nil {
 			return nil, err
 		}
@@ -119,9 +130,7 @@ func (c *Controller) place(ctx context.Context, topic *planev1.CreateTopicReques
 	if err := c.follow(w, now); err != nil {
 		return nil, err
 	}
-	ids, err := c.board.planner.Place(planner.LimitsOf(w.Settings), planner.Request{
-		Count: int(topic.GetPartitions()), Parent: parentID, Store: storesOf(w.Nodes).commonKind(storeName(topic.GetStore())), OnSettling: true,
-	})
+	ids, err := c.board.planner.Place(planner.LimitsOf(w.Settings), placementRequest(w.Nodes, t, int(t.Partitions)))
 	return cluster.Names[string](ids), err
 }
 

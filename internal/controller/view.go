@@ -29,6 +29,7 @@ func (c *Controller) snapshot(state snapshot.State) *snapshot.Cluster {
 		Consensus: c.backend.Status(),
 		Live:      c.live.Snapshot(state.Nodes, state.Assignments, c.now()),
 		Plan:      c.plans.result(),
+		Window:    windowAt(state.Settings, c.now()),
 	}
 }
 
@@ -62,7 +63,7 @@ func (c *Controller) plannerNodes(w snapshot.State, now time.Time) []planner.Nod
 		s := live.Sessions[n.ID]
 		p := planner.Node{
 			ID: n.ID, Alive: n.Status == cluster.NodeAlive, Draining: n.Draining, Maintenance: n.Maintenance,
-			Zone: n.Zone, Weight: int(n.Weight),
+			Zone: n.Zone, Weight: int(n.Weight), Labels: n.EffectiveLabels(), OverridePins: n.DrainOverridesPins,
 			DiskTotal: cluster.Bytes(s.Report.GetDiskTotalBytes()), DiskFree: s.DiskFree(),
 		}
 		if p.Alive {
@@ -83,6 +84,7 @@ func (c *Controller) plannerPartition(
 	p := planner.Partition{
 		ID: a.Partition, Owner: a.Owner, Target: a.Target, Epoch: a.Epoch,
 		Parent: t.Parent, Store: stores.kind(t.Store, a.Owner),
+		Follows: t.Follows, Require: t.Require, BalanceOff: t.BalanceOff, Pinned: a.Pinned, Held: a.Failed(),
 		Bytes: max(load.Bytes, load.Total), Staged: load.Staged, Stuck: load.Stuck,
 		// A time in the future comes from a leader with a wrong clock and is ignored.
 		Cooling: coolUntil(a, cooldown).After(now) && !a.MovedAt.After(now),

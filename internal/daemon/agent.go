@@ -105,6 +105,7 @@ func (n *agentNode) agentConfig() nodeagent.Config {
 	cfg.Controllers = c.Controllers
 	cfg.FollowControllers = c.FollowControllers
 	cfg.Zone = c.Zone
+	cfg.Labels, _ = c.ParseLabels() // validated with the configuration
 	cfg.CapacityWeight = uint32(c.CapacityWeight)
 	cfg.Voter = cluster.ControllerName(c.Voter)
 	cfg.HeartbeatInterval = c.HeartbeatInterval
@@ -175,6 +176,7 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	server := connect.NewServer(measured, access.Interceptor, wire.Errors)
 	n.plane.Register(server)
 	n.stores.Register(server)
+	nodev1connect.RegisterRetentionServiceHandler(server, retentionService{n.logs})
 	n.agent.Handlers(mux, server)
 	guard := &access.Guard{
 		Access: n.agent.Access, Available: n.agent.Joined,

@@ -39,6 +39,11 @@ func (n *agentNode) openStores(lease store.LeaseCheck) (*stores.Stores, error) {
 		others[s.Name] = other
 	}
 	n.stores = stores.New(n.logs, others, n.router.TopicByID)
+	for _, s := range n.cfg.ParseStores() {
+		if drivers.IsDatabase(s.Address) {
+			n.stores.DisableBalancing(s.Name)
+		}
+	}
 	return n.stores, nil
 }
 
@@ -144,9 +149,6 @@ func (e storeEvents) sweepFailed(err error) {
 
 // setRetention applies the topic's retention to an open log.
 func (n *agentNode) setRetention(p cluster.PartitionID, topic cluster.Topic) {
-	if topic.Retention <= 0 {
-		return
-	}
 	if l, err := n.logs.Log(p); err == nil {
 		l.SetRetention(topic.Retention)
 	}

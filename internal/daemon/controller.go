@@ -223,6 +223,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Agent = func(address string) controller.Agent {
 		return controller.Agent{
 			DirectoryServiceClient: nodev1connect.NewDirectoryServiceClient(at(address)), CopyServiceClient: nodev1connect.NewCopyServiceClient(at(address)),
+			RetentionServiceClient: nodev1connect.NewRetentionServiceClient(at(address)),
 		}
 	}
 	lead := controller.New(cfg, backend, n.machine, n.log)
@@ -294,7 +295,8 @@ func waitingHandler(why string) http.Handler {
 	mux := http.NewServeMux()
 	mountHealth(mux, "", func() []string { return []string{why} })
 	mux.Handle(rest.NewHealth(func() []string { return []string{why} },
-		planev1connect.NodeServiceName, planev1connect.TopicServiceName, planev1connect.ClusterServiceName, planev1connect.UpgradeServiceName))
+		planev1connect.NodeServiceName, planev1connect.TopicServiceName, planev1connect.ClusterServiceName,
+		planev1connect.PlacementServiceName, planev1connect.UpgradeServiceName))
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		rest.WriteError(w, r, cluster.NoLeader(time.Second, "no leader: %s", why))
 	})

@@ -30,6 +30,9 @@ type Node struct {
 	Host, StateDir string
 }
 
+// IsDatabase reports whether address names a built-in database driver.
+func IsDatabase(address string) bool { return builtin.Is(address) }
+
 // Open returns the driver at address.
 func Open(address string, node Node) (Handle, error) {
 	if builtin.Is(address) {

@@ -151,5 +151,11 @@ func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manif
 func (l *Log) SetRetention(d time.Duration) {
 	l.view.Lock()
 	defer l.view.Unlock()
-	l.view.retention = d
+	if d != l.view.retention {
+		l.view.retention = d
+		select {
+		case l.store.retentionChanged <- struct{}{}:
+		default:
+		}
+	}
 }

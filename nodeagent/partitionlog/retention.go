@@ -3,7 +3,27 @@ package partitionlog
 import (
 	"errors"
 	"fmt"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
+
+// retentionLoop enforces retention periodically, and promptly after a change so that a full disk recovers quickly.
+func (s *Store) retentionLoop() {
+	for {
+		select {
+		case <-s.life.Done():
+			return
+		case <-time.After(s.opts.RetentionInterval):
+		case <-s.retentionChanged:
+			// One update changes many logs; handle them in one pass.
+			if !backoff.Sleep(s.life, time.Second) {
+				return
+			}
+		}
+		_ = s.EnforceRetention() // the next append reports the same error to its caller
+	}
+}
 
 // EnforceRetention removes, from every open log, the sealed segments whose records are all too old, and the consumer groups that nobody
 // uses.
@@ -46,13 +66,9 @@ func (l *Log) enforceRetention() error {
 			return fmt.Errorf("retention of partition %s: %w", l.p, err)
 		}
 		segs = l.view.segs
-		n = len(segs)
 	}
-	drop := 0
-	for drop < n-1 && segs[drop].last < oldest && segs[drop+1].base <= l.view.hwm {
-		drop++
-	}
-	if drop = l.keepable(segs, drop); drop == 0 {
+	drop := l.keepable(segs, expiredSegments(segs, oldest, l.view.hwm))
+	if drop == 0 {
 		return nil
 	}
 	// The log start is durable before files go: a crash in between finishes the removal, while the other

@@ -14,7 +14,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -98,6 +97,8 @@ type Store struct {
 	life context.Context
 	end  context.CancelFunc
 	done sync.WaitGroup
+	// retentionChanged wakes retentionLoop.
+	retentionChanged chan struct{}
 }
 
 var _ store.PartitionStore = (*Store)(nil)
@@ -183,6 +184,7 @@ func Open(opts Options) (*Store, error) {
 	}
 	s := &Store{opts: opts, fs: opts.FS, opened: time.Now(), dirty: make(chan struct{}, 1)}
 	s.files = newDescriptors(cmp.Or(opts.MaxOpenFiles, defaultMaxOpenFiles()))
+	s.retentionChanged = make(chan struct{}, 1)
 	s.life, s.end = context.WithCancel(context.Background())
 	if s.opts.Uptime == nil {
 		s.opts.Uptime = func() time.Duration { return time.Since(s.opened) }
@@ -193,11 +195,7 @@ func Open(opts Options) (*Store, error) {
 		return nil, fmt.Errorf("open partition store: %w", err)
 	}
 	if opts.RetentionInterval > 0 {
-		s.done.Go(func() {
-			for backoff.Sleep(s.life, opts.RetentionInterval) {
-				_ = s.EnforceRetention() // an error comes again with the next append, which says it to somebody
-			}
-		})
+		s.done.Go(s.retentionLoop)
 	}
 	if opts.ScrubRate > 0 {
 		c := newScrubber(s)

@@ -47,6 +47,8 @@ type Stores struct {
 	log    Log
 	others map[string]Other
 	topic  func(cluster.TopicID) (cluster.Topic, bool)
+	// balanceOff names the stores whose new topics default to balancing off.
+	balanceOff []string
 }
 
 var _ store.Restoring = (*Stores)(nil)
@@ -56,12 +58,15 @@ func New(log Log, others map[string]Other, topic func(cluster.TopicID) (cluster.
 	return &Stores{log: log, others: others, topic: topic}
 }
 
+// DisableBalancing makes new topics of a store default to balancing off. Call it before s is used concurrently.
+func (s *Stores) DisableBalancing(name string) { s.balanceOff = append(s.balanceOff, name) }
+
 // Keeps lists what the node can keep beside the log, by name.
 func (s *Stores) Keeps() []cluster.NodeStore {
 	var out []cluster.NodeStore
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
 		if fits, ok := s.others[name].Fits(); ok {
-			out = append(out, cluster.NodeStore{Name: name, Fits: fits})
+			out = append(out, cluster.NodeStore{Name: name, Fits: fits, BalanceOff: slices.Contains(s.balanceOff, name)})
 		}
 	}
 	return out

@@ -11,6 +11,7 @@ moves:
     reason: drain node-1
     oldTarget: ""
     waits: ""
+    forecast: null
   - partition:
       topicId: "7"
       index: 1
@@ -21,6 +22,7 @@ moves:
     reason: drain node-1
     oldTarget: ""
     waits: 1 moves are in flight (max_in_flight_moves=1)
+    forecast: null
 bytes: "9437184"
 blockers: []
 nodes:

@@ -22,6 +22,9 @@ members:
       aliveSince: null
       drainRevision: "0"
       stores: []
+      labels: {}
+      agentLabels: {}
+      drainOverridesPins: false
     owned: 3
     inbound: 0
     outbound: 0

@@ -19,6 +19,8 @@ moves:
       fresh: "0"
       directory: ""
       movedAt: null
+      pinned: false
+      failure: null
     progress:
       partition: null
       moveId: "0"
@@ -35,6 +37,8 @@ moves:
       frozenFor: 0.012s
       gate: ""
       freezeForecast: null
+      warm: false
+      fallbackReason: ""
     eta: 1s
 blocked:
   - partition:
@@ -44,6 +48,7 @@ blocked:
     owner: node-4
     bytes: "1073741824"
     reason: owner dead
+    cause: ""
 history:
   - partition:
       topicId: "7"
@@ -64,6 +69,8 @@ history:
       attempts: 1
       converged: false
       frozenReadBytes: "0"
+      downtime: null
+      warm: false
 historyKept: 1
 historyKeptLimit: 10000
 estimate:

@@ -10,6 +10,7 @@ moves:
     reason: drain node-1
     oldTarget: ""
     waits: ""
+    forecast: null
   - partition:
       topicId: "7"
       index: 1
@@ -20,6 +21,7 @@ moves:
     reason: drain node-1
     oldTarget: ""
     waits: 1 moves are in flight (max_in_flight_moves=1)
+    forecast: null
   - partition:
       topicId: "7"
       index: 2
@@ -30,6 +32,7 @@ moves:
     reason: 'cancel: target node-9 is dead'
     oldTarget: node-9
     waits: ""
+    forecast: null
 bytes: "9437184"
 blocked:
   - partition:
@@ -39,6 +42,7 @@ blocked:
     owner: node-4
     bytes: "1073741824"
     reason: owner dead
+    cause: ""
 nodes:
   - nodeId: node-1
     added: false
@@ -79,3 +83,4 @@ estimate:
   movesWaiting: 2
 notes:
   - rebalancing is paused
+requested: null

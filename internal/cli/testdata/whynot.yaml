@@ -20,5 +20,6 @@ planned:
   reason: drain node-1
   oldTarget: ""
   waits: 1 moves are in flight (max_in_flight_moves=1)
+  forecast: null
 progress: null
 nextCommand: naradctl-plane cluster moves

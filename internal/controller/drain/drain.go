@@ -13,9 +13,13 @@ type Reason string
 
 // The reasons that this package assigns. The state machine adds its own.
 const (
-	OwnerDead      Reason = "owner_dead"
-	NoReceivers    Reason = "no_receivers"
-	NoSpace        Reason = "no_space"
+	OwnerDead      = Reason(planner.CauseOwnerDead)
+	NoReceivers    = Reason(planner.CauseNoReceivers)
+	NoSpace        = Reason(planner.CauseNoSpace)
+	NoEligibleNode = Reason(planner.CauseNoEligibleNode)
+	Pinned         = Reason(planner.CausePinned)
+	BalanceOff     = Reason(planner.CauseBalanceOff)
+
 	Paused         Reason = "paused"
 	MoveBlocked    Reason = "move_blocked"
 	MoveRetrying   Reason = "move_retrying"
@@ -31,7 +35,8 @@ const (
 // Reasons lists every Reason, including those of the state machine.
 var Reasons = []Reason{
 	OwnerDead, NoReceivers, NoSpace, Paused, MoveBlocked, MoveRetrying, NodeDead, NotReported, Ingress, AcceptsRecords,
-	Quarantine, VoterGuard, Maintenance, "other", "owned", "inbound", "not_salvaged", "unopened",
+	Quarantine, VoterGuard, Maintenance, NoEligibleNode, Pinned, BalanceOff,
+	"other", "owned", "inbound", "not_salvaged", "unopened",
 }
 
 // Blocker is one condition that keeps a node from leaving or a partition from moving.
@@ -139,13 +144,7 @@ func partitionBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 func Unplaced(blocked []planner.Blocked) (out []Blocker) {
 	for i := range blocked {
 		b := &blocked[i]
-		reason := NoSpace
-		switch b.Reason {
-		case planner.BlockedOwnerDead:
-			reason = OwnerDead
-		case planner.BlockedNoReceivers:
-			reason = NoReceivers
-		}
+		reason := Reason(b.Cause)
 		out = append(out, Blocker{Reason: reason, Count: 1, NeedsOperator: true, Partition: &b.Partition, Unplaced: b})
 	}
 	return out

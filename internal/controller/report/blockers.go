@@ -67,6 +67,9 @@ func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
 
 func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
 	text := b.Unplaced.Reason
+	if remedy := ruleRemedy(c, b.Unplaced.Cause, *b.Partition, b.Unplaced.Owner); remedy != "" {
+		text += " (to resolve: " + remedy + ")"
+	}
 	if store := c.Topics[b.Partition.Topic].Store; store != "" && b.Reason == drain.NoReceivers {
 		text += fmt.Sprintf(" with the store %s: name it in agent.stores of a node that is to take the partition", store)
 	}

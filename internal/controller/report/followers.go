@@ -69,8 +69,34 @@ func (s status) checkFollowers() {
 // checkColocation reports followers that would be lost together with their parent.
 func (s status) checkColocation() {
 	for _, id := range slices.Sorted(maps.Keys(s.Colocated)) {
-		t := s.Topics[id]
-		s.add(fine, "", "topic %s has %s on the same disk as %s, which it follows: who loses that disk loses both",
-			t.Name, partitions(s.Colocated[id]), s.Topics[t.Parent].Name)
+		t, avoidable := s.Topics[id], 0
+		for _, p := range s.Colocated[id] {
+			if _, ok := slices.BinarySearchFunc(s.Plan.Separable, p, cluster.PartitionID.Compare); ok {
+				avoidable++
+			}
+		}
+		const risk = "topic %s has %s on the same disk as %s, which it follows, so one failure can lose both copies: %s"
+		if avoidable > 0 {
+			s.add(degraded, nextPlan, risk, t.Name, partitions(avoidable), s.Topics[t.Parent].Name, s.separationDelay())
+		}
+		if rest := len(s.Colocated[id]) - avoidable; rest > 0 {
+			s.add(fine, "", risk, t.Name, partitions(rest), s.Topics[t.Parent].Name,
+				"the available nodes, balance, pins or constraints currently prevent separating them")
+		}
 	}
+}
+
+// separationDelay explains what the separation of followers from their parents is waiting for.
+func (s status) separationDelay() string {
+	switch {
+	case s.Settings.RebalancePaused:
+		return "they will be separated when rebalancing is resumed"
+	case s.Window.Closed():
+		return closedWindowText(s.Cluster)
+	case s.Plan.OnHold > 0:
+		return "they will be separated when enough nodes are back"
+	case s.out.MovesInFlight > 0:
+		return "moves are in progress"
+	}
+	return fmt.Sprintf("they will be separated within move_cooldown=%s", s.Settings.MoveCooldown)
 }

@@ -23,6 +23,9 @@ func SimulatedPlan(c *snapshot.Cluster, f planner.Foresight) *planev1.PlanMovesR
 	if c.Live.WarmingUp {
 		note("controller %s has just begun to lead and waits for the nodes' reports: sizes and disks may be missing", c.Self)
 	}
+	if c.Window.Closed() {
+		note("%s: balancing moves wait until then", closedWindowText(c))
+	}
 	if f.Paused {
 		note("rebalancing is paused: nothing of this begins (resume: naradctl-plane cluster rebalance resume)")
 	}
@@ -97,7 +100,10 @@ func moveToProto(c *snapshot.Cluster, m planner.Move, waits string) *planev1.Pla
 
 func blockedToProto(c *snapshot.Cluster, list []planner.Blocked) (out []*planev1.BlockedMove) {
 	for _, b := range list {
-		out = append(out, &planev1.BlockedMove{Partition: c.Partition(b.Partition), Owner: string(b.Owner), Bytes: uint64(b.Bytes), Reason: b.Reason})
+		out = append(out, &planev1.BlockedMove{
+			Partition: c.Partition(b.Partition), Owner: string(b.Owner), Bytes: uint64(b.Bytes),
+			Reason: b.Reason, Cause: string(b.Cause),
+		})
 	}
 	return out
 }
@@ -140,6 +146,7 @@ func Explanation(c *snapshot.Cluster, a cluster.Assignment, why planner.Explanat
 		res.Progress = progressToProto(p, c.Topics[a.Partition.Topic].Name)
 	}
 	explainMore(c, a, why.Placement, res)
+	explainRules(c, a, why, res)
 	return res
 }
 

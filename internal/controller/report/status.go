@@ -49,8 +49,8 @@ type StatusInput struct {
 	RolledBack string
 	// AccessWarnings describe weaknesses of access control. They do not change the verdict.
 	AccessWarnings []string
-	// Colocated counts, by follower topic, the partitions that are on the same node as their parent.
-	Colocated map[cluster.TopicID]int
+	// Colocated lists, by follower topic, the partitions that are on the same node as their parent.
+	Colocated map[cluster.TopicID][]cluster.PartitionID
 }
 
 // status builds one response.
@@ -95,6 +95,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	}
 	s.checkFollowers()
 	s.checkPlan()
+	s.checkWindow()
 	s.checkDrains()
 	if s.out.MovesInFlight > 0 {
 		s.add(moving, "", "moves in flight: %d", s.out.MovesInFlight)

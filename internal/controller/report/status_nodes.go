@@ -111,7 +111,8 @@ func (s status) checkLiveNodes() {
 	}
 }
 
-const freeSpaceRemedy = "add disks or nodes, or shorten a retention"
+const freeSpaceRemedy = "add disks or nodes, or shorten a retention " +
+	"(naradctl-plane topic update TOPIC --retention DURATION)"
 
 // DialFailure explains why the leader cannot dial a node. It is empty unless several dials in a row have failed.
 func DialFailure(leader cluster.ControllerName, n cluster.Node, contact liveness.Contact) string {

@@ -26,6 +26,7 @@ type Cluster struct {
 	Consensus consensus.Status
 	Live      liveness.Snapshot
 	Plan      Plan
+	Window    Window
 }
 
 // Plan is the result of the last planning round.

@@ -1,0 +1,105 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// limitFlag is a duration flag that stays nil unless it is given. "forever" and "unlimited" mean zero.
+type limitFlag struct{ value **durationpb.Duration }
+
+func (limitFlag) Type() string     { return "duration" }
+func (f limitFlag) String() string { return duration(*f.value) }
+
+func (f limitFlag) Set(text string) error {
+	if text == "forever" || text == unlimited {
+		text = "0"
+	}
+	d, err := config.ParseDuration(text)
+	*f.value = durationpb.New(d)
+	return err
+}
+
+// switchFlag is an on|off flag that stays nil unless it is given.
+type switchFlag struct{ value **bool }
+
+func (switchFlag) Type() string { return "on|off" }
+
+func (f switchFlag) String() string {
+	if *f.value == nil {
+		return ""
+	}
+	return fmt.Sprint(**f.value)
+}
+
+func (f switchFlag) Set(text string) error {
+	on, err := config.ParseBool(text)
+	*f.value = &on
+	return err
+}
+
+// ruleFlags are the placement flags of topic create, topic update and store adopt.
+type ruleFlags struct {
+	require  []string
+	balance  *bool
+	maxPause *durationpb.Duration
+}
+
+func (r *ruleFlags) register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringArrayVar(&r.require, "require", nil,
+		"node label `constraints`, such as disk=nvme,zone!=a; repeatable; \"none\" allows every node")
+	f.Var(switchFlag{&r.balance}, "balance",
+		"with off, only drains and manual moves relocate the topic; postgresql and redis stores start with off")
+	f.Var(limitFlag{&r.maxPause}, "max-pause", "block moves whose predicted pause is longer than this; 0 is unlimited")
+}
+
+func (r *ruleFlags) given() bool { return r.require != nil || r.balance != nil || r.maxPause != nil }
+
+func (r *ruleFlags) constraints() string {
+	if slices.Equal(r.require, []string{"none"}) {
+		return ""
+	}
+	return strings.Join(r.require, ",")
+}
+
+// placementLevel is the feature level that introduced placement rules and topic updates.
+const placementLevel = 3
+
+// checkPlacementSupport fails if needed is set and a controller is too old for placement rules. An old leader would
+// silently ignore the new request fields.
+func (a *app) checkPlacementSupport(ctx context.Context, needed bool) error {
+	if !needed {
+		return nil
+	}
+	m, err := call(ctx, a, clients.GetUpgrade, &planev1.GetUpgradeRequest{})
+	if err != nil {
+		return err
+	}
+	for _, c := range m.GetControllers() {
+		if m.GetLevel() < placementLevel && c.GetError() == "" && c.GetLevel() < placementLevel {
+			err = errors.Join(err, cluster.Blocked("",
+				"upgrade %s first: its version does not support placement rules or topic updates", c.GetName()))
+		}
+	}
+	return err
+}
+
+// acceptDays lets all duration flags of cmd and its subcommands take days and weeks.
+func acceptDays(cmd *cobra.Command) {
+	cmd.Flags().VisitAll(config.AcceptDays)
+	cmd.PersistentFlags().VisitAll(config.AcceptDays)
+	for _, sub := range cmd.Commands() {
+		acceptDays(sub)
+	}
+}
