@@ -33,8 +33,10 @@ const (
 	// minPortion is the least that a limited pull reads at once, unless less is left.
 	minPortion = 32 << 10
 	// maxMessageBytes bounds an answer of a source. The largest is a manifest with the digests of all blocks, 8 bytes
-	// per MiB, and the offsets of all groups: this is enough for a partition of 7 TiB.
-	maxMessageBytes = 64 << 20
+	// per MiB, and the offsets of all groups: this is enough for a partition of 7 TiB with a million files.
+	maxMessageBytes = 512 << 20
+	// maxNameBytes bounds a name in a manifest, which may be a whole percent-encoded path.
+	maxNameBytes = 12 << 10
 )
 
 // Definite reports whether err is an answer of the state machine, which will not change: the command had no

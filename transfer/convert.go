@@ -32,6 +32,9 @@ func filesToProto(files []store.File) []*nodev1.ManifestFile {
 			Name: f.Name, Identity: f.Identity, Size: uint64(f.Size), BaseOffset: uint64(f.BaseOffset),
 			Sealed: f.Sealed, BlockDigests: f.Blocks, LastRecordTime: f.LastRecordTime,
 		}
+		for _, h := range f.Holes {
+			out[i].Holes = append(out[i].Holes, &nodev1.OffsetRange{From: uint64(h.From), To: uint64(h.To)})
+		}
 	}
 	return out
 }
@@ -43,6 +46,9 @@ func filesFromProto(files []*nodev1.ManifestFile) []store.File {
 			Name: f.GetName(), Identity: f.GetIdentity(), Size: cluster.Bytes(f.GetSize()),
 			BaseOffset: cluster.Offset(f.GetBaseOffset()), Sealed: f.GetSealed(), Blocks: f.GetBlockDigests(),
 			LastRecordTime: f.GetLastRecordTime(),
+		}
+		for _, h := range f.GetHoles() {
+			out[i].Holes = append(out[i].Holes, store.Hole{From: int64(h.GetFrom()), To: int64(h.GetTo())})
 		}
 	}
 	return out
@@ -97,6 +103,8 @@ func manifestFromProto(m *nodev1.PartitionManifest) (store.Manifest, error) {
 			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: file name %q", f.Name)
 		case f.Size > math.MaxInt64:
 			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: %s has %d bytes, more than a file can have", f.Name, uint64(f.Size))
+		case !validHoles(f):
+			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: %s has invalid holes", f.Name)
 		case f.Blocks != nil && len(f.Blocks) != blocks:
 			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: %s has %d digests for %d bytes",
 				f.Name, len(f.Blocks), f.Size)
@@ -119,9 +127,20 @@ func manifestFromProto(m *nodev1.PartitionManifest) (store.Manifest, error) {
 	return out, nil
 }
 
+func validHoles(f store.File) bool {
+	end := int64(0)
+	for _, h := range f.Holes {
+		if h.From < end || h.To <= h.From {
+			return false
+		}
+		end = h.To
+	}
+	return end <= int64(f.Size)
+}
+
 // plainName reports whether a file name can't leave its directory.
 func plainName(name string) bool {
-	if name == "" || len(name) > 255 || name[0] == '.' {
+	if name == "" || len(name) > maxNameBytes || name[0] == '.' {
 		return false
 	}
 	for _, r := range name {
@@ -141,6 +160,7 @@ type journaled struct {
 	Groups   []store.GroupOffset   `json:"groups,omitempty"`
 	Progress []store.GroupProgress `json:"progress,omitempty"`
 	Pause    time.Duration         `json:"-"`
+	Tree     *store.Tree           `json:"-"`
 	// Replication may contain secrets, and a standby is never promoted without its source.
 	Replication *store.Replication `json:"-"`
 }

@@ -82,14 +82,18 @@ func (n *Node) logOf(p cluster.PartitionID, move cluster.MoveID) *zap.Logger {
 	return n.Log.WithLazy(zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)))
 }
 
-// peer is the TransferService of another node.
-type peer = nodev1connect.TransferServiceClient
+// peer is the source's side of a move on another node.
+type peer struct {
+	nodev1connect.TransferServiceClient
+	nodev1connect.FileBatchServiceClient
+}
 
 // ask makes one call to the node at an address.
 func ask[Q, A any](ctx context.Context, n *Node, address string, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
 	ctx, cancel := n.Runtime.Timeout(ctx, timeout)
 	defer cancel()
-	answer, err := call(nodev1connect.NewTransferServiceClient(n.connect(address)), ctx, req)
+	c := n.connect(address)
+	answer, err := call(peer{nodev1connect.NewTransferServiceClient(c), nodev1connect.NewFileBatchServiceClient(c)}, ctx, req)
 	return answer, wire.ErrorFromConnect(err)
 }
 

@@ -41,6 +41,8 @@ type outbound struct {
 
 	// lastRead is when the destination last read bytes, on the source's clock.
 	lastRead atomic.Int64
+	// legacy is set while the destination lacks full metadata support.
+	legacy atomic.Pointer[legacyCheck]
 	// fences counts the fences that are set and that loop has not seen yet.
 	fences atomic.Int32
 	// epoch is of the assignment at which the node was last known as the owner; zero is unknown.

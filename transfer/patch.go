@@ -43,7 +43,6 @@ func (r *run) adoptChanged(want, have store.File) (cluster.Bytes, error) {
 		have, _ = r.copy.staging.File(want.Name)
 	}
 	r.copy.identities[want.Name] = want.Identity
-	delete(r.copy.differing, want.Name)
 	size := have.Size
 	if want.Blocks == nil {
 		return size, nil // clients write to it: it is compared when they don't

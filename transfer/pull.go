@@ -111,29 +111,48 @@ type round struct {
 }
 
 func (r *round) do(ctx context.Context, jobs []job) error {
-	pull := func(ctx context.Context, j job) error {
-		err := r.pullFile(ctx, j)
-		if cluster.ReasonOf(err) != cluster.ReasonCorrupt {
-			return err
-		}
-		r.Lock()
-		defer r.Unlock()
-		delete(r.copy.confirmed, j.file.Name)
-		r.damaged = err
+	if st, ok := r.copy.staging.(store.TreeStaging); ok {
+		return r.pullTree(ctx, st, jobs)
+	}
+	return inParallel(ctx, r.m.cfg.Streams, jobs, r.pullJob)
+}
+
+// pullJob is pullFile, except that it leaves damage for the next round and vanished files for the next manifest.
+func (r *round) pullJob(ctx context.Context, j job) error {
+	err := r.pullFile(ctx, j)
+	if _, tree := r.copy.staging.(store.TreeStaging); tree && !r.frozen && changedAtSource(err) {
 		return nil
 	}
-	if r.m.cfg.Streams == 1 {
-		for _, j := range jobs {
-			if err := pull(ctx, j); err != nil {
+	if cluster.ReasonOf(err) != cluster.ReasonCorrupt {
+		return err
+	}
+	r.Lock()
+	defer r.Unlock()
+	delete(r.copy.confirmed, j.file.Name)
+	r.damaged = err
+	return nil
+}
+
+// changedAtSource reports whether a read failed because the file was removed, replaced or truncated.
+func changedAtSource(err error) bool {
+	status, ok := errors.AsType[*statusError](err)
+	return errors.Is(err, errGone) || ok && status.code == http.StatusRequestedRangeNotSatisfiable
+}
+
+// inParallel calls fn for each item, at most limit at a time. With a limit of 1 it starts no goroutine.
+func inParallel[T any](ctx context.Context, limit int, items []T, fn func(context.Context, T) error) error {
+	if limit == 1 {
+		for _, item := range items {
+			if err := fn(ctx, item); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(r.m.cfg.Streams)
-	for _, j := range jobs {
-		g.Go(func() error { return pull(ctx, j) })
+	g.SetLimit(limit)
+	for _, item := range items {
+		g.Go(func() error { return fn(ctx, item) })
 	}
 	return g.Wait()
 }
@@ -183,7 +202,26 @@ func (r *round) stageFile(ctx context.Context, j job) error {
 			}
 		}
 	}
-	return r.stageSpan(ctx, j.file, span{j.have, int64(j.file.Size)}, r.copy.staging.Write)
+	return r.stageRest(ctx, j.file, j.have)
+}
+
+// stageRest appends a file's bytes from at to its end. Holes are not fetched.
+func (r *round) stageRest(ctx context.Context, f store.File, at int64) error {
+	st, sparse := r.copy.staging.(store.TreeStaging)
+	for _, h := range f.Holes {
+		if !sparse || h.To <= at {
+			continue
+		}
+		from := max(at, h.From)
+		if err := r.stageSpan(ctx, f, span{at, from}, st.Write); err != nil {
+			return err
+		}
+		if err := st.WriteHole(f.Name, from, h.To-from); err != nil {
+			return fmt.Errorf("stage %s: %w", f.Name, err)
+		}
+		at = h.To
+	}
+	return r.stageSpan(ctx, f, span{at, int64(f.Size)}, r.copy.staging.Write)
 }
 
 // stageSpan reads a part of a file and writes it, at the same time if there is more than one stream.

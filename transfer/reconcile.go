@@ -17,7 +17,8 @@ func (r *run) adopt(m store.Manifest, inc cluster.Incarnation) (move.Measured, e
 	}
 	r.pause.Store(int64(m.Pause))
 	staged := r.staged()
-	listed := map[string]bool{}
+	listed := make(map[string]bool, len(m.Files))
+	clear(r.copy.differing)
 	out := move.Measured{Total: m.Bytes(), HWM: m.HWM}
 	for _, f := range m.Files {
 		listed[f.Name] = true
@@ -25,7 +26,9 @@ func (r *run) adopt(m store.Manifest, inc cluster.Incarnation) (move.Measured, e
 		if err != nil {
 			return out, err
 		}
-		out.Missing += f.Size - size
+		// size counts the staged bytes, less those that are fetched again.
+		again := cluster.Bytes(lengthOf(r.copy.differing[f.Name]))
+		out.Missing += again + f.DataFrom(size+again)
 		if f.Sealed && (size < f.Size || r.copy.confirmed[f.Name] != f.Size) {
 			out.Unconfirmed++
 		}
@@ -42,6 +45,9 @@ func (r *run) adopt(m store.Manifest, inc cluster.Incarnation) (move.Measured, e
 		delete(r.copy.identities, name)
 	}
 	r.copy.manifest, r.copy.incarnation = m, inc
+	if _, tree := r.copy.staging.(store.TreeStaging); tree {
+		m.Files = nil // only a forced promotion reads them from the journal, and trees have none
+	}
 	var err error
 	out.Meta, err = encodeMeta(m)
 	return out, err
@@ -104,8 +110,10 @@ func samePrefix(want, have store.File, own bool) cluster.Bytes {
 // known lists the files whose digests the source need not send again.
 func (r *run) known() []store.File {
 	var out []store.File
+	budget := maxKnownBytes
 	for _, f := range r.copy.manifest.Files {
-		if size, ok := r.copy.confirmed[f.Name]; ok && size == f.Size && f.Sealed {
+		if size, ok := r.copy.confirmed[f.Name]; ok && size == f.Size && f.Sealed && budget > 0 {
+			budget -= len(f.Name) + len(f.Identity)
 			out = append(out, store.File{Name: f.Name, Identity: f.Identity, Size: f.Size})
 		}
 	}

@@ -76,7 +76,7 @@ func (o *outbound) begin(ctx context.Context, warm bool) (store.Manifest, error)
 		if err := o.stopReplication(); err != nil {
 			return store.Manifest{}, err
 		}
-		return o.src.cfg.Store.Manifest(o.p, nil)
+		return o.fileManifest(nil)
 	}
 	st, err := o.authorizedStore(ctx)
 	if err != nil {
@@ -104,7 +104,7 @@ func (o *outbound) currentManifest(ctx context.Context, known []store.File) (sto
 			return store.Manifest{Replication: state}, err
 		}
 	}
-	return o.src.cfg.Store.Manifest(o.p, known)
+	return o.fileManifest(known)
 }
 
 func (o *outbound) stopReplication() error {

@@ -67,6 +67,8 @@ type stagedCopy struct {
 	confirmed  map[string]cluster.Bytes
 	// differing are parts of staged files that are to be copied again.
 	differing map[string][]span
+	// batches is set if the source implements FileBatchService.
+	batches bool
 }
 
 func newRun(m *Mover, st move.State) *run {

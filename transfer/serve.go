@@ -37,6 +37,7 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	if req.GetOfferOnly() {
 		return o.offer(ctx)
 	}
+	o.noteDestination(req)
 	m, err := o.begin(ctx, req.GetWarm())
 	if err != nil {
 		return nil, fmt.Errorf("manifest of %s: %w", id, err)
@@ -46,7 +47,7 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	if now, err := s.registered(); err != nil || now != inc {
 		return nil, errors.Join(err, cluster.Errorf(cluster.ReasonNoLeader, "node %s takes a new incarnation", s.cfg.ID))
 	}
-	return &nodev1.BeginResponse{Incarnation: uint64(inc), Manifest: manifestToProto(m)}, nil
+	return &nodev1.BeginResponse{Incarnation: uint64(inc), FileBatches: true, Manifest: manifestToProto(m)}, nil
 }
 
 // mark makes the outbound marker durable, once, and returns the move's goroutine.

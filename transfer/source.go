@@ -123,6 +123,7 @@ func (s *Source) Close() {
 // RegisterConnect registers the TransferService on server, whose errors wire.Errors makes.
 func (s *Source) RegisterConnect(server *connect.Server) {
 	nodev1connect.RegisterTransferServiceHandler(server, s)
+	nodev1connect.RegisterFileBatchServiceHandler(server, fileBatchService{s})
 	nodev1connect.RegisterReplicationServiceHandler(server, s)
 }
 

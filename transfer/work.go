@@ -76,8 +76,8 @@ func (r *run) failure(phase move.Phase, err error) move.Failed {
 		f.Hint = true
 	}
 	switch phase {
-	case move.Preparing:
-		// The source serves its clients for a while.
+	case move.Beginning, move.Measuring, move.Preparing:
+		// The source keeps serving its clients.
 		f.Blocked = f.Blocked || cluster.ReasonOf(err) == cluster.ReasonBlocked
 	case move.Confirming, move.Opening:
 		found, err := r.onDisk()
@@ -112,6 +112,7 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 		return nil, err
 	}
 	req := &nodev1.BeginRequest{Move: moveRef(r.p, r.move), Destination: string(r.m.cfg.ID), Warm: plan.Warm}
+	req.FullMetadata = true
 	res, err := askSource(ctx, r, r.m.longCall(), peer.Begin, req)
 	if err != nil {
 		return nil, fmt.Errorf("begin at %s: %w", r.sourceID, err)
@@ -127,6 +128,7 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 	if err := r.stage(ctx); err != nil {
 		return nil, err
 	}
+	r.copy.batches = res.GetFileBatches()
 	e, err := r.adopt(m, inc)
 	if err != nil {
 		return nil, err
@@ -266,6 +268,9 @@ func (r *run) copyPass(ctx context.Context) (move.Event, error) {
 }
 
 func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
+	if err := r.rehearse(ctx); err != nil {
+		return nil, err
+	}
 	if err := r.recheck(ctx, st); err != nil {
 		return nil, beforeFreezeError{err}
 	}
@@ -353,6 +358,11 @@ func (r *run) verify(ctx context.Context, h cluster.Handoff) (move.Event, error)
 func (r *run) finalize(ctx context.Context) (read cluster.Bytes, err error) {
 	if r.standby != nil {
 		return 0, r.standby.prove(ctx)
+	}
+	if _, tree := r.copy.staging.(store.TreeStaging); tree {
+		patience := time.Duration(len(r.copy.manifest.Files)) * patiencePerFile
+		r.patientUntil.Store(int64(r.m.cfg.Runtime.Now() + patience))
+		defer r.patientUntil.Store(0)
 	}
 	return r.copy.staging.Finalize(ctx, r.finalManifest())
 }

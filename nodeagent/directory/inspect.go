@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -200,9 +201,10 @@ func renamable(dir string) error {
 // carried names what lies in a directory and can't be moved.
 func carried(dir string, use driver.Files) ([]string, error) {
 	var out []string
+	reader := fstree.NewReader(dir)
 	err := walk(dir, use, func(path string, info fs.FileInfo) error {
-		_, err := describe(dir, path, info)
-		if cluster.ReasonOf(err) == cluster.ReasonBlocked {
+		_, err := reader.Describe(path, info)
+		if _, ok := errors.AsType[*fstree.UnsupportedError](err); ok {
 			out = append(out, err.Error())
 			if len(out) == maxHindrances {
 				return fs.SkipAll

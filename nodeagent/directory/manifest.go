@@ -1,22 +1,20 @@
 package directory
 
 import (
-	"cmp"
-	"encoding/json"
+	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -28,7 +26,10 @@ const (
 	settled = time.Second
 	// unfinished is how much a start after a crash may cut from an appended file.
 	unfinished = 16 << 20
-	maxTree    = 64 << 20
+	// maxTree bounds the encoded listing.
+	maxTree = 256 << 20
+	// entryCost is the time that a freeze spends on one entry's metadata, expressed in bytes read at diskRate.
+	entryCost = 4 << 10
 )
 
 // tree is what a copy has beside the contents of its files.
@@ -36,17 +37,10 @@ type tree struct {
 	Name     string `json:"name"`
 	Position uint64 `json:"position,omitempty"`
 	// Opening is how long the source took to open it.
-	Opening time.Duration `json:"opening,omitempty"`
-	Entries []entry       `json:"entries"`
-}
-
-// entry is a file, a directory or a link. Owners travel by name: numbers differ between hosts.
-type entry struct {
-	Path  string      `json:"path"`
-	Mode  fs.FileMode `json:"mode"`
-	User  string      `json:"user,omitempty"`
-	Group string      `json:"group,omitempty"`
-	Link  string      `json:"link,omitempty"`
+	Opening time.Duration  `json:"opening,omitempty"`
+	Entries []fstree.Entry `json:"entries"`
+	// Sockets are listed separately, so that older agents ignore them.
+	Sockets []fstree.Entry `json:"sockets,omitempty"`
 }
 
 // stamp changes with a file.
@@ -75,6 +69,7 @@ type knownFile struct {
 	// holds says that the digests are right for as long as the stamp is the same.
 	holds  bool
 	blocks []uint64
+	holes  []store.Hole
 }
 
 // encodeName makes a plain name of a path.
@@ -131,67 +126,6 @@ func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manif
 	return m, nil
 }
 
-func (sl *slot) list(dir string, r record, use driver.Files, have map[string]store.File, frozen bool) (store.Manifest, error) {
-	t := tree{Name: r.Name, Position: r.Position, Opening: r.Opening}
-	m := store.Manifest{LEO: cluster.Offset(r.Position), HWM: cluster.Offset(r.Position)}
-	now := map[string]knownFile{}
-	again := int64(0) // what a freeze would have to read
-	err := walk(dir, use, func(path string, info fs.FileInfo) error {
-		e, err := describe(dir, path, info)
-		if err != nil {
-			return err
-		}
-		t.Entries = append(t.Entries, e)
-		if !info.Mode().IsRegular() {
-			return nil
-		}
-		k, err := sl.digest(filepath.Join(dir, path), path, use, frozen)
-		if errors.Is(err, fs.ErrNotExist) && !frozen {
-			t.Entries = t.Entries[:len(t.Entries)-1]
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		f := store.File{Name: encodeName(path), Identity: fmt.Sprint(k.stamp.inode), Size: cluster.Bytes(k.stamp.size), Sealed: use.IsSealed(path), Blocks: k.blocks}
-		if frozen && !f.Sealed {
-			// Another identity has all blocks compared, the unfinished last one too.
-			f.Identity += "-" + fmt.Sprint(k.stamp.changed.Nano())
-		}
-		if h, ok := have[f.Name]; ok && f.Sealed && h.Identity == f.Identity && h.Size == f.Size {
-			f.Blocks = nil
-		}
-		if k.blocks != nil {
-			now[path] = k
-		}
-		switch {
-		case k.holds:
-		case use.IsAppended(path):
-			again += min(k.stamp.size, unfinished)
-		case !f.Sealed:
-			again += k.stamp.size
-		}
-		m.Files = append(m.Files, f)
-		return nil
-	})
-	if err != nil {
-		return m, err
-	}
-	sl.known = now
-	m.Pause = r.pause(again)
-	if sl.tree, err = json.Marshal(t); err != nil {
-		return m, err
-	}
-	if len(sl.tree) > maxTree {
-		return m, fmt.Errorf("%d files and directories are too many for one partition", len(t.Entries))
-	}
-	var d store.Digests
-	d.Add(sl.tree)
-	m.Files = append(m.Files, store.File{Name: treeName, Identity: fmt.Sprintf("%x", d.Blocks()), Size: cluster.Bytes(len(sl.tree)), Blocks: d.Blocks()})
-	slices.SortFunc(m.Files, func(a, b store.File) int { return cmp.Compare(a.Name, b.Name) })
-	return m, nil
-}
-
 // diskRate is how many bytes of a file two hosts read in a second, one after the other, to compare it: of a plain disk.
 const diskRate = 100 << 20
 
@@ -204,7 +138,7 @@ func (r record) pause(bytes int64) time.Duration {
 // walk calls fn for all that belongs to a copy, by path below dir; "." is dir itself.
 func walk(dir string, use driver.Files, fn func(path string, info fs.FileInfo) error) error {
 	return filepath.WalkDir(dir, func(full string, d fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) && full != dir {
+		if vanished(err) && full != dir {
 			return nil // gone since its directory was read
 		}
 		if err != nil {
@@ -221,110 +155,20 @@ func walk(dir string, use driver.Files, fn func(path string, info fs.FileInfo) e
 			return nil
 		}
 		info, err := d.Info()
-		if errors.Is(err, fs.ErrNotExist) {
+		if vanished(err) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if m := info.Mode(); !m.IsRegular() && !m.IsDir() && m&fs.ModeSymlink == 0 {
-			return nil // sockets and the like are of a running process
-		}
 		return fn(path, info)
 	})
-}
-
-// describe refuses what can't be carried whole.
-func describe(dir, path string, info fs.FileInfo) (entry, error) {
-	e := entry{Path: path, Mode: info.Mode() & (fs.ModeType | fs.ModePerm)}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return e, nil
-	}
-	e.User, e.Group = ownerNames(st.Uid, st.Gid)
-	switch {
-	case info.IsDir() && path != ".":
-		parent, err := os.Lstat(filepath.Dir(filepath.Join(dir, path)))
-		if err != nil {
-			return e, err
-		}
-		if up, ok := parent.Sys().(*syscall.Stat_t); ok && up.Dev != st.Dev {
-			return e, blocked("%s is a mount point: only what lies on the partition's own file system is moved", path)
-		}
-	case info.Mode()&fs.ModeSymlink != 0:
-		to, err := os.Readlink(filepath.Join(dir, path))
-		if err != nil {
-			return e, err
-		}
-		if filepath.IsAbs(to) || !filepath.IsLocal(filepath.Join(filepath.Dir(path), to)) {
-			return e, blocked("%s is a link to %s, outside of the partition: what is there would not be moved", path, to)
-		}
-		e.Link = to
-	}
-	return e, nil
 }
 
 func blocked(format string, args ...any) error {
 	e := cluster.Errorf(cluster.ReasonBlocked, format, args...)
 	e.Blockers = []string{e.Message}
 	return e
-}
-
-// digest returns a file's digests, from memory where they are sure to hold. Without them it is a file that clients write to.
-func (sl *slot) digest(full, path string, use driver.Files, frozen bool) (knownFile, error) {
-	f, err := os.Open(full)
-	if err != nil {
-		return knownFile{}, err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return knownFile{}, err
-	}
-	before, k := stampOf(info), sl.known[path]
-	same := k.stamp.inode == before.inode
-	switch {
-	case same && k.holds && k.stamp == before:
-		return k, nil
-	case same && use.IsSealed(path) && k.blocks != nil && k.stamp.size == before.size:
-		k.stamp = before
-		return k, nil
-	}
-	// What is read counts only as far as it is on disk.
-	begun := time.Now()
-	if err := f.Sync(); err != nil {
-		return knownFile{}, err
-	}
-	holds := before.settledAt(begun)
-	if !frozen && !holds && !use.IsSealed(path) && !use.IsAppended(path) {
-		return knownFile{stamp: before}, nil
-	}
-	var d store.Digests
-	from := int64(0)
-	if same && use.IsAppended(path) && k.blocks != nil {
-		// All but the end is as it was.
-		from = max(0, min(k.stamp.size, before.size)-unfinished) / store.BlockSize * store.BlockSize
-		d = store.DigestsAfter(k.blocks[:from/store.BlockSize])
-	}
-	if err := d.AddFrom(f, from, before.size); err != nil {
-		if errors.Is(err, io.ErrUnexpectedEOF) && !frozen {
-			return knownFile{stamp: before}, nil // it was cut meanwhile
-		}
-		return knownFile{}, err
-	}
-	if info, err = f.Stat(); err != nil {
-		return knownFile{}, err
-	}
-	after := stampOf(info)
-	switch {
-	case after == before:
-		return knownFile{stamp: before, holds: holds, blocks: d.Blocks()}, nil
-	case frozen:
-		return knownFile{}, fmt.Errorf("%s has changed during the freeze", path)
-	case use.IsAppended(path) || use.IsSealed(path):
-		return knownFile{stamp: before, blocks: d.Blocks()}, nil
-	}
-	return knownFile{stamp: before}, nil
 }
 
 // readFile is an open file.
@@ -336,7 +180,7 @@ type readFile struct {
 func (f readFile) Size() int64 { return f.size }
 
 // memoryFile is the tree.
-type memoryFile struct{ *strings.Reader }
+type memoryFile struct{ *bytes.Reader }
 
 func (memoryFile) Close() error { return nil }
 
@@ -348,22 +192,18 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 		return nil, notOpen(p)
 	}
 	if name == treeName {
-		return memoryFile{strings.NewReader(string(sl.tree))}, nil
+		return memoryFile{bytes.NewReader(sl.tree)}, nil
 	}
 	path, err := decodeName(name)
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open(filepath.Join(s.files(sl, *r).now(), path))
-	if errors.Is(err, fs.ErrNotExist) {
+	f, info, err := openRegular(filepath.Join(s.files(sl, *r).now(), path))
+	if vanished(err) {
 		return nil, cluster.NotFound("partition %s has no file %s any more", p, path)
 	}
 	if err != nil {
 		return nil, err
-	}
-	info, err := f.Stat()
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
 	}
 	if k := sl.known[path]; k.holds && k.stamp != stampOf(info) {
 		// Its digests are of what it was: the next manifest has others.
@@ -376,7 +216,7 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 func sizeOf(dir string) (n cluster.Bytes, err error) {
 	err = walk(dir, driver.Files{}, func(_ string, info fs.FileInfo) error {
 		if info.Mode().IsRegular() {
-			n += cluster.Bytes(info.Size())
+			n += cluster.Bytes(fstree.Allocated(info))
 		}
 		return nil
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -116,13 +117,14 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 		if !info.Mode().IsRegular() {
 			return nil
 		}
-		size += info.Size()
+		size += fstree.Allocated(info)
+		reread += entryCost
 		switch {
 		case use.IsSealed(path) || time.Since(info.ModTime()) > hotFileAge:
 		case use.IsAppended(path):
 			reread += min(info.Size(), unfinished)
 		default:
-			reread += info.Size()
+			reread += fstree.Allocated(info)
 		}
 		return ctx.Err()
 	})

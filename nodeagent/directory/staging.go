@@ -1,10 +1,8 @@
 package directory
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,9 +11,10 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 
-	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -25,33 +24,20 @@ type staging struct {
 	sl   *slot
 	move cluster.MoveID
 	dir  string
+	// handle is dir, opened before any write so that a file system sync reports all errors.
+	handle *os.File
 
 	mu struct {
 		sync.Mutex
 		files map[string]*stagedFile
 		final *tree // what Finalize has proven
+		// applied is set once Finalize has started to create links and set permissions.
+		applied bool
 	}
 	closed bool
 }
 
 func staged(move cluster.MoveID) spot { return spot{store.Staged, store.Identity(move)} }
-
-// stagedFile is one file. Calls for one file come one after the other.
-type stagedFile struct {
-	name, path string
-	file       *os.File // while it is written
-	size       int64
-	digests    store.Digests
-	// proven are the blocks that were read back after a sync, as they are.
-	proven []bool
-}
-
-// touched takes back what was proven of bytes that are written.
-func (f *stagedFile) touched(off, n int64) {
-	for i := off / store.BlockSize; i*store.BlockSize < off+n && i < int64(len(f.proven)); i++ {
-		f.proven[i] = false
-	}
-}
 
 func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (store.Staging, error) {
 	sl := s.locked(p)
@@ -91,35 +77,35 @@ func (st *staging) load(ctx context.Context) error {
 		return err
 	}
 	measure := func(name, path string, size int64) error {
-		f := &stagedFile{name: name, path: path, size: size}
-		in, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		defer in.Close()
-		if err := f.digests.AddFrom(in, 0, size); err != nil {
-			return err
-		}
+		f := &stagedFile{name: name, path: path, size: size, dirty: true}
 		st.mu.files[name] = f
-		return ctx.Err()
+		return f.with(os.O_RDONLY, func(*os.File) error { return ctx.Err() })
 	}
-	data := filepath.Join(st.dir, dataName)
-	err := walk(data, driver.Files{}, func(path string, info fs.FileInfo) error {
-		switch {
-		case info.Mode().IsRegular():
-			return measure(encodeName(path), filepath.Join(data, path), info.Size())
-		case info.Mode()&fs.ModeSymlink != 0:
-			return os.Remove(filepath.Join(data, path)) // Finalize makes it again
-		}
-		return nil
+	err := fstree.Strip(st.data(), func(path string, info fs.FileInfo) error {
+		return measure(encodeName(path), filepath.Join(st.data(), path), info.Size())
 	})
-	if err != nil {
-		return err
+	if info, missing := os.Stat(filepath.Join(st.dir, treeName)); err == nil && missing == nil {
+		err = measure(treeName, filepath.Join(st.dir, treeName), info.Size())
 	}
-	if info, err := os.Stat(filepath.Join(st.dir, treeName)); err == nil {
-		return measure(treeName, filepath.Join(st.dir, treeName), info.Size())
+	if err == nil {
+		st.handle, err = os.Open(st.dir)
 	}
-	return nil
+	return err
+}
+
+func (st *staging) data() string { return filepath.Join(st.dir, dataName) }
+
+// modify precedes every change. It invalidates Finalize and removes the links and permissions that Finalize applied.
+func (st *staging) modify() error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.mu.final = nil
+	if !st.mu.applied {
+		return nil
+	}
+	err := fstree.Strip(st.data(), func(string, fs.FileInfo) error { return nil })
+	st.mu.applied = err != nil
+	return err
 }
 
 func (st *staging) file(name string) *stagedFile {
@@ -135,30 +121,23 @@ func (st *staging) open() error {
 	return nil
 }
 
-func (st *staging) changed() {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	st.mu.final = nil
-}
-
 func (st *staging) sorted() []*stagedFile {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return slices.SortedFunc(maps.Values(st.mu.files), func(a, b *stagedFile) int { return cmp.Compare(a.name, b.name) })
 }
 
-// size is what the files have.
+// size returns the bytes that the files occupy. Blocks of zeros are holes.
 func (st *staging) size() (n cluster.Bytes) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for _, f := range st.mu.files {
 		n += cluster.Bytes(f.size)
+		if f.digests != nil {
+			n -= cluster.Bytes(f.digests.Zeros())
+		}
 	}
 	return n
-}
-
-func (f *stagedFile) describe() store.File {
-	return store.File{Name: f.name, Size: cluster.Bytes(f.size), Blocks: f.digests.Blocks()}
 }
 
 func (st *staging) Files() []store.File {
@@ -185,9 +164,17 @@ func (st *staging) pathOf(name string) (string, error) {
 	return filepath.Join(st.dir, dataName, path), err
 }
 
-var zeros [64 << 10]byte
+var _ store.TreeStaging = (*staging)(nil)
 
+// Write implements store.Staging.
 func (st *staging) Write(name string, off int64, data []byte) error {
+	return st.grow(name, off, data, 0)
+}
+
+// WriteHole implements store.TreeStaging.
+func (st *staging) WriteHole(name string, off, n int64) error { return st.grow(name, off, nil, n) }
+
+func (st *staging) grow(name string, off int64, data []byte, hole int64) error {
 	if err := st.open(); err != nil {
 		return err
 	}
@@ -200,31 +187,27 @@ func (st *staging) Write(name string, off int64, data []byte) error {
 		f = &stagedFile{name: name, path: path}
 	}
 	if off != f.size {
-		return cluster.Invalid("offset", "file %s has %d bytes, can't be written at %d", name, f.size, off)
+		return cluster.Invalid("offset", "file %s has %d bytes and cannot be written at %d", name, f.size, off)
 	}
-	st.changed()
-	if f.file == nil {
-		if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
-			return err
+	if err := st.modify(); err != nil {
+		return err
+	}
+	err := f.grow(data, hole)
+	if off == 0 && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR)) {
+		// The parent is new, or the file replaces a directory.
+		if err = cmp.Or(os.RemoveAll(f.path), os.MkdirAll(filepath.Dir(f.path), 0o700)); err == nil {
+			err = f.grow(data, hole)
 		}
-		if err := f.openFile(); err != nil {
-			return err
-		}
+	}
+	if f.dirty {
 		st.mu.Lock()
 		st.mu.files[name] = f
 		st.mu.Unlock()
 	}
-	if err := writeSparse(f.file, off, data); err != nil {
-		// What the file has now is known only to the disk.
-		return errors.Join(fmt.Errorf("stage file %s: %w", name, err), st.cut(f, off))
-	}
-	f.touched(off, int64(len(data)))
-	f.digests.Add(data)
-	f.size += int64(len(data))
-	return nil
+	return err
 }
 
-// Patch implements store.Patching. The pieces of a block come one after the other; its digest counts when the last one is there.
+// Patch implements store.Patching.
 func (st *staging) Patch(name string, off int64, data []byte) error {
 	if err := st.open(); err != nil {
 		return err
@@ -233,41 +216,19 @@ func (st *staging) Patch(name string, off int64, data []byte) error {
 	if f == nil || off < 0 || off+int64(len(data)) > f.size {
 		return cluster.Invalid("offset", "file %s does not have %d bytes at %d", name, len(data), off)
 	}
-	st.changed()
-	if err := f.openFile(); err != nil {
+	if err := st.modify(); err != nil {
 		return err
 	}
-	f.touched(off, int64(len(data)))
-	if _, err := f.file.WriteAt(data, off); err != nil {
-		return errors.Join(fmt.Errorf("stage file %s: %w", name, err), st.cut(f, off/store.BlockSize*store.BlockSize))
-	}
-	return f.digests.ReadAgain(f.file, off, off+int64(len(data)), f.size)
+	return f.patch(off, data)
 }
 
-func (f *stagedFile) openFile() (err error) {
-	if f.file == nil {
-		f.file, err = os.OpenFile(f.path, os.O_CREATE|os.O_RDWR, 0o600)
+// SyncAndCompare implements store.Staging.
+func (st *staging) SyncAndCompare(ctx context.Context, want store.File) error {
+	if err := st.open(); err != nil {
+		return err
 	}
+	_, err := st.file(want.Name).prove(ctx, want)
 	return err
-}
-
-// writeSparse leaves holes where there are only zeros, so that a sparse file stays one.
-func writeSparse(f *os.File, off int64, data []byte) error {
-	for len(data) > 0 {
-		n := min(len(data), len(zeros))
-		part, at := data[:n], off
-		data, off = data[n:], off+int64(n)
-		var err error
-		if bytes.Equal(part, zeros[:n]) {
-			err = f.Truncate(at + int64(n))
-		} else {
-			_, err = f.WriteAt(part, at)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (st *staging) Hurry(bool) {}
@@ -285,37 +246,10 @@ func (st *staging) Truncate(name string, size int64) error {
 	if size < 0 || size > f.size {
 		return cluster.Invalid("size", "file %s has %d bytes, can't be cut to %d", name, f.size, size)
 	}
-	st.changed()
-	return st.cut(f, size)
-}
-
-// cut makes a file end at size, and its digests with it.
-func (st *staging) cut(f *stagedFile, size int64) error {
-	if err := errors.Join(f.close(), os.Truncate(f.path, size)); err != nil {
+	if err := st.modify(); err != nil {
 		return err
 	}
-	from := size / store.BlockSize * store.BlockSize
-	d := store.DigestsAfter(f.digests.Blocks()[:from/store.BlockSize])
-	in, err := os.Open(f.path)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	if err := d.AddFrom(in, from, size); err != nil {
-		return err
-	}
-	f.digests, f.size = d, size
-	f.proven = f.proven[:min(int64(len(f.proven)), from/store.BlockSize)]
-	return nil
-}
-
-func (f *stagedFile) close() error {
-	if f.file == nil {
-		return nil
-	}
-	err := f.file.Close()
-	f.file = nil
-	return err
+	return f.truncate(size)
 }
 
 func (st *staging) Remove(name string) error {
@@ -326,8 +260,10 @@ func (st *staging) Remove(name string) error {
 	if f == nil {
 		return nil
 	}
-	st.changed()
-	if err := errors.Join(f.close(), os.Remove(f.path)); err != nil {
+	if err := st.modify(); err != nil {
+		return err
+	}
+	if err := os.Remove(f.path); err != nil && !vanished(err) {
 		return fmt.Errorf("remove staged file %s: %w", name, err)
 	}
 	st.mu.Lock()
@@ -336,167 +272,8 @@ func (st *staging) Remove(name string) error {
 	return nil
 }
 
-func (st *staging) SyncAndCompare(ctx context.Context, want store.File) error {
-	if err := st.open(); err != nil {
-		return err
-	}
-	_, err := st.prove(ctx, want)
-	return err
-}
-
-// prove syncs a file and reads back what was not yet found equal to the source's.
-func (st *staging) prove(ctx context.Context, want store.File) (read int64, err error) {
-	f := st.file(want.Name)
-	if f == nil || f.size != int64(want.Size) {
-		return 0, corrupt(want.Name, "it has another length than at the source")
-	}
-	if int64(len(want.Blocks)) != (f.size+store.BlockSize-1)/store.BlockSize {
-		return 0, corrupt(want.Name, "the source has not said what is in it")
-	}
-	todo := false
-	for i := range want.Blocks {
-		todo = todo || i >= len(f.proven) || !f.proven[i]
-		if f.digests.Block(i) != want.Blocks[i] {
-			return 0, corrupt(want.Name, fmt.Sprintf("block %d differs from the source's", i))
-		}
-	}
-	if !todo {
-		return 0, nil
-	}
-	if err := f.close(); err != nil {
-		return 0, st.lost(f, err)
-	}
-	file, err := os.OpenFile(f.path, os.O_RDWR, 0)
-	if err != nil {
-		return 0, err
-	}
-	defer file.Close()
-	if err := file.Sync(); err != nil {
-		return 0, st.lost(f, err)
-	}
-	f.proven = append(f.proven, make([]bool, len(want.Blocks)-len(f.proven))...)
-	for i := range want.Blocks {
-		if f.proven[i] {
-			continue
-		}
-		at := int64(i) * store.BlockSize
-		end := min(at+store.BlockSize, f.size)
-		if err := errors.Join(ctx.Err(), f.digests.ReadAgain(file, at, end, f.size)); err != nil {
-			return read, err
-		}
-		read += end - at
-		if f.digests.Block(i) != want.Blocks[i] {
-			return read, corrupt(want.Name, fmt.Sprintf("block %d was not written as it came", i))
-		}
-		f.proven[i] = true
-	}
-	return read, nil
-}
-
-// lost is for a disk that could not take all of f. A second sync would succeed without the rest being there, so all is copied again.
-func (st *staging) lost(f *stagedFile, err error) error {
-	return errors.Join(fmt.Errorf("sync staged file %s: %w", f.name, err), st.cut(f, 0))
-}
-
 func corrupt(name, why string) error {
 	return cluster.Errorf(cluster.ReasonCorrupt, "staged file %s: %s", name, why)
-}
-
-// Finalize implements store.Staging. Invariant I5.
-func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Bytes, error) {
-	if err := st.open(); err != nil {
-		return 0, err
-	}
-	listed := map[string]bool{}
-	total := int64(0)
-	for _, f := range m.Files {
-		listed[f.Name] = true
-		if f.Size == 0 && st.file(f.Name) == nil {
-			// There was nothing to copy.
-			if err := st.Write(f.Name, 0, nil); err != nil {
-				return 0, err
-			}
-		}
-		n, err := st.prove(ctx, f)
-		total += n
-		if err != nil {
-			return cluster.Bytes(total), err
-		}
-	}
-	for _, f := range st.sorted() {
-		if !listed[f.name] {
-			return cluster.Bytes(total), corrupt(f.name, "the source has no such file")
-		}
-	}
-	t, err := st.plant()
-	if err != nil {
-		return cluster.Bytes(total), err
-	}
-	if t.Position != uint64(m.LEO) {
-		return cluster.Bytes(total), corrupt(treeName, "it is of another freeze")
-	}
-	st.mu.Lock()
-	st.mu.final = t
-	st.mu.Unlock()
-	return cluster.Bytes(total), nil
-}
-
-// plant gives files and directories what the source's have beside their contents.
-func (st *staging) plant() (*tree, error) {
-	text, err := os.ReadFile(filepath.Join(st.dir, treeName))
-	if err != nil {
-		return nil, err
-	}
-	var t tree
-	if err := json.Unmarshal(text, &t); err != nil {
-		return nil, corrupt(treeName, err.Error())
-	}
-	data := filepath.Join(st.dir, dataName)
-	var dirs []string
-	for _, e := range t.Entries {
-		if !filepath.IsLocal(e.Path) || e.Link != "" && (filepath.IsAbs(e.Link) || !filepath.IsLocal(filepath.Join(filepath.Dir(e.Path), e.Link))) {
-			return nil, corrupt(treeName, fmt.Sprintf("%q leads outside", e.Path))
-		}
-		path := filepath.Join(data, e.Path)
-		switch {
-		case e.Mode.IsDir():
-			if err := os.MkdirAll(path, 0o700); err != nil {
-				return nil, err
-			}
-			dirs = append(dirs, path)
-		case e.Mode&fs.ModeSymlink != 0:
-			if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return nil, err
-			}
-			if err := os.Symlink(e.Link, path); err != nil {
-				return nil, err
-			}
-		case !e.Mode.IsRegular() || st.file(encodeName(e.Path)) == nil:
-			return nil, corrupt(treeName, fmt.Sprintf("%q is not among the files", e.Path))
-		}
-	}
-	// From the inside out, since a mode may take the right to go on.
-	for _, e := range slices.Backward(t.Entries) {
-		path := filepath.Join(data, e.Path)
-		if err := setOwner(path, e); err != nil {
-			return nil, err
-		}
-		if e.Mode&fs.ModeSymlink == 0 {
-			if err := os.Chmod(path, e.Mode.Perm()); err != nil {
-				return nil, err
-			}
-		}
-	}
-	for _, dir := range slices.Backward(dirs) {
-		if err := syncDir(dir); err != nil {
-			return nil, err
-		}
-	}
-	return &t, nil
-}
-
-func (st *staging) FinalizeForced(context.Context, store.Manifest) (cluster.Offset, error) {
-	return 0, cluster.Errorf(cluster.ReasonGate, "partition %s was copied while clients wrote to it, which proves nothing: only its source can hand it over", st.sl.p)
 }
 
 func (st *staging) Close() error {
@@ -504,10 +281,6 @@ func (st *staging) Close() error {
 		return nil
 	}
 	st.closed = true
-	var errs []error
-	for _, f := range st.sorted() {
-		errs = append(errs, f.close())
-	}
 	bytes := st.size()
 	st.sl.view.Lock()
 	defer st.sl.view.Unlock()
@@ -515,5 +288,5 @@ func (st *staging) Close() error {
 	if c := st.sl.view.copies[staged(st.move)]; c != nil {
 		st.sl.view.copies[staged(st.move)] = &shown{c.record, bytes}
 	}
-	return errors.Join(errs...)
+	return st.handle.Close()
 }

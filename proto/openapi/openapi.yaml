@@ -173,7 +173,7 @@ paths:
         delete:
             tags:
                 - ClusterService
-            description: RemoveController removes a member behind the guards.
+            description: RemoveController removes a member, subject to the quorum checks.
             summary: Remove controller
             operationId: ClusterService_RemoveController
             security:
@@ -211,7 +211,7 @@ paths:
         post:
             tags:
                 - ClusterService
-            description: PromoteController makes a caught-up learner a voter now, or says how far behind it is.
+            description: PromoteController makes a caught-up learner a voter, or reports its lag.
             summary: Promote controller
             operationId: ClusterService_PromoteController
             security:
@@ -246,7 +246,7 @@ paths:
         get:
             tags:
                 - ClusterService
-            description: 'ListEvents lists the audit: who did what, why, and what came of it. Linearizable.'
+            description: ListEvents returns the audit log. The read is linearizable.
             summary: List events
             operationId: ClusterService_ListEvents
             security:
@@ -260,7 +260,7 @@ paths:
                     type: string
                 - name: limit
                   in: query
-                  description: At most so many; zero is 100, 10000 is the limit.
+                  description: The maximum number of events, up to 10000. Zero means 100.
                   schema:
                     type: integer
                     format: uint32
@@ -344,7 +344,7 @@ paths:
         post:
             tags:
                 - ClusterService
-            description: Decommission marks nodes for draining; when empty they are removed. Several ids are one plan.
+            description: Decommission drains nodes and removes them once they are empty. The nodes of one request are planned together.
             summary: Decommission
             operationId: ClusterService_Decommission
             security:
@@ -412,7 +412,7 @@ paths:
         post:
             tags:
                 - ClusterService
-            description: ForgetMember removes a dead node whose disk is gone. Its partitions begin anew, empty, on other nodes.
+            description: ForgetMember removes a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes.
             summary: Forget member
             operationId: ClusterService_ForgetMember
             security:
@@ -482,7 +482,7 @@ paths:
         put:
             tags:
                 - ClusterService
-            description: 'SetMaintenance marks or unmarks a node: no moves to or from it are begun meanwhile.'
+            description: SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts.
             summary: Set maintenance
             operationId: ClusterService_SetMaintenance
             security:
@@ -517,7 +517,7 @@ paths:
         get:
             tags:
                 - ClusterService
-            description: ListMoves lists moves in flight, those that should be and can't, and on request ended ones.
+            description: ListMoves lists in-flight and blocked moves, and optionally completed ones.
             summary: List moves
             operationId: ClusterService_ListMoves
             security:
@@ -531,7 +531,7 @@ paths:
                     type: boolean
                 - name: historyLimit
                   in: query
-                  description: The newest so many of them; zero is all that are kept.
+                  description: The maximum number of completed moves, counted from the newest; zero means all.
                   schema:
                     type: integer
                     format: uint32
@@ -552,7 +552,7 @@ paths:
         post:
             tags:
                 - ClusterService
-            description: StartMove sets the target of one partition by hand.
+            description: StartMove manually sets the target of one partition.
             summary: Start move
             operationId: ClusterService_StartMove
             security:
@@ -592,7 +592,7 @@ paths:
         delete:
             tags:
                 - ClusterService
-            description: CancelMove ends a move without a flip, or says that it is too late.
+            description: CancelMove cancels a move, or reports that it has already ended.
             summary: Cancel move
             operationId: ClusterService_CancelMove
             security:
@@ -641,7 +641,7 @@ paths:
         post:
             tags:
                 - ClusterService
-            description: ForcePromoteMove has the destination of a move promote its copy now, the source being dead.
+            description: ForcePromoteMove promotes the destination's copy of a move whose source is dead.
             summary: Force promote move
             operationId: ClusterService_ForcePromoteMove
             security:
@@ -682,7 +682,7 @@ paths:
         post:
             tags:
                 - ClusterService
-            description: RetryMove ends the back-off of a move's destination.
+            description: RetryMove retries a waiting or blocked move immediately.
             summary: Retry move
             operationId: ClusterService_RetryMove
             security:
@@ -805,7 +805,7 @@ paths:
         get:
             tags:
                 - ClusterService
-            description: PlanMoves says what the planner would do now, or what if nodes drained or joined. It changes nothing.
+            description: PlanMoves returns the current plan, optionally with simulated drains or joins. It changes nothing.
             summary: Plan moves
             operationId: ClusterService_PlanMoves
             security:
@@ -814,14 +814,14 @@ paths:
             parameters:
                 - name: drain
                   in: query
-                  description: As if these nodes drained, beside those that do.
+                  description: Additional nodes to treat as draining.
                   schema:
                     type: array
                     items:
                         type: string
                 - name: addNodes
                   in: query
-                  description: As if so many empty nodes joined; at most 1000.
+                  description: The number of empty nodes to simulate; at most 1000.
                   schema:
                     type: integer
                     format: uint32
@@ -863,7 +863,7 @@ paths:
         get:
             tags:
                 - ClusterService
-            description: ExplainPartition says why a partition does not move, or that it does.
+            description: ExplainPartition explains why a partition is or is not moving.
             summary: Explain partition
             operationId: ClusterService_ExplainPartition
             security:
@@ -954,7 +954,7 @@ paths:
         get:
             tags:
                 - ClusterService
-            description: 'GetClusterStatus is one screen: a verdict, why, what to run next, and the numbers.'
+            description: GetClusterStatus returns the verdict, each problem with its remedy, and summary counts.
             summary: Get cluster status
             operationId: ClusterService_GetClusterStatus
             security:
@@ -977,7 +977,7 @@ paths:
         get:
             tags:
                 - UpgradeService
-            description: GetUpgrade says which versions the controllers run, and which level of the state they share.
+            description: GetUpgrade returns the controllers' versions and the cluster's feature level.
             summary: Get upgrade
             operationId: UpgradeService_GetUpgrade
             security:
@@ -1000,8 +1000,8 @@ paths:
             tags:
                 - UpgradeService
             description: |-
-                FinishUpgrade raises the level to the newest that all controllers know. Older versions can't be controllers afterwards.
-                 The first use of a new feature does the same.
+                FinishUpgrade raises the feature level to the highest that all controllers support, which prevents a
+                 downgrade. The first use of a new feature does the same.
             summary: Finish upgrade
             operationId: UpgradeService_FinishUpgrade
             security:
@@ -1059,7 +1059,7 @@ paths:
         get:
             tags:
                 - DirectoryService
-            description: ListCopies lists the copies of partitions that lie aside on living nodes.
+            description: ListCopies lists the quarantined copies on live nodes.
             summary: List copies
             operationId: DirectoryService_ListCopies
             security:
@@ -1088,7 +1088,9 @@ paths:
         post:
             tags:
                 - DirectoryService
-            description: RemoveCopy removes such a copy for good. It is refused while the partition's owner does not serve it, since the copy may be the best that is left.
+            description: |-
+                RemoveCopy permanently deletes a quarantined copy. It is refused unless the owner serves the partition,
+                 because the copy may be the last usable one.
             summary: Remove copy
             operationId: DirectoryService_RemoveCopy
             security:
@@ -1118,8 +1120,8 @@ paths:
             tags:
                 - DirectoryService
             description: |-
-                AdoptDirectory makes the directory of a running service the one partition of a new topic. Nothing is copied, and the service runs on.
-                 Asked again, it answers like the first time.
+                AdoptDirectory makes a running service's directory the only partition of a new topic. Nothing is copied or
+                 restarted. The call is idempotent.
             summary: Adopt directory
             operationId: DirectoryService_AdoptDirectory
             security:
@@ -1148,7 +1150,9 @@ paths:
         post:
             tags:
                 - DirectoryService
-            description: ReleaseDirectory forgets a topic of a store. Its services and their files stay as they are, on the nodes that own them.
+            description: |-
+                ReleaseDirectory removes a store's topic from the cluster, leaving its services running and its files in
+                 place.
             summary: Release directory
             operationId: DirectoryService_ReleaseDirectory
             security:
@@ -1178,8 +1182,9 @@ paths:
             tags:
                 - DirectoryService
             description: |-
-                ReplacePartition puts a restored backup, or an empty directory, in the place of a store's partition whose copy is lost. Its owner has to be
-                 dead; or it is the node that gets the partition, and does not serve it. A copy that turns up later is set aside, and not served.
+                ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
+                 must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
+                 quarantined.
             summary: Replace partition
             operationId: DirectoryService_ReplacePartition
             security:
@@ -1306,7 +1311,7 @@ paths:
                     type: string
                 - name: detach
                   in: query
-                  description: Topics that follow it keep what they have, and follow nothing from now on. Without it they refuse the deletion.
+                  description: Turn the topic's followers into independent topics. Without it, a followed topic cannot be deleted.
                   schema:
                     type: boolean
             responses:
@@ -1470,9 +1475,9 @@ paths:
             tags:
                 - FollowService
             description: |-
-                FillTopic gives a topic back what it has lost and a follower still has: partitions that began anew after their disk was gone, or that were
-                 promoted from a copy that lacked records. Any agent answers, and the partitions' owners go on by themselves. Asked again, it says how far
-                 they are.
+                FillTopic restores lost records from a follower, for partitions that were recreated after a disk loss or
+                 promoted from an incomplete copy. Any agent accepts it, and the owners continue in the background. Repeat the
+                 call for progress.
             summary: Fill topic
             operationId: FollowService_FillTopic
             security:
@@ -1521,7 +1526,7 @@ paths:
                     type: string
                 - name: ownedTopicId
                   in: query
-                  description: 'For agents among one another: only the partitions of this topic that the asked agent serves itself. Zero asks all owners.'
+                  description: 'For calls between agents: restricts the call to this agent''s partitions of the topic. Zero queries all owners.'
                   schema:
                     type: string
             responses:
@@ -1541,7 +1546,7 @@ paths:
         delete:
             tags:
                 - GroupService
-            description: DeleteGroup forgets a group. If it is used again it begins at the oldest record that there is. Repeating it is safe.
+            description: DeleteGroup deletes a group. If it is used again, it starts at the oldest record. The call is idempotent.
             summary: Delete group
             operationId: GroupService_DeleteGroup
             security:
@@ -1581,9 +1586,9 @@ paths:
             tags:
                 - GroupService
             description: |-
-                ResetGroup sets a group back or forward: to each partition's oldest record, its end, an offset or a time. A group that there is not begins
-                 there. What its consumers have in work ends: acknowledgements of it are refused, and the records come again unless they lie before. Each
-                 partition has an answer of its own; repeating the call is safe.
+                ResetGroup moves a group to the start, the end, an offset or a time, creating it if necessary. In-flight
+                 reservations are revoked: their acknowledgements are refused, and their records are redelivered unless they
+                 precede the new position. Each partition has its own result. The call is idempotent.
             summary: Reset group
             operationId: GroupService_ResetGroup
             security:
@@ -1901,7 +1906,7 @@ components:
                     type: array
                     items:
                         type: string
-                    description: Partitions that could not be asked, one sentence each; their records come later.
+                    description: One message per unavailable partition. Its records are delivered later.
                 damaged:
                     type: array
                     items:
@@ -1950,33 +1955,33 @@ components:
                     type: string
                 partitions:
                     type: integer
-                    description: On how many partitions it is known.
+                    description: The number of partitions that know the group.
                     format: uint32
                 left:
                     type: string
-                    description: Records on them that it has not acknowledged.
+                    description: The number of unacknowledged records (consumer lag).
                 idle:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
-                    description: For how long nobody has used it on any of them, in whole minutes.
+                    description: The time since the group last used any partition, in whole minutes.
                 blocking:
                     type: array
                     items:
                         $ref: '#/components/schemas/naradnode.v1.BlockingRecord'
                     description: Unacknowledged records that hold back a partition's committed offset. At most 10, stalled partitions first.
-            description: ConsumerGroup is what the partitions know of a group.
+            description: ConsumerGroup is a group's state, aggregated over partitions.
         naradnode.v1.DeleteGroupResponse:
             type: object
             properties:
                 partitions:
                     type: integer
-                    description: On how many partitions the group was.
+                    description: The number of partitions that the group was deleted from.
                     format: uint32
                 unavailable:
                     type: array
                     items:
                         type: string
-                    description: 'Owners that could not be asked, one sentence each: the group is still there on their partitions.'
+                    description: One message per unreachable owner. The group still exists on its partitions.
             description: DeleteGroupResponse answers DeleteGroup.
         naradnode.v1.ExtendRequest:
             type: object
@@ -2029,10 +2034,12 @@ components:
                     description: The topic that follows it and has its records.
                 dryRun:
                     type: boolean
-                    description: Only say what would come back.
+                    description: Report what would be restored, without restoring it.
                 ownedTopicId:
                     type: string
-                    description: 'For agents among one another: only the partitions of this topic that the asked agent serves itself, and the follower''s id.'
+                    description: |-
+                        For calls between agents: restricts the call to this agent's partitions of the topic, and identifies the
+                         follower.
                 fromId:
                     type: string
             description: FillTopicRequest names the topics.
@@ -2041,22 +2048,22 @@ components:
             properties:
                 partitions:
                     type: integer
-                    description: Partitions to which something comes back, and how many of them have it all.
+                    description: The number of partitions to restore, and how many are complete.
                     format: uint32
                 filled:
                     type: integer
                     format: uint32
                 records:
                     type: string
-                    description: Records that come back, and those that are there already.
+                    description: The number of records to restore, and how many are done.
                 restored:
                     type: string
                 unavailable:
                     type: array
                     items:
                         type: string
-                    description: Owners that could not be asked, or can't be filled now, one sentence each.
-            description: FillTopicResponse says how far the partitions are.
+                    description: One message per owner that is unreachable or cannot be filled now.
+            description: FillTopicResponse reports the progress of the restore.
         naradnode.v1.ListGroupsResponse:
             type: object
             properties:
@@ -2068,7 +2075,7 @@ components:
                     type: array
                     items:
                         type: string
-                    description: Owners that could not be asked, one sentence each; their partitions are not counted.
+                    description: One message per unreachable owner. Its partitions are not counted.
             description: ListGroupsResponse lists groups.
         naradnode.v1.PartitionReset:
             type: object
@@ -2078,27 +2085,27 @@ components:
                     format: uint32
                 from:
                     type: string
-                    description: The first record that the group had not acknowledged, and the one at which it goes on.
+                    description: The first unacknowledged offset before the reset, and the new position.
                 to:
                     type: string
                 again:
                     type: string
-                    description: Records that the group had acknowledged and gets again.
+                    description: Acknowledged records that will be redelivered.
                 skipped:
                     type: string
-                    description: Records that it had not acknowledged and is passed over.
+                    description: Unacknowledged records that will be skipped.
                 handedOut:
                     type: string
-                    description: Records that its consumers have got and not acknowledged. They can't any more.
+                    description: In-flight records whose reservations were revoked.
                 created:
                     type: boolean
-                    description: No such group was known there.
+                    description: The group did not exist on this partition.
                 reason:
                     type: string
-                    description: 'The reason of a refusal, such as "FROZEN": the group is where it was. Empty when it is set.'
+                    description: The error reason, such as "FROZEN", if the group was not reset. Empty on success.
                 message:
                     type: string
-            description: PartitionReset is what became of a group on one partition.
+            description: PartitionReset is the result for one partition.
         naradnode.v1.PeekResponse:
             type: object
             properties:
@@ -2155,8 +2162,8 @@ components:
                 near:
                     type: boolean
                     description: |-
-                        Records without a key go to partitions of the agent that is asked, when it has some. For clients that spread their requests over
-                         the owners themselves; the partitions of others would stay empty otherwise.
+                        Prefer this agent's own partitions for unkeyed records. Set it only if the client spreads its requests over
+                         all owners; otherwise the other partitions stay empty.
                 queue:
                     type: boolean
                     description: Queue the records at this agent without trying their owners first. Clients set it after an owner stopped responding.
@@ -2170,8 +2177,8 @@ components:
                 waitingAt:
                     type: string
                     description: |-
-                        The node that was asked, if some of the records wait there for their partition's owner, as during a freeze. Later records with the same
-                         keys stay behind them if they go through that node, until an answer names none.
+                        The ID of this node, if it has queued some of the records, for example during a freeze. To preserve key order,
+                         send later records with these keys through this node until a response leaves this field empty.
             description: ProduceResponse says that all records are durable.
         naradnode.v1.ReceiptError:
             type: object
@@ -2271,13 +2278,13 @@ components:
                     items:
                         type: integer
                         format: uint32
-                    description: Only these partitions; none is all.
+                    description: The partitions to reset; empty means all.
                 start:
                     type: boolean
-                    description: 'True: the oldest record that there is.'
+                    description: The oldest retained record.
                 end:
                     type: boolean
-                    description: 'True: behind the newest record that there is.'
+                    description: The end of the log.
                 offset:
                     type: string
                     description: This record. Beyond the end it is refused.
@@ -2287,11 +2294,11 @@ components:
                     format: date-time
                 dryRun:
                     type: boolean
-                    description: Only say what it would do.
+                    description: Report the effect without applying it.
                 ownedTopicId:
                     type: string
                     description: Like in ListGroupsRequest.
-            description: ResetGroupRequest says where a group is to go on.
+            description: ResetGroupRequest sets a group's position.
         naradnode.v1.ResetGroupResponse:
             type: object
             properties:
@@ -2356,11 +2363,11 @@ components:
                     description: The controller's or the node's name, or what an operator is called; may be empty.
                 verified:
                     type: boolean
-                    description: The name stands in the client certificate; otherwise a client only says so.
+                    description: The name is authenticated. Otherwise it is the client's own claim.
                 address:
                     type: string
                     description: Where the request came from, without the port; may be empty.
-            description: Actor is who asked for something, as far as it is known.
+            description: Actor identifies the caller that caused an event.
         naradplane.v1.AddControllerRequest:
             type: object
             properties:
@@ -2404,13 +2411,15 @@ components:
                     type: string
                 dryRun:
                     type: boolean
-                    description: Only say what would be in the way.
+                    description: Run the checks without adopting the directory.
                 requestId:
                     type: string
                     description: Identifies the request across retries.
                 start:
                     type: boolean
-                    description: 'Adopt it although no process uses it, and have the agent start the service there. Else that is refused: it may be an old copy.'
+                    description: |-
+                        Adopt a directory that no process uses, and start the service. By default that is refused, because it may be a
+                         stale copy.
                 require:
                     type: string
                     description: Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
@@ -2427,7 +2436,7 @@ components:
             properties:
                 revision:
                     type: string
-                    description: Zero when the directory is no partition yet, which only a dry run leaves so.
+                    description: Zero after a dry run on a directory that is not adopted yet.
                 users:
                     type: array
                     items:
@@ -2466,7 +2475,7 @@ components:
                     description: 'The node is the owner now: the partition was waiting for its confirmation after a restore.'
                 moveId:
                     type: string
-                    description: Otherwise the node puts the records into the topic as new ones; this move is over when it has.
+                    description: Otherwise, the move that appends the copy's records to the topic.
                 partition:
                     $ref: '#/components/schemas/naradplane.v1.Partition'
             description: AdoptPartitionResponse answers AdoptPartition.
@@ -2477,7 +2486,7 @@ components:
                     type: string
                 directory:
                     type: string
-            description: AdoptedDirectory is one that was there before its partition.
+            description: AdoptedDirectory is an existing directory that became a partition.
         naradplane.v1.Assignment:
             type: object
             properties:
@@ -2516,16 +2525,16 @@ components:
                     description: The epoch at which the owner became the owner.
                 unconfirmed:
                     type: boolean
-                    description: 'After a restore: who owns the partition is not settled, and owner is what the backup says.'
+                    description: 'After a restore: owner comes from the backup and is not confirmed yet.'
                 fresh:
                     type: string
                     description: Identity with which the owner makes an empty copy in place of a lost one; zero is the topic's id.
                 directory:
                     type: string
-                    description: Where the copy that fresh names is already, on the owner's host; empty for one that is to be made.
+                    description: The existing directory of the copy that fresh names, on the owner's host; empty if it must be created.
                 movedAt:
                     type: string
-                    description: When the owner became it by a move; absent before the first.
+                    description: When the partition last moved; absent if it never has.
                     format: date-time
                 pinned:
                     type: boolean
@@ -2598,7 +2607,7 @@ components:
                     description: Entries that the leader has and this member has not acknowledged.
                 active:
                     type: boolean
-                    description: Whether it follows the log, so that it answers the leader and takes the entries.
+                    description: Whether the member responds to the leader and appends its entries.
             description: ControllerState is a consensus member with its soft state.
         naradplane.v1.ControllerVersion:
             type: object
@@ -2607,10 +2616,10 @@ components:
                     type: string
                 version:
                     type: string
-                    description: Empty where the controller does not say it.
+                    description: Empty if the controller does not report it.
                 level:
                     type: integer
-                    description: The newest level that it knows; zero when it did not answer.
+                    description: The highest level that it supports; zero if it is unreachable.
                     format: uint32
                 error:
                     type: string
@@ -2632,16 +2641,16 @@ components:
                 retention:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
-                    description: Absent or zero keeps records for ever.
+                    description: Absent or zero keeps records forever.
                 requestId:
                     type: string
                     description: Identifies the request across retries; may be empty.
                 store:
                     type: string
-                    description: What keeps the partitions; empty or "log" for the log. Nodes say which other stores they have.
+                    description: The store of the partitions; empty or "log" for the built-in log.
                 follow:
                     type: boolean
-                    description: Each partition takes the records of the parent's partition of the same index, so there have to be as many.
+                    description: Replicate the parent, partition by partition. The partition counts must be equal.
                 require:
                     type: string
                     description: Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
@@ -2673,7 +2682,7 @@ components:
                     description: Further nodes of the same plan.
                 dryRun:
                     type: boolean
-                    description: Only say what would happen.
+                    description: Report the plan without starting it.
                 reason:
                     type: string
                 requestId:
@@ -2716,8 +2725,8 @@ components:
                 accepted:
                     type: boolean
                     description: |-
-                        Of a dry run with blockers: the command itself is accepted all the same, and the drain waits for them. False from a
-                         controller that does not know.
+                        In a dry run with blockers: the real request would be accepted, and the drain would wait for them. Older
+                         controllers return false.
             description: DecommissionResponse says what happens.
         naradplane.v1.DeleteTopicResponse:
             type: object
@@ -2743,7 +2752,7 @@ components:
                 following:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Following'
-                    description: How far the topic is behind the one that it follows; absent when it follows none.
+                    description: The replication lag; absent unless the topic is a follower.
                 followers:
                     type: array
                     items:
@@ -2767,7 +2776,7 @@ components:
                     type: string
                 act:
                     type: boolean
-                    description: 'It does not pass by waiting: somebody must act.'
+                    description: The blocker requires operator action.
                 count:
                     type: string
                     description: Of partitions, copies or records.
@@ -2793,7 +2802,7 @@ components:
                 eta:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
-                    description: Absent when nothing is known to estimate by.
+                    description: Absent if there is no data to estimate from.
                 basis:
                     type: string
                     description: How it was estimated, or why it could not be, in a sentence.
@@ -2802,7 +2811,7 @@ components:
                     description: What is left to copy.
                 bytesPerSecond:
                     type: string
-                    description: What all destinations copy together at present; zero when nothing is copied.
+                    description: The current total copy throughput.
                 movesInFlight:
                     type: integer
                     description: Moves in flight, and moves that wait.
@@ -2810,7 +2819,7 @@ components:
                 movesWaiting:
                     type: integer
                     format: uint32
-            description: Estimate says how long moves will take, and what makes one think so.
+            description: Estimate is the expected duration of moves, and its basis.
         naradplane.v1.Event:
             type: object
             properties:
@@ -2877,8 +2886,8 @@ components:
                     description: Why, as the actor gave it; may be empty.
                 result:
                     type: string
-                    description: What came of it, in a phrase.
-            description: 'Event is one line of the audit: who did what, to what, why, and what came of it.'
+                    description: A short description of the result.
+            description: Event is one entry of the audit log.
         naradplane.v1.ExplainPartitionResponse:
             type: object
             properties:
@@ -2920,7 +2929,7 @@ components:
                 nextCommand:
                     type: string
                     description: What to run next; empty when there is nothing to do.
-            description: ExplainPartitionResponse says why a partition does not move, or that it does.
+            description: ExplainPartitionResponse explains why a partition is or is not moving.
         naradplane.v1.FinishUpgradeRequest:
             type: object
             properties: {}
@@ -2931,7 +2940,7 @@ components:
                 level:
                     type: integer
                     format: uint32
-            description: FinishUpgradeResponse says what the state uses.
+            description: FinishUpgradeResponse reports the resulting level.
         naradplane.v1.Following:
             type: object
             properties:
@@ -2942,20 +2951,20 @@ components:
                     description: The followed topic.
                 behind:
                     type: string
-                    description: Records that it has not taken yet.
+                    description: Records not replicated yet.
                 missed:
                     type: string
-                    description: Records that retention removed before it took them.
+                    description: Records deleted by retention before they were replicated.
                 stalled:
                     type: integer
-                    description: Partitions whose owners have not reported, or that can't take records now, and what one of them says.
+                    description: The number of partitions that have not reported or cannot replicate now, and one of their errors.
                     format: uint32
                 problem:
                     type: string
                 ahead:
                     type: string
                     description: 'Records that the followed topic has lost and this one still has: see FillTopic of any agent.'
-            description: Following says how far a topic is behind the one that it follows, as its partitions' owners have reported.
+            description: Following is a follower topic's replication state, as reported by its owners.
         naradplane.v1.ForcePromoteMoveRequest:
             type: object
             properties:
@@ -2975,10 +2984,10 @@ components:
                     $ref: '#/components/schemas/naradplane.v1.Move'
                 knownHwm:
                     type: string
-                    description: The highest high watermark that the verdict on the source recorded; zero when none.
+                    description: The high watermark recorded when the source was declared dead; zero if unknown.
             description: |-
-                ForcePromoteMoveResponse answers ForcePromoteMove. The destination is told with its next heartbeat; the move's
-                 outcome says what became of it.
+                ForcePromoteMoveResponse confirms the order. The destination receives it with its next heartbeat; see the
+                 move's outcome for the result.
         naradplane.v1.ForgetMemberRequest:
             type: object
             properties:
@@ -2986,10 +2995,10 @@ components:
                     type: string
                 acceptLoss:
                     type: boolean
-                    description: Its partitions are lost, and that is accepted. Without it the request is refused with what would be lost.
+                    description: Confirms the loss of the node's partitions. Without it, the request is refused with a list of them.
                 dryRun:
                     type: boolean
-                    description: Only say what would be lost.
+                    description: Report what would be lost, without changing anything.
                 requestId:
                     type: string
             description: ForgetMemberRequest names a dead node.
@@ -3064,7 +3073,7 @@ components:
                     type: string
                 movesWaiting:
                     type: integer
-                    description: Moves that should be made and don't fit the limits, or wait while rebalancing is paused.
+                    description: Planned moves that wait for a concurrency limit or for rebalancing to resume.
                     format: uint32
                 findings:
                     type: array
@@ -3100,13 +3109,13 @@ components:
                     description: The program's version.
                 level:
                     type: integer
-                    description: The newest level of the state that the program knows; absent for level 1.
+                    description: The highest feature level that this version supports; absent for level 1.
                     format: uint32
                 problems:
                     type: array
                     items:
                         type: string
-                    description: What keeps it from doing its part, such as a full disk; empty when nothing does.
+                    description: The controller's own problems, such as a full disk.
             description: GetControllerStateResponse is one controller's own state.
         naradplane.v1.GetSettingsResponse:
             type: object
@@ -3251,7 +3260,7 @@ components:
                     type: string
                 failureTolerance:
                     type: integer
-                    description: How many more voters may fail with a leader still elected.
+                    description: How many more voters can fail without losing quorum.
                     format: uint32
             description: ListControllersResponse lists consensus members.
         naradplane.v1.ListCopiesResponse:
@@ -3265,7 +3274,7 @@ components:
                     type: array
                     items:
                         type: string
-                    description: 'Nodes that are dead or did not answer: what lies there is not known.'
+                    description: Dead or unreachable nodes, whose copies are not listed.
             description: ListCopiesResponse answers ListCopies.
         naradplane.v1.ListEventsResponse:
             type: object
@@ -3342,10 +3351,10 @@ components:
                     $ref: '#/components/schemas/naradplane.v1.Partition'
                 bytes:
                     type: string
-                    description: As the node reported last; zero when this leader never heard.
+                    description: The last reported size; zero if unknown.
                 newOwner:
                     type: string
-                    description: The node that it begins anew on; empty in a dry run.
+                    description: The node on which it is recreated; empty in a dry run.
                 salvagedFrom:
                     type: array
                     items:
@@ -3354,13 +3363,13 @@ components:
                 copyIn:
                     type: string
                     description: |-
-                        A topic that follows this one and has the partition's records on a living node, and how many the whole topic had not taken when its owners
-                         reported last: see FillTopic of any agent.
+                        A follower topic that has the partition's records on a live node, and that topic's last reported lag. See
+                         FillTopic.
                 copyBehind:
                     type: string
                 store:
                     type: string
-                    description: The store that keeps it, whose backup ReplacePartition can put in its place; empty for the log.
+                    description: The partition's store, or empty for the log. ReplacePartition can restore a store's backup.
             description: LostPartition is a partition whose data was on the forgotten node alone.
         naradplane.v1.Member:
             type: object
@@ -3385,7 +3394,7 @@ components:
                 heartbeatAge:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
-                    description: Since the leader last heard of it; absent when it never did.
+                    description: The time since the last heartbeat; absent if this leader has received none.
                 ingressRecords:
                     type: string
                 ingressBytes:
@@ -3397,7 +3406,7 @@ components:
                     type: array
                     items:
                         type: string
-                    description: Why a draining node is not gone yet, one sentence each.
+                    description: One message per condition that keeps a draining node from being removed.
                 unopened:
                     type: integer
                     description: Copies it gave away that their new owner has not opened yet.
@@ -3406,11 +3415,11 @@ components:
                     type: array
                     items:
                         $ref: '#/components/schemas/naradplane.v1.DrainBlocker'
-                    description: All that keeps a draining node, by partition where it is about one; blockers has the same in short.
+                    description: The structured form of blockers, per partition where applicable.
                 drain:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Estimate'
-                    description: Of what a draining node still has to give away; absent when it is not draining.
+                    description: The estimate for the rest of the drain; absent if the node is not draining.
             description: Member is a node with its soft state.
         naradplane.v1.Move:
             type: object
@@ -3516,7 +3525,9 @@ components:
                 freezeForecast:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
-                    description: 'Before the freeze, about how long it will last, with the opening. Absent for partitions of the log: it is some milliseconds.'
+                    description: |-
+                        The expected freeze, including the time to open the partition. Absent for the log, where it is a few
+                         milliseconds.
                 warm:
                     type: boolean
                     description: The move uses the store's replication instead of a file copy.
@@ -3641,20 +3652,20 @@ components:
                     type: string
                 deadHwmsUnknown:
                     type: boolean
-                    description: Nobody knows what the dead node had acknowledged last; dead_hwms says nothing.
+                    description: The dead node's last high watermarks are unknown; ignore dead_hwms.
                 capacityWeight:
                     type: integer
-                    description: How much it should hold beside the others, 1 to 1000.
+                    description: The node's relative capacity, 1 to 1000.
                     format: uint32
                 flaps:
                     type: integer
                     description: |-
-                        Verdicts in a row that each came within an hour after the return from the one before. Each doubles
-                         rebalance_delay for this node.
+                        Consecutive failures that each occurred within an hour of the previous recovery. Each doubles the node's
+                         rebalance_delay.
                     format: uint32
                 aliveSince:
                     type: string
-                    description: When it joined, or came back from the last verdict.
+                    description: When it joined or last recovered.
                     format: date-time
                 drainRevision:
                     type: string
@@ -3663,7 +3674,7 @@ components:
                     type: array
                     items:
                         $ref: '#/components/schemas/naradplane.v1.NodeStore'
-                    description: What it can keep beside the log, by name.
+                    description: The node's stores other than the log, sorted by name.
                 labels:
                     type: object
                     additionalProperties:
@@ -3685,7 +3696,7 @@ components:
                     type: string
                 added:
                     type: boolean
-                    description: 'It does not exist: a what-if.'
+                    description: The node is simulated.
                 alive:
                     type: boolean
                 draining:
@@ -3730,7 +3741,9 @@ components:
                     type: string
                 fits:
                     type: string
-                    description: 'Partitions move only between nodes that say the same here: version, architecture and what else the data needs.'
+                    description: |-
+                        A compatibility key: version, architecture and other requirements. Partitions move only between nodes with
+                         equal keys.
                 balanceOff:
                     type: boolean
                     description: New topics of this store default to balancing off.
@@ -3782,7 +3795,7 @@ components:
                     format: uint32
                 topic:
                     type: string
-                    description: The topic's name, for people; may be empty.
+                    description: The topic's name, for display; may be empty.
             description: Partition names one shard of a topic.
         naradplane.v1.PartitionOffset:
             type: object
@@ -3838,7 +3851,7 @@ components:
                     type: array
                     items:
                         $ref: '#/components/schemas/naradplane.v1.PlannedMove'
-                    description: Those that begin at once, in order, and then those that wait, in the order in which they will begin.
+                    description: 'The moves in start order: first those that start immediately, then those that wait.'
                 bytes:
                     type: string
                     description: The size of all moves.
@@ -3850,7 +3863,7 @@ components:
                     type: array
                     items:
                         $ref: '#/components/schemas/naradplane.v1.NodeForesight'
-                    description: All nodes by id, those of the what-if included.
+                    description: All nodes by ID, including simulated ones.
                 estimate:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Estimate'
@@ -3884,7 +3897,7 @@ components:
                     description: The present target that is replaced or given up; empty for a new move.
                 waits:
                     type: string
-                    description: What holds it back for now; empty when it begins at once.
+                    description: The limit that the move waits for; empty if it starts immediately.
                 forecast:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.MoveForecast'
@@ -3951,7 +3964,7 @@ components:
                     format: uint32
                 identity:
                     type: string
-                    description: As ListCopies has it; zero for the only one that the node has of the partition.
+                    description: The identity from ListCopies; zero selects the node's only copy of the partition.
             description: RemoveCopyRequest names a copy.
         naradplane.v1.RemoveCopyResponse:
             type: object
@@ -3980,14 +3993,14 @@ components:
                     description: Begin with nothing.
                 dryRun:
                     type: boolean
-                    description: Only say what would be lost, and what would be in the way.
+                    description: Report losses and blockers without changing anything.
                 confirmed:
                     type: boolean
-                    description: The host of the present owner is off, or its service has ended, and what it had is given up. Without it the request is refused.
+                    description: Required. Confirms that the old host or service is down and that its data is abandoned.
                 requestId:
                     type: string
                     description: Identifies the request across retries.
-            description: ReplacePartitionRequest names a partition of a store, and what is in its place from now on.
+            description: ReplacePartitionRequest names a store's partition and its replacement.
         naradplane.v1.ReplacePartitionResponse:
             type: object
             properties:
@@ -3996,7 +4009,7 @@ components:
                     description: Zero when nothing was changed.
                 previousOwner:
                     type: string
-                    description: The node that had the partition, and how large it was when last heard of; zero when that is not known.
+                    description: The previous owner, and the partition's last reported size (zero if unknown).
                 bytes:
                     type: string
                 users:
@@ -4075,15 +4088,15 @@ components:
                     description: Where its files are on the node's host.
                 since:
                     type: string
-                    description: Since when they are there; absent when that is not known.
+                    description: When it was quarantined; absent if unknown.
                     format: date-time
                 reason:
                     type: string
-                    description: How it came to lie there.
+                    description: Why it was quarantined.
                 kept:
                     type: boolean
-                    description: It is kept until somebody removes it; otherwise it goes by itself.
-            description: SetAsideCopy is a copy of a partition on a node that does not serve it.
+                    description: It is kept until an operator discards it. Otherwise it is deleted automatically.
+            description: SetAsideCopy is a quarantined copy of a partition.
         naradplane.v1.SetMaintenanceRequest:
             type: object
             properties:
@@ -4153,7 +4166,7 @@ components:
                     description: How long a partition that moved stays where it is, unless its node drains; zero for no time.
                 maxAwayPercent:
                     type: integer
-                    description: Rebalancing holds while more of the nodes than this are dead or silent. In percent, 1 to 100.
+                    description: Balancing is suspended while more than this percentage of nodes is dead or unreachable; 1 to 100.
                     format: uint32
                 balanceBy:
                     enum:
@@ -4220,7 +4233,7 @@ components:
                 partition:
                     type: string
                     description: The partition that the finding concerns, such as "orders/3". Empty if it concerns more than one.
-            description: StatusFinding is one thing that is not as it should be, or that goes on.
+            description: StatusFinding is one problem or ongoing operation.
         naradplane.v1.Topic:
             type: object
             properties:
@@ -4239,19 +4252,19 @@ components:
                 retention:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
-                    description: How long records are kept, by record time; absent keeps them for ever.
+                    description: How long records are kept, by record time; absent means forever.
                 createdAt:
                     type: string
                     format: date-time
                 parent:
                     type: string
-                    description: The parent's name, for people; may be empty.
+                    description: The parent's name, for display; may be empty.
                 store:
                     type: string
-                    description: What keeps its partitions; empty for the log.
+                    description: The store of its partitions; empty for the log.
                 follows:
                     type: boolean
-                    description: Each partition takes the records of the parent's partition of the same index. Clients can't produce into it.
+                    description: The topic replicates its parent, partition by partition, and rejects producers.
                 adopted:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.AdoptedDirectory'
@@ -4343,16 +4356,16 @@ tags:
       description: AccessService manages access control.
     - name: ClusterService
       description: |-
-        ClusterService is the operators' view. Every controller serves it; mutations and soft state are
-         forwarded to the leader.
+        ClusterService is the operator API. Every controller serves it, and forwards mutations and soft-state reads to
+         the leader.
     - name: DataService
-      description: DataService is what producers and consumers ask of any agent; the agent routes to the owners.
+      description: DataService serves producers and consumers. Any agent accepts requests and routes them to the owners.
     - name: DirectoryService
-      description: 'DirectoryService is about what lies on the nodes'' disks: services that were there before the cluster, and copies that nobody serves.'
+      description: DirectoryService manages the directories of existing services, and quarantined copies.
     - name: FollowService
-      description: FollowService is about topics that follow others.
+      description: FollowService replicates topics into their followers, and back.
     - name: GroupService
-      description: GroupService is about consumer groups. Any agent answers; it asks the owners of the topic's partitions.
+      description: GroupService manages consumer groups. Any agent accepts requests and forwards them to the partitions' owners.
     - name: LogService
       description: LogService reads, verifies and repairs the log of one partition.
     - name: PlacementService
@@ -4360,4 +4373,4 @@ tags:
     - name: TopicService
       description: TopicService administers topics. Every controller serves it.
     - name: UpgradeService
-      description: UpgradeService is about several versions in one cluster.
+      description: UpgradeService manages rolling upgrades.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/zeebo/xxh3"
 )
@@ -51,9 +52,57 @@ func (d *Digests) Block(i int) uint64 {
 	return d.last.Sum64()
 }
 
+var (
+	blockBuffers = sync.Pool{New: func() any { return new([BlockSize]byte) }}
+	zeroBlock    [BlockSize]byte
+	zeroDigest   = sync.OnceValue(func() uint64 { return xxh3.Hash(zeroBlock[:]) })
+)
+
+// ZeroDigest returns the digest of a whole block of zeros.
+func ZeroDigest() uint64 { return zeroDigest() }
+
+// AddZeros is Add of n zero bytes. Whole blocks are not hashed.
+func (d *Digests) AddZeros(n int64) {
+	for n > 0 {
+		step := min(n, BlockSize-d.part)
+		if step == BlockSize {
+			d.whole = append(d.whole, ZeroDigest())
+		} else {
+			d.Add(zeroBlock[:step])
+		}
+		n -= step
+	}
+}
+
+// Zeros returns the number of bytes in whole blocks of zeros.
+func (d *Digests) Zeros() (n int64) {
+	for _, digest := range d.whole {
+		if digest == ZeroDigest() {
+			n += BlockSize
+		}
+	}
+	return n
+}
+
+// AddSparse is AddFrom without reading the holes, which must not extend beyond end.
+func (d *Digests) AddSparse(r io.ReaderAt, at, end int64, holes []Hole) error {
+	for _, h := range holes {
+		if h.To <= at {
+			continue
+		}
+		if err := d.AddFrom(r, at, h.From); err != nil {
+			return err
+		}
+		d.AddZeros(h.To - max(at, h.From))
+		at = h.To
+	}
+	return d.AddFrom(r, at, end)
+}
+
 // AddFrom adds what r has from at to end.
 func (d *Digests) AddFrom(r io.ReaderAt, at, end int64) error {
-	buf := make([]byte, BlockSize)
+	buf := blockBuffers.Get().(*[BlockSize]byte)
+	defer blockBuffers.Put(buf)
 	for at < end {
 		n, err := r.ReadAt(buf[:min(BlockSize, end-at)], at)
 		d.Add(buf[:n])

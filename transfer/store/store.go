@@ -42,6 +42,8 @@ type File struct {
 	Blocks []uint64
 	// LastRecordTime is the newest record's time in Unix milliseconds; zero without records.
 	LastRecordTime int64
+	// Holes lists the unallocated ranges in ascending order. It may be incomplete.
+	Holes []Hole `json:"-"`
 }
 
 // GroupOffset is a consumer group's committed offset.
@@ -72,15 +74,17 @@ type Manifest struct {
 	// Pause is about how long clients would wait if the partition were frozen now: until its files are read again and it is open elsewhere. Zero is
 	// some milliseconds, or not known.
 	Pause time.Duration
+	// Tree is set by a source whose partition is a directory tree.
+	Tree *Tree
 	// Replication is set instead of Files in a warm move.
 	Replication *Replication
 }
 
-// Bytes is the sum of the files' sizes.
+// Bytes is the sum of the files' sizes, excluding holes.
 func (m Manifest) Bytes() cluster.Bytes {
 	var n cluster.Bytes
 	for _, f := range m.Files {
-		n += f.Size
+		n += f.DataFrom(0)
 	}
 	return n
 }

@@ -62,7 +62,7 @@ func (*ListCopiesRequest) Descriptor() ([]byte, []int) {
 // ListCopiesResponse answers ListCopies.
 type ListCopiesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Without their node and their topic's name.
+	// The node and topic name fields are not set.
 	Copies        []*v1.SetAsideCopy `protobuf:"bytes,1,rep,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

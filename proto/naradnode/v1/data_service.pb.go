@@ -85,8 +85,8 @@ type ProduceRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Topic   string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Records []*ProduceRecord       `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
-	// Records without a key go to partitions of the agent that is asked, when it has some. For clients that spread their requests over
-	// the owners themselves; the partitions of others would stay empty otherwise.
+	// Prefer this agent's own partitions for unkeyed records. Set it only if the client spreads its requests over
+	// all owners; otherwise the other partitions stay empty.
 	Near bool `protobuf:"varint,3,opt,name=near,proto3" json:"near,omitempty"`
 	// Queue the records at this agent without trying their owners first. Clients set it after an owner stopped responding.
 	Queue         bool `protobuf:"varint,4,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -156,8 +156,8 @@ func (x *ProduceRequest) GetQueue() bool {
 type ProduceResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Accepted uint32                 `protobuf:"varint,1,opt,name=accepted,proto3" json:"accepted,omitempty"`
-	// The node that was asked, if some of the records wait there for their partition's owner, as during a freeze. Later records with the same
-	// keys stay behind them if they go through that node, until an answer names none.
+	// The ID of this node, if it has queued some of the records, for example during a freeze. To preserve key order,
+	// send later records with these keys through this node until a response leaves this field empty.
 	WaitingAt     string `protobuf:"bytes,2,opt,name=waiting_at,json=waitingAt,proto3" json:"waiting_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -468,7 +468,7 @@ func (x *RecordRange) GetEstimated() bool {
 type ConsumeResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	// Partitions that could not be asked, one sentence each; their records come later.
+	// One message per unavailable partition. Its records are delivered later.
 	Unavailable []string `protobuf:"bytes,2,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
 	// Records that the group cannot receive until their partition is repaired. At most 100 ranges.
 	Damaged []*RecordRange `protobuf:"bytes,3,rep,name=damaged,proto3" json:"damaged,omitempty"`

@@ -22,14 +22,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// InspectDirectoryRequest names a directory, and the store that is to have it.
+// InspectDirectoryRequest names a directory and the store that would adopt it.
 type InspectDirectoryRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Store     string                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
 	Directory string                 `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`
-	// The topic that is to have it, or has it already.
+	// The topic that would adopt it, or already has.
 	Topic string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
-	// It is a restored copy, to be this partition of the topic: the store has to open it, and the node must not serve that partition.
+	// The directory is a restored backup of this partition. The store must be able to open it, and the node must not
+	// be serving the partition.
 	Restored bool   `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
 	Index    uint32 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
 	// Do not run the store's check on a restored copy, because it may modify the files.
@@ -110,12 +111,13 @@ func (x *InspectDirectoryRequest) GetReadOnly() bool {
 	return false
 }
 
-// InspectDirectoryResponse answers InspectDirectory. What makes an adoption impossible is an error instead.
+// InspectDirectoryResponse is the result of InspectDirectory. A condition that prevents adoption is returned as
+// an error.
 type InspectDirectoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The processes that use the directory.
 	Users []string `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
-	// What would keep the partition from moving.
+	// Conditions that would block a move.
 	Hindrances    []string `protobuf:"bytes,2,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -221,7 +223,7 @@ func (x *ReleasePartitionRequest) GetIndex() uint32 {
 // ReleasePartitionResponse answers ReleasePartition.
 type ReleasePartitionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Where its files are, and stay.
+	// The location of the files, which are left in place.
 	Directory     string `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -30,9 +30,10 @@ type FillTopicRequest struct {
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The topic that follows it and has its records.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	// Only say what would come back.
+	// Report what would be restored, without restoring it.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// For agents among one another: only the partitions of this topic that the asked agent serves itself, and the follower's id.
+	// For calls between agents: restricts the call to this agent's partitions of the topic, and identifies the
+	// follower.
 	OwnedTopicId  uint64 `protobuf:"varint,4,opt,name=owned_topic_id,json=ownedTopicId,proto3" json:"owned_topic_id,omitempty"`
 	FromId        uint64 `protobuf:"varint,5,opt,name=from_id,json=fromId,proto3" json:"from_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -104,16 +105,16 @@ func (x *FillTopicRequest) GetFromId() uint64 {
 	return 0
 }
 
-// FillTopicResponse says how far the partitions are.
+// FillTopicResponse reports the progress of the restore.
 type FillTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Partitions to which something comes back, and how many of them have it all.
+	// The number of partitions to restore, and how many are complete.
 	Partitions uint32 `protobuf:"varint,1,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	Filled     uint32 `protobuf:"varint,2,opt,name=filled,proto3" json:"filled,omitempty"`
-	// Records that come back, and those that are there already.
+	// The number of records to restore, and how many are done.
 	Records  uint64 `protobuf:"varint,3,opt,name=records,proto3" json:"records,omitempty"`
 	Restored uint64 `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
-	// Owners that could not be asked, or can't be filled now, one sentence each.
+	// One message per owner that is unreachable or cannot be filled now.
 	Unavailable   []string `protobuf:"bytes,5,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -190,7 +191,7 @@ type ReadBackRequest struct {
 	// The follower's partition.
 	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	Index   uint32 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// The history that lacks them, and the offset from which on it gives offsets out again.
+	// The history that lacks the records, and the offset at which it diverged.
 	History uint64 `protobuf:"varint,3,opt,name=history,proto3" json:"history,omitempty"`
 	Parted  uint64 `protobuf:"varint,4,opt,name=parted,proto3" json:"parted,omitempty"`
 	// The follower's own offset to read from; absent for the range alone.
@@ -264,7 +265,7 @@ func (x *ReadBackRequest) GetNext() uint64 {
 	return 0
 }
 
-// ReadBackResponse has records whose offsets follow each other.
+// ReadBackResponse holds records with consecutive offsets.
 type ReadBackResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The follower's own offsets of what the other one lacks; with next, from is the first record's.
@@ -326,14 +327,14 @@ func (x *ReadBackResponse) GetRecords() []*AppendRecord {
 	return nil
 }
 
-// ReadOnRequest says what the follower has.
+// ReadOnRequest carries the follower's position.
 type ReadOnRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	Index   uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// The topic that follows. What it has not taken is kept beyond the retention, up to a size.
+	// The follower topic. Records that it has not replicated are kept past retention, up to a size limit.
 	FollowerId uint64 `protobuf:"varint,3,opt,name=follower_id,json=followerId,proto3" json:"follower_id,omitempty"`
-	// Nothing was taken yet: the oldest records that there are come first.
+	// The follower is empty, and starts at the oldest record.
 	Fresh bool `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// The history that was read, and the offset after the last record of it.
 	History uint64 `protobuf:"varint,5,opt,name=history,proto3" json:"history,omitempty"`
@@ -423,11 +424,11 @@ func (x *ReadOnRequest) GetWait() *durationpb.Duration {
 	return nil
 }
 
-// ReadOnResponse has records whose offsets follow each other.
+// ReadOnResponse holds records with consecutive offsets.
 type ReadOnResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The present history, and the offset in it of the first of the records, or of the next one that will come. They are other ones than
-	// asked for when offsets were given out again since, or records are gone.
+	// The current history, and the offset of the first returned record or of the next one to be appended. They
+	// differ from the request if the history diverged or records were deleted.
 	History uint64          `protobuf:"varint,1,opt,name=history,proto3" json:"history,omitempty"`
 	First   uint64          `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
 	Records []*AppendRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
@@ -435,7 +436,8 @@ type ReadOnResponse struct {
 	Missed uint64 `protobuf:"varint,4,opt,name=missed,proto3" json:"missed,omitempty"`
 	// Where the followed partition ends now.
 	End uint64 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
-	// The offset from which on the present history gives offsets out again, and whether what was lost there has come back from this follower.
+	// The offset at which the current history diverged, and whether the lost records were restored from this
+	// follower.
 	Parted        uint64 `protobuf:"varint,6,opt,name=parted,proto3" json:"parted,omitempty"`
 	Filled        bool   `protobuf:"varint,7,opt,name=filled,proto3" json:"filled,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -29,7 +29,7 @@ const (
 type ListGroupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// For agents among one another: only the partitions of this topic that the asked agent serves itself. Zero asks all owners.
+	// For calls between agents: restricts the call to this agent's partitions of the topic. Zero queries all owners.
 	OwnedTopicId  uint64 `protobuf:"varint,2,opt,name=owned_topic_id,json=ownedTopicId,proto3" json:"owned_topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -79,15 +79,15 @@ func (x *ListGroupsRequest) GetOwnedTopicId() uint64 {
 	return 0
 }
 
-// ConsumerGroup is what the partitions know of a group.
+// ConsumerGroup is a group's state, aggregated over partitions.
 type ConsumerGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// On how many partitions it is known.
+	// The number of partitions that know the group.
 	Partitions uint32 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	// Records on them that it has not acknowledged.
+	// The number of unacknowledged records (consumer lag).
 	Left uint64 `protobuf:"varint,3,opt,name=left,proto3" json:"left,omitempty"`
-	// For how long nobody has used it on any of them, in whole minutes.
+	// The time since the group last used any partition, in whole minutes.
 	Idle *durationpb.Duration `protobuf:"bytes,4,opt,name=idle,proto3" json:"idle,omitempty"`
 	// Unacknowledged records that hold back a partition's committed offset. At most 10, stalled partitions first.
 	Blocking      []*BlockingRecord `protobuf:"bytes,5,rep,name=blocking,proto3" json:"blocking,omitempty"`
@@ -235,7 +235,7 @@ func (x *BlockingRecord) GetStalled() bool {
 type ListGroupsResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Groups []*ConsumerGroup       `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
-	// Owners that could not be asked, one sentence each; their partitions are not counted.
+	// One message per unreachable owner. Its partitions are not counted.
 	Unavailable   []string `protobuf:"bytes,2,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -350,9 +350,9 @@ func (x *DeleteGroupRequest) GetOwnedTopicId() uint64 {
 // DeleteGroupResponse answers DeleteGroup.
 type DeleteGroupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// On how many partitions the group was.
+	// The number of partitions that the group was deleted from.
 	Partitions uint32 `protobuf:"varint,1,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	// Owners that could not be asked, one sentence each: the group is still there on their partitions.
+	// One message per unreachable owner. The group still exists on its partitions.
 	Unavailable   []string `protobuf:"bytes,2,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -402,14 +402,14 @@ func (x *DeleteGroupResponse) GetUnavailable() []string {
 	return nil
 }
 
-// ResetGroupRequest says where a group is to go on.
+// ResetGroupRequest sets a group's position.
 type ResetGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	// Only these partitions; none is all.
+	// The partitions to reset; empty means all.
 	Partitions []uint32 `protobuf:"varint,3,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
-	// Where it goes on; one of them is needed.
+	// The new position. Exactly one field is required.
 	//
 	// Types that are valid to be assigned to To:
 	//
@@ -418,7 +418,7 @@ type ResetGroupRequest struct {
 	//	*ResetGroupRequest_Offset
 	//	*ResetGroupRequest_Time
 	To isResetGroupRequest_To `protobuf_oneof:"to"`
-	// Only say what it would do.
+	// Report the effect without applying it.
 	DryRun bool `protobuf:"varint,8,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Like in ListGroupsRequest.
 	OwnedTopicId  uint64 `protobuf:"varint,9,opt,name=owned_topic_id,json=ownedTopicId,proto3" json:"owned_topic_id,omitempty"`
@@ -539,12 +539,12 @@ type isResetGroupRequest_To interface {
 }
 
 type ResetGroupRequest_Start struct {
-	// True: the oldest record that there is.
+	// The oldest retained record.
 	Start bool `protobuf:"varint,4,opt,name=start,proto3,oneof"`
 }
 
 type ResetGroupRequest_End struct {
-	// True: behind the newest record that there is.
+	// The end of the log.
 	End bool `protobuf:"varint,5,opt,name=end,proto3,oneof"`
 }
 
@@ -566,22 +566,22 @@ func (*ResetGroupRequest_Offset) isResetGroupRequest_To() {}
 
 func (*ResetGroupRequest_Time) isResetGroupRequest_To() {}
 
-// PartitionReset is what became of a group on one partition.
+// PartitionReset is the result for one partition.
 type PartitionReset struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// The first record that the group had not acknowledged, and the one at which it goes on.
+	// The first unacknowledged offset before the reset, and the new position.
 	From uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
 	To   uint64 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
-	// Records that the group had acknowledged and gets again.
+	// Acknowledged records that will be redelivered.
 	Again uint64 `protobuf:"varint,4,opt,name=again,proto3" json:"again,omitempty"`
-	// Records that it had not acknowledged and is passed over.
+	// Unacknowledged records that will be skipped.
 	Skipped uint64 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	// Records that its consumers have got and not acknowledged. They can't any more.
+	// In-flight records whose reservations were revoked.
 	HandedOut uint64 `protobuf:"varint,6,opt,name=handed_out,json=handedOut,proto3" json:"handed_out,omitempty"`
-	// No such group was known there.
+	// The group did not exist on this partition.
 	Created bool `protobuf:"varint,9,opt,name=created,proto3" json:"created,omitempty"`
-	// The reason of a refusal, such as "FROZEN": the group is where it was. Empty when it is set.
+	// The error reason, such as "FROZEN", if the group was not reset. Empty on success.
 	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	Message       string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields

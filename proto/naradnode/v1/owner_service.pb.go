@@ -150,7 +150,7 @@ func (x *PartitionBatch) GetRecords() []*AppendRecord {
 type AppendRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Batches []*PartitionBatch      `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
-	// The epochs are the owner's business; the sender only names itself, for logs.
+	// The sender's node ID, for logging only.
 	From          string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -89,7 +89,7 @@ type ManifestFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Plain name without a separator.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Names the content's origin: differs when a file of the same name was made anew.
+	// Changes when a file is recreated under the same name.
 	Identity string `protobuf:"bytes,2,opt,name=identity,proto3" json:"identity,omitempty"`
 	// Synced length in bytes, exclusive end.
 	Size uint64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
@@ -101,8 +101,10 @@ type ManifestFile struct {
 	BlockDigests []uint64 `protobuf:"fixed64,6,rep,packed,name=block_digests,json=blockDigests,proto3" json:"block_digests,omitempty"`
 	// Newest record time, Unix milliseconds; zero without records.
 	LastRecordTime int64 `protobuf:"varint,7,opt,name=last_record_time,json=lastRecordTime,proto3" json:"last_record_time,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Unallocated byte ranges of a sparse file: ascending, and aligned to blocks.
+	Holes         []*OffsetRange `protobuf:"bytes,8,rep,name=holes,proto3" json:"holes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ManifestFile) Reset() {
@@ -184,15 +186,22 @@ func (x *ManifestFile) GetLastRecordTime() int64 {
 	return 0
 }
 
+func (x *ManifestFile) GetHoles() []*OffsetRange {
+	if x != nil {
+		return x.Holes
+	}
+	return nil
+}
+
 // GroupOffset is a consumer group's committed offset.
 type GroupOffset struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Group  string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Offset uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
-	// What was acknowledged out of order above offset: ascending, apart from each other, below the high watermark. Who does not
-	// send or read it has these records delivered again.
+	// Ranges above offset that were acknowledged out of order: ascending, disjoint and below the high watermark. If
+	// either agent ignores this field, these records are redelivered.
 	Acked []*OffsetRange `protobuf:"bytes,3,rep,name=acked,proto3" json:"acked,omitempty"`
-	// For how long nobody had used the group while the partition was served; absent is not at all.
+	// The group's idle time while the partition was served. Absent means zero.
 	Idle          *durationpb.Duration `protobuf:"bytes,4,opt,name=idle,proto3" json:"idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -320,7 +329,7 @@ type PartitionManifest struct {
 	HighWatermark  uint64         `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	LogStartOffset uint64         `protobuf:"varint,4,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	Groups         []*GroupOffset `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
-	// About how long clients would wait if the partition were frozen now. Absent is some milliseconds, or not known.
+	// The expected client pause if the partition were frozen now. Absent means a few milliseconds, or unknown.
 	Pause *durationpb.Duration `protobuf:"bytes,6,opt,name=pause,proto3" json:"pause,omitempty"`
 	// Set instead of files in a warm move.
 	Replication   *ReplicationState `protobuf:"bytes,20,opt,name=replication,proto3" json:"replication,omitempty"`
@@ -416,7 +425,9 @@ type BeginRequest struct {
 	// Start replication. If false, replication that an earlier attempt started is stopped.
 	Warm bool `protobuf:"varint,20,opt,name=warm,proto3" json:"warm,omitempty"`
 	// Return an offer instead of a manifest, and leave the method unchanged. Older agents return a manifest.
-	OfferOnly     bool `protobuf:"varint,21,opt,name=offer_only,json=offerOnly,proto3" json:"offer_only,omitempty"`
+	OfferOnly bool `protobuf:"varint,21,opt,name=offer_only,json=offerOnly,proto3" json:"offer_only,omitempty"`
+	// The destination reproduces ACLs, extended attributes, hard links and special modes, and removes stale directories.
+	FullMetadata  bool `protobuf:"varint,3,opt,name=full_metadata,json=fullMetadata,proto3" json:"full_metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -479,6 +490,13 @@ func (x *BeginRequest) GetOfferOnly() bool {
 	return false
 }
 
+func (x *BeginRequest) GetFullMetadata() bool {
+	if x != nil {
+		return x.FullMetadata
+	}
+	return false
+}
+
 // BeginResponse answers Begin.
 type BeginResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -486,7 +504,9 @@ type BeginResponse struct {
 	Incarnation uint64             `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Manifest    *PartitionManifest `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	// The response to offer_only. Absent if the partition is already stopped: the move then copies files without checks.
-	Offer         *MoveOffer `protobuf:"bytes,20,opt,name=offer,proto3" json:"offer,omitempty"`
+	Offer *MoveOffer `protobuf:"bytes,20,opt,name=offer,proto3" json:"offer,omitempty"`
+	// The source implements FileBatchService.
+	FileBatches   bool `protobuf:"varint,3,opt,name=file_batches,json=fileBatches,proto3" json:"file_batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -540,6 +560,13 @@ func (x *BeginResponse) GetOffer() *MoveOffer {
 		return x.Offer
 	}
 	return nil
+}
+
+func (x *BeginResponse) GetFileBatches() bool {
+	if x != nil {
+		return x.FileBatches
+	}
+	return false
 }
 
 // ManifestRequest names a move that was begun.
@@ -1421,7 +1448,7 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\aMoveRef\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
-	"\amove_id\x18\x03 \x01(\x04R\x06moveId\"\xda\x01\n" +
+	"\amove_id\x18\x03 \x01(\x04R\x06moveId\"\x8b\x02\n" +
 	"\fManifestFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x12\n" +
@@ -1430,7 +1457,8 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"baseOffset\x12\x16\n" +
 	"\x06sealed\x18\x05 \x01(\bR\x06sealed\x12#\n" +
 	"\rblock_digests\x18\x06 \x03(\x06R\fblockDigests\x12(\n" +
-	"\x10last_record_time\x18\a \x01(\x03R\x0elastRecordTime\"\x9b\x01\n" +
+	"\x10last_record_time\x18\a \x01(\x03R\x0elastRecordTime\x12/\n" +
+	"\x05holes\x18\b \x03(\v2\x19.naradnode.v1.OffsetRangeR\x05holes\"\x9b\x01\n" +
 	"\vGroupOffset\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12/\n" +
@@ -1446,17 +1474,19 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\x10log_start_offset\x18\x04 \x01(\x04R\x0elogStartOffset\x121\n" +
 	"\x06groups\x18\x05 \x03(\v2\x19.naradnode.v1.GroupOffsetR\x06groups\x12/\n" +
 	"\x05pause\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05pause\x12@\n" +
-	"\vreplication\x18\x14 \x01(\v2\x1e.naradnode.v1.ReplicationStateR\vreplication\"\x8e\x01\n" +
+	"\vreplication\x18\x14 \x01(\v2\x1e.naradnode.v1.ReplicationStateR\vreplication\"\xb3\x01\n" +
 	"\fBeginRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12 \n" +
 	"\vdestination\x18\x02 \x01(\tR\vdestination\x12\x12\n" +
 	"\x04warm\x18\x14 \x01(\bR\x04warm\x12\x1d\n" +
 	"\n" +
-	"offer_only\x18\x15 \x01(\bR\tofferOnly\"\x9d\x01\n" +
+	"offer_only\x18\x15 \x01(\bR\tofferOnly\x12#\n" +
+	"\rfull_metadata\x18\x03 \x01(\bR\ffullMetadata\"\xc0\x01\n" +
 	"\rBeginResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12;\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\x12-\n" +
-	"\x05offer\x18\x14 \x01(\v2\x17.naradnode.v1.MoveOfferR\x05offer\"n\n" +
+	"\x05offer\x18\x14 \x01(\v2\x17.naradnode.v1.MoveOfferR\x05offer\x12!\n" +
+	"\ffile_batches\x18\x03 \x01(\bR\vfileBatches\"n\n" +
 	"\x0fManifestRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x120\n" +
 	"\x05known\x18\x02 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05known\"q\n" +
@@ -1563,52 +1593,53 @@ var file_naradnode_v1_transfer_service_proto_goTypes = []any{
 	(*v1.MoveForecast)(nil),          // 24: naradplane.v1.MoveForecast
 }
 var file_naradnode_v1_transfer_service_proto_depIdxs = []int32{
-	3,  // 0: naradnode.v1.GroupOffset.acked:type_name -> naradnode.v1.OffsetRange
-	23, // 1: naradnode.v1.GroupOffset.idle:type_name -> google.protobuf.Duration
-	1,  // 2: naradnode.v1.PartitionManifest.files:type_name -> naradnode.v1.ManifestFile
-	2,  // 3: naradnode.v1.PartitionManifest.groups:type_name -> naradnode.v1.GroupOffset
-	23, // 4: naradnode.v1.PartitionManifest.pause:type_name -> google.protobuf.Duration
-	15, // 5: naradnode.v1.PartitionManifest.replication:type_name -> naradnode.v1.ReplicationState
-	0,  // 6: naradnode.v1.BeginRequest.move:type_name -> naradnode.v1.MoveRef
-	4,  // 7: naradnode.v1.BeginResponse.manifest:type_name -> naradnode.v1.PartitionManifest
-	16, // 8: naradnode.v1.BeginResponse.offer:type_name -> naradnode.v1.MoveOffer
-	0,  // 9: naradnode.v1.ManifestRequest.move:type_name -> naradnode.v1.MoveRef
-	1,  // 10: naradnode.v1.ManifestRequest.known:type_name -> naradnode.v1.ManifestFile
-	4,  // 11: naradnode.v1.ManifestResponse.manifest:type_name -> naradnode.v1.PartitionManifest
-	0,  // 12: naradnode.v1.PrepareHandoffRequest.move:type_name -> naradnode.v1.MoveRef
-	23, // 13: naradnode.v1.PrepareHandoffRequest.ttl:type_name -> google.protobuf.Duration
-	1,  // 14: naradnode.v1.PrepareHandoffRequest.known:type_name -> naradnode.v1.ManifestFile
-	4,  // 15: naradnode.v1.PrepareHandoffResponse.manifest:type_name -> naradnode.v1.PartitionManifest
-	23, // 16: naradnode.v1.PrepareHandoffResponse.frozen_for:type_name -> google.protobuf.Duration
-	0,  // 17: naradnode.v1.KeepFrozenRequest.move:type_name -> naradnode.v1.MoveRef
-	0,  // 18: naradnode.v1.NotifyOpenedRequest.move:type_name -> naradnode.v1.MoveRef
-	24, // 19: naradnode.v1.MoveOffer.plan:type_name -> naradplane.v1.MoveForecast
-	24, // 20: naradnode.v1.MoveOffer.fallback:type_name -> naradplane.v1.MoveForecast
-	0,  // 21: naradnode.v1.PrepareCutoverRequest.move:type_name -> naradnode.v1.MoveRef
-	16, // 22: naradnode.v1.CheckSourceResponse.offer:type_name -> naradnode.v1.MoveOffer
-	16, // 23: naradnode.v1.CheckDestinationRequest.offer:type_name -> naradnode.v1.MoveOffer
-	24, // 24: naradnode.v1.CheckDestinationResponse.forecast:type_name -> naradplane.v1.MoveForecast
-	5,  // 25: naradnode.v1.TransferService.Begin:input_type -> naradnode.v1.BeginRequest
-	7,  // 26: naradnode.v1.TransferService.Manifest:input_type -> naradnode.v1.ManifestRequest
-	9,  // 27: naradnode.v1.TransferService.PrepareHandoff:input_type -> naradnode.v1.PrepareHandoffRequest
-	11, // 28: naradnode.v1.TransferService.KeepFrozen:input_type -> naradnode.v1.KeepFrozenRequest
-	13, // 29: naradnode.v1.TransferService.NotifyOpened:input_type -> naradnode.v1.NotifyOpenedRequest
-	17, // 30: naradnode.v1.ReplicationService.PrepareCutover:input_type -> naradnode.v1.PrepareCutoverRequest
-	19, // 31: naradnode.v1.DryRunService.CheckSource:input_type -> naradnode.v1.CheckSourceRequest
-	21, // 32: naradnode.v1.DryRunService.CheckDestination:input_type -> naradnode.v1.CheckDestinationRequest
-	6,  // 33: naradnode.v1.TransferService.Begin:output_type -> naradnode.v1.BeginResponse
-	8,  // 34: naradnode.v1.TransferService.Manifest:output_type -> naradnode.v1.ManifestResponse
-	10, // 35: naradnode.v1.TransferService.PrepareHandoff:output_type -> naradnode.v1.PrepareHandoffResponse
-	12, // 36: naradnode.v1.TransferService.KeepFrozen:output_type -> naradnode.v1.KeepFrozenResponse
-	14, // 37: naradnode.v1.TransferService.NotifyOpened:output_type -> naradnode.v1.NotifyOpenedResponse
-	18, // 38: naradnode.v1.ReplicationService.PrepareCutover:output_type -> naradnode.v1.PrepareCutoverResponse
-	20, // 39: naradnode.v1.DryRunService.CheckSource:output_type -> naradnode.v1.CheckSourceResponse
-	22, // 40: naradnode.v1.DryRunService.CheckDestination:output_type -> naradnode.v1.CheckDestinationResponse
-	33, // [33:41] is the sub-list for method output_type
-	25, // [25:33] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	3,  // 0: naradnode.v1.ManifestFile.holes:type_name -> naradnode.v1.OffsetRange
+	3,  // 1: naradnode.v1.GroupOffset.acked:type_name -> naradnode.v1.OffsetRange
+	23, // 2: naradnode.v1.GroupOffset.idle:type_name -> google.protobuf.Duration
+	1,  // 3: naradnode.v1.PartitionManifest.files:type_name -> naradnode.v1.ManifestFile
+	2,  // 4: naradnode.v1.PartitionManifest.groups:type_name -> naradnode.v1.GroupOffset
+	23, // 5: naradnode.v1.PartitionManifest.pause:type_name -> google.protobuf.Duration
+	15, // 6: naradnode.v1.PartitionManifest.replication:type_name -> naradnode.v1.ReplicationState
+	0,  // 7: naradnode.v1.BeginRequest.move:type_name -> naradnode.v1.MoveRef
+	4,  // 8: naradnode.v1.BeginResponse.manifest:type_name -> naradnode.v1.PartitionManifest
+	16, // 9: naradnode.v1.BeginResponse.offer:type_name -> naradnode.v1.MoveOffer
+	0,  // 10: naradnode.v1.ManifestRequest.move:type_name -> naradnode.v1.MoveRef
+	1,  // 11: naradnode.v1.ManifestRequest.known:type_name -> naradnode.v1.ManifestFile
+	4,  // 12: naradnode.v1.ManifestResponse.manifest:type_name -> naradnode.v1.PartitionManifest
+	0,  // 13: naradnode.v1.PrepareHandoffRequest.move:type_name -> naradnode.v1.MoveRef
+	23, // 14: naradnode.v1.PrepareHandoffRequest.ttl:type_name -> google.protobuf.Duration
+	1,  // 15: naradnode.v1.PrepareHandoffRequest.known:type_name -> naradnode.v1.ManifestFile
+	4,  // 16: naradnode.v1.PrepareHandoffResponse.manifest:type_name -> naradnode.v1.PartitionManifest
+	23, // 17: naradnode.v1.PrepareHandoffResponse.frozen_for:type_name -> google.protobuf.Duration
+	0,  // 18: naradnode.v1.KeepFrozenRequest.move:type_name -> naradnode.v1.MoveRef
+	0,  // 19: naradnode.v1.NotifyOpenedRequest.move:type_name -> naradnode.v1.MoveRef
+	24, // 20: naradnode.v1.MoveOffer.plan:type_name -> naradplane.v1.MoveForecast
+	24, // 21: naradnode.v1.MoveOffer.fallback:type_name -> naradplane.v1.MoveForecast
+	0,  // 22: naradnode.v1.PrepareCutoverRequest.move:type_name -> naradnode.v1.MoveRef
+	16, // 23: naradnode.v1.CheckSourceResponse.offer:type_name -> naradnode.v1.MoveOffer
+	16, // 24: naradnode.v1.CheckDestinationRequest.offer:type_name -> naradnode.v1.MoveOffer
+	24, // 25: naradnode.v1.CheckDestinationResponse.forecast:type_name -> naradplane.v1.MoveForecast
+	5,  // 26: naradnode.v1.TransferService.Begin:input_type -> naradnode.v1.BeginRequest
+	7,  // 27: naradnode.v1.TransferService.Manifest:input_type -> naradnode.v1.ManifestRequest
+	9,  // 28: naradnode.v1.TransferService.PrepareHandoff:input_type -> naradnode.v1.PrepareHandoffRequest
+	11, // 29: naradnode.v1.TransferService.KeepFrozen:input_type -> naradnode.v1.KeepFrozenRequest
+	13, // 30: naradnode.v1.TransferService.NotifyOpened:input_type -> naradnode.v1.NotifyOpenedRequest
+	17, // 31: naradnode.v1.ReplicationService.PrepareCutover:input_type -> naradnode.v1.PrepareCutoverRequest
+	19, // 32: naradnode.v1.DryRunService.CheckSource:input_type -> naradnode.v1.CheckSourceRequest
+	21, // 33: naradnode.v1.DryRunService.CheckDestination:input_type -> naradnode.v1.CheckDestinationRequest
+	6,  // 34: naradnode.v1.TransferService.Begin:output_type -> naradnode.v1.BeginResponse
+	8,  // 35: naradnode.v1.TransferService.Manifest:output_type -> naradnode.v1.ManifestResponse
+	10, // 36: naradnode.v1.TransferService.PrepareHandoff:output_type -> naradnode.v1.PrepareHandoffResponse
+	12, // 37: naradnode.v1.TransferService.KeepFrozen:output_type -> naradnode.v1.KeepFrozenResponse
+	14, // 38: naradnode.v1.TransferService.NotifyOpened:output_type -> naradnode.v1.NotifyOpenedResponse
+	18, // 39: naradnode.v1.ReplicationService.PrepareCutover:output_type -> naradnode.v1.PrepareCutoverResponse
+	20, // 40: naradnode.v1.DryRunService.CheckSource:output_type -> naradnode.v1.CheckSourceResponse
+	22, // 41: naradnode.v1.DryRunService.CheckDestination:output_type -> naradnode.v1.CheckDestinationResponse
+	34, // [34:42] is the sub-list for method output_type
+	26, // [26:34] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_transfer_service_proto_init() }

@@ -30,13 +30,13 @@ type ClusterVerdict int32
 const (
 	// Never sent.
 	ClusterVerdict_CLUSTER_VERDICT_UNSPECIFIED ClusterVerdict = 0
-	// Everything is where it should be.
+	// The cluster is healthy and nothing needs to move.
 	ClusterVerdict_CLUSTER_VERDICT_OK ClusterVerdict = 1
-	// Moves run, nothing is wrong.
+	// The cluster is healthy and moves are in flight.
 	ClusterVerdict_CLUSTER_VERDICT_MOVING ClusterVerdict = 2
-	// Something is dead or away.
+	// A node, controller or partition is unhealthy.
 	ClusterVerdict_CLUSTER_VERDICT_DEGRADED ClusterVerdict = 3
-	// Something should move and can't.
+	// A required move is blocked.
 	ClusterVerdict_CLUSTER_VERDICT_STALLED ClusterVerdict = 4
 	// The controllers have no leader.
 	ClusterVerdict_CLUSTER_VERDICT_NO_LEADER ClusterVerdict = 5
@@ -89,7 +89,7 @@ func (ClusterVerdict) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_cluster_service_proto_rawDescGZIP(), []int{0}
 }
 
-// PlacementState says how a partition stands to where it should be.
+// PlacementState relates a partition's owner to its planned location.
 type PlacementState int32
 
 const (
@@ -101,11 +101,11 @@ const (
 	PlacementState_PLACEMENT_STATE_MOVING PlacementState = 2
 	// A move begins with the next round of the planner.
 	PlacementState_PLACEMENT_STATE_PLANNED PlacementState = 3
-	// It should move; a limit holds it back for now.
+	// A move is planned, but waits for a limit.
 	PlacementState_PLACEMENT_STATE_HELD_BACK PlacementState = 4
-	// It should move and can't.
+	// A move is required, but blocked.
 	PlacementState_PLACEMENT_STATE_STUCK PlacementState = 5
-	// It can't be moved where it is, and need not.
+	// The partition cannot be moved now, and no move is required.
 	PlacementState_PLACEMENT_STATE_PINNED PlacementState = 6
 )
 
@@ -218,7 +218,7 @@ type GetClusterStatusResponse struct {
 	MovesInFlight uint32 `protobuf:"varint,15,opt,name=moves_in_flight,json=movesInFlight,proto3" json:"moves_in_flight,omitempty"`
 	MovesBlocked  uint32 `protobuf:"varint,16,opt,name=moves_blocked,json=movesBlocked,proto3" json:"moves_blocked,omitempty"`
 	Bytes         uint64 `protobuf:"varint,17,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Moves that should be made and don't fit the limits, or wait while rebalancing is paused.
+	// Planned moves that wait for a concurrency limit or for rebalancing to resume.
 	MovesWaiting uint32 `protobuf:"varint,18,opt,name=moves_waiting,json=movesWaiting,proto3" json:"moves_waiting,omitempty"`
 	// The reasons, each with its own verdict and the command to run next; the worst first.
 	Findings []*StatusFinding `protobuf:"bytes,19,rep,name=findings,proto3" json:"findings,omitempty"`
@@ -398,7 +398,7 @@ func (x *GetClusterStatusResponse) GetEstimate() *Estimate {
 	return nil
 }
 
-// StatusFinding is one thing that is not as it should be, or that goes on.
+// StatusFinding is one problem or ongoing operation.
 type StatusFinding struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Verdict ClusterVerdict         `protobuf:"varint,1,opt,name=verdict,proto3,enum=naradplane.v1.ClusterVerdict" json:"verdict,omitempty"`
@@ -534,18 +534,18 @@ type Member struct {
 	Bytes          uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	DiskTotalBytes uint64                 `protobuf:"varint,6,opt,name=disk_total_bytes,json=diskTotalBytes,proto3" json:"disk_total_bytes,omitempty"`
 	DiskFreeBytes  uint64                 `protobuf:"varint,7,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	// Since the leader last heard of it; absent when it never did.
+	// The time since the last heartbeat; absent if this leader has received none.
 	HeartbeatAge   *durationpb.Duration `protobuf:"bytes,8,opt,name=heartbeat_age,json=heartbeatAge,proto3" json:"heartbeat_age,omitempty"`
 	IngressRecords uint64               `protobuf:"varint,9,opt,name=ingress_records,json=ingressRecords,proto3" json:"ingress_records,omitempty"`
 	IngressBytes   uint64               `protobuf:"varint,10,opt,name=ingress_bytes,json=ingressBytes,proto3" json:"ingress_bytes,omitempty"`
 	Quarantined    uint32               `protobuf:"varint,11,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
-	// Why a draining node is not gone yet, one sentence each.
+	// One message per condition that keeps a draining node from being removed.
 	Blockers []string `protobuf:"bytes,12,rep,name=blockers,proto3" json:"blockers,omitempty"`
 	// Copies it gave away that their new owner has not opened yet.
 	Unopened uint32 `protobuf:"varint,13,opt,name=unopened,proto3" json:"unopened,omitempty"`
-	// All that keeps a draining node, by partition where it is about one; blockers has the same in short.
+	// The structured form of blockers, per partition where applicable.
 	DrainBlockers []*DrainBlocker `protobuf:"bytes,14,rep,name=drain_blockers,json=drainBlockers,proto3" json:"drain_blockers,omitempty"`
-	// Of what a draining node still has to give away; absent when it is not draining.
+	// The estimate for the rest of the drain; absent if the node is not draining.
 	Drain         *Estimate `protobuf:"bytes,15,opt,name=drain,proto3" json:"drain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -696,7 +696,7 @@ type DrainBlocker struct {
 	// ingress, accepts_records, quarantine, voter_guard, other.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Text   string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
-	// It does not pass by waiting: somebody must act.
+	// The blocker requires operator action.
 	Act bool `protobuf:"varint,4,opt,name=act,proto3" json:"act,omitempty"`
 	// Of partitions, copies or records.
 	Count         uint64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
@@ -827,7 +827,7 @@ type ListMovesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also ended moves, newest last.
 	History bool `protobuf:"varint,1,opt,name=history,proto3" json:"history,omitempty"`
-	// The newest so many of them; zero is all that are kept.
+	// The maximum number of completed moves, counted from the newest; zero means all.
 	HistoryLimit  uint32 `protobuf:"varint,2,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1119,7 +1119,7 @@ type DecommissionRequest struct {
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Further nodes of the same plan.
 	OtherIds []string `protobuf:"bytes,2,rep,name=other_ids,json=otherIds,proto3" json:"other_ids,omitempty"`
-	// Only say what would happen.
+	// Report the plan without starting it.
 	DryRun bool   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Identifies the request across retries; may be empty.
@@ -1213,7 +1213,7 @@ type PlannedMove struct {
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The present target that is replaced or given up; empty for a new move.
 	OldTarget string `protobuf:"bytes,6,opt,name=old_target,json=oldTarget,proto3" json:"old_target,omitempty"`
-	// What holds it back for now; empty when it begins at once.
+	// The limit that the move waits for; empty if it starts immediately.
 	Waits string `protobuf:"bytes,7,opt,name=waits,proto3" json:"waits,omitempty"`
 	// Set in dry runs, for partitions of stores other than the log.
 	Forecast      *MoveForecast `protobuf:"bytes,20,opt,name=forecast,proto3" json:"forecast,omitempty"`
@@ -1321,8 +1321,8 @@ type DecommissionResponse struct {
 	Estimate *Estimate        `protobuf:"bytes,7,opt,name=estimate,proto3" json:"estimate,omitempty"`
 	// Every partition that could not leave, and why.
 	Blocked []*BlockedMove `protobuf:"bytes,8,rep,name=blocked,proto3" json:"blocked,omitempty"`
-	// Of a dry run with blockers: the command itself is accepted all the same, and the drain waits for them. False from a
-	// controller that does not know.
+	// In a dry run with blockers: the real request would be accepted, and the drain would wait for them. Older
+	// controllers return false.
 	Accepted      bool `protobuf:"varint,9,opt,name=accepted,proto3" json:"accepted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2050,7 +2050,7 @@ type ControllerState struct {
 	Leader     bool                   `protobuf:"varint,2,opt,name=leader,proto3" json:"leader,omitempty"`
 	// Entries that the leader has and this member has not acknowledged.
 	LagEntries uint64 `protobuf:"varint,3,opt,name=lag_entries,json=lagEntries,proto3" json:"lag_entries,omitempty"`
-	// Whether it follows the log, so that it answers the leader and takes the entries.
+	// Whether the member responds to the leader and appends its entries.
 	Active        bool `protobuf:"varint,4,opt,name=active,proto3" json:"active,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2120,7 +2120,7 @@ type ListControllersResponse struct {
 	Revision    uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Controllers []*ControllerState     `protobuf:"bytes,2,rep,name=controllers,proto3" json:"controllers,omitempty"`
 	Term        uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	// How many more voters may fail with a leader still elected.
+	// How many more voters can fail without losing quorum.
 	FailureTolerance uint32 `protobuf:"varint,4,opt,name=failure_tolerance,json=failureTolerance,proto3" json:"failure_tolerance,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -2580,9 +2580,9 @@ type GetControllerStateResponse struct {
 	StartedAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
 	// The program's version.
 	Version string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	// The newest level of the state that the program knows; absent for level 1.
+	// The highest feature level that this version supports; absent for level 1.
 	Level uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
-	// What keeps it from doing its part, such as a full disk; empty when nothing does.
+	// The controller's own problems, such as a full disk.
 	Problems      []string `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2824,8 +2824,7 @@ func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
 	return file_naradplane_v1_cluster_service_proto_rawDescGZIP(), []int{37}
 }
 
-// SaveSnapshotResponse is the next part of the backup file. A stream that breaks off is no whole file: its end is
-// checked by the file's own checksum.
+// SaveSnapshotResponse is the next chunk of the backup file. The file's checksum detects a truncated stream.
 type SaveSnapshotResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 256 KiB.
@@ -2875,9 +2874,9 @@ func (x *SaveSnapshotResponse) GetData() []byte {
 type ForgetMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Its partitions are lost, and that is accepted. Without it the request is refused with what would be lost.
+	// Confirms the loss of the node's partitions. Without it, the request is refused with a list of them.
 	AcceptLoss bool `protobuf:"varint,2,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
-	// Only say what would be lost.
+	// Report what would be lost, without changing anything.
 	DryRun        bool   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	RequestId     string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2946,17 +2945,17 @@ func (x *ForgetMemberRequest) GetRequestId() string {
 type LostPartition struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// As the node reported last; zero when this leader never heard.
+	// The last reported size; zero if unknown.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// The node that it begins anew on; empty in a dry run.
+	// The node on which it is recreated; empty in a dry run.
 	NewOwner string `protobuf:"bytes,3,opt,name=new_owner,json=newOwner,proto3" json:"new_owner,omitempty"`
 	// Nodes that still hold an earlier copy; its records come back as new ones.
 	SalvagedFrom []string `protobuf:"bytes,4,rep,name=salvaged_from,json=salvagedFrom,proto3" json:"salvaged_from,omitempty"`
-	// A topic that follows this one and has the partition's records on a living node, and how many the whole topic had not taken when its owners
-	// reported last: see FillTopic of any agent.
+	// A follower topic that has the partition's records on a live node, and that topic's last reported lag. See
+	// FillTopic.
 	CopyIn     string `protobuf:"bytes,5,opt,name=copy_in,json=copyIn,proto3" json:"copy_in,omitempty"`
 	CopyBehind uint64 `protobuf:"varint,6,opt,name=copy_behind,json=copyBehind,proto3" json:"copy_behind,omitempty"`
-	// The store that keeps it, whose backup ReplacePartition can put in its place; empty for the log.
+	// The partition's store, or empty for the log. ReplacePartition can restore a store's backup.
 	Store         string `protobuf:"bytes,7,opt,name=store,proto3" json:"store,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3169,7 +3168,7 @@ type AdoptPartitionResponse struct {
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The node is the owner now: the partition was waiting for its confirmation after a restore.
 	Owner bool `protobuf:"varint,2,opt,name=owner,proto3" json:"owner,omitempty"`
-	// Otherwise the node puts the records into the topic as new ones; this move is over when it has.
+	// Otherwise, the move that appends the copy's records to the topic.
 	MoveId        uint64     `protobuf:"varint,3,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
 	Partition     *Partition `protobuf:"bytes,4,opt,name=partition,proto3" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3394,12 +3393,12 @@ func (x *ForcePromoteMoveRequest) GetAcceptLoss() bool {
 	return false
 }
 
-// ForcePromoteMoveResponse answers ForcePromoteMove. The destination is told with its next heartbeat; the move's
-// outcome says what became of it.
+// ForcePromoteMoveResponse confirms the order. The destination receives it with its next heartbeat; see the
+// move's outcome for the result.
 type ForcePromoteMoveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Move  *Move                  `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`
-	// The highest high watermark that the verdict on the source recorded; zero when none.
+	// The high watermark recorded when the source was declared dead; zero if unknown.
 	KnownHwm      uint64 `protobuf:"varint,2,opt,name=known_hwm,json=knownHwm,proto3" json:"known_hwm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3567,7 +3566,7 @@ func (x *SetMaintenanceResponse) GetRevision() uint64 {
 type NodeForesight struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// It does not exist: a what-if.
+	// The node is simulated.
 	Added       bool   `protobuf:"varint,2,opt,name=added,proto3" json:"added,omitempty"`
 	Alive       bool   `protobuf:"varint,3,opt,name=alive,proto3" json:"alive,omitempty"`
 	Draining    bool   `protobuf:"varint,4,opt,name=draining,proto3" json:"draining,omitempty"`
@@ -3725,16 +3724,16 @@ func (x *NodeForesight) GetDiskUsedAfterBytes() uint64 {
 	return 0
 }
 
-// Estimate says how long moves will take, and what makes one think so.
+// Estimate is the expected duration of moves, and its basis.
 type Estimate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Absent when nothing is known to estimate by.
+	// Absent if there is no data to estimate from.
 	Eta *durationpb.Duration `protobuf:"bytes,1,opt,name=eta,proto3" json:"eta,omitempty"`
 	// How it was estimated, or why it could not be, in a sentence.
 	Basis string `protobuf:"bytes,2,opt,name=basis,proto3" json:"basis,omitempty"`
 	// What is left to copy.
 	RemainingBytes uint64 `protobuf:"varint,3,opt,name=remaining_bytes,json=remainingBytes,proto3" json:"remaining_bytes,omitempty"`
-	// What all destinations copy together at present; zero when nothing is copied.
+	// The current total copy throughput.
 	BytesPerSecond uint64 `protobuf:"varint,4,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	// Moves in flight, and moves that wait.
 	MovesInFlight uint32 `protobuf:"varint,5,opt,name=moves_in_flight,json=movesInFlight,proto3" json:"moves_in_flight,omitempty"`
@@ -3815,12 +3814,12 @@ func (x *Estimate) GetMovesWaiting() uint32 {
 	return 0
 }
 
-// PlanMovesRequest asks what the planner would do now, or what if.
+// PlanMovesRequest optionally describes changes to simulate.
 type PlanMovesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As if these nodes drained, beside those that do.
+	// Additional nodes to treat as draining.
 	Drain []string `protobuf:"bytes,1,rep,name=drain,proto3" json:"drain,omitempty"`
-	// As if so many empty nodes joined; at most 1000.
+	// The number of empty nodes to simulate; at most 1000.
 	AddNodes uint32 `protobuf:"varint,2,opt,name=add_nodes,json=addNodes,proto3" json:"add_nodes,omitempty"`
 	// A dry run of StartMove: plan only the move of partition topic/index to this node, and run its preflight checks.
 	// Cannot be combined with drain or add_nodes.
@@ -3918,12 +3917,12 @@ func (x *PlanMovesRequest) GetOverridePins() bool {
 type PlanMovesResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Those that begin at once, in order, and then those that wait, in the order in which they will begin.
+	// The moves in start order: first those that start immediately, then those that wait.
 	Moves []*PlannedMove `protobuf:"bytes,2,rep,name=moves,proto3" json:"moves,omitempty"`
 	// The size of all moves.
 	Bytes   uint64         `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Blocked []*BlockedMove `protobuf:"bytes,4,rep,name=blocked,proto3" json:"blocked,omitempty"`
-	// All nodes by id, those of the what-if included.
+	// All nodes by ID, including simulated ones.
 	Nodes []*NodeForesight `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// For the plan and the moves in flight.
 	Estimate *Estimate `protobuf:"bytes,6,opt,name=estimate,proto3" json:"estimate,omitempty"`
@@ -4074,7 +4073,7 @@ func (x *ExplainPartitionRequest) GetIndex() uint32 {
 	return 0
 }
 
-// ExplainPartitionResponse says why a partition does not move, or that it does.
+// ExplainPartitionResponse explains why a partition is or is not moving.
 type ExplainPartitionResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Revision  uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`

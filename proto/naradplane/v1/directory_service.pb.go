@@ -33,11 +33,12 @@ type AdoptDirectoryRequest struct {
 	// Where the directory is.
 	NodeId    string `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Directory string `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"`
-	// Only say what would be in the way.
+	// Run the checks without adopting the directory.
 	DryRun bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Identifies the request across retries.
 	RequestId string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Adopt it although no process uses it, and have the agent start the service there. Else that is refused: it may be an old copy.
+	// Adopt a directory that no process uses, and start the service. By default that is refused, because it may be a
+	// stale copy.
 	Start bool `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`
 	// Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
 	Require string `protobuf:"bytes,8,opt,name=require,proto3" json:"require,omitempty"`
@@ -152,7 +153,7 @@ func (x *AdoptDirectoryRequest) GetMaxPause() *durationpb.Duration {
 // AdoptDirectoryResponse answers AdoptDirectory.
 type AdoptDirectoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Zero when the directory is no partition yet, which only a dry run leaves so.
+	// Zero after a dry run on a directory that is not adopted yet.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The processes that use the directory, such as "redis-server (process 812)".
 	Users []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
@@ -222,7 +223,7 @@ func (x *AdoptDirectoryResponse) GetTopic() *Topic {
 	return nil
 }
 
-// ReplacePartitionRequest names a partition of a store, and what is in its place from now on.
+// ReplacePartitionRequest names a store's partition and its replacement.
 type ReplacePartitionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -233,9 +234,9 @@ type ReplacePartitionRequest struct {
 	Directory string `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"`
 	// Begin with nothing.
 	Fresh bool `protobuf:"varint,5,opt,name=fresh,proto3" json:"fresh,omitempty"`
-	// Only say what would be lost, and what would be in the way.
+	// Report losses and blockers without changing anything.
 	DryRun bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The host of the present owner is off, or its service has ended, and what it had is given up. Without it the request is refused.
+	// Required. Confirms that the old host or service is down and that its data is abandoned.
 	Confirmed bool `protobuf:"varint,7,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	// Identifies the request across retries.
 	RequestId     string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -334,7 +335,7 @@ type ReplacePartitionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero when nothing was changed.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The node that had the partition, and how large it was when last heard of; zero when that is not known.
+	// The previous owner, and the partition's last reported size (zero if unknown).
 	PreviousOwner string `protobuf:"bytes,2,opt,name=previous_owner,json=previousOwner,proto3" json:"previous_owner,omitempty"`
 	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The processes that use the restored directory already.
@@ -477,7 +478,7 @@ func (x *ListCopiesRequest) GetNodeId() string {
 type ListCopiesResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Copies []*SetAsideCopy        `protobuf:"bytes,1,rep,name=copies,proto3" json:"copies,omitempty"`
-	// Nodes that are dead or did not answer: what lies there is not known.
+	// Dead or unreachable nodes, whose copies are not listed.
 	Unheard       []string `protobuf:"bytes,2,rep,name=unheard,proto3" json:"unheard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -533,7 +534,7 @@ type RemoveCopyRequest struct {
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Topic  string                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	Index  uint32                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	// As ListCopies has it; zero for the only one that the node has of the partition.
+	// The identity from ListCopies; zero selects the node's only copy of the partition.
 	Identity      uint64 `protobuf:"varint,4,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -60,11 +60,11 @@ const (
 	ErrorReason_ERROR_REASON_STALE_INCARNATION ErrorReason = 15
 	// A known id came with another store id.
 	ErrorReason_ERROR_REASON_FOREIGN_STORE ErrorReason = 16
-	// A gate of a forced promotion is shut; field.
+	// A precondition of forced promotion is not met; field.
 	ErrorReason_ERROR_REASON_GATE ErrorReason = 17
 	// A bug; report it.
 	ErrorReason_ERROR_REASON_BUG ErrorReason = 18
-	// The caller may not do it, or nobody knows who it is.
+	// The caller is unauthenticated or lacks permission.
 	ErrorReason_ERROR_REASON_FORBIDDEN ErrorReason = 19
 )
 
@@ -159,7 +159,7 @@ type ErrorDetail struct {
 	Blockers       []string             `protobuf:"bytes,10,rep,name=blockers,proto3" json:"blockers,omitempty"`
 	Assignment     *Assignment          `protobuf:"bytes,11,opt,name=assignment,proto3" json:"assignment,omitempty"`
 	Outcome        *Outcome             `protobuf:"bytes,12,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// What is not found, or can't be: a topic, node, controller, group or move. Empty when it is nothing that has a name.
+	// The kind of the missing or invalid object: topic, node, controller, group or move. May be empty.
 	Kind string `protobuf:"bytes,13,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name string `protobuf:"bytes,14,opt,name=name,proto3" json:"name,omitempty"`
 	// With NO_LEADER, what is temporarily unavailable, such as "no_quorum", "owner_unavailable" or "stopping".

@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ActorKind says what kind of party asked for something.
+// ActorKind is the type of caller that caused an event.
 type ActorKind int32
 
 const (
@@ -30,7 +30,7 @@ const (
 	ActorKind_ACTOR_KIND_UNSPECIFIED ActorKind = 0
 	// A client of the cluster's or the topics' service.
 	ActorKind_ACTOR_KIND_OPERATOR ActorKind = 1
-	// The leading controller itself: planner, verdicts, departures.
+	// The leader itself: planning, declaring nodes dead and removing drained nodes.
 	ActorKind_ACTOR_KIND_LEADER ActorKind = 2
 	// A node's agent.
 	ActorKind_ACTOR_KIND_AGENT ActorKind = 3
@@ -95,9 +95,9 @@ const (
 	EventKind_EVENT_KIND_NODE_DEAD EventKind = 4
 	// A node was marked for draining.
 	EventKind_EVENT_KIND_DRAIN_BEGUN EventKind = 5
-	// The mark was taken back.
+	// A drain was canceled.
 	EventKind_EVENT_KIND_DRAIN_CANCELLED EventKind = 6
-	// A drain has ended: the node is no member any more.
+	// A drain completed and the node was removed.
 	EventKind_EVENT_KIND_NODE_REMOVED EventKind = 7
 	// A topic was created.
 	EventKind_EVENT_KIND_TOPIC_CREATED EventKind = 8
@@ -119,29 +119,29 @@ const (
 	EventKind_EVENT_KIND_CONTROLLER_CHANGED EventKind = 16
 	// A controller was removed.
 	EventKind_EVENT_KIND_CONTROLLER_REMOVED EventKind = 17
-	// No moves to or from a node are begun from now on.
+	// A node entered maintenance.
 	EventKind_EVENT_KIND_MAINTENANCE_BEGUN EventKind = 18
-	// Moves to and from a node are begun again.
+	// A node left maintenance.
 	EventKind_EVENT_KIND_MAINTENANCE_ENDED EventKind = 19
-	// A dead node was given up; its partitions began anew.
+	// A dead node was forgotten and its partitions were recreated.
 	EventKind_EVENT_KIND_NODE_FORGOTTEN EventKind = 20
 	// A copy that a node holds is brought back into its partition.
 	EventKind_EVENT_KIND_COPY_ADOPTED EventKind = 21
 	// The cluster was made from the backup of another one.
 	EventKind_EVENT_KIND_CLUSTER_RESTORED EventKind = 22
-	// All controllers may use what a newer version brought; older ones can't be controllers any more.
+	// The feature level was raised. Controllers cannot be downgraded below it.
 	EventKind_EVENT_KIND_LEVEL_RAISED EventKind = 23
 	// A node or a controller was started on an older copy of its data directory.
 	EventKind_EVENT_KIND_OLDER_COPY EventKind = 24
-	// Somebody may do something else from now on.
+	// A grant or the access control mode changed.
 	EventKind_EVENT_KIND_ACCESS_CHANGED EventKind = 25
 	// The directory of a service became a topic's partition.
 	EventKind_EVENT_KIND_DIRECTORY_ADOPTED EventKind = 26
-	// A topic was given back: its services and their files stay where they are.
+	// A topic was released, leaving its services and files in place.
 	EventKind_EVENT_KIND_DIRECTORY_RELEASED EventKind = 27
 	// A restored backup, or an empty directory, took the place of a store's partition whose copy was lost.
 	EventKind_EVENT_KIND_PARTITION_REPLACED EventKind = 28
-	// A copy that lay aside on a node was removed.
+	// A quarantined copy was deleted.
 	EventKind_EVENT_KIND_COPY_DISCARDED EventKind = 29
 	// A topic's retention or placement rules changed.
 	EventKind_EVENT_KIND_TOPIC_UPDATED EventKind = 30
@@ -256,13 +256,13 @@ func (EventKind) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_event_proto_rawDescGZIP(), []int{1}
 }
 
-// Actor is who asked for something, as far as it is known.
+// Actor identifies the caller that caused an event.
 type Actor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  ActorKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=naradplane.v1.ActorKind" json:"kind,omitempty"`
 	// The controller's or the node's name, or what an operator is called; may be empty.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The name stands in the client certificate; otherwise a client only says so.
+	// The name is authenticated. Otherwise it is the client's own claim.
 	Verified bool `protobuf:"varint,3,opt,name=verified,proto3" json:"verified,omitempty"`
 	// Where the request came from, without the port; may be empty.
 	Address       string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
@@ -328,7 +328,7 @@ func (x *Actor) GetAddress() string {
 	return ""
 }
 
-// Event is one line of the audit: who did what, to what, why, and what came of it.
+// Event is one entry of the audit log.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Counts events from 1 without a gap.
@@ -345,7 +345,7 @@ type Event struct {
 	Nodes []string `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Why, as the actor gave it; may be empty.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
-	// What came of it, in a phrase.
+	// A short description of the result.
 	Result        string `protobuf:"bytes,9,opt,name=result,proto3" json:"result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -449,7 +449,7 @@ type ListEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero for the newest that match; otherwise those with a higher id, from the oldest on.
 	AfterId uint64 `protobuf:"varint,1,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`
-	// At most so many; zero is 100, 10000 is the limit.
+	// The maximum number of events, up to 10000. Zero means 100.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only those that concern this node; empty for all.
 	Node string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
@@ -599,7 +599,7 @@ func (x *ListEventsResponse) GetKeptLimit() uint32 {
 // WatchEventsRequest opens a stream.
 type WatchEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The last id seen, with which the stream goes on; zero for all that are kept.
+	// Resume after this ID; zero starts at the oldest retained event.
 	AfterId uint64 `protobuf:"varint,1,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`
 	// Only those that concern this node; empty for all.
 	Node          string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`

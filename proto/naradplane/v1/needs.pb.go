@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Access is who may make a call, in a cluster that enforces it.
+// Access is the permission that a call requires when access control is enabled.
 type Access int32
 
 const (
@@ -30,11 +30,11 @@ const (
 	Access_ACCESS_UNSPECIFIED Access = 0
 	// Whoever may look.
 	Access_ACCESS_VIEWER Access = 1
-	// Whoever may move partitions and drain nodes.
+	// The operator role, which can move partitions and drain nodes.
 	Access_ACCESS_OPERATOR Access = 2
 	// Whoever may do everything.
 	Access_ACCESS_ADMIN Access = 3
-	// Agents, where the call names a node for that one alone.
+	// Agents. If the request names a node, only that node.
 	Access_ACCESS_NODE Access = 4
 	// Clients that may write to the topic.
 	Access_ACCESS_PRODUCE Access = 5
@@ -91,12 +91,12 @@ func (Access) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_needs_proto_rawDescGZIP(), []int{0}
 }
 
-// Needs is what a call needs, as its declaration says.
+// Needs declares a call's routing and permission.
 type Needs struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether only the leader can answer; other controllers forward the call to it. Every call of a controller says so.
+	// Whether other controllers must forward the call to the leader. Required on every controller call.
 	Leader *bool `protobuf:"varint,1,opt,name=leader,proto3,oneof" json:"leader,omitempty"`
-	// Who may make it. Every call says so.
+	// The required permission. Must be set on every call.
 	Access        Access `protobuf:"varint,2,opt,name=access,proto3,enum=naradplane.v1.Access" json:"access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -93,7 +93,7 @@ type RegisterNodeRequest struct {
 	Voter string `protobuf:"bytes,6,opt,name=voter,proto3" json:"voter,omitempty"`
 	// Identifies the request across retries.
 	RequestId string `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// How much the node should hold beside the others, 1 to 1000; zero means 1.
+	// The node's relative capacity, 1 to 1000; zero means 1.
 	CapacityWeight uint32 `protobuf:"varint,8,opt,name=capacity_weight,json=capacityWeight,proto3" json:"capacity_weight,omitempty"`
 	// The cluster that the node's data directory belongs to; empty for a fresh one. Another cluster's is refused,
 	// unless this one was restored from a backup of it.
@@ -289,7 +289,7 @@ type CopyClaim struct {
 	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Names the copy: the move that brought it, or the topic's id.
 	Identity uint64 `protobuf:"varint,2,opt,name=identity,proto3" json:"identity,omitempty"`
-	// In its real place, with its flip confirmed; otherwise it lies aside.
+	// The copy is in the active location and its flip is confirmed. Otherwise it is quarantined.
 	Active bool `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
 	// It came by a forced promotion.
 	Forced bool `protobuf:"varint,4,opt,name=forced,proto3" json:"forced,omitempty"`
@@ -603,15 +603,14 @@ func (x *PartitionSize) GetHwm() uint64 {
 	return 0
 }
 
-// SetBack says that a node's data directory is older than what the cluster knew of it, such as a disk that was restored from a snapshot.
+// SetBack reports that a node's data directory was rolled back, for example to a disk snapshot.
 type SetBack struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many partitions have begun anew, above every offset that may have been given out.
+	// The number of partitions renumbered above all previously used offsets.
 	Partitions uint32 `protobuf:"varint,1,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	// How many of their records are known to be missing. There may be more: the last seconds are not known, nor what was before the
-	// present leader.
+	// A lower bound of the lost records. It excludes the last few seconds and the time before the current leader.
 	Records uint64 `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
-	// The partitions that miss most, with how many records.
+	// The partitions with the largest losses, and their record counts.
 	Missing       []*PartitionOffset `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -690,12 +689,11 @@ type HeartbeatRequest struct {
 	SizesComplete bool `protobuf:"varint,11,opt,name=sizes_complete,json=sizesComplete,proto3" json:"sizes_complete,omitempty"`
 	// The address in use, so that two agents with one id are told apart.
 	Address string `protobuf:"bytes,12,opt,name=address,proto3" json:"address,omitempty"`
-	// The node refuses produce requests, since it is draining and owns nothing as far as it knows, and
-	// counted ingress_records after it began to. Only then does an empty queue stay empty: without it
-	// a draining node is not removed.
+	// The node is draining, owns nothing and refuses producers, and it counted ingress_records after it began
+	// refusing. An empty queue then stays empty, which is a precondition for removing the node.
 	IngressClosed bool `protobuf:"varint,13,opt,name=ingress_closed,json=ingressClosed,proto3" json:"ingress_closed,omitempty"`
-	// The drain_revision of the drain for which ingress_closed is said. What is said for an earlier one does not count: the node may have
-	// accepted records since.
+	// The drain_revision that ingress_closed refers to. A report for an earlier drain is ignored, because the node
+	// may have accepted records since.
 	ClosedDrainRevision uint64 `protobuf:"varint,14,opt,name=closed_drain_revision,json=closedDrainRevision,proto3" json:"closed_drain_revision,omitempty"`
 	// Owned partitions that the node has not been able to serve for ten seconds or more: the first few, and how many there are.
 	Unserved      []*PartitionProblem `protobuf:"bytes,15,rep,name=unserved,proto3" json:"unserved,omitempty"`
@@ -704,18 +702,18 @@ type HeartbeatRequest struct {
 	LostPeers []*LostPeer `protobuf:"bytes,17,rep,name=lost_peers,json=lostPeers,proto3" json:"lost_peers,omitempty"`
 	// Set from when it was found until the agent starts again.
 	SetBack *SetBack `protobuf:"bytes,18,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`
-	// Owned partitions whose turn to be opened has not come, when there have been any for ten seconds or more, and one of them.
+	// The number of owned partitions still queued for opening after ten seconds, and one example.
 	OpeningCount uint32     `protobuf:"varint,19,opt,name=opening_count,json=openingCount,proto3" json:"opening_count,omitempty"`
 	Opening      *Partition `protobuf:"bytes,20,opt,name=opening,proto3" json:"opening,omitempty"`
-	// What the node can keep beside the log, by name.
+	// The node's stores other than the log, sorted by name.
 	Stores []*NodeStore `protobuf:"bytes,21,rep,name=stores,proto3" json:"stores,omitempty"`
 	// The labels in the agent's configuration.
 	Labels map[string]string `protobuf:"bytes,40,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Numbers what the agent knows to do; zero for one that does not say it. Since 2 it follows topics.
+	// The agent's feature level; zero for version 0.1. Level 2 adds follower topics.
 	Level uint32 `protobuf:"varint,22,opt,name=level,proto3" json:"level,omitempty"`
-	// What its partitions take of others, by topic.
+	// The replication state of its follower partitions, by topic.
 	Following []*FollowReport `protobuf:"bytes,23,rep,name=following,proto3" json:"following,omitempty"`
-	// The latest revision that the node has seen. Controllers that have a lower one were put back to an earlier time.
+	// The latest revision that the node has seen. Controllers with a lower revision were rolled back.
 	SeenRevision uint64 `protobuf:"varint,24,opt,name=seen_revision,json=seenRevision,proto3" json:"seen_revision,omitempty"`
 	// What the node can and cannot serve. It supersedes unserved and opening, which older controllers read.
 	Health        *HealthReport `protobuf:"bytes,25,opt,name=health,proto3" json:"health,omitempty"`
@@ -1079,7 +1077,7 @@ type FollowReport struct {
 	Partitions uint32                 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	Behind     uint64                 `protobuf:"varint,3,opt,name=behind,proto3" json:"behind,omitempty"`
 	Missed     uint64                 `protobuf:"varint,4,opt,name=missed,proto3" json:"missed,omitempty"`
-	// Partitions that can't take records now, and what one of them says.
+	// The number of partitions that cannot replicate now, and one of their errors.
 	Stalled uint32 `protobuf:"varint,5,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	Problem string `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Records that the followed topic has lost and these partitions still have.
@@ -1285,7 +1283,7 @@ type HeartbeatResponse struct {
 	Orders []*MoveOrder `protobuf:"bytes,4,rep,name=orders,proto3" json:"orders,omitempty"`
 	// Why others can't connect to this node at the address that it advertises, though it reaches the leader; empty when they can.
 	Unreachable string `protobuf:"bytes,5,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
-	// Of who may do what: an agent that has another one asks for it.
+	// The version of the access policy. An agent with a different version fetches the policy.
 	AccessVersion uint64 `protobuf:"varint,6,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1363,7 +1361,7 @@ func (x *HeartbeatResponse) GetAccessVersion() uint64 {
 	return 0
 }
 
-// MoveOrder is an operator's word to the destination of a move.
+// MoveOrder is an operator's instruction to the destination of a move.
 type MoveOrder struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -1456,7 +1454,7 @@ func (x *MoveOrder) GetInterrupt() bool {
 type WatchNodeRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Zero for a snapshot; otherwise the last revision seen, with which the stream goes on.
+	// Zero requests a snapshot; otherwise the stream resumes after this revision.
 	AfterRevision uint64 `protobuf:"varint,2,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1509,7 +1507,7 @@ func (x *WatchNodeRequest) GetAfterRevision() uint64 {
 // WatchNodeResponse is one event.
 type WatchNodeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Strictly growing, but for the parts of one snapshot and for progress.
+	// Strictly increasing, except between the parts of one snapshot and in progress messages.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// What happened.
 	//
@@ -1622,7 +1620,7 @@ func (*WatchNodeResponse_Progress) isWatchNodeResponse_Event() {}
 // WatchRoutesRequest opens a stream.
 type WatchRoutesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Zero for a snapshot; otherwise the last revision seen, with which the stream goes on.
+	// Zero requests a snapshot; otherwise the stream resumes after this revision.
 	AfterRevision uint64 `protobuf:"varint,1,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
 	// Names; empty for all topics.
 	Topics        []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
@@ -1677,7 +1675,7 @@ func (x *WatchRoutesRequest) GetTopics() []string {
 // WatchRoutesResponse is one event.
 type WatchRoutesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Strictly growing, but for the parts of one snapshot and for progress.
+	// Strictly increasing, except between the parts of one snapshot and in progress messages.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// What happened.
 	//
@@ -1893,7 +1891,7 @@ func (x *Delta) GetChanges() []*Change {
 	return nil
 }
 
-// Progress says how far the stream is.
+// Progress advances the stream's revision without changes.
 type Progress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2003,7 +2001,7 @@ type GetAssignmentResponse struct {
 	Outcome *Outcome `protobuf:"bytes,4,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The owner's record; absent with the assignment.
 	Owner *Node `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
-	// The cluster was restored from a backup that may be older than the topic: that it is not known says nothing.
+	// The cluster was restored from a backup that may predate the topic, so its absence does not imply deletion.
 	UnknownTopic bool `protobuf:"varint,6,opt,name=unknown_topic,json=unknownTopic,proto3" json:"unknown_topic,omitempty"`
 	// The move can be rolled back if the destination fails to start the service.
 	Revertible    bool `protobuf:"varint,30,opt,name=revertible,proto3" json:"revertible,omitempty"`
@@ -2613,7 +2611,7 @@ type ForceCompleteMoveRequest struct {
 	StagedLeo uint64 `protobuf:"varint,5,opt,name=staged_leo,json=stagedLeo,proto3" json:"staged_leo,omitempty"`
 	// Highest high watermark that the destination read from the source.
 	ReadHwm uint64 `protobuf:"varint,6,opt,name=read_hwm,json=readHwm,proto3" json:"read_hwm,omitempty"`
-	// Go past the completeness gate; the outcome says how many offsets may be missing.
+	// Promote an incomplete copy. The outcome reports how many offsets may be missing.
 	AcceptLoss    bool `protobuf:"varint,7,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

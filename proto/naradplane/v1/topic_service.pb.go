@@ -32,13 +32,13 @@ type CreateTopicRequest struct {
 	Partitions uint32 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// Name of the parent topic; empty when there is none.
 	Parent string `protobuf:"bytes,3,opt,name=parent,proto3" json:"parent,omitempty"`
-	// Absent or zero keeps records for ever.
+	// Absent or zero keeps records forever.
 	Retention *durationpb.Duration `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Identifies the request across retries; may be empty.
 	RequestId string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// What keeps the partitions; empty or "log" for the log. Nodes say which other stores they have.
+	// The store of the partitions; empty or "log" for the built-in log.
 	Store string `protobuf:"bytes,6,opt,name=store,proto3" json:"store,omitempty"`
-	// Each partition takes the records of the parent's partition of the same index, so there have to be as many.
+	// Replicate the parent, partition by partition. The partition counts must be equal.
 	Follow bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
 	// Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
 	Require string `protobuf:"bytes,8,opt,name=require,proto3" json:"require,omitempty"`
@@ -344,7 +344,7 @@ type DescribeTopicResponse struct {
 	Revision    uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Topic       *Topic                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	Assignments []*Assignment          `protobuf:"bytes,3,rep,name=assignments,proto3" json:"assignments,omitempty"`
-	// How far the topic is behind the one that it follows; absent when it follows none.
+	// The replication lag; absent unless the topic is a follower.
 	Following *Following `protobuf:"bytes,4,opt,name=following,proto3" json:"following,omitempty"`
 	// The topics that follow this one.
 	Followers     []*Following `protobuf:"bytes,5,rep,name=followers,proto3" json:"followers,omitempty"`
@@ -417,17 +417,17 @@ func (x *DescribeTopicResponse) GetFollowers() []*Following {
 	return nil
 }
 
-// Following says how far a topic is behind the one that it follows, as its partitions' owners have reported.
+// Following is a follower topic's replication state, as reported by its owners.
 type Following struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The followed topic.
 	Parent string `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"`
-	// Records that it has not taken yet.
+	// Records not replicated yet.
 	Behind uint64 `protobuf:"varint,3,opt,name=behind,proto3" json:"behind,omitempty"`
-	// Records that retention removed before it took them.
+	// Records deleted by retention before they were replicated.
 	Missed uint64 `protobuf:"varint,4,opt,name=missed,proto3" json:"missed,omitempty"`
-	// Partitions whose owners have not reported, or that can't take records now, and what one of them says.
+	// The number of partitions that have not reported or cannot replicate now, and one of their errors.
 	Stalled uint32 `protobuf:"varint,5,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	Problem string `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Records that the followed topic has lost and this one still has: see FillTopic of any agent.
@@ -521,7 +521,7 @@ type DeleteTopicRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Identifies the request across retries; may be empty.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Topics that follow it keep what they have, and follow nothing from now on. Without it they refuse the deletion.
+	// Turn the topic's followers into independent topics. Without it, a followed topic cannot be deleted.
 	Detach        bool `protobuf:"varint,3,opt,name=detach,proto3" json:"detach,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -23,13 +23,13 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// NodeStatus is the replicated verdict on a node.
+// NodeStatus is a node's replicated liveness state.
 type NodeStatus int32
 
 const (
 	// Never sent.
 	NodeStatus_NODE_STATUS_UNSPECIFIED NodeStatus = 0
-	// Registered, no verdict against it.
+	// Registered and not declared dead.
 	NodeStatus_NODE_STATUS_ALIVE NodeStatus = 1
 	// Declared dead; it comes back by registering.
 	NodeStatus_NODE_STATUS_DEAD NodeStatus = 2
@@ -151,7 +151,7 @@ const (
 	MovePhase_MOVE_PHASE_OPENING MovePhase = 5
 	// An attempt failed; the next one waits for its back-off or for the source.
 	MovePhase_MOVE_PHASE_WAITING MovePhase = 6
-	// The move can't go on without what its last error names.
+	// The move cannot continue until the cause in its last error is fixed.
 	MovePhase_MOVE_PHASE_BLOCKED MovePhase = 7
 )
 
@@ -265,7 +265,7 @@ type Partition struct {
 	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// From 0, exclusive of the topic's partition count.
 	Index uint32 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// The topic's name, for people; may be empty.
+	// The topic's name, for display; may be empty.
 	Topic         string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -322,7 +322,7 @@ func (x *Partition) GetTopic() string {
 	return ""
 }
 
-// SetAsideCopy is a copy of a partition on a node that does not serve it.
+// SetAsideCopy is a quarantined copy of a partition.
 type SetAsideCopy struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -332,11 +332,11 @@ type SetAsideCopy struct {
 	Bytes    uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Where its files are on the node's host.
 	Directory string `protobuf:"bytes,5,opt,name=directory,proto3" json:"directory,omitempty"`
-	// Since when they are there; absent when that is not known.
+	// When it was quarantined; absent if unknown.
 	Since *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
-	// How it came to lie there.
+	// Why it was quarantined.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
-	// It is kept until somebody removes it; otherwise it goes by itself.
+	// It is kept until an operator discards it. Otherwise it is deleted automatically.
 	Kept          bool `protobuf:"varint,8,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -454,18 +454,18 @@ type Node struct {
 	// No move to or from the node is begun, and what it owns is not promoted elsewhere.
 	Maintenance       bool   `protobuf:"varint,14,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	MaintenanceReason string `protobuf:"bytes,15,opt,name=maintenance_reason,json=maintenanceReason,proto3" json:"maintenance_reason,omitempty"`
-	// Nobody knows what the dead node had acknowledged last; dead_hwms says nothing.
+	// The dead node's last high watermarks are unknown; ignore dead_hwms.
 	DeadHwmsUnknown bool `protobuf:"varint,16,opt,name=dead_hwms_unknown,json=deadHwmsUnknown,proto3" json:"dead_hwms_unknown,omitempty"`
-	// How much it should hold beside the others, 1 to 1000.
+	// The node's relative capacity, 1 to 1000.
 	CapacityWeight uint32 `protobuf:"varint,20,opt,name=capacity_weight,json=capacityWeight,proto3" json:"capacity_weight,omitempty"`
-	// Verdicts in a row that each came within an hour after the return from the one before. Each doubles
-	// rebalance_delay for this node.
+	// Consecutive failures that each occurred within an hour of the previous recovery. Each doubles the node's
+	// rebalance_delay.
 	Flaps uint32 `protobuf:"varint,21,opt,name=flaps,proto3" json:"flaps,omitempty"`
-	// When it joined, or came back from the last verdict.
+	// When it joined or last recovered.
 	AliveSince *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=alive_since,json=aliveSince,proto3" json:"alive_since,omitempty"`
 	// The revision by which the present drain began; zero when the node is not draining.
 	DrainRevision uint64 `protobuf:"varint,23,opt,name=drain_revision,json=drainRevision,proto3" json:"drain_revision,omitempty"`
-	// What it can keep beside the log, by name.
+	// The node's stores other than the log, sorted by name.
 	Stores []*NodeStore `protobuf:"bytes,24,rep,name=stores,proto3" json:"stores,omitempty"`
 	// Labels set by operators. They take precedence over agent_labels.
 	Labels map[string]string `protobuf:"bytes,25,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -679,7 +679,8 @@ func (x *Node) GetDrainOverridesPins() bool {
 type NodeStore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Partitions move only between nodes that say the same here: version, architecture and what else the data needs.
+	// A compatibility key: version, architecture and other requirements. Partitions move only between nodes with
+	// equal keys.
 	Fits string `protobuf:"bytes,2,opt,name=fits,proto3" json:"fits,omitempty"`
 	// New topics of this store default to balancing off.
 	BalanceOff    bool `protobuf:"varint,3,opt,name=balance_off,json=balanceOff,proto3" json:"balance_off,omitempty"`
@@ -802,14 +803,14 @@ type Topic struct {
 	Partitions uint32 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// Placement hint: the topic whose same-index partitions these are kept away from; zero when there is none.
 	ParentId uint64 `protobuf:"varint,4,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
-	// How long records are kept, by record time; absent keeps them for ever.
+	// How long records are kept, by record time; absent means forever.
 	Retention *durationpb.Duration   `protobuf:"bytes,5,opt,name=retention,proto3" json:"retention,omitempty"`
 	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
-	// The parent's name, for people; may be empty.
+	// The parent's name, for display; may be empty.
 	Parent string `protobuf:"bytes,7,opt,name=parent,proto3" json:"parent,omitempty"`
-	// What keeps its partitions; empty for the log.
+	// The store of its partitions; empty for the log.
 	Store string `protobuf:"bytes,8,opt,name=store,proto3" json:"store,omitempty"`
-	// Each partition takes the records of the parent's partition of the same index. Clients can't produce into it.
+	// The topic replicates its parent, partition by partition, and rejects producers.
 	Follows bool `protobuf:"varint,9,opt,name=follows,proto3" json:"follows,omitempty"`
 	// The directory that the topic's partition was adopted in, and the node where that was; absent for others.
 	Adopted *AdoptedDirectory `protobuf:"bytes,10,opt,name=adopted,proto3" json:"adopted,omitempty"`
@@ -944,7 +945,7 @@ func (x *Topic) GetMaxPause() *durationpb.Duration {
 	return nil
 }
 
-// AdoptedDirectory is one that was there before its partition.
+// AdoptedDirectory is an existing directory that became a partition.
 type AdoptedDirectory struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1020,13 +1021,13 @@ type Assignment struct {
 	MoveStartedAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=move_started_at,json=moveStartedAt,proto3" json:"move_started_at,omitempty"`
 	// The epoch at which the owner became the owner.
 	OwnerEpoch uint64 `protobuf:"varint,11,opt,name=owner_epoch,json=ownerEpoch,proto3" json:"owner_epoch,omitempty"`
-	// After a restore: who owns the partition is not settled, and owner is what the backup says.
+	// After a restore: owner comes from the backup and is not confirmed yet.
 	Unconfirmed bool `protobuf:"varint,12,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	// Identity with which the owner makes an empty copy in place of a lost one; zero is the topic's id.
 	Fresh uint64 `protobuf:"varint,13,opt,name=fresh,proto3" json:"fresh,omitempty"`
-	// Where the copy that fresh names is already, on the owner's host; empty for one that is to be made.
+	// The existing directory of the copy that fresh names, on the owner's host; empty if it must be created.
 	Directory string `protobuf:"bytes,14,opt,name=directory,proto3" json:"directory,omitempty"`
-	// When the owner became it by a move; absent before the first.
+	// When the partition last moved; absent if it never has.
 	MovedAt *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`
 	// The planner does not move the partition.
 	Pinned bool `protobuf:"varint,21,opt,name=pinned,proto3" json:"pinned,omitempty"`
@@ -1714,7 +1715,8 @@ type MoveProgress struct {
 	// What keeps the copy from being promoted while the source is dead: "reached" (the source never answered in this move), "incarnation"
 	// (the copy is of another life of the source) or "completeness" (it does not have all that was acknowledged). Empty when nothing does.
 	Gate string `protobuf:"bytes,14,opt,name=gate,proto3" json:"gate,omitempty"`
-	// Before the freeze, about how long it will last, with the opening. Absent for partitions of the log: it is some milliseconds.
+	// The expected freeze, including the time to open the partition. Absent for the log, where it is a few
+	// milliseconds.
 	FreezeForecast *durationpb.Duration `protobuf:"bytes,15,opt,name=freeze_forecast,json=freezeForecast,proto3" json:"freeze_forecast,omitempty"`
 	// The move uses the store's replication instead of a file copy.
 	Warm bool `protobuf:"varint,20,opt,name=warm,proto3" json:"warm,omitempty"`
@@ -1896,7 +1898,7 @@ type Settings struct {
 	HighDiskPercent *uint32 `protobuf:"varint,14,opt,name=high_disk_percent,json=highDiskPercent,proto3,oneof" json:"high_disk_percent,omitempty"`
 	// How long a partition that moved stays where it is, unless its node drains; zero for no time.
 	MoveCooldown *durationpb.Duration `protobuf:"bytes,15,opt,name=move_cooldown,json=moveCooldown,proto3" json:"move_cooldown,omitempty"`
-	// Rebalancing holds while more of the nodes than this are dead or silent. In percent, 1 to 100.
+	// Balancing is suspended while more than this percentage of nodes is dead or unreachable; 1 to 100.
 	MaxAwayPercent *uint32 `protobuf:"varint,16,opt,name=max_away_percent,json=maxAwayPercent,proto3,oneof" json:"max_away_percent,omitempty"`
 	// What nodes share in proportion to their weights. BALANCE_BY_UNSPECIFIED is as absent.
 	BalanceBy BalanceBy `protobuf:"varint,17,opt,name=balance_by,json=balanceBy,proto3,enum=naradplane.v1.BalanceBy" json:"balance_by,omitempty"`
@@ -2396,7 +2398,7 @@ type Restored struct {
 	FromRevision uint64 `protobuf:"varint,1,opt,name=from_revision,json=fromRevision,proto3" json:"from_revision,omitempty"`
 	// The revision that this cluster began with.
 	BaseRevision uint64 `protobuf:"varint,2,opt,name=base_revision,json=baseRevision,proto3" json:"base_revision,omitempty"`
-	// Ids of the clusters that this one goes on for, oldest first.
+	// IDs of the clusters that this one was restored from, oldest first.
 	Predecessors  []string               `protobuf:"bytes,3,rep,name=predecessors,proto3" json:"predecessors,omitempty"`
 	At            *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
 	unknownFields protoimpl.UnknownFields

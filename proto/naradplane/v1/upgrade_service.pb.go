@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// GetUpgradeRequest asks how far an upgrade is.
+// GetUpgradeRequest requests the upgrade state.
 type GetUpgradeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -63,9 +63,9 @@ func (*GetUpgradeRequest) Descriptor() ([]byte, []int) {
 type ControllerVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Empty where the controller does not say it.
+	// Empty if the controller does not report it.
 	Version string `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	// The newest level that it knows; zero when it did not answer.
+	// The highest level that it supports; zero if it is unreachable.
 	Level uint32 `protobuf:"varint,3,opt,name=level,proto3" json:"level,omitempty"`
 	// Why it did not answer.
 	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
@@ -231,7 +231,7 @@ func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
 	return file_naradplane_v1_upgrade_service_proto_rawDescGZIP(), []int{3}
 }
 
-// FinishUpgradeResponse says what the state uses.
+// FinishUpgradeResponse reports the resulting level.
 type FinishUpgradeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Level         uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`

@@ -49,9 +49,9 @@ var (
 
 // CopyServiceClient is a client for the naradnode.v1.CopyService service.
 type CopyServiceClient interface {
-	// ListCopies lists the copies on this node that are nobody's owner copy, and that no move works on.
+	// ListCopies lists the node's copies that are neither owned nor used by a move.
 	ListCopies(context.Context, *v1.ListCopiesRequest) (*v1.ListCopiesResponse, error)
-	// RemoveCopy removes one of them, after a linearizable read that says that the owner serves the partition.
+	// RemoveCopy deletes such a copy, after a linearizable read confirms that the owner serves the partition.
 	RemoveCopy(context.Context, *v1.RemoveCopyRequest) (*v1.RemoveCopyResponse, error)
 }
 
@@ -63,9 +63,9 @@ func NewCopyServiceClient(client *connect.Client) CopyServiceClient {
 
 // CopyServiceHandler is an implementation of the naradnode.v1.CopyService service.
 type CopyServiceHandler interface {
-	// ListCopies lists the copies on this node that are nobody's owner copy, and that no move works on.
+	// ListCopies lists the node's copies that are neither owned nor used by a move.
 	ListCopies(context.Context, *v1.ListCopiesRequest) (*v1.ListCopiesResponse, error)
-	// RemoveCopy removes one of them, after a linearizable read that says that the owner serves the partition.
+	// RemoveCopy deletes such a copy, after a linearizable read confirms that the owner serves the partition.
 	RemoveCopy(context.Context, *v1.RemoveCopyRequest) (*v1.RemoveCopyResponse, error)
 }
 

@@ -51,9 +51,10 @@ var (
 
 // DirectoryServiceClient is a client for the naradnode.v1.DirectoryService service.
 type DirectoryServiceClient interface {
-	// InspectDirectory says what is in the way of a directory that is to be a partition. It changes nothing.
+	// InspectDirectory checks whether a directory can be adopted. It changes nothing.
 	InspectDirectory(context.Context, *v1.InspectDirectoryRequest) (*v1.InspectDirectoryResponse, error)
-	// ReleasePartition has the node neither freeze nor close a partition any more, nor touch its files. It is forgotten here when its topic is gone.
+	// ReleasePartition stops managing a partition's service and files. The node forgets it once its topic is
+	// deleted.
 	ReleasePartition(context.Context, *v1.ReleasePartitionRequest) (*v1.ReleasePartitionResponse, error)
 }
 
@@ -65,9 +66,10 @@ func NewDirectoryServiceClient(client *connect.Client) DirectoryServiceClient {
 
 // DirectoryServiceHandler is an implementation of the naradnode.v1.DirectoryService service.
 type DirectoryServiceHandler interface {
-	// InspectDirectory says what is in the way of a directory that is to be a partition. It changes nothing.
+	// InspectDirectory checks whether a directory can be adopted. It changes nothing.
 	InspectDirectory(context.Context, *v1.InspectDirectoryRequest) (*v1.InspectDirectoryResponse, error)
-	// ReleasePartition has the node neither freeze nor close a partition any more, nor touch its files. It is forgotten here when its topic is gone.
+	// ReleasePartition stops managing a partition's service and files. The node forgets it once its topic is
+	// deleted.
 	ReleasePartition(context.Context, *v1.ReleasePartitionRequest) (*v1.ReleasePartitionResponse, error)
 }
 

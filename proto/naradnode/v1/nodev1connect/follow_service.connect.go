@@ -58,11 +58,11 @@ var (
 
 // FollowServiceClient is a client for the naradnode.v1.FollowService service.
 type FollowServiceClient interface {
-	// FillTopic gives a topic back what it has lost and a follower still has: partitions that began anew after their disk was gone, or that were
-	// promoted from a copy that lacked records. Any agent answers, and the partitions' owners go on by themselves. Asked again, it says how far
-	// they are.
+	// FillTopic restores lost records from a follower, for partitions that were recreated after a disk loss or
+	// promoted from an incomplete copy. Any agent accepts it, and the owners continue in the background. Repeat the
+	// call for progress.
 	FillTopic(context.Context, *v1.FillTopicRequest) (*v1.FillTopicResponse, error)
-	// ReadOn returns the records after those that the follower has. It reserves nothing, and no group moves.
+	// ReadOn returns the records after the follower's position. It does not affect consumer groups.
 	ReadOn(context.Context, *v1.ReadOnRequest) (*v1.ReadOnResponse, error)
 	// ReadBack returns what a follower has that its parent has lost.
 	ReadBack(context.Context, *v1.ReadBackRequest) (*v1.ReadBackResponse, error)
@@ -76,11 +76,11 @@ func NewFollowServiceClient(client *connect.Client) FollowServiceClient {
 
 // FollowServiceHandler is an implementation of the naradnode.v1.FollowService service.
 type FollowServiceHandler interface {
-	// FillTopic gives a topic back what it has lost and a follower still has: partitions that began anew after their disk was gone, or that were
-	// promoted from a copy that lacked records. Any agent answers, and the partitions' owners go on by themselves. Asked again, it says how far
-	// they are.
+	// FillTopic restores lost records from a follower, for partitions that were recreated after a disk loss or
+	// promoted from an incomplete copy. Any agent accepts it, and the owners continue in the background. Repeat the
+	// call for progress.
 	FillTopic(context.Context, *v1.FillTopicRequest) (*v1.FillTopicResponse, error)
-	// ReadOn returns the records after those that the follower has. It reserves nothing, and no group moves.
+	// ReadOn returns the records after the follower's position. It does not affect consumer groups.
 	ReadOn(context.Context, *v1.ReadOnRequest) (*v1.ReadOnResponse, error)
 	// ReadBack returns what a follower has that its parent has lost.
 	ReadBack(context.Context, *v1.ReadBackRequest) (*v1.ReadBackResponse, error)

@@ -60,11 +60,11 @@ var (
 type GroupServiceClient interface {
 	// ListGroups lists a topic's consumer groups, by name.
 	ListGroups(context.Context, *v1.ListGroupsRequest) (*v1.ListGroupsResponse, error)
-	// DeleteGroup forgets a group. If it is used again it begins at the oldest record that there is. Repeating it is safe.
+	// DeleteGroup deletes a group. If it is used again, it starts at the oldest record. The call is idempotent.
 	DeleteGroup(context.Context, *v1.DeleteGroupRequest) (*v1.DeleteGroupResponse, error)
-	// ResetGroup sets a group back or forward: to each partition's oldest record, its end, an offset or a time. A group that there is not begins
-	// there. What its consumers have in work ends: acknowledgements of it are refused, and the records come again unless they lie before. Each
-	// partition has an answer of its own; repeating the call is safe.
+	// ResetGroup moves a group to the start, the end, an offset or a time, creating it if necessary. In-flight
+	// reservations are revoked: their acknowledgements are refused, and their records are redelivered unless they
+	// precede the new position. Each partition has its own result. The call is idempotent.
 	ResetGroup(context.Context, *v1.ResetGroupRequest) (*v1.ResetGroupResponse, error)
 }
 
@@ -78,11 +78,11 @@ func NewGroupServiceClient(client *connect.Client) GroupServiceClient {
 type GroupServiceHandler interface {
 	// ListGroups lists a topic's consumer groups, by name.
 	ListGroups(context.Context, *v1.ListGroupsRequest) (*v1.ListGroupsResponse, error)
-	// DeleteGroup forgets a group. If it is used again it begins at the oldest record that there is. Repeating it is safe.
+	// DeleteGroup deletes a group. If it is used again, it starts at the oldest record. The call is idempotent.
 	DeleteGroup(context.Context, *v1.DeleteGroupRequest) (*v1.DeleteGroupResponse, error)
-	// ResetGroup sets a group back or forward: to each partition's oldest record, its end, an offset or a time. A group that there is not begins
-	// there. What its consumers have in work ends: acknowledgements of it are refused, and the records come again unless they lie before. Each
-	// partition has an answer of its own; repeating the call is safe.
+	// ResetGroup moves a group to the start, the end, an offset or a time, creating it if necessary. In-flight
+	// reservations are revoked: their acknowledgements are refused, and their records are redelivered unless they
+	// precede the new position. Each partition has its own result. The call is idempotent.
 	ResetGroup(context.Context, *v1.ResetGroupRequest) (*v1.ResetGroupResponse, error)
 }
 

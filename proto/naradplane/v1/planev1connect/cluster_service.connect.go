@@ -272,28 +272,28 @@ var (
 
 // ClusterServiceClient is a client for the naradplane.v1.ClusterService service.
 type ClusterServiceClient interface {
-	// GetClusterStatus is one screen: a verdict, why, what to run next, and the numbers.
+	// GetClusterStatus returns the verdict, each problem with its remedy, and summary counts.
 	GetClusterStatus(context.Context, *v1.GetClusterStatusRequest) (*v1.GetClusterStatusResponse, error)
 	// ListMembers lists the nodes; ordered by id.
 	ListMembers(context.Context, *v1.ListMembersRequest) (*v1.ListMembersResponse, error)
-	// ListMoves lists moves in flight, those that should be and can't, and on request ended ones.
+	// ListMoves lists in-flight and blocked moves, and optionally completed ones.
 	ListMoves(context.Context, *v1.ListMovesRequest) (*v1.ListMovesResponse, error)
-	// PlanMoves says what the planner would do now, or what if nodes drained or joined. It changes nothing.
+	// PlanMoves returns the current plan, optionally with simulated drains or joins. It changes nothing.
 	PlanMoves(context.Context, *v1.PlanMovesRequest) (*v1.PlanMovesResponse, error)
-	// ExplainPartition says why a partition does not move, or that it does.
+	// ExplainPartition explains why a partition is or is not moving.
 	ExplainPartition(context.Context, *v1.ExplainPartitionRequest) (*v1.ExplainPartitionResponse, error)
-	// ListEvents lists the audit: who did what, why, and what came of it. Linearizable.
+	// ListEvents returns the audit log. The read is linearizable.
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
-	// WatchEvents streams events as they come. ERROR_REASON_REVISION_COMPACTED: what comes next is not
-	// kept any more.
+	// WatchEvents streams the audit log. It fails with ERROR_REASON_REVISION_COMPACTED if the next event has been
+	// discarded.
 	WatchEvents(context.Context, *v1.WatchEventsRequest) (ClusterServiceWatchEventsClientStream, error)
-	// Decommission marks nodes for draining; when empty they are removed. Several ids are one plan.
+	// Decommission drains nodes and removes them once they are empty. The nodes of one request are planned together.
 	Decommission(context.Context, *v1.DecommissionRequest) (*v1.DecommissionResponse, error)
 	// CancelDecommission clears the draining mark.
 	CancelDecommission(context.Context, *v1.CancelDecommissionRequest) (*v1.CancelDecommissionResponse, error)
-	// StartMove sets the target of one partition by hand.
+	// StartMove manually sets the target of one partition.
 	StartMove(context.Context, *v1.StartMoveRequest) (*v1.StartMoveResponse, error)
-	// CancelMove ends a move without a flip, or says that it is too late.
+	// CancelMove cancels a move, or reports that it has already ended.
 	CancelMove(context.Context, *v1.CancelMoveRequest) (*v1.CancelMoveResponse, error)
 	// GetSettings is linearizable.
 	GetSettings(context.Context, *v1.GetSettingsRequest) (*v1.GetSettingsResponse, error)
@@ -303,23 +303,23 @@ type ClusterServiceClient interface {
 	ListControllers(context.Context, *v1.ListControllersRequest) (*v1.ListControllersResponse, error)
 	// AddController admits a new member as a learner; it is promoted when caught up.
 	AddController(context.Context, *v1.AddControllerRequest) (*v1.AddControllerResponse, error)
-	// RemoveController removes a member behind the guards.
+	// RemoveController removes a member, subject to the quorum checks.
 	RemoveController(context.Context, *v1.RemoveControllerRequest) (*v1.RemoveControllerResponse, error)
 	// TransferLeadership hands leadership to a voter.
 	TransferLeadership(context.Context, *v1.TransferLeadershipRequest) (*v1.TransferLeadershipResponse, error)
-	// PromoteController makes a caught-up learner a voter now, or says how far behind it is.
+	// PromoteController makes a caught-up learner a voter, or reports its lag.
 	PromoteController(context.Context, *v1.PromoteControllerRequest) (*v1.PromoteControllerResponse, error)
 	// SaveSnapshot streams a backup of the control plane, linearizable, from the controller that is asked.
 	SaveSnapshot(context.Context, *v1.SaveSnapshotRequest) (ClusterServiceSaveSnapshotClientStream, error)
-	// ForgetMember removes a dead node whose disk is gone. Its partitions begin anew, empty, on other nodes.
+	// ForgetMember removes a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes.
 	ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error)
 	// AdoptPartition brings a copy that a node holds back into its partition.
 	AdoptPartition(context.Context, *v1.AdoptPartitionRequest) (*v1.AdoptPartitionResponse, error)
-	// RetryMove ends the back-off of a move's destination.
+	// RetryMove retries a waiting or blocked move immediately.
 	RetryMove(context.Context, *v1.RetryMoveRequest) (*v1.RetryMoveResponse, error)
-	// ForcePromoteMove has the destination of a move promote its copy now, the source being dead.
+	// ForcePromoteMove promotes the destination's copy of a move whose source is dead.
 	ForcePromoteMove(context.Context, *v1.ForcePromoteMoveRequest) (*v1.ForcePromoteMoveResponse, error)
-	// SetMaintenance marks or unmarks a node: no moves to or from it are begun meanwhile.
+	// SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts.
 	SetMaintenance(context.Context, *v1.SetMaintenanceRequest) (*v1.SetMaintenanceResponse, error)
 	// GetControllerState reports one controller's own state, not forwarded; for comparing replicas.
 	GetControllerState(context.Context, *v1.GetControllerStateRequest) (*v1.GetControllerStateResponse, error)
@@ -375,28 +375,28 @@ func (s ClusterServiceSaveSnapshotClientStream) Close() error {
 
 // ClusterServiceHandler is an implementation of the naradplane.v1.ClusterService service.
 type ClusterServiceHandler interface {
-	// GetClusterStatus is one screen: a verdict, why, what to run next, and the numbers.
+	// GetClusterStatus returns the verdict, each problem with its remedy, and summary counts.
 	GetClusterStatus(context.Context, *v1.GetClusterStatusRequest) (*v1.GetClusterStatusResponse, error)
 	// ListMembers lists the nodes; ordered by id.
 	ListMembers(context.Context, *v1.ListMembersRequest) (*v1.ListMembersResponse, error)
-	// ListMoves lists moves in flight, those that should be and can't, and on request ended ones.
+	// ListMoves lists in-flight and blocked moves, and optionally completed ones.
 	ListMoves(context.Context, *v1.ListMovesRequest) (*v1.ListMovesResponse, error)
-	// PlanMoves says what the planner would do now, or what if nodes drained or joined. It changes nothing.
+	// PlanMoves returns the current plan, optionally with simulated drains or joins. It changes nothing.
 	PlanMoves(context.Context, *v1.PlanMovesRequest) (*v1.PlanMovesResponse, error)
-	// ExplainPartition says why a partition does not move, or that it does.
+	// ExplainPartition explains why a partition is or is not moving.
 	ExplainPartition(context.Context, *v1.ExplainPartitionRequest) (*v1.ExplainPartitionResponse, error)
-	// ListEvents lists the audit: who did what, why, and what came of it. Linearizable.
+	// ListEvents returns the audit log. The read is linearizable.
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
-	// WatchEvents streams events as they come. ERROR_REASON_REVISION_COMPACTED: what comes next is not
-	// kept any more.
+	// WatchEvents streams the audit log. It fails with ERROR_REASON_REVISION_COMPACTED if the next event has been
+	// discarded.
 	WatchEvents(context.Context, *v1.WatchEventsRequest, ClusterServiceWatchEventsServerStream) error
-	// Decommission marks nodes for draining; when empty they are removed. Several ids are one plan.
+	// Decommission drains nodes and removes them once they are empty. The nodes of one request are planned together.
 	Decommission(context.Context, *v1.DecommissionRequest) (*v1.DecommissionResponse, error)
 	// CancelDecommission clears the draining mark.
 	CancelDecommission(context.Context, *v1.CancelDecommissionRequest) (*v1.CancelDecommissionResponse, error)
-	// StartMove sets the target of one partition by hand.
+	// StartMove manually sets the target of one partition.
 	StartMove(context.Context, *v1.StartMoveRequest) (*v1.StartMoveResponse, error)
-	// CancelMove ends a move without a flip, or says that it is too late.
+	// CancelMove cancels a move, or reports that it has already ended.
 	CancelMove(context.Context, *v1.CancelMoveRequest) (*v1.CancelMoveResponse, error)
 	// GetSettings is linearizable.
 	GetSettings(context.Context, *v1.GetSettingsRequest) (*v1.GetSettingsResponse, error)
@@ -406,23 +406,23 @@ type ClusterServiceHandler interface {
 	ListControllers(context.Context, *v1.ListControllersRequest) (*v1.ListControllersResponse, error)
 	// AddController admits a new member as a learner; it is promoted when caught up.
 	AddController(context.Context, *v1.AddControllerRequest) (*v1.AddControllerResponse, error)
-	// RemoveController removes a member behind the guards.
+	// RemoveController removes a member, subject to the quorum checks.
 	RemoveController(context.Context, *v1.RemoveControllerRequest) (*v1.RemoveControllerResponse, error)
 	// TransferLeadership hands leadership to a voter.
 	TransferLeadership(context.Context, *v1.TransferLeadershipRequest) (*v1.TransferLeadershipResponse, error)
-	// PromoteController makes a caught-up learner a voter now, or says how far behind it is.
+	// PromoteController makes a caught-up learner a voter, or reports its lag.
 	PromoteController(context.Context, *v1.PromoteControllerRequest) (*v1.PromoteControllerResponse, error)
 	// SaveSnapshot streams a backup of the control plane, linearizable, from the controller that is asked.
 	SaveSnapshot(context.Context, *v1.SaveSnapshotRequest, ClusterServiceSaveSnapshotServerStream) error
-	// ForgetMember removes a dead node whose disk is gone. Its partitions begin anew, empty, on other nodes.
+	// ForgetMember removes a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes.
 	ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error)
 	// AdoptPartition brings a copy that a node holds back into its partition.
 	AdoptPartition(context.Context, *v1.AdoptPartitionRequest) (*v1.AdoptPartitionResponse, error)
-	// RetryMove ends the back-off of a move's destination.
+	// RetryMove retries a waiting or blocked move immediately.
 	RetryMove(context.Context, *v1.RetryMoveRequest) (*v1.RetryMoveResponse, error)
-	// ForcePromoteMove has the destination of a move promote its copy now, the source being dead.
+	// ForcePromoteMove promotes the destination's copy of a move whose source is dead.
 	ForcePromoteMove(context.Context, *v1.ForcePromoteMoveRequest) (*v1.ForcePromoteMoveResponse, error)
-	// SetMaintenance marks or unmarks a node: no moves to or from it are begun meanwhile.
+	// SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts.
 	SetMaintenance(context.Context, *v1.SetMaintenanceRequest) (*v1.SetMaintenanceResponse, error)
 	// GetControllerState reports one controller's own state, not forwarded; for comparing replicas.
 	GetControllerState(context.Context, *v1.GetControllerStateRequest) (*v1.GetControllerStateResponse, error)

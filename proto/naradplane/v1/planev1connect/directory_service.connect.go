@@ -81,17 +81,20 @@ var (
 
 // DirectoryServiceClient is a client for the naradplane.v1.DirectoryService service.
 type DirectoryServiceClient interface {
-	// AdoptDirectory makes the directory of a running service the one partition of a new topic. Nothing is copied, and the service runs on.
-	// Asked again, it answers like the first time.
+	// AdoptDirectory makes a running service's directory the only partition of a new topic. Nothing is copied or
+	// restarted. The call is idempotent.
 	AdoptDirectory(context.Context, *v1.AdoptDirectoryRequest) (*v1.AdoptDirectoryResponse, error)
-	// ReplacePartition puts a restored backup, or an empty directory, in the place of a store's partition whose copy is lost. Its owner has to be
-	// dead; or it is the node that gets the partition, and does not serve it. A copy that turns up later is set aside, and not served.
+	// ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
+	// must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
+	// quarantined.
 	ReplacePartition(context.Context, *v1.ReplacePartitionRequest) (*v1.ReplacePartitionResponse, error)
-	// ListCopies lists the copies of partitions that lie aside on living nodes.
+	// ListCopies lists the quarantined copies on live nodes.
 	ListCopies(context.Context, *v1.ListCopiesRequest) (*v1.ListCopiesResponse, error)
-	// RemoveCopy removes such a copy for good. It is refused while the partition's owner does not serve it, since the copy may be the best that is left.
+	// RemoveCopy permanently deletes a quarantined copy. It is refused unless the owner serves the partition,
+	// because the copy may be the last usable one.
 	RemoveCopy(context.Context, *v1.RemoveCopyRequest) (*v1.RemoveCopyResponse, error)
-	// ReleaseDirectory forgets a topic of a store. Its services and their files stay as they are, on the nodes that own them.
+	// ReleaseDirectory removes a store's topic from the cluster, leaving its services running and its files in
+	// place.
 	ReleaseDirectory(context.Context, *v1.ReleaseDirectoryRequest) (*v1.ReleaseDirectoryResponse, error)
 }
 
@@ -103,17 +106,20 @@ func NewDirectoryServiceClient(client *connect.Client) DirectoryServiceClient {
 
 // DirectoryServiceHandler is an implementation of the naradplane.v1.DirectoryService service.
 type DirectoryServiceHandler interface {
-	// AdoptDirectory makes the directory of a running service the one partition of a new topic. Nothing is copied, and the service runs on.
-	// Asked again, it answers like the first time.
+	// AdoptDirectory makes a running service's directory the only partition of a new topic. Nothing is copied or
+	// restarted. The call is idempotent.
 	AdoptDirectory(context.Context, *v1.AdoptDirectoryRequest) (*v1.AdoptDirectoryResponse, error)
-	// ReplacePartition puts a restored backup, or an empty directory, in the place of a store's partition whose copy is lost. Its owner has to be
-	// dead; or it is the node that gets the partition, and does not serve it. A copy that turns up later is set aside, and not served.
+	// ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
+	// must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
+	// quarantined.
 	ReplacePartition(context.Context, *v1.ReplacePartitionRequest) (*v1.ReplacePartitionResponse, error)
-	// ListCopies lists the copies of partitions that lie aside on living nodes.
+	// ListCopies lists the quarantined copies on live nodes.
 	ListCopies(context.Context, *v1.ListCopiesRequest) (*v1.ListCopiesResponse, error)
-	// RemoveCopy removes such a copy for good. It is refused while the partition's owner does not serve it, since the copy may be the best that is left.
+	// RemoveCopy permanently deletes a quarantined copy. It is refused unless the owner serves the partition,
+	// because the copy may be the last usable one.
 	RemoveCopy(context.Context, *v1.RemoveCopyRequest) (*v1.RemoveCopyResponse, error)
-	// ReleaseDirectory forgets a topic of a store. Its services and their files stay as they are, on the nodes that own them.
+	// ReleaseDirectory removes a store's topic from the cluster, leaving its services running and its files in
+	// place.
 	ReleaseDirectory(context.Context, *v1.ReleaseDirectoryRequest) (*v1.ReleaseDirectoryResponse, error)
 }
 

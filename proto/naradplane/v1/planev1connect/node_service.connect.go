@@ -149,8 +149,8 @@ type NodeServiceClient interface {
 	// Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION: the node was
 	// declared dead or another incarnation registered; take a new one and register.
 	Heartbeat(context.Context, *v1.HeartbeatRequest) (*v1.HeartbeatResponse, error)
-	// ClaimPartitions says which copies a node holds. A controller group that was restored from a backup asks for it
-	// at the registration, and settles by it who owns what.
+	// ClaimPartitions reports the copies that a node holds. Restored controllers request it at registration to
+	// establish ownership.
 	ClaimPartitions(context.Context, *v1.ClaimPartitionsRequest) (*v1.ClaimPartitionsResponse, error)
 	// WatchNode streams what an agent must act on: node addresses, topics, settings, the assignments
 	// that have the node as owner or target (or had it until that revision), outcomes with it as
@@ -172,7 +172,7 @@ type NodeServiceClient interface {
 	ForceCompleteMove(context.Context, *v1.ForceCompleteMoveRequest) (*v1.ForceCompleteMoveResponse, error)
 	// ReportOpened says that the owner serves the partition.
 	ReportOpened(context.Context, *v1.ReportOpenedRequest) (*v1.ReportOpenedResponse, error)
-	// ReportReclaimed says that the source of an ended move has nothing left of it; the outcome goes.
+	// ReportReclaimed reports that the source has deleted its copy, so the move's outcome can be dropped.
 	ReportReclaimed(context.Context, *v1.ReportReclaimedRequest) (*v1.ReportReclaimedResponse, error)
 }
 
@@ -231,8 +231,8 @@ type NodeServiceHandler interface {
 	// Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION: the node was
 	// declared dead or another incarnation registered; take a new one and register.
 	Heartbeat(context.Context, *v1.HeartbeatRequest) (*v1.HeartbeatResponse, error)
-	// ClaimPartitions says which copies a node holds. A controller group that was restored from a backup asks for it
-	// at the registration, and settles by it who owns what.
+	// ClaimPartitions reports the copies that a node holds. Restored controllers request it at registration to
+	// establish ownership.
 	ClaimPartitions(context.Context, *v1.ClaimPartitionsRequest) (*v1.ClaimPartitionsResponse, error)
 	// WatchNode streams what an agent must act on: node addresses, topics, settings, the assignments
 	// that have the node as owner or target (or had it until that revision), outcomes with it as
@@ -254,7 +254,7 @@ type NodeServiceHandler interface {
 	ForceCompleteMove(context.Context, *v1.ForceCompleteMoveRequest) (*v1.ForceCompleteMoveResponse, error)
 	// ReportOpened says that the owner serves the partition.
 	ReportOpened(context.Context, *v1.ReportOpenedRequest) (*v1.ReportOpenedResponse, error)
-	// ReportReclaimed says that the source of an ended move has nothing left of it; the outcome goes.
+	// ReportReclaimed reports that the source has deleted its copy, so the move's outcome can be dropped.
 	ReportReclaimed(context.Context, *v1.ReportReclaimedRequest) (*v1.ReportReclaimedResponse, error)
 }
 

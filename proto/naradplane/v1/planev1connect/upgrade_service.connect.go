@@ -50,10 +50,10 @@ var (
 
 // UpgradeServiceClient is a client for the naradplane.v1.UpgradeService service.
 type UpgradeServiceClient interface {
-	// GetUpgrade says which versions the controllers run, and which level of the state they share.
+	// GetUpgrade returns the controllers' versions and the cluster's feature level.
 	GetUpgrade(context.Context, *v1.GetUpgradeRequest) (*v1.GetUpgradeResponse, error)
-	// FinishUpgrade raises the level to the newest that all controllers know. Older versions can't be controllers afterwards.
-	// The first use of a new feature does the same.
+	// FinishUpgrade raises the feature level to the highest that all controllers support, which prevents a
+	// downgrade. The first use of a new feature does the same.
 	FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.FinishUpgradeResponse, error)
 }
 
@@ -65,10 +65,10 @@ func NewUpgradeServiceClient(client *connect.Client) UpgradeServiceClient {
 
 // UpgradeServiceHandler is an implementation of the naradplane.v1.UpgradeService service.
 type UpgradeServiceHandler interface {
-	// GetUpgrade says which versions the controllers run, and which level of the state they share.
+	// GetUpgrade returns the controllers' versions and the cluster's feature level.
 	GetUpgrade(context.Context, *v1.GetUpgradeRequest) (*v1.GetUpgradeResponse, error)
-	// FinishUpgrade raises the level to the newest that all controllers know. Older versions can't be controllers afterwards.
-	// The first use of a new feature does the same.
+	// FinishUpgrade raises the feature level to the highest that all controllers support, which prevents a
+	// downgrade. The first use of a new feature does the same.
 	FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.FinishUpgradeResponse, error)
 }
 

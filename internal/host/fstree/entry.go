@@ -1,0 +1,90 @@
+// Package fstree reads and reproduces the structure and metadata of a directory tree: file types, permissions,
+// owners, modification times, hard links, extended attributes and POSIX ACLs. It also finds holes and batches fsyncs.
+//
+// It does not copy or compare file contents. Access times, inode flags and SELinux labels are not reproduced.
+package fstree
+
+import (
+	"encoding/base64"
+	"fmt"
+	"io/fs"
+	"strings"
+	"unicode/utf8"
+)
+
+const (
+	// MaxEntries is the largest number of files, directories and links in a tree.
+	MaxEntries = 1_100_000
+	// MaxPath is the longest relative path in bytes. The rest of PATH_MAX is left for the tree's location.
+	MaxPath = 3072
+
+	specialBits = fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
+)
+
+// Entry describes one name in a tree. Its JSON form is exchanged between releases.
+type Entry struct {
+	// Path is relative to the root, which is ".".
+	Path Name        `json:"path"`
+	Mode fs.FileMode `json:"mode"`
+	// User and Group are names, because numeric IDs differ between hosts. An ID without a name stays numeric.
+	User  string `json:"user,omitempty"`
+	Group string `json:"group,omitempty"`
+	// Link is the target of a symbolic link.
+	Link Name `json:"link,omitempty"`
+	// HardLink is the path of an earlier entry with the same inode.
+	HardLink Name `json:"hard_link,omitempty"`
+	// ModTime holds Unix seconds and nanoseconds. If it is nil, the time is not reproduced.
+	ModTime *[2]int64 `json:"mtime,omitempty"`
+	Xattrs  []Xattr   `json:"xattrs,omitempty"`
+}
+
+// HasContent reports whether the entry is a file whose bytes must be copied.
+func (e Entry) HasContent() bool { return e.Mode.IsRegular() && e.HardLink == "" }
+
+// Extended names a property of the entry beyond its owner, permission bits and time, or returns "".
+func (e Entry) Extended() string {
+	switch {
+	case e.HardLink != "":
+		return "is a hard link"
+	case len(e.Xattrs) > 0:
+		return "has an ACL or extended attributes"
+	case e.Mode&specialBits != 0:
+		return "has a setuid, setgid or sticky bit"
+	case e.Mode&fs.ModeNamedPipe != 0:
+		return "is a named pipe"
+	case !utf8.ValidString(string(e.Path)) || !utf8.ValidString(string(e.Link)):
+		return "has a name that is not UTF-8"
+	}
+	return ""
+}
+
+// Name is a file or attribute name, which may contain any byte except NUL. A JSON string cannot hold invalid UTF-8,
+// so such a name is encoded as a NUL followed by its bytes in base64.
+type Name string
+
+// MarshalText implements encoding.TextMarshaler.
+func (n Name) MarshalText() ([]byte, error) {
+	if utf8.ValidString(string(n)) {
+		return []byte(n), nil
+	}
+	return base64.StdEncoding.AppendEncode([]byte{0}, []byte(n)), nil
+}
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (n *Name) UnmarshalText(text []byte) (err error) {
+	if len(text) > 0 && text[0] == 0 {
+		text, err = base64.StdEncoding.AppendDecode(nil, text[1:])
+	}
+	*n = Name(text)
+	return err
+}
+
+// UnsupportedError reports an entry that cannot be reproduced on another host.
+type UnsupportedError struct{ message string }
+
+func (e *UnsupportedError) Error() string { return e.message }
+
+// unsupported keeps the message valid UTF-8, as protobuf requires.
+func unsupported(format string, args ...any) error {
+	return &UnsupportedError{strings.ToValidUTF8(fmt.Sprintf(format, args...), "?")}
+}

@@ -1,0 +1,110 @@
+package fstree
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+// Reader describes the entries of a tree during one walk. It is not safe for concurrent use.
+type Reader struct {
+	root     string
+	accounts accounts
+	buf      []byte
+	count    int
+	device   uint64
+	// linked maps inodes with several names to the first name seen.
+	linked map[inode]Name
+}
+
+type inode struct{ device, number uint64 }
+
+func stat(info fs.FileInfo) *syscall.Stat_t { return info.Sys().(*syscall.Stat_t) }
+
+func inodeOf(info fs.FileInfo) inode { return inode{uint64(stat(info).Dev), stat(info).Ino} }
+
+// NewReader returns a Reader for the tree at root.
+func NewReader(root string) *Reader {
+	return &Reader{root: root, accounts: newAccounts(), buf: make([]byte, maxXattrBytes), linked: map[inode]Name{}}
+}
+
+// Describe returns the entry for a relative path and its lstat result. The root must be described first. The error
+// is an *UnsupportedError if the entry cannot be reproduced on another host.
+func (r *Reader) Describe(path string, info fs.FileInfo) (e Entry, err error) {
+	st, id := stat(info), inodeOf(info)
+	if path == "." {
+		r.device = id.device
+	}
+	r.count++
+	switch {
+	case r.count > MaxEntries:
+		return e, unsupported("the partition has more than %d files and directories: split it or omit some", MaxEntries)
+	case len(path) > MaxPath:
+		return e, unsupported("the path %.80s... is longer than %d bytes: shorten it", path, MaxPath)
+	case info.Mode()&fs.ModeDevice != 0:
+		return e, unsupported("%s is a device node, which refers to this host's hardware: remove or omit it", path)
+	case info.IsDir() && id.device != r.device:
+		return e, unsupported("%s is a mount point: only the partition's own file system is moved", path)
+	}
+	e = Entry{
+		Path:    Name(path),
+		Mode:    info.Mode() & (fs.ModeType | fs.ModePerm | specialBits),
+		User:    r.accounts.name(userAccount, st.Uid),
+		Group:   r.accounts.name(groupAccount, st.Gid),
+		ModTime: &[2]int64{info.ModTime().Unix(), int64(info.ModTime().Nanosecond())},
+	}
+	if e.Mode&fs.ModeSymlink != 0 {
+		if e.Link, err = r.readLink(path); err != nil {
+			return e, err
+		}
+	}
+	if e.Xattrs, err = r.xattrs(filepath.Join(r.root, path)); err != nil {
+		return e, err
+	}
+	if st.Nlink > 1 && !info.IsDir() {
+		if e.HardLink = r.linked[id]; e.HardLink == "" {
+			r.linked[id] = e.Path
+		}
+	}
+	return e, nil
+}
+
+// readLink rejects links that would point to something else once the tree has moved.
+func (r *Reader) readLink(path string) (Name, error) {
+	full := filepath.Join(r.root, path)
+	target, err := os.Readlink(full)
+	if err != nil {
+		return "", err
+	}
+	if filepath.IsAbs(target) && within(target, r.root) {
+		return "", unsupported("%s is an absolute link into the partition, which has another path on the destination; "+
+			"make it relative: ln -sfnr %s %s", path, shellQuote(target), shellQuote(full))
+	}
+	if !staysInside(path, target) || r.resolvesOutside(full) {
+		return "", unsupported("%s is a link to %s, outside of the partition: its target would not be moved", path, target)
+	}
+	return Name(target), nil
+}
+
+// resolvesOutside detects a link that leaves the tree through another link.
+func (r *Reader) resolvesOutside(link string) bool {
+	resolved, err := filepath.EvalSymlinks(link)
+	if err != nil {
+		return false // dangling or circular
+	}
+	root, err := filepath.EvalSymlinks(r.root)
+	return err == nil && !within(resolved, root)
+}
+
+func staysInside(link, target string) bool {
+	return !filepath.IsAbs(target) && filepath.IsLocal(filepath.Join(filepath.Dir(link), target))
+}
+
+func within(path, dir string) bool {
+	rel, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(rel)
+}
+
+func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

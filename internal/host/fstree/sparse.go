@@ -1,0 +1,39 @@
+package fstree
+
+import (
+	"errors"
+	"io/fs"
+	"iter"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// Allocated returns the file's size, or the disk space that it occupies if that is less.
+func Allocated(info fs.FileInfo) int64 { return min(info.Size(), stat(info).Blocks*512) }
+
+// Holes yields the start and exclusive end of each hole below size, shrunk to multiples of align. It yields nothing if
+// the file system cannot report holes, which is safe: callers then read the zeros.
+func Holes(f *os.File, size, align int64) iter.Seq2[int64, int64] {
+	return func(yield func(from, to int64) bool) {
+		for at := int64(0); at+align <= size; {
+			hole, err := f.Seek(at, unix.SEEK_HOLE)
+			if err != nil || hole >= size {
+				return
+			}
+			data, err := f.Seek(hole, unix.SEEK_DATA)
+			if errors.Is(err, unix.ENXIO) {
+				data, err = f.Seek(0, unix.SEEK_END)
+			}
+			if err != nil {
+				return
+			}
+			from := (hole + align - 1) / align * align
+			to := min(data, size) / align * align
+			if from < to && !yield(from, to) {
+				return
+			}
+			at = max(at, to) + align
+		}
+	}
+}

@@ -1,0 +1,201 @@
+package directory
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// stagedFile is one file of a staged copy. Calls for one file are sequential. It holds no descriptor between calls.
+type stagedFile struct {
+	name, path string
+	size       int64
+	// A running hash takes over 1 KiB, so only large files keep digests. A small file keeps its one digest in sum.
+	digests *store.Digests
+	sum     uint64
+	// dirty is set from a write until the next sync.
+	dirty bool
+	// proven marks the blocks that were read back after a sync and not written since.
+	proven []bool
+}
+
+// smallFile is the size up to which a file is hashed again from the start when it changes.
+const smallFile = 128 << 10
+
+func (f *stagedFile) blocks() []uint64 {
+	switch {
+	case f.digests != nil:
+		return f.digests.Blocks()
+	case f.size == 0:
+		return []uint64{}
+	}
+	return []uint64{f.sum}
+}
+
+func (f *stagedFile) describe() store.File {
+	return store.File{Name: f.name, Size: cluster.Bytes(f.size), Blocks: f.blocks()}
+}
+
+// with opens the file and makes f.digests available for the duration of fn.
+func (f *stagedFile) with(flag int, fn func(*os.File) error) error {
+	// O_NONBLOCK has no effect on a regular file, but saves the os package four fcntl calls.
+	file, err := os.OpenFile(f.path, flag|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return err
+	}
+	if f.digests == nil {
+		d := new(store.Digests)
+		if err := d.AddSparse(file, 0, f.size, holesOf(file, f.size)); err != nil {
+			return errors.Join(err, file.Close())
+		}
+		f.digests = d
+	}
+	err = fn(file)
+	if f.size <= smallFile {
+		f.sum, f.digests = f.digests.Block(0), nil
+	}
+	return errors.Join(err, file.Close())
+}
+
+// touch invalidates the proof of a range that is about to be written.
+func (f *stagedFile) touch(off, n int64) {
+	f.dirty = true
+	for i := off / store.BlockSize; i*store.BlockSize < off+n && i < int64(len(f.proven)); i++ {
+		f.proven[i] = false
+	}
+}
+
+// grow appends data followed by a hole, creating the file if necessary.
+func (f *stagedFile) grow(data []byte, hole int64) error {
+	return f.with(os.O_CREATE|os.O_RDWR, func(file *os.File) error {
+		n := int64(len(data)) + hole
+		f.touch(f.size, n)
+		err := writeSparse(file, f.size, data)
+		if err == nil && hole > 0 {
+			err = file.Truncate(f.size + n)
+		}
+		if err != nil {
+			return errors.Join(err, file.Truncate(f.size))
+		}
+		f.digests.Add(data)
+		f.digests.AddZeros(hole)
+		f.size += n
+		return nil
+	})
+}
+
+func (f *stagedFile) patch(off int64, data []byte) error {
+	return f.with(os.O_RDWR, func(file *os.File) error {
+		f.touch(off, int64(len(data)))
+		if _, err := file.WriteAt(data, off); err != nil {
+			return errors.Join(err, f.truncateOpen(file, off/store.BlockSize*store.BlockSize))
+		}
+		return f.digests.ReadAgain(file, off, off+int64(len(data)), f.size)
+	})
+}
+
+func (f *stagedFile) truncate(size int64) error {
+	return f.with(os.O_RDWR, func(file *os.File) error { return f.truncateOpen(file, size) })
+}
+
+func (f *stagedFile) truncateOpen(file *os.File, size int64) error {
+	whole := size / store.BlockSize
+	d := store.DigestsAfter(f.blocks()[:whole])
+	if err := d.AddFrom(file, whole*store.BlockSize, size); err != nil {
+		return err
+	}
+	if err := file.Truncate(size); err != nil {
+		return err
+	}
+	f.digests, f.size, f.dirty = &d, size, true
+	f.proven = f.proven[:min(int64(len(f.proven)), whole)]
+	return nil
+}
+
+// sync makes the file durable. After a failure it discards the contents, because a second fsync would succeed
+// without writing them.
+func (f *stagedFile) sync() error {
+	if !f.dirty {
+		return nil
+	}
+	if err := syncDir(f.path); err != nil {
+		return errors.Join(fmt.Errorf("sync staged file %s: %w", f.name, err), f.truncate(0))
+	}
+	f.dirty = false
+	return nil
+}
+
+// prove syncs the file, reads back the blocks that are not yet proven, and compares them with the source's digests.
+func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, err error) {
+	switch {
+	case f == nil || f.size != int64(want.Size):
+		return 0, corrupt(want.Name, "its length differs from the source's")
+	case !slices.Equal(f.blocks(), want.Blocks):
+		return 0, corrupt(want.Name, "its digests differ from the source's")
+	}
+	if err := f.sync(); err != nil {
+		return 0, err
+	}
+	f.proven = append(f.proven, make([]bool, len(want.Blocks)-len(f.proven))...)
+	if !slices.Contains(f.proven, false) {
+		return 0, nil
+	}
+	err = f.with(os.O_RDONLY, func(file *os.File) error {
+		f.proveHoles(file, want)
+		for i, digest := range want.Blocks {
+			if f.proven[i] {
+				continue
+			}
+			at := int64(i) * store.BlockSize
+			end := min(at+store.BlockSize, f.size)
+			if err := cmp.Or(ctx.Err(), f.digests.ReadAgain(file, at, end, f.size)); err != nil {
+				return err
+			}
+			read += end - at
+			if f.digests.Block(i) != digest {
+				return corrupt(want.Name, fmt.Sprintf("block %d reads back differently from what was written", i))
+			}
+			f.proven[i] = true
+		}
+		return nil
+	})
+	return read, err
+}
+
+// proveHoles proves the blocks that are zero at the source and unallocated here, without reading them.
+func (f *stagedFile) proveHoles(file *os.File, want store.File) {
+	for _, h := range holesOf(file, f.size) {
+		for i := h.From / store.BlockSize; i < h.To/store.BlockSize; i++ {
+			f.proven[i] = want.Blocks[i] == store.ZeroDigest()
+		}
+	}
+}
+
+var zeros [64 << 10]byte
+
+// writeSparse leaves holes where there are only zeros, so that a sparse file stays one.
+func writeSparse(f *os.File, off int64, data []byte) error {
+	for len(data) > 0 {
+		n := min(len(data), len(zeros))
+		part, at := data[:n], off
+		data, off = data[n:], off+int64(n)
+		var err error
+		if bytes.Equal(part, zeros[:n]) {
+			err = f.Truncate(at + int64(n))
+		} else {
+			_, err = f.WriteAt(part, at)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

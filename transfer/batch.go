@@ -1,0 +1,181 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/faults"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+const (
+	// maxBatchedFile is the size up to which a file is fetched whole, in a batch with others.
+	maxBatchedFile = 128 << 10
+	maxBatchFiles  = 512
+	maxBatchBytes  = 2 << 20
+	// maxKnownBytes keeps the list of confirmed files below the request size limit of the source.
+	maxKnownBytes = 2 << 20
+	// patiencePerFile is how long applying the metadata of one file may take before the destination counts as stuck.
+	patiencePerFile = time.Millisecond
+)
+
+// fileBatchService implements the source's side of FileBatchService.
+type fileBatchService struct{ s *Source }
+
+func (b fileBatchService) ReadFiles(_ context.Context, req *nodev1.ReadFilesRequest) (*nodev1.ReadFilesResponse, error) {
+	inc, o, err := b.s.begun(req.GetMove())
+	if err != nil {
+		return nil, err
+	}
+	if inc != cluster.Incarnation(req.GetIncarnation()) {
+		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation, "this is incarnation %d", inc)
+	}
+	res := &nodev1.ReadFilesResponse{}
+	budget := uint64(maxBatchBytes)
+	for i, f := range req.GetFiles() {
+		if i == maxBatchFiles || f.GetSize() > budget {
+			return nil, cluster.Invalid("files", "a batch is limited to %d files and %d bytes", maxBatchFiles, maxBatchBytes)
+		}
+		budget -= f.GetSize()
+		content, err := o.readWhole(f)
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", f.GetName(), err)
+		}
+		res.Contents = append(res.Contents, content)
+		o.touch()
+	}
+	return res, nil
+}
+
+// readWhole returns a listed file's contents, or nil if the file is gone or has shrunk.
+func (o *outbound) readWhole(want *nodev1.ManifestFile) ([]byte, error) {
+	if listed, ok := o.file(want.GetName()); !ok || listed.Identity != want.GetIdentity() {
+		return nil, nil
+	}
+	f, err := o.src.cfg.Store.OpenFile(o.p, want.GetName())
+	if cluster.ReasonOf(err) == cluster.ReasonNotFound {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	content := make([]byte, want.GetSize())
+	_, err = io.ReadFull(io.NewSectionReader(f, 0, f.Size()), content)
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return nil, nil
+	}
+	return content, err
+}
+
+// pullTree works off the jobs of a directory tree. Small files are fetched in batches, and verified after one flush.
+func (r *round) pullTree(ctx context.Context, st store.TreeStaging, jobs []job) error {
+	var large, small []job
+	for _, j := range jobs {
+		if r.copy.batches && j.file.Size <= maxBatchedFile {
+			small = append(small, j)
+		} else {
+			large = append(large, j)
+		}
+	}
+	limit := cluster.Bytes(maxBatchBytes)
+	if portion := r.m.portion(); portion < bufferSize && !r.frozen {
+		limit = cluster.Bytes(portion) // a throttled node must not burst
+	}
+	if err := inParallel(ctx, r.m.cfg.Streams, batchesOf(small, limit), r.stageBatch); err != nil {
+		return err
+	}
+	if err := inParallel(ctx, r.m.cfg.Streams, large, r.pullJob); err != nil || r.frozen {
+		return err // during a freeze, Finalize flushes and verifies
+	}
+	if err := st.Flush(); err != nil {
+		return err
+	}
+	return inParallel(ctx, r.m.cfg.Streams, slices.Collect(slices.Chunk(small, maxBatchFiles)), r.verifyBatch)
+}
+
+// batchesOf groups the files that have bytes to fetch.
+func batchesOf(jobs []job, limit cluster.Bytes) (batches [][]job) {
+	var size cluster.Bytes
+	for _, j := range jobs {
+		if j.have == int64(j.file.Size) && j.differing == nil {
+			continue
+		}
+		if n := len(batches); n == 0 || len(batches[n-1]) == maxBatchFiles || size+j.file.Size > limit {
+			batches = append(batches, nil)
+			size = 0
+		}
+		batches[len(batches)-1] = append(batches[len(batches)-1], j)
+		size += j.file.Size
+	}
+	return batches
+}
+
+func (r *round) stageBatch(ctx context.Context, batch []job) error {
+	contents, err := r.fetchBatch(ctx, batch)
+	if err != nil {
+		return fmt.Errorf("read %d files from %s: %w", len(batch), r.sourceID, err)
+	}
+	for i, j := range batch {
+		if j.have > 0 {
+			if err := r.copy.staging.Truncate(j.file.Name, 0); err != nil {
+				return fmt.Errorf("truncate staged %s: %w", j.file.Name, err)
+			}
+		}
+		r.Lock()
+		delete(r.copy.differing, j.file.Name)
+		delete(r.copy.confirmed, j.file.Name)
+		r.Unlock()
+		if len(contents[i]) != int(j.file.Size) {
+			if r.frozen {
+				return fmt.Errorf("read %s: %w", j.file.Name, errGone)
+			}
+			continue
+		}
+		if err := r.copy.staging.Write(j.file.Name, 0, contents[i]); err != nil {
+			return fmt.Errorf("stage %s: %w", j.file.Name, err)
+		}
+		r.passBytes.Add(uint64(j.file.Size))
+		r.steps.Add(1)
+	}
+	if r.frozen {
+		return nil
+	}
+	return r.hit(faults.MoveFileStaged, 0)
+}
+
+func (r *round) fetchBatch(ctx context.Context, batch []job) ([][]byte, error) {
+	req := &nodev1.ReadFilesRequest{Move: moveRef(r.p, r.move), Incarnation: uint64(r.copy.incarnation)}
+	for _, j := range batch {
+		f := j.file
+		req.Files = append(req.Files, &nodev1.ManifestFile{Name: f.Name, Identity: f.Identity, Size: uint64(f.Size)})
+		if !r.frozen {
+			if err := r.m.limiter.wait(ctx, int(f.Size)); err != nil {
+				return nil, err
+			}
+		}
+	}
+	res, err := askSource(ctx, r.run, r.m.longCall(), peer.ReadFiles, req)
+	if err == nil && len(res.GetContents()) != len(batch) {
+		err = fmt.Errorf("the response has %d files", len(res.GetContents()))
+	}
+	return res.GetContents(), err
+}
+
+func (r *round) verifyBatch(ctx context.Context, batch []job) error {
+	for _, j := range batch {
+		if staged, _ := r.copy.staging.File(j.file.Name); staged.Size != j.file.Size {
+			continue // it vanished at the source
+		}
+		if err := r.pullJob(ctx, job{file: j.file, have: int64(j.file.Size)}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
