@@ -31,7 +31,7 @@ func (s *Store) removeAdopted(r record) error {
 		return nil
 	}
 	at := r.files("")
-	if info, err := os.Stat(at.data); err == nil && info.IsDir() {
+	if at.inPlace() {
 		return nil // somebody has brought them back
 	}
 	users, err := openfiles.Processes(at.away)

@@ -135,7 +135,7 @@ func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 	if !info.IsDir() {
 		return false, cluster.Invalid("directory", "%s is a file, not a directory%s", dir, ownWords(dir, info))
 	}
-	if filepath.Dir(filepath.Dir(dir)) == filepath.Dir(dir) {
+	if filepath.Dir(filepath.Dir(dir)) == filepath.Dir(dir) && !isServiceVolume(dir) {
 		return false, cluster.Invalid("directory", "%s belongs to the host, not to one service", dir)
 	}
 	for _, sl := range s.allSlots() {
@@ -184,12 +184,8 @@ func overlap(a, b string) bool { return within(a, b) || within(b, a) }
 
 // renamable says why a directory can't be taken from under its service, which a move has to do.
 func renamable(dir string) error {
-	var st unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, dir, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BASIC_STATS, &st); err != nil {
-		return err
-	}
-	if st.Attributes_mask&unix.STATX_ATTR_MOUNT_ROOT != 0 && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
-		return blocked("%s is a mount point, which can't be renamed: have the service use a directory in it", dir)
+	if isMountPoint(dir) {
+		return checkMountFence(dir)
 	}
 	if err := unix.Access(filepath.Dir(dir), unix.W_OK|unix.X_OK); err != nil {
 		return blocked("the agent can't rename %s, since it may not write to %s (%v): run it as root, and with ReadWritePaths=%s if systemd runs it",

@@ -123,7 +123,7 @@ func filesIn(dir string) files {
 // files returns where those of a copy are whose record is in dir. An adopted directory is renamed where it lies, on its own file system.
 func (r record) files(dir string) files {
 	if r.Adopted != "" {
-		return files{r.Adopted, r.Adopted + "." + awayName}
+		return adoptedFiles(r.Adopted)
 	}
 	return filesIn(dir)
 }
@@ -138,6 +138,9 @@ func (f files) now() string {
 
 // takeAway puts a plain file that says why in the place of a copy's files, so that nothing can start on them.
 func (f files) takeAway(why string) error {
+	if f.mounted() {
+		return f.fenceMount(why)
+	}
 	info, err := os.Lstat(f.data)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -152,16 +155,19 @@ func (f files) takeAway(why string) error {
 
 // explain writes the plain file.
 func (f files) explain(why string) error {
-	out, err := os.OpenFile(f.data, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+	out, err := os.OpenFile(f.notice(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
 	_, err = out.WriteString(why + "\n")
-	return errors.Join(err, out.Sync(), out.Close(), syncDir(filepath.Dir(f.data)))
+	return errors.Join(err, out.Sync(), out.Close(), syncDir(filepath.Dir(f.notice())))
 }
 
 // bringBack undoes takeAway.
 func (f files) bringBack() error {
+	if f.mounted() {
+		return f.unfenceMount()
+	}
 	if _, err := os.Lstat(f.away); errors.Is(err, fs.ErrNotExist) {
 		// The plain file may be there alone, when the directory never was.
 		if info, err := os.Lstat(f.data); err == nil && info.Mode().IsRegular() {

@@ -345,6 +345,9 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 		return cluster.Errorf(cluster.ReasonNoLeader, "create partition %s: the name of its topic is not known yet", p)
 	}
 	directory, err := in()
+	if err == nil {
+		err = allowTraversal(directory)
+	}
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,223 @@
+package directory
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// A mount point cannot be renamed, so it is fenced from the inside:
+//
+//   - Its entries move into a subdirectory, which also preserves the mount point's owner, mode and attributes.
+//   - The mount point becomes accessible to root only.
+//   - Each entry is replaced by a symlink to itself. Opening or creating it fails even for root, so a service does not
+//     mistake the directory for a new, empty one.
+//
+// Both directions can be repeated or reversed after a crash at any step.
+
+const (
+	// mountAwayName is the subdirectory. Temporary names have it as their prefix.
+	mountAwayName = ".naradctl-plane.away"
+	// mountNoticeName is the file that explains the fence to operators.
+	mountNoticeName = "FENCED-BY-NARADCTL-PLANE.txt"
+)
+
+// adoptedFiles returns where the files of an adopted directory are.
+func adoptedFiles(dir string) files {
+	inside := files{dir, filepath.Join(dir, mountAwayName)}
+	if fenced, _ := inside.mountAwayExists(); fenced || isMountPoint(dir) {
+		return inside
+	}
+	return files{dir, dir + "." + awayName}
+}
+
+func onOwnDevice(dir string) bool {
+	var own, parent unix.Stat_t
+	if unix.Lstat(dir, &own) != nil || unix.Stat(filepath.Dir(dir), &parent) != nil {
+		return false
+	}
+	return own.Mode&unix.S_IFMT == unix.S_IFDIR && own.Dev != parent.Dev
+}
+
+// isServiceVolume reports whether dir is a mount point that belongs to a service's account, such as /pgdata.
+func isServiceVolume(dir string) bool {
+	var st unix.Stat_t
+	return isMountPoint(dir) && unix.Stat(dir, &st) == nil && st.Uid != 0
+}
+
+func checkMountFence(dir string) error {
+	if os.Geteuid() != 0 {
+		return blocked("%s is a mount point, which only root can fence: run the agent as root", dir)
+	}
+	if err := unix.Access(dir, unix.W_OK); err != nil {
+		return blocked("the agent cannot write to the mount point %s (%v): add ReadWritePaths=%[1]s to its unit", dir, err)
+	}
+	return nil
+}
+
+// allowTraversal lets a service reach a quarantined copy inside a fenced mount point, after an operator adopted it.
+func allowTraversal(adopted string) error {
+	if filepath.Base(adopted) != mountAwayName {
+		return nil
+	}
+	return os.Chmod(filepath.Dir(adopted), dirMode)
+}
+
+// inPlace reports whether the directory is not fenced.
+func (f files) inPlace() bool {
+	if f.mounted() {
+		_, err := os.Lstat(f.notice())
+		return err != nil
+	}
+	info, err := os.Stat(f.data)
+	return err == nil && info.IsDir()
+}
+
+// mounted reports whether the directory is fenced from the inside.
+func (f files) mounted() bool { return filepath.Dir(f.away) == f.data }
+
+// notice is the file that explains the fence.
+func (f files) notice() string {
+	if f.mounted() {
+		return filepath.Join(f.data, mountNoticeName)
+	}
+	return f.data
+}
+
+func (f files) fenceMount(why string) error {
+	if err := f.makeMountAway(); err != nil {
+		return err
+	}
+	if err := errors.Join(os.Chown(f.data, os.Geteuid(), -1), os.Chmod(f.data, 0o700), syncDir(f.data)); err != nil {
+		return err
+	}
+	if err := moveEntries(f.data, f.away); err != nil {
+		return err
+	}
+	entries, err := os.ReadDir(f.away)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if err := os.Symlink(e.Name(), filepath.Join(f.data, e.Name())); err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	// The service's account may have left a symlink under this name.
+	if err := os.RemoveAll(f.notice()); err != nil {
+		return err
+	}
+	return f.explain(why)
+}
+
+// mountAwayExists never follows a symlink, because the service's account can create one in its own directory.
+func (f files) mountAwayExists() (bool, error) {
+	info, err := os.Lstat(f.away)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return false, nil
+	case err == nil && !info.IsDir():
+		return false, blocked("%s is not a directory: remove it", f.away)
+	}
+	return err == nil, err
+}
+
+// makeMountAway creates the subdirectory atomically with the mount point's metadata, unless it exists.
+func (f files) makeMountAway() error {
+	if exists, err := f.mountAwayExists(); exists || err != nil {
+		return err
+	}
+	tmp := f.away + ".new"
+	if err := errors.Join(os.RemoveAll(tmp), os.Mkdir(tmp, 0o700)); err != nil {
+		return err
+	}
+	if err := errors.Join(copyXattrs(f.data, tmp), copyOwnerAndMode(f.data, tmp)); err != nil {
+		return err
+	}
+	return rename(tmp, f.away)
+}
+
+func (f files) unfenceMount() error {
+	if exists, err := f.mountAwayExists(); !exists {
+		return errors.Join(err, os.RemoveAll(f.away+".new"))
+	}
+	if err := moveEntries(f.away, f.data); err != nil {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(f.notice()), copyOwnerAndMode(f.away, f.data)); err != nil {
+		return err
+	}
+	return errors.Join(os.Remove(f.away), syncDir(f.data))
+}
+
+// moveEntries moves the store's entries to another directory and syncs both. It overwrites only placeholders.
+func moveEntries(from, to string) error {
+	entries, err := os.ReadDir(from)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		name := e.Name()
+		source, target := filepath.Join(from, name), filepath.Join(to, name)
+		if name == "lost+found" || name == mountNoticeName || strings.HasPrefix(name, mountAwayName) || isPlaceholder(source) {
+			continue
+		}
+		if isPlaceholder(target) {
+			if err := os.Remove(target); err != nil {
+				return err
+			}
+		}
+		if _, err := os.Lstat(target); err == nil {
+			return blocked("both %s and %s exist: remove the one outside %s", source, target, mountAwayName)
+		}
+		if err := os.Rename(source, target); err != nil {
+			return err
+		}
+	}
+	return errors.Join(syncDir(to), syncDir(from))
+}
+
+func isPlaceholder(path string) bool {
+	target, err := os.Readlink(path)
+	return err == nil && target == filepath.Base(path)
+}
+
+func copyOwnerAndMode(from, to string) error {
+	info, err := os.Lstat(from)
+	if err != nil {
+		return err
+	}
+	st, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return fmt.Errorf("%s has no owner", from)
+	}
+	return errors.Join(os.Chown(to, int(st.Uid), int(st.Gid)), os.Chmod(to, info.Mode()), syncDir(to))
+}
+
+// copyXattrs copies extended attributes, including ACLs.
+func copyXattrs(from, to string) error {
+	buf := make([]byte, 64<<10) // the kernel's limit for the list and for each value
+	n, err := unix.Listxattr(from, buf)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("list the attributes of %s: %w", from, err)
+	}
+	for _, name := range strings.FieldsFunc(string(buf[:n]), func(r rune) bool { return r == 0 }) {
+		n, err := unix.Getxattr(from, name, buf)
+		if err == nil {
+			err = unix.Setxattr(to, name, buf[:n], 0)
+		}
+		if err != nil {
+			return fmt.Errorf("copy attribute %s of %s: %w", name, from, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package directory
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+func TestAMountPointIsFencedFromTheInside(t *testing.T) {
+	dir := t.TempDir()
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=0750,uid=1234"); err != nil {
+		t.Skipf("cannot mount a file system: %v", err)
+	}
+	t.Cleanup(func() { must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+	notes := filepath.Join(dir, "sub", "notes")
+	must(t, os.Mkdir(filepath.Dir(notes), 0o755))
+	must(t, os.WriteFile(notes, []byte("before\n"), 0o600))
+	owner := func(path string, uid, mode uint32) {
+		t.Helper()
+		var st unix.Stat_t
+		if err := unix.Stat(path, &st); err != nil || st.Uid != uid || st.Mode&0o777 != mode {
+			t.Errorf("%s has owner %d and mode %o: %v", path, st.Uid, st.Mode, err)
+		}
+	}
+	n := newNotes()
+	s := adopting(t, t.TempDir(), dir, n)
+	must(t, s.Create(part, topicID))
+	must(t, s.Open(part, 1))
+	if offer, err := s.Offer(t.Context(), part, 0); err != nil || len(offer.Blockers) > 0 {
+		t.Fatalf("offer %+v: %v", offer, err)
+	}
+
+	must(t, s.Freeze(t.Context(), part, token(1)))
+	s = adopting(t, s.opts.Dir, dir, n)
+	must(t, s.OpenFrozen(part, 1, token(1)))
+	owner(dir, 0, 0o700)
+	owner(filepath.Join(dir, mountAwayName), 1234, 0o750)
+	if os.MkdirAll(filepath.Dir(notes), 0o700) == nil || os.WriteFile(notes, nil, 0o600) == nil {
+		t.Error("root can start a service on the frozen directory")
+	}
+	if m, err := s.Manifest(part, nil); err != nil || len(m.Files) != 2 {
+		t.Errorf("manifest %+v: %v", m, err)
+	}
+
+	must(t, s.Thaw(part, token(1)))
+	has(t, notes, "before")
+	owner(dir, 1234, 0o750)
+
+	must(t, s.Delete(part, store.Active, topicID))
+	has(t, filepath.Join(dir, mountNoticeName), whyMoved)
+	if left, _ := filepath.Glob(filepath.Join(dir, mountAwayName+"*")); len(left) > 0 {
+		t.Errorf("%q was not deleted", left)
+	}
+}
+
+func TestAnInterruptedMountFenceCanBeCompletedOrUndone(t *testing.T) {
+	for _, complete := range []bool{false, true} {
+		dir := t.TempDir()
+		f := files{dir, filepath.Join(dir, mountAwayName)}
+		names := []string{"fenced", "moved", "untouched"}
+		for _, name := range names {
+			must(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
+		}
+		must(t, f.takeAway("frozen"))
+		must(t, os.Remove(filepath.Join(dir, "moved")))
+		must(t, os.Rename(filepath.Join(f.away, "untouched"), filepath.Join(dir, "untouched")))
+		if complete {
+			must(t, f.takeAway("frozen"))
+		} else {
+			must(t, f.bringBack())
+		}
+		for _, name := range names {
+			has(t, filepath.Join(f.now(), name), name)
+		}
+		if entries, err := os.ReadDir(f.now()); err != nil || len(entries) != len(names) {
+			t.Errorf("%s has %v: %v", f.now(), entries, err)
+		}
+	}
+}
+
+func TestAMountFenceNeverOverwritesData(t *testing.T) {
+	dir := t.TempDir()
+	f, dump := files{dir, filepath.Join(dir, mountAwayName)}, filepath.Join(dir, "dump")
+	must(t, os.WriteFile(dump, []byte("data"), 0o600))
+	must(t, f.takeAway("frozen"))
+	must(t, os.Remove(dump))
+	must(t, os.WriteFile(dump, []byte("stray"), 0o600))
+	if f.takeAway("frozen") == nil || f.bringBack() == nil {
+		t.Error("the conflict was not reported")
+	}
+	has(t, filepath.Join(f.away, "dump"), "data")
+	has(t, dump, "stray")
+}
