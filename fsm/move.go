@@ -33,20 +33,11 @@ func (st *state) setTarget(c *storagev1.SetTarget, a cluster.Assignment) Result 
 		err.Assignment = &a
 		return Result{Assignment: &a, Err: err}
 	}
-	if target == a.Owner {
-		return refused(cluster.Invalid("target", "%s owns partition %s already", target, st.partitionName(p)))
-	}
-	if target == a.Target {
-		return refused(cluster.Invalid("target", "%s is the target of partition %s already", target, st.partitionName(p)))
-	}
-	if err := cmp.Or(st.checkReceiver(target), st.checkEligible(target, st.topics[p.Topic], a.Owner), st.checkSource(a)); err != nil {
+	if err := st.checkTarget(a, target); err != nil {
 		return refused(err)
 	}
-	if a.Unconfirmed {
-		return refused(st.unconfirmed(a))
-	}
 	if a.Failed() {
-		if a.Failure.Stranded || !st.byOperator() {
+		if !st.byOperator() {
 			return refused(st.failedMove(a))
 		}
 		a.Failure = cluster.MoveFailure{}
@@ -69,6 +60,30 @@ func (st *state) setTarget(c *storagev1.SetTarget, a cluster.Assignment) Result 
 			fmt.Sprintf("move %d from %s to %s", a.MoveID, a.Owner, a.Target), a.Owner, a.Target)
 	}
 	return Result{Value: uint64(a.MoveID), Assignment: &a}
+}
+
+// MoveRefusal returns why an operator's request to move a partition to target would be refused, or nil.
+func (r Reader) MoveRefusal(a cluster.Assignment, target cluster.NodeID) *cluster.Error {
+	return r.st.checkTarget(a, target)
+}
+
+func (st *state) checkTarget(a cluster.Assignment, target cluster.NodeID) *cluster.Error {
+	if target == a.Owner {
+		return cluster.Invalid("target", "%s owns partition %s already", target, st.partitionName(a.Partition))
+	}
+	if target == a.Target {
+		return cluster.Invalid("target", "%s is the target of partition %s already", target, st.partitionName(a.Partition))
+	}
+	if err := cmp.Or(st.checkReceiver(target), st.checkEligible(target, st.topics[a.Partition.Topic], a.Owner), st.checkSource(a)); err != nil {
+		return err
+	}
+	if a.Unconfirmed {
+		return st.unconfirmed(a)
+	}
+	if a.Failure.Stranded {
+		return st.failedMove(a)
+	}
+	return nil
 }
 
 // checkSource refuses a move whose source is dead. A move that runs is not retargeted then while its

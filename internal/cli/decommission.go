@@ -122,6 +122,7 @@ func (d *decommission) runDry(ctx context.Context) error {
 func dryRunTable(w io.Writer, m *planev1.DecommissionResponse) {
 	if len(m.GetMoves()) > 0 {
 		plannedTable(w, m.GetMoves(), false)
+		forecastTable(w, m.GetMoves())
 	}
 	blockedTable(w, m.GetBlocked())
 	if len(m.GetNodes()) > 0 {

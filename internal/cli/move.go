@@ -23,21 +23,38 @@ func (a *app) moveCommand() *cobra.Command {
 
 func (a *app) moveStartCommand() *cobra.Command {
 	var to string
-	var pin bool
+	var pin, wait, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "start TOPIC/INDEX --to NODE",
 		Short: "Move one partition to a node",
 		Long: `Move one partition to a node. The node must satisfy the topic's constraints. Balancing can move the
-partition again after move_cooldown; use --pin to prevent that.`,
-		Example: "  naradctl-plane cluster move start orders/3 --to node-2",
+partition again after move_cooldown; use --pin to prevent that.
+
+A database moves warm, through its own replication, if its driver supports that. Otherwise its files are copied.
+--dry-run runs the checks on both nodes and shows the method, the expected pause and any blockers.
+--wait shows progress until the destination serves the partition, and then the measured pause.
+
+Both exit with code 3 if the move is blocked. A blocked move stays active until it is fixed or cancelled.`,
+		Example: `  naradctl-plane cluster move start orders/3 --to node-2
+  naradctl-plane cluster move start db/0 --to node-2 --dry-run
+  naradctl-plane cluster move start db/0 --to node-2 --wait`,
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			if to == "" {
 				return withCode(codeUsage, errors.New("--to must name a node (see: naradctl-plane cluster members)"))
+			}
+			if dryRun && wait {
+				return withCode(codeUsage, errors.New("--dry-run cannot be combined with --wait"))
+			}
+			if dryRun {
+				return a.dryRunMove(cmd.Context(), p, to)
 			}
 			if err := a.checkPlacementSupport(cmd.Context(), pin); err != nil {
 				return err
 			}
 			req := &planev1.StartMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex(), To: to, Pin: pin}
+			if wait {
+				return a.moveAndWait(cmd.Context(), req)
+			}
 			return show(cmd.Context(), a, clients.StartMove, req, func(w io.Writer, m *planev1.StartMoveResponse) {
 				as := m.GetAssignment()
 				fmt.Fprintf(w, "moving %s from %s to %s (move %d); watch it: naradctl-plane cluster moves --watch\n",
@@ -46,6 +63,8 @@ partition again after move_cooldown; use --pin to prevent that.`,
 		}),
 	}
 	cmd.Flags().StringVar(&to, "to", "", "node to move to")
+	cmd.Flags().BoolVar(&wait, "wait", false, "show progress and return when the destination serves the partition")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the method, expected pause and blockers without moving")
 	cmd.Flags().BoolVar(&pin, "pin", false, "also pin the partition, so that the planner does not move it again")
 	return cmd
 }

@@ -8,6 +8,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -49,6 +50,8 @@ type Config struct {
 	Ask func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error)
 	// Agent returns the API of the agent at an address.
 	Agent func(address string) Agent
+	// DryRun returns the client for an agent's preflight checks. If it is nil, dry runs skip them.
+	DryRun func(address string) nodev1connect.DryRunServiceClient
 	// Start runs a proposal of a plan beside the round that planned it; nil starts a goroutine that Run waits for.
 	Start func(propose func(context.Context))
 }

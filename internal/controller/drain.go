@@ -22,6 +22,14 @@ import (
 // co-located voter could not be removed; ReasonNoLeader. A dry run changes nothing and lists
 // those refusals as blockers.
 func (c *Controller) Decommission(ctx context.Context, req *planev1.DecommissionRequest) (*planev1.DecommissionResponse, error) {
+	res, err := c.decommission(ctx, req)
+	if err == nil && req.GetDryRun() {
+		res.Blockers = append(res.Blockers, c.forecastMoves(ctx, res.GetMoves())...)
+	}
+	return res, err
+}
+
+func (c *Controller) decommission(ctx context.Context, req *planev1.DecommissionRequest) (*planev1.DecommissionResponse, error) {
 	ids, badIDs := drainIDs(req)
 	id, badID := requestID(ctx, req)
 	done, err := c.lead(ctx, badIDs, checkText("reason", req.GetReason(), maxText), badID)

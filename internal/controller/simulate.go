@@ -17,6 +17,9 @@ const maxDrainIDs = 1000
 // PlanMoves says what the planner would do now, or what if. It changes nothing. Errors: ReasonNotFound for an
 // unknown node, ReasonInvalid, ReasonNoLeader.
 func (c *Controller) PlanMoves(ctx context.Context, req *planev1.PlanMovesRequest) (*planev1.PlanMovesResponse, error) {
+	if req.GetTo() != "" || req.GetTopic() != "" {
+		return c.planRequestedMove(ctx, req)
+	}
 	if len(req.GetDrain()) > maxDrainIDs {
 		return nil, cluster.Invalid("drain", "must be at most %d, are %d", maxDrainIDs, len(req.GetDrain()))
 	}

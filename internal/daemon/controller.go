@@ -220,6 +220,9 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
 		return planev1connect.NewClusterServiceClient(at(address)).GetControllerState(ctx, &planev1.GetControllerStateRequest{})
 	}
+	cfg.DryRun = func(address string) nodev1connect.DryRunServiceClient {
+		return nodev1connect.NewDryRunServiceClient(at(address))
+	}
 	cfg.Agent = func(address string) controller.Agent {
 		return controller.Agent{
 			DirectoryServiceClient: nodev1connect.NewDirectoryServiceClient(at(address)), CopyServiceClient: nodev1connect.NewCopyServiceClient(at(address)),

@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// dryRunMove prints the result of a move's preflight checks. It uses a read-only call, so that an older controller,
+// which ignores the new fields, cannot start the move.
+func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string) error {
+	res, err := call(ctx, a, clients.PlanMoves, &planev1.PlanMovesRequest{Topic: p.GetTopic(), Index: p.GetIndex(), To: to})
+	if err != nil {
+		return err
+	}
+	move := res.GetRequested()
+	if move == nil {
+		return withCode(codeRefused, errors.New("the leader does not support --dry-run: upgrade the controllers"))
+	}
+	blockers := move.GetForecast().GetBlockers()
+	err = a.print(move, func(w io.Writer) {
+		row(w, "PARTITION", "FROM", "TO", "BYTES", "METHOD", "EXPECTED PAUSE", "NOTE")
+		cells := []any{partitionName(p), move.GetFrom(), move.GetTo(), size(move.GetBytes())}
+		row(w, append(cells, forecastCells(move.GetForecast())...)...)
+		fmt.Fprintln(w, "dry run: nothing was changed")
+	})
+	if err == nil && len(blockers) > 0 {
+		cause := fmt.Errorf("%s cannot move to %s: %s", partitionName(p), to, few(blockers))
+		return &exitError{code: codeRefused, word: "blocked", err: cause}
+	}
+	return err
+}
+
+// forecastTable prints the method and the expected pause of the moves that have preflight checks.
+func forecastTable(w io.Writer, moves []*planev1.PlannedMove) {
+	if !slices.ContainsFunc(moves, func(m *planev1.PlannedMove) bool { return m.GetForecast() != nil }) {
+		return
+	}
+	fmt.Fprintln(w)
+	row(w, "DATABASE", "METHOD", "EXPECTED PAUSE", "NOTE")
+	for _, m := range moves {
+		if m.GetForecast() != nil {
+			row(w, append([]any{partitionName(m.GetPartition())}, forecastCells(m.GetForecast())...)...)
+		}
+	}
+}
+
+func forecastCells(f *planev1.MoveForecast) []any {
+	switch {
+	case f == nil:
+		return []any{"file", "", "agents queue produced records during the freeze"}
+	case f.GetUnchecked() != "":
+		return []any{"unknown", "unknown", f.GetUnchecked()}
+	}
+	return []any{moveMethod(f.GetWarm()), "~" + duration(f.GetPause()), f.GetFallbackReason()}
+}
+
+func moveMethod(warm bool) string {
+	if warm {
+		return "warm"
+	}
+	return "file"
+}
+
+// moveWaiter follows one move until its destination serves the partition.
+type moveWaiter struct {
+	*app
+	move     *planev1.Assignment
+	name     string
+	progress *progress
+}
+
+func (a *app) moveAndWait(ctx context.Context, req *planev1.StartMoveRequest) error {
+	res, err := call(ctx, a, clients.StartMove, req)
+	if err != nil {
+		return err
+	}
+	move := res.GetAssignment()
+	w := &moveWaiter{app: a, move: move, name: partitionName(move.GetPartition()), progress: newProgress(a.stderr)}
+	defer w.progress.end()
+	fmt.Fprintf(a.stderr, "moving %s from %s to %s (move %d); Ctrl-C stops waiting, not the move\n",
+		w.name, move.GetOwner(), move.GetTarget(), move.GetMoveId())
+	return a.await(ctx, w.poll, func(context.Context) error {
+		return withCode(codeTimeout, fmt.Errorf("stopped waiting; %s", w.continues()))
+	})
+}
+
+func (w *moveWaiter) continues() string {
+	return "the move remains active (follow it: naradctl-plane cluster moves --watch; " +
+		"cancel it: naradctl-plane cluster move cancel " + w.name + ")"
+}
+
+func (w *moveWaiter) poll(ctx context.Context) (done bool, err error) {
+	// The assignment is read first: once it shows the partition as opened, the history has the move's statistics.
+	state, err := w.readMove(ctx, w.move.GetPartition(), w.move.GetMoveId())
+	ended := state.GetMoveState() != planev1.MoveState_MOVE_STATE_CURRENT
+	var list *planev1.ListMovesResponse
+	if err == nil {
+		list, err = w.moves(ctx, ended, watchedHistory)
+	}
+	if err != nil {
+		if ctx.Err() == nil && transient(err) {
+			w.progress.waiting(err)
+		}
+		return false, err
+	}
+	if ended {
+		return w.ended(state.GetAssignment(), list.GetHistory())
+	}
+	for _, m := range list.GetMoves() {
+		if m.GetAssignment().GetMoveId() == w.move.GetMoveId() && m.GetProgress() != nil {
+			return w.running(m.GetProgress())
+		}
+	}
+	return false, nil
+}
+
+func (w *moveWaiter) running(p *planev1.MoveProgress) (done bool, err error) {
+	if p.GetPhase() == planev1.MovePhase_MOVE_PHASE_BLOCKED {
+		cause := fmt.Errorf("%s: %s; %s", w.name, p.GetLastError(), w.continues())
+		return true, &exitError{code: codeRefused, word: "blocked", err: cause}
+	}
+	text := enumWord(p.GetPhase(), "MOVE_PHASE_")
+	if p.GetTotalBytes() > 0 {
+		text = fmt.Sprintf("%s move, %s, %s of %s",
+			moveMethod(p.GetWarm()), text, size(p.GetDoneBytes()), size(p.GetTotalBytes()))
+	}
+	if p.GetFreezeForecast() != nil {
+		text += ", expected pause ~" + duration(p.GetFreezeForecast())
+	}
+	for _, detail := range []string{p.GetFallbackReason(), p.GetLastError()} {
+		if detail != "" {
+			text += "; " + detail
+		}
+	}
+	w.progress.step(int64(p.GetLagBytes()), text, text)
+	return false, nil
+}
+
+func (w *moveWaiter) ended(now *planev1.Assignment, history []*planev1.MoveRecord) (done bool, err error) {
+	if failure := now.GetFailure(); failure.GetMoveId() == w.move.GetMoveId() {
+		return true, fmt.Errorf("%s failed to start on %s: %s (see: naradctl-plane cluster status)",
+			w.name, w.move.GetTarget(), failure.GetCause())
+	}
+	var record *planev1.MoveRecord
+	for _, r := range history {
+		if r.GetMoveId() == w.move.GetMoveId() {
+			record = r
+		}
+	}
+	switch {
+	case record == nil || now == nil:
+		return true, fmt.Errorf("move %d is no longer known: was the topic of %s deleted?", w.move.GetMoveId(), w.name)
+	case record.GetKind() == planev1.OutcomeKind_OUTCOME_KIND_CANCELLED:
+		return true, fmt.Errorf("the move was cancelled; %s is on %s", w.name, now.GetOwner())
+	case now.GetOwner() == w.move.GetTarget() && !now.GetOpened():
+		w.progress.step(0, "opening", "opening")
+		return false, nil
+	}
+	w.progress.end()
+	return true, w.print(record, func(out io.Writer) {
+		fmt.Fprintf(out, "moved %s from %s to %s%s\n",
+			w.name, record.GetSource(), record.GetDestination(), moveSummary(record.GetStats()))
+	})
+}
+
+func moveSummary(s *planev1.MoveStats) string {
+	if s == nil {
+		return "; the pause was not measured"
+	}
+	copied := fmt.Sprintf("%s in %s", size(s.GetBytes()), duration(s.GetDuration()))
+	if s.GetDowntime().AsDuration() == 0 {
+		// The destination restarted during the pause, or the cluster is not fully upgraded.
+		return fmt.Sprintf(": %s; the pause was not measured", copied)
+	}
+	return fmt.Sprintf(": %s move, %s, paused for %s", moveMethod(s.GetWarm()), copied, duration(s.GetDowntime()))
+}

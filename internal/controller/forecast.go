@@ -1,0 +1,114 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"connectrpc.com/connect/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const (
+	// forecastTimeout bounds the preflight checks of a dry run whose caller has set no deadline.
+	forecastTimeout = time.Minute
+	// forecastConcurrency limits how many moves a dry run checks at a time.
+	forecastConcurrency = 8
+)
+
+// planRequestedMove is the dry run of StartMove.
+func (c *Controller) planRequestedMove(ctx context.Context, req *planev1.PlanMovesRequest) (*planev1.PlanMovesResponse, error) {
+	if len(req.GetDrain()) > 0 || req.GetAddNodes() > 0 {
+		return nil, cluster.Invalid("to", "cannot be combined with drain or add_nodes")
+	}
+	a, err := c.find(ctx, req, CheckNode("to", req.GetTo()))
+	if err != nil {
+		return nil, err
+	}
+	to := cluster.NodeID(req.GetTo())
+	if err := c.checkTarget(ctx, to); err != nil {
+		return nil, err
+	}
+	if err := fsm.Get(c.machine, func(r fsm.Reader) *cluster.Error { return r.MoveRefusal(a, to) }); err != nil {
+		return nil, err
+	}
+	snap := c.snapshot(c.readFull())
+	move := &planev1.PlannedMove{
+		Partition: snap.Partition(a.Partition), From: string(a.Owner), To: string(to), OldTarget: string(a.Target),
+		Bytes: uint64(snap.Live.Sizes[a.Partition]), Reason: "operator",
+	}
+	c.forecastMoves(ctx, []*planev1.PlannedMove{move})
+	return &planev1.PlanMovesResponse{Revision: uint64(snap.Revision), Requested: move, Bytes: move.GetBytes()}, nil
+}
+
+// forecastMoves has the agents run the preflight checks of planned moves, and returns all blockers. Partitions of the
+// log have no such checks. The caller must not hold the controller's lock.
+func (c *Controller) forecastMoves(ctx context.Context, moves []*planev1.PlannedMove) (blockers []string) {
+	if c.cfg.DryRun == nil {
+		return nil
+	}
+	timeout := forecastTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = time.Until(deadline) * 3 / 4 // leaves time to return partial results
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var group errgroup.Group
+	group.SetLimit(forecastConcurrency)
+	for _, m := range moves {
+		var topic cluster.Topic
+		c.machine.Read(func(r fsm.Reader) { topic, _ = r.TopicByName(m.GetPartition().GetTopic()) })
+		if topic.Store != "" && m.GetTo() != "" {
+			group.Go(func() error {
+				m.Forecast = c.forecast(ctx, m)
+				return nil
+			})
+		}
+	}
+	_ = group.Wait() // failures are part of the forecasts
+	for _, m := range moves {
+		name := cluster.FormatPartition(m.GetPartition().GetTopic(), m.GetPartition().GetIndex())
+		for _, b := range m.GetForecast().GetBlockers() {
+			blockers = append(blockers, fmt.Sprintf("%s cannot move to %s: %s", name, m.GetTo(), b))
+		}
+	}
+	return blockers
+}
+
+// forecast passes the source's offer to the destination. The offer may contain secrets and is not retained.
+func (c *Controller) forecast(ctx context.Context, m *planev1.PlannedMove) *planev1.MoveForecast {
+	topic, index := m.GetPartition().GetTopicId(), m.GetPartition().GetIndex()
+	from, _ := c.node(cluster.NodeID(m.GetFrom()))
+	to, _ := c.node(cluster.NodeID(m.GetTo()))
+	source, err := c.cfg.DryRun(from.Address).CheckSource(ctx, &nodev1.CheckSourceRequest{TopicId: topic, Index: index})
+	if err != nil {
+		return failedForecast(m.GetFrom(), err)
+	}
+	if source.GetOffer() == nil {
+		return &planev1.MoveForecast{Unchecked: "the service is stopped"}
+	}
+	req := &nodev1.CheckDestinationRequest{TopicId: topic, Index: index, Offer: source.GetOffer()}
+	destination, err := c.cfg.DryRun(to.Address).CheckDestination(ctx, req)
+	if err != nil {
+		return failedForecast(m.GetTo(), err)
+	}
+	return destination.GetForecast()
+}
+
+// failedForecast distinguishes a check that failed, which would also stop the move, from one that did not run.
+func failedForecast(node string, err error) *planev1.MoveForecast {
+	switch connect.CodeOf(err) {
+	case connect.CodeUnimplemented:
+		return &planev1.MoveForecast{Unchecked: fmt.Sprintf("upgrade %s for preflight checks and warm moves", node)}
+	case connect.CodeDeadlineExceeded:
+		return &planev1.MoveForecast{Unchecked: fmt.Sprintf("%s did not answer in time; raise --timeout", node)}
+	}
+	text := fmt.Sprintf("%s: %v", node, wire.ErrorFromConnect(err))
+	return &planev1.MoveForecast{Unchecked: "the checks failed on " + node, Blockers: []string{text}}
+}
