@@ -115,6 +115,11 @@ func (s *Store) exposeIfServed(at files) error {
 	return at.bringBack()
 }
 
+// standbyInspector is an optional interface of a built-in driver whose standby modifies files without accepting writes.
+type standbyInspector interface {
+	Unpromoted(dir string) bool
+}
+
 // Strand leaves the copy in the state of an incomplete freeze, so that a move can read it.
 func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	s, sl := c.s, c.sl
@@ -132,6 +137,9 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	b, err := readBaseline(s.activeDir(sl.p))
 	if err == nil {
 		d, detail = b.compare(s.files(sl, *r).now())
+	}
+	if sb, ok := s.opts.Driver.(standbyInspector); ok && sb.Unpromoted(s.files(sl, *r).now()) {
+		d = driftNone
 	}
 	if d == driftModified && b.Position > 0 {
 		position, err := s.checkedPosition(sl, *r)

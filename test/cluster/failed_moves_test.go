@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/naradctl/naradctl-plane/internal/faults"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/stores"
@@ -254,5 +256,43 @@ func TestDeletedAdoptedTopicCanBeRestored(t *testing.T) {
 	f.does("cluster", "partition", "discard", "db/0", "--from", "agent-2", "--yes")
 	if _, err := os.Stat(kept.GetDirectory()); !os.IsNotExist(err) {
 		t.Errorf("%s was not discarded: %v", kept.GetDirectory(), err)
+	}
+}
+
+func TestFailedPromotionReturnsToTheSource(t *testing.T) {
+	for _, kind := range []string{"redis", "postgresql"} {
+		t.Run(kind, func(t *testing.T) {
+			e := start(t, 1, 0, patient...)
+			e.does("cluster", "settings", "set", "handoff_ttl=1m")
+			add := func(agent string) *stores.Builtin {
+				host, err := stores.NewBuiltin(kind, stores.ShortDir(t))
+				e.must(err)
+				t.Cleanup(func() {
+					e.cluster.KillAll()
+					e.must(host.Stop())
+				})
+				e.host(agent, "db", host, "--stores-dir", host.Dir)
+				return host
+			}
+			f := failingMove{env: e, load: e.notes([]string{"db/0"}, add("agent-1"))}
+			e.does("topic", "create", "db", "--partitions", "1", "--store", "db")
+			f.servedBy("agent-1")
+			b := add("agent-2")
+			flipped := e.arm("agent-2", faults.MoveFlipped, "block", 0)
+			f.startMove()
+			e.struck(flipped)
+			if kind == "postgresql" { // its standby holds the port
+				e.must(b.Stop())
+			}
+			taken, err := net.Listen("tcp", b.Address("db/0"))
+			e.must(err)
+			defer taken.Close()
+			e.must(harness.DisarmFaults(e.ctx, e.cluster.Process("agent-2")))
+			if out := f.says("move retry db/0", "cluster", "status"); !strings.Contains(out, "was returned to agent-1") {
+				t.Fatal(out)
+			}
+			f.servedBy("agent-1")
+			f.load.kept()
+		})
 	}
 }

@@ -1,0 +1,51 @@
+package directory
+
+import (
+	"os/exec"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/driver"
+)
+
+func TestBaselineClassifiesWhatAStartDid(t *testing.T) {
+	for script, want := range map[string]drift{
+		"cat aof; chmod 600 aof":         driftNone,
+		"echo 1 >server.pid":             driftNone,
+		"echo more >>aof":                driftExtended,
+		"mkdir d; touch d/new":           driftExtended,
+		"printf X 1<>aof":                driftModified,
+		"seq 5 5000 >aof":                driftModified,
+		"cp -p aof tmp; mv tmp aof":      driftModified,
+		"rm small":                       driftModified,
+		"rm aof":                         driftTruncated,
+		"echo more >>small; echo 1 >aof": driftTruncated,
+	} {
+		data, meta := t.TempDir(), t.TempDir()
+		sh := func(script string) {
+			cmd := exec.Command("sh", "-ec", script)
+			cmd.Dir = data
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Fatalf("%s: %v: %s", script, err, out)
+			}
+		}
+		sh("seq 1000 >aof; echo 1 >small; touch -t 202001010000 aof small")
+		b, err := takeBaseline(data, driver.Files{Omitted: []string{"*.pid"}})
+		if err == nil {
+			err = b.write(meta)
+		}
+		if err == nil {
+			b, err = readBaseline(meta)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		sh(script)
+		if got, detail := b.compare(data); got != want {
+			t.Errorf("%s: drift %d (%s), want %d", script, got, detail, want)
+		}
+		b.Taken = b.Files["aof"].Modified
+		if got, _ := b.compare(data); got == driftNone {
+			t.Errorf("%s: a timestamp as recent as the baseline was trusted", script)
+		}
+	}
+}
