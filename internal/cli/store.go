@@ -22,7 +22,7 @@ import (
 )
 
 func (a *app) storeCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "store", Short: "Adopt, release and replace services, and try the driver of a store"}
+	cmd := &cobra.Command{Use: "store", Short: "Adopt, release and replace services, and test store drivers"}
 	cmd.AddCommand(a.storeAdoptCommand(), a.storeReleaseCommand(), a.storeReplaceCommand(), a.storeTestCommand())
 	return cmd
 }
@@ -38,16 +38,16 @@ func (a *app) storeTestCommand() *cobra.Command {
 	var s storeTest
 	cmd := &cobra.Command{
 		Use:   "test ADDRESS",
-		Short: "Try a driver from outside, and say what would lose data",
-		Long: `Try the driver of a store: opening, freezing and closing in any order and again, calls whose answers are
-lost, a freeze under writes, a copy that must open and have everything, a crash. It uses partitions of its
-own, and no cluster. Each line says what was tried, and for a failure what it would lead to.
+		Short: "Test a store driver for conformance",
+		Long: `Test a store driver: open, freeze and close in any order, repeated calls, lost replies, a freeze
+under writes, the completeness of a copy, and crash recovery. The test uses its own partitions and
+needs no cluster. Each failed check explains its consequence.
 
-ADDRESS is unix:/path of a socket, host:port on loopback, or exec:FILE with commands that start and stop a
-service. The commands below are lines for sh, in which {partition}, {topic}, {index}, {directory} and {key}
-stand for what they name. Without --write and --read nobody knows whether a copy has everything.
+ADDRESS is unix:/path, a loopback host:port, exec:FILE, postgresql or redis. The flags take shell
+commands, in which {partition}, {topic}, {index}, {directory} and {key} are substituted. Data loss
+can only be detected with --write and --read.
 
-It ends with 0 when all that was tried is well, and with 3 when something is not.`,
+The exit code is 0 if all checks pass, and 3 otherwise.`,
 		Example: `  naradctl-plane store test unix:/run/tenants.sock \
     --write 'curl -sf -d {key} http://127.0.0.1:8080/{partition}' \
     --read 'curl -sf http://127.0.0.1:8080/{partition} | grep -qw {key}'
@@ -58,9 +58,9 @@ It ends with 0 when all that was tried is well, and with 3 when something is not
 	f.StringVar(&s.write, "write", "", "command that writes {key} as a client does, and succeeds when the store has acknowledged it")
 	f.StringVar(&s.read, "read", "", "command that succeeds if a client finds {key}")
 	f.StringVar(&s.restart, "restart", "", "command that kills the driver and starts it again")
-	f.StringVar(&s.dir, "dir", "", "directory where the store can make others; it is made if need be, and removed at the end. By default one for temporary files")
-	f.StringVar(&s.topic, "topic", "store-test", "topic of the partitions that the driver is asked for")
-	f.DurationVar(&s.patience, "patience", time.Minute, "how long one call may take")
+	f.StringVar(&s.dir, "dir", "", "empty scratch directory, created if needed and cleaned up (default: a temporary one)")
+	f.StringVar(&s.topic, "topic", "store-test", "topic name of the test partitions")
+	f.DurationVar(&s.patience, "patience", time.Minute, "timeout of one driver call")
 	return cmd
 }
 
@@ -163,18 +163,18 @@ func (a *app) storeAdoptCommand() *cobra.Command {
 	var rules ruleFlags
 	cmd := &cobra.Command{
 		Use:   "adopt TOPIC --store STORE --node NODE --dir DIRECTORY",
-		Short: "Make a running service's directory a partition, where it lies",
-		Long: `Make the directory of a service that runs already the one partition of a new topic. Nothing is copied or
-renamed, and the service runs on. From then on it moves like every partition: when its node is drained,
-by "cluster move start", or, unless --balance is off, to balance the nodes that have the store.
+		Short: "Manage an existing service as a partition",
+		Long: `Make the data directory of a running service the only partition of a new topic. Nothing is copied
+or renamed, and the service keeps running. From then on it moves when its node is drained, with
+"cluster move start", or for balance unless --balance is off.
 
-Each line of the answer that begins with "before a move" is in the way of a move, and not of the adoption.
---dry-run prints them and changes nothing. Adopting again what is adopted does no harm.
+Output lines that start with "before a move" would block a move, but not the adoption. --dry-run
+only prints them. The command is idempotent, and its default --timeout is 5m.
 
-A directory that no process uses is refused: it may be an old copy of the one that the service uses. If the
-service is stopped, --start has the agent start it there.
+A directory that no process uses is refused, because it may be a stale copy. If the service is
+stopped, --start has the agent start it.
 
-"store release" is the way back.`,
+"store release" undoes the adoption.`,
 		Example: `  naradctl-plane store adopt redis-main --store redis --node node-1 --dir /var/lib/redis --dry-run
   naradctl-plane store adopt redis-main --store redis --node node-1 --dir /var/lib/redis`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -197,11 +197,11 @@ service is stopped, --start has the agent start it there.
 	a.clientFlags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&req.Store, "store", "", "store whose driver serves it (see: naradctl-plane cluster members -o wide)")
-	f.StringVar(&req.NodeId, "node", "", "node on whose host the directory is")
-	f.StringVar(&req.Directory, "dir", "", "the directory's whole path on that host")
-	f.BoolVar(&req.DryRun, "dry-run", false, "only say what would keep it from moving")
+	f.StringVar(&req.NodeId, "node", "", "node that has the directory")
+	f.StringVar(&req.Directory, "dir", "", "absolute path of the data directory")
+	f.BoolVar(&req.DryRun, "dry-run", false, "only list what would block a move")
 	rules.register(cmd)
-	f.BoolVar(&req.Start, "start", false, "the service is stopped: have the agent start it in the directory")
+	f.BoolVar(&req.Start, "start", false, "have the agent start a service that is stopped")
 	return cmd
 }
 
@@ -225,12 +225,12 @@ func adopted(w io.Writer, req *planev1.AdoptDirectoryRequest, m *planev1.AdoptDi
 func (a *app) storeReleaseCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "release TOPIC",
-		Short: "Give a store's partitions back, untouched",
-		Long: `Forget a topic that a store keeps. Its services run on, and their files stay as they are, on the nodes that
-own them now; the answer says where. Nobody but you starts, stops or moves them afterwards: have the host
-start them at boot, and keep that directory when you remove the agent.
+		Short: "Stop managing a topic and leave its services running",
+		Long: `Stop managing a store's topic. Its services keep running on their current nodes, and the command
+prints their directories. Arrange for them to start at boot, and keep those directories when you
+remove the agent.
 
-"topic delete" ends the services and removes the files instead.`,
+To stop the services instead, use "topic delete".`,
 		Example: "  naradctl-plane store release redis-main",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.ReleaseDirectoryRequest{Topic: args[0]}
@@ -258,16 +258,15 @@ func (a *app) storeReplaceCommand() *cobra.Command {
 	r := &replacement{app: a, req: &planev1.ReplacePartitionRequest{}}
 	cmd := &cobra.Command{
 		Use:   "replace TOPIC/INDEX --node NODE (--dir DIRECTORY | --fresh)",
-		Short: "Put a restored backup in the place of a partition whose host is lost",
-		Long: `Make a directory, into which you have restored a backup, the partition from now on: its owner's host is gone,
-and nobody else has its data. The files stay where they are, and the agent of that node starts the service there.
+		Short: "Replace a lost partition with a restored backup",
+		Long: `Replace a partition whose host is lost with a directory restored from a backup. The files stay in
+place, and that node's agent starts the service on them. --fresh starts empty instead.
 
-What clients wrote after the backup was made is lost. So the owner has to be dead, and its host off: two services
-would take writes if that still runs. When it comes back all the same, its agent stops the service and sets the
-copy aside, where it is kept until you remove it.
+Writes made after the backup are lost. The owner must be dead and its host powered off, or two
+services could accept writes. If the host returns, its agent stops the service and quarantines the
+copy until you discard it.
 
-A node that lives and has lost the copy alone, or can't open it, gets the backup in the same way.
---fresh begins with nothing instead.`,
+A live owner whose copy is lost or cannot be opened can be given a backup in the same way.`,
 		Example: `  naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored --dry-run
   naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored`,
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
@@ -287,11 +286,11 @@ A node that lives and has lost the copy alone, or can't open it, gets the backup
 	}
 	a.clientFlags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&r.req.NodeId, "node", "", "node on whose host the backup is, which becomes the owner")
-	f.StringVar(&r.req.Directory, "dir", "", "the restored directory's whole path on that host")
-	f.BoolVar(&r.req.Fresh, "fresh", false, "begin with nothing: there is no backup")
-	f.BoolVar(&r.req.DryRun, "dry-run", false, "only say what would be lost, and whether the store can open the backup")
-	f.BoolVarP(&r.yes, "yes", "y", false, "the owner's host is off: do not ask")
+	f.StringVar(&r.req.NodeId, "node", "", "node that has the backup and becomes the owner")
+	f.StringVar(&r.req.Directory, "dir", "", "absolute path of the restored directory")
+	f.BoolVar(&r.req.Fresh, "fresh", false, "start empty, without a backup")
+	f.BoolVar(&r.req.DryRun, "dry-run", false, "only show what would be lost")
+	f.BoolVarP(&r.yes, "yes", "y", false, "confirm that the owner's host is powered off")
 	return cmd
 }
 
@@ -332,7 +331,7 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 		}
 		fmt.Fprintf(w, "%s is %s on %s, and is served\n", r.name(), r.what(), r.req.GetNodeId())
 		if m.GetPreviousOwner() != r.req.GetNodeId() {
-			fmt.Fprintf(w, "when %s returns, what it has of it is set aside there\n", m.GetPreviousOwner())
+			fmt.Fprintf(w, "when %s returns, its copy will be quarantined\n", m.GetPreviousOwner())
 		}
 		r.later(w, m)
 	})
@@ -346,9 +345,9 @@ func (r *replacement) confirm(ctx context.Context, in io.Reader) error {
 		return withBlockers(err)
 	}
 	r.foresee(r.stderr, m)
-	question := "Is the host of " + m.GetPreviousOwner() + " off, and is what it had given up?"
+	question := "Is the host of " + m.GetPreviousOwner() + " powered off, and may its copy be abandoned?"
 	if m.GetPreviousOwner() == r.req.GetNodeId() {
-		question = "Is what " + m.GetPreviousOwner() + " had given up?"
+		question = "Abandon the current copy on " + m.GetPreviousOwner() + "?"
 	}
 	return confirm(in, r.stderr, question)
 }
@@ -359,18 +358,18 @@ func (r *replacement) foresee(w io.Writer, m *planev1.ReplacePartitionResponse) 
 	if m.GetBytes() > 0 {
 		had = ", " + size(m.GetBytes())
 	}
-	fmt.Fprintf(w, "%s is on %s%s; in its place would be %s on %s", r.name(), m.GetPreviousOwner(), had, r.what(), r.req.GetNodeId())
+	fmt.Fprintf(w, "%s is on %s%s; it would be replaced by %s on %s", r.name(), m.GetPreviousOwner(), had, r.what(), r.req.GetNodeId())
 	switch {
 	case r.req.GetFresh():
-		fmt.Fprintln(w, "\nlost is everything in it")
+		fmt.Fprintln(w, "\nall of its data will be lost")
 	case len(m.GetUsers()) > 0:
-		fmt.Fprintf(w, ", which %s uses\nlost is what clients wrote after the backup was made\n", strings.Join(m.GetUsers(), ", "))
+		fmt.Fprintf(w, ", which %s uses\nwrites made after the backup will be lost\n", strings.Join(m.GetUsers(), ", "))
 	default:
 		fmt.Fprintln(w, " (not checked yet: the store's check may modify it)\n"+
-			"lost is what clients wrote after the backup was made")
+			"writes made after the backup will be lost")
 	}
 	if m.GetPreviousOwner() != r.req.GetNodeId() {
-		fmt.Fprintf(w, "two services take writes if the host of %s still runs: switch it off first\n", m.GetPreviousOwner())
+		fmt.Fprintf(w, "two services will accept writes if the host of %s still runs: switch it off first\n", m.GetPreviousOwner())
 	}
 	r.later(w, m)
 }

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/fsm"
@@ -72,7 +73,7 @@ func (c *Controller) orderMove(ctx context.Context, req partitionRequest, promot
 			Partition: wire.PartitionToProto(a.Partition), MoveId: uint64(a.MoveID), Promote: promote, AcceptLoss: acceptLoss,
 		}
 		if !promote {
-			order.Id = uint64(time.Now().UnixNano()) // each delivery would allow another outage
+			order.Id = rand.Uint64() // without an ID, each redelivery would allow another outage
 		}
 		c.live.QueueOrder(a.Target, order)
 		return report.Move(a, req.GetTopic(), c.live.Session(a.Target)), owner, nil

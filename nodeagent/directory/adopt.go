@@ -36,7 +36,7 @@ func (s *Store) removeAdopted(r record) error {
 	}
 	users, err := openfiles.Processes(at.away)
 	if err == nil && len(users) > 0 {
-		err = cluster.Errorf(cluster.ReasonBlocked, "%s uses %s: it is kept", users[0], at.away)
+		err = cluster.Errorf(cluster.ReasonBlocked, "%s uses %s, so it is not deleted", users[0], at.away)
 	}
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (s *Store) ended(r record) error {
 	}
 	users, err := openfiles.Processes(r.files("").now())
 	if err == nil && len(users) > 0 {
-		err = cluster.Errorf(cluster.ReasonBlocked, "%s still runs in %s: the store's stop command does not end it", users[0], r.Adopted)
+		err = cluster.Errorf(cluster.ReasonBlocked, "%s still runs in %s: the store's stop command did not stop it", users[0], r.Adopted)
 	}
 	return err
 }
@@ -107,20 +107,20 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 	r, open := sl.active()
 	switch {
 	case !s.opts.Starts:
-		return "", cluster.Errorf(cluster.ReasonBlocked, "the service of partition %s serves it only as long as an agent asks for that: nobody else could", p)
+		return "", cluster.Errorf(cluster.ReasonBlocked, "partition %s cannot be released: its driver needs an agent", p)
 	case r != nil && r.Released:
 		return s.files(sl, *r).data, nil
 	case r == nil || !open:
 		return "", notOpen(p)
 	case r.Frozen || r.Pending != nil || sl.view.token != nil:
-		return "", cluster.Errorf(cluster.ReasonBlocked, "%s moves to another node at this moment: wait until that has ended, or cancel it", r.Name)
+		return "", cluster.Errorf(cluster.ReasonBlocked, "%s is being moved: wait for the move or cancel it", r.Name)
 	}
 	r.Released = true
 	return s.files(sl, *r).data, s.set(sl, *r)
 }
 
 func released(r record) error {
-	return cluster.Errorf(cluster.ReasonBlocked, "%s was released, and is left alone: finish that with naradctl-plane store release", r.Name)
+	return cluster.Errorf(cluster.ReasonBlocked, "%s was released: run naradctl-plane store release again to finish", r.Name)
 }
 
 // forget removes the record of a released copy, and nothing else.
@@ -129,7 +129,7 @@ func (s *Store) forget(sl *slot, r record) error {
 	if err := errors.Join(os.Remove(filepath.Join(dir, recordName)), syncDir(dir)); err != nil {
 		return err
 	}
-	s.log.Info("a released partition is forgotten here; its files stay", zap.String("partition", r.Name), zap.String("directory", s.files(sl, r).data))
+	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name), zap.String("directory", s.files(sl, r).data))
 	s.freeName(sl, r)
 	sl.view.Lock()
 	defer sl.view.Unlock()

@@ -244,11 +244,11 @@ func TestWhatCantBeAdopted(t *testing.T) {
 	must(t, os.MkdirAll(filepath.Join(root, "used", "x"), 0o755))
 	must(t, os.Mkdir(filepath.Join(root, "used.away"), 0o755))
 	for path, want := range map[string]string{
-		"redis": "whole path", "/var/lib/": "whole path", "/nowhere/redis": "no such file", "/etc": "belongs to the host",
-		root + "/empty": "is empty", root + "/link": "name that", root + "/moved": "became a partition",
+		"redis": "whole path", "/var/lib/": "whole path", "/nowhere/redis": "no such file", "/etc": "system directory",
+		root + "/empty": "is empty", root + "/link": "use that path", root + "/moved": "became a partition",
 		root + "/frozen": "Its files are in " + root + "/frozen.away", root + "/file": "is a file, not a directory", root + "/posing": "is a file, not a directory",
-		root + "/used": "used.away is in the way",
-		dir:            "is the directory of redis-main/0 already", filepath.Dir(dir): "already", s.opts.Dir: "agent's own files",
+		root + "/used": "used.away already exists",
+		dir:            "is already the directory of redis-main/0", filepath.Dir(dir): "already", s.opts.Dir: "agent's own files",
 	} {
 		if _, _, err := s.Inspect(t.Context(), "other", path); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v, want %q", path, err, want)
@@ -266,7 +266,7 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 	eventually.Holds(t, "Redis answers", func() bool { return exec.Command("redis-cli", "-e", "-s", socket, "set", "a", "1").Run() == nil })
 	inner := filepath.Join(dir, "appendonlydir")
 	s := adopting(t, t.TempDir(), inner, newNotes())
-	if _, _, err := s.Inspect(t.Context(), "redis-main", inner); err == nil || !strings.Contains(err.Error(), "works in "+dir+": name that") {
+	if _, _, err := s.Inspect(t.Context(), "redis-main", inner); err == nil || !strings.Contains(err.Error(), "runs in "+dir+": adopt that") {
 		t.Errorf("a part: %v", err)
 	}
 	if users, _, err := s.Inspect(t.Context(), "redis-main", dir); err != nil || len(users) != 1 {

@@ -1,27 +1,30 @@
-// Package directory keeps partitions that are directories of files and are served by a driver: Redis, PostgreSQL, a store of somebody's
-// own. Store implements store.PartitionStore, so that such partitions move like the log's.
+// Package directory stores partitions that are directories served by a driver, such as Redis or PostgreSQL. Store
+// implements store.PartitionStore, so these partitions move by the same protocol as the built-in log.
 //
-// It copies, compares, sets aside and deletes. It does not know what is in the files, and neither starts nor ends a service
-// by itself: the driver does.
+// The package copies, verifies, quarantines and deletes files. It does not interpret their contents, and leaves
+// starting and stopping services to the driver.
 //
 // # Rules
 //
-//   - I6, I7: a freeze is written down before the driver is asked for it, and ends by Thaw alone. A restart of the agent leaves a service
-//     alone that was not frozen: without a final manifest nobody can flip. What was frozen stays so.
-//   - While a copy is frozen or closed, or waits for its flip, its files lie under another name, and a plain file that says why is in their place. Neither a
-//     reboot nor an operator can start the store on it.
-//   - A freeze counts when no process has a file open for writing or mapped, which is looked at again after the files are away.
-//   - A file that may change anywhere counts as unchanged if its times do, and its digests were made after a sync at least a second after its last
-//     change: times have a grain, and a mapped file's change late. All others are read again during the freeze.
-//   - I9: an empty directory is filled once, after Create. Every removal names the copy's identity and goes through a rename.
-//   - A copy that was made while clients wrote proves nothing, so none is promoted without its source, and none is read as records.
+//   - I6, I7: a freeze is recorded durably before the driver is called, survives restarts, and ends only with Thaw.
+//     An agent restart does not disturb a service that was not frozen, because no flip is possible without a freeze.
+//   - A copy that is frozen, closed or awaiting its flip is fenced, so that neither a reboot nor an operator can start
+//     the service on it.
+//   - A freeze is complete when no process has a file open or mapped for writing. This is checked again after fencing.
+//   - A mutable file counts as unchanged only if its timestamps are, and it was hashed after an fsync at least one
+//     second after its last change. Timestamps are coarse, and lag for mapped files. All others are re-read.
+//   - I1: a copy that failed to start after its flip is stranded. It stays stopped until the controllers decide.
+//   - I9: an empty directory is initialized once, after Create. Every deletion names the copy's identity and begins
+//     with a rename.
+//   - A copy taken under writes may be inconsistent. It is never promoted without its source, or read as records.
 //
-// # Files
+// # Layout
 //
 //	<dir>/active/<topic id>-<index>/
 //	<dir>/staged/<topic id>-<index>-<move id>/
 //	<dir>/quarantined/<topic id>-<index>-<identity>/
 //	<dir>/trash/
 //
-// In each: "copy.json", see record; "data", what the driver gets; and "away", the same while no service may start on it.
+// Each copy holds "copy.json" (see record) and the driver's directory, named "data", or "away" while it is fenced.
+// Between its flip and its first successful start it also holds "baseline".
 package directory

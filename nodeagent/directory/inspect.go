@@ -22,14 +22,14 @@ const maxHindrances = 5
 
 // Inspect says who uses a directory that is to be a topic's partition, or is it already, and what would keep it from moving. It is an error if it can't be one. Nothing changes.
 func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindrances []string, err error) {
-	return s.inspect(ctx, cluster.FormatPartition(topic, 0), dir, "topic create makes new partitions")
+	return s.inspect(ctx, cluster.FormatPartition(topic, 0), dir, "use topic create for a new partition")
 }
 
 // PreviewRestored is Inspect for a restored backup that is to replace a lost partition. It modifies nothing.
 func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
 	for _, sl := range s.allSlots() {
 		if r, open := sl.active(); open && r.Name == partition && r.Stranded == nil {
-			return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "%s is served here, from %s: nothing is lost that could be replaced", partition, s.files(sl, *r).now())
+			return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement", partition, s.files(sl, *r).now())
 		}
 	}
 	if dir == "" {
@@ -46,7 +46,7 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 	}
 	p := driver.Partition{Name: partition, Directory: dir}
 	if _, err = s.opts.Driver.Check(ctx, p); err != nil {
-		err = cluster.Errorf(cluster.ReasonBlocked, "the store can't open %s: %v", dir, err)
+		err = cluster.Errorf(cluster.ReasonBlocked, "the store cannot open %s: %v", dir, err)
 	}
 	if !s.opts.Starts { // else there is no process to unload it, and a stop might end another service
 		err = cmp.Or(err, s.opts.Driver.Close(ctx, p))
@@ -83,7 +83,8 @@ func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (us
 		// Its other files prove nothing: logs of many services lie together. Nor does where it was started, when it was told the directory.
 		if parent := filepath.Dir(dir); !adopted && p.WorksIn(parent) && !p.Names(dir) {
 			return nil, nil, cluster.Invalid("directory",
-				"%s seems to be a part of what %s uses, which works in %s: name that directory; if the service needs nothing else there, start it in %s", dir, p, parent, dir)
+				"%s seems to be only a part of the data of %s, which runs in %s: adopt that directory, or start the "+
+					"service in %s", dir, p, parent, dir)
 		}
 		users = append(users, p.String())
 	}
@@ -130,13 +131,13 @@ func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 		return false, cluster.Invalid("directory", "%v", err)
 	}
 	if real, err := filepath.EvalSymlinks(dir); err != nil || real != dir {
-		return false, cluster.Invalid("directory", "%s leads to %s: name that", dir, real)
+		return false, cluster.Invalid("directory", "%s resolves to %s: use that path", dir, real)
 	}
 	if !info.IsDir() {
 		return false, cluster.Invalid("directory", "%s is a file, not a directory%s", dir, ownWords(dir, info))
 	}
 	if filepath.Dir(filepath.Dir(dir)) == filepath.Dir(dir) && !isServiceVolume(dir) {
-		return false, cluster.Invalid("directory", "%s belongs to the host, not to one service", dir)
+		return false, cluster.Invalid("directory", "%s is a system directory, not the data directory of a service", dir)
 	}
 	for _, sl := range s.allSlots() {
 		r, _ := sl.active()
@@ -147,7 +148,7 @@ func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 			return true, nil
 		}
 		if r != nil && overlap(s.files(sl, *r).data, dir) {
-			return false, cluster.Errorf(cluster.ReasonAlreadyExists, "%s is the directory of %s already", s.files(sl, *r).data, r.Name)
+			return false, cluster.Errorf(cluster.ReasonAlreadyExists, "%s is already the directory of %s", s.files(sl, *r).data, r.Name)
 		}
 	}
 	if program, err := os.Executable(); err == nil && overlap(dir, program) || within(s.opts.Dir, dir) {
@@ -155,7 +156,7 @@ func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 	}
 	away := record{Adopted: dir}.files("").away
 	if _, err := os.Lstat(away); err == nil {
-		return false, cluster.Invalid("directory", "%s is in the way: rename or remove it", away)
+		return false, cluster.Invalid("directory", "%s already exists: rename or remove it", away)
 	}
 	return false, nil
 }

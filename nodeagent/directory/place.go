@@ -80,10 +80,10 @@ func (st *staging) Install(pending store.Pending) error {
 	defer done()
 	position, err := s.opts.Driver.Check(ctx, s.partition(sl, *r))
 	if err != nil {
-		return fmt.Errorf("the store refuses the copy of partition %s: %w", p, err)
+		return fmt.Errorf("the store rejected the copy of partition %s: %w", p, err)
 	}
 	if position != r.Position && position > 0 && r.Position > 0 {
-		return cluster.Errorf(cluster.ReasonCorrupt, "the copy of partition %s goes to position %d, its source to %d", p, position, r.Position)
+		return cluster.Errorf(cluster.ReasonCorrupt, "the copy of partition %s ends at position %d, but its source at %d", p, position, r.Position)
 	}
 	// The source owns it until the flip.
 	if err := at.takeAway(fmt.Sprintf(whyPending, at.away)); err != nil {
@@ -106,7 +106,7 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 		return cluster.NotFound("partition %s has no copy of move %d to roll back", p, move)
 	}
 	if r.Pending == nil {
-		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the copy of move %d does not wait for a flip", p, move)
+		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the copy of move %d is not awaiting a flip", p, move)
 	}
 	// The check may have left it loaded.
 	if err := s.vacate(sl, staged(move), record{Identity: r.Identity}); err != nil {
@@ -175,7 +175,7 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 		return cluster.NotFound("partition %s has no copy of identity %d", p, id)
 	}
 	if there {
-		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: a copy of identity %d is in quarantine already", p, id)
+		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: a copy of identity %d is already quarantined", p, id)
 	}
 	if r.Released {
 		return s.forget(sl, *r)
@@ -195,7 +195,8 @@ func (s *Store) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (s
 }
 
 func (s *Store) noRecords(p cluster.PartitionID, id store.Identity) error {
-	return cluster.Errorf(cluster.ReasonBlocked, "the copy of partition %s in %s can't be read as records: it is kept until \"naradctl-plane cluster partition discard\" removes it", p, s.dir(p, spot{store.Quarantined, id}))
+	return cluster.Errorf(cluster.ReasonBlocked, "the copy of partition %s in %s cannot be read as records: it is kept until "+
+		"\"naradctl-plane cluster partition discard\" removes it", p, s.dir(p, spot{store.Quarantined, id}))
 }
 
 // Delete implements store.PartitionStore. Invariant I9: the caller has confirmed, for this identity.

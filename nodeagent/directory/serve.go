@@ -66,7 +66,7 @@ func (s *Store) serve(sl *slot, r record) error {
 	}
 	s.mu.Unlock()
 	if taken && other != sl.p {
-		return cluster.Errorf(cluster.ReasonBlocked, "%s is still the name of a partition of a deleted topic, which has to be closed first", r.Name)
+		return cluster.Errorf(cluster.ReasonBlocked, "%s is still in use by a deleted topic", r.Name)
 	}
 	if r.Released || r.Stranded != nil {
 		return nil
@@ -190,7 +190,7 @@ func unused(dir string, files driver.Files) error {
 		return err
 	}
 	if len(uses) > 0 {
-		return cluster.Errorf(cluster.ReasonBlocked, "%s: the service has not ended, or another one uses its files", uses[0])
+		return cluster.Errorf(cluster.ReasonBlocked, "%s: the service has not exited, or another process uses its files", uses[0])
 	}
 	return nil
 }
@@ -255,7 +255,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	sl.setEnded(false)
 	if err := s.stopWrites(ctx, sl, r, token); err != nil {
 		// Whatever it is now, it counts as frozen until it is thawed.
-		s.log.Warn("a partition can't be frozen for its move", zap.String("partition", r.Name), zap.Error(err))
+		s.log.Warn("cannot freeze partition", zap.String("partition", r.Name), zap.Error(err))
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
 	}
 	sl.setOpen(true, &token)

@@ -142,7 +142,7 @@ type shown struct {
 // Open opens the store in opts.Dir and lists its copies. It opens none, and neither starts nor ends a service.
 func Open(opts Options) (*Store, error) {
 	if !filepath.IsAbs(opts.Dir) {
-		return nil, cluster.Invalid("dir", "%q is no absolute path", opts.Dir)
+		return nil, cluster.Invalid("dir", "%q is not an absolute path", opts.Dir)
 	}
 	opts.Log = cmp.Or(opts.Log, zap.NewNop())
 	opts.EndTime = cmp.Or(opts.EndTime, 30*time.Second)
@@ -195,7 +195,7 @@ func (s *Store) measure() {
 		}
 		size, err := sizeOf(s.files(sl, *r).now())
 		if err != nil {
-			s.log.Warn("a partition can't be measured", zap.Stringer("partition", sl.p), zap.Error(err))
+			s.log.Warn("cannot measure partition size", zap.Stringer("partition", sl.p), zap.Error(err))
 			continue
 		}
 		sl.view.Lock()
@@ -374,7 +374,7 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 }
 
 func occupied(p cluster.PartitionID, r record) error {
-	e := cluster.Errorf(cluster.ReasonBlocked, "partition %s: the active place holds the copy of identity %d", p, r.Identity)
+	e := cluster.Errorf(cluster.ReasonBlocked, "partition %s: another copy (identity %d) is active", p, r.Identity)
 	e.Blockers = []string{e.Message}
 	return e
 }
@@ -448,7 +448,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	}
 	dir := filepath.Join(s.opts.Dir, place.String(), name)
 	if n, err := fmt.Sscanf(name, format, into...); err != nil || n != len(into) {
-		return fmt.Errorf("%s is no copy", dir)
+		return fmt.Errorf("%s is not a partition directory", dir)
 	}
 	r, err := readRecord(dir)
 	switch {

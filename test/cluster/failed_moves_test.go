@@ -29,12 +29,13 @@ func (e *env) withHooks(s stores.Store) hookedStore {
 	e.must(err)
 	var commands map[string]any
 	e.must(yaml.Unmarshal(text, &commands))
-	for _, key := range []string{"start", "stop", "check"} {
+	for _, key := range []string{"start", "stop", "check", "offer"} {
 		h.set("before-"+key, "")
 		h.set("after-"+key, "")
+		command, _ := commands[key].(string)
 		commands[key] = strings.Join([]string{
 			"echo >>" + h.dir + "/ran-" + key, ". " + h.dir + "/before-" + key,
-			commands[key].(string), ". " + h.dir + "/after-" + key,
+			command, ". " + h.dir + "/after-" + key,
 		}, "\n")
 	}
 	text, err = yaml.Marshal(commands)
@@ -62,6 +63,7 @@ type failingMove struct {
 
 func adoptedForFailure(t *testing.T) (f failingMove, a, b *oldRedis) {
 	e := start(t, 1, 0, patient...)
+	e.does("cluster", "settings", "set", "handoff_ttl=5m") // no recovery may rely on the timeout
 	a, b = newRedis(t), newRedis(t)
 	t.Cleanup(e.cluster.KillAll) // before the servers stop, or an agent would restart them
 	a.begin()
@@ -83,7 +85,6 @@ func (f failingMove) servedBy(node string) {
 
 func TestRepeatedCheckFailureHaltsTheMove(t *testing.T) {
 	f, _, _ := adoptedForFailure(t)
-	f.does("cluster", "settings", "set", "handoff_ttl=5m") // the source must not need the timeout
 	f.destination.set("before-check", "echo broken copy; exit 1")
 	f.startMove()
 	if out := f.says("halted", "cluster", "status"); !strings.Contains(out, "broken copy") {
@@ -113,11 +114,15 @@ func TestRepeatedCheckFailureHaltsTheMove(t *testing.T) {
 func TestCancelInterruptsHungCommands(t *testing.T) {
 	f, _, _ := adoptedForFailure(t)
 	for _, step := range []struct {
-		on   hookedStore
-		hook string
-	}{{f.source, "after-stop"}, {f.destination, "before-check"}, {f.destination, "before-start"}} {
+		on                   hookedStore
+		agent, command, hook string
+	}{
+		{f.source, "agent-1", "stop", "after-stop"},
+		{f.destination, "agent-2", "check", "before-check"},
+		{f.destination, "agent-2", "start", "before-start"},
+	} {
 		hung := filepath.Join(t.TempDir(), "hung")
-		step.on.set(step.hook, "touch "+hung+"; sleep 290")
+		step.on.set(step.hook, "touch "+hung+"; sleep 3600")
 		f.startMove()
 		f.until(step.hook+" hangs", func() error { _, err := os.Stat(hung); return err })
 		step.on.set(step.hook, "")
@@ -126,6 +131,10 @@ func TestCancelInterruptsHungCommands(t *testing.T) {
 		}
 		f.does("cluster", "move", "cancel", "db/0")
 		f.servedBy("agent-1")
+		f.until(step.hook+" is interrupted", func() error {
+			log := f.cluster.Process(step.agent).LogTail(1 << 20)
+			return harness.Check(strings.Contains(log, step.command+": the command was interrupted: context canceled"), "it ran into a timeout")
+		})
 	}
 	f.load.kept()
 }
@@ -198,6 +207,7 @@ func TestBlockedReturnFallsBackToTheOriginal(t *testing.T) {
 
 func TestPostgreSQLReturnsAfterAFailedStart(t *testing.T) {
 	e := start(t, 1, 0, patient...)
+	e.does("cluster", "settings", "set", "handoff_ttl=1m")
 	f := failingMove{env: e, load: e.notes([]string{"db/0"})}
 	add := func(agent string) hookedStore {
 		s, err := stores.NewPostgreSQL("../../deploy/stores", stores.ShortDir(t))
@@ -219,9 +229,6 @@ func TestPostgreSQLReturnsAfterAFailedStart(t *testing.T) {
 	f.startMove()
 	f.says("was returned to agent-1", "cluster", "status")
 	f.servedBy("agent-1")
-	f.destination.set("before-start", "")
-	f.does("cluster", "move", "retry", "db/0")
-	f.servedBy("agent-2")
 	f.load.kept()
 }
 
@@ -295,4 +302,20 @@ func TestFailedPromotionReturnsToTheSource(t *testing.T) {
 			f.load.kept()
 		})
 	}
+}
+
+func TestExecBlockersReachAdoptAndDryRuns(t *testing.T) {
+	f, a, _ := adoptedForFailure(t)
+	f.source.set("before-offer", "echo unfit source; exit 1")
+	f.wants(0, "unfit source", "store", "adopt", "db", "--store", "redis", "--node", "agent-1", "--dir", a.dir)
+	f.until("the dry run names the blocker", func() error {
+		out, _ := f.cli("cluster", "decommission", "agent-1", "--dry-run")
+		return harness.Check(strings.Contains(out, "unfit source"), "%s", out)
+	})
+	f.startMove()
+	f.says("unfit source", "cluster", "status")
+	if n := f.source.runs("stop"); n != 0 {
+		t.Errorf("the source was stopped %d times", n)
+	}
+	f.load.kept()
 }

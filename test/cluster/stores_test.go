@@ -177,6 +177,7 @@ func TestStoresMoveWhileClientsWrite(t *testing.T) {
 	for kind := range stores.Kinds {
 		t.Run(kind, func(t *testing.T) {
 			e := start(t, 1, 0, patient...)
+			e.does("cluster", "settings", "set", "handoff_ttl=1m") // two slow checks would halt a move
 			load := e.notes([]string{kind + "/0", kind + "/1", kind + "/2"})
 			load.shipped("agent-1", kind)
 			e.does("topic", "create", kind, "--partitions", "3", "--store", kind)
@@ -265,7 +266,7 @@ func TestAdoptedRedisMoves(t *testing.T) {
 	_, where, _ := strings.Cut(out, ": ")
 	where, _, _ = strings.Cut(where, " on agent-2")
 	e.until("the agent forgets it", func() error {
-		return harness.Check(strings.Contains(e.cluster.Process("agent-2").LogTail(1<<20), "is forgotten here"), "it says nothing of it")
+		return harness.Check(strings.Contains(e.cluster.Process("agent-2").LogTail(1<<20), "is no longer managed"), "it says nothing of it")
 	})
 	load.more()
 	if dir, _ := b.call(e.ctx, "config", "get", "dir"); b.pid() != second || !strings.HasSuffix(dir, where) {
@@ -398,8 +399,8 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	e.must(os.WriteFile(filepath.Join(empty, "dump.rdb"), []byte("REDIS0011"), 0o600))
 	e.wants(0, "not checked yet", append(replace, "--dir", empty, "--dry-run")...) // the check may modify a backup
 	e.wants(3, "override: --yes", append(replace, "--dir", empty)...)
-	e.wants(3, "the store can't open", append(replace, "--dir", empty, "--yes")...)
-	e.wants(0, "lost is what clients wrote after the backup was made", append(dir, "--dry-run")...)
+	e.wants(3, "the store cannot open", append(replace, "--dir", empty, "--yes")...)
+	e.wants(0, "writes made after the backup will be lost", append(dir, "--dry-run")...)
 	e.wants(3, "switch it off first (override: --yes)", dir...)
 	if as := e.assignment("redis-main", 0); as.GetOwner() != "agent-1" {
 		t.Fatalf("a refusal has changed the owner to %s", as.GetOwner())

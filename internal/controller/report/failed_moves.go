@@ -36,3 +36,16 @@ func (s status) checkFailedMoves() {
 		s.add(verdict, next, "partition %s %s", name, text)
 	}
 }
+
+// checkUnconfirmedServices explains why a store's partition can stay unconfirmed after a restore.
+func (s status) checkUnconfirmedServices() {
+	for _, a := range s.Assignments {
+		if a.Unconfirmed && s.Topics[a.Partition.Topic].Store != "" {
+			name := s.Name(a.Partition)
+			s.add(degraded, "naradctl-plane cluster partition adopt "+name+" --from NODE",
+				"a node other than %s may have a newer copy of %s; no service is started or stopped until that is "+
+					"resolved: start the missing agents, or choose a copy", a.Owner, name)
+			return
+		}
+	}
+}

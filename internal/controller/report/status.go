@@ -73,6 +73,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	s.checkControllers()
 	s.checkMembership()
 	s.checkRestore()
+	s.checkUnconfirmedServices()
 	s.checkFailedMoves()
 	if s.RolledBack != "" {
 		s.add(degraded, nextSave, "%s", s.RolledBack)

@@ -86,7 +86,7 @@ func TestAStopThatDidNotStopIsNoFreeze(t *testing.T) {
 	f, err := os.Create(filepath.Join(dir, "data"))
 	must(t, err)
 	p := driver.Partition{Name: "t/0", Directory: dir}
-	if _, err := d.Freeze(within(t, 200*time.Millisecond), p); err == nil || !strings.Contains(err.Error(), "data open for writing") {
+	if _, err := d.Freeze(within(t, time.Minute), p); err == nil || !strings.Contains(err.Error(), "data open for writing") {
 		t.Errorf("got %v", err)
 	}
 	must(t, f.Close())

@@ -15,12 +15,12 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 )
 
-// redisPage is the driver of docs/redis.md, for a port that nobody has.
+// redisPage is the driver of docs/stores.md, for a port that nobody has.
 func redisPage(t *testing.T) (d *Driver, cli func(args ...string) string) {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/redis.md")
+	page, err := os.ReadFile("../../../docs/stores.md")
 	must(t, err)
-	_, text, _ := strings.Cut(string(page), "```yaml\n")
+	_, text, _ := strings.Cut(string(page), "double quotes.\n\n```yaml\n")
 	text, _, _ = strings.Cut(text, "```")
 	var c Commands
 	must(t, yaml.Unmarshal([]byte(text), &c))

@@ -108,7 +108,8 @@ func TestMoveRecordIsWhole(t *testing.T) {
 	whole := MoveRecordToProto(cluster.MoveRecord{
 		Partition: cluster.PartitionID{Topic: 1, Index: 1}, MoveID: 1, Kind: cluster.OutcomeForced, Source: "a", Destination: "b", Reason: "r",
 		StartedAt: time.Unix(1, 0), EndedAt: time.Unix(2, 0),
-		Stats: cluster.MoveStats{Bytes: 1, Duration: 1, Freeze: 1, Passes: 1, Attempts: 1, Converged: true, FrozenReadBytes: 1},
+		Stats: cluster.MoveStats{Bytes: 1, Duration: 1, Freeze: 1, Passes: 1, Attempts: 1, Converged: true, FrozenReadBytes: 1,
+			Downtime: 1, Warm: true},
 	})
 	for _, m := range []proto.Message{whole, whole.GetStats()} {
 		for i := range m.ProtoReflect().Descriptor().Fields().Len() {
