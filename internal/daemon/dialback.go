@@ -70,8 +70,8 @@ func certificateEnd(s *tls.ConnectionState) (end time.Time) {
 	return end
 }
 
-// health is the response body of /healthz and /readyz.
-type health struct {
+// healthResponse is the response body of /healthz and /readyz.
+type healthResponse struct {
 	Status  string   `json:"status"`
 	Reasons []string `json:"reasons"`
 	// Node or Controller is its name.
@@ -82,7 +82,7 @@ type health struct {
 // identify checks that the response came from d. Daemons of version 0.1 send no name, so any health response
 // is accepted.
 func identify(resp *http.Response, d controller.Daemon) error {
-	var h health
+	var h healthResponse
 	err := json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&h)
 	switch {
 	case resp.StatusCode != http.StatusOK:

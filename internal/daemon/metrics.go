@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
@@ -53,7 +54,21 @@ func (n *agentNode) observe(m metric.Meter) error {
 			}
 			return nil
 		}))
-	return errors.Join(b.err, err, observeDisk("naradnode", m, n.disk))
+	return errors.Join(b.err, err, n.observeHealth(m), observeDisk("naradnode", m, n.disk))
+}
+
+// observeHealth exports the agent's health report.
+func (n *agentNode) observeHealth(m metric.Meter) error {
+	_, err := m.Int64ObservableGauge("naradnode_health_problems",
+		metric.WithDescription("Unhealthy partitions by cause; 1 for a cause that concerns the whole node."),
+		metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
+			counts := n.agent.Health().Counts()
+			for _, cause := range slices.Concat(health.PartitionCauses, health.NodeCauses) {
+				o.Observe(int64(counts[cause]), metric.WithAttributes(attribute.String("cause", string(cause))))
+			}
+			return nil
+		}))
+	return err
 }
 
 // lastingProblems counts the partitions with a problem older than nodeagent.ProblemAfter.

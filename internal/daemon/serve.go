@@ -83,7 +83,7 @@ func mountHealth(mux *http.ServeMux, node cluster.NodeID, notReady func() []stri
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(code)
 		// The client has gone when this fails.
-		_ = json.NewEncoder(w).Encode(health{Status: status, Reasons: append([]string{}, reasons...), Node: node})
+		_ = json.NewEncoder(w).Encode(healthResponse{Status: status, Reasons: append([]string{}, reasons...), Node: node})
 	}
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		answer(w, http.StatusOK, "ok", nil)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -69,6 +70,8 @@ type Store struct {
 		started string
 		heard   time.Time
 	}
+
+	problems health.Set // found by probeServices
 
 	life context.Context
 	end  context.CancelFunc
@@ -342,7 +345,8 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	}
 	name, ok := s.opts.Name(p)
 	if !ok {
-		return cluster.Errorf(cluster.ReasonNoLeader, "create partition %s: the name of its topic is not known yet", p)
+		return cluster.Unavailable(cluster.CauseMetadataPending,
+			"create partition %s: the name of its topic is not known yet", p)
 	}
 	directory, err := in()
 	if err == nil {

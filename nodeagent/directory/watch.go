@@ -47,6 +47,7 @@ type service struct {
 }
 
 func (s *Store) watch() {
+	s.done.Go(s.probeServices)
 	for n := 1; ; n++ {
 		if n%measureEvery == 0 {
 			s.measure()

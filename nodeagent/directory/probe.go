@@ -1,0 +1,141 @@
+package directory
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/health"
+)
+
+const (
+	// probeTimeout bounds one probe. A service is reported once its probes have failed for this long.
+	probeTimeout = 5 * time.Second
+	// maxProbes bounds both concurrent probes and probes per second.
+	maxProbes = 32
+	// unsupportedRetry is when to ask again whether the driver has a probe. It may have been upgraded.
+	unsupportedRetry = time.Minute
+)
+
+// Problems returns the open partitions whose service fails its health probe or does not stop. It implements
+// health.Reporter.
+func (s *Store) Problems() []health.Problem {
+	return slices.DeleteFunc(s.problems.Problems(), func(p health.Problem) bool {
+		return p.Cause == health.ServiceDown && s.slot(p.Partition).serving() == nil
+	})
+}
+
+// Root returns the directory that contains this store's directory.
+func (s *Store) Root() string { return filepath.Dir(s.opts.Dir) }
+
+// serving returns the active copy's record if its service should answer now, and nil otherwise.
+func (sl *slot) serving() *record {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	c := sl.view.copies[activeSpot]
+	if c == nil || !sl.view.open || sl.view.ended || sl.view.token != nil || c.Frozen || c.Released {
+		return nil
+	}
+	return &c.record
+}
+
+// stopping reports whether a freeze has begun but not completed. The service may already be down.
+func (sl *slot) stopping() bool {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	c := sl.view.copies[activeSpot]
+	return c != nil && c.Frozen && sl.view.open && sl.view.token == nil
+}
+
+func (s *Store) checkStopping(sl *slot, state *probeState) {
+	if !sl.stopping() {
+		state.stoppingSince = time.Time{}
+		s.problems.Report(sl.p, health.CommandHung, nil)
+		return
+	}
+	state.stoppingSince = cmp.Or(state.stoppingSince, time.Now())
+	if time.Since(state.stoppingSince) >= probeTimeout {
+		s.problems.Report(sl.p, health.CommandHung, errors.New("stopping the service for a move has not completed"))
+	}
+}
+
+// probeState is what probeServices remembers about one partition.
+type probeState struct {
+	stoppingSince time.Time
+	// While running is set, the fields below belong to the probe's goroutine.
+	running      atomic.Bool
+	notBefore    time.Time
+	failingSince time.Time
+}
+
+// probeServices probes every served partition until the store shuts down. It only reports: a hung service may be
+// recovering or overloaded, so killing it is the operator's decision.
+func (s *Store) probeServices() {
+	prober, _ := s.opts.Driver.(driver.Prober)
+	states := map[*slot]*probeState{}
+	inFlight := make(chan struct{}, maxProbes)
+	for backoff.Sleep(s.life, watchInterval) {
+		for _, sl := range s.allSlots() {
+			if states[sl] == nil {
+				states[sl] = &probeState{}
+			}
+			state := states[sl]
+			s.checkStopping(sl, state)
+			if prober == nil || state.running.Load() || time.Now().Before(state.notBefore) {
+				continue
+			}
+			r := sl.serving()
+			if r == nil {
+				s.recordProbe(sl, state, time.Now(), nil)
+				continue
+			}
+			state.running.Store(true)
+			inFlight <- struct{}{}
+			s.done.Go(func() {
+				started := time.Now()
+				s.recordProbe(sl, state, started, s.probe(prober, s.partition(sl, *r)))
+				state.running.Store(false)
+				<-inFlight
+			})
+			if !backoff.Sleep(s.life, time.Second/maxProbes) {
+				return
+			}
+		}
+	}
+}
+
+func (s *Store) probe(prober driver.Prober, p driver.Partition) error {
+	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
+	defer cancel()
+	switch err := prober.Probe(ctx, p); {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return fmt.Errorf("the health probe got no answer within %s", probeTimeout)
+	default:
+		return fmt.Errorf("the health probe failed: %w", err)
+	}
+}
+
+func (s *Store) recordProbe(sl *slot, state *probeState, started time.Time, err error) {
+	if errors.Is(err, errors.ErrUnsupported) {
+		state.notBefore = started.Add(unsupportedRetry)
+		err = nil
+	}
+	if err == nil {
+		state.failingSince = time.Time{}
+		s.problems.Report(sl.p, health.ServiceDown, nil)
+		return
+	}
+	state.failingSince = cmp.Or(state.failingSince, started)
+	if time.Since(state.failingSince) >= probeTimeout {
+		s.problems.Report(sl.p, health.ServiceDown, err)
+	}
+}

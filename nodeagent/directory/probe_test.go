@@ -1,0 +1,68 @@
+package directory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/driver"
+)
+
+// scriptedProber is a driver without a service. Its probe returns the stored result.
+type scriptedProber struct {
+	driver.Driver
+	result atomic.Pointer[error]
+	calls  atomic.Int64
+}
+
+var errHangs = errors.New("the probe hangs")
+
+func (d *scriptedProber) Probe(ctx context.Context, _ driver.Partition) error {
+	d.calls.Add(1)
+	err := *d.result.Load()
+	if errors.Is(err, errHangs) {
+		<-ctx.Done()
+	}
+	return err
+}
+
+func TestProbeReportsOnlyLastingFailures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &scriptedProber{}
+		s, err := Open(Options{Dir: t.TempDir(), Driver: d, Unwatched: true})
+		must(t, err)
+		defer s.Shutdown()
+		sl := s.slot(part)
+		sl.view.copies[activeSpot] = &shown{}
+		sl.setOpen(true, nil)
+		s.done.Go(s.probeServices)
+		expect := func(result error, after time.Duration, want string) {
+			t.Helper()
+			d.result.Store(&result)
+			<-time.After(after)
+			got := s.Problems()
+			if (len(got) > 0) != (want != "") || !strings.Contains(fmt.Sprint(got), want) {
+				t.Fatalf("%v for %s: got %v, want %q", result, after, got, want)
+			}
+		}
+		refused := errors.New("connection refused")
+		expect(refused, 3*time.Second, "")
+		expect(nil, 3*time.Second, "")
+		expect(refused, 9*time.Second, "connection refused")
+		expect(nil, 3*time.Second, "")
+		expect(errHangs, 8*time.Second, "no answer")
+		sl.setOpen(false, nil)
+		expect(errHangs, 10*time.Second, "")
+		sl.setOpen(true, nil)
+		d.calls.Store(0)
+		expect(errors.ErrUnsupported, 50*time.Second, "")
+		if n := d.calls.Load(); n != 1 {
+			t.Errorf("a driver without a probe was asked %d times", n)
+		}
+	})
+}
