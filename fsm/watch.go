@@ -27,7 +27,7 @@ func (m *Machine) Changes(after cluster.Revision, limit int) ([]cluster.Revision
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	if m.mu.closed {
-		return nil, cluster.Errorf(cluster.ReasonNoLeader, "this controller is stopping")
+		return nil, cluster.Unavailable(cluster.CauseStopping, "this controller is stopping")
 	}
 	st := m.mu.state
 	if after == st.revision {

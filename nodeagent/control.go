@@ -168,9 +168,7 @@ func (c control) ReportReclaimed(ctx context.Context, p cluster.PartitionID, mov
 
 // unsettled is no answer: what it is about is asked for again.
 func unsettled(format string, args ...any) error {
-	e := cluster.Errorf(cluster.ReasonNoLeader, format, args...)
-	e.RetryAfter = time.Second
-	return e
+	return cluster.Unavailable(cluster.CauseMetadataPending, format, args...).RetryIn(time.Second)
 }
 
 // given converts a part of an answer that may be missing.

@@ -196,7 +196,7 @@ func (o *outbound) end(ctx context.Context) {
 }
 
 func (o *outbound) refuse() {
-	o.answer(cluster.Errorf(cluster.ReasonNoLeader, "the move has ended here, or the node is stopping"))
+	o.answer(cluster.Unavailable(cluster.CauseMoveEnding, "the move has ended here, or the node is stopping"))
 }
 
 func (o *outbound) answer(a any) {

@@ -45,7 +45,8 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	o.remember(m)
 	// The manifest and the incarnation belong together: a new session in between makes another one.
 	if now, err := s.registered(); err != nil || now != inc {
-		return nil, errors.Join(err, cluster.Errorf(cluster.ReasonNoLeader, "node %s takes a new incarnation", s.cfg.ID))
+		return nil, errors.Join(err, cluster.Unavailable(cluster.CauseStarting,
+			"node %s takes a new incarnation", s.cfg.ID))
 	}
 	return &nodev1.BeginResponse{Incarnation: uint64(inc), FileBatches: true, Manifest: manifestToProto(m)}, nil
 }
@@ -113,7 +114,8 @@ func (o *outbound) usable() error {
 	case handoff.Redirecting, handoff.Flipped, handoff.Unmarking, handoff.Gone:
 		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is over", o.move, o.p)
 	case handoff.Fenced:
-		return cluster.Errorf(cluster.ReasonNoLeader, "the source has just restarted and asks the controllers who owns partition %s; it answers when it knows", o.p)
+		return cluster.Unavailable(cluster.CauseStarting,
+			"the source has just restarted and asks the controllers who owns partition %s; it answers when it knows", o.p)
 	default:
 		return nil
 	}
@@ -172,7 +174,7 @@ func (s *Source) PrepareHandoff(ctx context.Context, req *nodev1.PrepareHandoffR
 	_, _ = rand.Read(ev.Nonce[:]) // never fails
 	reply := newInbox(s.cfg.Runtime)
 	if !o.inbox.post(message{event: ev, reply: reply, known: filesFromProto(req.GetKnown())}) {
-		return nil, cluster.Errorf(cluster.ReasonNoLeader, "move %d of %s is ending", o.move, o.p)
+		return nil, cluster.Unavailable(cluster.CauseMoveEnding, "move %d of %s is ending", o.move, o.p)
 	}
 	switch answer := reply.next(ctx, s.cfg.Runtime, never).(type) {
 	case *nodev1.PrepareHandoffResponse:

@@ -451,7 +451,7 @@ func (s *Source) registered() (cluster.Incarnation, error) {
 	inc, ok := s.cfg.Session()
 	if !ok {
 		// Invariant I7: before its registration the node neither begins nor freezes.
-		e := cluster.Errorf(cluster.ReasonNoLeader, "node %s is not registered yet", s.cfg.ID)
+		e := cluster.Unavailable(cluster.CauseStarting, "node %s is not registered yet", s.cfg.ID)
 		e.RetryAfter = 100 * time.Millisecond
 		return 0, e
 	}

@@ -114,6 +114,7 @@ func TestExitCodes(t *testing.T) {
 		"bad flag value":      {nil, []string{"topic", "create", "x", "--partitions", "many"}, codeUsage, `--partitions: "many" is no uint32`},
 		"refused":             {refusal(cluster.ReasonBlocked, "no receivers"), []string{"cluster", "decommission", "a"}, codeRefused, "refused: no receivers"},
 		"no leader":           {refusal(cluster.ReasonNoLeader, "no leader"), []string{"topic", "describe", "x", "--timeout", "1s"}, codeNoLeader, "no leader"},
+		"unavailable":         {cluster.Unavailable(cluster.CauseDiskFull, "full"), []string{"topic", "describe", "x", "--timeout", "1s"}, codeNoLeader, "full (cause: disk_full; free disk space"},
 		"stale":               {refusal(cluster.ReasonStaleEpoch, "stale"), []string{"topic", "describe", "x"}, codeError, "stale"},
 	} {
 		t.Run(name, func(t *testing.T) {

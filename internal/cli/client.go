@@ -151,7 +151,7 @@ func (a *app) explain(err error) error {
 	}
 	answer := wire.ErrorFromConnect(err)
 	if cluster.ReasonOf(answer) == cluster.ReasonNoLeader {
-		return fmt.Errorf("%w (most of the controllers must run and reach each other; asked: %s)", answer, strings.Join(a.addrs, ", "))
+		return a.explainUnavailable(answer)
 	}
 	return answer
 }

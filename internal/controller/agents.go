@@ -30,7 +30,7 @@ func (c *Controller) RegisterNode(ctx context.Context, req *planev1.RegisterNode
 	}
 	if foreign() {
 		return nil, cluster.Errorf(cluster.ReasonForeignStore,
-			"the data directory of node %s belongs to cluster %s, the controllers are of cluster %s: correct its controllers, or give it another data_dir",
+			"the data directory of node %s belongs to cluster %s, but the controllers belong to cluster %s: correct agent.controllers, or use another data_dir",
 			req.GetNodeId(), id, c.cfg.ClusterID)
 	}
 	node := cluster.NodeID(req.GetNodeId())

@@ -110,13 +110,13 @@ func (c *Controller) RemoveCopy(ctx context.Context, req *planev1.RemoveCopyRequ
 		if _, err := c.partition(req); err != nil {
 			return nil, err
 		}
-		return nil, cluster.NotFound("no such copy of %s lies aside on node %s", name, id)
+		return nil, cluster.NotFound("no such copy of %s is quarantined on node %s", name, id)
 	case len(list) > 1:
 		var ids []string
 		for _, k := range list {
 			ids = append(ids, fmt.Sprint(k.GetIdentity()))
 		}
-		return nil, cluster.Invalid("identity", "node %s has several copies of %s: name one of %s", id, name, strings.Join(ids, ", "))
+		return nil, cluster.Invalid("identity", "node %s has several copies of %s: specify one of %s", id, name, strings.Join(ids, ", "))
 	}
 	n, _ := c.node(id)
 	gone := list[0]
@@ -131,7 +131,7 @@ func (c *Controller) RemoveCopy(ctx context.Context, req *planev1.RemoveCopyRequ
 		Result: fmt.Sprintf("%s in %s removed from %s", humanize.IBytes(gone.GetBytes()), gone.GetDirectory(), id),
 	}
 	if _, err := c.Propose(ctx, fsm.Command(note)); err != nil {
-		c.log.Warn("a removed copy is missing in the events", zap.String("partition", name), zap.String("node", string(id)), zap.Error(err))
+		c.log.Warn("failed to record the event for a discarded copy", zap.String("partition", name), zap.String("node", string(id)), zap.Error(err))
 	}
 	return &planev1.RemoveCopyResponse{Copy: gone}, nil
 }

@@ -127,7 +127,7 @@ func TestRebalancingHoldsWhileTooManyAreAway(t *testing.T) {
 		l.pass(20 * time.Second) // two of five
 		l.wantMoves(0, "for balance with two of five nodes dead")
 		if s := l.status(); !slices.ContainsFunc(s.Reasons, func(r string) bool {
-			return strings.Contains(r, "rebalancing holds: 2 of 5 nodes are dead or silent (max_away_percent=35)")
+			return strings.Contains(r, "rebalancing is suspended: 2 of 5 nodes are dead or silent (max_away_percent=35)")
 		}) {
 			t.Fatalf("status says nothing of the hold: %q", s.Reasons)
 		}

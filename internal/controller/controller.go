@@ -67,7 +67,7 @@ func (c *Controller) lock(ctx context.Context) error {
 	case c.work <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return noLeader("controller %s is busy: %v", c.cfg.Name, ctx.Err())
+		return unavailable(cluster.CauseBusy, "controller %s is busy: %v", c.cfg.Name, ctx.Err())
 	}
 }
 
@@ -145,7 +145,7 @@ func (c *Controller) turn(ctx context.Context) time.Duration {
 	if cluster.ReasonOf(err) == cluster.ReasonNoLeader {
 		c.log.Debug("round ended: not the leader", zap.Error(err))
 	} else {
-		c.log.Warn("round ended early; the next one plans from the state", zap.Error(err))
+		c.log.Warn("reconciliation failed, retrying", zap.Error(err))
 	}
 	return min(c.cfg.SlowTick, retryAfter)
 }

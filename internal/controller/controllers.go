@@ -53,7 +53,7 @@ func (c *Controller) converge(ctx context.Context, w snapshot.State) (busy bool,
 		if rec.Learner {
 			busy = true
 			if err := c.addLearner(ctx, rec); err != nil {
-				c.log.Warn("controller not added yet; tried again", zap.String("controller", string(rec.Name)), zap.Error(err))
+				c.log.Warn("adding the controller failed, retrying", zap.String("controller", string(rec.Name)), zap.Error(err))
 			}
 			continue
 		}
@@ -138,7 +138,7 @@ func (c *Controller) AddController(ctx context.Context, req *planev1.AddControll
 		}
 	}
 	if res.Controller == nil {
-		return nil, cluster.NotFound("controller %s was removed meanwhile", name)
+		return nil, cluster.NotFound("controller %s was removed concurrently", name)
 	}
 	if _, member := memberByID(c.backend.Status(), consensus.ID(joins.RaftID)); !member {
 		if err := c.addLearner(ctx, joins); err != nil {
@@ -157,7 +157,7 @@ func (c *Controller) namesake(joins cluster.Controller) error {
 	if !ok || m.StoreID == string(joins.StoreID) || m.Address == joins.Address || !m.Active && m.ID != st.Self {
 		return nil
 	}
-	return cluster.Errorf(cluster.ReasonForeignStore, "controller %s runs at %s, with a data directory of its own: give the new one a name of its own", joins.Name, m.Address).
+	return cluster.Errorf(cluster.ReasonForeignStore, "controller %s is already running at %s with another data directory: give the new controller a different name", joins.Name, m.Address).
 		By(fmt.Sprintf("controller %s runs at %s", joins.Name, m.Address))
 }
 
@@ -165,7 +165,7 @@ func (c *Controller) namesake(joins cluster.Controller) error {
 func (c *Controller) memberError(what string, err error) error {
 	switch {
 	case errors.Is(err, consensus.ErrNotLeader), errors.Is(err, consensus.ErrStopped):
-		return noLeader("%s: controller %s does not lead any more", what, c.cfg.Name)
+		return unavailable(cluster.CauseLeaderChanged, "%s: controller %s is no longer the leader", what, c.cfg.Name)
 	case errors.Is(err, errAlone):
 		return cluster.Blocked("there is no other voter", "%s: there is no other voter", what)
 	}
@@ -207,7 +207,11 @@ func (c *Controller) removeMember(ctx context.Context, w snapshot.State, name cl
 		}
 		return c.removeFromLog(ctx, m)
 	}
-	if err := drain.CheckVoters(st, map[consensus.ID]bool{m.ID: true}, w.Settings.MinVoters, force); err != nil {
+	remove := map[consensus.ID]bool{m.ID: true}
+	if err := drain.CheckVoters(st, remove, w.Settings.MinVoters, force); err != nil {
+		if drain.CheckVoters(st, remove, w.Settings.MinVoters, true) == nil {
+			err.Message = err.Blockers[0] + " (override: --force)"
+		}
 		return err
 	}
 	if m.ID == st.Self {
@@ -215,7 +219,7 @@ func (c *Controller) removeMember(ctx context.Context, w snapshot.State, name cl
 		if err != nil {
 			return c.memberError(fmt.Sprintf("transfer leadership from %s before removing it", name), err)
 		}
-		return noLeader("leadership went from %s to %s, which finishes the removal", name, leader)
+		return unavailable(cluster.CauseLeaderChanged, "leadership moved from %s to %s; retry to finish the removal", name, leader)
 	}
 	if err := c.removeFromLog(ctx, m); err != nil {
 		return err
@@ -251,8 +255,8 @@ func (c *Controller) PromoteController(ctx context.Context, req *planev1.Promote
 	}
 	if err := c.promote(ctx, m); errors.Is(err, consensus.ErrNotReady) {
 		return nil, cluster.Blocked(fmt.Sprintf("%s is %d entries behind", name, m.Lag),
-			"learner %s is not caught up: it is %d entries behind%s; it becomes a voter by itself when it is",
-			name, m.Lag, map[bool]string{true: "", false: " and was not heard of lately"}[m.Active])
+			"learner %s is not caught up: it is %d entries behind%s; it is promoted automatically when it catches up",
+			name, m.Lag, map[bool]string{true: "", false: " and is unreachable"}[m.Active])
 	} else if err != nil {
 		return nil, c.memberError("promote controller "+string(name), err)
 	}
@@ -296,7 +300,7 @@ func (c *Controller) TransferLeadership(ctx context.Context, req *planev1.Transf
 var errAlone = errors.New("there is no other voter")
 
 // ErrNotTaken: nobody took leadership over. Who hangs may do so yet when it goes on.
-var ErrNotTaken = errors.New("leadership was not taken over")
+var ErrNotTaken = errors.New("leadership was not transferred")
 
 // transfer hands leadership to a voter; zero is each other one in turn, the most up-to-date first, until one takes it.
 func (c *Controller) transfer(ctx context.Context, id consensus.ID) (cluster.ControllerName, error) {
@@ -330,7 +334,7 @@ func (c *Controller) transfer(ctx context.Context, id consensus.ID) (cluster.Con
 		}
 		refusals = append(refusals, m.Name)
 	}
-	return "", fmt.Errorf("%w: %s did not answer in time; %s leads on: try again when it does, or name another voter",
+	return "", fmt.Errorf("%w: %s did not answer in time; %s is still the leader: retry later, or choose another voter",
 		ErrNotTaken, strings.Join(refusals, ", "), c.cfg.Name)
 }
 

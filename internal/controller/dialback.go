@@ -65,10 +65,10 @@ func (c *Controller) dialOne(ctx context.Context, dial liveness.Dial) {
 	outcome := c.live.FinishDial(dial, expires, err, c.now())
 	address := zap.String("address", d.Address)
 	if outcome.Lost {
-		c.log.Warn(d.String()+" can't be dialled at the address that it advertises", address, zap.Error(err))
+		c.log.Warn(d.String()+" is unreachable at its advertised address", address, zap.Error(err))
 	}
 	if outcome.Recovered {
-		c.log.Info(d.String()+" answers again", address)
+		c.log.Info(d.String()+" is reachable again", address)
 	}
 	if outcome.MoreDue {
 		c.dialSoon()
@@ -110,12 +110,12 @@ func (c *Controller) checkTarget(ctx context.Context, id cluster.NodeID) error {
 	case live.Isolated(n):
 		first := live.PeerFailures[n.Address][0]
 		return cluster.Blocked(fmt.Sprintf("most other agents do not reach node %s", id),
-			"nothing moves to node %s: most other agents do not reach it at %s, such as %s: %s",
+			"node %s cannot receive partitions: most other agents do not reach it at %s (%s: %s)",
 			id, n.Address, first.From, first.Error)
 	case live.Unreachable(n):
 		why := fmt.Sprintf("controller %s can't reach node %s at %s", c.cfg.Name, n.ID, n.Address)
-		cause := cmp.Or(live.Contacts[liveness.Agent(n)].LastError, "it was not dialled yet")
-		return cluster.Blocked(why, "nothing moves to node %s: %s: %s", id, why, cause)
+		cause := cmp.Or(live.Contacts[liveness.Agent(n)].LastError, "it has not been checked yet")
+		return cluster.Blocked(why, "node %s cannot receive partitions: %s: %s", id, why, cause)
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func (c *Controller) AdoptDirectory(ctx context.Context, req *planev1.AdoptDirec
 	case !known:
 		return nil, cluster.NoNode(at.Node)
 	case exists && (t.Store != store || t.Adopted != at):
-		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s exists already, and is not %s on %s", topic, at.Path, at.Node)
+		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s already exists and is not %s on %s", topic, at.Path, at.Node)
 	case moved != "":
 		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s was %s on %s, and has moved since: %s has it", topic, at.Path, at.Node, moved)
 	}
@@ -90,7 +90,7 @@ func (c *Controller) AdoptDirectory(ctx context.Context, req *planev1.AdoptDirec
 		return res, nil
 	case len(res.Users) == 0 && !req.GetStart():
 		return nil, cluster.Invalid("directory",
-			"no process uses %s: name the directory that the running service uses; if the service is stopped, --start has the agent start it here", at.Path)
+			"no process uses %s: specify the running service's directory, or pass --start to have the agent start the service", at.Path)
 	case req.GetDryRun():
 		return res, nil
 	}
@@ -114,9 +114,9 @@ func alone(nodes []cluster.Node, n cluster.Node, store string) string {
 		}
 	}
 	if len(differ) > 0 {
-		return fmt.Sprintf("no other node fits: %s has %s of the store %s, %s", n.ID, has.Fits, store, strings.Join(differ, ", "))
+		return fmt.Sprintf("no other node is compatible: %s has %s of the store %s, %s", n.ID, has.Fits, store, strings.Join(differ, ", "))
 	}
-	return fmt.Sprintf("no other node has the store %s: name it in agent.stores of the one that is to take the partition", store)
+	return fmt.Sprintf("no other node has the store %s: add it to agent.stores on a destination node", store)
 }
 
 // ReleaseDirectory forgets a topic of a store, whose services and files stay as they are. It returns where they are, by partition. Errors:
@@ -148,7 +148,7 @@ func (c *Controller) ReleaseDirectory(ctx context.Context, req *planev1.ReleaseD
 	case !ok:
 		return nil, cluster.NotFound("topic %s does not exist%s", topic, was)
 	case t.Store == "":
-		return nil, cluster.Invalid("topic", "%s is kept by the log, which has no service of its own", topic)
+		return nil, cluster.Invalid("topic", "%s is a log topic, so it has no service to release", topic)
 	}
 	for _, a := range as {
 		if why := unreleasable(a, nodes[a.Owner]); why != "" {
@@ -174,7 +174,7 @@ func (c *Controller) ReleaseDirectory(ctx context.Context, req *planev1.ReleaseD
 func unreleasable(a cluster.Assignment, owner cluster.Node) string {
 	switch {
 	case a.Moving():
-		return fmt.Sprintf("it moves to %s: wait until it is there, or cancel the move", a.Target)
+		return fmt.Sprintf("it is moving to %s: wait for the move, or cancel it", a.Target)
 	case owner.Status != cluster.NodeAlive:
 		return fmt.Sprintf("its owner %s is dead: start it", a.Owner)
 	case !a.Opened || a.Unconfirmed:

@@ -107,7 +107,7 @@ func TestStuckDrainIsNamed(t *testing.T) {
 		l.pass(6 * time.Second)
 		want := map[string]string{
 			"move_blocked":  fmt.Sprintf("partition t/%d: its move to b is blocked: not enough room: needs 2 GiB, has 1 GiB", stuck.Partition.Index),
-			"move_retrying": fmt.Sprintf("partition t/%d: its move to b failed 4 times and comes again by itself: read 0.log: input/output error", failing.Partition.Index),
+			"move_retrying": fmt.Sprintf("partition t/%d: its move to b failed 4 times and will be retried: read 0.log: input/output error", failing.Partition.Index),
 			"owned":         "it owns 2 partitions",
 		}
 		got := map[string]string{}
@@ -160,8 +160,8 @@ func TestDrainOfADeadNodeIsNamed(t *testing.T) {
 		})
 		l.pass(6 * time.Second)
 		want := []string{
-			fmt.Sprintf("partition t/%d: its move to b, which holds 1.0 MiB of 2.0 MiB, waits: source a is dead; promotion after 2m0s", copied.Partition.Index),
-			fmt.Sprintf("partition t/%d: its move to b, which holds none of it yet, waits: source a is dead", moving[1].Partition.Index),
+			fmt.Sprintf("partition t/%d: its move to b, which holds 1.0 MiB of 2.0 MiB, is waiting: source a is dead; promotion after 2m0s", copied.Partition.Index),
+			fmt.Sprintf("partition t/%d: its move to b, which holds none of it yet, is waiting: source a is dead", moving[1].Partition.Index),
 		}
 		named, member := map[cluster.PartitionID]string{}, l.member("a")
 		for _, b := range member.GetDrainBlockers() {
@@ -211,8 +211,8 @@ func TestStatusNamesEachTrouble(t *testing.T) {
 		l.g.OK(l.drain("a"))
 		l.pass(6 * time.Second)
 		s = l.status()
-		says(t, s, stalled, "rebalancing is paused: 2 moves wait", "rebalance resume")
-		says(t, s, stalled, "node a can't leave: rebalancing is paused", "cluster members a")
+		says(t, s, stalled, "rebalancing is paused: 2 moves are waiting", "rebalance resume")
+		says(t, s, stalled, "node a can't leave: rebalancing is paused", "rebalance resume")
 		if s.Verdict != stalled || s.NextCommand == "" || s.Estimate == nil || s.Estimate.MovesWaiting != 2 {
 			t.Errorf("status %+v, estimate %+v", s, s.Estimate)
 		}

@@ -50,7 +50,7 @@ func (c *Controller) ForgetMember(ctx context.Context, req *planev1.ForgetMember
 	case len(blockers) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "%s", blockers[0]).By(blockers...)
 	case !req.GetAcceptLoss():
-		return nil, cluster.Errorf(cluster.ReasonBlocked, "forgetting %s loses %s, %s by its last report, and what waits in its ingress queue; if its disk is there, start it instead (override: --accept-loss)",
+		return nil, cluster.Errorf(cluster.ReasonBlocked, "forgetting %s loses %s, %s by its last report, and any records in its ingress queue; if its disk still exists, restart it instead (override: --accept-loss)",
 			n.ID, partitions(len(lost)), humanize.IBytes(bytes)).By(lossSentences(lost)...)
 	}
 	cmd := &storagev1.ForgetNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
@@ -71,7 +71,7 @@ func (c *Controller) ForgetMember(ctx context.Context, req *planev1.ForgetMember
 		return nil, err
 	}
 	c.live.Remove(n.ID)
-	c.log.Warn("node forgotten with what its disk held", zap.String("node", string(n.ID)), zap.Int("partitions", len(lost)),
+	c.log.Warn("node forgotten; its data is lost", zap.String("node", string(n.ID)), zap.Int("partitions", len(lost)),
 		zap.Uint64("bytes", bytes), zap.Uint64("revision", uint64(r.Revision)))
 	c.wake()
 	return &planev1.ForgetMemberResponse{Revision: uint64(r.Revision), Lost: lost}, nil

@@ -14,7 +14,7 @@ func (c *Controller) voteElsewhere() error {
 		return nil
 	}
 	return cluster.Blocked(keeper+" manages its own members", "%s keeps the log and manages its own members: a controller joins when it is started with controller.backend %s "+
-		"and the same prefix, and is forgotten a day after it was stopped", keeper, keeper)
+		"and the same prefix, and is removed automatically a day after it stops", keeper, keeper)
 }
 
 // failureTolerance is how many more voters may fail with a leader still elected. self counts as active. Where they do not vote, one

@@ -29,7 +29,7 @@ func (c *Controller) twin(req *planev1.RegisterNodeRequest) error {
 		return nil
 	}
 	err := cluster.Blocked("node "+string(n.ID)+" is alive at "+n.Address,
-		"node %s is alive at %s with the same data directory %s; stop that agent, or give the one at %s a node_id and a directory of its own",
+		"node %s is alive at %s with the same data directory %s; stop that agent, or give the one at %s its own node_id and data directory",
 		n.ID, n.Address, n.StoreID, req.GetAddress())
 	err.RetryAfter = left
 	return err
@@ -63,7 +63,7 @@ func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatReques
 	})
 	switch {
 	case !ok:
-		return nil, cluster.NotFound("node %s is no member: it never registered, or it was removed", id)
+		return nil, cluster.NotFound("node %s is not a member: it never registered, or it was removed", id)
 	case n.Status != cluster.NodeAlive || n.Incarnation != inc:
 		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation,
 			"node %s is %s with incarnation %d; the heartbeat is from %d", id, n.Status, n.Incarnation, inc)

@@ -145,7 +145,7 @@ func TestTransferToWhoHangs(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.SetActive(2, false)
 		_, err := l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-2"})
-		if !errors.Is(err, ErrNotTaken) || !strings.Contains(err.Error(), "ctl-2 did not answer in time; ctl-1 leads on") {
+		if !errors.Is(err, ErrNotTaken) || !strings.Contains(err.Error(), "ctl-2 did not answer in time; ctl-1 is still the leader") {
 			t.Errorf("got %v", err)
 		}
 		if to, err := l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{}); err != nil || to.Leader != "ctl-3" {

@@ -38,17 +38,17 @@ func FreezeBounds() []float64 {
 var gaugeHelp = map[string]string{
 	"naradplane_moves_in_flight":      "Moves by phase.",
 	"naradplane_nodes":                "Nodes by status.",
-	"naradplane_nodes_unreachable":    "Living nodes that can't be dialled at the address that they advertise.",
-	"naradplane_drain_blocked":        "What draining nodes wait for, by reason: partitions, copies or records.",
-	"naradplane_drain_left_bytes":     "Bytes that draining nodes still have to give away.",
+	"naradplane_nodes_unreachable":    "Live nodes that are unreachable at their advertised address.",
+	"naradplane_drain_blocked":        "Partitions, copies or records that block a drain, by reason.",
+	"naradplane_drain_left_bytes":     "Bytes still to be moved off draining nodes.",
 	"naradplane_revision":             "Revision of this controller's state.",
-	"naradplane_topic_behind_records": "Records that a topic has not taken yet of the one that it follows, by topic.",
-	"naradplane_topic_missed_records": "Records that retention removed before a following topic took them, by topic.",
+	"naradplane_topic_behind_records": "Lag of a follower topic in records, by topic.",
+	"naradplane_topic_missed_records": "Records that retention removed before a follower topic copied them, by topic.",
 	"naradplane_disk_full":            "1 while this controller's disk has less than its reserve left.",
 	"naradplane_leads":                "1 while this controller leads.",
 	"naradplane_partitions_unhealthy": "Partitions that cannot be fully read or written, by cause.",
 	"naradplane_nodes_unhealthy":      "Nodes with a node-level problem, by cause.",
-	"naradplane_partitions_unserved":  "Partitions that nobody serves, by reason.",
+	"naradplane_partitions_unserved":  "Partitions that are not served, by reason.",
 }
 
 func newInstruments(c *Controller) *instruments {
@@ -63,7 +63,7 @@ func newInstruments(c *Controller) *instruments {
 	i.nonConverged, _ = m.Int64Counter("naradplane_move_non_converged_total", metric.WithDescription("Moves whose catch-up ended without converging."))
 	i.retries, _ = m.Int64Counter("naradplane_move_retries_total", metric.WithDescription("Attempts of moves beyond the first."))
 	drainTime, _ := m.Float64ObservableGauge("naradplane_drain_left_seconds",
-		metric.WithDescription("How long that will take; NaN while nothing is known to estimate it by."))
+		metric.WithDescription("Estimated time until all drains finish; NaN if unknown."))
 	gauges, all := map[string]metric.Int64ObservableGauge{}, []metric.Observable{drainTime}
 	for name, help := range gaugeHelp {
 		gauges[name], _ = m.Int64ObservableGauge(name, metric.WithDescription(help))

@@ -68,7 +68,7 @@ func (c *Controller) StartMove(ctx context.Context, req *planev1.StartMoveReques
 func (c *Controller) madeAt(at cluster.Revision, p cluster.PartitionID) (*cluster.Assignment, error) {
 	changes, err := c.machine.Changes(at-1, 1)
 	if err != nil {
-		return nil, fmt.Errorf("the request was carried out at revision %d: %w", at, err)
+		return nil, fmt.Errorf("the request was applied at revision %d: %w", at, err)
 	}
 	for _, rc := range changes {
 		for _, ch := range rc.Changes {
@@ -99,7 +99,7 @@ func (c *Controller) CancelMove(ctx context.Context, req *planev1.CancelMoveRequ
 	case ended:
 	case move == 0:
 		e := cluster.NoMove(cluster.FormatPartition(req.GetTopic(), req.GetIndex()))
-		e.Message += ", and none that ended is remembered"
+		e.Message += ", and none is in the history"
 		return nil, e
 	default:
 		r, err = c.do(ctx, id, &storagev1.CancelMove{
@@ -161,7 +161,7 @@ func (c *Controller) partition(req partitionRequest) (a cluster.Assignment, err 
 		}
 		var found bool
 		if a, found = r.Assignment(cluster.PartitionID{Topic: t.ID, Index: req.GetIndex()}); !found {
-			err = cluster.NotFound("topic %s has %s, none is %d", t.Name, partitions(int(t.Partitions)), req.GetIndex())
+			err = cluster.NotFound("topic %s has %s; there is no partition %d", t.Name, partitions(int(t.Partitions)), req.GetIndex())
 		}
 	})
 	return a, err
@@ -184,7 +184,7 @@ func (c *Controller) AdoptPartition(ctx context.Context, req *planev1.AdoptParti
 	var t cluster.Topic
 	c.machine.Read(func(r fsm.Reader) { t, _ = r.TopicByName(req.GetTopic()) })
 	if t.Store != "" && !a.Unconfirmed {
-		return nil, cluster.Invalid("topic", "copies of %s have no records that could be put into it: restore one with \"store replace\"", req.GetTopic())
+		return nil, cluster.Invalid("topic", "%s is not a log topic, so its copies cannot be merged: restore one with \"store replace\"", req.GetTopic())
 	}
 	var what proto.Message = &storagev1.AdoptCopy{Partition: partitionRef(a.Partition), NodeId: req.GetFrom()}
 	if a.Unconfirmed {

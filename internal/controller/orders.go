@@ -62,9 +62,9 @@ func (c *Controller) orderMove(ctx context.Context, req partitionRequest, promot
 	}
 	switch {
 	case target.Status != cluster.NodeAlive || !c.live.Session(target.ID).Reported():
-		err = cluster.Blocked("node "+string(a.Target)+" is not heard", "the destination of %s, node %s, is not heard: start it, or cancel the move", name, a.Target)
+		err = cluster.Blocked("node "+string(a.Target)+" is unavailable", "the destination of %s, node %s, is unavailable: start it, or cancel the move", name, a.Target)
 	case promote && owner.Status != cluster.NodeDead:
-		err = gate("source_dead", "its owner %s is alive (last heartbeat %.1fs ago): it would go on acknowledging; it is declared dead after %s of silence",
+		err = gate("source_dead", "its owner %s is alive (last heartbeat %.1fs ago): it would keep acknowledging writes; it is declared dead after %s of silence",
 			owner.ID, time.Since(c.live.Session(owner.ID).LastSeen).Seconds(), c.cfg.DeadAfter)
 	case promote && owner.Maintenance:
 		err = gate("maintenance", "its owner %s is in maintenance (override: cluster maintenance stop %s)", owner.ID, owner.ID)

@@ -72,7 +72,7 @@ func (c *Controller) StandBack(ctx context.Context) {
 			continue
 		}
 		err := c.backend.TransferLeadership(ctx, m.ID)
-		c.log.Warn("handed leadership over", zap.String("to", m.Name), zap.Strings("because", why), zap.Error(err))
+		c.log.Warn("transferred leadership", zap.String("to", m.Name), zap.Strings("because", why), zap.Error(err))
 		if err == nil {
 			return
 		}

@@ -84,9 +84,9 @@ func (c *Controller) expireNodes(ctx context.Context, w snapshot.State, now time
 		case err != nil:
 			failed = err // invariant I10: it may be applied yet; the flag stays
 		case r.Err != nil:
-			c.log.Info("verdict overtaken", zap.String("node", v.GetNodeId()), zap.Error(r.Err))
+			c.log.Info("node not declared dead: its state has changed", zap.String("node", v.GetNodeId()), zap.Error(r.Err))
 		default:
-			c.log.Warn("node declared dead; it comes back by registering", zap.String("node", v.GetNodeId()),
+			c.log.Warn("node declared dead", zap.String("node", v.GetNodeId()),
 				zap.Uint64("incarnation", v.GetIncarnation()), zap.Duration("silence", c.cfg.DeadAfter),
 				zap.Uint64("revision", uint64(r.Revision)))
 			c.wake()

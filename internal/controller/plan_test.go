@@ -271,7 +271,7 @@ func TestStatusVerdicts(t *testing.T) {
 		verdict(moving)
 		l.g.SetActive(3, false)
 		s := verdict(degraded)
-		says(t, s, degraded, "controller ctl-3 is away", "controllers list")
+		says(t, s, degraded, "controller ctl-3 is unreachable", "controllers list")
 		says(t, s, degraded, "of 3 voters 2 are active and 2 are needed", "controllers list")
 		l.g.SetActive(3, true)
 		l.agent("c", func(a *agent) { a.silent = true })

@@ -19,8 +19,16 @@ import (
 // retryAfter is what clients are told while there is no leader: about an election.
 const retryAfter = 500 * time.Millisecond
 
-func noLeader(format string, args ...any) *cluster.Error {
-	return cluster.NoLeader(retryAfter, format, args...)
+func unavailable(cause cluster.Cause, format string, args ...any) *cluster.Error {
+	return cluster.Unavailable(cause, format, args...).RetryIn(retryAfter)
+}
+
+// ConsensusCause returns the cause to report while no leader can be confirmed.
+func ConsensusCause(st consensus.Status) cluster.Cause {
+	if st.Keeper != "" {
+		return cluster.CauseEtcdUnavailable
+	}
+	return cluster.CauseNoQuorum
 }
 
 // notConfirmed says why nobody confirms this member's state, and without a leader who is not heard of.
@@ -30,11 +38,11 @@ func (c *Controller) notConfirmed(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case st.Leader == 0 || st.Keeper != "" && len(st.Trouble) > 0:
-		return noLeader("no leader%s", report.NoLeaderDetail(st))
+		return unavailable(ConsensusCause(st), "no leader%s", report.NoLeaderDetail(st))
 	case errors.Is(err, consensus.ErrNotLeader):
-		return noLeader("controller %s does not lead", c.cfg.Name)
+		return unavailable(cluster.CauseLeaderChanged, "controller %s is not the leader", c.cfg.Name)
 	}
-	return noLeader("no leader confirms it: %v", err)
+	return unavailable(ConsensusCause(st), "no leader could be confirmed: %v", err)
 }
 
 // Propose orders cmd and waits until this member has applied it. A refusal by the state machine is in
@@ -70,9 +78,9 @@ func (c *Controller) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.R
 	switch {
 	case err == nil:
 	case errors.Is(err, consensus.ErrNotLeader):
-		return fsm.Result{}, noLeader("controller %s does not lead", c.cfg.Name)
+		return fsm.Result{}, unavailable(cluster.CauseLeaderChanged, "controller %s is not the leader", c.cfg.Name)
 	case errors.Is(err, consensus.ErrBusy):
-		return fsm.Result{}, cluster.Limit("proposals", retryAfter, "controller %s: too many requests wait", c.cfg.Name)
+		return fsm.Result{}, cluster.Limit("proposals", retryAfter, "controller %s: too many pending requests", c.cfg.Name)
 	case errors.Is(err, consensus.ErrRefused):
 		return fsm.Result{}, cluster.Limit("log", retryAfter, "controller %s can't write the log: %v", c.cfg.Name, err)
 	case ctx.Err() != nil:

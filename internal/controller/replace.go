@@ -45,14 +45,14 @@ func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplaceP
 	silence := time.Since(c.live.Session(a.Owner).LastSeen)
 	switch {
 	case t.Store == "":
-		return nil, cluster.Invalid("topic", "%s is kept by the log: \"cluster move force-promote\" promotes a copy of it, and \"cluster members forget\" begins it anew", name)
+		return nil, cluster.Invalid("topic", "%s is a log partition: \"cluster move force-promote\" promotes a copy of it, and \"cluster members forget\" recreates it empty", name)
 	case !known:
 		return nil, cluster.NoNode(by)
 	case by != a.Owner && owner.Status != cluster.NodeDead:
 		return nil, cluster.Blocked("", "%s is on node %s, which is alive (last heartbeat %.1fs ago): move it, or restore the backup on that node; a node that is gone is declared dead after %s",
 			name, a.Owner, silence.Seconds(), c.cfg.DeadAfter)
 	case to.Status != cluster.NodeAlive:
-		return nil, cluster.Blocked("", "node %s is dead: name the one on whose host the backup is", by)
+		return nil, cluster.Blocked("", "node %s is dead: specify the node that has the restored backup", by)
 	}
 	if a.Owner == by && dir != "" && a.Directory == dir {
 		res.Revision = a.Fresh // by an earlier request, whose answer may be lost
@@ -73,7 +73,7 @@ func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplaceP
 	case req.GetDryRun():
 		return res, nil
 	case !req.GetConfirmed():
-		return nil, cluster.Blocked("", "what node %s had of %s, %s, is given up, and two services take writes if that host still runs: switch it off first (override: --yes)",
+		return nil, cluster.Blocked("", "node %s's copy of %s, %s, will be abandoned, and two services will accept writes if that host is still running: power it off first (override: --yes)",
 			a.Owner, name, sizeOrUnknown(res.Bytes))
 	}
 	r, err := c.do(ctx, id, &storagev1.ReplacePartition{
@@ -94,7 +94,7 @@ func checkReplacement(fresh bool, dir string) error {
 	case !fresh:
 		return cluster.ValidateDirectory(dir)
 	case dir != "":
-		return cluster.Invalid("fresh", "%s is to be the partition, so that it does not begin with nothing: give one of the two", dir)
+		return cluster.Invalid("fresh", "cannot be combined with a directory (%s)", dir)
 	}
 	return nil
 }

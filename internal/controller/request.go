@@ -72,7 +72,7 @@ func checkAddress(address string) error {
 	}
 	// Others would dial themselves.
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		return cluster.Invalid("address", "%s is what one listens on, not what others dial", host)
+		return cluster.Invalid("address", "%s is a listen address that other hosts cannot connect to", host)
 	}
 	return checkText("address", address, maxText)
 }

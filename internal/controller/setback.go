@@ -69,9 +69,9 @@ type witness struct {
 
 // String says what is wrong and what to do.
 func (w *witness) String() string {
-	return fmt.Sprintf("the controllers run on older copies of their data directories: node %s has seen revision %d, and theirs is %d. They decide nothing, "+
-		"and agents serve what they have. Bring the newer directories back; if there are none, save a snapshot, stop the controllers, and restore it "+
-		"into an empty directory: the agents then say what they hold", w.node, w.seen, w.have)
+	return fmt.Sprintf("the controllers run on older copies of their data directories: node %s has seen revision %d, and theirs is %d. They refuse all changes, "+
+		"and agents keep serving. Restore the newer directories; if they are lost, save a snapshot, stop the controllers, and restore it "+
+		"into an empty directory: the agents then report their partitions", w.node, w.seen, w.have)
 }
 
 func (w *witness) refusal() error {
@@ -89,7 +89,7 @@ func (c *Controller) behind(id cluster.NodeID, seen cluster.Revision) error {
 	}
 	w := &witness{id, seen, have}
 	if c.ahead.CompareAndSwap(nil, w) {
-		c.log.Error("the controllers were put back to an earlier time: they decide nothing any more", zap.Stringer("reason", w))
+		c.log.Error("the controllers' state was rolled back; refusing all changes", zap.Stringer("reason", w))
 	}
 	return w.refusal()
 }

@@ -24,7 +24,7 @@ func (c *Controller) keepStores(ctx context.Context, id cluster.NodeID, inc clus
 		NodeId: string(id), Incarnation: uint64(inc), Stores: fsm.StoreRecords(stores),
 	})
 	if err != nil {
-		c.log.Info("what the node can keep is not recorded yet", zap.String("node", string(id)), zap.Error(err))
+		c.log.Info("failed to record the node's stores, retrying", zap.String("node", string(id)), zap.Error(err))
 		return
 	}
 	c.wake()

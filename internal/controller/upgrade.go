@@ -85,19 +85,19 @@ func (c *Controller) raise(ctx context.Context, to fsm.Level) error {
 		}
 	}
 	if len(behind) > 0 {
-		return cluster.Errorf(cluster.ReasonBlocked, "not all controllers know this yet: %s", strings.Join(behind, "; ")).By(behind...)
+		return cluster.Errorf(cluster.ReasonBlocked, "not all controllers support this yet: %s", strings.Join(behind, "; ")).By(behind...)
 	}
 	r, err := c.Propose(ctx, fsm.Command(&storagev1.RaiseLevel{Level: uint32(to), Controllers: names}))
 	switch {
 	case errors.Is(err, consensus.ErrOutcomeUnknown):
 		// What it was raised for was not proposed, and raising again is harmless.
-		return noLeader("the level of the state was not confirmed: %v", err)
+		return unavailable(cluster.CauseLeaderChanged, "the feature level change was not confirmed: %v", err)
 	case err != nil:
 		return err
 	case r.Err != nil:
 		return r.Err
 	}
-	c.log.Info("state level raised: every controller needs a version that knows it", zap.Uint32("level", uint32(to)))
+	c.log.Info("feature level raised; older controller versions can no longer start", zap.Uint32("level", uint32(to)))
 	return nil
 }
 

@@ -69,7 +69,7 @@ func (c *Controller) plannerNodes(w snapshot.State, now time.Time) []planner.Nod
 		if p.Alive {
 			p.Silent = live.Silent(n.ID)
 			p.Settling = now.Before(s.SettledAt(n, w.Settings.RebalanceDelay))
-			p.Unreachable = live.Unreachable(n) || s.DiskProblem() != nil
+			p.Unreachable = live.Unreachable(n) || s.DiskFailing()
 		}
 		out = append(out, p)
 	}

@@ -159,7 +159,7 @@ func (n *agentNode) adopted(p cluster.PartitionID) (string, error) {
 	t, ok := n.router.TopicByID(p.Topic)
 	switch at := t.Adopted; {
 	case !ok:
-		return "", cluster.Errorf(cluster.ReasonNoLeader, "the topic of partition %s is not known yet", p)
+		return "", cluster.Unavailable(cluster.CauseMetadataPending, "the topic of partition %s is not known yet", p)
 	case at.Path != "" && at.Node != n.id:
 		return "", cluster.Errorf(cluster.ReasonBlocked, "the files of partition %s were adopted on node %s, and are not here", p, at.Node)
 	default:

@@ -301,7 +301,7 @@ func waitingHandler(why string) http.Handler {
 		planev1connect.NodeServiceName, planev1connect.TopicServiceName, planev1connect.ClusterServiceName,
 		planev1connect.PlacementServiceName, planev1connect.UpgradeServiceName))
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		rest.WriteError(w, r, cluster.NoLeader(time.Second, "no leader: %s", why))
+		rest.WriteError(w, r, cluster.Unavailable(cluster.CauseStarting, "no leader: %s", why).RetryIn(time.Second))
 	})
 	return mux
 }

@@ -176,7 +176,7 @@ func awaitDiskSpace(ctx context.Context, d *Env, ln net.Listener, creds *mtls.Cr
 	mountHealth(mux, "", func() []string { return []string{full.Error()} })
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		// NO_LEADER makes clients fail over to another daemon.
-		rest.WriteError(w, r, cluster.NoLeader(time.Second, "%v", full))
+		rest.WriteError(w, r, cluster.Unavailable(cluster.CauseDiskFull, "%v", full).RetryIn(time.Second))
 	})
 	web := serveHTTP(ln, mux, creds, d.Log)
 	// Report READY: a restart by systemd would not free any space.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 )
 
@@ -36,4 +37,9 @@ func (in *ingress) noteRefusal(bytes uint64) {
 	if in.mu.refusingSince.IsZero() {
 		in.mu.refusingSince = time.Now()
 	}
+}
+
+// retryLater refuses a request because of a temporary condition.
+func retryLater(cause cluster.Cause, format string, args ...any) error {
+	return cluster.Unavailable(cause, format, args...).RetryIn(time.Second)
 }

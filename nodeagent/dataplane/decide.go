@@ -133,7 +133,8 @@ func minTime(a, b time.Time) time.Time {
 // longer than the lease may come after the owner was declared dead and its partition promoted elsewhere.
 func judge(err error, sent, now time.Time, leaseTTL time.Duration) error {
 	if err == nil && now.Sub(sent) > leaseTTL {
-		return cluster.Errorf(cluster.ReasonNoLeader, "the acknowledgement took %s, longer than lease_ttl, %s", now.Sub(sent), leaseTTL)
+		return cluster.Unavailable(cluster.CauseLeaseExpired,
+			"the acknowledgement took %s, longer than lease_ttl, %s", now.Sub(sent), leaseTTL)
 	}
 	return err
 }

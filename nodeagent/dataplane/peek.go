@@ -78,7 +78,7 @@ func (s *Service) liveRoute(p cluster.PartitionID) (Route, error) {
 	route, ok := s.router.Route(p)
 	switch {
 	case !ok:
-		return route, notNow(cluster.ReasonNoLeader, "", "%s has no known owner", s.router.nameOf(p))
+		return route, retryLater(cluster.CauseOwnerUnavailable, "%s has no known owner", s.router.nameOf(p))
 	case !route.Alive && route.Owner != s.deps.Self:
 		return route, cluster.Errorf(cluster.ReasonBlocked, "%s is on %s, which is dead", s.router.nameOf(p), route.Owner)
 	}
@@ -103,7 +103,8 @@ func (s *Service) readLog(
 		return nil, cluster.Errorf(cluster.ReasonBlocked,
 			"%s is on %s, which runs an earlier version: upgrade %[2]s", s.router.nameOf(p), route.Owner)
 	}
-	return nil, notNow(cluster.ReasonNoLeader, "", "cannot read %s on %s: %v", s.router.nameOf(p), route.Owner, err)
+	return nil, retryLater(cluster.CauseOwnerUnavailable,
+		"cannot read %s on %s: %v", s.router.nameOf(p), route.Owner, err)
 }
 
 // ReadLog reads a partition that is open on this agent.

@@ -57,7 +57,7 @@ func (s *Service) explainStoreError(p cluster.PartitionID, err error) error {
 	name := s.router.nameOf(p)
 	switch cluster.ReasonOf(err) {
 	case cluster.ReasonNotOwner:
-		return notNow(cluster.ReasonNoLeader, "",
+		return retryLater(cluster.CauseOwnerUnavailable,
 			"%s is not open on %s; \"naradctl-plane cluster status\" shows the cause", name, s.deps.Self)
 	case 0:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s on %s: %v", name, s.deps.Self, err)

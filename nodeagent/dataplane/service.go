@@ -173,7 +173,7 @@ func (s *Service) enter() error {
 	s.gate.RLock()
 	defer s.gate.RUnlock()
 	if s.gate.stopping {
-		return notNow(cluster.ReasonNoLeader, "", "the agent is stopping")
+		return retryLater(cluster.CauseStopping, "the agent is stopping")
 	}
 	s.requests.Add(1)
 	return nil

@@ -190,7 +190,7 @@ func combine(offer store.Offer, local driver.Plan) store.Plan {
 func (s *Store) name(p cluster.PartitionID) (string, error) {
 	name, ok := s.opts.Name(p)
 	if !ok {
-		return "", cluster.Errorf(cluster.ReasonNoLeader, "the topic of partition %s is not known yet", p)
+		return "", cluster.Unavailable(cluster.CauseMetadataPending, "the topic of partition %s is not known yet", p)
 	}
 	return name, nil
 }

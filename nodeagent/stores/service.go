@@ -48,7 +48,8 @@ func (h service) ReleasePartition(_ context.Context, req *nodev1.ReleasePartitio
 	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
 	t, known := h.s.topic(p.Topic)
 	if !known {
-		return nil, cluster.Errorf(cluster.ReasonNoLeader, "the topic of partition %s is not known here yet", p)
+		return nil, cluster.Unavailable(cluster.CauseMetadataPending,
+			"the topic of partition %s is not known here yet", p)
 	}
 	other, err := h.s.other(t.Store)
 	if err != nil {

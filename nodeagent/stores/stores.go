@@ -107,7 +107,7 @@ func (nothing) Stage(_ context.Context, p cluster.PartitionID, _ cluster.MoveID)
 }
 
 func unknown(p cluster.PartitionID) error {
-	return cluster.Errorf(cluster.ReasonNoLeader, "which store keeps partition %s is not known yet", p)
+	return cluster.Unavailable(cluster.CauseMetadataPending, "which store keeps partition %s is not known yet", p)
 }
 
 // Shutdown ends all stores.

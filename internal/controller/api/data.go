@@ -20,7 +20,7 @@ func (s *Server) data(w http.ResponseWriter, r *http.Request) {
 			addrs = append(addrs, n.Address)
 		}
 	}
-	e := cluster.Errorf(cluster.ReasonNotOwner, "controllers serve no records, and no agent can be named: none is alive and stays")
+	e := cluster.Errorf(cluster.ReasonNotOwner, "controllers serve no records, and all agents are dead or draining")
 	if len(addrs) > 0 {
 		e = cluster.Errorf(cluster.ReasonNotOwner, "controllers serve no records; ask an agent: %s", strings.Join(addrs, ", "))
 		e.OwnerAddress = addrs[0]

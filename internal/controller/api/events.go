@@ -130,7 +130,7 @@ func (s *Server) eventsAfter(after uint64) (list []cluster.Event, newest uint64,
 	var oldest uint64
 	s.deps.Machine.Read(func(r fsm.Reader) { list, oldest, newest = r.Events(after, watchBatch, nil) })
 	if after > 0 && (after+1 < oldest || after > newest) {
-		return nil, 0, cluster.Errorf(cluster.ReasonRevisionCompacted, "event %d is not kept (kept: %d to %d)", after+1, oldest, newest)
+		return nil, 0, cluster.Errorf(cluster.ReasonRevisionCompacted, "event %d is no longer retained (retained: %d to %d)", after+1, oldest, newest)
 	}
 	return list, newest, nil
 }

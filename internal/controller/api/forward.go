@@ -264,12 +264,13 @@ func (s *Server) forwardFailed(w http.ResponseWriter, r *http.Request, err error
 	s.log.Debug("forward ended", zap.String("path", r.URL.Path), zap.String("leader", to), zap.Error(err))
 	if errors.Is(err, errOlderLeader) {
 		rest.WriteError(w, r, cluster.Blocked("the leader at "+to+" is not upgraded",
-			"the leader at %s runs an older version, which does not know this: upgrade it first, or hand leadership over", to))
+			"the leader at %s runs an older version, which does not support this request: upgrade it first, or transfer leadership", to))
 		return
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		// Never sent, so never applied.
-		rest.WriteError(w, r, cluster.NoLeader(500*time.Millisecond, "the leader at %s can't be reached: %v", to, err))
+		rest.WriteError(w, r, cluster.Unavailable(cluster.CauseLeaderUnreachable,
+			"the leader at %s can't be reached: %v", to, err).RetryIn(500*time.Millisecond))
 		return
 	}
 	// Invariant I8: it may have been applied. No detail.

@@ -221,11 +221,13 @@ func (w *watcher) checkLeader(now time.Time) error {
 	if now.Sub(w.leaderless) < leaderlessLimit {
 		return nil
 	}
-	return cluster.NoLeader(time.Second, "this controller has known no leader for %s", leaderlessLimit)
+	return cluster.Unavailable(cluster.CauseNoQuorum,
+		"this controller has had no leader for %s", leaderlessLimit).RetryIn(time.Second)
 }
 
 func stopping() error {
-	return cluster.NoLeader(100*time.Millisecond, "this controller is stopping; ask another one")
+	return cluster.Unavailable(cluster.CauseStopping,
+		"this controller is stopping; ask another one").RetryIn(100 * time.Millisecond)
 }
 
 type writerKey struct{}

@@ -23,6 +23,9 @@ func (s Session) DiskProblem() *planev1.HealthProblem {
 	return s.Problem(health.DiskStalled, health.DiskError, health.DiskFull)
 }
 
+// DiskFailing reports whether the disk hangs or returns errors. Unlike a full disk, it cannot hand partitions off.
+func (s Session) DiskFailing() bool { return s.Problem(health.DiskStalled, health.DiskError) != nil }
+
 // trackCoverage compares the partitions that a report covers with those that the node owns. The two differ briefly
 // after each assignment, so a gap counts only once the node's view of the cluster has stopped advancing.
 func (s *session) trackCoverage(h Heartbeat) {

@@ -47,7 +47,7 @@ func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
 	}
 	if s.deathProposed {
 		return Renewal{}, cluster.Errorf(cluster.ReasonStaleIncarnation,
-			"node %s was silent for too long: a verdict on incarnation %d is on its way", n.ID, n.Incarnation)
+			"node %s missed its heartbeat deadline: incarnation %d is being declared dead", n.ID, n.Incarnation)
 	}
 	if h.Arrived.After(s.LastSeen) {
 		s.LastSeen = h.Arrived

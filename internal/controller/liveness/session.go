@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -78,8 +79,11 @@ func (s Session) SettledAt(n cluster.Node, delay time.Duration) time.Time {
 	return s.joinedAt.Add(delay << min(n.Flaps, maxFlaps))
 }
 
-// DiskFree returns the reported free space, less what has arrived since.
+// DiskFree returns the reported free space, less what has arrived since. It is zero below the node's reserve.
 func (s Session) DiskFree() cluster.Bytes {
+	if s.Problem(health.DiskFull) != nil {
+		return 0
+	}
 	free := cluster.Bytes(s.Report.GetDiskFreeBytes())
 	return free - min(free, s.landed[0]+s.landed[1])
 }

@@ -46,20 +46,20 @@ func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
 	}
 	switch b.Reason {
 	case drain.Maintenance:
-		return fmt.Sprintf("node %s is in maintenance: nothing moves off it before \"cluster maintenance stop %s\"",
+		return fmt.Sprintf("node %s is in maintenance: the drain resumes after \"cluster maintenance stop %s\"",
 			b.Node, b.Node)
 	case drain.Paused:
 		return "rebalancing is paused"
 	case drain.NodeDead:
-		return fmt.Sprintf("node %s is dead: its ingress queue and quarantine are unknown; start it once more", b.Node)
+		return fmt.Sprintf("node %s is dead: its ingress queue and quarantine are unknown; restart its agent", b.Node)
 	case drain.NotReported:
-		return fmt.Sprintf("node %s has not reported to the present leader yet", b.Node)
+		return fmt.Sprintf("node %s has not reported to the current leader yet", b.Node)
 	case drain.Ingress:
 		return "ingress queue holds " + english.Plural(b.Count, "record", "")
 	case drain.AcceptsRecords:
 		return fmt.Sprintf("node %s still accepts records", b.Node)
 	case drain.Quarantine:
-		return fmt.Sprintf("quarantine holds %s: old ones go after reclaim_after, those of a forced promotion once "+
+		return fmt.Sprintf("quarantine holds %s: moved copies are deleted after reclaim_after, force-promoted ones once "+
 			"salvaged, others by \"cluster partition discard\"", english.Plural(b.Count, "copy", "copies"))
 	}
 	return string(b.Reason)
@@ -71,7 +71,7 @@ func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
 		text += " (to resolve: " + remedy + ")"
 	}
 	if store := c.Topics[b.Partition.Topic].Store; store != "" && b.Reason == drain.NoReceivers {
-		text += fmt.Sprintf(" with the store %s: name it in agent.stores of a node that is to take the partition", store)
+		text += fmt.Sprintf(" with the store %s: add it to agent.stores on a destination node", store)
 	}
 	return text
 }
@@ -87,12 +87,12 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) string {
 	case drain.MoveBlocked:
 		return fmt.Sprintf("its move to %s is blocked: %s", a.Target, p.LastError)
 	case drain.MoveRetrying:
-		return fmt.Sprintf("its move to %s failed %d times and comes again by itself: %s", a.Target, p.Attempt, p.LastError)
+		return fmt.Sprintf("its move to %s failed %d times and will be retried: %s", a.Target, p.Attempt, p.LastError)
 	}
 	copied := "none of it yet"
 	if p.Total > 0 {
 		copied = humanize.IBytes(uint64(p.Done)) + " of " + humanize.IBytes(uint64(p.Total))
 	}
 	why := cmp.Or(p.LastError, fmt.Sprintf("source %s is dead", a.Owner))
-	return fmt.Sprintf("its move to %s, which holds %s, waits: %s", a.Target, copied, why)
+	return fmt.Sprintf("its move to %s, which holds %s, is waiting: %s", a.Target, copied, why)
 }

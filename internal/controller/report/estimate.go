@@ -138,32 +138,32 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 		}
 	}
 	e.BytesPerSecond = uint64(live)
-	switch held := english.Plural(l.held.moves, "move waits", "moves wait"); {
+	switch held := english.Plural(l.held.moves, "move is waiting", "moves are waiting"); {
 	case len(left) == 0 && l.held.moves > 0:
 		e.BytesPerSecond = 0
-		e.Basis = fmt.Sprintf("unknown: %s for a dead source, or for what blocks it", held)
+		e.Basis = fmt.Sprintf("unknown: %s on a dead source or a blocker", held)
 		return e
 	case len(left) == 0:
 		e.Eta, e.Basis = durationpb.New(0), "nothing is left to move"
 		return e
 	case l.held.moves > 0:
-		defer func() { e.Basis += fmt.Sprintf("; %s beside that, for a dead source or for what blocks it", held) }()
+		defer func() { e.Basis += fmt.Sprintf("; in addition, %s on a dead source or a blocker", held) }()
 	}
 	var basis []string
 	switch {
 	case copying > 0:
 		common = live / float64(copying)
-		basis = append(basis, fmt.Sprintf("the rate at which %d destinations copy now, %s each", copying, perSecond(common)))
+		basis = append(basis, fmt.Sprintf("the current rate of %s, %s per node", english.Plural(copying, "destination", ""), perSecond(common)))
 	case p.rate > 0 && (limit == 0 || p.rate < limit):
-		basis = append(basis, fmt.Sprintf("%d moves that ended lately, %s for each destination", p.moves, perSecond(common)))
+		basis = append(basis, fmt.Sprintf("%s, %s per node", english.Plural(p.moves, "recent move", ""), perSecond(common)))
 	case limit > 0:
 		common = limit
 		basis = append(basis, "copy_rate_per_node="+perSecond(limit))
 	case e.RemainingBytes > 0:
-		e.Basis = "unknown: no move of size has been measured yet, and copy_rate_per_node is unlimited"
+		e.Basis = "unknown: no copy rate has been measured yet, and copy_rate_per_node is unlimited"
 		return e
 	}
-	basis = append(basis, fmt.Sprintf("%s for each move beside its copy", p.overhead.Round(time.Millisecond)))
+	basis = append(basis, fmt.Sprintf("%s overhead per move", p.overhead.Round(time.Millisecond)))
 	e.Basis = strings.Join(basis, ", and ")
 	per := max(1, float64(set.MaxMovesPerNode))
 	var longest, sum float64

@@ -38,17 +38,17 @@ func TestEstimates(t *testing.T) {
 		eta      time.Duration
 		basis    string
 	}{
-		"nothing to go by":     {load, nil, nil, 0, false, 0, "no move of size has been measured"},
+		"nothing to go by":     {load, nil, nil, 0, false, 0, "no copy rate has been measured"},
 		"nothing to do":        {newWorkload(), nil, nil, 0, true, 0, "nothing is left"},
 		"the setting":          {load, nil, nil, 10 * mib, true, 30 * time.Second, "copy_rate_per_node=10 MiB"},
-		"the past":             {load, history, nil, 0, true, 30 * time.Second, "2 moves that ended lately, 10 MiB/s"},
+		"the past":             {load, history, nil, 0, true, 30 * time.Second, "2 recent moves, 10 MiB/s"},
 		"the past, but slowed": {load, history, nil, 5 * mib, true, 60 * time.Second, "copy_rate_per_node=5.0 MiB"},
 		// c is not copying now: what b does is the best guess for it.
-		"the present":        {load, history, copying, 0, true, 10 * time.Second, "1 destinations copy now, 30 MiB/s each"},
-		"spread":             {spread, history, nil, 0, true, 20 * time.Second, "ended lately"},
-		"only small ones":    {spread, []cluster.MoveRecord{ended("b", 10, -4, -2)}, nil, 100 * mib, true, 3 * time.Second, "2s for each move"},
-		"nothing but moves":  {func() workload { l := newWorkload(); l.add("a", "b", 0); return l }(), nil, nil, 0, true, 25 * time.Millisecond, "100ms for each move"},
-		"the limit bounds b": {load, nil, copying, 10 * mib, true, 30 * time.Second, "copy now"},
+		"the present":        {load, history, copying, 0, true, 10 * time.Second, "1 destination, 30 MiB/s per node"},
+		"spread":             {spread, history, nil, 0, true, 20 * time.Second, "recent moves"},
+		"only small ones":    {spread, []cluster.MoveRecord{ended("b", 10, -4, -2)}, nil, 100 * mib, true, 3 * time.Second, "2s overhead per move"},
+		"nothing but moves":  {func() workload { l := newWorkload(); l.add("a", "b", 0); return l }(), nil, nil, 0, true, 25 * time.Millisecond, "100ms overhead per move"},
+		"the limit bounds b": {load, nil, copying, 10 * mib, true, 30 * time.Second, "current rate"},
 		// Two destinations, but one move at a time.
 		"one at a time": {load, nil, nil, 10 * mib, true, 40 * time.Second, "copy_rate_per_node"},
 	} {

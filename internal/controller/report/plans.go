@@ -163,7 +163,7 @@ func explainMore(c *snapshot.Cluster, a cluster.Assignment, is planner.Placement
 		case p.LastError != "" && p.Phase == cluster.PhaseBlocked:
 			add("the move is blocked: %s", p.LastError)
 		case p.LastError != "":
-			add("attempt %d of it failed and comes again by itself: %s", p.Attempt, p.LastError)
+			add("attempt %d of it failed and will be retried: %s", p.Attempt, p.LastError)
 		default:
 			add("phase %s, %d of %d bytes are staged", p.Phase, p.Done, p.Total)
 		}

@@ -85,7 +85,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	s.out.Leader = string(s.Self)
 	s.out.Bytes = uint64(s.Live.TotalBytes)
 	if len(s.Nodes) == 0 {
-		s.add(degraded, nextAgent, "no agent has registered: there is nowhere to put a topic")
+		s.add(degraded, nextAgent, "no agent has registered: start one before creating topics")
 	}
 	s.checkSalvage()
 	s.checkColocation()

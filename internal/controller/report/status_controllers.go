@@ -38,7 +38,7 @@ func (s status) checkControllers() {
 		case m.Role == consensus.Learner:
 		case m.Outdated:
 			s.add(degraded, "naradctl-plane cluster controllers remove "+m.Name,
-				"controller %s was started on an older copy of its data directory, and has ended: "+
+				"controller %s was started on an older copy of its data directory, and has exited: "+
 					"remove it, empty that directory, and start it with --join", m.Name)
 		case m.Active || m.ID == st.Self:
 			active++
@@ -61,16 +61,17 @@ func (s status) checkControllers() {
 func (s status) addInactiveVoter(m consensus.MemberStatus) {
 	contact := s.Live.Contacts[liveness.Daemon{Controller: cluster.ControllerName(m.Name), Address: m.Address}]
 	if !contact.Responding(s.Live.Now) {
-		s.add(degraded, nextControllers, "controller %s is away: start it again with its data directory", m.Name)
+		s.add(degraded, nextControllers, "controller %s is unreachable: restart it with its data directory", m.Name)
 		return
 	}
 	s.add(degraded, nextControllers,
-		"controller %s answers at %s and does not follow the log, of which it lacks %s: look at its log and its disk",
+		"controller %s responds at %s but is not replicating (%s behind): check its log and its disk",
 		m.Name, m.Address, english.Plural(int(m.Lag), "entry", "entries"))
 }
 
+// addNoLeader must not suggest "cluster controllers list", which needs a leader itself.
 func (s status) addNoLeader() {
-	next, remedy := nextControllers, "start controllers until most of them run"
+	next, remedy := "naradctl-plane controller --help", "a quorum of controllers must be up and connected"
 	if s.Consensus.Keeper != "" {
 		next, remedy = "", "they need "+s.Consensus.Keeper
 	}
@@ -92,7 +93,7 @@ func NoLeaderDetail(st consensus.Status) string {
 	if len(out) == 0 {
 		return ""
 	}
-	return "; not heard of: " + strings.Join(out, ", ")
+	return "; unreachable: " + strings.Join(out, ", ")
 }
 
 // checkCertificates reports certificates that have expired or expire soon.
@@ -105,9 +106,9 @@ func (s status) checkCertificates() {
 		}
 		verb, cost := "expires", ""
 		if !expires.After(now) {
-			verb, cost = "expired", "nobody can connect to it; "
+			verb, cost = "expired", "connections to it fail; "
 		}
-		s.add(degraded, nextMembers, "the certificate of %s %s at %s, %s: %sreplace it; the files are read again without a restart",
+		s.add(degraded, nextMembers, "the certificate of %s %s at %s, %s: %sreplace it; the files are reloaded without a restart",
 			d, verb, expires.UTC().Format(time.RFC3339), humanize.RelTime(expires, now, "ago", "from now"), cost)
 	}
 	for _, k := range s.Controllers {

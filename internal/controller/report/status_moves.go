@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/dustin/go-humanize/english"
@@ -16,7 +17,7 @@ func (s status) checkPlan() {
 	for _, text := range Blockers(s.Cluster, blocked) {
 		s.add(stalled, nextMoves, "%s", text)
 	}
-	switch waiting := english.Plural(s.Plan.Waiting, "move waits", "moves wait"); {
+	switch waiting := english.Plural(s.Plan.Waiting, "move is waiting", "moves are waiting"); {
 	case s.Plan.Waiting == 0:
 	case s.Settings.RebalancePaused:
 		s.add(stalled, nextResume, "rebalancing is paused: %s", waiting)
@@ -25,11 +26,11 @@ func (s status) checkPlan() {
 	}
 	if s.Plan.OnHold > 0 {
 		s.add(degraded, nextMembers,
-			"rebalancing holds: %d of %d nodes are dead or silent (max_away_percent=%d); %d moves wait, drains go on",
+			"rebalancing is suspended: %d of %d nodes are dead or silent (max_away_percent=%d); %d moves are waiting, drains continue",
 			s.Plan.Unavailable, len(s.Nodes), s.Settings.MaxAwayPercent, s.Plan.OnHold)
 	}
 	if s.Plan.Cooling > 0 {
-		s.add(fine, "", "%d partitions that should move for balance moved a moment ago and rest (move_cooldown=%s)",
+		s.add(fine, "", "%d partitions moved recently and will be rebalanced after their cooldown (move_cooldown=%s)",
 			s.Plan.Cooling, s.Settings.MoveCooldown)
 	}
 	if l := currentWorkload(s.Cluster, nil); l.inFlight+l.waiting > 0 {
@@ -45,8 +46,17 @@ func (s status) checkDrains() {
 		}
 		s.add(moving, "", "node %s is draining", n.ID)
 		blockers := slices.DeleteFunc(drain.Blockers(s.Cluster, n), func(b drain.Blocker) bool { return !b.NeedsOperator })
+		remedies := map[string]string{}
+		for _, b := range blockers {
+			switch b.Reason {
+			case drain.Paused:
+				remedies[blockerText(s.Cluster, b)] = nextResume
+			case drain.Maintenance:
+				remedies[blockerText(s.Cluster, b)] = "naradctl-plane cluster maintenance stop " + string(n.ID)
+			}
+		}
 		for _, text := range Blockers(s.Cluster, blockers) {
-			s.add(stalled, nextMembers+" "+string(n.ID), "node %s can't leave: %s", n.ID, text)
+			s.add(stalled, cmp.Or(remedies[text], nextMembers+" "+string(n.ID)), "node %s can't leave: %s", n.ID, text)
 		}
 	}
 }

@@ -81,7 +81,7 @@ func (s status) checkRestore() {
 	if len(silent) == 0 {
 		next, unheard = "naradctl-plane cluster partition adopt "+first+" --from NODE", "none"
 	}
-	s.add(degraded, next, "%s, such as %s, wait for their confirmation since the restore from a backup; not heard of what they hold: %s",
+	s.add(degraded, next, "%s, such as %s, await confirmation after the restore; nodes that have not reported: %s",
 		partitions(waiting), first, unheard)
 }
 
@@ -92,9 +92,9 @@ func (s status) checkSalvage() {
 		switch {
 		case k == 0:
 		case n.Status == cluster.NodeDead:
-			s.add(degraded, nextMembers, "%s on dead node %s not salvaged: what was not promoted comes back when it is started once more", english.Plural(k, "copy is", "copies are"), n.ID)
+			s.add(degraded, nextMembers, "%s on dead node %s not salvaged: restart the node to recover the records that the promoted copy lacks", english.Plural(k, "copy is", "copies are"), n.ID)
 		default:
-			s.add(moving, nextMembers, "node %s salvages %s in quarantine", n.ID, english.Plural(k, "copy", "copies"))
+			s.add(moving, nextMembers, "node %s is salvaging %s from quarantine", n.ID, english.Plural(k, "copy", "copies"))
 		}
 	}
 }
@@ -139,7 +139,7 @@ func (s status) checkRollback(n cluster.Node, r *planev1.HeartbeatRequest) {
 		return
 	}
 	s.add(degraded, "naradctl-plane cluster events --node "+string(n.ID),
-		"node %s runs on an older copy of its data directory: %s; bring the newer disk back if there is one, else start its agent again to end this notice",
+		"node %s runs on an older copy of its data directory: %s; reattach the newer disk if it exists, or restart the agent to clear this notice",
 		n.ID, RollbackLoss(r.GetSetBack(), s.Name))
 }
 
@@ -147,7 +147,7 @@ func (s status) checkRollback(n cluster.Node, r *planev1.HeartbeatRequest) {
 func RollbackLoss(b *planev1.SetBack, name func(cluster.PartitionID) string) string {
 	all := partitions(int(b.GetPartitions()))
 	if b.GetRecords() == 0 {
-		return fmt.Sprintf("what is missing of its %s is not known", all)
+		return fmt.Sprintf("an unknown number of records is missing from its %s", all)
 	}
 	var parts []string
 	for _, m := range b.GetMissing() {
