@@ -14,26 +14,39 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestChaosForAWhile is a short run of make chaos that needs no privileges: kills, stops, cuts, slow links and operators.
+// TestChaosForAWhile is a short run that needs no privileges: kills, pauses, bad links and operator commands.
 func TestChaosForAWhile(t *testing.T) {
+	shortRun(t, Options{Seed: 250, Duration: 15 * time.Second}) // this schedule has some of everything
+}
+
+// TestSecuredChaos runs with TLS and access control. Each drain adds an agent on a new host.
+func TestSecuredChaos(t *testing.T) {
+	v := shortRun(t, Options{Seed: 1, Duration: 6 * time.Second, Secured: true, Only: []string{"drain", "kill", "moves"}})
+	if v.Faults["drain"] == 0 || v.Faults["kill"] == 0 {
+		t.Errorf("the schedule lacks a join or a kill: %v", v.Faults)
+	}
+}
+
+func shortRun(t *testing.T, o Options) *Verdict {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	const seed = 250 // its schedule has something of everything
-	binary, err := harness.Build(t.TempDir(), "faults")
-	if err != nil {
+	var err error
+	if o.Binary, err = harness.Build(t.TempDir(), "faults"); err != nil {
 		t.Fatal(err)
 	}
-	v, err := Run(ctx, Options{
-		Seed: seed, Duration: 15 * time.Second, Dir: t.TempDir(), Binary: binary, Network: fabric.NewProxies(seed), Agents: 3,
-		Say: func(format string, args ...any) { t.Logf(format, args...) },
-	})
+	o.Dir = t.TempDir()
+	o.Network = fabric.NewProxies(o.Seed)
+	o.Agents = 3
+	o.Say = t.Logf
+	v, err := Run(ctx, o)
 	if err != nil {
-		t.Error(err)
+		t.Fatal(err)
 	}
 	for _, s := range v.Violations {
 		t.Error(s)
 	}
 	t.Log(v)
+	return v
 }
 
 // TestPlanIsOfItsSeed: the same seed makes the same faults, another one others; all kinds come, none outlasts the run.

@@ -37,6 +37,16 @@ type Options struct {
 	Network fabric.Network
 	// Disks puts file systems with faults below the daemons.
 	Disks bool
+	// Outages adds faults that outlast the status deadline: hung disks, damaged files and a failing store. It needs Redis.
+	Outages bool
+	// NoServiceProbe omits the store's health command, for binaries that do not know it.
+	NoServiceProbe bool
+	// Secured enables TLS and access control.
+	Secured bool
+	// Etcd is an etcd binary to keep the controllers' log in. It is restored from a backup after the last fault.
+	Etcd string
+	// FailFast ends the run at the first violation.
+	FailFast bool
 	// Agents is how many there are at first.
 	Agents int
 	// Say prints a line.
@@ -55,8 +65,8 @@ const (
 )
 
 var (
-	controllerArgs = []string{"--insecure", "--lease-ttl", "2s", "--dead-after", "5s", "--tick", "100ms", "--plan-interval", "1s"}
-	agentArgs      = []string{"--insecure", "--heartbeat-interval", "400ms", "--min-disk-free", "1048576", "--segment-bytes", "262144"}
+	controllerArgs = []string{"--lease-ttl", "2s", "--dead-after", "5s", "--tick", "100ms", "--plan-interval", "1s"}
+	agentArgs      = []string{"--heartbeat-interval", "400ms", "--min-disk-free", "1048576", "--segment-bytes", "262144"}
 )
 
 // daemon is a process and what the run does to it.
@@ -89,6 +99,16 @@ type run struct {
 	// topicNames are those of the topics in the ledger.
 	topicNames map[cluster.TopicID]string
 
+	life  context.Context
+	abort context.CancelFunc
+	etcd  *harness.Etcd // nil with Raft
+
+	prober     prober
+	invariant  statusInvariant
+	outages    sync.WaitGroup
+	claimed    sync.Map // resources that a long fault is using
+	increments sync.Map // counter values that the service has acknowledged, and where
+
 	operators chan func(context.Context)
 	mu        struct {
 		sync.Mutex
@@ -97,6 +117,7 @@ type run struct {
 		violations []string
 		performed  map[string]int
 		names      int
+		faulty     []string // see markFaulty
 	}
 }
 
@@ -110,6 +131,9 @@ func (r *run) violate(format string, args ...any) {
 	r.mu.violations = append(r.mu.violations, text)
 	r.mu.Unlock()
 	r.sayf("VIOLATION %s", text)
+	if r.FailFast {
+		r.abort()
+	}
 }
 
 // place gives a daemon a host and a disk of its own.
@@ -203,9 +227,18 @@ func (r *run) name(role string) string {
 
 // start brings the cluster up, with topics and load. ctx bounds the start, life what is begun.
 func (r *run) start(ctx, life context.Context) error {
-	var err error
+	endpoints, err := r.startEtcd(ctx)
+	if err != nil {
+		return err
+	}
+	var insecure []string
+	if !r.Secured {
+		insecure = []string{"--insecure"}
+	}
 	r.cluster, err = harness.New(harness.Options{
-		Dir: r.Dir, Release: cmp.Or(r.Released, r.Binary), Controllers: controllers, ControllerArgs: controllerArgs, AgentArgs: agentArgs, Place: r.place,
+		Dir: r.Dir, Release: cmp.Or(r.Released, r.Binary), Controllers: controllers, Place: r.place,
+		ControllerArgs: slices.Concat(insecure, controllerArgs), AgentArgs: slices.Concat(insecure, agentArgs),
+		Secured: r.Secured, Etcd: endpoints,
 	})
 	if err != nil {
 		return err
@@ -217,23 +250,40 @@ func (r *run) start(ctx, life context.Context) error {
 		r.admit(p, false)
 	}
 	for i := range r.Agents {
-		p, err := r.cluster.AddAgent(ctx, fmt.Sprintf("agent-%d", i+1))
+		p, err := r.addAgent(ctx, fmt.Sprintf("agent-%d", i+1))
 		if err != nil {
 			return err
 		}
 		r.admit(p, true)
+	}
+	if r.etcd != nil {
+		if err := r.etcd.Backup(ctx); err != nil {
+			return err
+		}
 	}
 	r.load = harness.NewLoad(r.ledger, r.cluster.AgentAddresses())
 	r.owners = harness.WatchOwners(life, r.cluster.ControllerAddresses())
 	if err := r.cluster.API.UpdateSettings(ctx, usual()); err != nil {
 		return err
 	}
-	for name, n := range map[string]uint32{"orders": orders, "single": single} {
+	for name, n := range r.writable() {
 		topic, err := r.cluster.API.CreateTopic(ctx, name, n)
 		if err != nil {
 			return err
 		}
-		r.topicNames[cluster.TopicID(topic.GetTopicId())] = name
+		if name != fragile {
+			r.topicNames[cluster.TopicID(topic.GetTopicId())] = name
+		}
+	}
+	if r.Outages {
+		r.fillFragile(ctx)
+		err := harness.Poll(ctx, "the service is created", func() error {
+			_, err := call(ctx, r, harness.Clients.CreateTopic, &planev1.CreateTopicRequest{Name: service, Partitions: 1, Store: "redis"})
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
 	if r.Released != "" {
 		return nil // older daemons can't follow
@@ -276,7 +326,12 @@ func (r *run) stop() error {
 	if r.cluster != nil {
 		r.cluster.KillAll()
 	}
+	r.stopServices()
+	harness.Plain()
 	errs := []error{r.Network.Close()}
+	if r.etcd != nil {
+		errs = append(errs, r.etcd.Stop())
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, d := range r.mu.disks {

@@ -52,6 +52,9 @@ func (r *run) killAll(s Step) (string, func()) {
 func (r *run) kill(d *daemon) func() {
 	r.mu.Lock()
 	d.held++
+	if d.disk != nil {
+		d.disk.Hang(false) // a process cannot exit during a sync
+	}
 	r.mu.Unlock()
 	if err := d.Kill(); err != nil {
 		r.violate("kill %s: %v", d.Name, err)
@@ -129,8 +132,9 @@ func (r *run) clock(d *daemon, s Step) (string, func()) {
 
 // clockOff is by how much a daemon's wall clock differs from this process's.
 func clockOff(d *daemon) (time.Duration, error) {
-	quick := http.Client{Timeout: time.Second}
-	resp, err := quick.Get("http://" + d.Address + "/healthz")
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	resp, err := harness.Get(ctx, d.Address, "/healthz")
 	if err != nil {
 		return 0, err
 	}

@@ -1,21 +1,17 @@
-// Chaos runs a cluster of real processes while a schedule of faults, made from a seed, goes on, and prints a verdict: daemons are
-// killed and stopped, links are cut one way or both, lose, delay and reorder packets, disks are full, slow or fail to
-// sync, hosts lose their power and what no sync has brought to the disk, or are suspended, clocks jump, agents' directories
-// go back in time, and operators change their minds.
-// Keyed producers and consumers keep a ledger all the while. At the end the faults stop, everything has to settle, and the
-// ledger's verdict and the states of all controllers are compared.
+// Chaos runs a cluster of real processes under a seeded schedule of faults and prints a verdict. It kills and pauses
+// daemons, degrades links and disks, cuts power, steps clocks, rolls directories back, damages files, breaks store
+// commands and issues operator commands. plan.go lists all faults.
 //
-// What it does not do: it loses no disk, so that nothing acknowledged may be missing but what a directory had when an older one
-// took its place; and it never lets a fault go unseen as a daemon that ends by itself, which is a failure unless its disk was
-// failing.
+// A run fails if:
 //
-// The schedule is a function of the seed, the duration and what the machine can do; what the processes make of it is theirs,
-// so a seed repeats the faults and not the interleaving.
+//   - an acknowledged record is lost, other than with a directory that was rolled back;
+//   - a partition has two owners, or the controllers' states differ;
+//   - a daemon exits although its disk was not failing, or leaks goroutines or files;
+//   - an independent prober fails on a partition for 15 s while status names neither it nor its node;
+//   - status still shows an outage 15 s after recovery;
+//   - the cluster does not settle after the last fault.
 //
-// Run it by `make chaos D=10m SEED=n`.
-//
-// Files: main.go (flags), plan.go (all kinds of faults, and the schedule), cluster.go (what runs), run.go (performing the schedule, daemons that
-// end, the verdict), faults.go (of processes, links and disks), setback.go, operators.go, settle.go (what has to hold at the end).
+// A seed repeats the faults, not their interleaving. Run it with `make chaos D=10m SEED=n`.
 package main
 
 import (
@@ -57,7 +53,16 @@ func command() int {
 	flag.StringVar(&network, "network", "auto", "namespaces, proxies, or auto: the former where they can be made")
 	flag.StringVar(&only, "only", "", "kinds of faults, separated by commas; all when empty")
 	flag.BoolVar(&planOnly, "plan", false, "only print the schedule")
+	flag.BoolVar(&o.Outages, "outages", true, "add hung disks, damaged files and a failing Redis store; off with -released")
+	flag.BoolVar(&o.NoServiceProbe, "no-service-probe", false, "omit the store's health command, for older binaries")
+	flag.BoolVar(&o.Secured, "secured", false, "use TLS and enforce access control")
+	flag.StringVar(&o.Etcd, "etcd", "", "keep the log in this etcd `binary` and finally restore it; implies -network proxies")
+	flag.BoolVar(&o.FailFast, "fail-fast", false, "stop at the first violation")
 	flag.Parse()
+	o.Outages = o.Outages && o.Released == ""
+	if o.Etcd != "" {
+		network = "proxies"
+	}
 	if o.Seed == 0 {
 		o.Seed = uint64(time.Now().UnixNano()) % 1_000_000
 	}

@@ -103,7 +103,7 @@ func (r *run) drain(ctx context.Context, s Step) string {
 	if len(r.daemons(isAgent)) < maxAgents {
 		name := r.name("agent")
 		wait, cancel := context.WithTimeout(ctx, joining)
-		p, err := r.cluster.AddAgent(wait, name)
+		p, err := r.addAgent(wait, name)
 		cancel()
 		if p != nil {
 			r.admit(p, true)

@@ -45,15 +45,25 @@ var kinds = []kind{
 	{"settings", 5, nil, operator((*run).settings)},           // settings are changed
 	{"topics", 3, nil, operator((*run).topics)},               // a topic is made, written to and deleted
 	{"transfer", 3, nil, operator((*run).transfer)},           // leadership is moved
-	{"replace", 2, nil, operator((*run).replace)},             // a controller is added and another one removed
+	{"replace", 2, usesRaft, operator((*run).replace)},        // a controller is added and another one removed
 	{"version", 12, twoVersions, daemonFault((*run).version)}, // a daemon goes on with the other version
 	{"renumber", 5, nil, daemonFault((*run).renumber)},        // SIGKILL; goes on at another address
+
+	// These outlast the status deadline.
+	{"disk-hang", 3, canHangDisks, outage("disk", (*run).hangDisk)},
+	{"damage", 3, hasOutages, outage(fragile, (*run).damage)},
+	{"store-fail", 2, hasOutages, outage(service, breakCommand("fail"))},
+	{"store-hang", 2, hasOutages, outage(service, breakCommand("hang"))},
+	{"service-hang", 1, hasOutages, outage(service, (*run).hangService)},
 }
 
-func hasDisks(o Options) bool    { return o.Disks }
-func hasClock(o Options) bool    { return o.Clock }
-func oneVersion(o Options) bool  { return o.Released == "" } // version 0.1 does not notice a directory that went back
-func twoVersions(o Options) bool { return o.Released != "" }
+func hasDisks(o Options) bool     { return o.Disks }
+func hasOutages(o Options) bool   { return o.Outages }
+func canHangDisks(o Options) bool { return o.Outages && o.Disks }
+func usesRaft(o Options) bool     { return o.Etcd == "" }
+func hasClock(o Options) bool     { return o.Clock }
+func oneVersion(o Options) bool   { return o.Released == "" } // version 0.1 does not notice a directory that went back
+func twoVersions(o Options) bool  { return o.Released != "" }
 
 func (k *kind) String() string { return k.name }
 

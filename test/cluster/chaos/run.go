@@ -28,6 +28,7 @@ func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 	}
 	steps := Plan(o.Seed, o.Duration, can)
 	life, end := context.WithCancel(ctx)
+	r.life, r.abort = life, end
 	defer func() {
 		end()
 		if r.owners != nil {
@@ -35,7 +36,7 @@ func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 		}
 		err = errors.Join(err, r.stop())
 	}()
-	begin, cancel := context.WithTimeout(life, 60*time.Second)
+	begin, cancel := context.WithTimeout(life, 120*time.Second)
 	defer cancel()
 	if err := r.start(begin, life); err != nil {
 		return r.judge(), fmt.Errorf("start: %w", err)
@@ -52,10 +53,12 @@ func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 			backoff.Sleep(tending, 50*time.Millisecond)
 		}
 	})
+	stopProber := r.watchStatus(life)
 	r.perform(life, steps)
-	if ctx.Err() == nil {
-		r.settle(life)
+	if life.Err() == nil {
+		r.settle(life, stopProber)
 	}
+	stopProber()
 	enough()
 	tender.Wait() // before the load is looked at
 	stopConsumers()
@@ -116,6 +119,7 @@ func (r *run) perform(ctx context.Context, steps []Step) {
 	}
 	close(r.operators)
 	office.Wait()
+	r.outages.Wait()
 }
 
 // begin performs a step and returns how it ends; nil when nothing is left to end.
@@ -124,11 +128,22 @@ func (r *run) begin(s Step) func() {
 	if what == "" {
 		return undo
 	}
-	r.mu.Lock()
-	r.mu.performed[s.Kind.name]++
-	r.mu.Unlock()
+	r.count(s)
 	r.sayf("%-10s %s", s.Kind, what)
-	return undo
+	if undo == nil {
+		return nil
+	}
+	recovered := r.markFaulty(what)
+	return func() {
+		undo()
+		recovered()
+	}
+}
+
+func (r *run) count(s Step) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.performed[s.Kind.name]++
 }
 
 // pick chooses one of the daemons that run.
@@ -210,11 +225,12 @@ type Verdict struct {
 	// Faults counts what was performed, by kind.
 	Faults     map[string]int
 	Tally      harness.Tally
+	Status     StatusTally
 	Violations []string
 }
 
 func (r *run) judge() *Verdict {
-	v := &Verdict{Seed: r.Seed, Tally: r.ledger.Tally(), Violations: r.violations()}
+	v := &Verdict{Seed: r.Seed, Tally: r.ledger.Tally(), Status: r.invariant.StatusTally, Violations: r.violations()}
 	r.mu.Lock()
 	v.Faults = r.mu.performed
 	r.mu.Unlock()
@@ -223,7 +239,9 @@ func (r *run) judge() *Verdict {
 			v.Violations = append(v.Violations, "two owners, or a broken watch: "+s)
 		}
 	}
-	v.Violations = append(v.Violations, v.Tally.Faults()...)
+	if !r.FailFast || v.Pass() { // an aborted run has not consumed its records
+		v.Violations = append(v.Violations, v.Tally.Faults()...)
+	}
 	return v
 }
 
@@ -244,6 +262,6 @@ func (v *Verdict) String() string {
 		}
 	}
 	t := v.Tally
-	return fmt.Sprintf("chaos: %s seed=%d faults=%d (%s) acknowledged=%d delivered=%d lost=%d taken=%d duplicates=%d refused=%d violations=%d",
-		word, v.Seed, total, strings.Join(each, " "), t.Acknowledged, t.Delivered, t.Lost, t.Taken, t.Duplicates, len(t.ProduceFailed), len(v.Violations))
+	return fmt.Sprintf("chaos: %s seed=%d faults=%d (%s) acknowledged=%d delivered=%d lost=%d taken=%d duplicates=%d refused=%d %s violations=%d",
+		word, v.Seed, total, strings.Join(each, " "), t.Acknowledged, t.Delivered, t.Lost, t.Taken, t.Duplicates, len(t.ProduceFailed), v.Status, len(v.Violations))
 }

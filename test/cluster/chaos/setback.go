@@ -29,6 +29,11 @@ func (r *run) setBack(ctx context.Context, s Step) (what string) {
 	if d == nil {
 		return ""
 	}
+	release, ok := r.claim(fragile) // the copies are read, so they must be intact
+	if !ok {
+		return ""
+	}
+	defer release()
 	if err := must.Catch(func() { what = r.setBackOne(ctx, d, s) }); err != nil {
 		r.violate("the directory of %s can't be set back: %v", d.Name, err)
 	}

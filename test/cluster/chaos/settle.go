@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // settling bounds each part of the end.
@@ -25,7 +25,7 @@ const settling = 180 * time.Second
 
 // settle ends the load and demands that everything comes to rest: each node alive or gone, each partition open at one
 // node and its copies nowhere else, shares even, all records delivered, all controllers of one state.
-func (r *run) settle(ctx context.Context) {
+func (r *run) settle(ctx context.Context, stopProber func()) {
 	r.Network.Heal()
 	r.mu.Lock()
 	for _, d := range r.mu.disks {
@@ -33,6 +33,12 @@ func (r *run) settle(ctx context.Context) {
 	}
 	r.mu.Unlock()
 	r.sayf("faults have ended")
+	if r.etcd != nil {
+		if err := must.Catch(func() { r.restoreEtcd(ctx) }); err != nil {
+			r.violate("after restoring etcd: %v", err)
+			return
+		}
+	}
 	r.poll(ctx, "the settings are as usual", func(ctx context.Context) error { return r.cluster.API.UpdateSettings(ctx, usual()) })
 	r.poll(ctx, "no node is in maintenance", func(ctx context.Context) error {
 		members, err := r.cluster.API.Members(ctx)
@@ -45,6 +51,8 @@ func (r *run) settle(ctx context.Context) {
 	})
 	r.poll(ctx, "nodes and partitions are at rest", r.atRest)
 	r.sayf("nodes and partitions are at rest")
+	r.poll(ctx, "all partitions are healthy", r.healthy)
+	stopProber()
 	r.load.StopProducers()
 	r.poll(ctx, "acknowledged records are delivered", r.load.Drain)
 	r.poll(ctx, "ingress queues are empty", r.cluster.API.QueuesEmpty)
@@ -71,7 +79,7 @@ func (r *run) poll(ctx context.Context, what string, fn func(context.Context) er
 		defer cancel()
 		return fn(attempt)
 	})
-	if err != nil {
+	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		r.violate("not within %s: %v", settling, err)
 	}
 }
@@ -80,6 +88,17 @@ func (r *run) atRest(ctx context.Context) error {
 	members, err := r.cluster.API.Members(ctx)
 	if err != nil {
 		return err
+	}
+	if r.Outages {
+		r.retryService(ctx)
+		// Each store is balanced separately.
+		_, a, err := r.ownerOf(ctx, service)
+		if err != nil {
+			return err
+		}
+		if m := members[a.GetOwner()]; m.GetOwned() > 0 {
+			m.Owned--
+		}
 	}
 	var want []string
 	for _, d := range r.daemons(isAgent) {
@@ -225,7 +244,7 @@ func measure(p *harness.Process) (u usage, err error) {
 		return u, err
 	}
 	u.files = len(files)
-	resp, err := http.Get("http://" + p.Address + "/metrics")
+	resp, err := harness.Get(context.Background(), p.Address, "/metrics")
 	if err != nil {
 		return u, err
 	}

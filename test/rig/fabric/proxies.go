@@ -29,6 +29,7 @@ type Proxies struct {
 	end   context.CancelFunc
 	mu    struct {
 		sync.Mutex
+		hosts     []string
 		pids      map[int]string
 		rates     map[string]*rate.Limiter
 		listeners []net.Listener
@@ -46,17 +47,28 @@ func NewProxies(seed uint64) *Proxies {
 	return n
 }
 
+// ipOf gives each host its own loopback address, so that certificates can tell hosts apart.
+func (n *Proxies) ipOf(host string) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !slices.Contains(n.mu.hosts, host) {
+		n.mu.hosts = append(n.mu.hosts, host)
+	}
+	i := slices.Index(n.mu.hosts, host)
+	return fmt.Sprintf("127.78.%d.%d", i/250, i%250+1)
+}
+
 // Kind implements Network.
 func (n *Proxies) Kind() string { return "proxies" }
 
 // Add implements Network.
 func (n *Proxies) Add(host string) (Place, error) {
-	front, err := net.Listen("tcp4", "127.0.0.1:0")
+	front, err := net.Listen("tcp4", n.ipOf(host)+":0")
 	if err != nil {
 		return Place{}, fmt.Errorf("host %s: %w", host, err)
 	}
 	// The daemon binds this port after it was let go; the kernel gives out other ones first.
-	behind, err := net.Listen("tcp4", "127.0.0.1:0")
+	behind, err := net.Listen("tcp4", n.ipOf(host)+":0")
 	if err != nil {
 		return Place{}, errors.Join(fmt.Errorf("host %s: %w", host, err), front.Close())
 	}

@@ -40,6 +40,7 @@ type FS struct {
 	server *fuse.Server
 	faults atomic.Pointer[Faults]
 	syncs  atomic.Uint64
+	hung   atomic.Bool
 
 	mu     sync.Mutex
 	caches map[uint64]*cache // by inode
@@ -88,6 +89,9 @@ func Unavailable() error {
 // Set replaces what is wrong. Syncs that wait go on waiting.
 func (f *FS) Set(x Faults) { f.faults.Store(&x) }
 
+// Hang blocks all syncs until it is called with false. It is independent of Set.
+func (f *FS) Hang(on bool) { f.hung.Store(on) }
+
 // Unmount ends the file system. Nothing may be open in it.
 func (f *FS) Unmount() error { return f.server.Unmount() }
 
@@ -101,6 +105,9 @@ func (f *FS) room() syscall.Errno {
 
 // sync waits, and refuses. A signal does not end it, as on a local disk: programs rely on that.
 func (f *FS) sync() syscall.Errno {
+	for f.hung.Load() {
+		time.Sleep(10 * time.Millisecond)
+	}
 	x := f.faults.Load()
 	time.Sleep(x.SyncDelay)
 	if x.SyncFails || x.SyncFailsOnceIn > 0 && f.syncs.Add(1)%x.SyncFailsOnceIn == 0 {
