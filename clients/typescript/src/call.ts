@@ -6,6 +6,7 @@ import { createContextKey, type ContextValues, type StreamResponse, type Transpo
 import { detailOf, isCancelled, neverSent, OutcomeUnknownError, UnreachableError } from "./errors.js";
 import { ProduceRequestSchema } from "./gen/naradnode/v1/data_service_pb.js";
 import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
+import { HungAgents } from "./hung.js";
 import type { Duration } from "@bufbuild/protobuf/wkt";
 
 /** Party is one kind of daemon, of which any one can answer. */
@@ -27,8 +28,8 @@ export interface Party {
   patienceMs: number;
 }
 
-/** through is the id of the node that a call goes to first; empty for any. */
-export const through = createContextKey("");
+/** pinnedNode is the node that a produce must try first to keep key order; empty for any. */
+export const pinnedNode = createContextKey("");
 
 const leaderHeader = "Naradplane-Leader";
 const pauseMs = 200;
@@ -40,6 +41,8 @@ export function milliseconds(d: Duration | undefined): number {
 
 /** Failover is a transport over the addresses of a party. A stream of several messages stays with one address. */
 export class Failover implements Transport {
+  private readonly hung = new HungAgents();
+
   constructor(private readonly party: Party) {}
 
   async unary<I extends DescMessage, O extends DescMessage>(
@@ -50,18 +53,32 @@ export class Failover implements Transport {
     if (this.party.spread && isMessage(request, ProduceRequestSchema)) {
       request.near = true;
     }
+    const pinned = contextValues?.get(pinnedNode) ?? "";
     const start = Date.now();
     const signals = [signal, timeoutMs === undefined ? undefined : AbortSignal.timeout(timeoutMs)].filter((s) => s !== undefined);
     const end = signals.length > 0 ? AbortSignal.any(signals) : undefined;
     let unknown: unknown; // the first attempt that may have been applied
     for (;;) {
-      const addresses = [...(await this.party.addresses(request, end, contextValues?.get(through)))];
+      const addresses = [...(await this.party.addresses(request, end, pinned))];
+      if (pinned === "") {
+        addresses.sort((a, b) => Number(this.hung.has(a)) - Number(this.hung.has(b)));
+      }
       const tried: { address: string; error: unknown }[] = [];
       let passed: unknown;
       for (let i = 0; i < addresses.length; i++) {
         const address = addresses[i]!;
         try {
-          const res = await this.party.at(address).unary(method, end, this.attemptTimeout(request), header, request, contextValues);
+          const transport = this.party.at(address);
+          const attempt = (abort?: AbortSignal) =>
+            transport.unary(method, abort, this.attemptTimeout(request), header, request, contextValues);
+          let mayAbandon = false;
+          if (isMessage(request, ProduceRequestSchema)) {
+            request.queue ||= addresses.some((a) => this.hung.has(a));
+            mayAbandon = i + 1 < addresses.length && (pinned === "" || i > 0);
+          }
+          const res = await (mayAbandon
+            ? this.hung.watch(address, transport, (abandon) => attempt(AbortSignal.any([abandon, ...signals])))
+            : attempt(end));
           this.party.answered(address, res.header.get(leaderHeader));
           return res;
         } catch (err) {

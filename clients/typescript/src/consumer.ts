@@ -8,11 +8,11 @@ import { maxBackoffMs, minBackoffMs, pause, until, wake } from "./producer.js";
 export interface ConsumerOptions {
   /** The consumer group. */
   group: string;
-  /** Bounds the records that are reserved and not acknowledged, those that wait for `next` included; 1000 unless it is given. */
+  /** Bounds the reserved and unacknowledged records, including prefetched ones; 1000 by default. */
   ahead?: number;
   /**
-   * How long after the end of this process its records go to others; 30000 unless it is given. While the consumer lives it keeps them
-   * reserved, however long the work takes.
+   * How long records stay reserved after this process dies; 30000 by default. A running consumer extends its
+   * reservations automatically.
    */
   visibilityMs?: number;
 }
@@ -24,7 +24,9 @@ export interface Message {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly time: Date;
-  /** Says that the record is done with. Acknowledgements go out together; until one has arrived the record may come again. */
+  /** How often the group has received the record, from 1: a lower bound. Absent if the agent does not count. */
+  readonly deliveryCount?: number;
+  /** Acknowledges the record asynchronously. Until the acknowledgement arrives, the record may be redelivered. */
   ack(): void;
 }
 
@@ -32,10 +34,13 @@ const consumeWaitSeconds = 10n;
 const maxReceipts = 10_000;
 
 /**
- * Consumer hands out a group's records of one topic one by one: `for await (const m of consumer)`, or `next`. Leaving the loop does not
- * end it, `close` does. Make it with `consumer`.
+ * Consumer receives a topic's records as a member of a group, through `for await` or `next`. Create it with
+ * `consumer`, and `close` it after use: leaving the loop does not.
  */
 export class Consumer implements AsyncIterable<Message> {
+  /** The partitions that withheld records from the latest fetch, each with the cause. They are retried. */
+  unavailable: readonly string[] = [];
+
   private readonly group: string;
   private readonly ahead: number;
   private readonly visibilityMs: number;
@@ -100,11 +105,11 @@ export class Consumer implements AsyncIterable<Message> {
     const refused = this.refused + this.acks.splice(0).length;
     this.refused = 0;
     if (refused > 0) {
-      throw new Error(`${refused} acknowledgements of topic ${this.topic} came too late: the records come again`);
+      throw new Error(`${refused} acknowledgements for topic ${this.topic} came too late: the records will be delivered again`);
     }
   }
 
-  /** close sends what was acknowledged and gives the other records back: they go to others after a second. */
+  /** close flushes and releases the unacknowledged records, which other consumers receive after one second. */
   async close(signal?: AbortSignal): Promise<void> {
     try {
       await this.flush(signal);
@@ -133,11 +138,12 @@ export class Consumer implements AsyncIterable<Message> {
         continue;
       }
       try {
-        const { records } = await this.data.consume({
+        const { records, unavailable } = await this.data.consume({
           topic: this.topic, group: this.group, maxRecords: Math.min(room, maxReceipts), wait: { seconds: consumeWaitSeconds },
           visibilityTimeout: durationOf(this.visibilityMs),
         }, { signal });
         backoff = minBackoffMs;
+        this.unavailable = unavailable;
         for (const r of records) {
           this.held.add(r.receipt);
           this.ready.push(this.message(r));
@@ -163,6 +169,7 @@ export class Consumer implements AsyncIterable<Message> {
   private message(r: ConsumedRecord): Message {
     return {
       partition: r.partition, offset: r.offset, key: r.key, value: r.value, time: r.time === undefined ? new Date(0) : timestampDate(r.time),
+      deliveryCount: r.deliveryCount > 0 ? r.deliveryCount : undefined,
       ack: () => {
         if (this.held.delete(r.receipt)) {
           this.acks.push(r.receipt);

@@ -1,9 +1,8 @@
 /**
- * A client of a naradctl-plane cluster: the services of the contract over several addresses, and a watch that does not end.
+ * The Node.js client for a naradctl-plane cluster.
  *
- * Each call tries the addresses in turn until one answers. A mutation gets a request id; after an unknown outcome it is repeated
- * under the same id, and the cluster applies it once. `data` goes to the agents that own the topic's partitions, by the routes
- * that the controllers stream. `watchRoutes` resumes by revision.
+ * Each call tries the addresses in turn until one answers. A mutation is retried with the same request id, so it is
+ * applied once. `data` calls go to the agents that own the topic's partitions. `watchRoutes` resumes by revision.
  */
 import { setTimeout as wait } from "node:timers/promises";
 import { createClient, type Client, type Transport } from "@connectrpc/connect";
@@ -37,17 +36,17 @@ export type { WatchEvent, WatchOptions } from "./watch.js";
 export interface Options {
   /** Addresses, host:port, of one or more controllers. */
   controllers: string[];
-  /** Whom `data` asks, instead of the agents that the controllers name. */
+  /** A fixed list of agents for `data`. By default they are discovered through the controllers. */
   agents?: string[];
-  /** Options of the connections, such as certificates; with `tls` addresses are dialled by https. */
+  /** TLS options, such as certificates. Without them the client uses plain HTTP. */
   tls?: ConnectTransportOptions["nodeOptions"];
-  /** Bound of one attempt at one address; 5000 unless it is given. The time for which a consume waits is added. */
+  /** Timeout of one attempt at one address; 5000 by default. A consume's wait is added to it. */
   attemptTimeoutMs?: number;
-  /** How long a call goes on while no address answers at all; 0 unless it is given. */
+  /** How long a call is retried while no address answers; 0 by default. */
   patienceMs?: number;
 }
 
-/** Naradplane is a cluster. Close it to end the streams that it holds. */
+/** Naradplane is a client for one cluster. Close it after use. */
 export class Naradplane {
   /** Members, moves, settings, controllers. */
   readonly cluster: Client<typeof ClusterService>;
@@ -57,7 +56,7 @@ export class Naradplane {
   readonly data: Client<typeof DataService>;
   /** Consumer groups. */
   readonly groups: Client<typeof GroupService>;
-  /** Controllers of several versions. */
+  /** Rolling upgrades. */
   readonly upgrade: Client<typeof UpgradeService>;
 
   private readonly pool: Pool;
@@ -66,7 +65,7 @@ export class Naradplane {
 
   constructor(private readonly options: Options) {
     if (options.controllers.length + (options.agents?.length ?? 0) === 0) {
-      throw new Error("controllers must name an address of the cluster, such as 127.0.0.1:7400");
+      throw new Error("either controllers or agents must be set, for example to 127.0.0.1:7400");
     }
     this.pool = new Pool(options.controllers);
     this.routes = new Routes((o, failed) => this.watch(o, failed));

@@ -1,23 +1,23 @@
 import { setTimeout as wait } from "node:timers/promises";
 import { createContextValues, type Client } from "@connectrpc/connect";
-import { through } from "./call.js";
+import { pinnedNode } from "./call.js";
 import { ClosedError, reasonOf } from "./errors.js";
 import type { DataService } from "./gen/naradnode/v1/data_service_pb.js";
 import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
 
-/** What a record's key and value are given as; a string stands for its UTF-8. */
+/** A record's key or value. A string is encoded as UTF-8. */
 export type Bytes = Uint8Array | string;
 
 export interface ProducerOptions {
-  /** Bounds the bytes of records that are not durable yet; `send` waits for room. 16 MiB unless it is given. */
+  /** Bounds the bytes of records that are not yet durable; `send` waits when it is reached. 16 MiB by default. */
   bufferBytes?: number;
-  /** How long a record is tried while no agent takes it; 2 minutes unless it is given. */
+  /** How long a record is retried; 2 minutes by default. */
   patienceMs?: number;
 }
 
-/** Sent is a record on its way. */
+/** Sent is the pending result of a `send`. */
 export interface Sent {
-  /** Ends when the record is durable, and fails with the reason why it was not taken. */
+  /** Resolves when the record is durable, and rejects if it was not accepted. */
   readonly done: Promise<void>;
 }
 
@@ -36,8 +36,8 @@ export const minBackoffMs = 50;
 export const maxBackoffMs = 2000;
 
 /**
- * Producer sends records of one topic one after the other, as many in a request as wait, and never waits for more. Records of one key
- * keep their order. Make it with `producer`; `close` ends it.
+ * Producer sends records to one topic asynchronously, batching those that are waiting. Records with the same key
+ * keep their order. Create it with `producer`, and `close` it after use.
  */
 export class Producer {
   private readonly buffer: number;
@@ -51,7 +51,7 @@ export class Producer {
   private failure: unknown; // the first one since the last flush
   private running = false;
   private closed = false;
-  private keeper = ""; // the node where records wait that were sent last: later ones go there, too, so that they stay behind
+  private pinnedTo = ""; // key order: the node that has queued the latest records
   private idle: (() => void)[] = [];
 
   constructor(private readonly data: Client<typeof DataService>, private readonly topic: string, options: ProducerOptions = {}) {
@@ -83,7 +83,7 @@ export class Producer {
     this.failed = 0;
     this.failure = undefined;
     if (failed > 0) {
-      throw new Error(`${failed} records were not taken by topic ${this.topic}: ${String(failure)}`, { cause: failure });
+      throw new Error(`${failed} records were not accepted by topic ${this.topic}: ${String(failure)}`, { cause: failure });
     }
   }
 
@@ -138,8 +138,8 @@ export class Producer {
     const records = batch.map(({ key, value }) => ({ key, value }));
     for (let backoff = minBackoffMs; ; backoff = Math.min(2 * backoff, maxBackoffMs)) {
       try {
-        const contextValues = createContextValues().set(through, this.keeper);
-        this.keeper = (await this.data.produce({ topic: this.topic, records }, { signal, contextValues })).waitingAt;
+        const contextValues = createContextValues().set(pinnedNode, this.pinnedTo);
+        this.pinnedTo = (await this.data.produce({ topic: this.topic, records }, { signal, contextValues })).waitingAt;
         this.settle(batch);
         return;
       } catch (err) {

@@ -1,6 +1,8 @@
 // Runs against live daemons: CLUSTER_TEST_CONTROLLERS are their addresses, CLUSTER_TEST_CUT is one of them behind a proxy that ends
 // each connection again and again, CLUSTER_TEST_LOSSY one whose first answer to CreateTopic is lost.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, type AddressInfo } from "node:net";
 import { test } from "node:test";
 import { ClosedError, ErrorReason, Naradplane, reasonOf, UnreachableError, type Message } from "../src/index.js";
 
@@ -68,7 +70,7 @@ test("a producer sends what waits together, and tells each record's fate", async
     await p.send(`record ${i}`, i % 2 === 0 ? "even" : "");
   }
   await assert.rejects(tooLarge.done, (err) => reasonOf(err) === ErrorReason.INVALID);
-  await assert.rejects(p.flush(), /^Error: 1 records were not taken by topic ts-producer/);
+  await assert.rejects(p.flush(), /^Error: 1 records were not accepted by topic ts-producer/);
   const last = await p.send("last");
   await p.close();
   await last.done;
@@ -165,4 +167,20 @@ test("a watch over connections that end again and again", async () => {
   assert.equal(resets, 1);
   np.close();
   watcher.close();
+});
+
+test("produce fails over from a hung agent, and deliveries are counted", async () => {
+  const hung = createServer((socket) => socket.on("error", () => undefined).unref()).listen(0, "127.0.0.1").unref();
+  await once(hung, "listening");
+  const np = new Naradplane({ controllers: addresses("CLUSTER_TEST_CONTROLLERS") });
+  await np.topics.createTopic({ name: "ts-hung", partitions: 1 });
+  const { members } = await np.cluster.listMembers({});
+  const agents = [`127.0.0.1:${(hung.address() as AddressInfo).port}`, ...members.map((m) => m.node?.address ?? "")];
+  const direct = new Naradplane({ controllers: [], agents, attemptTimeoutMs: 600_000 });
+  await direct.data.produce({ topic: "ts-hung", records: [{ value: Uint8Array.of(1) }] }, { timeoutMs: 60_000 });
+  const consumer = np.consumer("ts-hung", { group: "g" });
+  assert.equal((await consumer.next()).deliveryCount, 1);
+  await consumer.close();
+  np.close();
+  hung.close();
 });
