@@ -21,25 +21,25 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// Options say whom to ask and how.
+// Options configure a Client.
 type Options struct {
-	// Controllers are addresses, host:port, of one or more controllers of the cluster. They may be left out when Agents are
-	// given and nothing but Data is used.
+	// Controllers holds the host:port of one or more controllers. It may be empty if Agents is set and only records
+	// are used.
 	Controllers []string
-	// Agents are whom Data asks. Without them it finds the agents by the controllers' routes, which is better: they change.
+	// Agents is a fixed list of agents for record calls. Prefer leaving it empty: the client then discovers the
+	// agents and follows changes.
 	Agents []string
-	// TLS makes the connections, with the client's certificate. Nil is plain HTTP.
+	// TLS configures the connections, including the client certificate. Nil means plain HTTP.
 	TLS *tls.Config
-	// User says who uses the client, for the cluster's audit. It proves nothing; a client certificate does.
+	// User names the caller in the audit log. It is not authenticated.
 	User string
-	// Token says who the client is, in place of a certificate. It goes over TLS, and over loopback.
+	// Token authenticates the client instead of a certificate. It is sent only over TLS or loopback.
 	Token string
-	// AttemptTimeout bounds one attempt at one address, so that a silent host does not use up a call's time. Zero is 5 s.
-	// The time for which a Consume waits is added.
+	// AttemptTimeout bounds one attempt at one address. Zero means 5 s. A Consume's wait is added to it.
 	AttemptTimeout time.Duration
-	// Patience is how long a call goes on trying while no address answers at all. Zero tries each address once.
+	// Patience is how long a call is retried while no address answers. Zero tries each address once.
 	Patience time.Duration
-	// Interceptors wrap every call, the first one outermost; a call is one, however many attempts it takes.
+	// Interceptors wrap every call once, whatever its number of attempts. The first is outermost.
 	Interceptors []connect.ClientInterceptor
 }
 
@@ -73,15 +73,15 @@ type Client struct {
 	dirs      planev1connect.DirectoryServiceClient
 }
 
-// New returns a client. It dials nothing: the first call does.
+// New returns a client. It connects on the first call.
 func New(o Options) (*Client, error) {
 	if len(o.Controllers)+len(o.Agents) == 0 {
-		return nil, fmt.Errorf("client: Controllers must name an address of the cluster, such as 127.0.0.1:7400")
+		return nil, fmt.Errorf("client: either Controllers or Agents must be set, for example to 127.0.0.1:7400")
 	}
 	for _, list := range [][]string{o.Controllers, o.Agents} {
 		for _, a := range list {
 			if host, port, err := net.SplitHostPort(a); err != nil || host == "" || port == "" {
-				return nil, fmt.Errorf("client: %q is no address; host:port is one", a)
+				return nil, fmt.Errorf("client: invalid address %q: want host:port", a)
 			}
 		}
 	}
@@ -143,7 +143,7 @@ func (n named) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if n.token != "" {
 		if ip := net.ParseIP(r.URL.Hostname()); r.URL.Scheme != "https" && r.URL.Hostname() != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			return nil, errors.New("a token does not go over plain HTTP to another host: use TLS")
+			return nil, errors.New("refusing to send a token to a remote host over plain HTTP: use TLS")
 		}
 		r = r.Clone(r.Context())
 		r.Header.Set("Authorization", "Bearer "+n.token)
@@ -151,44 +151,44 @@ func (n named) RoundTrip(r *http.Request) (*http.Response, error) {
 	return n.Transport.RoundTrip(r)
 }
 
-// Close ends what the client does by itself and drops idle connections. It is called once.
+// Close stops the client's background work and closes idle connections. Call it once.
 func (c *Client) Close() {
 	c.routes.close()
 	c.conns.CloseIdle()
 	c.agents.Conns.CloseIdle()
 }
 
-// Cluster is about members, moves, settings and controllers.
+// Cluster manages members, moves, settings and controllers.
 func (c *Client) Cluster() planev1connect.ClusterServiceClient { return c.cluster }
 
-// Topics is about topics.
+// Topics manages topics.
 func (c *Client) Topics() planev1connect.TopicServiceClient { return c.topics }
 
-// Nodes is what agents ask. Its GetAssignment reads one partition and how one move of it ended.
+// Nodes is the service that agents use. Its GetAssignment returns a partition's owner and a move's outcome.
 func (c *Client) Nodes() planev1connect.NodeServiceClient { return c.nodes }
 
-// Upgrade is about controllers of several versions.
+// Upgrade reports on rolling upgrades.
 func (c *Client) Upgrade() planev1connect.UpgradeServiceClient { return c.upgrade }
 
 // Placement updates topics, node labels and pins.
 func (c *Client) Placement() planev1connect.PlacementServiceClient { return c.placement }
 
-// Access is about who may do what.
+// Access manages access control.
 func (c *Client) Access() planev1connect.AccessServiceClient { return c.access }
 
-// Directories is about services that were there before the cluster.
+// Directories adopts, releases and replaces the data directories of external services.
 func (c *Client) Directories() planev1connect.DirectoryServiceClient { return c.dirs }
 
-// Data is about records.
+// Data produces, consumes and acknowledges records.
 func (c *Client) Data() nodev1connect.DataServiceClient { return c.data }
 
-// Groups is about consumer groups.
+// Groups lists, resets and deletes consumer groups.
 func (c *Client) Groups() nodev1connect.GroupServiceClient { return c.groups }
 
 // Logs peeks at, verifies and repairs partitions.
 func (c *Client) Logs() nodev1connect.LogServiceClient { return c.logs }
 
-// Followers is about topics that follow others.
+// Followers restores a topic's lost records from a follower.
 func (c *Client) Followers() nodev1connect.FollowServiceClient { return c.followers }
 
 func (c *Client) askControllers(ctx context.Context, spec connect.Spec, req, res proto.Message) error {

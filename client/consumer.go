@@ -22,18 +22,19 @@ const (
 	maxReceipts = 10_000
 )
 
-// ConsumerOptions say for whom records are reserved.
+// ConsumerOptions configure a Consumer.
 type ConsumerOptions struct {
-	// Group is the consumer group; it must be given.
+	// Group is the consumer group. It is required.
 	Group string
 	// Ahead bounds the records that are reserved and not acknowledged, those that wait for Next included. Zero is 1000.
 	Ahead int
-	// Visibility is how long after the end of this process its records go to others. Zero is 30 s. While the consumer lives it
-	// keeps them reserved, however long the work takes.
+	// Visibility is how long records stay reserved after this process dies. Zero means 30 s. A running consumer
+	// extends its reservations automatically.
 	Visibility time.Duration
 }
 
-// Consumer hands out a group's records of one topic one by one. Make it with Client.Consumer; Close ends it.
+// Consumer receives a topic's records as a member of a group. Create it with Client.Consumer, and Close it after
+// use.
 type Consumer struct {
 	c     *Client
 	topic string
@@ -88,8 +89,8 @@ func (c *Client) Consumer(topic string, o ConsumerOptions) *Consumer {
 	return k
 }
 
-// Next returns the next record, and waits for one until ctx ends. Its error is ctx's, ErrClosed, or the reason why there will be none, such as
-// a topic that does not exist.
+// Next waits for the next record. It returns ctx's error, ErrClosed, or a permanent error such as an unknown
+// topic.
 func (k *Consumer) Next(ctx context.Context) (*Message, error) {
 	select {
 	case m, ok := <-k.ready:
@@ -115,7 +116,7 @@ func (k *Consumer) Unavailable() []string {
 	return slices.Clone(k.mu.unavailable)
 }
 
-// Ack says that the record is done with. It returns at once; acknowledgements go out together. Until one has arrived the record may come again.
+// Ack acknowledges the record asynchronously. Until the acknowledgement arrives, the record may be redelivered.
 func (m *Message) Ack() {
 	k := m.k
 	k.mu.Lock()
@@ -129,8 +130,7 @@ func (m *Message) Ack() {
 	k.mu.more = make(chan struct{})
 }
 
-// Flush waits until all acknowledgements have arrived. It fails when some were refused since the last Flush, because others have got the records
-// meanwhile, or with ctx.
+// Flush waits for all acknowledgements. It fails if any was refused since the last Flush, or if ctx ends.
 func (k *Consumer) Flush(ctx context.Context) error {
 	for {
 		k.mu.Lock()
@@ -141,19 +141,19 @@ func (k *Consumer) Flush(ctx context.Context) error {
 		k.mu.Unlock()
 		switch {
 		case left == 0 && refused > 0:
-			return fmt.Errorf("%d acknowledgements of topic %s came too late: the records come again", refused, k.topic)
+			return fmt.Errorf("%d acknowledgements for topic %s came too late: the records will be delivered again", refused, k.topic)
 		case left == 0:
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("%d acknowledgements of topic %s wait: %w", left, k.topic, ctx.Err())
+			return fmt.Errorf("%d acknowledgements for topic %s are still pending: %w", left, k.topic, ctx.Err())
 		}
 	}
 }
 
-// Close sends what was acknowledged and gives the other records back: they go to others after a second.
+// Close flushes and releases the unacknowledged records, which other consumers receive after one second.
 func (k *Consumer) Close(ctx context.Context) error {
 	err := k.Flush(ctx)
 	k.stop()
@@ -277,7 +277,7 @@ func (k *Consumer) extend(ctx context.Context, d time.Duration) error {
 	for len(receipts) > 0 {
 		n := min(len(receipts), maxReceipts)
 		if _, err := k.c.data.Extend(ctx, &nodev1.ExtendRequest{Topic: k.topic, Receipts: receipts[:n], VisibilityTimeout: durationpb.New(d)}); err != nil {
-			return fmt.Errorf("keep %d records of topic %s: %w", len(receipts), k.topic, err)
+			return fmt.Errorf("extend %d reservations of topic %s: %w", len(receipts), k.topic, err)
 		}
 		receipts = receipts[n:]
 	}

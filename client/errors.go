@@ -5,14 +5,14 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// ErrOutcomeUnknown marks a mutation that may have been applied, or be applied later, and could not be repeated: the answer
-// was lost, and no other was had before the context ended. errors.Is finds it.
+// ErrOutcomeUnknown marks a mutation whose response was lost. It may have been applied, or may be applied later.
+// Test for it with errors.Is.
 var ErrOutcomeUnknown = failover.ErrOutcomeUnknown
 
-// DetailOf returns the cluster's detail of an error; nil when it has none, because nobody answered or the answer was lost.
+// DetailOf returns the cluster's error detail; nil if no response arrived.
 func DetailOf(err error) *planev1.ErrorDetail { return failover.DetailOf(err) }
 
-// ReasonOf returns why the cluster refused: what callers branch on. It is unspecified when there is no detail.
+// ReasonOf returns the reason of a refusal, for callers to branch on. It is unspecified if there is no detail.
 func ReasonOf(err error) planev1.ErrorReason { return DetailOf(err).GetReason() }
 
 // Attempt is an address that did not answer, and why.
@@ -21,7 +21,7 @@ type Attempt struct {
 	Err     error
 }
 
-// UnreachableError says that no address answered.
+// UnreachableError means that no address answered.
 type UnreachableError struct {
 	// Party is "controller" or "agent".
 	Party string

@@ -24,19 +24,19 @@ const (
 // newBackoff is how producers and consumers wait for better times.
 func newBackoff() *backoff.Backoff { return backoff.New(50*time.Millisecond, 2*time.Second) }
 
-// ErrClosed says that a producer or a consumer is closed.
+// ErrClosed means that the producer or consumer is closed.
 var ErrClosed = errors.New("client: closed")
 
 // ProducerOptions bound a Producer.
 type ProducerOptions struct {
-	// Buffer bounds the bytes of records that are not durable yet; Send waits for room. Zero is 16 MiB.
+	// Buffer bounds the bytes of records that are not yet durable; Send blocks when it is full. Zero means 16 MiB.
 	Buffer int
-	// Patience is how long a record is tried while no agent takes it. Zero is 2 minutes.
+	// Patience is how long a record is retried. Zero means 2 minutes.
 	Patience time.Duration
 }
 
-// Producer sends records of one topic one after the other, as many in a request as wait, and never waits for more. Records of one key keep
-// their order. Make it with Client.Producer; Close ends it.
+// Producer sends records to one topic asynchronously, batching those that are waiting. Records with the same key
+// keep their order. Create it with Client.Producer, and Close it after use.
 type Producer struct {
 	c     *Client
 	topic string
@@ -56,7 +56,7 @@ type Producer struct {
 	}
 }
 
-// Sent is a record on its way.
+// Sent is the pending result of a Send.
 type Sent struct {
 	record *nodev1.ProduceRecord
 	size   int
@@ -65,10 +65,10 @@ type Sent struct {
 	err    error
 }
 
-// Done is closed when the record's fate is known.
+// Done is closed when the record is durable or has failed.
 func (s *Sent) Done() <-chan struct{} { return s.done }
 
-// Err says why the record was not taken; nil when it is durable. It is to be called after Done.
+// Err returns why the record failed; nil if it is durable. Call it after Done is closed.
 func (s *Sent) Err() error { return s.err }
 
 // Producer returns a producer for a topic.
@@ -86,8 +86,8 @@ func (c *Client) Producer(topic string, o ProducerOptions) *Producer {
 	return p
 }
 
-// Send takes a record, and waits for room if the buffer is full. Its error says that the record was not taken at all; what became of one
-// that was says Sent, and Flush for all together. key may be nil. Neither key nor value may be changed before Done.
+// Send buffers a record, blocking while the buffer is full. An error means that it was not buffered; otherwise
+// Sent and Flush report the result. The key may be nil. Do not modify the key or value before Done.
 func (p *Producer) Send(ctx context.Context, key, value []byte) (*Sent, error) {
 	s := &Sent{record: &nodev1.ProduceRecord{Key: key, Value: value}, size: len(key) + len(value) + recordOverhead, at: time.Now(), done: make(chan struct{})}
 	for {
@@ -120,7 +120,7 @@ func (p *Producer) wake() {
 	}
 }
 
-// Flush waits until each record that was sent before has its fate. It fails when one was not taken since the last Flush, or with ctx.
+// Flush waits for all buffered records. It fails if any record failed since the last Flush, or if ctx ends.
 func (p *Producer) Flush(ctx context.Context) error {
 	for {
 		p.mu.Lock()
@@ -130,7 +130,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 			p.mu.failed, p.mu.err = 0, nil
 			p.mu.Unlock()
 			if err != nil {
-				return fmt.Errorf("%d records were not taken by topic %s: %w", failed, p.topic, err)
+				return fmt.Errorf("%d records were not accepted by topic %s: %w", failed, p.topic, err)
 			}
 			return nil
 		}
@@ -138,12 +138,13 @@ func (p *Producer) Flush(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("%d records of topic %s wait: %w", left, p.topic, ctx.Err())
+			return fmt.Errorf("%d records for topic %s are still pending: %w", left, p.topic, ctx.Err())
 		}
 	}
 }
 
-// Close takes no more records, flushes, and ends the producer. When ctx ends first, what waits gets ErrClosed and may be there all the same.
+// Close flushes and stops the producer. If ctx ends first, pending records fail with ErrClosed but may still
+// have been stored.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	was := p.mu.closed

@@ -92,7 +92,7 @@ func (s *Service) settleOnce(ctx context.Context, topic cluster.Topic, texts []s
 	out := &outcome{}
 	owners := parseReceipts(texts, func(r receipt) (*peer, error) {
 		if r.partition.Topic != topic.ID {
-			return nil, cluster.Invalid("receipts", "the receipt is not of topic %q, or of an earlier one of that name, which was deleted", topic.Name)
+			return nil, cluster.Invalid("receipts", "the receipt does not belong to topic %q, or the topic was deleted and recreated", topic.Name)
 		}
 		route, ok := s.router.Route(r.partition)
 		if !ok {

@@ -181,7 +181,7 @@ func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 			c.miss(fmt.Sprintf("its owner %s does not answer", o.route.Owner), o.indexes...)
 			continue
 		}
-		c.miss(fmt.Sprintf("its owner %s does not serve it at the moment", o.route.Owner), resp.GetNotOwned()...)
+		c.miss(fmt.Sprintf("its owner %s is not serving it", o.route.Owner), resp.GetNotOwned()...)
 		c.noteWithheld(resp)
 		if !c.take(resp.GetRecords()) {
 			c.giveBack(ctx, resp.GetRecords())
@@ -232,7 +232,7 @@ func (c *consumer) take(records []*nodev1.ConsumedRecord) bool {
 func (c *consumer) giveBack(ctx context.Context, records []*nodev1.ConsumedRecord) {
 	out := c.s.settleOnce(context.WithoutCancel(ctx), c.topic, receiptsOf(records), extending(0))
 	if len(out.errors) > 0 {
-		c.s.log.Debug("reservations could not be given back, they end by time", zap.Int("records", len(out.errors)), zap.String("why", out.errors[0].GetMessage()))
+		c.s.log.Debug("cannot release reservations; they will expire", zap.Int("records", len(out.errors)), zap.String("why", out.errors[0].GetMessage()))
 	}
 }
 
@@ -288,7 +288,7 @@ func (c *consumer) answer() *nodev1.ConsumeResponse {
 	indexes := slices.Sorted(maps.Keys(c.unavailable))
 	for n, i := range indexes {
 		if n == maxUnavailable {
-			c.resp.Unavailable = append(c.resp.Unavailable, fmt.Sprintf("%s: %d further partitions can't be asked", c.topic.Name, len(indexes)-n))
+			c.resp.Unavailable = append(c.resp.Unavailable, fmt.Sprintf("%s: %d more partitions are unavailable", c.topic.Name, len(indexes)-n))
 			break
 		}
 		c.resp.Unavailable = append(c.resp.Unavailable, c.unavailable[i])

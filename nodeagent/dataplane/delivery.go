@@ -159,7 +159,7 @@ func (v *Delivery) done() bool {
 // unusable backs off from the agent's own database. Nothing was removed, so nothing is lost.
 func (v *Delivery) unusable(err error) {
 	v.failures++
-	v.d.s.log.Error("the ingress queue can't be used, records wait", zap.Stringer("partition", v.p), zap.Error(err))
+	v.d.s.log.Error("the ingress queue failed; delivery is delayed", zap.Stringer("partition", v.p), zap.Error(err))
 	v.pause = v.d.s.deps.Now().Add(backoff(v.failures))
 }
 

@@ -46,7 +46,7 @@ func (f *followers) fill(ctx context.Context, topic cluster.TopicID) {
 			f.wg.Go(func() {
 				err := f.s.restore(ctx, o, f.s.askFollower)
 				if err != nil {
-					f.s.log.Info("a partition does not get back what it has lost at present; tried again", zap.Stringer("partition", o.partition), zap.Error(err))
+					f.s.log.Info("cannot fill the partition from its follower; retrying", zap.Stringer("partition", o.partition), zap.Error(err))
 				}
 				f.mu.Lock()
 				defer f.mu.Unlock()
@@ -83,7 +83,7 @@ func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 		records := fromWire(answer.GetRecords())
 		records = records[:min(uint64(len(records)), uint64(fill.Until)-next)]
 		if len(records) == 0 {
-			return fmt.Errorf("partition %s does not show record %d", s.router.nameOf(cluster.PartitionID{Topic: fill.Child, Index: o.partition.Index}), next)
+			return fmt.Errorf("partition %s did not return record %d", s.router.nameOf(cluster.PartitionID{Topic: fill.Child, Index: o.partition.Index}), next)
 		}
 		if err := o.log.AppendFill(context.WithoutCancel(ctx), records); err != nil {
 			return err

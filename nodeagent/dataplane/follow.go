@@ -152,7 +152,7 @@ func (f *follower) run(ctx context.Context) {
 			pause = minPeerBackoff
 			continue
 		}
-		f.s.log.Debug("a partition can't follow at present", zap.Stringer("partition", f.child), zap.Stringer("parent", f.parent), zap.Error(err))
+		f.s.log.Debug("cannot copy from the followed partition; retrying", zap.Stringer("partition", f.child), zap.Stringer("parent", f.parent), zap.Error(err))
 		wait(ctx, nil, time.Now().Add(pause))
 		pause = min(2*pause, maxPeerBackoff)
 	}
@@ -214,7 +214,7 @@ func askOwner[Q, A any](ctx context.Context, s *Service, p cluster.PartitionID, 
 	case at.here:
 		return method(at.follow, ctx, req)
 	case !r.Alive:
-		return answer, fmt.Errorf("%s, which has partition %s, is dead", r.Owner, s.router.nameOf(p))
+		return answer, fmt.Errorf("%s, the owner of partition %s, is dead", r.Owner, s.router.nameOf(p))
 	case at.failing() && at.unreachable(time.Now()).IsZero():
 		// A call that waits must not be the probe of a peer: nobody else would ask it meanwhile.
 		s.probeNow(ctx, at)
@@ -227,7 +227,7 @@ func askOwner[Q, A any](ctx context.Context, s *Service, p cluster.PartitionID, 
 		})
 	}
 	if err != nil {
-		return answer, fmt.Errorf("ask %s, which has partition %s: %w", r.Owner, s.router.nameOf(p), err)
+		return answer, fmt.Errorf("ask %s, the owner of partition %s: %w", r.Owner, s.router.nameOf(p), err)
 	}
 	return answer, nil
 }

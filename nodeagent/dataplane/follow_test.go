@@ -54,7 +54,7 @@ func TestFollowingTopicHasItsParentsRecords(t *testing.T) {
 		same("after a restart")
 	}
 	_, err := a.client.Produce(t.Context(), &nodev1.ProduceRequest{Topic: "orders-copy", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}}})
-	wantReason(t, err, cluster.ReasonInvalid, "produce into that one")
+	wantReason(t, err, cluster.ReasonInvalid, "produce to that topic")
 	eventually.Holds(t, "nothing is behind", func() bool {
 		f := b.svc.Following()
 		return len(f) == 1 && f[0].Partitions == 2 && f[0].Behind == 0 && f[0].Stalled == 0

@@ -123,7 +123,7 @@ func askOwners[A any](ctx context.Context, s *Service, name string, ask func(con
 		case err != nil && p.here:
 			miss("%s: %v", id, err)
 		case err != nil:
-			miss("%s does not answer, or runs a version without this: %v", id, err)
+			miss("%s does not answer, or its version does not support this request: %v", id, err)
 		}
 	})
 	slices.Sort(unavailable)

@@ -170,7 +170,7 @@ func (in *ingress) reserve(want amount) error {
 	if have := in.mu.total.bytes; have+want.bytes > in.maxBytes {
 		in.noteRefusal(want.bytes)
 		return notNow(cluster.ReasonLimit, "ingress_bytes",
-			"the ingress queue holds %d bytes and %d more exceed ingress_bytes, %d", have, want.bytes, in.maxBytes)
+			"the ingress queue holds %d bytes; %d more would exceed ingress_bytes (%d)", have, want.bytes, in.maxBytes)
 	}
 	in.mu.refusingSince = time.Time{}
 	in.mu.total.add(want)

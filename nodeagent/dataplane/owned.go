@@ -130,7 +130,7 @@ func (o *owned) group(name string, create bool, cfg Config) (*group, error) {
 		o.forgetUnused()
 	}
 	if len(o.mu.groups) >= cfg.MaxGroups {
-		return nil, notNow(cluster.ReasonLimit, "max_groups", "partition %s serves %d groups, max_groups", o.partition, len(o.mu.groups))
+		return nil, notNow(cluster.ReasonLimit, "max_groups", "partition %s has reached the limit of %d active groups (max_groups)", o.partition, len(o.mu.groups))
 	}
 	if !exists {
 		if err := o.log.Commit(name, 0, nil); err != nil { // it begins at the log start
@@ -436,7 +436,7 @@ func (g *group) commit(l Log) error {
 	g.committing.Lock()
 	defer g.committing.Unlock()
 	if g.over.Load() {
-		return cluster.Errorf(cluster.ReasonStaleReceipt, "consumer group %s was deleted, or set back or forward", g.name)
+		return cluster.Errorf(cluster.ReasonStaleReceipt, "consumer group %s was deleted or reset", g.name)
 	}
 	g.mu.Lock()
 	if g.mu.res.acks == g.committing.durable {

@@ -52,7 +52,7 @@ func (s *Service) appendBatch(ctx context.Context, p cluster.PartitionID, in []*
 		return 0, err
 	}
 	if t, ok := s.router.TopicByID(p.Topic); ok && t.Follows {
-		return 0, cluster.Errorf(cluster.ReasonBlocked, "topic %s takes its records from another one", t.Name)
+		return 0, cluster.Errorf(cluster.ReasonBlocked, "topic %s is a follower and is read-only", t.Name)
 	}
 	return l.Append(ctx, fromWire(in))
 }

@@ -127,8 +127,8 @@ func (p *peer) unreachable(now time.Time) time.Time {
 }
 
 var (
-	errPeerDown = errors.New("the agent did not answer the last call and is asked again soon")
-	errNoSlot   = errors.New("no append to the owner could be started")
+	errPeerDown = errors.New("the agent did not answer the last call; retrying shortly")
+	errNoSlot   = errors.New("too many appends to the owner are in flight")
 )
 
 // call asks the peer unless its breaker is open, for at most timeout. This agent is asked in any case.

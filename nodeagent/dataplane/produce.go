@@ -58,7 +58,7 @@ func (s *Service) produce(ctx context.Context, req *nodev1.ProduceRequest) (queu
 	}
 	if topic.Follows {
 		parent, _ := s.router.TopicByID(topic.Parent)
-		return false, cluster.Invalid("topic", "%s takes its records from topic %s: produce into that one", topic.Name, parent.Name)
+		return false, cluster.Invalid("topic", "%s is a read-only follower of %s: produce to that topic", topic.Name, parent.Name)
 	}
 	near := cluster.NodeID("")
 	if req.GetNear() {

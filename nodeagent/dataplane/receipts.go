@@ -40,7 +40,7 @@ func (r receipt) String() string {
 
 func parseReceipt(s string) (receipt, error) {
 	bad := func() (receipt, error) {
-		return receipt{}, cluster.Invalid("receipts", "not a receipt of this service")
+		return receipt{}, cluster.Invalid("receipts", "not a valid receipt")
 	}
 	if len(s) > maxReceiptLen {
 		return bad()

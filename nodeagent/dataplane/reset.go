@@ -45,7 +45,7 @@ func validateReset(req *nodev1.ResetGroupRequest) error {
 		}
 	default:
 		if !req.GetStart() && !req.GetEnd() {
-			return cluster.Invalid("to", "where the group is to go on is missing: start or end (true), an offset or a time")
+			return cluster.Invalid("to", "a position is required: start or end (true), an offset or a time")
 		}
 	}
 	return cluster.ValidateGroupName(req.GetGroup())
@@ -64,7 +64,7 @@ func (s *Service) reset(ctx context.Context, req *nodev1.ResetGroupRequest) ([]*
 		}
 	}
 	if last := left[len(left)-1]; last >= topic.Partitions {
-		return nil, cluster.Invalid("partitions", "topic %s has no partition %d: they are 0 to %d", topic.Name, last, topic.Partitions-1)
+		return nil, cluster.Invalid("partitions", "topic %s has no partition %d: its partitions are 0 to %d", topic.Name, last, topic.Partitions-1)
 	}
 	patience, cancel := context.WithTimeout(ctx, resetPatience)
 	defer cancel()
@@ -107,7 +107,7 @@ func (s *Service) resetOnce(ctx context.Context, id cluster.TopicID, req *nodev1
 		if p := s.peers.to(o); !p.here && !o.Alive {
 			err = cluster.Errorf(cluster.ReasonNoLeader, "its owner is dead, or not known: %s", cmp.Or(string(o.Owner), "-"))
 		} else if answer, err = request(ctx, p, min(s.cfg.RequestTimeout, resetPatience), p.groups.ResetGroup, there); err != nil && !p.here {
-			err = cluster.Errorf(cluster.ReasonNoLeader, "%s does not answer, or runs a version without this; repeat it: %v", o.Owner, err)
+			err = cluster.Errorf(cluster.ReasonNoLeader, "%s does not answer, or its version does not support this request: %v", o.Owner, err)
 		}
 		results := answer.GetPartitions()
 		if err != nil {

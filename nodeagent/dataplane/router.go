@@ -289,7 +289,7 @@ func (r *Router) Await(ctx context.Context, name string) (cluster.Topic, error) 
 		changed := r.Changed()
 		if t, ok := r.Topic(name); ok && t.Partitions > 0 {
 			if t.Store != "" {
-				return t, cluster.Invalid("topic", "%s is kept by the store %s: its clients talk to that store, on the host that owns the partition", name, t.Store)
+				return t, cluster.Invalid("topic", "%s is kept by the store %s: connect to that store directly, on the host that owns the partition", name, t.Store)
 			}
 			return t, nil
 		}
@@ -305,7 +305,7 @@ func (r *Router) Await(ctx context.Context, name string) (cluster.Topic, error) 
 // unknownTopic is the error about a topic that a router at rev does not have.
 func unknownTopic(rev cluster.Revision, name string) error {
 	if rev == 0 {
-		return notNow(cluster.ReasonNoLeader, "", "the agent has not yet been told the topics")
+		return notNow(cluster.ReasonNoLeader, "", "the agent has not received the list of topics yet")
 	}
 	return cluster.NoTopic(name)
 }

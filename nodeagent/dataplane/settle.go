@@ -102,7 +102,7 @@ func (op *ownedPartitions) settle(p cluster.PartitionID, name string, receipts [
 	for _, r := range receipts {
 		if g == nil || r.epoch != o.epoch {
 			out.refuse(cluster.Errorf(cluster.ReasonStaleReceipt,
-				"the receipt is of epoch %d, partition %s is served since epoch %d; the record may be delivered again",
+				"the receipt is from epoch %d, but partition %s was reopened at epoch %d; the record may be delivered again",
 				r.epoch, p, o.epoch), r)
 			continue
 		}

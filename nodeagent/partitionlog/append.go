@@ -90,7 +90,7 @@ func (l *Log) enqueue(req *appendReq, filling bool) error {
 		return l.fillingError()
 	}
 	if l.queue.bytes+req.bytes > maxQueueBytes && len(l.queue.reqs) > 0 {
-		e := limit("queue", "partition %s: more than %d bytes wait", l.p, maxQueueBytes)
+		e := limit("queue", "partition %s: more than %d bytes are waiting to be written", l.p, maxQueueBytes)
 		e.RetryAfter = queueRetry
 		return e
 	}
@@ -230,7 +230,7 @@ func (l *Log) flush() {
 func (l *Log) leased() bool { return !l.outbound.Load() || l.store.opts.Lease() }
 
 func (l *Log) fenced() error {
-	return cluster.Errorf(cluster.ReasonNoLeader, "partition %s: the lease has run out while the partition is being moved", l.p)
+	return cluster.Errorf(cluster.ReasonNoLeader, "partition %s: the lease expired during a move", l.p)
 }
 
 // commit writes a batch at the end of the active segment. The write lock is held and prepare has

@@ -1,47 +1,48 @@
-// Package partitionlog is the embedded data plane store: one segmented log per partition, which can be
-// moved. Store implements store.PartitionStore; Log is what produce and consume use.
+// Package partitionlog is the built-in store: one segmented, movable log per partition. Store implements
+// store.PartitionStore, and Log serves produce and consume.
 //
-// It does not decide who owns a partition, talks to nobody, and deletes nothing but what it is told to,
-// except for segments whose records are all older than the retention.
+// It does not decide who owns a partition and uses no network. Except for expired segments, it deletes only what it
+// is told to.
 //
-// # Rules
+// # Invariants
 //
-//   - I2, I3: an append is acknowledged after its sync. A restart recovers the HWM to the end of the last
-//     complete frame, so it never hides what was acknowledged. What was written but must stay hidden (a
-//     failed sync, a lease that ran out, a copied hidden tail) is the hidden tail: the state file holds
-//     the HWM below it, through restarts and moves, until the owner cuts it before its next append.
-//   - Manifests and reads for copying show only what is synced. A prefix that was shown never changes under
-//     the same file identity: a cut raises the cut number, which is a part of it.
-//   - Freezing takes the write lock. What was being written is in the manifest; what waits gets FROZEN.
-//   - I5: Finalize proves coverage of [log start, LEO), names, sizes and digests from what was written and
-//     re-read, and leaves everything synced.
-//   - I9: every removal names the copy's identity and goes through a rename, so it is whole or not at all.
-//   - I10: with an outbound marker an append is acknowledged only if the lease is valid after the sync.
+//   - I2, I3: an append is acknowledged after its fsync. Recovery sets the high watermark (HWM) to the end of the last
+//     complete frame. Records that were written but must stay invisible, after a failed sync or an expired lease, form
+//     the hidden tail. The state file keeps the HWM below it, across restarts and moves, until the next append cuts it.
+//   - Manifests and reads for copying expose only synced bytes. Exposed bytes never change under the same file
+//     identity: cutting or repairing a segment changes its identity.
+//   - Freezing takes the write lock. An append in progress is in the manifest; queued ones fail with FROZEN.
+//   - I5: Finalize verifies names, sizes, digests and the coverage of [log start, log end), and syncs everything.
+//   - I9: a removal names the copy's identity and starts with a rename, so it is atomic.
+//   - I10: during a move, an append is acknowledged only if the lease is still valid after the fsync.
 //
-// # Faults
+// # Failures
 //
-// After a failed sync the kernel keeps the pages readable, and later syncs succeed without writing them. So nothing is built on
-// what a sync refused: an append cuts it, a staged file is copied again. And an opening writes again what it reads beyond the last
-// sync that is known to have succeeded (internal/host/resync): of a log the end of its active segment, 16 MiB and one append at most.
+// After a failed fsync the kernel keeps the pages readable, and later syncs succeed without writing them. Such bytes
+// are never trusted: an append cuts them, a staged file is copied again, and recovery rewrites whatever follows the
+// last known sync, at most 16 MiB plus one append (see internal/host/resync). A full disk or a failed sync fails the
+// append, and reads continue. Recovery completes a rename that a power failure left half durable.
 //
-// A torn tail of the active segment is cut on opening; the state file's floor (a length known to be
-// synced) tells it from damage. Damage below the floor or in a sealed segment is CORRUPT, names file and
-// offset, and ends service of that partition; its bytes stay. A full disk or a failing sync refuses
-// appends with an unknown outcome, and reads go on. A rename that a power cut left half durable is
-// completed on opening.
+// Recovery cuts a torn append off the active segment. A bad frame is damage instead if it lies below the floor, the
+// length that the state file records as synced, or if it was evidently written in full.
+//
+// A damaged log is read-only: intact records stay readable, while appends and moves fail with CORRUPT. Reads,
+// Store.Verify and the background scrub all locate damage with the surveyor. Store.Repair rewrites the affected
+// segments, and every record keeps its offset.
 //
 // # Concurrency
 //
-// All methods of Store and Log are safe for concurrent use; those of one Staging are not. Locks in their
-// order: a copy's slot, the log's write lock, its state saver, its queue or its view.
+// Store and Log are safe for concurrent use; a Staging is not. The lock order is: the partition's slot, the log's
+// write lock, its state saver, then its queue or view.
 //
 // # Files
 //
-//	<dir>/partitions/<topic id>/<index>/                active copy
+//	<dir>/partitions/<topic id>/<index>/                the active copy
 //	<dir>/staging/<topic id>/<index>/<move id>/         staged copies
 //	<dir>/quarantine/<topic id>/<index>/<identity>/     quarantined copies
-//	<dir>/trash/                                        being removed
+//	<dir>/damaged/<topic id>/<index>/                   files replaced by a repair
+//	<dir>/trash/                                        files being deleted
 //
-// In each: NNNNNNNNNNNNNNNNNNNN.log, a segment named by its base offset, see frame.go; "state", see
-// state.go; and "pending-flip-<move id>-<handoff>", empty, while a flip is not known to be committed.
+// A copy holds segments named by their base offset (frame.go), a file named "state" (state.go) and, until its flip is
+// confirmed, an empty file named "pending-flip-<move id>-<handoff>".
 package partitionlog

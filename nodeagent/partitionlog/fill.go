@@ -129,7 +129,7 @@ func (l *Log) SkipFill(n uint64) error {
 }
 
 func (l *Log) fillingError() error {
-	e := cluster.Errorf(cluster.ReasonFrozen, "partition %s gets back what it has lost, and takes new records after that", l.p)
+	e := cluster.Errorf(cluster.ReasonFrozen, "partition %s is being filled from its follower and accepts no new records yet", l.p)
 	e.RetryAfter = queueRetry
 	return e
 }

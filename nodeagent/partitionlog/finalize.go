@@ -68,7 +68,7 @@ func (st *staging) syncEntries() error {
 // want's. It returns how many bytes it read.
 func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (cluster.Bytes, error) {
 	if int64(want.Size) != f.size {
-		return 0, corrupt(st.sl.p, f.name, min(f.size, int64(want.Size)), "staged are %d bytes, want %d", f.size, want.Size)
+		return 0, corrupt(st.sl.p, f.name, min(f.size, int64(want.Size)), "%d bytes are staged, want %d", f.size, want.Size)
 	}
 	have := f.hash.Blocks()
 	if i := firstDifference(have, want.Blocks); i >= 0 {
@@ -87,7 +87,7 @@ func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (c
 	}
 	if bad >= 0 {
 		// What the disk gives back is not what was written. Only what it gives counts from now on.
-		err := error(corrupt(st.sl.p, f.name, bad, "the disk gives back other bytes than were written"))
+		err := error(corrupt(st.sl.p, f.name, bad, "the bytes read back differ from those written"))
 		f.compared = 0
 		if rerr := st.reload(f, bad); rerr != nil {
 			err = errors.Join(err, rerr)

@@ -16,7 +16,7 @@ func (st *staging) Install(pending store.Pending) error {
 	to := s.activeDir(p)
 	if st.installed && !st.closed {
 		if m := sl.view.active; m == nil || m.identity != store.Identity(st.move) {
-			return cluster.Errorf(cluster.ReasonBug, "partition %s: the copy of move %d was taken back", p, st.move)
+			return cluster.Errorf(cluster.ReasonBug, "partition %s: the copy of move %d was rolled back", p, st.move)
 		}
 		if err := s.syncParents(to, st.dir); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)

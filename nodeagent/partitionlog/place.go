@@ -93,7 +93,7 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 		return cluster.NotFound("partition %s has no copy of identity %d", p, id)
 	}
 	if there {
-		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: a copy of identity %d is in quarantine already", p, id)
+		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: a copy of identity %d is already quarantined", p, id)
 	}
 	if err := s.closeLocked(sl); err != nil {
 		return fmt.Errorf("quarantine partition %s: %w", p, err)

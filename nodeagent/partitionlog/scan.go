@@ -206,7 +206,7 @@ func scan(ctx context.Context, fs vfs.FS, path string, base cluster.Offset, size
 
 // corrupt names the file and the position in it.
 func corrupt(p cluster.PartitionID, name string, pos int64, format string, args ...any) *cluster.Error {
-	e := cluster.Errorf(cluster.ReasonCorrupt, "partition %s: file %s, offset %d: %s", p, name, pos, fmt.Sprintf(format, args...))
+	e := cluster.Errorf(cluster.ReasonCorrupt, "partition %s: file %s, byte %d: %s", p, name, pos, fmt.Sprintf(format, args...))
 	e.Field = name
 	return e
 }

@@ -384,7 +384,7 @@ func (st *staging) lost(f *stagedFile, err error) error {
 // reject keeps what is good of the file and of data, and returns CORRUPT.
 func (st *staging) reject(f *stagedFile, data []byte) error {
 	good := f.chk.good
-	err := error(corrupt(st.sl.p, f.name, good, "no frame with record %d", f.chk.next))
+	err := error(corrupt(st.sl.p, f.name, good, "record %d is invalid", f.chk.next))
 	if good > f.size {
 		// The checker has gone ahead of the file; its state is that of the good part but for the rest.
 		if werr := st.add(f, data[:good-f.size]); werr != nil {

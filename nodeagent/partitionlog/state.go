@@ -196,7 +196,7 @@ func decodeSlot(b []byte) (*state, uint64, error) {
 		return nil, 0, errBadState
 	}
 	if v := b[len(stateMagic)]; v != stateVersion {
-		return nil, 0, fmt.Errorf("state file has version %d, this program knows %d", v, stateVersion)
+		return nil, 0, fmt.Errorf("state file has version %d, but this release supports version %d", v, stateVersion)
 	}
 	n := uint64(binary.LittleEndian.Uint32(b[stateHeader:]))
 	if n > uint64(len(b)-slotHeader) {

@@ -377,7 +377,7 @@ func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
 }
 
 func occupied(p cluster.PartitionID, m *copyMeta) error {
-	e := cluster.Errorf(cluster.ReasonBlocked, "partition %s: the active place holds the copy of identity %d", p, m.identity)
+	e := cluster.Errorf(cluster.ReasonBlocked, "partition %s: another copy is active (identity %d)", p, m.identity)
 	e.Blockers = []string{e.Message}
 	return e
 }
