@@ -284,9 +284,6 @@ func (a *Agent) Attach(p Plane) { a.plane = p }
 // Pebble is the agent's database, for the ingress queue under IngressPrefix. It is open until Close.
 func (a *Agent) Pebble() *pebble.DB { return a.db.Pebble() }
 
-// Reconcile checks a partition again immediately, without waiting for its retry delay.
-func (a *Agent) Reconcile(p cluster.PartitionID) { a.rec.touch(p) }
-
 // Want has a partition that a client asks for, and that is not open, opened before others. It is cheap.
 func (a *Agent) Want(p cluster.PartitionID) { a.rec.want(p) }
 

@@ -187,7 +187,7 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 			// What was there is given up for lost, by an operator's word or since no node has it.
 		case a.Opened || s.Arrived || len(s.Marked) > 0 || a.OwnerEpoch > 1:
 			// Invariant I9: an empty log in place of a lost copy would hide the loss.
-			return []Action{{Kind: ActProblem, Problem: "this node owns the partition and has no copy of it: restore the data directory, or delete the topic"}}
+			return []Action{{Kind: ActProblem, Problem: missingCopy(s.Service)}}
 		}
 		return []Action{
 			{Kind: ActCreate, Identity: identity, Epoch: a.OwnerEpoch},
@@ -216,6 +216,15 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 		out = append(out, Action{Kind: ActReport, Epoch: a.OwnerEpoch})
 	}
 	return out
+}
+
+// missingCopy describes an owned partition without files, and the remedy.
+func missingCopy(service bool) string {
+	const problem = "this node owns the partition and has no copy of it: restore the data directory, or "
+	if service {
+		return problem + "delete the topic"
+	}
+	return problem + "use naradctl-plane cluster partition repair"
 }
 
 // decideMarked is decideOwned for a copy with an outbound marker. Invariant I7: the source side alone knows

@@ -173,6 +173,8 @@ func (r *partitionRepair) run(cmd *cobra.Command, p *planev1.Partition) error {
 // describeLoss returns what a repair gives up; empty if nothing.
 func describeLoss(m *nodev1.RepairPartitionResponse) string {
 	switch {
+	case m.GetStateLost() && len(m.GetLost()) > 0:
+		return `all its records (afterwards, "topic fill" can restore those that a follower has, as new records)`
 	case m.GetStateLost():
 		return "the positions of all consumer groups, which restart at the oldest record"
 	case len(m.GetLost()) > 0:

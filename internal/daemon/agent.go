@@ -122,6 +122,7 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		Prefix:         []byte(nodeagent.IngressPrefix),
 		Logs:           dataplane.StoreLogs(n.logs, n.agent.Want),
 		Store:          n.logs,
+		ConfirmOpened:  n.agent.ConfirmOpened,
 		Repaired:       n.agent.Reconcile,
 		Router:         n.router,
 		Self:           cluster.NodeID(c.NodeID),

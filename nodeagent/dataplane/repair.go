@@ -65,6 +65,15 @@ func (s *Service) explainStoreError(p cluster.PartitionID, err error) error {
 	return err
 }
 
+// vanished reports whether all files of a partition that this node has served are gone.
+func (s *Service) vanished(ctx context.Context, p cluster.PartitionID) (partitionlog.Damage, bool) {
+	_, missing := s.deps.Store.Missing(p)
+	if !missing || s.deps.ConfirmOpened == nil || !s.deps.ConfirmOpened(ctx, p) {
+		return partitionlog.Damage{}, false
+	}
+	return s.deps.Store.Missing(p) // it may have been created meanwhile
+}
+
 // VerifyPartition verifies the next part of a partition.
 func (h logHandler) VerifyPartition(
 	ctx context.Context, req *nodev1.VerifyPartitionRequest,
@@ -79,6 +88,9 @@ func (h logHandler) VerifyPartition(
 		return nil, err
 	}
 	v, err := s.deps.Store.Verify(ctx, p, cluster.Offset(req.GetOffset()))
+	if d, ok := s.vanished(ctx, p); ok {
+		v.Damage, err = []partitionlog.Damage{d}, nil
+	}
 	if err != nil {
 		return nil, s.explainStoreError(p, err)
 	}
@@ -119,7 +131,12 @@ func (h logHandler) RepairPartition(
 		accepted := cluster.OffsetRange{From: cluster.Offset(r.GetFirst()), To: cluster.Offset(r.GetLast() + 1)}
 		opts.AcceptLoss = append(opts.AcceptLoss, accepted)
 	}
-	done, err := s.deps.Store.Repair(ctx, p, opts)
+	var done partitionlog.Repaired
+	if _, ok := s.vanished(ctx, p); ok {
+		done, err = s.deps.Store.Recreate(p, uint64(s.router.Revision()), opts)
+	} else {
+		done, err = s.deps.Store.Repair(ctx, p, opts)
+	}
 	if err != nil {
 		return nil, s.explainStoreError(p, err)
 	}

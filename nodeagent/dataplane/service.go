@@ -44,6 +44,9 @@ type Deps struct {
 	Now func() time.Time
 	// Store holds the Logs, and is used to verify and repair them. May be nil: both are then refused.
 	Store *partitionlog.Store
+	// ConfirmOpened reports whether the controllers confirm that this node owns a partition and has opened it before.
+	// May be nil: a partition without any files is then not repaired.
+	ConfirmOpened func(context.Context, cluster.PartitionID) bool
 	// Repaired is called after a repair, so that a closed partition is opened. May be nil.
 	Repaired func(cluster.PartitionID)
 	// Logger may be nil.

@@ -256,6 +256,10 @@ func (f badSectorFile) ReadAt(b []byte, at int64) (int, error) {
 
 func TestScrubFindsDamageAtItsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		advance := func(d time.Duration) { // the bubble's clock is virtual
+			<-time.After(d)
+			synctest.Wait()
+		}
 		fs := vfs.NewMem()
 		s := openWith(t, Options{FS: fs, SegmentBytes: 1 << 20, ScrubRate: 100 << 10})
 		l := openPart(t, s)
@@ -263,11 +267,11 @@ func TestScrubFindsDamageAtItsRate(t *testing.T) {
 			put(t, l, store.Record{Value: make([]byte, 1<<20)})
 		}
 		flip(t, fs, l.path(segmentName(3)), 100) // before the monitor first sees the file, like bit rot
-		time.Sleep(20 * time.Second)
+		advance(20 * time.Second)
 		if n := s.ScrubbedBytes(); n == 0 || n > 3<<20 || reported(s, health.Damaged) {
 			t.Fatalf("after 20 s: %d bytes scrubbed, problems %v", n, s.Problems())
 		}
-		time.Sleep(30 * time.Second)
+		advance(30 * time.Second)
 		if d := l.Damage(); len(d) != 1 || d[0].From != 3 || !reported(s, health.Damaged) {
 			t.Fatalf("after a pass: damage %v, problems %v", d, s.Problems())
 		}
@@ -275,7 +279,7 @@ func TestScrubFindsDamageAtItsRate(t *testing.T) {
 		flip(t, fs, l.path(segmentName(0)), 100)
 		must(t, fs.Remove(l.path(segmentName(1))))
 		must(t, fs.Remove(l.path(stateName)))
-		time.Sleep(2 * monitorInterval)
+		advance(2 * monitorInterval)
 		if _, err := readState(fs, l.dir); err != nil || len(l.Damage()) != 3 {
 			t.Fatalf("state file: %v, damage %v", err, l.Damage())
 		}

@@ -329,15 +329,10 @@ func (s *Store) rebuildState(sl *slot, o RepairOptions) (Repaired, error) {
 	case m.damaged == nil:
 	case m.pending != nil:
 		st.Identity = store.Identity(m.pending.MoveID)
-	case sl.outbound.Load():
-		// Invariant I7: the move's marker fences the copy by an identity that is no longer known.
-		return Repaired{}, cluster.Errorf(cluster.ReasonBlocked, "the state file cannot be rebuilt during a move; "+
-			"cancel it with \"naradctl-plane cluster move cancel\" and try again")
 	default:
-		// The identity must be older than any future move, and differ from those of the other copies here.
-		st.Identity = store.Identity(sl.p.Topic)
-		for sl.view.quarantined[st.Identity] != nil || sl.view.staged[cluster.MoveID(st.Identity)] != nil {
-			st.Identity--
+		var err error
+		if st.Identity, err = sl.replacementIdentity(); err != nil {
+			return Repaired{}, err
 		}
 	}
 	if o.DryRun {

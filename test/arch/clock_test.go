@@ -26,6 +26,7 @@ var wallUses = map[string][]string{
 	"nodeagent/changed_linux.go":                       {"Unix"},                    // how old a copy is, as it is shown
 	"nodeagent/dataplane/owned.go":                     {"UnixMilli"},               // a record's time
 	"nodeagent/dataplane/peek.go":                      {"AsTime", "UnixMilli"},     // compared with record times
+	"nodeagent/partitionlog/recreate.go":               {"UnixMicro"},               // an offset beyond all earlier ones
 	"nodeagent/partitionlog/scrub.go":                  {"UnixMilli"},               // compared with record times
 	"nodeagent/dataplane/produce.go":                   {"UnixMilli"},               // a record's time
 	"nodeagent/dataplane/reset.go":                     {"AsTime", "UnixMilli"},     // what records' times are compared with

@@ -124,6 +124,28 @@ func TestFollowerAndParentRepairEachOther(t *testing.T) {
 	e.wantValues(e.does("consume", "orders", "-g", "g", "--ack"), numberedValues(0, 301))
 }
 
+func TestDeletedPartitionIsRecreatedAndFilled(t *testing.T) {
+	e := startWithRecords(t, 1)
+	e.does("topic", "create", "copy", "--follow", "orders")
+	e.says("-0299", "topic", "peek", "copy")
+	owner, files := e.filesOf("orders")
+
+	// A running agent still knows the offsets.
+	e.must(os.RemoveAll(filepath.Dir(files[0])))
+	e.wants(0, "restored 300 records (offsets 0-299)", "cluster", "partition", "repair", "orders/0")
+
+	e.must(owner.Stop(30 * time.Second))
+	e.must(os.RemoveAll(filepath.Dir(files[0])))
+	e.must(owner.Start())
+	e.says("would lose all its records", "cluster", "partition", "repair", "orders/0")
+	e.does("cluster", "partition", "repair", "orders/0", "--accept-loss")
+	e.says("0 intact records", "cluster", "partition", "verify", "orders/0")
+	e.does("topic", "fill", "orders", "--from", "copy", "--wait")
+	e.wantValues(e.wants(0, "has no offset 299", "topic", "peek", "orders", "--offset", "299"), numberedValues(0, 300))
+	e.does("produce", "orders", "numbered-record-0300")
+	e.wantValues(e.says("-0300", "topic", "peek", "copy"), numberedValues(0, 301))
+}
+
 func TestPeekSelectsRecordsWithoutSideEffects(t *testing.T) {
 	e := startWithRecords(t, 2)
 	owner, _ := e.filesOf("orders")

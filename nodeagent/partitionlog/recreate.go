@@ -1,0 +1,77 @@
+package partitionlog
+
+import (
+	"fmt"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// Missing reports whether the store has no active copy of p, and describes that as damage. It is damage only if this
+// node is known to have opened the partition.
+func (s *Store) Missing(p cluster.PartitionID) (Damage, bool) {
+	copies, _ := s.CopiesOf(p)
+	d := Damage{File: s.activeDir(p), Cause: "all files are missing"}
+	return d, len(copies) == 0 || copies[0].Place != store.Active
+}
+
+// Recreate replaces a log whose files are all missing with an empty one, which a follower can then fill. history must
+// be a current revision. Invariants I1, I9: the caller has confirmed by a linearizable read that this node is the
+// owner, and an operator accepts the loss.
+func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions) (Repaired, error) {
+	sl := s.slot(p)
+	sl.structure.Lock()
+	defer sl.structure.Unlock()
+	d, missing := s.Missing(p)
+	if !missing {
+		return Repaired{}, notOwner(p)
+	}
+	id, err := sl.replacementIdentity()
+	if err != nil {
+		return Repaired{}, err
+	}
+	// Nothing records where the old log ended. The time in microseconds is beyond it, also after an earlier Recreate.
+	start := cluster.Offset(s.opts.Clock().UnixMicro())
+	result := Repaired{Damage: []Damage{d}, Lost: cluster.OffsetRanges{{To: start}}, Estimated: true, StateLost: true}
+	if o.DryRun {
+		return result, nil
+	}
+	if !o.AcceptStateLoss || !o.AcceptLoss.Has(0) {
+		return Repaired{}, cluster.Errorf(cluster.ReasonBlocked,
+			"all records are missing and their loss was not accepted; nothing was changed")
+	}
+	dir := s.activeDir(p)
+	files, _, err := readDir(s.fs, dir)
+	if len(files) > 0 {
+		return Repaired{}, cluster.Errorf(cluster.ReasonBlocked, "%s has files again: restart the agent to load them", dir)
+	}
+	if err == nil {
+		err = s.remakeDir(dir)
+	}
+	if err == nil {
+		st := &state{Identity: id, LogStart: start, Groups: parted(nil, parting{history: history})}
+		err = writeState(s.fs, dir, st.encode())
+	}
+	if err != nil {
+		return Repaired{}, fmt.Errorf("recreate partition %s: %w", p, err)
+	}
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	sl.view.active = &copyMeta{identity: id}
+	return result, nil
+}
+
+// replacementIdentity returns an identity for an active copy that has lost its own. It is older than any future move
+// and differs from those of the other copies. The structure lock is held.
+func (sl *slot) replacementIdentity() (store.Identity, error) {
+	if sl.outbound.Load() {
+		// Invariant I7: the move's marker fences the copy by the identity that was lost.
+		return 0, cluster.Errorf(cluster.ReasonBlocked, "the state file cannot be rebuilt during a move; "+
+			"cancel it with \"naradctl-plane cluster move cancel\" and try again")
+	}
+	id := store.Identity(sl.p.Topic)
+	for sl.view.quarantined[id] != nil || sl.view.staged[cluster.MoveID(id)] != nil {
+		id--
+	}
+	return id, nil
+}
