@@ -334,11 +334,16 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err := a.boot(ctx); err != nil {
 		return err
 	}
-	a.watches = []*watcher{a.newWatcher("node", nodeWatch(a.cfg.NodeID), a.applyNode)}
+	history, err := a.newHistoryGuard(ctx)
+	if err != nil {
+		return err
+	}
+	a.watches = []*watcher{a.newWatcher("node", nodeWatch(a.cfg.NodeID), history.guardNode(a.applyNode))}
 	if a.plane.Routes != nil {
-		a.watches = append(a.watches, a.newWatcher("routes", routesWatch, a.plane.Routes.Apply))
+		a.watches = append(a.watches, a.newWatcher("routes", routesWatch, history.guard(a.plane.Routes.Apply)))
 	}
 	g, gctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return history.run(gctx) })
 	g.Go(func() error { return a.session.run(gctx) })
 	g.Go(func() error { a.awaitRegistration(gctx); a.rec.run(gctx); return nil })
 	g.Go(func() error { a.resume(gctx); return nil })
@@ -347,7 +352,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	for _, w := range a.watches {
 		g.Go(func() error { w.run(gctx); return nil })
 	}
-	err := g.Wait()
+	err = g.Wait()
 	a.mover.Close()
 	a.source.Close()
 	a.saveCache()

@@ -47,6 +47,7 @@ func (c Config) Validate() error {
 	}
 	check(c.IngressMaxBytes >= 8<<20, "ingress_bytes", "at least 8 MiB")
 	check(c.RerouteAfter >= time.Millisecond && c.RerouteAfter <= time.Minute, "reroute_after", "1ms to 1m")
+	check(c.BatchBytes == 0 || c.BatchBytes >= 4<<10 && c.BatchBytes <= 2<<20, "batch_bytes", "4 KiB to 2 MiB")
 	check(c.DispatchMemory >= 1<<20, "dispatch_memory", "at least 1 MiB")
 	check(c.AppendsPerOwner >= 1 && c.AppendsPerOwner <= 1024, "appends_per_owner", "1 to 1024")
 	check(c.RequestTimeout >= 100*time.Millisecond && c.RequestTimeout <= time.Minute,

@@ -1,0 +1,131 @@
+package nodeagent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// errDiverged means that the controllers were rolled back and then reused the id of a topic that this node knows.
+// Following them would serve one topic's records under another's name, and delete the topics that they have forgotten.
+var errDiverged = cluster.Errorf(cluster.ReasonForeignStore, "the controllers' history has diverged from this node's")
+
+// divergedKey holds the topic whose id was reused. Without it, deleting the impostor would hide the divergence.
+const divergedKey = metaPrefix + "diverged"
+
+// historyGuard sits between the watches and their consumers, and stops the agent before a diverged state is applied.
+type historyGuard struct {
+	db     *DB
+	lookup func(cluster.TopicID) (cluster.Topic, bool)
+	// stopped ends with the agent or on a divergence.
+	stopped context.Context
+	stop    context.CancelCauseFunc
+	// disputed is the topic that an earlier run stopped for. resolved is closed once there is none.
+	disputed *cluster.Topic
+	resolved chan struct{}
+}
+
+func (a *Agent) newHistoryGuard(ctx context.Context) (*historyGuard, error) {
+	g := &historyGuard{db: a.db, resolved: make(chan struct{})}
+	g.lookup = func(id cluster.TopicID) (cluster.Topic, bool) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		t, ok := a.mu.view.Topics[id]
+		return t, ok
+	}
+	raw, err := a.db.get(divergedKey)
+	if err != nil {
+		return nil, err
+	}
+	if raw == nil {
+		close(g.resolved)
+	} else if err := json.Unmarshal(raw, &g.disputed); err != nil {
+		return nil, fmt.Errorf("decode %s: %w", divergedKey, err)
+	}
+	g.stopped, g.stop = context.WithCancelCause(ctx)
+	return g, nil
+}
+
+// run returns errDiverged on a divergence, or nil when ctx ends.
+func (g *historyGuard) run(ctx context.Context) error {
+	defer context.AfterFunc(ctx, func() { g.stop(nil) })()
+	<-g.stopped.Done()
+	if err := context.Cause(g.stopped); errors.Is(err, errDiverged) {
+		return err
+	}
+	return nil
+}
+
+// guard passes on revisions as long as they agree with the known topics.
+func (g *historyGuard) guard(apply folder) folder {
+	return func(reset bool, rev cluster.Revision, changes []cluster.Change) {
+		select {
+		case <-g.resolved:
+		case <-g.stopped.Done():
+		}
+		for _, c := range changes {
+			if c.Topic == nil {
+				continue
+			}
+			if known, ok := g.lookup(c.Topic.ID); ok && reusesID(known, *c.Topic) {
+				g.stop(errors.Join(divergence(known), g.db.put(divergedKey, []byte(encodeTopic(known)))))
+			}
+		}
+		if g.stopped.Err() == nil {
+			apply(reset, rev, changes)
+		}
+	}
+}
+
+// guardNode is guard for the node watch, whose first snapshot shows whether an earlier divergence was repaired.
+func (g *historyGuard) guardNode(apply folder) folder {
+	apply = g.guard(apply)
+	return func(reset bool, rev cluster.Revision, changes []cluster.Change) {
+		if g.disputed != nil {
+			if err := g.resolve(changes); err != nil {
+				g.stop(err)
+			}
+		}
+		apply(reset, rev, changes)
+	}
+}
+
+// resolve accepts a snapshot that has the disputed topic, or that was restored from before its id was assigned.
+func (g *historyGuard) resolve(snapshot []cluster.Change) error {
+	t := *g.disputed
+	repaired := slices.ContainsFunc(snapshot, func(c cluster.Change) bool {
+		if c.Restored != nil {
+			return c.Restored.Unknown(cluster.Revision(t.ID))
+		}
+		return c.Topic != nil && c.Topic.ID == t.ID && !reusesID(t, *c.Topic)
+	})
+	if !repaired {
+		return divergence(t)
+	}
+	if err := g.db.pebble.Delete([]byte(divergedKey), pebble.Sync); err != nil {
+		return errors.Join(divergence(t), err)
+	}
+	g.disputed = nil
+	close(g.resolved)
+	return nil
+}
+
+func divergence(t cluster.Topic) error {
+	return fmt.Errorf("%w: id %d belongs to topic %s (created %s), but they were rolled back and reused it. "+
+		"This node's data is unchanged. Restore the controllers from a backup taken before the rollback "+
+		`("naradctl-plane cluster snapshot restore --help"), then start this agent`,
+		errDiverged, t.ID, t.Name, t.CreatedAt.Format(time.RFC3339))
+}
+
+// reusesID reports whether two records with the same id are different topics. The creation time never changes, whereas
+// a restore may rename a topic.
+func reusesID(a, b cluster.Topic) bool {
+	return !a.CreatedAt.IsZero() && !b.CreatedAt.IsZero() && !a.CreatedAt.Equal(b.CreatedAt)
+}
