@@ -1,4 +1,4 @@
-# A node's agent, on loopback until it is told otherwise. All keys, with what they do: /usr/share/doc/naradctl-plane/naradctl-plane.yaml
+# Agent configuration. All keys: /usr/share/doc/naradctl-plane/naradctl-plane.yaml
 agent:
   listen: 127.0.0.1:7500
   controllers: [127.0.0.1:7400]

@@ -1,7 +1,7 @@
-# A controller, on loopback until it is told otherwise. All keys, with what they do: /usr/share/doc/naradctl-plane/naradctl-plane.yaml
+# Controller configuration. All keys: /usr/share/doc/naradctl-plane/naradctl-plane.yaml
 controller:
   listen: 127.0.0.1:7400
-  # The first three, alike on each of them; left out, this one is a cluster by itself:
+  # The initial members, identical on each. Omit for a single controller:
   # peers: [ctl-1=10.0.0.1:7400, ctl-2=10.0.0.2:7400, ctl-3=10.0.0.3:7400]
   # name: ctl-1
 # tls:

@@ -8,8 +8,8 @@ homepage: https://github.com/naradctl/naradctl-plane
 license: Apache-2.0
 description: |
   Move single-owner partitions between hosts without losing a record
-  Controllers that hold who should own what, agents that copy and serve the
-  partitions, and the operators' commands, in one program.
+  One binary with the controller, which assigns partitions, the agent, which
+  copies and serves them, and the command-line client.
 depends:
   - systemd
 scripts:
@@ -35,6 +35,21 @@ contents:
     dst: /usr/share/doc/naradctl-plane/stores/
   - src: deploy/systemd/stores.conf
     dst: /usr/share/doc/naradctl-plane/stores/stores.conf
+  - src: README.md
+    dst: /usr/share/doc/naradctl-plane/README.md
+  - src: CHANGELOG.md
+    dst: /usr/share/doc/naradctl-plane/CHANGELOG.md
+  - src: docs/*
+    dst: /usr/share/doc/naradctl-plane/docs/
+  - src: deploy/etcd/*
+    dst: /usr/share/doc/naradctl-plane/deploy/etcd/
+  - src: deploy/grafana/*.json
+    dst: /usr/share/doc/naradctl-plane/deploy/grafana/
+  - src: deploy/prometheus/alerts.yml
+    dst: /usr/share/doc/naradctl-plane/deploy/prometheus/alerts.yml
+  - src: ../stores
+    dst: /usr/share/doc/naradctl-plane/deploy/stores
+    type: symlink
   - src: LICENSE
     dst: /usr/share/doc/naradctl-plane/copyright
   - src: bin/package/licences

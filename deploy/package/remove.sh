@@ -1,8 +1,9 @@
 #!/bin/sh
-# Stops the daemons when the package goes, not when another version takes its place. Data and configuration stay.
+# Stops the daemons on removal only (dpkg passes "remove", rpm passes 0). Data and configuration are kept.
 set -e
 case "$1" in
-upgrade | 1) exit 0 ;;
+remove | 0) ;;
+*) exit 0 ;;
 esac
 if [ -d /run/systemd/system ]; then
   systemctl disable --now naradctl-plane-agent naradctl-plane-controller

@@ -54,6 +54,47 @@ was=$(pid agent)
 dpkg -i /srv/naradctl-plane_new.deb || fail "install again"
 [ "$(pid agent)" = "$was" ] || fail "the agent was restarted"
 
+say "a failed upgrade is not a removal"
+/var/lib/dpkg/info/naradctl-plane.prerm failed-upgrade 0.1.0 || fail prerm
+[ "$(pid agent)" = "$was" ] || fail "the agent was stopped"
+
+say "every page that the package refers to is installed"
+doc=/usr/share/doc/naradctl-plane
+for page in $(grep -rhoE 'docs/[a-z-]+\.md' $doc /usr/share/man/man1/naradctl-plane* | sort -u); do
+  [ -e "$doc/$page" ] || fail "$page is missing"
+done
+
+say "an agent running as root leaves the controller's files alone"
+install -D -m 644 $doc/stores/stores.conf /etc/systemd/system/naradctl-plane-agent.service.d/stores.conf
+install -d -m 711 /var/lib/naradctl-plane-stores
+cat >/etc/naradctl-plane/daemonized.yaml <<'STORE'
+version: redis-server --version
+start: |
+  redis-cli -s /run/daemonized.sock ping ||
+    redis-server --dir "{directory}" --appendonly yes --port 0 --unixsocket /run/daemonized.sock \
+      --pidfile /run/daemonized.pid --daemonize yes
+stop: redis-cli -s /run/daemonized.sock shutdown || true
+STORE
+sed -i -e '/^agent:/a\  stores: [daemonized=exec:/etc/naradctl-plane/daemonized.yaml]' \
+  -e '/^agent:/a\  stores_dir: /var/lib/naradctl-plane-stores' /etc/naradctl-plane/agent.yaml
+systemctl daemon-reload
+systemctl restart naradctl-plane-agent || fail "start with stores.conf"
+within 30 ready 7500
+find /var/lib/naradctl-plane/controller ! -user naradplane | grep . && fail "the controller's files changed owner"
+naradctl-plane cluster snapshot save /srv/plane.snap || fail "snapshot save"
+systemctl restart naradctl-plane-controller || fail "controller restart"
+within 30 ready 7400
+find /var/lib/naradctl-plane/agent ! -user root | grep . && fail "the agent's files changed owner"
+
+say "a daemonized service survives a restart of the agent"
+within 30 naradctl-plane topic create cache --store daemonized --partitions 1
+within 30 redis-cli -e -s /run/daemonized.sock set key value
+server=$(cat /run/daemonized.pid)
+systemctl restart naradctl-plane-agent || fail "agent restart"
+within 30 ready 7500
+[ "$(cat /run/daemonized.pid)" = "$server" ] || fail "the service was restarted"
+[ "$(redis-cli -s /run/daemonized.sock get key)" = value ] || fail "the service does not answer"
+
 say "remove: the data stay"
 n=$(naradctl-plane consume orders --group g --ack --max 5000 | sort -u | wc -l)
 [ "$n" = 1000 ] || fail "$n of 1000 records"
