@@ -55,7 +55,7 @@ etcd: ## build bin/etcd for tests and benchmarks
 	@cd test/bench/rivals && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3
 
 # The steps of `make test`. ONLY="package ..." limits unit and cluster to some packages.
-STEPS := lint unit sim-short planted-short model-short cluster clients upgrade cross
+STEPS := lint unit sim-short planted-short model-short cluster clients console-test upgrade cross
 
 .PHONY: test
 test: need ## run everything that CI runs
@@ -181,6 +181,34 @@ fuzz: ## run each fuzz target for T=60s; FUZZ=pattern selects targets
 .PHONY: clients
 clients: build ## test the Go and TypeScript clients, gRPC, OpenAPI and docs/clients.md
 	CLUSTER_TEST_RELEASE=$(CURDIR)/$(BIN)/naradctl-plane $(GO) test -count=1 -timeout 15m ./test/cluster/clients/...
+
+WEB := internal/console/web
+PLAYWRIGHT := cd $(WEB) && NARADCTL_PLANE=$(CURDIR)/$(BIN)/naradctl-plane npx playwright test -c test
+
+.PHONY: console-deps
+console-deps:
+	@$(NEED) node npm chromium
+	cd $(WEB) && npm ci --no-audit --no-fund
+	$(BUF) generate --template $(WEB)/buf.gen.yaml
+
+.PHONY: console
+console: console-deps ## rebuild the web console's committed assets, after changing its source or proto/
+	cd $(WEB) && npm run -s build -- --outdir=../dist
+
+.PHONY: console-test
+console-test: console-deps build ## lint the web console, check its assets, and test it in Chromium on real processes
+	cd $(WEB) && npm run -s lint && npm run -s build -- --outdir=$(CURDIR)/$(BIN)/console
+	@diff -rq $(BIN)/console internal/console/dist || { echo "stale: internal/console/dist (run make console)"; exit 1; }
+	$(PLAYWRIGHT) console.spec
+
+.PHONY: screenshot
+screenshot: console-deps build ## update docs/console.png; all views in both themes go to bin/screenshots
+	$(PLAYWRIGHT) screenshot.spec
+	cp $(BIN)/screenshots/overview-light.png docs/console.png
+
+.PHONY: bench-console
+bench-console: console-deps build ## measure the web console with 200 nodes and 100,000 partitions
+	$(PLAYWRIGHT) bench.spec
 
 .PHONY: generate-typescript
 generate-typescript: ## regenerate the TypeScript messages from proto/

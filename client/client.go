@@ -68,6 +68,7 @@ type Client struct {
 	followers nodev1connect.FollowServiceClient
 	logs      nodev1connect.LogServiceClient
 	upgrade   planev1connect.UpgradeServiceClient
+	inventory planev1connect.InventoryServiceClient
 	placement planev1connect.PlacementServiceClient
 	access    planev1connect.AccessServiceClient
 	dirs      planev1connect.DirectoryServiceClient
@@ -116,6 +117,7 @@ func New(o Options) (*Client, error) {
 	c.nodes = planev1connect.NewNodeServiceClient(plane)
 	c.placement = planev1connect.NewPlacementServiceClient(plane)
 	c.upgrade = planev1connect.NewUpgradeServiceClient(plane)
+	c.inventory = planev1connect.NewInventoryServiceClient(plane)
 	c.access = planev1connect.NewAccessServiceClient(plane)
 	c.dirs = planev1connect.NewDirectoryServiceClient(plane)
 	agents := connect.NewClient(failover.Transport{Party: c.agents, Perform: c.askAgents}, o.Interceptors...)
@@ -169,6 +171,9 @@ func (c *Client) Nodes() planev1connect.NodeServiceClient { return c.nodes }
 
 // Upgrade reports on rolling upgrades.
 func (c *Client) Upgrade() planev1connect.UpgradeServiceClient { return c.upgrade }
+
+// Inventory lists topics and partitions with their sizes, one page at a time.
+func (c *Client) Inventory() planev1connect.InventoryServiceClient { return c.inventory }
 
 // Placement updates topics, node labels and pins.
 func (c *Client) Placement() planev1connect.PlacementServiceClient { return c.placement }

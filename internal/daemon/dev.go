@@ -13,8 +13,10 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/console"
 	"github.com/naradctl/naradctl-plane/internal/telemetry"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 )
@@ -70,7 +72,8 @@ func (d *dev) run(ctx context.Context) error {
 	} else {
 		d.start(ctx, end, &wg, failed)
 		if d.awaitAgents(ctx); ctx.Err() == nil {
-			d.greet()
+			err = d.serveConsole(ctx)
+			end()
 		}
 	}
 	wg.Wait()
@@ -208,6 +211,24 @@ func program() string {
 		return name
 	}
 	return "naradctl-plane"
+}
+
+// serveConsole prints the greeting and serves the web console until ctx is canceled.
+func (d *dev) serveConsole(ctx context.Context) error {
+	c, err := client.New(client.Options{Controllers: d.addresses, User: "console"})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	announce := func(link string) { d.announce("web console (one-time link): %s", link) }
+	stop, err := console.Start(console.Options{Client: c, Announce: announce})
+	if err != nil {
+		return err
+	}
+	defer stop()
+	d.greet()
+	<-ctx.Done()
+	return nil
 }
 
 func (d *dev) greet() {

@@ -1209,6 +1209,91 @@ paths:
                         application/json:
                             schema:
                                 $ref: '#/components/schemas/google.rpc.Status'
+    /v1/inventory/partitions:
+        get:
+            tags:
+                - InventoryService
+            description: ListPartitions lists partitions in order of topic ID and index.
+            summary: List partitions
+            operationId: InventoryService_ListPartitions
+            security:
+                - certificate: [viewer]
+                - token: [viewer]
+            parameters:
+                - name: topic
+                  in: query
+                  description: Only partitions of this topic; empty for all.
+                  schema:
+                    type: string
+                - name: nodeId
+                  in: query
+                  description: Only partitions that this node owns; empty for all.
+                  schema:
+                    type: string
+                - name: offset
+                  in: query
+                  schema:
+                    type: integer
+                    format: uint32
+                - name: limit
+                  in: query
+                  description: At most 1000; zero means 100.
+                  schema:
+                    type: integer
+                    format: uint32
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradplane.v1.ListPartitionsResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /v1/inventory/topics:
+        get:
+            tags:
+                - InventoryService
+            description: ListTopicSummaries lists topics in name order.
+            summary: List topic summaries
+            operationId: InventoryService_ListTopicSummaries
+            security:
+                - certificate: [viewer]
+                - token: [viewer]
+            parameters:
+                - name: prefix
+                  in: query
+                  description: Only topics whose name starts with this.
+                  schema:
+                    type: string
+                - name: offset
+                  in: query
+                  schema:
+                    type: integer
+                    format: uint32
+                - name: limit
+                  in: query
+                  description: At most 1000; zero means 100.
+                  schema:
+                    type: integer
+                    format: uint32
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradplane.v1.ListTopicSummariesResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
     /v1/topics:
         get:
             tags:
@@ -3334,6 +3419,30 @@ components:
                         - $ref: '#/components/schemas/naradplane.v1.Estimate'
                     description: Of all moves in flight and waiting.
             description: ListMovesResponse lists moves.
+        naradplane.v1.ListPartitionsResponse:
+            type: object
+            properties:
+                partitions:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.PartitionSummary'
+                total:
+                    type: integer
+                    description: The number of matching partitions on all pages.
+                    format: uint32
+            description: ListPartitionsResponse is one page of partitions.
+        naradplane.v1.ListTopicSummariesResponse:
+            type: object
+            properties:
+                topics:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.TopicSummary'
+                total:
+                    type: integer
+                    description: The number of matching topics on all pages.
+                    format: uint32
+            description: ListTopicSummariesResponse is one page of topics.
         naradplane.v1.ListTopicsResponse:
             type: object
             properties:
@@ -3806,6 +3915,14 @@ components:
                     type: string
                     description: Exclusive where it is a high watermark or a log end offset.
             description: PartitionOffset is an offset in a partition.
+        naradplane.v1.PartitionSummary:
+            type: object
+            properties:
+                assignment:
+                    $ref: '#/components/schemas/naradplane.v1.Assignment'
+                bytes:
+                    type: string
+            description: PartitionSummary is a partition's assignment and size.
         naradplane.v1.PinPartitionRequest:
             type: object
             properties:
@@ -4280,6 +4397,27 @@ components:
                     type: string
                     description: The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
             description: Topic is the replicated record of a topic.
+        naradplane.v1.TopicSummary:
+            type: object
+            properties:
+                topic:
+                    $ref: '#/components/schemas/naradplane.v1.Topic'
+                bytes:
+                    type: string
+                owners:
+                    type: integer
+                    description: The number of nodes that own a partition.
+                    format: uint32
+                moving:
+                    type: integer
+                    description: The number of partitions that have a target.
+                    format: uint32
+                replication:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.Following'
+                    description: The lag of the topic's followers, and its own if it is a follower.
+            description: TopicSummary is a topic with totals over its partitions.
         naradplane.v1.TransferLeadershipRequest:
             type: object
             properties:
@@ -4366,6 +4504,10 @@ tags:
       description: FollowService replicates topics into their followers, and back.
     - name: GroupService
       description: GroupService manages consumer groups. Any agent accepts requests and forwards them to the partitions' owners.
+    - name: InventoryService
+      description: |-
+        InventoryService lists topics and partitions with their sizes, one page at a time. Sizes are those that the owners
+         last reported to the current leader, and zero until they have.
     - name: LogService
       description: LogService reads, verifies and repairs the log of one partition.
     - name: PlacementService

@@ -121,6 +121,7 @@ var allowed = map[string][]string{
 	"internal/daemon": {"*"},
 
 	"internal/buildinfo": {},
+	"internal/console":   {"client", "internal/cluster", "internal/rpc/wire", planev1, planeRPC, nodeRPC},
 	"internal/rpc/mtls":  {"internal/config", "internal/rpc/dial"},
 	"internal/drivers":   {"driver", "internal/drivers/builtin", "internal/drivers/execdriver"},
 

@@ -89,13 +89,15 @@ func New(d Deps) (*Server, error) {
 	planev1connect.RegisterTopicServiceHandler(rpc, d.Controller)
 	planev1connect.RegisterPlacementServiceHandler(rpc, d.Controller)
 	planev1connect.RegisterUpgradeServiceHandler(rpc, d.Controller)
+	planev1connect.RegisterInventoryServiceHandler(rpc, d.Controller)
 	planev1connect.RegisterAccessServiceHandler(rpc, d.Controller)
 	planev1connect.RegisterDirectoryServiceHandler(rpc, d.Controller)
 	s.leaderRoutes = leaderRoutes(rpc)
 	services, err := rest.NewHandler(rest.Options{
 		Server: rpc, MaxBytes: maxMessageBytes, Ready: s.notReady,
 		REST: []string{planev1connect.ClusterServiceName, planev1connect.TopicServiceName, planev1connect.PlacementServiceName,
-			planev1connect.UpgradeServiceName, planev1connect.AccessServiceName, planev1connect.DirectoryServiceName},
+			planev1connect.UpgradeServiceName, planev1connect.AccessServiceName, planev1connect.DirectoryServiceName,
+			planev1connect.InventoryServiceName},
 	})
 	if err != nil {
 		return nil, err

@@ -1,0 +1,106 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
+)
+
+const (
+	maxRequestBytes = 64 << 10
+	// callTimeout leaves time for the preflight checks of a dry run.
+	callTimeout = 30 * time.Second
+)
+
+func reads(c *client.Client) []connect.Method {
+	return []connect.Method{
+		forward(planev1connect.ClusterServiceGetClusterStatusProcedure, c.Cluster().GetClusterStatus),
+		forward(planev1connect.ClusterServiceGetSettingsProcedure, c.Cluster().GetSettings),
+		forward(planev1connect.ClusterServiceListControllersProcedure, c.Cluster().ListControllers),
+		forward(planev1connect.ClusterServiceListEventsProcedure, c.Cluster().ListEvents),
+		forward(planev1connect.ClusterServiceListMembersProcedure, c.Cluster().ListMembers),
+		forward(planev1connect.ClusterServiceListMovesProcedure, c.Cluster().ListMoves),
+		forward(planev1connect.ClusterServicePlanMovesProcedure, c.Cluster().PlanMoves),
+		forward(planev1connect.ClusterServiceExplainPartitionProcedure, c.Cluster().ExplainPartition),
+		forward(planev1connect.DirectoryServiceListCopiesProcedure, c.Directories().ListCopies),
+		forward(planev1connect.InventoryServiceListPartitionsProcedure, c.Inventory().ListPartitions),
+		forward(planev1connect.InventoryServiceListTopicSummariesProcedure, c.Inventory().ListTopicSummaries),
+		forward(nodev1connect.GroupServiceListGroupsProcedure, c.Groups().ListGroups),
+	}
+}
+
+func actions(c *client.Client) []connect.Method {
+	return []connect.Method{
+		forward(planev1connect.ClusterServiceDecommissionProcedure, c.Cluster().Decommission),
+		forward(planev1connect.ClusterServiceCancelDecommissionProcedure, c.Cluster().CancelDecommission),
+		forward(planev1connect.ClusterServiceSetMaintenanceProcedure, c.Cluster().SetMaintenance),
+		forward(planev1connect.ClusterServiceStartMoveProcedure, c.Cluster().StartMove),
+		forward(planev1connect.ClusterServiceCancelMoveProcedure, c.Cluster().CancelMove),
+		forward(planev1connect.ClusterServiceRetryMoveProcedure, c.Cluster().RetryMove),
+		forward(planev1connect.ClusterServiceUpdateSettingsProcedure, c.Cluster().UpdateSettings),
+		forward(planev1connect.PlacementServicePinPartitionProcedure, c.Placement().PinPartition),
+	}
+}
+
+// newProxy serves the listed calls and no others.
+func newProxy(c *client.Client, readOnly bool) http.Handler {
+	server := connect.NewServer()
+	server.Register(reads(c)...)
+	for _, action := range actions(c) {
+		if readOnly {
+			action.Handler = func(context.Context, connect.Spec, connect.ServerStream) error {
+				return connect.NewError(connect.CodePermissionDenied, "this console was started with --read-only")
+			}
+		}
+		server.Register(action)
+	}
+	mux := http.NewServeMux()
+	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxRequestBytes), connecthttp.WithCompressors())
+	return mux
+}
+
+func forward[Q any, R proto.Message](procedure string, call func(context.Context, *Q) (R, error)) connect.Method {
+	handler := func(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+		req := new(Q)
+		if err := stream.Receive(req); err != nil {
+			return err
+		}
+		if !permitted(req) {
+			return connect.NewError(connect.CodePermissionDenied, "this change is available only in the CLI")
+		}
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		res, err := call(ctx, req)
+		if err != nil {
+			return connect.NewError(connect.CodeOf(err), wire.ErrorFromConnect(err).Error())
+		}
+		if info, ok := connect.CallInfoForServerContext(ctx); ok {
+			info.ResponseHeader().Set(totalsHeader, paginate(res, info.RequestHeader().Get(offsetsHeader)))
+		}
+		return stream.Send(res)
+	}
+	return connect.Method{Spec: connect.Spec{StreamType: connect.StreamTypeUnary, Procedure: procedure}, Handler: handler}
+}
+
+// permitted rejects the variants of a listed call that could lose data.
+func permitted(req any) bool {
+	switch req := req.(type) {
+	case *planev1.CancelMoveRequest:
+		return !req.GetAcceptLoss()
+	case *planev1.UpdateSettingsRequest:
+		s := req.GetSettings()
+		return s != nil &&
+			proto.Equal(s, &planev1.Settings{RebalancePaused: s.RebalancePaused, CopyRatePerNode: s.CopyRatePerNode})
+	}
+	return true
+}

@@ -1,0 +1,120 @@
+// The actions that the console offers. None of them can lose data.
+import { cluster, paged, placement } from "./api";
+import { Facts, Notices } from "./components";
+import type { Action } from "./dialog";
+import { bytes, count, duration } from "./format";
+import { PlannedMoves } from "./views/plan";
+
+const flag = (on: unknown, ...args: string[]) => (on ? args : []);
+const reason = { label: "Reason (optional)" };
+
+export const decommission = (id: string): Action => ({
+  label: "Decommission",
+  subject: id,
+  effect: "Moves every partition to other nodes, then permanently removes the node from the cluster.",
+  field: reason,
+  checkbox: "Also move pinned partitions",
+  command: ({ value, checked }) => [
+    "decommission",
+    id,
+    ...flag(value, "--reason", value),
+    ...flag(checked, "--override-pins"),
+  ],
+  dryRun: async ({ checked }) => {
+    const plan = await paged({ moves: 0, blocked: 0, blockers: 0 }, (o) =>
+      cluster.decommission({ id, dryRun: true, overridePins: checked }, o),
+    );
+    return (
+      <>
+        <Facts
+          of={{
+            Moves: count(plan.total("moves")),
+            Data: bytes(plan.bytes),
+            "Estimated time": duration(plan.estimate?.eta),
+          }}
+        />
+        <Notices texts={plan.blockers} />
+        <PlannedMoves moves={plan.moves} />
+      </>
+    );
+  },
+  run: ({ value, checked }, requestId) => cluster.decommission({ id, reason: value, overridePins: checked, requestId }),
+});
+
+export const cancelDecommission = (id: string): Action => ({
+  label: "Cancel decommission",
+  subject: id,
+  effect: "The node stays in the cluster and receives partitions again.",
+  command: () => ["decommission", id, "--cancel"],
+  run: (_, requestId) => cluster.cancelDecommission({ id, requestId }),
+});
+
+export const maintenance = (id: string, on: boolean): Action => ({
+  label: on ? "Start maintenance" : "End maintenance",
+  subject: id,
+  effect: "During maintenance the node keeps serving, but no move to or from it starts.",
+  field: on ? reason : undefined,
+  command: ({ value }) => ["maintenance", on ? "start" : "stop", id, ...flag(value, "--reason", value)],
+  run: ({ value }, requestId) => cluster.setMaintenance({ id, maintenance: on, reason: value, requestId }),
+});
+
+export const move = (topic: string, index: number, choices: string[]): Action => ({
+  label: "Move",
+  subject: `${topic}/${index}`,
+  effect: "Copies the partition and transfers ownership. Balancing may move it again unless it is pinned.",
+  field: { label: "Destination", choices },
+  checkbox: "Pin it there",
+  command: ({ value, checked }) => ["move", "start", `${topic}/${index}`, "--to", value, ...flag(checked, "--pin")],
+  dryRun: async ({ value }) => {
+    const { requested } = await cluster.planMoves({ topic, index, to: value });
+    return <PlannedMoves moves={requested ? [requested] : []} />;
+  },
+  run: ({ value, checked }, requestId) => cluster.startMove({ topic, index, to: value, pin: checked, requestId }),
+});
+
+export const pin = (topic: string, index: number, pinned: boolean): Action => ({
+  label: pinned ? "Pin" : "Unpin",
+  subject: `${topic}/${index}`,
+  effect: "Balancing does not move a pinned partition, and a drain lists it as a blocker.",
+  command: () => ["partition", pinned ? "pin" : "unpin", `${topic}/${index}`],
+  run: (_, requestId) => placement.pinPartition({ topic, index, pinned, requestId }),
+});
+
+export const retry = (topic: string, index: number): Action => ({
+  label: "Retry move",
+  subject: `${topic}/${index}`,
+  effect: "Retries a waiting, blocked or failed move immediately. Fix the cause first.",
+  command: () => ["move", "retry", `${topic}/${index}`],
+  run: () => cluster.retryMove({ topic, index }),
+});
+
+export const cancelMove = (topic: string, index: number, moveId: bigint): Action => ({
+  label: "Cancel move",
+  subject: `${topic}/${index}`,
+  effect: "The partition stays with its current owner. The planner may start another move.",
+  command: () => ["move", "cancel", `${topic}/${index}`, "--move", String(moveId)],
+  run: async (_, requestId) => {
+    const { cancelled } = await cluster.cancelMove({ topic, index, moveId, requestId });
+    if (!cancelled) throw new Error("The move has already ended.");
+  },
+});
+
+export const pause = (paused: boolean): Action => ({
+  label: paused ? "Pause" : "Resume",
+  subject: "rebalancing",
+  effect: "While rebalancing is paused the planner starts no moves, and drains wait. Moves in flight continue.",
+  command: () => ["rebalance", paused ? "pause" : "resume"],
+  run: (_, requestId) => cluster.updateSettings({ settings: { rebalancePaused: paused }, requestId }),
+});
+
+const mebibyte = 1 << 20;
+
+export const throttle = (current = 0n): Action => ({
+  label: "Throttle",
+  subject: "copy rate",
+  effect: "Limits how fast each node receives data. It also applies to moves in flight.",
+  field: { label: "MiB/s per node (0 is unlimited)", numeric: true, initial: String(Number(current) / mebibyte) },
+  command: ({ value }) => ["settings", "set", `copy_rate_per_node=${Number(value)}MiB`],
+  run: ({ value }, requestId) =>
+    cluster.updateSettings({ settings: { copyRatePerNode: BigInt(Math.ceil(Number(value) * mebibyte)) }, requestId }),
+});
