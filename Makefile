@@ -63,7 +63,7 @@ test: need ## run everything that CI runs
 
 .PHONY: need
 need: ## install the test dependencies, or print how to
-	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy
+	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy setfacl chromium
 
 .PHONY: cross
 cross: ## check that the binary compiles for macOS and Linux on arm64

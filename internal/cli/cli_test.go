@@ -85,14 +85,15 @@ func TestExitCodes(t *testing.T) {
 	}{
 		"unknown command":     {nil, []string{"clustr"}, codeUsage, "did you mean cluster"},
 		"unknown sub-command": {nil, []string{"cluster", "statu"}, codeUsage, "did you mean status"},
+		"unknown, with flag":  {nil, []string{"topic", "alter", "x", "--retention", "1h"}, codeUsage, `unknown command "alter"`},
 		"unknown flag":        {nil, []string{"cluster", "status", "--nope"}, codeUsage, "--nope"},
 		"misspelt flag":       {nil, []string{"topic", "create", "x", "--partition", "6"}, codeUsage, "unknown flag: --partition; did you mean --partitions?"},
 		"elsewhere":           {nil, []string{"status"}, codeUsage, "did you mean naradctl-plane cluster status?"},
 		"another word":        {nil, []string{"cluster", "nodes"}, codeUsage, "did you mean members"},
 		"help of nothing":     {nil, []string{"help", "clutser"}, codeUsage, `unknown command "clutser" for naradctl-plane; did you mean cluster?`},
 		"none given":          {nil, []string{"cluster", "settings", "set"}, codeUsage, "KEY=VALUE is missing"},
-		"too much":            {nil, []string{"topic", "create", "my", "orders"}, codeUsage, `"orders" is too much; a value with spaces needs quotes`},
-		"too much, daemon":    {nil, []string{"controller", "start"}, codeUsage, `"start" is too much`},
+		"too much":            {nil, []string{"topic", "create", "my", "orders"}, codeUsage, `unexpected argument "orders"; quote values that contain spaces`},
+		"too much, daemon":    {nil, []string{"controller", "start"}, codeUsage, `unexpected argument "start"`},
 		"bad duration":        {nil, []string{"topic", "create", "x", "--retention", "7days"}, codeUsage, `--retention: "7days" is not a duration: write 168h`},
 		"bad size":            {nil, []string{"agent", "--segment-bytes", "1,5MiB"}, codeUsage, "write 1.5MiB or 15MiB"},
 		"quoted address":      {nil, []string{"cluster", "status", "--addr", "'10.0.0.1:7400'"}, codeUsage, "write 10.0.0.1:7400"},
@@ -367,7 +368,7 @@ func TestDecommissionWaitsUntilTheNodeIsGone(t *testing.T) {
 			t.Errorf("no progress line with %q: got %s", want, got)
 		}
 	}
-	if !strings.Contains(got.stdout, "node-1 is no member any more") {
+	if !strings.Contains(got.stdout, "node-1 has left the cluster") {
 		t.Errorf("got %s", got)
 	}
 }

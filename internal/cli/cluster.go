@@ -16,10 +16,10 @@ import (
 func (a *app) clusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "See and change the cluster",
-		Long: `See and change the cluster. Every controller answers; what needs the leader is forwarded.
+		Short: "Inspect and manage the cluster",
+		Long: `Inspect and manage the cluster. Any controller accepts requests and forwards them to the leader.
 
-Begin with the status: it says what is wrong, if anything, and which command to run next.
+Start with the status, which names each problem and the command to run next:
 
   naradctl-plane cluster status`,
 	}
@@ -33,16 +33,16 @@ Begin with the status: it says what is wrong, if anything, and which command to 
 func (a *app) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "One screen: a verdict, why, and the next command to run",
-		Long: `One screen: a verdict, why, and the next command to run.
+		Short: "Show the cluster's health, its problems and their remedies",
+		Long: `Show the cluster's health, its problems and their remedies.
 
-  OK         everything is where it should be
-  MOVING     moves run, nothing is wrong
-  DEGRADED   a node or a controller is away, a quorum is at risk, or a disk is nearly full
-  STALLED    something should move and can't; the reasons name it
-  NO LEADER  the controllers have no leader (exit code 6): most of them must run
+  OK         healthy, and nothing needs to move
+  MOVING     healthy, with moves in flight
+  DEGRADED   a partition, node or controller is unhealthy, quorum is at risk, or a disk is nearly full
+  STALLED    a required move is blocked
+  NO LEADER  a quorum of controllers must be up and connected (exit code 6)
 
-Partitions that are not being moved are served whatever the verdict.`,
+Agents keep serving healthy partitions without a leader, except those being moved.`,
 		Example: "  naradctl-plane cluster status\n  naradctl-plane cluster status -o json | jq -r .verdict",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, err := call(cmd.Context(), a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})

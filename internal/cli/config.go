@@ -26,10 +26,10 @@ func (a *app) configCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "config", Short: "Show configuration keys and their values"}
 	show := &cobra.Command{
 		Use:   "show",
-		Short: "Print every key with its default, or with --effective what is in effect",
-		Long: `Print every key with its default and what it is for; or with --effective the value that a daemon
-would use, from the file and the environment. The sub-commands take the daemon's flags as well and check
-the values like the daemon does.`,
+		Short: "Print the default or the effective configuration",
+		Long: `Print every key with its default and description. With --effective, print the values that a daemon
+would use, given the file and the environment. The subcommands also accept the daemon's flags and
+validate the result.`,
 		Example: `  naradctl-plane config show > naradctl-plane.yaml
   naradctl-plane config show --effective --config /etc/naradctl-plane.yaml
   naradctl-plane config show agent --effective --listen 10.0.0.7:7500 --insecure`,
@@ -37,14 +37,14 @@ the values like the daemon does.`,
 	a.outputFlag(show)
 	file, effective := "", false
 	show.PersistentFlags().StringVar(&file, "config", "", configFlagHelp)
-	show.PersistentFlags().BoolVar(&effective, "effective", false, "the values in effect instead of the defaults")
+	show.PersistentFlags().BoolVar(&effective, "effective", false, "print the effective values instead of the defaults")
 	show.RunE = func(cmd *cobra.Command, _ []string) error {
 		return a.showConfig(cmd, file, effective, nil)
 	}
 	for _, section := range []string{"controller", "agent"} {
 		sub := &cobra.Command{
 			Use:     section,
-			Short:   "The same with the flags and checks of naradctl-plane " + section,
+			Short:   "Print and validate the configuration of naradctl-plane " + section,
 			Example: "  naradctl-plane config show " + section + " --effective --listen 127.0.0.1:7777",
 			RunE: func(cmd *cobra.Command, _ []string) error {
 				return a.showConfig(cmd, file, effective, func(c config.Config) error {
@@ -65,7 +65,7 @@ the values like the daemon does.`,
 func (a *app) showConfig(cmd *cobra.Command, file string, effective bool, check func(config.Config) error) error {
 	c := config.DefaultConfig()
 	if !effective && (file != "" || check != nil && cmd.LocalNonPersistentFlags().NFlag() > 0) {
-		fmt.Fprintln(a.stderr, "note: these are the defaults; add --effective for what is in effect with the file and the flags")
+		fmt.Fprintln(a.stderr, "note: these are the defaults; add --effective to apply the file and the flags")
 	}
 	if effective {
 		var err error

@@ -17,7 +17,7 @@ func (a *app) controllersCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "controllers",
 		Short: "List, add, promote and remove controllers, and transfer leadership",
-		Long: `List the controllers. A new one joins by itself, as a learner until it has caught up:
+		Long: `List the controllers. A new controller joins with --join, as a learner until it has caught up:
 
   naradctl-plane controller --name ctl-4 --listen 10.0.0.4:7400 --insecure --join 10.0.0.1:7400`,
 		RunE: list,
@@ -46,7 +46,7 @@ func controllersTable(w io.Writer, m *planev1.ListControllersResponse) {
 	}
 	// Controllers of version 0.1 count those that are away as well.
 	spare := max(0, min(int(m.GetFailureTolerance()), active-(voters/2+1)))
-	fmt.Fprintf(w, "term %d; %d of %s active, %d more may be away\n", m.GetTerm(), active, plural(voters, "voter"), spare)
+	fmt.Fprintf(w, "term %d; %d of %s active, %d more may fail\n", m.GetTerm(), active, plural(voters, "voter"), spare)
 }
 
 func (a *app) addControllerCommand() *cobra.Command {
@@ -54,9 +54,9 @@ func (a *app) addControllerCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME --address HOST:PORT --store-id UUID",
 		Short: "Admit a controller as a learner before it is started",
-		Long: `Admit a controller as a learner. One that is started with --join does so by itself; this is for when it
-must not be able to reach the cluster before it is admitted. The store id is in the file store-id of its
-data directory. It becomes a voter when it has caught up.`,
+		Long: `Admit a controller as a learner. Use this when it cannot admit itself with --join, for example because
+access control is enabled. The store ID is in the file store-id in its data directory. It becomes a
+voter once it has caught up.`,
 		Example: "  naradctl-plane cluster controllers add ctl-4 --address 10.0.0.4:7400 --store-id 4f0c…",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if address == "" || store == "" {
@@ -68,7 +68,7 @@ data directory. It becomes a voter when it has caught up.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&address, "address", "", "host:port under which the others reach it")
+	cmd.Flags().StringVar(&address, "address", "", "host:port that the controller advertises")
 	cmd.Flags().StringVar(&store, "store-id", "", "identity of its data directory")
 	return cmd
 }
@@ -76,9 +76,9 @@ data directory. It becomes a voter when it has caught up.`,
 func (a *app) promoteControllerCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "promote NAME",
-		Short: "Make a learner a voter now, or learn how far behind it is",
-		Long: `Make a learner a voter. The leader does so by itself once it has caught up; this says why it has not.
-Refused, with the number of entries, while it is behind.`,
+		Short: "Promote a learner to voter, or report its lag",
+		Long: `Promote a learner to voter. The leader does this automatically once the learner has caught up. Until
+then the command is refused and reports the lag in entries.`,
 		Example: "  naradctl-plane cluster controllers promote ctl-4",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.PromoteControllerRequest{Name: args[0]}
@@ -97,26 +97,25 @@ func (a *app) removeControllerCommand() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
-		Short: "Remove a controller for ever",
-		Long: `Remove a controller for ever. Refused when it would leave fewer voters than min_voters, unless
---force; a leader hands leadership over first. Its process stops by itself and says why; its data
-directory is of no use afterwards.`,
+		Short: "Permanently remove a controller",
+		Long: `Permanently remove a controller. Without --force, this is refused if fewer than min_voters would
+remain. A leader transfers leadership first. The process exits, and its data directory cannot be reused.`,
 		Example: "  naradctl-plane cluster controllers remove ctl-4",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.RemoveControllerRequest{Name: args[0], Force: force}
 			return show(cmd.Context(), a, clients.RemoveController, req, func(w io.Writer, _ *planev1.RemoveControllerResponse) {
-				fmt.Fprintf(w, "%s is no controller any more\n", args[0])
+				fmt.Fprintf(w, "controller %s was removed\n", args[0])
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "go below min_voters")
+	cmd.Flags().BoolVar(&force, "force", false, "allow fewer voters than min_voters")
 	return cmd
 }
 
 func (a *app) transferCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "transfer-leader [NAME]",
-		Short: "Hand leadership to a voter; without a name to the most up-to-date one",
+		Short: "Transfer leadership to a voter, by default the most up-to-date one",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.TransferLeadershipRequest{}
 			if len(args) == 1 {

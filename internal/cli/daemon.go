@@ -18,12 +18,12 @@ func (a *app) controllerCommand() *cobra.Command {
 	return a.daemonCommand(&cobra.Command{
 		Use:   "controller",
 		Short: "Run a controller",
-		Long: `Run a controller: a member of the group that keeps the desired state and plans moves. Three or five
-make a cluster; one is enough to try.
+		Long: `Run a controller. Controllers replicate the cluster's state and plan moves. Run three or five in
+production; one is enough for a trial.
 
-The first controllers of a cluster are started with the same --peers list, in any order; each waits
-until all of the list were reached once, and serves "no leader" meanwhile. Later ones --join.
-Every flag is a key of the file and a variable, too: naradctl-plane config show`,
+Start the initial controllers in any order with the same --peers list. There is no leader until all of
+them have connected once. Add further controllers with --join.
+Every flag is also a configuration key and an environment variable: naradctl-plane config show`,
 		Example: `  naradctl-plane controller
   naradctl-plane controller --name ctl-1 --listen 10.0.0.1:7400 --insecure \
       --peers ctl-1=10.0.0.1:7400,ctl-2=10.0.0.2:7400,ctl-3=10.0.0.3:7400
@@ -35,9 +35,9 @@ func (a *app) agentCommand() *cobra.Command {
 	return a.daemonCommand(&cobra.Command{
 		Use:   "agent",
 		Short: "Run a node agent",
-		Long: `Run a node agent: it stores partitions, takes records from producers, gives them to consumers, and
-performs moves as the controllers want them. One runs on each host with data.
-Every flag is a key of the file and a variable, too: naradctl-plane config show`,
+		Long: `Run a node agent, one per storage host. It stores partitions, serves producers and consumers, and
+performs the moves that the controllers plan.
+Every flag is also a configuration key and an environment variable: naradctl-plane config show`,
 		Example: `  naradctl-plane agent --node-id node-1
   naradctl-plane agent --node-id node-7 --listen 10.0.0.7:7500 --insecure --zone rack-2 \
       --controllers 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400`,
@@ -68,11 +68,10 @@ func (a *app) devCommand() *cobra.Command {
 	base := config.DefaultConfig()
 	cmd := &cobra.Command{
 		Use: "dev", SuggestFor: []string{"start", "run", "serve", "server"},
-		Short: "Run controllers and agents in one process on loopback, to try things",
-		Long: `Run controllers and agents in one process on loopback, to try things. The code and the defaults are
-those of the daemons; data stays in --data-dir and is found again by the next run. Controllers listen
-from port 7400 on, agents from 7500 on, or on free ports where those are taken. Each of them serves its
-own /healthz, /readyz and /metrics, as a daemon does.`,
+		Short: "Run a local cluster and its web console in one process",
+		Long: `Run controllers, agents and the web console in one process on loopback, with the daemons' defaults.
+Data in --data-dir persists between runs. Controller ports start at 7400 and agent ports at 7500; free
+ports are used if those are taken. Each daemon serves its own /healthz, /readyz and /metrics.`,
 		Example: "  naradctl-plane dev\n  naradctl-plane dev --controllers 3 --agents 5 --data-dir /tmp/narad",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if d.Controllers < 1 || d.Controllers > 7 || d.Agents < 1 || d.Agents > 50 {

@@ -153,7 +153,7 @@ func ok(t *testing.T, stdin string, args ...string) string {
 }
 
 // TestQuickStart runs what the README shows, in one process: records survive the decommissioning of a node,
-// and the wait ends when the node is no member any more.
+// and the wait ends when the node has left the cluster.
 func TestQuickStart(t *testing.T) {
 	dir := t.TempDir()
 	d := start(t, "dev", "--data-dir", dir)
@@ -168,7 +168,7 @@ func TestQuickStart(t *testing.T) {
 	ok(t, lines.String(), "produce", "orders", addr)
 
 	out := ok(t, "", "cluster", "decommission", "node-1", "--wait", "--timeout", patience.String(), addr)
-	if !strings.Contains(out, "node-1 is no member any more") {
+	if !strings.Contains(out, "node-1 has left the cluster") {
 		t.Errorf("decommission printed %q", out)
 	}
 	if out := ok(t, "", "cluster", "members", addr); strings.Contains(out, "node-1") {

@@ -18,20 +18,17 @@ import (
 
 const decommissionLong = `Drain nodes and remove them from the cluster.
 
-A draining node keeps serving what it owns and receives nothing new. Its partitions move away, its
-ingress queue empties, and when the last copy that it gave away was opened by its new owner, it is
-removed. If the node's record names a controller on the same host, that controller is removed too,
-behind two guards: never below min_voters, and never while it leads.
+A draining node keeps serving its partitions and receives no new ones. It is removed once its partitions
+are open on their new owners and its ingress queue is empty. A controller on the same host (agent.voter)
+is removed too, after transferring leadership, and only if min_voters remain.
 
-The mark survives restarts of everything. Only --cancel clears it.
+A drain survives restarts; only --cancel ends it. Nodes named together are planned together, so no
+partition moves from one draining node to another.
 
-Several ids are one plan: their partitions go to the nodes that stay, and never from one leaving
-node to another.
-
-  --dry-run   what would move where, and what would keep the nodes from leaving (exit code 3 then);
-              "refused" if the drain would not begin, "blocked" if it would begin and wait
-  --wait      return only when the nodes are no members any more; their processes may be stopped
-              and their data deleted then. Ctrl-C stops watching, not draining.`
+  --dry-run   show the moves and any blockers (exit code 3): "refused" if the drain would not
+              start, "blocked" if it would start and then wait
+  --wait      return once the nodes are removed and their data can be deleted. Ctrl-C stops
+              waiting; the drain continues.`
 
 type decommission struct {
 	*app
@@ -57,7 +54,7 @@ func (a *app) decommissionCommand() *cobra.Command {
 			}
 			switch {
 			case d.cancel && (d.wait || d.dryRun):
-				return withCode(codeUsage, errors.New("--cancel goes neither with --wait nor with --dry-run"))
+				return withCode(codeUsage, errors.New("--cancel cannot be combined with --wait or --dry-run"))
 			case d.cancel && d.overridePins:
 				return withCode(codeUsage, errors.New("--cancel cannot be combined with --override-pins"))
 			case d.cancel:
@@ -69,12 +66,12 @@ func (a *app) decommissionCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.BoolVar(&d.cancel, "cancel", false, "clear the mark; what has moved stays where it is")
+	f.BoolVar(&d.cancel, "cancel", false, "cancel the drain; completed moves are not undone")
 	f.BoolVar(&d.wait, "wait", false, "return when the nodes are removed")
-	f.BoolVar(&d.dryRun, "dry-run", false, "only say what would happen")
-	f.BoolVarP(&d.yes, "yes", "y", false, "do not ask, on a terminal")
+	f.BoolVar(&d.dryRun, "dry-run", false, "show the plan without starting it")
+	f.BoolVarP(&d.yes, "yes", "y", false, "skip the confirmation prompt")
 	f.BoolVar(&d.overridePins, "override-pins", false, "also move pinned partitions; they stay pinned on their new nodes")
-	f.StringVar(&d.reason, "reason", "", "note that is kept with the mark")
+	f.StringVar(&d.reason, "reason", "", "reason to record in the audit log")
 	return cmd
 }
 
@@ -114,7 +111,7 @@ func (d *decommission) runDry(ctx context.Context) error {
 	case blockers == "":
 		return nil
 	case m.GetAccepted():
-		return &exitError{code: codeRefused, word: "blocked", err: fmt.Errorf("the drain of %s would begin, and could not end until this is mended: %s", names, blockers)}
+		return &exitError{code: codeRefused, word: "blocked", err: fmt.Errorf("the drain of %s would start, but cannot finish until this is fixed: %s", names, blockers)}
 	}
 	return withCode(codeRefused, fmt.Errorf("%s could not leave: %s", names, blockers))
 }
@@ -151,7 +148,7 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 			return err
 		}
 		blocked(d.stderr, m)
-		question := fmt.Sprintf("Drain and remove %s: %s, %s. Go on?", names, plural(len(m.GetMoves()), "move"), estimateLine(m.GetEstimate()))
+		question := fmt.Sprintf("Drain and remove %s: %s, %s. Continue?", names, plural(len(m.GetMoves()), "move"), estimateLine(m.GetEstimate()))
 		if err := confirm(in, d.stderr, question); err != nil {
 			return err
 		}
@@ -162,7 +159,7 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 		return err
 	case d.wait:
 		// The answer that counts comes at the end; progress is for people.
-		fmt.Fprintf(d.stderr, "draining %s, until nothing is left there; Ctrl-C ends the watching, not the drain\n", names)
+		fmt.Fprintf(d.stderr, "draining %s; Ctrl-C stops waiting, and the drain continues\n", names)
 		blocked(d.stderr, m)
 		return d.waitGone(ctx, names)
 	}
@@ -191,10 +188,10 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			case !slices.Contains(d.ids, id):
 				continue
 			case !e.GetNode().GetDraining():
-				return true, withCode(codeError, fmt.Errorf("%s is not draining any more: somebody cancelled the decommission", id))
+				return true, withCode(codeError, fmt.Errorf("%s is not draining any more: the decommission was cancelled", id))
 			}
 			if left = append(left, e); len(e.GetNode().GetStores()) > 0 {
-				but = ", but for services that \"store release\" gave back: the agent's log names their directories"
+				but = ", except the directories of released services, which the agent's log names"
 			}
 		}
 		if len(left) > 0 {
@@ -203,19 +200,19 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 		}
 		shown.end()
 		return true, d.print(m, func(w io.Writer) {
-			verb := "is no member"
+			verb := "has left"
 			if len(d.ids) > 1 {
-				verb = "are no members"
+				verb = "have left"
 			}
-			fmt.Fprintf(w, "%s %s any more (%s): stop the process; its data may be deleted%s\n", names, verb, time.Since(started).Round(100*time.Millisecond), but)
+			fmt.Fprintf(w, "%s %s the cluster (%s): stop the process; its data may be deleted%s\n", names, verb, time.Since(started).Round(100*time.Millisecond), but)
 		})
 	}, func(ctx context.Context) error {
 		why := "interrupted"
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			why = "timed out"
 		}
-		return withCode(codeTimeout, fmt.Errorf("%s: stopped watching; the drain of %s goes on (see it: naradctl-plane cluster members; "+
-			"end it: naradctl-plane cluster decommission --cancel %s)", why, names, strings.Join(d.ids, " ")))
+		return withCode(codeTimeout, fmt.Errorf("%s: stopped watching; the drain of %s continues (progress: naradctl-plane cluster members; "+
+			"to cancel: naradctl-plane cluster decommission --cancel %s)", why, names, strings.Join(d.ids, " ")))
 	})
 }
 

@@ -18,16 +18,15 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-const eventsLong = `Who did what, to what, why, and what came of it: the audit of the cluster. It is replicated, written
-with its effect, never changed, and bounded: the oldest of 10000 events goes when another one comes.
+const eventsLong = `Show the audit log. Each event is replicated atomically with its effect and is immutable. The newest
+10000 are kept.
 
-There are events of nodes that join, restart, are declared dead, return or are removed; of drains that
-begin or are cancelled; of settings, with old and new values; of topics; of controllers; of moves that an
-operator starts or cancels, and of forced promotions. What the planner does with single partitions is in
-cluster moves --history instead. What was refused has changed nothing and is no event.
+It covers node lifecycle, drains, settings (with old and new values), topics, placement rules,
+controllers, manual moves and forced promotions. For the planner's moves see cluster moves --history.
+Refused commands are not recorded.
 
-WHO is an operator, as far as known: the name in the client certificate, or the address with what
-the client says of its user; the leader; or a node's agent.`
+WHO is the leader, an agent or an operator. An operator is identified by the client certificate or,
+without one, by the address and the client's unverified user name.`
 
 type events struct {
 	*app
@@ -40,7 +39,7 @@ func (a *app) eventsCommand() *cobra.Command {
 	e := &events{app: a}
 	cmd := &cobra.Command{
 		Use:   "events",
-		Short: "List who did what, why, and what came of it",
+		Short: "Show the audit log",
 		Long:  eventsLong,
 		Example: `  naradctl-plane cluster events --since 2h
   naradctl-plane cluster events --node node-3 --limit 1000
@@ -62,10 +61,10 @@ func (a *app) eventsCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&e.since, "since", "", "only what came since then: a duration such as 2h, or a time in RFC 3339")
-	f.StringVar(&e.node, "node", "", "only what concerns this node")
-	f.Uint32VarP(&e.newest, "limit", "n", 100, "the newest so many, at most 10000")
-	f.BoolVarP(&e.follow, "follow", "f", false, "go on with what comes until interrupted; goes on through elections")
+	f.StringVar(&e.since, "since", "", "only events since a duration ago, such as 2h, or since an RFC 3339 time")
+	f.StringVar(&e.node, "node", "", "only events that involve this node")
+	f.Uint32VarP(&e.newest, "limit", "n", 100, "number of events to show, newest last; at most 10000")
+	f.BoolVarP(&e.follow, "follow", "f", false, "stream new events until interrupted, across leader changes")
 	return cmd
 }
 
@@ -76,7 +75,7 @@ const idleLimit = 15 * time.Second
 func parseSince(s string, now time.Time) (time.Time, error) {
 	if d, err := config.ParseDuration(s); err == nil {
 		if d < 0 {
-			return time.Time{}, fmt.Errorf("--since %s: must not be negative; it says how long ago", s)
+			return time.Time{}, fmt.Errorf("--since %s: must not be negative; it is the time before now", s)
 		}
 		return now.Add(-d), nil
 	}
@@ -131,7 +130,7 @@ func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) 
 			return gone.err
 		case cluster.ReasonOf(err) == cluster.ReasonRevisionCompacted:
 			// Others came faster than they could be read.
-			fmt.Fprintf(e.stderr, "events after %d are not kept any more; going on with the oldest that is\n", after)
+			fmt.Fprintf(e.stderr, "events after %d have been discarded; continuing with the oldest retained event\n", after)
 			after = 0
 			continue
 		case cluster.ReasonOf(err) == cluster.ReasonInvalid:

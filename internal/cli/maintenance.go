@@ -13,11 +13,11 @@ import (
 func (a *app) maintenanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "maintenance",
-		Short: "Leave a node alone while somebody works on it",
-		Long: `Leave a node alone while somebody works on its host. No move to or from it is begun, new topics keep
-off it, and what it owns is not promoted elsewhere while it is away. It serves on. Moves that are under
-way go on. A drain and this exclude each other: a node in maintenance is not decommissioned, and the
-drain of one that is put into maintenance waits for its end.`,
+		Short: "Suspend moves to and from a node during maintenance",
+		Long: `Suspend moves to and from a node during maintenance. The node keeps serving and in-flight moves
+continue, but it gets no new partitions, and its own are not force-promoted while it is down.
+
+A node in maintenance cannot be decommissioned, and a running drain waits until maintenance ends.`,
 	}
 	var reason string
 	set := func(ctx context.Context, id string, on bool) error {
@@ -35,7 +35,7 @@ drain of one that is put into maintenance waits for its end.`,
 		Example: "  naradctl-plane cluster maintenance start node-3 --reason \"new memory\"",
 		RunE:    func(cmd *cobra.Command, args []string) error { return set(cmd.Context(), args[0], true) },
 	}
-	start.Flags().StringVar(&reason, "reason", "", "note that is kept with the mark")
+	start.Flags().StringVar(&reason, "reason", "", "reason to record in the audit log")
 	cmd.AddCommand(start, &cobra.Command{
 		Use: "stop ID", Short: "End a node's maintenance",
 		Example: "  naradctl-plane cluster maintenance stop node-3",

@@ -17,9 +17,9 @@ import (
 func (a *app) membersCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "members [ID…]", SuggestFor: []string{"nodes", "node", "agents"},
-		Short: "List the nodes with what they hold",
-		Long: `List the nodes with what they hold, and what a draining one waits for. With ids only those nodes, and then
-with every single partition that keeps them from leaving, and why.`,
+		Short: "List the nodes with their partitions and disk use",
+		Long: `List the nodes with their partitions, disk use and drain blockers. With node IDs, list only those
+nodes and show the blockers of each partition.`,
 		Example: "  naradctl-plane cluster members\n  naradctl-plane cluster members -o wide\n  naradctl-plane cluster members node-3",
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			m, err := a.members(cmd.Context())
@@ -88,7 +88,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 			fmt.Fprintf(w, "%s is in maintenance%s\n", n.GetNodeId(), because(n.GetMaintenanceReason()))
 		}
 		if n := e.GetNode(); n.GetUnclaimed() {
-			fmt.Fprintf(w, "%s has not said since the restore what it holds\n", n.GetNodeId())
+			fmt.Fprintf(w, "%s has not reported its copies since the restore\n", n.GetNodeId())
 		}
 		id := e.GetNode().GetNodeId()
 		blockers := e.GetBlockers()
@@ -105,7 +105,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 			fmt.Fprintf(w, "%s is draining: %s\n", id, estimateLine(d))
 		}
 		if n := len(e.GetDrainBlockers()); n > len(e.GetBlockers()) && !all {
-			fmt.Fprintf(w, "all that %s waits for: naradctl-plane cluster members %s\n", id, id)
+			fmt.Fprintf(w, "all blockers of %s: naradctl-plane cluster members %s\n", id, id)
 		}
 	}
 }
@@ -130,15 +130,13 @@ func (a *app) forgetCommand() *cobra.Command {
 	var accept, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "forget ID --accept-loss",
-		Short: "Give up a dead node whose disk is gone",
-		Long: `Give up a dead node whose disk is gone. Its partitions begin anew, empty, on other nodes; what was on
-its disk alone is lost, and so is what waited in its ingress queue. Copies that other nodes still hold
-of them, from before they gave them away, are put into the topics again.
+		Short: "Remove a dead node whose disk is lost",
+		Long: `Remove a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes. Data that
+existed only on that disk is lost, including its ingress queue. Older copies on other nodes are salvaged.
 
-Refused for a node that is alive, without --accept-loss, and while a destination holds part of a
-partition that could be promoted instead. When the disk turns up after all, start its agent: it can't
-serve what it held, and "cluster partition adopt" brings its records back. Of a service, such as a Redis,
-there are no records: put a backup in its place before, with "store replace".`,
+This requires --accept-loss. It is refused for a live node, and while an in-flight move has a copy that
+could be promoted instead. If the disk is recovered later, start its agent and salvage its records with
+"cluster partition adopt". A database cannot be salvaged: restore its backup first with "store replace".`,
 		Example: "  naradctl-plane cluster members forget node-3 --dry-run\n  naradctl-plane cluster members forget node-3 --accept-loss",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.ForgetMemberRequest{Id: args[0], AcceptLoss: accept, DryRun: dryRun}
@@ -147,8 +145,8 @@ there are no records: put a backup in its place before, with "store replace".`,
 			}))
 		},
 	}
-	cmd.Flags().BoolVar(&accept, "accept-loss", false, "its partitions are lost, and that is accepted")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be lost")
+	cmd.Flags().BoolVar(&accept, "accept-loss", false, "confirm that the node's partitions are lost")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be lost without changing anything")
 	return cmd
 }
 
@@ -170,7 +168,7 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 		fmt.Fprintf(w, "dry run: forgetting %s would lose %s; nothing was changed\n", id, plural(len(m.GetLost()), "partition"))
 		return
 	}
-	fmt.Fprintf(w, "%s is forgotten; %s began anew\n", id, plural(len(m.GetLost()), "partition"))
+	fmt.Fprintf(w, "%s is forgotten; %s recreated\n", id, plural(len(m.GetLost()), "partition"))
 }
 
 // copiesLines names the commands that bring back what is lost from the topics that follow.
@@ -179,7 +177,7 @@ func copiesLines(w io.Writer, lost []*planev1.LostPartition) {
 	for _, l := range lost {
 		if topic := l.GetPartition().GetTopic(); l.GetCopyIn() != "" && !told[topic] {
 			told[topic] = true
-			fmt.Fprintf(w, "%s has the records of %s, but for %d that it had not taken when last heard of; bring them back once the node is forgotten: naradctl-plane topic fill %s --from %s\n",
+			fmt.Fprintf(w, "%s has the records of %s, except %d that were not replicated at the last report; after forgetting the node, restore them: naradctl-plane topic fill %s --from %s\n",
 				l.GetCopyIn(), topic, l.GetCopyBehind(), topic, l.GetCopyIn())
 		}
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 func (a *app) moveCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "move", Short: "Start, cancel, retry or promote one move by hand"}
+	cmd := &cobra.Command{Use: "move", Short: "Start, cancel, retry or force-promote a move"}
 	cmd.AddCommand(a.moveStartCommand(), a.moveCancelCommand(), a.moveRetryCommand(), a.forcePromoteCommand())
 	return cmd
 }
@@ -74,7 +74,7 @@ func (a *app) moveCancelCommand() *cobra.Command {
 	var acceptLoss bool
 	cmd := &cobra.Command{
 		Use:   "cancel TOPIC/INDEX",
-		Short: "Cancel a move, or learn that it is too late",
+		Short: "Cancel a move that has not completed",
 		Long: `Cancel a move. The answer is definite: cancelled, and the owner stays, or too late, and how the
 move had ended (exit code 3). The planner may start it again; pause it to prevent that.
 
@@ -108,14 +108,14 @@ start changed the files on the destination, --accept-loss returns to the source'
 	}
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false,
 		"after a failed start, return to the original copy without any writes that the destination accepted")
-	cmd.Flags().Uint64Var(&id, "move", 0, "only this move id; 0 is the present one, whichever it is")
+	cmd.Flags().Uint64Var(&id, "move", 0, "cancel only this move ID; 0 is the current move")
 	return cmd
 }
 
 func (a *app) moveRetryCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "retry TOPIC/INDEX",
-		Short: "End the back-off of a move that waits or is blocked",
+		Short: "Retry a waiting, blocked or failed move now",
 		Long: `Retry a move after fixing what blocked it, such as a full disk. The destination tries again with
 its next heartbeat.
 
@@ -171,19 +171,18 @@ func (a *app) forcePromoteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "force-promote TOPIC/INDEX",
 		Short: "Promote the copy of a move whose source is dead",
-		Long: `Have the destination of a move take the partition over with what it has copied, now, without waiting
-for force_promote_after. The source must be dead, and must have answered in this move.
+		Long: `Make the destination of a move the owner now, without waiting for force_promote_after. The source must
+be dead, and must have responded at least once during this move.
 
-A copy that does not reach what the source had acknowledged is promoted only with --accept-loss; the
-answer says which offsets may be missing. When the source's disk comes back, everything that the copy
-never had is put into the topic again.`,
+An incomplete copy requires --accept-loss; the output names the offsets that may be missing. If the
+source's disk returns, the missing records are appended to the topic.`,
 		Example: "  naradctl-plane cluster move force-promote orders/3\n  naradctl-plane cluster move force-promote orders/3 --accept-loss",
 		RunE: onPartition(func(cmd *cobra.Command, which *planev1.Partition) error {
 			p.partition, p.name = which, partitionName(which)
 			return p.run(cmd.Context())
 		}),
 	}
-	cmd.Flags().BoolVar(&p.acceptLoss, "accept-loss", false, "promote a copy that is not complete, too")
+	cmd.Flags().BoolVar(&p.acceptLoss, "accept-loss", false, "promote the copy even if it is incomplete")
 	return cmd
 }
 
@@ -219,7 +218,7 @@ func (p *promotion) run(ctx context.Context) error {
 					return true, withCode(codeRefused, fmt.Errorf("%s is not promoted: %s (override: --accept-loss)", p.name, why))
 				}
 			case cluster.GateReached, cluster.GateIncarnation:
-				return true, withCode(codeRefused, fmt.Errorf("%s can't be promoted: %s: what was copied may be another life's; bring %s back, or forget it", p.name, why, as.GetOwner()))
+				return true, withCode(codeRefused, fmt.Errorf("%s cannot be promoted: %s: the copy may come from an earlier incarnation; restart %s, or forget it", p.name, why, as.GetOwner()))
 			}
 		}
 		return false, err

@@ -19,7 +19,7 @@ func (a *app) movesCommand() *cobra.Command {
 	var limit uint32
 	cmd := &cobra.Command{
 		Use:   "moves",
-		Short: "List moves in flight, those that can't start, and ended ones",
+		Short: "List in-flight, blocked and completed moves",
 		Long: `List moves in flight and partitions that should move and can't, with the reason.
 
 Phases: pending (the destination has not begun), catching up (copying while the source accepts
@@ -48,9 +48,9 @@ destination served. A dash means unknown.`,
 			return a.print(m, func(w io.Writer) { a.movesTable(w, m, history) })
 		},
 	}
-	cmd.Flags().BoolVar(&history, "history", false, "also ended moves, newest last")
-	cmd.Flags().Uint32VarP(&limit, "limit", "n", 100, "with --history, the newest so many; 0 for all that are kept")
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "print a line at each change and end until interrupted; goes on through elections")
+	cmd.Flags().BoolVar(&history, "history", false, "include completed moves, newest last")
+	cmd.Flags().Uint32VarP(&limit, "limit", "n", 100, "number of completed moves to show with --history; 0 for all")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "print each change until interrupted, across leader changes")
 	return cmd
 }
 

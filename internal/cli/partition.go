@@ -28,13 +28,11 @@ func (a *app) adoptCommand() *cobra.Command {
 	var wait bool
 	cmd := &cobra.Command{
 		Use:   "adopt TOPIC/INDEX --from NODE",
-		Short: "Bring the records of a copy on a returned or quarantined disk back",
-		Long: `Bring a copy that a node holds of a partition back: its node puts every record of it into the topic
-again, as new records, and removes the copy only then. Neither the present partition's records nor the
-copy's are lost; those that both have are delivered twice.
+		Short: "Salvage the records of a quarantined copy",
+		Long: `Salvage a node's quarantined copy of a partition. The node appends all its records to the topic and
+then deletes the copy. No record is lost; those that the partition already has are delivered twice.
 
-After the controllers were restored from a backup, for a partition that waits for its confirmation,
-the node becomes its owner instead.`,
+If the partition's owner is unconfirmed after a controller restore, the node becomes its owner instead.`,
 		Example: "  naradctl-plane cluster partition adopt orders/3 --from node-3 --wait",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			if from == "" {
@@ -47,7 +45,7 @@ the node becomes its owner instead.`,
 				return withBlockers(err)
 			}
 			if lacks && !m.GetOwner() {
-				fmt.Fprintf(a.stderr, "%s knows of no copy of %s that lies aside, so nothing may come back (see: naradctl-plane cluster partition copies)\n", from, partitionName(p))
+				fmt.Fprintf(a.stderr, "%s has no quarantined copy of %s, so there may be nothing to salvage (see: naradctl-plane cluster partition copies)\n", from, partitionName(p))
 			}
 			if wait && !m.GetOwner() {
 				if err := a.waitReclaimed(cmd.Context(), m.GetPartition(), m.GetMoveId()); err != nil {
@@ -61,13 +59,13 @@ the node becomes its owner instead.`,
 				case wait:
 					fmt.Fprintf(w, "what %s held of %s is in the topic again, and its copy is removed\n", from, partitionName(p))
 				default:
-					fmt.Fprintf(w, "%s puts what it holds of %s into the topic (move %d); its copy goes when it has\n", from, partitionName(p), m.GetMoveId())
+					fmt.Fprintf(w, "%s is salvaging its copy of %s (move %d), and then deletes it\n", from, partitionName(p), m.GetMoveId())
 				}
 			})
 		}),
 	}
 	cmd.Flags().StringVar(&from, "from", "", "node that holds the copy")
-	cmd.Flags().BoolVar(&wait, "wait", false, "return when the records are in the topic again and the copy is removed, which is after reclaim_after")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the records are salvaged and the copy is deleted, after reclaim_after")
 	return cmd
 }
 
@@ -85,7 +83,7 @@ func (a *app) waitReclaimed(ctx context.Context, p *planev1.Partition, move uint
 		m, err := a.readMove(ctx, p, move)
 		return err == nil && m.GetOutcome() == nil, err
 	}, func(context.Context) error {
-		return withCode(codeTimeout, errors.New("stopped watching; the salvage goes on"))
+		return withCode(codeTimeout, errors.New("stopped watching; the salvage continues"))
 	})
 }
 
@@ -93,18 +91,17 @@ func (a *app) copiesCommand() *cobra.Command {
 	req := &planev1.ListCopiesRequest{}
 	cmd := &cobra.Command{
 		Use:   "copies",
-		Short: "List the copies that lie aside on the nodes",
-		Long: `List the copies of partitions that lie on nodes which don't serve them: after moves, promotions and lost hosts.
+		Short: "List quarantined copies",
+		Long: `List the copies that moves, promotions and host failures have left on nodes that do not serve them.
 
-Most go by themselves, some time after the new owner serves the partition. Those that are KEPT may have something
-that nobody else has, such as what clients wrote to a host before it was lost: they take up the disk until you
-remove them with "cluster partition discard".`,
+Most are deleted automatically once the new owner serves the partition. A copy marked KEPT may hold
+data that exists nowhere else, and stays until you delete it with "cluster partition discard".`,
 		Example: "  naradctl-plane cluster partition copies --from node-3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return show(cmd.Context(), a, clients.ListCopies, req, copiesTable)
 		},
 	}
-	cmd.Flags().StringVar(&req.NodeId, "from", "", "one node's alone")
+	cmd.Flags().StringVar(&req.NodeId, "from", "", "list only this node's copies")
 	return cmd
 }
 
@@ -120,10 +117,10 @@ func copiesTable(w io.Writer, m *planev1.ListCopiesResponse) {
 		row(w, partitionName(c.GetPartition()), c.GetNodeId(), c.GetIdentity(), size(c.GetBytes()), age, yes(c.GetKept()), c.GetReason(), c.GetDirectory())
 	}
 	if len(m.GetCopies()) == 0 {
-		fmt.Fprintln(w, "no copy lies aside")
+		fmt.Fprintln(w, "no quarantined copies")
 	}
 	if len(m.GetUnheard()) > 0 {
-		fmt.Fprintf(w, "not known of %s, which did not answer\n", strings.Join(m.GetUnheard(), ", "))
+		fmt.Fprintf(w, "copies on %s are unknown: no response\n", strings.Join(m.GetUnheard(), ", "))
 	}
 }
 
@@ -132,11 +129,12 @@ func (a *app) discardCommand() *cobra.Command {
 	yes := false
 	cmd := &cobra.Command{
 		Use:   "discard TOPIC/INDEX --from NODE",
-		Short: "Remove a copy that lies aside, for good",
-		Long: `Remove a copy that "cluster partition copies" shows as kept, with its files. What only it has is lost then.
+		Short: "Permanently delete a quarantined copy",
+		Long: `Permanently delete a copy that "cluster partition copies" marks as kept. Data that exists only in it
+is lost.
 
-Refused for the copy that the owner serves, for those that go by themselves, and as long as the owner does not
-serve the partition: the copy may be the best that is left.`,
+This is refused for the owner's copy, for copies that are deleted automatically, and while the owner is
+not serving the partition, because the copy may be the last usable one.`,
 		Example: "  naradctl-plane cluster partition discard redis-main/0 --from node-1",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			req.Topic, req.Index = p.GetTopic(), p.GetIndex()
@@ -144,9 +142,9 @@ serve the partition: the copy may be the best that is left.`,
 				return withCode(codeUsage, errors.New("--from must name a node (see: naradctl-plane cluster partition copies)"))
 			}
 			if !yes {
-				question := fmt.Sprintf("Remove the copy of %s on %s? What only it has is lost.", partitionName(p), req.GetNodeId())
+				question := fmt.Sprintf("Delete the copy of %s on %s? Data that exists only there is lost.", partitionName(p), req.GetNodeId())
 				if !interactive(cmd.InOrStdin(), a.stderr) {
-					return withCode(codeRefused, fmt.Errorf("the copy of %s on %s would be removed for good (override: --yes)", partitionName(p), req.GetNodeId()))
+					return withCode(codeRefused, fmt.Errorf("the copy of %s on %s would be permanently deleted (override: --yes)", partitionName(p), req.GetNodeId()))
 				}
 				if err := confirm(cmd.InOrStdin(), a.stderr, question); err != nil {
 					return err
@@ -158,7 +156,7 @@ serve the partition: the copy may be the best that is left.`,
 		}),
 	}
 	cmd.Flags().StringVar(&req.NodeId, "from", "", "node that holds the copy")
-	cmd.Flags().Uint64Var(&req.Identity, "copy", 0, "which one, if the node has several: the column COPY")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().Uint64Var(&req.Identity, "copy", 0, "the value of the COPY column, if the node has several copies")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }

@@ -65,17 +65,17 @@ func errorWord(err error) string {
 
 const rootLong = `naradctl-plane moves single-owner partitions between hosts without losing a record.
 
-Try it on this host, with nothing to configure:
+Try it on this host, without configuration:
 
-  naradctl-plane dev                                # controllers and agents in one process
+  naradctl-plane dev                                # a local cluster and its web console
   naradctl-plane topic create orders --partitions 6
-  naradctl-plane produce orders hello world
-  naradctl-plane consume orders --group me --ack
+  seq 100000 | naradctl-plane produce orders
+  naradctl-plane cluster decommission node-3 --wait --yes
+  naradctl-plane consume orders --group me --ack | wc -l
   naradctl-plane cluster status
-  naradctl-plane cluster decommission node-1 --wait
 
-Exit codes: 0 done, 1 error, 2 usage, 3 refused by a guard, 4 timed out waiting,
-5 not found, 6 no leader.`
+Exit codes: 0 success, 1 error, 2 usage, 3 refused by a safety check, 4 timeout,
+5 not found, 6 no leader or temporarily unavailable.`
 
 // close ends what the command has open.
 func (a *app) close() {
@@ -122,18 +122,18 @@ func (a *app) clientFlags(cmd *cobra.Command) {
 	}
 	f := cmd.PersistentFlags()
 	f.StringSliceVar(&a.addrs, "addr", addrs, "host:port of controllers, comma-separated; each is tried (environment: NARADPLANE_ADDR)")
-	f.DurationVar(&a.timeout, "timeout", 10*time.Second, "limit of the whole command; commands that wait or follow have none unless it is given")
+	f.DurationVar(&a.timeout, "timeout", 10*time.Second, "timeout of the whole command; commands that wait or follow have none by default")
 	a.credentialsFlags(cmd)
 	a.outputFlag(cmd)
 }
 
 // agentFlag is for commands that ask the agents.
 func (a *app) agentFlag(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&a.agents, "agent", nil, "host:port of agents; by default the controllers are asked for them")
+	cmd.Flags().StringSliceVar(&a.agents, "agent", nil, "host:port of agents; by default they are discovered through the controllers")
 }
 
 func (a *app) outputFlag(cmd *cobra.Command) {
-	cmd.PersistentFlags().StringVarP(&a.output, "output", "o", "table", "table, wide, json or yaml; json is the API's message")
+	cmd.PersistentFlags().StringVarP(&a.output, "output", "o", "table", "output format: table, wide, json or yaml; json is the API response")
 }
 
 // prepare checks the shared flags.

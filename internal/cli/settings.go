@@ -20,9 +20,9 @@ import (
 func (a *app) settingsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "settings",
-		Short: "Read and change limits while the cluster runs",
-		Long: `Limits that change while the cluster runs. They are replicated and reach every agent within a
-heartbeat; moves in flight obey them at once.
+		Short: "Show and change runtime settings",
+		Long: `Show and change runtime settings. They are replicated, reach every agent within a heartbeat, and apply
+to in-flight moves immediately.
 `,
 	}
 	for _, x := range cluster.AllSettings {
@@ -41,8 +41,8 @@ heartbeat; moves in flight obey them at once.
 	set := &cobra.Command{
 		Use:   "set KEY=VALUE…",
 		Short: "Change settings",
-		Long: `Change settings, all of them or none. What "cluster settings get" prints is taken, in each format: a size
-such as 50MiB, a time such as 250ms or 2m, a whole number, true or false.`,
+		Long: `Change settings atomically. Values use the formats that "cluster settings get" prints: a size such as
+50MiB, a duration such as 250ms or 2m, an integer, true or false.`,
 		Example: `  naradctl-plane cluster settings set copy_rate_per_node=50MiB max_in_flight_moves=4
   naradctl-plane cluster settings set balance_by=bytes
   naradctl-plane cluster settings set rebalance_paused=true
@@ -88,7 +88,7 @@ func settingsChanged(w io.Writer, old, s *planev1.Settings) {
 		}
 	}
 	if !changed {
-		fmt.Fprintln(w, "nothing was changed: the settings were so already")
+		fmt.Fprintln(w, "nothing was changed: the settings already have these values")
 	}
 }
 

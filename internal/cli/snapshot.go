@@ -28,11 +28,10 @@ import (
 func (a *app) snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Back the control plane up, and restore it",
-		Long: `Back the control plane up, and restore it when most controllers are lost for good.
+		Short: "Back up and restore the control plane",
+		Long: `Back up the control plane, and restore it after a permanent loss of quorum.
 
-A backup holds who owns what, topics, nodes and settings. The partitions' data is the agents' own and
-is not in it.`,
+A backup contains ownership, topics, nodes and settings. It contains no partition data.`,
 	}
 	cmd.AddCommand(a.snapshotSaveCommand(), a.snapshotRestoreCommand(), a.snapshotShowCommand())
 	return cmd
@@ -91,7 +90,7 @@ func (a *app) saveSnapshot(ctx context.Context, file, dir string) (h fsm.BackupH
 		return h, 0, err
 	}
 	if h, err = fsm.VerifyBackup(part); err != nil {
-		return h, 0, fmt.Errorf("the backup did not arrive whole: %w", err)
+		return h, 0, fmt.Errorf("the received backup is incomplete or corrupt: %w", err)
 	}
 	if size, err = part.Seek(0, io.SeekEnd); err != nil {
 		return h, 0, err
@@ -156,7 +155,7 @@ func (a *app) eachController(ctx context.Context, fn func(context.Context, plane
 func (a *app) snapshotShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "show FILE",
-		Short:   "Check a backup and say what it is of",
+		Short:   "Verify a backup and show its metadata",
 		Example: "  naradctl-plane cluster snapshot show /backup/plane-2026-12-02.snap",
 		RunE: func(_ *cobra.Command, args []string) error {
 			f, err := os.Open(args[0])
@@ -178,32 +177,29 @@ func (a *app) snapshotShowCommand() *cobra.Command {
 	}
 }
 
-const restoreLong = `Make the data directory of a new cluster's first controller from a backup.
+const restoreLong = `Create the data directory of a new cluster's first controller from a backup.
 
-For when most controllers are lost for good. The steps:
+Use this after a permanent loss of quorum:
 
-  1. Stop all old controllers and keep them from starting. (Agents may run on: they serve what is
-     not being moved.)
-  2. Restore on one host, start the controller there, at an address that the agents are configured
-     with.
-  3. Start the others with empty data directories and --join.
-  4. The agents come by themselves. Each says which copies it holds, and by that the partitions get
-     their owners, wherever they have moved since the backup. "cluster status" says what is missing.
+  1. Stop and disable all old controllers. Agents keep serving all partitions except those being moved.
+  2. Restore on one host, and start the controller at an address that the agents are configured with.
+  3. Start the other controllers with empty data directories and --join.
+  4. Agents reconnect and report their copies, which restores ownership even for partitions that moved
+     after the backup. "cluster status" shows what is still missing.
 
-With --backend etcd the new cluster's log is in etcd, whatever kept the old one's: this is how a control
-plane moves from one to the other. The first controller brings the restored state to controller.etcd.prefix,
-which must hold nothing yet. The others start with the same configuration and empty data directories, and
-without --join.
+--backend selects the new cluster's backend, so a restore also migrates between raft and etcd. With
+etcd, controller.etcd.prefix must be empty; start the other controllers with the same configuration,
+empty data directories and no --join.
 
-It is a new cluster with an id of its own: agents that have joined it refuse the old controllers. What
-was decided after the backup is not known to it. Nothing is deleted on its word that it can't know, and
-topics that were created since come back with the agents that hold them.`
+The result is a new cluster with its own ID, and agents that have joined it reject the old controllers.
+Changes made after the backup are lost, but no partition data is deleted because of that, and newer
+topics are recovered from the agents.`
 
 func (a *app) snapshotRestoreCommand() *cobra.Command {
 	var dir, name, advertise, backend string
 	cmd := &cobra.Command{
 		Use:   "restore FILE --data-dir DIR --name NAME --advertise HOST:PORT",
-		Short: "Make a new cluster's first controller from a backup",
+		Short: "Create a new cluster's first controller from a backup",
 		Long:  restoreLong,
 		Example: `  naradctl-plane cluster snapshot restore plane.snap --data-dir /var/lib/naradctl-plane/controller \
       --name ctl-1 --advertise 10.0.0.1:7400
@@ -238,7 +234,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", "", "the controller's data directory; absent or empty")
 	cmd.Flags().StringVar(&name, "name", "", "the controller's name")
-	cmd.Flags().StringVar(&advertise, "advertise", "", "host:port under which the controller will be reached")
-	cmd.Flags().StringVar(&backend, "backend", config.BackendRaft, "what will keep the log: raft or etcd")
+	cmd.Flags().StringVar(&advertise, "advertise", "", "host:port that the controller will advertise")
+	cmd.Flags().StringVar(&backend, "backend", config.BackendRaft, "consensus backend of the new cluster: raft or etcd")
 	return cmd
 }

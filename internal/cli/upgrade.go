@@ -14,12 +14,12 @@ func (a *app) upgradeCommand() *cobra.Command {
 	var finish bool
 	cmd := &cobra.Command{
 		Use:   "upgrade",
-		Short: "See which versions the controllers run, and finish an upgrade",
-		Long: `See which versions the controllers run, and whether the way back is open.
+		Short: "Show the controllers' versions, and finish a rolling upgrade",
+		Long: `Show the controllers' versions and whether a downgrade is still possible.
 
-Upgrade one daemon after the other, in any order. As long as the upgrade is not finished, the controllers
-store nothing that the version before could not read, and each can be put back. What needs more answers which
-controller to upgrade first. The first use of such a feature, or --finish, ends the way back.`,
+Upgrade the daemons one at a time. Until the upgrade is finished, controllers store only what the
+previous version can read, so each can be downgraded. A new feature is refused until all controllers
+support it. Its first use, or --finish, ends the upgrade and prevents a downgrade.`,
 		Example: "  naradctl-plane cluster upgrade\n  naradctl-plane cluster upgrade --finish",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if finish {
@@ -30,7 +30,7 @@ controller to upgrade first. The first use of such a feature, or --finish, ends 
 			return show(cmd.Context(), a, clients.GetUpgrade, &planev1.GetUpgradeRequest{}, upgradeTable)
 		},
 	}
-	cmd.Flags().BoolVar(&finish, "finish", false, "let the controllers store what this version brought; older versions can't be controllers afterwards")
+	cmd.Flags().BoolVar(&finish, "finish", false, "enable this version's features; controllers cannot be downgraded afterwards")
 	return cmd
 }
 
@@ -51,8 +51,8 @@ func upgradeTable(w io.Writer, m *planev1.GetUpgradeResponse) {
 	case m.GetLevel() >= m.GetNewest():
 		fmt.Fprintf(w, "the state uses level %d: every controller needs a version that knows it\n", m.GetLevel())
 	case behind > 0:
-		fmt.Fprintf(w, "the state uses level %d of %d: upgrade the other controllers; until then each can go back\n", m.GetLevel(), m.GetNewest())
+		fmt.Fprintf(w, "the state uses level %d of %d: upgrade the other controllers; a downgrade is still possible\n", m.GetLevel(), m.GetNewest())
 	default:
-		fmt.Fprintf(w, "the state uses level %d of %d: each controller can still go back; finish with \"naradctl-plane cluster upgrade --finish\"\n", m.GetLevel(), m.GetNewest())
+		fmt.Fprintf(w, "the state uses level %d of %d: a downgrade is still possible; finish with \"naradctl-plane cluster upgrade --finish\"\n", m.GetLevel(), m.GetNewest())
 	}
 }

@@ -64,7 +64,7 @@ func wrongArguments(words, args []string) string {
 	case len(missing) > 0:
 		return strings.Join(missing, " and ") + " is missing"
 	case len(args) > len(words) && !more(words):
-		return fmt.Sprintf("%q is too much; a value with spaces needs quotes", args[len(words)])
+		return fmt.Sprintf("unexpected argument %q; quote values that contain spaces", args[len(words)])
 	}
 	return ""
 }
@@ -128,6 +128,10 @@ func helpCommand() *cobra.Command {
 
 // flagError says what is wrong with a flag, and which one or what value may be meant.
 func flagError(cmd *cobra.Command, err error) error {
+	if cmd.HasSubCommands() && len(arguments(cmd)) == 0 && cmd.Flags().NArg() > 0 {
+		// The flag belongs to a subcommand that does not exist.
+		return unknownCommand(cmd, cmd.Flags().Arg(0))
+	}
 	var value *pflag.InvalidValueError
 	var unknown *pflag.NotExistError
 	switch {
@@ -149,19 +153,19 @@ func wrongValue(kind, value string) string {
 	case "duration":
 		var d time.Duration
 		if d, err = config.ParseDuration(value); err == nil {
-			return fmt.Sprintf("%q is no duration: write %s", value, config.FormatDuration(d))
+			return fmt.Sprintf("%q is not a duration: write %s", value, config.FormatDuration(d))
 		}
 	case "on|off":
 		err = fmt.Errorf("%q is not on or off", value)
 	case "size":
 		_, err = config.ParseSize(value)
 	case "int", "uint", "uint32", "uint64":
-		err = fmt.Errorf("%q is no %s: write a whole number in digits", value, kind)
+		err = fmt.Errorf("%q is not a valid %s: write a whole number in digits", value, kind)
 	}
 	if err != nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("%q is no %s", value, kind)
+	return fmt.Sprintf("%q is not a valid %s", value, kind)
 }
 
 // suggestTimeout bounds the look for a name that was meant. The error can wait for so long, and no longer.

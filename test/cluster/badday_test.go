@@ -44,7 +44,7 @@ func TestForgetAndAdopt(t *testing.T) {
 	e.wants(3, "loses 2 partitions", "cluster", "members", "forget", victim)
 	e.wants(0, "nothing was changed", "cluster", "members", "forget", victim, "--dry-run")
 	unchanged()
-	t.Log(e.wants(0, "2 partitions began anew", "cluster", "members", "forget", victim, "--accept-loss"))
+	t.Log(e.wants(0, "2 partitions recreated", "cluster", "members", "forget", victim, "--accept-loss"))
 	e.confirmed("orders")
 	for i := range uint32(3) {
 		if a := e.assignment("orders", i); a.GetOwner() == victim {
@@ -68,7 +68,7 @@ func TestForgetAndAdopt(t *testing.T) {
 		}
 	}
 	e.verdict()
-	e.wants(0, victim+" knows of no copy", "cluster", "partition", "adopt", "orders/0", "--from", victim)
+	e.wants(0, victim+" has no quarantined copy", "cluster", "partition", "adopt", "orders/0", "--from", victim)
 }
 
 // TestPromoteRetryAndMaintenance: an operator ends a back-off, promotes a copy by hand with and without a loss, and keeps the planner's
@@ -131,7 +131,7 @@ func TestControllersByHand(t *testing.T) {
 	e.wants(0, "learner", "cluster", "controllers", "list")
 	e.wants(3, "entries behind", "cluster", "controllers", "promote", "ctl-4")
 	e.wants(3, "learner", "cluster", "controllers", "transfer-leader", "ctl-4")
-	e.wants(0, "no controller any more", "cluster", "controllers", "remove", "ctl-4")
+	e.wants(0, "was removed", "cluster", "controllers", "remove", "ctl-4")
 	e.wants(3, "min_voters=3", "cluster", "controllers", "remove", "ctl-3")
-	e.wants(0, "3 of 3 voters active, 1 more may be away", "cluster", "controllers", "list")
+	e.wants(0, "3 of 3 voters active, 1 more may fail", "cluster", "controllers", "list")
 }

@@ -142,7 +142,7 @@ func TestWaitOnATerminal(t *testing.T) {
 	_ = cmd.Wait()
 	reading.Wait()
 	t.Log(strings.Join(strings.Split(shown.String(), "\r"), "\n"))
-	if code := cmd.ProcessState.ExitCode(); code != 4 || !strings.Contains(shown.String(), "the drain of agent-1 goes on") {
+	if code := cmd.ProcessState.ExitCode(); code != 4 || !strings.Contains(shown.String(), "the drain of agent-1 continues") {
 		t.Errorf("exit code %d, want 4\n%q", code, shown)
 	}
 	if !e.members()["agent-1"].GetNode().GetDraining() {

@@ -449,7 +449,7 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	if left, err := filepath.Glob(a.dir + ".*"); err != nil || len(left) > 0 {
 		t.Errorf("left are %q: %v", left, err)
 	}
-	e.wants(0, "no copy lies aside", "cluster", "partition", "copies")
+	e.wants(0, "no quarantined copies", "cluster", "partition", "copies")
 	e.does("cluster", "decommission", "agent-1", "--wait", "--timeout", "1m")
 	load.kept()
 }
