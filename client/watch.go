@@ -39,10 +39,11 @@ type Event struct {
 //
 // Leaving the loop ends the watch.
 func (c *Client) WatchRoutes(ctx context.Context, o WatchOptions) iter.Seq2[Event, error] {
-	return c.watchRoutes(ctx, o, func(error) {})
+	return c.watchRoutes(ctx, o, nil)
 }
 
-// watchRoutes is WatchRoutes that tells each time that no controller has a stream for it.
+// watchRoutes is WatchRoutes that tells each time that no controller has a stream for it. With failed set, it
+// also keeps retrying after its access was revoked.
 func (c *Client) watchRoutes(ctx context.Context, o WatchOptions, failed func(error)) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := failover.Watch[*planev1.Change]{
@@ -53,6 +54,9 @@ func (c *Client) watchRoutes(ctx context.Context, o WatchOptions, failed func(er
 			},
 			Convert: func(changes []*planev1.Change) ([]*planev1.Change, error) { return changes, nil },
 			Failed:  func(err error) { failed(public(err)) },
+		}
+		if failed == nil {
+			w.Failed, w.EndOnRevocation = func(error) {}, true
 		}
 		if w.Idle <= 0 {
 			w.Idle = 10 * time.Second

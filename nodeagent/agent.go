@@ -100,6 +100,7 @@ type Agent struct {
 	endings atomic.Uint64
 
 	joined            atomic.Bool // see Joined
+	unadmitted        atomic.Bool // see trackAdmission
 	controllerMembers atomic.Pointer[[]string]
 
 	registeredOnce  sync.Once
@@ -349,6 +350,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	g.Go(func() error { a.resume(gctx); return nil })
 	g.Go(func() error { a.housekeep(gctx); return nil })
 	g.Go(func() error { a.access.follow(gctx, a.client, a.db, a.log); return nil })
+	a.trackAdmission(a.watches[0])
 	for _, w := range a.watches {
 		g.Go(func() error { w.run(gctx); return nil })
 	}
@@ -432,6 +434,7 @@ func (a *Agent) moves() Moves { return Moves{a.source, a.mover} }
 // registered lets the source side resolve what it fenced, and, the first time, moves go on.
 func (a *Agent) registered() {
 	a.joined.Store(true)
+	a.unadmitted.Store(false)
 	a.source.Registered()
 	a.registeredOnce.Do(func() { close(a.registeredFirst) })
 }

@@ -67,17 +67,32 @@ func (a *Agent) awaitAccessList(ctx context.Context) error {
 	}
 }
 
-// removedWhileDown reports whether the node's watch is refused because its decommission completed before this start.
-func (a *Agent) removedWhileDown(watchErr error) bool {
-	e := cluster.AsError(wire.ErrorFromConnect(watchErr))
-	if e == nil || e.Reason != cluster.ReasonForbidden || e.Kind != cluster.KindNode {
-		return false
+// trackAdmission notes when the node's watch is refused because the node is neither a member nor admitted.
+func (a *Agent) trackAdmission(w *watcher) {
+	failed := w.Failed
+	w.Failed = func(err error) {
+		e := cluster.AsError(wire.ErrorFromConnect(err))
+		if e != nil && e.Reason == cluster.ReasonForbidden && e.Kind == cluster.KindNode {
+			a.unadmitted.Store(true)
+		}
+		failed(err)
 	}
+}
+
+// canDeliver returns an error if the other agents would not take the records that this one accepts.
+func (a *Agent) canDeliver() error {
+	if a.unadmitted.Load() && !a.LeaseValid() {
+		return cluster.Unavailable(cluster.CauseStarting, "node %s is not a member: produce to another agent", a.cfg.NodeID)
+	}
+	return a.Joined()
+}
+
+// removedWhileDown reports whether the node is refused because its decommission completed before this start.
+func (a *Agent) removedWhileDown() bool {
 	a.mu.Lock()
 	draining := a.mu.self.Draining
 	a.mu.Unlock()
-	copies, err := a.store.Copies()
-	return draining && err == nil && len(copies) == 0 && a.empty()
+	return a.unadmitted.Load() && draining && len(a.ownedSet()) == 0 && a.empty()
 }
 
 // ControllerMembers returns the controllers' addresses from the replicated state. Unlike Controllers, it excludes

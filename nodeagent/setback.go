@@ -101,7 +101,7 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 			viewed = true
 		case <-complain.C:
 			err := a.watches[0].failure()
-			if a.removedWhileDown(err) {
+			if a.removedWhileDown() {
 				return 0, cmp.Or(a.db.SetRemoved(), ErrRemoved)
 			}
 			a.session.setProblem("no state of the cluster yet: %v", err)

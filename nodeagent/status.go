@@ -191,7 +191,7 @@ func (a *Agent) drained() bool {
 // AcceptsProduce returns nil, or a ReasonBlocked error that names other agents when this one is being
 // decommissioned and owns nothing any more.
 func (a *Agent) AcceptsProduce() error {
-	if err := a.Joined(); err != nil {
+	if err := a.canDeliver(); err != nil {
 		return err
 	}
 	if !a.drained() {

@@ -133,7 +133,7 @@ func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) 
 			fmt.Fprintf(e.stderr, "events after %d have been discarded; continuing with the oldest retained event\n", after)
 			after = 0
 			continue
-		case cluster.ReasonOf(err) == cluster.ReasonInvalid:
+		case cluster.ReasonOf(err) == cluster.ReasonInvalid, cluster.ReasonOf(err) == cluster.ReasonForbidden:
 			return err
 		}
 		if after > got {

@@ -52,6 +52,10 @@ func TestSecuredSetUp(t *testing.T) {
 	typed(t, "context save ci --tls-ca ca.crt --token-file ci.token --addr "+address).is(t, codeDone)
 	typed(t, "cluster access enforce on --context ci").is(t, codeRefused, "ci has the viewer role")
 	typed(t, "cluster access enforce on --context ci --tls-cert alice.crt --tls-key alice.key").is(t, codeDone)
+	events := start(t, "cluster", "events", "-f", "--context", "ci")
+	eventually(t, "the first events", func() bool { return strings.Contains(events.stdout.String(), "alice") })
+	typed(t, "cluster access grant ci --consume t").is(t, codeDone)
+	events.wait(t).is(t, codeRefused, "viewer role")
 	t.Chdir(t.TempDir())
 	typed(t, "topic list").is(t, codeDone)
 }

@@ -78,6 +78,8 @@ func TestSecuredClusterChangesItsHosts(t *testing.T) {
 	}
 
 	e.must(p.Stop(time.Minute))
+	backup := t.TempDir()
+	e.must(os.CopyFS(backup, os.DirFS(p.DataDir)))
 	moved := harness.FreeHostAddress()
 	p.Args[slices.Index(p.Args, p.Listen)] = moved
 	p.Address, p.Listen = moved, moved
@@ -87,6 +89,15 @@ func TestSecuredClusterChangesItsHosts(t *testing.T) {
 	e.must2(e.cluster.CLI(e.ctx, "cluster", "decommission", p.Name, "--wait", "--yes"))
 	e.until("the decommissioned agent exits", func() error { return harness.Check(!p.Running(), "it runs") })
 	e.must(p.Err())
+
+	// A copy of its disk that predates the decommission neither rejoins nor accepts records.
+	p.Args[slices.Index(p.Args, p.DataDir)] = backup
+	e.must(p.Start())
+	e.until("the removed node refuses producers", func() error {
+		_, err := harness.Data(p.Address).Produce(e.ctx,
+			&nodev1.ProduceRequest{Topic: "unused", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}}})
+		return harness.Check(err != nil && strings.Contains(err.Error(), "not a member"), "%v", err)
+	})
 	e.verdict()
 }
 

@@ -52,6 +52,8 @@ type Watch[C any] struct {
 	Idle time.Duration
 	// Failed is told each time that no controller has a stream for it, and when it begins anew since the history is gone.
 	Failed func(error)
+	// EndOnRevocation makes Run return, instead of retrying, when the caller loses access to an open stream.
+	EndOnRevocation bool
 
 	partial *Event[C] // a snapshot that is not whole yet
 	mu      struct {
@@ -78,6 +80,8 @@ func (w *Watch[C]) Run(ctx context.Context, yield func(Event[C]) bool) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case DetailOf(err).GetReason() == planev1.ErrorReason_ERROR_REASON_INVALID:
+			return err
+		case progressed && w.EndOnRevocation && DetailOf(err).GetReason() == planev1.ErrorReason_ERROR_REASON_FORBIDDEN:
 			return err
 		case progressed:
 			wait.Reset()

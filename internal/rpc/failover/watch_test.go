@@ -193,3 +193,24 @@ func FuzzWatch(f *testing.F) {
 		}
 	})
 }
+
+func TestWatchEndsOnRevocation(t *testing.T) {
+	detail, err := connectproto.NewErrorDetail(&planev1.ErrorDetail{Reason: planev1.ErrorReason_ERROR_REASON_FORBIDDEN})
+	if err != nil {
+		t.Fatal(err)
+	}
+	revoked := connect.NewError(connect.CodePermissionDenied, "revoked").WithDetail(detail)
+	var streamErr error
+	w := newWatch(func(context.Context, *connect.Client, uint64) (Stream, error) {
+		return func() (Message, error) { return part(1, true, true), streamErr }, nil
+	})
+	w.EndOnRevocation = true
+	w.Failed = func(err error) { t.Fatalf("the watch retries after: %v", err) }
+	err = w.Run(t.Context(), func(Event[*planev1.Change]) bool {
+		streamErr = revoked
+		return true
+	})
+	if !errors.Is(err, revoked) {
+		t.Errorf("the watch ended with %v", err)
+	}
+}
