@@ -118,7 +118,7 @@ func manifestFromProto(m *nodev1.PartitionManifest) (store.Manifest, error) {
 			more.Acked = append(more.Acked, cluster.OffsetRange{From: cluster.Offset(r.GetFrom()), To: cluster.Offset(r.GetTo())})
 		}
 		if !more.Acked.Valid(0, out.HWM) {
-			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: what group %q has acknowledged is no list of ranges below the high watermark", more.Group)
+			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: group %q has invalid acknowledged ranges", more.Group)
 		}
 		if more.Acked != nil || more.Idle > 0 {
 			out.Progress = append(out.Progress, more)

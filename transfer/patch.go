@@ -37,7 +37,7 @@ func (r *run) patches(f store.File) bool {
 func (r *run) adoptChanged(want, have store.File) (cluster.Bytes, error) {
 	if have.Size > want.Size {
 		if err := r.copy.staging.Truncate(want.Name, int64(want.Size)); err != nil {
-			return 0, fmt.Errorf("cut staged %s: %w", want.Name, err)
+			return 0, fmt.Errorf("truncate staged %s: %w", want.Name, err)
 		}
 		delete(r.copy.confirmed, want.Name)
 		have, _ = r.copy.staging.File(want.Name)

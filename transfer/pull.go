@@ -38,7 +38,7 @@ type piece struct {
 	n   int
 }
 
-var errGone = errors.New("the source does not list it any more")
+var errGone = errors.New("the file no longer exists on the source")
 
 // pull stages every byte of the adopted manifest that is missing. Several files are under way at once, in the manifest's
 // order; each is read, written, synced and compared by itself, so that the syncs of some overlap the copying of others.
@@ -73,7 +73,7 @@ func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
 			return cluster.Bytes(r.passBytes.Load()), nil
 		}
 	}
-	return 0, fmt.Errorf("damaged again and again: %w", damage)
+	return 0, fmt.Errorf("repeatedly corrupted in transfer: %w", damage)
 }
 
 // job is a file with what is staged of it, and what of that is to be copied again.
@@ -277,7 +277,7 @@ func (r *round) cutDifferent(want store.File, cause error) error {
 	}
 	if keep := samePrefix(want, have, false); keep < have.Size {
 		if err := r.copy.staging.Truncate(want.Name, int64(keep)); err != nil {
-			return fmt.Errorf("cut staged %s: %w", want.Name, err)
+			return fmt.Errorf("truncate staged %s: %w", want.Name, err)
 		}
 	}
 	return cause
@@ -345,7 +345,7 @@ func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	quiet := time.AfterFunc(r.m.cfg.ProgressTimeout, func() {
-		cancel(fmt.Errorf("no byte for %s", r.m.cfg.ProgressTimeout))
+		cancel(fmt.Errorf("no data received for %s", r.m.cfg.ProgressTimeout))
 	})
 	defer quiet.Stop()
 	u := fmt.Sprintf("%s%s%d/%d/%s", r.m.cfg.BaseURL(address), BulkPath, r.p.Topic, r.p.Index, url.PathEscape(f.Name))

@@ -85,7 +85,7 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 		return 0, r.source.Forget(m)
 	case v.Forgotten() && !r.claimed(m):
 		// Doubtful: a copy goes before its outcome does. So the data is kept, and somebody is told.
-		return 0, cluster.Errorf(cluster.ReasonBlocked, "the controllers know nothing of move %d any more, which took this copy (identity %d) away; "+
+		return 0, cluster.Errorf(cluster.ReasonBlocked, "the controllers have no record of move %d, which replaced this copy (identity %d); "+
 			"it is kept: when owner %s serves the whole partition, \"naradctl-plane cluster partition discard\" removes it", m.MoveID, m.Identity, v.Assignment.Owner)
 	}
 	return pollAfter, nil
@@ -215,7 +215,7 @@ func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Dura
 	}
 	if c.Place == store.Active {
 		if err := r.Store.Quarantine(m.Partition, m.Identity); err != nil {
-			return 0, fmt.Errorf("set aside the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
+			return 0, fmt.Errorf("quarantine the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
 		}
 		if err := hit(faults.SalvageQuarantine, m.Partition, m.MoveID, 0); err != nil {
 			return 0, err
@@ -230,7 +230,7 @@ func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Dura
 		return 0, err
 	}
 	if m.Damage != "" {
-		return 0, cluster.Errorf(cluster.ReasonCorrupt, "what could be read of the copy in quarantine is salvaged, the rest is kept: %s; "+
+		return 0, cluster.Errorf(cluster.ReasonCorrupt, "the readable part of the quarantined copy was salvaged, the rest is kept: %s; "+
 			"repair its disk, or remove it with \"naradctl-plane cluster partition discard\"", m.Damage)
 	}
 	// Invariant I9: salvage took what the promoted copy never had. The rest is in that copy alone, so it must have
@@ -324,7 +324,7 @@ func (r *Reclaimer) salvageFrom(ctx context.Context, m Marker, o cluster.Outcome
 	promoted, err := r.askPromoted(ctx, m, o.Destination)
 	switch {
 	case errors.Is(err, errUnknownPromotion):
-		r.logOf(m.Partition, m.MoveID).Warn("the promoted owner can't say what its copy was made of; everything is salvaged")
+		r.logOf(m.Partition, m.MoveID).Warn("the promoted owner cannot describe its copy; salvaging all records")
 		return mine.LogStart, nil
 	case err != nil:
 		return 0, err
@@ -333,7 +333,7 @@ func (r *Reclaimer) salvageFrom(ctx context.Context, m Marker, o cluster.Outcome
 	return firstDifference(mine, promoted), nil
 }
 
-var errUnknownPromotion = errors.New("the promotion is not known there")
+var errUnknownPromotion = errors.New("the owner has no record of the promotion")
 
 // askPromoted returns what the promoted copy was made of.
 func (r *Reclaimer) askPromoted(ctx context.Context, m Marker, owner cluster.NodeID) (store.Manifest, error) {

@@ -80,7 +80,7 @@ func (r *run) adoptFile(want, have store.File, inc cluster.Incarnation) (cluster
 	}
 	if keep < have.Size {
 		if err := r.copy.staging.Truncate(want.Name, int64(keep)); err != nil {
-			return 0, fmt.Errorf("cut staged %s: %w", want.Name, err)
+			return 0, fmt.Errorf("truncate staged %s: %w", want.Name, err)
 		}
 		delete(r.copy.confirmed, want.Name)
 	}

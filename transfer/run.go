@@ -93,7 +93,7 @@ func (r *run) loop(ctx context.Context) {
 	defer r.close(ctx)
 	started, err := r.onDisk()
 	for err != nil {
-		r.log.Warn("look for a move's copy", zap.Error(err))
+		r.log.Warn("cannot find the move's copy", zap.Error(err))
 		if sleep(ctx, r.m.cfg.Runtime, move.MaxBackoff) != nil {
 			return
 		}
@@ -200,7 +200,7 @@ func (r *run) logStep(ctx context.Context, before move.State, e move.Event) {
 		zap.Uint64("missing", uint64(r.st.Missing)), zap.String("error", r.st.LastError), tracing.ID(ctx)}
 	switch {
 	case r.st.NonConverged && !before.NonConverged:
-		r.log.Warn("move did not converge, freezing all the same", fields...)
+		r.log.Warn("move did not converge, freezing anyway", fields...)
 	case r.st.LastError != "" && r.st.LastError != before.LastError:
 		r.log.Warn("move will be retried", fields...)
 	default:

@@ -46,7 +46,7 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	// The manifest and the incarnation belong together: a new session in between makes another one.
 	if now, err := s.registered(); err != nil || now != inc {
 		return nil, errors.Join(err, cluster.Unavailable(cluster.CauseStarting,
-			"node %s takes a new incarnation", s.cfg.ID))
+			"node %s is registering again", s.cfg.ID))
 	}
 	return &nodev1.BeginResponse{Incarnation: uint64(inc), FileBatches: true, Manifest: manifestToProto(m)}, nil
 }
@@ -115,7 +115,7 @@ func (o *outbound) usable() error {
 		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is over", o.move, o.p)
 	case handoff.Fenced:
 		return cluster.Unavailable(cluster.CauseStarting,
-			"the source has just restarted and asks the controllers who owns partition %s; it answers when it knows", o.p)
+			"the source has just restarted and is confirming the owner of partition %s", o.p)
 	default:
 		return nil
 	}
@@ -133,7 +133,7 @@ func (s *Source) begun(ref *nodev1.MoveRef) (cluster.Incarnation, *outbound, err
 	}
 	o := s.outbound(p, move)
 	if o == nil {
-		return 0, nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s was not begun here", move, p)
+		return 0, nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s was not started on this node", move, p)
 	}
 	return inc, o, o.usable()
 }
@@ -251,7 +251,7 @@ func (s *Source) serveBulk(w http.ResponseWriter, r *http.Request) {
 	// Only what is synced now is sent; the rest of the range is for a later request.
 	end := b.start + b.size
 	if end > f.Size() {
-		http.Error(w, fmt.Sprintf("range ends at %d, synced are %d", end, f.Size()), http.StatusRequestedRangeNotSatisfiable)
+		http.Error(w, fmt.Sprintf("range ends at %d, but only %d bytes are synced", end, f.Size()), http.StatusRequestedRangeNotSatisfiable)
 		return
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
@@ -320,7 +320,7 @@ func (s *Source) parseBulk(r *http.Request) (b bulk, status int, err error) {
 		return b, http.StatusNotFound, cluster.NotFound("no file %s in the manifest of %s", parts[2], p)
 	}
 	if b.file.Identity != r.Header.Get(HeaderFileIdentity) {
-		return b, http.StatusPreconditionFailed, cluster.Errorf(cluster.ReasonStaleIncarnation, "%s is another file now", b.file.Name)
+		return b, http.StatusPreconditionFailed, cluster.Errorf(cluster.ReasonStaleIncarnation, "%s was replaced", b.file.Name)
 	}
 	if b.start, b.size, err = parseRange(r.Header.Get("Range")); err != nil {
 		return b, http.StatusRequestedRangeNotSatisfiable, err
@@ -333,12 +333,12 @@ func parseRange(h string) (start, size int64, err error) {
 	spec, ok := strings.CutPrefix(h, "bytes=")
 	a, z, ok2 := strings.Cut(spec, "-")
 	if !ok || !ok2 || strings.Contains(z, ",") {
-		return 0, 0, cluster.Invalid("range", "%q is not one range with both ends", h)
+		return 0, 0, cluster.Invalid("range", "%q must be a single range with a start and an end", h)
 	}
 	first, err1 := strconv.ParseUint(a, 10, 62)
 	last, err2 := strconv.ParseUint(z, 10, 62)
 	if err1 != nil || err2 != nil || last < first {
-		return 0, 0, cluster.Invalid("range", "%q is not one range with both ends", h)
+		return 0, 0, cluster.Invalid("range", "%q must be a single range with a start and an end", h)
 	}
 	return int64(first), int64(last-first) + 1, nil
 }

@@ -1,9 +1,11 @@
 package transfer_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -13,10 +15,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/test/linestore"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 	"github.com/naradctl/naradctl-plane/transfer"
@@ -320,4 +325,28 @@ func TestReplicationStreamsAreScopedToTheMove(t *testing.T) {
 		}
 	})
 	r.endsOn(r.b)
+}
+
+// TestAnOlderSourceGetsAFileMove removes the fields of Begin that older releases ignore.
+func TestAnOlderSourceGetsAFileMove(t *testing.T) {
+	r := newWarmRig(t)
+	r.a.wrap = func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			if strings.HasSuffix(req.URL.Path, "/Begin") {
+				var begin nodev1.BeginRequest
+				body, readErr := io.ReadAll(req.Body)
+				decodeErr := proto.Unmarshal(body, &begin)
+				body, encodeErr := proto.Marshal(&nodev1.BeginRequest{Move: begin.GetMove(), Destination: begin.GetDestination()})
+				if err := errors.Join(readErr, decodeErr, encodeErr); err != nil {
+					t.Error(err)
+				}
+				req = req.Clone(req.Context())
+				req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+			}
+			next.ServeHTTP(w, req)
+		})
+	}
+	r.start()
+	r.endsOn(r.b)
+	r.wantStops(0, 1)
 }

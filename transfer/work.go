@@ -177,9 +177,9 @@ func (r *run) clearPlace(ctx context.Context) error {
 		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is not current", r.move, r.p)
 	}
 	if err := r.m.cfg.Store.Quarantine(r.p, c.Identity); err != nil {
-		return fmt.Errorf("set the stale copy aside: %w", err)
+		return fmt.Errorf("quarantine the stale copy: %w", err)
 	}
-	r.log.Info("stale copy set aside", zap.Uint64("identity", uint64(c.Identity)))
+	r.log.Info("stale copy quarantined", zap.Uint64("identity", uint64(c.Identity)))
 	if r.m.cfg.OnClosedStale != nil {
 		r.m.cfg.OnClosedStale(r.p)
 	}
@@ -249,7 +249,7 @@ func (r *run) fetchManifest(ctx context.Context, copied cluster.Incarnation) (st
 		return store.Manifest{}, fmt.Errorf("manifest of %s: %w", r.sourceID, err)
 	}
 	if inc := cluster.Incarnation(res.GetIncarnation()); inc != copied {
-		return store.Manifest{}, fmt.Errorf("source %s is in incarnation %d now", r.sourceID, inc)
+		return store.Manifest{}, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, inc)
 	}
 	return manifestFromProto(res.GetManifest())
 }
@@ -296,7 +296,7 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 	}
 	if e.Incarnation != r.copy.incarnation {
 		// The digests that were left out belong to another session. The freeze stays for the next attempt.
-		return nil, fmt.Errorf("source %s is in incarnation %d now", r.sourceID, e.Incarnation)
+		return nil, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, e.Incarnation)
 	}
 	copy(e.Nonce[:], res.GetNonce())
 	if r.standby != nil {

@@ -163,7 +163,7 @@ type Hinted struct{}
 // MovedAway says that a committed assignment names another owner.
 type MovedAway struct{}
 
-// Fence freezes: the node was declared dead and takes a new incarnation. The shell has frozen the copy with
+// Fence freezes: the node was declared dead and is registering again. The shell has frozen the copy with
 // FenceHandoff already.
 type Fence struct{}
 

@@ -129,7 +129,7 @@ func (c *stepper) fence() {
 	s.Stale = s.InFlight
 	s.Phase, s.Registered, s.Handoff, s.Nonce = Fenced, false, 0, cluster.Nonce{}
 	s.Over, s.Hinted = false, false
-	c.refuse("the node takes a new incarnation")
+	c.refuse("the node is registering again")
 }
 
 // idle does what is due when no work is in flight.

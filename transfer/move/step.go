@@ -244,7 +244,7 @@ func (c *stepper) sourceIsDead() {
 	case !s.Reached:
 		gate = "gate reached: the source never answered in this move"
 	case s.SourceIncarnation != s.DeadIncarnation:
-		gate = fmt.Sprintf("gate incarnation: the copy is from incarnation %d, dead is %d",
+		gate = fmt.Sprintf("gate incarnation: the copy is from incarnation %d, but incarnation %d was declared dead",
 			s.SourceIncarnation, s.DeadIncarnation)
 	case s.ForceRefused == s.SourceIncarnation:
 		gate = s.LastError

@@ -1,18 +1,18 @@
-// Package store declares PartitionStore, what a data plane must offer to have its partitions moved,
-// and the types that cross that border. Its conformance suite is transfer/store/storetest.
+// Package store defines [PartitionStore], the interface through which moves access a node's data. Package storetest
+// is its conformance suite.
 //
-// A store keeps one directory per copy of a partition. A copy is in one of four places:
+// A store keeps one directory per copy of a partition, in one of three places:
 //
-//   - active: the real place; served when it is open, or waiting with a pending-flip marker;
-//   - staged: bytes of a running or ended move, one directory per move;
-//   - quarantined: set aside, never served, to be salvaged or removed;
-//   - nowhere: a partition that was never written has no files, and moves like all others.
+//   - active: served when open, or pending its flip;
+//   - staged: the data of a running or ended move;
+//   - quarantined: never served, and kept until it is salvaged or deleted.
 //
-// Every copy has an identity: the move that brought it, or the topic's id after an initial placement.
-// Destruction and renames name the identity, so that they can't hit a copy that has taken its place.
+// A partition that was never written may have no files, and moves like any other.
 //
-// Durability: each method that changes something has synced files and directories when it returns nil,
-// unless it says otherwise. All methods are safe for concurrent use; those on one Staging only as far as it says.
+// A copy's identity is the move that brought it, or the topic's ID after the initial placement. Deletions and renames
+// name the identity, so that they cannot affect a later copy in the same place.
+//
+// Unless documented otherwise, changes are fsynced when a method returns nil, and methods are safe for concurrent use.
 package store
 
 import (
