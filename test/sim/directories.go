@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -56,6 +57,17 @@ func (n *node) lookAtService(p *proc) {
 			n.service.end()
 		}
 		n.directories.Look()
+		n.retryHaltedMoves()
+	}
+}
+
+// retryHaltedMoves follows the advice of moves that have halted after repeated failures, as an operator would.
+func (n *node) retryHaltedMoves() {
+	for _, m := range n.moves.Mover.Progress() {
+		if m.Phase == cluster.PhaseBlocked && strings.Contains(m.LastError, "cluster move retry") {
+			n.w.log("operator: retry the move of %s", m.Partition)
+			n.moves.Mover.Retry(m.Partition)
+		}
 	}
 }
 

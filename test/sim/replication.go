@@ -29,7 +29,8 @@ type replica struct {
 // Offer implements driver.Preflighter. The method depends on the partition and the node, and occasionally changes
 // during a move.
 func (s *service) Offer(_ context.Context, p driver.Partition) (driver.Offer, error) {
-	warm := (int(s.part(p).p.Index)+int(s.n.id[len(s.n.id)-1]))%2 == 0
+	id := s.part(p).p
+	warm := (int(id.Topic)+int(id.Index)+int(s.n.id[len(s.n.id)-1]))%5 < 3
 	return driver.Offer{Plan: driver.Plan{Warm: warm && !s.n.w.permille(40)}}, nil
 }
 
