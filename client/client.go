@@ -197,6 +197,9 @@ func (c *Client) Logs() nodev1connect.LogServiceClient { return c.logs }
 func (c *Client) Followers() nodev1connect.FollowServiceClient { return c.followers }
 
 func (c *Client) askControllers(ctx context.Context, spec connect.Spec, req, res proto.Message) error {
+	if scansDirectory(req) {
+		return public(c.callWithoutAttemptTimeout(ctx, spec, req, res))
+	}
 	return public(c.controllers.Call(ctx, spec, req, res))
 }
 
