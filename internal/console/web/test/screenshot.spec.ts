@@ -19,7 +19,7 @@ test("screenshots of a drain", async ({ page, cluster }) => {
       await page.screenshot({ path: `../../../bin/screenshots/${name}-${colorScheme}.png` });
     }
   };
-  await page.setViewportSize({ width: 1360, height: 1040 });
+  await page.setViewportSize({ width: 1360, height: 1008 });
   await capture("overview");
   for (const path of ["moves", "nodes/node-2", "topics", "topics/orders", "plan?add=2", "events", "nodes/node-1"]) {
     await page.goto(new URL(`/#/${path}`, page.url()).href);
