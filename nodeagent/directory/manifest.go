@@ -54,7 +54,8 @@ func stampOf(info fs.FileInfo) stamp {
 	if !ok {
 		return stamp{size: info.Size()}
 	}
-	return stamp{inode: int64(st.Ino), size: info.Size(), mtime: st.Mtim, changed: st.Ctim}
+	mtime, ctime := statTimes(st)
+	return stamp{inode: int64(st.Ino), size: info.Size(), mtime: mtime, changed: ctime}
 }
 
 // settledAt says that a file's last change was long enough before now.

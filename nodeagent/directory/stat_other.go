@@ -1,0 +1,7 @@
+//go:build !darwin
+
+package directory
+
+import "syscall"
+
+func statTimes(st *syscall.Stat_t) (mtime, ctime syscall.Timespec) { return st.Mtim, st.Ctim }
