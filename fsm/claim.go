@@ -55,6 +55,9 @@ func (st *state) claimPartitions(c *storagev1.ClaimPartitions) Result {
 	case !n.Unclaimed:
 		return Result{}
 	}
+	if err := st.checkTopicIdentities(c); err != nil {
+		return refused(err)
+	}
 	for _, t := range c.GetTopics() {
 		st.revive(id, topic(t))
 		st.keepLongerRetention(id, topic(t))
@@ -69,6 +72,24 @@ func (st *state) claimPartitions(c *storagev1.ClaimPartitions) Result {
 		st.settleAll()
 	}
 	return Result{}
+}
+
+// checkTopicIdentities refuses to merge two topics that received the same id from controllers that were rolled back.
+func (st *state) checkTopicIdentities(c *storagev1.ClaimPartitions) *cluster.Error {
+	if st.level < 3 {
+		return nil
+	}
+	for _, record := range c.GetTopics() {
+		claimed := topic(record)
+		known, ok := st.topics[claimed.ID]
+		if ok && !claimed.CreatedAt.IsZero() && !claimed.CreatedAt.Equal(known.CreatedAt) {
+			return cluster.Errorf(cluster.ReasonForeignStore,
+				"node %s holds topic %s under id %d, which belongs to a different topic, %s: "+
+					"restore a backup taken before the controllers were rolled back",
+				c.GetNodeId(), claimed.Name, claimed.ID, known.Name)
+		}
+	}
+	return nil
 }
 
 // revive takes over a topic that was created after the backup.

@@ -65,6 +65,10 @@ func TestLostQuorum(t *testing.T) {
 	})
 	wantTrouble(t, c, "etcd does not answer at ")
 	wantTrouble(t, c, "etcd has no quorum")
+	status, err := etcd.UnprivilegedStatus(c.hosts[0].backend, consensustest.Context(t), on.Endpoints[0])
+	if err != nil || status.Leader != 0 {
+		t.Errorf("unprivileged status without a quorum: %v, %v", status, err)
+	}
 	// One that was here before starts all the same, to say so.
 	c.Restart(1 - l)
 	wantTrouble(t, c, "etcd has no quorum")
@@ -174,6 +178,10 @@ func TestNoSpace(t *testing.T) {
 		t.Errorf("the refusal does not tell the reason: %v", refusal)
 	}
 	wantTrouble(t, c, "NOSPACE")
+	consensustest.Eventually(t, "the unprivileged status has the alarm", func() bool {
+		status, err := etcd.UnprivilegedStatus(c.hosts[0].backend, ctx, on.Endpoints[0])
+		return err == nil && status.Leader != 0 && strings.Contains(fmt.Sprint(status.Errors), "NOSPACE")
+	})
 	if _, err := c.Backend(consensustest.Leader(t, c)).LeaderBarrier(ctx); err != nil {
 		t.Errorf("barrier without space: %v", err)
 	}

@@ -92,6 +92,10 @@ func (b *Backend) memberStatus(ctx context.Context, endpoint string) (*clientv3.
 	if err == nil || !refused(err) && !strings.Contains(err.Error(), "permission denied") {
 		return status, err
 	}
+	return b.unprivilegedStatus(ctx, endpoint)
+}
+
+func (b *Backend) unprivilegedStatus(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {
 	conn, err := b.cli.Dial(endpoint)
 	if err != nil {
 		return nil, err
@@ -106,7 +110,7 @@ func (b *Backend) memberStatus(ctx context.Context, endpoint string) (*clientv3.
 		return nil, err
 	}
 	const unidentifiedLeader = 1
-	status = &clientv3.StatusResponse{Leader: unidentifiedLeader}
+	status := &clientv3.StatusResponse{Leader: unidentifiedLeader}
 	// Alarms may be restricted, too. Refused writes still name them.
 	alarms, _ := etcdserverpb.NewMaintenanceClient(conn).Alarm(ctx, &etcdserverpb.AlarmRequest{})
 	for _, alarm := range alarms.GetAlarms() {

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/consensus/etcd"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/buildinfo"
@@ -285,7 +286,7 @@ func Controller(ctx context.Context, d *Env, c config.Config) error {
 		return nil
 	case err != nil && !n.serving.Load() && ctx.Err() == nil:
 		return startError("controller", c.Controller.DataDir, err)
-	case errors.Is(err, etcdraft.ErrOlderCopy):
+	case errors.Is(err, etcdraft.ErrOlderCopy), errors.Is(err, etcd.ErrSetBack):
 		return permanent(fmt.Errorf("controller %s is exiting: %w", c.Controller.Name, err))
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		return nil // asked to stop before the cluster was found
