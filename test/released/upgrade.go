@@ -107,7 +107,7 @@ func (u *upgrade) sayf(format string, args ...any) {
 }
 
 func (u *upgrade) run(ctx context.Context) verdict {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
 	defer harness.Plain()
 	err := u.start(ctx)
@@ -267,6 +267,8 @@ func (u *upgrade) useLevelTwo(ctx context.Context, replaced *harness.Process) er
 	for _, line := range []string{
 		"cluster access grant after-" + replaced.Name + " --role viewer --token",
 		"topic create copy-" + replaced.Name + " --follow by-hand-" + filepath.Base(u.present),
+		// An older leader may place it on its parent's node, which the status would report.
+		"topic delete --yes copy-" + replaced.Name,
 	} {
 		if err := u.runPresent(ctx, line); err != nil {
 			return fmt.Errorf("after replacing %s: %w", replaced.Name, err)

@@ -178,7 +178,8 @@ export class Producer {
 function newRecord(value: Uint8Array, key: Uint8Array): Waiting {
   let settle!: (err?: unknown) => void;
   const done = new Promise<void>((resolve, reject) => {
-    settle = (err) => (err === undefined ? resolve() : reject(err as unknown));
+    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- passes on a caught error
+    settle = (err) => (err === undefined ? resolve() : reject(err));
   });
   done.catch(() => undefined); // who does not ask hears of it from flush
   return { key, value, size: key.length + value.length + recordOverhead, at: Date.now(), done, settle };
