@@ -378,12 +378,12 @@ func (o *outbound) revoke(ctx context.Context, h cluster.Handoff) (handoff.Event
 
 // redirect closes the copy that has moved; one that took its place since is none of this move's business.
 func (o *outbound) redirect() error {
-	o.part.mu.Lock()
+	o.part.gate.Lock()
 	c, ok, err := activeCopy(o.src.cfg.Store, o.p)
 	if err == nil && ok && c.Identity == o.identity {
 		err = o.src.cfg.Store.Close(o.p)
 	}
-	o.part.mu.Unlock()
+	o.part.gate.Unlock()
 	if err == nil {
 		o.endReplication()
 	}

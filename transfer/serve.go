@@ -73,6 +73,8 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 			return nil, e
 		}
 	}
+	p.gate.Lock()
+	defer p.gate.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if o := p.mu.moves[move]; o != nil {

@@ -57,12 +57,14 @@ type SourceConfig struct {
 	Observe func(p cluster.PartitionID, what string, after bool) error
 }
 
-// part is what the source knows of one partition. Its lock is held while a marker is made, while an
-// unmarked partition is opened, and while a fence is set: these exclude each other.
+// part is what the source knows of one partition.
 type part struct {
 	id cluster.PartitionID
 	// marked is the length of moves, for who looks at all parts.
 	marked atomic.Int32
+	// gate makes marking, opening, closing and fencing exclude each other. It is taken before mu. Starting a service
+	// can take minutes, and holding mu for that long would stall the node's watch and health report.
+	gate sync.Mutex
 
 	mu struct {
 		sync.Mutex
@@ -260,12 +262,14 @@ func (s *Source) EndedOf(id cluster.PartitionID) []Marker { return markers(true,
 func (s *Source) Fence(ctx context.Context, epoch func(cluster.PartitionID) (cluster.Epoch, bool)) error {
 	var errs []error
 	for _, p := range s.allParts() {
+		p.gate.Lock()
 		p.mu.Lock()
 		err := s.fencePart(ctx, p, epoch)
 		for _, o := range p.outboundsLocked() {
 			o.fence()
 		}
 		p.mu.Unlock()
+		p.gate.Unlock()
 		if err != nil {
 			errs = append(errs, fmt.Errorf("fence %s: %w", p.id, err))
 		}
@@ -362,9 +366,10 @@ func (s *Source) ObserveRemoved(id cluster.PartitionID) {
 // marker it does the latter alone: when it may be opened is for the handoff to say.
 func (s *Source) Owned(id cluster.PartitionID, epoch cluster.Epoch) error {
 	p := s.part(id)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.mu.moves) == 0 {
+	p.gate.Lock()
+	defer p.gate.Unlock()
+	moves := p.outbounds()
+	if len(moves) == 0 {
 		return s.cfg.Store.Open(id, epoch)
 	}
 	c, ok, err := activeCopy(s.cfg.Store, id)
@@ -374,7 +379,7 @@ func (s *Source) Owned(id cluster.PartitionID, epoch cluster.Epoch) error {
 	if ok && c.Open {
 		return s.cfg.Store.Open(id, epoch)
 	}
-	for _, o := range p.mu.moves {
+	for _, o := range moves {
 		if ok && o.identity == c.Identity && o.holds() {
 			return cluster.Errorf(cluster.ReasonFrozen, "partition %s waits for the end of move %d", id, o.move)
 		}
@@ -386,6 +391,8 @@ func (s *Source) Owned(id cluster.PartitionID, epoch cluster.Epoch) error {
 // asks nobody: the caller has read that outcome.
 func (s *Source) Adopt(id cluster.PartitionID, move cluster.MoveID, identity store.Identity, dest cluster.NodeID) error {
 	p := s.part(id)
+	p.gate.Lock()
+	defer p.gate.Unlock()
 	p.mu.Lock()
 	if p.mu.moves[move] != nil {
 		p.mu.Unlock()

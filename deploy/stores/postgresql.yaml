@@ -34,6 +34,7 @@ stop: |
 # Lines 4 and 5 of postmaster.pid hold the port and the socket directory.
 health: |
   pid="{directory}/postmaster.pid"
+  [ -e "$pid" ]
   runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_isready -p "$(sed -n 4p "$pid")" -h "$(sed -n 5p "$pid")"
 
 # List the locales and libraries that the server and its databases need.
@@ -44,6 +45,7 @@ offer: |
   done
   cd /
   pid="{directory}/postmaster.pid"
+  [ -e "$pid" ] || { echo "the server is not running"; exit 1; }
   export PGPORT="$(sed -n 4p "$pid")" PGHOST="$(sed -n 5p "$pid")"
   sql() { PGDATABASE=$1 runuser -u postgres -- /usr/lib/postgresql/15/bin/psql -XwAt -c "$2" </dev/null; }
   sql postgres "select 'locale ' || unnest(array[datcollate, datctype]) from pg_database

@@ -20,9 +20,16 @@ start: |
     [ "/proc/$pid/cwd" -ef "{directory}" ] || { echo "another Redis runs here: systemctl disable --now redis-server"; exit 1; }
     exec systemctl start redis-server
   fi
+  # Redis rejects a configuration whose dir is fenced, even if --dir overrides it. Use a copy without that line then.
+  conf=/etc/redis/redis.conf
+  if [ -f "$(tr -d "\r\"'" <$conf | sed -n 's|/*$||; s/^dir  *//p' | tail -n 1)" ]; then
+    install -m 640 -g redis /dev/null /run/naradctl-plane-redis.conf
+    grep -v '^dir ' $conf >/run/naradctl-plane-redis.conf
+    conf=/run/naradctl-plane-redis.conf
+  fi
   mkdir -p "${dropin%/*}"
   printf '%s\n' '[Service]' 'TimeoutSec=infinity' "ReadWritePaths=\"{directory}\"" 'ExecStart=' \
-    "ExecStart=/usr/bin/redis-server /etc/redis/redis.conf --supervised systemd --daemonize no --dir \"{directory}\"" >"$dropin"
+    "ExecStart=/usr/bin/redis-server $conf --supervised systemd --daemonize no --dir \"{directory}\"" >"$dropin"
   systemctl daemon-reload
   systemctl reset-failed redis-server 2>/dev/null || true
   systemctl start redis-server || {

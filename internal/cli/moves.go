@@ -115,10 +115,14 @@ func (a *app) historyTable(w io.Writer, list []*planev1.MoveRecord) {
 		append(a.more("MOVE", "PASSES", "CONVERGED", "READ FROZEN", "STARTED"), "DOWNTIME")...)...)
 	for _, r := range list {
 		s := r.GetStats()
+		bytes, attempts := "", "" // unknown unless the destination reported them
+		if s != nil {
+			bytes, attempts = size(s.GetBytes()), fmt.Sprint(s.GetAttempts())
+		}
 		cells := append([]any{
 			timestamp(r.GetEndedAt()), partitionName(r.GetPartition()), r.GetSource(), r.GetDestination(),
-			enumWord(r.GetKind(), "OUTCOME_KIND_"), size(s.GetBytes()), duration(s.GetDuration()), duration(s.GetFreeze()),
-			s.GetAttempts(), r.GetReason(),
+			enumWord(r.GetKind(), "OUTCOME_KIND_"), bytes, duration(s.GetDuration()), duration(s.GetFreeze()),
+			attempts, r.GetReason(),
 		}, a.more(r.GetMoveId(), s.GetPasses(), yes(s.GetConverged()), size(s.GetFrozenReadBytes()), timestamp(r.GetStartedAt()))...)
 		row(w, append(cells, duration(s.GetDowntime()))...)
 	}

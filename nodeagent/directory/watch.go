@@ -91,7 +91,7 @@ func (s *Store) describe() (driver.Description, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil && s.mu.fits != "" && s.life.Err() == nil {
-		s.log.Warn("the driver of a store does not answer", zap.String("dir", s.opts.Dir), zap.Error(err))
+		s.log.Warn("store driver does not answer", zap.String("dir", s.opts.Dir), zap.Error(err))
 	}
 	s.mu.fits = fits
 	return d, err
@@ -102,7 +102,7 @@ func (s *Store) answered(d driver.Description) (again bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if again = s.mu.started != "" && s.mu.started != d.Started; again {
-		s.log.Warn("the driver of a store was started again; so are its partitions", zap.String("dir", s.opts.Dir))
+		s.log.Warn("store driver restarted, reopening its partitions", zap.String("dir", s.opts.Dir))
 	}
 	s.mu.started, s.mu.heard = d.Started, time.Now()
 	return again
@@ -157,7 +157,7 @@ func (s *Store) unserved(sl *slot, r record, until time.Time) bool {
 	found, err := openfiles.Servers(dir)
 	if err != nil || len(found) > 0 {
 		if err != nil && sl.service.search.IsZero() {
-			s.log.Warn("nobody will notice when this service ends: its processes can't be seen", zap.String("partition", r.Name), zap.Error(err))
+			s.log.Warn("cannot see the service's processes, so an exit will go unnoticed", zap.String("partition", r.Name), zap.Error(err))
 		}
 		if sl.service.servers = found; err != nil || found[0].PID == 0 {
 			sl.service.search = now.Add(searchAgain)
@@ -167,7 +167,7 @@ func (s *Store) unserved(sl *slot, r record, until time.Time) bool {
 	l, log := &sl.service, s.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
 	if s.opts.Maintenance() {
 		l.endings = 0
-		log.Warn("a service has ended, and is started again when the maintenance of this node does")
+		log.Warn("service exited and will be restarted when maintenance ends")
 		return true
 	}
 	if now.Sub(l.opened) > steady {
@@ -175,7 +175,8 @@ func (s *Store) unserved(sl *slot, r record, until time.Time) bool {
 	}
 	l.endings++
 	l.due = now.Add(pause(l.endings))
-	log.Warn("a service has ended by itself, and is started again; to stop one on purpose, put its node into maintenance first", zap.Int("times", l.endings), zap.Time("at", l.due))
+	log.Warn("service exited and will be restarted; to keep it stopped, put the node into maintenance first",
+		zap.Int("times", l.endings), zap.Time("at", l.due))
 	return true
 }
 
@@ -196,10 +197,12 @@ func (s *Store) mayStart(sl *slot, r record) error {
 		return nil // somebody has
 	}
 	if s.opts.Maintenance() {
-		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s has ended during the maintenance of its node, and is started again when that does (cluster maintenance stop)", r.Name)
+		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
+			"and restarts when that ends (cluster maintenance stop)", r.Name)
 	}
 	if time.Now().Before(sl.service.due) {
-		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s ends by itself, %d times in a row, and is started again at %s: its own log says why; to stop it on purpose, "+
+		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited %d times in a row and restarts at %s: "+
+			"see its log; to keep it stopped, "+
 			"put its node into maintenance first (cluster maintenance start)", r.Name, sl.service.endings, sl.service.due.Format(time.TimeOnly))
 	}
 	return nil

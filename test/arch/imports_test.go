@@ -91,7 +91,7 @@ var allowed = map[string][]string{
 	"internal/rpc/relay":          {},
 	"driver/drivertest":           {"driver", "internal/host/openfiles"},
 	"internal/host/openfiles":     {},
-	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/host/openfiles"},
+	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/cluster", "internal/host/openfiles"},
 
 	// Built-in database drivers.
 	"internal/drivers/builtin":    {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql", "internal/drivers/redis"},

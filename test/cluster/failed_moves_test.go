@@ -126,6 +126,14 @@ func TestCancelInterruptsHungCommands(t *testing.T) {
 		f.startMove()
 		f.until(step.hook+" hangs", func() error { _, err := os.Stat(hung); return err })
 		step.on.set(step.hook, "")
+		if step.command == "start" {
+			f.says("db/0 is down until its service has started", "cluster", "status")
+			// The agent keeps working on other partitions.
+			f.does("topic", "create", "other", "--partitions", "2")
+			for i := range uint32(2) {
+				f.moved("other", i, f.assignment("other", i).GetOwner())
+			}
+		}
 		if routes := f.does("routes", "db"); strings.Contains(routes, "agent-2") {
 			t.Errorf("clients are routed to a service that is not up: %s", routes)
 		}

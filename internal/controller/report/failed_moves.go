@@ -25,8 +25,14 @@ func FailedMove(name string, a cluster.Assignment) (text, next string) {
 
 func (s status) checkFailedMoves() {
 	for _, a := range s.Assignments {
+		if s.Starting(a) && !a.Unconfirmed {
+			s.add(moving, "", "partition %s is down until its service has started on %s", s.Name(a.Partition), a.Owner)
+		}
 		if !a.Failed() {
 			continue
+		}
+		if !a.Moving() {
+			s.out.MovesBlocked++
 		}
 		verdict, name := stalled, s.Name(a.Partition)
 		if a.Failure.Stranded {

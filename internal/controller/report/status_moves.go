@@ -12,7 +12,7 @@ import (
 // checkPlan reports moves that are blocked, queued or held back.
 func (s status) checkPlan() {
 	blocked := append(drain.Unplaced(s.Plan.Blocked), drain.StuckMoves(s.Cluster)...)
-	s.out.MovesBlocked = uint32(len(blocked))
+	s.out.MovesBlocked += uint32(len(blocked))
 	s.out.MovesWaiting = uint32(s.Plan.Waiting)
 	for _, text := range Blockers(s.Cluster, blocked) {
 		s.add(stalled, nextMoves, "%s", text)

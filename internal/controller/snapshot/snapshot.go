@@ -113,7 +113,7 @@ func Unsettled(r fsm.Reader) State {
 		}
 	}
 	for a := range r.Assignments() {
-		if a.Moving() || a.Unconfirmed || a.Failed() || draining[a.Owner] {
+		if a.Moving() || a.Unconfirmed || a.Failed() || draining[a.Owner] || s.Starting(a) {
 			s.Assignments = append(s.Assignments, a)
 		}
 	}
@@ -153,4 +153,9 @@ func (s State) Node(id cluster.NodeID) (cluster.Node, bool) {
 		return cluster.Node{}, false
 	}
 	return s.Nodes[i], true
+}
+
+// Starting reports whether a store's partition has changed its owner, and its service is not up yet.
+func (s State) Starting(a cluster.Assignment) bool {
+	return !a.Opened && !a.MovedAt.IsZero() && !a.Failure.Stranded && s.Topics[a.Partition.Topic].Store != ""
 }
