@@ -401,7 +401,7 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	e.wants(3, "override: --yes", append(replace, "--dir", empty)...)
 	e.wants(3, "the store cannot open", append(replace, "--dir", empty, "--yes")...)
 	e.wants(0, "writes made after the backup will be lost", append(dir, "--dry-run")...)
-	e.wants(3, "switch it off first (override: --yes)", dir...)
+	e.wants(3, "power it off first (override: --yes)", dir...)
 	if as := e.assignment("redis-main", 0); as.GetOwner() != "agent-1" {
 		t.Fatalf("a refusal has changed the owner to %s", as.GetOwner())
 	}
