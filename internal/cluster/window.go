@@ -49,6 +49,9 @@ func ParseWindow(text string) (Window, error) {
 		case err != nil || len(rest) == 0:
 		case len(rest) == 1 && i == len(parts)-1:
 			w.Zone = rest[0]
+			if _, notDays := parseDays(w.Zone); notDays == nil {
+				err = fmt.Errorf("unexpected %q: list the days first, separated by commas", w.Zone)
+			}
 		default:
 			err = fmt.Errorf("unexpected %q: give days, then hours, and one time zone at the end", rest[0])
 		}

@@ -251,7 +251,7 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 		l.refused(cluster.ReasonInvalid)(l.leader().PlanMoves(l.ctx, &planev1.PlanMovesRequest{AddNodes: planner.MaxAdd + 1}))
 
 		e, err := l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t"})
-		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_SETTLED || !strings.Contains(e.Reasons[0], "is to hold 4 of 8") {
+		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_SETTLED || !strings.Contains(e.Reasons[0], "share is 4 of 8") {
 			t.Errorf("explanation %+v, %v", e, err)
 		}
 		l.refused(cluster.ReasonNotFound)(l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t", Index: 99}))

@@ -22,6 +22,8 @@ var wallUses = map[string][]string{
 	"internal/controller/api/events.go":                {"AsTime"},                  // what is asked for of what records show
 	"internal/controller/report/estimate.go":           {"Round"},                   // of a duration
 	"internal/controller/report/health.go":             {"Round"},                   // of a duration
+	"internal/controller/window.go":                    {"In", "Truncate"},          // the rebalance window is in wall-clock time
+	"nodeagent/partitionlog/preview.go":                {"UnixMilli"},               // compared with record times
 	"internal/rpc/wire/wire.go":                        {"AsTime"},                  // what records show
 	"nodeagent/changed_linux.go":                       {"Unix"},                    // how old a copy is, as it is shown
 	"nodeagent/dataplane/owned.go":                     {"UnixMilli"},               // a record's time

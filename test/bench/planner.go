@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"runtime"
+	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -32,7 +33,7 @@ func plans(ctx context.Context, e *env, _ *harness.Cluster) {
 
 // incremental reports the first targets after one node changed, and a new leader's first plan.
 func (e *env) incremental(nodes int) {
-	f := must.Get(measurePlanner(nodes, e.assignments))
+	f := must.Get(measurePlanner(nodes, e.assignments, 1))
 	of := fmt.Sprintf("%d assignments on %d nodes", e.assignments, nodes)
 	note := fmt.Sprintf("the view takes %.0f MB", f.BytesEach*float64(f.Partitions)/1e6)
 	e.add(row("plan of a new leader, "+of, milli(f.Build), "ms", valueAtMost(1000), note))
@@ -79,23 +80,25 @@ const runs = 3
 // measurePlanner measures the planner and the view that a controller keeps for it, by a model of a cluster without data: it is in balance, and half of its
 // topics are children of the others. parts should be a multiple of nodes. Times are processor time of the calling thread, the least of a few runs, so that other
 // load on the machine matters little. Memory is measured by the whole heap: nothing else may run meanwhile.
-func measurePlanner(nodes, parts int) (planFigures, error) {
+func measurePlanner(nodes, parts, pools int) (planFigures, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	f := planFigures{Nodes: nodes, Partitions: parts}
 	v := planner.View{Nodes: model(nodes)}
 	before := heap()
-	b := planner.NewBoard(planner.View{Nodes: v.Nodes})
+	b := newPooled(v.Nodes, pools)
 	f.Build = spent(func() {
 		for k := range parts {
-			b.Set(partition(v, k))
+			b.Set(b.partition(v, k))
 		}
 		b.Plan(limits)
 	})
 	f.BytesEach = float64(heap()-before) / float64(parts)
 
 	leaver := v.Nodes[nodes/2]
-	joined := append(model(nodes), planner.Node{ID: "b", Alive: true, Zone: "zone-1", DiskTotal: 8 << 40, DiskFree: 8 << 40})
+	joined := append(slices.Clone(v.Nodes), planner.Node{
+		ID: "b", Alive: true, Zone: "zone-1", Labels: leaver.Labels, DiskTotal: 8 << 40, DiskFree: 8 << 40,
+	})
 	for run := range runs {
 		leaver.Draining = true
 		var r planner.Result
@@ -115,21 +118,56 @@ func measurePlanner(nodes, parts int) (planFigures, error) {
 		b.SetNode(leaver)
 		b.Plan(limits)
 		f.Join = least(run, f.Join, spent(func() {
-			b.SetNodes(joined)
+			b.SetNodes(joined, nil)
 			r = b.Plan(limits)
 		}))
 		if len(r.Moves) == 0 {
 			return f, fmt.Errorf("a node that joins gets nothing")
 		}
-		b.SetNodes(v.Nodes)
+		b.SetNodes(v.Nodes, nil)
 		b.Plan(limits)
 	}
 	f.leave(b, v)
 	return f, nil
 }
 
+// pooled is the planner of a model whose nodes and topics are divided evenly into pools by labels and constraints.
+type pooled struct {
+	*planner.Stores
+	require []planner.Constraints // by pool
+}
+
+// newPooled labels consecutive runs of nodes. A single pool has no labels or constraints.
+func newPooled(nodes []planner.Node, pools int) *pooled {
+	p := &pooled{require: make([]planner.Constraints, pools)}
+	for i := 0; pools > 1 && i < len(nodes); i++ {
+		pool := i * pools / len(nodes)
+		nodes[i].Labels = planner.Labels(fmt.Sprint("pool=", pool))
+		p.require[pool] = planner.Constraints(nodes[i].Labels)
+	}
+	p.Stores = planner.NewStores(planner.View{Nodes: nodes})
+	return p
+}
+
+// Set adds a partition with the constraint of its topic. Pairs of parent and child take turns among the pools.
+func (p *pooled) Set(part planner.Partition) {
+	part.Require = p.require[int(part.ID.Topic-1)/2%len(p.require)]
+	p.Stores.Set(part)
+}
+
+// partition returns partition k, with an owner that keeps its pool balanced.
+func (p *pooled) partition(v planner.View, k int) planner.Partition {
+	const pair = 2 * topicSize
+	pools := len(p.require)
+	pool, size := k/pair%pools, len(v.Nodes)/pools
+	rank := k/pair/pools*pair + k%pair
+	part := partition(v, k)
+	part.Owner = v.Nodes[pool*size+(rank+rank/size*7)%size].ID
+	return part
+}
+
 // leave drains one node of twenty and carries the whole plan out.
-func (f *planFigures) leave(b *planner.Board, v planner.View) {
+func (f *planFigures) leave(b *pooled, v planner.View) {
 	gone := 0
 	for i := range v.Nodes {
 		if i%20 == 0 {
@@ -140,7 +178,7 @@ func (f *planFigures) leave(b *planner.Board, v planner.View) {
 	f.Least = gone * (f.Partitions / f.Nodes)
 	var r planner.Result
 	f.Leave = spent(func() {
-		b.SetNodes(v.Nodes)
+		b.SetNodes(v.Nodes, nil)
 		r = b.Plan(planner.Limits{HighDiskPercent: limits.HighDiskPercent})
 	})
 	f.Moves = len(r.Moves)
@@ -152,7 +190,7 @@ func (f *planFigures) leave(b *planner.Board, v planner.View) {
 }
 
 // refill starts moves, ends one after the other, and returns what the plan of the next one costs.
-func refill(b *planner.Board, moves []planner.Move) (time.Duration, []planner.Move) {
+func refill(b *pooled, moves []planner.Move) (time.Duration, []planner.Move) {
 	const times = 50
 	start := func(m planner.Move) {
 		p := owned(m, m.From)
@@ -318,17 +356,20 @@ func scale(args []string) error {
 		return err
 	}
 	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "partitions\tnodes\tview\tof it each\tnew leader\tdrain\tjoin\trefill\t5 % leave\tmoves\t÷ least\tleft\t")
-	for _, size := range []struct{ nodes, parts int }{{100, 100_000}, {100, 1_000_000}, {1000, 1_000_000}, {10_000, 1_000_000}, {10_000, 10_000_000}} {
+	fmt.Fprintln(w, "partitions\tnodes\tpools\tview\tof it each\tnew leader\tdrain\tjoin\trefill\t5 % leave\tmoves\t÷ least\tleft\t")
+	for _, size := range []struct{ nodes, parts, pools int }{
+		{100, 100_000, 1}, {100, 1_000_000, 1}, {100, 1_000_000, 10}, {1000, 1_000_000, 1}, {1000, 1_000_000, 10},
+		{10_000, 1_000_000, 1}, {10_000, 1_000_000, 10}, {10_000, 10_000_000, 1},
+	} {
 		if size.parts > *most {
 			continue
 		}
 		fmt.Fprintf(os.Stderr, "measuring %d partitions on %d nodes\n", size.parts, size.nodes)
-		f, err := measurePlanner(size.nodes, size.parts)
+		f, err := measurePlanner(size.nodes, size.parts, size.pools)
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "%d\t%d\t%.0f MB\t%.0f B\t%s\t%s\t%s\t%s\t%s\t%d\t%.3f\t%d\t\n", f.Partitions, f.Nodes,
+		fmt.Fprintf(w, "%d\t%d\t%d\t%.0f MB\t%.0f B\t%s\t%s\t%s\t%s\t%s\t%d\t%.3f\t%d\t\n", f.Partitions, f.Nodes, size.pools,
 			f.BytesEach*float64(f.Partitions)/1e6, f.BytesEach, ms(f.Build), ms(f.Drain), ms(f.Join), ms(f.Refill), ms(f.Leave),
 			f.Moves, float64(f.Moves)/float64(f.Least), f.Left)
 	}

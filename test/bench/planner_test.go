@@ -4,7 +4,12 @@ import "testing"
 
 // TestModelIsMeasured: the model is in balance, everything that leaves moves once, and nothing is left to do.
 func TestModelIsMeasured(t *testing.T) {
-	f, err := measurePlanner(100, 20_000)
+	checkModel(t, 1)
+	checkModel(t, 10)
+}
+
+func checkModel(t *testing.T, pools int) {
+	f, err := measurePlanner(100, 20_000, pools)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -373,7 +373,7 @@ func TestBalanceByBytes(t *testing.T) {
 
 	e.wants(2, "balance_by: \"weight\" is not partitions or bytes", "cluster", "settings", "set", "balance_by=weight")
 	e.wants(0, "balance_by: partitions → bytes", "cluster", "settings", "set", "balance_by=bytes")
-	e.says("is to hold about", "cluster", "plan", "why-not", "large/0")
+	e.says("its share is about", "cluster", "plan", "why-not", "large/0")
 	e.wants(0, "rebalancing", "cluster", "rebalance", "resume")
 	each(1)
 

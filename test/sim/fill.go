@@ -236,7 +236,7 @@ func (w *World) unfilled(child cluster.Topic) string {
 			have[id] = true
 		}
 	})
-	if !all || parent.Retention > 0 {
+	if !all || w.truth.retention[parent.ID] > 0 {
 		return ""
 	}
 	var why string

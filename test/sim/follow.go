@@ -247,7 +247,7 @@ func (g *lineage) answered(n *node, child, parent cluster.PartitionID, a *nodev1
 			given++
 		}
 	}
-	keep := g.w.truth.view.Topics[parent.Topic].Retention
+	keep := g.w.truth.retention[parent.Topic]
 	switch {
 	case !began:
 		if first > 0 && keep == 0 {

@@ -177,7 +177,7 @@ func sortedOffsets(m map[cluster.Offset]entry) []cluster.Offset {
 func (b *ledger) compare(n *node, p cluster.PartitionID, l *partitionlog.Log) {
 	have := b.read(p, l)
 	committed, acked, _ := l.Position(group)
-	keep := b.w.truth.view.Topics[p.Topic].Retention
+	keep := b.w.truth.retention[p.Topic]
 	for _, off := range sortedOffsets(b.logs[p]) {
 		e := b.logs[p][off]
 		switch {

@@ -58,6 +58,8 @@ func (r *register) proposed(command []byte) *asked {
 		ref = x.GrantHandoff.GetPartition()
 	case *storagev1.Command_RevokeHandoff:
 		ref = x.RevokeHandoff.GetPartition()
+	case *storagev1.Command_SetPinned:
+		ref = x.SetPinned.GetPartition()
 	case *storagev1.Command_ReportOpened:
 		ref = x.ReportOpened.GetPartition()
 	case *storagev1.Command_ForgetNode:

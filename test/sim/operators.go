@@ -96,6 +96,9 @@ func (o *operator) begin(p *proc) {
 	o.at.life.spawn(o.operate)
 	o.at.life.spawn(o.disturb)
 	o.at.life.spawn(o.reader)
+	if w.Seed%rulesEvery == 0 {
+		o.at.life.spawn(o.changeRules)
+	}
 }
 
 func (o *operator) settings() func(context.Context, *leading.Controller) error {

@@ -46,6 +46,8 @@ type Result struct {
 	Warm int
 	// Carried counts the flips of partitions that are directories.
 	Carried int
+	// RuleChanges counts the accepted changes of retention and placement rules that were requested during a move.
+	RuleChanges int
 	// Undecided counts the histories of assignments that took too long to judge.
 	Undecided int
 	Violation *Violation
@@ -97,7 +99,8 @@ func Run(seed uint64, opts Options) Result {
 	sum := w.trace.hash.Sum128().Bytes()
 	return Result{
 		Seed: seed, Hash: hex.EncodeToString(sum[:]), Events: w.count, Virtual: w.now, Acked: len(w.book.acked),
-		Flips: w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned, Resets: w.book.places.count(), Carried: w.carried,
+		RuleChanges: w.truth.ruleChanges,
+		Flips:       w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned, Resets: w.book.places.count(), Carried: w.carried,
 		Warm: w.warm, Undecided: w.undecided, Violation: w.bad, Tail: w.Tail(),
 	}
 }

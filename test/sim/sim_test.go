@@ -108,3 +108,14 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 
 // defaultSeeds is how many seeds a plain go test runs.
 const defaultSeeds = 40
+
+func TestRulesAndRetentionChangeDuringMoves(t *testing.T) {
+	changes := 0
+	for seed := uint64(rulesEvery); changes < 10; seed += rulesEvery {
+		res := simulate(t, seed)
+		changes += res.RuleChanges
+		if res.Violation != nil || seed > 10*rulesEvery {
+			t.Fatalf("seed %d, after %d changes during moves: %v", seed, changes, res.Violation)
+		}
+	}
+}

@@ -23,6 +23,9 @@ type truth struct {
 	left   map[cluster.NodeID]cluster.Revision
 	flips  int
 	forced int
+	// retention is the shortest retention that each topic has had; zero if it always kept everything.
+	retention   map[cluster.TopicID]time.Duration
+	ruleChanges int
 }
 
 // flip is what a granted handoff flips by.
@@ -32,7 +35,11 @@ type flip struct {
 }
 
 func newTruth(w *World) *truth {
-	return &truth{w: w, view: nodeagent.NewView(), deadSince: map[cluster.NodeID]time.Duration{}, left: map[cluster.NodeID]cluster.Revision{}, asked: map[pm]flip{}}
+	return &truth{
+		w: w, view: nodeagent.NewView(), deadSince: map[cluster.NodeID]time.Duration{},
+		left: map[cluster.NodeID]cluster.Revision{}, asked: map[pm]flip{},
+		retention: map[cluster.TopicID]time.Duration{},
+	}
 }
 
 func (t *truth) owner(p cluster.PartitionID) cluster.NodeID { return t.view.Assignments[p].Owner }
@@ -71,6 +78,7 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 		switch {
 		case c.Assignment != nil:
 			old, known := t.view.Assignments[c.Assignment.Partition]
+			t.checkRules(old, *c.Assignment)
 			if !known {
 				t.placed(rc.Revision, *c.Assignment)
 			}
@@ -94,6 +102,7 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 		case c.Node != nil:
 			t.node(*c.Node)
 		case c.Topic != nil:
+			t.noteRetention(*c.Topic)
 			t.w.lineage.made(*c.Topic)
 			t.w.directories[c.Topic.ID] = c.Topic.Store != ""
 			for _, other := range t.view.Topics {

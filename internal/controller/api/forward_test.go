@@ -179,6 +179,10 @@ func fill(m protoreflect.Message) {
 			m.Set(f, protoreflect.ValueOfString("a.example:7000"))
 		case f.Kind() == protoreflect.StringKind && f.Name() == "directory":
 			m.Set(f, protoreflect.ValueOfString("/var/lib/a"))
+		case f.Name() == "require":
+			m.Set(f, protoreflect.ValueOfString("a=b"))
+		case f.Name() == "pinned":
+			m.Set(f, protoreflect.ValueOfBool(true))
 		case f.Kind() == protoreflect.StringKind:
 			m.Set(f, protoreflect.ValueOfString("a"))
 		case f.Kind() == protoreflect.Uint64Kind:
