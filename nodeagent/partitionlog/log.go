@@ -31,6 +31,10 @@ type Log struct {
 	cutSeq   uint64
 	// keepsFile means that the log holds a token of descriptors.idle. It is guarded by the write lock.
 	keepsFile bool
+	// expired holds the segments before the log start whose files still exist, and expiredSeq the state change that
+	// must be durable before they are deleted. Both are guarded by the write lock.
+	expired    []*segment
+	expiredSeq uint64
 
 	// failing means that an I/O error is reported for the log.
 	failing atomic.Bool

@@ -55,35 +55,44 @@ func (l *Log) enforceRetention() error {
 	if l.usable() != nil || l.Frozen() != nil {
 		return nil
 	}
-	segs := l.view.segs
-	n := len(segs)
-	if n == 0 {
+	// Sealed segments go first, because sealing the active one can fail on a full disk.
+	if err := l.deleteExpired(oldest); err != nil || len(l.view.segs) == 0 {
+		return err
+	}
+	// An idle active segment is sealed once all of it has expired, or its records would outlive the retention.
+	if g := l.view.segs[len(l.view.segs)-1]; g.size == 0 || g.last >= oldest || l.view.hidden || l.tailLeft {
 		return nil
 	}
-	// An idle active segment is sealed when all of it is old, or its records would outlive their time.
-	if g := segs[n-1]; g.size > 0 && g.last < oldest && !l.view.hidden && !l.tailLeft {
-		if err := l.roll(); err != nil {
-			return fmt.Errorf("retention of partition %s: %w", l.p, err)
-		}
-		segs = l.view.segs
+	if err := l.roll(); err != nil {
+		return fmt.Errorf("retention of partition %s: %w", l.p, err)
 	}
-	drop := l.keepable(segs, expiredSegments(segs, oldest, l.view.hwm))
-	if drop == 0 {
+	return l.deleteExpired(oldest)
+}
+
+// deleteExpired deletes the sealed segments that are older than oldest, and any that an earlier call failed to delete.
+// The write lock is held.
+func (l *Log) deleteExpired(oldest int64) error {
+	segs := l.view.segs
+	if drop := l.keepable(segs, expiredSegments(segs, oldest, l.view.hwm)); drop > 0 {
+		l.expired = append(l.expired, segs[:drop]...)
+		l.expiredSeq = l.changedState(func() {
+			l.view.logStart = segs[drop].base
+			l.view.segs = append([]*segment(nil), segs[drop:]...)
+		})
+	}
+	if len(l.expired) == 0 {
 		return nil
 	}
 	// The log start is durable before files go: a crash in between finishes the removal, while the other
 	// order would leave a log with a missing beginning.
-	seq := l.changedState(func() {
-		l.view.logStart = segs[drop].base
-		l.view.segs = append([]*segment(nil), segs[drop:]...)
-	})
-	if err := l.save(seq); err != nil {
+	if err := l.save(l.expiredSeq); err != nil {
 		return fmt.Errorf("retention of partition %s: %w", l.p, err)
 	}
-	for _, g := range segs[:drop] {
+	for _, g := range l.expired {
 		if _, err := l.store.discard(l.path(g.name)); err != nil && !notExist(err) {
 			return fmt.Errorf("retention of partition %s: %w", l.p, err)
 		}
 	}
+	l.expired = nil
 	return syncDir(l.store.fs, l.dir)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -73,9 +74,22 @@ func repeatState(fs vfs.FS, dir string, s *state) {
 
 // replace puts a new file in the place of the old one, durably. It has s and nothing else.
 func (f *stateFile) replace(s *state) error {
-	f.room, f.repeated = 0, false
 	b := s.encode()
-	if err := writeState(f.fs, f.dir, b); err != nil {
+	if err := stageState(f.fs, f.dir, b); err != nil {
+		if !errors.Is(err, syscall.ENOSPC) || len(s.encodeSlot(f.number+2)) > f.room {
+			return err
+		}
+		// Retention must work on a full disk. Overwriting both slots needs no space and also leaves no older state.
+		if err := syncDir(f.fs, f.dir); err != nil {
+			return err
+		}
+		if err := f.update(s); err != nil {
+			return err
+		}
+		return f.update(s)
+	}
+	f.room, f.repeated = 0, false
+	if err := commitState(f.fs, f.dir); err != nil {
 		return err
 	}
 	f.room, f.number = len(b)/2, 0
@@ -113,11 +127,22 @@ func writeSlot(fs vfs.FS, path string, b []byte, at int64, sync bool) error {
 // writeState replaces dir's state file durably with one that has the content b. The directory itself must be durable in
 // its parent.
 func writeState(fs vfs.FS, dir string, b []byte) error {
-	tmp := fs.PathJoin(dir, stateTmpName)
-	if err := writeSynced(fs, tmp, b); err != nil {
+	if err := stageState(fs, dir, b); err != nil {
+		return err
+	}
+	return commitState(fs, dir)
+}
+
+// stageState writes the next state file under a temporary name. The current file is unaffected if it fails.
+func stageState(fs vfs.FS, dir string, b []byte) error {
+	if err := writeSynced(fs, fs.PathJoin(dir, stateTmpName), b); err != nil {
 		return fmt.Errorf("write state: %w", err)
 	}
-	if err := fs.Rename(tmp, fs.PathJoin(dir, stateName)); err != nil {
+	return nil
+}
+
+func commitState(fs vfs.FS, dir string) error {
+	if err := fs.Rename(fs.PathJoin(dir, stateTmpName), fs.PathJoin(dir, stateName)); err != nil {
 		return fmt.Errorf("write state: %w", err)
 	}
 	return syncDir(fs, dir)

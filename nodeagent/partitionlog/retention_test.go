@@ -1,6 +1,7 @@
 package partitionlog
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -40,4 +41,38 @@ func TestRetentionPreviewMatchesEnforcement(t *testing.T) {
 			r.Fatalf("previewed %+v, but %d records and %d bytes were deleted", p, start, freed)
 		}
 	})
+}
+
+// noCreateFS fails to create files while err is set. Existing files can still be overwritten.
+type noCreateFS struct {
+	vfs.FS
+	err error
+}
+
+func (f *noCreateFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if f.err != nil {
+		return nil, f.err
+	}
+	return f.FS.Create(name, c)
+}
+
+func TestRetentionFreesSpaceAfterAnErrorAndOnAFullDisk(t *testing.T) {
+	mem := vfs.NewCrashableMem()
+	fs := &noCreateFS{FS: mem}
+	s := openWith(t, Options{FS: fs, SegmentBytes: 2000})
+	l := openPart(t, s)
+	putEach(t, l, 0, 30)
+	l.SetRetention(time.Second)
+	for _, fs.err = range []error{syscall.EIO, syscall.ENOSPC} {
+		_ = s.EnforceRetention() // the active segment cannot be sealed in either case
+		if _, err := fs.Stat(l.path(segmentName(0))); notExist(err) != (fs.err == syscall.ENOSPC) {
+			t.Fatalf("with %v, stat of the oldest segment returns %v", fs.err, err)
+		}
+	}
+	fs.err = nil
+	recovered := serve(t, openWith(t, Options{FS: mem.CrashClone(vfs.CrashCloneCfg{})}), 1)
+	if recovered.LogStart() != l.LogStart() || recovered.HWM() != l.HWM() {
+		t.Errorf("after a power cut: offsets %d to %d, want %d to %d",
+			recovered.LogStart(), recovered.HWM(), l.LogStart(), l.HWM())
+	}
 }
