@@ -49,7 +49,7 @@ func (st *state) setAccess(c *storagev1.SetAccess) Result {
 			return refused(err)
 		}
 		if i > 0 && a.Grants[i-1].Name >= g.Name {
-			return refused(cluster.Invalid("grants", "%s is there twice, or out of order", g.Name))
+			return refused(cluster.Invalid("grants", "%s is duplicated or out of order", g.Name))
 		}
 	}
 	a.Version = cluster.Revision(st.next)

@@ -41,7 +41,7 @@ func (s *Snapshot) WriteBackup(w io.Writer, h BackupHeader) error {
 		CreatedAt: nanos(h.CreatedAt), Controller: string(h.Controller), Version: h.Version,
 	})
 	if err != nil {
-		return fmt.Errorf("encode the head of a backup: %w", err)
+		return fmt.Errorf("encode the backup header: %w", err)
 	}
 	sum := xxh3.New()
 	out := io.MultiWriter(w, sum)
@@ -81,7 +81,7 @@ func readBackup(r io.Reader, pair func(key, value []byte) error) (BackupHeader, 
 		return h, fmt.Errorf("read the backup: its checksum is %016x, the content's is %016x: the file is damaged", got, want)
 	}
 	if _, err := br.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return h, errors.New("read the backup: something follows its end: the file is damaged")
+		return h, errors.New("read the backup: unexpected trailing data: the file is damaged")
 	}
 	return h, nil
 }
@@ -90,19 +90,19 @@ func readBackupHead(r io.Reader) (BackupHeader, error) {
 	var h BackupHeader
 	b := make([]byte, len(backupMagic)+4)
 	if _, err := io.ReadFull(r, b); err != nil || string(b[:len(backupMagic)]) != backupMagic {
-		return h, errors.New("this is no backup of a control plane: it was not written by \"cluster snapshot save\"")
+		return h, errors.New("not a controller backup: it was not written by \"cluster snapshot save\"")
 	}
 	n := binary.BigEndian.Uint32(b[len(backupMagic):])
 	if n > maxBackupHeader {
-		return h, fmt.Errorf("read the backup: a head of %d bytes is too long: the file is damaged", n)
+		return h, fmt.Errorf("read the backup: a header of %d bytes is too long: the file is damaged", n)
 	}
 	raw := make([]byte, n)
 	if _, err := io.ReadFull(r, raw); err != nil {
-		return h, fmt.Errorf("read the backup: its head breaks off: %w", noEOF(err))
+		return h, fmt.Errorf("read the backup: the header is truncated: %w", noEOF(err))
 	}
 	m := &storagev1.BackupHeader{}
 	if err := proto.Unmarshal(raw, m); err != nil {
-		return h, fmt.Errorf("read the backup: its head does not decode: %w", err)
+		return h, fmt.Errorf("read the backup: cannot decode the header: %w", err)
 	}
 	if v := m.GetFormatVersion(); v != backupFormat {
 		return h, fmt.Errorf("the backup has format %d, this program reads %d: use the version that wrote it (%s)", v, backupFormat, m.GetVersion())

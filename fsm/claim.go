@@ -286,7 +286,7 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 		}
 	}
 	if r == nil {
-		err := cluster.Errorf(cluster.ReasonBlocked, "node %s has not said that it holds a copy of partition %s", id, st.partitionName(p))
+		err := cluster.Errorf(cluster.ReasonBlocked, "node %s has not reported a copy of partition %s", id, st.partitionName(p))
 		for _, c := range st.claimsOf(p) {
 			err.Blockers = append(err.Blockers, "held by "+c.GetNodeId())
 		}

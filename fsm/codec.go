@@ -30,7 +30,7 @@ func decode(b []byte) (*storagev1.Command, error) {
 		return nil, fmt.Errorf("decode command: %w", err)
 	}
 	if hasUnknown(cmd.ProtoReflect()) || cmd.GetCommand() == nil {
-		return nil, fmt.Errorf("decode command: of a kind that this version does not know; upgrade this process")
+		return nil, fmt.Errorf("decode command: of a type that this version does not support; upgrade this process")
 	}
 	return cmd, nil
 }

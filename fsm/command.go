@@ -82,7 +82,7 @@ func (st *state) carryOut(cmd *storagev1.Command) (Result, error) {
 			return h.run(st, what.Interface()), st.err
 		}
 	}
-	return Result{}, fmt.Errorf("command %T is of a kind that this version does not know; upgrade this process", cmd.GetCommand())
+	return Result{}, fmt.Errorf("command %T is of a type that this version does not support; upgrade this process", cmd.GetCommand())
 }
 
 // Command returns the command to do what a message says. It panics for one that storagev1.Command can't hold.
@@ -95,5 +95,5 @@ func Command(what proto.Message) *storagev1.Command {
 			return cmd
 		}
 	}
-	panic(fmt.Sprintf("%T is no command", what))
+	panic(fmt.Sprintf("%T is not a command", what))
 }

@@ -120,5 +120,8 @@ func settingText(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 	if f.Kind() == protoreflect.Int64Kind {
 		return time.Duration(v.Int()).String()
 	}
+	if f.Name() == "rebalance_window" {
+		return cmp.Or(v.String(), "always")
+	}
 	return fmt.Sprint(v.Interface())
 }

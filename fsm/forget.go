@@ -66,7 +66,7 @@ func (st *state) replacements(id cluster.NodeID, list []*storagev1.Replacement) 
 		p, to := partitionOf(r.GetPartition()), cluster.NodeID(r.GetOwner())
 		a, ok := st.assignment(p)
 		if !ok || a.Owner != id || uint64(a.Epoch) != r.GetExpectEpoch() {
-			return nil, cluster.Errorf(cluster.ReasonStaleEpoch, "partition %s has changed since the request; ask again", st.partitionName(p))
+			return nil, cluster.Errorf(cluster.ReasonStaleEpoch, "partition %s has changed since the request; try again", st.partitionName(p))
 		}
 		if err := cmp.Or(st.checkReceiver(to), st.checkKeeper(to, st.topics[p.Topic].Store, "")); err != nil {
 			return nil, err
@@ -74,7 +74,7 @@ func (st *state) replacements(id cluster.NodeID, list []*storagev1.Replacement) 
 		owners[p] = to
 	}
 	if n := st.owned[id]; n != len(owners) {
-		return nil, cluster.Errorf(cluster.ReasonStaleEpoch, "node %s owns %d partitions, the request names %d; ask again", id, n, len(owners))
+		return nil, cluster.Errorf(cluster.ReasonStaleEpoch, "node %s owns %d partitions, the request names %d; try again", id, n, len(owners))
 	}
 	return owners, nil
 }
@@ -107,9 +107,9 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 	name, store, owner := st.partitionName(p), st.topics[p.Topic].Store, st.nodes[a.Owner]
 	switch {
 	case store == "":
-		return refused(cluster.Invalid("topic", "partition %s is kept by the log: only those of other stores are directories", name))
+		return refused(cluster.Invalid("topic", "partition %s is a log partition: only partitions of other stores are directories", name))
 	case uint64(a.Epoch) != c.GetExpectEpoch():
-		return refused(cluster.Errorf(cluster.ReasonStaleEpoch, "partition %s has changed since the request; ask again", name))
+		return refused(cluster.Errorf(cluster.ReasonStaleEpoch, "partition %s has changed since the request; try again", name))
 	case a.Owner != to && owner.Status != cluster.NodeDead:
 		return refused(cluster.Errorf(cluster.ReasonBlocked, "partition %s: its owner %s is alive", name, a.Owner))
 	case a.Owner != to && owner.Incarnation != cluster.Incarnation(c.GetIncarnation()):
@@ -146,7 +146,7 @@ func (st *state) adoptCopy(c *storagev1.AdoptCopy, a cluster.Assignment) Result 
 	case a.Unconfirmed:
 		return refused(st.unconfirmed(a))
 	case n.Status != cluster.NodeAlive:
-		return refused(cluster.Blocked("node "+string(id)+" is dead", "node %s is dead: start it, so that it can put its copy's records into %s", id, st.partitionName(p)))
+		return refused(cluster.Blocked("node "+string(id)+" is dead", "node %s is dead: start it, so that it can salvage its copy's records into %s", id, st.partitionName(p)))
 	}
 	for _, o := range st.outcomesWhere(func(o cluster.Outcome) bool {
 		return o.Partition == p && o.Source == id && o.Kind == cluster.OutcomeForced

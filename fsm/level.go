@@ -83,7 +83,7 @@ func (st *state) raiseLevel(c *storagev1.RaiseLevel) Result {
 	}
 	for _, name := range slices.Sorted(maps.Keys(st.controllers)) {
 		if !slices.Contains(c.GetControllers(), string(name)) {
-			return refused(cluster.Errorf(cluster.ReasonBlocked, "controller %s was added meanwhile: try again", name))
+			return refused(cluster.Errorf(cluster.ReasonBlocked, "controller %s was added concurrently: try again", name))
 		}
 	}
 	// A cluster without nodes has nobody who could have used an older version.
@@ -98,7 +98,7 @@ func (st *state) raiseLevel(c *storagev1.RaiseLevel) Result {
 
 // tooNew is why a program does not go on with a state that it can't read.
 func tooNew(l Level) error {
-	return fmt.Errorf("the state uses level %d, this program knows %d: start a version that is at least as new as the one that the cluster was upgraded to", l, NewestLevel)
+	return fmt.Errorf("the state uses level %d, but this binary supports only %d: run the version that the cluster was upgraded to, or a newer one", l, NewestLevel)
 }
 
 // revise makes a revision of a command that changes no record that is watched: it tells the settings once more.

@@ -116,10 +116,10 @@ func TestLevelIsRaisedOnceAllVouch(t *testing.T) {
 	}
 	// What a newer version raised stops this one, by the log and by the state.
 	b := mustEncode(t, raise(NewestLevel+1, "ctl-1", "ctl-2"))
-	if _, err := m.Apply([]Entry{{Index: m.AppliedIndex() + 1, Command: b}}); err == nil || !strings.Contains(err.Error(), "at least as new") {
+	if _, err := m.Apply([]Entry{{Index: m.AppliedIndex() + 1, Command: b}}); err == nil || !strings.Contains(err.Error(), "run the version") {
 		t.Errorf("a newer level was applied: %v", err)
 	}
-	if err := newState(1).loadMeta(keyLevel, value64(uint64(NewestLevel)+1)); err == nil || !strings.Contains(err.Error(), "at least as new") {
+	if err := newState(1).loadMeta(keyLevel, value64(uint64(NewestLevel)+1)); err == nil || !strings.Contains(err.Error(), "run the version") {
 		t.Errorf("a newer level was loaded: %v", err)
 	}
 }

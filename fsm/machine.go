@@ -195,7 +195,7 @@ func (m *Machine) Apply(entries []Entry) ([]Result, error) {
 	index := m.applied.Load()
 	for i, e := range entries {
 		if e.Index <= index {
-			return nil, fmt.Errorf("apply entry %d: entry %d is applied already", e.Index, index)
+			return nil, fmt.Errorf("apply entry %d: entry %d was already applied", e.Index, index)
 		}
 		index = e.Index
 		r, err := st.applyEntry(e)

@@ -69,10 +69,10 @@ func (r Reader) MoveRefusal(a cluster.Assignment, target cluster.NodeID) *cluste
 
 func (st *state) checkTarget(a cluster.Assignment, target cluster.NodeID) *cluster.Error {
 	if target == a.Owner {
-		return cluster.Invalid("target", "%s owns partition %s already", target, st.partitionName(a.Partition))
+		return cluster.Invalid("target", "%s already owns partition %s", target, st.partitionName(a.Partition))
 	}
 	if target == a.Target {
-		return cluster.Invalid("target", "%s is the target of partition %s already", target, st.partitionName(a.Partition))
+		return cluster.Invalid("target", "%s is already the target of partition %s", target, st.partitionName(a.Partition))
 	}
 	if err := cmp.Or(st.checkReceiver(target), st.checkEligible(target, st.topics[a.Partition.Topic], a.Owner), st.checkSource(a)); err != nil {
 		return err
@@ -104,8 +104,8 @@ func (st *state) checkSource(a cluster.Assignment) *cluster.Error {
 
 // unconfirmed refuses what needs an owner.
 func (st *state) unconfirmed(a cluster.Assignment) *cluster.Error {
-	return cluster.Blocked("not confirmed since the restore", "partition %s waits for its confirmation: the controllers were restored from a backup, and not all "+
-		"nodes that may hold it have said so (override: cluster partition adopt %s --from NODE)", st.partitionName(a.Partition), st.partitionName(a.Partition))
+	return cluster.Blocked("not confirmed since the restore", "partition %s has no confirmed owner: the controllers were restored from a backup, and not all "+
+		"nodes that may hold it have reported (override: cluster partition adopt %s --from NODE)", st.partitionName(a.Partition), st.partitionName(a.Partition))
 }
 
 // stable returns a without a move, one epoch later.
@@ -288,7 +288,7 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 	}
 	// A new leader that never heard the node knows nothing of what it acknowledged.
 	if source.DeadHWMsUnknown && !c.GetAcceptLoss() {
-		return st.gate(a, "completeness", "the copy ends at offset %d, and what owner %s had acknowledged was not known to the controller that declared it dead",
+		return st.gate(a, "completeness", "the copy ends at offset %d, and the high watermark of owner %s was unknown to the controller that declared it dead",
 			c.GetStagedLeo(), source.ID)
 	}
 	leo, need := c.GetStagedLeo(), max(c.GetReadHwm(), deadHWM(source, p))

@@ -121,7 +121,7 @@ func (st *state) markDead(c *storagev1.MarkDead) Result {
 	// Invariant I10: a verdict is about one incarnation; a node that came back meanwhile is not hit.
 	if n.Status != cluster.NodeAlive || n.Incarnation != cluster.Incarnation(c.GetIncarnation()) {
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
-			"node %s is %s with incarnation %d; the verdict is about %d", n.ID, n.Status, n.Incarnation, c.GetIncarnation()))
+			"node %s is %s with incarnation %d; the missed heartbeats were those of incarnation %d", n.ID, n.Status, n.Incarnation, c.GetIncarnation()))
 	}
 	n.Status = cluster.NodeDead
 	n.DeadAt = st.now

@@ -79,7 +79,7 @@ func rebirth(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluster.Re
 		return cluster.Restored{}, err
 	}
 	if st.revision != h.Revision {
-		return cluster.Restored{}, fmt.Errorf("the backup's head says revision %d, its state is at %d", h.Revision, st.revision)
+		return cluster.Restored{}, fmt.Errorf("the backup header has revision %d, but its state is at %d", h.Revision, st.revision)
 	}
 	base := cluster.Revision((uint64(st.revision)/rebaseStep + 1) * rebaseStep)
 	restored := cluster.Restored{

@@ -468,7 +468,7 @@ func (st *state) loadKey(key, value []byte) error {
 	case prefixHistory:
 		return nil // read on demand
 	default:
-		return fmt.Errorf("is of a kind that this version does not know; upgrade this process")
+		return fmt.Errorf("is of a type that this version does not support; upgrade this process")
 	}
 	return nil
 }
@@ -495,7 +495,7 @@ func (st *state) loadMeta(key, value []byte) error {
 			return tooNew(st.level)
 		}
 	default:
-		return fmt.Errorf("is of a kind that this version does not know; upgrade this process")
+		return fmt.Errorf("is of a type that this version does not support; upgrade this process")
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func checkAdopted(c *storagev1.CreateTopic) *cluster.Error {
 	case c.GetAdopted() == nil:
 		return nil
 	case c.GetStore() == "":
-		return cluster.Invalid("store", "the log adopts no directory: name another store")
+		return cluster.Invalid("store", "the log cannot adopt a directory: choose another store")
 	case len(c.GetOwners()) != 1 || cluster.NodeID(c.GetOwners()[0]) != at.Node:
 		return cluster.Invalid("node_id", "a directory becomes one partition, which node %s owns", at.Node)
 	}
@@ -106,11 +106,11 @@ func (st *state) checkFollower(c *storagev1.CreateTopic, id cluster.TopicID) *cl
 	case !c.GetFollows():
 		return nil
 	case !ok:
-		return cluster.Invalid("parent", "a topic that follows another has to name it")
+		return cluster.Invalid("parent", "is required for a follower topic")
 	case parent.Store != "" || c.GetStore() != "":
-		return cluster.Invalid("store", "only topics of the log can follow, and be followed")
+		return cluster.Invalid("store", "only log topics can follow or be followed")
 	case int(parent.Partitions) != n:
-		return cluster.Invalid("partitions", "must be %d, as many as topic %s has, since each partition follows the one of the same index; is %d",
+		return cluster.Invalid("partitions", "must be %d, the same as the followed topic %s; got %d",
 			parent.Partitions, parent.Name, n)
 	}
 	return nil
@@ -137,7 +137,7 @@ func (st *state) deleteTopic(c *storagev1.DeleteTopic) Result {
 	}
 	followers := st.followers(t.ID)
 	if len(followers) > 0 && !c.GetDetach() {
-		err := cluster.Errorf(cluster.ReasonBlocked, "topic %s is followed by %s (override: topic delete %s --detach, which leaves it what it has)",
+		err := cluster.Errorf(cluster.ReasonBlocked, "topic %s is followed by %s (override: topic delete %s --detach, after which followers keep their records)",
 			t.Name, followers[0].Name, t.Name)
 		for _, f := range followers {
 			err.Blockers = append(err.Blockers, f.Name+" follows it")

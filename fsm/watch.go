@@ -34,7 +34,7 @@ func (m *Machine) Changes(after cluster.Revision, limit int) ([]cluster.Revision
 		return nil, nil
 	}
 	if oldest := st.oldest(); after > st.revision || after+1 < oldest {
-		err := cluster.Errorf(cluster.ReasonRevisionCompacted, "revision %d is not kept (kept: %d to %d)", after+1, oldest, st.revision)
+		err := cluster.Errorf(cluster.ReasonRevisionCompacted, "revision %d is not available (available: %d to %d)", after+1, oldest, st.revision)
 		err.Oldest = oldest
 		return nil, err
 	}

@@ -150,7 +150,7 @@ func TestMisspeltNamesGetAProposal(t *testing.T) {
 		{cluster.NoTopic("ordres"), []string{"topic", "describe", "ordres"}, "ordres does not exist; did you mean orders? (see: naradctl-plane topic list)"},
 		{cluster.NoTopic("order"), []string{"cluster", "move", "start", "order/1", "--to", "node-1"}, "did you mean orders?"},
 		{cluster.NoNode("nde-21"), []string{"cluster", "move", "start", "orders/1", "--to", "nde-21"}, "did you mean node-21? (see: naradctl-plane cluster members)"},
-		{cluster.NoNode("node-9"), []string{"cluster", "maintenance", "start", "node-9"}, "is no member; did you mean node-1? (see"},
+		{cluster.NoNode("node-9"), []string{"cluster", "maintenance", "start", "node-9"}, "is not a member; did you mean node-1? (see"},
 		{cluster.ValidateNodeID("NODE-1"), []string{"cluster", "decommission", "NODE-1"}, "did you mean node-1?"},
 		{cluster.NoController("ctl-9"), []string{"topic", "describe", "x"}, "(see: naradctl-plane cluster controllers list)"},
 		{cluster.NoGroup("orders", "me"), []string{"topic", "describe", "x"}, "(see: naradctl-plane group list TOPIC)"},
@@ -332,7 +332,7 @@ func TestMembersByName(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 	a.says(members(member("node-2", false, 1)))
-	run(t, "", "cluster", "members", "node-7", "--addr", a.address).is(t, codeNotFound, "node node-7 is no member")
+	run(t, "", "cluster", "members", "node-7", "--addr", a.address).is(t, codeNotFound, "node node-7 is not a member")
 }
 
 func TestSinceIsADurationOrATime(t *testing.T) {

@@ -58,7 +58,7 @@ func (a *app) planCommand() *cobra.Command {
 
 func (a *app) planTable(w io.Writer, m *planev1.PlanMovesResponse, explain bool) {
 	if len(m.GetMoves()) == 0 {
-		fmt.Fprintln(w, "nothing is to be moved")
+		fmt.Fprintln(w, "no moves are planned")
 	} else {
 		plannedTable(w, m.GetMoves(), explain || a.wide())
 	}
@@ -72,7 +72,7 @@ func (a *app) planTable(w io.Writer, m *planev1.PlanMovesResponse, explain bool)
 			now++
 		}
 	}
-	fmt.Fprintf(w, "%s, %s: %d at once, %d wait; %d can't move\n", plural(len(m.GetMoves()), "move"), size(m.GetBytes()), now,
+	fmt.Fprintf(w, "%s, %s: %d starting now, %d waiting, %d blocked\n", plural(len(m.GetMoves()), "move"), size(m.GetBytes()), now,
 		len(m.GetMoves())-now, len(m.GetBlocked()))
 	fmt.Fprintln(w, estimateLine(m.GetEstimate()))
 	for _, n := range m.GetNotes() {
@@ -186,7 +186,7 @@ func whyNotTable(w io.Writer, m *planev1.ExplainPartitionResponse) {
 		fmt.Fprintln(w, "  "+r)
 	}
 	if p := m.GetPlanned(); p.GetTo() != "" {
-		fmt.Fprintf(w, "  it is to go to %s\n", p.GetTo())
+		fmt.Fprintf(w, "  planned destination: %s\n", p.GetTo())
 	}
 	if m.GetNextCommand() != "" {
 		fmt.Fprintln(w, "  next: "+m.GetNextCommand())

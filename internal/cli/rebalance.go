@@ -31,13 +31,13 @@ To restrict balancing without stopping drains, set a window or turn balancing of
 					was := m.GetPrevious().GetRebalancePaused()
 					switch {
 					case was == paused && paused:
-						fmt.Fprintln(w, "rebalancing was paused already")
+						fmt.Fprintln(w, "rebalancing was already paused")
 					case was == paused:
 						fmt.Fprintln(w, "rebalancing was not paused")
 					case paused:
-						fmt.Fprintln(w, "rebalancing is paused; moves under way go on")
+						fmt.Fprintln(w, "rebalancing is paused; moves in flight continue")
 					default:
-						fmt.Fprintln(w, "rebalancing goes on")
+						fmt.Fprintln(w, "rebalancing resumed")
 					}
 				})
 			},

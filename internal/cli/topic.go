@@ -51,7 +51,7 @@ index if that takes no extra moves. No records are copied.
   naradctl-plane topic create orders-copy --follow orders`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if follow != "" && parent != "" && parent != follow {
-				return withCode(codeUsage, fmt.Errorf("--parent %s and --follow %s name two topics: a topic is kept away from the one that it follows", parent, follow))
+				return withCode(codeUsage, fmt.Errorf("--parent %s and --follow %s conflict: a follower's parent is the topic that it follows", parent, follow))
 			}
 			if follow != "" {
 				parent = follow
@@ -98,7 +98,7 @@ func (a *app) partitionsOf(ctx context.Context, topic string) (uint32, error) {
 func followingLine(f *planev1.Following) string {
 	line := fmt.Sprintf("%s follows %s and is %s behind", f.GetTopic(), f.GetParent(), plural(int(f.GetBehind()), "record"))
 	if f.GetMissed() > 0 {
-		line += fmt.Sprintf("; retention removed %s before they were taken", plural(int(f.GetMissed()), "record"))
+		line += fmt.Sprintf("; retention removed %s before they were replicated", plural(int(f.GetMissed()), "record"))
 	}
 	if f.GetAhead() > 0 {
 		line += fmt.Sprintf("; it has %s that %s has lost (naradctl-plane topic fill %s --from %s)", plural(int(f.GetAhead()), "record"), f.GetParent(), f.GetParent(), f.GetTopic())
@@ -127,7 +127,7 @@ func (a *app) topicListCommand() *cobra.Command {
 func (a *app) topicDescribeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "describe NAME", SuggestFor: []string{"show", "get", "info"},
-		Short:   "Show where a topic's partitions are",
+		Short:   "Show a topic's configuration and partition owners",
 		Example: "  naradctl-plane topic describe orders",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return show(cmd.Context(), a, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: args[0]}, func(w io.Writer, m *planev1.DescribeTopicResponse) {
@@ -190,8 +190,8 @@ Topics that follow it keep it from being deleted. --detach leaves them the recor
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&detach, "detach", false, "let the topics that follow it go on without it")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask, on a terminal")
+	cmd.Flags().BoolVar(&detach, "detach", false, "turn its followers into independent topics")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }
 
@@ -217,13 +217,14 @@ func (a *app) topicFillCommand() *cobra.Command {
 	var dryRun, wait bool
 	cmd := &cobra.Command{
 		Use:   "fill TOPIC --from FOLLOWER",
-		Short: "Give a topic back what it has lost and a following topic still has",
-		Long: `Give a topic back what it has lost and a topic that follows it still has: all records of partitions that began anew because their
-disk was gone, and those that a forced promotion left behind. They come in their old order, behind what was produced since; consumers get them as
-new records. Until all are there, the partition takes no new ones: those go to other partitions, or wait.
+		Short: "Restore a topic's lost records from its follower",
+		Long: `Restore records that a topic has lost but its follower still has: those of partitions that were recreated
+after a disk failure, and those dropped by a forced promotion. They are appended in their original
+order, and consumers receive them as new records. Until a partition is filled, new records go to other
+partitions or are queued.
 
-"cluster status" and "topic describe" say when there is something to get back. The partitions go on by themselves, whatever becomes of this
-command; run it again to see how far they are.`,
+"cluster status" and "topic describe" report when records can be restored. The fill continues if this
+command exits; run it again to see the progress.`,
 		Example: "  naradctl-plane topic fill orders --from orders-copy --dry-run\n  naradctl-plane topic fill orders --from orders-copy --wait",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if from == "" {
@@ -239,14 +240,14 @@ command; run it again to see how far they are.`,
 				}
 				return true, a.print(m, func(w io.Writer) { printFill(w, args[0], from, m, dryRun) })
 			}, func(context.Context) error {
-				return withCode(codeTimeout, errors.New("stopped watching; the partitions go on"))
+				return withCode(codeTimeout, errors.New("stopped waiting; the fill continues"))
 			})
 		},
 	}
 	a.agentFlag(cmd)
 	cmd.Flags().StringVar(&from, "from", "", "topic that follows this one")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would come back")
-	cmd.Flags().BoolVar(&wait, "wait", false, "return when everything is back")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be restored, and change nothing")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until all records are restored")
 	return cmd
 }
 

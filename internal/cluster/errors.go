@@ -152,11 +152,11 @@ func unknown(k Kind, name, format string, args ...any) *Error {
 func NoTopic(name string) *Error { return unknown(KindTopic, name, "topic %s does not exist", name) }
 
 // NoNode says that no member is called so.
-func NoNode(id NodeID) *Error { return unknown(KindNode, string(id), "node %s is no member", id) }
+func NoNode(id NodeID) *Error { return unknown(KindNode, string(id), "node %s is not a member", id) }
 
 // NoController says that no controller is called so.
 func NoController(name ControllerName) *Error {
-	return unknown(KindController, string(name), "controller %s is no member", name)
+	return unknown(KindController, string(name), "controller %s is not a member", name)
 }
 
 // NoGroup says that no partition of a topic knows the consumer group.

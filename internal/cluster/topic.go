@@ -48,7 +48,7 @@ type AdoptedDirectory struct {
 // ValidateDirectory returns a ReasonInvalid error when path can't be adopted on any host.
 func ValidateDirectory(path string) error {
 	if !filepath.IsAbs(path) || filepath.Clean(path) != path || len(path) > MaxDirectoryLen || strings.ContainsFunc(path, unicode.IsControl) {
-		return Invalid("directory", "%q is not the whole path of a directory, such as /var/lib/redis", path)
+		return Invalid("directory", "%q is not a clean, absolute directory path, such as /var/lib/redis", path)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ const followLevel = 2
 func (c *Controller) checkFollowers(w snapshot.State) error {
 	for _, n := range w.Nodes {
 		if n.Status != cluster.NodeAlive || c.live.Session(n.ID).Report.GetLevel() < followLevel {
-			return cluster.Blocked("node "+string(n.ID), "topics can follow others once all nodes know how: node %s is dead, silent, or runs an older version", n.ID)
+			return cluster.Blocked("node "+string(n.ID), "follower topics require support on all nodes: node %s is dead, silent, or runs an older version", n.ID)
 		}
 	}
 	return nil

@@ -57,7 +57,7 @@ func (c *Controller) CreateTopic(ctx context.Context, req *planev1.CreateTopicRe
 		var ok bool
 		c.machine.Read(func(rd fsm.Reader) { t, ok = rd.Topic(cluster.TopicID(r.Value)) })
 		if !ok {
-			return nil, cluster.NotFound("topic %s was created and deleted again", req.GetName())
+			return nil, cluster.NotFound("topic %s was deleted immediately after it was created", req.GetName())
 		}
 		m := wire.TopicToProto(t)
 		m.Parent = req.GetParent()

@@ -244,7 +244,7 @@ func TestWhatCantBeAdopted(t *testing.T) {
 	must(t, os.MkdirAll(filepath.Join(root, "used", "x"), 0o755))
 	must(t, os.Mkdir(filepath.Join(root, "used.away"), 0o755))
 	for path, want := range map[string]string{
-		"redis": "whole path", "/var/lib/": "whole path", "/nowhere/redis": "no such file", "/etc": "system directory",
+		"redis": "absolute", "/var/lib/": "absolute", "/nowhere/redis": "no such file", "/etc": "system directory",
 		root + "/empty": "is empty", root + "/link": "use that path", root + "/moved": "became a partition",
 		root + "/frozen": "Its files are in " + root + "/frozen.away", root + "/file": "is a file, not a directory", root + "/posing": "is a file, not a directory",
 		root + "/used": "used.away already exists",

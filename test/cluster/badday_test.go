@@ -32,7 +32,7 @@ func TestForgetAndAdopt(t *testing.T) {
 	}
 	e.wants(5, "agent-9", "cluster", "members", "forget", "agent-9", "--accept-loss")
 	e.wants(3, "is alive", "cluster", "members", "forget", victim, "--accept-loss")
-	e.wants(5, "no member", "cluster", "maintenance", "start", "agent-9")
+	e.wants(5, "not a member", "cluster", "maintenance", "start", "agent-9")
 
 	dead := e.cluster.Process(victim)
 	e.must(dead.Kill())
@@ -90,7 +90,7 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.wants(0, "not in maintenance any more", "cluster", "maintenance", "stop", from)
 
 	// The pause and the settings say what they changed.
-	e.wants(0, "paused already", "cluster", "rebalance", "pause")
+	e.wants(0, "already paused", "cluster", "rebalance", "pause")
 	e.wants(0, "rebalancing", "cluster", "rebalance", "status")
 	e.wants(0, "max_in_flight_moves: 8 → 5", "cluster", "settings", "set", "max_in_flight_moves=5")
 	e.wants(0, "copy_rate_per_node: unlimited → 64 KiB/s", "cluster", "settings", "set", "copy_rate_per_node=64KiB")

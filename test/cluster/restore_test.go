@@ -149,7 +149,7 @@ func TestRestoreRefusals(t *testing.T) {
 			t.Errorf("%s: %s was made", what, target)
 		}
 	}
-	refused("no backup", []byte("hello, this is some other file"), "no backup")
+	refused("no backup", []byte("hello, this is some other file"), "not a controller backup")
 	refused("cut off", whole[:len(whole)-9], "backup")
 	flipped := slices.Clone(whole)
 	flipped[len(flipped)/2] ^= 1

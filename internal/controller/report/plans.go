@@ -21,13 +21,13 @@ func SimulatedPlan(c *snapshot.Cluster, f planner.Foresight) *planev1.PlanMovesR
 	res.Estimate = estimate(c, simulatedWorkload(c, f))
 	note := func(format string, args ...any) { res.Notes = append(res.Notes, fmt.Sprintf(format, args...)) }
 	if c.Live.WarmingUp {
-		note("controller %s has just begun to lead and waits for the nodes' reports: sizes and disks may be missing", c.Self)
+		note("controller %s was just elected and is waiting for node reports: sizes and disks may be missing", c.Self)
 	}
 	if c.Window.Closed() {
 		note("%s: balancing moves wait until then", closedWindowText(c))
 	}
 	if f.Paused {
-		note("rebalancing is paused: nothing of this begins (resume: naradctl-plane cluster rebalance resume)")
+		note("rebalancing is paused: none of these moves will start (resume: naradctl-plane cluster rebalance resume)")
 	}
 	for _, id := range f.Settling {
 		note("node %s receives nothing yet: it is silent, or joined or came back less than rebalance_delay=%s ago", id, c.Settings.RebalanceDelay)
@@ -179,14 +179,14 @@ func explainMore(c *snapshot.Cluster, a cluster.Assignment, is planner.Placement
 		e.NextCommand = "naradctl-plane cluster members"
 	case planner.Pinned:
 		if owner.Status == cluster.NodeDead {
-			add("start the agent of %s again with its data directory", a.Owner)
+			add("restart the agent of %s with its data directory", a.Owner)
 			e.NextCommand = "naradctl-plane cluster members"
 		}
 	}
 	if c.Settings.RebalancePaused && is == planner.Settled {
-		add("rebalancing is paused, too")
+		add("rebalancing is also paused")
 	}
 	if c.Live.WarmingUp {
-		add("controller %s has just begun to lead and plans when all nodes have reported", c.Self)
+		add("controller %s was just elected and will plan when all nodes have reported", c.Self)
 	}
 }
