@@ -25,10 +25,10 @@ func TestReferenceFollowsTheProgram(t *testing.T) {
 	must(t, err)
 	page := string(text)
 	for head, rows := range map[string]string{
-		"| command | |\n|---|---|\n":                                 commandRows(),
-		"| call of controllers | needs | by HTTP |\n|---|---|---|\n": callRows("naradplane.v1"),
-		"| call of agents | needs | by HTTP |\n|---|---|---|\n":      callRows("naradnode.v1"),
-		"| setting | default | |\n|---|---|---|\n":                   settingRows(t),
+		"| Command | Description |\n|---|---|\n":                         commandRows(),
+		"| Controller call | Permission | REST route |\n|---|---|---|\n": callRows("naradplane.v1"),
+		"| Agent call | Permission | REST route |\n|---|---|---|\n":      callRows("naradnode.v1"),
+		"| Setting | Default | Description |\n|---|---|---|\n":           settingRows(t),
 	} {
 		before, after, found := strings.Cut(page, head)
 		old, rest, _ := strings.Cut(after, "\n\n")
