@@ -1,45 +1,35 @@
-// Package nodeagent is a node's life: it registers, keeps a lease, watches what the cluster asks of the
-// node, opens and closes partitions, and hands moves to package transfer.
+// Package nodeagent manages a node's lifecycle: it registers, renews its lease, watches its assignments, opens and
+// closes partitions, reports their health, and passes moves to package transfer.
 //
-// It does not copy, freeze or flip (transfer does), does not know the file format (transfer/store's
-// implementation does), and serves no records (nodeagent/dataplane does). It decides nothing about
-// placement.
+// It does not copy or flip partitions, interpret their files, serve records or decide placement.
 //
 // # Model
 //
-// A node session is an incarnation and a lease. The incarnation is a counter in the agent's database,
-// raised before each registration that follows a start or a verdict. The view is what the node's watch
-// stream folds to: complete as of a revision, never ahead of the replicated state, possibly behind it.
-// Reconciliation is level-triggered: for each partition a pure function, decide, looks at the view, the
-// copies on disk, the markers and the moves at work, and lists what to do.
+// A session consists of an incarnation and a lease. The incarnation is a durable counter, incremented after each
+// start and each time the node is declared dead. The view is the cluster state as of the watch's latest revision,
+// and may be stale. Reconciliation is level-triggered: the pure function in decide.go derives each partition's
+// actions from the view, the copies on disk, the outbound markers and the active moves.
 //
-// # Rules
+// # Invariants
 //
-//   - I7: until the present incarnation is registered the node answers neither Begin nor PrepareHandoff,
-//     and partitions with an outbound marker accept nothing until they were read linearizably. Others are
-//     served from the cached view at once, with or without a control plane.
-//   - I8: a mutation whose outcome is unknown is never reported as refused.
-//   - I9: what is set aside or removed was confirmed by a linearizable read; a partition whose copy is
-//     missing is never replaced by an empty one.
-//   - I10: a lease counts from when its heartbeat was sent, by internal/host/hostclock, and ends with the
-//     incarnation.
+//   - I7: until the current incarnation is registered, the node refuses Begin and PrepareHandoff. A partition with
+//     an outbound marker accepts no writes before a linearizable read. Other partitions are served from the cached
+//     view, even without controllers.
+//   - I8: a mutation with an unknown outcome is never reported as refused.
+//   - I9: a linearizable read precedes every quarantine or deletion. A missing copy is never replaced by an empty
+//     one.
+//   - I10: a lease starts when its heartbeat was sent, is measured by hostclock, and ends with the incarnation.
 //
-// # Faults
+// # Failures
 //
-// A crash: markers, journal and incarnation are synced before what they announce; the cached view is not,
-// since nothing depends on it. Silent controllers: each heartbeat has a quarter of a lease, then another
-// controller is dialled with a fresh connection, and silent watch streams are left. A verdict: the session
-// ends, marked partitions are fenced, a new incarnation registers. A wiped or cloned directory, another
-// cluster's, another process's: refused with the remedy. A failing disk or a stuck partition: its own
-// back-off; heartbeats don't wait for disks.
+// Markers, the journal and the incarnation are synced before use; safety does not depend on the cached view. A
+// heartbeat times out after a quarter of the lease and fails over on a new connection, as does an idle watch. A
+// node that is declared dead fences its marked partitions and registers a new incarnation. A wiped, cloned, foreign
+// or locked directory is refused. Each failing partition has its own backoff, and heartbeats never wait for the
+// disk.
 //
 // # Concurrency
 //
-// Agent.Run owns all goroutines and waits for them: session, one for each watch, reconciler with its
-// tasks, housekeeping, and the moves' within transfer. The view is under Agent's lock; tasks of one
-// partition never overlap.
-//
-// Files: config.go, db.go (database), client.go and control.go (controllers), session.go (lease),
-// watch.go (streams), view.go (pure fold), decide.go (pure decision), reconcile.go and perform.go (its
-// shell), report.go and status.go (heartbeats' content, readiness, problems), apply.go and agent.go (wiring).
+// Agent.Run owns and waits for all goroutines. Agent's lock guards the view, and tasks for one partition never
+// overlap.
 package nodeagent

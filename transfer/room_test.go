@@ -47,7 +47,7 @@ func TestC25DiskFullInTheMiddle(t *testing.T) {
 	p.setTarget(ids[0], "b")
 	eventually.Holds(t, "the move is blocked and says what it needs", func() bool {
 		m := progressOf(b, ids[0])
-		return begun.Load() && m.Phase == cluster.PhaseBlocked && strings.Contains(m.LastError, "not enough room: needs ") &&
+		return begun.Load() && m.Phase == cluster.PhaseBlocked && strings.Contains(m.LastError, "not enough free space: needs ") &&
 			strings.Contains(m.LastError, "has 3.0 KiB")
 	})
 	// What does not fit in 3 KiB is blocked, too; what fits goes on.

@@ -86,7 +86,7 @@ func (r *run) failure(phase move.Phase, err error) move.Failed {
 	return f
 }
 
-var errNoRoom = errors.New("not enough room")
+var errNoRoom = errors.New("not enough free space")
 
 func (r *run) hit(point string, h cluster.Handoff) error { return hit(point, r.p, r.move, h) }
 

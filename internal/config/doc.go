@@ -1,26 +1,13 @@
-// Package config holds the start-up configuration of the daemons: where to listen, where data lives, whom to
-// dial, and the timings that must not change while a process runs.
+// Package config loads and validates the daemons' startup configuration. It does not hold runtime settings; those
+// are cluster.Settings, in the replicated state.
 //
-// It does not hold what operators change while the cluster runs; that is cluster.Settings, in the
-// replicated state.
+//   - Precedence is: flag, environment variable NARADPLANE_<KEY> with underscores for dots, file, default.
+//   - A value is parsed identically from every source and file encoding. Ambiguous input, such as 1,5GiB, a
+//     duplicate key or 012 as a name, is rejected with a suggestion.
+//   - Unknown keys and unknown variables with the prefix are rejected.
+//   - Load returns all errors together, each with its key, value and location.
+//   - A non-loopback listener requires TLS or insecure: true. A wildcard listener requires an advertised address.
+//   - The configuration is not reloaded.
 //
-// Rules:
-//
-//   - A key's value is the first of: command line flag, environment variable NARADPLANE_<KEY> with dots
-//     as underscores, configuration file, default.
-//   - A value means one thing, wherever it is written, and however an editor saves the file. What may be meant in two
-//     ways is refused, with what to write instead: a comma in 1,5GiB, a key that is there twice, 012 as a name.
-//   - A key that does not exist, in the file, is refused by name. So is an environment variable with the
-//     prefix that names no key.
-//   - Load returns every fault at once, each with its key, its value and its place.
-//   - An address that others can reach needs `insecure: true`, since the daemons do not encrypt; an
-//     unspecified listen address needs an explicit advertised one.
-//   - Nothing is read again after the start.
-//
-// The sample deploy/naradctl-plane.yaml is generated from the same structs by WriteSample, and a test keeps
-// the two alike.
-//
-// Files: config.go (the structs and defaults), load.go (sources and order), file.go (what a YAML file says), flags.go (flags
-// from the structs), value.go, size.go, address.go and text.go (what people type), validate.go (faults), print.go (sample
-// and effective values).
+// WriteSample generates deploy/naradctl-plane.yaml from the structs in config.go, and a test keeps it current.
 package config

@@ -2,7 +2,7 @@
 // error. They exist only in binaries built with the tag "faults"; otherwise Hit is an empty function and
 // Handler is nil.
 //
-// A point is named room.step, such as "handoff.granted". Names are the constants below; a test lists
+// A point is named component.step, such as "handoff.granted". Names are the constants below; a test lists
 // them, so a point that is removed from the code fails that test.
 package faults
 

@@ -76,5 +76,5 @@ func (s *Stores) other(name string) (Other, error) {
 	if len(s.others) > 0 {
 		has = strings.Join(slices.Sorted(maps.Keys(s.others)), ", ")
 	}
-	return nil, cluster.Invalid("store", "the agent's configuration has no store %s beside the log; it has %s", name, has)
+	return nil, cluster.Invalid("store", "the agent's configuration has no store %s other than the log; it has %s", name, has)
 }

@@ -1,7 +1,7 @@
-// Package stores sends each partition to the store that its topic names: the log, or a directory that a driver serves.
+// Package stores dispatches each partition to its topic's store: the log, or a directory served by a driver.
 //
-// It keeps nothing. While a topic is not known, a partition belongs to the store that has a copy of it. Without one there is nothing to
-// remove or to end, and what would make something fails and is tried again.
+// It holds no state. While a topic is unknown, its partition belongs to the store that has a copy. If none does,
+// closing and deleting succeed, and creating fails with a retryable error.
 package stores
 
 import (

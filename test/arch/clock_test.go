@@ -33,7 +33,9 @@ var wallUses = map[string][]string{
 	"nodeagent/dataplane/produce.go":                   {"UnixMilli"},               // a record's time
 	"nodeagent/dataplane/reset.go":                     {"AsTime", "UnixMilli"},     // what records' times are compared with
 	"nodeagent/directory/manifest.go":                  {"UnixNano"},                // what a file's own times are compared with
-	"nodeagent/directory/staging.go":                   {"Truncate"},                // of a file
+	"transfer/batch.go":                                {"Truncate"},                // of a staged file
+	"transfer/plan.go":                                 {"Round", "Truncate"},       // of a duration
+	"nodeagent/directory/stagedfile.go":                {"Truncate"},                // of a file
 	"nodeagent/partitionlog/files.go":                  {"Truncate"},                // of a file
 	"nodeagent/partitionlog/retention.go":              {"UnixMilli"},               // retention goes by the records' times
 	"nodeagent/partitionlog/sweep.go":                  {"Truncate"},                // of a file

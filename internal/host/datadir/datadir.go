@@ -1,5 +1,5 @@
-// Package datadir holds a daemon's data directory: one process at a time, and one kind of daemon for ever. It knows the names
-// that are in such a directory, and how to replace a file so that a crash leaves the old one or the new; nothing of what is in them.
+// Package datadir locks a daemon's data directory to one process, and binds it permanently to one kind of daemon.
+// It also replaces files atomically. It does not interpret their contents.
 package datadir
 
 import (

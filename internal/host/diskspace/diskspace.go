@@ -1,10 +1,8 @@
-// Package diskspace keeps the daemons clear of the end of their disks.
+// Package diskspace keeps a reserve of free space for essential writes: completing moves, offsets and the consensus
+// log. Other writes check a Guard first. If another process fills the disk, database writes block until space is
+// freed, because a failed write would terminate the daemon.
 //
-// Each daemon leaves a reserve free, for what must be written whatever happens: the ends of moves, offsets, the log of
-// commands. What only adds to the disk asks a Guard first. When somebody else fills the disk all the same, what a
-// database writes waits for room instead of failing, since a failed write ends its process.
-//
-// What it does not do: it deletes nothing, and it allocates nothing in advance.
+// It does not delete or preallocate anything.
 package diskspace
 
 import (

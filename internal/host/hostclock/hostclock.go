@@ -1,12 +1,11 @@
-// Package hostclock is the clock that a lease runs by on the side that holds it. Go's monotonic clock stands still while a host is
-// suspended, and a lease would be found valid by whoever wakes up long after it has ended.
+// Package hostclock is the clock of a lease holder. Go's monotonic clock stops during suspend, so an expired lease
+// would look valid after resume.
 //
-// It counts suspensions, by the boot time of Linux. Of a virtual machine that is stopped from outside not even that knows; there
-// the wall clock jumps ahead once somebody sets it right, and each jump ahead counts as time that has passed, too. So a wall clock
-// that is set ahead ends leases until the next heartbeat, and none is prolonged by one that is set back.
+// It uses CLOCK_BOOTTIME on Linux. That clock also misses the pause of a virtual machine, so forward jumps of the
+// wall clock count as elapsed time too; on other systems only those do. Setting the clock forward can therefore
+// expire a lease until the next heartbeat, but setting it back never extends one.
 //
-// Who waits for another one's lease to end, as the leader does, stays with the monotonic clock: it waits longer then, which is safe.
-// On other systems than Linux suspensions count once the wall clock shows them.
+// The leader waits for expiry on the monotonic clock. That can only make it wait longer, which is safe.
 package hostclock
 
 import (

@@ -1,17 +1,13 @@
-// Package resync makes durable what a process finds on a disk and is about to build on.
+// Package resync makes existing file contents durable before a process builds on them.
 //
-// Linux says once that it could not write a page. It then takes the page for written and keeps it readable, so later
-// syncs succeed without writing it, and only a power cut shows that it was never on the disk. Who opens a file therefore
-// can't know whether another process, or an earlier try of its own, was told so. What was read beyond the last sync that is
-// known to have succeeded is written again here, and synced, before anything depends on it.
+// Linux reports a writeback error once and then marks the page clean, so later fsyncs succeed without writing it. A
+// process cannot know whether an earlier one received that error. It therefore rewrites and syncs everything after
+// the last fsync that is known to have succeeded.
 //
-// Directories need no such care: a file system that can't write its journal refuses everything from then on. They are synced
-// like anywhere else, since what renamed a file may have been killed before its sync.
+// Directories need only an ordinary sync, because a journal error makes the file system read-only. Pebble needs
+// nothing: it flushes its replayed WAL to new tables when it opens, and exits if a sync fails.
 //
-// Pebble's databases need none either: while one is opened, what is read of its write-ahead log is flushed to new tables, and a new
-// manifest names them. A sync that fails ends the process.
-//
-// It does not know which part of a file is proven; each store does.
+// The package does not track which part of a file is durable; each store does.
 package resync
 
 import (

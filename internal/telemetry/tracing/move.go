@@ -1,7 +1,7 @@
-// Package tracing makes one trace of a move, and carries traces between processes. Without a collector nothing of it costs more than a look.
+// Package tracing records one trace per move and propagates trace context. Without a collector it does nothing.
 //
-// A move has one trace, though a controller and two agents take part in it, and each of them may be replaced in the middle. So nobody hands its ids
-// on: they follow from the cluster's id and the move's.
+// A controller and two agents take part in a move, and any of them may restart. The trace ID is therefore derived
+// from the cluster ID and the move ID rather than passed along.
 package tracing
 
 import (

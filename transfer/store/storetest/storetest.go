@@ -1,5 +1,5 @@
-// Package storetest is the conformance suite of store.PartitionStore: whoever implements the store runs it
-// from a test of their own. It checks each rule that transfer/store states, with a restart and a power cut
+// Package storetest is the conformance suite of store.PartitionStore: each implementation runs it
+// from its own tests. It checks each rule that transfer/store states, with a restart and a power cut
 // where the rule is about durability.
 //
 // The suite appends and reads through functions that the factory gives, since how records get in
