@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/nodeagent"
@@ -71,14 +72,20 @@ func (n *agentNode) observeHealth(m metric.Meter) error {
 	return err
 }
 
-// lastingProblems counts the partitions with a problem older than nodeagent.ProblemAfter.
-func (n *agentNode) lastingProblems() (lasting uint64) {
+// lastingProblems counts the partitions that are damaged or have a problem older than nodeagent.ProblemAfter.
+func (n *agentNode) lastingProblems() uint64 {
+	affected := map[cluster.PartitionID]bool{}
 	for _, p := range n.agent.Problems() {
 		if time.Since(p.Since) >= nodeagent.ProblemAfter {
-			lasting++
+			affected[p.Partition] = true
 		}
 	}
-	return lasting
+	for _, p := range n.logs.Problems() {
+		if p.Cause == health.Damaged {
+			affected[p.Partition] = true
+		}
+	}
+	return uint64(len(affected))
 }
 
 func bit(b bool) uint64 {
