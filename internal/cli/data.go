@@ -97,6 +97,9 @@ func (c *consume) run(ctx context.Context) error {
 		m, err := call(ctx, c.app, clients.Consume, request)
 		switch {
 		case errors.Is(ctx.Err(), context.DeadlineExceeded) && !c.follow:
+			if last == nil && err != nil {
+				return err
+			}
 			fmt.Fprintln(c.stderr, "stopped by --timeout; more records may remain")
 			return c.incomplete(last)
 		case ctx.Err() != nil:

@@ -100,6 +100,41 @@ type watch struct {
 	ready bool
 }
 
+// createGroupBudget is how long one round spends on creating a group. It is less than minPatience.
+const createGroupBudget = 500 * time.Millisecond
+
+// createGroup creates a new group on many partitions concurrently, and returns those left for the next round. Each
+// costs an fsync, so thousands of them would exceed the consumer's timeout.
+func (op *ownedPartitions) createGroup(req *nodev1.ConsumeOwnedRequest) (postponed map[uint32]bool) {
+	if len(req.GetIndexes()) <= parallel {
+		return nil
+	}
+	var lacking []*owned
+	for _, i := range req.GetIndexes() {
+		o, err := op.get(cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: i})
+		if err != nil {
+			continue
+		}
+		if _, _, exists := o.log.Position(req.GetGroup()); !exists {
+			lacking = append(lacking, o)
+		}
+	}
+	postponed = map[uint32]bool{}
+	end := op.now().Add(createGroupBudget)
+	for some := range slices.Chunk(lacking, parallel) {
+		if op.now().Before(end) {
+			each(slices.All(some), func(_ int, o *owned) {
+				_, _ = o.group(req.GetGroup(), true, op.cfg) // round tries again and reports the error
+			})
+			continue
+		}
+		for _, o := range some {
+			postponed[o.partition.Index] = true
+		}
+	}
+	return postponed
+}
+
 // round asks each partition once, or twice when a fair share of each leaves room.
 func (op *ownedPartitions) round(ctx context.Context, req *nodev1.ConsumeOwnedRequest, b budget) (*nodev1.ConsumeOwnedResponse, watch, error) {
 	resp := &nodev1.ConsumeOwnedResponse{}
@@ -110,11 +145,18 @@ func (op *ownedPartitions) round(ctx context.Context, req *nodev1.ConsumeOwnedRe
 	}
 	var sources []source
 	var failed error
+	postponed := op.createGroup(req)
 	for _, i := range req.GetIndexes() {
 		p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: i}
 		o, err := op.get(p)
 		if err != nil {
 			resp.NotOwned = append(resp.NotOwned, i)
+			continue
+		}
+		if postponed[i] {
+			addProblem(resp, p, "the group is still being created")
+			resp.NotOwned = append(resp.NotOwned, i)
+			w.until = op.now()
 			continue
 		}
 		// Taken before reading, so that what comes in between is not missed.

@@ -5,8 +5,10 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -119,4 +121,24 @@ func TestInvalidKeyedRequestIsNotHeldForKeyOrder(t *testing.T) {
 		Topic: "orders", Records: []*nodev1.ProduceRecord{{Key: []byte("k"), Value: make([]byte, cluster.MaxRecordBytes)}},
 	})
 	wantReason(t, err, cluster.ReasonInvalid, "records[0]")
+}
+
+func TestNewGroupOnManyPartitionsIsCreatedOverSeveralRounds(t *testing.T) {
+	const partitions = 3 * parallel
+	c := newCluster(t, DefaultConfig(), "a")
+	req := &nodev1.ConsumeOwnedRequest{Group: "g"}
+	req.TopicId = uint64(c.topic("orders", slices.Repeat([]string{"a"}, partitions)...))
+	for i := range uint32(partitions) {
+		req.Indexes = append(req.Indexes, i)
+	}
+	var elapsed atomic.Int64 // a slow host: each look at the clock takes half the budget
+	op := newOwnedPartitions(c.cfg, Deps{Logs: c.nodes["a"].svc.deps.Logs, Now: func() time.Time {
+		return time.Unix(0, elapsed.Add(int64(createGroupBudget/2)))
+	}}, &Stats{})
+	for _, postponed := range []int{2 * parallel, parallel, 0} {
+		resp, _, err := op.round(t.Context(), req, budget{})
+		if err != nil || len(resp.GetProblems()) != postponed {
+			t.Fatalf("%d partitions postponed, want %d: %v", len(resp.GetProblems()), postponed, err)
+		}
+	}
 }
