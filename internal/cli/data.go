@@ -19,6 +19,9 @@ import (
 // consumeWait is how long a consume waits for a first record.
 const consumeWait = time.Second
 
+// followWarningAfter keeps --follow quiet about the brief unavailability of a move or restart.
+const followWarningAfter = 10 * time.Second
+
 type consume struct {
 	recordPrinter
 	group       string
@@ -181,6 +184,16 @@ func (c *consume) incomplete(m *nodev1.ConsumeResponse) error {
 // warn reports unavailable partitions whenever they change.
 func (c *consume) warn(m *nodev1.ConsumeResponse) {
 	text := describeUnavailable(m)
+	if c.follow && text != "" && len(m.GetDamaged()) == 0 {
+		if c.waitingSince.IsZero() {
+			c.waitingSince = time.Now()
+		}
+		if time.Since(c.waitingSince) < followWarningAfter {
+			return
+		}
+	} else {
+		c.waitingSince = time.Time{}
+	}
 	if text != "" && text != c.warning {
 		fmt.Fprintf(c.stderr, "some partitions are unavailable: %s\n", text)
 	}
