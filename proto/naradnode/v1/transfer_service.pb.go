@@ -1515,16 +1515,16 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\x12KeepFrozenResponse\"@\n" +
 	"\x13NotifyOpenedRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\"\x16\n" +
-	"\x14NotifyOpenedResponse\"a\n" +
+	"\x14NotifyOpenedResponse\"\\\n" +
 	"\x10ReplicationState\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x18\n" +
-	"\ahistory\x18\x02 \x01(\tR\ahistory\x12\x17\n" +
-	"\x04spec\x18\x03 \x01(\fB\x03\x80\x01\x01R\x04spec\"\xa4\x01\n" +
+	"\ahistory\x18\x02 \x01(\tR\ahistory\x12\x12\n" +
+	"\x04spec\x18\x03 \x01(\fR\x04spec\"\x9f\x01\n" +
 	"\tMoveOffer\x12/\n" +
 	"\x04plan\x18\x01 \x01(\v2\x1b.naradplane.v1.MoveForecastR\x04plan\x127\n" +
 	"\bfallback\x18\x02 \x01(\v2\x1b.naradplane.v1.MoveForecastR\bfallback\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x17\n" +
-	"\x04spec\x18\x04 \x01(\fB\x03\x80\x01\x01R\x04spec\"B\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x12\n" +
+	"\x04spec\x18\x04 \x01(\fR\x04spec\"B\n" +
 	"\x15PrepareCutoverRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\"\x18\n" +
 	"\x16PrepareCutoverResponse\"E\n" +
