@@ -108,7 +108,7 @@ func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manif
 	if r.Frozen {
 		keep = 0
 	}
-	use, err := s.opts.Driver.Files(ctx, s.partition(sl, *r), keep)
+	use, err := s.opts.Driver.Files(ctx, s.forListing(sl, *r), keep)
 	if err != nil {
 		return store.Manifest{}, fmt.Errorf("manifest of partition %s: %w", p, err)
 	}

@@ -10,14 +10,16 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/naradctl/naradctl-plane/driver"
 )
 
 // A mount point cannot be renamed, so it is fenced from the inside:
 //
 //   - Its entries move into a subdirectory, which also preserves the mount point's owner, mode and attributes.
 //   - The mount point becomes accessible to root only.
-//   - Each entry is replaced by a symlink to itself. Opening or creating it fails even for root, so a service does not
-//     mistake the directory for a new, empty one.
+//   - Each entry is replaced by a symlink that leads through a plain file. Opening or creating it fails with ENOTDIR,
+//     even for root, so a service does not mistake the directory for a new, empty one.
 //
 // Both directions can be repeated or reversed after a crash at any step.
 
@@ -26,6 +28,8 @@ const (
 	mountAwayName = ".naradctl-plane.away"
 	// mountNoticeName is the file that explains the fence to operators.
 	mountNoticeName = "FENCED-BY-NARADCTL-PLANE.txt"
+	// placeholder is the target of the symlinks.
+	placeholder = mountNoticeName + "/fenced"
 )
 
 // adoptedFiles returns where the files of an adopted directory are.
@@ -69,6 +73,16 @@ func allowTraversal(adopted string) error {
 	return os.Chmod(filepath.Dir(adopted), dirMode)
 }
 
+// forListing is the partition of which the driver reports the file patterns. A driver may derive them from the
+// directory, and must not mistake the placeholders in a fenced mount point for the store's own symlinks.
+func (s *Store) forListing(sl *slot, r record) driver.Partition {
+	p := s.partition(sl, r)
+	if at := s.files(sl, r); at.mounted() {
+		p.Directory = at.now()
+	}
+	return p
+}
+
 // inPlace reports whether the directory is not fenced.
 func (f files) inPlace() bool {
 	if f.mounted() {
@@ -97,6 +111,13 @@ func (f files) fenceMount(why string) error {
 	if err := errors.Join(os.Chown(f.data, os.Geteuid(), -1), os.Chmod(f.data, 0o700), syncDir(f.data)); err != nil {
 		return err
 	}
+	// The service's account may have left a symlink under this name.
+	if err := os.RemoveAll(f.notice()); err != nil {
+		return err
+	}
+	if err := f.explain(why); err != nil {
+		return err
+	}
 	if err := moveEntries(f.data, f.away); err != nil {
 		return err
 	}
@@ -105,15 +126,11 @@ func (f files) fenceMount(why string) error {
 		return err
 	}
 	for _, e := range entries {
-		if err := os.Symlink(e.Name(), filepath.Join(f.data, e.Name())); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := os.Symlink(placeholder, filepath.Join(f.data, e.Name())); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
-	// The service's account may have left a symlink under this name.
-	if err := os.RemoveAll(f.notice()); err != nil {
-		return err
-	}
-	return f.explain(why)
+	return syncDir(f.data)
 }
 
 // mountAwayExists never follows a symlink, because the service's account can create one in its own directory.
@@ -185,7 +202,7 @@ func moveEntries(from, to string) error {
 
 func isPlaceholder(path string) bool {
 	target, err := os.Readlink(path)
-	return err == nil && target == filepath.Base(path)
+	return err == nil && target == placeholder
 }
 
 func copyOwnerAndMode(from, to string) error {

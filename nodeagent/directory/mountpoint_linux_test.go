@@ -7,15 +7,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 func TestAMountPointIsFencedFromTheInside(t *testing.T) {
-	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=0750,uid=1234"); err != nil {
-		t.Skipf("cannot mount a file system: %v", err)
-	}
-	t.Cleanup(func() { must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+	dir := mounts.NewSmall(t, 1<<20).Dir
+	must(t, os.Chown(dir, 1234, 0))
+	must(t, os.Chmod(dir, 0o750))
 	notes := filepath.Join(dir, "sub", "notes")
 	must(t, os.Mkdir(filepath.Dir(notes), 0o755))
 	must(t, os.WriteFile(notes, []byte("before\n"), 0o600))

@@ -169,7 +169,7 @@ func (s *Store) freeName(sl *slot, r record) {
 
 // away takes the files from under whatever could start on them, and proves that nobody can change them.
 func (s *Store) away(ctx context.Context, sl *slot, r record, why string) error {
-	files, err := s.opts.Driver.Files(ctx, s.partition(sl, r), 0)
+	files, err := s.opts.Driver.Files(ctx, s.forListing(sl, r), 0)
 	if err != nil {
 		return err
 	}

@@ -68,3 +68,16 @@ func (s *Small) Free() {
 }
 
 func (s *Small) ballast() string { return filepath.Join(s.Dir, "ballast") }
+
+// Bind makes an existing directory a mount point until the test ends. Without the rights to mount the test is skipped.
+func Bind(t testing.TB, dir string) {
+	t.Helper()
+	if err := syscall.Mount(dir, dir, "", syscall.MS_BIND, ""); err != nil {
+		t.Skipf("bind mount (it needs CAP_SYS_ADMIN): %v", err)
+	}
+	t.Cleanup(func() {
+		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
+			t.Errorf("unmount %s: %v", dir, err)
+		}
+	})
+}
