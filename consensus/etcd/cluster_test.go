@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 		}
 		defer shared.Stop()
 		code := m.Run()
-		if err := goleak.Find(goleak.IgnoreTopFunction("os/exec.(*Cmd).Wait"), goleak.IgnoreAnyFunction("github.com/naradctl/naradctl-plane/test/rig/harness.(*Process).Start.func1")); code == 0 && err != nil {
+		if err := goleak.Find(goleak.IgnoreAnyFunction("os/exec.(*Cmd).Wait")); code == 0 && err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}

@@ -2,7 +2,10 @@ package etcd
 
 import (
 	"context"
+	"errors"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/naradctl/naradctl-plane/consensus"
@@ -24,11 +27,10 @@ func (b *Backend) read(ctx context.Context) (k known, err error) {
 	applied, _ := b.position()
 	attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	resp, err := b.cli.Txn(attempt).Then(clientv3.OpGet(b.keys.head()), clientv3.OpGet(b.keys.election(), clientv3.WithFirstCreate()...)).Commit()
+	head, first, err := b.readHeadAndLeader(attempt)
 	if err != nil {
 		return k, err
 	}
-	head, first := resp.Responses[0].GetResponseRange().Kvs, resp.Responses[1].GetResponseRange().Kvs
 	if k.head, err = b.checkHead(head, applied); err != nil {
 		b.End(err)
 		return k, err
@@ -38,6 +40,29 @@ func (b *Backend) read(ctx context.Context) (k known, err error) {
 	}
 	b.answered()
 	return k, nil
+}
+
+func (b *Backend) readHeadAndLeader(ctx context.Context) (head, leader []*mvccpb.KeyValue, err error) {
+	getHead := clientv3.OpGet(b.keys.head())
+	getLeader := clientv3.OpGet(b.keys.election(), clientv3.WithFirstCreate()...)
+	both, err := b.cli.Txn(ctx).Then(getHead, getLeader).Commit()
+	if err == nil {
+		return both.Responses[0].GetResponseRange().Kvs, both.Responses[1].GetResponseRange().Kvs, nil
+	}
+	if !errors.Is(err, rpctypes.ErrNoSpace) {
+		return nil, nil, err
+	}
+	// Over its quota, etcd 3.4 refuses even read-only transactions. The leader is read last, so it still confirms
+	// leadership as of the head.
+	first, err := b.cli.Do(ctx, getHead)
+	if err != nil {
+		return nil, nil, err
+	}
+	second, err := b.cli.Do(ctx, getLeader)
+	if err != nil {
+		return nil, nil, err
+	}
+	return first.Get().Kvs, second.Get().Kvs, nil
 }
 
 // Barrier implements consensus.Backend.
