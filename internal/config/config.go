@@ -137,6 +137,7 @@ func DefaultConfig() Config {
 			Controllers:       []string{"127.0.0.1:7400"},
 			FollowControllers: true,
 			Stores:            []string{},
+			Labels:            []string{},
 			CapacityWeight:    1,
 			HeartbeatInterval: 2 * time.Second,
 			RerouteAfter:      20 * time.Millisecond,
