@@ -134,6 +134,10 @@ func TestBuiltinPostgreSQLPreflight(t *testing.T) {
 	}
 	equal(t, "directory created", dbhost.Exists(b.p.Directory), false)
 
+	must(t, os.Mkdir(a.path("lost+found"), 0))
+	contains(t, a.offer().Reason, "cannot read", "lost+found")
+	must(t, os.Remove(a.path("lost+found")))
+
 	must(t, a.account.MakeDir(a.Dir+"/space"))
 	must(t, a.account.WriteFile(a.path("patroni.dynamic.json"), nil))
 	must(t, a.account.WriteFile(etc+"/pg_hba.conf", []byte("host all all 127.0.0.0/8 scram-sha-256")))

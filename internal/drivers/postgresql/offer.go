@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -178,7 +179,25 @@ func (s *server) replicationObstacle(ctx context.Context) (string, error) {
 	if _, err = s.findUpstream(ctx); hasCode(err, codeUnauthorized) {
 		return fmt.Sprintf(`pg_hba.conf lacks a rule such as "local replication %s peer"`, s.Login), nil
 	}
-	return s.unloggedFiles(), err
+	return cmp.Or(s.unloggedFiles(), s.skippedFiles()), err
+}
+
+// skippedFiles looks for entries of the data directory that a base backup cannot read or would leave out, such as a
+// mount point's lost+found.
+func (s *server) skippedFiles() string {
+	for _, name := range s.glob("*") {
+		path := s.path(name)
+		if _, isConfig := s.Files[name]; isConfig || name == walDir {
+			continue
+		}
+		if _, err := os.Readlink(path); err == nil {
+			return "a base backup would skip the symbolic link " + path
+		}
+		if !s.account.CanRead(path) && dbhost.Exists(path) {
+			return fmt.Sprintf("a base backup cannot read %s (to fix that: chown %s %[1]s)", path, s.account.Name)
+		}
+	}
+	return ""
 }
 
 // unloggedFiles looks for the init forks of unlogged relations, which does not need a running server.

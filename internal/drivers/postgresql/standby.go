@@ -143,6 +143,11 @@ func (s *server) baseBackup(ctx context.Context) error {
 	if err := errors.Join(s.account.Remove(s.path(dbhost.LogFile)), s.writeConfig(s.Dir, s.standbyConfig())); err != nil {
 		return err
 	}
+	if s.Settings["data_directory_mode"] == "0750" {
+		if err := s.account.Do(func() error { return os.Chmod(s.Dir, 0o750) }); err != nil {
+			return err
+		}
+	}
 	s.Phase = syncing
 	return s.save()
 }

@@ -47,7 +47,7 @@ type state struct {
 var observedSettings = slices.Concat(locationSettings, standbyLimits, tlsFileSettings, []string{
 	"listen_addresses", "port", "unix_socket_directories", "ssl", "logging_collector", "log_directory",
 	"shared_preload_libraries", "session_preload_libraries", "dynamic_library_path", "shared_buffers", "block_size",
-	"wal_level", "archive_mode", "fsync", "synchronous_standby_names", "server_version_num", "max_replication_slots",
+	"wal_level", "archive_mode", "fsync", "synchronous_standby_names", "server_version_num", "data_directory_mode",
 })
 
 func (s *state) number(setting string) int {

@@ -23,7 +23,7 @@ type client struct {
 	*goredis.Client
 	endpoint dbhost.Endpoint
 	login    credentials
-	runID    string
+	pid      int // as the server reports it
 	release  func() bool
 }
 
@@ -45,7 +45,7 @@ func dial(ctx context.Context, account dbhost.Account, at dbhost.Endpoint, login
 		c.release = context.AfterFunc(ctx, func() { _ = c.Client.Close() })
 		info, err := c.info(ctx)
 		if err == nil {
-			c.runID = info["run_id"]
+			c.pid = int(info.number("process_id"))
 			return c, nil
 		}
 		c.close()

@@ -53,7 +53,6 @@ var (
 type location struct {
 	process  dbhost.Process
 	endpoint dbhost.Endpoint
-	runID    string
 }
 
 // instance is what the driver remembers about a data directory. No guarantee depends on it surviving a restart.

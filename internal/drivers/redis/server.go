@@ -89,16 +89,20 @@ func (s *server) connect(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errDenied, err)
 	}
-	if known := s.memory.known.Load(); known != nil && known.process == s.process {
-		if s.client, err = dial(ctx, s.account, known.endpoint, logins); err == nil && s.client.runID == known.runID {
-			return nil
+	try := func(endpoint dbhost.Endpoint) (err error) {
+		if s.client, err = dial(ctx, s.account, endpoint, logins); err == nil && s.client.pid != s.process.PID {
+			s.disconnect()
+			return fmt.Errorf("another server answers at %s", endpoint.Address)
 		}
-		s.disconnect()
+		return err
+	}
+	if known := s.memory.known.Load(); known != nil && known.process == s.process && try(known.endpoint) == nil {
+		return nil
 	}
 	endpoints, err := s.process.Listeners()
 	for _, endpoint := range endpoints {
-		if s.client, err = dial(ctx, s.account, endpoint, logins); err == nil {
-			s.memory.known.Store(&location{s.process, endpoint, s.client.runID})
+		if err = try(endpoint); err == nil {
+			s.memory.known.Store(&location{s.process, endpoint})
 			return nil
 		}
 		if errors.Is(err, errDenied) {
