@@ -121,12 +121,14 @@ agent:
   # Relative capacity, 1 to 1000. A node of weight 3 gets three times the partitions of a node of
   # weight 1.
   capacity_weight: 1
-  # Stores beside the log, as name=address. The address is that of a driver on this host, unix:/path
-  # of a socket or host:port on loopback, or exec:/path of a file with commands. Partitions of a
-  # topic are kept by agents that have its store under the same name.
+  # Stores in addition to the log, as name=driver. The driver is postgresql or redis (optionally
+  # followed by ?key=value options), exec:/path of a command file, or the unix:/path or loopback
+  # host:port of an external driver. A topic is placed on the agents that have its store under the
+  # same name.
   stores: []
   # Absolute path under which each store keeps its partitions. The users that run the services must
-  # be able to traverse it. Defaults to stores in data_dir.
+  # be able to traverse it. Defaults to stores in data_dir; for postgresql and redis, to data_dir
+  # with -stores appended (/var/lib/naradctl-plane-stores with the packages).
   stores_dir: ""
   # Name of a controller on the same host, which is removed when the node is decommissioned.
   # Optional.

@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver/drivertest"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers"
+	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -83,6 +84,12 @@ func (a *app) testStore(ctx context.Context, address string, s storeTest) error 
 		return withCode(codeUsage, err)
 	}
 	subject := drivertest.Subject{Driver: d, Dir: dir, Topic: s.topic, Patience: s.patience, Starts: handle.StartsService}
+	if builtin.Is(address) {
+		// A standby has the port of its source, so it needs another address.
+		if subject.Destination, err = builtin.NewAt(address, "127.0.0.2", state); err != nil {
+			return errors.Join(err, remove())
+		}
+	}
 	client := func(command string) func(context.Context, driver.Partition, string) error {
 		if command == "" {
 			return nil

@@ -90,8 +90,18 @@ func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (us
 	}
 	hindrances = s.unitProblems(partition, processes)
 	if len(processes) > 0 {
-		// An error only means that the driver cannot tell yet. Every move repeats the check.
-		offer, _ := s.driverOffer(ctx, driver.Partition{Name: partition, Directory: dir})
+		offer, err := s.driverOffer(ctx, driver.Partition{Name: partition, Directory: dir})
+		// A built-in driver cannot manage a server that it cannot log in to. For other drivers an error only means
+		// that they cannot tell yet, and every move repeats the check.
+		if s.opts.Starts && s.replicates() {
+			if err != nil {
+				return nil, nil, blocked("%v", err)
+			}
+			// Name the server without its workers.
+			if servers, _ := openfiles.Servers(dir); len(servers) > 0 {
+				users = []string{servers[0].String()}
+			}
+		}
 		hindrances = append(hindrances, offer.Blockers...)
 	}
 	if err := renamable(dir); err != nil {

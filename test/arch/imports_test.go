@@ -95,7 +95,7 @@ var allowed = map[string][]string{
 
 	// Built-in database drivers.
 	"internal/drivers/builtin":    {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql", "internal/drivers/redis"},
-	"internal/drivers/dbhost":     {"driver", "internal/backoff"},
+	"internal/drivers/dbhost":     {"driver", "internal/backoff", "internal/host/atomicfile"},
 	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace"},
 	"internal/drivers/redis":      {"driver", "internal/drivers/dbhost"},
 	// Files that the CLI writes.

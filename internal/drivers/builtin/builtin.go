@@ -3,6 +3,7 @@
 package builtin
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -33,13 +34,23 @@ func Is(address string) bool {
 // New returns the driver that an address names. nodeHost is the node's advertised host, and stateDir a directory for
 // the driver's own files.
 func New(address, nodeHost, stateDir string) (Driver, error) {
+	return build(address, nodeHost, "", stateDir)
+}
+
+// NewAt is like New, but the servers listen on host even if the address has a host option.
+func NewAt(address, host, stateDir string) (Driver, error) {
+	return build(address, host, host, stateDir)
+}
+
+func build(address, defaultHost, forcedHost, stateDir string) (Driver, error) {
 	name, options, _ := strings.Cut(address, "?")
 	if !Is(name) {
 		return nil, fmt.Errorf("unknown driver %q: the built-in drivers are postgresql and redis", name)
 	}
-	host, err := dbhost.Parse(options, nodeHost, stateDir)
+	host, err := dbhost.Parse(options, defaultHost, stateDir)
 	if err != nil {
 		return nil, fmt.Errorf("%s driver: %w", name, err)
 	}
+	host.Address = cmp.Or(forcedHost, host.Address)
 	return constructors[name](host), nil
 }

@@ -57,10 +57,13 @@ func TestRebind(t *testing.T) {
 }
 
 func TestAccountDoesNotBorrowTheAgentsPrivileges(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
 	account, err := Lookup("nobody")
+	if os.Geteuid() != 0 {
+		if !strings.Contains(fmt.Sprint(err), "run the agent as root") {
+			t.Errorf("an unprivileged agent got another user's account: %v", err)
+		}
+		return
+	}
 	must(t, err)
 	private := filepath.Join(t.TempDir(), "private")
 	must(t, os.WriteFile(private, nil, 0o660))

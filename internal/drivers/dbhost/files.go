@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 )
 
 // Files that the drivers keep in a data directory.
@@ -20,8 +21,8 @@ const (
 	StateFile = "naradctl-plane.json"
 	// LogFile receives the output of a server that runs without systemd.
 	LogFile = "naradctl-plane.log"
-	// TempSuffix marks a file that is being replaced.
-	TempSuffix = ".naradctl-new"
+	// TempFiles matches the files that WriteFile has not renamed yet.
+	TempFiles = ".tmp-*"
 )
 
 // Absent reports whether an error means that a path does not exist. A fenced directory is replaced by a plain file.
@@ -69,17 +70,7 @@ func (a Account) WriteFile(path string, data []byte) error {
 				return nil
 			}
 		}
-		temp := path + TempSuffix
-		if err := os.WriteFile(temp, data, 0o600); err != nil {
-			return err
-		}
-		if err := Sync(temp); err != nil {
-			return err
-		}
-		if err := os.Rename(temp, path); err != nil {
-			return err
-		}
-		return Sync(filepath.Dir(path))
+		return atomicfile.Replace(path, data, 0o600)
 	})
 }
 

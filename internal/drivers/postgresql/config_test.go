@@ -28,7 +28,7 @@ func FuzzOverride(f *testing.F) {
 	f.Add("#port = 1\nports = 2", "")
 	f.Fuzz(func(t *testing.T, text, value string) {
 		if !utf8.ValidString(value) {
-			t.Skip()
+			return
 		}
 		want := effective([]byte(text))
 		delete(want, "data_directory")

@@ -17,6 +17,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
@@ -49,7 +51,9 @@ type instance struct {
 	slot     *task
 	backup   *task
 	relay    *dbhost.Relay
-	starts   int // of the current standby
+	// session stays connected to a standby, so that clients do not wait for the logins of Prove and Open.
+	session *pgx.Conn
+	starts  int // of the current standby
 	// replayed is a standby's position, and active is when it last advanced or was streaming.
 	replayed uint64
 	active   time.Time
@@ -60,7 +64,10 @@ func (m *instance) reset() {
 	m.slot.stop()
 	m.backup.stop()
 	m.relay.Close()
-	m.slot, m.backup, m.relay = nil, nil, nil
+	if m.session != nil {
+		closeConn(m.session)
+	}
+	m.slot, m.backup, m.relay, m.session = nil, nil, nil, nil
 }
 
 // task is work that continues between calls.
@@ -209,7 +216,7 @@ func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) 
 // Files implements driver.Driver.
 func (d *Driver) Files(_ context.Context, p driver.Partition, _ time.Duration) (driver.Files, error) {
 	omitted := []string{"postmaster.pid", "postmaster.opts", "pgsql_tmp", "pg_internal.init*", ".s.PGSQL.*",
-		"*" + dbhost.TempSuffix, dbhost.LogFile}
+		dbhost.TempFiles, dbhost.LogFile}
 	if d.newServer(p).hasExternalWAL() {
 		omitted = append(omitted, walDir)
 	}

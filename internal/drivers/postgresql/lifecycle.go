@@ -31,7 +31,7 @@ func (s *server) create(ctx context.Context) error {
 	}
 	port, portErr := s.host.PortFor(s.partition.Name)
 	password, passwordErr := s.host.Password(s.partition.Name)
-	temp := dir + dbhost.TempSuffix
+	temp := dir + ".initdb"
 	if err := errors.Join(portErr, passwordErr, s.usePrograms(ctx, 0), os.RemoveAll(temp)); err != nil {
 		return err
 	}
@@ -217,7 +217,7 @@ func (s *server) tryConnect(ctx context.Context) (connected bool, err error) {
 	case status != "ready":
 		return false, nil
 	}
-	if err = s.connect(ctx); hasCode(err, codeStartingUp) {
+	if err = s.resumeSession(ctx); hasCode(err, codeStartingUp) {
 		return false, nil
 	}
 	return err == nil, err

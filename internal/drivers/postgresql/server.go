@@ -204,6 +204,22 @@ func (s *server) connect(ctx context.Context) error {
 	return cmp.Or(first, fmt.Errorf("no PostgreSQL server is running in %s", s.partition.Directory))
 }
 
+// resumeSession is connect, but reuses what keepSession has left. Both need the instance's lock.
+func (s *server) resumeSession(ctx context.Context) error {
+	s.disconnect()
+	s.conn, s.memory.session = s.memory.session, nil
+	if s.conn != nil && s.conn.Ping(ctx) == nil {
+		return nil
+	}
+	return s.connect(ctx)
+}
+
+func (s *server) keepSession() {
+	if s.conn != nil {
+		s.memory.session, s.conn = s.conn, nil
+	}
+}
+
 func (s *server) disconnect() {
 	if s.conn != nil {
 		closeConn(s.conn)

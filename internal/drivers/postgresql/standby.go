@@ -86,7 +86,7 @@ func (d *Driver) Standby(ctx context.Context, p driver.Partition, from driver.Up
 	if err != nil || s.Phase != syncing {
 		return driver.StandbyStatus{Lost: "the base backup was interrupted, or the standby is detached"}, nil
 	}
-	defer s.disconnect()
+	defer s.keepSession()
 	if m.relay == nil {
 		if err := s.openRelay(from, source); err != nil {
 			return status, err
@@ -217,7 +217,7 @@ func (d *Driver) Prove(ctx context.Context, p driver.Partition, final driver.Fin
 	if err != nil {
 		return err
 	}
-	defer s.disconnect()
+	defer s.keepSession()
 	proof := fmt.Sprintf("%s:%d", final.History, final.Position)
 	if s.Phase == proven && s.Proof == proof {
 		return nil
@@ -225,7 +225,7 @@ func (d *Driver) Prove(ctx context.Context, p driver.Partition, final driver.Fin
 	if s.Phase != syncing {
 		return fmt.Errorf("%s holds no standby of this cutover", p.Directory)
 	}
-	if err := s.connect(ctx); err != nil {
+	if err := s.resumeSession(ctx); err != nil {
 		return err
 	}
 	if err := s.awaitReplay(ctx, final); err != nil {

@@ -229,7 +229,7 @@ func (d *Driver) Files(ctx context.Context, p driver.Partition, hold time.Durati
 	files := driver.Files{
 		Sealed:   []string{"*.base.rdb", "*.base.aof"},
 		Appended: []string{"*.incr.aof"},
-		Omitted:  []string{"temp-*", "*.sock", "*.pid", "*" + dbhost.TempSuffix, dbhost.LogFile},
+		Omitted:  []string{"temp-*", "*.sock", "*.pid", dbhost.TempFiles, dbhost.LogFile},
 	}
 	if hold == 0 {
 		return files, nil

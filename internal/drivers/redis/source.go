@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -117,7 +118,40 @@ func (d *Driver) PrepareCutover(ctx context.Context, p driver.Partition) error {
 	if err != nil {
 		return err
 	}
-	return s.syncAOF()
+	return errors.Join(s.awaitStream(ctx), s.syncAOF())
+}
+
+var standbyInfo = regexp.MustCompile(`,port=0,state=online,offset=(\d+)`)
+
+// acknowledged returns the offset that the standby has confirmed. It is the replica that has no port.
+func acknowledged(info settings) (offset uint64, err error) {
+	err = errors.New("the standby is no longer connected")
+	for i := range info.number("connected_slaves") {
+		if match := standbyInfo.FindStringSubmatch(info[fmt.Sprint("slave", i)]); match != nil {
+			offset, err = strconv.ParseUint(match[1], 10, 64)
+		}
+	}
+	return offset, err
+}
+
+// awaitStream waits until commands reach the standby. After a diskless sync both sides report a working link, but the
+// source holds the stream back until the standby's next acknowledgement.
+func (s *server) awaitStream(ctx context.Context) error {
+	start, err := s.client.info(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = s.client.await(ctx, "the standby to confirm new writes", func(info settings) (bool, error) {
+		offset, err := acknowledged(info)
+		if info["connected_slaves"] == "0" || offset > start.number("master_repl_offset") {
+			return true, err
+		}
+		// A WAIT that cannot be satisfied adds a request for acknowledgements to the stream. If the command is
+		// disabled, the source's periodic ping advances the offset instead.
+		_ = s.client.Do(ctx, "wait", info.number("connected_slaves")+1, 1).Err()
+		return false, nil
+	})
+	return err
 }
 
 // Cutover implements driver.Replicator. Until the ports are closed, Open undoes it without a restart.
@@ -175,8 +209,8 @@ func (s *server) drain(ctx context.Context) (settings, error) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	return s.client.await(ctx, "the last writes to reach the disk and the standby", func(info settings) (bool, error) {
-		if info["connected_slaves"] == "0" {
-			return false, errors.New("the standby is no longer connected")
+		if _, err := acknowledged(info); err != nil {
+			return false, err
 		}
 		if written, err := aofWritten(info); !written || err != nil {
 			return false, err
