@@ -23,6 +23,8 @@ type env struct {
 	work, profiles          string
 	sizeMiB, moves, drained int
 	assignments, agents     int
+	redisKeys, pgScales     string
+	dbMoves                 int
 	round                   time.Duration
 	sink                    sink
 

@@ -46,6 +46,8 @@ var groups = []group{
 	{"copy", "copying 2 GiB: one partition, eight at once, with TLS", without, copies},
 	{"rsync", "the same against rsync", without, rsync},
 	{"freeze", "how long a partition is frozen, by size and write rate", 2, freezes},
+	{"redis", "the write pause of a Redis move, against a scripted switchover", without, redisPauses},
+	{"postgresql", "the same for PostgreSQL", without, postgresPauses},
 	{"client", "what clients see of a drain", 3, clients},
 	{"log", "producing and consuming against NATS JetStream", 3, logs},
 	{"propose", "proposals against etcd", 0, proposals},
@@ -87,6 +89,9 @@ func run() error {
 	flag.StringVar(&e.profiles, "profiles", "", "`directory` for CPU and allocation profiles of the daemons; none when empty")
 	flag.IntVar(&e.sizeMiB, "size", 2048, "`MiB` of the copied partitions; freezes of larger ones are left out")
 	flag.IntVar(&e.moves, "moves", 20, "moves of each partition whose freezes are measured")
+	flag.StringVar(&e.redisKeys, "redis-keys", "1000000,10000000", "comma-separated `sizes` of the moved Redis")
+	flag.StringVar(&e.pgScales, "pg-scales", "20,300", "comma-separated pgbench `scales` of the moved PostgreSQL")
+	flag.IntVar(&e.dbMoves, "db-moves", 5, "moves and scripted switchovers for each database size and writer count")
 	flag.IntVar(&e.drained, "drain", 10_000, "empty partitions to drain")
 	flag.IntVar(&e.assignments, "assignments", 1_000_000, "assignments of the restart")
 	flag.IntVar(&e.agents, "agents", 10_000, "agents of the watches and heartbeats, at most")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
@@ -49,8 +49,11 @@ const older = "older"
 
 type services struct {
 	demo
-	examples string // the directory with the drivers that ship
-	mib      int
+	examples     string // the directory with the drivers that ship
+	mib          int
+	phasesOnly   bool
+	kinds        []kind
+	plannedKills int
 
 	stores  map[string]stores.Store    // by node and kind, such as "agent-1/redis"
 	clients map[string]*stores.Load    // by kind
@@ -60,13 +63,7 @@ type services struct {
 
 func playServices(args []string) int {
 	d := &services{stores: map[string]stores.Store{}, clients: map[string]*stores.Load{}, alone: map[string][]time.Duration{}, hand: map[string][]time.Duration{}}
-	for _, k := range kinds {
-		names := k.names()
-		if k.name == "redis" {
-			names = append(names, older+"/0")
-		}
-		d.clients[k.name] = stores.NewLoad(k.pace, names...)
-	}
+	flag.BoolVar(&d.phasesOnly, "phases-only", false, "run only the kills in each phase, with fewer databases")
 	flag.BoolVar(&d.kills, "kills", true, "kill -9 source, destination, driver and leader inside moves; without, pauses are those of undisturbed moves")
 	flag.StringVar(&d.examples, "examples", "deploy/stores", "the `directory` with the drivers that ship")
 	flag.IntVar(&d.mib, "load-mib", 32, "how much each Redis and PostgreSQL holds before anything moves")
@@ -82,15 +79,38 @@ func playServices(args []string) int {
 func (d *services) play(ctx context.Context) (string, error) {
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
-	err := d.perform(ctx, 10*time.Minute, []stage{
+	d.kinds = kinds
+	if d.phasesOnly {
+		d.kinds = []kind{{"redis", 1, 20 * time.Millisecond}, {"postgresql", 1, 20 * time.Millisecond}}
+	}
+	for _, k := range d.kinds {
+		names := k.names()
+		if k.name == "redis" {
+			names = append(names, older+"/0")
+		}
+		d.clients[k.name] = stores.NewLoad(k.pace, names...)
+	}
+	setUp := []stage{
 		{"start 3 controllers and 3 nodes, each with Redis, PostgreSQL and a service with SQLite files", func(ctx context.Context) {
 			d.startCluster(ctx, writing)
 		}},
-		{"adopt a Redis that runs already, create 4 more, 4 PostgreSQL and 50 tenants; clients write to all", d.create},
+		{"adopt a running Redis and create the other partitions; clients write to all", d.create},
+	}
+	rebalancing := []stage{
 		{"agent-4 joins", func(ctx context.Context) { d.join(ctx, writing) }},
 		{"agent-1 is decommissioned", d.decommission},
 		{"partitions move one at a time, and others by hand: stop, rsync, start", d.compare},
-	})
+	}
+	if d.phasesOnly {
+		rebalancing = nil
+	} else {
+		d.plannedKills = 6
+	}
+	err := d.perform(ctx, 10*time.Minute, slices.Concat(setUp, rebalancing, []stage{
+		{"a Redis moves while each participant is killed in each phase", d.killInEachPhase("redis")},
+		{"a PostgreSQL moves while each participant is killed in each phase", d.killInEachPhase("postgresql")},
+		{"no slot, standby or temporary setting is left behind", d.nothingLeftBehind},
+	}))
 	stop()
 	for _, c := range d.clients {
 		c.Wait()
@@ -109,8 +129,8 @@ func (d *services) startCluster(ctx, writing context.Context) {
 // addNode starts a node with all stores, and clients that try them.
 func (d *services) addNode(ctx, writing context.Context, name string) {
 	var kept []string
-	for _, k := range kinds {
-		s := must.Get(stores.Kinds[k.name](stores.Examples(d.examples), filepath.Join(d.dir, name[len("agent-"):]+k.name[:1])))
+	for _, k := range d.kinds {
+		s := d.newStore(name, k.name)
 		d.stores[name+"/"+k.name] = s
 		kept = append(kept, k.name+"="+s.Driver())
 		d.clients[k.name].Add(writing, s)
@@ -118,13 +138,21 @@ func (d *services) addNode(ctx, writing context.Context, name string) {
 	must.Get(d.cluster.AddAgent(ctx, name, "--stores-dir", filepath.Join(d.dir, name+"-stores"), "--stores", strings.Join(kept, ",")))
 	must.Do(harness.Poll(ctx, name+" has its stores", func() error {
 		n := len(must.Get(d.cluster.API.Members(ctx))[name].GetNode().GetStores())
-		return harness.Check(n == len(kinds), "it has %d of %d", n, len(kinds))
+		return harness.Check(n == len(d.kinds), "it has %d of %d", n, len(d.kinds))
 	}))
+}
+
+// newStore uses the built-in drivers for the databases, and the example driver for the tenants.
+func (d *services) newStore(node, kind string) stores.Store {
+	if kind == "tenants" {
+		return must.Get(stores.NewTenants(stores.Examples(d.examples), filepath.Join(d.dir, node+"-tenants")))
+	}
+	return must.Get(stores.NewBuiltin(kind, filepath.Join(d.dir, node+"-stores")))
 }
 
 // adopt has the cluster take over a Redis that runs and is written to already.
 func (d *services) adopt(ctx context.Context) {
-	s, dir := d.stores["agent-1/redis"], filepath.Join(d.dir, older)
+	s, dir := d.stores["agent-1/redis"], filepath.Join(d.dir, "agent-1-stores", older)
 	service, end := driverOf(s)
 	defer end()
 	must.Do(service.Open(ctx, driver.Partition{Name: older + "/0", Directory: dir}, true))
@@ -139,19 +167,19 @@ func (d *services) adopt(ctx context.Context) {
 
 func (d *services) create(ctx context.Context) {
 	d.adopt(ctx)
-	for _, k := range kinds {
-		d.cli(ctx, "topic", "create", k.name, "--partitions", fmt.Sprint(k.partitions), "--store", k.name)
+	for _, k := range d.kinds {
+		d.cli(ctx, "topic", "create", k.name, "--partitions", fmt.Sprint(k.partitions), "--store", k.name, "--balance", "on")
 	}
 	d.written(ctx)
 	d.sayf("  each Redis and PostgreSQL gets %d MiB", d.mib)
-	for _, k := range kinds {
+	for _, k := range d.kinds {
 		must.Do(d.clients[k.name].Fill(ctx, d.mib))
 	}
 }
 
 // written waits until each partition has more writes.
 func (d *services) written(ctx context.Context) {
-	for _, k := range kinds {
+	for _, k := range d.kinds {
 		must.Do(d.clients[k.name].More(ctx, 10))
 	}
 }
@@ -205,7 +233,7 @@ const single = 4
 func (d *services) compare(ctx context.Context) {
 	// Nothing is moved back.
 	must.Do(d.cluster.API.UpdateSettings(ctx, &planev1.Settings{RebalanceDelay: durationpb.New(time.Hour)}))
-	for _, k := range kinds {
+	for _, k := range d.kinds {
 		for i := range single {
 			d.alone[k.name] = append(d.alone[k.name], d.moveAlone(ctx, k, uint32(i)))
 			d.hand[k.name] = append(d.hand[k.name], d.moveByHand(ctx, k, fmt.Sprintf("hand-%s/%d", k.name, i))...)
@@ -263,8 +291,8 @@ func (d *services) moveByHand(ctx context.Context, k kind, name string) []time.D
 
 // driverOf is a store's driver, to be asked beside the agent.
 func driverOf(s stores.Store) (d driver.Driver, end func()) {
-	if file, ok := strings.CutPrefix(s.Driver(), "exec:"); ok {
-		return must.Get(execdriver.Load(file)), func() {}
+	if host, ok := s.(*stores.Builtin); ok {
+		return must.Get(host.NewDriver()), func() {}
 	}
 	c := must.Get(driver.Dial(s.Driver(), 0))
 	return c, c.Shutdown
@@ -280,7 +308,7 @@ func (d *services) judge(ctx context.Context) string {
 	p99 := map[string]string{}
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "store\tacknowledged\tmoves\tpause p50, p99 ms\tone at a time\tby hand")
-	for _, k := range kinds {
+	for _, k := range d.kinds {
 		c := d.clients[k.name]
 		_, n := c.Acknowledged()
 		gone, err := c.Lost(ctx)
@@ -302,7 +330,7 @@ func (d *services) judge(ctx context.Context) string {
 		fmt.Fprintf(table, "%s\t%d\t%d\t%s\t%s\t%s\n", k.name, n, len(pauses), quantiles(pauses), quantiles(d.alone[k.name]), quantiles(d.hand[k.name]))
 	}
 	_ = table.Flush()
-	moves := len(d.judgeMoves(ctx, 6))
+	moves := len(d.judgeMoves(ctx, d.plannedKills))
 	return fmt.Sprintf("acknowledged=%d lost=%d owners_at_once=%d moves=%d redis_pause_p99_ms=%s postgres_pause_p99_ms=%s sqlite_pause_p99_ms=%s",
 		acknowledged, lost, ownersAtOnce, moves, p99["redis"], p99["postgresql"], p99["tenants"])
 }
