@@ -34,6 +34,18 @@ packages-test: packages ## test the package and docs/installing.md in systemd co
 	@$(NEED) debootstrap systemd-nspawn ip
 	@test/cluster/packages/run.sh "$$(ls -t $(BIN)/*.deb | head -n 1)" $(ROOT)
 
+.PHONY: databases-systemd
+databases-systemd: ## follow the PostgreSQL and Redis guides in systemd containers (needs root)
+	@STORY=databases $(MAKE) --no-print-directory packages-test
+
+# The servers' users must be able to reach this directory.
+DATABASES ?= /var/tmp/naradctl-plane-databases
+.PHONY: databases-current
+databases-current: ## test the built-in drivers with current PostgreSQL and Valkey (needs micromamba)
+	@$(NEED) redis-server postgres psql rsync
+	@test -x $(DATABASES)/bin/postgres || micromamba create -q -y -p $(DATABASES) -c conda-forge postgresql valkey-server
+	STORES_TEST_BIN=$(DATABASES)/bin $(GO) test -count=1 -timeout 20m -tags slow -run Builtin ./test/stores ./test/cluster
+
 .PHONY: build-faults
 build-faults: ## build bin/naradctl-plane-faults, the binary with fault points
 	CGO_ENABLED=0 $(GO) build -trimpath -tags faults $(STAMP) -o $(BIN)/naradctl-plane-faults ./cmd/naradctl-plane
@@ -44,7 +56,7 @@ demo: build build-faults $(if $(filter etcd,$(BACKEND)),etcd) ## run a real clus
 	@$(BIN)/demo --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(if $(filter etcd,$(BACKEND)),--etcd $(BIN)/etcd) $(DEMO)
 
 .PHONY: demo-stores
-demo-stores: build build-faults ## move Redis, PostgreSQL and SQLite under writes and kills (about 3 minutes)
+demo-stores: build build-faults ## move Redis, PostgreSQL and SQLite under writes and kills (several minutes)
 	@$(NEED) redis-server postgres psql python3 rsync
 	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/demo ./test/demo
 	@$(BIN)/demo stores --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(DEMO)
@@ -226,6 +238,7 @@ bench-json: bench-build ## the same with JSON output
 # etcd, NATS and their clients come from a module of their own. Without them, the rows that compare with them are skipped.
 .PHONY: bench-build
 bench-build: build
+	@$(NEED) redis-server postgres
 	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/bench ./test/bench
 	@cd test/bench/rivals && export CGO_ENABLED=0 && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3 && \
 	  $(GO) build -o $(CURDIR)/$(BIN)/nats-server github.com/nats-io/nats-server/v2 && $(GO) build -o $(CURDIR)/$(BIN)/rivals . || \

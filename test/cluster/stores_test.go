@@ -323,47 +323,6 @@ func TestAdoptedRedisOutlivesItsAgent(t *testing.T) {
 	load.kept()
 }
 
-// TestRedisPage types docs/redis.md into one shell, and compares what is printed. With -update the page gets it.
-func TestRedisPage(t *testing.T) {
-	const file = "../../docs/redis.md"
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	s := newShell(ctx, t)
-	doc, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, after := newRedis(t), newRedis(t)
-	ports := strings.NewReplacer("6001", before.port, "6002", after.port)
-	home, _ := s.run("pwd")
-	_, driver, _ := strings.Cut(string(doc), "```yaml\n")
-	driver, _, _ = strings.Cut(driver, "```")
-	waits := map[string]func() error{
-		"redis.yaml is saved": func() error {
-			return os.WriteFile(filepath.Join(strings.TrimSpace(home), "move", "redis.yaml"), []byte(driver), 0o600)
-		},
-		"some seconds later": func() error {
-			return harness.Poll(ctx, "the agents have the store", func() error {
-				out, _ := s.run("naradctl-plane cluster members -o wide")
-				return harness.Check(strings.Count(out, "redis") >= 2, "%s", out)
-			})
-		},
-	}
-	play(t, file, player{
-		command: func(line string) (string, int) {
-			out, code := s.run(ports.Replace(line))
-			return strings.ReplaceAll(out, strings.TrimSpace(home), "/home/me"), code
-		},
-		again: again, passing: regexp.MustCompile(`^\d{4}-\S+Z  old: `),
-		event: func(text string) error {
-			if wait := waits[text]; wait != nil {
-				return wait()
-			}
-			return errors.New("nobody knows how to wait for that")
-		},
-	})
-}
-
 // TestALostRedisIsReplacedByItsBackup: a host is lost, and a backup takes the place of its Redis on another one. When the host comes back, its
 // agent starts the old service neither by what it remembers nor later, stops one that somebody else has started, and keeps the files.
 func TestALostRedisIsReplacedByItsBackup(t *testing.T) {

@@ -12,6 +12,12 @@ if [ ! -e "$base/etc/debian_version" ]; then
   echo "making a Debian in $base"
   debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,curl,iproute2,openssl,openssh-server,redis-server bookworm "$base" >"$work/log" 2>&1 || { tail "$work/log"; exit 1; }
 fi
+# STORY=databases runs databases.sh instead of the other two.
+if [ "${STORY:-}" = databases ] && [ ! -d "$base/etc/postgresql" ]; then
+  install -m 755 /dev/stdin "$base/usr/sbin/policy-rc.d" <<<$'#!/bin/sh\nexit 101'
+  LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive chroot "$base" apt-get install -y -qq --no-install-recommends postgresql >/dev/null
+  rm "$base/usr/sbin/policy-rc.d"
+fi
 [ -n "${WORK:-}" ] || WORK=$work exec unshare --net "$0" "$@"
 ip link set lo up
 ip link add cluster type bridge
@@ -37,7 +43,7 @@ host() { # host NAME ADDRESS [STORY]: a host that boots now, and goes through th
   if [ $# -gt 2 ]; then
     cp "$package" "$root/srv/naradctl-plane_new.deb"
     install -m 755 "$here/$3" "$root/story.sh"
-    cp "$here/../../../docs/installing.md" "$root/installing.md"
+    cp "$here"/../../../docs/{installing,postgresql,redis}.md "$root/"
     [ ! -d "$work/released" ] || cp -r "$work/released" "$root/released"
     cat >"$root/etc/systemd/system/story.service" <<UNIT
 [Unit]
@@ -61,13 +67,17 @@ boot() { # boot NAME: until it is switched off; 133 is how a machine ends that i
   done
 }
 
-host alone 10.0.0.9 one-host.sh
+stories=node-1
+if [ -z "${STORY:-}" ]; then
+  stories="alone node-1"
+  host alone 10.0.0.9 one-host.sh
+fi
 host node-2 10.0.0.2
 host node-3 10.0.0.3
-host node-1 10.0.0.1 three-hosts.sh
+host node-1 10.0.0.1 "${STORY:-three-hosts}.sh"
 wait
 verdict=0
-for h in alone node-1; do
+for h in $stories; do
   echo "=== $h"
   cat "$work/$h/story.log" 2>/dev/null || tail -40 "$work/$h.console"
   tail -n 1 "$work/$h/story.log" | grep -q '^verdict: PASS' || verdict=1
