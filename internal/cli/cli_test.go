@@ -112,7 +112,7 @@ func TestExitCodes(t *testing.T) {
 		"invalid":             {cluster.Invalid("name", "bad"), []string{"topic", "describe", "x"}, codeUsage, "name: bad"},
 		"not found":           {cluster.NoTopic("x"), []string{"topic", "describe", "x"}, codeNotFound, "topic x does not exist (see: naradctl-plane topic list)"},
 		"unknown node":        {cluster.NoNode("x"), []string{"cluster", "decommission", "x"}, codeNotFound, "naradctl-plane cluster members"},
-		"bad flag value":      {nil, []string{"topic", "create", "x", "--partitions", "many"}, codeUsage, `--partitions: "many" is no uint32`},
+		"bad flag value":      {nil, []string{"topic", "create", "x", "--partitions", "many"}, codeUsage, `--partitions: "many" is not a valid uint32`},
 		"refused":             {refusal(cluster.ReasonBlocked, "no receivers"), []string{"cluster", "decommission", "a"}, codeRefused, "refused: no receivers"},
 		"no leader":           {refusal(cluster.ReasonNoLeader, "no leader"), []string{"topic", "describe", "x", "--timeout", "1s"}, codeNoLeader, "no leader"},
 		"unavailable":         {cluster.Unavailable(cluster.CauseDiskFull, "full"), []string{"topic", "describe", "x", "--timeout", "1s"}, codeNoLeader, "full (cause: disk_full; free disk space"},
@@ -377,7 +377,7 @@ func TestDecommissionTimesOutAndSaysThatTheDrainGoesOn(t *testing.T) {
 	a := serveAnswers(t)
 	a.says(&planev1.DecommissionResponse{})
 	a.says(members(member("node-1", true, 2, "no receivers")))
-	run(t, "", "cluster", "decommission", "node-1", "--wait", "--timeout", "300ms", "--addr", a.address).is(t, codeTimeout, "goes on", "--cancel node-1")
+	run(t, "", "cluster", "decommission", "node-1", "--wait", "--timeout", "300ms", "--addr", a.address).is(t, codeTimeout, "continues", "--cancel node-1")
 }
 
 func TestDecommissionThatSomebodyCancelledEnds(t *testing.T) {
@@ -400,7 +400,7 @@ func TestDryRunWithBlockersIsARefusal(t *testing.T) {
 		t.Errorf("a drain that would be refused: got %s", got)
 	}
 	drain.Accepted = true
-	if got := run(t, "", "cluster", "decommission", "a", "--dry-run", "--addr", a.address); got.code != codeRefused || !strings.HasPrefix(got.stderr, "blocked: the drain of a would begin") {
+	if got := run(t, "", "cluster", "decommission", "a", "--dry-run", "--addr", a.address); got.code != codeRefused || !strings.HasPrefix(got.stderr, "blocked: the drain of a would start") {
 		t.Errorf("a drain that would wait: got %s", got)
 	}
 	drain.Accepted = false
