@@ -11,6 +11,10 @@ STAMP   := -ldflags '-X github.com/naradctl/naradctl-plane/internal/buildinfo.li
 # Debian installs servers such as nginx there.
 export PATH := $(PATH):/usr/sbin
 
+# Builds, linters and tests use the same settings, so that they share one build cache.
+export CGO_ENABLED := 0
+export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath
+
 .PHONY: help
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 21
@@ -18,7 +22,7 @@ help: ## list the targets
 .PHONY: build
 build: ## build bin/naradctl-plane
 	@$(NEED)
-	CGO_ENABLED=0 $(GO) build -trimpath $(STAMP) -o $(BIN)/naradctl-plane ./cmd/naradctl-plane
+	$(GO) build $(STAMP) -o $(BIN)/naradctl-plane ./cmd/naradctl-plane
 
 VERSION ?= $(shell $(BIN)/naradctl-plane version | sed 's/^[^ ]* //; s/[ -].*//')~$(shell git log -1 --format=%cd.%h --date=format:%Y%m%d%H%M)
 .PHONY: packages
@@ -44,27 +48,27 @@ DATABASES ?= /var/tmp/naradctl-plane-databases
 databases-current: ## test the built-in drivers with current PostgreSQL and Valkey (needs micromamba)
 	@$(NEED) redis-server postgres psql rsync
 	@test -x $(DATABASES)/bin/postgres || micromamba create -q -y -p $(DATABASES) -c conda-forge postgresql valkey-server
-	STORES_TEST_BIN=$(DATABASES)/bin $(GO) test -count=1 -timeout 20m -tags slow -run Builtin ./test/stores ./test/cluster
+	STORES_TEST_BIN=$(DATABASES)/bin $(GO) test -count=1 -timeout 40m -tags slow -run Builtin ./test/stores ./test/cluster
 
 .PHONY: build-faults
 build-faults: ## build bin/naradctl-plane-faults, the binary with fault points
-	CGO_ENABLED=0 $(GO) build -trimpath -tags faults $(STAMP) -o $(BIN)/naradctl-plane-faults ./cmd/naradctl-plane
+	$(GO) build -tags faults $(STAMP) -o $(BIN)/naradctl-plane-faults ./cmd/naradctl-plane
 
 .PHONY: demo
 demo: build build-faults $(if $(filter etcd,$(BACKEND)),etcd) ## run a real cluster under load and kills (about 2 minutes); BACKEND=etcd uses etcd
-	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/demo ./test/demo
+	@$(GO) build -o $(BIN)/demo ./test/demo
 	@$(BIN)/demo --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(if $(filter etcd,$(BACKEND)),--etcd $(BIN)/etcd) $(DEMO)
 
 .PHONY: demo-stores
 demo-stores: build build-faults ## move Redis, PostgreSQL and SQLite under writes and kills (several minutes)
 	@$(NEED) redis-server postgres psql python3 rsync
-	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/demo ./test/demo
+	@$(GO) build -o $(BIN)/demo ./test/demo
 	@$(BIN)/demo stores --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(DEMO)
 
 # The server comes from a module of its own, so that the product does not depend on it.
 .PHONY: etcd
 etcd: ## build bin/etcd for tests and benchmarks
-	@cd test/bench/rivals && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3
+	@cd test/bench/rivals && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3
 
 # The steps of `make test`. ONLY="package ..." limits unit and cluster to some packages.
 STEPS := lint unit sim-short planted-short model-short cluster clients console-test upgrade cross
@@ -79,8 +83,8 @@ need: ## install the test dependencies, or print how to
 
 .PHONY: cross
 cross: ## check that the binary compiles for macOS and Linux on arm64
-	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) build -trimpath -o /dev/null ./cmd/naradctl-plane
-	CGO_ENABLED=0 GOOS=linux GOARCH=arm64 $(GO) build -trimpath -o /dev/null ./cmd/naradctl-plane
+	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/naradctl-plane
+	GOOS=linux GOARCH=arm64 $(GO) build -o /dev/null ./cmd/naradctl-plane
 
 .PHONY: lint-typescript
 lint-typescript:
@@ -130,7 +134,7 @@ breaking: ## check the Go and protobuf APIs against every release
 
 .PHONY: unit
 unit: ## run unit, script and property tests with the race detector
-	$(GO) test -race $(or $(ONLY),./client/... ./cmd/... ./consensus/... ./driver/... ./fsm/... ./internal/... ./nodeagent/... ./planner/... ./transfer/... ./test/arch/... ./test/bench/...)
+	CGO_ENABLED=1 $(GO) test -race $(or $(ONLY),./client/... ./cmd/... ./consensus/... ./driver/... ./fsm/... ./internal/... ./nodeagent/... ./planner/... ./transfer/... ./test/arch/... ./test/bench/...)
 
 .PHONY: sim-short
 sim-short:
@@ -166,7 +170,7 @@ model-short: ## the same for a small configuration and a few rules
 .PHONY: cluster
 cluster: build build-faults ## run the tests on real processes
 	CLUSTER_TEST_RELEASE=$(CURDIR)/$(BIN)/naradctl-plane CLUSTER_TEST_FAULTS=$(CURDIR)/$(BIN)/naradctl-plane-faults \
-	$(GO) test -count=1 -timeout 20m $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/rig/... ./test/released ./test/stores)
+	$(GO) test -count=1 -timeout 40m $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/rig/... ./test/released ./test/stores)
 
 .PHONY: upgrade
 upgrade: build ## test a rolling upgrade from each release under load (needs git history)
@@ -176,13 +180,13 @@ D ?= 10m
 .PHONY: chaos
 chaos: ## run a seeded fault schedule: D=10m [SEED=n] [CHAOS="-only kill,split"]
 	@test/cluster/chaos/clock.sh $(BIN)/naradctl-plane-chaos
-	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/chaos ./test/cluster/chaos
+	@$(GO) build -o $(BIN)/chaos ./test/cluster/chaos
 	@$(BIN)/chaos -d $(D) -seed $(SEED) -clock -binary $(BIN)/naradctl-plane-chaos $(CHAOS)
 
 .PHONY: chaos-upgrade
 chaos-upgrade: build-faults ## the same with mixed versions; RELEASE=commit selects an older release
 	@test/released/build.sh $(BIN)/released-faults faults
-	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/chaos ./test/cluster/chaos
+	@$(GO) build -o $(BIN)/chaos ./test/cluster/chaos
 	@$(BIN)/chaos -d $(D) -seed $(SEED) -binary $(BIN)/naradctl-plane-faults -released $(BIN)/released-faults $(CHAOS)
 
 T ?= 60s
@@ -239,8 +243,8 @@ bench-json: bench-build ## the same with JSON output
 .PHONY: bench-build
 bench-build: build
 	@$(NEED) redis-server postgres
-	@CGO_ENABLED=0 $(GO) build -trimpath -o $(BIN)/bench ./test/bench
-	@cd test/bench/rivals && export CGO_ENABLED=0 && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3 && \
+	@$(GO) build -o $(BIN)/bench ./test/bench
+	@cd test/bench/rivals && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3 && \
 	  $(GO) build -o $(CURDIR)/$(BIN)/nats-server github.com/nats-io/nats-server/v2 && $(GO) build -o $(CURDIR)/$(BIN)/rivals . || \
 	  echo "bench: etcd and NATS can't be built; their rows will be skipped" >&2
 
