@@ -179,6 +179,7 @@ func fill(m protoreflect.Message) {
 			m.Set(f, protoreflect.ValueOfString("a.example:7000"))
 		case f.Kind() == protoreflect.StringKind && f.Name() == "directory":
 			m.Set(f, protoreflect.ValueOfString("/var/lib/a"))
+		case f.Name() == "add_nodes": // cannot be combined with a requested move
 		case f.Name() == "require":
 			m.Set(f, protoreflect.ValueOfString("a=b"))
 		case f.Name() == "pinned":
