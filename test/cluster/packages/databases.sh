@@ -10,7 +10,7 @@ block() { # block PAGE HEADING: the shell commands below a heading
   awk -v heading="## $2" '/^## / {on = $0 == heading} /^```/ {code = on && $0 == "```sh"; next} code' "/$1.md" | grep ''
 }
 guide() { # guide PAGE: its console commands, except the release
-  sed -n '/store release/d; s/^\$ //p' "/$1.md" | timeout 300 bash -ev
+  sed -n '/store release/d; s/^\$ //p' "/$1.md" | sed '/store adopt/a sleep 3' | timeout 300 bash -ev
 }
 eventually() {
   for _ in $(seq 240); do "$@" >/dev/null 2>&1 && return; sleep 0.5; done
@@ -19,7 +19,7 @@ eventually() {
 has_data() {
   [ "$(psql -h "$1" -U postgres -Atc 'select count(*) from orders')" = 3 ] && [ "$(redis-cli -h "$1" get greeting)" = hello ]
 }
-has_stores() { [ "$(naradctl-plane cluster members -o wide | grep -c "$1")" = 2 ]; }
+has_stores() { [ "$(naradctl-plane cluster members -o wide | grep -cw "$1")" = 2 ]; }
 no_servers() { [ -z "$(ssh "$1" "ss -Hltn 'sport = 5432 or sport = 6379'")" ]; }
 
 for h in node-2 node-3; do eventually ssh "$h" true; done
@@ -39,7 +39,7 @@ redis-cli set greeting hello
 say "PostgreSQL moves"
 for h in node-1 node-2; do block postgresql "Prepare the hosts" | ssh "$h" bash -e; done
 ssh node-2 pg_dropcluster --stop 15 main
-eventually has_stores postgresql
+eventually has_stores pg
 naradctl-plane store adopt shop --store pg --node node-1 --dir /var/lib/postgresql/15/main
 eventually test -e /var/lib/postgresql/15/main/naradctl-plane.json
 systemctl stop postgresql@15-main
@@ -59,9 +59,9 @@ has_data node-2
 ssh node-2 'REDISCLI_AUTH=secret redis-cli -e -s /run/redis/redis.sock ping && cd / && runuser -u postgres -- psql -Atc "show ssl"'
 
 say "the old units cannot bring the old data back"
-systemctl start postgresql@15-main redis-server || true
+timeout 15 systemctl start postgresql@15-main redis-server || true # the first has no start timeout
 no_servers node-1
-systemctl stop redis-server
+systemctl stop --no-block postgresql@15-main redis-server
 
 say "the servers outlive the agent, and return after a crash and after a reboot"
 pids="systemctl show -p MainPID 'naradctl-plane-db-*' | sort"
