@@ -18,6 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/internal/router/endpoints"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
@@ -25,6 +26,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/dataplane"
+	"github.com/naradctl/naradctl-plane/nodeagent/directory"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -50,6 +52,9 @@ type agentNode struct {
 	disk    *diskspace.Guard
 	// abandon cancels writes that are waiting for disk space.
 	abandon context.CancelFunc
+
+	directories map[string]*directory.Store // by store name
+	endpoints   *endpoints.Service
 }
 
 // openAgent assembles an agent. Nothing is served or dialed yet. On success the agent owns ln.
@@ -177,6 +182,7 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	server := connect.NewServer(measured, access.Interceptor, wire.Errors)
 	n.plane.Register(server)
 	n.stores.Register(server)
+	nodev1connect.RegisterRouterServiceHandler(server, n.endpoints)
 	nodev1connect.RegisterRetentionServiceHandler(server, retentionService{n.logs})
 	n.agent.Handlers(mux, server)
 	guard := &access.Guard{

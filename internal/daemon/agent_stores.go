@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers"
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
+	"github.com/naradctl/naradctl-plane/internal/router/endpoints"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
@@ -22,13 +23,18 @@ import (
 
 // openStores opens the built-in log and every configured directory store.
 func (n *agentNode) openStores(lease store.LeaseCheck) (*stores.Stores, error) {
-	var err error
+	host, _, err := net.SplitHostPort(n.address)
+	if err != nil {
+		return nil, err
+	}
+	n.endpoints = endpoints.New(host, n.listeners)
+	n.directories = map[string]*directory.Store{}
 	if n.logs, err = n.openLogStore(lease); err != nil {
 		return nil, err
 	}
 	others := map[string]stores.Other{}
 	for _, s := range n.cfg.ParseStores() {
-		other, err := n.openDirectoryStore(s.Name, s.Address)
+		other, err := n.openDirectoryStore(s.Name, s.Address, host)
 		if err != nil {
 			errs := []error{fmt.Errorf("store %s: %w", s.Name, err)}
 			for _, opened := range others {
@@ -37,6 +43,7 @@ func (n *agentNode) openStores(lease store.LeaseCheck) (*stores.Stores, error) {
 			return nil, errors.Join(append(errs, n.logs.Shutdown())...)
 		}
 		others[s.Name] = other
+		n.directories[s.Name] = other
 	}
 	n.stores = stores.New(n.logs, others, n.router.TopicByID)
 	for _, s := range n.cfg.ParseStores() {
@@ -65,12 +72,8 @@ func (n *agentNode) openLogStore(lease store.LeaseCheck) (*partitionlog.Store, e
 }
 
 // openDirectoryStore opens one entry of agent.stores. Its services keep running when the agent exits.
-func (n *agentNode) openDirectoryStore(name, address string) (*directory.Store, error) {
+func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.Store, error) {
 	root, err := n.storesRoot(name, address)
-	if err != nil {
-		return nil, err
-	}
-	host, _, err := net.SplitHostPort(n.address)
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +97,7 @@ func (n *agentNode) openDirectoryStore(name, address string) (*directory.Store, 
 		Adopted:      n.adopted,
 		TopicAdopted: n.topicAdopted,
 		Ended:        events.serviceExited,
+		BeforeFreeze: n.awaitRouters,
 		Maintenance:  events.inMaintenance,
 		Log:          n.log.With(zap.String("store", name)),
 	})

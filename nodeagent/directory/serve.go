@@ -206,6 +206,11 @@ func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
 }
 
 func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
+	if sl := s.slot(p); s.opts.BeforeFreeze != nil && !fenced(token) && sl.serving() != nil {
+		sl.freezing.Add(1)
+		defer sl.freezing.Add(-1)
+		s.opts.BeforeFreeze(ctx, p, token)
+	}
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	r, open := sl.active()

@@ -48,6 +48,8 @@ type Options struct {
 	Ended func(p cluster.PartitionID, known bool)
 	// Maintenance says that somebody works on the host: no service is started again that has ended. May be nil.
 	Maintenance func() bool
+	// BeforeFreeze is called before a move stops a running service. It must return within seconds. May be nil.
+	BeforeFreeze func(context.Context, cluster.PartitionID, store.FreezeToken)
 	// Unwatched leaves it to the caller to call Look.
 	Unwatched bool
 }
@@ -98,6 +100,8 @@ type slot struct {
 	startError error
 	calls      interrupter
 
+	freezing    atomic.Int32 // calls of Freeze in progress
+	listeners   atomic.Pointer[listeners]
 	heldFiles   atomic.Pointer[heldFiles]
 	replication replicationState
 	// standby is nil unless the active directory holds a standby. It changes under structure.

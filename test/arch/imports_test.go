@@ -120,6 +120,9 @@ var allowed = map[string][]string{
 	"internal/cli":    {"*"},
 	"internal/daemon": {"*"},
 
+	"internal/router":           {"client", "internal/cluster", planev1, nodev1},
+	"internal/router/endpoints": {"internal/cluster", "transfer/store", nodev1},
+
 	"internal/buildinfo": {},
 	"internal/console":   {"client", "internal/cluster", "internal/rpc/wire", planev1, planeRPC, nodeRPC},
 	"internal/rpc/mtls":  {"internal/config", "internal/rpc/dial"},

@@ -1,4 +1,4 @@
-package cli
+package router
 
 import (
 	"os"
@@ -28,36 +28,36 @@ func ownedBy(topic uint64, index uint32, node string, unconfirmed bool) *planev1
 
 // TestRoutesAreWhatChanged folds events of a watch, with what each shows.
 func TestRoutesAreWhatChanged(t *testing.T) {
-	a0 := route{Topic: "a", Node: "n1", Host: "h1", Address: "h1:7500"}
-	a1 := route{Topic: "a", Index: 1, Node: "n2", Host: "h2", Address: "h2:7500"}
-	b0 := route{Topic: "b", Node: "n2", Host: "h2", Address: "h2:7500"}
-	moved := route{Topic: "a", Node: "n2", Host: "h2", Address: "h2:7500"}
-	elsewhere := func(r route) route { r.Host, r.Address = "h9", "h9:7500"; return r }
-	table := newRouteTable()
+	a0 := Route{Topic: "a", Node: "n1", Host: "h1", Address: "h1:7500"}
+	a1 := Route{Topic: "a", Index: 1, Node: "n2", Host: "h2", Address: "h2:7500"}
+	b0 := Route{Topic: "b", Node: "n2", Host: "h2", Address: "h2:7500"}
+	moved := Route{Topic: "a", Node: "n2", Host: "h2", Address: "h2:7500"}
+	elsewhere := func(r Route) Route { r.Host, r.Address = "h9", "h9:7500"; return r }
+	table := NewTable()
 	for _, step := range []struct {
 		name  string
 		event client.Event
-		want  []route
+		want  []Route
 	}{
 		{"the state", client.Event{Reset: true, Changes: []*planev1.Change{
 			nodeAt("n1", "h1:7500"), nodeAt("n2", "h2:7500"), topicNamed(1, "a"), topicNamed(2, "b"),
 			ownedBy(1, 1, "n2", false), ownedBy(1, 0, "n1", false), ownedBy(2, 0, "n2", false),
-		}}, []route{a0, a1, b0}},
+		}}, []Route{a0, a1, b0}},
 		{"a move that has only begun", client.Event{Changes: []*planev1.Change{ownedBy(1, 0, "n1", false)}}, nil},
-		{"a flip", client.Event{Changes: []*planev1.Change{ownedBy(1, 0, "n2", false)}}, []route{moved}},
+		{"a flip", client.Event{Changes: []*planev1.Change{ownedBy(1, 0, "n2", false)}}, []Route{moved}},
 		{"a node with another address", client.Event{Changes: []*planev1.Change{nodeAt("n2", "h9:7500")}},
-			[]route{elsewhere(moved), elsewhere(a1), elsewhere(b0)}},
-		{"a deleted topic", client.Event{Changes: []*planev1.Change{{Change: &planev1.Change_TopicRemoved{TopicRemoved: 2}}}}, []route{{Topic: "b"}}},
+			[]Route{elsewhere(moved), elsewhere(a1), elsewhere(b0)}},
+		{"a deleted topic", client.Event{Changes: []*planev1.Change{{Change: &planev1.Change_TopicRemoved{TopicRemoved: 2}}}}, []Route{{Topic: "b"}}},
 		{"a backup that knows older owners", client.Event{Reset: true, Changes: []*planev1.Change{
 			nodeAt("n1", "h1:7500"), nodeAt("n2", "h9:7500"), topicNamed(1, "a"), ownedBy(1, 0, "n1", true), ownedBy(1, 1, "n2", false),
 		}}, nil},
-		{"the owner is confirmed", client.Event{Changes: []*planev1.Change{ownedBy(1, 0, "n1", false)}}, []route{a0}},
+		{"the owner is confirmed", client.Event{Changes: []*planev1.Change{ownedBy(1, 0, "n1", false)}}, []Route{a0}},
 	} {
-		if d := cmp.Diff(step.want, table.apply(step.event)); d != "" {
+		if d := cmp.Diff(step.want, table.Apply(step.event)); d != "" {
 			t.Errorf("%s (-want +got):\n%s", step.name, d)
 		}
 	}
-	if d := cmp.Diff([]route{a0, elsewhere(a1)}, table.list()); d != "" {
+	if d := cmp.Diff([]Route{a0, elsewhere(a1)}, table.list()); d != "" {
 		t.Errorf("in the end (-want +got):\n%s", d)
 	}
 }
@@ -72,9 +72,9 @@ func TestRouteFileIsReplaced(t *testing.T) {
 	write("t", "{{range .Partitions}}{{.Host}}:{{add 7000 .Index}} {{end}}", 0o600)
 	write("real", "old", 0o640)
 	must(t, os.Symlink("real", at("link")))
-	f := &routeFile{template: at("t"), path: at("link"), command: "echo x >> " + at("runs") + "; test -e " + at("ready"), said: os.Stderr}
-	must(t, f.load())
-	rs := []route{{Host: "h1"}, {Host: "h2", Index: 1}}
+	f := &File{Template: at("t"), Path: at("link"), Command: "echo x >> " + at("runs") + "; test -e " + at("ready"), Log: os.Stderr}
+	must(t, f.Load())
+	rs := []Route{{Host: "h1"}, {Host: "h2", Index: 1}}
 	if err := f.update(t.Context(), rs); err == nil {
 		t.Error("the command failed, and nobody heard of it")
 	}

@@ -1,0 +1,36 @@
+package openfiles
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/prometheus/procfs"
+)
+
+// TCPListeners returns the addresses in this network namespace on which the process accepts connections.
+func (p Process) TCPListeners() ([]netip.AddrPort, error) {
+	const listenState = 10
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return nil, err
+	}
+	process, err := proc.Proc(p.PID)
+	if err != nil {
+		return nil, err
+	}
+	descriptors, err := process.FileDescriptorTargets()
+	if err != nil {
+		return nil, err
+	}
+	v4, err := proc.NetTCP()
+	v6, _ := proc.NetTCP6() // IPv6 may be disabled
+	var out []netip.AddrPort
+	for _, socket := range append(v4, v6...) {
+		if socket.St == listenState && slices.Contains(descriptors, fmt.Sprintf("socket:[%d]", socket.Inode)) {
+			ip, _ := netip.AddrFromSlice(socket.LocalAddr)
+			out = append(out, netip.AddrPortFrom(ip.Unmap(), uint16(socket.LocalPort)))
+		}
+	}
+	return out, err
+}

@@ -1,0 +1,175 @@
+package router
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"syscall"
+	"text/template"
+	"time"
+)
+
+// File renders routes with a template.
+type File struct {
+	// Template and Path are file names. Command is a line for sh that makes a program read Path.
+	Template, Path, Command string
+	// ListenPorts maps topics to the ListenPort of their first partition.
+	ListenPorts map[string]int
+	// Out receives the result if Path is empty. Log receives the command's output and warnings.
+	Out, Log io.Writer
+
+	parsed                         *template.Template
+	usesEndpoints, usesListenPorts bool
+	ran                            bool // the command has succeeded since the last change
+}
+
+var (
+	endpointField   = regexp.MustCompile(`\{\{[^}]*\.(Endpoint|ServiceHost|Port)\b`)
+	listenPortField = regexp.MustCompile(`\{\{[^}]*\.ListenPort\b`)
+)
+
+// Load validates the fields and parses the template, if there is one.
+func (f *File) Load() error {
+	switch {
+	case f.Template == "" && f.Path+f.Command != "":
+		return errors.New("--write and --run need --template")
+	case f.Command != "" && f.Path == "":
+		return errors.New("--run needs --write: the command reads that file")
+	case f.Template == "":
+		return nil
+	}
+	text, err := os.ReadFile(f.Template)
+	if err != nil {
+		return fmt.Errorf("--template: %w", err)
+	}
+	text = bytes.TrimPrefix(text, []byte("\uFEFF"))
+	f.usesEndpoints, f.usesListenPorts = endpointField.Match(text), listenPortField.Match(text)
+	if len(f.ListenPorts) > 0 && !f.usesListenPorts {
+		return fmt.Errorf("--listen-port has no effect: %s does not use .ListenPort", f.Template)
+	}
+	add := func(a, b any) (int, error) {
+		var x, y int
+		_, err := fmt.Sscan(fmt.Sprint(a, " ", b), &x, &y)
+		return x + y, err
+	}
+	f.parsed, err = template.New(filepath.Base(f.Template)).Funcs(template.FuncMap{"add": add}).Parse(string(text))
+	if err != nil {
+		return fmt.Errorf("--template: %w", err)
+	}
+	// Find unknown fields before anything is written.
+	example, err := f.execute([]Route{{
+		Topic: "example", Node: "node-1", Host: "localhost", Address: "localhost:7500", ServiceHost: "localhost", Port: 1,
+	}})
+	switch info, statErr := os.Stat(f.Path); {
+	case err != nil:
+		return fmt.Errorf("--template: %w (a partition has .Topic, .Index, .Node, .Host, .Address, "+
+			".Endpoint, .ServiceHost, .Port and .ListenPort)", err)
+	case len(bytes.TrimSpace(example)) == 0:
+		return fmt.Errorf("--template: %s makes an empty file; {{range .Partitions}} … {{end}} lists them", f.Template)
+	case statErr == nil && info.IsDir():
+		return fmt.Errorf("--write: %s is a directory: name the file", f.Path)
+	}
+	return nil
+}
+
+func (f *File) execute(routes []Route) ([]byte, error) {
+	var b bytes.Buffer
+	err := f.parsed.Execute(&b, struct{ Partitions []Route }{routes})
+	return b.Bytes(), err
+}
+
+// render refuses a result in which two partitions share a port.
+func (f *File) render(routes []Route) ([]byte, error) {
+	if f.usesListenPorts {
+		routes = slices.Clone(routes)
+		if err := assignListenPorts(routes, f.ListenPorts); err != nil {
+			return nil, err
+		}
+	}
+	text, err := f.execute(routes)
+	if err != nil {
+		return nil, err
+	}
+	return text, checkBinds(string(text))
+}
+
+// update writes the file, and runs the command unless it has already succeeded for this content.
+func (f *File) update(ctx context.Context, routes []Route) error {
+	changed, err := f.write(routes)
+	if err != nil {
+		return err
+	}
+	return f.run(ctx, changed)
+}
+
+func (f *File) write(routes []Route) (changed bool, err error) {
+	text, err := f.render(routes)
+	if err != nil {
+		return false, err
+	}
+	if f.Path == "" {
+		_, err := f.Out.Write(text)
+		return true, err
+	}
+	if changed, err = replace(f.Path, text); err != nil {
+		return false, fmt.Errorf("write the routes: %w", err)
+	}
+	return changed, nil
+}
+
+func (f *File) run(ctx context.Context, changed bool) error {
+	if f.ran = f.ran && !changed; f.ran || f.Command == "" {
+		return nil
+	}
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", f.Command)
+	cmd.Stdout, cmd.Stderr = f.Log, f.Log
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = 5 * time.Second
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%s is written, but %q failed: %w", f.Path, f.Command, err)
+	}
+	f.ran = true
+	return nil
+}
+
+// replace writes a file atomically, keeping its owner and mode. It reports whether the content has changed.
+func replace(path string, text []byte) (bool, error) {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	old, err := os.ReadFile(path)
+	if err == nil && bytes.Equal(old, text) {
+		return false, nil
+	}
+	mode, uid, gid := fs.FileMode(0o644), -1, -1
+	if info, err := os.Stat(path); err == nil {
+		mode = info.Mode().Perm()
+		if s, ok := info.Sys().(*syscall.Stat_t); ok {
+			uid, gid = int(s.Uid), int(s.Gid)
+		}
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return false, err
+	}
+	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
+	if err != nil {
+		return false, err
+	}
+	defer os.Remove(tmp.Name())
+	_, err = tmp.Write(text)
+	err = errors.Join(err, tmp.Chmod(mode), tmp.Sync())
+	if uid >= 0 {
+		err = errors.Join(err, tmp.Chown(uid, gid))
+	}
+	if err = errors.Join(err, tmp.Close()); err != nil {
+		return false, err
+	}
+	return true, os.Rename(tmp.Name(), path)
+}

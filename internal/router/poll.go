@@ -1,0 +1,91 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"connectrpc.com/connect/v2"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+)
+
+const pollTimeout = 5 * time.Second
+
+// poll is one call to an agent. Calls run concurrently, so a hung agent delays no other partition.
+type poll struct {
+	services []*service
+	asked    []placement
+	started  time.Time
+	done     bool
+	// endpoints belongs to the call's goroutine until the poll is sent to Router.answers.
+	endpoints []*nodev1.ServiceEndpoint
+}
+
+// startPolls calls the agents that are due, and returns when to look again.
+func (r *Router) startPolls(ctx context.Context) time.Duration {
+	now, next := time.Now(), idleInterval
+	owned := map[string][]*service{}
+	for _, s := range r.services {
+		owned[s.owner.Address] = append(owned[s.owner.Address], s)
+	}
+	for address, services := range owned {
+		interval := idleInterval
+		for _, s := range services {
+			interval = min(interval, s.pollInterval(now))
+		}
+		next = min(next, interval)
+		if last := r.polls[address]; last != nil && (!last.done || now.Sub(last.started) < interval) {
+			continue
+		}
+		p := &poll{services: services, started: now}
+		req := &nodev1.PollEndpointsRequest{RouterId: r.id, DrainTimeout: durationpb.New(r.DrainTimeout)}
+		for _, s := range services {
+			p.asked = append(p.asked, s.placement)
+			req.Partitions = append(req.Partitions, s.request())
+		}
+		r.polls[address] = p
+		r.calls.Go(func() {
+			p.endpoints = r.ask(ctx, address, req)
+			select {
+			case r.answers <- p:
+			case <-ctx.Done():
+			}
+		})
+	}
+	return next
+}
+
+// ask reports a failed call as a problem of each partition.
+func (r *Router) ask(ctx context.Context, address string, req *nodev1.PollEndpointsRequest) []*nodev1.ServiceEndpoint {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	res, err := r.Client.Router(address).PollEndpoints(ctx, req)
+	switch {
+	case err == nil && len(res.GetEndpoints()) == len(req.GetPartitions()):
+		return res.GetEndpoints()
+	case err == nil:
+		err = errors.New("incomplete response")
+	case connect.CodeOf(err) == connect.CodeUnimplemented || connect.CodeOf(err) == connect.CodeNotFound:
+		err = errors.New("it is too old to report endpoints: upgrade it")
+	}
+	out := make([]*nodev1.ServiceEndpoint, len(req.GetPartitions()))
+	for i := range out {
+		out[i] = &nodev1.ServiceEndpoint{Problem: fmt.Sprintf("agent %s: %v", address, err)}
+	}
+	return out
+}
+
+// apply ignores answers that predate a partition's current assignment. It reports whether anything has changed.
+func (p *poll) apply(now time.Time) (changed bool) {
+	p.done = true
+	for i, s := range p.services {
+		if before := *s; s.placement == p.asked[i] {
+			s.observe(p.endpoints[i], now)
+			changed = changed || *s != before
+		}
+	}
+	return changed
+}

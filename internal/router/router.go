@@ -1,0 +1,345 @@
+// Package router implements the routes command. It renders the locations of partitions into a file, and drives
+// PgBouncer or HAProxy so that clients wait during a move instead of failing.
+//
+// The controllers' watch names each partition's owner and announces a freeze. The owner's agent reports the endpoint,
+// and learns when clients are held (package endpoints). Each step compares the proxy with the desired state, so either
+// side can restart at any time.
+//
+// A router carries no traffic and fences nothing: a stale one causes errors, never a second writer.
+package router
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+const (
+	idleInterval = time.Second
+	// retryInterval is the wait after a failure to write the file or run its command.
+	retryInterval = 5 * time.Second
+	// endpointPatience is how long a single rendering waits for services that are starting or moving.
+	endpointPatience = 5 * time.Second
+)
+
+// Options configure a Router.
+type Options struct {
+	Client *client.Client
+	// Topics selects the routes. Empty selects all.
+	Topics []string
+	// File must be loaded.
+	File *File
+	// Follow keeps the file up to date until the context ends.
+	Follow bool
+
+	// Proxy may be nil. The remaining fields apply only to PgBouncer.
+	Proxy Proxy
+	// DrainTimeout is how long a freeze waits for this router. HoldTimeout is how long clients are held.
+	DrainTimeout, HoldTimeout time.Duration
+	// Watchdog is a command line that calls Watchdog for the same proxy and file.
+	Watchdog []string
+}
+
+// Validate checks that the options can be combined.
+func (o Options) Validate() error {
+	for topic := range o.File.ListenPorts {
+		if len(o.Topics) > 0 && !slices.Contains(o.Topics, topic) {
+			return fmt.Errorf("--listen-port: %s is not among the routed topics", topic)
+		}
+	}
+	switch {
+	case o.Proxy == nil:
+	case !o.Follow || o.File.Path == "":
+		return errors.New("--pgbouncer and --haproxy need --follow, --template and --write")
+	case !o.File.usesEndpoints:
+		return errors.New("--pgbouncer and --haproxy need a template that uses .Endpoint, or .ServiceHost and .Port")
+	case o.HoldTimeout <= o.DrainTimeout:
+		return errors.New("--hold-timeout must exceed --drain-timeout")
+	}
+	return nil
+}
+
+// Router is the state of Run. Except for table, it belongs to one goroutine.
+type Router struct {
+	Options
+	pauser   pauser // nil unless the proxy is one
+	id       string // empty if freezes should not wait
+	started  time.Time
+	table    *Table
+	services map[cluster.PartitionID]*service
+	state    *state
+	watchdog watchdog
+
+	polls   map[string]*poll // the latest, by agent address
+	answers chan *poll
+	calls   sync.WaitGroup
+
+	ready     bool // every owner has been polled once
+	written   []Route
+	fileError error
+	retryAt   time.Time
+	notes     map[string]bool // logged conditions that still apply
+}
+
+// Run renders the routes once, or follows them until ctx ends.
+func Run(ctx context.Context, o Options) (err error) {
+	r := &Router{
+		Options: o, started: time.Now(), table: NewTable(), state: &state{}, watchdog: watchdog{command: o.Watchdog},
+		polls: map[string]*poll{}, answers: make(chan *poll),
+	}
+	if o.Follow && o.File.usesEndpoints && o.File.Path != "" {
+		held, err := lock(ctx, o.File.Path, proxyTimeout)
+		if err != nil {
+			return err
+		}
+		defer held.Close()
+		if r.state, err = loadState(o.File.Path); err != nil {
+			return err
+		}
+	}
+	if r.pauser, _ = o.Proxy.(pauser); r.pauser != nil {
+		r.id = routerID(o.File.Path)
+		if err := r.watchdog.beat(); err != nil {
+			return err
+		}
+		defer r.watchdog.close()
+		defer o.Proxy.close()
+		defer func() { err = cmp.Or(resumeAll(ctx, o.Proxy, r.state), r.state.save(), err) }()
+	}
+	return r.loop(ctx)
+}
+
+// routerID survives a restart, so that a freeze does not wait for the previous process.
+func routerID(output string) string {
+	host, _ := os.Hostname()
+	path, _ := filepath.Abs(output)
+	return fmt.Sprintf("%.64s-%08x", host, crc32.ChecksumIEEE([]byte(path)))
+}
+
+func (r *Router) loop(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer r.calls.Wait()
+	defer cancel()
+	changed, failed := make(chan struct{}, 1), make(chan error, 1)
+	r.calls.Go(func() { failed <- r.watch(ctx, changed) })
+	var tick <-chan time.Time
+	for {
+		select {
+		case err := <-failed:
+			return err
+		case <-changed:
+			r.place()
+		case p := <-r.answers:
+			if !p.apply(time.Now()) {
+				continue
+			}
+		case <-tick:
+		}
+		if done, err := r.step(ctx); done || err != nil {
+			return err
+		}
+		if r.File.usesEndpoints || r.fileError != nil {
+			tick = time.After(r.startPolls(ctx))
+		}
+	}
+}
+
+func (r *Router) watch(ctx context.Context, changed chan<- struct{}) error {
+	for e, err := range r.Client.WatchRoutes(ctx, client.WatchOptions{Topics: r.Topics}) {
+		if err != nil {
+			return err
+		}
+		if moved := r.table.Apply(e); len(moved) > 0 || e.Reset || r.File.usesEndpoints {
+			select {
+			case changed <- struct{}{}:
+			default: // the next step sees this change too
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// place updates the services from the table. Agents are polled only if the template needs endpoints.
+func (r *Router) place() {
+	if !r.File.usesEndpoints {
+		return
+	}
+	now, before := time.Now(), r.services
+	r.services = map[cluster.PartitionID]*service{}
+	for id, p := range r.table.placements() {
+		s := before[id]
+		if s == nil {
+			s = &service{}
+			if saved := r.state.Routes[id.String()]; saved.Topic == p.owner.Topic {
+				s.route = saved.Route
+				if saved.Down {
+					s.downSince = now
+				}
+			}
+		}
+		s.place(p, now)
+		r.services[id] = s
+	}
+}
+
+func (r *Router) routes() []Route {
+	if !r.File.usesEndpoints {
+		return r.table.list()
+	}
+	served := map[string]bool{}
+	for _, s := range r.services {
+		if s.current() {
+			served[s.route.Endpoint()] = true
+		}
+	}
+	var routes []Route
+	for _, s := range r.services {
+		if !s.current() && served[s.route.Endpoint()] {
+			s.route = s.owner // another partition has taken over its last endpoint
+		}
+		routes = append(routes, s.route)
+	}
+	return inOrder(routes)
+}
+
+// step brings the file and the proxy up to date. Its error is fatal.
+func (r *Router) step(ctx context.Context) (done bool, err error) {
+	routes, first := r.routes(), !r.ready
+	if first {
+		if ready, err := r.checkReady(routes); !ready {
+			return false, err
+		}
+		r.ready = true
+	}
+	if !r.Follow {
+		return true, r.File.update(ctx, routes)
+	}
+	rewritten := first || !slices.Equal(routes, r.written) || r.fileError != nil && time.Now().After(r.retryAt)
+	if rewritten {
+		r.fileError = r.updateFile(ctx, routes)
+		r.written, r.retryAt = routes, time.Now().Add(retryInterval)
+	}
+	r.state.Routes = map[string]savedRoute{}
+	for id, s := range r.services {
+		r.state.Routes[id.String()] = savedRoute{s.route, !s.downSince.IsZero()}
+	}
+	if r.Proxy != nil {
+		err = r.drive(ctx, routes, rewritten)
+	}
+	if err = errors.Join(r.fileError, err, r.state.save()); ctx.Err() == nil {
+		r.report(err)
+	}
+	return false, nil
+}
+
+// checkReady reports whether the first file can be written. Without Follow, that requires every endpoint.
+func (r *Router) checkReady(routes []Route) (bool, error) {
+	if _, err := r.File.render(routes); errors.Is(err, ErrListenPort) {
+		return false, err
+	}
+	for _, topic := range r.Topics {
+		if r.File.usesEndpoints && !slices.ContainsFunc(routes, func(r Route) bool { return r.Topic == topic }) {
+			return false, fmt.Errorf("topic %s has no store, so it has no endpoints: use .Address in the template", topic)
+		}
+	}
+	for _, s := range r.services {
+		switch {
+		case s.current() || s.answered && r.Follow:
+		case !s.answered || time.Since(r.started) < endpointPatience:
+			return false, nil
+		default:
+			problem := cmp.Or(s.problem, "its owner is not confirmed yet")
+			return false, fmt.Errorf("%s has no endpoint on %s: %s", s.owner.partition(), s.owner.Node, problem)
+		}
+	}
+	return true, nil
+}
+
+// updateFile does not run the command for a mere move if the proxy is repointed at runtime.
+func (r *Router) updateFile(ctx context.Context, routes []Route) error {
+	if r.Proxy == nil {
+		return r.File.update(ctx, routes)
+	}
+	sameSections := slices.EqualFunc(routes, r.written, func(a, b Route) bool {
+		return a.partition() == b.partition() && (a.Port == 0) == (b.Port == 0)
+	})
+	changed, err := r.File.write(routes)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, proxyTimeout)
+	defer cancel()
+	return r.File.run(ctx, changed && (!sameSections || r.fileError != nil))
+}
+
+// drive repoints the proxy before it resumes any client. A failure to repoint does not keep clients waiting.
+func (r *Router) drive(ctx context.Context, routes []Route, rewritten bool) error {
+	ctx, cancel := context.WithTimeout(ctx, proxyTimeout)
+	defer cancel()
+	repointErr := r.Proxy.repoint(ctx, routes, rewritten)
+	if r.pauser == nil {
+		return repointErr
+	}
+	watchdogErr := r.watchdog.beat()
+	held := map[string]bool{}
+	for _, s := range r.services {
+		held[s.route.partition()] = s.downWithin(r.HoldTimeout, time.Now())
+	}
+	drained, err := setHolds(ctx, r.pauser, r.state, routes, held)
+	errs := []error{repointErr, watchdogErr, err}
+	for _, s := range r.services {
+		done, proxied := drained[s.route.partition()]
+		s.drained = done || !proxied && err == nil
+		if !proxied && err == nil && s.route.Port != 0 {
+			errs = append(errs, fmt.Errorf("the proxy has no entry for %s: does it read %s?", s.route.partition(), r.File.Path))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// report logs each condition once, when it begins.
+func (r *Router) report(err error) {
+	notes := map[string]bool{}
+	if err != nil {
+		for line := range strings.SplitSeq(err.Error(), "\n") {
+			notes["trying again: "+line] = true
+		}
+	}
+	for _, s := range r.services {
+		note := fmt.Sprintf("served by %s at %s", s.route.Node, s.route.Endpoint())
+		switch {
+		case r.pauser != nil && s.downWithin(r.HoldTimeout, time.Now()):
+			note = "holding clients for a move"
+		case r.pauser != nil && !s.downSince.IsZero():
+			note = "not served within --hold-timeout; releasing clients: " + cmp.Or(s.problem, "the move has stalled")
+		case s.problem != "":
+			note = fmt.Sprintf("no endpoint on %s: %s", s.owner.Node, s.problem)
+		case s.route.Port == 0:
+			continue
+		}
+		notes[s.route.partition()+": "+note] = true
+	}
+	for _, note := range slices.Sorted(maps.Keys(notes)) {
+		if !r.notes[note] {
+			logf(r.File.Log, "%s", note)
+		}
+	}
+	r.notes = notes
+}
+
+func logf(w io.Writer, format string, args ...any) {
+	fmt.Fprintf(w, "%s  %s\n", time.Now().UTC().Format(time.RFC3339), fmt.Sprintf(format, args...))
+}

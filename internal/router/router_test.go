@@ -1,0 +1,99 @@
+package router
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestCollidingPortsAreRefused(t *testing.T) {
+	const shipped = "../../deploy/stores/haproxy.tmpl"
+	computed := filepath.Join(t.TempDir(), "computed")
+	text := "{{range .Partitions}}listen {{.Topic}}-{{.Index}}\r\n bind :{{add 7000 .Index}}\r\n{{end}}"
+	must(t, os.WriteFile(computed, []byte(text), 0o600))
+	routes := []Route{{Topic: "a"}, {Topic: "a", Index: 1}, {Topic: "b", ServiceHost: "fd00::2", Port: 6390}}
+	for _, f := range []File{
+		{Template: computed},
+		{Template: shipped},
+		{Template: shipped, ListenPorts: map[string]int{"b": 7001}},
+		{Template: shipped, ListenPorts: map[string]int{"a": 65535}},
+	} {
+		must(t, f.Load())
+		if _, err := f.render(routes); !errors.Is(err, ErrListenPort) {
+			t.Errorf("%s with %v: got %v", f.Template, f.ListenPorts, err)
+		}
+	}
+	f := File{Template: shipped, ListenPorts: map[string]int{"b": 7002}}
+	must(t, f.Load())
+	got, err := f.render(routes)
+	if err != nil || !strings.Contains(string(got), ":7002\n    server owner [fd00::2]:6390\n") {
+		t.Errorf("got %s, %v", got, err)
+	}
+}
+
+func FuzzCheckBinds(f *testing.F) {
+	f.Add("listen a\n bind *:1,[::]:2\nfrontend b\n bind")
+	f.Fuzz(func(t *testing.T, text string) {
+		if checkBinds(text+"\nlisten x\nbind :1\nlisten y\nbind *:1") == nil {
+			t.Error("the collision was missed")
+		}
+	})
+}
+
+func TestClientsAreHeldFromTheGrantUntilTheOwnerServes(t *testing.T) {
+	s, now := &service{}, time.Now()
+	assign := func(node string, handoff uint32, granted bool) {
+		s.place(placement{Route{Node: node}, &planev1.Assignment{Handoff: handoff, Granted: granted}}, now)
+	}
+	serve := func(host string) { s.observe(&nodev1.ServiceEndpoint{Host: host, Port: 1}, now) }
+	unreachable := func() { s.observe(&nodev1.ServiceEndpoint{Problem: "unreachable"}, now) }
+	for _, step := range []struct {
+		name string
+		do   func()
+		host string
+		held bool
+	}{
+		{"assigned", func() { assign("a", 0, false) }, "", false},
+		{"served", func() { serve("a") }, "a", false},
+		{"only the agent is down", unreachable, "a", false},
+		{"granted", func() { assign("a", 1, true) }, "a", true},
+		{"not frozen yet", func() { serve("a") }, "a", true},
+		{"revoked", func() { assign("a", 1, false) }, "a", true},
+		{"thawed", func() { serve("a") }, "a", false},
+		{"frozen while the watch lags", func() { s.observe(&nodev1.ServiceEndpoint{Frozen: true}, now) }, "a", true},
+		{"timed out", func() { now = now.Add(time.Minute) }, "a", false},
+		{"granted again", func() { assign("a", 2, true) }, "a", true},
+		{"flipped", func() { assign("b", 0, false) }, "a", true},
+		{"the new owner is down", unreachable, "a", true},
+		{"the new owner serves", func() { serve("b") }, "b", false},
+	} {
+		step.do()
+		if held := s.downWithin(time.Minute, now); held != step.held || s.route.ServiceHost != step.host {
+			t.Errorf("%s: held=%t at %q", step.name, held, s.route.ServiceHost)
+		}
+	}
+}
+
+func TestStaleEndpointYieldsToItsNewUser(t *testing.T) {
+	r := &Router{Options: Options{File: &File{usesEndpoints: true}}, services: map[cluster.PartitionID]*service{
+		{Topic: 1}: {route: Route{Topic: "a", ServiceHost: "h", Port: 1}, answered: true, problem: "down"},
+		{Topic: 2}: {route: Route{Topic: "b", ServiceHost: "h", Port: 1}, answered: true},
+	}}
+	if got := r.routes(); got[0].Port != 0 || got[1].Port != 1 {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -1,0 +1,85 @@
+package router
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+// state lets a restarted router, or the watchdog, continue where a router has stopped.
+type state struct {
+	// Routes holds the last known endpoints, by partition ID.
+	Routes map[string]savedRoute `json:"routes"`
+	// Paused holds the backends that the router has paused.
+	Paused map[string]bool `json:"paused"`
+
+	path string // empty if nothing is saved
+}
+
+type savedRoute struct {
+	Route
+	Down bool
+}
+
+// beside returns a hidden file next to the output file.
+func beside(output, suffix string) string {
+	return filepath.Join(filepath.Dir(output), "."+filepath.Base(output)+suffix)
+}
+
+func loadState(output string) (*state, error) {
+	s := &state{path: beside(output, ".state")}
+	text, err := os.ReadFile(s.path)
+	if err == nil {
+		err = json.Unmarshal(text, s)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read %s: %w: delete it and restart the proxy", s.path, err)
+	}
+	if s.Paused == nil {
+		s.Paused = map[string]bool{}
+	}
+	return s, nil
+}
+
+func (s *state) save() error {
+	if s.path == "" {
+		return nil
+	}
+	text, err := json.Marshal(s)
+	if err == nil {
+		_, err = replace(s.path, text)
+	}
+	if err != nil {
+		return fmt.Errorf("save the router's state: %w", err)
+	}
+	return nil
+}
+
+var errLocked = errors.New("another router maintains it")
+
+// lock excludes other routers from an output file until the result is closed.
+func lock(ctx context.Context, output string, patience time.Duration) (*os.File, error) {
+	f, err := os.OpenFile(beside(output, ".lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("--write needs a writable directory: %w", err)
+	}
+	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		if err == nil {
+			return f, nil
+		}
+		if errors.Is(err, syscall.EWOULDBLOCK) {
+			if time.Now().Before(end) && ctx.Err() == nil {
+				continue
+			}
+			err = errLocked
+		}
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", output, err), f.Close())
+	}
+}

@@ -1,0 +1,59 @@
+package directory
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+)
+
+// listenersTTL is how long a port that is changed at runtime can go unnoticed. Finding it scans all processes.
+const listenersTTL = 10 * time.Second
+
+// listeners caches the addresses of a running service.
+type listeners struct {
+	process   openfiles.Process
+	addresses []netip.AddrPort
+	found     time.Time
+}
+
+// Listeners returns the TCP addresses of the process that serves a partition, as the kernel reports them. It returns
+// none if the partition is frozen or about to be. It never waits for the driver.
+func (s *Store) Listeners(p cluster.PartitionID) (addresses []netip.AddrPort, frozen bool, err error) {
+	s.mu.Lock()
+	sl := s.mu.slots[p]
+	s.mu.Unlock()
+	if !s.opts.Starts {
+		return nil, false, errors.New("its driver is external, so its port is unknown: use .Host in the template")
+	}
+	errNotServed := errors.New("its service is not running")
+	if sl == nil {
+		return nil, false, errNotServed
+	}
+	if r, _ := sl.active(); sl.freezing.Load() > 0 || r != nil && r.Frozen {
+		return nil, true, nil
+	}
+	r := sl.serving()
+	if r == nil || r.Stranded != nil {
+		return nil, false, errNotServed
+	}
+	if known := sl.listeners.Load(); known != nil && time.Since(known.found) < listenersTTL && known.process.Runs() {
+		return known.addresses, false, nil
+	}
+	dir := s.files(sl, *r).data
+	servers, err := openfiles.Servers(dir)
+	if err != nil || len(servers) == 0 {
+		return nil, false, errors.Join(errNotServed, err)
+	}
+	// An exporter or a backup tool may also name the directory and listen on a port.
+	server := servers[max(0, slices.IndexFunc(servers, func(p openfiles.Process) bool { return p.WorksIn(dir) }))]
+	if addresses, err = server.TCPListeners(); err != nil {
+		return nil, false, fmt.Errorf("list the ports of %s: %w", server, err)
+	}
+	sl.listeners.Store(&listeners{server, addresses, time.Now()})
+	return addresses, false, nil
+}
