@@ -13,6 +13,7 @@ that writes and the driver's calls share. docs/drivers.md explains the calls.
 from __future__ import annotations
 
 import argparse
+import base64
 import json
 import os
 import socketserver
@@ -20,12 +21,16 @@ import sqlite3
 import threading
 import time
 from collections.abc import Callable
+from contextlib import closing
 from http.server import BaseHTTPRequestHandler
 from typing import Any
+from urllib.parse import quote
 
 Message = dict[str, Any]  # a JSON request or response
 
 PATIENCE = 10  # seconds for which a write waits while its tenant is frozen
+SCANNED = base64.b64encode(b"scanned").decode()  # the spec of an offer whose database is intact
+SCAN_TTL = 600  # seconds for which a scan is trusted
 STARTED = f"{os.getpid()}-{time.time_ns()}"
 
 
@@ -43,6 +48,9 @@ class Tenant:
         self.sequence = 0  # of the latest call
         self.position = 0
         self.hold_until = 0.0
+        self.scanning = False
+        self.scanned = (0, 0.0)  # on a source: the database's ctime at its last clean scan, and when that expires
+        self.trust_until = 0.0  # on a destination: until when the source's scan stands in for its own
 
     # What clients do.
 
@@ -71,7 +79,7 @@ class Tenant:
         self.close(call)
         self.directory = call["directory"]
         self.db = self.connect(call.get("fresh", False))
-        self.state = "open"
+        self.state, self.trust_until = "open", 0.0
         return {}
 
     def freeze(self, call: Message) -> Message:
@@ -91,9 +99,10 @@ class Tenant:
         self.directory = call["directory"]
         self.db = self.connect(fresh=False)
         try:
-            verdict = self.db.execute("pragma quick_check").fetchone()[0]
-            if verdict != "ok":
-                raise ValueError(f"{self.path()} is damaged: {verdict}")
+            # Clients are waiting. The agent has proven by checksums that the copy equals the source, so a scan is
+            # needed only if the source has not made one.
+            if time.monotonic() >= self.trust_until and (damage := self.damage(self.db)):
+                raise ValueError(damage)
             return {"position": self.measure(self.db)}
         finally:
             self.release()
@@ -102,7 +111,44 @@ class Tenant:
         self.hold_until = time.monotonic() + call.get("holdSeconds", 0)
         return {"omitted": ["*-shm"]}
 
+    def offer(self, call: Message) -> Message:
+        """Scans the database before the freeze, while clients keep writing."""
+        if self.state != "open":
+            return {"offer": {}}
+        ctime = os.stat(self.path()).st_ctime_ns
+        if self.scanned[0] != ctime or time.monotonic() >= self.scanned[1]:
+            self.scanning = True
+            self.changed.release()
+            try:
+                with closing(self.reader()) as db:
+                    damage = self.damage(db)
+            finally:
+                self.changed.acquire()
+                self.scanning = False
+            if damage:
+                return {"offer": {"plan": {"blockers": [f"{damage}; restore it from a backup"]}}}
+            self.scanned = (ctime, time.monotonic() + SCAN_TTL)
+        return {"offer": {"spec": SCANNED}}
+
+    def preflight(self, call: Message) -> Message:
+        scanned = call.get("offer", {}).get("spec") == SCANNED
+        self.trust_until = time.monotonic() + SCAN_TTL if scanned else 0.0
+        return {"plan": {}}
+
     # SQLite.
+
+    def damage(self, db: sqlite3.Connection) -> str | None:
+        """Reads the whole database."""
+        try:
+            verdict = db.execute("pragma quick_check(1)").fetchall()[0][0]
+        except sqlite3.OperationalError:
+            raise  # locked or unreadable, which says nothing about the data
+        except sqlite3.DatabaseError as e:
+            verdict = str(e)
+        return None if verdict == "ok" else f"{self.path()} is damaged: {' '.join(verdict.split())}"
+
+    def reader(self) -> sqlite3.Connection:
+        return sqlite3.connect(f"file:{quote(self.path())}?mode=ro", uri=True)
 
     def path(self) -> str:
         return os.path.join(self.directory, "notes.db")
@@ -127,7 +173,7 @@ class Tenant:
         time while clients wait, and the database would have to be copied again; a reader can't."""
         if self.db is None:
             return
-        reader = sqlite3.connect(f"file:{self.path()}?mode=ro", uri=True)
+        reader = self.reader()
         reader.execute("select count(*) from sqlite_master").fetchone()
         self.db.close()
         reader.close()
@@ -185,7 +231,7 @@ class Clients(Handler):
 
 
 class Driver(Handler):
-    """Answers POST /naradstore.v1.StoreService/CALL."""
+    """Answers POST /naradstore.v1.StoreService/CALL and /naradstore.v1.OptionalService/CALL."""
 
     def do_POST(self) -> None:
         call = json.loads(self.body() or b"{}")
@@ -196,17 +242,20 @@ class Driver(Handler):
 
     def perform(self, name: str, call: Message) -> Message:
         if name == "Describe":
-            return {"version": "3", "started": STARTED}
+            return {"version": "3", "started": STARTED, "features": ["preflight"]}
         action = {
             "Open": Tenant.open,
             "Freeze": Tenant.freeze,
             "Close": Tenant.close,
             "Check": Tenant.check,
             "Files": Tenant.files,
+            "Offer": Tenant.offer,
+            "Preflight": Tenant.preflight,
         }[name]
         t = tenant(call["partition"])
         with t.changed:
-            if name != "Files":
+            t.changed.wait_for(lambda: not t.scanning)  # a scan has the files open
+            if name not in ("Files", "Offer", "Preflight"):
                 sequence = int(call["sequence"])
                 if sequence < t.sequence:
                     raise ValueError(f"call {sequence} is late: {t.sequence} was carried out already")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -109,3 +110,20 @@ func (c tenant) Read(ctx context.Context) ([]int, error) {
 
 // Close implements Conn.
 func (tenant) Close() error { return nil }
+
+// FillTenant adds mib MiB of rows to the database in dir, in a table that clients do not read.
+func FillTenant(ctx context.Context, dir string, mib int) error {
+	const script = `import sqlite3, sys
+db = sqlite3.connect(sys.argv[1], isolation_level=None)
+db.execute("pragma synchronous = off")
+db.execute("create table ballast (data)")
+for _ in range(int(sys.argv[2])):
+    db.execute("""with recursive n(i) as (select 1 union all select i + 1 from n where i < 1024)
+        insert into ballast select randomblob(1000) from n""")
+db.execute("pragma wal_checkpoint(truncate)").fetchall()`
+	cmd := exec.CommandContext(ctx, "python3", "-c", script, filepath.Join(dir, "notes.db"), strconv.Itoa(mib))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("fill %s: %w: %s", dir, err, out)
+	}
+	return nil
+}
