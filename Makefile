@@ -61,7 +61,7 @@ demo: build build-faults $(if $(filter etcd,$(BACKEND)),etcd) ## run a real clus
 
 .PHONY: demo-stores
 demo-stores: build build-faults ## move Redis, PostgreSQL and SQLite under writes and kills (several minutes)
-	@$(NEED) redis-server postgres psql python3 rsync
+	@$(NEED) redis-server postgres psql python3 rsync pgbouncer haproxy
 	@$(GO) build -o $(BIN)/demo ./test/demo
 	@$(BIN)/demo stores --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(DEMO)
 
@@ -79,7 +79,7 @@ test: need ## run everything that CI runs
 
 .PHONY: need
 need: ## install the test dependencies, or print how to
-	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy setfacl chromium
+	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy setfacl chromium pgbouncer haproxy
 
 .PHONY: cross
 cross: ## check that the binary compiles for macOS and Linux on arm64

@@ -61,10 +61,13 @@ func (d *services) crashDatabase(ctx context.Context, topic, node string) error 
 func (d *services) killInEachPhase(topic string) func(context.Context) {
 	return func(ctx context.Context) {
 		must.Get(d.cluster.CLI(ctx, "topic", "update", topic, "--balance", "off"))
+		proxy, router := d.startProxy(ctx, topic)
+		defer proxy.Stop()
 		for i, point := range phases {
-			for _, v := range d.victims() {
+			for _, v := range append(d.victims(), router) {
 				if d.kills && (i == 0 || !v.early) {
 					d.moveWithKill(ctx, topic, point, v)
+					must.Do(proxy.AwaitServing(ctx))
 				}
 			}
 		}
