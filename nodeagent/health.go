@@ -3,13 +3,10 @@ package nodeagent
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 	"unicode"
 
@@ -20,16 +17,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
-)
-
-const (
-	// probeFile is overwritten and synced in each probed directory.
-	probeFile = ".health-probe"
-	// probeInterval is the pause between two probes of a directory.
-	probeInterval = 2 * time.Second
 )
 
 // Health returns what this node currently cannot serve, and why. It never blocks on a disk or a store.
@@ -51,35 +42,11 @@ func (a *Agent) monitorHealth(ctx context.Context) {
 	monitor := &a.reporter.health
 	fs := vfs.Root(a.deps.FS) // without the wrapper that waits for free space
 	for _, dir := range append([]string{a.cfg.DataDir}, a.store.Roots()...) {
-		every(probeInterval, func() {
-			monitor.Run("a test write to "+dir, health.DiskStalled, func() (health.Cause, error) {
-				err := probeDisk(fs, dir)
-				if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-					return health.DiskFull, err
-				}
-				return health.DiskError, err
-			})
-		})
+		loops.Go(func() { diskspace.Probe(ctx, fs, dir, monitor) })
 	}
 	every(a.cfg.HeartbeatInterval, func() { monitor.Run("the free space check", health.DiskStalled, a.checkAdmission) })
 	logged := map[health.Cause]bool{}
 	every(a.cfg.HeartbeatInterval, func() { logged = a.logHealth(logged) })
-}
-
-// probeDisk proves that a directory's disk completes a synced write. It overwrites in place, so that it needs no new
-// space after the first run.
-func probeDisk(fs vfs.FS, dir string) error {
-	f, err := fs.OpenReadWrite(fs.PathJoin(dir, probeFile), vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	if _, err = f.WriteAt([]byte("naradctl-plane rewrites this file to check the disk.\n"), 0); err == nil {
-		err = f.SyncData()
-	}
-	if err = cmp.Or(err, f.Close()); err != nil {
-		return fmt.Errorf("test write to %s: %w", dir, err)
-	}
-	return nil
 }
 
 // admissionChecker is an Ingress that can tell whether it currently refuses producers.

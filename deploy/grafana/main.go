@@ -37,6 +37,10 @@ var boards = []board{
 			{"leaders", `sum(naradplane_leads) or vector(0)`}}},
 		{"Unavailable partitions", "short", "By reason. naradctl-plane cluster status names their nodes, and what to do.", [][2]string{
 			{"{{reason}}", `sum by (reason) (naradplane_partitions_unserved)`}}},
+		{"Unhealthy partitions", "short", "By cause. naradctl-plane cluster status shows the error and the remedy.", [][2]string{
+			{"{{cause}}", `sum by (cause) (naradplane_partitions_unhealthy)`}}},
+		{"Unhealthy nodes", "short", "By cause, such as a stalled or full disk.", [][2]string{
+			{"{{cause}}", `sum by (cause) (naradplane_nodes_unhealthy)`}}},
 		{"Controllers up", "short", "Changes need a quorum. Agents keep serving without one.", [][2]string{
 			{"controllers", `count(naradplane_revision)`}}},
 		{"Partitions with problems", "short", "naradctl-plane cluster status names them.", [][2]string{

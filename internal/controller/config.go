@@ -8,6 +8,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -41,6 +42,8 @@ type Config struct {
 	Certificate func(ctx context.Context, address string) (*x509.Certificate, error)
 	// Room says why this controller's disk has no room for new topics and new moves; nil when it has.
 	Room func() error
+	// DiskHealth returns the result of probing this controller's disk. It may be nil.
+	DiskHealth func() health.Report
 	// Meter makes the instruments; nil makes none.
 	Meter metric.Meter
 	// Now is the clock of leases, grace periods and verdicts. Its times carry a monotonic reading, or come

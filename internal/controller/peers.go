@@ -2,12 +2,14 @@ package controller
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -40,8 +42,15 @@ func (c *Controller) askPeers(ctx context.Context, st consensus.Status) map[cons
 	return out
 }
 
-// Problems are what keeps this controller from doing its part.
+// Problems returns what is wrong with this controller's disk.
 func (c *Controller) Problems() []string {
+	if c.cfg.DiskHealth != nil {
+		for _, p := range c.cfg.DiskHealth().Node {
+			if p.Cause != health.DiskFull { // Room explains that better
+				return []string{fmt.Sprintf("%s: %s; check the device and the kernel log", p.Cause, p.Detail)}
+			}
+		}
+	}
 	if err := c.cfg.Room(); err != nil {
 		return []string{err.Error()}
 	}

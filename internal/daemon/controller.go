@@ -28,6 +28,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/controller"
 	"github.com/naradctl/naradctl-plane/internal/controller/api"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
@@ -56,6 +57,7 @@ type controllerNode struct {
 	backend openedBackend
 	machine *fsm.Machine
 	disk    *diskspace.Guard
+	health  health.Monitor
 	// abandon cancels writes that are waiting for disk space.
 	abandon context.CancelFunc
 	// inner serves everything except Raft and metrics. It is replaced once the backend has started.
@@ -171,6 +173,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 	// Run returns when life is canceled or the backend stops; the backend's error is read below.
 	wg.Go(func() { _ = lead.Run(life) })
 	wg.Go(func() { n.discoverLeader(life, backend) })
+	wg.Go(func() { diskspace.Probe(life, vfs.Default, n.cfg.DataDir, &n.health) })
 	wg.Go(func() { n.disk.Watch(life, func() { lead.StandBack(life) }) })
 	select {
 	case <-ctx.Done():
@@ -218,6 +221,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Certificate = n.creds.PeerCertificate
 	cfg.Dial = dialer(n.creds, n.addresses)
 	cfg.Room = n.disk.Check
+	cfg.DiskHealth = n.health.Report
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
 		return planev1connect.NewClusterServiceClient(at(address)).GetControllerState(ctx, &planev1.GetControllerStateRequest{})
 	}

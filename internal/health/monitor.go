@@ -38,7 +38,7 @@ type check struct {
 	failed  *Problem // result of the last run
 }
 
-// Run runs a node-level check, which returns an error and its cause, or a nil error. Once it has been running for Grace,
+// Run runs a node-level check, which returns an error and its cause, or a nil error. Once it has run for Grace,
 // the report shows the cause ifStalled. name describes the check to operators; checks of one name must not overlap.
 func (m *Monitor) Run(name string, ifStalled Cause, fn func() (Cause, error)) {
 	started := time.Now()

@@ -113,7 +113,8 @@ func (s *Service) settleOnce(ctx context.Context, topic cluster.Topic, texts []s
 		})
 		if err != nil && !to.here {
 			// Repeating is safe: an acknowledgement that did arrive is confirmed again.
-			err = cluster.Errorf(cluster.ReasonNoLeader, "the partition's owner at %s does not answer; repeat the request", to.address)
+			err = cluster.Unavailable(cluster.CauseOwnerUnavailable,
+				"the partition's owner at %s does not answer; repeat the request", to.address)
 		}
 		if err != nil {
 			out.refuse(err, receipts...)

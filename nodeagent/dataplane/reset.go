@@ -105,9 +105,11 @@ func (s *Service) resetOnce(ctx context.Context, id cluster.TopicID, req *nodev1
 		var answer *nodev1.ResetGroupResponse
 		var err error
 		if p := s.peers.to(o); !p.here && !o.Alive {
-			err = cluster.Errorf(cluster.ReasonNoLeader, "its owner is dead, or not known: %s", cmp.Or(string(o.Owner), "-"))
+			err = cluster.Unavailable(cluster.CauseOwnerUnavailable,
+				"its owner is dead, or not known: %s", cmp.Or(string(o.Owner), "-"))
 		} else if answer, err = request(ctx, p, min(s.cfg.RequestTimeout, resetPatience), p.groups.ResetGroup, there); err != nil && !p.here {
-			err = cluster.Errorf(cluster.ReasonNoLeader, "%s does not answer, or its version does not support this request: %v", o.Owner, err)
+			err = cluster.Unavailable(cluster.CauseOwnerUnavailable,
+				"%s does not answer, or its version does not support this request: %v", o.Owner, err)
 		}
 		results := answer.GetPartitions()
 		if err != nil {

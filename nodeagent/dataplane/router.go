@@ -305,7 +305,7 @@ func (r *Router) Await(ctx context.Context, name string) (cluster.Topic, error) 
 // unknownTopic is the error about a topic that a router at rev does not have.
 func unknownTopic(rev cluster.Revision, name string) error {
 	if rev == 0 {
-		return notNow(cluster.ReasonNoLeader, "", "the agent has not received the list of topics yet")
+		return retryLater(cluster.CauseMetadataPending, "the agent has not received the list of topics yet")
 	}
 	return cluster.NoTopic(name)
 }

@@ -230,7 +230,7 @@ func (l *Log) flush() {
 func (l *Log) leased() bool { return !l.outbound.Load() || l.store.opts.Lease() }
 
 func (l *Log) fenced() error {
-	return cluster.Errorf(cluster.ReasonNoLeader, "partition %s: the lease expired during a move", l.p)
+	return cluster.Unavailable(cluster.CauseLeaseExpired, "partition %s: the lease expired during a move", l.p)
 }
 
 // commit writes a batch at the end of the active segment. The write lock is held and prepare has

@@ -92,26 +92,55 @@ func startOn(t *testing.T, dir string, agentArgs ...string) *env {
 	return startWith(t, 1, 1, func(o *harness.Options) {
 		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient)
 		o.AgentArgs = slices.Concat(o.AgentArgs, agentArgs)
-		o.Place = func(name string) (p harness.Placement, err error) {
-			if name == "agent-1" {
-				p.DataDir = dir
-			}
-			return p, nil
-		}
+		o.Place = placeIn("agent-1", dir)
 	})
 }
 
-func TestHungDiskIsReportedWithoutTraffic(t *testing.T) {
+func placeIn(daemon, dir string) func(string) (harness.Placement, error) {
+	return func(name string) (p harness.Placement, err error) {
+		if name == daemon {
+			p.DataDir = dir
+		}
+		return p, nil
+	}
+}
+
+// faultyDisk mounts a file system with injectable faults until the test ends.
+func faultyDisk(t *testing.T) (*mounts.FS, string) {
 	if err := mounts.Unavailable(); err != nil {
 		t.Skip(err)
 	}
-	t.Parallel()
 	dir := t.TempDir()
 	disk, err := mounts.Mount(t.TempDir(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = disk.Unmount() })
+	return disk, dir
+}
+
+func TestHungControllerDiskIsReported(t *testing.T) {
+	t.Parallel()
+	disk, dir := faultyDisk(t)
+	e := startWith(t, 3, 1, func(o *harness.Options) {
+		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient)
+		o.Place = placeIn("ctl-3", dir)
+	})
+	e.does("cluster", "controllers", "transfer-leader", "ctl-1")
+	e.awaitOK()
+	disk.Hang(true)
+	defer disk.Hang(false)
+	e.until("ctl-3 is not ready", func() error {
+		return e.ready(e.cluster.Process("ctl-3"), http.StatusServiceUnavailable, "disk_stalled")
+	})
+	e.finding("controller ctl-3")
+	disk.Hang(false)
+	e.awaitOK()
+}
+
+func TestHungDiskIsReportedWithoutTraffic(t *testing.T) {
+	t.Parallel()
+	disk, dir := faultyDisk(t)
 	e := startOn(t, dir)
 	e.topic("orders", 2)
 	e.fill("orders", 1<<20)

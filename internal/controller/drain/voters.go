@@ -43,7 +43,8 @@ func CheckVoters(st consensus.Status, remove map[consensus.ID]bool, minVoters ui
 		return blocked(fmt.Sprintf("min_voters=%d, voters=%d, removing %s leaves %d", minVoters, voters, who, left),
 			fmt.Sprintf("; add a controller first, or run: naradctl-plane cluster settings set min_voters=%d", left))
 	case active < left/2+1:
-		return blocked(fmt.Sprintf("voters=%d, removing %s leaves %d of which %d are active: no majority", voters, who, left, active), "")
+		return blocked(fmt.Sprintf("voters=%d, removing %s leaves %d of which %d are active: no majority",
+			voters, who, left, active), "")
 	}
 	return nil
 }

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// smallMove is the size below which a move's time is all overhead, and above which it tells a rate.
+	// smallMove is the size below which a move's time counts as overhead. Larger moves yield a rate.
 	smallMove = 1 << 20
-	// assumedOverhead is what a move takes beside its copy, until one was measured.
+	// assumedOverhead is the per-move overhead until one has been measured.
 	assumedOverhead = 100 * time.Millisecond
 )
 
@@ -31,12 +31,12 @@ type work struct {
 	moves int
 }
 
-// workload is what an estimate is about. Waiting moves without a known destination are spread evenly over the
+// workload is the input of an estimate. Waiting moves without a known destination are spread evenly over the
 // receivers, as the planner spreads them.
 type workload struct {
 	in, out           map[cluster.NodeID]work
 	inFlight, waiting int
-	// held are moves in flight that copy nothing for now: they are blocked, or their source is dead. Nobody knows for how long.
+	// held are moves in flight that are blocked or whose source is dead. Their duration is unknown.
 	held      work
 	spread    work
 	receivers []cluster.NodeID
@@ -58,8 +58,8 @@ func (l *workload) add(from, to cluster.NodeID, bytes cluster.Bytes) {
 
 // history summarizes finished moves.
 type history struct {
-	// rate is what one destination copied, in bytes per second, all its moves together; zero when no move of size
-	// was measured. overhead is what a move takes beside its copy.
+	// rate is the throughput of one destination in bytes per second, or zero if only small moves were measured.
+	// overhead is the time that a move takes in addition to its copy.
 	rate     float64
 	moves    int // that rate is from
 	overhead time.Duration
@@ -110,7 +110,10 @@ func measureHistory(ended []cluster.MoveRecord) history {
 // estimate predicts when the last move of a workload will have flipped.
 func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	set, p := c.Settings, measureHistory(c.RecentMoves)
-	e := &planev1.Estimate{MovesInFlight: uint32(l.inFlight), MovesWaiting: uint32(l.waiting), RemainingBytes: uint64(l.spread.bytes + l.held.bytes)}
+	e := &planev1.Estimate{
+		MovesInFlight: uint32(l.inFlight), MovesWaiting: uint32(l.waiting),
+		RemainingBytes: uint64(l.spread.bytes + l.held.bytes),
+	}
 	left := map[cluster.NodeID]work{}
 	for id, w := range l.in {
 		left[id] = w
@@ -153,7 +156,8 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	switch {
 	case copying > 0:
 		common = live / float64(copying)
-		basis = append(basis, fmt.Sprintf("the current rate of %s, %s per node", english.Plural(copying, "destination", ""), perSecond(common)))
+		basis = append(basis, fmt.Sprintf("the current rate of %s, %s per node",
+			english.Plural(copying, "destination", ""), perSecond(common)))
 	case p.rate > 0 && (limit == 0 || p.rate < limit):
 		basis = append(basis, fmt.Sprintf("%s, %s per node", english.Plural(p.moves, "recent move", ""), perSecond(common)))
 	case limit > 0:
@@ -181,7 +185,7 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 		}
 		longest, sum = max(longest, t), sum+t
 	}
-	// Not more destinations copy at once than moves are in flight.
+	// At most max_in_flight_moves destinations copy concurrently.
 	longest = max(longest, sum/float64(min(len(left), max(1, int(set.MaxInFlightMoves)))))
 	for _, w := range l.out {
 		longest = max(longest, p.overhead.Seconds()*float64(w.moves)/per)

@@ -84,7 +84,8 @@ func healthOf(req *planev1.HeartbeatRequest) *planev1.HealthReport {
 			&planev1.HealthProblem{Partition: p.GetPartition(), Cause: string(health.OpenFailed), Detail: p.GetText()})
 	}
 	if req.GetOpeningCount() > 0 {
-		out.Problems = append(out.Problems, &planev1.HealthProblem{Partition: req.GetOpening(), Cause: string(health.Opening)})
+		out.Problems = append(out.Problems,
+			&planev1.HealthProblem{Partition: req.GetOpening(), Cause: string(health.Opening)})
 	}
 	return out
 }
@@ -123,13 +124,14 @@ func reachability(c *snapshot.Cluster, n cluster.Node) string {
 	if c.Live.Isolated(n) {
 		impact = ", and it receives no partitions"
 	}
-	return fmt.Sprintf("%d of %d other agents do not reach node %s at %s (%s: %s); they cannot use the %s that it owns%s: "+
-		"check the network between them",
+	return fmt.Sprintf("%d of %d other agents do not reach node %s at %s (%s: %s); "+
+		"they cannot use the %s that it owns%s: check the network between them",
 		len(failures), c.Live.Reporting-1, n.ID, n.Address, failures[0].From, failures[0].Error, partitions(owned), impact)
 }
 
 func nodeOutage(n cluster.Node, owned int, p *planev1.HealthProblem) outage {
-	o := outage{cause: health.Cause(p.GetCause()), wholeNode: true, affected: owned, next: nextMembers + " " + string(n.ID)}
+	o := outage{cause: health.Cause(p.GetCause()), wholeNode: true, affected: owned}
+	o.next = nextMembers + " " + string(n.ID)
 	what, remedy := "is unhealthy", "check its log and restart its agent"
 	switch o.cause {
 	case health.DiskStalled, health.DiskError:

@@ -18,7 +18,8 @@ func Members(c *snapshot.Cluster) *planev1.ListMembersResponse {
 	res := &planev1.ListMembersResponse{Revision: uint64(c.Revision)}
 	at := map[cluster.NodeID]*planev1.Member{}
 	for _, n := range c.Nodes {
-		m := &planev1.Member{Node: wire.NodeToProto(n), Owned: uint32(c.Holdings[n.ID].Owned), Unopened: uint32(c.Holdings[n.ID].Unopened)}
+		holding := c.Holdings[n.ID]
+		m := &planev1.Member{Node: wire.NodeToProto(n), Owned: uint32(holding.Owned), Unopened: uint32(holding.Unopened)}
 		if e := c.Live.Sessions[n.ID]; e.Reported() {
 			m.DiskTotalBytes, m.DiskFreeBytes = e.Report.GetDiskTotalBytes(), e.Report.GetDiskFreeBytes()
 			m.IngressRecords, m.IngressBytes = e.Report.GetIngressRecords(), e.Report.GetIngressBytes()

@@ -108,7 +108,8 @@ func (s status) checkCertificates() {
 		if !expires.After(now) {
 			verb, cost = "expired", "connections to it fail; "
 		}
-		s.add(degraded, nextMembers, "the certificate of %s %s at %s, %s: %sreplace it; the files are reloaded without a restart",
+		s.add(degraded, nextMembers,
+			"the certificate of %s %s at %s, %s: %sreplace it; the files are reloaded without a restart",
 			d, verb, expires.UTC().Format(time.RFC3339), humanize.RelTime(expires, now, "ago", "from now"), cost)
 	}
 	for _, k := range s.Controllers {

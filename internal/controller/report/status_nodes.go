@@ -92,7 +92,8 @@ func (s status) checkSalvage() {
 		switch {
 		case k == 0:
 		case n.Status == cluster.NodeDead:
-			s.add(degraded, nextMembers, "%s on dead node %s not salvaged: restart the node to recover the records that the promoted copy lacks", english.Plural(k, "copy is", "copies are"), n.ID)
+			s.add(degraded, nextMembers, "%s on dead node %s not salvaged: restart the node to recover the records "+
+				"that the promoted copy lacks", english.Plural(k, "copy is", "copies are"), n.ID)
 		default:
 			s.add(moving, nextMembers, "node %s is salvaging %s from quarantine", n.ID, english.Plural(k, "copy", "copies"))
 		}
@@ -139,7 +140,8 @@ func (s status) checkRollback(n cluster.Node, r *planev1.HeartbeatRequest) {
 		return
 	}
 	s.add(degraded, "naradctl-plane cluster events --node "+string(n.ID),
-		"node %s runs on an older copy of its data directory: %s; reattach the newer disk if it exists, or restart the agent to clear this notice",
+		"node %s runs on an older copy of its data directory: %s; "+
+			"reattach the newer disk if it exists, or restart the agent to clear this notice",
 		n.ID, RollbackLoss(r.GetSetBack(), s.Name))
 }
 
@@ -153,5 +155,6 @@ func RollbackLoss(b *planev1.SetBack, name func(cluster.PartitionID) string) str
 	for _, m := range b.GetMissing() {
 		parts = append(parts, fmt.Sprintf("%s: %d", name(wire.PartitionFromProto(m.GetPartition())), m.GetOffset()))
 	}
-	return fmt.Sprintf("%s or more of %s missing (%s)", english.Plural(int(b.GetRecords()), "record", ""), all, strings.Join(parts, ", "))
+	return fmt.Sprintf("%s or more of %s missing (%s)",
+		english.Plural(int(b.GetRecords()), "record", ""), all, strings.Join(parts, ", "))
 }

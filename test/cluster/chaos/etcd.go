@@ -26,7 +26,8 @@ func (r *run) restoreEtcd(ctx context.Context) {
 	r.sayf("etcd was restored from a backup")
 	backoff.Sleep(ctx, statusDeadline)
 	if s, ok := r.sample(ctx); ok {
-		must.Do(fmt.Errorf("%s later, %s still leads and reports %s", statusDeadline, s.status.GetLeader(), s.status.GetVerdict()))
+		must.Do(fmt.Errorf("%s later, %s still leads and reports %s",
+			statusDeadline, s.status.GetLeader(), s.status.GetVerdict()))
 	}
 	var newest string
 	var highest uint64

@@ -148,15 +148,25 @@ func (r *run) watchStatus(ctx context.Context) (stop func()) {
 	running.Go(func() {
 		for backoff.Sleep(ctx, probeInterval) {
 			if s, ok := r.sample(ctx); ok {
-				for _, text := range r.invariant.observe(s) {
-					r.violate("%s", text)
-				}
+				r.checkStatus(s)
 			}
 		}
 	})
 	return func() {
 		cancel()
 		running.Wait()
+	}
+}
+
+func (r *run) checkStatus(s sample) {
+	violations := r.invariant.observe(s)
+	for _, text := range violations {
+		r.violate("%s", text)
+	}
+	if len(violations) > 0 {
+		for call, text := range r.prober.lastError.Range {
+			r.sayf("the prober last failed to %s at %s", call, text)
+		}
 	}
 }
 

@@ -58,6 +58,7 @@ func command() int {
 	flag.BoolVar(&o.Secured, "secured", false, "use TLS and enforce access control")
 	flag.StringVar(&o.Etcd, "etcd", "", "keep the log in this etcd `binary` and finally restore it; implies -network proxies")
 	flag.BoolVar(&o.FailFast, "fail-fast", false, "stop at the first violation")
+	flag.BoolVar(&o.Disks, "disks", true, "inject disk faults through FUSE where possible; it costs much CPU")
 	flag.Parse()
 	o.Outages = o.Outages && o.Released == ""
 	if o.Etcd != "" {
@@ -70,7 +71,7 @@ func command() int {
 		o.Only = strings.Split(only, ",")
 	}
 	if planOnly {
-		o.Disks = mounts.Unavailable() == nil
+		o.Disks = o.Disks && mounts.Unavailable() == nil
 		for _, s := range Plan(o.Seed, o.Duration, must.Get(possible(o))) {
 			fmt.Println(s)
 		}
@@ -110,8 +111,7 @@ func perform(o Options, network string) int {
 	must.Do(harness.Binaries(&o.Binary, &o.Released))
 	if why := mounts.Unavailable(); why != nil {
 		fmt.Printf("no faults of disks: %v\n", why)
-	} else {
-		o.Disks = true
+		o.Disks = false
 	}
 	o.Say = func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)

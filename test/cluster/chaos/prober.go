@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -31,6 +33,8 @@ const (
 type prober struct {
 	mu     sync.Mutex
 	lastOK map[string]time.Time // by partition name
+	// lastError holds the last error of each kind of call, to explain a violation.
+	lastError sync.Map
 }
 
 func (p *prober) succeeded(partition string) {
@@ -40,6 +44,12 @@ func (p *prober) succeeded(partition string) {
 		p.lastOK = map[string]time.Time{}
 	}
 	p.lastOK[partition] = time.Now()
+}
+
+func (p *prober) failed(call string, err error) {
+	if err != nil {
+		p.lastError.Store(call, fmt.Sprintf("%s: %v", time.Now().Format(time.TimeOnly), err))
+	}
 }
 
 func (p *prober) results() map[string]time.Time {
@@ -115,18 +125,23 @@ func (r *run) probeWriter(topic string, partitions uint32) probeFunc {
 			req.Records = append(req.Records, &nodev1.ProduceRecord{Key: key, Value: value})
 			seq++
 		}
-		_, _ = harness.Data(address).Produce(ctx, req) // only reading it back counts
+		_, err := harness.Data(address).Produce(ctx, req)
+		r.prober.failed("produce to "+topic, err) // only reading it back counts as success
 		return false
 	}
 }
 
 func (r *run) probeReader(topic string) probeFunc {
-	const batch = 1000
+	const batch = 300
 	return func(ctx context.Context, address string) bool {
 		data := harness.Data(address)
 		res, err := data.Consume(ctx, &nodev1.ConsumeRequest{
 			Topic: topic, Group: "prober", MaxRecords: batch, VisibilityTimeout: durationpb.New(probeTimeout),
 		})
+		r.prober.failed("consume from "+topic, err)
+		if missed := res.GetUnavailable(); len(missed) > 0 {
+			r.prober.failed("consume from part of "+topic, errors.New(strings.Join(missed, "; ")))
+		}
 		if err != nil || len(res.GetRecords()) == 0 {
 			return false
 		}

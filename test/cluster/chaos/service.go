@@ -52,7 +52,8 @@ func (r *run) addAgent(ctx context.Context, name string) (*harness.Process, erro
 	}
 	commands = strings.NewReplacer("CLI", "redis-cli -e -s "+socket, "SOCKET", socket, "FAULTS", r.servicePath("")).
 		Replace(commands)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(commands), 0o600)); err != nil {
+	err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(commands), 0o600))
+	if err != nil {
 		return nil, err
 	}
 	return r.cluster.AddAgent(ctx, name, "--stores", "redis=exec:"+file, "--stores-dir", r.servicePath(name))
@@ -115,7 +116,8 @@ func breakCommand(how string) func(*run, context.Context, Step) error {
 		}
 		defer r.retryService(ctx)
 		defer os.Remove(trigger)
-		if _, err := call(ctx, r, harness.Clients.StartMove, &planev1.StartMoveRequest{Topic: service, To: to.Name}); err != nil {
+		move := &planev1.StartMoveRequest{Topic: service, To: to.Name}
+		if _, err := call(ctx, r, harness.Clients.StartMove, move); err != nil {
 			return err
 		}
 		r.hold(ctx, s, command+" of "+servicePartition)

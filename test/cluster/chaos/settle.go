@@ -56,7 +56,7 @@ func (r *run) settle(ctx context.Context, stopProber func()) {
 	r.load.StopProducers()
 	r.poll(ctx, "acknowledged records are delivered", r.load.Drain)
 	r.poll(ctx, "ingress queues are empty", r.cluster.API.QueuesEmpty)
-	if r.Released == "" {
+	if r.Released == "" && ctx.Err() == nil {
 		limit, cancel := context.WithTimeout(ctx, settling)
 		t, err := r.load.AuditCopy(limit, "orders", copyOfOrders)
 		cancel()
