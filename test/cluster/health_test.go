@@ -105,23 +105,9 @@ func placeIn(daemon, dir string) func(string) (harness.Placement, error) {
 	}
 }
 
-// faultyDisk mounts a file system with injectable faults until the test ends.
-func faultyDisk(t *testing.T) (*mounts.FS, string) {
-	if err := mounts.Unavailable(); err != nil {
-		t.Skip(err)
-	}
-	dir := t.TempDir()
-	disk, err := mounts.Mount(t.TempDir(), dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = disk.Unmount() })
-	return disk, dir
-}
-
 func TestHungControllerDiskIsReported(t *testing.T) {
 	t.Parallel()
-	disk, dir := faultyDisk(t)
+	disk, dir := mounts.NewFaulty(t)
 	e := startWith(t, 3, 1, func(o *harness.Options) {
 		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient)
 		o.Place = placeIn("ctl-3", dir)
@@ -140,7 +126,7 @@ func TestHungControllerDiskIsReported(t *testing.T) {
 
 func TestHungDiskIsReportedWithoutTraffic(t *testing.T) {
 	t.Parallel()
-	disk, dir := faultyDisk(t)
+	disk, dir := mounts.NewFaulty(t)
 	e := startOn(t, dir)
 	e.topic("orders", 2)
 	e.fill("orders", 1<<20)

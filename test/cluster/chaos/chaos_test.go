@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,9 +23,14 @@ func TestChaosForAWhile(t *testing.T) {
 
 // TestSecuredChaos runs with TLS and access control. Each drain adds an agent on a new host.
 func TestSecuredChaos(t *testing.T) {
-	v := shortRun(t, Options{Seed: 1, Duration: 6 * time.Second, Secured: true, Only: []string{"drain", "kill", "moves"}})
-	if v.Faults["drain"] == 0 || v.Faults["kill"] == 0 {
-		t.Errorf("the schedule lacks a join or a kill: %v", v.Faults)
+	dir := t.TempDir()
+	v := shortRun(t, Options{
+		Seed: 1, Duration: 6 * time.Second, Dir: dir, Secured: true, Only: []string{"drain", "kill", "moves"},
+	})
+	// The run settles only once every started agent is a member.
+	_, err := os.Stat(filepath.Join(dir, "logs", "agent-11.log"))
+	if err != nil || v.Faults["kill"] == 0 {
+		t.Errorf("the run lacks a join or a kill: %v, %v", err, v.Faults)
 	}
 }
 
@@ -34,7 +41,7 @@ func shortRun(t *testing.T, o Options) *Verdict {
 	if o.Binary, err = harness.Build(t.TempDir(), "faults"); err != nil {
 		t.Fatal(err)
 	}
-	o.Dir = t.TempDir()
+	o.Dir = cmp.Or(o.Dir, t.TempDir())
 	o.Network = fabric.NewProxies(o.Seed)
 	o.Agents = 3
 	o.Say = t.Logf

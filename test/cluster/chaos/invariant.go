@@ -172,8 +172,6 @@ func (r *run) checkStatus(s sample) {
 
 // sample asks all controllers concurrently and takes the first answer that comes from a leader.
 func (r *run) sample(ctx context.Context) (sample, bool) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
 	var addresses, faulty []string
 	r.mu.Lock()
 	for _, d := range r.mu.daemons {
@@ -203,6 +201,9 @@ func (r *run) sample(ctx context.Context) (sample, bool) {
 
 // ask returns status and owners according to one controller, or nil if it has no leader.
 func (r *run) ask(ctx context.Context, address string) *sample {
+	// Slower answers are not cancelled when one has arrived, because that would close their connections.
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
 	api := harness.ClientsOf(address)
 	status, err := api.GetClusterStatus(ctx, &planev1.GetClusterStatusRequest{})
 	if err != nil || status.GetLeader() == "" {

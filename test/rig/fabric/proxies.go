@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/time/rate"
 )
 
@@ -312,6 +313,10 @@ func holder(local, remote netip.AddrPort, pids []int) int {
 
 // inodeOf looks a TCP socket up in the kernel's table.
 func inodeOf(local, remote netip.AddrPort) string {
+	// Reading the whole table is so slow that a burst of reconnects would time out and cause more of them.
+	if s, err := netlink.SocketGet(net.TCPAddrFromAddrPort(local), net.TCPAddrFromAddrPort(remote)); err == nil {
+		return fmt.Sprint(s.INode)
+	}
 	f, err := os.Open("/proc/net/tcp")
 	if err != nil {
 		return ""

@@ -17,6 +17,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fs"
@@ -405,4 +406,19 @@ func (f *FS) PowerCut() error {
 		}
 	}
 	return nil
+}
+
+// NewFaulty mounts a file system with injectable faults until the test ends, and returns it with its mount point.
+// Without FUSE the test is skipped.
+func NewFaulty(t testing.TB) (*FS, string) {
+	if err := Unavailable(); err != nil {
+		t.Skip(err)
+	}
+	dir := t.TempDir()
+	disk, err := Mount(t.TempDir(), dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = disk.Unmount() })
+	return disk, dir
 }
