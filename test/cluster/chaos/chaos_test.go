@@ -18,14 +18,22 @@ import (
 
 // TestChaosForAWhile is a short run that needs no privileges: kills, pauses, bad links and operator commands.
 func TestChaosForAWhile(t *testing.T) {
-	shortRun(t, Options{Seed: 250, Duration: 15 * time.Second}) // this schedule has some of everything
+	const seed = 250 // this schedule has some of everything
+	shortRun(t, Options{Seed: seed, Duration: 15 * time.Second, Network: fabric.NewProxies(seed)})
 }
+
+// loopback connects daemons directly, for runs without link faults. The harness chooses their addresses.
+type loopback struct{ fabric.Network }
+
+func (loopback) Kind() string                     { return "loopback" }
+func (loopback) Add(string) (fabric.Place, error) { return fabric.Place{}, nil }
 
 // TestSecuredChaos runs with TLS and access control. Each drain adds an agent on a new host.
 func TestSecuredChaos(t *testing.T) {
 	dir := t.TempDir()
 	v := shortRun(t, Options{
 		Seed: 1, Duration: 6 * time.Second, Dir: dir, Secured: true, Only: []string{"drain", "kill", "moves"},
+		Network: loopback{fabric.NewProxies(1)},
 	})
 	// The run settles only once every started agent is a member.
 	_, err := os.Stat(filepath.Join(dir, "logs", "agent-11.log"))
@@ -42,7 +50,6 @@ func shortRun(t *testing.T, o Options) *Verdict {
 		t.Fatal(err)
 	}
 	o.Dir = cmp.Or(o.Dir, t.TempDir())
-	o.Network = fabric.NewProxies(o.Seed)
 	o.Agents = 3
 	o.Say = t.Logf
 	v, err := Run(ctx, o)

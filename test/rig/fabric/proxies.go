@@ -296,7 +296,8 @@ func holder(local, remote netip.AddrPort, pids []int) int {
 		return 0
 	}
 	want := "socket:[" + inode + "]"
-	for _, pid := range pids {
+	// This process has the most sockets and usually the lowest id, so it is searched last.
+	for _, pid := range slices.Backward(pids) {
 		dir := filepath.Join("/proc", fmt.Sprint(pid), "fd")
 		fds, err := os.ReadDir(dir)
 		if err != nil {
