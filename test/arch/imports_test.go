@@ -35,7 +35,7 @@ var allowed = map[string][]string{
 	"internal/host/datadir":      {},
 	"internal/host/hostclock":    {},
 	"internal/host/resync":       {},
-	"internal/host/diskspace":    {"internal/backoff", "internal/cluster"},
+	"internal/host/diskspace":    {"internal/health", "internal/backoff", "internal/cluster"},
 
 	// Pure decisions.
 	"planner":          {"internal/cluster"},
@@ -62,7 +62,7 @@ var allowed = map[string][]string{
 	"nodeagent/directory":      {"internal/host/fstree", "internal/health", "driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
 	"nodeagent/stores":         {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer", "transfer/store", nodev1, nodeRPC},
 	"nodeagent/dataplane":      {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/rpc/access", "internal/health", "nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
+	"nodeagent": {"internal/host/diskspace", "internal/rpc/access", "internal/health", "nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
 		"transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
 
 	// What the leader knows, and pure functions over it.
@@ -74,7 +74,7 @@ var allowed = map[string][]string{
 
 	// Controllers.
 	"internal/rpc/wire": {"internal/cluster", planev1},
-	"internal/controller": {"internal/controller/liveness", "internal/controller/snapshot", "internal/controller/drain", "internal/controller/report",
+	"internal/controller": {"internal/health", "internal/controller/liveness", "internal/controller/snapshot", "internal/controller/drain", "internal/controller/report",
 		"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},
 	"internal/rpc/openapi": {planev1},
 	"internal/rpc/rest":    {"internal/cluster", "internal/rpc/frames", "internal/rpc/wire", planev1, nodev1, "proto/openapi"},
