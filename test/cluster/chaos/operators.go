@@ -183,8 +183,29 @@ func (r *run) transfer(ctx context.Context, _ Step) string {
 	return said("to "+resp.GetLeader(), err)
 }
 
+// stopRemoved stops removed controllers in a secured run, where they may lose access before they learn of it.
+func (r *run) stopRemoved(ctx context.Context) {
+	if !r.Secured {
+		return
+	}
+	list, err := call(ctx, r, harness.Clients.ListControllers, &planev1.ListControllersRequest{})
+	if err != nil {
+		return // the next call tries again
+	}
+	members := map[string]bool{}
+	for _, c := range list.GetControllers() {
+		members[c.GetController().GetName()] = true
+	}
+	for _, d := range r.daemons(func(d *daemon) bool { return !d.agent && d.leaving && !members[d.Name] }) {
+		r.kill(d)
+		r.retire(d)
+	}
+}
+
 // replace adds a controller, waits until it votes, and removes another one.
 func (r *run) replace(ctx context.Context, s Step) string {
+	r.stopRemoved(ctx)
+	defer r.stopRemoved(ctx)
 	text := ""
 	if len(r.daemons(isController)) <= controllers {
 		name := r.name("ctl")

@@ -173,6 +173,7 @@ func (r *run) oneCopy(ctx context.Context) error {
 
 // oneState compares the controllers at one revision.
 func (r *run) oneState(ctx context.Context) error {
+	r.stopRemoved(ctx)
 	var all []*harness.Process
 	for _, d := range r.daemons(isController) {
 		all = append(all, d.Process)
