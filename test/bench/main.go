@@ -45,6 +45,8 @@ var groups = []group{
 	{"parts", "a synced write, a commit", 0, parts},
 	{"copy", "copying 2 GiB: one partition, eight at once, with TLS", without, copies},
 	{"rsync", "the same against rsync", without, rsync},
+	{"tree", "a file move of 5,000 small files against rsync", 0, trees(5_000)},
+	{"large-tree", "the same with 200,000 files", 0, trees(200_000)},
 	{"freeze", "how long a partition is frozen, by size and write rate", 2, freezes},
 	{"redis", "the write pause of a Redis move, against a scripted switchover", without, redisPauses},
 	{"postgresql", "the same for PostgreSQL", without, postgresPauses},
