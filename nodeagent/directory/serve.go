@@ -155,6 +155,7 @@ func (s *Store) closeLocked(sl *slot) error {
 	}
 	s.freeName(sl, *r)
 	sl.setOpen(false, nil)
+	sl.known, sl.tree = nil, nil // both grow with the number of files
 	return nil
 }
 
