@@ -14,7 +14,8 @@ type RetentionPreview struct {
 	LaggingGroups []string
 }
 
-// PreviewRetention reports what EnforceRetention would delete now if the retention were keep. It deletes nothing.
+// PreviewRetention reports what EnforceRetention would delete if the retention were keep. It deletes nothing.
+// Expired records that are held for a follower count too: they are deleted as soon as it catches up.
 func (l *Log) PreviewRetention(keep time.Duration) (p RetentionPreview) {
 	if keep <= 0 {
 		return p
@@ -30,7 +31,7 @@ func (l *Log) PreviewRetention(keep time.Duration) (p RetentionPreview) {
 		segs = append(segs, &segment{base: hwm}) // enforcement seals an expired active segment
 	}
 	l.view.RUnlock()
-	drop := l.keepable(segs, expiredSegments(segs, oldest, hwm))
+	drop := expiredSegments(segs, oldest, hwm)
 	if drop == 0 {
 		return p
 	}

@@ -36,6 +36,8 @@ func TestRetentionPreviewMatchesEnforcement(t *testing.T) {
 		}
 		l.SetRetention(keep)
 		must(t, s.EnforceRetention())
+		must(t, l.Hold(9, records)) // the follower catches up
+		must(t, s.EnforceRetention())
 		start, freed := l.LogStart(), size-l.Size()
 		if p.Records != uint64(start) || p.Bytes != freed || (len(p.LaggingGroups) == 1) != (committed < start) {
 			r.Fatalf("previewed %+v, but %d records and %d bytes were deleted", p, start, freed)
