@@ -28,6 +28,16 @@ func (l *lab) wantFinding(verdict planev1.ClusterVerdict, text string) {
 	}
 }
 
+// wantRemedy checks that the cluster is stalled, names the cause once, and advises the command.
+func (l *lab) wantRemedy(cause, command string) {
+	l.t.Helper()
+	l.wantFinding(stalled, cause)
+	s := l.status()
+	if strings.Count(strings.Join(s.GetReasons(), "\n"), cause) != 1 || !strings.Contains(s.GetNextCommand(), command) {
+		l.t.Fatalf("got %q and %q, want %q once and %q", s.GetReasons(), s.GetNextCommand(), cause, command)
+	}
+}
+
 func (l *lab) pin(topic string, pinned bool) {
 	l.t.Helper()
 	l.accepted(l.leader().PinPartition(l.ctx, &planev1.PinPartitionRequest{Topic: topic, Pinned: &pinned}))
@@ -40,7 +50,7 @@ func TestConstraintsMovePartitionsUnlessARuleForbidsIt(t *testing.T) {
 		l.pass(time.Minute)
 		l.topic("t", 1)
 		l.accepted(c.UpdateTopic(l.ctx, &topicUpdate{Name: "t", Require: new("disk = nvme")}))
-		l.wantFinding(stalled, "no available node satisfies disk=nvme")
+		l.wantRemedy("no available node satisfies disk=nvme", "cluster members label NODE disk=nvme")
 
 		label := &planev1.LabelNodeRequest{Id: "b", Set: map[string]string{"disk": "nvme"}, DryRun: true}
 		dry, err := c.LabelNode(l.ctx, label)
@@ -57,13 +67,24 @@ func TestConstraintsMovePartitionsUnlessARuleForbidsIt(t *testing.T) {
 		l.pin("t", true)
 		l.accepted(c.UpdateTopic(l.ctx, &topicUpdate{Name: "t", Balance: new(false)}))
 		l.accepted(c.LabelNode(l.ctx, label))
-		l.wantFinding(stalled, "cluster partition unpin t/0")
+		l.wantRemedy("pinned", "cluster partition unpin t/0")
 		l.pin("t", false)
-		l.wantFinding(stalled, "cluster move start t/0 --to")
+		l.wantRemedy("balancing is off", "cluster move start t/0 --to")
 		l.accepted(c.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
 		l.flipAll()
 		l.pass(time.Second)
 		l.wantFinding(fine, "")
+	})
+}
+
+func TestPinThatBlocksADrainIsReportedOnceWithItsRemedy(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a", "b")
+		l.pass(time.Minute)
+		l.topic("t", 1)
+		l.pin("t", true)
+		l.accepted(l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a"}))
+		l.wantRemedy("the partition is pinned", "cluster decommission a --override-pins")
 	})
 }
 

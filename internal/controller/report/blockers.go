@@ -18,6 +18,20 @@ const MaxNamed = 10
 // Blockers formats blockers, naming at most MaxNamed partitions.
 func Blockers(c *snapshot.Cluster, blockers []drain.Blocker) []string {
 	var out []string
+	for _, line := range blockerLines(c, blockers) {
+		out = append(out, line.text)
+	}
+	return out
+}
+
+// blockerLine is a formatted blocker. The line that counts the unnamed partitions has a zero blocker.
+type blockerLine struct {
+	blocker drain.Blocker
+	text    string
+}
+
+func blockerLines(c *snapshot.Cluster, blockers []drain.Blocker) []blockerLine {
+	var out []blockerLine
 	named, end := 0, 0
 	for _, b := range blockers {
 		if b.Partition != nil {
@@ -27,10 +41,10 @@ func Blockers(c *snapshot.Cluster, blockers []drain.Blocker) []string {
 			}
 			end = len(out) + 1
 		}
-		out = append(out, blockerText(c, b))
+		out = append(out, blockerLine{blocker: b, text: blockerText(c, b)})
 	}
 	if named > MaxNamed {
-		out = slices.Insert(out, end, fmt.Sprintf("and %d more partitions", named-MaxNamed))
+		out = slices.Insert(out, end, blockerLine{text: fmt.Sprintf("and %d more partitions", named-MaxNamed)})
 	}
 	return out
 }
@@ -65,10 +79,12 @@ func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
 	return string(b.Reason)
 }
 
+func remedyNote(command string) string { return " (to resolve: " + command + ")" }
+
 func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
 	text := b.Unplaced.Reason
 	if remedy := ruleRemedy(c, b.Unplaced.Cause, *b.Partition, b.Unplaced.Owner); remedy != "" {
-		text += " (to resolve: " + remedy + ")"
+		text += remedyNote(remedy)
 	}
 	if store := c.Topics[b.Partition.Topic].Store; store != "" && b.Reason == drain.NoReceivers {
 		text += fmt.Sprintf(" with the store %s: add it to agent.stores on a destination node", store)

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -51,9 +52,20 @@ func ruleRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID,
 	case planner.CauseBalanceOff:
 		return fmt.Sprintf("naradctl-plane cluster move start %s --to NODE", c.Name(p))
 	case planner.CauseNoEligibleNode:
-		return "naradctl-plane cluster members label NODE KEY=VALUE"
+		return "naradctl-plane cluster members label NODE " + labelsFor(c.Topics[p.Topic].Require)
 	}
 	return ""
+}
+
+// labelsFor returns the label arguments that satisfy require, or a placeholder if require does not determine them.
+func labelsFor(require cluster.Constraints) string {
+	terms := strings.Split(string(require), ",")
+	for _, term := range terms {
+		if term == "" || strings.Contains(term, "!=") || strings.HasPrefix(term, "zone=") {
+			return "KEY=VALUE"
+		}
+	}
+	return strings.Join(terms, " ")
 }
 
 // closedWindowText describes a closed rebalance window.

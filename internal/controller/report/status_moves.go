@@ -2,7 +2,9 @@ package report
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -14,9 +16,7 @@ func (s status) checkPlan() {
 	blocked := append(drain.Unplaced(s.Plan.Blocked), drain.StuckMoves(s.Cluster)...)
 	s.out.MovesBlocked += uint32(len(blocked))
 	s.out.MovesWaiting = uint32(s.Plan.Waiting)
-	for _, text := range Blockers(s.Cluster, blocked) {
-		s.add(stalled, nextMoves, "%s", text)
-	}
+	s.addBlockers("", nextMoves, slices.DeleteFunc(blocked, s.ruleBlocksDrain))
 	switch waiting := english.Plural(s.Plan.Waiting, "move is waiting", "moves are waiting"); {
 	case s.Plan.Waiting == 0:
 	case s.Settings.RebalancePaused:
@@ -46,17 +46,36 @@ func (s status) checkDrains() {
 		}
 		s.add(moving, "", "node %s is draining", n.ID)
 		blockers := slices.DeleteFunc(drain.Blockers(s.Cluster, n), func(b drain.Blocker) bool { return !b.NeedsOperator })
-		remedies := map[string]string{}
-		for _, b := range blockers {
-			switch b.Reason {
-			case drain.Paused:
-				remedies[blockerText(s.Cluster, b)] = nextResume
-			case drain.Maintenance:
-				remedies[blockerText(s.Cluster, b)] = "naradctl-plane cluster maintenance stop " + string(n.ID)
-			}
-		}
-		for _, text := range Blockers(s.Cluster, blockers) {
-			s.add(stalled, cmp.Or(remedies[text], nextMembers+" "+string(n.ID)), "node %s can't leave: %s", n.ID, text)
-		}
+		s.addBlockers(fmt.Sprintf("node %s can't leave: ", n.ID), nextMembers+" "+string(n.ID), blockers)
 	}
+}
+
+// ruleBlocksDrain reports whether a placement rule keeps a partition on a draining node. checkDrains lists those.
+func (s status) ruleBlocksDrain(b drain.Blocker) bool {
+	if b.Unplaced == nil {
+		return false
+	}
+	owner, _ := s.Node(b.Unplaced.Owner)
+	return owner.Draining && s.remedy(b) != ""
+}
+
+// addBlockers adds a finding for each blocker. Its next command is the blocker's remedy, or else fallback.
+func (s status) addBlockers(prefix, fallback string, blockers []drain.Blocker) {
+	for _, line := range blockerLines(s.Cluster, blockers) {
+		remedy := s.remedy(line.blocker)
+		s.add(stalled, cmp.Or(remedy, fallback), "%s%s", prefix, strings.TrimSuffix(line.text, remedyNote(remedy)))
+	}
+}
+
+// remedy returns the command that removes a blocker, or "" if no single command does.
+func (s status) remedy(b drain.Blocker) string {
+	switch {
+	case b.Unplaced != nil:
+		return ruleRemedy(s.Cluster, b.Unplaced.Cause, *b.Partition, b.Unplaced.Owner)
+	case b.Reason == drain.Paused:
+		return nextResume
+	case b.Reason == drain.Maintenance:
+		return "naradctl-plane cluster maintenance stop " + string(b.Node)
+	}
+	return ""
 }
