@@ -30,7 +30,7 @@ export const decommission = (id: string): Action => ({
           of={{
             Moves: count(plan.total("moves")),
             Data: bytes(plan.bytes),
-            "Estimated time": duration(plan.estimate?.eta),
+            "Estimated time": plan.blockers.length > 0 ? "Blocked" : duration(plan.estimate?.eta),
           }}
         />
         <Notices texts={plan.blockers} />

@@ -57,7 +57,7 @@ export function NodeDetail({ id, findings }: { id: string; findings: StatusFindi
 }
 
 function Summary({ member: m }: { member: Member }) {
-  const labels = Object.entries(m.node?.labels ?? {}).map(([key, value]) => `${key}=${value}`);
+  const labels = Object.entries({ ...m.node?.agentLabels, ...m.node?.labels }).map(([key, value]) => `${key}=${value}`);
   return (
     <Card title="Node">
       <Notices tone="idle" texts={[m.node?.maintenanceReason && `Maintenance: ${m.node.maintenanceReason}`]} />
@@ -117,7 +117,7 @@ function Quarantine({ id }: { id: string }) {
               columns={{
                 Partition: (c) => <PartitionLink of={c.partition} />,
                 Size: (c) => bytes(c.bytes),
-                Since: (c) => time(c.since),
+                "Last changed": (c) => <span class="nowrap">{time(c.since)}</span>,
                 Reason: (c) => c.reason,
                 Deletion: (c) => (c.kept ? "Manual" : "Automatic"),
               }}
