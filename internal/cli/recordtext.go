@@ -146,6 +146,9 @@ func recordOfJSON(line []byte) (*nodev1.ProduceRecord, error) {
 	if other := (*json.UnmarshalTypeError)(nil); errors.As(err, &other) {
 		err = fmt.Errorf("%s has the wrong type: %s", cmp.Or(other.Field, "the line"), other.Value)
 	}
+	if err != nil && strings.HasPrefix(err.Error(), "json: unknown field") {
+		err = fmt.Errorf("%w; to produce whole JSON documents as values, pipe them through jq '{value: .}'", err)
+	}
 	if err == nil && d.More() {
 		err = errors.New("unexpected data after the object")
 	}

@@ -114,3 +114,12 @@ func TestConsumeFormats(t *testing.T) {
 		run(t, "", "consume", "orders", "-g", "g", "--format", format, "--agent", a.address).is(t, codeUsage)
 	}
 }
+
+func TestPlainJSONDocumentIsRefusedWithARemedy(t *testing.T) {
+	if _, err := recordOfJSON([]byte(`{"id":1}`)); err == nil || !strings.Contains(err.Error(), "jq '{value: .}'") {
+		t.Errorf("got %v, want advice to wrap the document", err)
+	}
+	if r, err := recordOfJSON([]byte(`{"value":{"id":1}}`)); err != nil || string(r.GetValue()) != `{"id":1}` {
+		t.Errorf("the wrapped document: got %v, %v", r, err)
+	}
+}
