@@ -234,7 +234,7 @@ func TestQuickStart(t *testing.T) {
 	if !strings.Contains(d.stdout.String(), "node-1 was decommissioned in an earlier run") {
 		t.Errorf("nothing is said about node-1:\n%s", d.stdout.String())
 	}
-	eventually(t, "the greeting proposes a node that is there", func() bool { return strings.Contains(d.stdout.String(), "decommission node-2 --wait") })
+	eventually(t, "the greeting proposes a node that is there", func() bool { return strings.Contains(d.stdout.String(), "decommission node-3 --wait") })
 	d.end(t).is(t, codeDone)
 }
 
