@@ -61,8 +61,8 @@ export type ProduceRequest = Message<"naradnode.v1.ProduceRequest"> & {
   records: ProduceRecord[];
 
   /**
-   * Records without a key go to partitions of the agent that is asked, when it has some. For clients that spread their requests over
-   * the owners themselves; the partitions of others would stay empty otherwise.
+   * Prefer this agent's own partitions for unkeyed records. Set it only if the client spreads its requests over
+   * all owners; otherwise the other partitions stay empty.
    *
    * @generated from field: bool near = 3;
    */
@@ -95,8 +95,8 @@ export type ProduceResponse = Message<"naradnode.v1.ProduceResponse"> & {
   accepted: number;
 
   /**
-   * The node that was asked, if some of the records wait there for their partition's owner, as during a freeze. Later records with the same
-   * keys stay behind them if they go through that node, until an answer names none.
+   * The ID of this node, if it has queued some of the records, for example during a freeze. To preserve key order,
+   * send later records with these keys through this node until a response leaves this field empty.
    *
    * @generated from field: string waiting_at = 2;
    */
@@ -268,7 +268,7 @@ export type ConsumeResponse = Message<"naradnode.v1.ConsumeResponse"> & {
   records: ConsumedRecord[];
 
   /**
-   * Partitions that could not be asked, one sentence each; their records come later.
+   * One message per unavailable partition. Its records are delivered later.
    *
    * @generated from field: repeated string unavailable = 2;
    */
@@ -440,7 +440,7 @@ export const ExtendResponseSchema: GenMessage<ExtendResponse> = /*@__PURE__*/
   messageDesc(file_naradnode_v1_data_service, 11);
 
 /**
- * DataService is what producers and consumers ask of any agent; the agent routes to the owners.
+ * DataService serves producers and consumers. Any agent accepts requests and routes them to the owners.
  *
  * @generated from service naradnode.v1.DataService
  */

@@ -28,7 +28,7 @@ export type ListGroupsRequest = Message<"naradnode.v1.ListGroupsRequest"> & {
   topic: string;
 
   /**
-   * For agents among one another: only the partitions of this topic that the asked agent serves itself. Zero asks all owners.
+   * For calls between agents: restricts the call to this agent's partitions of the topic. Zero queries all owners.
    *
    * @generated from field: uint64 owned_topic_id = 2;
    */
@@ -43,7 +43,7 @@ export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE_
   messageDesc(file_naradnode_v1_group_service, 0);
 
 /**
- * ConsumerGroup is what the partitions know of a group.
+ * ConsumerGroup is a group's state, aggregated over partitions.
  *
  * @generated from message naradnode.v1.ConsumerGroup
  */
@@ -54,21 +54,21 @@ export type ConsumerGroup = Message<"naradnode.v1.ConsumerGroup"> & {
   group: string;
 
   /**
-   * On how many partitions it is known.
+   * The number of partitions that know the group.
    *
    * @generated from field: uint32 partitions = 2;
    */
   partitions: number;
 
   /**
-   * Records on them that it has not acknowledged.
+   * The number of unacknowledged records (consumer lag).
    *
    * @generated from field: uint64 left = 3;
    */
   left: bigint;
 
   /**
-   * For how long nobody has used it on any of them, in whole minutes.
+   * The time since the group last used any partition, in whole minutes.
    *
    * @generated from field: google.protobuf.Duration idle = 4;
    */
@@ -139,7 +139,7 @@ export type ListGroupsResponse = Message<"naradnode.v1.ListGroupsResponse"> & {
   groups: ConsumerGroup[];
 
   /**
-   * Owners that could not be asked, one sentence each; their partitions are not counted.
+   * One message per unreachable owner. Its partitions are not counted.
    *
    * @generated from field: repeated string unavailable = 2;
    */
@@ -191,14 +191,14 @@ export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PUR
  */
 export type DeleteGroupResponse = Message<"naradnode.v1.DeleteGroupResponse"> & {
   /**
-   * On how many partitions the group was.
+   * The number of partitions that the group was deleted from.
    *
    * @generated from field: uint32 partitions = 1;
    */
   partitions: number;
 
   /**
-   * Owners that could not be asked, one sentence each: the group is still there on their partitions.
+   * One message per unreachable owner. The group still exists on its partitions.
    *
    * @generated from field: repeated string unavailable = 2;
    */
@@ -213,7 +213,7 @@ export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__P
   messageDesc(file_naradnode_v1_group_service, 5);
 
 /**
- * ResetGroupRequest says where a group is to go on.
+ * ResetGroupRequest sets a group's position.
  *
  * @generated from message naradnode.v1.ResetGroupRequest
  */
@@ -229,20 +229,20 @@ export type ResetGroupRequest = Message<"naradnode.v1.ResetGroupRequest"> & {
   group: string;
 
   /**
-   * Only these partitions; none is all.
+   * The partitions to reset; empty means all.
    *
    * @generated from field: repeated uint32 partitions = 3;
    */
   partitions: number[];
 
   /**
-   * Where it goes on; one of them is needed.
+   * The new position. Exactly one field is required.
    *
    * @generated from oneof naradnode.v1.ResetGroupRequest.to
    */
   to: {
     /**
-     * True: the oldest record that there is.
+     * The oldest retained record.
      *
      * @generated from field: bool start = 4;
      */
@@ -250,7 +250,7 @@ export type ResetGroupRequest = Message<"naradnode.v1.ResetGroupRequest"> & {
     case: "start";
   } | {
     /**
-     * True: behind the newest record that there is.
+     * The end of the log.
      *
      * @generated from field: bool end = 5;
      */
@@ -275,7 +275,7 @@ export type ResetGroupRequest = Message<"naradnode.v1.ResetGroupRequest"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * Only say what it would do.
+   * Report the effect without applying it.
    *
    * @generated from field: bool dry_run = 8;
    */
@@ -297,7 +297,7 @@ export const ResetGroupRequestSchema: GenMessage<ResetGroupRequest> = /*@__PURE_
   messageDesc(file_naradnode_v1_group_service, 6);
 
 /**
- * PartitionReset is what became of a group on one partition.
+ * PartitionReset is the result for one partition.
  *
  * @generated from message naradnode.v1.PartitionReset
  */
@@ -308,7 +308,7 @@ export type PartitionReset = Message<"naradnode.v1.PartitionReset"> & {
   partition: number;
 
   /**
-   * The first record that the group had not acknowledged, and the one at which it goes on.
+   * The first unacknowledged offset before the reset, and the new position.
    *
    * @generated from field: uint64 from = 2;
    */
@@ -320,35 +320,35 @@ export type PartitionReset = Message<"naradnode.v1.PartitionReset"> & {
   to: bigint;
 
   /**
-   * Records that the group had acknowledged and gets again.
+   * Acknowledged records that will be redelivered.
    *
    * @generated from field: uint64 again = 4;
    */
   again: bigint;
 
   /**
-   * Records that it had not acknowledged and is passed over.
+   * Unacknowledged records that will be skipped.
    *
    * @generated from field: uint64 skipped = 5;
    */
   skipped: bigint;
 
   /**
-   * Records that its consumers have got and not acknowledged. They can't any more.
+   * In-flight records whose reservations were revoked.
    *
    * @generated from field: uint64 handed_out = 6;
    */
   handedOut: bigint;
 
   /**
-   * No such group was known there.
+   * The group did not exist on this partition.
    *
    * @generated from field: bool created = 9;
    */
   created: boolean;
 
   /**
-   * The reason of a refusal, such as "FROZEN": the group is where it was. Empty when it is set.
+   * The error reason, such as "FROZEN", if the group was not reset. Empty on success.
    *
    * @generated from field: string reason = 7;
    */
@@ -387,7 +387,7 @@ export const ResetGroupResponseSchema: GenMessage<ResetGroupResponse> = /*@__PUR
   messageDesc(file_naradnode_v1_group_service, 8);
 
 /**
- * GroupService is about consumer groups. Any agent answers; it asks the owners of the topic's partitions.
+ * GroupService manages consumer groups. Any agent accepts requests and forwards them to the partitions' owners.
  *
  * @generated from service naradnode.v1.GroupService
  */
@@ -403,7 +403,7 @@ export const GroupService: GenService<{
     output: typeof ListGroupsResponseSchema;
   },
   /**
-   * DeleteGroup forgets a group. If it is used again it begins at the oldest record that there is. Repeating it is safe.
+   * DeleteGroup deletes a group. If it is used again, it starts at the oldest record. The call is idempotent.
    *
    * @generated from rpc naradnode.v1.GroupService.DeleteGroup
    */
@@ -413,9 +413,9 @@ export const GroupService: GenService<{
     output: typeof DeleteGroupResponseSchema;
   },
   /**
-   * ResetGroup sets a group back or forward: to each partition's oldest record, its end, an offset or a time. A group that there is not begins
-   * there. What its consumers have in work ends: acknowledgements of it are refused, and the records come again unless they lie before. Each
-   * partition has an answer of its own; repeating the call is safe.
+   * ResetGroup moves a group to the start, the end, an offset or a time, creating it if necessary. In-flight
+   * reservations are revoked: their acknowledgements are refused, and their records are redelivered unless they
+   * precede the new position. Each partition has its own result. The call is idempotent.
    *
    * @generated from rpc naradnode.v1.GroupService.ResetGroup
    */

@@ -15,10 +15,10 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/access_service.proto.
  */
 export const file_naradplane_v1_access_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJuYXJhZHBsYW5lL3YxL2FjY2Vzc19zZXJ2aWNlLnByb3RvEg1uYXJhZHBsYW5lLnYxIpsBCgVHcmFudBIMCgRuYW1lGAEgASgJEiMKBHJvbGUYAiABKA4yFS5uYXJhZHBsYW5lLnYxLkFjY2VzcxIPCgdwcm9kdWNlGAMgAygJEg8KB2NvbnN1bWUYBCADKAkSLgoKZXhwaXJlc19hdBgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDQoFdG9rZW4YBiABKAgiEwoRTGlzdEFjY2Vzc1JlcXVlc3QiTAoSTGlzdEFjY2Vzc1Jlc3BvbnNlEhAKCGVuZm9yY2VkGAEgASgIEiQKBmdyYW50cxgCIAMoCzIULm5hcmFkcGxhbmUudjEuR3JhbnQiOQoSR3JhbnRBY2Nlc3NSZXF1ZXN0EiMKBWdyYW50GAEgASgLMhQubmFyYWRwbGFuZS52MS5HcmFudCIkChNHcmFudEFjY2Vzc1Jlc3BvbnNlEg0KBXRva2VuGAEgASgJIiMKE1Jldm9rZUFjY2Vzc1JlcXVlc3QSDAoEbmFtZRgBIAEoCSIWChRSZXZva2VBY2Nlc3NSZXNwb25zZSIoChRFbmZvcmNlQWNjZXNzUmVxdWVzdBIQCghlbmZvcmNlZBgBIAEoCCIXChVFbmZvcmNlQWNjZXNzUmVzcG9uc2UiJAoRU3luY0FjY2Vzc1JlcXVlc3QSDwoHdmVyc2lvbhgBIAEoBCJzChJTeW5jQWNjZXNzUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBBIQCghlbmZvcmNlZBgCIAEoCBIkCgZncmFudHMYAyADKAsyFC5uYXJhZHBsYW5lLnYxLkdyYW50EhQKDHRva2VuX2hhc2hlcxgEIAMoDDLyBAoNQWNjZXNzU2VydmljZRJ1CgpMaXN0QWNjZXNzEiAubmFyYWRwbGFuZS52MS5MaXN0QWNjZXNzUmVxdWVzdBohLm5hcmFkcGxhbmUudjEuTGlzdEFjY2Vzc1Jlc3BvbnNlIiKCtRgECAAQAYLT5JMCFBISL3YxL2NsdXN0ZXIvYWNjZXNzEnsKC0dyYW50QWNjZXNzEiEubmFyYWRwbGFuZS52MS5HcmFudEFjY2Vzc1JlcXVlc3QaIi5uYXJhZHBsYW5lLnYxLkdyYW50QWNjZXNzUmVzcG9uc2UiJYK1GAQIARADgtPkkwIXOgEqIhIvdjEvY2x1c3Rlci9hY2Nlc3MSggEKDFJldm9rZUFjY2VzcxIiLm5hcmFkcGxhbmUudjEuUmV2b2tlQWNjZXNzUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuUmV2b2tlQWNjZXNzUmVzcG9uc2UiKYK1GAQIARADgtPkkwIbKhkvdjEvY2x1c3Rlci9hY2Nlc3Mve25hbWV9EooBCg1FbmZvcmNlQWNjZXNzEiMubmFyYWRwbGFuZS52MS5FbmZvcmNlQWNjZXNzUmVxdWVzdBokLm5hcmFkcGxhbmUudjEuRW5mb3JjZUFjY2Vzc1Jlc3BvbnNlIi6CtRgECAEQA4LT5JMCIDoBKhobL3YxL2NsdXN0ZXIvYWNjZXNzL2VuZm9yY2VkElsKClN5bmNBY2Nlc3MSIC5uYXJhZHBsYW5lLnYxLlN5bmNBY2Nlc3NSZXF1ZXN0GiEubmFyYWRwbGFuZS52MS5TeW5jQWNjZXNzUmVzcG9uc2UiCIK1GAQIABAEQkBaPmdpdGh1Yi5jb20vbmFyYWRjdGwvbmFyYWRjdGwtcGxhbmUvcHJvdG8vbmFyYWRwbGFuZS92MTtwbGFuZXYxYgZwcm90bzM", [file_google_api_annotations, file_google_protobuf_timestamp, file_naradplane_v1_needs]);
+  fileDesc("CiJuYXJhZHBsYW5lL3YxL2FjY2Vzc19zZXJ2aWNlLnByb3RvEg1uYXJhZHBsYW5lLnYxIqkBCgVHcmFudBIMCgRuYW1lGAEgASgJEiMKBHJvbGUYAiABKA4yFS5uYXJhZHBsYW5lLnYxLkFjY2VzcxIPCgdwcm9kdWNlGAMgAygJEg8KB2NvbnN1bWUYBCADKAkSLgoKZXhwaXJlc19hdBgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDQoFdG9rZW4YBiABKAgSDAoEaG9zdBgHIAEoCSITChFMaXN0QWNjZXNzUmVxdWVzdCJeChJMaXN0QWNjZXNzUmVzcG9uc2USEAoIZW5mb3JjZWQYASABKAgSJAoGZ3JhbnRzGAIgAygLMhQubmFyYWRwbGFuZS52MS5HcmFudBIQCgh3YXJuaW5ncxgDIAMoCSI5ChJHcmFudEFjY2Vzc1JlcXVlc3QSIwoFZ3JhbnQYASABKAsyFC5uYXJhZHBsYW5lLnYxLkdyYW50IjQKE0dyYW50QWNjZXNzUmVzcG9uc2USDQoFdG9rZW4YASABKAkSDgoGbm90aWNlGAIgASgJIiMKE1Jldm9rZUFjY2Vzc1JlcXVlc3QSDAoEbmFtZRgBIAEoCSIWChRSZXZva2VBY2Nlc3NSZXNwb25zZSIoChRFbmZvcmNlQWNjZXNzUmVxdWVzdBIQCghlbmZvcmNlZBgBIAEoCCIpChVFbmZvcmNlQWNjZXNzUmVzcG9uc2USEAoId2FybmluZ3MYASADKAkiJAoRU3luY0FjY2Vzc1JlcXVlc3QSDwoHdmVyc2lvbhgBIAEoBCKgAQoSU3luY0FjY2Vzc1Jlc3BvbnNlEg8KB3ZlcnNpb24YASABKAQSEAoIZW5mb3JjZWQYAiABKAgSJAoGZ3JhbnRzGAMgAygLMhQubmFyYWRwbGFuZS52MS5HcmFudBIUCgx0b2tlbl9oYXNoZXMYBCADKAwSEwoLZXhhY3RfaG9zdHMYBSABKAgSFgoOd2lsZGNhcmRfaG9zdHMYBiADKAky8gQKDUFjY2Vzc1NlcnZpY2USdQoKTGlzdEFjY2VzcxIgLm5hcmFkcGxhbmUudjEuTGlzdEFjY2Vzc1JlcXVlc3QaIS5uYXJhZHBsYW5lLnYxLkxpc3RBY2Nlc3NSZXNwb25zZSIigrUYBAgAEAGC0+STAhQSEi92MS9jbHVzdGVyL2FjY2VzcxJ7CgtHcmFudEFjY2VzcxIhLm5hcmFkcGxhbmUudjEuR3JhbnRBY2Nlc3NSZXF1ZXN0GiIubmFyYWRwbGFuZS52MS5HcmFudEFjY2Vzc1Jlc3BvbnNlIiWCtRgECAEQA4LT5JMCFzoBKiISL3YxL2NsdXN0ZXIvYWNjZXNzEoIBCgxSZXZva2VBY2Nlc3MSIi5uYXJhZHBsYW5lLnYxLlJldm9rZUFjY2Vzc1JlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLlJldm9rZUFjY2Vzc1Jlc3BvbnNlIimCtRgECAEQA4LT5JMCGyoZL3YxL2NsdXN0ZXIvYWNjZXNzL3tuYW1lfRKKAQoNRW5mb3JjZUFjY2VzcxIjLm5hcmFkcGxhbmUudjEuRW5mb3JjZUFjY2Vzc1JlcXVlc3QaJC5uYXJhZHBsYW5lLnYxLkVuZm9yY2VBY2Nlc3NSZXNwb25zZSIugrUYBAgBEAOC0+STAiA6ASoaGy92MS9jbHVzdGVyL2FjY2Vzcy9lbmZvcmNlZBJbCgpTeW5jQWNjZXNzEiAubmFyYWRwbGFuZS52MS5TeW5jQWNjZXNzUmVxdWVzdBohLm5hcmFkcGxhbmUudjEuU3luY0FjY2Vzc1Jlc3BvbnNlIgiCtRgECAAQBEJAWj5naXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkcGxhbmUvdjE7cGxhbmV2MWIGcHJvdG8z", [file_google_api_annotations, file_google_protobuf_timestamp, file_naradplane_v1_needs]);
 
 /**
- * Grant is what a name may do.
+ * Grant holds the permissions of one name.
  *
  * @generated from message naradplane.v1.Grant
  */
@@ -29,14 +29,14 @@ export type Grant = Message<"naradplane.v1.Grant"> & {
   name: string;
 
   /**
-   * ACCESS_VIEWER, ACCESS_OPERATOR or ACCESS_ADMIN; absent for a client of topics alone.
+   * ACCESS_VIEWER, ACCESS_OPERATOR or ACCESS_ADMIN; absent for a client that only produces or consumes.
    *
    * @generated from field: naradplane.v1.Access role = 2;
    */
   role: Access;
 
   /**
-   * Topics that it may write to and read; a "*" at the end stands for any.
+   * Topics that it may write to and read; a "*" at the end matches any suffix.
    *
    * @generated from field: repeated string produce = 3;
    */
@@ -48,7 +48,7 @@ export type Grant = Message<"naradplane.v1.Grant"> & {
   consume: string[];
 
   /**
-   * When it ends; absent for never.
+   * Expiry time; absent for never.
    *
    * @generated from field: google.protobuf.Timestamp expires_at = 5;
    */
@@ -60,6 +60,14 @@ export type Grant = Message<"naradplane.v1.Grant"> & {
    * @generated from field: bool token = 6;
    */
   token: boolean;
+
+  /**
+   * Makes the grant an admission: a daemon whose certificate names this host may join. The name is then "node:ID" or
+   * "controller:NAME", and role, topics and token are absent.
+   *
+   * @generated from field: string host = 7;
+   */
+  host: string;
 };
 
 /**
@@ -99,6 +107,13 @@ export type ListAccessResponse = Message<"naradplane.v1.ListAccessResponse"> & {
    * @generated from field: repeated naradplane.v1.Grant grants = 2;
    */
   grants: Grant[];
+
+  /**
+   * Weaknesses of the current configuration, each with its remedy.
+   *
+   * @generated from field: repeated string warnings = 3;
+   */
+  warnings: string[];
 };
 
 /**
@@ -109,7 +124,8 @@ export const ListAccessResponseSchema: GenMessage<ListAccessResponse> = /*@__PUR
   messageDesc(file_naradplane_v1_access_service, 2);
 
 /**
- * GrantAccessRequest holds a grant. With token set, a new token is made for it, and the one before is of no use any more.
+ * GrantAccessRequest holds a grant. With token set, a new token replaces the previous one. Without it, an unexpired
+ * token stays valid, and keeps its expiry time unless the grant sets one.
  *
  * @generated from message naradplane.v1.GrantAccessRequest
  */
@@ -134,11 +150,18 @@ export const GrantAccessRequestSchema: GenMessage<GrantAccessRequest> = /*@__PUR
  */
 export type GrantAccessResponse = Message<"naradplane.v1.GrantAccessResponse"> & {
   /**
-   * Shown this once: only its hash is kept.
+   * Returned only once: the cluster stores its hash.
    *
    * @generated from field: string token = 1;
    */
   token: string;
+
+  /**
+   * What happened to the previous token of this name, if there was one.
+   *
+   * @generated from field: string notice = 2;
+   */
+  notice: string;
 };
 
 /**
@@ -183,7 +206,7 @@ export const RevokeAccessResponseSchema: GenMessage<RevokeAccessResponse> = /*@_
   messageDesc(file_naradplane_v1_access_service, 6);
 
 /**
- * EnforceAccessRequest says whether grants are needed.
+ * EnforceAccessRequest enables or disables access control.
  *
  * @generated from message naradplane.v1.EnforceAccessRequest
  */
@@ -207,6 +230,12 @@ export const EnforceAccessRequestSchema: GenMessage<EnforceAccessRequest> = /*@_
  * @generated from message naradplane.v1.EnforceAccessResponse
  */
 export type EnforceAccessResponse = Message<"naradplane.v1.EnforceAccessResponse"> & {
+  /**
+   * Weaknesses of the resulting configuration, each with its remedy.
+   *
+   * @generated from field: repeated string warnings = 1;
+   */
+  warnings: string[];
 };
 
 /**
@@ -217,13 +246,13 @@ export const EnforceAccessResponseSchema: GenMessage<EnforceAccessResponse> = /*
   messageDesc(file_naradplane_v1_access_service, 8);
 
 /**
- * SyncAccessRequest asks for what is newer.
+ * SyncAccessRequest asks for the access list if it has changed.
  *
  * @generated from message naradplane.v1.SyncAccessRequest
  */
 export type SyncAccessRequest = Message<"naradplane.v1.SyncAccessRequest"> & {
   /**
-   * Of what the agent has.
+   * Version of the list that the agent has.
    *
    * @generated from field: uint64 version = 1;
    */
@@ -238,7 +267,7 @@ export const SyncAccessRequestSchema: GenMessage<SyncAccessRequest> = /*@__PURE_
   messageDesc(file_naradplane_v1_access_service, 9);
 
 /**
- * SyncAccessResponse says who may do what; it has the version alone when the agent has the rest.
+ * SyncAccessResponse is the access list. Only the version is set if the agent is up to date.
  *
  * @generated from message naradplane.v1.SyncAccessResponse
  */
@@ -264,6 +293,18 @@ export type SyncAccessResponse = Message<"naradplane.v1.SyncAccessResponse"> & {
    * @generated from field: repeated bytes token_hashes = 4;
    */
   tokenHashes: Uint8Array[];
+
+  /**
+   * Whether a wildcard certificate identifies a daemon only at wildcard_hosts.
+   *
+   * @generated from field: bool exact_hosts = 5;
+   */
+  exactHosts: boolean;
+
+  /**
+   * @generated from field: repeated string wildcard_hosts = 6;
+   */
+  wildcardHosts: string[];
 };
 
 /**
@@ -274,7 +315,7 @@ export const SyncAccessResponseSchema: GenMessage<SyncAccessResponse> = /*@__PUR
   messageDesc(file_naradplane_v1_access_service, 10);
 
 /**
- * AccessService is about who may do what.
+ * AccessService manages access control.
  *
  * @generated from service naradplane.v1.AccessService
  */
@@ -290,8 +331,8 @@ export const AccessService: GenService<{
     output: typeof ListAccessResponseSchema;
   },
   /**
-   * GrantAccess says what a name may do, in place of what was said before. The name stands in a client's certificate, or belongs to a token
-   * that is made here.
+   * GrantAccess creates or replaces a grant. The name is the common name of a client certificate, the name of a token,
+   * or, with host set, a daemon that may join.
    *
    * @generated from rpc naradplane.v1.AccessService.GrantAccess
    */
@@ -301,7 +342,7 @@ export const AccessService: GenService<{
     output: typeof GrantAccessResponseSchema;
   },
   /**
-   * RevokeAccess takes a grant back, at once.
+   * RevokeAccess deletes a grant and ends the open calls that depend on it.
    *
    * @generated from rpc naradplane.v1.AccessService.RevokeAccess
    */
@@ -311,7 +352,7 @@ export const AccessService: GenService<{
     output: typeof RevokeAccessResponseSchema;
   },
   /**
-   * EnforceAccess says whether grants are needed. Without, whoever has a certificate of the cluster's authority may do everything.
+   * EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full access.
    *
    * @generated from rpc naradplane.v1.AccessService.EnforceAccess
    */
@@ -321,7 +362,7 @@ export const AccessService: GenService<{
     output: typeof EnforceAccessResponseSchema;
   },
   /**
-   * SyncAccess gives agents what they judge by.
+   * SyncAccess returns the access list to an agent.
    *
    * @generated from rpc naradplane.v1.AccessService.SyncAccess
    */

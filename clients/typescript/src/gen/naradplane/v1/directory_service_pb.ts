@@ -5,8 +5,10 @@
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import { file_google_api_annotations } from "../../google/api/annotations_pb.js";
+import type { Duration } from "@bufbuild/protobuf/wkt";
+import { file_google_protobuf_duration } from "@bufbuild/protobuf/wkt";
 import { file_naradplane_v1_needs } from "./needs_pb.js";
-import type { Partition, SetAsideCopy } from "./types_pb.js";
+import type { Partition, SetAsideCopy, Topic } from "./types_pb.js";
 import { file_naradplane_v1_types } from "./types_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -14,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/directory_service.proto.
  */
 export const file_naradplane_v1_directory_service: GenFile = /*@__PURE__*/
-  fileDesc("CiVuYXJhZHBsYW5lL3YxL2RpcmVjdG9yeV9zZXJ2aWNlLnByb3RvEg1uYXJhZHBsYW5lLnYxIo0BChVBZG9wdERpcmVjdG9yeVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RvcmUYAiABKAkSDwoHbm9kZV9pZBgDIAEoCRIRCglkaXJlY3RvcnkYBCABKAkSDwoHZHJ5X3J1bhgFIAEoCBISCgpyZXF1ZXN0X2lkGAYgASgJEg0KBXN0YXJ0GAcgASgIIk0KFkFkb3B0RGlyZWN0b3J5UmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDQoFdXNlcnMYAiADKAkSEgoKaGluZHJhbmNlcxgDIAMoCSKiAQoXUmVwbGFjZVBhcnRpdGlvblJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFaW5kZXgYAiABKA0SDwoHbm9kZV9pZBgDIAEoCRIRCglkaXJlY3RvcnkYBCABKAkSDQoFZnJlc2gYBSABKAgSDwoHZHJ5X3J1bhgGIAEoCBIRCgljb25maXJtZWQYByABKAgSEgoKcmVxdWVzdF9pZBgIIAEoCSK7AQoYUmVwbGFjZVBhcnRpdGlvblJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhYKDnByZXZpb3VzX293bmVyGAIgASgJEg0KBWJ5dGVzGAMgASgEEg0KBXVzZXJzGAQgAygJEhIKCmhpbmRyYW5jZXMYBSADKAkSFgoOZWFybGllcl9vd25lcnMYBiADKAkSKwoJcGFydGl0aW9uGAcgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24iJAoRTGlzdENvcGllc1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCSJSChJMaXN0Q29waWVzUmVzcG9uc2USKwoGY29waWVzGAEgAygLMhsubmFyYWRwbGFuZS52MS5TZXRBc2lkZUNvcHkSDwoHdW5oZWFyZBgCIAMoCSJUChFSZW1vdmVDb3B5UmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg0KBWluZGV4GAMgASgNEhAKCGlkZW50aXR5GAQgASgEIj8KElJlbW92ZUNvcHlSZXNwb25zZRIpCgRjb3B5GAEgASgLMhsubmFyYWRwbGFuZS52MS5TZXRBc2lkZUNvcHkiPAoXUmVsZWFzZURpcmVjdG9yeVJlcXVlc3QSDQoFdG9waWMYASABKAkSEgoKcmVxdWVzdF9pZBgCIAEoCSI3ChFSZWxlYXNlZERpcmVjdG9yeRIPCgdub2RlX2lkGAEgASgJEhEKCWRpcmVjdG9yeRgCIAEoCSJjChhSZWxlYXNlRGlyZWN0b3J5UmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSNQoLZGlyZWN0b3JpZXMYAiADKAsyIC5uYXJhZHBsYW5lLnYxLlJlbGVhc2VkRGlyZWN0b3J5MqgFChBEaXJlY3RvcnlTZXJ2aWNlEocBCg5BZG9wdERpcmVjdG9yeRIkLm5hcmFkcGxhbmUudjEuQWRvcHREaXJlY3RvcnlSZXF1ZXN0GiUubmFyYWRwbGFuZS52MS5BZG9wdERpcmVjdG9yeVJlc3BvbnNlIiiCtRgECAEQA4LT5JMCGjoBKiIVL3YxL2RpcmVjdG9yaWVzL2Fkb3B0Eo8BChBSZXBsYWNlUGFydGl0aW9uEiYubmFyYWRwbGFuZS52MS5SZXBsYWNlUGFydGl0aW9uUmVxdWVzdBonLm5hcmFkcGxhbmUudjEuUmVwbGFjZVBhcnRpdGlvblJlc3BvbnNlIiqCtRgECAEQA4LT5JMCHDoBKiIXL3YxL2RpcmVjdG9yaWVzL3JlcGxhY2USbQoKTGlzdENvcGllcxIgLm5hcmFkcGxhbmUudjEuTGlzdENvcGllc1JlcXVlc3QaIS5uYXJhZHBsYW5lLnYxLkxpc3RDb3BpZXNSZXNwb25zZSIagrUYBAgBEAGC0+STAgwSCi92MS9jb3BpZXMSdwoKUmVtb3ZlQ29weRIgLm5hcmFkcGxhbmUudjEuUmVtb3ZlQ29weVJlcXVlc3QaIS5uYXJhZHBsYW5lLnYxLlJlbW92ZUNvcHlSZXNwb25zZSIkgrUYBAgBEAOC0+STAhY6ASoiES92MS9jb3BpZXMvcmVtb3ZlEo8BChBSZWxlYXNlRGlyZWN0b3J5EiYubmFyYWRwbGFuZS52MS5SZWxlYXNlRGlyZWN0b3J5UmVxdWVzdBonLm5hcmFkcGxhbmUudjEuUmVsZWFzZURpcmVjdG9yeVJlc3BvbnNlIiqCtRgECAEQA4LT5JMCHDoBKiIXL3YxL2RpcmVjdG9yaWVzL3JlbGVhc2VCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_api_annotations, file_naradplane_v1_needs, file_naradplane_v1_types]);
+  fileDesc("CiVuYXJhZHBsYW5lL3YxL2RpcmVjdG9yeV9zZXJ2aWNlLnByb3RvEg1uYXJhZHBsYW5lLnYxIu4BChVBZG9wdERpcmVjdG9yeVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RvcmUYAiABKAkSDwoHbm9kZV9pZBgDIAEoCRIRCglkaXJlY3RvcnkYBCABKAkSDwoHZHJ5X3J1bhgFIAEoCBISCgpyZXF1ZXN0X2lkGAYgASgJEg0KBXN0YXJ0GAcgASgIEg8KB3JlcXVpcmUYCCABKAkSFAoHYmFsYW5jZRgJIAEoCEgAiAEBEiwKCW1heF9wYXVzZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkIKCghfYmFsYW5jZSJyChZBZG9wdERpcmVjdG9yeVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg0KBXVzZXJzGAIgAygJEhIKCmhpbmRyYW5jZXMYAyADKAkSIwoFdG9waWMYBCABKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljIqIBChdSZXBsYWNlUGFydGl0aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVpbmRleBgCIAEoDRIPCgdub2RlX2lkGAMgASgJEhEKCWRpcmVjdG9yeRgEIAEoCRINCgVmcmVzaBgFIAEoCBIPCgdkcnlfcnVuGAYgASgIEhEKCWNvbmZpcm1lZBgHIAEoCBISCgpyZXF1ZXN0X2lkGAggASgJIrsBChhSZXBsYWNlUGFydGl0aW9uUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSFgoOcHJldmlvdXNfb3duZXIYAiABKAkSDQoFYnl0ZXMYAyABKAQSDQoFdXNlcnMYBCADKAkSEgoKaGluZHJhbmNlcxgFIAMoCRIWCg5lYXJsaWVyX293bmVycxgGIAMoCRIrCglwYXJ0aXRpb24YByABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbiIkChFMaXN0Q29waWVzUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJIlIKEkxpc3RDb3BpZXNSZXNwb25zZRIrCgZjb3BpZXMYASADKAsyGy5uYXJhZHBsYW5lLnYxLlNldEFzaWRlQ29weRIPCgd1bmhlYXJkGAIgAygJIlQKEVJlbW92ZUNvcHlSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSDQoFdG9waWMYAiABKAkSDQoFaW5kZXgYAyABKA0SEAoIaWRlbnRpdHkYBCABKAQiPwoSUmVtb3ZlQ29weVJlc3BvbnNlEikKBGNvcHkYASABKAsyGy5uYXJhZHBsYW5lLnYxLlNldEFzaWRlQ29weSI8ChdSZWxlYXNlRGlyZWN0b3J5UmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgpyZXF1ZXN0X2lkGAIgASgJIjcKEVJlbGVhc2VkRGlyZWN0b3J5Eg8KB25vZGVfaWQYASABKAkSEQoJZGlyZWN0b3J5GAIgASgJImMKGFJlbGVhc2VEaXJlY3RvcnlSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBI1CgtkaXJlY3RvcmllcxgCIAMoCzIgLm5hcmFkcGxhbmUudjEuUmVsZWFzZWREaXJlY3RvcnkyqAUKEERpcmVjdG9yeVNlcnZpY2UShwEKDkFkb3B0RGlyZWN0b3J5EiQubmFyYWRwbGFuZS52MS5BZG9wdERpcmVjdG9yeVJlcXVlc3QaJS5uYXJhZHBsYW5lLnYxLkFkb3B0RGlyZWN0b3J5UmVzcG9uc2UiKIK1GAQIARADgtPkkwIaOgEqIhUvdjEvZGlyZWN0b3JpZXMvYWRvcHQSjwEKEFJlcGxhY2VQYXJ0aXRpb24SJi5uYXJhZHBsYW5lLnYxLlJlcGxhY2VQYXJ0aXRpb25SZXF1ZXN0GicubmFyYWRwbGFuZS52MS5SZXBsYWNlUGFydGl0aW9uUmVzcG9uc2UiKoK1GAQIARADgtPkkwIcOgEqIhcvdjEvZGlyZWN0b3JpZXMvcmVwbGFjZRJtCgpMaXN0Q29waWVzEiAubmFyYWRwbGFuZS52MS5MaXN0Q29waWVzUmVxdWVzdBohLm5hcmFkcGxhbmUudjEuTGlzdENvcGllc1Jlc3BvbnNlIhqCtRgECAEQAYLT5JMCDBIKL3YxL2NvcGllcxJ3CgpSZW1vdmVDb3B5EiAubmFyYWRwbGFuZS52MS5SZW1vdmVDb3B5UmVxdWVzdBohLm5hcmFkcGxhbmUudjEuUmVtb3ZlQ29weVJlc3BvbnNlIiSCtRgECAEQA4LT5JMCFjoBKiIRL3YxL2NvcGllcy9yZW1vdmUSjwEKEFJlbGVhc2VEaXJlY3RvcnkSJi5uYXJhZHBsYW5lLnYxLlJlbGVhc2VEaXJlY3RvcnlSZXF1ZXN0GicubmFyYWRwbGFuZS52MS5SZWxlYXNlRGlyZWN0b3J5UmVzcG9uc2UiKoK1GAQIARADgtPkkwIcOgEqIhcvdjEvZGlyZWN0b3JpZXMvcmVsZWFzZUJAWj5naXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkcGxhbmUvdjE7cGxhbmV2MWIGcHJvdG8z", [file_google_api_annotations, file_google_protobuf_duration, file_naradplane_v1_needs, file_naradplane_v1_types]);
 
 /**
  * AdoptDirectoryRequest names a directory, and what it becomes.
@@ -49,7 +51,7 @@ export type AdoptDirectoryRequest = Message<"naradplane.v1.AdoptDirectoryRequest
   directory: string;
 
   /**
-   * Only say what would be in the way.
+   * Run the checks without adopting the directory.
    *
    * @generated from field: bool dry_run = 5;
    */
@@ -63,11 +65,33 @@ export type AdoptDirectoryRequest = Message<"naradplane.v1.AdoptDirectoryRequest
   requestId: string;
 
   /**
-   * Adopt it although no process uses it, and have the agent start the service there. Else that is refused: it may be an old copy.
+   * Adopt a directory that no process uses, and start the service. By default that is refused, because it may be a
+   * stale copy.
    *
    * @generated from field: bool start = 7;
    */
   start: boolean;
+
+  /**
+   * Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
+   *
+   * @generated from field: string require = 8;
+   */
+  require: string;
+
+  /**
+   * Whether the planner balances the topic. Absent uses the store's default: off for the built-in database drivers.
+   *
+   * @generated from field: optional bool balance = 9;
+   */
+  balance?: boolean | undefined;
+
+  /**
+   * The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
+   *
+   * @generated from field: google.protobuf.Duration max_pause = 10;
+   */
+  maxPause?: Duration | undefined;
 };
 
 /**
@@ -84,7 +108,7 @@ export const AdoptDirectoryRequestSchema: GenMessage<AdoptDirectoryRequest> = /*
  */
 export type AdoptDirectoryResponse = Message<"naradplane.v1.AdoptDirectoryResponse"> & {
   /**
-   * Zero when the directory is no partition yet, which only a dry run leaves so.
+   * Zero after a dry run on a directory that is not adopted yet.
    *
    * @generated from field: uint64 revision = 1;
    */
@@ -103,6 +127,13 @@ export type AdoptDirectoryResponse = Message<"naradplane.v1.AdoptDirectoryRespon
    * @generated from field: repeated string hindrances = 3;
    */
   hindrances: string[];
+
+  /**
+   * The topic, with defaults applied.
+   *
+   * @generated from field: naradplane.v1.Topic topic = 4;
+   */
+  topic?: Topic | undefined;
 };
 
 /**
@@ -113,7 +144,7 @@ export const AdoptDirectoryResponseSchema: GenMessage<AdoptDirectoryResponse> = 
   messageDesc(file_naradplane_v1_directory_service, 1);
 
 /**
- * ReplacePartitionRequest names a partition of a store, and what is in its place from now on.
+ * ReplacePartitionRequest names a store's partition and its replacement.
  *
  * @generated from message naradplane.v1.ReplacePartitionRequest
  */
@@ -150,14 +181,14 @@ export type ReplacePartitionRequest = Message<"naradplane.v1.ReplacePartitionReq
   fresh: boolean;
 
   /**
-   * Only say what would be lost, and what would be in the way.
+   * Report losses and blockers without changing anything.
    *
    * @generated from field: bool dry_run = 6;
    */
   dryRun: boolean;
 
   /**
-   * The host of the present owner is off, or its service has ended, and what it had is given up. Without it the request is refused.
+   * Required. Confirms that the old host or service is down and that its data is abandoned.
    *
    * @generated from field: bool confirmed = 7;
    */
@@ -192,7 +223,7 @@ export type ReplacePartitionResponse = Message<"naradplane.v1.ReplacePartitionRe
   revision: bigint;
 
   /**
-   * The node that had the partition, and how large it was when last heard of; zero when that is not known.
+   * The previous owner, and the partition's last reported size (zero if unknown).
    *
    * @generated from field: string previous_owner = 2;
    */
@@ -270,7 +301,7 @@ export type ListCopiesResponse = Message<"naradplane.v1.ListCopiesResponse"> & {
   copies: SetAsideCopy[];
 
   /**
-   * Nodes that are dead or did not answer: what lies there is not known.
+   * Dead or unreachable nodes, whose copies are not listed.
    *
    * @generated from field: repeated string unheard = 2;
    */
@@ -306,7 +337,7 @@ export type RemoveCopyRequest = Message<"naradplane.v1.RemoveCopyRequest"> & {
   index: number;
 
   /**
-   * As ListCopies has it; zero for the only one that the node has of the partition.
+   * The identity from ListCopies; zero selects the node's only copy of the partition.
    *
    * @generated from field: uint64 identity = 4;
    */
@@ -418,14 +449,14 @@ export const ReleaseDirectoryResponseSchema: GenMessage<ReleaseDirectoryResponse
   messageDesc(file_naradplane_v1_directory_service, 10);
 
 /**
- * DirectoryService is about what lies on the nodes' disks: services that were there before the cluster, and copies that nobody serves.
+ * DirectoryService manages the directories of existing services, and quarantined copies.
  *
  * @generated from service naradplane.v1.DirectoryService
  */
 export const DirectoryService: GenService<{
   /**
-   * AdoptDirectory makes the directory of a running service the one partition of a new topic. Nothing is copied, and the service runs on.
-   * Asked again, it answers like the first time.
+   * AdoptDirectory makes a running service's directory the only partition of a new topic. Nothing is copied or
+   * restarted. The call is idempotent.
    *
    * @generated from rpc naradplane.v1.DirectoryService.AdoptDirectory
    */
@@ -435,8 +466,9 @@ export const DirectoryService: GenService<{
     output: typeof AdoptDirectoryResponseSchema;
   },
   /**
-   * ReplacePartition puts a restored backup, or an empty directory, in the place of a store's partition whose copy is lost. Its owner has to be
-   * dead; or it is the node that gets the partition, and does not serve it. A copy that turns up later is set aside, and not served.
+   * ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
+   * must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
+   * quarantined.
    *
    * @generated from rpc naradplane.v1.DirectoryService.ReplacePartition
    */
@@ -446,7 +478,7 @@ export const DirectoryService: GenService<{
     output: typeof ReplacePartitionResponseSchema;
   },
   /**
-   * ListCopies lists the copies of partitions that lie aside on living nodes.
+   * ListCopies lists the quarantined copies on live nodes.
    *
    * @generated from rpc naradplane.v1.DirectoryService.ListCopies
    */
@@ -456,7 +488,8 @@ export const DirectoryService: GenService<{
     output: typeof ListCopiesResponseSchema;
   },
   /**
-   * RemoveCopy removes such a copy for good. It is refused while the partition's owner does not serve it, since the copy may be the best that is left.
+   * RemoveCopy permanently deletes a quarantined copy. It is refused unless the owner serves the partition,
+   * because the copy may be the last usable one.
    *
    * @generated from rpc naradplane.v1.DirectoryService.RemoveCopy
    */
@@ -466,7 +499,8 @@ export const DirectoryService: GenService<{
     output: typeof RemoveCopyResponseSchema;
   },
   /**
-   * ReleaseDirectory forgets a topic of a store. Its services and their files stay as they are, on the nodes that own them.
+   * ReleaseDirectory removes a store's topic from the cluster, leaving its services running and its files in
+   * place.
    *
    * @generated from rpc naradplane.v1.DirectoryService.ReleaseDirectory
    */

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/error.proto.
  */
 export const file_naradplane_v1_error: GenFile = /*@__PURE__*/
-  fileDesc("ChluYXJhZHBsYW5lL3YxL2Vycm9yLnByb3RvEg1uYXJhZHBsYW5lLnYxIu4CCgtFcnJvckRldGFpbBIqCgZyZWFzb24YASABKA4yGi5uYXJhZHBsYW5lLnYxLkVycm9yUmVhc29uEg0KBWZpZWxkGAIgASgJEi4KC3JldHJ5X2FmdGVyGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBW93bmVyGAQgASgJEhUKDW93bmVyX2FkZHJlc3MYBSABKAkSDQoFZXBvY2gYBiABKAQSDwoHbW92ZV9pZBgHIAEoBBIPCgdoYW5kb2ZmGAggASgNEhcKD29sZGVzdF9yZXZpc2lvbhgJIAEoBBIQCghibG9ja2VycxgKIAMoCRItCgphc3NpZ25tZW50GAsgASgLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50EicKB291dGNvbWUYDCABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUSDAoEa2luZBgNIAEoCRIMCgRuYW1lGA4gASgJKtEECgtFcnJvclJlYXNvbhIcChhFUlJPUl9SRUFTT05fVU5TUEVDSUZJRUQQABIYChRFUlJPUl9SRUFTT05fSU5WQUxJRBABEhoKFkVSUk9SX1JFQVNPTl9OT1RfRk9VTkQQAhIfChtFUlJPUl9SRUFTT05fQUxSRUFEWV9FWElTVFMQAxIaChZFUlJPUl9SRUFTT05fTk9fTEVBREVSEAQSHAoYRVJST1JfUkVBU09OX1NUQUxFX0VQT0NIEAUSHgoaRVJST1JfUkVBU09OX01PVkVfTUlTTUFUQ0gQBhIgChxFUlJPUl9SRUFTT05fSEFORE9GRl9SRVZPS0VEEAcSGgoWRVJST1JfUkVBU09OX05PVF9PV05FUhAIEhcKE0VSUk9SX1JFQVNPTl9GUk9aRU4QCRIjCh9FUlJPUl9SRUFTT05fUkVWSVNJT05fQ09NUEFDVEVEEAoSGAoURVJST1JfUkVBU09OX0JMT0NLRUQQCxIWChJFUlJPUl9SRUFTT05fTElNSVQQDBIYChRFUlJPUl9SRUFTT05fQ09SUlVQVBANEh4KGkVSUk9SX1JFQVNPTl9TVEFMRV9SRUNFSVBUEA4SIgoeRVJST1JfUkVBU09OX1NUQUxFX0lOQ0FSTkFUSU9OEA8SHgoaRVJST1JfUkVBU09OX0ZPUkVJR05fU1RPUkUQEBIVChFFUlJPUl9SRUFTT05fR0FURRAREhQKEEVSUk9SX1JFQVNPTl9CVUcQEhIaChZFUlJPUl9SRUFTT05fRk9SQklEREVOEBNCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_protobuf_duration, file_naradplane_v1_types]);
+  fileDesc("ChluYXJhZHBsYW5lL3YxL2Vycm9yLnByb3RvEg1uYXJhZHBsYW5lLnYxIv0CCgtFcnJvckRldGFpbBIqCgZyZWFzb24YASABKA4yGi5uYXJhZHBsYW5lLnYxLkVycm9yUmVhc29uEg0KBWZpZWxkGAIgASgJEi4KC3JldHJ5X2FmdGVyGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBW93bmVyGAQgASgJEhUKDW93bmVyX2FkZHJlc3MYBSABKAkSDQoFZXBvY2gYBiABKAQSDwoHbW92ZV9pZBgHIAEoBBIPCgdoYW5kb2ZmGAggASgNEhcKD29sZGVzdF9yZXZpc2lvbhgJIAEoBBIQCghibG9ja2VycxgKIAMoCRItCgphc3NpZ25tZW50GAsgASgLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50EicKB291dGNvbWUYDCABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUSDAoEa2luZBgNIAEoCRIMCgRuYW1lGA4gASgJEg0KBWNhdXNlGA8gASgJKtEECgtFcnJvclJlYXNvbhIcChhFUlJPUl9SRUFTT05fVU5TUEVDSUZJRUQQABIYChRFUlJPUl9SRUFTT05fSU5WQUxJRBABEhoKFkVSUk9SX1JFQVNPTl9OT1RfRk9VTkQQAhIfChtFUlJPUl9SRUFTT05fQUxSRUFEWV9FWElTVFMQAxIaChZFUlJPUl9SRUFTT05fTk9fTEVBREVSEAQSHAoYRVJST1JfUkVBU09OX1NUQUxFX0VQT0NIEAUSHgoaRVJST1JfUkVBU09OX01PVkVfTUlTTUFUQ0gQBhIgChxFUlJPUl9SRUFTT05fSEFORE9GRl9SRVZPS0VEEAcSGgoWRVJST1JfUkVBU09OX05PVF9PV05FUhAIEhcKE0VSUk9SX1JFQVNPTl9GUk9aRU4QCRIjCh9FUlJPUl9SRUFTT05fUkVWSVNJT05fQ09NUEFDVEVEEAoSGAoURVJST1JfUkVBU09OX0JMT0NLRUQQCxIWChJFUlJPUl9SRUFTT05fTElNSVQQDBIYChRFUlJPUl9SRUFTT05fQ09SUlVQVBANEh4KGkVSUk9SX1JFQVNPTl9TVEFMRV9SRUNFSVBUEA4SIgoeRVJST1JfUkVBU09OX1NUQUxFX0lOQ0FSTkFUSU9OEA8SHgoaRVJST1JfUkVBU09OX0ZPUkVJR05fU1RPUkUQEBIVChFFUlJPUl9SRUFTT05fR0FURRAREhQKEEVSUk9SX1JFQVNPTl9CVUcQEhIaChZFUlJPUl9SRUFTT05fRk9SQklEREVOEBNCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_protobuf_duration, file_naradplane_v1_types]);
 
 /**
  * ErrorDetail is the one detail of every error.
@@ -85,7 +85,7 @@ export type ErrorDetail = Message<"naradplane.v1.ErrorDetail"> & {
   outcome?: Outcome | undefined;
 
   /**
-   * What is not found, or can't be: a topic, node, controller, group or move. Empty when it is nothing that has a name.
+   * The kind of the missing or invalid object: topic, node, controller, group or move. May be empty.
    *
    * @generated from field: string kind = 13;
    */
@@ -95,6 +95,14 @@ export type ErrorDetail = Message<"naradplane.v1.ErrorDetail"> & {
    * @generated from field: string name = 14;
    */
   name: string;
+
+  /**
+   * With NO_LEADER, what is temporarily unavailable, such as "no_quorum", "owner_unavailable" or "stopping".
+   * Older servers leave it empty, and later versions may add causes.
+   *
+   * @generated from field: string cause = 15;
+   */
+  cause: string;
 };
 
 /**
@@ -139,7 +147,7 @@ export enum ErrorReason {
   ALREADY_EXISTS = 3,
 
   /**
-   * No leader, or stopping; retry_after.
+   * Temporarily unavailable, not necessarily for lack of a leader; cause, retry_after.
    *
    * @generated from enum value: ERROR_REASON_NO_LEADER = 4;
    */
@@ -230,7 +238,7 @@ export enum ErrorReason {
   FOREIGN_STORE = 16,
 
   /**
-   * A gate of a forced promotion is shut; field.
+   * A precondition of forced promotion is not met; field.
    *
    * @generated from enum value: ERROR_REASON_GATE = 17;
    */
@@ -244,7 +252,7 @@ export enum ErrorReason {
   BUG = 18,
 
   /**
-   * The caller may not do it, or nobody knows who it is.
+   * The caller is unauthenticated or lacks permission.
    *
    * @generated from enum value: ERROR_REASON_FORBIDDEN = 19;
    */

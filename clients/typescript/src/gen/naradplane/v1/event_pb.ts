@@ -12,10 +12,10 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/event.proto.
  */
 export const file_naradplane_v1_event: GenFile = /*@__PURE__*/
-  fileDesc("ChluYXJhZHBsYW5lL3YxL2V2ZW50LnByb3RvEg1uYXJhZHBsYW5lLnYxImAKBUFjdG9yEiYKBGtpbmQYASABKA4yGC5uYXJhZHBsYW5lLnYxLkFjdG9yS2luZBIMCgRuYW1lGAIgASgJEhAKCHZlcmlmaWVkGAMgASgIEg8KB2FkZHJlc3MYBCABKAki2gEKBUV2ZW50EgoKAmlkGAEgASgEEhAKCHJldmlzaW9uGAIgASgEEiYKAmF0GAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIjCgVhY3RvchgEIAEoCzIULm5hcmFkcGxhbmUudjEuQWN0b3ISJgoEa2luZBgFIAEoDjIYLm5hcmFkcGxhbmUudjEuRXZlbnRLaW5kEg8KB3N1YmplY3QYBiABKAkSDQoFbm9kZXMYByADKAkSDgoGcmVhc29uGAggASgJEg4KBnJlc3VsdBgJIAEoCSJtChFMaXN0RXZlbnRzUmVxdWVzdBIQCghhZnRlcl9pZBgBIAEoBBINCgVsaW1pdBgCIAEoDRIMCgRub2RlGAMgASgJEikKBXNpbmNlGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCKGAQoSTGlzdEV2ZW50c1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEiQKBmV2ZW50cxgCIAMoCzIULm5hcmFkcGxhbmUudjEuRXZlbnQSEQoJb2xkZXN0X2lkGAMgASgEEhEKCW5ld2VzdF9pZBgEIAEoBBISCgprZXB0X2xpbWl0GAUgASgNIjQKEldhdGNoRXZlbnRzUmVxdWVzdBIQCghhZnRlcl9pZBgBIAEoBBIMCgRub2RlGAIgASgJIkYKE1dhdGNoRXZlbnRzUmVzcG9uc2USCgoCaWQYASABKAQSIwoFZXZlbnQYAiABKAsyFC5uYXJhZHBsYW5lLnYxLkV2ZW50Km0KCUFjdG9yS2luZBIaChZBQ1RPUl9LSU5EX1VOU1BFQ0lGSUVEEAASFwoTQUNUT1JfS0lORF9PUEVSQVRPUhABEhUKEUFDVE9SX0tJTkRfTEVBREVSEAISFAoQQUNUT1JfS0lORF9BR0VOVBADKrIHCglFdmVudEtpbmQSGgoWRVZFTlRfS0lORF9VTlNQRUNJRklFRBAAEhoKFkVWRU5UX0tJTkRfTk9ERV9KT0lORUQQARIdChlFVkVOVF9LSU5EX05PREVfUkVTVEFSVEVEEAISHAoYRVZFTlRfS0lORF9OT0RFX1JFVFVSTkVEEAMSGAoURVZFTlRfS0lORF9OT0RFX0RFQUQQBBIaChZFVkVOVF9LSU5EX0RSQUlOX0JFR1VOEAUSHgoaRVZFTlRfS0lORF9EUkFJTl9DQU5DRUxMRUQQBhIbChdFVkVOVF9LSU5EX05PREVfUkVNT1ZFRBAHEhwKGEVWRU5UX0tJTkRfVE9QSUNfQ1JFQVRFRBAIEhwKGEVWRU5UX0tJTkRfVE9QSUNfREVMRVRFRBAJEh8KG0VWRU5UX0tJTkRfU0VUVElOR1NfQ0hBTkdFRBAKEhsKF0VWRU5UX0tJTkRfTU9WRV9TVEFSVEVEEAsSHQoZRVZFTlRfS0lORF9NT1ZFX0NBTkNFTExFRBAMEhoKFkVWRU5UX0tJTkRfTU9WRV9GT1JDRUQQDRIfChtFVkVOVF9LSU5EX0NPTlRST0xMRVJfQURERUQQDhIiCh5FVkVOVF9LSU5EX0NPTlRST0xMRVJfUFJPTU9URUQQDxIhCh1FVkVOVF9LSU5EX0NPTlRST0xMRVJfQ0hBTkdFRBAQEiEKHUVWRU5UX0tJTkRfQ09OVFJPTExFUl9SRU1PVkVEEBESIAocRVZFTlRfS0lORF9NQUlOVEVOQU5DRV9CRUdVThASEiAKHEVWRU5UX0tJTkRfTUFJTlRFTkFOQ0VfRU5ERUQQExIdChlFVkVOVF9LSU5EX05PREVfRk9SR09UVEVOEBQSGwoXRVZFTlRfS0lORF9DT1BZX0FET1BURUQQFRIfChtFVkVOVF9LSU5EX0NMVVNURVJfUkVTVE9SRUQQFhIbChdFVkVOVF9LSU5EX0xFVkVMX1JBSVNFRBAXEhkKFUVWRU5UX0tJTkRfT0xERVJfQ09QWRAYEh0KGUVWRU5UX0tJTkRfQUNDRVNTX0NIQU5HRUQQGRIgChxFVkVOVF9LSU5EX0RJUkVDVE9SWV9BRE9QVEVEEBoSIQodRVZFTlRfS0lORF9ESVJFQ1RPUllfUkVMRUFTRUQQGxIhCh1FVkVOVF9LSU5EX1BBUlRJVElPTl9SRVBMQUNFRBAcEh0KGUVWRU5UX0tJTkRfQ09QWV9ESVNDQVJERUQQHUJAWj5naXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkcGxhbmUvdjE7cGxhbmV2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
+  fileDesc("ChluYXJhZHBsYW5lL3YxL2V2ZW50LnByb3RvEg1uYXJhZHBsYW5lLnYxImAKBUFjdG9yEiYKBGtpbmQYASABKA4yGC5uYXJhZHBsYW5lLnYxLkFjdG9yS2luZBIMCgRuYW1lGAIgASgJEhAKCHZlcmlmaWVkGAMgASgIEg8KB2FkZHJlc3MYBCABKAki2gEKBUV2ZW50EgoKAmlkGAEgASgEEhAKCHJldmlzaW9uGAIgASgEEiYKAmF0GAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIjCgVhY3RvchgEIAEoCzIULm5hcmFkcGxhbmUudjEuQWN0b3ISJgoEa2luZBgFIAEoDjIYLm5hcmFkcGxhbmUudjEuRXZlbnRLaW5kEg8KB3N1YmplY3QYBiABKAkSDQoFbm9kZXMYByADKAkSDgoGcmVhc29uGAggASgJEg4KBnJlc3VsdBgJIAEoCSJtChFMaXN0RXZlbnRzUmVxdWVzdBIQCghhZnRlcl9pZBgBIAEoBBINCgVsaW1pdBgCIAEoDRIMCgRub2RlGAMgASgJEikKBXNpbmNlGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCKGAQoSTGlzdEV2ZW50c1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEiQKBmV2ZW50cxgCIAMoCzIULm5hcmFkcGxhbmUudjEuRXZlbnQSEQoJb2xkZXN0X2lkGAMgASgEEhEKCW5ld2VzdF9pZBgEIAEoBBISCgprZXB0X2xpbWl0GAUgASgNIjQKEldhdGNoRXZlbnRzUmVxdWVzdBIQCghhZnRlcl9pZBgBIAEoBBIMCgRub2RlGAIgASgJIkYKE1dhdGNoRXZlbnRzUmVzcG9uc2USCgoCaWQYASABKAQSIwoFZXZlbnQYAiABKAsyFC5uYXJhZHBsYW5lLnYxLkV2ZW50Km0KCUFjdG9yS2luZBIaChZBQ1RPUl9LSU5EX1VOU1BFQ0lGSUVEEAASFwoTQUNUT1JfS0lORF9PUEVSQVRPUhABEhUKEUFDVE9SX0tJTkRfTEVBREVSEAISFAoQQUNUT1JfS0lORF9BR0VOVBADKrEICglFdmVudEtpbmQSGgoWRVZFTlRfS0lORF9VTlNQRUNJRklFRBAAEhoKFkVWRU5UX0tJTkRfTk9ERV9KT0lORUQQARIdChlFVkVOVF9LSU5EX05PREVfUkVTVEFSVEVEEAISHAoYRVZFTlRfS0lORF9OT0RFX1JFVFVSTkVEEAMSGAoURVZFTlRfS0lORF9OT0RFX0RFQUQQBBIaChZFVkVOVF9LSU5EX0RSQUlOX0JFR1VOEAUSHgoaRVZFTlRfS0lORF9EUkFJTl9DQU5DRUxMRUQQBhIbChdFVkVOVF9LSU5EX05PREVfUkVNT1ZFRBAHEhwKGEVWRU5UX0tJTkRfVE9QSUNfQ1JFQVRFRBAIEhwKGEVWRU5UX0tJTkRfVE9QSUNfREVMRVRFRBAJEh8KG0VWRU5UX0tJTkRfU0VUVElOR1NfQ0hBTkdFRBAKEhsKF0VWRU5UX0tJTkRfTU9WRV9TVEFSVEVEEAsSHQoZRVZFTlRfS0lORF9NT1ZFX0NBTkNFTExFRBAMEhoKFkVWRU5UX0tJTkRfTU9WRV9GT1JDRUQQDRIfChtFVkVOVF9LSU5EX0NPTlRST0xMRVJfQURERUQQDhIiCh5FVkVOVF9LSU5EX0NPTlRST0xMRVJfUFJPTU9URUQQDxIhCh1FVkVOVF9LSU5EX0NPTlRST0xMRVJfQ0hBTkdFRBAQEiEKHUVWRU5UX0tJTkRfQ09OVFJPTExFUl9SRU1PVkVEEBESIAocRVZFTlRfS0lORF9NQUlOVEVOQU5DRV9CRUdVThASEiAKHEVWRU5UX0tJTkRfTUFJTlRFTkFOQ0VfRU5ERUQQExIdChlFVkVOVF9LSU5EX05PREVfRk9SR09UVEVOEBQSGwoXRVZFTlRfS0lORF9DT1BZX0FET1BURUQQFRIfChtFVkVOVF9LSU5EX0NMVVNURVJfUkVTVE9SRUQQFhIbChdFVkVOVF9LSU5EX0xFVkVMX1JBSVNFRBAXEhkKFUVWRU5UX0tJTkRfT0xERVJfQ09QWRAYEh0KGUVWRU5UX0tJTkRfQUNDRVNTX0NIQU5HRUQQGRIgChxFVkVOVF9LSU5EX0RJUkVDVE9SWV9BRE9QVEVEEBoSIQodRVZFTlRfS0lORF9ESVJFQ1RPUllfUkVMRUFTRUQQGxIhCh1FVkVOVF9LSU5EX1BBUlRJVElPTl9SRVBMQUNFRBAcEh0KGUVWRU5UX0tJTkRfQ09QWV9ESVNDQVJERUQQHRIcChhFVkVOVF9LSU5EX1RPUElDX1VQREFURUQQHhIbChdFVkVOVF9LSU5EX05PREVfTEFCRUxFRBAfEh8KG0VWRU5UX0tJTkRfUEFSVElUSU9OX1BJTk5FRBAgEiEKHUVWRU5UX0tJTkRfUEFSVElUSU9OX1VOUElOTkVEECFCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
 
 /**
- * Actor is who asked for something, as far as it is known.
+ * Actor identifies the caller that caused an event.
  *
  * @generated from message naradplane.v1.Actor
  */
@@ -33,7 +33,7 @@ export type Actor = Message<"naradplane.v1.Actor"> & {
   name: string;
 
   /**
-   * The name stands in the client certificate; otherwise a client only says so.
+   * The name is authenticated. Otherwise it is the client's own claim.
    *
    * @generated from field: bool verified = 3;
    */
@@ -55,7 +55,7 @@ export const ActorSchema: GenMessage<Actor> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_event, 0);
 
 /**
- * Event is one line of the audit: who did what, to what, why, and what came of it.
+ * Event is one entry of the audit log.
  *
  * @generated from message naradplane.v1.Event
  */
@@ -113,7 +113,7 @@ export type Event = Message<"naradplane.v1.Event"> & {
   reason: string;
 
   /**
-   * What came of it, in a phrase.
+   * A short description of the result.
    *
    * @generated from field: string result = 9;
    */
@@ -141,7 +141,7 @@ export type ListEventsRequest = Message<"naradplane.v1.ListEventsRequest"> & {
   afterId: bigint;
 
   /**
-   * At most so many; zero is 100, 10000 is the limit.
+   * The maximum number of events, up to 10000. Zero means 100.
    *
    * @generated from field: uint32 limit = 2;
    */
@@ -219,7 +219,7 @@ export const ListEventsResponseSchema: GenMessage<ListEventsResponse> = /*@__PUR
  */
 export type WatchEventsRequest = Message<"naradplane.v1.WatchEventsRequest"> & {
   /**
-   * The last id seen, with which the stream goes on; zero for all that are kept.
+   * Resume after this ID; zero starts at the oldest retained event.
    *
    * @generated from field: uint64 after_id = 1;
    */
@@ -269,7 +269,7 @@ export const WatchEventsResponseSchema: GenMessage<WatchEventsResponse> = /*@__P
   messageDesc(file_naradplane_v1_event, 5);
 
 /**
- * ActorKind says what kind of party asked for something.
+ * ActorKind is the type of caller that caused an event.
  *
  * @generated from enum naradplane.v1.ActorKind
  */
@@ -289,7 +289,7 @@ export enum ActorKind {
   OPERATOR = 1,
 
   /**
-   * The leading controller itself: planner, verdicts, departures.
+   * The leader itself: planning, declaring nodes dead and removing drained nodes.
    *
    * @generated from enum value: ACTOR_KIND_LEADER = 2;
    */
@@ -358,14 +358,14 @@ export enum EventKind {
   DRAIN_BEGUN = 5,
 
   /**
-   * The mark was taken back.
+   * A drain was canceled.
    *
    * @generated from enum value: EVENT_KIND_DRAIN_CANCELLED = 6;
    */
   DRAIN_CANCELLED = 6,
 
   /**
-   * A drain has ended: the node is no member any more.
+   * A drain completed and the node was removed.
    *
    * @generated from enum value: EVENT_KIND_NODE_REMOVED = 7;
    */
@@ -442,21 +442,21 @@ export enum EventKind {
   CONTROLLER_REMOVED = 17,
 
   /**
-   * No moves to or from a node are begun from now on.
+   * A node entered maintenance.
    *
    * @generated from enum value: EVENT_KIND_MAINTENANCE_BEGUN = 18;
    */
   MAINTENANCE_BEGUN = 18,
 
   /**
-   * Moves to and from a node are begun again.
+   * A node left maintenance.
    *
    * @generated from enum value: EVENT_KIND_MAINTENANCE_ENDED = 19;
    */
   MAINTENANCE_ENDED = 19,
 
   /**
-   * A dead node was given up; its partitions began anew.
+   * A dead node was forgotten and its partitions were recreated.
    *
    * @generated from enum value: EVENT_KIND_NODE_FORGOTTEN = 20;
    */
@@ -477,7 +477,7 @@ export enum EventKind {
   CLUSTER_RESTORED = 22,
 
   /**
-   * All controllers may use what a newer version brought; older ones can't be controllers any more.
+   * The feature level was raised. Controllers cannot be downgraded below it.
    *
    * @generated from enum value: EVENT_KIND_LEVEL_RAISED = 23;
    */
@@ -491,7 +491,7 @@ export enum EventKind {
   OLDER_COPY = 24,
 
   /**
-   * Somebody may do something else from now on.
+   * A grant or the access control mode changed.
    *
    * @generated from enum value: EVENT_KIND_ACCESS_CHANGED = 25;
    */
@@ -505,7 +505,7 @@ export enum EventKind {
   DIRECTORY_ADOPTED = 26,
 
   /**
-   * A topic was given back: its services and their files stay where they are.
+   * A topic was released, leaving its services and files in place.
    *
    * @generated from enum value: EVENT_KIND_DIRECTORY_RELEASED = 27;
    */
@@ -519,11 +519,39 @@ export enum EventKind {
   PARTITION_REPLACED = 28,
 
   /**
-   * A copy that lay aside on a node was removed.
+   * A quarantined copy was deleted.
    *
    * @generated from enum value: EVENT_KIND_COPY_DISCARDED = 29;
    */
   COPY_DISCARDED = 29,
+
+  /**
+   * A topic's retention or placement rules changed.
+   *
+   * @generated from enum value: EVENT_KIND_TOPIC_UPDATED = 30;
+   */
+  TOPIC_UPDATED = 30,
+
+  /**
+   * A node's labels changed.
+   *
+   * @generated from enum value: EVENT_KIND_NODE_LABELED = 31;
+   */
+  NODE_LABELED = 31,
+
+  /**
+   * A partition was pinned.
+   *
+   * @generated from enum value: EVENT_KIND_PARTITION_PINNED = 32;
+   */
+  PARTITION_PINNED = 32,
+
+  /**
+   * A partition was unpinned.
+   *
+   * @generated from enum value: EVENT_KIND_PARTITION_UNPINNED = 33;
+   */
+  PARTITION_UNPINNED = 33,
 }
 
 /**

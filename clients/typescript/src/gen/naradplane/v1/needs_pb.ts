@@ -15,20 +15,20 @@ export const file_naradplane_v1_needs: GenFile = /*@__PURE__*/
   fileDesc("ChluYXJhZHBsYW5lL3YxL25lZWRzLnByb3RvEg1uYXJhZHBsYW5lLnYxIk4KBU5lZWRzEhMKBmxlYWRlchgBIAEoCEgAiAEBEiUKBmFjY2VzcxgCIAEoDjIVLm5hcmFkcGxhbmUudjEuQWNjZXNzQgkKB19sZWFkZXIqkwEKBkFjY2VzcxIWChJBQ0NFU1NfVU5TUEVDSUZJRUQQABIRCg1BQ0NFU1NfVklFV0VSEAESEwoPQUNDRVNTX09QRVJBVE9SEAISEAoMQUNDRVNTX0FETUlOEAMSDwoLQUNDRVNTX05PREUQBBISCg5BQ0NFU1NfUFJPRFVDRRAFEhIKDkFDQ0VTU19DT05TVU1FEAY6TAoFbmVlZHMSHi5nb29nbGUucHJvdG9idWYuTWV0aG9kT3B0aW9ucxjQhgMgASgLMhQubmFyYWRwbGFuZS52MS5OZWVkc1IFbmVlZHNCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_protobuf_descriptor]);
 
 /**
- * Needs is what a call needs, as its declaration says.
+ * Needs declares a call's routing and permission.
  *
  * @generated from message naradplane.v1.Needs
  */
 export type Needs = Message<"naradplane.v1.Needs"> & {
   /**
-   * Whether only the leader can answer; other controllers forward the call to it. Every call of a controller says so.
+   * Whether other controllers must forward the call to the leader. Required on every controller call.
    *
    * @generated from field: optional bool leader = 1;
    */
   leader?: boolean | undefined;
 
   /**
-   * Who may make it. Every call says so.
+   * The required permission. Must be set on every call.
    *
    * @generated from field: naradplane.v1.Access access = 2;
    */
@@ -43,7 +43,7 @@ export const NeedsSchema: GenMessage<Needs> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_needs, 0);
 
 /**
- * Access is who may make a call, in a cluster that enforces it.
+ * Access is the permission that a call requires when access control is enabled.
  *
  * @generated from enum naradplane.v1.Access
  */
@@ -63,7 +63,7 @@ export enum Access {
   VIEWER = 1,
 
   /**
-   * Whoever may move partitions and drain nodes.
+   * The operator role, which can move partitions and drain nodes.
    *
    * @generated from enum value: ACCESS_OPERATOR = 2;
    */
@@ -77,7 +77,7 @@ export enum Access {
   ADMIN = 3,
 
   /**
-   * Agents, where the call names a node for that one alone.
+   * Agents. If the request names a node, only that node.
    *
    * @generated from enum value: ACCESS_NODE = 4;
    */

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/node_service.proto.
  */
 export const file_naradplane_v1_node_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBuYXJhZHBsYW5lL3YxL25vZGVfc2VydmljZS5wcm90bxINbmFyYWRwbGFuZS52MSLTAQoTUmVnaXN0ZXJOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRINCgV2b3RlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEhcKD2NhcGFjaXR5X3dlaWdodBgIIAEoDRISCgpjbHVzdGVyX2lkGAkgASgJEhUKDXNlZW5fcmV2aXNpb24YCiABKAQiqQEKFFJlZ2lzdGVyTm9kZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhIKCmNsdXN0ZXJfaWQYAiABKAkSIQoEbm9kZRgDIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIUCgxwcmVkZWNlc3NvcnMYBCADKAkSMgoKa25vd25faHdtcxgFIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0IpgBCglDb3B5Q2xhaW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SEAoIaWRlbnRpdHkYAiABKAQSDgoGYWN0aXZlGAMgASgIEg4KBmZvcmNlZBgEIAEoCBIsCgdtYXJrZXJzGAUgAygLMhsubmFyYWRwbGFuZS52MS5PdXRib3VuZE1vdmUiNAoMT3V0Ym91bmRNb3ZlEg8KB21vdmVfaWQYASABKAQSEwoLZGVzdGluYXRpb24YAiABKAkinAEKFkNsYWltUGFydGl0aW9uc1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoBBIoCgZjbGFpbXMYAyADKAsyGC5uYXJhZHBsYW5lLnYxLkNvcHlDbGFpbRIkCgZ0b3BpY3MYBCADKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljEgwKBGxhc3QYBSABKAgiKwoXQ2xhaW1QYXJ0aXRpb25zUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQiWAoNUGFydGl0aW9uU2l6ZRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVieXRlcxgCIAEoBBILCgNod20YAyABKAQiXwoHU2V0QmFjaxISCgpwYXJ0aXRpb25zGAEgASgNEg8KB3JlY29yZHMYAiABKAQSLwoHbWlzc2luZxgDIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0IoQGChBIZWFydGJlYXRSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSKgoFbW92ZXMYAyADKAsyGy5uYXJhZHBsYW5lLnYxLk1vdmVQcm9ncmVzcxI1Cg1vdXRib3VuZF9od21zGAQgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQSFwoPaW5ncmVzc19yZWNvcmRzGAUgASgEEhUKDWluZ3Jlc3NfYnl0ZXMYBiABKAQSGAoQZGlza190b3RhbF9ieXRlcxgHIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYCCABKAQSEwoLcXVhcmFudGluZWQYCSABKA0SKwoFc2l6ZXMYCiADKAsyHC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblNpemUSFgoOc2l6ZXNfY29tcGxldGUYCyABKAgSDwoHYWRkcmVzcxgMIAEoCRIWCg5pbmdyZXNzX2Nsb3NlZBgNIAEoCBIdChVjbG9zZWRfZHJhaW5fcmV2aXNpb24YDiABKAQSMQoIdW5zZXJ2ZWQYDyADKAsyHy5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblByb2JsZW0SFgoOdW5zZXJ2ZWRfY291bnQYECABKA0SKwoKbG9zdF9wZWVycxgRIAMoCzIXLm5hcmFkcGxhbmUudjEuTG9zdFBlZXISKAoIc2V0X2JhY2sYEiABKAsyFi5uYXJhZHBsYW5lLnYxLlNldEJhY2sSFQoNb3BlbmluZ19jb3VudBgTIAEoDRIpCgdvcGVuaW5nGBQgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SKAoGc3RvcmVzGBUgAygLMhgubmFyYWRwbGFuZS52MS5Ob2RlU3RvcmUSDQoFbGV2ZWwYFiABKA0SLgoJZm9sbG93aW5nGBcgAygLMhsubmFyYWRwbGFuZS52MS5Gb2xsb3dSZXBvcnQSFQoNc2Vlbl9yZXZpc2lvbhgYIAEoBCKFAQoMRm9sbG93UmVwb3J0EhAKCHRvcGljX2lkGAEgASgEEhIKCnBhcnRpdGlvbnMYAiABKA0SDgoGYmVoaW5kGAMgASgEEg4KBm1pc3NlZBgEIAEoBBIPCgdzdGFsbGVkGAUgASgNEg8KB3Byb2JsZW0YBiABKAkSDQoFYWhlYWQYByABKAQiKQoITG9zdFBlZXISDwoHYWRkcmVzcxgBIAEoCRIMCgR0ZXh0GAIgASgJIk0KEFBhcnRpdGlvblByb2JsZW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDAoEdGV4dBgCIAEoCSK8AQoRSGVhcnRiZWF0UmVzcG9uc2USLAoJbGVhc2VfdHRsGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBmxlYWRlchgCIAEoCRISCgp3YW50X3NpemVzGAMgASgIEigKBm9yZGVycxgEIAMoCzIYLm5hcmFkcGxhbmUudjEuTW92ZU9yZGVyEhMKC3VucmVhY2hhYmxlGAUgASgJEhYKDmFjY2Vzc192ZXJzaW9uGAYgASgEIm8KCU1vdmVPcmRlchIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIPCgdtb3ZlX2lkGAIgASgEEg8KB3Byb21vdGUYAyABKAgSEwoLYWNjZXB0X2xvc3MYBCABKAgiOwoQV2F0Y2hOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhYKDmFmdGVyX3JldmlzaW9uGAIgASgEIq8BChFXYXRjaE5vZGVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIrCghzbmFwc2hvdBgCIAEoCzIXLm5hcmFkcGxhbmUudjEuU25hcHNob3RIABIlCgVkZWx0YRgDIAEoCzIULm5hcmFkcGxhbmUudjEuRGVsdGFIABIrCghwcm9ncmVzcxgEIAEoCzIXLm5hcmFkcGxhbmUudjEuUHJvZ3Jlc3NIAEIHCgVldmVudCI8ChJXYXRjaFJvdXRlc1JlcXVlc3QSFgoOYWZ0ZXJfcmV2aXNpb24YASABKAQSDgoGdG9waWNzGAIgAygJIrEBChNXYXRjaFJvdXRlc1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEisKCHNuYXBzaG90GAIgASgLMhcubmFyYWRwbGFuZS52MS5TbmFwc2hvdEgAEiUKBWRlbHRhGAMgASgLMhQubmFyYWRwbGFuZS52MS5EZWx0YUgAEisKCHByb2dyZXNzGAQgASgLMhcubmFyYWRwbGFuZS52MS5Qcm9ncmVzc0gAQgcKBWV2ZW50Ik8KCFNuYXBzaG90Eg0KBWZpcnN0GAEgASgIEgwKBGxhc3QYAiABKAgSJgoHY2hhbmdlcxgDIAMoCzIVLm5hcmFkcGxhbmUudjEuQ2hhbmdlIi8KBURlbHRhEiYKB2NoYW5nZXMYASADKAsyFS5uYXJhZHBsYW5lLnYxLkNoYW5nZSIKCghQcm9ncmVzcyJIChRHZXRBc3NpZ25tZW50UmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEIuoBChVHZXRBc3NpZ25tZW50UmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSLQoKYXNzaWdubWVudBgCIAEoCzIZLm5hcmFkcGxhbmUudjEuQXNzaWdubWVudBIsCgptb3ZlX3N0YXRlGAMgASgOMhgubmFyYWRwbGFuZS52MS5Nb3ZlU3RhdGUSJwoHb3V0Y29tZRgEIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZRIiCgVvd25lchgFIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIVCg11bmtub3duX3RvcGljGAYgASgIIoEBChNHcmFudEhhbmRvZmZSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHbm9kZV9pZBgEIAEoCRITCgtpbmNhcm5hdGlvbhgFIAEoBBISCgpub25jZV9oYXNoGAYgASgMIkgKFEdyYW50SGFuZG9mZlJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg8KB2hhbmRvZmYYAiABKA0SDQoFZXBvY2gYAyABKAQiaQoUUmV2b2tlSGFuZG9mZlJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdoYW5kb2ZmGAQgASgNEg4KBnJlYXNvbhgFIAEoCSKSAQoVUmV2b2tlSGFuZG9mZlJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg8KB3Jldm9rZWQYAiABKAgSJwoHb3V0Y29tZRgDIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZRItCgphc3NpZ25tZW50GAQgASgLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50ImcKE0NvbXBsZXRlTW92ZVJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdoYW5kb2ZmGAQgASgNEg0KBW5vbmNlGAUgASgMIlEKFENvbXBsZXRlTW92ZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEicKB291dGNvbWUYAiABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUiowEKGEZvcmNlQ29tcGxldGVNb3ZlUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEhoKEnNvdXJjZV9pbmNhcm5hdGlvbhgEIAEoBBISCgpzdGFnZWRfbGVvGAUgASgEEhAKCHJlYWRfaHdtGAYgASgEEhMKC2FjY2VwdF9sb3NzGAcgASgIIlYKGUZvcmNlQ29tcGxldGVNb3ZlUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSJwoHb3V0Y29tZRgCIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZSKQAQoTUmVwb3J0T3BlbmVkUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdub2RlX2lkGAMgASgJEg0KBWVwb2NoGAQgASgEEg8KB21vdmVfaWQYBSABKAQSJwoFc3RhdHMYBiABKAsyGC5uYXJhZHBsYW5lLnYxLk1vdmVTdGF0cyIoChRSZXBvcnRPcGVuZWRSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBCJbChZSZXBvcnRSZWNsYWltZWRSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHbm9kZV9pZBgEIAEoCSIrChdSZXBvcnRSZWNsYWltZWRSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBCpvCglNb3ZlU3RhdGUSGgoWTU9WRV9TVEFURV9VTlNQRUNJRklFRBAAEhYKEk1PVkVfU1RBVEVfQ1VSUkVOVBABEhQKEE1PVkVfU1RBVEVfRU5ERUQQAhIYChRNT1ZFX1NUQVRFX0ZPUkdPVFRFThADMscJCgtOb2RlU2VydmljZRJhCgxSZWdpc3Rlck5vZGUSIi5uYXJhZHBsYW5lLnYxLlJlZ2lzdGVyTm9kZVJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLlJlZ2lzdGVyTm9kZVJlc3BvbnNlIgiCtRgECAEQBBJYCglIZWFydGJlYXQSHy5uYXJhZHBsYW5lLnYxLkhlYXJ0YmVhdFJlcXVlc3QaIC5uYXJhZHBsYW5lLnYxLkhlYXJ0YmVhdFJlc3BvbnNlIgiCtRgECAEQBBJqCg9DbGFpbVBhcnRpdGlvbnMSJS5uYXJhZHBsYW5lLnYxLkNsYWltUGFydGl0aW9uc1JlcXVlc3QaJi5uYXJhZHBsYW5lLnYxLkNsYWltUGFydGl0aW9uc1Jlc3BvbnNlIgiCtRgECAEQBBJaCglXYXRjaE5vZGUSHy5uYXJhZHBsYW5lLnYxLldhdGNoTm9kZVJlcXVlc3QaIC5uYXJhZHBsYW5lLnYxLldhdGNoTm9kZVJlc3BvbnNlIgiCtRgECAAQBDABEmAKC1dhdGNoUm91dGVzEiEubmFyYWRwbGFuZS52MS5XYXRjaFJvdXRlc1JlcXVlc3QaIi5uYXJhZHBsYW5lLnYxLldhdGNoUm91dGVzUmVzcG9uc2UiCIK1GAQIABABMAESZAoNR2V0QXNzaWdubWVudBIjLm5hcmFkcGxhbmUudjEuR2V0QXNzaWdubWVudFJlcXVlc3QaJC5uYXJhZHBsYW5lLnYxLkdldEFzc2lnbm1lbnRSZXNwb25zZSIIgrUYBAgAEAESYQoMR3JhbnRIYW5kb2ZmEiIubmFyYWRwbGFuZS52MS5HcmFudEhhbmRvZmZSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5HcmFudEhhbmRvZmZSZXNwb25zZSIIgrUYBAgBEAQSZAoNUmV2b2tlSGFuZG9mZhIjLm5hcmFkcGxhbmUudjEuUmV2b2tlSGFuZG9mZlJlcXVlc3QaJC5uYXJhZHBsYW5lLnYxLlJldm9rZUhhbmRvZmZSZXNwb25zZSIIgrUYBAgBEAQSYQoMQ29tcGxldGVNb3ZlEiIubmFyYWRwbGFuZS52MS5Db21wbGV0ZU1vdmVSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5Db21wbGV0ZU1vdmVSZXNwb25zZSIIgrUYBAgBEAQScAoRRm9yY2VDb21wbGV0ZU1vdmUSJy5uYXJhZHBsYW5lLnYxLkZvcmNlQ29tcGxldGVNb3ZlUmVxdWVzdBooLm5hcmFkcGxhbmUudjEuRm9yY2VDb21wbGV0ZU1vdmVSZXNwb25zZSIIgrUYBAgBEAQSYQoMUmVwb3J0T3BlbmVkEiIubmFyYWRwbGFuZS52MS5SZXBvcnRPcGVuZWRSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5SZXBvcnRPcGVuZWRSZXNwb25zZSIIgrUYBAgBEAQSagoPUmVwb3J0UmVjbGFpbWVkEiUubmFyYWRwbGFuZS52MS5SZXBvcnRSZWNsYWltZWRSZXF1ZXN0GiYubmFyYWRwbGFuZS52MS5SZXBvcnRSZWNsYWltZWRSZXNwb25zZSIIgrUYBAgBEARCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_protobuf_duration, file_naradplane_v1_needs, file_naradplane_v1_types]);
+  fileDesc("CiBuYXJhZHBsYW5lL3YxL25vZGVfc2VydmljZS5wcm90bxINbmFyYWRwbGFuZS52MSLTAQoTUmVnaXN0ZXJOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRINCgV2b3RlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEhcKD2NhcGFjaXR5X3dlaWdodBgIIAEoDRISCgpjbHVzdGVyX2lkGAkgASgJEhUKDXNlZW5fcmV2aXNpb24YCiABKAQiqQEKFFJlZ2lzdGVyTm9kZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhIKCmNsdXN0ZXJfaWQYAiABKAkSIQoEbm9kZRgDIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIUCgxwcmVkZWNlc3NvcnMYBCADKAkSMgoKa25vd25faHdtcxgFIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0IpgBCglDb3B5Q2xhaW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SEAoIaWRlbnRpdHkYAiABKAQSDgoGYWN0aXZlGAMgASgIEg4KBmZvcmNlZBgEIAEoCBIsCgdtYXJrZXJzGAUgAygLMhsubmFyYWRwbGFuZS52MS5PdXRib3VuZE1vdmUiNAoMT3V0Ym91bmRNb3ZlEg8KB21vdmVfaWQYASABKAQSEwoLZGVzdGluYXRpb24YAiABKAkinAEKFkNsYWltUGFydGl0aW9uc1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoBBIoCgZjbGFpbXMYAyADKAsyGC5uYXJhZHBsYW5lLnYxLkNvcHlDbGFpbRIkCgZ0b3BpY3MYBCADKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljEgwKBGxhc3QYBSABKAgiKwoXQ2xhaW1QYXJ0aXRpb25zUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQiWAoNUGFydGl0aW9uU2l6ZRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVieXRlcxgCIAEoBBILCgNod20YAyABKAQiXwoHU2V0QmFjaxISCgpwYXJ0aXRpb25zGAEgASgNEg8KB3JlY29yZHMYAiABKAQSLwoHbWlzc2luZxgDIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0Ip0HChBIZWFydGJlYXRSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSKgoFbW92ZXMYAyADKAsyGy5uYXJhZHBsYW5lLnYxLk1vdmVQcm9ncmVzcxI1Cg1vdXRib3VuZF9od21zGAQgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQSFwoPaW5ncmVzc19yZWNvcmRzGAUgASgEEhUKDWluZ3Jlc3NfYnl0ZXMYBiABKAQSGAoQZGlza190b3RhbF9ieXRlcxgHIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYCCABKAQSEwoLcXVhcmFudGluZWQYCSABKA0SKwoFc2l6ZXMYCiADKAsyHC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblNpemUSFgoOc2l6ZXNfY29tcGxldGUYCyABKAgSDwoHYWRkcmVzcxgMIAEoCRIWCg5pbmdyZXNzX2Nsb3NlZBgNIAEoCBIdChVjbG9zZWRfZHJhaW5fcmV2aXNpb24YDiABKAQSMQoIdW5zZXJ2ZWQYDyADKAsyHy5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblByb2JsZW0SFgoOdW5zZXJ2ZWRfY291bnQYECABKA0SKwoKbG9zdF9wZWVycxgRIAMoCzIXLm5hcmFkcGxhbmUudjEuTG9zdFBlZXISKAoIc2V0X2JhY2sYEiABKAsyFi5uYXJhZHBsYW5lLnYxLlNldEJhY2sSFQoNb3BlbmluZ19jb3VudBgTIAEoDRIpCgdvcGVuaW5nGBQgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SKAoGc3RvcmVzGBUgAygLMhgubmFyYWRwbGFuZS52MS5Ob2RlU3RvcmUSOwoGbGFiZWxzGCggAygLMisubmFyYWRwbGFuZS52MS5IZWFydGJlYXRSZXF1ZXN0LkxhYmVsc0VudHJ5Eg0KBWxldmVsGBYgASgNEi4KCWZvbGxvd2luZxgXIAMoCzIbLm5hcmFkcGxhbmUudjEuRm9sbG93UmVwb3J0EhUKDXNlZW5fcmV2aXNpb24YGCABKAQSKwoGaGVhbHRoGBkgASgLMhsubmFyYWRwbGFuZS52MS5IZWFsdGhSZXBvcnQaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLAAQoMSGVhbHRoUmVwb3J0Eg8KB2NoZWNrZWQYASABKA0SLgoIcHJvYmxlbXMYAiADKAsyHC5uYXJhZHBsYW5lLnYxLkhlYWx0aFByb2JsZW0SPQoJdW5oZWFsdGh5GAMgAygLMioubmFyYWRwbGFuZS52MS5IZWFsdGhSZXBvcnQuVW5oZWFsdGh5RW50cnkaMAoOVW5oZWFsdGh5RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgNOgI4ASKIAQoNSGVhbHRoUHJvYmxlbRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVjYXVzZRgCIAEoCRIOCgZkZXRhaWwYAyABKAkSKwoIZHVyYXRpb24YBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKDEZvbGxvd1JlcG9ydBIQCgh0b3BpY19pZBgBIAEoBBISCgpwYXJ0aXRpb25zGAIgASgNEg4KBmJlaGluZBgDIAEoBBIOCgZtaXNzZWQYBCABKAQSDwoHc3RhbGxlZBgFIAEoDRIPCgdwcm9ibGVtGAYgASgJEg0KBWFoZWFkGAcgASgEIikKCExvc3RQZWVyEg8KB2FkZHJlc3MYASABKAkSDAoEdGV4dBgCIAEoCSJNChBQYXJ0aXRpb25Qcm9ibGVtEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEgwKBHRleHQYAiABKAkivAEKEUhlYXJ0YmVhdFJlc3BvbnNlEiwKCWxlYXNlX3R0bBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZsZWFkZXIYAiABKAkSEgoKd2FudF9zaXplcxgDIAEoCBIoCgZvcmRlcnMYBCADKAsyGC5uYXJhZHBsYW5lLnYxLk1vdmVPcmRlchITCgt1bnJlYWNoYWJsZRgFIAEoCRIWCg5hY2Nlc3NfdmVyc2lvbhgGIAEoBCKOAQoJTW92ZU9yZGVyEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB21vdmVfaWQYAiABKAQSDwoHcHJvbW90ZRgDIAEoCBITCgthY2NlcHRfbG9zcxgEIAEoCBIKCgJpZBgeIAEoBBIRCglpbnRlcnJ1cHQYHyABKAgiOwoQV2F0Y2hOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhYKDmFmdGVyX3JldmlzaW9uGAIgASgEIq8BChFXYXRjaE5vZGVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIrCghzbmFwc2hvdBgCIAEoCzIXLm5hcmFkcGxhbmUudjEuU25hcHNob3RIABIlCgVkZWx0YRgDIAEoCzIULm5hcmFkcGxhbmUudjEuRGVsdGFIABIrCghwcm9ncmVzcxgEIAEoCzIXLm5hcmFkcGxhbmUudjEuUHJvZ3Jlc3NIAEIHCgVldmVudCI8ChJXYXRjaFJvdXRlc1JlcXVlc3QSFgoOYWZ0ZXJfcmV2aXNpb24YASABKAQSDgoGdG9waWNzGAIgAygJIrEBChNXYXRjaFJvdXRlc1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEisKCHNuYXBzaG90GAIgASgLMhcubmFyYWRwbGFuZS52MS5TbmFwc2hvdEgAEiUKBWRlbHRhGAMgASgLMhQubmFyYWRwbGFuZS52MS5EZWx0YUgAEisKCHByb2dyZXNzGAQgASgLMhcubmFyYWRwbGFuZS52MS5Qcm9ncmVzc0gAQgcKBWV2ZW50Ik8KCFNuYXBzaG90Eg0KBWZpcnN0GAEgASgIEgwKBGxhc3QYAiABKAgSJgoHY2hhbmdlcxgDIAMoCzIVLm5hcmFkcGxhbmUudjEuQ2hhbmdlIi8KBURlbHRhEiYKB2NoYW5nZXMYASADKAsyFS5uYXJhZHBsYW5lLnYxLkNoYW5nZSIKCghQcm9ncmVzcyJIChRHZXRBc3NpZ25tZW50UmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEIv4BChVHZXRBc3NpZ25tZW50UmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSLQoKYXNzaWdubWVudBgCIAEoCzIZLm5hcmFkcGxhbmUudjEuQXNzaWdubWVudBIsCgptb3ZlX3N0YXRlGAMgASgOMhgubmFyYWRwbGFuZS52MS5Nb3ZlU3RhdGUSJwoHb3V0Y29tZRgEIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZRIiCgVvd25lchgFIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIVCg11bmtub3duX3RvcGljGAYgASgIEhIKCnJldmVydGlibGUYHiABKAgigQEKE0dyYW50SGFuZG9mZlJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdub2RlX2lkGAQgASgJEhMKC2luY2FybmF0aW9uGAUgASgEEhIKCm5vbmNlX2hhc2gYBiABKAwiSAoUR3JhbnRIYW5kb2ZmUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDwoHaGFuZG9mZhgCIAEoDRINCgVlcG9jaBgDIAEoBCKbAQoUUmV2b2tlSGFuZG9mZlJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdoYW5kb2ZmGAQgASgNEg4KBnJlYXNvbhgFIAEoCRIwCgxvcGVuX2ZhaWx1cmUYHiABKAsyGi5uYXJhZHBsYW5lLnYxLk9wZW5GYWlsdXJlIlkKC09wZW5GYWlsdXJlEg8KB25vZGVfaWQYASABKAkSFAoMZXhwZWN0X2Vwb2NoGAIgASgEEhEKCXVuY2hhbmdlZBgDIAEoCBIQCghjb21wbGV0ZRgEIAEoCCKSAQoVUmV2b2tlSGFuZG9mZlJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg8KB3Jldm9rZWQYAiABKAgSJwoHb3V0Y29tZRgDIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZRItCgphc3NpZ25tZW50GAQgASgLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50ImcKE0NvbXBsZXRlTW92ZVJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdoYW5kb2ZmGAQgASgNEg0KBW5vbmNlGAUgASgMIlEKFENvbXBsZXRlTW92ZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEicKB291dGNvbWUYAiABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUiowEKGEZvcmNlQ29tcGxldGVNb3ZlUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEhoKEnNvdXJjZV9pbmNhcm5hdGlvbhgEIAEoBBISCgpzdGFnZWRfbGVvGAUgASgEEhAKCHJlYWRfaHdtGAYgASgEEhMKC2FjY2VwdF9sb3NzGAcgASgIIlYKGUZvcmNlQ29tcGxldGVNb3ZlUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSJwoHb3V0Y29tZRgCIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZSKQAQoTUmVwb3J0T3BlbmVkUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdub2RlX2lkGAMgASgJEg0KBWVwb2NoGAQgASgEEg8KB21vdmVfaWQYBSABKAQSJwoFc3RhdHMYBiABKAsyGC5uYXJhZHBsYW5lLnYxLk1vdmVTdGF0cyIoChRSZXBvcnRPcGVuZWRSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBCJbChZSZXBvcnRSZWNsYWltZWRSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHbm9kZV9pZBgEIAEoCSIrChdSZXBvcnRSZWNsYWltZWRSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBCpvCglNb3ZlU3RhdGUSGgoWTU9WRV9TVEFURV9VTlNQRUNJRklFRBAAEhYKEk1PVkVfU1RBVEVfQ1VSUkVOVBABEhQKEE1PVkVfU1RBVEVfRU5ERUQQAhIYChRNT1ZFX1NUQVRFX0ZPUkdPVFRFThADMscJCgtOb2RlU2VydmljZRJhCgxSZWdpc3Rlck5vZGUSIi5uYXJhZHBsYW5lLnYxLlJlZ2lzdGVyTm9kZVJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLlJlZ2lzdGVyTm9kZVJlc3BvbnNlIgiCtRgECAEQBBJYCglIZWFydGJlYXQSHy5uYXJhZHBsYW5lLnYxLkhlYXJ0YmVhdFJlcXVlc3QaIC5uYXJhZHBsYW5lLnYxLkhlYXJ0YmVhdFJlc3BvbnNlIgiCtRgECAEQBBJqCg9DbGFpbVBhcnRpdGlvbnMSJS5uYXJhZHBsYW5lLnYxLkNsYWltUGFydGl0aW9uc1JlcXVlc3QaJi5uYXJhZHBsYW5lLnYxLkNsYWltUGFydGl0aW9uc1Jlc3BvbnNlIgiCtRgECAEQBBJaCglXYXRjaE5vZGUSHy5uYXJhZHBsYW5lLnYxLldhdGNoTm9kZVJlcXVlc3QaIC5uYXJhZHBsYW5lLnYxLldhdGNoTm9kZVJlc3BvbnNlIgiCtRgECAAQBDABEmAKC1dhdGNoUm91dGVzEiEubmFyYWRwbGFuZS52MS5XYXRjaFJvdXRlc1JlcXVlc3QaIi5uYXJhZHBsYW5lLnYxLldhdGNoUm91dGVzUmVzcG9uc2UiCIK1GAQIABABMAESZAoNR2V0QXNzaWdubWVudBIjLm5hcmFkcGxhbmUudjEuR2V0QXNzaWdubWVudFJlcXVlc3QaJC5uYXJhZHBsYW5lLnYxLkdldEFzc2lnbm1lbnRSZXNwb25zZSIIgrUYBAgAEAESYQoMR3JhbnRIYW5kb2ZmEiIubmFyYWRwbGFuZS52MS5HcmFudEhhbmRvZmZSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5HcmFudEhhbmRvZmZSZXNwb25zZSIIgrUYBAgBEAQSZAoNUmV2b2tlSGFuZG9mZhIjLm5hcmFkcGxhbmUudjEuUmV2b2tlSGFuZG9mZlJlcXVlc3QaJC5uYXJhZHBsYW5lLnYxLlJldm9rZUhhbmRvZmZSZXNwb25zZSIIgrUYBAgBEAQSYQoMQ29tcGxldGVNb3ZlEiIubmFyYWRwbGFuZS52MS5Db21wbGV0ZU1vdmVSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5Db21wbGV0ZU1vdmVSZXNwb25zZSIIgrUYBAgBEAQScAoRRm9yY2VDb21wbGV0ZU1vdmUSJy5uYXJhZHBsYW5lLnYxLkZvcmNlQ29tcGxldGVNb3ZlUmVxdWVzdBooLm5hcmFkcGxhbmUudjEuRm9yY2VDb21wbGV0ZU1vdmVSZXNwb25zZSIIgrUYBAgBEAQSYQoMUmVwb3J0T3BlbmVkEiIubmFyYWRwbGFuZS52MS5SZXBvcnRPcGVuZWRSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5SZXBvcnRPcGVuZWRSZXNwb25zZSIIgrUYBAgBEAQSagoPUmVwb3J0UmVjbGFpbWVkEiUubmFyYWRwbGFuZS52MS5SZXBvcnRSZWNsYWltZWRSZXF1ZXN0GiYubmFyYWRwbGFuZS52MS5SZXBvcnRSZWNsYWltZWRSZXNwb25zZSIIgrUYBAgBEARCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_protobuf_duration, file_naradplane_v1_needs, file_naradplane_v1_types]);
 
 /**
  * RegisterNodeRequest begins a node session.
@@ -67,7 +67,7 @@ export type RegisterNodeRequest = Message<"naradplane.v1.RegisterNodeRequest"> &
   requestId: string;
 
   /**
-   * How much the node should hold beside the others, 1 to 1000; zero means 1.
+   * The node's relative capacity, 1 to 1000; zero means 1.
    *
    * @generated from field: uint32 capacity_weight = 8;
    */
@@ -158,7 +158,7 @@ export type CopyClaim = Message<"naradplane.v1.CopyClaim"> & {
   identity: bigint;
 
   /**
-   * In its real place, with its flip confirmed; otherwise it lies aside.
+   * The copy is in the active location and its flip is confirmed. Otherwise it is quarantined.
    *
    * @generated from field: bool active = 3;
    */
@@ -304,28 +304,27 @@ export const PartitionSizeSchema: GenMessage<PartitionSize> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_node_service, 6);
 
 /**
- * SetBack says that a node's data directory is older than what the cluster knew of it, such as a disk that was restored from a snapshot.
+ * SetBack reports that a node's data directory was rolled back, for example to a disk snapshot.
  *
  * @generated from message naradplane.v1.SetBack
  */
 export type SetBack = Message<"naradplane.v1.SetBack"> & {
   /**
-   * How many partitions have begun anew, above every offset that may have been given out.
+   * The number of partitions renumbered above all previously used offsets.
    *
    * @generated from field: uint32 partitions = 1;
    */
   partitions: number;
 
   /**
-   * How many of their records are known to be missing. There may be more: the last seconds are not known, nor what was before the
-   * present leader.
+   * A lower bound of the lost records. It excludes the last few seconds and the time before the current leader.
    *
    * @generated from field: uint64 records = 2;
    */
   records: bigint;
 
   /**
-   * The partitions that miss most, with how many records.
+   * The partitions with the largest losses, and their record counts.
    *
    * @generated from field: repeated naradplane.v1.PartitionOffset missing = 3;
    */
@@ -420,17 +419,16 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
   address: string;
 
   /**
-   * The node refuses produce requests, since it is draining and owns nothing as far as it knows, and
-   * counted ingress_records after it began to. Only then does an empty queue stay empty: without it
-   * a draining node is not removed.
+   * The node is draining, owns nothing and refuses producers, and it counted ingress_records after it began
+   * refusing. An empty queue then stays empty, which is a precondition for removing the node.
    *
    * @generated from field: bool ingress_closed = 13;
    */
   ingressClosed: boolean;
 
   /**
-   * The drain_revision of the drain for which ingress_closed is said. What is said for an earlier one does not count: the node may have
-   * accepted records since.
+   * The drain_revision that ingress_closed refers to. A report for an earlier drain is ignored, because the node
+   * may have accepted records since.
    *
    * @generated from field: uint64 closed_drain_revision = 14;
    */
@@ -463,7 +461,7 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
   setBack?: SetBack | undefined;
 
   /**
-   * Owned partitions whose turn to be opened has not come, when there have been any for ten seconds or more, and one of them.
+   * The number of owned partitions still queued for opening after ten seconds, and one example.
    *
    * @generated from field: uint32 opening_count = 19;
    */
@@ -475,32 +473,46 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
   opening?: Partition | undefined;
 
   /**
-   * What the node can keep beside the log, by name.
+   * The node's stores other than the log, sorted by name.
    *
    * @generated from field: repeated naradplane.v1.NodeStore stores = 21;
    */
   stores: NodeStore[];
 
   /**
-   * Numbers what the agent knows to do; zero for one that does not say it. Since 2 it follows topics.
+   * The labels in the agent's configuration.
+   *
+   * @generated from field: map<string, string> labels = 40;
+   */
+  labels: { [key: string]: string };
+
+  /**
+   * The agent's feature level; zero for version 0.1. Level 2 adds follower topics.
    *
    * @generated from field: uint32 level = 22;
    */
   level: number;
 
   /**
-   * What its partitions take of others, by topic.
+   * The replication state of its follower partitions, by topic.
    *
    * @generated from field: repeated naradplane.v1.FollowReport following = 23;
    */
   following: FollowReport[];
 
   /**
-   * The latest revision that the node has seen. Controllers that have a lower one were put back to an earlier time.
+   * The latest revision that the node has seen. Controllers with a lower revision were rolled back.
    *
    * @generated from field: uint64 seen_revision = 24;
    */
   seenRevision: bigint;
+
+  /**
+   * What the node can and cannot serve. It supersedes unserved and opening, which older controllers read.
+   *
+   * @generated from field: naradplane.v1.HealthReport health = 25;
+   */
+  health?: HealthReport | undefined;
 };
 
 /**
@@ -509,6 +521,83 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
  */
 export const HeartbeatRequestSchema: GenMessage<HeartbeatRequest> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_node_service, 8);
+
+/**
+ * HealthReport is the result of an agent's checks of its disks and of the partitions that it owns.
+ *
+ * @generated from message naradplane.v1.HealthReport
+ */
+export type HealthReport = Message<"naradplane.v1.HealthReport"> & {
+  /**
+   * Number of owned partitions that were checked. Those not counted in unhealthy are being served.
+   *
+   * @generated from field: uint32 checked = 1;
+   */
+  checked: number;
+
+  /**
+   * All problems of the node, followed by those of up to 100 partitions.
+   *
+   * @generated from field: repeated naradplane.v1.HealthProblem problems = 2;
+   */
+  problems: HealthProblem[];
+
+  /**
+   * Number of unhealthy partitions by cause, including those that problems omits.
+   *
+   * @generated from field: map<string, uint32> unhealthy = 3;
+   */
+  unhealthy: { [key: string]: number };
+};
+
+/**
+ * Describes the message naradplane.v1.HealthReport.
+ * Use `create(HealthReportSchema)` to create a new message.
+ */
+export const HealthReportSchema: GenMessage<HealthReport> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 9);
+
+/**
+ * HealthProblem is one reason why a node or a partition cannot be fully served.
+ *
+ * @generated from message naradplane.v1.HealthProblem
+ */
+export type HealthProblem = Message<"naradplane.v1.HealthProblem"> & {
+  /**
+   * Unset if the problem concerns the whole node.
+   *
+   * @generated from field: naradplane.v1.Partition partition = 1;
+   */
+  partition?: Partition | undefined;
+
+  /**
+   * A stable name such as "damaged" or "disk_stalled". Later versions may add causes.
+   *
+   * @generated from field: string cause = 2;
+   */
+  cause: string;
+
+  /**
+   * The underlying error, at most 1 KiB.
+   *
+   * @generated from field: string detail = 3;
+   */
+  detail: string;
+
+  /**
+   * How long the problem has lasted.
+   *
+   * @generated from field: google.protobuf.Duration duration = 4;
+   */
+  duration?: Duration | undefined;
+};
+
+/**
+ * Describes the message naradplane.v1.HealthProblem.
+ * Use `create(HealthProblemSchema)` to create a new message.
+ */
+export const HealthProblemSchema: GenMessage<HealthProblem> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 10);
 
 /**
  * FollowReport sums up the partitions of a following topic that a node owns.
@@ -537,7 +626,7 @@ export type FollowReport = Message<"naradplane.v1.FollowReport"> & {
   missed: bigint;
 
   /**
-   * Partitions that can't take records now, and what one of them says.
+   * The number of partitions that cannot replicate now, and one of their errors.
    *
    * @generated from field: uint32 stalled = 5;
    */
@@ -561,7 +650,7 @@ export type FollowReport = Message<"naradplane.v1.FollowReport"> & {
  * Use `create(FollowReportSchema)` to create a new message.
  */
 export const FollowReportSchema: GenMessage<FollowReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 9);
+  messageDesc(file_naradplane_v1_node_service, 11);
 
 /**
  * LostPeer is an agent that another one can't reach.
@@ -585,7 +674,7 @@ export type LostPeer = Message<"naradplane.v1.LostPeer"> & {
  * Use `create(LostPeerSchema)` to create a new message.
  */
 export const LostPeerSchema: GenMessage<LostPeer> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 10);
+  messageDesc(file_naradplane_v1_node_service, 12);
 
 /**
  * PartitionProblem is what keeps a node from serving a partition.
@@ -609,7 +698,7 @@ export type PartitionProblem = Message<"naradplane.v1.PartitionProblem"> & {
  * Use `create(PartitionProblemSchema)` to create a new message.
  */
 export const PartitionProblemSchema: GenMessage<PartitionProblem> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 11);
+  messageDesc(file_naradplane_v1_node_service, 13);
 
 /**
  * HeartbeatResponse grants a lease. It counts from when the request was sent.
@@ -651,7 +740,7 @@ export type HeartbeatResponse = Message<"naradplane.v1.HeartbeatResponse"> & {
   unreachable: string;
 
   /**
-   * Of who may do what: an agent that has another one asks for it.
+   * The version of the access policy. An agent with a different version fetches the policy.
    *
    * @generated from field: uint64 access_version = 6;
    */
@@ -663,10 +752,10 @@ export type HeartbeatResponse = Message<"naradplane.v1.HeartbeatResponse"> & {
  * Use `create(HeartbeatResponseSchema)` to create a new message.
  */
 export const HeartbeatResponseSchema: GenMessage<HeartbeatResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 12);
+  messageDesc(file_naradplane_v1_node_service, 14);
 
 /**
- * MoveOrder is an operator's word to the destination of a move.
+ * MoveOrder is an operator's instruction to the destination of a move.
  *
  * @generated from message naradplane.v1.MoveOrder
  */
@@ -694,6 +783,20 @@ export type MoveOrder = Message<"naradplane.v1.MoveOrder"> & {
    * @generated from field: bool accept_loss = 4;
    */
   acceptLoss: boolean;
+
+  /**
+   * Identifies the order across repeated deliveries. Zero from older controllers.
+   *
+   * @generated from field: uint64 id = 30;
+   */
+  id: bigint;
+
+  /**
+   * Interrupt the start of the service, so that the partition returns to its source.
+   *
+   * @generated from field: bool interrupt = 31;
+   */
+  interrupt: boolean;
 };
 
 /**
@@ -701,7 +804,7 @@ export type MoveOrder = Message<"naradplane.v1.MoveOrder"> & {
  * Use `create(MoveOrderSchema)` to create a new message.
  */
 export const MoveOrderSchema: GenMessage<MoveOrder> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 13);
+  messageDesc(file_naradplane_v1_node_service, 15);
 
 /**
  * WatchNodeRequest opens a stream.
@@ -715,7 +818,7 @@ export type WatchNodeRequest = Message<"naradplane.v1.WatchNodeRequest"> & {
   nodeId: string;
 
   /**
-   * Zero for a snapshot; otherwise the last revision seen, with which the stream goes on.
+   * Zero requests a snapshot; otherwise the stream resumes after this revision.
    *
    * @generated from field: uint64 after_revision = 2;
    */
@@ -727,7 +830,7 @@ export type WatchNodeRequest = Message<"naradplane.v1.WatchNodeRequest"> & {
  * Use `create(WatchNodeRequestSchema)` to create a new message.
  */
 export const WatchNodeRequestSchema: GenMessage<WatchNodeRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 14);
+  messageDesc(file_naradplane_v1_node_service, 16);
 
 /**
  * WatchNodeResponse is one event.
@@ -736,7 +839,7 @@ export const WatchNodeRequestSchema: GenMessage<WatchNodeRequest> = /*@__PURE__*
  */
 export type WatchNodeResponse = Message<"naradplane.v1.WatchNodeResponse"> & {
   /**
-   * Strictly growing, but for the parts of one snapshot and for progress.
+   * Strictly increasing, except between the parts of one snapshot and in progress messages.
    *
    * @generated from field: uint64 revision = 1;
    */
@@ -779,7 +882,7 @@ export type WatchNodeResponse = Message<"naradplane.v1.WatchNodeResponse"> & {
  * Use `create(WatchNodeResponseSchema)` to create a new message.
  */
 export const WatchNodeResponseSchema: GenMessage<WatchNodeResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 15);
+  messageDesc(file_naradplane_v1_node_service, 17);
 
 /**
  * WatchRoutesRequest opens a stream.
@@ -788,7 +891,7 @@ export const WatchNodeResponseSchema: GenMessage<WatchNodeResponse> = /*@__PURE_
  */
 export type WatchRoutesRequest = Message<"naradplane.v1.WatchRoutesRequest"> & {
   /**
-   * Zero for a snapshot; otherwise the last revision seen, with which the stream goes on.
+   * Zero requests a snapshot; otherwise the stream resumes after this revision.
    *
    * @generated from field: uint64 after_revision = 1;
    */
@@ -807,7 +910,7 @@ export type WatchRoutesRequest = Message<"naradplane.v1.WatchRoutesRequest"> & {
  * Use `create(WatchRoutesRequestSchema)` to create a new message.
  */
 export const WatchRoutesRequestSchema: GenMessage<WatchRoutesRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 16);
+  messageDesc(file_naradplane_v1_node_service, 18);
 
 /**
  * WatchRoutesResponse is one event.
@@ -816,7 +919,7 @@ export const WatchRoutesRequestSchema: GenMessage<WatchRoutesRequest> = /*@__PUR
  */
 export type WatchRoutesResponse = Message<"naradplane.v1.WatchRoutesResponse"> & {
   /**
-   * Strictly growing, but for the parts of one snapshot and for progress.
+   * Strictly increasing, except between the parts of one snapshot and in progress messages.
    *
    * @generated from field: uint64 revision = 1;
    */
@@ -859,7 +962,7 @@ export type WatchRoutesResponse = Message<"naradplane.v1.WatchRoutesResponse"> &
  * Use `create(WatchRoutesResponseSchema)` to create a new message.
  */
 export const WatchRoutesResponseSchema: GenMessage<WatchRoutesResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 17);
+  messageDesc(file_naradplane_v1_node_service, 19);
 
 /**
  * Snapshot is a part of the state at one revision. The first part replaces what the watcher has.
@@ -888,7 +991,7 @@ export type Snapshot = Message<"naradplane.v1.Snapshot"> & {
  * Use `create(SnapshotSchema)` to create a new message.
  */
 export const SnapshotSchema: GenMessage<Snapshot> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 18);
+  messageDesc(file_naradplane_v1_node_service, 20);
 
 /**
  * Delta is all changes of one revision.
@@ -907,10 +1010,10 @@ export type Delta = Message<"naradplane.v1.Delta"> & {
  * Use `create(DeltaSchema)` to create a new message.
  */
 export const DeltaSchema: GenMessage<Delta> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 19);
+  messageDesc(file_naradplane_v1_node_service, 21);
 
 /**
- * Progress says how far the stream is.
+ * Progress advances the stream's revision without changes.
  *
  * @generated from message naradplane.v1.Progress
  */
@@ -922,7 +1025,7 @@ export type Progress = Message<"naradplane.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 20);
+  messageDesc(file_naradplane_v1_node_service, 22);
 
 /**
  * GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -953,7 +1056,7 @@ export type GetAssignmentRequest = Message<"naradplane.v1.GetAssignmentRequest">
  * Use `create(GetAssignmentRequestSchema)` to create a new message.
  */
 export const GetAssignmentRequestSchema: GenMessage<GetAssignmentRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 21);
+  messageDesc(file_naradplane_v1_node_service, 23);
 
 /**
  * GetAssignmentResponse is linearizable.
@@ -993,11 +1096,18 @@ export type GetAssignmentResponse = Message<"naradplane.v1.GetAssignmentResponse
   owner?: Node | undefined;
 
   /**
-   * The cluster was restored from a backup that may be older than the topic: that it is not known says nothing.
+   * The cluster was restored from a backup that may predate the topic, so its absence does not imply deletion.
    *
    * @generated from field: bool unknown_topic = 6;
    */
   unknownTopic: boolean;
+
+  /**
+   * The move can be rolled back if the destination fails to start the service.
+   *
+   * @generated from field: bool revertible = 30;
+   */
+  revertible: boolean;
 };
 
 /**
@@ -1005,7 +1115,7 @@ export type GetAssignmentResponse = Message<"naradplane.v1.GetAssignmentResponse
  * Use `create(GetAssignmentResponseSchema)` to create a new message.
  */
 export const GetAssignmentResponseSchema: GenMessage<GetAssignmentResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 22);
+  messageDesc(file_naradplane_v1_node_service, 24);
 
 /**
  * GrantHandoffRequest comes from the source.
@@ -1051,7 +1161,7 @@ export type GrantHandoffRequest = Message<"naradplane.v1.GrantHandoffRequest"> &
  * Use `create(GrantHandoffRequestSchema)` to create a new message.
  */
 export const GrantHandoffRequestSchema: GenMessage<GrantHandoffRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 23);
+  messageDesc(file_naradplane_v1_node_service, 25);
 
 /**
  * GrantHandoffResponse answers GrantHandoff.
@@ -1080,7 +1190,7 @@ export type GrantHandoffResponse = Message<"naradplane.v1.GrantHandoffResponse">
  * Use `create(GrantHandoffResponseSchema)` to create a new message.
  */
 export const GrantHandoffResponseSchema: GenMessage<GrantHandoffResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 24);
+  messageDesc(file_naradplane_v1_node_service, 26);
 
 /**
  * RevokeHandoffRequest comes from the source or the destination.
@@ -1114,6 +1224,13 @@ export type RevokeHandoffRequest = Message<"naradplane.v1.RevokeHandoffRequest">
    * @generated from field: string reason = 5;
    */
   reason: string;
+
+  /**
+   * Set by the destination to give the partition back after the flip. reason holds its error.
+   *
+   * @generated from field: naradplane.v1.OpenFailure open_failure = 30;
+   */
+  openFailure?: OpenFailure | undefined;
 };
 
 /**
@@ -1121,7 +1238,49 @@ export type RevokeHandoffRequest = Message<"naradplane.v1.RevokeHandoffRequest">
  * Use `create(RevokeHandoffRequestSchema)` to create a new message.
  */
 export const RevokeHandoffRequestSchema: GenMessage<RevokeHandoffRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 25);
+  messageDesc(file_naradplane_v1_node_service, 27);
+
+/**
+ * A destination's report that it could not start the service, and has stopped and fenced its copy.
+ *
+ * @generated from message naradplane.v1.OpenFailure
+ */
+export type OpenFailure = Message<"naradplane.v1.OpenFailure"> & {
+  /**
+   * The destination.
+   *
+   * @generated from field: string node_id = 1;
+   */
+  nodeId: string;
+
+  /**
+   * The assignment epoch that the report applies to.
+   *
+   * @generated from field: uint64 expect_epoch = 2;
+   */
+  expectEpoch: bigint;
+
+  /**
+   * The failed start changed no data file.
+   *
+   * @generated from field: bool unchanged = 3;
+   */
+  unchanged: boolean;
+
+  /**
+   * The copy still contains everything that the source had.
+   *
+   * @generated from field: bool complete = 4;
+   */
+  complete: boolean;
+};
+
+/**
+ * Describes the message naradplane.v1.OpenFailure.
+ * Use `create(OpenFailureSchema)` to create a new message.
+ */
+export const OpenFailureSchema: GenMessage<OpenFailure> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 28);
 
 /**
  * RevokeHandoffResponse is definite: from now on no flip of that handoff can happen that has not
@@ -1162,7 +1321,7 @@ export type RevokeHandoffResponse = Message<"naradplane.v1.RevokeHandoffResponse
  * Use `create(RevokeHandoffResponseSchema)` to create a new message.
  */
 export const RevokeHandoffResponseSchema: GenMessage<RevokeHandoffResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 26);
+  messageDesc(file_naradplane_v1_node_service, 29);
 
 /**
  * CompleteMoveRequest comes from the destination.
@@ -1203,7 +1362,7 @@ export type CompleteMoveRequest = Message<"naradplane.v1.CompleteMoveRequest"> &
  * Use `create(CompleteMoveRequestSchema)` to create a new message.
  */
 export const CompleteMoveRequestSchema: GenMessage<CompleteMoveRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 27);
+  messageDesc(file_naradplane_v1_node_service, 30);
 
 /**
  * CompleteMoveResponse answers CompleteMove.
@@ -1227,7 +1386,7 @@ export type CompleteMoveResponse = Message<"naradplane.v1.CompleteMoveResponse">
  * Use `create(CompleteMoveResponseSchema)` to create a new message.
  */
 export const CompleteMoveResponseSchema: GenMessage<CompleteMoveResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 28);
+  messageDesc(file_naradplane_v1_node_service, 31);
 
 /**
  * ForceCompleteMoveRequest comes from the destination of a move whose source is dead.
@@ -1272,7 +1431,7 @@ export type ForceCompleteMoveRequest = Message<"naradplane.v1.ForceCompleteMoveR
   readHwm: bigint;
 
   /**
-   * Go past the completeness gate; the outcome says how many offsets may be missing.
+   * Promote an incomplete copy. The outcome reports how many offsets may be missing.
    *
    * @generated from field: bool accept_loss = 7;
    */
@@ -1284,7 +1443,7 @@ export type ForceCompleteMoveRequest = Message<"naradplane.v1.ForceCompleteMoveR
  * Use `create(ForceCompleteMoveRequestSchema)` to create a new message.
  */
 export const ForceCompleteMoveRequestSchema: GenMessage<ForceCompleteMoveRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 29);
+  messageDesc(file_naradplane_v1_node_service, 32);
 
 /**
  * ForceCompleteMoveResponse answers ForceCompleteMove.
@@ -1308,7 +1467,7 @@ export type ForceCompleteMoveResponse = Message<"naradplane.v1.ForceCompleteMove
  * Use `create(ForceCompleteMoveResponseSchema)` to create a new message.
  */
 export const ForceCompleteMoveResponseSchema: GenMessage<ForceCompleteMoveResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 30);
+  messageDesc(file_naradplane_v1_node_service, 33);
 
 /**
  * ReportOpenedRequest comes from the owner.
@@ -1358,7 +1517,7 @@ export type ReportOpenedRequest = Message<"naradplane.v1.ReportOpenedRequest"> &
  * Use `create(ReportOpenedRequestSchema)` to create a new message.
  */
 export const ReportOpenedRequestSchema: GenMessage<ReportOpenedRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 31);
+  messageDesc(file_naradplane_v1_node_service, 34);
 
 /**
  * ReportOpenedResponse answers ReportOpened.
@@ -1377,7 +1536,7 @@ export type ReportOpenedResponse = Message<"naradplane.v1.ReportOpenedResponse">
  * Use `create(ReportOpenedResponseSchema)` to create a new message.
  */
 export const ReportOpenedResponseSchema: GenMessage<ReportOpenedResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 32);
+  messageDesc(file_naradplane_v1_node_service, 35);
 
 /**
  * ReportReclaimedRequest comes from the source.
@@ -1411,7 +1570,7 @@ export type ReportReclaimedRequest = Message<"naradplane.v1.ReportReclaimedReque
  * Use `create(ReportReclaimedRequestSchema)` to create a new message.
  */
 export const ReportReclaimedRequestSchema: GenMessage<ReportReclaimedRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 33);
+  messageDesc(file_naradplane_v1_node_service, 36);
 
 /**
  * ReportReclaimedResponse answers ReportReclaimed.
@@ -1430,7 +1589,7 @@ export type ReportReclaimedResponse = Message<"naradplane.v1.ReportReclaimedResp
  * Use `create(ReportReclaimedResponseSchema)` to create a new message.
  */
 export const ReportReclaimedResponseSchema: GenMessage<ReportReclaimedResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 34);
+  messageDesc(file_naradplane_v1_node_service, 37);
 
 /**
  * MoveState is what a linearizable read says of one move.
@@ -1474,8 +1633,8 @@ export const MoveStateSchema: GenEnum<MoveState> = /*@__PURE__*/
   enumDesc(file_naradplane_v1_node_service, 0);
 
 /**
- * NodeService is what agents ask of the controllers. Every controller serves it; mutations and
- * heartbeats are forwarded to the leader.
+ * NodeService is called by agents. Every controller serves it, and forwards mutations and heartbeats to the
+ * leader.
  *
  * @generated from service naradplane.v1.NodeService
  */
@@ -1504,8 +1663,8 @@ export const NodeService: GenService<{
     output: typeof HeartbeatResponseSchema;
   },
   /**
-   * ClaimPartitions says which copies a node holds. A controller group that was restored from a backup asks for it
-   * at the registration, and settles by it who owns what.
+   * ClaimPartitions reports the copies that a node holds. Restored controllers request it at registration to
+   * establish ownership.
    *
    * @generated from rpc naradplane.v1.NodeService.ClaimPartitions
    */
@@ -1599,7 +1758,7 @@ export const NodeService: GenService<{
     output: typeof ReportOpenedResponseSchema;
   },
   /**
-   * ReportReclaimed says that the source of an ended move has nothing left of it; the outcome goes.
+   * ReportReclaimed reports that the source has deleted its copy, so the move's outcome can be dropped.
    *
    * @generated from rpc naradplane.v1.NodeService.ReportReclaimed
    */

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/topic_service.proto.
  */
 export const file_naradplane_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("CiFuYXJhZHBsYW5lL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SDW5hcmFkcGxhbmUudjEipwEKEkNyZWF0ZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SDgoGcGFyZW50GAMgASgJEiwKCXJldGVudGlvbhgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhISCgpyZXF1ZXN0X2lkGAUgASgJEg0KBXN0b3JlGAYgASgJEg4KBmZvbGxvdxgHIAEoCCJMChNDcmVhdGVUb3BpY1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEiMKBXRvcGljGAIgASgLMhQubmFyYWRwbGFuZS52MS5Ub3BpYyITChFMaXN0VG9waWNzUmVxdWVzdCJMChJMaXN0VG9waWNzUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSJAoGdG9waWNzGAIgAygLMhQubmFyYWRwbGFuZS52MS5Ub3BpYyIkChREZXNjcmliZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJItgBChVEZXNjcmliZVRvcGljUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSIwoFdG9waWMYAiABKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljEi4KC2Fzc2lnbm1lbnRzGAMgAygLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50EisKCWZvbGxvd2luZxgEIAEoCzIYLm5hcmFkcGxhbmUudjEuRm9sbG93aW5nEisKCWZvbGxvd2VycxgFIAMoCzIYLm5hcmFkcGxhbmUudjEuRm9sbG93aW5nInsKCUZvbGxvd2luZxINCgV0b3BpYxgBIAEoCRIOCgZwYXJlbnQYAiABKAkSDgoGYmVoaW5kGAMgASgEEg4KBm1pc3NlZBgEIAEoBBIPCgdzdGFsbGVkGAUgASgNEg8KB3Byb2JsZW0YBiABKAkSDQoFYWhlYWQYByABKAQiRgoSRGVsZXRlVG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSEgoKcmVxdWVzdF9pZBgCIAEoCRIOCgZkZXRhY2gYAyABKAgiJwoTRGVsZXRlVG9waWNSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBDLqAwoMVG9waWNTZXJ2aWNlEnMKC0NyZWF0ZVRvcGljEiEubmFyYWRwbGFuZS52MS5DcmVhdGVUb3BpY1JlcXVlc3QaIi5uYXJhZHBsYW5lLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2UiHYK1GAQIARACgtPkkwIPOgEqIgovdjEvdG9waWNzEm0KCkxpc3RUb3BpY3MSIC5uYXJhZHBsYW5lLnYxLkxpc3RUb3BpY3NSZXF1ZXN0GiEubmFyYWRwbGFuZS52MS5MaXN0VG9waWNzUmVzcG9uc2UiGoK1GAQIABABgtPkkwIMEgovdjEvdG9waWNzEn0KDURlc2NyaWJlVG9waWMSIy5uYXJhZHBsYW5lLnYxLkRlc2NyaWJlVG9waWNSZXF1ZXN0GiQubmFyYWRwbGFuZS52MS5EZXNjcmliZVRvcGljUmVzcG9uc2UiIYK1GAQIARABgtPkkwITEhEvdjEvdG9waWNzL3tuYW1lfRJ3CgtEZWxldGVUb3BpYxIhLm5hcmFkcGxhbmUudjEuRGVsZXRlVG9waWNSZXF1ZXN0GiIubmFyYWRwbGFuZS52MS5EZWxldGVUb3BpY1Jlc3BvbnNlIiGCtRgECAEQA4LT5JMCEyoRL3YxL3RvcGljcy97bmFtZX1CQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_api_annotations, file_google_protobuf_duration, file_naradplane_v1_needs, file_naradplane_v1_types]);
+  fileDesc("CiFuYXJhZHBsYW5lL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SDW5hcmFkcGxhbmUudjEiiAIKEkNyZWF0ZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SDgoGcGFyZW50GAMgASgJEiwKCXJldGVudGlvbhgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhISCgpyZXF1ZXN0X2lkGAUgASgJEg0KBXN0b3JlGAYgASgJEg4KBmZvbGxvdxgHIAEoCBIPCgdyZXF1aXJlGAggASgJEhQKB2JhbGFuY2UYCSABKAhIAIgBARIsCgltYXhfcGF1c2UYCiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb25CCgoIX2JhbGFuY2UiTAoTQ3JlYXRlVG9waWNSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIjCgV0b3BpYxgCIAEoCzIULm5hcmFkcGxhbmUudjEuVG9waWMiEwoRTGlzdFRvcGljc1JlcXVlc3QiTAoSTGlzdFRvcGljc1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEiQKBnRvcGljcxgCIAMoCzIULm5hcmFkcGxhbmUudjEuVG9waWMiJAoURGVzY3JpYmVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCSLYAQoVRGVzY3JpYmVUb3BpY1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEiMKBXRvcGljGAIgASgLMhQubmFyYWRwbGFuZS52MS5Ub3BpYxIuCgthc3NpZ25tZW50cxgDIAMoCzIZLm5hcmFkcGxhbmUudjEuQXNzaWdubWVudBIrCglmb2xsb3dpbmcYBCABKAsyGC5uYXJhZHBsYW5lLnYxLkZvbGxvd2luZxIrCglmb2xsb3dlcnMYBSADKAsyGC5uYXJhZHBsYW5lLnYxLkZvbGxvd2luZyJ7CglGb2xsb3dpbmcSDQoFdG9waWMYASABKAkSDgoGcGFyZW50GAIgASgJEg4KBmJlaGluZBgDIAEoBBIOCgZtaXNzZWQYBCABKAQSDwoHc3RhbGxlZBgFIAEoDRIPCgdwcm9ibGVtGAYgASgJEg0KBWFoZWFkGAcgASgEIkYKEkRlbGV0ZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnJlcXVlc3RfaWQYAiABKAkSDgoGZGV0YWNoGAMgASgIIkwKE0RlbGV0ZVRvcGljUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSIwoFdG9waWMYHiABKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljMuoDCgxUb3BpY1NlcnZpY2UScwoLQ3JlYXRlVG9waWMSIS5uYXJhZHBsYW5lLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBoiLm5hcmFkcGxhbmUudjEuQ3JlYXRlVG9waWNSZXNwb25zZSIdgrUYBAgBEAKC0+STAg86ASoiCi92MS90b3BpY3MSbQoKTGlzdFRvcGljcxIgLm5hcmFkcGxhbmUudjEuTGlzdFRvcGljc1JlcXVlc3QaIS5uYXJhZHBsYW5lLnYxLkxpc3RUb3BpY3NSZXNwb25zZSIagrUYBAgAEAGC0+STAgwSCi92MS90b3BpY3MSfQoNRGVzY3JpYmVUb3BpYxIjLm5hcmFkcGxhbmUudjEuRGVzY3JpYmVUb3BpY1JlcXVlc3QaJC5uYXJhZHBsYW5lLnYxLkRlc2NyaWJlVG9waWNSZXNwb25zZSIhgrUYBAgBEAGC0+STAhMSES92MS90b3BpY3Mve25hbWV9EncKC0RlbGV0ZVRvcGljEiEubmFyYWRwbGFuZS52MS5EZWxldGVUb3BpY1JlcXVlc3QaIi5uYXJhZHBsYW5lLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2UiIYK1GAQIARADgtPkkwITKhEvdjEvdG9waWNzL3tuYW1lfUJAWj5naXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkcGxhbmUvdjE7cGxhbmV2MWIGcHJvdG8z", [file_google_api_annotations, file_google_protobuf_duration, file_naradplane_v1_needs, file_naradplane_v1_types]);
 
 /**
  * CreateTopicRequest names a new topic.
@@ -46,7 +46,7 @@ export type CreateTopicRequest = Message<"naradplane.v1.CreateTopicRequest"> & {
   parent: string;
 
   /**
-   * Absent or zero keeps records for ever.
+   * Absent or zero keeps records forever.
    *
    * @generated from field: google.protobuf.Duration retention = 4;
    */
@@ -60,18 +60,39 @@ export type CreateTopicRequest = Message<"naradplane.v1.CreateTopicRequest"> & {
   requestId: string;
 
   /**
-   * What keeps the partitions; empty or "log" for the log. Nodes say which other stores they have.
+   * The store of the partitions; empty or "log" for the built-in log.
    *
    * @generated from field: string store = 6;
    */
   store: string;
 
   /**
-   * Each partition takes the records of the parent's partition of the same index, so there have to be as many.
+   * Replicate the parent, partition by partition. The partition counts must be equal.
    *
    * @generated from field: bool follow = 7;
    */
   follow: boolean;
+
+  /**
+   * Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
+   *
+   * @generated from field: string require = 8;
+   */
+  require: string;
+
+  /**
+   * Whether the planner balances the topic. Absent uses the store's default: off for the built-in database drivers.
+   *
+   * @generated from field: optional bool balance = 9;
+   */
+  balance?: boolean | undefined;
+
+  /**
+   * The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
+   *
+   * @generated from field: google.protobuf.Duration max_pause = 10;
+   */
+  maxPause?: Duration | undefined;
 };
 
 /**
@@ -185,7 +206,7 @@ export type DescribeTopicResponse = Message<"naradplane.v1.DescribeTopicResponse
   assignments: Assignment[];
 
   /**
-   * How far the topic is behind the one that it follows; absent when it follows none.
+   * The replication lag; absent unless the topic is a follower.
    *
    * @generated from field: naradplane.v1.Following following = 4;
    */
@@ -207,7 +228,7 @@ export const DescribeTopicResponseSchema: GenMessage<DescribeTopicResponse> = /*
   messageDesc(file_naradplane_v1_topic_service, 5);
 
 /**
- * Following says how far a topic is behind the one that it follows, as its partitions' owners have reported.
+ * Following is a follower topic's replication state, as reported by its owners.
  *
  * @generated from message naradplane.v1.Following
  */
@@ -225,21 +246,21 @@ export type Following = Message<"naradplane.v1.Following"> & {
   parent: string;
 
   /**
-   * Records that it has not taken yet.
+   * Records not replicated yet.
    *
    * @generated from field: uint64 behind = 3;
    */
   behind: bigint;
 
   /**
-   * Records that retention removed before it took them.
+   * Records deleted by retention before they were replicated.
    *
    * @generated from field: uint64 missed = 4;
    */
   missed: bigint;
 
   /**
-   * Partitions whose owners have not reported, or that can't take records now, and what one of them says.
+   * The number of partitions that have not reported or cannot replicate now, and one of their errors.
    *
    * @generated from field: uint32 stalled = 5;
    */
@@ -284,7 +305,7 @@ export type DeleteTopicRequest = Message<"naradplane.v1.DeleteTopicRequest"> & {
   requestId: string;
 
   /**
-   * Topics that follow it keep what they have, and follow nothing from now on. Without it they refuse the deletion.
+   * Turn the topic's followers into independent topics. Without it, a followed topic cannot be deleted.
    *
    * @generated from field: bool detach = 3;
    */
@@ -308,6 +329,13 @@ export type DeleteTopicResponse = Message<"naradplane.v1.DeleteTopicResponse"> &
    * @generated from field: uint64 revision = 1;
    */
   revision: bigint;
+
+  /**
+   * The topic as it was before the deletion. Absent if the request was a repetition.
+   *
+   * @generated from field: naradplane.v1.Topic topic = 30;
+   */
+  topic?: Topic | undefined;
 };
 
 /**

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/types.proto.
  */
 export const file_naradplane_v1_types: GenFile = /*@__PURE__*/
-  fileDesc("ChluYXJhZHBsYW5lL3YxL3R5cGVzLnByb3RvEg1uYXJhZHBsYW5lLnYxIjsKCVBhcnRpdGlvbhIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRINCgV0b3BpYxgDIAEoCSLJAQoMU2V0QXNpZGVDb3B5EisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB25vZGVfaWQYAiABKAkSEAoIaWRlbnRpdHkYAyABKAQSDQoFYnl0ZXMYBCABKAQSEQoJZGlyZWN0b3J5GAUgASgJEikKBXNpbmNlGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIOCgZyZWFzb24YByABKAkSDAoEa2VwdBgIIAEoCCLIBAoETm9kZRIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRIpCgZzdGF0dXMYBiABKA4yGS5uYXJhZHBsYW5lLnYxLk5vZGVTdGF0dXMSEAoIZHJhaW5pbmcYByABKAgSFAoMZHJhaW5fcmVhc29uGAggASgJEg0KBXZvdGVyGAkgASgJEisKB2RlYWRfYXQYCiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi0KCWpvaW5lZF9hdBgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMQoJZGVhZF9od21zGAwgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQSEQoJdW5jbGFpbWVkGA0gASgIEhMKC21haW50ZW5hbmNlGA4gASgIEhoKEm1haW50ZW5hbmNlX3JlYXNvbhgPIAEoCRIZChFkZWFkX2h3bXNfdW5rbm93bhgQIAEoCBIXCg9jYXBhY2l0eV93ZWlnaHQYFCABKA0SDQoFZmxhcHMYFSABKA0SLwoLYWxpdmVfc2luY2UYFiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhYKDmRyYWluX3JldmlzaW9uGBcgASgEEigKBnN0b3JlcxgYIAMoCzIYLm5hcmFkcGxhbmUudjEuTm9kZVN0b3JlIicKCU5vZGVTdG9yZRIMCgRuYW1lGAEgASgJEgwKBGZpdHMYAiABKAkiTgoPUGFydGl0aW9uT2Zmc2V0EisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg4KBm9mZnNldBgCIAEoBCKOAgoFVG9waWMSEAoIdG9waWNfaWQYASABKAQSDAoEbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEhEKCXBhcmVudF9pZBgEIAEoBBIsCglyZXRlbnRpb24YBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SLgoKY3JlYXRlZF9hdBgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDgoGcGFyZW50GAcgASgJEg0KBXN0b3JlGAggASgJEg8KB2ZvbGxvd3MYCSABKAgSMAoHYWRvcHRlZBgKIAEoCzIfLm5hcmFkcGxhbmUudjEuQWRvcHRlZERpcmVjdG9yeSI2ChBBZG9wdGVkRGlyZWN0b3J5Eg8KB25vZGVfaWQYASABKAkSEQoJZGlyZWN0b3J5GAIgASgJIukCCgpBc3NpZ25tZW50EisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg0KBW93bmVyGAIgASgJEg4KBnRhcmdldBgDIAEoCRINCgVlcG9jaBgEIAEoBBIPCgdtb3ZlX2lkGAUgASgEEg8KB2hhbmRvZmYYBiABKA0SDwoHZ3JhbnRlZBgHIAEoCBIOCgZvcGVuZWQYCCABKAgSDgoGcmVhc29uGAkgASgJEjMKD21vdmVfc3RhcnRlZF9hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEwoLb3duZXJfZXBvY2gYCyABKAQSEwoLdW5jb25maXJtZWQYDCABKAgSDQoFZnJlc2gYDSABKAQSEQoJZGlyZWN0b3J5GA4gASgJEiwKCG1vdmVkX2F0GBQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCL1AQoHT3V0Y29tZRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIPCgdtb3ZlX2lkGAIgASgEEigKBGtpbmQYAyABKA4yGi5uYXJhZHBsYW5lLnYxLk91dGNvbWVLaW5kEg4KBnNvdXJjZRgEIAEoCRITCgtkZXN0aW5hdGlvbhgFIAEoCRIPCgdoYW5kb2ZmGAYgASgNEg0KBWVwb2NoGAcgASgEEhQKDHByb21vdGVkX2xlbxgIIAEoBBIXCg9taXNzaW5nX2F0X21vc3QYCSABKAQSDgoGb3BlbmVkGAogASgIIsIBCglNb3ZlU3RhdHMSDQoFYnl0ZXMYASABKAQSKwoIZHVyYXRpb24YAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKQoGZnJlZXplGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnBhc3NlcxgEIAEoDRIQCghhdHRlbXB0cxgFIAEoDRIRCgljb252ZXJnZWQYBiABKAgSGQoRZnJvemVuX3JlYWRfYnl0ZXMYByABKAQisAIKCk1vdmVSZWNvcmQSKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDwoHbW92ZV9pZBgCIAEoBBIoCgRraW5kGAMgASgOMhoubmFyYWRwbGFuZS52MS5PdXRjb21lS2luZBIOCgZzb3VyY2UYBCABKAkSEwoLZGVzdGluYXRpb24YBSABKAkSDgoGcmVhc29uGAYgASgJEi4KCnN0YXJ0ZWRfYXQYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEiwKCGVuZGVkX2F0GAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBInCgVzdGF0cxgJIAEoCzIYLm5hcmFkcGxhbmUudjEuTW92ZVN0YXRzIpsDCgxNb3ZlUHJvZ3Jlc3MSKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDwoHbW92ZV9pZBgCIAEoBBInCgVwaGFzZRgDIAEoDjIYLm5hcmFkcGxhbmUudjEuTW92ZVBoYXNlEhIKCmRvbmVfYnl0ZXMYBCABKAQSEwoLdG90YWxfYnl0ZXMYBSABKAQSGAoQYnl0ZXNfcGVyX3NlY29uZBgGIAEoBBIRCglsYWdfYnl0ZXMYByABKAQSDgoGcGFzc2VzGAggASgNEg8KB2F0dGVtcHQYCSABKA0SEQoJY29udmVyZ2VkGAogASgIEhUKDW5vbl9jb252ZXJnZWQYCyABKAgSEgoKbGFzdF9lcnJvchgMIAEoCRItCgpmcm96ZW5fZm9yGA0gASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEgwKBGdhdGUYDiABKAkSMgoPZnJlZXplX2ZvcmVjYXN0GA8gASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uItQGCghTZXR0aW5ncxIgChNtYXhfaW5fZmxpZ2h0X21vdmVzGAEgASgNSACIAQESHwoSbWF4X21vdmVzX3Blcl9ub2RlGAIgASgNSAGIAQESHwoSY29weV9yYXRlX3Blcl9ub2RlGAMgASgESAKIAQESFgoJbGFnX2J5dGVzGAQgASgESAOIAQESMAoNZnJlZXplX2J1ZGdldBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgptYXhfcGFzc2VzGAYgASgNSASIAQESGQoMc3RhbGxfcGFzc2VzGAcgASgNSAWIAQESLgoLaGFuZG9mZl90dGwYCCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SMAoNcmVjbGFpbV9hZnRlchgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI2ChNmb3JjZV9wcm9tb3RlX2FmdGVyGAogASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjIKD3JlYmFsYW5jZV9kZWxheRgLIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIdChByZWJhbGFuY2VfcGF1c2VkGAwgASgISAaIAQESFwoKbWluX3ZvdGVycxgNIAEoDUgHiAEBEh4KEWhpZ2hfZGlza19wZXJjZW50GA4gASgNSAiIAQESMAoNbW92ZV9jb29sZG93bhgPIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIdChBtYXhfYXdheV9wZXJjZW50GBAgASgNSAmIAQESLAoKYmFsYW5jZV9ieRgRIAEoDjIYLm5hcmFkcGxhbmUudjEuQmFsYW5jZUJ5QhYKFF9tYXhfaW5fZmxpZ2h0X21vdmVzQhUKE19tYXhfbW92ZXNfcGVyX25vZGVCFQoTX2NvcHlfcmF0ZV9wZXJfbm9kZUIMCgpfbGFnX2J5dGVzQg0KC19tYXhfcGFzc2VzQg8KDV9zdGFsbF9wYXNzZXNCEwoRX3JlYmFsYW5jZV9wYXVzZWRCDQoLX21pbl92b3RlcnNCFAoSX2hpZ2hfZGlza19wZXJjZW50QhMKEV9tYXhfYXdheV9wZXJjZW50Il8KCkNvbnRyb2xsZXISDAoEbmFtZRgBIAEoCRIPCgdyYWZ0X2lkGAIgASgEEg8KB2FkZHJlc3MYAyABKAkSEAoIc3RvcmVfaWQYBCABKAkSDwoHbGVhcm5lchgFIAEoCCL/AwoGQ2hhbmdlEiMKBG5vZGUYASABKAsyEy5uYXJhZHBsYW5lLnYxLk5vZGVIABIWCgxub2RlX3JlbW92ZWQYAiABKAlIABIlCgV0b3BpYxgDIAEoCzIULm5hcmFkcGxhbmUudjEuVG9waWNIABIXCg10b3BpY19yZW1vdmVkGAQgASgESAASLwoKYXNzaWdubWVudBgFIAEoCzIZLm5hcmFkcGxhbmUudjEuQXNzaWdubWVudEgAEjYKEmFzc2lnbm1lbnRfcmVtb3ZlZBgGIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uSAASKQoHb3V0Y29tZRgHIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZUgAEjEKD291dGNvbWVfcmVtb3ZlZBgIIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZUgAEisKCHNldHRpbmdzGAkgASgLMhcubmFyYWRwbGFuZS52MS5TZXR0aW5nc0gAEi8KCmNvbnRyb2xsZXIYCiABKAsyGS5uYXJhZHBsYW5lLnYxLkNvbnRyb2xsZXJIABIcChJjb250cm9sbGVyX3JlbW92ZWQYCyABKAlIABIrCghyZXN0b3JlZBgMIAEoCzIXLm5hcmFkcGxhbmUudjEuUmVzdG9yZWRIAEIICgZjaGFuZ2UidgoIUmVzdG9yZWQSFQoNZnJvbV9yZXZpc2lvbhgBIAEoBBIVCg1iYXNlX3JldmlzaW9uGAIgASgEEhQKDHByZWRlY2Vzc29ycxgDIAMoCRImCgJhdBgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAqVgoKTm9kZVN0YXR1cxIbChdOT0RFX1NUQVRVU19VTlNQRUNJRklFRBAAEhUKEU5PREVfU1RBVFVTX0FMSVZFEAESFAoQTk9ERV9TVEFUVVNfREVBRBACKnoKC091dGNvbWVLaW5kEhwKGE9VVENPTUVfS0lORF9VTlNQRUNJRklFRBAAEhgKFE9VVENPTUVfS0lORF9GTElQUEVEEAESFwoTT1VUQ09NRV9LSU5EX0ZPUkNFRBACEhoKFk9VVENPTUVfS0lORF9DQU5DRUxMRUQQAyrTAQoJTW92ZVBoYXNlEhoKFk1PVkVfUEhBU0VfVU5TUEVDSUZJRUQQABIWChJNT1ZFX1BIQVNFX1BFTkRJTkcQARIaChZNT1ZFX1BIQVNFX0NBVENISU5HX1VQEAISFQoRTU9WRV9QSEFTRV9GUk9aRU4QAxIXChNNT1ZFX1BIQVNFX0ZMSVBQSU5HEAQSFgoSTU9WRV9QSEFTRV9PUEVOSU5HEAUSFgoSTU9WRV9QSEFTRV9XQUlUSU5HEAYSFgoSTU9WRV9QSEFTRV9CTE9DS0VEEAcqWAoJQmFsYW5jZUJ5EhoKFkJBTEFOQ0VfQllfVU5TUEVDSUZJRUQQABIZChVCQUxBTkNFX0JZX1BBUlRJVElPTlMQARIUChBCQUxBTkNFX0JZX0JZVEVTEAJCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
+  fileDesc("ChluYXJhZHBsYW5lL3YxL3R5cGVzLnByb3RvEg1uYXJhZHBsYW5lLnYxIjsKCVBhcnRpdGlvbhIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRINCgV0b3BpYxgDIAEoCSLJAQoMU2V0QXNpZGVDb3B5EisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB25vZGVfaWQYAiABKAkSEAoIaWRlbnRpdHkYAyABKAQSDQoFYnl0ZXMYBCABKAQSEQoJZGlyZWN0b3J5GAUgASgJEikKBXNpbmNlGAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIOCgZyZWFzb24YByABKAkSDAoEa2VwdBgIIAEoCCK2BgoETm9kZRIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRIpCgZzdGF0dXMYBiABKA4yGS5uYXJhZHBsYW5lLnYxLk5vZGVTdGF0dXMSEAoIZHJhaW5pbmcYByABKAgSFAoMZHJhaW5fcmVhc29uGAggASgJEg0KBXZvdGVyGAkgASgJEisKB2RlYWRfYXQYCiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi0KCWpvaW5lZF9hdBgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMQoJZGVhZF9od21zGAwgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQSEQoJdW5jbGFpbWVkGA0gASgIEhMKC21haW50ZW5hbmNlGA4gASgIEhoKEm1haW50ZW5hbmNlX3JlYXNvbhgPIAEoCRIZChFkZWFkX2h3bXNfdW5rbm93bhgQIAEoCBIXCg9jYXBhY2l0eV93ZWlnaHQYFCABKA0SDQoFZmxhcHMYFSABKA0SLwoLYWxpdmVfc2luY2UYFiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhYKDmRyYWluX3JldmlzaW9uGBcgASgEEigKBnN0b3JlcxgYIAMoCzIYLm5hcmFkcGxhbmUudjEuTm9kZVN0b3JlEi8KBmxhYmVscxgZIAMoCzIfLm5hcmFkcGxhbmUudjEuTm9kZS5MYWJlbHNFbnRyeRI6CgxhZ2VudF9sYWJlbHMYGiADKAsyJC5uYXJhZHBsYW5lLnYxLk5vZGUuQWdlbnRMYWJlbHNFbnRyeRIcChRkcmFpbl9vdmVycmlkZXNfcGlucxgbIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBGjIKEEFnZW50TGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI8CglOb2RlU3RvcmUSDAoEbmFtZRgBIAEoCRIMCgRmaXRzGAIgASgJEhMKC2JhbGFuY2Vfb2ZmGAMgASgIIk4KD1BhcnRpdGlvbk9mZnNldBIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIOCgZvZmZzZXQYAiABKAQi4gIKBVRvcGljEhAKCHRvcGljX2lkGAEgASgEEgwKBG5hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIRCglwYXJlbnRfaWQYBCABKAQSLAoJcmV0ZW50aW9uGAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEi4KCmNyZWF0ZWRfYXQYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg4KBnBhcmVudBgHIAEoCRINCgVzdG9yZRgIIAEoCRIPCgdmb2xsb3dzGAkgASgIEjAKB2Fkb3B0ZWQYCiABKAsyHy5uYXJhZHBsYW5lLnYxLkFkb3B0ZWREaXJlY3RvcnkSDwoHcmVxdWlyZRgLIAEoCRITCgtiYWxhbmNlX29mZhgMIAEoCBIsCgltYXhfcGF1c2UYDSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iNgoQQWRvcHRlZERpcmVjdG9yeRIPCgdub2RlX2lkGAEgASgJEhEKCWRpcmVjdG9yeRgCIAEoCSKmAwoKQXNzaWdubWVudBIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVvd25lchgCIAEoCRIOCgZ0YXJnZXQYAyABKAkSDQoFZXBvY2gYBCABKAQSDwoHbW92ZV9pZBgFIAEoBBIPCgdoYW5kb2ZmGAYgASgNEg8KB2dyYW50ZWQYByABKAgSDgoGb3BlbmVkGAggASgIEg4KBnJlYXNvbhgJIAEoCRIzCg9tb3ZlX3N0YXJ0ZWRfYXQYCiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhMKC293bmVyX2Vwb2NoGAsgASgEEhMKC3VuY29uZmlybWVkGAwgASgIEg0KBWZyZXNoGA0gASgEEhEKCWRpcmVjdG9yeRgOIAEoCRIsCghtb3ZlZF9hdBgUIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDgoGcGlubmVkGBUgASgIEisKB2ZhaWx1cmUYHiABKAsyGi5uYXJhZHBsYW5lLnYxLk1vdmVGYWlsdXJlImQKC01vdmVGYWlsdXJlEg8KB21vdmVfaWQYASABKAQSDgoGc291cmNlGAIgASgJEhMKC2Rlc3RpbmF0aW9uGAMgASgJEg0KBWNhdXNlGAQgASgJEhAKCHN0cmFuZGVkGAUgASgIIvUBCgdPdXRjb21lEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB21vdmVfaWQYAiABKAQSKAoEa2luZBgDIAEoDjIaLm5hcmFkcGxhbmUudjEuT3V0Y29tZUtpbmQSDgoGc291cmNlGAQgASgJEhMKC2Rlc3RpbmF0aW9uGAUgASgJEg8KB2hhbmRvZmYYBiABKA0SDQoFZXBvY2gYByABKAQSFAoMcHJvbW90ZWRfbGVvGAggASgEEhcKD21pc3NpbmdfYXRfbW9zdBgJIAEoBBIOCgZvcGVuZWQYCiABKAgi/QEKCU1vdmVTdGF0cxINCgVieXRlcxgBIAEoBBIrCghkdXJhdGlvbhgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIpCgZmcmVlemUYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGcGFzc2VzGAQgASgNEhAKCGF0dGVtcHRzGAUgASgNEhEKCWNvbnZlcmdlZBgGIAEoCBIZChFmcm96ZW5fcmVhZF9ieXRlcxgHIAEoBBIrCghkb3dudGltZRgeIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIMCgR3YXJtGB8gASgIIrACCgpNb3ZlUmVjb3JkEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB21vdmVfaWQYAiABKAQSKAoEa2luZBgDIAEoDjIaLm5hcmFkcGxhbmUudjEuT3V0Y29tZUtpbmQSDgoGc291cmNlGAQgASgJEhMKC2Rlc3RpbmF0aW9uGAUgASgJEg4KBnJlYXNvbhgGIAEoCRIuCgpzdGFydGVkX2F0GAcgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIsCghlbmRlZF9hdBgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASJwoFc3RhdHMYCSABKAsyGC5uYXJhZHBsYW5lLnYxLk1vdmVTdGF0cyKEAQoMTW92ZUZvcmVjYXN0EgwKBHdhcm0YASABKAgSFwoPZmFsbGJhY2tfcmVhc29uGAIgASgJEigKBXBhdXNlGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhAKCGJsb2NrZXJzGAQgAygJEhEKCXVuY2hlY2tlZBgFIAEoCSLCAwoMTW92ZVByb2dyZXNzEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB21vdmVfaWQYAiABKAQSJwoFcGhhc2UYAyABKA4yGC5uYXJhZHBsYW5lLnYxLk1vdmVQaGFzZRISCgpkb25lX2J5dGVzGAQgASgEEhMKC3RvdGFsX2J5dGVzGAUgASgEEhgKEGJ5dGVzX3Blcl9zZWNvbmQYBiABKAQSEQoJbGFnX2J5dGVzGAcgASgEEg4KBnBhc3NlcxgIIAEoDRIPCgdhdHRlbXB0GAkgASgNEhEKCWNvbnZlcmdlZBgKIAEoCBIVCg1ub25fY29udmVyZ2VkGAsgASgIEhIKCmxhc3RfZXJyb3IYDCABKAkSLQoKZnJvemVuX2ZvchgNIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIMCgRnYXRlGA4gASgJEjIKD2ZyZWV6ZV9mb3JlY2FzdBgPIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIMCgR3YXJtGBQgASgIEhcKD2ZhbGxiYWNrX3JlYXNvbhgVIAEoCSKIBwoIU2V0dGluZ3MSIAoTbWF4X2luX2ZsaWdodF9tb3ZlcxgBIAEoDUgAiAEBEh8KEm1heF9tb3Zlc19wZXJfbm9kZRgCIAEoDUgBiAEBEh8KEmNvcHlfcmF0ZV9wZXJfbm9kZRgDIAEoBEgCiAEBEhYKCWxhZ19ieXRlcxgEIAEoBEgDiAEBEjAKDWZyZWV6ZV9idWRnZXQYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoKbWF4X3Bhc3NlcxgGIAEoDUgEiAEBEhkKDHN0YWxsX3Bhc3NlcxgHIAEoDUgFiAEBEi4KC2hhbmRvZmZfdHRsGAggASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjAKDXJlY2xhaW1fYWZ0ZXIYCSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNgoTZm9yY2VfcHJvbW90ZV9hZnRlchgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIyCg9yZWJhbGFuY2VfZGVsYXkYCyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SHQoQcmViYWxhbmNlX3BhdXNlZBgMIAEoCEgGiAEBEhcKCm1pbl92b3RlcnMYDSABKA1IB4gBARIeChFoaWdoX2Rpc2tfcGVyY2VudBgOIAEoDUgIiAEBEjAKDW1vdmVfY29vbGRvd24YDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SHQoQbWF4X2F3YXlfcGVyY2VudBgQIAEoDUgJiAEBEiwKCmJhbGFuY2VfYnkYESABKA4yGC5uYXJhZHBsYW5lLnYxLkJhbGFuY2VCeRIdChByZWJhbGFuY2Vfd2luZG93GBIgASgJSAqIAQFCFgoUX21heF9pbl9mbGlnaHRfbW92ZXNCFQoTX21heF9tb3Zlc19wZXJfbm9kZUIVChNfY29weV9yYXRlX3Blcl9ub2RlQgwKCl9sYWdfYnl0ZXNCDQoLX21heF9wYXNzZXNCDwoNX3N0YWxsX3Bhc3Nlc0ITChFfcmViYWxhbmNlX3BhdXNlZEINCgtfbWluX3ZvdGVyc0IUChJfaGlnaF9kaXNrX3BlcmNlbnRCEwoRX21heF9hd2F5X3BlcmNlbnRCEwoRX3JlYmFsYW5jZV93aW5kb3ciXwoKQ29udHJvbGxlchIMCgRuYW1lGAEgASgJEg8KB3JhZnRfaWQYAiABKAQSDwoHYWRkcmVzcxgDIAEoCRIQCghzdG9yZV9pZBgEIAEoCRIPCgdsZWFybmVyGAUgASgIIv8DCgZDaGFuZ2USIwoEbm9kZRgBIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZUgAEhYKDG5vZGVfcmVtb3ZlZBgCIAEoCUgAEiUKBXRvcGljGAMgASgLMhQubmFyYWRwbGFuZS52MS5Ub3BpY0gAEhcKDXRvcGljX3JlbW92ZWQYBCABKARIABIvCgphc3NpZ25tZW50GAUgASgLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50SAASNgoSYXNzaWdubWVudF9yZW1vdmVkGAYgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25IABIpCgdvdXRjb21lGAcgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lSAASMQoPb3V0Y29tZV9yZW1vdmVkGAggASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lSAASKwoIc2V0dGluZ3MYCSABKAsyFy5uYXJhZHBsYW5lLnYxLlNldHRpbmdzSAASLwoKY29udHJvbGxlchgKIAEoCzIZLm5hcmFkcGxhbmUudjEuQ29udHJvbGxlckgAEhwKEmNvbnRyb2xsZXJfcmVtb3ZlZBgLIAEoCUgAEisKCHJlc3RvcmVkGAwgASgLMhcubmFyYWRwbGFuZS52MS5SZXN0b3JlZEgAQggKBmNoYW5nZSJ2CghSZXN0b3JlZBIVCg1mcm9tX3JldmlzaW9uGAEgASgEEhUKDWJhc2VfcmV2aXNpb24YAiABKAQSFAoMcHJlZGVjZXNzb3JzGAMgAygJEiYKAmF0GAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCpWCgpOb2RlU3RhdHVzEhsKF05PREVfU1RBVFVTX1VOU1BFQ0lGSUVEEAASFQoRTk9ERV9TVEFUVVNfQUxJVkUQARIUChBOT0RFX1NUQVRVU19ERUFEEAIqegoLT3V0Y29tZUtpbmQSHAoYT1VUQ09NRV9LSU5EX1VOU1BFQ0lGSUVEEAASGAoUT1VUQ09NRV9LSU5EX0ZMSVBQRUQQARIXChNPVVRDT01FX0tJTkRfRk9SQ0VEEAISGgoWT1VUQ09NRV9LSU5EX0NBTkNFTExFRBADKtMBCglNb3ZlUGhhc2USGgoWTU9WRV9QSEFTRV9VTlNQRUNJRklFRBAAEhYKEk1PVkVfUEhBU0VfUEVORElORxABEhoKFk1PVkVfUEhBU0VfQ0FUQ0hJTkdfVVAQAhIVChFNT1ZFX1BIQVNFX0ZST1pFThADEhcKE01PVkVfUEhBU0VfRkxJUFBJTkcQBBIWChJNT1ZFX1BIQVNFX09QRU5JTkcQBRIWChJNT1ZFX1BIQVNFX1dBSVRJTkcQBhIWChJNT1ZFX1BIQVNFX0JMT0NLRUQQBypYCglCYWxhbmNlQnkSGgoWQkFMQU5DRV9CWV9VTlNQRUNJRklFRBAAEhkKFUJBTEFOQ0VfQllfUEFSVElUSU9OUxABEhQKEEJBTEFOQ0VfQllfQllURVMQAkJAWj5naXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkcGxhbmUvdjE7cGxhbmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
  * Partition names one shard of a topic.
@@ -33,7 +33,7 @@ export type Partition = Message<"naradplane.v1.Partition"> & {
   index: number;
 
   /**
-   * The topic's name, for people; may be empty.
+   * The topic's name, for display; may be empty.
    *
    * @generated from field: string topic = 3;
    */
@@ -48,7 +48,7 @@ export const PartitionSchema: GenMessage<Partition> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_types, 0);
 
 /**
- * SetAsideCopy is a copy of a partition on a node that does not serve it.
+ * SetAsideCopy is a quarantined copy of a partition.
  *
  * @generated from message naradplane.v1.SetAsideCopy
  */
@@ -83,21 +83,21 @@ export type SetAsideCopy = Message<"naradplane.v1.SetAsideCopy"> & {
   directory: string;
 
   /**
-   * Since when they are there; absent when that is not known.
+   * When it was quarantined; absent if unknown.
    *
    * @generated from field: google.protobuf.Timestamp since = 6;
    */
   since?: Timestamp | undefined;
 
   /**
-   * How it came to lie there.
+   * Why it was quarantined.
    *
    * @generated from field: string reason = 7;
    */
   reason: string;
 
   /**
-   * It is kept until somebody removes it; otherwise it goes by itself.
+   * It is kept until an operator discards it. Otherwise it is deleted automatically.
    *
    * @generated from field: bool kept = 8;
    */
@@ -209,29 +209,29 @@ export type Node = Message<"naradplane.v1.Node"> & {
   maintenanceReason: string;
 
   /**
-   * Nobody knows what the dead node had acknowledged last; dead_hwms says nothing.
+   * The dead node's last high watermarks are unknown; ignore dead_hwms.
    *
    * @generated from field: bool dead_hwms_unknown = 16;
    */
   deadHwmsUnknown: boolean;
 
   /**
-   * How much it should hold beside the others, 1 to 1000.
+   * The node's relative capacity, 1 to 1000.
    *
    * @generated from field: uint32 capacity_weight = 20;
    */
   capacityWeight: number;
 
   /**
-   * Verdicts in a row that each came within an hour after the return from the one before. Each doubles
-   * rebalance_delay for this node.
+   * Consecutive failures that each occurred within an hour of the previous recovery. Each doubles the node's
+   * rebalance_delay.
    *
    * @generated from field: uint32 flaps = 21;
    */
   flaps: number;
 
   /**
-   * When it joined, or came back from the last verdict.
+   * When it joined or last recovered.
    *
    * @generated from field: google.protobuf.Timestamp alive_since = 22;
    */
@@ -245,11 +245,32 @@ export type Node = Message<"naradplane.v1.Node"> & {
   drainRevision: bigint;
 
   /**
-   * What it can keep beside the log, by name.
+   * The node's stores other than the log, sorted by name.
    *
    * @generated from field: repeated naradplane.v1.NodeStore stores = 24;
    */
   stores: NodeStore[];
+
+  /**
+   * Labels set by operators. They take precedence over agent_labels.
+   *
+   * @generated from field: map<string, string> labels = 25;
+   */
+  labels: { [key: string]: string };
+
+  /**
+   * Labels from the agent's configuration.
+   *
+   * @generated from field: map<string, string> agent_labels = 26;
+   */
+  agentLabels: { [key: string]: string };
+
+  /**
+   * The current drain also moves pinned partitions.
+   *
+   * @generated from field: bool drain_overrides_pins = 27;
+   */
+  drainOverridesPins: boolean;
 };
 
 /**
@@ -271,11 +292,19 @@ export type NodeStore = Message<"naradplane.v1.NodeStore"> & {
   name: string;
 
   /**
-   * Partitions move only between nodes that say the same here: version, architecture and what else the data needs.
+   * A compatibility key: version, architecture and other requirements. Partitions move only between nodes with
+   * equal keys.
    *
    * @generated from field: string fits = 2;
    */
   fits: string;
+
+  /**
+   * New topics of this store default to balancing off.
+   *
+   * @generated from field: bool balance_off = 3;
+   */
+  balanceOff: boolean;
 };
 
 /**
@@ -344,7 +373,7 @@ export type Topic = Message<"naradplane.v1.Topic"> & {
   parentId: bigint;
 
   /**
-   * How long records are kept, by record time; absent keeps them for ever.
+   * How long records are kept, by record time; absent means forever.
    *
    * @generated from field: google.protobuf.Duration retention = 5;
    */
@@ -356,21 +385,21 @@ export type Topic = Message<"naradplane.v1.Topic"> & {
   createdAt?: Timestamp | undefined;
 
   /**
-   * The parent's name, for people; may be empty.
+   * The parent's name, for display; may be empty.
    *
    * @generated from field: string parent = 7;
    */
   parent: string;
 
   /**
-   * What keeps its partitions; empty for the log.
+   * The store of its partitions; empty for the log.
    *
    * @generated from field: string store = 8;
    */
   store: string;
 
   /**
-   * Each partition takes the records of the parent's partition of the same index. Clients can't produce into it.
+   * The topic replicates its parent, partition by partition, and rejects producers.
    *
    * @generated from field: bool follows = 9;
    */
@@ -382,6 +411,27 @@ export type Topic = Message<"naradplane.v1.Topic"> & {
    * @generated from field: naradplane.v1.AdoptedDirectory adopted = 10;
    */
   adopted?: AdoptedDirectory | undefined;
+
+  /**
+   * Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
+   *
+   * @generated from field: string require = 11;
+   */
+  require: string;
+
+  /**
+   * Only drains and operators move its partitions.
+   *
+   * @generated from field: bool balance_off = 12;
+   */
+  balanceOff: boolean;
+
+  /**
+   * The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
+   *
+   * @generated from field: google.protobuf.Duration max_pause = 13;
+   */
+  maxPause?: Duration | undefined;
 };
 
 /**
@@ -392,7 +442,7 @@ export const TopicSchema: GenMessage<Topic> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_types, 5);
 
 /**
- * AdoptedDirectory is one that was there before its partition.
+ * AdoptedDirectory is an existing directory that became a partition.
  *
  * @generated from message naradplane.v1.AdoptedDirectory
  */
@@ -495,7 +545,7 @@ export type Assignment = Message<"naradplane.v1.Assignment"> & {
   ownerEpoch: bigint;
 
   /**
-   * After a restore: who owns the partition is not settled, and owner is what the backup says.
+   * After a restore: owner comes from the backup and is not confirmed yet.
    *
    * @generated from field: bool unconfirmed = 12;
    */
@@ -509,18 +559,32 @@ export type Assignment = Message<"naradplane.v1.Assignment"> & {
   fresh: bigint;
 
   /**
-   * Where the copy that fresh names is already, on the owner's host; empty for one that is to be made.
+   * The existing directory of the copy that fresh names, on the owner's host; empty if it must be created.
    *
    * @generated from field: string directory = 14;
    */
   directory: string;
 
   /**
-   * When the owner became it by a move; absent before the first.
+   * When the partition last moved; absent if it never has.
    *
    * @generated from field: google.protobuf.Timestamp moved_at = 20;
    */
   movedAt?: Timestamp | undefined;
+
+  /**
+   * The planner does not move the partition.
+   *
+   * @generated from field: bool pinned = 21;
+   */
+  pinned: boolean;
+
+  /**
+   * Set after a destination failed to start the service, until an operator retries or cancels the move.
+   *
+   * @generated from field: naradplane.v1.MoveFailure failure = 30;
+   */
+  failure?: MoveFailure | undefined;
 };
 
 /**
@@ -529,6 +593,49 @@ export type Assignment = Message<"naradplane.v1.Assignment"> & {
  */
 export const AssignmentSchema: GenMessage<Assignment> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_types, 7);
+
+/**
+ * A move whose destination could not start the partition's service after the flip.
+ *
+ * @generated from message naradplane.v1.MoveFailure
+ */
+export type MoveFailure = Message<"naradplane.v1.MoveFailure"> & {
+  /**
+   * @generated from field: uint64 move_id = 1;
+   */
+  moveId: bigint;
+
+  /**
+   * @generated from field: string source = 2;
+   */
+  source: string;
+
+  /**
+   * @generated from field: string destination = 3;
+   */
+  destination: string;
+
+  /**
+   * The destination's error.
+   *
+   * @generated from field: string cause = 4;
+   */
+  cause: string;
+
+  /**
+   * The destination still owns the partition and keeps its service stopped.
+   *
+   * @generated from field: bool stranded = 5;
+   */
+  stranded: boolean;
+};
+
+/**
+ * Describes the message naradplane.v1.MoveFailure.
+ * Use `create(MoveFailureSchema)` to create a new message.
+ */
+export const MoveFailureSchema: GenMessage<MoveFailure> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_types, 8);
 
 /**
  * Outcome is the replicated record of an ended move, kept until its source has reclaimed or salvaged.
@@ -602,7 +709,7 @@ export type Outcome = Message<"naradplane.v1.Outcome"> & {
  * Use `create(OutcomeSchema)` to create a new message.
  */
 export const OutcomeSchema: GenMessage<Outcome> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_types, 8);
+  messageDesc(file_naradplane_v1_types, 9);
 
 /**
  * MoveStats is what the destination measured of a move.
@@ -652,6 +759,20 @@ export type MoveStats = Message<"naradplane.v1.MoveStats"> & {
    * @generated from field: uint64 frozen_read_bytes = 7;
    */
   frozenReadBytes: bigint;
+
+  /**
+   * From the start of the final freeze until the destination served the partition. Absent when unknown.
+   *
+   * @generated from field: google.protobuf.Duration downtime = 30;
+   */
+  downtime?: Duration | undefined;
+
+  /**
+   * The partition moved by replication instead of a file copy.
+   *
+   * @generated from field: bool warm = 31;
+   */
+  warm: boolean;
 };
 
 /**
@@ -659,7 +780,7 @@ export type MoveStats = Message<"naradplane.v1.MoveStats"> & {
  * Use `create(MoveStatsSchema)` to create a new message.
  */
 export const MoveStatsSchema: GenMessage<MoveStats> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_types, 9);
+  messageDesc(file_naradplane_v1_types, 10);
 
 /**
  * MoveRecord is one ended move of the bounded history.
@@ -720,7 +841,56 @@ export type MoveRecord = Message<"naradplane.v1.MoveRecord"> & {
  * Use `create(MoveRecordSchema)` to create a new message.
  */
 export const MoveRecordSchema: GenMessage<MoveRecord> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_types, 10);
+  messageDesc(file_naradplane_v1_types, 11);
+
+/**
+ * MoveForecast is the result of a move's preflight checks.
+ *
+ * @generated from message naradplane.v1.MoveForecast
+ */
+export type MoveForecast = Message<"naradplane.v1.MoveForecast"> & {
+  /**
+   * The move would use the store's replication instead of a file copy.
+   *
+   * @generated from field: bool warm = 1;
+   */
+  warm: boolean;
+
+  /**
+   * Why a store that supports warm moves would use a file copy.
+   *
+   * @generated from field: string fallback_reason = 2;
+   */
+  fallbackReason: string;
+
+  /**
+   * How long clients are expected to wait. Absent if unknown.
+   *
+   * @generated from field: google.protobuf.Duration pause = 3;
+   */
+  pause?: Duration | undefined;
+
+  /**
+   * What would prevent the move.
+   *
+   * @generated from field: repeated string blockers = 4;
+   */
+  blockers: string[];
+
+  /**
+   * Why the checks could not run. If set, the method and the pause are unknown.
+   *
+   * @generated from field: string unchecked = 5;
+   */
+  unchecked: string;
+};
+
+/**
+ * Describes the message naradplane.v1.MoveForecast.
+ * Use `create(MoveForecastSchema)` to create a new message.
+ */
+export const MoveForecastSchema: GenMessage<MoveForecast> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_types, 12);
 
 /**
  * MoveProgress is a running move as its destination reports it; soft state of the leader.
@@ -806,11 +976,26 @@ export type MoveProgress = Message<"naradplane.v1.MoveProgress"> & {
   gate: string;
 
   /**
-   * Before the freeze, about how long it will last, with the opening. Absent for partitions of the log: it is some milliseconds.
+   * The expected freeze, including the time to open the partition. Absent for the log, where it is a few
+   * milliseconds.
    *
    * @generated from field: google.protobuf.Duration freeze_forecast = 15;
    */
   freezeForecast?: Duration | undefined;
+
+  /**
+   * The move uses the store's replication instead of a file copy.
+   *
+   * @generated from field: bool warm = 20;
+   */
+  warm: boolean;
+
+  /**
+   * Why a store that supports warm moves uses a file copy.
+   *
+   * @generated from field: string fallback_reason = 21;
+   */
+  fallbackReason: string;
 };
 
 /**
@@ -818,7 +1003,7 @@ export type MoveProgress = Message<"naradplane.v1.MoveProgress"> & {
  * Use `create(MoveProgressSchema)` to create a new message.
  */
 export const MoveProgressSchema: GenMessage<MoveProgress> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_types, 11);
+  messageDesc(file_naradplane_v1_types, 13);
 
 /**
  * Settings are the limits that operators change while the cluster runs. In an update an absent field
@@ -911,7 +1096,7 @@ export type Settings = Message<"naradplane.v1.Settings"> & {
   moveCooldown?: Duration | undefined;
 
   /**
-   * Rebalancing holds while more of the nodes than this are dead or silent. In percent, 1 to 100.
+   * Balancing is suspended while more than this percentage of nodes is dead or unreachable; 1 to 100.
    *
    * @generated from field: optional uint32 max_away_percent = 16;
    */
@@ -923,6 +1108,13 @@ export type Settings = Message<"naradplane.v1.Settings"> & {
    * @generated from field: naradplane.v1.BalanceBy balance_by = 17;
    */
   balanceBy: BalanceBy;
+
+  /**
+   * When balancing moves may start, for example "Mon-Fri 22:00-06:00 Europe/Berlin". Empty means always.
+   *
+   * @generated from field: optional string rebalance_window = 18;
+   */
+  rebalanceWindow?: string | undefined;
 };
 
 /**
@@ -930,7 +1122,7 @@ export type Settings = Message<"naradplane.v1.Settings"> & {
  * Use `create(SettingsSchema)` to create a new message.
  */
 export const SettingsSchema: GenMessage<Settings> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_types, 12);
+  messageDesc(file_naradplane_v1_types, 14);
 
 /**
  * Controller is the replicated record of a consensus member.
@@ -973,7 +1165,7 @@ export type Controller = Message<"naradplane.v1.Controller"> & {
  * Use `create(ControllerSchema)` to create a new message.
  */
 export const ControllerSchema: GenMessage<Controller> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_types, 13);
+  messageDesc(file_naradplane_v1_types, 15);
 
 /**
  * Change is one effect of a revision on one record. A record replaces the one with its key; a removal
@@ -1069,7 +1261,7 @@ export type Change = Message<"naradplane.v1.Change"> & {
  * Use `create(ChangeSchema)` to create a new message.
  */
 export const ChangeSchema: GenMessage<Change> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_types, 14);
+  messageDesc(file_naradplane_v1_types, 16);
 
 /**
  * Restored says that the cluster's state was made from a backup. Topics and moves that are numbered between the two
@@ -1093,7 +1285,7 @@ export type Restored = Message<"naradplane.v1.Restored"> & {
   baseRevision: bigint;
 
   /**
-   * Ids of the clusters that this one goes on for, oldest first.
+   * IDs of the clusters that this one was restored from, oldest first.
    *
    * @generated from field: repeated string predecessors = 3;
    */
@@ -1110,10 +1302,10 @@ export type Restored = Message<"naradplane.v1.Restored"> & {
  * Use `create(RestoredSchema)` to create a new message.
  */
 export const RestoredSchema: GenMessage<Restored> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_types, 15);
+  messageDesc(file_naradplane_v1_types, 17);
 
 /**
- * NodeStatus is the replicated verdict on a node.
+ * NodeStatus is a node's replicated liveness state.
  *
  * @generated from enum naradplane.v1.NodeStatus
  */
@@ -1126,7 +1318,7 @@ export enum NodeStatus {
   UNSPECIFIED = 0,
 
   /**
-   * Registered, no verdict against it.
+   * Registered and not declared dead.
    *
    * @generated from enum value: NODE_STATUS_ALIVE = 1;
    */
@@ -1243,7 +1435,7 @@ export enum MovePhase {
   WAITING = 6,
 
   /**
-   * The move can't go on without what its last error names.
+   * The move cannot continue until the cause in its last error is fixed.
    *
    * @generated from enum value: MOVE_PHASE_BLOCKED = 7;
    */

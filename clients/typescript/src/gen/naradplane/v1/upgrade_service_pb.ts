@@ -15,7 +15,7 @@ export const file_naradplane_v1_upgrade_service: GenFile = /*@__PURE__*/
   fileDesc("CiNuYXJhZHBsYW5lL3YxL3VwZ3JhZGVfc2VydmljZS5wcm90bxINbmFyYWRwbGFuZS52MSITChFHZXRVcGdyYWRlUmVxdWVzdCJQChFDb250cm9sbGVyVmVyc2lvbhIMCgRuYW1lGAEgASgJEg8KB3ZlcnNpb24YAiABKAkSDQoFbGV2ZWwYAyABKA0SDQoFZXJyb3IYBCABKAkiagoSR2V0VXBncmFkZVJlc3BvbnNlEg0KBWxldmVsGAEgASgNEg4KBm5ld2VzdBgCIAEoDRI1Cgtjb250cm9sbGVycxgDIAMoCzIgLm5hcmFkcGxhbmUudjEuQ29udHJvbGxlclZlcnNpb24iFgoURmluaXNoVXBncmFkZVJlcXVlc3QiJgoVRmluaXNoVXBncmFkZVJlc3BvbnNlEg0KBWxldmVsGAEgASgNMo0CCg5VcGdyYWRlU2VydmljZRJ2CgpHZXRVcGdyYWRlEiAubmFyYWRwbGFuZS52MS5HZXRVcGdyYWRlUmVxdWVzdBohLm5hcmFkcGxhbmUudjEuR2V0VXBncmFkZVJlc3BvbnNlIiOCtRgECAAQAYLT5JMCFRITL3YxL2NsdXN0ZXIvdXBncmFkZRKCAQoNRmluaXNoVXBncmFkZRIjLm5hcmFkcGxhbmUudjEuRmluaXNoVXBncmFkZVJlcXVlc3QaJC5uYXJhZHBsYW5lLnYxLkZpbmlzaFVwZ3JhZGVSZXNwb25zZSImgrUYBAgBEAOC0+STAhg6ASoiEy92MS9jbHVzdGVyL3VwZ3JhZGVCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_api_annotations, file_naradplane_v1_needs]);
 
 /**
- * GetUpgradeRequest asks how far an upgrade is.
+ * GetUpgradeRequest requests the upgrade state.
  *
  * @generated from message naradplane.v1.GetUpgradeRequest
  */
@@ -41,14 +41,14 @@ export type ControllerVersion = Message<"naradplane.v1.ControllerVersion"> & {
   name: string;
 
   /**
-   * Empty where the controller does not say it.
+   * Empty if the controller does not report it.
    *
    * @generated from field: string version = 2;
    */
   version: string;
 
   /**
-   * The newest level that it knows; zero when it did not answer.
+   * The highest level that it supports; zero if it is unreachable.
    *
    * @generated from field: uint32 level = 3;
    */
@@ -118,7 +118,7 @@ export const FinishUpgradeRequestSchema: GenMessage<FinishUpgradeRequest> = /*@_
   messageDesc(file_naradplane_v1_upgrade_service, 3);
 
 /**
- * FinishUpgradeResponse says what the state uses.
+ * FinishUpgradeResponse reports the resulting level.
  *
  * @generated from message naradplane.v1.FinishUpgradeResponse
  */
@@ -137,13 +137,13 @@ export const FinishUpgradeResponseSchema: GenMessage<FinishUpgradeResponse> = /*
   messageDesc(file_naradplane_v1_upgrade_service, 4);
 
 /**
- * UpgradeService is about several versions in one cluster.
+ * UpgradeService manages rolling upgrades.
  *
  * @generated from service naradplane.v1.UpgradeService
  */
 export const UpgradeService: GenService<{
   /**
-   * GetUpgrade says which versions the controllers run, and which level of the state they share.
+   * GetUpgrade returns the controllers' versions and the cluster's feature level.
    *
    * @generated from rpc naradplane.v1.UpgradeService.GetUpgrade
    */
@@ -153,8 +153,8 @@ export const UpgradeService: GenService<{
     output: typeof GetUpgradeResponseSchema;
   },
   /**
-   * FinishUpgrade raises the level to the newest that all controllers know. Older versions can't be controllers afterwards.
-   * The first use of a new feature does the same.
+   * FinishUpgrade raises the feature level to the highest that all controllers support, which prevents a
+   * downgrade. The first use of a new feature does the same.
    *
    * @generated from rpc naradplane.v1.UpgradeService.FinishUpgrade
    */
