@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
@@ -118,6 +120,25 @@ func TestBuiltinRedisStartsFromARestoredSnapshot(t *testing.T) {
 	b.open()
 	equal(t, "key", b.redis("get", "key"), "value")
 	equal(t, "appendonly", b.redis("config", "get", "appendonly"), "[appendonly yes]")
+}
+
+func TestBuiltinRedisFindsAPortTakenDuringTheCopy(t *testing.T) {
+	a, b := startRedis(t), newSide(t, "redis")
+	upstream := b.follow(a)
+	var taken net.Listener
+	b.until("the port is taken", func() (err error) {
+		taken, err = net.Listen("tcp", b.Address(db))
+		return err
+	})
+	defer taken.Close()
+	if _, err := b.driver.Standby(t.Context(), b.p, upstream); !errors.Is(err, syscall.EADDRINUSE) {
+		t.Fatalf("the source would be frozen for a standby that cannot open its port: %v", err)
+	}
+	must(t, taken.Close())
+	b.until("the standby can take over", func() error {
+		_, err := b.driver.Standby(t.Context(), b.p, upstream)
+		return err
+	})
 }
 
 func TestBuiltinRedisPreflight(t *testing.T) {

@@ -63,7 +63,9 @@ func (d *Driver) Standby(ctx context.Context, p driver.Partition, from driver.Up
 	if !source.HasDump {
 		err = s.account.Remove(s.dump())
 	}
-	return status, errors.Join(err, s.syncAOF())
+	// A standby does not hold its ports, so one may have been taken since the preflight. Finding that only in Prove
+	// would cost the source a restart.
+	return status, errors.Join(err, s.syncAOF(), s.checkPorts())
 }
 
 // createStandby starts an empty, unreachable server if the directory is still empty.
