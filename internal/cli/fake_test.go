@@ -45,6 +45,7 @@ func serveAnswers(t *testing.T) *answers {
 	server := connect.NewServer(a.answer)
 	planev1connect.RegisterClusterServiceHandler(server, planev1connect.UnimplementedClusterServiceHandler{})
 	planev1connect.RegisterTopicServiceHandler(server, planev1connect.UnimplementedTopicServiceHandler{})
+	planev1connect.RegisterNodeServiceHandler(server, planev1connect.UnimplementedNodeServiceHandler{})
 	planev1connect.RegisterDirectoryServiceHandler(server, planev1connect.UnimplementedDirectoryServiceHandler{})
 	nodev1connect.RegisterDataServiceHandler(server, nodev1connect.UnimplementedDataServiceHandler{})
 	mux := http.NewServeMux()

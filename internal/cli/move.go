@@ -33,6 +33,7 @@ partition again after move_cooldown; use --pin to prevent that.
 A database moves warm, through its own replication, if its driver supports that. Otherwise its files are copied.
 --dry-run runs the checks on both nodes and shows the method, the expected pause and any blockers.
 --wait shows progress until the destination serves the partition, and then the measured pause.
+If the partition is already moving to that node, --wait follows that move.
 
 Both exit with code 3 if the move is blocked. A blocked move stays active until it is fixed or cancelled.`,
 		Example: `  naradctl-plane cluster move start orders/3 --to node-2

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -66,21 +67,49 @@ func moveMethod(warm bool) string {
 	return "file"
 }
 
+// blockerRecheck is how long a destination may take to check a blocker again and report the result.
+const blockerRecheck = 20 * time.Second
+
 // moveWaiter follows one move until its destination serves the partition.
 type moveWaiter struct {
 	*app
 	move     *planev1.Assignment
 	name     string
 	progress *progress
+	// earlier is the progress of a move that was already active. Its blocker may have been fixed since, so it does not
+	// end the wait before recheckBy.
+	earlier   *planev1.MoveProgress
+	recheckBy time.Time
+}
+
+// startOrJoin starts a move. If the partition is already moving to that node, it returns that move instead.
+func (a *app) startOrJoin(ctx context.Context, req *planev1.StartMoveRequest) (*planev1.Move, error) {
+	list, err := a.moves(ctx, false, 0)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range list.GetMoves() {
+		p := m.GetAssignment().GetPartition()
+		same := p.GetTopic() == req.GetTopic() && p.GetIndex() == req.GetIndex()
+		// Joining would silently drop a pin.
+		if same && m.GetAssignment().GetTarget() == req.GetTo() && !req.GetPin() {
+			return m, nil
+		}
+	}
+	res, err := call(ctx, a, clients.StartMove, req)
+	return &planev1.Move{Assignment: res.GetAssignment()}, err
 }
 
 func (a *app) moveAndWait(ctx context.Context, req *planev1.StartMoveRequest) error {
-	res, err := call(ctx, a, clients.StartMove, req)
+	res, err := a.startOrJoin(ctx, req)
 	if err != nil {
 		return err
 	}
 	move := res.GetAssignment()
-	w := &moveWaiter{app: a, move: move, name: partitionName(move.GetPartition()), progress: newProgress(a.stderr)}
+	w := &moveWaiter{
+		app: a, move: move, name: partitionName(move.GetPartition()), progress: newProgress(a.stderr),
+		earlier: res.GetProgress(), recheckBy: time.Now().Add(blockerRecheck),
+	}
 	defer w.progress.end()
 	fmt.Fprintf(a.stderr, "moving %s from %s to %s (move %d); Ctrl-C stops waiting, not the move\n",
 		w.name, move.GetOwner(), move.GetTarget(), move.GetMoveId())
@@ -121,6 +150,11 @@ func (w *moveWaiter) poll(ctx context.Context) (done bool, err error) {
 
 func (w *moveWaiter) running(p *planev1.MoveProgress) (done bool, err error) {
 	if p.GetPhase() == planev1.MovePhase_MOVE_PHASE_BLOCKED {
+		if w.earlier.GetPhase() == p.GetPhase() && w.earlier.GetAttempt() == p.GetAttempt() && time.Now().Before(w.recheckBy) {
+			const text = "waiting for the destination to check the blocker again"
+			w.progress.step(0, text, text)
+			return false, nil
+		}
 		cause := fmt.Errorf("%s: %s; %s", w.name, p.GetLastError(), w.continues())
 		return true, &exitError{code: codeRefused, word: "blocked", err: cause}
 	}
@@ -143,8 +177,12 @@ func (w *moveWaiter) running(p *planev1.MoveProgress) (done bool, err error) {
 
 func (w *moveWaiter) ended(now *planev1.Assignment, history []*planev1.MoveRecord) (done bool, err error) {
 	if failure := now.GetFailure(); failure.GetMoveId() == w.move.GetMoveId() {
-		return true, fmt.Errorf("%s failed to start on %s: %s (see: naradctl-plane cluster status)",
-			w.name, w.move.GetTarget(), failure.GetCause())
+		result := "was returned to " + failure.GetSource()
+		if failure.GetStranded() {
+			result = "is down"
+		}
+		return true, fmt.Errorf("%s failed to start on %s and %s: %s (see: naradctl-plane cluster status)",
+			w.name, w.move.GetTarget(), result, failure.GetCause())
 	}
 	var record *planev1.MoveRecord
 	for _, r := range history {

@@ -1,0 +1,41 @@
+package cli
+
+import (
+	"testing"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func TestMoveWaitJoinsAnActiveMove(t *testing.T) {
+	move := &planev1.Assignment{Partition: &planev1.Partition{Topic: "db"}, Owner: "a", Target: "b", MoveId: 7}
+	blocked := func(attempt uint32, cause string) *planev1.ListMovesResponse {
+		p := &planev1.MoveProgress{Phase: planev1.MovePhase_MOVE_PHASE_BLOCKED, Attempt: attempt, LastError: cause}
+		return &planev1.ListMovesResponse{Moves: []*planev1.Move{{Assignment: move, Progress: p}}}
+	}
+	current := &planev1.GetAssignmentResponse{Assignment: move, MoveState: planev1.MoveState_MOVE_STATE_CURRENT}
+	ended := func(failure *planev1.MoveFailure) *planev1.GetAssignmentResponse {
+		return &planev1.GetAssignmentResponse{Assignment: &planev1.Assignment{Opened: true, Failure: failure}}
+	}
+	history := &planev1.ListMovesResponse{History: []*planev1.MoveRecord{{MoveId: 7, Source: "a", Destination: "b"}}}
+	for _, tc := range []struct {
+		state *planev1.GetAssignmentResponse
+		list  *planev1.ListMovesResponse
+		code  int
+		want  string
+	}{
+		{ended(nil), history, codeDone, "moved db/0 from a to b"},
+		{current, blocked(2, "still too slow"), codeRefused, "still too slow"},
+		{ended(&planev1.MoveFailure{MoveId: 7, Source: "a"}), history, 1, "on b and was returned to a"},
+		{ended(&planev1.MoveFailure{MoveId: 7, Stranded: true}), history, 1, "on b and is down"},
+	} {
+		a := serveAnswers(t)
+		a.says(blocked(1, "fixed since"), blocked(1, "fixed since"), tc.list)
+		a.says(current, tc.state)
+		run(t, "", "cluster", "move", "start", "db/0", "--to", "b", "--wait", "--addr", a.address).is(t, tc.code, tc.want)
+		for _, req := range a.requests() {
+			if _, ok := req.(*planev1.StartMoveRequest); ok {
+				t.Error("a second move was requested")
+			}
+		}
+	}
+}
