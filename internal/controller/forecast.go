@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -88,17 +89,35 @@ func (c *Controller) forecast(ctx context.Context, m *planev1.PlannedMove) *plan
 	to, _ := c.node(cluster.NodeID(m.GetTo()))
 	source, err := c.cfg.DryRun(from.Address).CheckSource(ctx, &nodev1.CheckSourceRequest{TopicId: topic, Index: index})
 	if err != nil {
-		return failedForecast(m.GetFrom(), err)
+		return c.failedSourceForecast(m, err)
 	}
 	if source.GetOffer() == nil {
 		return &planev1.MoveForecast{Unchecked: "the service is stopped"}
 	}
+	// Heartbeats carry no size for a service that has only just been adopted.
+	m.Bytes = cmp.Or(m.GetBytes(), source.GetOffer().GetBytes())
 	req := &nodev1.CheckDestinationRequest{TopicId: topic, Index: index, Offer: source.GetOffer()}
 	destination, err := c.cfg.DryRun(to.Address).CheckDestination(ctx, req)
 	if err != nil {
 		return failedForecast(m.GetTo(), err)
 	}
 	return destination.GetForecast()
+}
+
+// failedSourceForecast is failedForecast for the source. If the partition is also unhealthy, a timeout is a blocker:
+// a real move would not get an answer either.
+func (c *Controller) failedSourceForecast(m *planev1.PlannedMove, err error) *planev1.MoveForecast {
+	if connect.CodeOf(err) == connect.CodeDeadlineExceeded {
+		owner := c.snapshot(c.readUnsettled()).Live.Sessions[cluster.NodeID(m.GetFrom())]
+		for _, p := range owner.Report.GetHealth().GetProblems() {
+			if wire.PartitionFromProto(p.GetPartition()) == wire.PartitionFromProto(m.GetPartition()) {
+				text := fmt.Sprintf("%s reports %s: %s (see: naradctl-plane cluster status)",
+					m.GetFrom(), p.GetCause(), p.GetDetail())
+				return &planev1.MoveForecast{Unchecked: "the service did not answer", Blockers: []string{text}}
+			}
+		}
+	}
+	return failedForecast(m.GetFrom(), err)
 }
 
 // failedForecast distinguishes a check that failed, which would also stop the move, from one that did not run.
