@@ -99,3 +99,32 @@ func TestNodeWithAFailingDiskReceivesNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestMoveToASilentNodeHasNoRateOrETA(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a")
+		l.topic("t", 1)
+		l.join("b")
+		started, err := l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		progress := &planev1.MoveProgress{
+			Partition: started.Assignment.Partition, MoveId: started.Assignment.MoveId,
+			Phase: planev1.MovePhase_MOVE_PHASE_CATCHING_UP, TotalBytes: 100, BytesPerSecond: 10,
+		}
+		for _, silent := range []bool{false, true, false} {
+			l.agent("b", func(a *agent) { a.report.Moves, a.silent = []*planev1.MoveProgress{progress}, silent })
+			l.pass(12 * time.Second)
+			list, err := l.leader().ListMoves(l.ctx, &planev1.ListMovesRequest{})
+			if err != nil || len(list.Moves) != 1 {
+				t.Fatal(list, err)
+			}
+			m := list.Moves[0]
+			held := strings.Contains(list.Estimate.Basis, "unavailable node")
+			if (m.Eta == nil) != silent || (m.Progress.BytesPerSecond == 0) != silent || held != silent {
+				t.Errorf("silent=%t: %v", silent, list)
+			}
+		}
+	})
+}

@@ -36,7 +36,8 @@ type work struct {
 type workload struct {
 	in, out           map[cluster.NodeID]work
 	inFlight, waiting int
-	// held are moves in flight that are blocked or whose source is dead. Their duration is unknown.
+	// held are moves in flight that copy nothing for now: they are blocked, their source is dead or their
+	// destination is silent.
 	held      work
 	spread    work
 	receivers []cluster.NodeID
@@ -144,13 +145,13 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	switch held := english.Plural(l.held.moves, "move is waiting", "moves are waiting"); {
 	case len(left) == 0 && l.held.moves > 0:
 		e.BytesPerSecond = 0
-		e.Basis = fmt.Sprintf("unknown: %s on a dead source or a blocker", held)
+		e.Basis = fmt.Sprintf("unknown: %s on an unavailable node or a blocker", held)
 		return e
 	case len(left) == 0:
 		e.Eta, e.Basis = durationpb.New(0), "nothing is left to move"
 		return e
 	case l.held.moves > 0:
-		defer func() { e.Basis += fmt.Sprintf("; in addition, %s on a dead source or a blocker", held) }()
+		defer func() { e.Basis += fmt.Sprintf("; in addition, %s on an unavailable node or a blocker", held) }()
 	}
 	var basis []string
 	switch {
@@ -229,12 +230,17 @@ func currentWorkload(c *snapshot.Cluster, from func(cluster.NodeID) bool) worklo
 	return l
 }
 
+// progressIsStale reports whether a move's destination has fallen silent since its last report.
+func progressIsStale(c *snapshot.Cluster, a cluster.Assignment) bool {
+	return c.Live.Sessions[a.Target].Reported() && c.Live.Silent(a.Target)
+}
+
 // addMove counts a move in flight.
 func (l *workload) addMove(c *snapshot.Cluster, a cluster.Assignment) {
 	l.inFlight++
 	p, _ := c.Live.Progress(a)
 	owner, _ := c.Node(a.Owner)
-	if p.Phase == cluster.PhaseBlocked || owner.Status == cluster.NodeDead {
+	if p.Phase == cluster.PhaseBlocked || owner.Status == cluster.NodeDead || progressIsStale(c, a) {
 		l.held = work{l.held.bytes + remaining(c, a), l.held.moves + 1}
 		return
 	}

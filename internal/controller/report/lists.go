@@ -1,6 +1,7 @@
 package report
 
 import (
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -72,7 +73,10 @@ func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
 			continue
 		}
 		m := Move(a, c.Topics[a.Partition.Topic].Name, c.Live.Sessions[a.Target])
-		if p, _ := c.Live.Progress(a); p.BytesPerSecond > 0 && p.Total > p.Done {
+		if p, ok := c.Live.Progress(a); ok && progressIsStale(c, a) {
+			m.Progress.BytesPerSecond = 0
+			m.Progress.LastError = fmt.Sprintf("%s is silent; this is its last report", a.Target) + because(p.LastError)
+		} else if p.BytesPerSecond > 0 && p.Total > p.Done {
 			m.Eta = durationpb.New(time.Duration(float64(p.Total-p.Done) / float64(p.BytesPerSecond) * float64(time.Second)))
 		}
 		res.Moves = append(res.Moves, m)
