@@ -149,7 +149,7 @@ func (s *server) inspectDatabases(ctx context.Context, needs *spec) (reason stri
 		needs.Locales = append(needs.Locales, locales...)
 		needs.Libraries = append(needs.Libraries, libraries...)
 		if unlogged != "" {
-			reason = fmt.Sprintf("%s in database %s is unlogged, and would arrive empty", unlogged, name)
+			reason = fmt.Sprintf("%s in database %s is unlogged, so only a file move keeps its data", unlogged, name)
 		}
 	}
 	needs.Locales = slices.Compact(slices.Sorted(slices.Values(needs.Locales)))
@@ -203,7 +203,7 @@ func (s *server) skippedFiles() string {
 // unloggedFiles looks for the init forks of unlogged relations, which does not need a running server.
 func (s *server) unloggedFiles() string {
 	if forks := append(s.glob("base/*/*_init"), s.glob("pg_tblspc/*/*/*/*_init")...); len(forks) > 0 {
-		return fmt.Sprintf("an unlogged relation (%s) would arrive empty", forks[0])
+		return fmt.Sprintf("only a file move keeps the data of an unlogged relation (%s)", forks[0])
 	}
 	return ""
 }
