@@ -225,7 +225,9 @@ func (p Process) Listeners() ([]Endpoint, error) {
 		}
 		out = append(out, Endpoint{"unix", s.Path})
 	}
+	//lint:ignore SA1019 The replacement is raw netlink, which is Linux-only and has no parser for this table.
 	v4, err := proc.NetTCP()
+	//lint:ignore SA1019 The replacement is raw netlink, which is Linux-only and has no parser for this table.
 	v6, _ := proc.NetTCP6() // IPv6 may be disabled
 	for _, s := range append(v4, v6...) {
 		if owned[s.Inode] && s.St == tcpListen {
@@ -252,6 +254,7 @@ func (p Process) Dialed(conn net.Conn) bool {
 	if err != nil {
 		return false
 	}
+	//lint:ignore SA1019 The replacement is raw netlink, which is Linux-only and has no parser for this table.
 	table, err := proc.NetTCP()
 	if err != nil {
 		return false

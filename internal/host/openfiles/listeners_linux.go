@@ -23,7 +23,9 @@ func (p Process) TCPListeners() ([]netip.AddrPort, error) {
 	if err != nil {
 		return nil, err
 	}
+	//lint:ignore SA1019 The replacement is raw netlink, which is Linux-only and has no parser for this table.
 	v4, err := proc.NetTCP()
+	//lint:ignore SA1019 The replacement is raw netlink, which is Linux-only and has no parser for this table.
 	v6, _ := proc.NetTCP6() // IPv6 may be disabled
 	var out []netip.AddrPort
 	for _, socket := range append(v4, v6...) {
