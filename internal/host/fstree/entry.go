@@ -6,9 +6,12 @@ package fstree
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io/fs"
+	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 )
 
@@ -33,9 +36,9 @@ type Entry struct {
 	Link Name `json:"link,omitempty"`
 	// HardLink is the path of an earlier entry with the same inode.
 	HardLink Name `json:"hard_link,omitempty"`
-	// ModTime holds Unix seconds and nanoseconds. If it is nil, the time is not reproduced.
-	ModTime *[2]int64 `json:"mtime,omitempty"`
-	Xattrs  []Xattr   `json:"xattrs,omitempty"`
+	// ModTime is nil if the time is not reproduced.
+	ModTime *Time   `json:"mtime,omitempty"`
+	Xattrs  []Xattr `json:"xattrs,omitempty"`
 }
 
 // HasContent reports whether the entry is a file whose bytes must be copied.
@@ -77,6 +80,24 @@ func (n *Name) UnmarshalText(text []byte) (err error) {
 	}
 	*n = Name(text)
 	return err
+}
+
+// Time is a file time. Its text has a fixed number of fractional digits, so that the size of a listing does not vary
+// with the times in it.
+type Time struct{ time time.Time }
+
+// MarshalText implements encoding.TextMarshaler.
+func (t Time) MarshalText() ([]byte, error) {
+	return fmt.Appendf(nil, "%d.%09d", t.time.Unix(), t.time.Nanosecond()), nil
+}
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (t *Time) UnmarshalText(text []byte) error {
+	whole, fraction, _ := strings.Cut(string(text), ".")
+	sec, secErr := strconv.ParseInt(whole, 10, 64)
+	nsec, nsecErr := strconv.ParseInt(fraction, 10, 32)
+	t.time = time.Unix(sec, nsec)
+	return errors.Join(secErr, nsecErr)
 }
 
 // UnsupportedError reports an entry that cannot be reproduced on another host.

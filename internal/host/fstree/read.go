@@ -53,7 +53,7 @@ func (r *Reader) Describe(path string, info fs.FileInfo) (e Entry, err error) {
 		Mode:    info.Mode() & (fs.ModeType | fs.ModePerm | specialBits),
 		User:    r.accounts.name(userAccount, st.Uid),
 		Group:   r.accounts.name(groupAccount, st.Gid),
-		ModTime: &[2]int64{info.ModTime().Unix(), int64(info.ModTime().Nanosecond())},
+		ModTime: &Time{info.ModTime()},
 	}
 	if e.Mode&fs.ModeSymlink != 0 {
 		if e.Link, err = r.readLink(path); err != nil {

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -136,7 +135,7 @@ func (w *writer) setMetadata(path string, e Entry) error {
 	if e.ModTime == nil {
 		return nil
 	}
-	mtime, err := unix.TimeToTimespec(time.Unix(e.ModTime[0], e.ModTime[1]))
+	mtime, err := unix.TimeToTimespec(e.ModTime.time)
 	if err != nil {
 		return err
 	}
