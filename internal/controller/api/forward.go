@@ -88,6 +88,9 @@ func (s *Server) forward(next http.Handler) http.Handler {
 			if a := attemptOf(r.Request); a != nil {
 				r.Header.Set(leaderHeader, a.to.Address)
 			}
+			if r.Header.Get(access.ForwarderRefusedHeader) != "" {
+				return errNotMember
+			}
 			// Not found by a handler is an answer in the caller's protocol; not found by the listener is text.
 			if r.StatusCode == http.StatusNotFound && strings.HasPrefix(r.Header.Get("Content-Type"), "text/plain") {
 				return errOlderLeader
@@ -138,6 +141,9 @@ func attemptOf(r *http.Request) *attempt {
 
 // errOlderLeader says that the leader's version lacks what was asked for.
 var errOlderLeader = errors.New("the leader does not know the request")
+
+// errNotMember means that the leader refused this controller, usually because it was removed.
+var errNotMember = errors.New("it does not accept this controller as a member; use another controller")
 
 // errDeposed ends a forward.
 var errDeposed = errors.New("another controller leads")
@@ -267,8 +273,8 @@ func (s *Server) forwardFailed(w http.ResponseWriter, r *http.Request, err error
 			"the leader at %s runs an older version, which does not support this request: upgrade it first, or transfer leadership", to))
 		return
 	}
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
-		// Never sent, so never applied.
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" || errors.Is(err, errNotMember) {
+		// Never sent or never admitted, so never applied.
 		rest.WriteError(w, r, cluster.Unavailable(cluster.CauseLeaderUnreachable,
 			"the leader at %s can't be reached: %v", to, err).RetryIn(500*time.Millisecond))
 		return

@@ -20,6 +20,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -105,6 +106,28 @@ func TestOlderLeaderIsNamed(t *testing.T) {
 	_, err := upgrade.FinishUpgrade(l.ctx, &planev1.FinishUpgradeRequest{})
 	if e := l.refused(cluster.ReasonBlocked, err); !strings.Contains(e.Error(), l.addr[0]) {
 		t.Errorf("%v does not name the leader at %s", e, l.addr[0])
+	}
+}
+
+// A removed controller loses access before it stops. Its clients need an error that makes them try another controller.
+func TestRefusedForwarderAnswersNoLeader(t *testing.T) {
+	guard := &access.Guard{
+		Access:      func() cluster.Access { return cluster.Access{Enforced: true} },
+		Controllers: func() []string { return nil },
+	}
+	leader := guard.Wrap(access.Routes(), http.NotFoundHandler())
+	l := newLab(t, 3, fsm.Options{}, func(d *Deps) {
+		d.Forward = roundTrip(func(r *http.Request) (*http.Response, error) {
+			answer := httptest.NewRecorder()
+			leader.ServeHTTP(answer, r)
+			res := answer.Result()
+			res.Request = r
+			return res, nil
+		})
+	})
+	_, err := l.cluster(2).ListMembers(l.ctx, &planev1.ListMembersRequest{})
+	if e := l.refused(cluster.ReasonNoLeader, err); !strings.Contains(e.Error(), "use another controller") {
+		t.Errorf("%v does not say what to do", e)
 	}
 }
 

@@ -20,7 +20,11 @@ const (
 	ForwardedHeader = "Naradplane-Forwarded"
 	// CertificateHeader carries the client's certificate in a forwarded request.
 	CertificateHeader = "Naradplane-Certificate"
+	// ForwarderRefusedHeader marks a refusal that applies to the forwarding controller and not to its client.
+	ForwarderRefusedHeader = "Naradplane-Forwarder-Refused"
 )
+
+var errNotForwarder = forbidden("only controllers may forward requests")
 
 // credentials are what a request proved about its sender. They do not change during a call.
 type credentials struct {
@@ -88,7 +92,7 @@ func (g *Guard) authenticate(r *http.Request, list cluster.Access) (credentials,
 	if r.Header.Get(ForwardedHeader) != "" {
 		c.forwarded = g.isController(c.cert, list)
 		if !c.forwarded && list.Enforced {
-			return c, forbidden("only controllers may forward requests")
+			return c, errNotForwarder
 		}
 	}
 	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {

@@ -43,16 +43,19 @@ func (g *Guard) available() error {
 // Wrap passes authorized requests to next and refuses the others.
 func (g *Guard) Wrap(routes *http.ServeMux, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, err := g.Admit(routes, r)
-		if err != nil || CallerOf(ctx).unrecognizedHost() {
+		c, err := g.check(r, routeOf(routes, r))
+		if err != nil || c.unrecognizedHost() {
 			// A connection keeps the certificate of its handshake. The peer may have a new one by now.
 			w.Header().Set("Connection", "close")
 		}
+		if err == errNotForwarder {
+			w.Header().Set(ForwarderRefusedHeader, "1")
+		}
 		if err != nil {
-			rest.WriteError(w, r, err)
+			rest.WriteError(w, r, wire.ErrorToConnect(err))
 			return
 		}
-		next.ServeHTTP(w, r.WithContext(ctx))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, c)))
 	})
 }
 
