@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/daemon"
-	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
-	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 func (a *app) controllerCommand() *cobra.Command {
@@ -98,15 +95,4 @@ func (a *app) runDaemon(ctx context.Context, service, instance string, c config.
 		Service: service, Instance: instance, Config: c, Warnings: a.notices,
 		Stdout: a.stdout, Stderr: a.stderr, Join: joinCluster,
 	}, fn)
-}
-
-// joinTimeout bounds the search for a leader that admits a new controller.
-const joinTimeout = time.Minute
-
-// joinCluster implements daemon.JoinFunc with the retries and error advice of any other command.
-func joinCluster(ctx context.Context, addresses []string, creds *mtls.Credentials,
-	req *planev1.AddControllerRequest) (*planev1.AddControllerResponse, error) {
-	a := &app{addrs: addresses, timeout: joinTimeout, creds: creds, joining: true}
-	defer a.close()
-	return call(ctx, a, clients.AddController, req)
 }
