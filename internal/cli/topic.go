@@ -101,7 +101,7 @@ func followingLine(f *planev1.Following) string {
 		line += fmt.Sprintf("; retention removed %s before they were replicated", plural(int(f.GetMissed()), "record"))
 	}
 	if f.GetAhead() > 0 {
-		line += fmt.Sprintf("; it has %s that %s has lost (naradctl-plane topic fill %s --from %s)", plural(int(f.GetAhead()), "record"), f.GetParent(), f.GetParent(), f.GetTopic())
+		line += fmt.Sprintf("; it has %s that %s may have lost (naradctl-plane topic fill %s --from %s)", plural(int(f.GetAhead()), "record"), f.GetParent(), f.GetParent(), f.GetTopic())
 	}
 	if f.GetStalled() > 0 {
 		line += fmt.Sprintf("; %s can't follow now: %s", plural(int(f.GetStalled()), "partition"), f.GetProblem())

@@ -61,7 +61,7 @@ func (s status) checkFollowers() {
 		}
 		if f.Ahead > 0 {
 			s.add(degraded, fmt.Sprintf("naradctl-plane topic fill %s --from %s", f.Parent, f.Topic),
-				"topic %s has lost %d records that topic %s still has", f.Parent, f.Ahead, f.Topic)
+				"topic %s may have lost up to %d records that topic %s still has", f.Parent, f.Ahead, f.Topic)
 		}
 	}
 }
