@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -168,13 +169,33 @@ func (s *server) start(ctx context.Context) error {
 			return err
 		}
 	}
+	// A server with the same port on another address can take a shared socket between the check and the launch.
+	// The second check sees that, and leaves the directory out.
+	if err = s.launch(ctx, args); err != nil && socketLock.MatchString(err.Error()) {
+		err = s.launch(ctx, args)
+	}
+	return err
+}
+
+var socketLock = regexp.MustCompile(`\.s\.PGSQL\.\d+\.lock`)
+
+// launch starts the postmaster and waits until it has bound its sockets, which it does before it reports a status.
+func (s *server) launch(ctx context.Context, args []string) error {
 	sockets, err := s.socketDirs(ctx, args)
 	if err != nil {
 		return err
 	}
 	command := slices.Concat([]string{filepath.Join(s.Bin, "postgres")}, args, []string{"-k", sockets})
-	s.process, err = s.host.Launch(ctx, s.service(command...))
-	return err
+	if s.process, err = s.host.Launch(ctx, s.service(command...)); err != nil {
+		return err
+	}
+	return dbhost.Poll(ctx, "PostgreSQL to bind its sockets", func() (bool, error) {
+		if !s.process.Alive() {
+			return false, s.host.Exited(ctx, s.service(), "")
+		}
+		status, _ := s.postmaster()
+		return status != "", nil
+	})
 }
 
 // socketDirs returns the private socket directory, followed by the configured ones that are usable on this host. It

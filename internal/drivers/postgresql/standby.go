@@ -159,10 +159,10 @@ func (s *server) standbyStatus(ctx context.Context) (status driver.StandbyStatus
 		if m.starts == maxStarts {
 			return driver.StandbyStatus{Lost: s.host.Exited(ctx, s.service(), "").Error()}, nil
 		}
+		m.starts++
 		if err := s.start(ctx); err != nil {
 			return status, err
 		}
-		m.starts++
 	}
 	if connected, err := s.tryConnect(ctx); !connected {
 		m.active = time.Now()
