@@ -41,8 +41,6 @@ func trees(files int) func(context.Context, *env, *harness.Cluster) {
 				return harness.Check(len(must.Get(c.API.Members(ctx))[name].GetNode().GetStores()) == 1, "it has none")
 			}))
 		}
-		// Deleting an old copy would compete with the next round.
-		must.Get(c.CLI(ctx, "cluster", "settings", "set", "reclaim_after=1h"))
 		var moved, frozen, copied, unchanged []float64
 		for round := range copyRounds {
 			topic := fmt.Sprint("tree", round)
