@@ -34,7 +34,11 @@ func (r *run) setBack(ctx context.Context, s Step) (what string) {
 		return ""
 	}
 	defer release()
-	if err := must.Catch(func() { what = r.setBackOne(ctx, d, s) }); err != nil {
+	err := must.Catch(func() { what = r.setBackOne(ctx, d, s) })
+	if errors.Is(err, errArriving) {
+		return said(d.Name+" is not at rest", err)
+	}
+	if err != nil {
 		r.violate("the directory of %s can't be set back: %v", d.Name, err)
 	}
 	return what
@@ -112,6 +116,10 @@ func (r *run) resting(ctx context.Context, id string) error {
 		return err
 	})
 }
+
+// errArriving means that the agent was killed between a flip and its confirmation. resting cannot see that, because
+// the controllers stop listing a move at the flip.
+var errArriving = errors.New("a move is still completing on it")
 
 // errEnded says that another fault has ended a daemon that was waited for.
 var errEnded = errors.New("it has ended")
@@ -197,6 +205,9 @@ func contentOf(dir string, id cluster.NodeID) content {
 	for _, x := range must.Get(logs.Copies()) {
 		if x.Place != store.Active {
 			continue
+		}
+		if x.Pending != nil {
+			must.Do(errArriving)
 		}
 		c.copies[x.Partition] = x.Identity
 		must.Do(logs.Open(x.Partition, 1))
