@@ -280,9 +280,21 @@ func (r *Router) updateFile(ctx context.Context, routes []Route) error {
 	if err != nil {
 		return err
 	}
+	reload := changed && (!sameSections || r.fileError != nil)
+	if reload && r.pauser == nil {
+		r.repointOldWorker(ctx, routes)
+	}
 	ctx, cancel := context.WithTimeout(ctx, proxyTimeout)
 	defer cancel()
-	return r.File.run(ctx, changed && (!sameSections || r.fileError != nil))
+	return r.File.run(ctx, reload)
+}
+
+// repointOldWorker precedes a reload of HAProxy. Waiting connections stay with the old worker, which the runtime API
+// cannot reach afterwards.
+func (r *Router) repointOldWorker(ctx context.Context, routes []Route) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = r.Proxy.repoint(ctx, routes, false) // it may not run yet, or lack new sections; drive reports lasting errors
 }
 
 // drive repoints the proxy before it resumes any client. A failure to repoint does not keep clients waiting.

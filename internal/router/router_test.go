@@ -1,7 +1,9 @@
 package router
 
 import (
+	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -96,4 +98,27 @@ func TestStaleEndpointYieldsToItsNewUser(t *testing.T) {
 	if got := r.routes(); got[0].Port != 0 || got[1].Port != 1 {
 		t.Errorf("got %+v", got)
 	}
+}
+
+// markingProxy creates a file when it is repointed.
+type markingProxy string
+
+func (markingProxy) close() {}
+
+func (p markingProxy) repoint(context.Context, []Route, bool) error {
+	return os.WriteFile(string(p), nil, 0o600)
+}
+
+func TestProxyIsRepointedBeforeItIsReloaded(t *testing.T) {
+	dir := t.TempDir()
+	mark := filepath.Join(dir, "repointed")
+	f := &File{
+		Template: "../../deploy/stores/haproxy.tmpl", Path: filepath.Join(dir, "haproxy.cfg"),
+		Command: "mv " + mark + " " + mark + ".first", Log: io.Discard,
+	}
+	must(t, f.Load())
+	r := &Router{Options: Options{File: f, Proxy: markingProxy(mark)}}
+	must(t, r.updateFile(t.Context(), []Route{{Topic: "a", ServiceHost: "127.0.0.1", Port: 1}}))
+	_, err := os.Stat(mark + ".first")
+	must(t, err)
 }
