@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -70,6 +71,7 @@ type host struct {
 }
 
 type cluster struct {
+	dir       string
 	t         testing.TB
 	log       *zap.Logger
 	net       *consensustest.Network
@@ -91,6 +93,8 @@ func newCluster(t testing.TB, on *harness.Etcd, n int, compactEvery uint64) *clu
 func newClusterWith(t testing.TB, on *harness.Etcd, n int, compactEvery uint64, cli *clientv3.Client, edit func(*etcd.Config)) *cluster {
 	c := &cluster{t: t, net: consensustest.NewNetwork(), client: cli, edit: edit, endpoints: on.Endpoints, snapshots: compactEvery, prefix: fmt.Sprintf("/test/%d/%s", clusters.Add(1), t.Name())}
 	c.log = zaptest.NewLogger(t, zaptest.Level(zap.InfoLevel))
+	// Cleanups run in reverse order. The first TempDir call registers the removal, which must follow the stop.
+	c.dir = t.TempDir()
 	t.Cleanup(func() {
 		for _, h := range c.hosts {
 			if h.backend == nil {
@@ -169,7 +173,7 @@ func (c *cluster) Join() int {
 	i := len(c.hosts)
 	h := &host{disk: &consensustest.Disk{}}
 	h.cfg = etcd.Config{
-		Name: fmt.Sprintf("c%d", i+1), AdvertiseAddress: fmt.Sprintf("host-%d:1", i+1), DataDir: c.t.TempDir(),
+		Name: fmt.Sprintf("c%d", i+1), AdvertiseAddress: fmt.Sprintf("host-%d:1", i+1), DataDir: filepath.Join(c.dir, fmt.Sprint(i)),
 		Endpoints: c.endpoints, Prefix: c.prefix, SnapshotEntries: c.snapshots,
 		Dial: func(ctx context.Context, to string) (net.Conn, error) { return c.net.Dial(ctx, h.cfg.Name, to) },
 	}
