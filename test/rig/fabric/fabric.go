@@ -8,7 +8,7 @@
 //
 // It knows nothing of the product.
 //
-// Files: fabric.go (rules), namespaces.go, proxies.go.
+// Files: fabric.go (rules), namespaces.go, proxies.go, link.go (a fast path with only a delay, for benchmarks).
 package fabric
 
 import (

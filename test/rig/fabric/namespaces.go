@@ -120,19 +120,28 @@ func onThread(fn func() error) error {
 	return fn()
 }
 
-// openDevice makes the interface of the present namespace and returns its other end.
-func openDevice(ip netip.Addr) (*os.File, error) {
-	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("open /dev/net/tun: %w", err)
-	}
+// openTUN creates the interface of the current namespace and returns the descriptor of its other end.
+func openTUN(flags uint16) (int, error) {
 	req, err := unix.NewIfreq(device)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	req.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return 0, fmt.Errorf("open /dev/net/tun: %w", err)
+	}
+	req.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI | flags)
 	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, req); err != nil {
-		return nil, errors.Join(fmt.Errorf("make an interface (it needs CAP_NET_ADMIN): %w", err), unix.Close(fd))
+		return 0, errors.Join(fmt.Errorf("make an interface (it needs CAP_NET_ADMIN): %w", err), unix.Close(fd))
+	}
+	return fd, nil
+}
+
+// openDevice makes the interface of the present namespace and returns its other end.
+func openDevice(ip netip.Addr) (*os.File, error) {
+	fd, err := openTUN(0)
+	if err != nil {
+		return nil, err
 	}
 	f := os.NewFile(uintptr(fd), "tun")
 	if err := configure(ip); err != nil {
