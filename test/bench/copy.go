@@ -17,9 +17,6 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// copyRounds is how often each copy is measured; the bare loop is measured before each.
-const copyRounds = 3
-
 // copies measures the throughput of whole moves: begun, copied, synced, verified, flipped.
 func copies(ctx context.Context, e *env, _ *harness.Cluster) {
 	plain, bareRate := e.copyOnce(ctx, harness.Options{}, 1)
@@ -36,7 +33,7 @@ func copies(ctx context.Context, e *env, _ *harness.Cluster) {
 // copyOnce moves n partitions that hold the size in all to and fro. It returns the medians of the moves and of the bare loop,
 // in megabytes per second.
 func (e *env) copyOnce(ctx context.Context, opts harness.Options, n int) (moved, limit float64) {
-	c, topicID := e.filled(ctx, opts, n)
+	c, topicID := e.filled(ctx, opts, n, e.sizeMiB)
 	defer c.KillAll()
 	return e.against(ctx, c, topicID, n, func(files [][]string) float64 { return bare(ctx, e.dir, files) })
 }
@@ -46,7 +43,7 @@ func (e *env) copyOnce(ctx context.Context, opts harness.Options, n int) (moved,
 func (e *env) against(ctx context.Context, c *harness.Cluster, topicID uint64, n int, other func(files [][]string) float64) (moved, rival float64) {
 	var ours, theirs []float64
 	owner, next := "agent-1", "agent-2"
-	for range copyRounds {
+	for range e.runs {
 		files := segments(c.Process(owner), topicID, n)
 		evictAll(files)
 		t := other(files)
@@ -60,18 +57,22 @@ func (e *env) against(ctx context.Context, c *harness.Cluster, topicID uint64, n
 }
 
 // filled runs a cluster of two agents, the first of which owns the n partitions of "copied".
-func (e *env) filled(ctx context.Context, opts harness.Options, n int) (*harness.Cluster, uint64) {
+func (e *env) filled(ctx context.Context, opts harness.Options, n, mib int) (*harness.Cluster, uint64) {
 	opts.Dir = filepath.Join(e.dir, fmt.Sprintf("cluster-%d-%d", n, time.Now().UnixNano()))
 	c := e.cluster(ctx, opts, 1)
 	t := must.Get(c.API.CreateTopic(ctx, "copied", uint32(n)))
-	fill(ctx, c, harness.NewLedger(), "copied", e.sizeMiB)
+	fill(ctx, c, harness.NewLedger(), "copied", mib)
 	must.Get(c.AddAgent(ctx, "agent-2"))
 	return c, t.GetTopicId()
 }
 
 // fill writes a number of MiB to a topic, all of which its owners have appended on return.
 func fill(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, topic string, mib int) {
-	load := harness.NewLoad(ledger, c.AgentAddresses())
+	var direct []string // not across the delayed link
+	for _, agent := range c.Agents {
+		direct = append(direct, agent.Listen)
+	}
+	load := harness.NewLoad(ledger, direct)
 	const producers, value = 4, 4096
 	for range producers {
 		load.Produce(ctx, harness.Producer{Topic: topic, Batch: 200, Size: value, Records: uint64(mib<<20) / value / producers, Patient: true})
@@ -148,31 +149,24 @@ func rsync(ctx context.Context, e *env, _ *harness.Cluster) {
 		e.add(skipped(name, "MB/s", g, "rsync is not installed"))
 		return
 	}
-	c, topicID := e.filled(ctx, harness.Options{}, 1)
+	c, topicID := e.filled(ctx, harness.Options{}, 1, e.sizeMiB)
 	moved, synced := e.against(ctx, c, topicID, 1, func(files [][]string) float64 {
 		return rsyncOnce(ctx, binary, e.dir, filepath.Dir(files[0][0]))
 	})
 	e.add(compared(name, moved, synced, "MB/s", g, "against rsync --whole-file --fsync from its daemon"))
 }
 
-// rsyncOnce copies a directory and returns bytes per second.
-func rsyncOnce(ctx context.Context, binary, dir, from string) (rate float64) {
-	dir = must.Get(os.MkdirTemp(dir, "rsync-"))
-	defer os.RemoveAll(dir)
-	address := harness.FreeAddress()
-	_, port, err := net.SplitHostPort(address)
+// serveRsync runs a daemon that serves the directory from as the module "from". It keeps its configuration in dir.
+func serveRsync(ctx context.Context, dir, address, from string) (stop func()) {
+	host, port, err := net.SplitHostPort(address)
 	must.Do(err)
 	conf := filepath.Join(dir, "rsyncd.conf")
-	// Started by root it would give its rights up, and with them the files.
-	text := fmt.Sprintf("use chroot = no\naddress = 127.0.0.1\nport = %s\nuid = %d\ngid = %d\n[from]\npath = %s\nread only = yes\n",
-		port, os.Getuid(), os.Getgid(), from)
+	// Without uid and gid, a daemon that root starts would drop its access to the files.
+	text := fmt.Sprintf("use chroot = no\nreverse lookup = no\nlog file = /dev/null\naddress = %s\nport = %s\n"+
+		"uid = %d\ngid = %d\n[from]\npath = %s\nread only = yes\n", host, port, os.Getuid(), os.Getgid(), from)
 	must.Do(os.WriteFile(conf, []byte(text), 0o600))
-	daemon := exec.CommandContext(ctx, binary, "--daemon", "--no-detach", "--config", conf)
+	daemon := exec.CommandContext(ctx, "rsync", "--daemon", "--no-detach", "--config", conf)
 	must.Do(daemon.Start())
-	defer func() {
-		_ = daemon.Process.Kill()
-		_ = daemon.Wait() // it was killed
-	}()
 	must.Do(harness.Poll(ctx, "rsync's daemon listens", func() error {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
@@ -180,6 +174,18 @@ func rsyncOnce(ctx context.Context, binary, dir, from string) (rate float64) {
 		}
 		return conn.Close()
 	}))
+	return func() {
+		_ = daemon.Process.Kill()
+		_ = daemon.Wait() // it was killed
+	}
+}
+
+// rsyncOnce copies a directory and returns bytes per second.
+func rsyncOnce(ctx context.Context, binary, dir, from string) (rate float64) {
+	dir = must.Get(os.MkdirTemp(dir, "rsync-"))
+	defer os.RemoveAll(dir)
+	address := harness.FreeAddress()
+	defer serveRsync(ctx, dir, address, from)()
 	to := filepath.Join(dir, "to")
 	began := time.Now()
 	cmd := exec.CommandContext(ctx, binary, "--recursive", "--whole-file", "--fsync", "rsync://"+address+"/from/", to)
@@ -188,7 +194,7 @@ func rsyncOnce(ctx context.Context, binary, dir, from string) (rate float64) {
 	}
 	took := time.Since(began)
 	var bytes int64
-	err = filepath.WalkDir(to, func(_ string, d os.DirEntry, err error) error {
+	err := filepath.WalkDir(to, func(_ string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}

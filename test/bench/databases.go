@@ -83,7 +83,7 @@ func (e *env) pauses(ctx context.Context, kind, name string, db database) {
 
 	c := e.cluster(ctx, harness.Options{Dir: filepath.Join(dir, "cluster")}, 0)
 	defer c.KillAll()
-	topic := run.adopt(ctx, c)
+	topic := run.adopt(ctx, c, dbNode.Driver)
 	goal := goal{"<= 1.5x + 100", func(r Row) bool { return r.Value <= 1.5**r.Against+100 }}
 	for _, writers := range writerCounts {
 		e.log("%s: moves, writers: %d", name, writers)
@@ -113,9 +113,9 @@ type pauseRun struct {
 	longest time.Duration // between any two acknowledgements
 }
 
-func (r *pauseRun) adopt(ctx context.Context, c *harness.Cluster) (topic uint64) {
+func (r *pauseRun) adopt(ctx context.Context, c *harness.Cluster, driver func(dbNode) string) (topic uint64) {
 	for i, node := range r.nodes {
-		agent := must.Get(c.AddAgent(ctx, fmt.Sprint("agent-", i), "--stores", "db="+node.Driver(), "--stores-dir", node.Dir))
+		agent := must.Get(c.AddAgent(ctx, fmt.Sprint("agent-", i), "--stores", "db="+driver(node), "--stores-dir", node.Dir))
 		must.Do(harness.Poll(ctx, "the agent has its store", func() error {
 			return harness.Check(len(must.Get(c.API.Members(ctx))[agent.Name].GetNode().GetStores()) == 1, "it has none")
 		}))

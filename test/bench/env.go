@@ -27,6 +27,7 @@ type env struct {
 	dbMoves                 int
 	round                   time.Duration
 	sink                    sink
+	transferOptions
 
 	// Of the group that runs.
 	name  string

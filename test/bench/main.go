@@ -24,6 +24,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
@@ -45,8 +46,11 @@ var groups = []group{
 	{"parts", "a synced write, a commit", 0, parts},
 	{"copy", "copying 2 GiB: one partition, eight at once, with TLS", without, copies},
 	{"rsync", "the same against rsync", without, rsync},
-	{"tree", "a file move of 5,000 small files against rsync", 0, trees(5_000)},
-	{"large-tree", "the same with 200,000 files", 0, trees(200_000)},
+	{"remote-copy", "copying 500 MB at 20 ms RTT, against bare TCP and TLS streams", without, remoteCopies},
+	{"tree", "a file move of 5,000 small files at 0, 2 and 20 ms RTT, against rsync", without, smallTrees},
+	{"large-tree", "the same with 200,000 files at 20 ms RTT", without, largeTrees},
+	{"sparse", "a file move of a nearly empty file of 379 GiB", without, sparseFiles},
+	{"postgresql-files", "the write pause of a PostgreSQL file move", without, postgresFileMoves},
 	{"freeze", "how long a partition is frozen, by size and write rate", 2, freezes},
 	{"redis", "the write pause of a Redis move, against a scripted switchover", without, redisPauses},
 	{"postgresql", "the same for PostgreSQL", without, postgresPauses},
@@ -101,10 +105,14 @@ func run() error {
 	flag.IntVar(&e.assignments, "assignments", 1_000_000, "assignments of the restart")
 	flag.IntVar(&e.agents, "agents", 10_000, "agents of the watches and heartbeats, at most")
 	flag.DurationVar(&e.round, "round", 3*time.Second, "how long each round of proposals or heartbeats takes")
+	e.registerFlags()
 	flag.Parse()
+	if e.runs < 1 {
+		return errors.New("-runs must be at least 1")
+	}
 	if *list {
 		for _, g := range groups {
-			fmt.Printf("%-10s %s\n", g.name, g.what)
+			fmt.Printf("%-16s %s\n", g.name, g.what)
 		}
 		return nil
 	}
@@ -120,11 +128,15 @@ func run() error {
 			return err
 		}
 	}
+	closeLink, err := e.openLink(chosen)
+	if err != nil {
+		return err
+	}
 	e.sink = &table{w: os.Stdout}
 	if *asJSON {
 		e.sink = lines{json.NewEncoder(os.Stdout)}
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var errs []error
 	for _, g := range chosen {
@@ -133,7 +145,7 @@ func run() error {
 			break
 		}
 	}
-	return errors.Join(append(errs, e.sink.end())...)
+	return errors.Join(append(errs, e.sink.end(), closeLink())...)
 }
 
 // choose returns the groups that are named, in their own order.

@@ -1,17 +1,23 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/naradctl/naradctl-plane/driver"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
@@ -30,43 +36,122 @@ func (plainFiles) Files(context.Context, driver.Partition, time.Duration) (drive
 	return driver.Files{}, nil
 }
 
-// trees compares file moves of many 4 KiB files with a local rsync, alternating between the two.
-func trees(files int) func(context.Context, *env, *harness.Cluster) {
-	return func(ctx context.Context, e *env, c *harness.Cluster) {
-		for _, name := range []string{"agent-1", "agent-2"} {
-			server := httptest.NewServer(driver.Handler(plainFiles{}))
-			defer server.Close()
-			must.Get(c.AddAgent(ctx, name, "--stores", "files="+server.Listener.Addr().String()))
-			must.Do(harness.Poll(ctx, "the agent has its store", func() error {
-				return harness.Check(len(must.Get(c.API.Members(ctx))[name].GetNode().GetStores()) == 1, "it has none")
-			}))
-		}
-		var moved, frozen, copied, unchanged []float64
-		for round := range copyRounds {
-			topic := fmt.Sprint("tree", round)
-			dir := filepath.Join(e.dir, topic)
-			writeTree(dir, files)
-			must.Get(c.CLI(ctx, "store", "adopt", topic, "--store", "files", "--node", "agent-1", "--dir", dir,
-				"--start", "--timeout", "5m"))
-			timeScript(ctx, `sync -f "$0" && sleep 1`, dir) // files younger than a second count as being written
-			copied = append(copied, timeScript(ctx, `rsync -a "$0/" "$0.rsync" && sync -f "$0.rsync"`, dir))
-			unchanged = append(unchanged, timeScript(ctx, `rsync -a "$0/" "$0.rsync"`, dir))
-
-			id := must.Get(c.API.Assignments(ctx, topic))[0].GetPartition().GetTopicId()
-			stop := e.profile(ctx, fmt.Sprint("tree-", files), c.Agents...)
-			must.Do(ended(ctx, c, id, 0, must.Get(c.API.StartMove(ctx, topic, 0, "agent-2"))))
-			stop()
-			s := stats(ctx, c, topic)[0]
-			moved = append(moved, milli(s.GetDuration().AsDuration()))
-			frozen = append(frozen, milli(s.GetFreeze().AsDuration()))
-		}
-		_, source := memory(c.Agents[0].PID())
-		_, destination := memory(c.Agents[1].PID())
-		name := fmt.Sprintf("%d files of 4 KiB", files)
-		e.add(compared("move of "+name, median(moved), median(copied), "ms", ratioAtMost(1), "against rsync -a and one sync"),
-			compared("freeze of "+name, median(frozen), median(unchanged), "ms", ratioAtMost(1), "against a no-op rsync"),
-			row("agent memory, "+name, max(source, destination)/(1<<20), "MiB", valueAtMost(300), "peak RSS of either agent"))
+// fileCluster starts a cluster whose two agents have the store "files". Old copies are kept, so that deleting them
+// does not disturb the next measurement.
+func (e *env) fileCluster(ctx context.Context, opts harness.Options) *harness.Cluster {
+	opts.Dir = must.Get(os.MkdirTemp(e.dir, "cluster-"))
+	c := e.cluster(ctx, opts, 0)
+	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{ReclaimAfter: durationpb.New(time.Hour)}))
+	for _, name := range []string{"agent-1", "agent-2"} {
+		server := httptest.NewServer(driver.Handler(plainFiles{}))
+		e.atEnd = append(e.atEnd, server.Close)
+		must.Get(c.AddAgent(ctx, name, "--stores", "files="+server.Listener.Addr().String()))
+		must.Do(harness.Poll(ctx, "the agent has its store", func() error {
+			return harness.Check(len(must.Get(c.API.Members(ctx))[name].GetNode().GetStores()) == 1, "it has none")
+		}))
 	}
+	return c
+}
+
+// adoptFiles makes dir the only partition of a topic, on the first agent.
+func adoptFiles(ctx context.Context, c *harness.Cluster, topic, dir string) {
+	must.Get(c.CLI(ctx, "store", "adopt", topic, "--store", "files", "--node", "agent-1", "--dir", dir,
+		"--start", "--timeout", "5m"))
+	must.Do(c.API.AwaitOpen(ctx, topic))
+	timeScript(ctx, `sync -f "$0" && sleep 1`, dir) // files younger than a second count as being written
+}
+
+// timeMove moves a topic's first partition. The duration runs from the request to the flip, or from the destination's
+// first step until it serves, whichever is longer.
+func (e *env) timeMove(ctx context.Context, c *harness.Cluster, topic, to string) (time.Duration, *planev1.MoveRecord) {
+	defer e.profile(ctx, e.name, c.Agents...)()
+	start := time.Now()
+	move := must.Get(c.API.StartMove(ctx, topic, 0, to))
+	var record *planev1.MoveRecord
+	must.Do(harness.Poll(ctx, "the move ends", func() error {
+		for _, record = range must.Get(c.API.Moves(ctx, true)).GetHistory() {
+			if record.GetMoveId() == move && record.GetStats() != nil {
+				return nil
+			}
+		}
+		if time.Since(start) > e.moveTimeout {
+			moves := must.Get(c.CLI(ctx, "cluster", "moves", "-o", "wide"))
+			return harness.Fatal(fmt.Errorf("it took longer than -move-timeout:\n%s", moves))
+		}
+		return errors.New("it has not")
+	}))
+	must.Do(harness.Check(record.GetKind() == planev1.OutcomeKind_OUTCOME_KIND_FLIPPED, "the move failed: %v", record))
+	return max(record.GetEndedAt().AsTime().Sub(start), record.GetStats().GetDuration().AsDuration()), record
+}
+
+func smallTrees(ctx context.Context, e *env, _ *harness.Cluster) {
+	e.trees(ctx, 5_000, reported, 0, 2*time.Millisecond, 20*time.Millisecond)
+}
+
+func largeTrees(ctx context.Context, e *env, _ *harness.Cluster) {
+	withinTwo := goal{"ratio 0.5..2", func(r Row) bool { return r.Ratio != nil && *r.Ratio >= 0.5 && *r.Ratio <= 2 }}
+	e.trees(ctx, 200_000, withinTwo, 20*time.Millisecond)
+}
+
+// treeSamples has one value per run: milliseconds, or MiB for memory.
+type treeSamples struct{ move, freeze, estimate, rsync, noopRsync, memory []float64 }
+
+// trees compares file moves of many 4 KiB files with rsync across the same link, alternating between the two.
+func (e *env) trees(ctx context.Context, files int, estimateGoal goal, rtts ...time.Duration) {
+	files = cmp.Or(e.treeFiles, files)
+	name := fmt.Sprintf("%d files of 4 KiB", files)
+	if _, err := exec.LookPath("rsync"); err != nil {
+		e.add(skipped(name, "ms", ratioAtMost(1), "rsync is not installed"))
+		return
+	}
+	tree := filepath.Join(e.dir, "tree")
+	writeTree(tree, files)
+	e.eachRTT(name, rtts, func(name string) {
+		var s treeSamples
+		for range e.runs {
+			tree = e.moveTree(ctx, tree, &s)
+		}
+		freeze := median(s.freeze)
+		estimate := compared("estimated freeze of "+name, median(s.estimate), freeze, "ms", estimateGoal,
+			"a dry run against the real freeze")
+		if estimate.Value == 0 {
+			estimate = skipped(estimate.Name, "ms", estimateGoal, "the dry run gave no estimate")
+		}
+		e.add(compared("move of "+name, median(s.move), median(s.rsync), "ms", ratioAtMost(1), "against rsync -a and sync"),
+			compared("freeze of "+name, freeze, median(s.noopRsync), "ms", ratioAtMost(1), "against a no-op rsync"),
+			estimate,
+			row("agent memory, "+name, slices.Max(s.memory), "MiB", valueAtMost(300), "peak RSS of either agent"))
+	})
+}
+
+// moveTree copies a cached tree with rsync and then moves it in a new cluster. It returns rsync's copy, which serves
+// as the next run's tree.
+func (e *env) moveTree(ctx context.Context, tree string, s *treeSamples) (copied string) {
+	c := e.fileCluster(ctx, e.acrossLink("--insecure"))
+	defer c.KillAll()
+
+	// rsync runs before the adoption, so that it does not compete with an agent's scan of the tree.
+	daemon := linkPlacement()
+	defer serveRsync(ctx, c.Dir, daemon.Listen, tree)()
+	copied = must.Get(os.MkdirTemp(e.dir, "tree-"))
+	pull := "rsync -a rsync://" + daemon.Advertise + `/from/ "$0"`
+	timeScript(ctx, `sync -f "$0"`, tree)
+	s.rsync = append(s.rsync, timeScript(ctx, pull+` && sync -f "$0"`, copied))
+	s.noopRsync = append(s.noopRsync, timeScript(ctx, pull, copied))
+
+	adoptFiles(ctx, c, "tree", tree)
+	dryRun := &planev1.PlanMovesRequest{Topic: "tree", To: "agent-2"}
+	plan := must.Get(harness.ClientsOf(must.Get(leaderAddress(ctx, c))).PlanMoves(ctx, dryRun))
+	s.estimate = append(s.estimate, milli(plan.GetRequested().GetForecast().GetPause().AsDuration()))
+	elapsed, record := e.timeMove(ctx, c, "tree", "agent-2")
+	s.move = append(s.move, milli(elapsed))
+	s.freeze = append(s.freeze, milli(record.GetStats().GetFreeze().AsDuration()))
+	_, source := memory(c.Agents[0].PID())
+	_, destination := memory(c.Agents[1].PID())
+	s.memory = append(s.memory, max(source, destination)/(1<<20))
+	e.log("move %.0f ms, rsync %.0f; freeze %.0f, no-op rsync %.0f; source %.0f MiB, destination %.0f MiB",
+		s.move, s.rsync, s.freeze, s.noopRsync, source/(1<<20), destination/(1<<20))
+	return copied
 }
 
 func writeTree(root string, files int) {

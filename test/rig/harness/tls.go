@@ -71,7 +71,7 @@ func TLSArgs(dir string) []string {
 
 // SecureWith makes an authority and one certificate that all parts share, turns the harness to TLS with it, as Secure does, Reach included, and
 // returns the arguments of daemons.
-func SecureWith(dir string) ([]string, error) {
+func SecureWith(dir string, changes ...func(*x509.Certificate)) ([]string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func SecureWith(dir string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	cert, err := a.Issue(dir, "part")
+	cert, err := a.Issue(dir, "part", changes...)
 	if err != nil {
 		return nil, err
 	}
