@@ -81,7 +81,9 @@ func (c *Client) attemptAgent(
 ) error {
 	switch r := req.(type) {
 	case *nodev1.ConsumeRequest:
-		return c.attemptConsume(ctx, address, spec, r, res)
+		err := c.attemptConsume(ctx, address, last, spec, r, res)
+		c.routes.consumed(r, res.(*nodev1.ConsumeResponse), err)
+		return err
 	case *nodev1.ProduceRequest:
 		req = c.queueIfOwnerHung(r)
 		if !last {
@@ -124,7 +126,7 @@ func (c *Client) queueIfOwnerHung(req *nodev1.ProduceRequest) *nodev1.ProduceReq
 // attemptConsume does not cancel a Consume that times out, because a hung agent may still reserve records for it. It
 // awaits the answer in the background and releases them.
 func (c *Client) attemptConsume(
-	ctx context.Context, address string, spec connect.Spec, req *nodev1.ConsumeRequest, res proto.Message,
+	ctx context.Context, address string, last bool, spec connect.Spec, req *nodev1.ConsumeRequest, res proto.Message,
 ) error {
 	agent, timeout := c.agents.Conns.At(address), c.attemptTimeout(req)
 	if info, ok := connect.CallInfoForClientContext(ctx); ok && info.RequestHeader().Len() > 0 {
@@ -143,11 +145,16 @@ func (c *Client) attemptConsume(
 			release(detached, agent, req.GetTopic(), answer.GetRecords())
 		}
 	}()
+	patience, giveUp := context.WithTimeout(context.Background(), timeout)
+	defer giveUp()
+	if !last && req.GetWait().AsDuration() > pollProbeInterval {
+		defer time.AfterFunc(pollProbeInterval, func() { c.monitorPoll(patience, address, giveUp) }).Stop()
+	}
 	select {
 	case err := <-answered:
 		moveFields(res, &answer)
 		return err
-	case <-time.After(timeout):
+	case <-patience.Done():
 		close(abandoned)
 		stop := context.AfterFunc(c.routes.ctx, cancel) // Close ends the wait
 		context.AfterFunc(detached, func() { stop() })

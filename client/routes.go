@@ -41,7 +41,8 @@ func (r *routes) close() {
 // agents returns whom to ask about a topic: the owners of its partitions, then other living nodes, then those that drain.
 // It waits for the controllers' first answer, until ctx ends or no controller could be reached.
 //
-// The first is the node for the request's keys or partition, or else the owner of a random partition.
+// The first is the node for the request's keys or partition, the node for long polls, or else the owner of a
+// random partition.
 func (r *routes) agents(ctx context.Context, req any) ([]string, error) {
 	topic := ""
 	if t, ok := req.(interface{ GetTopic() string }); ok {
@@ -59,6 +60,10 @@ func (r *routes) agents(ctx context.Context, req any) ([]string, error) {
 				return node
 			}
 			return t.ownerUnlessDraining(t.sticky(time.Now()))
+		}
+	case *nodev1.ConsumeRequest:
+		if req.GetWait().AsDuration() > 0 {
+			first = func() string { return t.ownerUnlessDraining(t.pollNumber.Load()) }
 		}
 	case interface{ GetPartition() uint32 }:
 		first = func() string { return t.mu.owners[req.GetPartition()] }
@@ -86,6 +91,9 @@ func (r *routes) table(topic string) (*table, error) {
 
 // table is the routes of one topic.
 type table struct {
+	// pollNumber selects the partition whose owner serves long polls; see routes.consumed.
+	pollNumber atomic.Uint64
+
 	mu struct {
 		sync.Mutex
 		changed chan struct{} // closed by the next change of what follows
@@ -116,6 +124,7 @@ func (t *table) sticky(now time.Time) uint64 {
 
 func newTable() *table {
 	t := &table{}
+	t.pollNumber.Store(rand.Uint64())
 	t.mu.changed = make(chan struct{})
 	t.mu.pins = map[uint64]pin{}
 	return t

@@ -8,6 +8,7 @@ import (
 	"os/user"
 	"slices"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect/v2"
 	"github.com/google/uuid"
@@ -104,7 +105,14 @@ func (a *app) limit(ctx context.Context, waits bool) (context.Context, context.C
 // call asks the controllers or the agents until one answers with a result or a refusal, or --timeout has passed. Each mutation gets an id,
 // so that repeating it elsewhere after an unknown outcome does nothing twice.
 func call[Q, R any](ctx context.Context, a *app, method func(clients, context.Context, *Q) (*R, error), req *Q) (*R, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	return callWithin(ctx, a, a.timeout, method, req)
+}
+
+// callWithin is call with a timeout other than --timeout.
+func callWithin[Q, R any](
+	ctx context.Context, a *app, timeout time.Duration, method func(clients, context.Context, *Q) (*R, error), req *Q,
+) (*R, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, err := a.connect()
 	if err != nil {

@@ -19,6 +19,9 @@ import (
 // consumeWait is how long a consume waits for a first record.
 const consumeWait = time.Second
 
+// idleWait replaces consumeWait while --follow has nothing to print or report. Each poll costs requests to every owner.
+const idleWait = 25 * time.Second
+
 // followWarningAfter keeps --follow quiet about the brief unavailability of a move or restart.
 const followWarningAfter = 10 * time.Second
 
@@ -97,7 +100,7 @@ func (c *consume) run(ctx context.Context) error {
 		if c.max > 0 {
 			request.MaxRecords = uint32(min(batchRecords, c.max-c.printed))
 		}
-		m, err := call(ctx, c.app, clients.Consume, request)
+		m, err := callWithin(ctx, c.app, c.timeout+max(wait-consumeWait, 0), clients.Consume, request)
 		switch {
 		case errors.Is(ctx.Err(), context.DeadlineExceeded) && !c.follow:
 			if last == nil && err != nil {
@@ -107,6 +110,10 @@ func (c *consume) run(ctx context.Context) error {
 			return c.incomplete(last)
 		case ctx.Err() != nil:
 			return nil
+		case err != nil && wait == idleWait:
+			// A failover restarts the wait, which may then outlast the timeout. A real failure recurs in a short poll.
+			wait = consumeWait
+			continue
 		case err != nil:
 			return err
 		}
@@ -129,6 +136,7 @@ func (c *consume) run(ctx context.Context) error {
 			return nil
 		case c.follow:
 			c.warn(m)
+			wait = followWait(m)
 		case !over:
 			wait, c.waitingSince = 0, time.Time{}
 		case c.keepWaiting(m):
@@ -137,6 +145,15 @@ func (c *consume) run(ctx context.Context) error {
 			return c.incomplete(m)
 		}
 	}
+}
+
+// followWait returns the wait of the poll that follows a response. It is short while there are withheld records to
+// report on.
+func followWait(m *nodev1.ConsumeResponse) time.Duration {
+	if len(m.GetRecords()) > 0 || len(m.GetUnavailable()) > 0 {
+		return consumeWait
+	}
+	return idleWait
 }
 
 // mayRecover reports whether a partition is unavailable for a reason other than damage.

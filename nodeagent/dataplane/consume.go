@@ -96,17 +96,23 @@ func (h dataHandler) Consume(ctx context.Context, req *nodev1.ConsumeRequest) (*
 			c.giveBack(ctx, c.resp.GetRecords())
 			return nil, err
 		}
-		if len(c.resp.GetRecords()) > 0 || !time.Now().Before(end) {
+		if len(c.resp.GetRecords()) > 0 || !time.Now().Before(end) || s.router.Gone(c.topic.ID) {
 			return c.answer(), nil
 		}
 		began := time.Now()
 		c.await(ctx, owners, changed, end)
+		if time.Since(began) > maxRoundBackoff {
+			fruitless = 0
+		}
 		// What is offered and not handed out, such as by an owner that just closed, must not spin.
-		if fruitless > 0 && !wait(ctx, s.life.Done(), minTime(began.Add(backoff(fruitless)), end)) {
+		if fruitless > 0 && !wait(ctx, s.life.Done(), minTime(began.Add(min(backoff(fruitless), maxRoundBackoff)), end)) {
 			return c.answer(), nil
 		}
 	}
 }
+
+// maxRoundBackoff bounds the pause between rounds that find nothing, and thus how long it can delay a new record.
+const maxRoundBackoff = 250 * time.Millisecond
 
 // ownerParts is an owner and the partitions to ask it for.
 type ownerParts struct {
@@ -252,16 +258,7 @@ func (c *consumer) await(ctx context.Context, owners []ownerParts, changed <-cha
 	for _, o := range owners {
 		req := c.request(o, 0, wait) // what is left to fetch changes while some still ask
 		c.asking.Go(func() {
-			// A call that waits must not be the probe of a peer: nobody else would ask it meanwhile.
-			p := c.s.peers.to(o.route)
-			if p.failing() {
-				if c.s.answers(ctx, p) {
-					sign <- o.route.Owner
-				}
-				return
-			}
-			resp, err := request(ctx, p, wait+c.s.cfg.RequestTimeout, p.waiting.ConsumeOwned, req)
-			if err == nil && len(resp.GetNotOwned()) < len(o.indexes) {
+			if c.s.pollOwner(ctx, c.s.peers.to(o.route), req) {
 				sign <- o.route.Owner
 			}
 		})
@@ -279,6 +276,20 @@ func (c *consumer) await(ctx context.Context, owners []ownerParts, changed <-cha
 	case <-ctx.Done():
 	case <-c.s.life.Done():
 	}
+}
+
+// pollOwner long-polls an owner and returns true when it is worth asking for records, or false when ctx ends.
+func (s *Service) pollOwner(ctx context.Context, p *peer, req *nodev1.ConsumeOwnedRequest) bool {
+	// A long poll must not be the probe of a circuit breaker, which blocks all other calls meanwhile.
+	if p.failing() {
+		return s.answers(ctx, p)
+	}
+	retryAt := time.Now().Add(maxBackoff)
+	resp, err := request(ctx, p, req.GetWait().AsDuration()+s.cfg.RequestTimeout, p.waiting.ConsumeOwned, req)
+	if err == nil && len(resp.GetNotOwned()) < len(req.GetIndexes()) {
+		return true
+	}
+	return wait(ctx, nil, retryAt)
 }
 
 func (c *consumer) answer() *nodev1.ConsumeResponse {

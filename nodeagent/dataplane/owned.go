@@ -61,6 +61,8 @@ type group struct {
 		nonce uint64
 		// back is closed when reservations ended before their time; nil when nobody waits.
 		back chan struct{}
+		// awaited is the latest expiry for which a waiting consumer has set its timer.
+		awaited time.Time
 	}
 	// committing is held while the position is made durable; waiting callers find it done.
 	committing struct {
@@ -404,6 +406,9 @@ func (o *owned) ready(g *group) (ready bool, next time.Time) {
 	if any && !at.After(now) {
 		return true, now
 	}
+	if at.After(g.mu.awaited) {
+		g.mu.awaited = at
+	}
 	from, room := g.mu.res.fresh()
 	return room > 0 && from < o.log.HWM(), at
 }
@@ -421,11 +426,12 @@ func (g *group) released() <-chan struct{} {
 	return g.mu.back
 }
 
-// wake tells who waits that something can be reserved, if so.
+// wake signals waiting consumers if a reservation has ended, or ends earlier than they expect.
 func (g *group) wake(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if at, any := g.mu.res.nextExpiry(now); any && !at.After(now) && g.mu.back != nil {
+	if at, any := g.mu.res.nextExpiry(now); any && (!at.After(now) || at.Before(g.mu.awaited)) && g.mu.back != nil {
+		g.mu.awaited = time.Time{}
 		close(g.mu.back)
 		g.mu.back = nil
 	}

@@ -85,6 +85,9 @@ func (h ownerHandler) ConsumeOwned(ctx context.Context, req *nodev1.ConsumeOwned
 			len(resp.GetNotOwned()) == len(req.GetIndexes()) {
 			return resp, err
 		}
+		if len(resp.GetNotOwned()) > 0 {
+			w.until = minTime(w.until, s.deps.Now().Add(maxBackoff)) // nothing signals that a closed log was reopened
+		}
 		waitAny(ctx, s.life.Done(), w.changed, minTime(end, w.until))
 		if s.life.Err() != nil {
 			return resp, nil

@@ -38,6 +38,8 @@ type Transport struct {
 		sync.Mutex
 		idle   []*conn // the one that was used last at the end
 		byHTTP time.Time
+		// reaper runs closeUnused. It is set whenever idle is not empty.
+		reaper *time.Timer
 	}
 }
 
@@ -154,12 +156,26 @@ func (t *Transport) give(c *conn) {
 	c.used = time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	old := 0
-	for old < len(t.mu.idle) && c.used.Sub(t.mu.idle[old].used) > unusedFor {
-		_ = t.mu.idle[old].Close() // nobody uses it
-		old++
+	t.mu.idle = append(t.mu.idle, c)
+	if t.mu.reaper == nil {
+		t.mu.reaper = time.AfterFunc(unusedFor, t.closeUnused)
 	}
-	t.mu.idle = append(t.mu.idle[old:], c)
+}
+
+// closeUnused closes the connections that have been idle for unusedFor, and schedules itself for the next one.
+func (t *Transport) closeUnused() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for len(t.mu.idle) > 0 {
+		oldest := t.mu.idle[0]
+		if left := unusedFor - time.Since(oldest.used); left > 0 {
+			t.mu.reaper.Reset(left)
+			return
+		}
+		_ = oldest.Close() // no call is using it
+		t.mu.idle = t.mu.idle[1:]
+	}
+	t.mu.idle, t.mu.reaper = nil, nil
 }
 
 // CloseIdle closes the connections that are not in use.
