@@ -244,6 +244,7 @@ bench-json: bench-build ## the same with JSON output
 bench-build: build
 	@$(NEED) redis-server postgres
 	@$(GO) build -o $(BIN)/bench ./test/bench
+	@test/released/build.sh $(BIN)/naradctl-plane-previous || echo "bench: no comparison with the previous release" >&2
 	@cd test/bench/rivals && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3 && \
 	  $(GO) build -o $(CURDIR)/$(BIN)/nats-server github.com/nats-io/nats-server/v2 && $(GO) build -o $(CURDIR)/$(BIN)/rivals . || \
 	  echo "bench: etcd and NATS can't be built; their rows will be skipped" >&2

@@ -16,7 +16,22 @@ import (
 )
 
 // drains takes an agent away while it owns partitions that were never written: what a move costs beside its bytes.
-func drains(ctx context.Context, e *env, c *harness.Cluster) {
+func drains(ctx context.Context, e *env, _ *harness.Cluster) {
+	rates, costs := map[bool][]float64{}, map[bool][]float64{}
+	e.alternate(ctx, 2, func(c *harness.Cluster, current bool) {
+		rate, cost := drainOnce(ctx, e, c)
+		rates[current] = append(rates[current], rate)
+		costs[current] = append(costs[current], cost)
+	})
+	name := fmt.Sprintf("%d empty partitions drained", e.drained)
+	e.add(
+		againstPrevious(name, rates[true], rates[false], "moves/s", ratioAtLeast(2)),
+		againstPrevious("CPU time of all daemons per drained partition", costs[true], costs[false], "ms", reported),
+	)
+}
+
+// drainOnce returns the moves per second and the milliseconds of CPU time per move.
+func drainOnce(ctx context.Context, e *env, c *harness.Cluster) (rate, cost float64) {
 	must.Get(c.API.CreateTopic(ctx, "drained", uint32(2*e.drained)))
 	e.log("%d partitions are made", 2*e.drained)
 	must.Do(c.API.AwaitOpen(ctx, "drained"))
@@ -30,8 +45,8 @@ func drains(ctx context.Context, e *env, c *harness.Cluster) {
 	decommission(ctx, c, "agent-2")
 	took, cpu := time.Since(began), cpuTime(c)-before
 	stop()
-	note := fmt.Sprintf("%d moves in %s, %.1f ms of processor time each, of all daemons", moves, took.Round(time.Second/10), milli(cpu)/float64(moves))
-	e.add(row(fmt.Sprintf("%d empty partitions drained", e.drained), float64(moves)/took.Seconds(), "moves/s", valueAtLeast(200), note))
+	e.log("%d moves in %s", moves, took.Round(time.Second/10))
+	return float64(moves) / took.Seconds(), milli(cpu) / float64(moves)
 }
 
 const (

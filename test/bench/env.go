@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -24,6 +25,8 @@ type env struct {
 	sizeMiB, moves, drained int
 	assignments, agents     int
 	redisKeys, pgScales     string
+	previous                string
+	idleAgents              int
 	dbMoves                 int
 	round                   time.Duration
 	sink                    sink
@@ -134,7 +137,7 @@ func load() float64 {
 // cluster runs three controllers and some agents with default settings, but that nothing is rebalanced and that stale copies
 // go at once. It ends with the group.
 func (e *env) cluster(ctx context.Context, opts harness.Options, agents int) *harness.Cluster {
-	opts.Release, opts.Debug = e.release, e.profiles != ""
+	opts.Release, opts.Debug = cmp.Or(opts.Release, e.release), e.profiles != ""
 	if opts.Dir == "" {
 		opts.Dir = filepath.Join(e.dir, "cluster")
 	}

@@ -65,7 +65,8 @@ var groups = []group{
 	{"heartbeat", "heartbeats of many agents", 0, heartbeats},
 	{"plan", "what planning costs with a million partitions", without, plans},
 	{"restart", "restart, snapshot and restore with a million partitions", 0, restarts},
-	{"drain", "empty partitions drained off a node", 2, drains},
+	{"drain", "empty partitions drained off a node, against the previous release", without, drains},
+	{"idle", "the cost of idle consumers for 50 agents", without, idleConsumers},
 	{"leader", "a killed leader", 0, leaders},
 	{"estimate", "how far the estimate of a drain is off", 3, estimates},
 }
@@ -92,6 +93,7 @@ func run() error {
 	asJSON := flag.Bool("json", false, "print one JSON object for each row")
 	list := flag.Bool("list", false, "list the groups and end")
 	flag.StringVar(&e.release, "release", "bin/naradctl-plane", "the release `binary`")
+	flag.StringVar(&e.previous, "previous", "bin/naradctl-plane-previous", "the previous release's `binary`, if any")
 	flag.StringVar(&e.etcd, "etcd", "bin/etcd", "the etcd `binary`; its rows are skipped when it is not there")
 	flag.StringVar(&e.rivals, "rivals", "bin/rivals", "the `binary` with clients of etcd and NATS, which has NATS's server beside it")
 	flag.StringVar(&e.work, "dir", os.TempDir(), "`directory` to work in; its disk is what is measured")
@@ -102,6 +104,7 @@ func run() error {
 	flag.StringVar(&e.pgScales, "pg-scales", "20,300", "comma-separated pgbench `scales` of the moved PostgreSQL")
 	flag.IntVar(&e.dbMoves, "db-moves", 5, "moves and scripted switchovers for each database size and writer count")
 	flag.IntVar(&e.drained, "drain", 10_000, "empty partitions to drain")
+	flag.IntVar(&e.idleAgents, "idle-agents", 50, "agents in the cluster with idle consumers")
 	flag.IntVar(&e.assignments, "assignments", 1_000_000, "assignments of the restart")
 	flag.IntVar(&e.agents, "agents", 10_000, "agents of the watches and heartbeats, at most")
 	flag.DurationVar(&e.round, "round", 3*time.Second, "how long each round of proposals or heartbeats takes")
