@@ -88,6 +88,12 @@ func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 		if err := o.log.AppendFill(context.WithoutCancel(ctx), records); err != nil {
 			return err
 		}
+		// Continue with the next missing range, unless there was another loss since the operator's request.
+		if next+uint64(len(records)) == uint64(fill.Until) && o.log.GoOn(fill.Child, 0, 0).History == fill.History {
+			if _, _, err := s.fillOne(ctx, o, fill.Child, false, ask); err != nil {
+				return err
+			}
+		}
 	}
 	return ctx.Err()
 }
@@ -110,6 +116,13 @@ func (h followHandler) ReadBack(_ context.Context, req *nodev1.ReadBackRequest) 
 	}
 	from, until := l.Beyond(req.GetHistory(), cluster.Offset(req.GetParted()))
 	answer := &nodev1.ReadBackResponse{From: uint64(from), Until: uint64(until)}
+	if tracker, ok := l.(lossTracker); ok && len(req.GetLosses()) > 0 {
+		ranges, missing := tracker.Missing(req.GetLosses())
+		answer = &nodev1.ReadBackResponse{Missing: &missing}
+		if len(ranges) > 0 {
+			answer.From, answer.Until = uint64(ranges[0].From), uint64(ranges[0].To)
+		}
+	}
 	if req.Next == nil {
 		return answer, nil
 	}
@@ -157,15 +170,15 @@ func (h followHandler) FillTopic(ctx context.Context, req *nodev1.FillTopicReque
 func (s *Service) fillHere(ctx context.Context, topic, from cluster.TopicID, dryRun bool) *nodev1.FillTopicResponse {
 	out := &nodev1.FillTopicResponse{}
 	for _, o := range s.ownedOf(topic) {
-		fill, restored, err := s.fillOne(ctx, o, from, dryRun, s.askFollower)
+		records, restored, err := s.fillOne(ctx, o, from, dryRun, s.askFollower)
 		if err != nil {
 			out.Unavailable = append(out.Unavailable, err.Error())
 			continue
 		}
-		if n := uint64(fill.Until - fill.From); n > 0 {
+		if records > 0 {
 			out.Partitions++
-			out.Records, out.Restored = out.Records+n, out.Restored+restored
-			if restored == n {
+			out.Records, out.Restored = out.Records+records, out.Restored+restored
+			if restored == records {
 				out.Filled++
 			}
 		}
@@ -173,20 +186,37 @@ func (s *Service) fillHere(ctx context.Context, topic, from cluster.TopicID, dry
 	return out
 }
 
-func (s *Service) fillOne(ctx context.Context, o *owned, from cluster.TopicID, dryRun bool, ask readBack) (partitionlog.Fill, uint64, error) {
+// fillOne starts restoring the first range that a partition is missing. It returns the number of records to restore
+// since the latest loss, and how many of them are restored.
+func (s *Service) fillOne(
+	ctx context.Context, o *owned, from cluster.TopicID, dryRun bool, ask readBack,
+) (records, restored uint64, err error) {
 	r := o.log.GoOn(from, 0, 0)
-	if f, restored, ok := o.log.Filling(); ok && f.History == r.History || r.History == 0 {
-		return f, restored, nil
+	if r.History == 0 {
+		return 0, 0, nil
 	}
-	has, err := ask(ctx, cluster.PartitionID{Topic: from, Index: o.partition.Index}, &nodev1.ReadBackRequest{
+	req := &nodev1.ReadBackRequest{
 		TopicId: uint64(from), Index: o.partition.Index, History: r.History, Parted: uint64(r.Parted),
-	})
+	}
+	if tracker, ok := o.log.(lossTracker); ok {
+		req.Losses = tracker.Losses(from)
+		restored = tracker.Restored(from, r.History)
+	}
+	has, err := ask(ctx, cluster.PartitionID{Topic: from, Index: o.partition.Index}, req)
 	if err != nil {
-		return partitionlog.Fill{}, 0, err
+		return 0, 0, err
 	}
-	f := partitionlog.Fill{Child: from, History: r.History, From: cluster.Offset(has.GetFrom()), Until: cluster.Offset(has.GetUntil())}
-	if dryRun || f.From == f.Until {
-		return f, 0, nil
+	records = restored + has.GetMissing()
+	if has.Missing == nil { // an earlier release returns the same range before and after a fill
+		if f, done, ok := o.log.Filling(); ok && f.History == r.History {
+			return uint64(f.Until - f.From), done, nil
+		}
+		records = has.GetUntil() - has.GetFrom()
 	}
-	return f, 0, o.log.BeginFill(ctx, f)
+	if dryRun || has.GetFrom() == has.GetUntil() {
+		return records, restored, nil
+	}
+	return records, restored, o.log.BeginFill(ctx, partitionlog.Fill{
+		Child: from, History: r.History, From: cluster.Offset(has.GetFrom()), Until: cluster.Offset(has.GetUntil()),
+	})
 }

@@ -45,6 +45,7 @@ type follower struct {
 	child  cluster.PartitionID
 	parent cluster.PartitionID
 	ask    readOn
+	wait   time.Duration // how long the next request waits for new records
 	mu     struct {
 		sync.Mutex
 		behind, missed, ahead uint64
@@ -59,7 +60,7 @@ type readOn func(context.Context, *nodev1.ReadOnRequest) (*nodev1.ReadOnResponse
 // Take has a partition here take what comes next of the one that it follows, once. It is for who lets partitions follow by hand instead of
 // calling Run; ask brings the question to the owner of parent.
 func (s *Service) Take(ctx context.Context, child, parent cluster.PartitionID, ask readOn) error {
-	return (&follower{s: s, child: child, parent: parent, ask: ask}).take(ctx)
+	return (&follower{s: s, child: child, parent: parent, ask: ask, wait: followWait}).take(ctx)
 }
 
 // Following sums up the partitions of this node that follow another topic's.
@@ -160,6 +161,9 @@ func (f *follower) run(ctx context.Context) {
 
 // take asks for what comes next and appends it. How far it is needs no note: see partitionlog.Mark.
 func (f *follower) take(ctx context.Context) error {
+	// After a failure the next request does not wait, or an idle parent would keep the old error in the status.
+	patience := f.wait
+	f.wait = 0
 	l, err := f.s.deps.Logs(f.child)
 	if err != nil {
 		return err
@@ -167,7 +171,7 @@ func (f *follower) take(ctx context.Context) error {
 	at, began := l.Followed()
 	answer, err := f.ask(ctx, &nodev1.ReadOnRequest{
 		TopicId: uint64(f.parent.Topic), Index: f.parent.Index, FollowerId: uint64(f.child.Topic), Fresh: !began,
-		History: at.History, Next: uint64(at.From), Wait: durationpb.New(followWait),
+		History: at.History, Next: uint64(at.From), Wait: durationpb.New(patience),
 	})
 	if err != nil {
 		return err
@@ -188,9 +192,15 @@ func (f *follower) take(ctx context.Context) error {
 		first += cluster.Offset(n)
 	}
 	ahead := uint64(0)
-	if !answer.GetFilled() {
+	if tracker, ok := l.(lossTracker); ok && len(answer.GetLosses()) > 0 {
+		_, ahead = tracker.Missing(answer.GetLosses())
+	} else if !answer.GetFilled() {
 		from, until := l.Beyond(answer.GetHistory(), cluster.Offset(answer.GetParted()))
 		ahead = uint64(until - from)
+	}
+	f.wait = followWait
+	if ahead > 0 {
+		f.wait = followTick // to notice the progress of a fill
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -261,6 +271,9 @@ func (h followHandler) ReadOn(ctx context.Context, req *nodev1.ReadOnRequest) (*
 			return nil, err
 		}
 		answer := &nodev1.ReadOnResponse{History: r.History, First: uint64(from), Missed: r.Missed, End: uint64(l.HWM()), Parted: uint64(r.Parted), Filled: r.Filled}
+		if tracker, ok := l.(lossTracker); ok && r.History != 0 {
+			answer.Losses = tracker.Losses(cluster.TopicID(req.GetFollowerId()))
+		}
 		if r.End > from {
 			records, err := l.Read(from, int(min(followRecords, r.End-from)), followBytes)
 			if err != nil {

@@ -40,6 +40,15 @@ type Log interface {
 	Filling() (f partitionlog.Fill, restored uint64, ok bool)
 }
 
+// lossTracker is an optional interface of a Log. Without it, only the latest loss of a followed log is known.
+type lossTracker interface {
+	Losses(follower cluster.TopicID) []string
+	Restored(follower cluster.TopicID, history uint64) uint64
+	Missing(losses []string) (cluster.OffsetRanges, uint64)
+}
+
+var _ lossTracker = (*partitionlog.Log)(nil)
+
 // Logs returns the open log of a partition; NOT_OWNER when it is not served here.
 type Logs func(cluster.PartitionID) (Log, error)
 

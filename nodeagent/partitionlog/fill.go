@@ -39,7 +39,7 @@ func (l *Log) fillsLocked() []Fill {
 			out = append(out, f)
 		}
 	}
-	slices.SortFunc(out, func(a, b Fill) int { return cmp.Compare(a.At, b.At) })
+	slices.SortFunc(out, func(a, b Fill) int { return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.end(), b.end())) })
 	return out
 }
 
@@ -63,8 +63,8 @@ func (l *Log) resumeFill() {
 	l.queue.filling = ok && restored < uint64(f.Until-f.From)
 }
 
-// BeginFill notes durably what is to come back, and refuses the appends of all others until it is there. It changes nothing when the present
-// history was filled already.
+// BeginFill notes durably what is to come back, and refuses the appends of all others until it is there. It changes nothing while another
+// fill is incomplete, or if the range was already restored in this history.
 func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 	l.queue.Lock()
 	if err := l.usableLocked(); err != nil {
@@ -87,13 +87,22 @@ func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 		return ctx.Err()
 	}
 	// Nothing is written now, and what is hidden is cut before the next append.
-	if old, _, ok := l.Filling(); ok && old.History == f.History {
+	if l.fillConflicts(f) {
 		return l.noted()
 	}
 	return l.save(l.changedState(func() {
 		f.At = l.view.hwm
 		l.setGroupLocked(f.String(), position{used: l.view.written})
 	}))
+}
+
+func (l *Log) fillConflicts(f Fill) bool {
+	l.view.RLock()
+	defer l.view.RUnlock()
+	return slices.ContainsFunc(l.fillsLocked(), func(old Fill) bool {
+		repeated := old.History == f.History && old.Child == f.Child && old.From < f.Until && f.From < old.Until
+		return repeated || old.From < old.Until && old.end() > l.view.hwm
+	})
 }
 
 // AppendFill appends what comes back. Others append when all of it is there.
@@ -135,6 +144,7 @@ func (l *Log) fillingError() error {
 }
 
 // Beyond returns which of a following log's own records its parent lacks, when that one began a history that gives offsets out again from parted on.
+// It is an estimate for parents that do not report their Losses; see Missing.
 func (l *Log) Beyond(history uint64, parted cluster.Offset) (from, until cluster.Offset) {
 	l.view.RLock()
 	defer l.view.RUnlock()

@@ -195,7 +195,9 @@ type ReadBackRequest struct {
 	History uint64 `protobuf:"varint,3,opt,name=history,proto3" json:"history,omitempty"`
 	Parted  uint64 `protobuf:"varint,4,opt,name=parted,proto3" json:"parted,omitempty"`
 	// The follower's own offset to read from; absent for the range alone.
-	Next          *uint64 `protobuf:"varint,5,opt,name=next,proto3,oneof" json:"next,omitempty"`
+	Next *uint64 `protobuf:"varint,5,opt,name=next,proto3,oneof" json:"next,omitempty"`
+	// As in ReadOnResponse. If set, the response has the first range that is still missing.
+	Losses        []string `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -265,13 +267,22 @@ func (x *ReadBackRequest) GetNext() uint64 {
 	return 0
 }
 
+func (x *ReadBackRequest) GetLosses() []string {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
 // ReadBackResponse holds records with consecutive offsets.
 type ReadBackResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The follower's own offsets of what the other one lacks; with next, from is the first record's.
-	From          uint64          `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
-	Until         uint64          `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
-	Records       []*AppendRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
+	From    uint64          `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	Until   uint64          `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
+	Records []*AppendRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
+	// The number of records in all missing ranges. Set only if the request had losses.
+	Missing       *uint64 `protobuf:"varint,4,opt,name=missing,proto3,oneof" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -325,6 +336,13 @@ func (x *ReadBackResponse) GetRecords() []*AppendRecord {
 		return x.Records
 	}
 	return nil
+}
+
+func (x *ReadBackResponse) GetMissing() uint64 {
+	if x != nil && x.Missing != nil {
+		return *x.Missing
+	}
+	return 0
 }
 
 // ReadOnRequest carries the follower's position.
@@ -438,8 +456,10 @@ type ReadOnResponse struct {
 	End uint64 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
 	// The offset at which the current history diverged, and whether the lost records were restored from this
 	// follower.
-	Parted        uint64 `protobuf:"varint,6,opt,name=parted,proto3" json:"parted,omitempty"`
-	Filled        bool   `protobuf:"varint,7,opt,name=filled,proto3" json:"filled,omitempty"`
+	Parted uint64 `protobuf:"varint,6,opt,name=parted,proto3" json:"parted,omitempty"`
+	Filled bool   `protobuf:"varint,7,opt,name=filled,proto3" json:"filled,omitempty"`
+	// Every divergence of the history, and the ranges restored from this follower. Earlier releases omit it.
+	Losses        []string `protobuf:"bytes,8,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -523,6 +543,13 @@ func (x *ReadOnResponse) GetFilled() bool {
 	return false
 }
 
+func (x *ReadOnResponse) GetLosses() []string {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
 var File_naradnode_v1_follow_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_follow_service_proto_rawDesc = "" +
@@ -541,18 +568,22 @@ const file_naradnode_v1_follow_service_proto_rawDesc = "" +
 	"\x06filled\x18\x02 \x01(\rR\x06filled\x12\x18\n" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x12\x1a\n" +
 	"\brestored\x18\x04 \x01(\x04R\brestored\x12 \n" +
-	"\vunavailable\x18\x05 \x03(\tR\vunavailable\"\x96\x01\n" +
+	"\vunavailable\x18\x05 \x03(\tR\vunavailable\"\xae\x01\n" +
 	"\x0fReadBackRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
 	"\ahistory\x18\x03 \x01(\x04R\ahistory\x12\x16\n" +
 	"\x06parted\x18\x04 \x01(\x04R\x06parted\x12\x17\n" +
-	"\x04next\x18\x05 \x01(\x04H\x00R\x04next\x88\x01\x01B\a\n" +
-	"\x05_next\"r\n" +
+	"\x04next\x18\x05 \x01(\x04H\x00R\x04next\x88\x01\x01\x12\x16\n" +
+	"\x06losses\x18\x06 \x03(\tR\x06lossesB\a\n" +
+	"\x05_next\"\x9d\x01\n" +
 	"\x10ReadBackResponse\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x124\n" +
-	"\arecords\x18\x03 \x03(\v2\x1a.naradnode.v1.AppendRecordR\arecords\"\xd4\x01\n" +
+	"\arecords\x18\x03 \x03(\v2\x1a.naradnode.v1.AppendRecordR\arecords\x12\x1d\n" +
+	"\amissing\x18\x04 \x01(\x04H\x00R\amissing\x88\x01\x01B\n" +
+	"\n" +
+	"\b_missing\"\xd4\x01\n" +
 	"\rReadOnRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x1f\n" +
@@ -561,7 +592,7 @@ const file_naradnode_v1_follow_service_proto_rawDesc = "" +
 	"\x05fresh\x18\x04 \x01(\bR\x05fresh\x12\x18\n" +
 	"\ahistory\x18\x05 \x01(\x04R\ahistory\x12\x12\n" +
 	"\x04next\x18\x06 \x01(\x04R\x04next\x12-\n" +
-	"\x04wait\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xd0\x01\n" +
+	"\x04wait\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xe8\x01\n" +
 	"\x0eReadOnResponse\x12\x18\n" +
 	"\ahistory\x18\x01 \x01(\x04R\ahistory\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x124\n" +
@@ -569,7 +600,8 @@ const file_naradnode_v1_follow_service_proto_rawDesc = "" +
 	"\x06missed\x18\x04 \x01(\x04R\x06missed\x12\x10\n" +
 	"\x03end\x18\x05 \x01(\x04R\x03end\x12\x16\n" +
 	"\x06parted\x18\x06 \x01(\x04R\x06parted\x12\x16\n" +
-	"\x06filled\x18\a \x01(\bR\x06filled2\xa7\x02\n" +
+	"\x06filled\x18\a \x01(\bR\x06filled\x12\x16\n" +
+	"\x06losses\x18\b \x03(\tR\x06losses2\xa7\x02\n" +
 	"\rFollowService\x12v\n" +
 	"\tFillTopic\x12\x1e.naradnode.v1.FillTopicRequest\x1a\x1f.naradnode.v1.FillTopicResponse\"(\x82\xb5\x18\x02\x10\x02\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/topics/{topic}/fill\x12K\n" +
 	"\x06ReadOn\x12\x1b.naradnode.v1.ReadOnRequest\x1a\x1c.naradnode.v1.ReadOnResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12Q\n" +
@@ -622,6 +654,7 @@ func file_naradnode_v1_follow_service_proto_init() {
 	}
 	file_naradnode_v1_owner_service_proto_init()
 	file_naradnode_v1_follow_service_proto_msgTypes[2].OneofWrappers = []any{}
+	file_naradnode_v1_follow_service_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
