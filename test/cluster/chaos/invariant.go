@@ -23,6 +23,8 @@ const (
 	// maxSampleGap is the longest gap between samples that counts towards the deadline. In a longer one, no leader
 	// answered or the machine was stalled, so status cannot be judged.
 	maxSampleGap = 2 * time.Second
+	// nearMiss is how long an outage has to be hidden for the run to describe it. Status needs up to 10 s by design.
+	nearMiss = 10 * time.Second
 )
 
 // sample is the leader's status together with what the run knows independently.
@@ -159,11 +161,23 @@ func (r *run) watchStatus(ctx context.Context) (stop func()) {
 }
 
 func (r *run) checkStatus(s sample) {
+	before := r.invariant.hidden
 	violations := r.invariant.observe(s)
+	explain := len(violations) > 0
+	for partition, was := range before {
+		switch now := r.invariant.hidden[partition]; {
+		case was < nearMiss && now >= nearMiss:
+			explain = true
+			r.sayf("%s on %s last worked at %s, and status says %q", partition, s.owners[partition],
+				s.lastOK[partition].Format(time.TimeOnly), s.status.GetReasons())
+		case was >= nearMiss && now == 0:
+			r.sayf("the outage of %s was hidden for %s", partition, seconds(was))
+		}
+	}
 	for _, text := range violations {
 		r.violate("%s", text)
 	}
-	if len(violations) > 0 {
+	if explain {
 		for call, text := range r.prober.lastError.Range {
 			r.sayf("the prober last failed to %s at %s", call, text)
 		}
