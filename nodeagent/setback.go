@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -27,6 +28,10 @@ type setBack struct {
 	// verdict has the high watermarks that were recorded when the node was declared dead. They outlive the leader.
 	verdict []cluster.PartitionOffset
 	missing map[cluster.PartitionID]uint64
+	// pending holds the logs of an older directory that are yet to be renumbered. It is nil until they were listed.
+	pending map[cluster.PartitionID]store.Identity
+	// finished is set once the directory is no longer marked as older.
+	finished bool
 }
 
 func (b *setBack) note(p cluster.PartitionID, missing uint64) {
@@ -37,6 +42,7 @@ func (b *setBack) note(p cluster.PartitionID, missing uint64) {
 	}
 	b.found = true
 	b.missing[p] += missing
+	delete(b.pending, p)
 }
 
 // missingNamed bounds the partitions that a heartbeat names.
@@ -158,21 +164,59 @@ func (a *Agent) reached(known []cluster.PartitionOffset) {
 		a.log.Error("copies can't be compared with what the cluster knows", zap.Error(err))
 		return
 	}
-	unknown := false
+	unknown := map[cluster.PartitionID]store.Identity{}
+	for _, c := range copies {
+		if _, ok := hwms[c.Partition]; !ok && older && c.Place == store.Active && a.store.HasOffsets(c.Partition) {
+			unknown[c.Partition] = c.Identity
+		}
+	}
+	// Only the first registration renumbers them. That can take longer than dead_after, which causes another one.
+	first := older && a.setBack.expect(unknown)
 	for _, c := range copies {
 		hwm, ok := hwms[c.Partition]
-		unknown = unknown || c.Place == store.Active && !ok
-		if c.Place != store.Active || !ok && !older {
+		if c.Place != store.Active || !ok && !first {
 			continue
 		}
 		if err := a.store.Reached(c.Partition, hwm, !ok); err != nil {
 			a.log.Error("cannot renumber a rolled-back log yet: it stays closed", zap.Stringer("partition", c.Partition), zap.Error(err))
 		}
 	}
-	if older && !unknown {
-		// From here on the high watermarks tell.
-		if err := a.db.SetOlder(false); err != nil {
-			a.log.Error("the data directory stays marked as an older copy", zap.Error(err))
-		}
+	a.finishRollback()
+}
+
+// expect records the logs that have to be renumbered. It returns false if they were recorded before.
+func (b *setBack) expect(logs map[cluster.PartitionID]store.Identity) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.pending != nil {
+		return false
 	}
+	b.pending = logs
+	return true
+}
+
+// finishRollback removes the mark of an older directory once each pending log was renumbered or is gone. A closed log
+// is renumbered only when it is opened, so until then the mark has to survive a restart.
+func (a *Agent) finishRollback() {
+	b := &a.setBack
+	b.mu.Lock()
+	pending, finished := maps.Clone(b.pending), b.finished
+	b.mu.Unlock()
+	if pending == nil || finished {
+		return
+	}
+	copies, err := a.store.Copies()
+	if err != nil || slices.ContainsFunc(copies, func(c store.Copy) bool {
+		identity, ok := pending[c.Partition]
+		return ok && c.Place == store.Active && c.Identity == identity
+	}) {
+		return
+	}
+	if err := a.db.SetOlder(false); err != nil {
+		a.log.Error("the data directory stays marked as an older copy", zap.Error(err))
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.finished = true
 }

@@ -121,3 +121,34 @@ func TestVerdictOutlivesItsLeader(t *testing.T) {
 		t.Errorf("%d partitions miss %d records, want 1 and 4", partitions, records)
 	}
 }
+
+// A new leader knows no high watermarks, so the mark on the directory is the only evidence of the rollback.
+func TestRolledBackLogIsRenumberedOnce(t *testing.T) {
+	c := startController(t)
+	a := c.agent(t, "n1")
+	p := pid(c.createTopic(t, "orders", 1).ID, 0)
+	a.append(t, p, "x")
+	// No controller assigns this log, so it stays closed.
+	closed := pid(p.Topic, 7)
+	must(t, a.logs.Create(closed, store.Identity(p.Topic)))
+	must(t, a.db.SetOlder(true))
+	register := func() cluster.Offset {
+		a.reached(nil)
+		l, err := a.logs.Log(p)
+		must(t, err)
+		return l.LogStart()
+	}
+	if first, second := register(), register(); first == 0 || second != first {
+		t.Errorf("the log starts at %d after one registration and at %d after two", first, second)
+	}
+	if older, err := a.db.Older(); !older {
+		t.Errorf("the mark was removed before every log was renumbered: %v", err)
+	}
+	must(t, a.logs.Open(closed, 1))
+	eventually(t, "the mark is removed", func() error {
+		if older, err := a.db.Older(); older || err != nil {
+			return errors.Join(errors.New("it is still set"), err)
+		}
+		return nil
+	})
+}

@@ -86,6 +86,7 @@ func (a *Agent) housekeep(ctx context.Context) {
 				a.reporter.set(m)
 			}
 			a.saveCache()
+			a.finishRollback()
 			return health.Unreported, err
 		})
 		if !backoff.Sleep(ctx, a.cfg.HeartbeatInterval) {

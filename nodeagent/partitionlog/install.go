@@ -54,6 +54,7 @@ func (st *staging) Install(pending store.Pending) error {
 		sl.carry = final
 		sl.view.Lock()
 		sl.view.active = m
+		sl.reached.anew = false // that was about an earlier copy
 		delete(sl.view.staged, st.move)
 		delete(sl.view.held, st.move)
 		sl.view.Unlock()
