@@ -112,10 +112,14 @@ func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) er
 	case c.Stranded == nil:
 		return nil
 	case a.Failure.Stranded:
+		r.strandingRecorded = true
 		return errors.New(c.Stranded.Cause)
-	case !a.Moving() && (a.Epoch > c.Stranded.Epoch || v.Outcome == nil):
-		// Invariant I1: no report that is still in flight can be applied any more.
-		return rec.Resume()
+	case r.mayResume(v, *c.Stranded):
+		if err := rec.Resume(); err != nil {
+			return err
+		}
+		r.strandingRecorded = false
+		return nil
 	}
 	report := *c.Stranded
 	report.Epoch = a.Epoch
@@ -123,8 +127,22 @@ func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) er
 		call, cancel := r.m.cfg.call(ctx)
 		defer cancel()
 		err = control.ReportOpenFailed(call, r.p, r.move, report)
+		r.strandingRecorded = err == nil
 	}
 	return errors.Join(errors.New(report.Cause), err)
+}
+
+// mayResume reports whether a stranded copy may start again, given that the controllers do not have it as stranded.
+//
+// Invariant I1: no report that is still in flight can be applied any more.
+func (r *run) mayResume(v MoveView, s store.Stranding) bool {
+	a := v.Assignment
+	if a.Opened || v.Outcome == nil {
+		return true // the move can no longer be rolled back
+	}
+	// Invariant I2: a damaged copy needs an operator's retry, which clears a recorded failure. The epoch alone does not
+	// show that, because any change of the assignment advances it.
+	return !a.Moving() && a.Epoch > s.Epoch && (s.Complete || r.strandingRecorded)
 }
 
 // abandon ends a move whose partition belongs to another node again. Invariant I9: the copy is deleted only if it

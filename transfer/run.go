@@ -44,6 +44,9 @@ type run struct {
 	patientUntil atomic.Int64
 	// overdue means that the last check of the copy outlasted the freeze. It is owned by the work in flight.
 	overdue bool
+	// strandingRecorded means that the controllers have applied the latest report of a failed start. It is owned by the
+	// work in flight.
+	strandingRecorded bool
 	// pause is the latest manifest's.
 	pause atomic.Int64
 	// plan is the result of the latest preflight.

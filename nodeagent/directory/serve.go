@@ -244,6 +244,10 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		return e
 	case fenced(token) && !r.Frozen:
 		return nil // it serves: see OpenFrozen
+	case r.Stranded != nil && !r.Stranded.Complete && !fenced(token):
+		// Invariant I2: opening this copy on another node would release the intact original.
+		return cluster.Errorf(cluster.ReasonBlocked, "%s cannot move, because a failed start changed its files: %s",
+			r.Name, r.Stranded.Cause)
 	case held != nil, r.Stranded != nil:
 		sl.setOpen(true, &token)
 		return nil

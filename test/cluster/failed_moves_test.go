@@ -62,7 +62,11 @@ type failingMove struct {
 }
 
 func adoptedForFailure(t *testing.T) (f failingMove, a, b *oldRedis) {
-	e := start(t, 1, 0, patient...)
+	return adoptedIn(start(t, 1, 0, patient...))
+}
+
+func adoptedIn(e *env) (f failingMove, a, b *oldRedis) {
+	t := e.T
 	e.does("cluster", "settings", "set", "handoff_ttl=5m") // no recovery may rely on the timeout
 	a, b = newRedis(t), newRedis(t)
 	t.Cleanup(e.cluster.KillAll) // before the servers stop, or an agent would restart them
@@ -148,7 +152,7 @@ func TestCancelInterruptsHungCommands(t *testing.T) {
 }
 
 func TestFailedStartReturnsToTheSource(t *testing.T) {
-	f, a, b := adoptedForFailure(t)
+	f, a, b := adoptedIn(startSecured(t, 1, 0))
 	retry := []string{"cluster", "move", "retry", "db/0"}
 
 	t.Log("a bad configuration changes no file: the original directory is reopened, even during a drain")

@@ -1,0 +1,29 @@
+package directory
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+func TestI2DamagedStrandedCopyIsNotHandedOff(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		s, n := served(t)
+		n.write(t, s, "acknowledged")
+		r, _ := s.slot(part).active()
+		s.recordBaseline(s.slot(part), *r)
+		if damaged {
+			must(t, os.Truncate(filepath.Join(s.activeDir(part), dataName, "sub", "notes"), 0))
+		}
+		must(t, s.Close(part))
+		must(t, s.Recovery(part).Strand(1, "exit status 1"))
+		err := s.Freeze(t.Context(), part, token(1))
+		if !damaged {
+			must(t, err)
+		} else if cluster.ReasonOf(err) != cluster.ReasonBlocked || s.Frozen(part) != nil {
+			t.Errorf("a truncated copy was frozen for a move: %v", err)
+		}
+	}
+}
