@@ -54,6 +54,9 @@ type kill struct {
 	topic               string // whose moves count; empty is any
 	// instead kills and restarts something else, while the process waits at the point; nil for the process itself.
 	instead func() error
+	// leader moves the kill to the new leader if there is an election before it strikes.
+	leader bool
+	arm    harness.Arm
 	// left says that it is not armed: a demo that leaves one out has to fail.
 	left   bool
 	record string
@@ -187,6 +190,7 @@ func (d *demo) arm(ctx context.Context, kills ...*kill) {
 		if k.instead != nil {
 			a.Action = "block"
 		}
+		k.arm = a
 		must.Do(harness.ArmFault(ctx, d.cluster.Process(k.process), a))
 	}
 }
@@ -199,6 +203,9 @@ func (d *demo) tend(ctx context.Context) {
 		}
 		e, err := harness.Struck(k.record)
 		if errors.Is(err, os.ErrNotExist) {
+			if k.leader {
+				d.followLeader(ctx, k)
+			}
 			continue
 		}
 		must.Do(err)
@@ -225,6 +232,19 @@ func (d *demo) tend(ctx context.Context) {
 			must.Do(p.Start())
 		}
 	}
+}
+
+// followLeader arms a kill on the current leader instead of a deposed one.
+func (d *demo) followLeader(ctx context.Context, k *kill) {
+	leader, err := d.cluster.API.Leader(ctx)
+	if err != nil || leader == "" || leader == k.process || harness.DisarmFaults(ctx, d.cluster.Process(k.process)) != nil {
+		return
+	}
+	if _, err := os.Stat(k.record); err == nil {
+		return // it struck in the meantime
+	}
+	k.process, k.who = leader, leader
+	must.Do(harness.ArmFault(ctx, d.cluster.Process(leader), k.arm))
 }
 
 // missed says which kill that is armed has not struck.

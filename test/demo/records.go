@@ -173,7 +173,7 @@ func (d *records) rebalance(ctx context.Context) {
 
 func (d *records) decommission(ctx context.Context) {
 	d.arm(ctx, &kill{process: "agent-3", point: faults.MoveFileStaged, topic: topicOrders},
-		&kill{process: must.Get(d.cluster.API.Leader(ctx)), point: faults.LeaderFlipAsked, topic: topicOrders})
+		&kill{process: must.Get(d.cluster.API.Leader(ctx)), leader: true, point: faults.LeaderFlipAsked, topic: topicOrders})
 	d.drain(ctx, 0, func(members map[string]*planev1.Member) error {
 		if members["agent-1"] != nil {
 			return fmt.Errorf("agent-1 is a member: %s", strings.Join(members["agent-1"].GetBlockers(), "; "))
@@ -197,20 +197,14 @@ func (d *records) produceEnough(ctx context.Context) error {
 
 // settle stops the load and waits until everything acknowledged was delivered.
 func (d *records) settle(ctx, consumeCtx context.Context) {
-	if d.sabotage == sabotageDropRecord {
-		d.dropRecord(ctx)
-	}
 	d.sayf("producers stopped; consumers drain")
-	if d.sabotage == sabotageDropRecord {
-		// What was dropped never comes; the verdict says so.
-		limit, cancel := context.WithTimeout(consumeCtx, 15*time.Second)
-		defer cancel()
-		_ = d.load.Drain(limit)
-		return
-	}
-	limit, cancel := context.WithTimeout(consumeCtx, 45*time.Second)
+	limit, cancel := context.WithTimeout(consumeCtx, 3*time.Minute)
 	defer cancel()
 	must.Do(d.load.Drain(limit))
+	if d.sabotage == sabotageDropRecord {
+		d.dropRecord(ctx) // after the drain, so that it is the only undelivered record
+		return
+	}
 	t, err := d.load.AuditCopy(limit, topicOrders, topicCopy)
 	d.sayf("  %s has %d of %d records", topicCopy, t.Delivered, t.Acknowledged)
 	if err != nil {
@@ -332,6 +326,7 @@ func (d *records) dropRecord(ctx context.Context) {
 	}))
 	// That it is written does not say that the agent which accepted it knows: it would send it again, and nothing would be lost.
 	backoff.Sleep(ctx, answered)
+	must.Do(harness.Poll(ctx, "no agent has it queued", func() error { return d.cluster.API.QueuesEmpty(ctx) }))
 	rel := must.Get(filepath.Rel(d.dir, file))
 	owner := d.cluster.Process(rel[:len("agent-N")])
 	must.Do(owner.Kill())

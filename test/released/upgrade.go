@@ -26,6 +26,8 @@ const (
 	patience = 60 * time.Second
 	// noHistory is how build.sh ends in a clone without the released commit.
 	noHistory = 3
+	// refused is the exit code of a command that the cluster declined without changing anything.
+	refused = 3
 )
 
 //go:embed RELEASES
@@ -285,12 +287,23 @@ func (u *upgrade) finish(ctx context.Context) error {
 	return u.noAlarm(ctx)
 }
 
+// runPresent runs a command and repeats it while it is refused: a new leader refuses features until every daemon has
+// reported its version.
 func (u *upgrade) runPresent(ctx context.Context, line string) error {
 	args := append(strings.Fields(line), harness.Reach(u.cluster.ControllerAddresses()...)...)
-	if out, err := exec.CommandContext(ctx, u.present, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", line, err, out)
-	}
-	return nil
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return harness.Poll(ctx, line, func() error {
+		out, err := exec.CommandContext(ctx, u.present, args...).CombinedOutput()
+		if err == nil {
+			return nil
+		}
+		err = fmt.Errorf("%w: %s", err, out)
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == refused {
+			return err
+		}
+		return harness.Fatal(err)
+	})
 }
 
 // versions asks a new controller which versions there are, whoever leads.

@@ -43,8 +43,6 @@ func TestSecuredChaos(t *testing.T) {
 }
 
 func shortRun(t *testing.T, o Options) *Verdict {
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
-	defer cancel()
 	var err error
 	if o.Binary, err = harness.Build(t.TempDir(), "faults"); err != nil {
 		t.Fatal(err)
@@ -52,6 +50,8 @@ func shortRun(t *testing.T, o Options) *Verdict {
 	o.Dir = cmp.Or(o.Dir, t.TempDir())
 	o.Agents = 3
 	o.Say = t.Logf
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	defer cancel()
 	v, err := Run(ctx, o)
 	if err != nil {
 		t.Fatal(err)

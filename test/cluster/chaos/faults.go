@@ -74,12 +74,19 @@ func (r *run) pause(d *daemon, s Step) (string, func()) {
 }
 
 func (r *run) suspend(d *daemon, s Step) (string, func()) {
+	exited := d.Done()
 	resume, err := d.Suspend()
 	if err != nil {
 		return "", nil
 	}
 	return s.during(d.Name), func() {
-		if err := resume(); err != nil && d.Running() {
+		err := resume()
+		if err == nil {
+			return
+		}
+		select {
+		case <-exited: // another fault killed it, and it may have been restarted since
+		case <-time.After(patience):
 			r.violate("%s does not wake up: %v", d.Name, err)
 		}
 	}

@@ -227,6 +227,9 @@ func (r *run) replace(ctx context.Context, s Step) string {
 		return text + said("and waits", err)
 	}
 	all := r.daemons(func(d *daemon) bool { return !d.agent && !d.leaving })
+	if len(all) == 0 {
+		return text + "the removal of every controller was already requested"
+	}
 	gone := all[s.Target%len(all)]
 	r.leaves(gone, true)
 	_, err = call(ctx, r, harness.Clients.RemoveController, &planev1.RemoveControllerRequest{Name: gone.Name})

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
@@ -39,7 +41,12 @@ func (r *run) settle(ctx context.Context, stopProber func()) {
 			return
 		}
 	}
-	r.poll(ctx, "the settings are as usual", func(ctx context.Context) error { return r.cluster.API.UpdateSettings(ctx, usual()) })
+	r.poll(ctx, "no fault point is armed", r.disarm)
+	r.poll(ctx, "the settings are as usual", func(ctx context.Context) error {
+		settings := usual()
+		settings.MoveCooldown = durationpb.New(time.Second) // the default can delay balancing by two minutes
+		return r.cluster.API.UpdateSettings(ctx, settings)
+	})
 	r.poll(ctx, "no node is in maintenance", func(ctx context.Context) error {
 		members, err := r.cluster.API.Members(ctx)
 		for id, m := range members {
@@ -68,6 +75,15 @@ func (r *run) settle(ctx context.Context, stopProber func()) {
 	r.poll(ctx, "one copy of each partition is on disk", r.oneCopy)
 	r.poll(ctx, "all controllers have one state", r.oneState)
 	r.sayf("settled")
+}
+
+// disarm removes the fault points that remain because a daemon was unreachable when its step ended.
+func (r *run) disarm(ctx context.Context) (err error) {
+	r.stopRemoved(ctx)
+	for _, d := range r.daemons(nil) {
+		err = errors.Join(err, harness.DisarmFaults(ctx, d.Process))
+	}
+	return err
 }
 
 // poll waits for a condition, and makes a violation of what does not come.
@@ -224,9 +240,15 @@ func (r *run) leaks(ctx context.Context) {
 
 // quiet is the least that a daemon holds for a moment, since what comes and goes is no leak.
 func (r *run) quiet(ctx context.Context, d *daemon) (usage, error) {
+	ctx, cancel := context.WithTimeout(ctx, settling)
+	defer cancel()
 	var least usage
 	for i := range 20 {
-		u, err := measure(d.Process)
+		var u usage
+		err := harness.Poll(ctx, "its usage is measured", func() (err error) {
+			u, err = measure(d.Process)
+			return err
+		})
 		if err != nil {
 			return least, err
 		}

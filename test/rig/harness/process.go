@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -56,6 +55,14 @@ func (r *run) over() bool {
 	default:
 		return false
 	}
+}
+
+// signal succeeds if the process has exited, which it does slightly before done is closed.
+func (r *run) signal(sig syscall.Signal) error {
+	if err := r.cmd.Process.Signal(sig); !errors.Is(err, os.ErrProcessDone) {
+		return err
+	}
+	return nil
 }
 
 // Start runs the process.
@@ -158,27 +165,28 @@ func (p *Process) waitFor(ctx context.Context, client *http.Client, url string) 
 
 // Kill ends the process by SIGKILL and waits for its end.
 func (p *Process) Kill() error {
-	if !p.Running() {
+	r := p.last.Load()
+	if r == nil {
 		return nil
 	}
-	if err := p.Signal(syscall.SIGKILL); err != nil && p.Running() {
+	if err := r.signal(syscall.SIGKILL); err != nil {
 		return err
 	}
-	<-p.Done()
+	<-r.done
 	return nil
 }
 
 // Stop asks the process to end by SIGTERM, and kills it after a grace.
 func (p *Process) Stop(grace time.Duration) error {
-	if !p.Running() {
+	r := p.last.Load()
+	if r == nil {
 		return nil
 	}
-	_ = p.Signal(syscall.SIGCONT)
-	if err := p.Signal(syscall.SIGTERM); err != nil && p.Running() {
+	if err := errors.Join(r.signal(syscall.SIGCONT), r.signal(syscall.SIGTERM)); err != nil {
 		return err
 	}
 	select {
-	case <-p.Done():
+	case <-r.done:
 		return nil
 	case <-time.After(grace):
 		return errors.Join(fmt.Errorf("stop %s: it did not end within %s", p.Name, grace), p.Kill())
@@ -200,25 +208,6 @@ func (p *Process) LogTail(n int64) string {
 		return err.Error()
 	}
 	return string(b)
-}
-
-// given are the addresses that FreeAddress has returned.
-var given sync.Map
-
-// FreeAddress returns a loopback address whose port was free a moment ago and was not given out before. Nothing works without one: it panics.
-func FreeAddress() string { return freeAddressOn("127.0.0.1") }
-
-func freeAddressOn(host string) string {
-	for {
-		l, err := net.Listen("tcp", host+":0")
-		if err != nil {
-			panic(fmt.Sprintf("no port is free: %v", err))
-		}
-		_ = l.Close()
-		if _, known := given.LoadOrStore(l.Addr().String(), true); !known {
-			return l.Addr().String()
-		}
-	}
 }
 
 // Suspend stops a process as if its whole host were suspended: when the returned function has it go on, its monotonic clock has not counted
