@@ -8,7 +8,7 @@ package main
 import (
 	"cmp"
 	"context"
-	_ "embed"
+	"embed"
 	"errors"
 	"flag"
 	"fmt"
@@ -23,8 +23,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-//go:embed move.pml
-var model []byte
+//go:embed *.pml
+var model embed.FS
 
 //go:embed cases.txt
 var cases string

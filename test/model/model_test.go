@@ -36,6 +36,12 @@ func TestFlagsAreOfTheModel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var source []byte
+	files, _ := model.ReadDir(".")
+	for _, file := range files {
+		text, _ := model.ReadFile(file.Name())
+		source = append(source, text...)
+	}
 	seen := map[string]bool{}
 	for _, c := range all {
 		if seen[c.Name] {
@@ -44,7 +50,7 @@ func TestFlagsAreOfTheModel(t *testing.T) {
 		seen[c.Name] = true
 		for _, f := range c.Flags {
 			flag, _, _ := strings.Cut(strings.TrimPrefix(f, "-D"), "=")
-			if !strings.Contains(string(model), flag) {
+			if !strings.Contains(string(source), flag) {
 				t.Errorf("%s: the model has no %s", c.Name, flag)
 			}
 		}

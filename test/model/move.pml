@@ -12,6 +12,7 @@
  *   the lease check and the acknowledgement (I10 leaves that to the dispatcher); STORE a service in a process of its own, which outlives its
  *   agent and is fenced by that only if it was frozen; WARM (with STORE) the copy is a standby: it receives unsynced writes,
  *   resynchronizes when the source's history changes, and is proven by position and history instead of digests;
+ *   FAILED_START (with STORE) the service may fail to start after the flip, see failed_start.pml;
  *   LIVE faults end, everything settles. */
 #ifndef N
 #define N 2
@@ -69,7 +70,7 @@
 byte owner=0, target=NONE, mv=0;
 byte mctr=0;                        /* the last move id */
 byte hn=0, live=0, nn=0;            /* of the current move: latest handoff; whether its grant is live; its nonce */
-byte msrc[4], mdst[4], endk[4];     /* how a move ended: 0 not yet, 1 flipped, 2 forced, 3 cancelled */
+byte msrc[4], mdst[4], endk[4];     /* how a move ended: 0 not yet, 1 flipped, 2 forced, 3 cancelled, 4 reverted */
 byte flen[4];                       /* the LEO of a forced promotion */
 byte inc[3];                        /* registered incarnation */
 bit forced=0;
@@ -136,18 +137,56 @@ byte his[3], shis[3], mhis[4], dhis[3]; /* history: of a source (changes with ea
 #define MOVEW(to,from) skip
 #define FOLLOWS(n) (true)
 #endif
+#ifdef FAILED_START
+#define STRANDED 1
+#define RETURNED 2
+#define UNCHANGED 1
+#define EXTENDED 2
+#define DAMAGED 3
+byte epoch, flips, failure; bit opened=1;   /* replicated; failure is 0, STRANDED or RETURNED */
+bit fresh; byte stranded;           /* B, durable: it has the copy of move 1; 0, UNCHANGED, EXTENDED or DAMAGED */
+bit started, resuming, recorded;    /* B, volatile; recorded: it has seen its latest report applied */
+short original;                     /* A's copy, quarantined by a move back */
+#define IF_FAILS(steps) steps
+#define IN_ORIGINAL(i) (!opened && (HAS(original,i) || (ex[0] && pfm[0]==0 && HAS(lg[0],i))))
+#define NOT_STRANDED (failure!=STRANDED)
+#else
+#define IF_FAILS(steps) skip
+#define IN_ORIGINAL(i) (false)
+#define NOT_STRANDED (true)
+#endif
+#if defined(FAILED_START) && !defined(STRANDED_SERVES)
+#define STOPPED(n) ((n)==1 && stranded)
+#else
+#define STOPPED(n) (false)
+#endif
+#if defined(FAILED_START) && !defined(DAMAGED_MOVES)
+#define MOVABLE(n) ((n)!=1 || stranded!=DAMAGED)
+#else
+#define MOVABLE(n) (true)
+#endif
+#if defined(FAILED_START) && !defined(RECLAIM_UNOPENED)
+#define OPENED (opened)
+#else
+#define OPENED (true)
+#endif
+#ifdef STRANDING_FORGOTTEN
+#define RESTARTED(n) IF_FAILS(if :: n==1 -> started=0; resuming=0; recorded=0; stranded=0 :: else fi)
+#else
+#define RESTARTED(n) IF_FAILS(if :: n==1 -> started=0; resuming=0; recorded=0 :: else fi)
+#endif
 #ifdef FREEZE_EXPIRES               /* the database lifts its own pause, unknown to the agent */
 #define WRITABLE(n) (bel[n] && fz[n]<2 && pfm[n]==0)
 #elif defined(PROMOTE_EARLY)        /* the proof promotes */
 #define WRITABLE(n) ((bel[n] && fz[n]==0) || pfm[n]!=0)
 #else
-#define WRITABLE(n) (bel[n] && fz[n]==0 && pfm[n]==0)
+#define WRITABLE(n) (bel[n] && fz[n]==0 && pfm[n]==0 && !STOPPED(n))
 #endif
 
 /* ---- what must hold. "0==rule" is false; it is there so that the assertion that fails names the rule: I1 to I10, or case C21 ---- */
 #define MUST(rule,e) assert((e)||0==rule)
 #define ASIDE(i,m) (endk[m]==2 && ex[msrc[m]] && HAS(lg[msrc[m]],i))
-#define KEPT(i) (!(acked&BITM(i)) || GONE(i) || (ex[owner] && HAS(lg[owner],i)) || (forced && \
+#define KEPT(i) (!(acked&BITM(i)) || GONE(i) || IN_ORIGINAL(i) || (ex[owner] && HAS(lg[owner],i)) || (forced && \
    (HAS(q[0],i) || HAS(q[1],i) || HAS(q[2],i) || ASIDE(i,1) || ASIDE(i,2) || ASIDE(i,3))))
 #ifdef OFFSETS
 #define READ(k) (com[owner]<=(k) || SLOT(lg[owner],k)==0 || (seen&BITM(SLOT(lg[owner],k))))
@@ -161,7 +200,8 @@ byte his[3], shis[3], mhis[4], dhis[3]; /* history: of a source (changes with ea
 #else
 #define CHECKR skip
 #endif
-#define CHECK MUST(2, KEPT(1)); MUST(2, KEPT(2)); MUST(2, KEPT(3)); CHECK4; CHECKR
+bit kept=1;                         /* keeps the assertion short: spin truncates its text, which names the rule */
+#define CHECK kept=KEPT(1); MUST(2, kept); kept=KEPT(2); MUST(2, kept); kept=KEPT(3); MUST(2, kept); CHECK4; CHECKR
 #define SERVES(n) (up[n] && ex[n] && WRITABLE(n))
 #define SETTLED (SERVES(owner) && (owner==0||!SERVES(0)) && (owner==1||!SERVES(1)) && (owner==2||!SERVES(2)) && \
    q[0]==0 && q[1]==0 && (!(acked&2)||HAS(lg[owner],1)) && (!(acked&4)||HAS(lg[owner],2)))
@@ -268,7 +308,7 @@ inline roll_back(n) {
 #define ASK(m) :: atomic { up[n] && msrc[m]==n && prp[m] && bel[n] && ex[n] && pfm[n]==0 && fz[n]==0 && MARKED(n,m) && ANSWERS(n) \
      && endk[m]==0 && FRESH(m)!=0 && (gm[n]<m || ga[n]==0) -> gm[n]=m; ga[n]=FRESH(m); grq[IX(m,ga[n])]=myi[n]; \
      printf("%d send GrantHandoff(%d) nonce %d incarnation %d\n",n,m,ga[n],myi[n]) }
-#define FREEZE(m,h) :: atomic { up[n] && gm[n]==m && ga[n]!=0 && fz[n]==0 && bel[n] && ex[n] && (gra[IX(m,ga[n])]&BITM(h)) && !APPENDING(n) -> \
+#define FREEZE(m,h) :: atomic { up[n] && gm[n]==m && ga[n]!=0 && fz[n]==0 && bel[n] && ex[n] && (gra[IX(m,ga[n])]&BITM(h)) && !APPENDING(n) && MOVABLE(n) -> \
      fz[n]=1; gh[n]=h; NOTE(n,1); ml[m]=lg[n]; mhw[m]=hw[n]; mh[m]=h; mg[m]=ga[n]; MOVEO(mcom[m],com[n]); MOVER(mls[m],ls[n]); MOVEW(mhis[m],his[n]); \
      printf("%d freezes, manifest of (%d,%d) nonce %d\n",n,m,h,ga[n]) }
 #define UNMARK(m) :: atomic { up[n] && (mk[n]&BITM(m)) && endk[m]==3 && !(fz[n]!=0 && gm[n]==m) && bel[n] && fz[n]!=2 && owner==n -> \
@@ -279,7 +319,7 @@ proctype Node(byte n) {
  do
  /* ---------- crash and start ---------- */
  :: atomic { up[n] && cr[n]<CRMAX(n) && !calm -> printf("%d CRASH\n",n);
-    cr[n]++; up[n]=0; cst[n]=0; cid[n]=0; ph[n]=0; FORGET(n); reg[n]=0; bel[n]=0; rc[n]=0; LOSE(n); MOVEW(his[n],cr[n]);
+    RESTARTED(n); cr[n]++; up[n]=0; cst[n]=0; cid[n]=0; ph[n]=0; FORGET(n); reg[n]=0; bel[n]=0; rc[n]=0; LOSE(n); MOVEW(his[n],cr[n]);
 #ifdef FORCE
     if :: n==0 -> lease=0 :: else fi;
 #endif
@@ -309,7 +349,7 @@ proctype Node(byte n) {
 #ifdef STORE
  /* The agent restarts, and the service beside it goes on with the append in progress. */
  :: atomic { up[n] && cr[n]<CRMAX(n) && !calm -> printf("%d AGENT RESTARTS\n",n);
-    cr[n]++; reg[n]=0; rc[n]=0; LOSE(n); ph[n]=0; FORGET(n); myi[n]++;
+    RESTARTED(n); cr[n]++; reg[n]=0; rc[n]=0; LOSE(n); ph[n]=0; FORGET(n); myi[n]++;
 #ifdef FREEZE_FORGOTTEN
     fr[n]=0;
 #endif
@@ -404,7 +444,7 @@ proctype Node(byte n) {
 #endif
  :: atomic { up[n] && fz[n]==1 && (rq[gm[n]]&BITM(gh[n]))==0 -> rq[gm[n]]=rq[gm[n]]|BITM(gh[n]); printf("%d TTL: send RevokeHandoff(%d,%d)\n",n,gm[n],gh[n]) }
  :: atomic { up[n] && fz[n]==1 && (ra[gm[n]]&BITM(gh[n])) && cst[n]==0 ->
-    if :: endk[gm[n]]==1 || endk[gm[n]]==2 -> printf("%d revoke's answer: flipped\n",n); moved_away(n)
+    if :: endk[gm[n]]==1 || endk[gm[n]]==2 || endk[gm[n]]==4 -> printf("%d revoke's answer: flipped\n",n); moved_away(n)
        :: else -> printf("%d revoked: thaws\n",n); THAW(n) fi; CHECK }
  :: atomic { up[n] && fz[n]<2 && gm[n]!=0 && endk[gm[n]]==3 -> printf("%d sees move %d cancelled: thaws\n",n,gm[n]); THAW(n) }
  :: atomic { up[n] && bel[n] && fz[n]!=2 && owner!=n && cst[n]==0 -> printf("%d watch: not the owner\n",n); moved_away(n); CHECK }
@@ -463,6 +503,7 @@ proctype Node(byte n) {
 #ifndef KEEPS_REMOVED
       st[n]=FROM(st[n],DSTART(n)); sd[n]=sd[n]&FILLED(st[n]);
 #endif
+      IF_FAILS(if :: n==0 && ex[0] -> original=lg[0] :: n==1 -> fresh=(sm[1]==1); stranded=0; resuming=0 :: else fi);
       lg[n]=st[n]; du[n]=(SYNCED(n)->LEN(st[n]):0); ex[n]=1; pfm[n]=sm[n]; pfh[n]=bh[n]; mk[n]=0; st[n]=0; sd[n]=0; ph[n]=4;
 #ifdef HWM_IS_LEO
       hw[n]=LEN(lg[n]);
@@ -528,7 +569,7 @@ proctype Node(byte n) {
 #ifdef DELETE_ON_LOCAL_VIEW
  :: atomic { up[n] && ex[n] && !bel[n] && fz[n]==0 && ph[n]!=4 -> WIPE(n); pfm[n]=0; pfh[n]=0; mk[n]=0; ph[n]=0; printf("%d deletes on its local view\n",n); CHECK }
 #endif
- :: atomic { up[n] && ex[n] && !bel[n] && pfm[n]==0 && fz[n]==0 && !rc[n] && owner!=n && target!=n -> rc[n]=1; printf("%d reads: neither owner nor target\n",n) }
+ :: atomic { up[n] && ex[n] && !bel[n] && pfm[n]==0 && fz[n]==0 && !rc[n] && owner!=n && target!=n && OPENED -> rc[n]=1; printf("%d reads: neither owner nor target\n",n) }
  :: atomic { up[n] && rc[n] && ex[n] && !bel[n] -> rc[n]=0; WIPE(n); mk[n]=0; pfm[n]=0; pfh[n]=0; printf("%d deletes\n",n); CHECK }
  od
 }
@@ -562,6 +603,7 @@ proctype Node(byte n) {
 #define FLIPS(m,h) (MOVEOK(m) && LIVEOK && HANDOFFOK(h) && NONCEOK(cmp[IX(m,h)]))
 #define FLIP(m,to) \
       MUST(5, ex[to] && du[to]>=hw[owner] && TRUNC(FROM(lg[to],START(owner)),hw[owner])==TRUNC(lg[owner],hw[owner])); MUST(3, hw[to]==hw[owner]); \
+      IF_FAILS(epoch++; flips++; opened=0; failure=(failure->RETURNED:0)); \
       endk[mv]=1; endk[m]=1; owner=to; target=NONE; mv=0; hn=0; live=0; nn=0; CHECK
 #define APPLY(h) \
  :: atomic { cmp[IX(m,h)]!=0 && endk[m]!=1 && FLIPS(m,h) -> printf("FSM CompleteMove(%d,%d): owner %d\n",m,h,mdst[m]); FLIP(m,mdst[m]) } \
@@ -603,10 +645,11 @@ proctype Fsm(byte m) {
 #define REGISTER(n) :: atomic { rgs[n]>inc[n] -> inc[n]=rgs[n]; REVIVED(n); REVOKED(n); printf("FSM Register(%d,%d)\n",n,inc[n]) }
 proctype Controllers() {
  do
- :: atomic { mv==0 && mctr<MM && !calm && owner!=WANTED -> target=WANTED; mctr++; mv=mctr; msrc[mv]=owner; mdst[mv]=target;
+ :: atomic { mv==0 && mctr<MM && !calm && owner!=WANTED && NOT_STRANDED -> IF_FAILS(epoch++; failure=0);
+      target=WANTED; mctr++; mv=mctr; msrc[mv]=owner; mdst[mv]=target;
       printf("FSM SetTarget %d->%d move %d\n",owner,target,mv) }
 #ifndef NO_CANCEL
- :: atomic { mv!=0 && !calm -> printf("FSM CancelMove(%d)\n",mv); endk[mv]=3; mv=0; target=NONE; hn=0; live=0; nn=0 }
+ :: atomic { mv!=0 && !calm && NOT_STRANDED -> IF_FAILS(epoch++); printf("FSM CancelMove(%d)\n",mv); endk[mv]=3; mv=0; target=NONE; hn=0; live=0; nn=0 }
 #endif
  REGISTER(0)
  REGISTER(1)
@@ -640,6 +683,10 @@ proctype Controllers() {
  od
 }
 
+#ifdef FAILED_START
+#include "failed_start.pml"
+#endif
+
 init { atomic {
   ex[0]=1; bel[0]=1; msrc[1]=NONE; msrc[2]=NONE; msrc[3]=NONE;
   byte i;
@@ -650,6 +697,7 @@ init { atomic {
   run Node(2);
 #endif
   run Fsm(1);
+  IF_FAILS(run FailedStart());
 #if MM>1
   run Fsm(2);
 #endif

@@ -43,7 +43,7 @@ func search(ctx context.Context, tmp string, i int, c testCase, limit time.Durat
 		return result{Err: err}
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	if err := os.WriteFile(filepath.Join(dir, "move.pml"), model, 0o600); err != nil {
+	if err := os.CopyFS(dir, model); err != nil {
 		return result{Err: err}
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
