@@ -76,6 +76,9 @@ func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
 // housekeep checks the partitions and saves the cached view. It runs apart from the heartbeats, which must continue
 // when a disk hangs.
 func (a *Agent) housekeep(ctx context.Context) {
+	if incarnation, _ := a.session.Incarnation(); incarnation > 1 {
+		a.reporter.health.NoteRestart(time.Now())
+	}
 	var monitor sync.WaitGroup
 	defer monitor.Wait()
 	monitor.Go(func() { a.monitorHealth(ctx) })

@@ -14,6 +14,10 @@ import (
 // one heartbeat interval, it puts a problem into the cluster status within 15 seconds.
 const Grace = 7 * time.Second
 
+// restartGrace replaces Grace for partitions that are down when an agent restarts. The previous process may already
+// have waited almost all of Grace for them.
+const restartGrace = 3 * time.Second
+
 // Report is a node's health at one moment.
 type Report struct {
 	// Checked is the number of owned partitions in the last completed check.
@@ -31,6 +35,7 @@ type Monitor struct {
 	checked    int
 	partitions []Problem
 	downSince  map[cluster.PartitionID]time.Time
+	restarted  time.Time
 }
 
 type check struct {
@@ -73,6 +78,13 @@ func (m *Monitor) Run(name string, ifStalled Cause, fn func() (Cause, error)) {
 	}
 }
 
+// NoteRestart records that an earlier process's observations were lost, so that outages may be older than they seem.
+func (m *Monitor) NoteRestart(now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.restarted = now
+}
+
 // SetPartitions records a check of all owned partitions. faults were detected by stores and are reported immediately.
 // down lists the partitions that are not being served. That is normal for a moment during a start or a move, so each
 // is reported only once it has been down for Grace.
@@ -84,7 +96,11 @@ func (m *Monitor) SetPartitions(now time.Time, checked int, faults, down []Probl
 	for _, p := range down {
 		p.Since = cmp.Or(m.downSince[p.Partition], now)
 		downSince[p.Partition] = p.Since
-		if now.Sub(p.Since) >= Grace {
+		grace := Grace
+		if p.Since.Before(m.restarted.Add(restartGrace)) {
+			grace = restartGrace
+		}
+		if now.Sub(p.Since) >= grace {
 			problems = append(problems, p)
 		}
 	}
