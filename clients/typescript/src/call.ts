@@ -4,7 +4,7 @@ import { clone, create, isMessage, type DescMessage, type DescMethodStreaming, t
 import { reflect } from "@bufbuild/protobuf/reflect";
 import { createContextKey, type ContextValues, type StreamResponse, type Transport, type UnaryResponse } from "@connectrpc/connect";
 import { detailOf, isCancelled, neverSent, OutcomeUnknownError, UnreachableError } from "./errors.js";
-import { ProduceRequestSchema } from "./gen/naradnode/v1/data_service_pb.js";
+import { ConsumeRequestSchema, ProduceRequestSchema } from "./gen/naradnode/v1/data_service_pb.js";
 import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
 import { HungAgents } from "./hung.js";
 import type { Duration } from "@bufbuild/protobuf/wkt";
@@ -45,6 +45,11 @@ export class Failover implements Transport {
 
   constructor(private readonly party: Party) {}
 
+  /** close stops waiting for the answers to timed-out calls. */
+  close(): void {
+    this.hung.close();
+  }
+
   async unary<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>, signal: AbortSignal | undefined, timeoutMs: number | undefined,
     header: HeadersInit | undefined, input: MessageInitShape<I>, contextValues?: ContextValues,
@@ -69,8 +74,13 @@ export class Failover implements Transport {
         const address = addresses[i]!;
         try {
           const transport = this.party.at(address);
-          const attempt = (abort?: AbortSignal) =>
-            transport.unary(method, abort, this.attemptTimeout(request), header, request, contextValues);
+          const attemptMs = this.attemptTimeout(request);
+          const send = (abort: AbortSignal | undefined, ms: number) =>
+            transport.unary(method, abort, ms, header, request, contextValues);
+          const attempt = (abort?: AbortSignal) => isMessage(request, ConsumeRequestSchema)
+            ? this.hung.consume(
+              { address, agent: transport, topic: request.topic, timeoutMs: attemptMs, signal: abort }, send)
+            : send(abort, attemptMs);
           let mayAbandon = false;
           if (isMessage(request, ProduceRequestSchema)) {
             request.queue ||= addresses.some((a) => this.hung.has(a));

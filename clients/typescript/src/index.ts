@@ -61,6 +61,7 @@ export class Naradplane {
 
   private readonly pool: Pool;
   private readonly routes: Routes;
+  private readonly agents: Failover;
   private readonly transports = new Map<string, Transport>();
 
   constructor(private readonly options: Options) {
@@ -78,15 +79,15 @@ export class Naradplane {
       ...common, what: "controller", addresses: () => Promise.resolve(this.pool.order()),
       answered: (a, leader) => this.pool.answered(a, leader), silent: (a) => this.pool.silent(a),
     } satisfies Party);
-    const agents = new Failover({
+    this.agents = new Failover({
       ...common, what: "agent", spread: options.agents === undefined, answered: () => undefined, silent: () => undefined,
       addresses: async (request, signal, through) => options.agents ??
         this.routes.agents((request as { topic?: string } | undefined)?.topic ?? "", common.patienceMs, signal, through),
     } satisfies Party);
     this.cluster = createClient(ClusterService, plane);
     this.topics = createClient(TopicService, plane);
-    this.data = createClient(DataService, agents);
-    this.groups = createClient(GroupService, agents);
+    this.data = createClient(DataService, this.agents);
+    this.groups = createClient(GroupService, this.agents);
     this.upgrade = createClient(UpgradeService, plane);
   }
 
@@ -100,9 +101,10 @@ export class Naradplane {
     return new Consumer(this.data, topic, options);
   }
 
-  /** close ends the streams by which the client follows the routes. */
+  /** close stops the client's background work, such as following the routes. */
   close(): void {
     this.routes.close();
+    this.agents.close();
   }
 
   /**
