@@ -139,7 +139,7 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		Logger:         n.log,
 		Scheme:         n.creds.Scheme(),
 		HTTPClient:     &http.Client{Transport: dial.HTTP1(n.creds.Client(), 2*time.Second, cfg.AppendsPerOwner)},
-		WaitingClient:  &http.Client{Transport: dial.HTTP2(n.creds.Client(), 2*time.Second)},
+		WaitingClient:  &http.Client{Transport: n.longPollTransport()},
 	}
 	var err error
 	if n.plane, err = dataplane.New(cfg, deps); err != nil {
@@ -281,4 +281,11 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 		return nil
 	}
 	return err
+}
+
+// longPollTransport pings less often than other transports, because pings are the main cost of an idle consumer.
+func (n *agentNode) longPollTransport() *http.Transport {
+	t := dial.HTTP2(n.creds.Client(), 2*time.Second)
+	t.HTTP2.SendPingTimeout = 10 * time.Second
+	return t
 }
