@@ -10,11 +10,16 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 // recheckInterval is how often an open call is authorized again.
 const recheckInterval = 500 * time.Millisecond
+
+// idleRecheckInterval applies to an agent's long poll for zero records. Every idle consumer keeps one open at every
+// owner, and its response carries no records.
+const idleRecheckInterval = 10 * time.Second
 
 // Interceptor restricts agents to their own node, and ends a call whose caller loses access while it is open. Every
 // server behind a Guard needs it. It applies to all transports.
@@ -52,12 +57,16 @@ type openCall struct {
 	reads   bool // the response may be withheld without hiding a mutation
 	forNode bool // an agent calls a controller
 	request atomic.Pointer[nodeRequest]
+	idle    atomic.Bool // see idleRecheckInterval
 }
 
 // monitor returns when the call ends or is no longer authorized.
 func (o *openCall) monitor(ctx context.Context) error {
 	tick := time.NewTicker(recheckInterval)
 	defer tick.Stop()
+	if o.idle.Load() {
+		tick.Reset(idleRecheckInterval)
+	}
 	for {
 		if err := o.recheck(); err != nil {
 			return err
@@ -99,6 +108,9 @@ func (o *openCall) recheckIfChanged() error {
 func (o *openCall) Receive(msg any) error {
 	if err := o.ServerStream.Receive(msg); err != nil {
 		return err
+	}
+	if poll, ok := msg.(*nodev1.ConsumeOwnedRequest); ok {
+		o.idle.Store(poll.GetMaxRecords() == 0)
 	}
 	if revoke, ok := msg.(*planev1.RevokeHandoffRequest); ok && revoke.GetOpenFailure() != nil {
 		msg = revoke.GetOpenFailure() // only the destination may report that it cannot open a partition
