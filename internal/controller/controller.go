@@ -35,6 +35,9 @@ type Controller struct {
 	plans planState
 	ahead atomic.Pointer[witness] // set when the controllers' directories were put back to an earlier time
 
+	// refillEnd is closed when the current refill window ends. It is nil outside a window.
+	refillEnd atomic.Pointer[chan struct{}]
+
 	// proposals counts the goroutines that propose moves, and those that dial; Run waits for them.
 	proposals sync.WaitGroup
 }
@@ -115,6 +118,11 @@ func (c *Controller) Run(ctx context.Context) error {
 		if c.backend.Status().IsLeader() {
 			if matters := c.matters(&seen); due || matters {
 				wait = c.turn(ctx)
+				if matters && c.plans.result().Waiting > 0 {
+					c.refillWindow(ctx, min(wait, maxRefillWindow), changed, &seen)
+					c.wake()
+					updated = nil // the next round is due in any case
+				}
 			}
 		}
 		timer.Reset(wait)

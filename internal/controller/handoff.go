@@ -126,6 +126,9 @@ func (c *Controller) ReportOpened(ctx context.Context, req *planev1.ReportOpened
 			cmd.Stats.Downtime, cmd.Stats.Warm = int64(m.GetDowntime().AsDuration()), m.GetWarm()
 		}
 	}
+	if req.GetMoveId() != 0 {
+		c.batchReport(ctx, cluster.TopicID(req.GetTopicId()))
+	}
 	r, err := c.do(ctx, "", cmd)
 	return &planev1.ReportOpenedResponse{Revision: uint64(r.Revision)}, err
 }

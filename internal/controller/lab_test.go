@@ -68,7 +68,7 @@ func inLabWith(t *testing.T, n int, change func(*Config), fn func(l *lab)) {
 			cfg := DefaultConfig()
 			cfg.Name, cfg.ClusterID = cluster.ControllerName(fmt.Sprintf("ctl-%d", i)), "cluster-1"
 			change(&cfg)
-			c := New(cfg, l.g.Member(i), l.g.Member(i).Machine, nil)
+			c := New(cfg, &barrierCounter{Backend: l.g.Member(i)}, l.g.Member(i).Machine, nil)
 			l.ctls = append(l.ctls, c)
 			wg.Go(func() {
 				if err := c.Run(ctx); err != nil {

@@ -36,13 +36,17 @@ func (c *Controller) Round(ctx context.Context) (time.Duration, error) {
 	return next, err
 }
 
-// confirmed is a round of a leader that is confirmed.
-func (c *Controller) confirmed(ctx context.Context) (time.Duration, error) {
-	var w snapshot.State
+// readMembers returns the state without topics and partitions.
+func (c *Controller) readMembers() (w snapshot.State) {
 	c.machine.Read(func(r fsm.Reader) {
 		w = snapshot.State{Revision: r.Revision(), Nodes: r.Nodes(), Settings: r.Settings(), Controllers: r.Controllers()}
 	})
-	now := c.now()
+	return w
+}
+
+// confirmed is a round of a leader that is confirmed.
+func (c *Controller) confirmed(ctx context.Context) (time.Duration, error) {
+	w, now := c.readMembers(), c.now()
 	c.live.Sync(w.Nodes, now)
 	if err := c.expireNodes(ctx, w, now); err != nil {
 		return c.cfg.SlowTick, err
@@ -162,7 +166,10 @@ func (c *Controller) proposeMove(ctx context.Context, m *planner.Move) {
 	default:
 		c.log.Warn("cannot set the target; will replan", zap.Error(err))
 	}
-	c.wake()
+	// A refill window ends with a round, which is soon enough unless maxProposals held moves back.
+	if err != nil || c.refillEnd.Load() == nil || len(c.plans.result().Moves) >= maxProposals {
+		c.wake()
+	}
 }
 
 func (c *Controller) setTarget(ctx context.Context, m *planner.Move) error {
