@@ -21,6 +21,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
@@ -85,6 +86,7 @@ type Agent struct {
 	client    *Client
 	control   control
 	peers     *http.Client
+	sources   *failover.Conns
 	session   *session
 	source    *transfer.Source
 	mover     *transfer.Mover
@@ -187,6 +189,7 @@ func (a *Agent) build() error {
 	peers := dial.HTTP1(a.deps.TLS, a.cfg.DialTimeout, 16)
 	peers.ReadBufferSize = 256 << 10
 	a.peers = &http.Client{Transport: tracing.Carry(peers)}
+	a.sources = framedConns(a.peers.Transport, a.deps.TLS != nil)
 	return a.buildTransfer()
 }
 
@@ -209,13 +212,14 @@ func (a *Agent) buildTransfer() (err error) {
 		OnOpened:      a.opened,
 		OnClosedStale: a.rec.touch,
 		OnFinished: func(p cluster.PartitionID, m cluster.MoveID, st cluster.MoveStats) {
-			a.rec.touch(p)
+			a.moveFinished(p)
 			if a.deps.OnMoveFinished != nil {
 				a.deps.OnMoveFinished(p, m, st)
 			}
 		},
-		FreeDisk: a.freeDisk,
-		Topic:    a.store.Topic,
+		FreeDisk:     a.freeDisk,
+		Topic:        a.store.Topic,
+		LogTransport: func(address string) connect.Transport { return a.sources.At(address) },
 	})
 	if err != nil {
 		return fmt.Errorf("load the move journal: %w", err)
@@ -240,7 +244,21 @@ func (a *Agent) newReclaimer() *transfer.Reclaimer {
 	}
 	r := a.source.Reclaimer(producer, a.reclaimAfter, a.addressOf)
 	r.Busy = a.mover.Busy
+	r.Observed = a.observedMove
 	return r
+}
+
+// observedMove returns what the view has of a move that has ended.
+func (a *Agent) observedMove(p cluster.PartitionID, move cluster.MoveID) transfer.MoveView {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	outcome, ended := a.mu.view.Outcomes[p][move]
+	assignment := a.mu.view.Assignments[p]
+	owner, known := a.mu.view.Nodes[assignment.Owner]
+	if !ended || !known {
+		return transfer.MoveView{}
+	}
+	return transfer.MoveView{Assignment: &assignment, Owner: &owner, Outcome: &outcome}
 }
 
 // newPerformer makes what does the reconciler's decisions.
@@ -369,7 +387,7 @@ func (a *Agent) Close() error {
 		a.client.Close()
 	}
 	if a.peers != nil {
-		a.peers.CloseIdleConnections()
+		a.sources.CloseIdle() // including the connections of a.peers
 	}
 	if a.store != nil {
 		errs = append(errs, a.store.Shutdown())

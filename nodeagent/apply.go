@@ -67,6 +67,22 @@ func (a *Agent) opened(p cluster.PartitionID, epoch cluster.Epoch) {
 	a.rec.touch(p)
 }
 
+// watchLag is how long the watch is given to show a change that the leader has already acknowledged.
+const watchLag = 100 * time.Millisecond
+
+// moveFinished hands a partition back to the reconciler. If the view lacks the move's report of the opened partition,
+// it waits for the watch first, because the reconciler would repeat that report.
+func (a *Agent) moveFinished(p cluster.PartitionID) {
+	a.mu.Lock()
+	assignment := a.mu.view.Assignments[p]
+	a.mu.Unlock()
+	if assignment.Owner == a.cfg.NodeID && !assignment.Opened {
+		time.AfterFunc(watchLag, func() { a.rec.touch(p) })
+		return
+	}
+	a.rec.touch(p)
+}
+
 // configure tells the data plane of an open partition's topic.
 func (a *Agent) configure(p cluster.PartitionID) {
 	if a.deps.OnOpened == nil {

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -43,6 +44,9 @@ const rounds = 3
 type Client struct {
 	pool  *failover.Pool
 	conns *failover.Conns
+	// framed carries the steps of moves. Other calls are rare enough for HTTP.
+	framed *failover.Conns
+	steps  planev1connect.NodeServiceClient
 	// all asks one controller after the other; one makes a single attempt at the best one.
 	all, one planev1connect.NodeServiceClient
 	access   planev1connect.AccessServiceClient
@@ -59,15 +63,17 @@ func NewClient(o ClientOptions) *Client {
 	if o.Rounds <= 0 {
 		o.Rounds = rounds
 	}
+	transport := tracing.Carry(dial.HTTP1(o.TLS, o.DialTimeout, 8))
 	c := &Client{
-		pool: failover.NewPool(o.Controllers),
+		framed: framedConns(transport, o.TLS != nil),
+		pool:   failover.NewPool(o.Controllers),
 		// Most messages are small, and the leader's processor is the scarcest of all: nothing is compressed.
-		conns: failover.NewConns(tracing.Carry(dial.HTTP1(o.TLS, o.DialTimeout, 8)), o.TLS != nil,
+		conns: failover.NewConns(transport, o.TLS != nil,
 			connecthttp.WithCompressors(), connecthttp.WithReadMaxBytes(wire.MaxMessageBytes)),
 	}
-	party := func(rounds int, pick func() []string) *connect.Client {
+	party := func(conns *failover.Conns, rounds int, pick func() []string) *connect.Client {
 		return connect.NewClient(failover.Transport{Party: &failover.Party{
-			Name: "controller", Conns: c.conns, Pool: c.pool, Rounds: rounds, Patience: time.Hour,
+			Name: "controller", Conns: conns, Pool: c.pool, Rounds: rounds, Patience: time.Hour,
 			Pick:    func(context.Context, proto.Message) ([]string, error) { return pick(), nil },
 			Timeout: func(proto.Message) time.Duration { return o.CallTimeout },
 			// All that agents ask for is a read, or carries what makes a repetition harmless.
@@ -75,14 +81,28 @@ func NewClient(o ClientOptions) *Client {
 			Passing: []planev1.ErrorReason{planev1.ErrorReason_ERROR_REASON_BUG},
 		}})
 	}
-	c.all = planev1connect.NewNodeServiceClient(party(o.Rounds, c.pool.ForCalls))
-	c.one = planev1connect.NewNodeServiceClient(party(1, func() []string { return c.pool.ForCalls()[:1] }))
-	c.access = planev1connect.NewAccessServiceClient(party(o.Rounds, c.pool.ForCalls))
+	c.all = planev1connect.NewNodeServiceClient(party(c.conns, o.Rounds, c.pool.ForCalls))
+	c.one = planev1connect.NewNodeServiceClient(party(c.conns, 1, func() []string { return c.pool.ForCalls()[:1] }))
+	c.access = planev1connect.NewAccessServiceClient(party(c.conns, o.Rounds, c.pool.ForCalls))
+	c.steps = planev1connect.NewNodeServiceClient(party(c.framed, o.Rounds, c.pool.ForCalls))
 	return c
 }
 
+// framedConns returns connections that prefer frames to HTTP, unless tracing needs HTTP's headers.
+func framedConns(transport http.RoundTripper, secure bool) *failover.Conns {
+	conns := failover.NewConns(transport, secure,
+		connecthttp.WithCompressors(), connecthttp.WithReadMaxBytes(wire.MaxMessageBytes))
+	if !tracing.On() {
+		conns.Frames = wire.MaxMessageBytes
+	}
+	return conns
+}
+
 // Close drops idle connections. Calls in flight end with their contexts.
-func (c *Client) Close() { c.conns.CloseIdle() }
+func (c *Client) Close() {
+	c.conns.CloseIdle()
+	c.framed.CloseIdle()
+}
 
 // Learn replaces what the cluster said of its controllers' addresses.
 func (c *Client) Learn(addresses []string) { c.pool.Learn(addresses) }
@@ -90,6 +110,14 @@ func (c *Client) Learn(addresses []string) { c.pool.Learn(addresses) }
 // call asks the controllers in turn until one gives a definite answer. Its error is a *cluster.Error only when it is definite.
 func call[Q, A any](ctx context.Context, c *Client, what string, fn func(nodeClient, context.Context, Q) (A, error), req Q) (A, error) {
 	res, err := fn(c.all, ctx, req)
+	return res, answer(what, err)
+}
+
+// step is call for the procedures that the leader also serves over frames.
+func step[Q, A any](
+	ctx context.Context, c *Client, what string, fn func(nodeClient, context.Context, Q) (A, error), req Q,
+) (A, error) {
+	res, err := fn(c.steps, ctx, req)
 	return res, answer(what, err)
 }
 

@@ -69,7 +69,7 @@ func (c control) GrantHandoff(ctx context.Context, p cluster.PartitionID, move c
 		TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(move),
 		NodeId: string(c.node), Incarnation: uint64(inc), NonceHash: hash[:],
 	}
-	res, err := call(ctx, c.client, "grant handoff", nodeClient.GrantHandoff, req)
+	res, err := step(ctx, c.client, "grant handoff", nodeClient.GrantHandoff, req)
 	return cluster.Handoff(res.GetHandoff()), err
 }
 
@@ -92,7 +92,7 @@ func (c control) CompleteMove(ctx context.Context, p cluster.PartitionID, move c
 	req := &planev1.CompleteMoveRequest{
 		TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(move), Handoff: uint32(handoff), Nonce: nonce[:],
 	}
-	res, err := call(ctx, c.client, "complete move", nodeClient.CompleteMove, req)
+	res, err := step(ctx, c.client, "complete move", nodeClient.CompleteMove, req)
 	return wire.OutcomeFromProto(res.GetOutcome()), err
 }
 
@@ -109,7 +109,7 @@ func (c control) ForceCompleteMove(ctx context.Context, r transfer.ForceRequest)
 func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (transfer.MoveView, error) {
 	req := &planev1.GetAssignmentRequest{TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(move)}
 	seen := c.seen()
-	res, err := call(ctx, c.client, "read assignment", nodeClient.GetAssignment, req)
+	res, err := step(ctx, c.client, "read assignment", nodeClient.GetAssignment, req)
 	if err != nil {
 		return transfer.MoveView{}, err
 	}
@@ -154,7 +154,7 @@ func (c control) ReportOpened(ctx context.Context, p cluster.PartitionID, epoch 
 	if stats != nil {
 		req.Stats = wire.MoveStatsToProto(*stats)
 	}
-	_, err := call(ctx, c.client, "report opened", nodeClient.ReportOpened, req)
+	_, err := step(ctx, c.client, "report opened", nodeClient.ReportOpened, req)
 	return err
 }
 
@@ -162,7 +162,7 @@ func (c control) ReportReclaimed(ctx context.Context, p cluster.PartitionID, mov
 	req := &planev1.ReportReclaimedRequest{
 		TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(move), NodeId: string(c.node),
 	}
-	_, err := call(ctx, c.client, "report reclaimed", nodeClient.ReportReclaimed, req)
+	_, err := step(ctx, c.client, "report reclaimed", nodeClient.ReportReclaimed, req)
 	return err
 }
 

@@ -82,13 +82,17 @@ func (a *Agent) housekeep(ctx context.Context) {
 	var monitor sync.WaitGroup
 	defer monitor.Wait()
 	monitor.Go(func() { a.monitorHealth(ctx) })
+	var saved time.Time
 	for {
 		a.reporter.health.Run("the check of its partitions", health.Unreported, func() (health.Cause, error) {
 			m, err := a.measure()
 			if err == nil {
 				a.reporter.set(m)
 			}
-			a.saveCache()
+			if time.Since(saved) >= min(time.Duration(m.owned)*cacheDelayPerPartition, maxCacheDelay) {
+				a.saveCache()
+				saved = time.Now()
+			}
 			a.finishRollback()
 			return health.Unreported, err
 		})
@@ -132,6 +136,12 @@ func (a *Agent) measure() (measured, error) {
 	}
 	return m, nil
 }
+
+// Encoding the view takes time in proportion to the node's partitions, so a large view is saved less often.
+const (
+	cacheDelayPerPartition = time.Millisecond
+	maxCacheDelay          = 10 * time.Second
+)
 
 // saveCache writes the view to disk if it has changed. It holds no lock during I/O, so a hung disk blocks no heartbeat.
 func (a *Agent) saveCache() {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"golang.org/x/time/rate"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -58,6 +59,8 @@ type MoverConfig struct {
 	FreeDisk func() (cluster.Bytes, error)
 	// Topic, when set, looks up a topic. A move whose expected pause exceeds the topic's MaxPause is blocked.
 	Topic func(cluster.TopicID) (cluster.Topic, bool)
+	// LogTransport, when set along with Topic, replaces HTTP for the calls to the source of a log partition.
+	LogTransport func(address string) connect.Transport
 	// Streams bounds the files in flight of one move; zero is 4. With one, its bytes are read and written in turn.
 	Streams int
 	// ProgressTimeout ends a pull or a call that makes no progress; zero is 10 s.

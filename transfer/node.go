@@ -88,11 +88,10 @@ type peer struct {
 	nodev1connect.FileBatchServiceClient
 }
 
-// ask makes one call to the node at an address.
-func ask[Q, A any](ctx context.Context, n *Node, address string, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
+// ask makes one call to another node.
+func ask[Q, A any](ctx context.Context, n *Node, c *connect.Client, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
 	ctx, cancel := n.Runtime.Timeout(ctx, timeout)
 	defer cancel()
-	c := n.connect(address)
 	answer, err := call(peer{nodev1connect.NewTransferServiceClient(c), nodev1connect.NewFileBatchServiceClient(c)}, ctx, req)
 	return answer, wire.ErrorFromConnect(err)
 }
@@ -101,4 +100,21 @@ func ask[Q, A any](ctx context.Context, n *Node, address string, timeout time.Du
 func (n *Node) connect(address string) *connect.Client {
 	return connect.NewClient(connecthttp.NewTransport(n.HTTP, n.BaseURL(address),
 		connecthttp.WithCompressors(), connecthttp.WithReadMaxBytes(maxMessageBytes)))
+}
+
+// connect returns an RPC client of the move's source.
+func (r *run) connect(address string) *connect.Client {
+	if r.m.cfg.LogTransport != nil && r.movesLog() {
+		return connect.NewClient(r.m.cfg.LogTransport(address))
+	}
+	return r.m.cfg.connect(address)
+}
+
+// movesLog reports whether the partition is known to belong to the built-in log.
+func (r *run) movesLog() bool {
+	if r.m.cfg.Topic == nil {
+		return false
+	}
+	topic, ok := r.m.cfg.Topic(r.p.Topic)
+	return ok && topic.Store == ""
 }

@@ -74,7 +74,8 @@ func (r *run) report(ctx context.Context, st move.State) (move.Event, error) {
 	if err := r.hit(faults.MoveReported, 0); err != nil {
 		return nil, err
 	}
-	if st.Forced {
+	// The source of an empty log has nothing stale to serve, so it can wait for its watch to show the flip.
+	if st.Forced || st.ReadHWM == 0 && r.movesLog() {
 		return move.Succeeded{}, nil
 	}
 	if _, err := askSource(ctx, r, notifyTimeout, peer.NotifyOpened, &nodev1.NotifyOpenedRequest{Move: moveRef(r.p, r.move)}); err != nil {

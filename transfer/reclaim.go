@@ -25,8 +25,10 @@ type Reclaimer struct {
 	// After is for how long a copy is kept when all other conditions hold.
 	After func() time.Duration
 	// Busy, if set, reports whether a move to this node is working on the partition.
-	Busy    func(cluster.PartitionID) bool
-	address func(cluster.NodeID) (string, bool)
+	Busy func(cluster.PartitionID) bool
+	// Observed, if set, returns a move as the node's watch last showed it. It only ever postpones a reclaim.
+	Observed func(cluster.PartitionID, cluster.MoveID) MoveView
+	address  func(cluster.NodeID) (string, bool)
 
 	mu struct {
 		sync.Mutex
@@ -55,11 +57,31 @@ const (
 // Invariant I9: everything that is destroyed was named by a linearizable read of this very call, by its
 // identity.
 func (r *Reclaimer) Step(ctx context.Context, m Marker) (done bool, retryAfter time.Duration, err error) {
+	if wait := r.postpone(m); wait > 0 {
+		return false, wait, nil
+	}
 	wait, err := r.step(ctx, r.source.Latest(m)) // how far it was salvaged
 	if err != nil {
 		return false, pollAfter, err
 	}
 	return wait == 0, wait, nil
+}
+
+// postpone returns how long an ordinary flip is known to leave nothing to do, which saves linearizable reads.
+func (r *Reclaimer) postpone(m Marker) time.Duration {
+	if r.Observed == nil {
+		return 0
+	}
+	v := r.Observed(m.Partition, m.MoveID)
+	a := v.Assignment
+	if v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeFlipped || !r.holds(m) ||
+		a == nil || a.Owner == r.ID || a.Target == r.ID || v.Owner == nil || v.Owner.Status != cluster.NodeAlive {
+		return 0
+	}
+	if !v.Outcome.Opened {
+		return pollAfter
+	}
+	return r.confirm(m)
 }
 
 // step returns when to come again; zero when nothing is left of the marker.
@@ -342,7 +364,7 @@ func (r *Reclaimer) askPromoted(ctx context.Context, m Marker, owner cluster.Nod
 		// The node was removed, and with it its record.
 		return store.Manifest{}, errUnknownPromotion
 	}
-	res, err := ask(ctx, &r.Node, address, defaultCallTimeout, peer.Manifest, &nodev1.ManifestRequest{Move: moveRef(m.Partition, m.MoveID)})
+	res, err := ask(ctx, &r.Node, r.connect(address), defaultCallTimeout, peer.Manifest, &nodev1.ManifestRequest{Move: moveRef(m.Partition, m.MoveID)})
 	switch {
 	case cluster.ReasonOf(err) == cluster.ReasonMoveMismatch:
 		return store.Manifest{}, errUnknownPromotion

@@ -96,7 +96,7 @@ func askSource[Q, A any](ctx context.Context, r *run, timeout time.Duration, cal
 	if err != nil {
 		return nil, err
 	}
-	return ask(ctx, &r.m.cfg.Node, address, timeout, call, req)
+	return ask(ctx, &r.m.cfg.Node, r.connect(address), timeout, call, req)
 }
 
 func (r *run) sourceAddress() (string, error) {

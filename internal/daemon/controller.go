@@ -242,10 +242,12 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	if err != nil {
 		return nil, nil, err
 	}
+	guard, routes := n.guard(), access.Routes()
 	server, err := api.New(api.Deps{
 		Interceptors: []connect.ServerInterceptor{measured, access.Interceptor},
 		Controller:   lead, Backend: backend, Machine: n.machine, Logger: n.log,
 		Forward: peers, Scheme: n.creds.Scheme(),
+		Admit: func(r *http.Request) (context.Context, error) { return guard.Admit(routes, r) },
 	})
 	return lead, server, err
 }

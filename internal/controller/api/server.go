@@ -37,6 +37,8 @@ type Deps struct {
 	Scheme string
 	// Interceptors wrap every call, the first one outermost. They see the errors that callers get.
 	Interceptors []connect.ServerInterceptor
+	// Admit authorizes a call that arrives in a frame, and returns its context. Nil refuses all such calls.
+	Admit func(*http.Request) (context.Context, error)
 	// KeepAlive is how often an idle watch says how far it is; zero is 2 s.
 	KeepAlive time.Duration
 	// WriteTimeout bounds the writing of one watch message; zero is 30 s.
@@ -94,7 +96,7 @@ func New(d Deps) (*Server, error) {
 	planev1connect.RegisterDirectoryServiceHandler(rpc, d.Controller)
 	s.leaderRoutes = leaderRoutes(rpc)
 	services, err := rest.NewHandler(rest.Options{
-		Server: rpc, MaxBytes: maxMessageBytes, Ready: s.notReady,
+		Server: rpc, MaxBytes: maxMessageBytes, Ready: s.notReady, Admit: s.admitFrame,
 		REST: []string{planev1connect.ClusterServiceName, planev1connect.TopicServiceName, planev1connect.PlacementServiceName,
 			planev1connect.UpgradeServiceName, planev1connect.AccessServiceName, planev1connect.DirectoryServiceName,
 			planev1connect.InventoryServiceName},

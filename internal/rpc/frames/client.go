@@ -108,7 +108,8 @@ func (t *Transport) frame(ctx context.Context, timeout time.Duration, spec conne
 	if err != nil {
 		return true, lost(ctx, err)
 	}
-	return true, answer
+	// A server that does not offer a call over frames has done nothing, and may offer it over HTTP.
+	return answer == nil || connect.CodeOf(answer) != connect.CodeUnimplemented, answer
 }
 
 // lost is the error of a call without an answer: nobody knows what became of it.
