@@ -3,7 +3,10 @@ package dataplane
 import (
 	"context"
 	"slices"
+	"sync"
 	"testing"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -175,5 +178,25 @@ func TestFollowerDoesNotLongPollAfterAFailure(t *testing.T) {
 	}
 	if want := []bool{false, true, false, true}; !slices.Equal(waited, want) {
 		t.Errorf("requests waited %v, want %v", waited, want)
+	}
+}
+
+// onWait is a context that calls a function when a request starts to wait on it.
+type onWait struct {
+	context.Context
+	call func()
+}
+
+func (c onWait) Done() <-chan struct{} {
+	c.call()
+	return c.Context.Done()
+}
+
+func TestFollowerPollEndsWhenTheParentMovesAway(t *testing.T) {
+	a, p := oneNode(t)
+	ctx := onWait{t.Context(), sync.OnceFunc(func() { a.c.ok(a.store.Close(p)) })}
+	_, err := a.svc.Follow().ReadOn(ctx, &nodev1.ReadOnRequest{TopicId: uint64(p.Topic), Wait: durationpb.New(followWait)})
+	if cluster.ReasonOf(err) != cluster.ReasonNotOwner {
+		t.Errorf("got %v, want NOT_OWNER", err)
 	}
 }

@@ -255,12 +255,13 @@ func (h followHandler) ReadOn(ctx context.Context, req *nodev1.ReadOnRequest) (*
 		return nil, err
 	}
 	defer s.leave()
-	l, err := s.deps.Logs(cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()})
-	if err != nil {
-		return nil, err
-	}
 	end := s.deps.Now().Add(min(max(req.GetWait().AsDuration(), 0), MaxConsumeWait))
 	for filled := true; ; {
+		// A move may close the log during the wait, and a closed log reports a change continuously.
+		l, err := s.deps.Logs(cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()})
+		if err != nil {
+			return nil, err
+		}
 		changed := l.Changed()
 		r := l.GoOn(cluster.TopicID(req.GetFollowerId()), req.GetHistory(), cluster.Offset(req.GetNext()))
 		if req.GetFresh() {
