@@ -147,11 +147,11 @@ byte epoch, flips, failure; bit opened=1;   /* replicated; failure is 0, STRANDE
 bit fresh; byte stranded;           /* B, durable: it has the copy of move 1; 0, UNCHANGED, EXTENDED or DAMAGED */
 bit started, resuming, recorded;    /* B, volatile; recorded: it has seen its latest report applied */
 short original;                     /* A's copy, quarantined by a move back */
-#define IF_FAILS(steps) steps
+#define IF_FAILS(steps) steps;
 #define IN_ORIGINAL(i) (!opened && (HAS(original,i) || (ex[0] && pfm[0]==0 && HAS(lg[0],i))))
 #define NOT_STRANDED (failure!=STRANDED)
 #else
-#define IF_FAILS(steps) skip
+#define IF_FAILS(steps)             /* not even a skip: the number of steps decides which violation is found first */
 #define IN_ORIGINAL(i) (false)
 #define NOT_STRANDED (true)
 #endif
@@ -200,8 +200,12 @@ short original;                     /* A's copy, quarantined by a move back */
 #else
 #define CHECKR skip
 #endif
+#ifdef FAILED_START
 bit kept=1;                         /* keeps the assertion short: spin truncates its text, which names the rule */
 #define CHECK kept=KEPT(1); MUST(2, kept); kept=KEPT(2); MUST(2, kept); kept=KEPT(3); MUST(2, kept); CHECK4; CHECKR
+#else
+#define CHECK MUST(2, KEPT(1)); MUST(2, KEPT(2)); MUST(2, KEPT(3)); CHECK4; CHECKR
+#endif
 #define SERVES(n) (up[n] && ex[n] && WRITABLE(n))
 #define SETTLED (SERVES(owner) && (owner==0||!SERVES(0)) && (owner==1||!SERVES(1)) && (owner==2||!SERVES(2)) && \
    q[0]==0 && q[1]==0 && (!(acked&2)||HAS(lg[owner],1)) && (!(acked&4)||HAS(lg[owner],2)))
@@ -319,7 +323,7 @@ proctype Node(byte n) {
  do
  /* ---------- crash and start ---------- */
  :: atomic { up[n] && cr[n]<CRMAX(n) && !calm -> printf("%d CRASH\n",n);
-    RESTARTED(n); cr[n]++; up[n]=0; cst[n]=0; cid[n]=0; ph[n]=0; FORGET(n); reg[n]=0; bel[n]=0; rc[n]=0; LOSE(n); MOVEW(his[n],cr[n]);
+    RESTARTED(n) cr[n]++; up[n]=0; cst[n]=0; cid[n]=0; ph[n]=0; FORGET(n); reg[n]=0; bel[n]=0; rc[n]=0; LOSE(n); MOVEW(his[n],cr[n]);
 #ifdef FORCE
     if :: n==0 -> lease=0 :: else fi;
 #endif
@@ -349,7 +353,7 @@ proctype Node(byte n) {
 #ifdef STORE
  /* The agent restarts, and the service beside it goes on with the append in progress. */
  :: atomic { up[n] && cr[n]<CRMAX(n) && !calm -> printf("%d AGENT RESTARTS\n",n);
-    RESTARTED(n); cr[n]++; reg[n]=0; rc[n]=0; LOSE(n); ph[n]=0; FORGET(n); myi[n]++;
+    RESTARTED(n) cr[n]++; reg[n]=0; rc[n]=0; LOSE(n); ph[n]=0; FORGET(n); myi[n]++;
 #ifdef FREEZE_FORGOTTEN
     fr[n]=0;
 #endif
@@ -503,7 +507,7 @@ proctype Node(byte n) {
 #ifndef KEEPS_REMOVED
       st[n]=FROM(st[n],DSTART(n)); sd[n]=sd[n]&FILLED(st[n]);
 #endif
-      IF_FAILS(if :: n==0 && ex[0] -> original=lg[0] :: n==1 -> fresh=(sm[1]==1); stranded=0; resuming=0 :: else fi);
+      IF_FAILS(if :: n==0 && ex[0] -> original=lg[0] :: n==1 -> fresh=(sm[1]==1); stranded=0; resuming=0 :: else fi)
       lg[n]=st[n]; du[n]=(SYNCED(n)->LEN(st[n]):0); ex[n]=1; pfm[n]=sm[n]; pfh[n]=bh[n]; mk[n]=0; st[n]=0; sd[n]=0; ph[n]=4;
 #ifdef HWM_IS_LEO
       hw[n]=LEN(lg[n]);
@@ -603,7 +607,7 @@ proctype Node(byte n) {
 #define FLIPS(m,h) (MOVEOK(m) && LIVEOK && HANDOFFOK(h) && NONCEOK(cmp[IX(m,h)]))
 #define FLIP(m,to) \
       MUST(5, ex[to] && du[to]>=hw[owner] && TRUNC(FROM(lg[to],START(owner)),hw[owner])==TRUNC(lg[owner],hw[owner])); MUST(3, hw[to]==hw[owner]); \
-      IF_FAILS(epoch++; flips++; opened=0; failure=(failure->RETURNED:0)); \
+      IF_FAILS(epoch++; flips++; opened=0; failure=(failure->RETURNED:0)) \
       endk[mv]=1; endk[m]=1; owner=to; target=NONE; mv=0; hn=0; live=0; nn=0; CHECK
 #define APPLY(h) \
  :: atomic { cmp[IX(m,h)]!=0 && endk[m]!=1 && FLIPS(m,h) -> printf("FSM CompleteMove(%d,%d): owner %d\n",m,h,mdst[m]); FLIP(m,mdst[m]) } \
@@ -645,11 +649,11 @@ proctype Fsm(byte m) {
 #define REGISTER(n) :: atomic { rgs[n]>inc[n] -> inc[n]=rgs[n]; REVIVED(n); REVOKED(n); printf("FSM Register(%d,%d)\n",n,inc[n]) }
 proctype Controllers() {
  do
- :: atomic { mv==0 && mctr<MM && !calm && owner!=WANTED && NOT_STRANDED -> IF_FAILS(epoch++; failure=0);
+ :: atomic { mv==0 && mctr<MM && !calm && owner!=WANTED && NOT_STRANDED -> IF_FAILS(epoch++; failure=0)
       target=WANTED; mctr++; mv=mctr; msrc[mv]=owner; mdst[mv]=target;
       printf("FSM SetTarget %d->%d move %d\n",owner,target,mv) }
 #ifndef NO_CANCEL
- :: atomic { mv!=0 && !calm && NOT_STRANDED -> IF_FAILS(epoch++); printf("FSM CancelMove(%d)\n",mv); endk[mv]=3; mv=0; target=NONE; hn=0; live=0; nn=0 }
+ :: atomic { mv!=0 && !calm && NOT_STRANDED -> IF_FAILS(epoch++) printf("FSM CancelMove(%d)\n",mv); endk[mv]=3; mv=0; target=NONE; hn=0; live=0; nn=0 }
 #endif
  REGISTER(0)
  REGISTER(1)
@@ -697,7 +701,7 @@ init { atomic {
   run Node(2);
 #endif
   run Fsm(1);
-  IF_FAILS(run FailedStart());
+  IF_FAILS(run FailedStart())
 #if MM>1
   run Fsm(2);
 #endif
