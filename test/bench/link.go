@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/test/rig/fabric"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
@@ -123,23 +124,41 @@ func (e *env) acrossLink(daemonArgs ...string) harness.Options {
 func remoteCopies(ctx context.Context, e *env, _ *harness.Cluster) {
 	name := fmt.Sprintf("copy of one partition of %d MB", e.remoteMB)
 	e.eachRTT(name, []time.Duration{20 * time.Millisecond}, func(name string) {
-		moved, stream := e.remoteCopy(ctx, nil, "--insecure")
-		e.add(compared(name, moved, stream, "MB/s", ratioAtLeast(0.9), "against one TCP stream, memory to memory"))
-
+		e.remoteCopy(ctx, name, nil, "--insecure")
 		args := must.Get(harness.SecureWith(e.dir, func(cert *x509.Certificate) {
 			cert.IPAddresses = append(cert.IPAddresses, net.ParseIP(fabric.NearHost), net.ParseIP(fabric.FarHost))
 		}))
 		defer harness.Plain()
-		moved, stream = e.remoteCopy(ctx, loadTLS(e.dir), args...)
-		e.add(compared(name+", TLS", moved, stream, "MB/s", ratioAtLeast(0.9), "against one TLS stream, memory to memory"))
+		e.remoteCopy(ctx, name+", TLS", loadTLS(e.dir), args...)
 	})
 }
 
-func (e *env) remoteCopy(ctx context.Context, secure *tls.Config, daemonArgs ...string) (moved, stream float64) {
+// remoteCopy alternates between a bare stream, a move between idle agents, and a move back while both agents serve a
+// producer of another topic, to which the copy yields.
+func (e *env) remoteCopy(ctx context.Context, name string, secure *tls.Config, daemonArgs ...string) {
 	size := e.remoteMB * 1e6
 	c, topicID := e.filled(ctx, e.acrossLink(daemonArgs...), 1, size>>20)
 	defer c.KillAll()
-	return e.against(ctx, c, topicID, 1, func([][]string) float64 { return e.bareStream(secure, size) })
+	must.Get(c.API.CreateTopic(ctx, "served", 4))
+	must.Do(c.API.AwaitOpen(ctx, "served"))
+	moveFrom := func(owner *harness.Process) float64 {
+		evictAll(segments(owner, topicID, 1))
+		return e.moveAll(ctx, c, "copied", topicID, 1) / 1e6
+	}
+	var stream, idle, serving []float64
+	for range e.runs {
+		stream = append(stream, e.bareStream(secure, size)/1e6)
+		idle = append(idle, moveFrom(c.Agents[0]))
+		load := harness.NewLoad(harness.NewLedger(), c.AgentAddresses())
+		load.Produce(ctx, harness.Producer{Topic: "served", Batch: 100, Size: 100, Every: 20 * time.Millisecond})
+		backoff.Sleep(ctx, 500*time.Millisecond) // lets the producer reach both agents
+		serving = append(serving, moveFrom(c.Agents[1]))
+		load.StopProducers()
+		e.log("stream %.0f MB/s, idle agents %.0f, serving agents %.0f", stream, idle, serving)
+	}
+	const note = "against one bare stream with the same encryption, memory to memory"
+	e.add(compared(name, median(idle), median(stream), "MB/s", ratioAtLeast(0.9), note),
+		compared(name+", serving", median(serving), median(stream), "MB/s", ratioAtLeast(0.9), note))
 }
 
 // loadTLS returns a configuration for both ends of a connection across the link.
