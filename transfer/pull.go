@@ -101,8 +101,7 @@ func (r *run) todo(frozen bool) []job {
 type round struct {
 	*run
 	frozen bool
-	// staging is held while a file is staged and clients are served: streams that begin together fill all the buffers between two disks
-	// at once, which takes the processors for as long.
+	// staging staggers the files of a copy that yields to clients; see stagger.
 	staging sync.Mutex
 
 	sync.Mutex
@@ -189,12 +188,10 @@ func (r *round) pullFile(ctx context.Context, j job) error {
 	return nil
 }
 
-// stageFile copies what differs of a file, and what it has not: of one file at a time while clients are served.
+// stageFile copies the differing and the missing parts of a file.
 func (r *round) stageFile(ctx context.Context, j job) error {
-	if r.copy.staging.Yields() {
-		r.staging.Lock()
-		defer r.staging.Unlock()
-	}
+	write, done := r.stagger(j)
+	defer done()
 	if p, ok := r.copy.staging.(store.Patching); ok {
 		for _, s := range j.differing {
 			if err := r.stageSpan(ctx, j.file, s, p.Patch); err != nil {
@@ -202,18 +199,40 @@ func (r *round) stageFile(ctx context.Context, j job) error {
 			}
 		}
 	}
-	return r.stageRest(ctx, j.file, j.have)
+	return r.stageRest(ctx, j.file, j.have, write)
+}
+
+// writeFunc writes to a staged file.
+type writeFunc func(name string, off int64, data []byte) error
+
+// stagger returns the function that appends to a job's file. If the copy yields to clients, it first waits until the
+// previous file is half staged or done. Streams that start together fill all their buffers in one burst, which delays
+// clients. Strictly sequential ones are limited to one TCP window, and leave the link idle for a round trip per file.
+func (r *round) stagger(j job) (write writeFunc, done func()) {
+	staging := r.copy.staging
+	if !staging.Yields() {
+		return staging.Write, func() {}
+	}
+	r.staging.Lock()
+	startNext := sync.OnceFunc(r.staging.Unlock)
+	half := (j.have + int64(j.file.Size)) / 2
+	return func(name string, off int64, data []byte) error {
+		if off > half {
+			startNext()
+		}
+		return staging.Write(name, off, data)
+	}, startNext
 }
 
 // stageRest appends a file's bytes from at to its end. Holes are not fetched.
-func (r *round) stageRest(ctx context.Context, f store.File, at int64) error {
+func (r *round) stageRest(ctx context.Context, f store.File, at int64, write writeFunc) error {
 	st, sparse := r.copy.staging.(store.TreeStaging)
 	for _, h := range f.Holes {
 		if !sparse || h.To <= at {
 			continue
 		}
 		from := max(at, h.From)
-		if err := r.stageSpan(ctx, f, span{at, from}, st.Write); err != nil {
+		if err := r.stageSpan(ctx, f, span{at, from}, write); err != nil {
 			return err
 		}
 		if err := st.WriteHole(f.Name, from, h.To-from); err != nil {
@@ -221,11 +240,11 @@ func (r *round) stageRest(ctx context.Context, f store.File, at int64) error {
 		}
 		at = h.To
 	}
-	return r.stageSpan(ctx, f, span{at, int64(f.Size)}, r.copy.staging.Write)
+	return r.stageSpan(ctx, f, span{at, int64(f.Size)}, write)
 }
 
 // stageSpan reads a part of a file and writes it, at the same time if there is more than one stream.
-func (r *round) stageSpan(ctx context.Context, f store.File, s span, stage func(name string, off int64, data []byte) error) error {
+func (r *round) stageSpan(ctx context.Context, f store.File, s span, stage writeFunc) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var written error

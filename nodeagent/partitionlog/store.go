@@ -93,6 +93,7 @@ type Store struct {
 	opened     time.Time
 	lastServed atomic.Int64 // when clients' records were appended last, since opened; zero is never
 	copying    sync.Mutex   // held for each step of copying that makes way for clients
+	rested     restCredit   // guarded by copying
 
 	life context.Context
 	end  context.CancelFunc

@@ -36,13 +36,36 @@ func (st *staging) inTurn(step func()) {
 	step()
 }
 
-// restfully does a step that no rate limits, and waits as long as it took.
+// restfully does a step that no rate limits. While the copy yields, it rests as long as such steps take.
 func (st *staging) restfully(step func()) {
-	st.inTurn(func() {
-		began := time.Now()
+	if !st.Yields() {
 		step()
-		if st.Yields() {
-			backoff.Sleep(st.s.life, time.Since(began))
-		}
+		return
+	}
+	s := st.s
+	s.copying.Lock()
+	defer s.copying.Unlock()
+	began := time.Now()
+	step()
+	s.rested.after(time.Since(began), func(d time.Duration) time.Duration {
+		began := time.Now()
+		backoff.Sleep(s.life, d)
+		return time.Since(began)
 	})
+}
+
+// maxRestCredit is the resolution of Go's timers in an idle process. It also bounds the work between two rests.
+const maxRestCredit = time.Millisecond
+
+// restCredit is how much longer copies have rested than worked. A step takes about a tenth of the shortest possible
+// sleep, so a sleep after every step would leave a copy idle most of the time.
+type restCredit time.Duration
+
+// after accounts for work, and calls sleep if the credit does not cover it. sleep returns how long it really took.
+func (c *restCredit) after(work time.Duration, sleep func(time.Duration) time.Duration) {
+	credit := time.Duration(*c) - work
+	if credit < 0 {
+		credit += sleep(-credit)
+	}
+	*c = restCredit(min(credit, maxRestCredit))
 }

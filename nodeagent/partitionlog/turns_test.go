@@ -86,3 +86,20 @@ func TestFinalizeHurries(t *testing.T) {
 	}
 	must(t, st.Close())
 }
+
+func TestRestMatchesWorkDespiteCoarseTimers(t *testing.T) {
+	const steps, step = 1000, 100 * time.Microsecond
+	var credit restCredit
+	credit.after(step, func(time.Duration) time.Duration { return time.Hour }) // a stall must not permit a long burst
+	var rested time.Duration
+	for range steps {
+		credit.after(step, func(d time.Duration) time.Duration {
+			d = max(d, time.Millisecond)
+			rested += d
+			return d
+		})
+	}
+	if worked := steps * step; (rested - worked).Abs() > maxRestCredit {
+		t.Errorf("rested %s for %s of work", rested, worked)
+	}
+}
