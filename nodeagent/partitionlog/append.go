@@ -32,10 +32,14 @@ type appendReq struct {
 	done  chan struct{} // gets one value when first and err are set
 }
 
-var (
-	reqPool = sync.Pool{New: func() any { return &appendReq{done: make(chan struct{}, 1)} }}
-	bufPool = sync.Pool{New: func() any { b := make([]byte, 0, 64<<10); return &b }}
-)
+var bufPool = sync.Pool{New: func() any { b := make([]byte, 0, 64<<10); return &b }}
+
+func (s *Store) newAppendReq() *appendReq {
+	if req, ok := s.appendReqs.Get().(*appendReq); ok {
+		return req
+	}
+	return &appendReq{done: make(chan struct{}, 1)}
+}
 
 // Append adds records behind the log's end and returns the first one's offset after they are synced.
 // Offset fields are ignored. The records may be used again when it returns. Concurrent appends share
@@ -62,10 +66,10 @@ func (l *Log) append(ctx context.Context, recs []store.Record, filling bool) (fi
 	if size > MaxAppendBytes {
 		return 0, limit("append", "%d bytes; at most %d", size, MaxAppendBytes)
 	}
-	req := reqPool.Get().(*appendReq)
+	req := l.store.newAppendReq()
 	req.recs, req.bytes = recs, size
 	if err := l.enqueue(req, filling); err != nil {
-		reqPool.Put(req)
+		l.store.appendReqs.Put(req)
 		return 0, err
 	}
 	return l.await(ctx, req)
@@ -110,31 +114,31 @@ func (l *Log) await(ctx context.Context, req *appendReq) (cluster.Offset, error)
 	for {
 		select {
 		case <-req.done:
-			return release(req)
+			return l.release(req)
 		default:
 		}
 		select {
 		case <-req.done:
-			return release(req)
+			return l.release(req)
 		case l.write <- struct{}{}:
 			l.flush()
 			<-l.write
 		case <-ctx.Done():
 			if l.withdraw(req) {
 				req.recs = nil
-				reqPool.Put(req)
+				l.store.appendReqs.Put(req)
 				return 0, ctx.Err()
 			}
 			<-req.done // it is being written
-			return release(req)
+			return l.release(req)
 		}
 	}
 }
 
-func release(req *appendReq) (cluster.Offset, error) {
+func (l *Log) release(req *appendReq) (cluster.Offset, error) {
 	first, err := req.first, req.err
 	req.recs, req.err = nil, nil
-	reqPool.Put(req)
+	l.store.appendReqs.Put(req)
 	return first, err
 }
 

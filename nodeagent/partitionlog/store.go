@@ -86,6 +86,9 @@ type Store struct {
 	trash atomic.Uint64 // numbers what is being removed
 	dirty chan struct{} // the trash has something new
 
+	// appendReqs is not global because requests hold channels, which must not outlive a testing/synctest bubble.
+	appendReqs sync.Pool
+
 	files    descriptors
 	problems health.Set
 	scrubbed atomic.Uint64
