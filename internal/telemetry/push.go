@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	prombridge "go.opentelemetry.io/contrib/bridges/prometheus"
 	"go.opentelemetry.io/contrib/exporters/autoexport"
@@ -58,6 +59,13 @@ func fromEnvironment[T any](log *zap.Logger, signal string, create func() (T, er
 	return exporters
 }
 
+// registerProcessMetrics runs once, because it sets an unsynchronized global of autoexport.
+var registerProcessMetrics = sync.OnceFunc(func() {
+	autoexport.WithFallbackMetricProducer(func(context.Context) (sdkmetric.Producer, error) {
+		return prombridge.NewMetricProducer(), nil
+	})
+})
+
 // pushMetrics returns the readers that push metrics, including those of the process and of libraries.
 func (c Config) pushMetrics(ctx context.Context, log *zap.Logger) (_ []sdkmetric.Reader, err error) {
 	process := prombridge.NewMetricProducer()
@@ -66,7 +74,7 @@ func (c Config) pushMetrics(ctx context.Context, log *zap.Logger) (_ []sdkmetric
 	case disabled():
 		return nil, nil
 	case c.OTLPEndpoint == "":
-		autoexport.WithFallbackMetricProducer(func(context.Context) (sdkmetric.Producer, error) { return process, nil })
+		registerProcessMetrics()
 		create := func() (sdkmetric.Reader, error) { return autoexport.NewMetricReader(ctx) }
 		return fromEnvironment(log, "METRICS", create), nil
 	case c.Protocol == GRPC:
