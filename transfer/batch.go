@@ -19,6 +19,8 @@ const (
 	maxBatchedFile = 128 << 10
 	maxBatchFiles  = 512
 	maxBatchBytes  = 2 << 20
+	// batchBytes is what a destination asks for. With its framing, the response fits a buffer of 1 MiB.
+	batchBytes = 1000 << 10
 	// maxKnownBytes keeps the list of confirmed files below the request size limit of the source.
 	maxKnownBytes = 2 << 20
 	// patiencePerFile is how long applying the metadata of one file may take before the destination counts as stuck.
@@ -28,13 +30,19 @@ const (
 // fileBatchService implements the source's side of FileBatchService.
 type fileBatchService struct{ s *Source }
 
+// outbound returns the move that a request belongs to, unless the source has restarted since the caller's manifest.
+func (b fileBatchService) outbound(move *nodev1.MoveRef, incarnation uint64) (*outbound, error) {
+	inc, o, err := b.s.begun(move)
+	if err == nil && inc != cluster.Incarnation(incarnation) {
+		err = cluster.Errorf(cluster.ReasonStaleIncarnation, "this is incarnation %d", inc)
+	}
+	return o, err
+}
+
 func (b fileBatchService) ReadFiles(_ context.Context, req *nodev1.ReadFilesRequest) (*nodev1.ReadFilesResponse, error) {
-	inc, o, err := b.s.begun(req.GetMove())
+	o, err := b.outbound(req.GetMove(), req.GetIncarnation())
 	if err != nil {
 		return nil, err
-	}
-	if inc != cluster.Incarnation(req.GetIncarnation()) {
-		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation, "this is incarnation %d", inc)
 	}
 	res := &nodev1.ReadFilesResponse{}
 	budget := uint64(maxBatchBytes)
@@ -53,8 +61,8 @@ func (b fileBatchService) ReadFiles(_ context.Context, req *nodev1.ReadFilesRequ
 	return res, nil
 }
 
-// readWhole returns a listed file's contents, or nil if the file is gone or has shrunk.
-func (o *outbound) readWhole(want *nodev1.ManifestFile) ([]byte, error) {
+// openListed opens a file of the published manifest. It returns nil if the file has been removed or replaced.
+func (o *outbound) openListed(want *nodev1.ManifestFile) (store.ReadFile, error) {
 	if listed, ok := o.file(want.GetName()); !ok || listed.Identity != want.GetIdentity() {
 		return nil, nil
 	}
@@ -62,7 +70,13 @@ func (o *outbound) readWhole(want *nodev1.ManifestFile) ([]byte, error) {
 	if cluster.ReasonOf(err) == cluster.ReasonNotFound {
 		return nil, nil
 	}
-	if err != nil {
+	return f, err
+}
+
+// readWhole returns a listed file's contents, or nil if the file is gone or has shrunk.
+func (o *outbound) readWhole(want *nodev1.ManifestFile) ([]byte, error) {
+	f, err := o.openListed(want)
+	if f == nil {
 		return nil, err
 	}
 	defer f.Close()
@@ -76,7 +90,8 @@ func (o *outbound) readWhole(want *nodev1.ManifestFile) ([]byte, error) {
 
 // pullTree works off the jobs of a directory tree. Small files are fetched in batches, and verified after one flush.
 func (r *round) pullTree(ctx context.Context, st store.TreeStaging, jobs []job) error {
-	var large, small []job
+	var large []job
+	small := jobs[:0]
 	for _, j := range jobs {
 		if r.copy.batches && j.file.Size <= maxBatchedFile {
 			small = append(small, j)
@@ -84,14 +99,28 @@ func (r *round) pullTree(ctx context.Context, st store.TreeStaging, jobs []job) 
 			large = append(large, j)
 		}
 	}
-	limit := cluster.Bytes(maxBatchBytes)
-	if portion := r.m.portion(); portion < bufferSize && !r.frozen {
-		limit = cluster.Bytes(portion) // a throttled node must not burst
+	if r.copy.batches {
+		if err := r.patchPages(ctx, large); err != nil {
+			return err
+		}
+		large = slices.DeleteFunc(large, func(j job) bool { return slices.Contains(r.gone, j.file) })
+		for _, j := range large {
+			if j.differing == nil {
+				delete(r.copy.differing, j.file.Name)
+			}
+		}
 	}
-	if err := inParallel(ctx, r.m.cfg.Streams, batchesOf(small, limit), r.stageBatch); err != nil {
-		return err
+	limit := cluster.Bytes(batchBytes)
+	if r.throttled() {
+		limit = cluster.Bytes(r.m.portion())
 	}
-	if err := inParallel(ctx, r.m.cfg.Streams, large, r.pullJob); err != nil || r.frozen {
+	err := inParallel(ctx, min(2, r.m.cfg.Streams), []bool{true, false}, func(ctx context.Context, batched bool) error {
+		if batched {
+			return inParallel(ctx, r.requests(), batchesOf(small, limit), r.stageBatch)
+		}
+		return inParallel(ctx, r.m.cfg.Streams, large, r.pullJob)
+	})
+	if err != nil || r.frozen {
 		return err // during a freeze, Finalize flushes and verifies
 	}
 	if err := st.Flush(); err != nil {
@@ -99,6 +128,13 @@ func (r *round) pullTree(ctx context.Context, st store.TreeStaging, jobs []job) 
 	}
 	return inParallel(ctx, r.m.cfg.Streams, slices.Collect(slices.Chunk(small, maxBatchFiles)), r.verifyBatch)
 }
+
+// throttled reports whether the copy rate is so low that requests must be small, to avoid bursts.
+func (r *round) throttled() bool { return r.m.portion() < bufferSize && !r.frozen }
+
+// requests is how many batches or page ranges are in flight. It exceeds the number of streams, because each of them is
+// idle on the network while it is read and written.
+func (r *round) requests() int { return 2*r.m.cfg.Streams - 1 }
 
 // batchesOf groups the files that have bytes to fetch.
 func batchesOf(jobs []job, limit cluster.Bytes) (batches [][]job) {

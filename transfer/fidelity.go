@@ -64,6 +64,9 @@ func (o *outbound) noteDestination(req *nodev1.BeginRequest) {
 
 // fileManifest returns the manifest of a file move, unless the destination could not reproduce it.
 func (o *outbound) fileManifest(known []store.File) (store.Manifest, error) {
+	if st, ok := o.src.cfg.Store.(store.Incremental); ok && o.legacy.Load() == nil {
+		return st.IncrementalManifest(o.p, known)
+	}
 	m, err := o.src.cfg.Store.Manifest(o.p, known)
 	if err != nil {
 		return m, err
@@ -81,5 +84,23 @@ func (r *run) rehearse(ctx context.Context) error {
 	if _, err := r.pull(ctx, false); err != nil {
 		return err
 	}
-	return st.Rehearse(ctx)
+	return st.Prepare(ctx, r.copy.manifest)
+}
+
+// finishTreePass does the slow part of rehearse after each pass, so that the manifest before the freeze is recent.
+func (r *run) finishTreePass(ctx context.Context, copied cluster.Bytes) error {
+	st, ok := r.copy.staging.(store.TreeStaging)
+	if !ok {
+		return nil
+	}
+	if r.copy.batches {
+		if err := (&round{run: r}).refresh(ctx, copied); err != nil {
+			return err
+		}
+	}
+	err := st.Prepare(ctx, r.copy.manifest)
+	if cluster.ReasonOf(err) == cluster.ReasonBlocked {
+		return nil // rehearse reports it as a blocker
+	}
+	return err
 }

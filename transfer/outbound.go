@@ -33,6 +33,7 @@ type outbound struct {
 	step     handoff.State
 	waiters  []*inbox // each gets a PrepareHandoffResponse or an error
 	manifest store.Manifest
+	base     uint64 // of the latest waiter
 	wakeAt   time.Duration
 	busy     bool
 	// doing names the work in flight; crashed is what Observe said.
@@ -53,6 +54,9 @@ type outbound struct {
 	closeStreams context.CancelFunc
 	streamCount  atomic.Int32
 
+	// published holds the files of the latest manifest that was sent.
+	published atomic.Pointer[fileList]
+
 	// shown is step, for others.
 	shown atomic.Pointer[handoff.State]
 
@@ -60,8 +64,6 @@ type outbound struct {
 		sync.Mutex
 		marker Marker
 		known  []store.File
-		// files maps a name to the identity and sealed state of the latest manifest that was sent.
-		files map[string]store.File
 	}
 }
 
@@ -70,6 +72,7 @@ type message struct {
 	event handoff.Event
 	reply *inbox
 	known []store.File
+	base  uint64
 }
 
 func newOutbound(s *Source, p *part, m Marker, st handoff.State, epoch cluster.Epoch) *outbound {
@@ -79,7 +82,7 @@ func newOutbound(s *Source, p *part, m Marker, st handoff.State, epoch cluster.E
 	}
 	o.streams, o.closeStreams = context.WithCancel(context.Background())
 	o.shown.Store(&st)
-	o.shared.marker, o.shared.files = m, map[string]store.File{}
+	o.shared.marker = m
 	o.epoch.Store(uint64(epoch))
 	return o
 }
@@ -107,23 +110,6 @@ func (o *outbound) fence() {
 // holds says whether the copy must not accept appends. Invariant I7: a fence counts from when it was set, not from
 // when loop comes to it.
 func (o *outbound) holds() bool { return o.fences.Load() > 0 || o.state().Holds() }
-
-// remember keeps what a manifest says of each file, so that reads can be checked.
-func (o *outbound) remember(m store.Manifest) {
-	o.shared.Lock()
-	defer o.shared.Unlock()
-	clear(o.shared.files)
-	for _, f := range m.Files {
-		o.shared.files[f.Name] = f
-	}
-}
-
-func (o *outbound) file(name string) (store.File, bool) {
-	o.shared.Lock()
-	defer o.shared.Unlock()
-	f, ok := o.shared.files[name]
-	return f, ok
-}
 
 // touch says that the destination has read bytes.
 func (o *outbound) touch() { o.lastRead.Store(int64(o.src.cfg.Runtime.Now())) }
@@ -167,6 +153,7 @@ func (o *outbound) take(e any) {
 	case message:
 		if e.reply != nil {
 			o.waiters = append(o.waiters, e.reply)
+			o.base = e.base
 			o.shared.Lock()
 			o.shared.known = e.known
 			o.shared.Unlock()
@@ -250,7 +237,7 @@ func (o *outbound) perform(ctx context.Context, e handoff.Effect) {
 		nonce := o.step.Nonce
 		o.answer(&nodev1.PrepareHandoffResponse{
 			Incarnation: uint64(o.step.Incarnation), Handoff: uint32(o.step.Handoff), Nonce: nonce[:],
-			Manifest: manifestToProto(o.manifest), FrozenFor: durationpb.New(o.src.cfg.Runtime.Now() - o.step.FrozenAt),
+			Manifest: o.publish(o.manifest, o.base), FrozenFor: durationpb.New(o.src.cfg.Runtime.Now() - o.step.FrozenAt),
 			Revertible: store.RecoveryOf(o.src.cfg.Store, o.p) != nil,
 		})
 		o.crashed = o.observe(o.nameOf(e), true)
@@ -343,7 +330,6 @@ func (o *outbound) freeze(ctx context.Context, h cluster.Handoff) (handoff.Event
 		o.manifest, err = o.currentManifest(ctx, known)
 	}
 	if err == nil {
-		o.remember(o.manifest)
 		err = o.hit(faults.HandoffFrozen, h)
 	}
 	return handoff.Froze{Since: since}, err

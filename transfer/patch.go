@@ -42,9 +42,10 @@ func (r *run) adoptChanged(want, have store.File) (cluster.Bytes, error) {
 		delete(r.copy.confirmed, want.Name)
 		have, _ = r.copy.staging.File(want.Name)
 	}
-	r.copy.identities[want.Name] = want.Identity
+	delete(r.copy.identities, want.Name) // a patched file is no prefix of any version
 	size := have.Size
 	if want.Blocks == nil {
+		delete(r.copy.confirmed, want.Name)
 		return size, nil // clients write to it: it is compared when they don't
 	}
 	if spans := differing(want, have); spans != nil {

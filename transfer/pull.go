@@ -78,16 +78,17 @@ func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
 
 // job is a file with what is staged of it, and what of that is to be copied again.
 type job struct {
-	file      store.File
+	file      *store.File
 	have      int64
 	differing []span
 }
 
 func (r *run) todo(frozen bool) []job {
-	staged := r.staged()
 	var out []job
-	for _, f := range r.copy.manifest.Files {
-		have := int64(staged[f.Name].Size)
+	for i := range r.copy.pending {
+		f := &r.copy.pending[i]
+		staged, _ := r.copy.staging.File(f.Name)
+		have := int64(staged.Size)
 		uncompared := !frozen && f.Blocks != nil && r.copy.confirmed[f.Name] != f.Size
 		differing := r.copy.differing[f.Name]
 		if have < int64(f.Size) || uncompared || differing != nil {
@@ -107,6 +108,8 @@ type round struct {
 	sync.Mutex
 	// damaged is a CORRUPT of the staged copy: what was bad was cut off.
 	damaged error
+	// gone holds files whose pages could not be fetched, because they have changed since the manifest.
+	gone []*store.File
 }
 
 func (r *round) do(ctx context.Context, jobs []job) error {
@@ -175,9 +178,9 @@ func (r *round) pullFile(ctx context.Context, j job) error {
 	if j.file.Blocks == nil || (r.frozen && missing < compareFrom) {
 		return nil
 	}
-	if err := r.copy.staging.SyncAndCompare(ctx, j.file); err != nil {
+	if err := r.copy.staging.SyncAndCompare(ctx, *j.file); err != nil {
 		if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
-			return r.cutDifferent(j.file, err)
+			return r.cutDifferent(*j.file, err)
 		}
 		return fmt.Errorf("compare %s: %w", j.file.Name, err)
 	}
@@ -194,12 +197,12 @@ func (r *round) stageFile(ctx context.Context, j job) error {
 	defer done()
 	if p, ok := r.copy.staging.(store.Patching); ok {
 		for _, s := range j.differing {
-			if err := r.stageSpan(ctx, j.file, s, p.Patch); err != nil {
+			if err := r.stageSpan(ctx, *j.file, s, p.Patch); err != nil {
 				return err
 			}
 		}
 	}
-	return r.stageRest(ctx, j.file, j.have, write)
+	return r.stageRest(ctx, *j.file, j.have, write)
 }
 
 // writeFunc writes to a staged file.

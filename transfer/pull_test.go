@@ -50,7 +50,7 @@ func (s *served) Yields() bool { return s.clients }
 
 func (s *served) Hurry(bool) {}
 
-func (s *served) Files() []store.File { return nil }
+func (s *served) File(string) (store.File, bool) { return store.File{}, false }
 
 func (s *served) Write(string, int64, []byte) error { return nil }
 
@@ -95,7 +95,7 @@ func TestOneFileAtATimeBesideClients(t *testing.T) {
 			Streams: files, ProgressTimeout: time.Minute, Node: Node{HTTP: http.DefaultClient, BaseURL: func(a string) string { return a }},
 		}
 		r.address.Store(&source.URL)
-		r.copy = stagedCopy{staging: &served{clients: c.clients}, manifest: manifest}
+		r.copy = stagedCopy{staging: &served{clients: c.clients}, pending: manifest.Files}
 		n, err := r.pull(t.Context(), false)
 		source.Close()
 		if err != nil || n != cluster.Bytes(files) {

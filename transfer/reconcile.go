@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -11,18 +12,23 @@ import (
 
 // adopt makes m the manifest that the next pull works on: staged bytes that can't be a prefix of what m lists
 // are cut off, and the rest is measured.
-func (r *run) adopt(m store.Manifest, inc cluster.Incarnation) (move.Measured, error) {
+func (r *run) adopt(u update, inc cluster.Incarnation) (move.Measured, error) {
+	m := u.Manifest
 	if m.Replication != nil {
 		return move.Measured{}, fmt.Errorf("source %s is still replicating", r.sourceID)
 	}
 	r.pause.Store(int64(m.Pause))
-	staged := r.staged()
-	listed := make(map[string]bool, len(m.Files))
+	pending, removed := m.Files, u.removed
+	if u.incremental {
+		pending = fileOrder.Apply(r.unfinished(), u.changed, u.removed)
+	} else {
+		removed = r.unlisted(m)
+	}
 	clear(r.copy.differing)
 	out := move.Measured{Total: m.Bytes(), HWM: m.HWM}
-	for _, f := range m.Files {
-		listed[f.Name] = true
-		size, err := r.adoptFile(f, staged[f.Name], inc)
+	for _, f := range pending {
+		have, _ := r.copy.staging.File(f.Name)
+		size, err := r.adoptFile(f, have, inc)
 		if err != nil {
 			return out, err
 		}
@@ -33,10 +39,7 @@ func (r *run) adopt(m store.Manifest, inc cluster.Incarnation) (move.Measured, e
 			out.Unconfirmed++
 		}
 	}
-	for name := range staged {
-		if listed[name] {
-			continue
-		}
+	for _, name := range removed {
 		// Retention removed it at the source, or it was never part of this log.
 		if err := r.copy.staging.Remove(name); err != nil {
 			return out, fmt.Errorf("remove staged %s: %w", name, err)
@@ -45,12 +48,30 @@ func (r *run) adopt(m store.Manifest, inc cluster.Incarnation) (move.Measured, e
 		delete(r.copy.identities, name)
 	}
 	r.copy.manifest, r.copy.incarnation = m, inc
+	r.copy.pending, r.copy.checksum, r.copy.batches = pending, u.checksum, u.checksum != 0
 	if _, tree := r.copy.staging.(store.TreeStaging); tree {
 		m.Files = nil // only a forced promotion reads them from the journal, and trees have none
 	}
 	var err error
 	out.Meta, err = encodeMeta(m)
 	return out, err
+}
+
+// unlisted returns the names of the staged files that m does not list.
+func (r *run) unlisted(m store.Manifest) []string {
+	staged := r.staged()
+	for _, f := range m.Files {
+		delete(staged, f.Name)
+	}
+	return slices.Sorted(maps.Keys(staged))
+}
+
+// unfinished returns the pending files that are incomplete or unverified.
+func (r *run) unfinished() (files []store.File) {
+	for _, j := range r.todo(false) {
+		files = append(files, *j.file)
+	}
+	return files
 }
 
 // staged has the staged files by name.
@@ -84,7 +105,9 @@ func (r *run) adoptFile(want, have store.File, inc cluster.Incarnation) (cluster
 		}
 		delete(r.copy.confirmed, want.Name)
 	}
-	r.copy.identities[want.Name] = want.Identity
+	if !r.patches(want) {
+		r.copy.identities[want.Name] = want.Identity
+	}
 	return keep, nil
 }
 
@@ -109,6 +132,9 @@ func samePrefix(want, have store.File, own bool) cluster.Bytes {
 
 // known lists the files whose digests the source need not send again.
 func (r *run) known() []store.File {
+	if r.copy.batches {
+		return nil // the source omits unchanged files altogether
+	}
 	var out []store.File
 	budget := maxKnownBytes
 	for _, f := range r.copy.manifest.Files {
@@ -124,6 +150,9 @@ func (r *run) known() []store.File {
 // compared with the source's digests before.
 func (r *run) finalManifest() store.Manifest {
 	m := r.copy.manifest
+	if r.copy.batches {
+		return m
+	}
 	m.Files = slices.Clone(m.Files)
 	staged := r.staged()
 	for i, f := range m.Files {

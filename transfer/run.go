@@ -64,6 +64,10 @@ type stagedCopy struct {
 	staging     store.Staging
 	incarnation cluster.Incarnation
 	manifest    store.Manifest
+	// checksum identifies manifest to the source. It is zero if the next manifest must be complete.
+	checksum uint64
+	// pending holds the files of manifest that may need to be fetched or verified.
+	pending []store.File
 	// identities says of which of the source's files the staged bytes are; confirmed which were synced
 	// and compared, at which size.
 	identities map[string]string

@@ -42,13 +42,12 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	if err != nil {
 		return nil, fmt.Errorf("manifest of %s: %w", id, err)
 	}
-	o.remember(m)
 	// The manifest and the incarnation belong together: a new session in between makes another one.
 	if now, err := s.registered(); err != nil || now != inc {
 		return nil, errors.Join(err, cluster.Unavailable(cluster.CauseStarting,
 			"node %s is registering again", s.cfg.ID))
 	}
-	return &nodev1.BeginResponse{Incarnation: uint64(inc), FileBatches: true, Manifest: manifestToProto(m)}, nil
+	return &nodev1.BeginResponse{Incarnation: uint64(inc), Manifest: o.publish(m, 0)}, nil
 }
 
 // mark makes the outbound marker durable, once, and returns the move's goroutine.
@@ -156,8 +155,7 @@ func (s *Source) Manifest(ctx context.Context, req *nodev1.ManifestRequest) (*no
 	if err != nil {
 		return nil, fmt.Errorf("manifest of %s: %w", o.p, err)
 	}
-	o.remember(m)
-	return &nodev1.ManifestResponse{Incarnation: uint64(inc), Manifest: manifestToProto(m)}, nil
+	return &nodev1.ManifestResponse{Incarnation: uint64(inc), Manifest: o.publish(m, req.GetBase())}, nil
 }
 
 // PrepareHandoff implements the TransferService. Requests for one move share one handoff.
@@ -175,7 +173,7 @@ func (s *Source) PrepareHandoff(ctx context.Context, req *nodev1.PrepareHandoffR
 	}
 	_, _ = rand.Read(ev.Nonce[:]) // never fails
 	reply := newInbox(s.cfg.Runtime)
-	if !o.inbox.post(message{event: ev, reply: reply, known: filesFromProto(req.GetKnown())}) {
+	if !o.inbox.post(message{event: ev, reply: reply, known: filesFromProto(req.GetKnown()), base: req.GetBase()}) {
 		return nil, cluster.Unavailable(cluster.CauseMoveEnding, "move %d of %s is ending", o.move, o.p)
 	}
 	switch answer := reply.next(ctx, s.cfg.Runtime, never).(type) {

@@ -205,7 +205,7 @@ func (s *standby) checkSource(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.adopt(m, s.r.copy.incarnation), s.tunnel.takeError())
+	return errors.Join(s.adopt(m.Manifest, s.r.copy.incarnation), s.tunnel.takeError())
 }
 
 // newBytes returns how many bytes were replicated since the previous call.

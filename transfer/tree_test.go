@@ -223,10 +223,10 @@ func TestHolesAreNotTransferred(t *testing.T) {
 	got := make([]byte, 6)
 	_, err = f.ReadAt(got, size/2)
 	must(t, err)
-	info, err := f.Stat()
+	info, err := fstree.Stat(f)
 	must(t, err)
-	if string(got) != "middle" || info.Size() != size || fstree.Allocated(info) > 1<<20 {
-		t.Errorf("the copy holds %q and allocates %d of %d bytes", got, fstree.Allocated(info), info.Size())
+	if string(got) != "middle" || info.Size != size || info.Allocated > 1<<20 {
+		t.Errorf("the copy holds %q and allocates %d of %d bytes", got, info.Allocated, info.Size)
 	}
 }
 

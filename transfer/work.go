@@ -117,18 +117,17 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 	if err != nil {
 		return nil, fmt.Errorf("begin at %s: %w", r.sourceID, err)
 	}
-	m, err := manifestFromProto(res.GetManifest())
+	m, err := r.copy.receive(res.GetManifest())
 	if err != nil {
 		return nil, err
 	}
 	inc := cluster.Incarnation(res.GetIncarnation())
 	if plan.Warm {
-		return r.beginWarm(ctx, m, inc, plan.bytes)
+		return r.beginWarm(ctx, m.Manifest, inc, plan.bytes)
 	}
 	if err := r.stage(ctx); err != nil {
 		return nil, err
 	}
-	r.copy.batches = res.GetFileBatches()
 	e, err := r.adopt(m, inc)
 	if err != nil {
 		return nil, err
@@ -236,27 +235,31 @@ func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 		return nil, err
 	}
 	if r.standby != nil {
-		return r.standby.measure(ctx, m, st.SourceIncarnation)
+		return r.standby.measure(ctx, m.Manifest, st.SourceIncarnation)
 	}
 	return r.adopt(m, st.SourceIncarnation)
 }
 
 // fetchManifest returns the source's manifest, unless the source has restarted since the given incarnation.
-func (r *run) fetchManifest(ctx context.Context, copied cluster.Incarnation) (store.Manifest, error) {
-	req := &nodev1.ManifestRequest{Move: moveRef(r.p, r.move), Known: filesToProto(r.known())}
+func (r *run) fetchManifest(ctx context.Context, copied cluster.Incarnation) (update, error) {
+	req := &nodev1.ManifestRequest{Move: moveRef(r.p, r.move), Known: filesToProto(r.known()), Base: r.copy.checksum}
 	res, err := askSource(ctx, r, r.m.longCall(), peer.Manifest, req)
 	if err != nil {
-		return store.Manifest{}, fmt.Errorf("manifest of %s: %w", r.sourceID, err)
+		return update{}, fmt.Errorf("manifest of %s: %w", r.sourceID, err)
 	}
 	if inc := cluster.Incarnation(res.GetIncarnation()); inc != copied {
-		return store.Manifest{}, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, inc)
+		return update{}, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, inc)
 	}
-	return manifestFromProto(res.GetManifest())
+	return r.copy.receive(res.GetManifest())
 }
 
 func (r *run) copyPass(ctx context.Context) (move.Event, error) {
 	start := r.m.cfg.Runtime.Now()
 	n, err := r.pull(ctx, false)
+	if err == nil && r.standby == nil {
+		err = r.finishTreePass(ctx, n)
+		n = cluster.Bytes(r.passBytes.Load())
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -279,11 +282,12 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 	}
 	res, err := askSource(ctx, r, r.m.longCall(), peer.PrepareHandoff, &nodev1.PrepareHandoffRequest{
 		Move: moveRef(r.p, r.move), Ttl: durationpb.New(r.m.settings().HandoffTTL), Known: filesToProto(r.known()),
+		Base: r.copy.checksum,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("prepare handoff at %s: %w", r.sourceID, err)
 	}
-	m, err := manifestFromProto(res.GetManifest())
+	m, err := r.copy.receive(res.GetManifest())
 	if err != nil {
 		return nil, err
 	}
@@ -300,7 +304,7 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 	}
 	copy(e.Nonce[:], res.GetNonce())
 	if r.standby != nil {
-		return e, r.standby.adopt(m, e.Incarnation)
+		return e, r.standby.adopt(m.Manifest, e.Incarnation)
 	}
 	measured, err := r.adopt(m, e.Incarnation)
 	if err != nil {

@@ -5,14 +5,13 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
-	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/delta"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
 const (
@@ -30,12 +29,13 @@ type baseline struct {
 	Patterns driver.Files
 	Position uint64
 	Taken    time.Time
-	Files    map[string]baselineFile
+	Files    []baselineFile // in walk order
 }
 
 type baselineFile struct {
+	Path        fstree.Name
 	Inode, Size int64
-	Modified    time.Time
+	Modified    int64 // Unix nanoseconds
 	HasTail     bool
 	Tail        uint32
 }
@@ -50,11 +50,14 @@ const (
 	driftTruncated       // data was cut off, so another start could serve an incomplete database
 )
 
-func statFiles(dir string, patterns driver.Files) (map[string]baselineFile, error) {
-	files := map[string]baselineFile{}
-	err := walk(dir, patterns, func(path string, info fs.FileInfo) error {
-		if info.Mode().IsRegular() {
-			files[path] = baselineFile{Inode: stampOf(info).inode, Size: info.Size(), Modified: info.ModTime()}
+var baselineOrder = delta.Order[baselineFile, fstree.Name]{
+	Key: func(f *baselineFile) fstree.Name { return f.Path }, Compare: fstree.ComparePaths,
+}
+
+func statFiles(dir string, patterns driver.Files) (files []baselineFile, err error) {
+	err = walk(dir, patterns, func(path string, info fstree.Info) error {
+		if s := stampOf(info); info.Mode.IsRegular() {
+			files = append(files, baselineFile{Path: fstree.Name(path), Inode: s.inode, Size: s.size, Modified: s.modified})
 		}
 		return nil
 	})
@@ -76,13 +79,9 @@ func tailSum(path string, end int64) (sum uint32, ok bool) {
 
 func takeBaseline(dir string, patterns driver.Files) (baseline, error) {
 	files, err := statFiles(dir, patterns)
-	newest := slices.SortedFunc(maps.Keys(files), func(a, b string) int {
-		return files[b].Modified.Compare(files[a].Modified)
-	})
-	for _, path := range newest[:min(len(newest), tailFiles)] {
-		f := files[path]
-		f.Tail, f.HasTail = tailSum(filepath.Join(dir, path), f.Size)
-		files[path] = f
+	for _, i := range newest(tailFiles, len(files), func(i int) int64 { return files[i].Modified }) {
+		f := &files[i]
+		f.Tail, f.HasTail = tailSum(filepath.Join(dir, string(f.Path)), f.Size)
 	}
 	return baseline{Patterns: patterns, Taken: time.Now(), Files: files}, err
 }
@@ -99,13 +98,15 @@ func (b baseline) compare(dir string) (worst drift, detail string) {
 		}
 	}
 	var total, removed int64
-	for _, path := range slices.Sorted(maps.Keys(b.Files)) {
-		was := b.Files[path]
-		is, exists := now[path]
-		delete(now, path)
+	for was, is := range baselineOrder.Pairs(b.Files, now) {
+		if was == nil {
+			note(driftExtended, "files were added")
+			continue
+		}
+		path := string(was.Path)
 		total += was.Size
 		switch {
-		case !exists:
+		case is == nil:
 			removed += was.Size
 			note(driftModified, path+" was removed")
 		case is.Size < was.Size:
@@ -117,14 +118,11 @@ func (b baseline) compare(dir string) (worst drift, detail string) {
 				note(driftModified, path+" was overwritten")
 			}
 			note(driftExtended, path+" has grown")
-		case is.Size > was.Size || !is.Modified.Equal(was.Modified):
+		case is.Size > was.Size || is.Modified != was.Modified:
 			note(driftModified, path+" was modified")
-		case b.racy(path):
+		case b.racy(path, time.Unix(0, was.Modified)):
 			note(driftExtended, path+" may have changed")
 		}
-	}
-	if len(now) > 0 {
-		note(driftExtended, "files were added")
 	}
 	if removed > total/2 {
 		note(driftTruncated, "most of the data was removed")
@@ -133,8 +131,8 @@ func (b baseline) compare(dir string) (worst drift, detail string) {
 }
 
 // racy reports whether a write after the baseline could have left both size and timestamp of a file unchanged.
-func (b baseline) racy(path string) bool {
-	modified, resolution := b.Files[path].Modified, clockTick
+func (b baseline) racy(path string, modified time.Time) bool {
+	resolution := clockTick
 	if modified.Nanosecond() == 0 {
 		resolution = 2 * time.Second
 	}

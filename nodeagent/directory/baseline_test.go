@@ -3,6 +3,7 @@ package directory
 import (
 	"os/exec"
 	"testing"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
 )
@@ -43,7 +44,7 @@ func TestBaselineClassifiesWhatAStartDid(t *testing.T) {
 		if got, detail := b.compare(data); got != want {
 			t.Errorf("%s: drift %d (%s), want %d", script, got, detail, want)
 		}
-		b.Taken = b.Files["aof"].Modified
+		b.Taken = time.Unix(0, b.Files[0].Modified)
 		if got, _ := b.compare(data); got == driftNone {
 			t.Errorf("%s: a timestamp as recent as the baseline was trusted", script)
 		}

@@ -1,14 +1,15 @@
 package directory
 
 import (
+	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
-	"slices"
+	"sync/atomic"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
@@ -31,15 +32,10 @@ func (st *staging) Flush() error {
 	st.mu.Unlock()
 	err := errors.ErrUnsupported
 	if len(dirty) >= syncFSFrom {
-		err = fstree.SyncFS(st.handle)
+		err = st.top.SyncFS()
 	}
 	if errors.Is(err, errors.ErrUnsupported) {
-		for _, f := range dirty {
-			if err := f.sync(); err != nil {
-				return err
-			}
-		}
-		return nil
+		return fstree.Each(dirty, (*stagedFile).sync)
 	}
 	if err != nil {
 		// Any of the files may have lost writes.
@@ -55,116 +51,191 @@ func (st *staging) Flush() error {
 	return nil
 }
 
-// Rehearse implements store.TreeStaging.
-func (st *staging) Rehearse(ctx context.Context) error {
+// Prepare implements store.TreeStaging.
+func (st *staging) Prepare(ctx context.Context, m store.Manifest) error {
+	if err := st.flushFor(m); err != nil {
+		return err
+	}
+	// Files that clients are writing to have no digests yet. Reading them back now leaves the freeze only the blocks
+	// that it changes.
+	var unproven []store.File
+	for _, want := range m.Files {
+		isTree := want.Name == treeName || want.Name == changesName
+		if want.Blocks != nil && !isTree {
+			continue
+		}
+		f := st.file(want.Name)
+		if isTree && (f == nil || !f.hasDigests(want.Blocks)) {
+			return nil // the source has replaced this manifest
+		}
+		if f != nil && !f.isProven() {
+			unproven = append(unproven, f.describe())
+		}
+	}
+	if _, err := st.prove(ctx, unproven); err != nil {
+		return err
+	}
 	t, err := st.readTree()
 	if err != nil {
 		return err
 	}
-	return blockIfUnsupported(fstree.Rehearse(ctx, filepath.Join(st.dir, "rehearsal"), t.Entries))
+	if err := fstree.Rehearse(ctx, filepath.Join(st.dir, "rehearsal"), t.Entries); err != nil {
+		return blockIfUnsupported(err)
+	}
+	mirror := st.swapMirror(nil)
+	unsynced, err := mirror.Prepare(ctx, t.Entries)
+	if err == nil {
+		err = st.syncMetadata(unsynced, syncFSFrom)
+	}
+	if err == nil {
+		st.swapMirror(mirror)
+	}
+	return err
 }
 
-// readTree returns the staged listing, with the sockets among its entries.
-func (st *staging) readTree() (*tree, error) {
-	text, err := os.ReadFile(filepath.Join(st.dir, treeName))
-	if err != nil {
-		return nil, err
+func (st *staging) swapMirror(next *fstree.Mirror) (previous *fstree.Mirror) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	previous, st.mu.mirror = st.mu.mirror, next
+	return previous
+}
+
+// flushFor creates the empty files of m, which are never fetched, and syncs all files.
+func (st *staging) flushFor(m store.Manifest) error {
+	if err := st.open(); err != nil {
+		return err
 	}
-	var t tree
-	if err := json.Unmarshal(text, &t); err != nil {
-		return nil, corrupt(treeName, err.Error())
+	for i := range m.Files {
+		if f := &m.Files[i]; f.Size == 0 && st.file(f.Name) == nil {
+			if err := st.Write(f.Name, 0, nil); err != nil {
+				return err
+			}
+		}
 	}
-	t.Entries, t.Sockets = append(t.Entries, t.Sockets...), nil
-	return &t, nil
+	return cmp.Or(st.modify(nil), st.Flush())
+}
+
+// prove verifies several files at a time, and returns how many bytes it read.
+func (st *staging) prove(ctx context.Context, files []store.File) (cluster.Bytes, error) {
+	var total atomic.Int64
+	var unproven []*store.File
+	for i := range files {
+		want := &files[i]
+		if f := st.file(want.Name); f == nil || f.size != int64(want.Size) || !f.hasDigests(want.Blocks) || !f.isProven() {
+			unproven = append(unproven, want)
+		}
+	}
+	err := fstree.Each(unproven, func(want *store.File) error {
+		n, err := st.file(want.Name).prove(ctx, *want)
+		total.Add(n)
+		return err
+	})
+	return cluster.Bytes(total.Load()), err
+}
+
+// readTree returns the staged listing with its changes applied.
+func (st *staging) readTree() (t tree, err error) {
+	read := func(name string) (tree, error) {
+		f, err := st.top.OpenFile(name, os.O_RDONLY)
+		if err != nil {
+			return tree{}, err
+		}
+		defer f.Close()
+		t, err := decodeTree(bufio.NewReaderSize(f, 64<<10))
+		if err != nil {
+			return t, corrupt(name, err.Error())
+		}
+		return t, nil
+	}
+	whole := st.file(treeName)
+	if whole == nil {
+		return t, corrupt(treeName, "it is missing")
+	}
+	if !whole.hasDigests(st.baseDigests) {
+		if t, err = read(treeName); err != nil {
+			return t, err
+		}
+		st.base, st.baseDigests = t, whole.blocks()
+	}
+	if st.file(changesName) == nil {
+		return st.base, nil
+	}
+	t, err = read(changesName)
+	t.Entries = fstree.Order.Apply(st.base.Entries, t.Entries, t.Removed)
+	return t, err
 }
 
 // Finalize implements store.Staging. Invariant I5.
 func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Bytes, error) {
-	if err := st.open(); err != nil {
+	if err := st.flushFor(m); err != nil {
 		return 0, err
 	}
-	for _, f := range m.Files {
-		if f.Size == 0 && st.file(f.Name) == nil {
-			if err := st.Write(f.Name, 0, nil); err != nil {
-				return 0, err
-			}
-		}
-	}
-	if err := cmp.Or(st.modify(), st.Flush()); err != nil {
-		return 0, err
-	}
-	listed := map[string]bool{}
-	total := int64(0)
-	for _, f := range m.Files {
-		listed[f.Name] = true
-		n, err := st.file(f.Name).prove(ctx, f)
-		total += n
-		if err != nil {
-			return cluster.Bytes(total), err
-		}
-	}
-	for _, f := range st.sorted() {
-		if !listed[f.name] {
-			return cluster.Bytes(total), corrupt(f.name, "the source has no such file")
-		}
-	}
-	t, err := st.applyTree(ctx)
+	read, err := st.prove(ctx, m.Files)
 	if err != nil {
-		return cluster.Bytes(total), err
+		return read, err
+	}
+	t, err := st.readTree()
+	if err != nil {
+		return read, err
+	}
+	if err := st.checkNames(m, t); err != nil {
+		return read, err
 	}
 	if t.Position != uint64(m.LEO) {
-		return cluster.Bytes(total), corrupt(treeName, "it is of another freeze")
+		return read, corrupt(treeName, "it is of another freeze")
+	}
+	unsynced, err := st.swapMirror(nil).Finish(ctx, t.Entries)
+	if err == nil {
+		err = st.syncMetadata(unsynced, syncFSInFreezeFrom)
+	}
+	if err != nil {
+		return read, err
 	}
 	st.mu.Lock()
-	st.mu.final = t
+	st.mu.final = &t
 	st.mu.Unlock()
-	return cluster.Bytes(total), nil
+	return read, nil
+}
+
+// checkNames verifies that the staged files, the manifest and the tree agree. Comparing counts is enough, because prove
+// finds a missing file of the manifest, and the mirror finds one of the tree.
+func (st *staging) checkNames(m store.Manifest, t tree) error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if len(st.mu.files) != len(m.Files) {
+		extra := maps.Clone(st.mu.files)
+		for _, f := range m.Files {
+			delete(extra, f.Name)
+		}
+		for name := range extra {
+			return corrupt(name, "the source has no such file")
+		}
+	}
+	files := 1
+	if st.mu.files[changesName] != nil {
+		files++
+	}
+	for _, e := range t.Entries {
+		if e.HasContent() {
+			files++
+		}
+	}
+	if files != len(m.Files) {
+		return corrupt(treeName, "it does not list the same files as the manifest")
+	}
+	return nil
 }
 
 func (st *staging) FinalizeForced(context.Context, store.Manifest) (cluster.Offset, error) {
 	return 0, cluster.Errorf(cluster.ReasonGate, "partition %s was copied while clients wrote to it, which proves nothing: only its source can hand it over", st.sl.p)
 }
 
-// applyTree makes the structure and metadata of the copy equal to the source's, durably.
-func (st *staging) applyTree(ctx context.Context) (*tree, error) {
-	t, err := st.readTree()
-	if err != nil {
-		return nil, err
-	}
-	st.mu.Lock()
-	unlisted := len(st.mu.files) - 1
-	st.mu.applied = true
-	st.mu.Unlock()
-	for _, e := range t.Entries {
-		if !e.HasContent() {
-			continue
-		}
-		if st.file(encodeName(string(e.Path))) == nil {
-			return nil, corrupt(treeName, fmt.Sprintf("%q is not in the manifest", e.Path))
-		}
-		unlisted--
-	}
-	if unlisted != 0 {
-		return nil, corrupt(treeName, "it does not list all files of the manifest")
-	}
-	if err := fstree.Apply(ctx, st.data(), t.Entries); err != nil {
-		return nil, err
-	}
-	return t, st.syncMetadata(t.Entries)
-}
-
-func (st *staging) syncMetadata(entries []fstree.Entry) error {
-	if len(entries) >= syncFSInFreezeFrom {
-		if err := fstree.SyncFS(st.handle); !errors.Is(err, errors.ErrUnsupported) {
+// syncMetadata syncs the paths, or the whole file system if there are at least threshold of them.
+func (st *staging) syncMetadata(paths []string, threshold int) error {
+	if len(paths) >= threshold {
+		if err := st.top.SyncFS(); !errors.Is(err, errors.ErrUnsupported) {
 			return err
 		}
 	}
-	for _, e := range slices.Backward(entries) {
-		if e.Mode.IsDir() || e.HasContent() {
-			if err := syncDir(filepath.Join(st.data(), string(e.Path))); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return fstree.Each(paths, st.root.Sync)
 }

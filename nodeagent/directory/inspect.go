@@ -209,7 +209,13 @@ func renamable(dir string) error {
 func carried(dir string, use driver.Files) ([]string, error) {
 	var out []string
 	reader := fstree.NewReader(dir)
-	err := walk(dir, use, func(path string, info fs.FileInfo) error {
+	count := 0
+	err := walk(dir, use, func(path string, info fstree.Info) error {
+		count++
+		if err := fstree.CheckCount(count); err != nil {
+			out = append(out, err.Error())
+			return fs.SkipAll
+		}
 		_, err := reader.Describe(path, info)
 		if _, ok := errors.AsType[*fstree.UnsupportedError](err); ok {
 			out = append(out, err.Error())

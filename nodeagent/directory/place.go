@@ -62,7 +62,7 @@ func (st *staging) Install(pending store.Pending) error {
 		if err := rename(st.dir, s.activeDir(p)); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
-		sl.known = map[string]knownFile{}
+		sl.listing = listing{}
 		installed := &shown{next, st.size()}
 		sl.view.Lock()
 		sl.view.copies[activeSpot], sl.view.open, sl.view.token = installed, false, nil

@@ -21,6 +21,8 @@ const (
 	defaultWarmPause = time.Second
 	// hotFileAge is how recently a file must have changed for the estimate to assume that a freeze re-reads it.
 	hotFileAge = time.Minute
+	// hotSmallFileAge is the same for small files. Most are written once, and copied before the freeze.
+	hotSmallFileAge = 2 * settled
 )
 
 var _ store.Replicating = (*Store)(nil)
@@ -112,24 +114,26 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 		return store.Plan{}, 0, err
 	}
 	dir := s.files(sl, r).now()
+	var plan store.Plan
 	var size, reread int64
-	err = walk(dir, use, func(path string, info fs.FileInfo) error {
-		if !info.Mode().IsRegular() {
+	entries, now := 0, time.Now()
+	err = walk(dir, use, func(path string, info fstree.Info) error {
+		entries++
+		if err := fstree.CheckCount(entries); err != nil {
+			plan.Blockers = []string{err.Error()}
+			return fs.SkipAll
+		}
+		if !info.Mode.IsRegular() {
 			return nil
 		}
-		size += fstree.Allocated(info)
-		reread += entryCost
-		switch {
-		case use.IsSealed(path) || time.Since(info.ModTime()) > hotFileAge:
-		case use.IsAppended(path):
-			reread += min(info.Size(), unfinished)
-		default:
-			reread += fstree.Allocated(info)
+		size += info.Allocated
+		if age := now.Sub(info.ModTime.Time()); age <= hotSmallFileAge || age <= hotFileAge && info.Size > smallFile {
+			reread += rereadBytes(use, path, info.Allocated)
 		}
 		return ctx.Err()
 	})
-	plan := store.Plan{Pause: r.pause(reread)}
-	if err == nil && dryRun {
+	plan.Pause = r.pause(entries, reread)
+	if err == nil && dryRun && plan.Blockers == nil {
 		plan.Blockers, err = carried(dir, use)
 	}
 	return plan, cluster.Bytes(size), err

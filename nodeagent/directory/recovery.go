@@ -221,7 +221,7 @@ func (c recovery) Reinstate(id store.Identity) error {
 	if err := rename(s.dir(sl.p, from), s.activeDir(sl.p)); err != nil {
 		return err
 	}
-	clear(sl.known)
+	sl.listing = listing{}
 	sl.view.Lock()
 	defer sl.view.Unlock()
 	sl.view.copies[activeSpot] = original

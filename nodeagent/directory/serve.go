@@ -155,7 +155,7 @@ func (s *Store) closeLocked(sl *slot) error {
 	}
 	s.freeName(sl, *r)
 	sl.setOpen(false, nil)
-	sl.known, sl.tree = nil, nil // both grow with the number of files
+	sl.listing = listing{} // it grows with the number of files
 	return nil
 }
 
@@ -175,7 +175,7 @@ func (s *Store) away(ctx context.Context, sl *slot, r record, why string) error 
 		return err
 	}
 	at := s.files(sl, r)
-	if err := errors.Join(unused(at.now(), files), s.ended(r)); err != nil {
+	if err := errors.Join(sl.listing.probablyUnused(at.now(), files), s.ended(r)); err != nil {
 		return err
 	}
 	if err := at.takeAway(fmt.Sprintf(why, at.away)); err != nil {
@@ -186,7 +186,26 @@ func (s *Store) away(ctx context.Context, sl *slot, r record, why string) error 
 }
 
 func unused(dir string, files driver.Files) error {
-	uses, err := openfiles.Writers(dir, func(path string, _ bool) bool { return files.IsOmitted(path) })
+	return blockIfUsed(openfiles.Writers(dir, omitted(files)))
+}
+
+// probablyUnused avoids renaming a directory under a running service. In a large tree it checks only the most recently
+// changed files, because clients are waiting and the check after the rename is the proof.
+func (l *listing) probablyUnused(dir string, files driver.Files) error {
+	const sample = 256
+	if len(l.nodes) <= 4*sample {
+		return unused(dir, files)
+	}
+	var paths []string
+	for _, i := range newest(sample, len(l.nodes), func(i int) int64 { return l.nodes[i].stamp.changed }) {
+		if path := string(l.nodes[i].Path); l.nodes[i].HasContent() && !files.IsOmitted(path) {
+			paths = append(paths, path)
+		}
+	}
+	return blockIfUsed(openfiles.WritersAmong(dir, paths))
+}
+
+func blockIfUsed(uses []openfiles.Use, err error) error {
 	if err != nil {
 		return err
 	}

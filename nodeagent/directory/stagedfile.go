@@ -2,22 +2,25 @@ package directory
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"syscall"
+	"sync"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // stagedFile is one file of a staged copy. Calls for one file are sequential. It holds no descriptor between calls.
 type stagedFile struct {
-	name, path string
-	size       int64
+	name string
+	// path is relative to dir.
+	dir  *fstree.Dir
+	path string
+	size int64
 	// A running hash takes over 1 KiB, so only large files keep digests. A small file keeps its one digest in sum.
 	digests *store.Digests
 	sum     uint64
@@ -40,19 +43,33 @@ func (f *stagedFile) blocks() []uint64 {
 	return []uint64{f.sum}
 }
 
+func (f *stagedFile) hasDigests(want []uint64) bool {
+	if f.digests == nil && f.size > 0 {
+		return len(want) == 1 && want[0] == f.sum
+	}
+	return slices.Equal(f.blocks(), want)
+}
+
+// isProven reports whether all of the file is synced and has been read back.
+func (f *stagedFile) isProven() bool {
+	return !f.dirty && int64(len(f.proven))*store.BlockSize >= f.size && !slices.Contains(f.proven, false)
+}
+
 func (f *stagedFile) describe() store.File {
 	return store.File{Name: f.name, Size: cluster.Bytes(f.size), Blocks: f.blocks()}
 }
 
+var runningHashes = sync.Pool{New: func() any { return new(store.Digests) }}
+
 // with opens the file and makes f.digests available for the duration of fn.
 func (f *stagedFile) with(flag int, fn func(*os.File) error) error {
-	// O_NONBLOCK has no effect on a regular file, but saves the os package four fcntl calls.
-	file, err := os.OpenFile(f.path, flag|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	file, err := f.dir.OpenFile(f.path, flag)
 	if err != nil {
 		return err
 	}
 	if f.digests == nil {
-		d := new(store.Digests)
+		d := runningHashes.Get().(*store.Digests)
+		*d = store.Digests{}
 		if err := d.AddSparse(file, 0, f.size, holesOf(file, f.size)); err != nil {
 			return errors.Join(err, file.Close())
 		}
@@ -60,7 +77,9 @@ func (f *stagedFile) with(flag int, fn func(*os.File) error) error {
 	}
 	err = fn(file)
 	if f.size <= smallFile {
-		f.sum, f.digests = f.digests.Block(0), nil
+		f.sum = f.digests.Block(0)
+		runningHashes.Put(f.digests)
+		f.digests = nil
 	}
 	return errors.Join(err, file.Close())
 }
@@ -126,7 +145,7 @@ func (f *stagedFile) sync() error {
 	if !f.dirty {
 		return nil
 	}
-	if err := syncDir(f.path); err != nil {
+	if err := f.dir.Sync(f.path); err != nil {
 		return errors.Join(fmt.Errorf("sync staged file %s: %w", f.name, err), f.truncate(0))
 	}
 	f.dirty = false
@@ -138,7 +157,7 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 	switch {
 	case f == nil || f.size != int64(want.Size):
 		return 0, corrupt(want.Name, "its length differs from the source's")
-	case !slices.Equal(f.blocks(), want.Blocks):
+	case !f.hasDigests(want.Blocks):
 		return 0, corrupt(want.Name, "its digests differ from the source's")
 	}
 	if err := f.sync(); err != nil {
@@ -148,6 +167,7 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 	if !slices.Contains(f.proven, false) {
 		return 0, nil
 	}
+	small := f.digests == nil
 	err = f.with(os.O_RDONLY, func(file *os.File) error {
 		f.proveHoles(file, want)
 		for i, digest := range want.Blocks {
@@ -156,7 +176,11 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 			}
 			at := int64(i) * store.BlockSize
 			end := min(at+store.BlockSize, f.size)
-			if err := cmp.Or(ctx.Err(), f.digests.ReadAgain(file, at, end, f.size)); err != nil {
+			err := ctx.Err()
+			if err == nil && !small { // with has just read a small file
+				err = f.digests.ReadAgain(file, at, end, f.size)
+			}
+			if err != nil {
 				return err
 			}
 			read += end - at

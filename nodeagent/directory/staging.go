@@ -24,15 +24,19 @@ type staging struct {
 	sl   *slot
 	move cluster.MoveID
 	dir  string
-	// handle is dir, opened before any write so that a file system sync reports all errors.
-	handle *os.File
+	// top is dir, and root is its data directory. Both are opened before any write, so that a file system sync
+	// reports all errors.
+	top, root *fstree.Dir
+	// base caches the decoded treeName, whose digests are baseDigests.
+	base        tree
+	baseDigests []uint64
 
 	mu struct {
 		sync.Mutex
 		files map[string]*stagedFile
 		final *tree // what Finalize has proven
-		// applied is set once Finalize has started to create links and set permissions.
-		applied bool
+		// mirror is nil if the copy must be stripped of links and permissions before its next change.
+		mirror *fstree.Mirror
 	}
 	closed bool
 }
@@ -54,6 +58,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	st := &staging{s: s, sl: sl, move: move, dir: s.dir(p, staged(move))}
 	st.mu.files = map[string]*stagedFile{}
 	if err := st.load(ctx); err != nil {
+		st.closeDirs()
 		return nil, fmt.Errorf("stage partition %s: %w", p, err)
 	}
 	sl.view.Lock()
@@ -66,7 +71,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 }
 
 // load measures what is there from disk.
-func (st *staging) load(ctx context.Context) error {
+func (st *staging) load(ctx context.Context) (err error) {
 	if err := filesIn(st.dir).bringBack(); err != nil {
 		return err
 	}
@@ -76,36 +81,50 @@ func (st *staging) load(ctx context.Context) error {
 	if err := errors.Join(syncDir(st.dir), syncDir(filepath.Dir(st.dir))); err != nil {
 		return err
 	}
-	measure := func(name, path string, size int64) error {
-		f := &stagedFile{name: name, path: path, size: size, dirty: true}
-		st.mu.files[name] = f
+	if st.top, err = fstree.Open(st.dir); err != nil {
+		return err
+	}
+	if st.root, err = fstree.Open(st.data()); err != nil {
+		return err
+	}
+	st.mu.mirror = fstree.NewMirror(st.root)
+	measure := func(name string, size int64) error {
+		f, err := st.newFile(name)
+		if err != nil {
+			return err
+		}
+		f.size, f.dirty, st.mu.files[name] = size, true, f
 		return f.with(os.O_RDONLY, func(*os.File) error { return ctx.Err() })
 	}
-	err := fstree.Strip(st.data(), func(path string, info fs.FileInfo) error {
-		return measure(encodeName(path), filepath.Join(st.data(), path), info.Size())
+	err = fstree.Strip(st.data(), func(path string, info fs.FileInfo) error {
+		return measure(encodeName(path), info.Size())
 	})
-	if info, missing := os.Stat(filepath.Join(st.dir, treeName)); err == nil && missing == nil {
-		err = measure(treeName, filepath.Join(st.dir, treeName), info.Size())
-	}
-	if err == nil {
-		st.handle, err = os.Open(st.dir)
+	for _, name := range []string{treeName, changesName} {
+		if info, missing := st.top.Lstat(name); err == nil && missing == nil {
+			err = measure(name, info.Size)
+		}
 	}
 	return err
 }
 
 func (st *staging) data() string { return filepath.Join(st.dir, dataName) }
 
-// modify precedes every change. It invalidates Finalize and removes the links and permissions that Finalize applied.
-func (st *staging) modify() error {
+// modify precedes every change, with the file that it affects if there is one. It invalidates Finalize, and removes
+// the links and permissions that Finalize applied.
+func (st *staging) modify(f *stagedFile) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.mu.final = nil
-	if !st.mu.applied {
+	if st.mu.mirror == nil {
+		if err := fstree.Strip(st.data(), func(string, fs.FileInfo) error { return nil }); err != nil {
+			return err
+		}
+		st.mu.mirror = fstree.NewMirror(st.root)
+	}
+	if f == nil || f.dir != st.root {
 		return nil
 	}
-	err := fstree.Strip(st.data(), func(string, fs.FileInfo) error { return nil })
-	st.mu.applied = err != nil
-	return err
+	return st.mu.mirror.Touch(f.path)
 }
 
 func (st *staging) file(name string) *stagedFile {
@@ -156,12 +175,12 @@ func (st *staging) File(name string) (store.File, bool) {
 	return f.describe(), true
 }
 
-func (st *staging) pathOf(name string) (string, error) {
-	if name == treeName {
-		return filepath.Join(st.dir, treeName), nil
+func (st *staging) newFile(name string) (*stagedFile, error) {
+	if name == treeName || name == changesName {
+		return &stagedFile{name: name, dir: st.top, path: name}, nil
 	}
 	path, err := decodeName(name)
-	return filepath.Join(st.dir, dataName, path), err
+	return &stagedFile{name: name, dir: st.root, path: path}, err
 }
 
 var _ store.TreeStaging = (*staging)(nil)
@@ -180,22 +199,22 @@ func (st *staging) grow(name string, off int64, data []byte, hole int64) error {
 	}
 	f := st.file(name)
 	if f == nil {
-		path, err := st.pathOf(name)
-		if err != nil {
+		var err error
+		if f, err = st.newFile(name); err != nil {
 			return err
 		}
-		f = &stagedFile{name: name, path: path}
 	}
 	if off != f.size {
 		return cluster.Invalid("offset", "file %s has %d bytes and cannot be written at %d", name, f.size, off)
 	}
-	if err := st.modify(); err != nil {
+	if err := st.modify(f); err != nil {
 		return err
 	}
 	err := f.grow(data, hole)
 	if off == 0 && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR)) {
 		// The parent is new, or the file replaces a directory.
-		if err = cmp.Or(os.RemoveAll(f.path), os.MkdirAll(filepath.Dir(f.path), 0o700)); err == nil {
+		path := f.dir.Join(f.path)
+		if err = cmp.Or(os.RemoveAll(path), os.MkdirAll(filepath.Dir(path), 0o700)); err == nil {
 			err = f.grow(data, hole)
 		}
 	}
@@ -216,10 +235,56 @@ func (st *staging) Patch(name string, off int64, data []byte) error {
 	if f == nil || off < 0 || off+int64(len(data)) > f.size {
 		return cluster.Invalid("offset", "file %s does not have %d bytes at %d", name, len(data), off)
 	}
-	if err := st.modify(); err != nil {
+	if err := st.modify(f); err != nil {
 		return err
 	}
 	return f.patch(off, data)
+}
+
+// Edit implements store.TreeStaging.
+func (st *staging) Edit(name string, off int64, data []byte, edit func() ([]store.Extent, error)) error {
+	if err := st.open(); err != nil {
+		return err
+	}
+	f := st.file(name)
+	if f == nil || off < 0 || off+int64(len(data)) > f.size || (off|int64(len(data)))%store.BlockSize != 0 {
+		return cluster.Invalid("offset", "file %s does not have %d bytes of whole blocks at %d", name, len(data), off)
+	}
+	if err := st.modify(f); err != nil {
+		return err
+	}
+	file, err := f.dir.OpenFile(f.path, os.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if _, err := file.ReadAt(data, off); err != nil {
+		return err
+	}
+	changed, err := edit()
+	if err != nil {
+		return err
+	}
+	var d store.Digests
+	d.Add(data)
+	// Digests are updated first: after a failed write, reading the blocks back corrects them.
+	st.mu.Lock()
+	for i, digest := range d.Blocks() {
+		if block := int(off/store.BlockSize) + i; f.digests.Block(block) != digest {
+			f.digests.SetBlock(block, digest)
+			f.touch(int64(block)*store.BlockSize, store.BlockSize)
+		}
+	}
+	for _, e := range changed {
+		f.touch(off+int64(e.From), int64(e.To-e.From))
+	}
+	st.mu.Unlock()
+	for _, e := range changed {
+		if _, err := file.WriteAt(data[e.From:e.To], off+int64(e.From)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // SyncAndCompare implements store.Staging.
@@ -246,7 +311,7 @@ func (st *staging) Truncate(name string, size int64) error {
 	if size < 0 || size > f.size {
 		return cluster.Invalid("size", "file %s has %d bytes, can't be cut to %d", name, f.size, size)
 	}
-	if err := st.modify(); err != nil {
+	if err := st.modify(f); err != nil {
 		return err
 	}
 	return f.truncate(size)
@@ -260,10 +325,10 @@ func (st *staging) Remove(name string) error {
 	if f == nil {
 		return nil
 	}
-	if err := st.modify(); err != nil {
+	if err := st.modify(f); err != nil {
 		return err
 	}
-	if err := os.Remove(f.path); err != nil && !vanished(err) {
+	if err := os.Remove(f.dir.Join(f.path)); err != nil && !fstree.Vanished(err) {
 		return fmt.Errorf("remove staged file %s: %w", name, err)
 	}
 	st.mu.Lock()
@@ -288,5 +353,14 @@ func (st *staging) Close() error {
 	if c := st.sl.view.copies[staged(st.move)]; c != nil {
 		st.sl.view.copies[staged(st.move)] = &shown{c.record, bytes}
 	}
-	return st.handle.Close()
+	st.closeDirs()
+	return nil
+}
+
+func (st *staging) closeDirs() {
+	for _, d := range []*fstree.Dir{st.top, st.root} {
+		if d != nil {
+			_ = d.Close() // nothing is written through it
+		}
+	}
 }

@@ -196,7 +196,7 @@ func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) err
 	if err := r.write(s.activeDir(p)); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
-	sl.known = map[string]knownFile{}
+	sl.listing = listing{}
 	sl.standby.Store(nil)
 	sl.view.Lock()
 	sl.view.copies[activeSpot] = &shown{record: r, bytes: sl.view.copies[staged(sb.Move)].bytes}

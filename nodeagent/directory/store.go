@@ -91,9 +91,8 @@ type slot struct {
 
 	// structure is held while a copy changes its state or its place, which may take as long as the driver does.
 	structure sync.Mutex
-	// known are digests of the active copy's files, as the latest manifest has them. Under structure.
-	known map[string]knownFile
-	tree  []byte // of the latest manifest
+	// listing is empty unless a move has listed the active copy. Under structure.
+	listing listing
 	// service is under structure.
 	service service
 	// startError is the result of the last start of the active copy. Under structure.
@@ -218,7 +217,7 @@ func (s *Store) slot(p cluster.PartitionID) *slot {
 	defer s.mu.Unlock()
 	sl := s.mu.slots[p]
 	if sl == nil {
-		sl = &slot{p: p, known: map[string]knownFile{}}
+		sl = &slot{p: p}
 		sl.view.copies = map[spot]*shown{}
 		sl.view.held = map[cluster.MoveID]bool{}
 		s.mu.slots[p] = sl

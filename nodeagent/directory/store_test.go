@@ -212,7 +212,7 @@ func TestAPartitionMoves(t *testing.T) {
 	if m, err = src.Manifest(part, nil); err != nil || m.Pause < 2*time.Minute || m.Pause > 3*time.Minute {
 		t.Errorf("a freeze of what took a minute to open is expected to last %s, %v", m.Pause, err)
 	}
-	if short, long := (record{}).pause(0), (record{}).pause(1<<30); short > 2*time.Second || long < short+5*time.Second {
+	if short, long := (record{}).pause(0, 0), (record{}).pause(0, 1<<30); short > 2*time.Second || long < short+5*time.Second {
 		t.Errorf("a freeze is expected to last %s, and %s if a GiB has to be compared", short, long)
 	}
 	must(t, src.Freeze(ctx, part, token(1)))

@@ -70,6 +70,9 @@ func (s *Store) Look() {
 			continue
 		}
 		s.expireReplication(sl)
+		if !sl.replication.outbound.Load() && time.Since(sl.listing.taken) > hold {
+			sl.listing = listing{} // its move was cancelled
+		}
 		known := sl.view.ended
 		ended := s.hasEnded(sl, until)
 		sl.structure.Unlock()

@@ -224,6 +224,15 @@ func (s *Stores) Manifest(p cluster.PartitionID, known []store.File) (store.Mani
 	return st.Manifest(p, known)
 }
 
+// IncrementalManifest implements store.Incremental.
+func (s *Stores) IncrementalManifest(p cluster.PartitionID, known []store.File) (store.Manifest, error) {
+	st, _ := s.of(p) // Manifest reports the error
+	if st, ok := st.(store.Incremental); ok {
+		return st.IncrementalManifest(p, known)
+	}
+	return s.Manifest(p, known)
+}
+
 func (s *Stores) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, error) {
 	st, err := s.of(p)
 	if err != nil {

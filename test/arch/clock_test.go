@@ -32,7 +32,8 @@ var wallUses = map[string][]string{
 	"nodeagent/partitionlog/scrub.go":                  {"UnixMilli"},               // compared with record times
 	"nodeagent/dataplane/produce.go":                   {"UnixMilli"},               // a record's time
 	"nodeagent/dataplane/reset.go":                     {"AsTime", "UnixMilli"},     // what records' times are compared with
-	"nodeagent/directory/manifest.go":                  {"UnixNano"},                // what a file's own times are compared with
+	"nodeagent/directory/baseline.go":                  {"Unix"},                    // a file's time
+	"nodeagent/directory/digest.go":                    {"UnixNano"},                // what a file's own times are compared with
 	"transfer/batch.go":                                {"Truncate"},                // of a staged file
 	"transfer/plan.go":                                 {"Round", "Truncate"},       // of a duration
 	"nodeagent/directory/stagedfile.go":                {"Truncate"},                // of a file

@@ -56,10 +56,11 @@ var allowed = map[string][]string{
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
-	"transfer":                 {"internal/rpc/relay", "internal/health", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff", "transfer/store", planev1, nodev1, nodeRPC},
+	"transfer":                 {"internal/delta", "internal/rpc/relay", "internal/health", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff", "transfer/store", planev1, nodev1, nodeRPC},
 	"nodeagent/partitionlog":   {"internal/health", "internal/backoff", "internal/cluster", "internal/faults", "internal/host/resync", "transfer/store"},
-	"internal/host/fstree":     {},
-	"nodeagent/directory":      {"internal/host/fstree", "internal/health", "driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
+	"internal/delta":           {},
+	"internal/host/fstree":     {"internal/delta"},
+	"nodeagent/directory":      {"internal/delta", "internal/host/fstree", "internal/health", "driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
 	"nodeagent/stores":         {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer", "transfer/store", nodev1, nodeRPC},
 	"nodeagent/dataplane":      {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
 	"nodeagent": {"internal/host/diskspace", "internal/rpc/access", "internal/health", "nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
@@ -90,7 +91,7 @@ var allowed = map[string][]string{
 	"driver":                      {"internal/rpc/relay", storev1, storeRPC},
 	"internal/rpc/relay":          {},
 	"driver/drivertest":           {"driver", "internal/host/openfiles"},
-	"internal/host/openfiles":     {},
+	"internal/host/openfiles":     {"internal/host/fstree"},
 	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/cluster", "internal/host/openfiles"},
 
 	// Built-in database drivers.

@@ -52,6 +52,9 @@ func (d *Digests) Block(i int) uint64 {
 	return d.last.Sum64()
 }
 
+// SetBlock replaces the digest of a whole block.
+func (d *Digests) SetBlock(i int, digest uint64) { d.whole[i] = digest }
+
 var (
 	blockBuffers = sync.Pool{New: func() any { return new([BlockSize]byte) }}
 	zeroBlock    [BlockSize]byte

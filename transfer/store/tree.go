@@ -34,6 +34,20 @@ type TreeStaging interface {
 	WriteHole(name string, off, n int64) error
 	// Flush syncs all files. It must not run concurrently with other methods.
 	Flush() error
-	// Rehearse returns a BLOCKED error if this host cannot reproduce the metadata of the staged manifest.
-	Rehearse(ctx context.Context) error
+	// Edit reads whole staged blocks at off into data, calls edit, and writes back the parts of data that edit
+	// returns. It does not sync. Calls for different blocks may run concurrently, but not with other methods.
+	Edit(name string, off int64, data []byte, edit func() ([]Extent, error)) error
+	// Prepare does as much of Finalize as is possible while clients are writing, for a manifest that has been pulled.
+	// It returns a BLOCKED error if this host cannot reproduce the metadata. It must not run concurrently.
+	Prepare(ctx context.Context, m Manifest) error
+}
+
+// Extent is a range of a buffer. To is exclusive.
+type Extent struct{ From, To int }
+
+// Incremental is an optional interface of a PartitionStore.
+type Incremental interface {
+	// IncrementalManifest is Manifest for a destination of version 0.3 or later. Successive manifests of a tree differ
+	// only by what has changed in it, even across a freeze.
+	IncrementalManifest(p cluster.PartitionID, known []File) (Manifest, error)
 }

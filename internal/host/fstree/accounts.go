@@ -3,10 +3,13 @@ package fstree
 import (
 	"os/user"
 	"strconv"
+	"sync"
 )
 
 // accounts translates between the IDs and names of users and groups, caching each lookup.
+// It is safe for concurrent use.
 type accounts struct {
+	mu    sync.Mutex
 	names map[accountID]string
 	ids   map[accountName]uint32
 }
@@ -28,12 +31,14 @@ type accountName struct {
 	name string
 }
 
-func newAccounts() accounts {
-	return accounts{names: map[accountID]string{}, ids: map[accountName]uint32{}}
+func newAccounts() *accounts {
+	return &accounts{names: map[accountID]string{}, ids: map[accountName]uint32{}}
 }
 
 // name returns the account's name, or its ID in decimal if it has none.
-func (a accounts) name(kind accountKind, id uint32) string {
+func (a *accounts) name(kind accountKind, id uint32) string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	if name, ok := a.names[accountID{kind, id}]; ok {
 		return name
 	}
@@ -50,7 +55,9 @@ func (a accounts) name(kind accountKind, id uint32) string {
 }
 
 // id is the inverse of name on this host.
-func (a accounts) id(kind accountKind, name string) (uint32, error) {
+func (a *accounts) id(kind accountKind, name string) (uint32, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	if id, ok := a.ids[accountName{kind, name}]; ok {
 		return id, nil
 	}

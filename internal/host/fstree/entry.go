@@ -9,10 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/naradctl/naradctl-plane/internal/delta"
 )
 
 const (
@@ -27,7 +30,14 @@ const (
 // Entry describes one name in a tree. Its JSON form is exchanged between releases.
 type Entry struct {
 	// Path is relative to the root, which is ".".
-	Path Name        `json:"path"`
+	Path Name `json:"path"`
+	// ModTime is zero if the time is not reproduced.
+	ModTime Time `json:"mtime,omitzero"`
+	*Attrs
+}
+
+// Attrs is the rest of an Entry. It is immutable, and shared between entries to save memory.
+type Attrs struct {
 	Mode fs.FileMode `json:"mode"`
 	// User and Group are names, because numeric IDs differ between hosts. An ID without a name stays numeric.
 	User  string `json:"user,omitempty"`
@@ -35,10 +45,50 @@ type Entry struct {
 	// Link is the target of a symbolic link.
 	Link Name `json:"link,omitempty"`
 	// HardLink is the path of an earlier entry with the same inode.
-	HardLink Name `json:"hard_link,omitempty"`
-	// ModTime is nil if the time is not reproduced.
-	ModTime *Time   `json:"mtime,omitempty"`
-	Xattrs  []Xattr `json:"xattrs,omitempty"`
+	HardLink Name    `json:"hard_link,omitempty"`
+	Xattrs   []Xattr `json:"xattrs,omitempty"`
+}
+
+// Order sorts entries as a walk visits them.
+var Order = delta.Order[Entry, Name]{Key: func(e *Entry) Name { return e.Path }, Compare: ComparePaths}
+
+// Equal reports whether two entries describe the same thing.
+func (e *Entry) Equal(other *Entry) bool {
+	a, b := e.Attrs, other.Attrs
+	return e.Path == other.Path && e.ModTime == other.ModTime &&
+		(a == b || a.key() == b.key() && sameXattrs(a.Xattrs, b.Xattrs))
+}
+
+func sameXattrs(a, b []Xattr) bool { return len(a)+len(b) == 0 || reflect.DeepEqual(a, b) }
+
+// attrsKey is Attrs without the extended attributes.
+type attrsKey struct {
+	mode           fs.FileMode
+	user, group    string
+	link, hardLink Name
+}
+
+func (a *Attrs) key() attrsKey { return attrsKey{a.Mode, a.User, a.Group, a.Link, a.HardLink} }
+
+// Interner lets entries share equal Attrs.
+type Interner map[attrsKey]*Attrs
+
+// Intern returns the shared copy of a.
+func (in Interner) Intern(a Attrs) *Attrs {
+	if old := in[a.key()]; old != nil && sameXattrs(a.Xattrs, old.Xattrs) {
+		return old
+	}
+	shared := new(a)
+	in[a.key()] = shared
+	return shared
+}
+
+// CheckCount returns an *UnsupportedError if a tree of n entries exceeds MaxEntries.
+func CheckCount(n int) error {
+	if n > MaxEntries {
+		return unsupported("the partition has more than %d files and directories: split it or omit some", MaxEntries)
+	}
+	return nil
 }
 
 // HasContent reports whether the entry is a file whose bytes must be copied.
@@ -84,11 +134,23 @@ func (n *Name) UnmarshalText(text []byte) (err error) {
 
 // Time is a file time. Its text has a fixed number of fractional digits, so that the size of a listing does not vary
 // with the times in it.
-type Time struct{ time time.Time }
+type Time struct {
+	sec  int64
+	nsec int32
+	set  bool
+}
+
+func timeOf(sec, nsec int64) Time { return Time{sec, int32(nsec), true} }
+
+// IsZero reports whether the time is absent.
+func (t Time) IsZero() bool { return !t.set }
+
+// Time converts the time.
+func (t Time) Time() time.Time { return time.Unix(t.sec, int64(t.nsec)) }
 
 // MarshalText implements encoding.TextMarshaler.
 func (t Time) MarshalText() ([]byte, error) {
-	return fmt.Appendf(nil, "%d.%09d", t.time.Unix(), t.time.Nanosecond()), nil
+	return fmt.Appendf(nil, "%d.%09d", t.sec, t.nsec), nil
 }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -96,7 +158,7 @@ func (t *Time) UnmarshalText(text []byte) error {
 	whole, fraction, _ := strings.Cut(string(text), ".")
 	sec, secErr := strconv.ParseInt(whole, 10, 64)
 	nsec, nsecErr := strconv.ParseInt(fraction, 10, 32)
-	t.time = time.Unix(sec, nsec)
+	*t = timeOf(sec, nsec)
 	return errors.Join(secErr, nsecErr)
 }
 

@@ -14,13 +14,13 @@ import (
 func TestRehearsalNamesWhatThisHostCannotReproduce(t *testing.T) {
 	uid, gid := strconv.Itoa(os.Getuid()), strconv.Itoa(os.Getgid())
 	acl := Xattr{Name: aclPrefix + "access", ACL: []ACLEntry{{Tag: 0x08, Account: "no-such-group"}}}
-	for want, e := range map[string]Entry{
+	for want, e := range map[string]*Attrs{
 		"user no-such-user does not exist":   {User: "no-such-user", Group: gid},
 		"group no-such-group does not exist": {User: uid, Group: gid, Xattrs: []Xattr{acl}},
 		`set attribute "unknown.key"`:        {User: uid, Group: gid, Xattrs: []Xattr{{Name: "unknown.key"}}},
 	} {
 		scratch := filepath.Join(t.TempDir(), "scratch")
-		err := Rehearse(t.Context(), scratch, []Entry{e})
+		err := Rehearse(t.Context(), scratch, []Entry{{Attrs: e}})
 		if _, ok := errors.AsType[*UnsupportedError](err); !ok || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
@@ -31,14 +31,18 @@ func TestRehearsalNamesWhatThisHostCannotReproduce(t *testing.T) {
 }
 
 func TestListingsCannotLeaveTheRoot(t *testing.T) {
+	file, dir, link := &Attrs{}, &Attrs{Mode: fs.ModeDir}, &Attrs{Mode: fs.ModeSymlink, Link: "."}
 	for name, entries := range map[string][]Entry{
-		"parent path":    {{Path: "../a"}},
-		"absolute link":  {{Path: "a", Mode: fs.ModeSymlink, Link: "/a"}},
-		"through a link": {{Path: "a", Mode: fs.ModeSymlink, Link: "."}, {Path: "a/b"}},
-		"hard link":      {{Path: "a", HardLink: "../b"}},
-		"duplicate":      {{Path: "a", Mode: fs.ModeSymlink, Link: "."}, {Path: "a", Mode: fs.ModeDir}},
+		"parent path":     {{Path: "../a", Attrs: file}},
+		"listed parent":   {{Path: "..", Attrs: dir}},
+		"absolute path":   {{Path: "/a", Attrs: file}},
+		"second spelling": {{Path: "./a", Attrs: file}},
+		"absolute link":   {{Path: "a", Attrs: &Attrs{Mode: fs.ModeSymlink, Link: "/a"}}},
+		"through a link":  {{Path: "a", Attrs: link}, {Path: "a/b", Attrs: file}},
+		"hard link":       {{Path: "a", Attrs: &Attrs{HardLink: "../b"}}},
+		"duplicate":       {{Path: "a", Attrs: link}, {Path: "a", Attrs: dir}},
 	} {
-		if _, err := index(append([]Entry{{Path: ".", Mode: fs.ModeDir}}, entries...)); err == nil {
+		if _, err := parentsOf(append([]Entry{{Path: ".", Attrs: dir}}, entries...)); err == nil {
 			t.Errorf("%s was accepted", name)
 		}
 	}

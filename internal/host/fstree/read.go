@@ -11,9 +11,8 @@ import (
 // Reader describes the entries of a tree during one walk. It is not safe for concurrent use.
 type Reader struct {
 	root     string
-	accounts accounts
-	buf      []byte
-	count    int
+	accounts *accounts
+	attrs    Interner
 	device   uint64
 	// linked maps inodes with several names to the first name seen.
 	linked map[inode]Name
@@ -27,48 +26,41 @@ func inodeOf(info fs.FileInfo) inode { return inode{uint64(stat(info).Dev), stat
 
 // NewReader returns a Reader for the tree at root.
 func NewReader(root string) *Reader {
-	return &Reader{root: root, accounts: newAccounts(), buf: make([]byte, maxXattrBytes), linked: map[inode]Name{}}
+	return &Reader{root: root, accounts: newAccounts(), attrs: Interner{}, linked: map[inode]Name{}}
 }
 
 // Describe returns the entry for a relative path and its lstat result. The root must be described first. The error
 // is an *UnsupportedError if the entry cannot be reproduced on another host.
-func (r *Reader) Describe(path string, info fs.FileInfo) (e Entry, err error) {
-	st, id := stat(info), inodeOf(info)
+func (r *Reader) Describe(path string, info Info) (e Entry, err error) {
+	id := inode{info.Device, info.Inode}
 	if path == "." {
 		r.device = id.device
 	}
-	r.count++
 	switch {
-	case r.count > MaxEntries:
-		return e, unsupported("the partition has more than %d files and directories: split it or omit some", MaxEntries)
 	case len(path) > MaxPath:
 		return e, unsupported("the path %.80s... is longer than %d bytes: shorten it", path, MaxPath)
-	case info.Mode()&fs.ModeDevice != 0:
+	case info.Mode&fs.ModeDevice != 0:
 		return e, unsupported("%s is a device node, which refers to this host's hardware: remove or omit it", path)
-	case info.IsDir() && id.device != r.device:
+	case info.Mode.IsDir() && id.device != r.device:
 		return e, unsupported("%s is a mount point: only the partition's own file system is moved", path)
 	}
-	e = Entry{
-		Path:    Name(path),
-		Mode:    info.Mode() & (fs.ModeType | fs.ModePerm | specialBits),
-		User:    r.accounts.name(userAccount, st.Uid),
-		Group:   r.accounts.name(groupAccount, st.Gid),
-		ModTime: &Time{info.ModTime()},
+	a := Attrs{
+		Mode: info.Mode, User: r.accounts.name(userAccount, info.UID), Group: r.accounts.name(groupAccount, info.GID),
 	}
-	if e.Mode&fs.ModeSymlink != 0 {
-		if e.Link, err = r.readLink(path); err != nil {
+	if a.Mode&fs.ModeSymlink != 0 {
+		if a.Link, err = r.readLink(path); err != nil {
 			return e, err
 		}
 	}
-	if e.Xattrs, err = r.xattrs(filepath.Join(r.root, path)); err != nil {
+	if a.Xattrs, err = r.xattrs(r.root + "/" + path); err != nil {
 		return e, err
 	}
-	if st.Nlink > 1 && !info.IsDir() {
-		if e.HardLink = r.linked[id]; e.HardLink == "" {
-			r.linked[id] = e.Path
+	if info.HardLinked {
+		if a.HardLink = r.linked[id]; a.HardLink == "" {
+			r.linked[id] = Name(path)
 		}
 	}
-	return e, nil
+	return Entry{Path: Name(path), ModTime: info.ModTime, Attrs: r.attrs.Intern(a)}, nil
 }
 
 // readLink rejects links that would point to something else once the tree has moved.

@@ -2,15 +2,11 @@ package fstree
 
 import (
 	"errors"
-	"io/fs"
 	"iter"
 	"os"
 
 	"golang.org/x/sys/unix"
 )
-
-// Allocated returns the file's size, or the disk space that it occupies if that is less.
-func Allocated(info fs.FileInfo) int64 { return min(info.Size(), stat(info).Blocks*512) }
 
 // Holes yields the start and exclusive end of each hole below size, shrunk to multiples of align. It yields nothing if
 // the file system cannot report holes, which is safe: callers then read the zeros.

@@ -8,18 +8,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SyncFS makes every file on the file system of dir durable, and reports writeback errors since dir was opened. It
+// SyncFS makes every file on the file system of d durable, and reports writeback errors since d was opened. It
 // returns errors.ErrUnsupported where that is weaker than an fsync of each file: syncfs can miss I/O errors
 // before Linux 5.17, and FUSE and network file systems may not implement it.
-func SyncFS(dir *os.File) error {
+func (d *Dir) SyncFS() error {
 	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(dir.Fd()), &st); err != nil {
+	if err := unix.Fstatfs(d.fd, &st); err != nil {
 		return os.NewSyscallError("fstatfs", err)
 	}
 	switch uint32(st.Type) {
 	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC:
 		if kernelAtLeast(5, 17) {
-			return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
+			return os.NewSyscallError("syncfs", unix.Syncfs(d.fd))
 		}
 	}
 	return errors.ErrUnsupported

@@ -4,8 +4,7 @@ package fstree
 
 import (
 	"errors"
-	"os"
 )
 
 // SyncFS is available on Linux only.
-func SyncFS(*os.File) error { return errors.ErrUnsupported }
+func (d *Dir) SyncFS() error { return errors.ErrUnsupported }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -47,12 +48,16 @@ type rawACLEntry struct {
 	ID        uint32
 }
 
-// listXattrs returns the sorted attribute names of path, using buf as scratch space.
-func listXattrs(path string, buf []byte) ([]string, error) {
+var xattrBuffers = sync.Pool{New: func() any { return new([maxXattrBytes]byte) }}
+
+// listXattrs returns the sorted attribute names of path.
+func listXattrs(path string) ([]string, error) {
+	buf := xattrBuffers.Get().(*[maxXattrBytes]byte)
+	defer xattrBuffers.Put(buf)
 	// Ask for the size first: the kernel allocates the whole buffer, and most files have no attributes.
 	n, err := unix.Llistxattr(path, nil)
 	if err == nil && n > 0 {
-		n, err = unix.Llistxattr(path, buf)
+		n, err = unix.Llistxattr(path, buf[:])
 	}
 	if errors.Is(err, errors.ErrUnsupported) || err == nil && n == 0 {
 		return nil, nil
@@ -66,13 +71,15 @@ func listXattrs(path string, buf []byte) ([]string, error) {
 }
 
 func (r *Reader) xattrs(path string) ([]Xattr, error) {
-	names, err := listXattrs(path, r.buf)
+	names, err := listXattrs(path)
 	if err != nil {
 		return nil, err
 	}
+	buf := xattrBuffers.Get().(*[maxXattrBytes]byte)
+	defer xattrBuffers.Put(buf)
 	var out []Xattr
 	for _, name := range names {
-		n, err := unix.Lgetxattr(path, name, r.buf)
+		n, err := unix.Lgetxattr(path, name, buf[:])
 		if errors.Is(err, unix.ENODATA) {
 			continue // removed since it was listed
 		}
@@ -81,8 +88,8 @@ func (r *Reader) xattrs(path string) ([]Xattr, error) {
 		}
 		x := Xattr{Name: Name(name)}
 		if !strings.HasPrefix(name, aclPrefix) {
-			x.Value = slices.Clone(r.buf[:n])
-		} else if x.ACL, err = decodeACL(r.buf[:n], r.accounts); err != nil {
+			x.Value = slices.Clone(buf[:n])
+		} else if x.ACL, err = decodeACL(buf[:n], r.accounts); err != nil {
 			return nil, fmt.Errorf("read the ACL of %q: %w", path, err)
 		}
 		out = append(out, x)
@@ -91,8 +98,8 @@ func (r *Reader) xattrs(path string) ([]Xattr, error) {
 }
 
 // setXattrs replaces the attributes of path. That includes removing an ACL inherited from the tree's location.
-func (w *writer) setXattrs(path string, want []Xattr) error {
-	have, err := listXattrs(path, w.buf)
+func (w writer) setXattrs(path string, want []Xattr) error {
+	have, err := listXattrs(path)
 	if err != nil {
 		return err
 	}
@@ -115,7 +122,7 @@ func (w *writer) setXattrs(path string, want []Xattr) error {
 	return nil
 }
 
-func decodeACL(value []byte, a accounts) ([]ACLEntry, error) {
+func decodeACL(value []byte, a *accounts) ([]ACLEntry, error) {
 	if len(value)%aclEntrySize != aclHeaderSize || binary.LittleEndian.Uint32(value) != aclVersion {
 		return nil, errors.New("unknown ACL format")
 	}
@@ -133,7 +140,7 @@ func decodeACL(value []byte, a accounts) ([]ACLEntry, error) {
 	return acl, nil
 }
 
-func encodeACL(acl []ACLEntry, a accounts) (_ []byte, err error) {
+func encodeACL(acl []ACLEntry, a *accounts) (_ []byte, err error) {
 	raw := make([]rawACLEntry, len(acl))
 	for i, e := range acl {
 		raw[i] = rawACLEntry{Tag: e.Tag, Perm: e.Perm, ID: aclNoID}

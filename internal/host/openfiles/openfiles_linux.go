@@ -20,6 +20,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
 // Use is a file that a process can change.
@@ -51,23 +53,66 @@ func Writers(dir string, omit func(path string, isDir bool) bool) ([]Use, error)
 	return writers("/proc", dir, omit, leased)
 }
 
-func writers(proc, dir string, omit func(string, bool) bool, lease func(path string) (free, known bool, err error)) ([]Use, error) {
-	files, err := inodes(dir, omit)
+// WritersAmong is Writers for the given regular files only.
+func WritersAmong(dir string, paths []string) ([]Use, error) {
+	d, err := fstree.Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	busy, unknown := map[string]bool{}, false
-	for id, file := range files {
-		free, known, err := lease(filepath.Join(dir, file))
-		switch {
+	defer d.Close()
+	return identify("/proc", d, paths, leased)
+}
+
+// leaseFunc reports whether no process can write to a file. known is false where leases are unavailable.
+type leaseFunc func(dir *fstree.Dir, path string) (free, known bool, err error)
+
+func writers(proc, dir string, omit fstree.Omit, lease leaseFunc) ([]Use, error) {
+	d, err := fstree.Open(dir)
+	if fstree.Vanished(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	isFree := func(d *fstree.Dir, path string, kind fs.FileMode) (free bool, err error) {
+		if !kind.IsRegular() {
+			return true, nil
+		}
+		free, _, err = lease(d, path)
+		return free, err
+	}
+	var suspects []string
+	err = fstree.Scan(dir, omit, isFree, func(path string, free bool) error {
+		if !free {
+			suspects = append(suspects, path)
+		}
+		return nil
+	})
+	if err != nil && !fstree.Vanished(err) {
+		return nil, fmt.Errorf("list files of %s: %w", dir, err)
+	}
+	return identify(proc, d, suspects, lease)
+}
+
+// identify finds the processes that can write to any of the paths.
+func identify(proc string, dir *fstree.Dir, paths []string, lease leaseFunc) ([]Use, error) {
+	files, busy, unknown := map[inode]string{}, map[string]bool{}, false
+	for _, path := range paths {
+		free, known, err := lease(dir, path)
+		if free {
+			continue
+		}
+		info, statErr := dir.Lstat(path)
+		id := inode{info.Device, info.Inode}
+		switch err := cmp.Or(err, statErr); {
+		case fstree.Vanished(err) || files[id] != "":
 		case err != nil:
 			return nil, err
-		case !known:
-			unknown = true
-		case free:
-			delete(files, id)
+		case known:
+			files[id], busy[path] = path, true
 		default:
-			busy[file] = true
+			files[id], unknown = path, true
 		}
 	}
 	if len(files) == 0 {
@@ -80,14 +125,14 @@ func writers(proc, dir string, omit func(string, bool) bool, lease func(path str
 	if unknown && len(out) == 0 && len(hidden) > 0 {
 		return nil, fmt.Errorf("cannot determine whether %s is in use: inspecting %s requires root, or "+
 			"CAP_SYS_PTRACE and CAP_DAC_READ_SEARCH: %w",
-			dir, count(len(hidden)), hidden[0])
+			dir.Join("."), count(len(hidden)), hidden[0])
 	}
 	for _, u := range out {
 		delete(busy, u.File)
 	}
 	for _, file := range slices.Sorted(maps.Keys(busy)) {
 		// It may have ended since.
-		if free, _, err := lease(filepath.Join(dir, file)); err != nil || !free {
+		if free, _, err := lease(dir, file); err != nil || !free {
 			out = append(out, Use{File: file})
 		}
 	}
@@ -95,20 +140,19 @@ func writers(proc, dir string, omit func(string, bool) bool, lease func(path str
 }
 
 // leased takes a read lease on a file and gives it back at once.
-func leased(path string) (free, known bool, err error) {
-	f, err := os.Open(path)
-	if gone(err) {
+func leased(dir *fstree.Dir, path string) (free, known bool, err error) {
+	fd, err := dir.OpenFD(path, unix.O_RDONLY)
+	if fstree.Vanished(err) {
 		return true, true, nil
 	}
 	if err != nil {
 		return false, false, err
 	}
-	defer f.Close()
-	_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
+	defer unix.Close(fd) // releases the lease
+	_, err = unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_RDLCK)
 	switch {
 	case err == nil:
-		_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
-		return true, true, err
+		return true, true, nil
 	case errors.Is(err, unix.EAGAIN):
 		return false, true, nil
 	}
@@ -147,47 +191,6 @@ func count(n int) string {
 }
 
 func gone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) }
-
-// inodes lists the files below dir. Files that go away meanwhile are in nobody's copy.
-func inodes(dir string, omit func(string, bool) bool) (map[inode]string, error) {
-	out := map[inode]string{}
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			if gone(err) {
-				return nil
-			}
-			return err
-		}
-		rel, err := filepath.Rel(dir, path)
-		if err != nil {
-			return err
-		}
-		if rel != "." && omit != nil && omit(rel, d.IsDir()) {
-			if d.IsDir() {
-				return fs.SkipDir
-			}
-			return nil
-		}
-		if d.IsDir() {
-			return nil
-		}
-		info, err := os.Lstat(path)
-		if gone(err) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if id, ok := identity(info); ok && info.Mode().IsRegular() {
-			out[id] = rel
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list files of %s: %w", dir, err)
-	}
-	return out, nil
-}
 
 func identity(info fs.FileInfo) (inode, bool) {
 	st, ok := info.Sys().(*syscall.Stat_t)

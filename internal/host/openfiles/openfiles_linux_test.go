@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
 // TestMain is also the process that holds a file: HOLD says how, and it says when it has it.
@@ -116,4 +118,4 @@ func TestWhatCannotBeSeenIsNoProof(t *testing.T) {
 	}
 }
 
-func noLease(string) (free, known bool, err error) { return false, false, nil }
+func noLease(*fstree.Dir, string) (free, known bool, err error) { return false, false, nil }

@@ -15,3 +15,6 @@ func (Use) String() string { return "" }
 func Writers(string, func(path string, isDir bool) bool) ([]Use, error) {
 	return nil, errors.New("finding open files requires Linux")
 }
+
+// WritersAmong always fails, like Writers.
+func WritersAmong(dir string, _ []string) ([]Use, error) { return Writers(dir, nil) }

@@ -131,6 +131,151 @@ func (x *ReadFilesResponse) GetContents() [][]byte {
 	return nil
 }
 
+// ReadChangedPagesRequest describes the caller's copy of at most 512 consecutive pages.
+type ReadChangedPagesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Move  *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`
+	// The incarnation of the source that produced the manifest.
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Only name and identity are set.
+	File *ManifestFile `protobuf:"bytes,3,opt,name=file,proto3" json:"file,omitempty"`
+	// The byte offset of the first page.
+	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	// XXH3-64 of each page.
+	PageDigests   []uint64 `protobuf:"fixed64,5,rep,packed,name=page_digests,json=pageDigests,proto3" json:"page_digests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadChangedPagesRequest) Reset() {
+	*x = ReadChangedPagesRequest{}
+	mi := &file_naradnode_v1_file_batch_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadChangedPagesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadChangedPagesRequest) ProtoMessage() {}
+
+func (x *ReadChangedPagesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_file_batch_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadChangedPagesRequest.ProtoReflect.Descriptor instead.
+func (*ReadChangedPagesRequest) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_file_batch_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReadChangedPagesRequest) GetMove() *MoveRef {
+	if x != nil {
+		return x.Move
+	}
+	return nil
+}
+
+func (x *ReadChangedPagesRequest) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *ReadChangedPagesRequest) GetFile() *ManifestFile {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+func (x *ReadChangedPagesRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ReadChangedPagesRequest) GetPageDigests() []uint64 {
+	if x != nil {
+		return x.PageDigests
+	}
+	return nil
+}
+
+// ReadChangedPagesResponse holds the pages that differ.
+type ReadChangedPagesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Indexes into page_digests, in ascending order.
+	Pages []uint32 `protobuf:"varint,1,rep,packed,name=pages,proto3" json:"pages,omitempty"`
+	// The contents of those pages, concatenated.
+	Contents []byte `protobuf:"bytes,2,opt,name=contents,proto3" json:"contents,omitempty"`
+	// The file was removed, replaced or truncated after the manifest.
+	Gone          bool `protobuf:"varint,3,opt,name=gone,proto3" json:"gone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadChangedPagesResponse) Reset() {
+	*x = ReadChangedPagesResponse{}
+	mi := &file_naradnode_v1_file_batch_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadChangedPagesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadChangedPagesResponse) ProtoMessage() {}
+
+func (x *ReadChangedPagesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_file_batch_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadChangedPagesResponse.ProtoReflect.Descriptor instead.
+func (*ReadChangedPagesResponse) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_file_batch_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReadChangedPagesResponse) GetPages() []uint32 {
+	if x != nil {
+		return x.Pages
+	}
+	return nil
+}
+
+func (x *ReadChangedPagesResponse) GetContents() []byte {
+	if x != nil {
+		return x.Contents
+	}
+	return nil
+}
+
+func (x *ReadChangedPagesResponse) GetGone() bool {
+	if x != nil {
+		return x.Gone
+	}
+	return false
+}
+
 var File_naradnode_v1_file_batch_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_file_batch_service_proto_rawDesc = "" +
@@ -141,9 +286,20 @@ const file_naradnode_v1_file_batch_service_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x120\n" +
 	"\x05files\x18\x03 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05files\"/\n" +
 	"\x11ReadFilesResponse\x12\x1a\n" +
-	"\bcontents\x18\x01 \x03(\fR\bcontents2h\n" +
+	"\bcontents\x18\x01 \x03(\fR\bcontents\"\xd1\x01\n" +
+	"\x17ReadChangedPagesRequest\x12)\n" +
+	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12.\n" +
+	"\x04file\x18\x03 \x01(\v2\x1a.naradnode.v1.ManifestFileR\x04file\x12\x16\n" +
+	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12!\n" +
+	"\fpage_digests\x18\x05 \x03(\x06R\vpageDigests\"`\n" +
+	"\x18ReadChangedPagesResponse\x12\x14\n" +
+	"\x05pages\x18\x01 \x03(\rR\x05pages\x12\x1a\n" +
+	"\bcontents\x18\x02 \x01(\fR\bcontents\x12\x12\n" +
+	"\x04gone\x18\x03 \x01(\bR\x04gone2\xd3\x01\n" +
 	"\x10FileBatchService\x12T\n" +
-	"\tReadFiles\x12\x1e.naradnode.v1.ReadFilesRequest\x1a\x1f.naradnode.v1.ReadFilesResponse\"\x06\x82\xb5\x18\x02\x10\x04B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
+	"\tReadFiles\x12\x1e.naradnode.v1.ReadFilesRequest\x1a\x1f.naradnode.v1.ReadFilesResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12i\n" +
+	"\x10ReadChangedPages\x12%.naradnode.v1.ReadChangedPagesRequest\x1a&.naradnode.v1.ReadChangedPagesResponse\"\x06\x82\xb5\x18\x02\x10\x04B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
 
 var (
 	file_naradnode_v1_file_batch_service_proto_rawDescOnce sync.Once
@@ -157,23 +313,29 @@ func file_naradnode_v1_file_batch_service_proto_rawDescGZIP() []byte {
 	return file_naradnode_v1_file_batch_service_proto_rawDescData
 }
 
-var file_naradnode_v1_file_batch_service_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_naradnode_v1_file_batch_service_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_naradnode_v1_file_batch_service_proto_goTypes = []any{
-	(*ReadFilesRequest)(nil),  // 0: naradnode.v1.ReadFilesRequest
-	(*ReadFilesResponse)(nil), // 1: naradnode.v1.ReadFilesResponse
-	(*MoveRef)(nil),           // 2: naradnode.v1.MoveRef
-	(*ManifestFile)(nil),      // 3: naradnode.v1.ManifestFile
+	(*ReadFilesRequest)(nil),         // 0: naradnode.v1.ReadFilesRequest
+	(*ReadFilesResponse)(nil),        // 1: naradnode.v1.ReadFilesResponse
+	(*ReadChangedPagesRequest)(nil),  // 2: naradnode.v1.ReadChangedPagesRequest
+	(*ReadChangedPagesResponse)(nil), // 3: naradnode.v1.ReadChangedPagesResponse
+	(*MoveRef)(nil),                  // 4: naradnode.v1.MoveRef
+	(*ManifestFile)(nil),             // 5: naradnode.v1.ManifestFile
 }
 var file_naradnode_v1_file_batch_service_proto_depIdxs = []int32{
-	2, // 0: naradnode.v1.ReadFilesRequest.move:type_name -> naradnode.v1.MoveRef
-	3, // 1: naradnode.v1.ReadFilesRequest.files:type_name -> naradnode.v1.ManifestFile
-	0, // 2: naradnode.v1.FileBatchService.ReadFiles:input_type -> naradnode.v1.ReadFilesRequest
-	1, // 3: naradnode.v1.FileBatchService.ReadFiles:output_type -> naradnode.v1.ReadFilesResponse
-	3, // [3:4] is the sub-list for method output_type
-	2, // [2:3] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	4, // 0: naradnode.v1.ReadFilesRequest.move:type_name -> naradnode.v1.MoveRef
+	5, // 1: naradnode.v1.ReadFilesRequest.files:type_name -> naradnode.v1.ManifestFile
+	4, // 2: naradnode.v1.ReadChangedPagesRequest.move:type_name -> naradnode.v1.MoveRef
+	5, // 3: naradnode.v1.ReadChangedPagesRequest.file:type_name -> naradnode.v1.ManifestFile
+	0, // 4: naradnode.v1.FileBatchService.ReadFiles:input_type -> naradnode.v1.ReadFilesRequest
+	2, // 5: naradnode.v1.FileBatchService.ReadChangedPages:input_type -> naradnode.v1.ReadChangedPagesRequest
+	1, // 6: naradnode.v1.FileBatchService.ReadFiles:output_type -> naradnode.v1.ReadFilesResponse
+	3, // 7: naradnode.v1.FileBatchService.ReadChangedPages:output_type -> naradnode.v1.ReadChangedPagesResponse
+	6, // [6:8] is the sub-list for method output_type
+	4, // [4:6] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_file_batch_service_proto_init() }
@@ -188,7 +350,7 @@ func file_naradnode_v1_file_batch_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradnode_v1_file_batch_service_proto_rawDesc), len(file_naradnode_v1_file_batch_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -331,6 +331,12 @@ type PartitionManifest struct {
 	Groups         []*GroupOffset `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
 	// The expected client pause if the partition were frozen now. Absent means a few milliseconds, or unknown.
 	Pause *durationpb.Duration `protobuf:"bytes,6,opt,name=pause,proto3" json:"pause,omitempty"`
+	// The checksum of the complete list of files. If it is set, the source also implements FileBatchService.
+	Checksum uint64 `protobuf:"fixed64,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	// If not zero, files and removed are the difference from the manifest with this checksum.
+	Base uint64 `protobuf:"fixed64,8,opt,name=base,proto3" json:"base,omitempty"`
+	// Names that the base lists and this manifest does not, in ascending order.
+	Removed []string `protobuf:"bytes,9,rep,name=removed,proto3" json:"removed,omitempty"`
 	// Set instead of files in a warm move.
 	Replication   *ReplicationState `protobuf:"bytes,20,opt,name=replication,proto3" json:"replication,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -405,6 +411,27 @@ func (x *PartitionManifest) GetGroups() []*GroupOffset {
 func (x *PartitionManifest) GetPause() *durationpb.Duration {
 	if x != nil {
 		return x.Pause
+	}
+	return nil
+}
+
+func (x *PartitionManifest) GetChecksum() uint64 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
+func (x *PartitionManifest) GetBase() uint64 {
+	if x != nil {
+		return x.Base
+	}
+	return 0
+}
+
+func (x *PartitionManifest) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
 	}
 	return nil
 }
@@ -504,9 +531,7 @@ type BeginResponse struct {
 	Incarnation uint64             `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Manifest    *PartitionManifest `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	// The response to offer_only. Absent if the partition is already stopped: the move then copies files without checks.
-	Offer *MoveOffer `protobuf:"bytes,20,opt,name=offer,proto3" json:"offer,omitempty"`
-	// The source implements FileBatchService.
-	FileBatches   bool `protobuf:"varint,3,opt,name=file_batches,json=fileBatches,proto3" json:"file_batches,omitempty"`
+	Offer         *MoveOffer `protobuf:"bytes,20,opt,name=offer,proto3" json:"offer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -562,19 +587,14 @@ func (x *BeginResponse) GetOffer() *MoveOffer {
 	return nil
 }
 
-func (x *BeginResponse) GetFileBatches() bool {
-	if x != nil {
-		return x.FileBatches
-	}
-	return false
-}
-
 // ManifestRequest names a move that was begun.
 type ManifestRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Move  *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`
 	// Files whose digests the caller has already: name and size; their block digests may be left out.
-	Known         []*ManifestFile `protobuf:"bytes,2,rep,name=known,proto3" json:"known,omitempty"`
+	Known []*ManifestFile `protobuf:"bytes,2,rep,name=known,proto3" json:"known,omitempty"`
+	// The checksum of the caller's latest manifest. The source may respond with the difference from it.
+	Base          uint64 `protobuf:"fixed64,3,opt,name=base,proto3" json:"base,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -621,6 +641,13 @@ func (x *ManifestRequest) GetKnown() []*ManifestFile {
 		return x.Known
 	}
 	return nil
+}
+
+func (x *ManifestRequest) GetBase() uint64 {
+	if x != nil {
+		return x.Base
+	}
+	return 0
 }
 
 // ManifestResponse answers Manifest.
@@ -683,7 +710,9 @@ type PrepareHandoffRequest struct {
 	// How long the freeze outlives the destination's last progress.
 	Ttl *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// Like in ManifestRequest.
-	Known         []*ManifestFile `protobuf:"bytes,3,rep,name=known,proto3" json:"known,omitempty"`
+	Known []*ManifestFile `protobuf:"bytes,3,rep,name=known,proto3" json:"known,omitempty"`
+	// Like in ManifestRequest.
+	Base          uint64 `protobuf:"fixed64,4,opt,name=base,proto3" json:"base,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -737,6 +766,13 @@ func (x *PrepareHandoffRequest) GetKnown() []*ManifestFile {
 		return x.Known
 	}
 	return nil
+}
+
+func (x *PrepareHandoffRequest) GetBase() uint64 {
+	if x != nil {
+		return x.Base
+	}
+	return 0
 }
 
 // PrepareHandoffResponse is the final manifest.
@@ -1466,14 +1502,17 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\x04idle\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04idle\"1\n" +
 	"\vOffsetRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xe2\x02\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xac\x03\n" +
 	"\x11PartitionManifest\x120\n" +
 	"\x05files\x18\x01 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05files\x12$\n" +
 	"\x0elog_end_offset\x18\x02 \x01(\x04R\flogEndOffset\x12%\n" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x04R\rhighWatermark\x12(\n" +
 	"\x10log_start_offset\x18\x04 \x01(\x04R\x0elogStartOffset\x121\n" +
 	"\x06groups\x18\x05 \x03(\v2\x19.naradnode.v1.GroupOffsetR\x06groups\x12/\n" +
-	"\x05pause\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05pause\x12@\n" +
+	"\x05pause\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05pause\x12\x1a\n" +
+	"\bchecksum\x18\a \x01(\x06R\bchecksum\x12\x12\n" +
+	"\x04base\x18\b \x01(\x06R\x04base\x12\x18\n" +
+	"\aremoved\x18\t \x03(\tR\aremoved\x12@\n" +
 	"\vreplication\x18\x14 \x01(\v2\x1e.naradnode.v1.ReplicationStateR\vreplication\"\xb3\x01\n" +
 	"\fBeginRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12 \n" +
@@ -1481,22 +1520,23 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\x04warm\x18\x14 \x01(\bR\x04warm\x12\x1d\n" +
 	"\n" +
 	"offer_only\x18\x15 \x01(\bR\tofferOnly\x12#\n" +
-	"\rfull_metadata\x18\x03 \x01(\bR\ffullMetadata\"\xc0\x01\n" +
+	"\rfull_metadata\x18\x03 \x01(\bR\ffullMetadata\"\x9d\x01\n" +
 	"\rBeginResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12;\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\x12-\n" +
-	"\x05offer\x18\x14 \x01(\v2\x17.naradnode.v1.MoveOfferR\x05offer\x12!\n" +
-	"\ffile_batches\x18\x03 \x01(\bR\vfileBatches\"n\n" +
+	"\x05offer\x18\x14 \x01(\v2\x17.naradnode.v1.MoveOfferR\x05offer\"\x82\x01\n" +
 	"\x0fManifestRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x120\n" +
-	"\x05known\x18\x02 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05known\"q\n" +
+	"\x05known\x18\x02 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05known\x12\x12\n" +
+	"\x04base\x18\x03 \x01(\x06R\x04base\"q\n" +
 	"\x10ManifestResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12;\n" +
-	"\bmanifest\x18\x02 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\"\xa1\x01\n" +
+	"\bmanifest\x18\x02 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\"\xb5\x01\n" +
 	"\x15PrepareHandoffRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x120\n" +
-	"\x05known\x18\x03 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05known\"\x81\x02\n" +
+	"\x05known\x18\x03 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05known\x12\x12\n" +
+	"\x04base\x18\x04 \x01(\x06R\x04base\"\x81\x02\n" +
 	"\x16PrepareHandoffResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\ahandoff\x18\x02 \x01(\rR\ahandoff\x12\x14\n" +

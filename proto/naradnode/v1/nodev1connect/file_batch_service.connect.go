@@ -26,6 +26,9 @@ const (
 const (
 	// FileBatchServiceReadFilesProcedure is the procedure name of the FileBatchService's ReadFiles RPC.
 	FileBatchServiceReadFilesProcedure = "/naradnode.v1.FileBatchService/ReadFiles"
+	// FileBatchServiceReadChangedPagesProcedure is the procedure name of the FileBatchService's
+	// ReadChangedPages RPC.
+	FileBatchServiceReadChangedPagesProcedure = "/naradnode.v1.FileBatchService/ReadChangedPages"
 )
 
 var (
@@ -36,12 +39,21 @@ var (
 			Procedure:  FileBatchServiceReadFilesProcedure,
 		}
 	})
+	fileBatchServiceReadChangedPagesSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_naradnode_v1_file_batch_service_proto.Services().ByName("FileBatchService").Methods().ByName("ReadChangedPages"),
+			Procedure:  FileBatchServiceReadChangedPagesProcedure,
+		}
+	})
 )
 
 // FileBatchServiceClient is a client for the naradnode.v1.FileBatchService service.
 type FileBatchServiceClient interface {
 	// ReadFiles returns the contents of files in the latest manifest.
 	ReadFiles(context.Context, *v1.ReadFilesRequest) (*v1.ReadFilesResponse, error)
+	// ReadChangedPages compares a range of a file with the caller's copy, and returns the 8 KiB pages that differ.
+	ReadChangedPages(context.Context, *v1.ReadChangedPagesRequest) (*v1.ReadChangedPagesResponse, error)
 }
 
 // NewFileBatchServiceClient constructs a client for the naradnode.v1.FileBatchService service.
@@ -54,6 +66,8 @@ func NewFileBatchServiceClient(client *connect.Client) FileBatchServiceClient {
 type FileBatchServiceHandler interface {
 	// ReadFiles returns the contents of files in the latest manifest.
 	ReadFiles(context.Context, *v1.ReadFilesRequest) (*v1.ReadFilesResponse, error)
+	// ReadChangedPages compares a range of a file with the caller's copy, and returns the 8 KiB pages that differ.
+	ReadChangedPages(context.Context, *v1.ReadChangedPagesRequest) (*v1.ReadChangedPagesResponse, error)
 }
 
 // RegisterFileBatchServiceHandler registers svc as the naradnode.v1.FileBatchService implementation
@@ -62,6 +76,7 @@ func RegisterFileBatchServiceHandler(server *connect.Server, svc FileBatchServic
 	adapter := fileBatchServiceHandler{svc: svc}
 	server.Register(
 		connect.Method{Spec: fileBatchServiceReadFilesSpec(), Handler: adapter.readFiles},
+		connect.Method{Spec: fileBatchServiceReadChangedPagesSpec(), Handler: adapter.readChangedPages},
 	)
 }
 
@@ -70,6 +85,10 @@ type UnimplementedFileBatchServiceHandler struct{}
 
 func (UnimplementedFileBatchServiceHandler) ReadFiles(context.Context, *v1.ReadFilesRequest) (*v1.ReadFilesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, "naradnode.v1.FileBatchService.ReadFiles is not implemented")
+}
+
+func (UnimplementedFileBatchServiceHandler) ReadChangedPages(context.Context, *v1.ReadChangedPagesRequest) (*v1.ReadChangedPagesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, "naradnode.v1.FileBatchService.ReadChangedPages is not implemented")
 }
 
 type fileBatchServiceClient struct {
@@ -84,6 +103,14 @@ func (c *fileBatchServiceClient) ReadFiles(ctx context.Context, req *v1.ReadFile
 	return &res, nil
 }
 
+func (c *fileBatchServiceClient) ReadChangedPages(ctx context.Context, req *v1.ReadChangedPagesRequest) (*v1.ReadChangedPagesResponse, error) {
+	var res v1.ReadChangedPagesResponse
+	if err := c.client.CallUnary(ctx, fileBatchServiceReadChangedPagesSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
 type fileBatchServiceHandler struct{ svc FileBatchServiceHandler }
 
 func (h fileBatchServiceHandler) readFiles(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
@@ -92,6 +119,18 @@ func (h fileBatchServiceHandler) readFiles(ctx context.Context, _ connect.Spec, 
 		return err
 	}
 	res, err := h.svc.ReadFiles(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h fileBatchServiceHandler) readChangedPages(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.ReadChangedPagesRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.ReadChangedPages(ctx, &req)
 	if err != nil {
 		return err
 	}

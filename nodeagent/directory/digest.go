@@ -1,0 +1,152 @@
+package directory
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// syncFSFrom is the number of files from which one sync of the file system replaces an fsync of each.
+const syncFSFrom = 256
+
+// settled is how old a file's last change must be when it is synced, so that its times reveal any later change.
+const settled = time.Second
+
+// stamp changes whenever a settled file does. Its times are in Unix nanoseconds.
+type stamp struct{ inode, size, modified, changed int64 }
+
+func stampOf(info fstree.Info) stamp {
+	return stamp{int64(info.Inode), info.Size, info.ModTime.Time().UnixNano(), info.ChangeTime.Time().UnixNano()}
+}
+
+func (s stamp) settledAt(now time.Time) bool {
+	return time.Duration(now.UnixNano()-max(s.modified, s.changed)) >= settled
+}
+
+// knownFile is the result of reading a file.
+type knownFile struct {
+	stamp stamp
+	// holds means that the digests are valid for as long as the stamp is unchanged.
+	holds  bool
+	blocks []uint64
+	holes  []store.Hole
+}
+
+// unreadFile is a file that may have changed since it was last read.
+type unreadFile struct {
+	*node
+	old *knownFile
+}
+
+// read computes the digests of several files at a time.
+func (l *listing) read(files []unreadFile) error {
+	dir, err := fstree.Open(l.dir)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	var syncedAt time.Time
+	if start := time.Now(); len(files) >= syncFSFrom {
+		if err := dir.SyncFS(); err == nil {
+			syncedAt = start
+		} else if !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+	}
+	return fstree.Each(files, func(f unreadFile) error {
+		k, err := l.digest(dir, string(f.Path), *f.old, syncedAt)
+		if err != nil {
+			return l.unlessVanished(err)
+		}
+		f.quiet = f.quiet && k.stamp == f.stamp
+		f.name, f.identity, f.knownFile = encodeName(string(f.Path)), strconv.FormatInt(k.stamp.inode, 10), k
+		return nil
+	})
+}
+
+// digest reads one file. The result has no digests if clients are still writing to it. syncedAt is when the sync of
+// the whole file system started, or zero.
+func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt time.Time) (knownFile, error) {
+	f, info, err := regular(dir.OpenFile(path, readFlags))
+	if err != nil {
+		return knownFile{}, err
+	}
+	defer f.Close()
+	before := stampOf(info)
+	sealed, appended := l.use.IsSealed(path), l.use.IsAppended(path)
+	sameFile := old.stamp.inode == before.inode && old.blocks != nil
+	if sameFile && sealed && old.stamp.size == before.size {
+		old.stamp = before
+		return old, nil
+	}
+	// A sync write-protects mapped pages, so any later write updates the file's times. Before the freeze, a small file
+	// that changed after the file system sync is left for a later manifest.
+	if syncedAt.IsZero() || !l.frozen && before.size >= store.BlockSize && !before.settledAt(syncedAt) {
+		syncedAt = time.Now()
+		if err := f.Sync(); err != nil {
+			return knownFile{}, err
+		}
+	}
+	k := knownFile{stamp: before, holes: holesOf(f, before.size)}
+	settled := before.settledAt(syncedAt)
+	if !l.frozen && !settled && !sealed && !appended {
+		return k, nil
+	}
+	var d store.Digests
+	from := int64(0)
+	if sameFile && appended {
+		from = max(0, min(old.stamp.size, before.size)-unfinished) / store.BlockSize * store.BlockSize
+		d = store.DigestsAfter(old.blocks[:from/store.BlockSize])
+	}
+	err = d.AddSparse(f, from, before.size, k.holes)
+	if errors.Is(err, io.ErrUnexpectedEOF) && !l.frozen {
+		return k, nil // truncated while it was read
+	}
+	if err == nil {
+		info, err = fstree.Stat(f)
+	}
+	switch {
+	case err != nil:
+		return knownFile{}, err
+	case stampOf(info) == before:
+		k.holds, k.blocks = settled, d.Blocks()
+	case l.frozen:
+		return knownFile{}, fmt.Errorf("%q has changed during the freeze", path)
+	case sealed || appended:
+		k.blocks = d.Blocks()
+	}
+	return k, nil
+}
+
+// readFlags open a file that the service may have replaced with a link or a pipe.
+const readFlags = os.O_RDONLY | syscall.O_NOFOLLOW | syscall.O_NONBLOCK
+
+// regular checks the result of an open. Anything but a regular file counts as vanished.
+func regular(f *os.File, err error) (*os.File, fstree.Info, error) {
+	if err != nil {
+		return nil, fstree.Info{}, err
+	}
+	info, err := fstree.Stat(f)
+	if err == nil && !info.Mode.IsRegular() {
+		err = &fs.PathError{Op: "open", Path: f.Name(), Err: fs.ErrNotExist}
+	}
+	if err != nil {
+		return nil, info, errors.Join(err, f.Close())
+	}
+	return f, info, nil
+}
+
+func holesOf(f *os.File, size int64) (holes []store.Hole) {
+	for from, to := range fstree.Holes(f, size, store.BlockSize) {
+		holes = append(holes, store.Hole{From: from, To: to})
+	}
+	return holes
+}

@@ -1,0 +1,189 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// Random writes touch almost every block of a database file, but few of its pages. For blocks that may differ, the
+// destination sends a digest of each page and receives only the pages that do. Block digests still verify the result.
+
+const (
+	pageSize = 8 << 10
+	// maxPageRange is the most that one request compares.
+	maxPageRange = 4 * store.BlockSize
+	// pageWindow is how much the source reads at a time, so that it hashes from the processor's cache.
+	pageWindow = 256 << 10
+)
+
+func (b fileBatchService) ReadChangedPages(
+	_ context.Context, req *nodev1.ReadChangedPagesRequest,
+) (*nodev1.ReadChangedPagesResponse, error) {
+	o, err := b.outbound(req.GetMove(), req.GetIncarnation())
+	if err != nil {
+		return nil, err
+	}
+	digests := req.GetPageDigests()
+	if len(digests) > maxPageRange/pageSize || req.GetOffset() > math.MaxInt64-maxPageRange {
+		return nil, cluster.Invalid("page_digests", "a request is limited to %d pages of a file", maxPageRange/pageSize)
+	}
+	gone := &nodev1.ReadChangedPagesResponse{Gone: true}
+	f, err := o.openListed(req.GetFile())
+	if f == nil {
+		return gone, err
+	}
+	defer f.Close()
+	defer o.touch()
+	buf := buffers.Get().(*[bufferSize]byte)
+	defer buffers.Put(buf)
+	res := &nodev1.ReadChangedPagesResponse{}
+	var window []byte
+	for i, digest := range digests {
+		if len(window) == 0 {
+			window = buf[:min(pageWindow, bufferSize, (len(digests)-i)*pageSize)]
+			if n, err := f.ReadAt(window, int64(req.GetOffset())+int64(i)*pageSize); n < len(window) {
+				if errors.Is(err, io.EOF) {
+					return gone, nil
+				}
+				return nil, err
+			}
+		}
+		if page := window[:pageSize]; xxh3.Hash(page) != digest {
+			res.Pages = append(res.Pages, uint32(i))
+			if len(res.Contents) == cap(res.Contents) {
+				res.Contents = slices.Grow(res.Contents, len(res.Contents)) // append alone would grow by a quarter
+			}
+			res.Contents = append(res.Contents, page...)
+		}
+		window = window[pageSize:]
+	}
+	return res, nil
+}
+
+// pageRange is whole blocks of a staged file that one request compares.
+type pageRange struct {
+	file *store.File
+	span
+}
+
+// pageRanges splits the whole blocks of s into requests. s must start at a block.
+func (r *round) pageRanges(f *store.File, s span) (ranges []pageRange) {
+	step := int64(maxPageRange)
+	if r.throttled() {
+		step = store.BlockSize
+	}
+	end := s.to / store.BlockSize * store.BlockSize
+	for at := s.from; at < end; at += step {
+		ranges = append(ranges, pageRange{f, span{at, min(at+step, end)}})
+	}
+	return ranges
+}
+
+// patchPages updates the whole blocks that differ, and leaves in each job only a partial last block.
+func (r *round) patchPages(ctx context.Context, jobs []job) error {
+	var ranges []pageRange
+	for i, j := range jobs {
+		jobs[i].differing = nil
+		for _, s := range j.differing {
+			ranges = append(ranges, r.pageRanges(j.file, s)...)
+			if partial := s.to % store.BlockSize; partial > 0 {
+				jobs[i].differing = []span{{s.to - partial, s.to}}
+			}
+		}
+	}
+	return inParallel(ctx, r.requests(), ranges, r.patchRange)
+}
+
+// refresh updates the files that clients are writing to, which have no digests, so that the freeze has to copy only
+// their latest changes. Both nodes read these files, so it is skipped unless the pass copied a comparable amount.
+func (r *round) refresh(ctx context.Context, copied cluster.Bytes) error {
+	var ranges []pageRange
+	var total cluster.Bytes
+	for i := range r.copy.manifest.Files {
+		f := &r.copy.manifest.Files[i]
+		if f.Blocks != nil || f.Sealed {
+			continue
+		}
+		staged, _ := r.copy.staging.File(f.Name)
+		at, end := int64(0), int64(staged.Size)
+		for _, h := range append(slices.Clip(f.Holes), store.Hole{From: end}) {
+			ranges = append(ranges, r.pageRanges(f, span{at, min(h.From, end)})...)
+			at = h.To
+		}
+		total += f.DataFrom(0)
+	}
+	if copied < total/2 {
+		return nil
+	}
+	return inParallel(ctx, r.requests(), ranges, r.patchRange)
+}
+
+var pageBuffers = sync.Pool{New: func() any { return new([maxPageRange]byte) }}
+
+func (r *round) patchRange(ctx context.Context, p pageRange) error {
+	buf := pageBuffers.Get().(*[maxPageRange]byte)
+	defer pageBuffers.Put(buf)
+	data := buf[:p.to-p.from]
+	st := r.copy.staging.(store.TreeStaging)
+	err := st.Edit(p.file.Name, p.from, data, func() ([]store.Extent, error) { return r.fetchPages(ctx, p, data) })
+	if errors.Is(err, errGone) && !r.frozen {
+		err = nil
+		r.Lock()
+		r.gone = append(r.gone, p.file)
+		r.Unlock()
+	}
+	if err != nil {
+		return fmt.Errorf("update %s at %d: %w", p.file.Name, p.from, err)
+	}
+	r.steps.Add(1)
+	return nil
+}
+
+// fetchPages makes data equal to the source's range, and returns the parts that it changed.
+func (r *round) fetchPages(ctx context.Context, p pageRange, data []byte) (changed []store.Extent, err error) {
+	req := &nodev1.ReadChangedPagesRequest{
+		Move: moveRef(r.p, r.move), Incarnation: uint64(r.copy.incarnation), Offset: uint64(p.from),
+		File: &nodev1.ManifestFile{Name: p.file.Name, Identity: p.file.Identity},
+	}
+	for page := range slices.Chunk(data, pageSize) {
+		req.PageDigests = append(req.PageDigests, xxh3.Hash(page))
+	}
+	res, err := askSource(ctx, r.run, r.m.longCall(), peer.ReadChangedPages, req)
+	if err != nil {
+		return nil, err
+	}
+	if res.GetGone() {
+		return nil, errGone
+	}
+	contents := res.GetContents()
+	for i, page := range res.GetPages() {
+		if len(contents) != len(res.GetPages())*pageSize || page >= uint32(len(req.PageDigests)) {
+			return nil, errors.New("the source returned pages that were not requested")
+		}
+		if !r.frozen {
+			if err := r.m.limiter.wait(ctx, pageSize); err != nil {
+				return nil, err
+			}
+		}
+		at := int(page) * pageSize
+		copy(data[at:at+pageSize], contents[i*pageSize:])
+		if last := len(changed) - 1; last >= 0 && changed[last].To == at {
+			changed[last].To += pageSize
+		} else {
+			changed = append(changed, store.Extent{From: at, To: at + pageSize})
+		}
+	}
+	r.passBytes.Add(uint64(len(contents)))
+	return changed, nil
+}
