@@ -109,7 +109,7 @@ func (d *decommission) runDry(ctx context.Context) error {
 	names, blockers := strings.Join(d.ids, ", "), few(m.GetBlockers())
 	switch {
 	case blockers == "":
-		return nil
+		return preflightTimeout(m.GetMoves()...)
 	case m.GetAccepted():
 		return &exitError{code: codeRefused, word: "blocked", err: fmt.Errorf("the drain of %s would start, but cannot finish until this is fixed: %s", names, blockers)}
 	}

@@ -1,13 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -33,7 +36,17 @@ func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string) e
 		cause := fmt.Errorf("%s cannot move to %s: %s", partitionName(p), to, few(blockers))
 		return &exitError{code: codeRefused, word: "blocked", err: cause}
 	}
-	return err
+	return cmp.Or(err, preflightTimeout(move))
+}
+
+// preflightTimeout returns an error if the checks of any move timed out: such a dry run proves nothing.
+func preflightTimeout(moves ...*planev1.PlannedMove) error {
+	for _, m := range moves {
+		if note := m.GetForecast().GetUnchecked(); strings.HasSuffix(note, report.PreflightTimedOut) {
+			return withCode(codeTimeout, fmt.Errorf("%s was not checked: %s", partitionName(m.GetPartition()), note))
+		}
+	}
+	return nil
 }
 
 // forecastTable prints the method and the expected pause of the moves that have preflight checks.

@@ -3,6 +3,7 @@ package cli
 import (
 	"testing"
 
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -36,6 +37,23 @@ func TestMoveWaitJoinsAnActiveMove(t *testing.T) {
 			if _, ok := req.(*planev1.StartMoveRequest); ok {
 				t.Error("a second move was requested")
 			}
+		}
+	}
+}
+
+func TestDryRunFailsIfItsChecksTimeOut(t *testing.T) {
+	server := serveAnswers(t)
+	for note, code := range map[string]int{
+		"a " + report.PreflightTimedOut:                 codeTimeout,
+		"upgrade a for preflight checks and warm moves": codeDone,
+	} {
+		move := &planev1.PlannedMove{
+			Partition: &planev1.Partition{Topic: "db"}, Forecast: &planev1.MoveForecast{Unchecked: note},
+		}
+		server.says(&planev1.PlanMovesResponse{Requested: move})
+		server.says(&planev1.DecommissionResponse{Moves: []*planev1.PlannedMove{move}})
+		for _, line := range []string{"cluster move start db/0 --to b", "cluster decommission a"} {
+			typed(t, line+" --dry-run --addr "+server.address).is(t, code, note)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -126,7 +127,7 @@ func failedForecast(node string, err error) *planev1.MoveForecast {
 	case connect.CodeUnimplemented:
 		return &planev1.MoveForecast{Unchecked: fmt.Sprintf("upgrade %s for preflight checks and warm moves", node)}
 	case connect.CodeDeadlineExceeded:
-		return &planev1.MoveForecast{Unchecked: fmt.Sprintf("%s did not answer in time; raise --timeout", node)}
+		return &planev1.MoveForecast{Unchecked: node + " " + report.PreflightTimedOut}
 	}
 	text := fmt.Sprintf("%s: %v", node, wire.ErrorFromConnect(err))
 	return &planev1.MoveForecast{Unchecked: "the checks failed on " + node, Blockers: []string{text}}

@@ -12,6 +12,9 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// PreflightTimedOut ends the note of a move whose preflight checks did not finish in time.
+const PreflightTimedOut = "did not answer in time; raise --timeout"
+
 // SimulatedPlan describes a simulated plan.
 func SimulatedPlan(c *snapshot.Cluster, f planner.Foresight) *planev1.PlanMovesResponse {
 	res := &planev1.PlanMovesResponse{
