@@ -128,3 +128,27 @@ func TestMoveToASilentNodeHasNoRateOrETA(t *testing.T) {
 		}
 	})
 }
+
+func TestFailingMoveHasNoETA(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a")
+		l.topic("t", 1)
+		l.join("b")
+		l.settings(func(s *cluster.Settings) { s.CopyRatePerNode = 1 << 20 })
+		l.accepted(l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
+		a := l.moving()[0]
+		for _, p := range []cluster.MoveProgress{
+			{Phase: cluster.PhaseWaiting, Attempt: 3, LastError: "checksum mismatch"},
+			{Phase: cluster.PhaseCatchingUp, Attempt: 4, LastError: "checksum mismatch"},
+			{Phase: cluster.PhaseCatchingUp, Attempt: 4},
+		} {
+			p.Partition, p.MoveID, p.Total, p.BytesPerSecond = a.Partition, a.MoveID, 100, 10
+			l.report("b", p)
+			list, err := l.leader().ListMoves(l.ctx, &planev1.ListMovesRequest{})
+			must(t, err)
+			if failing := p.LastError != ""; (list.Estimate.Eta == nil) != failing || failing && list.Moves[0].Eta != nil {
+				t.Errorf("%+v: %v", p, list)
+			}
+		}
+	})
+}

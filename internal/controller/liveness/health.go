@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -39,4 +40,11 @@ func (s *session) trackCoverage(h Heartbeat) {
 	case h.Arrived.Sub(s.uncoveredSince) >= health.Grace:
 		s.Unreported = missing
 	}
+}
+
+// Failing reports whether a move to the node is stuck, or is repeating an attempt that has failed several times and
+// has copied nothing since.
+func (s Session) Failing(a cluster.Assignment) bool {
+	p, _ := s.Progress(a)
+	return s.Stuck(a) || p.Attempt > stuckAttempts && p.LastError != ""
 }

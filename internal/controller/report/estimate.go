@@ -36,7 +36,7 @@ type work struct {
 type workload struct {
 	in, out           map[cluster.NodeID]work
 	inFlight, waiting int
-	// held are moves in flight that copy nothing for now: they are blocked, their source is dead or their
+	// held are moves in flight that copy nothing for now: they are blocked or failing, their source is dead or their
 	// destination is silent.
 	held      work
 	spread    work
@@ -235,12 +235,16 @@ func progressIsStale(c *snapshot.Cluster, a cluster.Assignment) bool {
 	return c.Live.Sessions[a.Target].Reported() && c.Live.Silent(a.Target)
 }
 
+// unpredictable reports whether a move's end depends on more than its copy rate, so that it has no ETA.
+func unpredictable(c *snapshot.Cluster, a cluster.Assignment) bool {
+	owner, _ := c.Node(a.Owner)
+	return c.Live.Sessions[a.Target].Failing(a) || owner.Status == cluster.NodeDead || progressIsStale(c, a)
+}
+
 // addMove counts a move in flight.
 func (l *workload) addMove(c *snapshot.Cluster, a cluster.Assignment) {
 	l.inFlight++
-	p, _ := c.Live.Progress(a)
-	owner, _ := c.Node(a.Owner)
-	if p.Phase == cluster.PhaseBlocked || owner.Status == cluster.NodeDead || progressIsStale(c, a) {
+	if unpredictable(c, a) {
 		l.held = work{l.held.bytes + remaining(c, a), l.held.moves + 1}
 		return
 	}
