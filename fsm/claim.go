@@ -205,6 +205,11 @@ func (st *state) claimsOf(p cluster.PartitionID) []*storagev1.ClaimRecord {
 	})
 }
 
+// NewestCopy returns the node with the newest copy of an unconfirmed partition reported since a restore, or "".
+func (r Reader) NewestCopy(p cluster.PartitionID) cluster.NodeID {
+	return cluster.NodeID(r.st.topClaim(p).GetNodeId())
+}
+
 func (st *state) topClaim(p cluster.PartitionID) *storagev1.ClaimRecord {
 	var top *storagev1.ClaimRecord
 	for _, c := range st.claimsOf(p) {

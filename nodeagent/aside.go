@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -53,10 +54,14 @@ func (a *Agent) setAside() ([]*planev1.SetAsideCopy, error) {
 			continue
 		}
 		dir := a.store.Where(c)
+		var since time.Time
+		if c.Place == store.Quarantined { // any other copy has not been renamed, so its time is that of a write
+			since = renamedAt(dir)
+		}
 		topic, _, _ := strings.Cut(c.AdoptedAs, "/")
 		out = append(out, wire.SetAsideToProto(cluster.SetAside{
 			Partition: c.Partition, Node: a.cfg.NodeID, Identity: uint64(c.Identity), Bytes: c.Bytes,
-			Reason: why, Kept: kept, Directory: dir, Since: renamedAt(dir),
+			Reason: why, Kept: kept, Directory: dir, Since: since,
 		}, topic))
 	}
 	return out, err

@@ -224,7 +224,7 @@ func missingCopy(service bool) string {
 	if service {
 		return problem + "delete the topic"
 	}
-	return problem + "use naradctl-plane cluster partition repair"
+	return problem + "run \"naradctl-plane cluster partition repair TOPIC/INDEX\""
 }
 
 // decideMarked is decideOwned for a copy with an outbound marker. Invariant I7: the source side alone knows
@@ -264,7 +264,7 @@ func decideForeign(s Situation, active *store.Copy) []Action {
 		return []Action{{Kind: ActClose, Identity: active.Identity}}
 	}
 	return []Action{{Kind: ActProblem, Problem: "a copy of a partition that another node owns, with no record of a move; " +
-		"it is kept until \"naradctl-plane cluster partition discard\" removes it"}}
+		"it is kept until \"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it"}}
 }
 
 // MayDropStaging says whether the staging of a move that no one here works on may go, after a
@@ -288,7 +288,7 @@ func MayDropStaging(v transfer.MoveView) (ok bool, why string) {
 func MayRemove(v transfer.MoveView) (ok bool, why string) {
 	if v.Assignment != nil {
 		return false, fmt.Sprintf("its topic exists, owner is %s, and its copy did not come from this one; "+
-			"\"naradctl-plane cluster partition discard\" removes it", v.Assignment.Owner)
+			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it", v.Assignment.Owner)
 	}
 	return true, ""
 }

@@ -406,6 +406,7 @@ func (r *reconciler) settle(k taskKey, t *task) {
 }
 
 func (r *reconciler) setProblem(k taskKey, text string) {
+	text = r.a.completeAdvice(k.p, text)
 	r.mu.Lock()
 	now, there := r.mu.problems[k]
 	if !there {

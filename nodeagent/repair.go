@@ -2,12 +2,30 @@ package nodeagent
 
 import (
 	"context"
+	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 )
 
-// Reconcile checks a partition again immediately, without waiting for its retry delay.
-func (a *Agent) Reconcile(p cluster.PartitionID) { a.rec.touch(p) }
+// Repaired reopens a repaired partition, and waits until the leader has accepted a report without the damage, so that
+// the cluster status agrees with the repair's result. The repair is complete either way, so the wait is bounded.
+func (a *Agent) Repaired(ctx context.Context, p cluster.PartitionID) {
+	repairedAt := time.Now()
+	a.rec.touch(p)
+	limit := 2*a.cfg.HeartbeatInterval + health.Grace // one check, one heartbeat, and opening the partition
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for !a.reporter.reportedHealthy(p, repairedAt) {
+		if !backoff.Sleep(ctx, a.cfg.HeartbeatInterval/10) {
+			return
+		}
+	}
+}
 
 // ConfirmOpened reports whether a linearizable read shows that this node owns a partition and has opened it before.
 func (a *Agent) ConfirmOpened(ctx context.Context, p cluster.PartitionID) bool {

@@ -41,7 +41,23 @@ type reporter struct {
 		now measured
 		// sent are the sizes that the leader has.
 		sent map[cluster.PartitionID]extent
+		// sending is the check in the latest heartbeat, and delivered the latest one that the leader accepted.
+		sending, delivered partitionCheck
 	}
+}
+
+// partitionCheck is the result of one check of all owned partitions.
+type partitionCheck struct {
+	began    time.Time
+	problems []health.Problem
+}
+
+// reportedHealthy reports whether the leader has accepted a check that began after since and found no problem with p.
+func (r *reporter) reportedHealthy(p cluster.PartitionID, since time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.delivered.began.After(since) &&
+		!slices.ContainsFunc(r.mu.delivered.problems, func(problem health.Problem) bool { return problem.Partition == p })
 }
 
 func (r *reporter) set(m measured) {
@@ -61,7 +77,9 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	req.DiskFreeBytes = uint64(m.diskFree)
 	req.Quarantined = uint32(m.quarantined)
 	req.OutboundHwms = wire.PartitionOffsetsToProto(m.outbound)
-	fillHealth(req, r.health.Report())
+	report := r.health.Report()
+	fillHealth(req, report)
+	r.mu.sending = partitionCheck{m.at, report.Partitions}
 	sent := r.mu.sent
 	if all {
 		sent = nil
@@ -74,6 +92,7 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 func (r *reporter) accepted(req *planev1.HeartbeatRequest) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.mu.delivered = r.mu.sending
 	if r.mu.sent == nil || req.GetSizesComplete() {
 		r.mu.sent = map[cluster.PartitionID]extent{}
 	}

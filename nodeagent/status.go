@@ -24,6 +24,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	req.SetBack, req.Level = a.setBack.report(), cluster.AgentLevel
 	for _, m := range a.mover.Progress() {
 		m.LastError = strings.ToValidUTF8(m.LastError, "?") // it may quote a command's output
+		m.LastError = a.completeAdvice(m.Partition, m.LastError)
 		req.Moves = append(req.Moves, wire.MoveProgressToProto(m))
 	}
 	if a.plane.LostPeers != nil {

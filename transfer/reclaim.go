@@ -108,7 +108,9 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 	case v.Forgotten() && !r.claimed(m):
 		// Doubtful: a copy goes before its outcome does. So the data is kept, and somebody is told.
 		return 0, cluster.Errorf(cluster.ReasonBlocked, "the controllers have no record of move %d, which replaced this copy (identity %d); "+
-			"it is kept: when owner %s serves the whole partition, \"naradctl-plane cluster partition discard\" removes it", m.MoveID, m.Identity, v.Assignment.Owner)
+			"it is kept: when owner %s serves the whole partition, "+
+			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",
+			m.MoveID, m.Identity, v.Assignment.Owner)
 	}
 	return pollAfter, nil
 }
@@ -253,7 +255,8 @@ func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Dura
 	}
 	if m.Damage != "" {
 		return 0, cluster.Errorf(cluster.ReasonCorrupt, "the readable part of the quarantined copy was salvaged, the rest is kept: %s; "+
-			"repair its disk, or remove it with \"naradctl-plane cluster partition discard\"", m.Damage)
+			"repair its disk, or remove it with "+
+			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\"", m.Damage)
 	}
 	// Invariant I9: salvage took what the promoted copy never had. The rest is in that copy alone, so it must have
 	// been opened before this one goes.

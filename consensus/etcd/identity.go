@@ -45,7 +45,7 @@ func ClusterOf(raw []byte) (string, error) {
 	var m metadata
 	if err := json.Unmarshal(raw, &m); err != nil || m.EtcdCluster == "" {
 		return "", fmt.Errorf("%w: the state in the data directory belongs to the raft backend; migrate it with "+
-			"\"naradctl-plane cluster snapshot save\" and \"restore --backend etcd\"", ErrForeign)
+			"\"naradctl-plane cluster snapshot save plane.snap\" and \"restore --backend etcd\"", ErrForeign)
 	}
 	return m.EtcdCluster, nil
 }

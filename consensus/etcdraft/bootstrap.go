@@ -154,7 +154,8 @@ func (n *Node) adopt(boot *raftv1.Bootstrap, from string) (*raftv1.Bootstrap, er
 
 // refuseForeign says why a fresh directory can't take the place of the one that the cluster knows.
 func (n *Node) refuseForeign(boot *raftv1.Bootstrap, by string) error {
-	remedy := fmt.Sprintf("run `naradctl-plane cluster controllers remove %s` against a running controller, then start this one with --join", n.cfg.Name)
+	remedy := fmt.Sprintf("run `naradctl-plane cluster controllers remove %s --force` against a running "+
+		"controller, then start this one with --join", n.cfg.Name)
 	for _, m := range boot.GetMembers() {
 		if m.GetName() == n.cfg.Name {
 			if n.runsElsewhere(m) {

@@ -48,7 +48,8 @@ func (b *Backend) older(m *raftpb.Message) bool {
 
 // rejoin is the remedy, as commands.
 func (n *Node) rejoin() string {
-	return fmt.Sprintf("run \"naradctl-plane cluster controllers remove %s\" against another controller, empty %s, and start this one with --join",
+	return fmt.Sprintf("run \"naradctl-plane cluster controllers remove %s --force\" against another controller, "+
+		"empty %s, and start this one with --join",
 		n.cfg.Name, n.cfg.DataDir)
 }
 

@@ -101,7 +101,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Topic {{ $labels.topic }} lacks records of the topic that it follows
-          description: Retention removed them before they were copied. Increase the retention of the followed topic. "naradctl-plane topic describe" shows why the follower lags.
+          description: Retention removed them before they were copied. Increase the retention of the followed topic. "naradctl-plane topic describe {{ $labels.topic }}" shows why the follower lags.
           runbook_url: *manual
       - alert: NaradplaneNodeSetBack
         expr: naradnode_set_back_partitions > 0

@@ -165,6 +165,7 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 				fmt.Fprintf(w, "if you have a backup of %s, restore it first: naradctl-plane store replace %s --node NODE --dir DIRECTORY\n", name, name)
 			}
 		}
+		fmt.Fprintf(w, "if its disk is permanently lost: naradctl-plane cluster members forget %s --accept-loss\n", id)
 		fmt.Fprintf(w, "dry run: forgetting %s would lose %s; nothing was changed\n", id, plural(len(m.GetLost()), "partition"))
 		return
 	}

@@ -98,11 +98,26 @@ Most are deleted automatically once the new owner serves the partition. A copy m
 data that exists nowhere else, and stays until you delete it with "cluster partition discard".`,
 		Example: "  naradctl-plane cluster partition copies --from node-3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return show(cmd.Context(), a, clients.ListCopies, req, copiesTable)
+			var listed []*planev1.SetAsideCopy
+			err := show(cmd.Context(), a, clients.ListCopies, req, func(w io.Writer, m *planev1.ListCopiesResponse) {
+				copiesTable(w, m)
+				listed = m.GetCopies()
+			})
+			suggestDiscard(a.stderr, listed)
+			return err
 		},
 	}
 	cmd.Flags().StringVar(&req.NodeId, "from", "", "list only this node's copies")
 	return cmd
+}
+
+// suggestDiscard prints the command that deletes the first kept copy.
+func suggestDiscard(w io.Writer, copies []*planev1.SetAsideCopy) {
+	if i := slices.IndexFunc(copies, (*planev1.SetAsideCopy).GetKept); i >= 0 {
+		c := copies[i]
+		fmt.Fprintf(w, "to delete a kept copy: naradctl-plane cluster partition discard %s --from %s --copy %d\n",
+			partitionName(c.GetPartition()), c.GetNodeId(), c.GetIdentity())
+	}
 }
 
 func copiesTable(w io.Writer, m *planev1.ListCopiesResponse) {

@@ -160,12 +160,12 @@ func estimateLine(e *planev1.Estimate) string {
 
 const whyNotLong = `Explain why a partition does or does not move, and which placement rules apply to it.
 
-  settled    no move is needed
+  settled    no move is needed, or balancing is off for the topic
   moving     a move is in flight
   planned    a move starts in the next planning round
   held back  a move is waiting for a concurrency limit, a pause or the rebalance window
   stuck      it should move but cannot: no free space, no eligible node, a pin or a dead owner
-  pinned     it stays in place: it is pinned, balancing is off, or its owner is unavailable`
+  pinned     it stays in place: it is pinned, its move failed, or its owner is unavailable`
 
 func (a *app) whyNotCommand() *cobra.Command {
 	return &cobra.Command{

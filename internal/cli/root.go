@@ -101,6 +101,7 @@ func (a *app) root() *cobra.Command {
 	root.SetErr(a.stderr)
 	root.SetFlagErrorFunc(flagError)
 	root.SetHelpCommand(helpCommand())
+	root.SetHelpFunc(warnOfUnknownCommand(root.HelpFunc()))
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.AddCommand(
 		a.controllerCommand(), a.agentCommand(), a.devCommand(), a.uiCommand(),

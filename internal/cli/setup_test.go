@@ -42,8 +42,9 @@ func TestSecuredSetUp(t *testing.T) {
 
 	typed(t, "context save prod --use --tls-ca ca.crt --tls-cert alice.crt --tls-key alice.key --addr "+address).is(t, codeDone)
 	eventually(t, "the controller accepts grants", func() bool {
-		return typed(t, "cluster access grant alice --role admin").code == codeDone
+		return typed(t, "cluster access grant alice --role viewer").code == codeDone
 	})
+	typed(t, "cluster access enforce on").follow(t) // it would lock alice out
 	typed(t, "cluster access enforce on").is(t, codeDone)
 	typed(t, "topic list --tls-cert 127.0.0.1.crt --tls-key 127.0.0.1.key").is(t, codeRefused, "has no grant")
 	typed(t, "cluster access admit n1 --host n1:7500").is(t, codeUsage, "without a port")
@@ -56,6 +57,14 @@ func TestSecuredSetUp(t *testing.T) {
 	eventually(t, "the first events", func() bool { return strings.Contains(events.stdout.String(), "alice") })
 	typed(t, "cluster access grant ci --consume t").is(t, codeDone)
 	events.wait(t).is(t, codeRefused, "viewer role")
+
+	// The suggested grant adds what is missing, and keeps the topics and the expiry.
+	typed(t, "tls issue shop").is(t, codeDone)
+	typed(t, "cluster access grant shop --produce orders-* --consume returns --until 2099-06-15").is(t, codeDone)
+	const asShop = "cluster events --tls-cert shop.crt --tls-key shop.key"
+	typed(t, asShop).follow(t)
+	typed(t, asShop).is(t, codeDone)
+	typed(t, "cluster access list").is(t, codeDone, "orders-*", "returns", "2099-06")
 	t.Chdir(t.TempDir())
 	typed(t, "topic list").is(t, codeDone)
 }

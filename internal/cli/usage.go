@@ -126,9 +126,25 @@ func helpCommand() *cobra.Command {
 	}
 }
 
+// warnOfUnknownCommand extends help: for "GROUP UNKNOWN --help" it adds a warning to the group's help. The exit code
+// stays 0, as in all releases.
+func warnOfUnknownCommand(help func(*cobra.Command, []string)) func(*cobra.Command, []string) {
+	return func(cmd *cobra.Command, args []string) {
+		help(cmd, args)
+		if namesUnknownCommand(cmd) {
+			cmd.PrintErrf("\nwarning: %v\n", unknownCommand(cmd, cmd.Flags().Arg(0)))
+		}
+	}
+}
+
+// namesUnknownCommand reports whether a group was given an argument, which can only be meant as a subcommand.
+func namesUnknownCommand(cmd *cobra.Command) bool {
+	return cmd.HasSubCommands() && len(arguments(cmd)) == 0 && cmd.Flags().NArg() > 0
+}
+
 // flagError says what is wrong with a flag, and which one or what value may be meant.
 func flagError(cmd *cobra.Command, err error) error {
-	if cmd.HasSubCommands() && len(arguments(cmd)) == 0 && cmd.Flags().NArg() > 0 {
+	if namesUnknownCommand(cmd) {
 		// The flag belongs to a subcommand that does not exist.
 		return unknownCommand(cmd, cmd.Flags().Arg(0))
 	}
@@ -177,7 +193,7 @@ func (a *app) whatExists(ctx context.Context, err error) string {
 	defer cancel()
 	e := cluster.AsError(err)
 	switch {
-	case e == nil:
+	case e == nil, strings.Contains(e.Message, "naradctl-plane "): // it has a more specific suggestion
 		return ""
 	case e.Reason == cluster.ReasonAlreadyExists:
 		return " (see: naradctl-plane topic list)"

@@ -11,6 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -39,8 +40,12 @@ func (c *Controller) ListCopies(ctx context.Context, req *planev1.ListCopiesRequ
 	}
 	var nodes []cluster.Node
 	topics := map[uint64]string{}
+	moves := map[cluster.PartitionID][]cluster.MoveRecord{}
 	c.machine.Read(func(r fsm.Reader) {
 		nodes = r.Nodes()
+		for _, m := range r.MoveHistory() {
+			moves[m.Partition] = append(moves[m.Partition], m)
+		}
 		for _, t := range r.Topics() {
 			topics[uint64(t.ID)] = t.Name
 		}
@@ -72,6 +77,9 @@ func (c *Controller) ListCopies(ctx context.Context, req *planev1.ListCopiesRequ
 			}
 			for _, k := range found.GetCopies() {
 				k.Partition.Topic = cmp.Or(topics[k.GetPartition().GetTopicId()], k.GetPartition().GetTopic())
+				if at := supersededAt(k, moves[wire.PartitionFromProto(k.GetPartition())]); !at.IsZero() {
+					k.Since = timestamppb.New(at)
+				}
 				res.Copies = append(res.Copies, k)
 			}
 		})
@@ -84,6 +92,18 @@ func (c *Controller) ListCopies(ctx context.Context, req *planev1.ListCopiesRequ
 			strings.Compare(a.GetNodeId(), b.GetNodeId()), cmp.Compare(a.GetIdentity(), b.GetIdentity()))
 	})
 	return res, nil
+}
+
+// supersededAt returns when a move took the partition away from a copy, or zero if the history does not show that.
+// moves are the partition's ended moves, oldest first. A copy's identity is the revision that created it.
+func supersededAt(k *planev1.SetAsideCopy, moves []cluster.MoveRecord) time.Time {
+	next := slices.IndexFunc(moves, func(m cluster.MoveRecord) bool {
+		return uint64(m.MoveID) > k.GetIdentity() && m.Kind != cluster.OutcomeCancelled
+	})
+	if next < 0 || string(moves[next].Source) != k.GetNodeId() {
+		return time.Time{}
+	}
+	return moves[next].EndedAt
 }
 
 // RemoveCopy removes a copy that lies aside on a node; with a zero identity the only one that it has of the partition. Errors: ReasonNotFound;
@@ -110,7 +130,8 @@ func (c *Controller) RemoveCopy(ctx context.Context, req *planev1.RemoveCopyRequ
 		if _, err := c.partition(req); err != nil {
 			return nil, err
 		}
-		return nil, cluster.NotFound("no such copy of %s is quarantined on node %s", name, id)
+		return nil, cluster.NotFound("no such copy of %s is quarantined on node %s "+
+			"(see: naradctl-plane cluster partition copies)", name, id)
 	case len(list) > 1:
 		var ids []string
 		for _, k := range list {

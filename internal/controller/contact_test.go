@@ -137,7 +137,7 @@ func TestCertificatesAreNamedDaysBefore(t *testing.T) {
 		p.expires[address("b")] = time.Now().Add(3 * 24 * time.Hour)
 		l.join("a", "b")
 		l.pass(10 * time.Second)
-		says(t, l.status(), degraded, "the certificate of node b expires at", nextMembers)
+		says(t, l.status(), degraded, "the certificate of node b expires at", "tls issue NAME --renew")
 		if s := strings.Join(l.status().Reasons, "\n"); strings.Contains(s, "certificate of node a") {
 			t.Errorf("eight days before: %s", s)
 		}
@@ -146,7 +146,7 @@ func TestCertificatesAreNamedDaysBefore(t *testing.T) {
 		p.mu.Unlock()
 		p.cut("b", true)
 		l.pass(time.Minute)
-		says(t, l.status(), degraded, "the certificate of node b expired at", nextMembers)
+		says(t, l.status(), degraded, "the certificate of node b expired at", "tls issue NAME --renew")
 	})
 }
 

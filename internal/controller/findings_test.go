@@ -126,7 +126,8 @@ func TestStuckDrainIsNamed(t *testing.T) {
 		if s.Verdict != stalled {
 			t.Errorf("verdict %d: %+v", s.Verdict, s.Findings)
 		}
-		says(t, s, stalled, "node a can't leave: "+want["move_blocked"], "cluster members a")
+		says(t, s, stalled, "node a can't leave: "+want["move_blocked"],
+			fmt.Sprintf("cluster move retry t/%d", stuck.Partition.Index))
 		g := measure()
 		for series, n := range map[string]int64{
 			"naradplane_drain_blocked{reason=move_blocked}": 1, "naradplane_drain_blocked{reason=move_retrying}": 1,

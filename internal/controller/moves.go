@@ -184,7 +184,8 @@ func (c *Controller) AdoptPartition(ctx context.Context, req *planev1.AdoptParti
 	var t cluster.Topic
 	c.machine.Read(func(r fsm.Reader) { t, _ = r.TopicByName(req.GetTopic()) })
 	if t.Store != "" && !a.Unconfirmed {
-		return nil, cluster.Invalid("topic", "%s is not a log topic, so its copies cannot be merged: restore one with \"store replace\"", req.GetTopic())
+		return nil, cluster.Invalid("topic", "%s is not a log topic, so its copies cannot be merged: "+
+			"restore one with %q", req.GetTopic(), report.ReplaceCommand(cluster.FormatPartition(t.Name, req.GetIndex())))
 	}
 	var what proto.Message = &storagev1.AdoptCopy{Partition: partitionRef(a.Partition), NodeId: req.GetFrom()}
 	if a.Unconfirmed {

@@ -45,7 +45,9 @@ func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplaceP
 	silence := time.Since(c.live.Session(a.Owner).LastSeen)
 	switch {
 	case t.Store == "":
-		return nil, cluster.Invalid("topic", "%s is a log partition: \"cluster move force-promote\" promotes a copy of it, and \"cluster members forget\" recreates it empty", name)
+		return nil, cluster.Invalid("topic", "%s is a log partition: "+
+			`"naradctl-plane cluster move force-promote %[1]s" promotes a copy of it, `+
+			`and "naradctl-plane cluster members forget %s --accept-loss" recreates it empty`, name, a.Owner)
 	case !known:
 		return nil, cluster.NoNode(by)
 	case by != a.Owner && owner.Status != cluster.NodeDead:

@@ -6,6 +6,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -20,6 +21,7 @@ func (c *Controller) GetClusterStatus(ctx context.Context, _ *planev1.GetCluster
 	c.machine.Read(func(r fsm.Reader) {
 		state = snapshot.Unsettled(r)
 		in.Colocated = colocatedFollowers(r)
+		in.NewestCopies = newestCopies(r, state.Assignments)
 	})
 	in.Cluster = c.snapshot(state)
 	if ahead := c.ahead.Load(); ahead != nil {
@@ -28,6 +30,19 @@ func (c *Controller) GetClusterStatus(ctx context.Context, _ *planev1.GetCluster
 	res := report.Status(in)
 	res.ClusterId = string(c.cfg.ClusterID)
 	return res, nil
+}
+
+func newestCopies(r fsm.Reader, assignments []cluster.Assignment) map[cluster.PartitionID]cluster.NodeID {
+	holders := map[cluster.PartitionID]cluster.NodeID{}
+	for _, a := range assignments {
+		if !a.Unconfirmed {
+			continue
+		}
+		if node := r.NewestCopy(a.Partition); node != "" {
+			holders[a.Partition] = node
+		}
+	}
+	return holders
 }
 
 // ListMembers lists the nodes by id, with what they last reported.

@@ -128,7 +128,7 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		Logs:           dataplane.StoreLogs(n.logs, n.agent.Want),
 		Store:          n.logs,
 		ConfirmOpened:  n.agent.ConfirmOpened,
-		Repaired:       n.agent.Reconcile,
+		Repaired:       n.agent.Repaired,
 		Router:         n.router,
 		Self:           cluster.NodeID(c.NodeID),
 		LeaseTTL:       n.agent.LeaseTTL,

@@ -70,7 +70,8 @@ type controllerNode struct {
 func openController(ctx context.Context, c config.Controller, ln net.Listener, creds *mtls.Credentials, join JoinFunc,
 	log *zap.Logger, meter metric.Meter) (*controllerNode, error) {
 	if _, err := os.Stat(filepath.Join(c.DataDir, restoringDir)); err == nil {
-		return nil, cluster.Errorf(cluster.ReasonBlocked, "a restore into %s was not completed: run \"naradctl-plane cluster snapshot restore\" again", c.DataDir)
+		return nil, cluster.Errorf(cluster.ReasonBlocked, "a restore into %s was not completed: repeat it "+
+			"(see: naradctl-plane cluster snapshot restore --help)", c.DataDir)
 	}
 	n := &controllerNode{cfg: c, log: log, meter: meter, creds: creds, join: join, ln: ln, address: advertised(c.AdvertiseAddress(), ln)}
 	var err error

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"go.uber.org/zap"
 
@@ -59,6 +60,11 @@ func (s *Service) explainStoreError(p cluster.PartitionID, err error) error {
 	case cluster.ReasonNotOwner:
 		return retryLater(cluster.CauseOwnerUnavailable,
 			"%s is not open on %s; \"naradctl-plane cluster status\" shows the cause", name, s.deps.Self)
+	case cluster.ReasonBlocked:
+		// The store does not know the topic's name.
+		named := *cluster.AsError(err)
+		named.Message = strings.ReplaceAll(named.Message, "TOPIC/INDEX", name)
+		return &named
 	case 0:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s on %s: %v", name, s.deps.Self, err)
 	}
@@ -159,7 +165,7 @@ func (h logHandler) RepairPartition(
 		s.log.Warn("partition repaired", zap.String("partition", s.router.nameOf(p)), zap.Any("restored", done.Restored),
 			zap.Any("lost", done.Lost), zap.Bool("state_lost", done.StateLost), zap.Strings("kept", done.Kept))
 		if s.deps.Repaired != nil {
-			s.deps.Repaired(p)
+			s.deps.Repaired(ctx, p)
 		}
 	}
 	return out, nil

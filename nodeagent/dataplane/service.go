@@ -47,8 +47,8 @@ type Deps struct {
 	// ConfirmOpened reports whether the controllers confirm that this node owns a partition and has opened it before.
 	// May be nil: a partition without any files is then not repaired.
 	ConfirmOpened func(context.Context, cluster.PartitionID) bool
-	// Repaired is called after a repair, so that a closed partition is opened. May be nil.
-	Repaired func(cluster.PartitionID)
+	// Repaired is called after a repair, to open a closed partition and report its health. May be nil.
+	Repaired func(context.Context, cluster.PartitionID)
 	// Logger may be nil.
 	Logger *zap.Logger
 }

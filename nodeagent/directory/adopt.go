@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -120,7 +121,9 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 }
 
 func released(r record) error {
-	return cluster.Errorf(cluster.ReasonBlocked, "%s was released: run naradctl-plane store release again to finish", r.Name)
+	topic, _, _ := strings.Cut(r.Name, "/")
+	return cluster.Errorf(cluster.ReasonBlocked,
+		`%s was released: run "naradctl-plane store release %s" again to finish`, r.Name, topic)
 }
 
 // forget removes the record of a released copy, and nothing else.

@@ -196,7 +196,8 @@ func (s *Store) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (s
 
 func (s *Store) noRecords(p cluster.PartitionID, id store.Identity) error {
 	return cluster.Errorf(cluster.ReasonBlocked, "the copy of partition %s in %s cannot be read as records: it is kept until "+
-		"\"naradctl-plane cluster partition discard\" removes it", p, s.dir(p, spot{store.Quarantined, id}))
+		"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",
+		p, s.dir(p, spot{store.Quarantined, id}))
 }
 
 // Delete implements store.PartitionStore. Invariant I9: the caller has confirmed, for this identity.

@@ -5,14 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
 const (
@@ -73,6 +77,7 @@ type probeState struct {
 	running      atomic.Bool
 	notBefore    time.Time
 	failingSince time.Time
+	servers      []openfiles.Process
 }
 
 // probeServices probes every served partition until the store shuts down. It only reports: a hung service may be
@@ -96,11 +101,15 @@ func (s *Store) probeServices() {
 				s.recordProbe(sl, state, time.Now(), nil)
 				continue
 			}
+			if sl.structure.TryLock() { // a hung command may hold it; the last known processes still apply then
+				state.servers = slices.Clone(sl.service.servers)
+				sl.structure.Unlock()
+			}
 			state.running.Store(true)
 			inFlight <- struct{}{}
 			s.done.Go(func() {
 				started := time.Now()
-				s.recordProbe(sl, state, started, s.probe(prober, s.partition(sl, *r)))
+				s.recordProbe(sl, state, started, s.probe(prober, s.partition(sl, *r), state.servers))
 				state.running.Store(false)
 				<-inFlight
 			})
@@ -111,17 +120,33 @@ func (s *Store) probeServices() {
 	}
 }
 
-func (s *Store) probe(prober driver.Prober, p driver.Partition) error {
+func (s *Store) probe(prober driver.Prober, p driver.Partition, servers []openfiles.Process) error {
 	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
 	defer cancel()
 	switch err := prober.Probe(ctx, p); {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("the health probe got no answer within %s", probeTimeout)
+		return fmt.Errorf("the health probe got no answer within %s%s", probeTimeout, killAdvice(servers))
 	default:
 		return fmt.Errorf("the health probe failed: %w", err)
 	}
+}
+
+// killAdvice returns a message suffix with the command that ends a hung service, or "" if its processes are unknown.
+func killAdvice(servers []openfiles.Process) string {
+	var names, pids []string
+	for _, p := range servers {
+		if p.PID != os.Getpid() && p.Runs() {
+			names = append(names, p.Name)
+			pids = append(pids, strconv.Itoa(p.PID))
+		}
+	}
+	if len(pids) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(` (if %s stays hung, run "kill -KILL %s" on its host, which loses data that is only in memory)`,
+		strings.Join(slices.Compact(names), ", "), strings.Join(pids, " "))
 }
 
 func (s *Store) recordProbe(sl *slot, state *probeState, started time.Time, err error) {

@@ -201,12 +201,13 @@ func (s *Store) mayStart(sl *slot, r record) error {
 	}
 	if s.opts.Maintenance() {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
-			"and restarts when that ends (cluster maintenance stop)", r.Name)
+			"and restarts when that ends (naradctl-plane cluster maintenance stop THIS-NODE)", r.Name)
 	}
 	if time.Now().Before(sl.service.due) {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited %d times in a row and restarts at %s: "+
 			"see its log; to keep it stopped, "+
-			"put its node into maintenance first (cluster maintenance start)", r.Name, sl.service.endings, sl.service.due.Format(time.TimeOnly))
+			"put its node into maintenance first (naradctl-plane cluster maintenance start THIS-NODE)",
+			r.Name, sl.service.endings, sl.service.due.Format(time.TimeOnly))
 	}
 	return nil
 }

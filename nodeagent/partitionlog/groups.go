@@ -246,6 +246,6 @@ func (l *Log) expireGroups(after time.Duration) error {
 }
 
 func tooManyGroups() error {
-	return limit("groups", "a partition has at most %d; delete unused ones (naradctl-plane group list), "+
+	return limit("groups", "a partition has at most %d; delete unused ones (naradctl-plane group list TOPIC), "+
 		"or let them expire sooner (agent.expire_groups_after)", MaxGroups)
 }

@@ -4343,10 +4343,10 @@ components:
                     description: Empty when there is nothing to do.
                 cause:
                     type: string
-                    description: For a finding about availability, a stable name such as "owner_dead", "damaged" or "disk_stalled".
+                    description: For a problem, a stable name such as "owner_dead", "damaged" or "move_blocked".
                 node:
                     type: string
-                    description: The node that the finding concerns, if cause is set.
+                    description: The node that the finding concerns, if it is about availability.
                 partition:
                     type: string
                     description: The partition that the finding concerns, such as "orders/3". Empty if it concerns more than one.

@@ -83,11 +83,11 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.wants(5, "no move", "cluster", "move", "force-promote", name)
 
 	// Maintenance: nothing is moved to or from the node, and it is not drained.
-	e.wants(0, "in maintenance", "cluster", "maintenance", "start", from, "--reason", "new memory")
+	started := e.wants(0, "in maintenance", "cluster", "maintenance", "start", from, "--reason", "new memory")
 	e.wants(0, "new memory", "cluster", "members")
 	e.wants(3, "maintenance stop", "cluster", "move", "start", name, "--to", to)
 	e.wants(3, "maintenance stop", "cluster", "decommission", from, "--yes")
-	e.wants(0, "not in maintenance any more", "cluster", "maintenance", "stop", from)
+	e.wants(0, "not in maintenance any more", e.advice(started)...)
 
 	// The pause and the settings say what they changed.
 	e.wants(0, "already paused", "cluster", "rebalance", "pause")
@@ -110,13 +110,15 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.without(from)
 	e.nodeIs(from, planev1.NodeStatus_NODE_STATUS_DEAD)
 	// Who is about to be forgotten has a copy that could be promoted.
-	e.wants(3, "force-promote orders/0", "cluster", "members", "forget", from, "--accept-loss")
+	refusal := e.wants(3, "force-promote orders/0", "cluster", "members", "forget", from, "--accept-loss")
 	e.wants(3, "--accept-loss", "cluster", "move", "force-promote", name)
-	t.Log(e.wants(0, "lost: at most", "cluster", "move", "force-promote", name, "--accept-loss"))
+	t.Log(e.wants(0, "lost: at most", e.advice(refusal)...))
 	e.moved("orders", 0, to)
+	unsalvaged := e.problem("not_salvaged", "restart the node").run()
 	// The disk is not gone after all: what the copy never had comes back.
 	e.set(&settings{CopyRatePerNode: new(uint64(0))})
 	e.starts(source)
+	unsalvaged.resolved()
 	e.load.SetAgents(e.cluster.AgentAddresses())
 	e.verdict()
 }

@@ -40,7 +40,14 @@ func TestControllersOnEtcd(t *testing.T) {
 	})
 	e.says("controller "+leader, "cluster", "status")
 	e.starts(e.cluster.Process(leader))
-	e.wants(0, "", "cluster", "controllers", "transfer-leader", leader)
+	// A controller that has only just started may not answer in time. The error advises a retry.
+	e.until("leadership is transferred", func() error {
+		out, code := e.cli("cluster", "controllers", "transfer-leader", leader)
+		if code != 0 && !strings.Contains(out, "retry later") {
+			return harness.Fatal(errors.New(out))
+		}
+		return harness.Check(code == 0, "%s", out)
+	})
 	e.wants(3, "etcd keeps the log and manages its own members", "cluster", "controllers", "remove", leader)
 	e.wants(3, "etcd keeps the log and manages its own members", "cluster", "controllers", "promote", leader)
 	first, to := e.way("orders", 0)
@@ -50,9 +57,10 @@ func TestControllersOnEtcd(t *testing.T) {
 		e.must(m.Kill())
 	}
 	e.says("etcd has no quorum", "cluster", "status")
-	for _, m := range on.Members[1:] {
-		e.must(m.Start())
-	}
+	e.must(on.Members[1].Start())
+	memberDown := e.problem("etcd_unhealthy", "")
+	e.must(on.Members[2].Start())
+	memberDown.resolved()
 	e.move("orders", 0, first)
 	e.verdict()
 }

@@ -103,8 +103,9 @@ func TestRepeatedCheckFailureHaltsTheMove(t *testing.T) {
 	}
 	f.destination.set("before-check", "")
 	f.destination.set("before-start", "sleep 0.5")
-	f.says("db/0", "cluster", "move", "retry", "db/0")
+	halted := f.problem("move_blocked", `fix the cause and run "naradctl-plane cluster move retry db/0"`).run()
 	f.servedBy("agent-2")
+	halted.resolved()
 	f.load.kept()
 
 	var moves planev1.ListMovesResponse
@@ -169,13 +170,13 @@ func TestFailedStartReturnsToTheSource(t *testing.T) {
 	t.Log("a start that empties the data is neither repeated nor moved back, also after restarts")
 	f.destination.set("before-start", `truncate -s 0 "$directory"/appendonlydir/*.aof; exit 1`)
 	starts := f.destination.runs("start")
-	f.does(retry...)
-	f.says("cluster move cancel db/0 --accept-loss", "cluster", "status")
+	returned := f.problem("move_returned", "fix the cause").run()
+	stranded := f.problem("move_stranded", "that changed its files")
 	f.destination.set("before-start", "")
 	f.restart(f.cluster.Process("agent-2"))
 	f.restart(f.cluster.Process("agent-1"))
 	f.wants(3, "override: --accept-loss", "cluster", "move", "cancel", "db/0")
-	f.does("cluster", "move", "cancel", "db/0", "--accept-loss")
+	stranded.run().resolved()
 	f.servedBy("agent-1")
 	if n := f.destination.runs("start") - starts; n != 1 {
 		t.Errorf("the emptied copy was started %d times", n)
@@ -195,10 +196,11 @@ func TestFailedStartReturnsToTheSource(t *testing.T) {
 	f.destination.set("after-start", "")
 	f.destination.set("before-start", `touch "$directory"/appendonlydir/*; exit 1`)
 	f.does(retry...)
-	f.says("that changed its files", "cluster", "status")
+	changed := f.finding("that changed its files")
 	f.destination.set("before-start", "")
-	f.does(retry...)
+	f.follow(changed.GetText())
 	f.servedBy("agent-2")
+	returned.resolved()
 	f.load.kept()
 }
 
@@ -207,7 +209,7 @@ func TestBlockedReturnFallsBackToTheOriginal(t *testing.T) {
 	f.destination.set("before-start", `for f in "$directory"/appendonlydir/*.aof; do echo junk >>"$f"; done; exit 1`)
 	f.startMove()
 	f.says("halted", "cluster", "status")
-	f.does("cluster", "move", "cancel", "db/0", "--accept-loss")
+	f.follow(f.finding("if that move is blocked").GetText())
 	f.servedBy("agent-1")
 	if dir, _ := a.call(f.ctx, "config", "get", "dir"); !strings.HasSuffix(dir, a.dir) {
 		t.Errorf("Redis runs in %q", dir)
@@ -258,12 +260,12 @@ func TestDeletedAdoptedTopicCanBeRestored(t *testing.T) {
 	f.startMove()
 	f.servedBy("agent-2")
 	copies(0)
-	f.wants(0, "store adopt db --store redis", "topic", "delete", "db")
+	undo, erase, _ := strings.Cut(f.does("topic", "delete", "db"), "erase it:")
 	kept := copies(1)[0]
 	if !kept.GetKept() {
 		t.Fatalf("the data will be deleted: %v", kept)
 	}
-	f.does("store", "adopt", "db", "--store", "redis", "--node", "agent-2", "--dir", kept.GetDirectory(), "--start")
+	f.follow(undo, "NODE", kept.GetNodeId(), "DIRECTORY", kept.GetDirectory())
 	f.servedBy("agent-2")
 	copies(0) // the live directory is not offered for discard
 	f.restart(f.cluster.Process("agent-2"))
@@ -272,7 +274,7 @@ func TestDeletedAdoptedTopicCanBeRestored(t *testing.T) {
 
 	f.does("topic", "delete", "db")
 	kept = copies(1)[0]
-	f.does("cluster", "partition", "discard", "db/0", "--from", "agent-2", "--yes")
+	f.does(append(f.advice(erase, "NODE", kept.GetNodeId()), "--yes")...)
 	if _, err := os.Stat(kept.GetDirectory()); !os.IsNotExist(err) {
 		t.Errorf("%s was not discarded: %v", kept.GetDirectory(), err)
 	}

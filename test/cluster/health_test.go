@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -35,22 +36,6 @@ func (e *env) finding(want string) (found *planev1.StatusFinding) {
 		return fmt.Errorf("it shows %q", status.GetReasons())
 	})
 	return found
-}
-
-// advice returns the arguments of the last command that a message suggests.
-func (e *env) advice(message string) []string {
-	e.Helper()
-	commands := regexp.MustCompile(`naradctl-plane ([^"\n;)]+)`).FindAllStringSubmatch(message, -1)
-	if len(commands) == 0 {
-		e.Fatalf("no command is suggested in %q", message)
-	}
-	return strings.Fields(commands[len(commands)-1][1])
-}
-
-// followStatus waits for a finding and runs its next command verbatim.
-func (e *env) followStatus(want string) string {
-	e.Helper()
-	return e.does(e.advice(e.finding(want).GetNextCommand())...)
 }
 
 func (e *env) awaitOK() {
@@ -119,8 +104,12 @@ func TestHungControllerDiskIsReported(t *testing.T) {
 	e.until("ctl-3 is not ready", func() error {
 		return e.ready(e.cluster.Process("ctl-3"), http.StatusServiceUnavailable, "disk_stalled")
 	})
-	e.finding("controller ctl-3")
+	stalled := e.problem("controller_unhealthy", "controller ctl-3")
+	if stalled.GetNextCommand() != "" { // it has one if the controller has stopped replicating
+		stalled.run()
+	}
 	disk.Hang(false)
+	stalled.resolved()
 	e.awaitOK()
 }
 
@@ -133,9 +122,17 @@ func TestHungDiskIsReportedWithoutTraffic(t *testing.T) {
 	e.must2(e.cluster.AddAgent(e.ctx, "agent-2"))
 	disk.Hang(true)
 	defer disk.Hang(false)
+	// Until the stall is detected, the agent is still assigned partitions, which it cannot pick up.
+	e.must2(e.cluster.API.CreateTopic(e.ctx, "early", 6))
 	e.unhealthyEverywhere(e.cluster.Agents[0], "disk_stalled")
-	e.says("dry run: 2 moves", e.advice(e.finding("disk_stalled").GetNextCommand())...)
+	stalled := e.problem("disk_stalled", "check the device")
+	e.says(fmt.Sprintf("dry run: %d moves", e.members()["agent-1"].GetOwned()), e.advice(stalled.next())...)
+	unreported := e.problem("unreported", "restart its agent").run()
 	disk.Hang(false)
+	stalled.resolved()
+	e.must(e.cluster.Agents[0].Stop(time.Minute))
+	e.starts(e.cluster.Agents[0])
+	unreported.resolved()
 	e.does("cluster", "rebalance", "resume")
 	e.awaitOK()
 	e.traffic("orders")
@@ -152,8 +149,9 @@ func TestRefusedProducersAreReported(t *testing.T) {
 	agent := e.cluster.Agents[0]
 	e.must(os.WriteFile(filepath.Join(agent.DataDir, "core"), make([]byte, 36<<20), 0o600))
 	e.unhealthyEverywhere(agent, "disk_full")
-	next := strings.NewReplacer("TOPIC", "orders", "DURATION", "1s").Replace(e.finding("disk_full").GetText())
-	e.does(append(e.advice(next), "--yes")...)
+	full := e.problem("disk_full", "shorten a retention").run()
+	e.follow(full.GetText(), "TOPIC", "orders", "DURATION", "1s")
+	full.resolved()
 	e.must(e.cluster.WaitReady(e.ctx, agent))
 	e.does("produce", "orders", "accepted again", "--agent", agent.Address)
 }
@@ -174,15 +172,23 @@ func TestHungServiceAndHungStopAreReported(t *testing.T) {
 	e.host("agent-2", "redis", destination)
 	e.must2(source.call(e.ctx, "set", "key", "kept"))
 
+	serves := func() error {
+		value, err := source.call(e.ctx, "get", "key")
+		return errors.Join(err, harness.Check(value == "kept", "got %q", value))
+	}
 	pid, err := strconv.Atoi(source.pid())
 	e.must(err)
 	func() {
 		e.must(syscall.Kill(pid, syscall.SIGSTOP))
 		defer syscall.Kill(pid, syscall.SIGCONT)
-		if f := e.finding("service_down"); f.GetPartition() != "cache/0" {
-			t.Errorf("the finding names another partition: %v", f)
+		hung := e.problem("service_down", fmt.Sprintf(`run "kill -KILL %d"`, pid))
+		if hung.GetPartition() != "cache/0" {
+			t.Errorf("the finding names another partition: %v", hung)
 		}
 		e.must(e.cluster.WaitReady(e.ctx, e.cluster.Agents[0])) // readiness is about the node
+		e.must(exec.Command("sh", "-c", regexp.MustCompile(`kill -KILL \d+`).FindString(hung.GetText())).Run())
+		e.until("the agent restarts the service", serves)
+		hung.resolved()
 	}()
 	e.awaitOK()
 
@@ -190,11 +196,8 @@ func TestHungServiceAndHungStopAreReported(t *testing.T) {
 	defer os.Remove(hang)
 	e.set(&settings{HandoffTtl: durationpb.New(time.Minute)})
 	e.begin("cache", 0, "agent-2")
-	e.followStatus("command_hung")
-	e.until("the source serves again", func() error {
-		value, err := source.call(e.ctx, "get", "key")
-		return errors.Join(err, harness.Check(value == "kept", "got %q", value))
-	})
+	e.problem("command_hung", "cancel it").run().resolved()
+	e.until("the source serves again", serves)
 	e.awaitOK()
 }
 
@@ -212,20 +215,25 @@ func TestAdviceLeadsToRecovery(t *testing.T) {
 	e.must2(segment.WriteAt([]byte("bit rot"), 10000))
 	e.must(segment.Close())
 	e.cli("consume", "orders", "--group", "readers", "--max", "10") // it runs into the damage
-	message, code := e.finding("damaged").GetNextCommand(), -1
+	damaged := e.problem("damaged", "")
+	message, code := damaged.next(), -1
 	for step := 0; code != 0; step++ {
 		if step == 3 {
 			t.Fatalf("the advice does not end: %s", message)
 		}
 		message, code = e.cli(e.advice(message)...)
 	}
+	if out := e.does("cluster", "status"); strings.Contains(out, "damaged") {
+		t.Error("status still shows the damage after the repair has returned")
+	}
+	damaged.resolved()
 	e.awaitOK()
 
 	e.must2(e.cluster.AddAgent(e.ctx, "agent-2"))
 	e.does("cluster", "decommission", "agent-1", "--yes")
 	e.does("cluster", "maintenance", "start", "agent-1")
-	e.followStatus("leave: rebalancing is paused")
-	e.followStatus("leave: node agent-1 is in maintenance")
+	e.problem("paused", "leave: rebalancing is paused").run().resolved()
+	e.problem("maintenance", "leave: node agent-1 is in maintenance").run().resolved()
 	e.moved("orders", 0, "agent-2")
 	e.awaitOK()
 
@@ -234,7 +242,12 @@ func TestAdviceLeadsToRecovery(t *testing.T) {
 	e.must2(e.cluster.AddController("ctl-2"))
 	e.must(e.cluster.API.AwaitVoters(e.ctx, 2))
 	e.does(e.advice(e.wants(3, "min_voters", "cluster", "decommission", spare.Name, "--yes"))...)
+	e.pause()
+	e.move("orders", 0, spare.Name)
 	e.does("cluster", "decommission", spare.Name, "--yes")
+	e.does("cluster", "settings", "set", "min_voters=2") // raised during the drain
+	e.does("cluster", "rebalance", "resume")
+	e.problem("voter_guard", "").run().resolved()
 	e.must(e.cluster.API.AwaitVoters(e.ctx, 1))
 	e.awaitOK()
 }

@@ -203,13 +203,13 @@ func TestControllersPutBackInTime(t *testing.T) {
 	// One agent hears of it while it runs, the other one when it starts.
 	e.restart(e.cluster.Process(to))
 	e.must(ctl.Start())
-	e.says("older copies of their data directories", "cluster", "status")
+	rolledBack := e.problem("state_rolled_back", "save a snapshot, stop the controllers, and restore it")
 	e.wants(3, "restore", "topic", "create", "now", "--partitions", "1")
 
-	file := filepath.Join(t.TempDir(), "plane.snap")
-	e.does("cluster", "snapshot", "save", file)
+	rolledBack.run()
 	e.loseControllers()
-	e.restore(file)
+	e.restore(filepath.Join(e.cluster.Dir, "plane.snap"))
+	rolledBack.resolved()
 	e.owners = harness.WatchOwners(e.clients, e.cluster.ControllerAddresses()) // the ones before have seen time go back
 	e.confirmed("orders", "later")
 	if a := e.assignment("orders", 0); a.GetOwner() != to {

@@ -353,6 +353,7 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	a.kill()
 	e.nodeIs("agent-1", planev1.NodeStatus_NODE_STATUS_DEAD)
 	e.wants(0, "next: naradctl-plane store replace redis-main/0", "cluster", "status")
+	lost := e.problem("service_lost", "restore a backup")
 	empty := t.TempDir()
 	e.wants(2, "is empty", append(replace, "--dir", empty, "--yes")...)
 	e.must(os.WriteFile(filepath.Join(empty, "dump.rdb"), []byte("REDIS0011"), 0o600))
@@ -364,7 +365,8 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	if as := e.assignment("redis-main", 0); as.GetOwner() != "agent-1" {
 		t.Fatalf("a refusal has changed the owner to %s", as.GetOwner())
 	}
-	t.Log(e.wants(0, "and is served", append(dir, "--yes")...))
+	t.Log(e.wants(0, "and is served", e.advice(lost.next()+" --yes", "NODE", "agent-2", "DIRECTORY", backup)...))
+	lost.resolved()
 	t.Log(e.wants(0, "and is served", append(dir, "--yes")...))
 	load.kept()
 	if late, err := b.call(e.ctx, "exists", "late"); err != nil || late != "0" {
@@ -403,7 +405,10 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	discard := []string{"cluster", "partition", "discard", "redis-main/0"}
 	e.wants(3, "(override: --yes)", append(discard, "--from", "agent-1")...)
 	e.wants(5, "no such copy", append(discard, "--from", "agent-2", "--yes")...)
-	t.Log(e.wants(0, "is removed", append(discard, "--from", "agent-1", "--yes")...))
+	e.does("cluster", "decommission", "agent-1", "--yes")
+	copies := e.follow(e.finding("waits for its quarantined copies").GetNextCommand())
+	e.does("cluster", "decommission", "agent-1", "--cancel")
+	t.Log(e.wants(0, "is removed", append(e.advice(copies), "--yes")...))
 	e.wants(0, "copy discarded", "cluster", "events")
 	if left, err := filepath.Glob(a.dir + ".*"); err != nil || len(left) > 0 {
 		t.Errorf("left are %q: %v", left, err)

@@ -215,7 +215,8 @@ func (c *stepper) start() {
 		c.sourceIsDead()
 	case s.Outages >= MaxOutages:
 		s.Blocked = true
-		s.LastError = s.OutageCause + `; halted to avoid more downtime: fix the cause and run "cluster move retry"`
+		s.LastError = s.OutageCause + `; halted to avoid more downtime: fix the cause and run ` +
+			`"naradctl-plane cluster move retry TOPIC/INDEX"`
 		c.waitUntil(c.in.Now + MaxBackoff)
 	default:
 		s.Passes, s.Stalls, s.NonConverged = 0, 0, false

@@ -9,7 +9,7 @@ import (
 // FailedMove describes the state of a partition whose destination could not start the service, and returns the
 // command that resolves it.
 func FailedMove(name string, a cluster.Assignment) (text, next string) {
-	f, retry := a.Failure, "naradctl-plane cluster move retry "+name
+	f, retry := a.Failure, retryCommand(name)
 	original := "naradctl-plane cluster move cancel " + name + " --accept-loss"
 	switch {
 	case !f.Stranded:
@@ -26,7 +26,7 @@ func FailedMove(name string, a cluster.Assignment) (text, next string) {
 func (s status) checkFailedMoves() {
 	for _, a := range s.Assignments {
 		if s.Starting(a) && !a.Unconfirmed {
-			s.add(moving, "", "partition %s is down until its service has started on %s", s.Name(a.Partition), a.Owner)
+			s.progress("partition %s is down until its service has started on %s", s.Name(a.Partition), a.Owner)
 		}
 		if !a.Failed() {
 			continue
@@ -34,12 +34,12 @@ func (s status) checkFailedMoves() {
 		if !a.Moving() {
 			s.out.MovesBlocked++
 		}
-		verdict, name := stalled, s.Name(a.Partition)
+		verdict, cause, name := stalled, causeMoveReturned, s.Name(a.Partition)
 		if a.Failure.Stranded {
-			verdict = degraded
+			verdict, cause = degraded, causeMoveStranded
 		}
 		text, next := FailedMove(name, a)
-		s.add(verdict, next, "partition %s %s", name, text)
+		s.add(verdict, cause, next, "partition %s %s", name, text)
 	}
 }
 
@@ -48,9 +48,9 @@ func (s status) checkUnconfirmedServices() {
 	for _, a := range s.Assignments {
 		if a.Unconfirmed && s.Topics[a.Partition.Topic].Store != "" {
 			name := s.Name(a.Partition)
-			s.add(degraded, "naradctl-plane cluster partition adopt "+name+" --from NODE",
+			s.add(degraded, causeUnconfirmed, s.adoptCommand(a.Partition),
 				"a node other than %s may have a newer copy of %s; no service is started or stopped until that is "+
-					"resolved: start the missing agents, or choose a copy", a.Owner, name)
+					"resolved: start the missing agents, or choose a copy if they are permanently gone", a.Owner, name)
 			return
 		}
 	}

@@ -57,10 +57,11 @@ func Followers(c *snapshot.Cluster) []Follower {
 func (s status) checkFollowers() {
 	for _, f := range Followers(s.Cluster) {
 		if f.Stalled > 0 && f.reported == f.Record.Partitions {
-			s.add(degraded, "naradctl-plane topic describe "+f.Topic, "topic %s does not follow %s on %s: %s", f.Topic, f.Parent, partitions(int(f.Stalled)), f.Problem)
+			s.add(degraded, causeFollowerStalled, "naradctl-plane topic describe "+f.Topic,
+				"topic %s does not follow %s on %s: %s", f.Topic, f.Parent, partitions(int(f.Stalled)), f.Problem)
 		}
 		if f.Ahead > 0 {
-			s.add(degraded, fmt.Sprintf("naradctl-plane topic fill %s --from %s", f.Parent, f.Topic),
+			s.add(degraded, causeFollowerAhead, fmt.Sprintf("naradctl-plane topic fill %s --from %s", f.Parent, f.Topic),
 				"topic %s may have lost up to %d records that topic %s still has", f.Parent, f.Ahead, f.Topic)
 		}
 	}
@@ -77,26 +78,28 @@ func (s status) checkColocation() {
 		}
 		const risk = "topic %s has %s on the same disk as %s, which it follows, so one failure can lose both copies: %s"
 		if avoidable > 0 {
-			s.add(degraded, nextPlan, risk, t.Name, partitions(avoidable), s.Topics[t.Parent].Name, s.separationDelay())
+			delay, next := s.separationDelay()
+			s.add(degraded, causeFollowerColocated, next,
+				risk, t.Name, partitions(avoidable), s.Topics[t.Parent].Name, delay)
 		}
 		if rest := len(s.Colocated[id]) - avoidable; rest > 0 {
-			s.add(fine, "", risk, t.Name, partitions(rest), s.Topics[t.Parent].Name,
+			s.note(risk, t.Name, partitions(rest), s.Topics[t.Parent].Name,
 				"the available nodes, balance, pins or constraints currently prevent separating them")
 		}
 	}
 }
 
-// separationDelay explains what the separation of followers from their parents is waiting for.
-func (s status) separationDelay() string {
+// separationDelay explains what the separation of followers from their parents is waiting for, and what to run.
+func (s status) separationDelay() (text, next string) {
 	switch {
 	case s.Settings.RebalancePaused:
-		return "they will be separated when rebalancing is resumed"
+		return "they will be separated when rebalancing is resumed", nextResume
 	case s.Window.Closed():
-		return closedWindowText(s.Cluster)
+		return closedWindowText(s.Cluster), nextOpenWindow
 	case s.Plan.OnHold > 0:
-		return "they will be separated when enough nodes are back"
+		return "they will be separated when enough nodes are back", nextMembers
 	case s.out.MovesInFlight > 0:
-		return "moves are in progress"
+		return "moves are in progress", nextPlan
 	}
-	return fmt.Sprintf("they will be separated within move_cooldown=%s", s.Settings.MoveCooldown)
+	return fmt.Sprintf("they will be separated within move_cooldown=%s", s.Settings.MoveCooldown), nextPlan
 }

@@ -46,7 +46,8 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 	if silence := c.Live.Now.Sub(session.LastSeen); silence > c.Live.LeaseTTL {
 		out = append(out, outage{
 			cause: health.OwnerSilent, wholeNode: true, affected: owned, next: nextMembers,
-			text: fmt.Sprintf("node %s has been silent for %s", n.ID, silence.Round(time.Second)),
+			text: fmt.Sprintf("node %s has been silent for %s: check its host and network, and restart its agent",
+				n.ID, silence.Round(time.Second)),
 		})
 	} else if text := reachability(c, n); text != "" {
 		out = append(out, outage{cause: health.Unreachable, wholeNode: true, affected: owned, text: text, next: nextMembers})
@@ -101,7 +102,7 @@ func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 	}
 	o.text = fmt.Sprintf("node %s is dead and owns %s: restart its agent with its data directory; if the disk is gone, "+
 		"review what would be lost", n.ID, partitions(o.affected))
-	o.next = fmt.Sprintf("naradctl-plane cluster members forget %s --dry-run", n.ID)
+	o.next = reviewLossCommand(n.ID)
 	return o
 }
 
@@ -195,6 +196,7 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		o.next = fmt.Sprintf("naradctl-plane cluster maintenance stop %s", n.ID)
 	case o.cause == health.ServiceDown:
 		remedy = "check the service's log; the agent restarts a service that has exited, but never kills a hung one"
+		o.next = "" // the remedy is on the owner's host, and is part of its report
 	case isLog:
 		remedy = "fix the cause and restart the agent"
 	}
@@ -213,8 +215,7 @@ func describe(p *planev1.HealthProblem) string {
 
 func (s status) addOutages(n cluster.Node) {
 	for _, o := range outages(s.Cluster, n) {
-		f := s.add(degraded, o.next, "%s", o.text)
-		f.Cause = string(o.cause)
+		f := s.add(degraded, Cause(o.cause), o.next, "%s", o.text)
 		f.Node = string(n.ID)
 		f.Partition = o.partition
 	}

@@ -3,7 +3,6 @@ package report
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -40,34 +39,6 @@ func PlacementEffect(c *snapshot.Cluster, before, after planner.Foresight) *plan
 	return effect
 }
 
-// ruleRemedy returns the command that unblocks a partition which a placement rule keeps on its owner, or "".
-func ruleRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID, owner cluster.NodeID) string {
-	switch cause {
-	case planner.CausePinned:
-		// Otherwise the constraints are violated. A dry run of a drain does not mark the node as draining.
-		if n, _ := c.Node(owner); n.Draining || c.Topics[p.Topic].CheckConstraints(n) == nil {
-			return fmt.Sprintf("naradctl-plane cluster decommission %s --override-pins", owner)
-		}
-		return "naradctl-plane cluster partition unpin " + c.Name(p)
-	case planner.CauseBalanceOff:
-		return fmt.Sprintf("naradctl-plane cluster move start %s --to NODE", c.Name(p))
-	case planner.CauseNoEligibleNode:
-		return "naradctl-plane cluster members label NODE " + labelsFor(c.Topics[p.Topic].Require)
-	}
-	return ""
-}
-
-// labelsFor returns the label arguments that satisfy require, or a placeholder if require does not determine them.
-func labelsFor(require cluster.Constraints) string {
-	terms := strings.Split(string(require), ",")
-	for _, term := range terms {
-		if term == "" || strings.Contains(term, "!=") || strings.HasPrefix(term, "zone=") {
-			return "KEY=VALUE"
-		}
-	}
-	return strings.Join(terms, " ")
-}
-
 // closedWindowText describes a closed rebalance window.
 func closedWindowText(c *snapshot.Cluster) string {
 	if c.Window.Err != nil {
@@ -81,9 +52,9 @@ func closedWindowText(c *snapshot.Cluster) string {
 func (s status) checkWindow() {
 	switch {
 	case s.Window.Err != nil:
-		s.add(stalled, nextOpenWindow, "%s", closedWindowText(s.Cluster))
+		s.add(stalled, causeWindowInvalid, nextOpenWindow, "%s", closedWindowText(s.Cluster))
 	case s.Plan.Deferred > 0 && s.Window.Closed():
-		s.add(fine, "", "%s: %s deferred", closedWindowText(s.Cluster), english.Plural(s.Plan.Deferred, "move", ""))
+		s.note("%s: %s deferred", closedWindowText(s.Cluster), english.Plural(s.Plan.Deferred, "move", ""))
 	}
 }
 
@@ -96,9 +67,12 @@ func explainRules(c *snapshot.Cluster, a cluster.Assignment, why planner.Explana
 	switch remedy := ruleRemedy(c, why.Cause, a.Partition, a.Owner); {
 	case remedy != "":
 		e.NextCommand = remedy
+	case exempt && a.Failed():
+		_, e.NextCommand = FailedMove(c.Name(a.Partition), a)
 	case exempt && a.Pinned:
 		e.NextCommand = "naradctl-plane cluster partition unpin " + c.Name(a.Partition)
 	case exempt && t.BalanceOff:
+		e.State = planev1.PlacementState_PLACEMENT_STATE_SETTLED // unlike a pin, this does not block a drain
 		e.NextCommand = fmt.Sprintf("naradctl-plane topic update %s --balance on", t.Name)
 	case why.Placement == planner.HeldBack && balancing && c.Window.Closed():
 		e.Reasons = append(e.Reasons, closedWindowText(c))

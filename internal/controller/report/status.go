@@ -34,7 +34,8 @@ const (
 	nextMoves       = "naradctl-plane cluster moves -o wide"
 	nextResume      = "naradctl-plane cluster rebalance resume"
 	nextAdd         = "naradctl-plane cluster plan --add 1"
-	nextSave        = "naradctl-plane cluster snapshot save"
+	nextSave        = "naradctl-plane cluster snapshot save plane.snap"
+	nextRenew       = "naradctl-plane tls issue NAME --renew"
 )
 
 // StatusInput is what the cluster status is derived from.
@@ -51,6 +52,8 @@ type StatusInput struct {
 	AccessWarnings []string
 	// Colocated lists, by follower topic, the partitions that are on the same node as their parent.
 	Colocated map[cluster.TopicID][]cluster.PartitionID
+	// NewestCopies names, for each unconfirmed partition, the node with the newest copy reported so far.
+	NewestCopies map[cluster.PartitionID]cluster.NodeID
 }
 
 // status builds one response.
@@ -76,7 +79,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	s.checkUnconfirmedServices()
 	s.checkFailedMoves()
 	if s.RolledBack != "" {
-		s.add(degraded, nextSave, "%s", s.RolledBack)
+		s.add(degraded, causeStateRolledBack, nextSave, "%s", s.RolledBack)
 	}
 	if !s.Leading {
 		s.addNoLeader()
@@ -85,28 +88,42 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	s.out.Leader = string(s.Self)
 	s.out.Bytes = uint64(s.Live.TotalBytes)
 	if len(s.Nodes) == 0 {
-		s.add(degraded, nextAgent, "no agent has registered: start one before creating topics")
+		s.add(degraded, causeNoAgents, nextAgent, "no agent has registered: start one before creating topics")
 	}
 	s.checkSalvage()
 	s.checkColocation()
 	s.checkLiveNodes()
 	s.checkCertificates()
 	for _, warning := range s.AccessWarnings {
-		s.add(fine, "", "warning: %s", warning)
+		s.note("warning: %s", warning)
 	}
 	s.checkFollowers()
 	s.checkPlan()
 	s.checkWindow()
 	s.checkDrains()
 	if s.out.MovesInFlight > 0 {
-		s.add(moving, "", "moves in flight: %d", s.out.MovesInFlight)
+		s.progress("moves in flight: %d", s.out.MovesInFlight)
 	}
 	return s.conclude()
 }
 
-// add appends a finding. next is the command to run next, if there is one.
-func (s status) add(v planev1.ClusterVerdict, next, format string, args ...any) *planev1.StatusFinding {
-	f := &planev1.StatusFinding{Verdict: v, Text: fmt.Sprintf(format, args...), NextCommand: next}
+// add appends a problem. next is the command to run next, if there is one.
+func (s status) add(v planev1.ClusterVerdict, cause Cause, next, format string, args ...any) *planev1.StatusFinding {
+	f := s.note(format, args...)
+	f.Verdict, f.Cause, f.NextCommand = v, string(cause), next
+	return f
+}
+
+// progress appends an operation that completes automatically.
+func (s status) progress(format string, args ...any) *planev1.StatusFinding {
+	f := s.note(format, args...)
+	f.Verdict = moving
+	return f
+}
+
+// note appends a finding that does not change the verdict.
+func (s status) note(format string, args ...any) *planev1.StatusFinding {
+	f := &planev1.StatusFinding{Verdict: fine, Text: fmt.Sprintf(format, args...)}
 	s.out.Findings = append(s.out.Findings, f)
 	return f
 }

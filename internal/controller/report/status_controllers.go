@@ -21,7 +21,7 @@ func (s status) checkControllers() {
 	st := s.Consensus
 	for _, m := range st.Members {
 		for _, problem := range s.ControllerProblems[m.ID] {
-			s.add(degraded, "", "controller %s: %s", m.Name, problem)
+			s.add(degraded, causeControllerUnhealthy, "", "controller %s: %s", m.Name, problem)
 		}
 		if m.Role == consensus.Learner {
 			s.out.Learners++
@@ -37,7 +37,7 @@ func (s status) checkControllers() {
 		switch {
 		case m.Role == consensus.Learner:
 		case m.Outdated:
-			s.add(degraded, "naradctl-plane cluster controllers remove "+m.Name,
+			s.add(degraded, causeControllerRolledBack, s.removeControllerCommand(m),
 				"controller %s was started on an older copy of its data directory, and has exited: "+
 					"remove it, empty that directory, and start it with --join", m.Name)
 		case m.Active || m.ID == st.Self:
@@ -47,12 +47,12 @@ func (s status) checkControllers() {
 		}
 	}
 	for _, text := range st.Trouble {
-		s.add(degraded, "", "%s", text)
+		s.add(degraded, causeEtcdUnhealthy, "", "%s", text)
 	}
 	// A single voter is a deliberate choice. Several voters of which none may fail are not.
 	voters := int(s.out.Voters)
 	if quorum := voters/2 + 1; st.Keeper == "" && voters > 1 && active <= quorum {
-		s.add(degraded, nextControllers,
+		s.add(degraded, causeQuorumAtRisk, nextControllers,
 			"quorum at risk: of %d voters %d are active and %d are needed; losing one more stops all changes",
 			voters, active, quorum)
 	}
@@ -61,10 +61,11 @@ func (s status) checkControllers() {
 func (s status) addInactiveVoter(m consensus.MemberStatus) {
 	contact := s.Live.Contacts[liveness.Daemon{Controller: cluster.ControllerName(m.Name), Address: m.Address}]
 	if !contact.Responding(s.Live.Now) {
-		s.add(degraded, nextControllers, "controller %s is unreachable: restart it with its data directory", m.Name)
+		s.add(degraded, causeControllerUnreachable, nextControllers,
+			"controller %s is unreachable: restart it with its data directory", m.Name)
 		return
 	}
-	s.add(degraded, nextControllers,
+	s.add(degraded, causeControllerUnhealthy, nextControllers,
 		"controller %s responds at %s but is not replicating (%s behind): check its log and its disk",
 		m.Name, m.Address, english.Plural(int(m.Lag), "entry", "entries"))
 }
@@ -75,7 +76,7 @@ func (s status) addNoLeader() {
 	if s.Consensus.Keeper != "" {
 		next, remedy = "", "they need "+s.Consensus.Keeper
 	}
-	s.add(leaderless, next, "the controllers have no leader: %s%s", remedy, NoLeaderDetail(s.Consensus))
+	s.add(leaderless, causeNoLeader, next, "the controllers have no leader: %s%s", remedy, NoLeaderDetail(s.Consensus))
 }
 
 // NoLeaderDetail returns a suffix for a "no leader" message: the unreachable voters, or the problems of the external
@@ -108,7 +109,7 @@ func (s status) checkCertificates() {
 		if !expires.After(now) {
 			verb, cost = "expired", "connections to it fail; "
 		}
-		s.add(degraded, nextMembers,
+		s.add(degraded, causeCertificateExpiry, nextRenew,
 			"the certificate of %s %s at %s, %s: %sreplace it; the files are reloaded without a restart",
 			d, verb, expires.UTC().Format(time.RFC3339), humanize.RelTime(expires, now, "ago", "from now"), cost)
 	}

@@ -16,21 +16,21 @@ func (s status) checkPlan() {
 	blocked := append(drain.Unplaced(s.Plan.Blocked), drain.StuckMoves(s.Cluster)...)
 	s.out.MovesBlocked += uint32(len(blocked))
 	s.out.MovesWaiting = uint32(s.Plan.Waiting)
-	s.addBlockers("", nextMoves, slices.DeleteFunc(blocked, s.ruleBlocksDrain))
+	s.addBlockers("", nextMoves, slices.DeleteFunc(blocked, s.blocksDrain))
 	switch waiting := english.Plural(s.Plan.Waiting, "move is waiting", "moves are waiting"); {
 	case s.Plan.Waiting == 0:
 	case s.Settings.RebalancePaused:
-		s.add(stalled, nextResume, "rebalancing is paused: %s", waiting)
+		s.add(stalled, Cause(drain.Paused), nextResume, "rebalancing is paused: %s", waiting)
 	default:
-		s.add(moving, "", "%s for a slot", waiting)
+		s.progress("%s for a slot", waiting)
 	}
 	if s.Plan.OnHold > 0 {
-		s.add(degraded, nextMembers,
+		s.add(degraded, causeBalancingSuspended, nextMembers,
 			"rebalancing is suspended: %d of %d nodes are dead or silent (max_away_percent=%d); %d moves are waiting, drains continue",
 			s.Plan.Unavailable, len(s.Nodes), s.Settings.MaxAwayPercent, s.Plan.OnHold)
 	}
 	if s.Plan.Cooling > 0 {
-		s.add(fine, "", "%d partitions moved recently and will be rebalanced after their cooldown (move_cooldown=%s)",
+		s.note("%d partitions moved recently and will be rebalanced after their cooldown (move_cooldown=%s)",
 			s.Plan.Cooling, s.Settings.MoveCooldown)
 	}
 	if l := currentWorkload(s.Cluster, nil); l.inFlight+l.waiting > 0 {
@@ -44,38 +44,29 @@ func (s status) checkDrains() {
 		if !n.Draining {
 			continue
 		}
-		s.add(moving, "", "node %s is draining", n.ID)
+		draining := s.progress("node %s is draining", n.ID)
+		if s.Holdings[n.ID].Owned == 0 && s.Live.Sessions[n.ID].Report.GetQuarantined() > 0 {
+			// Only the node knows whether a copy is kept until an operator discards it.
+			draining.Text += " and waits for its quarantined copies to be deleted"
+			draining.NextCommand = "naradctl-plane cluster partition copies --from " + string(n.ID)
+		}
 		blockers := slices.DeleteFunc(drain.Blockers(s.Cluster, n), func(b drain.Blocker) bool { return !b.NeedsOperator })
 		s.addBlockers(fmt.Sprintf("node %s can't leave: ", n.ID), nextMembers+" "+string(n.ID), blockers)
 	}
 }
 
-// ruleBlocksDrain reports whether a placement rule keeps a partition on a draining node. checkDrains lists those.
-func (s status) ruleBlocksDrain(b drain.Blocker) bool {
-	if b.Unplaced == nil {
-		return false
-	}
-	owner, _ := s.Node(b.Unplaced.Owner)
-	return owner.Draining && s.remedy(b) != ""
+// blocksDrain reports whether a blocked partition is on a draining node. checkDrains lists those.
+func (s status) blocksDrain(b drain.Blocker) bool {
+	a, _ := s.Assignment(*b.Partition)
+	owner, _ := s.Node(a.Owner)
+	return owner.Draining
 }
 
 // addBlockers adds a finding for each blocker. Its next command is the blocker's remedy, or else fallback.
 func (s status) addBlockers(prefix, fallback string, blockers []drain.Blocker) {
 	for _, line := range blockerLines(s.Cluster, blockers) {
 		remedy := s.remedy(line.blocker)
-		s.add(stalled, cmp.Or(remedy, fallback), "%s%s", prefix, strings.TrimSuffix(line.text, remedyNote(remedy)))
+		text := strings.TrimSuffix(line.text, remedyNote(remedy))
+		s.add(stalled, Cause(line.blocker.Reason), cmp.Or(remedy, fallback), "%s%s", prefix, text)
 	}
-}
-
-// remedy returns the command that removes a blocker, or "" if no single command does.
-func (s status) remedy(b drain.Blocker) string {
-	switch {
-	case b.Unplaced != nil:
-		return ruleRemedy(s.Cluster, b.Unplaced.Cause, *b.Partition, b.Unplaced.Owner)
-	case b.Reason == drain.Paused:
-		return nextResume
-	case b.Reason == drain.Maintenance:
-		return "naradctl-plane cluster maintenance stop " + string(b.Node)
-	}
-	return ""
 }

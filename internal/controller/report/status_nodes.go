@@ -26,7 +26,7 @@ func (s status) checkMembership() {
 			s.out.NodesDraining++
 		}
 		if n.Maintenance {
-			s.add(fine, "", "node %s is in maintenance%s", n.ID, because(n.MaintenanceReason))
+			s.note("node %s is in maintenance%s", n.ID, because(n.MaintenanceReason))
 		}
 	}
 }
@@ -49,8 +49,8 @@ func (s status) addLostServices(n cluster.Node) {
 	if holding.Services > 1 {
 		what += fmt.Sprintf(" and %d more", holding.Services-1)
 	}
-	s.add(degraded, next, "the only copy of %s is on dead node %s: if its host is permanently gone, restore a backup "+
-		"on another node and replace the partition", what, n.ID)
+	s.add(degraded, causeServiceLost, next, "the only copy of %s is on dead node %s: if its host is permanently "+
+		"gone, restore a backup on another node and replace the partition", what, n.ID)
 }
 
 // ReplaceCommand returns the command that replaces a lost partition with a restored backup.
@@ -60,11 +60,12 @@ func ReplaceCommand(partition string) string {
 
 // checkRestore reports partitions whose owner is unconfirmed after a restore.
 func (s status) checkRestore() {
-	waiting, first := 0, ""
+	waiting := 0
+	var first cluster.PartitionID
 	for _, a := range s.Assignments {
 		if a.Unconfirmed {
-			if waiting++; first == "" {
-				first = s.Name(a.Partition)
+			if waiting++; waiting == 1 {
+				first = a.Partition
 			}
 		}
 	}
@@ -79,10 +80,12 @@ func (s status) checkRestore() {
 	}
 	next, unheard := nextMembers, strings.Join(silent, ", ")
 	if len(silent) == 0 {
-		next, unheard = "naradctl-plane cluster partition adopt "+first+" --from NODE", "none"
+		next = s.adoptCommand(first)
+		unheard = "none; first start any agent that joined after the backup, because it may have a newer copy"
 	}
-	s.add(degraded, next, "%s, such as %s, await confirmation after the restore; nodes that have not reported: %s",
-		partitions(waiting), first, unheard)
+	s.add(degraded, causeUnconfirmed, next,
+		"%s, such as %s, await confirmation after the restore; nodes that have not reported: %s",
+		partitions(waiting), s.Name(first), unheard)
 }
 
 // checkSalvage reports records that exist only in a quarantined copy.
@@ -92,10 +95,11 @@ func (s status) checkSalvage() {
 		switch {
 		case k == 0:
 		case n.Status == cluster.NodeDead:
-			s.add(degraded, nextMembers, "%s on dead node %s not salvaged: restart the node to recover the records "+
-				"that the promoted copy lacks", english.Plural(k, "copy is", "copies are"), n.ID)
+			s.add(degraded, causeNotSalvaged, nextMembers, "%s on dead node %s not salvaged: restart the node to "+
+				"recover the records that the promoted copy lacks", english.Plural(k, "copy is", "copies are"), n.ID)
 		default:
-			s.add(moving, nextMembers, "node %s is salvaging %s from quarantine", n.ID, english.Plural(k, "copy", "copies"))
+			f := s.progress("node %s is salvaging %s from quarantine", n.ID, english.Plural(k, "copy", "copies"))
+			f.NextCommand = nextMembers
 		}
 	}
 }
@@ -129,7 +133,8 @@ func (s status) checkDiskUsage(n cluster.Node, r *planev1.HeartbeatRequest) {
 		return
 	}
 	if used := float64(total-free) / float64(total) * 100; used >= float64(s.Settings.HighDiskPercent) {
-		s.add(degraded, nextAdd, "node %s's disk is %.0f %% full (high_disk_percent=%d): it receives no partitions; %s",
+		s.add(degraded, causeDiskHigh, nextAdd,
+			"node %s's disk is %.0f %% full (high_disk_percent=%d): it receives no partitions; %s",
 			n.ID, used, s.Settings.HighDiskPercent, freeSpaceRemedy)
 	}
 }
@@ -139,7 +144,7 @@ func (s status) checkRollback(n cluster.Node, r *planev1.HeartbeatRequest) {
 	if r.GetSetBack() == nil {
 		return
 	}
-	s.add(degraded, "naradctl-plane cluster events --node "+string(n.ID),
+	s.add(degraded, causeNodeRolledBack, "naradctl-plane cluster events --node "+string(n.ID),
 		"node %s runs on an older copy of its data directory: %s; "+
 			"reattach the newer disk if it exists, or restart the agent to clear this notice",
 		n.ID, RollbackLoss(r.GetSetBack(), s.Name))
@@ -147,6 +152,9 @@ func (s status) checkRollback(n cluster.Node, r *planev1.HeartbeatRequest) {
 
 // RollbackLoss describes the records that are missing from a rolled-back disk.
 func RollbackLoss(b *planev1.SetBack, name func(cluster.PartitionID) string) string {
+	if b.GetPartitions() == 0 {
+		return "records written since that copy was made may be missing"
+	}
 	all := partitions(int(b.GetPartitions()))
 	if b.GetRecords() == 0 {
 		return fmt.Sprintf("an unknown number of records is missing from its %s", all)

@@ -151,10 +151,6 @@ func (c *Caller) describe() string {
 	return c.Name + " has the " + c.grant.Role.String() + " role"
 }
 
-func (c *Caller) grantCommand() string {
-	return "naradctl-plane cluster access grant " + cmp.Or(c.Name, "NAME")
-}
-
 func (c *Caller) remedy(to route) string {
 	host := ""
 	if c.cert != nil {
@@ -166,9 +162,9 @@ func (c *Caller) remedy(to route) string {
 	case to.need == controllersOnly, to.name == "AddController" && host != "" && c.grant.Name == "":
 		return admitCommand("", host) + " --controller"
 	case to.need == planev1.Access_ACCESS_PRODUCE, to.need == planev1.Access_ACCESS_CONSUME:
-		return c.grantCommand() + " --" + permissionName(to.need) + " TOPIC"
+		return c.grantCommand("--"+permissionName(to.need), "TOPIC")
 	}
-	return c.grantCommand() + " --role " + permissionName(to.need)
+	return c.grantCommand("--role", permissionName(to.need))
 }
 
 type topicAccess struct {
@@ -194,9 +190,11 @@ func (c *Caller) authorizeTopic(t *topicAccess) error {
 	case t.name == "":
 		return forbidden("only agents may address a topic by its id")
 	case t.writes && !c.grant.Writes(t.name):
-		return forbidden("%s may not produce to topic %s; an admin can run: %s --produce %[2]s", c.Name, t.name, c.grantCommand())
+		return forbidden("%s may not produce to topic %s; an admin can run: %s",
+			c.Name, t.name, c.grantCommand("--produce", t.name))
 	case !t.writes && !c.grant.Reads(t.name):
-		return forbidden("%s may not consume topic %s; an admin can run: %s --consume %[2]s", c.Name, t.name, c.grantCommand())
+		return forbidden("%s may not consume topic %s; an admin can run: %s",
+			c.Name, t.name, c.grantCommand("--consume", t.name))
 	}
 	return nil
 }

@@ -405,9 +405,9 @@ type StatusFinding struct {
 	Text    string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// Empty when there is nothing to do.
 	NextCommand string `protobuf:"bytes,3,opt,name=next_command,json=nextCommand,proto3" json:"next_command,omitempty"`
-	// For a finding about availability, a stable name such as "owner_dead", "damaged" or "disk_stalled".
+	// For a problem, a stable name such as "owner_dead", "damaged" or "move_blocked".
 	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
-	// The node that the finding concerns, if cause is set.
+	// The node that the finding concerns, if it is about availability.
 	Node string `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	// The partition that the finding concerns, such as "orders/3". Empty if it concerns more than one.
 	Partition     string `protobuf:"bytes,6,opt,name=partition,proto3" json:"partition,omitempty"`

@@ -81,7 +81,7 @@ func (v *statusInvariant) observe(s sample) (violations []string) {
 		v.Causes = map[string]int{}
 	}
 	for _, f := range s.status.GetFindings() {
-		if f.GetCause() == "" {
+		if f.GetNode() == "" {
 			continue
 		}
 		v.Causes[f.GetCause()]++
@@ -263,7 +263,7 @@ func (r *run) healthy(ctx context.Context) error {
 		return errors.New("no leader answers")
 	}
 	for _, f := range s.status.GetFindings() {
-		if f.GetCause() != "" {
+		if f.GetNode() != "" {
 			return errors.New(f.GetText())
 		}
 	}

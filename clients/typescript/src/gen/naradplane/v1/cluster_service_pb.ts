@@ -185,14 +185,14 @@ export type StatusFinding = Message<"naradplane.v1.StatusFinding"> & {
   nextCommand: string;
 
   /**
-   * For a finding about availability, a stable name such as "owner_dead", "damaged" or "disk_stalled".
+   * For a problem, a stable name such as "owner_dead", "damaged" or "move_blocked".
    *
    * @generated from field: string cause = 4;
    */
   cause: string;
 
   /**
-   * The node that the finding concerns, if cause is set.
+   * The node that the finding concerns, if it is about availability.
    *
    * @generated from field: string node = 5;
    */

@@ -1,0 +1,38 @@
+package report
+
+// Cause classifies a problem in the cluster status. It is a health.Cause, a drain.Reason or one of the constants below.
+// Its values appear in the API, so they never change. TestEveryCauseHasATestedRemedy requires a test for each.
+type Cause string
+
+// Problems of the controllers.
+const (
+	causeNoLeader              Cause = "no_leader"
+	causeQuorumAtRisk          Cause = "quorum_at_risk"
+	causeControllerUnreachable Cause = "controller_unreachable"
+	causeControllerUnhealthy   Cause = "controller_unhealthy"
+	causeControllerRolledBack  Cause = "controller_rolled_back"
+	causeStateRolledBack       Cause = "state_rolled_back"
+	causeEtcdUnhealthy         Cause = "etcd_unhealthy"
+	causeCertificateExpiry     Cause = "certificate_expiry"
+)
+
+// Problems of nodes and their data.
+const (
+	causeNoAgents          Cause = "no_agents"
+	causeDiskHigh          Cause = "disk_high"
+	causeNodeRolledBack    Cause = "node_rolled_back"
+	causeServiceLost       Cause = "service_lost"
+	causeNotSalvaged       Cause = "not_salvaged"
+	causeUnconfirmed       Cause = "unconfirmed"
+	causeFollowerStalled   Cause = "follower_stalled"
+	causeFollowerAhead     Cause = "follower_ahead"
+	causeFollowerColocated Cause = "follower_colocated"
+)
+
+// Problems of moves and balancing.
+const (
+	causeMoveReturned       Cause = "move_returned"
+	causeMoveStranded       Cause = "move_stranded"
+	causeBalancingSuspended Cause = "balancing_suspended"
+	causeWindowInvalid      Cause = "window_invalid"
+)

@@ -1,0 +1,135 @@
+package report
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/planner"
+)
+
+// Suggested commands run as printed. They contain an uppercase placeholder only where the cluster cannot know the
+// value, such as the directory of a backup or the topic whose records may be deleted.
+
+func retryCommand(partition string) string { return "naradctl-plane cluster move retry " + partition }
+
+func reviewLossCommand(node cluster.NodeID) string {
+	return fmt.Sprintf("naradctl-plane cluster members forget %s --dry-run", node)
+}
+
+// remedy returns the command to run next for a blocker, or "" if there is none.
+func (s status) remedy(b drain.Blocker) string {
+	switch b.Reason {
+	case drain.Paused:
+		return nextResume
+	case drain.Maintenance:
+		return "naradctl-plane cluster maintenance stop " + string(b.Node)
+	case drain.NodeDead:
+		return reviewLossCommand(b.Node)
+	case drain.OwnerDead:
+		if b.Unplaced != nil {
+			return reviewLossCommand(b.Unplaced.Owner)
+		}
+	case drain.NoReceivers, drain.NoSpace:
+		return nextAdd
+	case drain.MoveBlocked, drain.MoveRetrying:
+		return s.moveRemedy(*b.Move)
+	case drain.VoterGuard:
+		if s.out.Voters > 1 && s.out.Voters <= s.Settings.MinVoters {
+			return fmt.Sprintf("naradctl-plane cluster settings set min_voters=%d", s.out.Voters-1)
+		}
+		return nextControllers
+	}
+	if b.Unplaced != nil {
+		return ruleRemedy(s.Cluster, b.Unplaced.Cause, *b.Partition, b.Unplaced.Owner)
+	}
+	return ""
+}
+
+// moveRemedy returns the command that resumes a stuck move once its reported error is fixed.
+func (s status) moveRemedy(a cluster.Assignment) string {
+	name := s.Name(a.Partition)
+	owner, _ := s.Node(a.Owner)
+	switch {
+	case a.Failed() && !a.Moving():
+		_, next := FailedMove(name, a)
+		return next
+	case owner.Status == cluster.NodeDead:
+		return reviewLossCommand(a.Owner) // a retry cannot succeed without the source
+	}
+	return retryCommand(name)
+}
+
+// removeControllerCommand includes --force if min_voters would refuse the removal. That flag never risks the quorum.
+func (s status) removeControllerCommand(m consensus.MemberStatus) string {
+	command := "naradctl-plane cluster controllers remove " + m.Name
+	if s.out.Voters <= s.Settings.MinVoters {
+		command += " --force"
+	}
+	return command
+}
+
+// adoptCommand confirms the newest reported copy of an unconfirmed partition. Without one there is nothing to adopt.
+func (s status) adoptCommand(p cluster.PartitionID) string {
+	holder := s.NewestCopies[p]
+	if holder == "" {
+		return nextMembers
+	}
+	return fmt.Sprintf("naradctl-plane cluster partition adopt %s --from %s", s.Name(p), holder)
+}
+
+// ruleRemedy returns the command that unblocks a partition which a placement rule keeps on its owner, or "".
+func ruleRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID, ownerID cluster.NodeID) string {
+	topic := c.Topics[p.Topic]
+	owner, _ := c.Node(ownerID)
+	switch cause {
+	case planner.CausePinned:
+		// Otherwise the constraints are violated. A dry run of a drain does not mark the node as draining.
+		if owner.Draining || topic.CheckConstraints(owner) == nil {
+			return fmt.Sprintf("naradctl-plane cluster decommission %s --override-pins", ownerID)
+		}
+		return "naradctl-plane cluster partition unpin " + c.Name(p)
+	case planner.CauseBalanceOff:
+		if to := eligibleNode(c, topic, owner); to != "" {
+			return fmt.Sprintf("naradctl-plane cluster move start %s --to %s", c.Name(p), to)
+		}
+		return constraintRemedy(topic)
+	case planner.CauseNoEligibleNode:
+		return constraintRemedy(topic)
+	}
+	return ""
+}
+
+// eligibleNode returns the node with the fewest partitions that can take one of a topic from owner, or "".
+func eligibleNode(c *snapshot.Cluster, topic cluster.Topic, owner cluster.Node) (best cluster.NodeID) {
+	required, _ := owner.Keeps(topic.Store)
+	for _, n := range c.Nodes {
+		store, hasStore := n.Keeps(topic.Store)
+		switch {
+		case n.ID == owner.ID, n.Status != cluster.NodeAlive, n.Draining, n.Maintenance:
+		case c.Live.Silent(n.ID), c.Live.Sessions[n.ID].DiskProblem() != nil:
+		case topic.Store != "" && (!hasStore || store.Fits != required.Fits):
+		case topic.CheckConstraints(n) != nil:
+		case best == "" || c.Holdings[n.ID].Owned < c.Holdings[best].Owned:
+			best = n.ID
+		}
+	}
+	return best
+}
+
+// constraintRemedy returns the command that makes a node eligible for a topic. Labels describe hardware, so the
+// operator chooses the node.
+func constraintRemedy(topic cluster.Topic) string {
+	var labels []string
+	for term := range strings.SplitSeq(string(topic.Require), ",") {
+		// No label sets a zone, and an exclusion does not determine a value.
+		if term == "" || strings.Contains(term, "!=") || strings.HasPrefix(term, "zone=") {
+			return fmt.Sprintf("naradctl-plane topic update %s --require CONSTRAINTS", topic.Name)
+		}
+		labels = append(labels, term)
+	}
+	return "naradctl-plane cluster members label NODE " + strings.Join(labels, " ")
+}

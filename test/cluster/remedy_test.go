@@ -1,0 +1,147 @@
+package cluster_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/harness"
+)
+
+var (
+	suggestedCommand = regexp.MustCompile(`(?:naradctl-plane|override:) ([a-z][^"\\\n;,)]+)`)
+	placeholder      = regexp.MustCompile(`^[A-Z][A-Z/=-]+$`)
+)
+
+// advice returns the arguments of the last command that a message suggests. values are pairs of a placeholder and its
+// replacement. Any other placeholder fails the test.
+func (e *env) advice(message string, values ...string) []string {
+	e.Helper()
+	commands := suggestedCommand.FindAllStringSubmatch(message, -1)
+	if len(commands) == 0 {
+		e.Fatalf("no command is suggested in %q", message)
+	}
+	args := strings.Fields(strings.NewReplacer(values...).Replace(commands[len(commands)-1][1]))
+	if slices.ContainsFunc(args, placeholder.MatchString) {
+		e.Fatalf("the suggested command is incomplete: %q", args)
+	}
+	return args
+}
+
+// follow runs the last command that a message suggests, in the cluster's directory, and returns its output.
+func (e *env) follow(message string, values ...string) string {
+	e.Helper()
+	args := e.advice(message, values...)
+	if !slices.Contains([]string{"agent", "controller", "tls"}, args[0]) {
+		args = append(args, harness.Reach(e.cluster.ControllerAddresses()...)...)
+	}
+	cmd := exec.CommandContext(e.ctx, binaries.release, args...)
+	cmd.Dir = e.cluster.Dir
+	out, err := cmd.CombinedOutput()
+	e.Logf("$ naradctl-plane %s\n%s", strings.Join(args, " "), out)
+	e.must(err)
+	return string(out)
+}
+
+// problem is a status finding whose remedy a test follows.
+type problem struct {
+	*planev1.StatusFinding
+	e         *env
+	ran, gone bool
+}
+
+// problem waits for a finding with a cause and a text, which quotes the manual step of the remedy if there is one.
+// The test fails unless it then runs the finding's next command and sees the problem resolved.
+func (e *env) problem(cause, text string) *problem {
+	e.Helper()
+	p := &problem{e: e}
+	e.until(fmt.Sprintf("status shows %s with %q", cause, text), func() error {
+		findings := e.status().GetFindings()
+		for _, f := range findings {
+			if f.GetCause() == cause && strings.Contains(f.GetText(), text) {
+				p.StatusFinding = f
+				return nil
+			}
+		}
+		return fmt.Errorf("it shows %v", findings)
+	})
+	e.Logf("%s: %s", cause, p.GetText())
+	e.Cleanup(func() {
+		if followed := p.gone && (p.ran || p.GetNextCommand() == ""); !followed && !e.Failed() {
+			e.Errorf("the remedy for %s was not followed to recovery", cause)
+		}
+	})
+	return p
+}
+
+// next returns the finding's next command, for a caller that runs it itself.
+func (p *problem) next() string {
+	p.ran = true
+	return p.GetNextCommand()
+}
+
+// run runs the finding's next command, which must succeed.
+func (p *problem) run(values ...string) *problem {
+	p.e.Helper()
+	p.e.follow(p.next(), values...)
+	return p
+}
+
+// resolved waits until the leader no longer reports the cause.
+func (p *problem) resolved() {
+	p.e.Helper()
+	p.e.until(p.GetCause()+" is resolved", func() error {
+		status := p.e.status()
+		remains := slices.ContainsFunc(status.GetFindings(), func(f *planev1.StatusFinding) bool {
+			return f.GetCause() == p.GetCause()
+		})
+		return harness.Check(!remains && status.GetLeader() != "", "%q", status.GetReasons())
+	})
+	p.gone = true
+}
+
+// matchesIn returns the first group of each match in the files that a glob selects.
+func matchesIn(t *testing.T, glob, pattern string) (out []string) {
+	t.Helper()
+	files, _ := filepath.Glob(glob) // a bad glob finds nothing, which fails below
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range regexp.MustCompile(pattern).FindAllSubmatch(text, -1) {
+			out = append(out, string(match[1]))
+		}
+	}
+	if len(out) == 0 {
+		t.Fatalf("nothing in %s matches %s", glob, pattern)
+	}
+	return out
+}
+
+// The causes are read from their declarations, so a new one cannot be left out of a list.
+func TestEveryCauseHasATestedRemedy(t *testing.T) {
+	// These drain blockers resolve automatically, and status does not list them as problems.
+	transient := []string{"not_reported", "ingress", "accepts_records", "quarantine"}
+	tested := matchesIn(t, "*_test.go", `\.problem\("(\w+)"`)
+	documented := matchesIn(t, "../../docs/health.md", "`(\\w+)`")
+	for _, pkg := range []string{"internal/health", "internal/controller/report", "internal/controller/drain", "planner"} {
+		for _, cause := range matchesIn(t, "../../"+pkg+"/*.go", `\s(?:Cause|Reason)(?:\s+= |\()"(\w+)"`) {
+			if slices.Contains(transient, cause) {
+				continue
+			}
+			if !slices.Contains(tested, cause) {
+				t.Errorf("no test follows the remedy for %s: use env.problem", cause)
+			}
+			if !slices.Contains(documented, cause) {
+				t.Errorf("docs/health.md does not describe %s", cause)
+			}
+		}
+	}
+}
