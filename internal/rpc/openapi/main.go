@@ -75,11 +75,12 @@ const schemes = `components:
     securitySchemes:
         certificate:
             type: mutualTLS
-            description: A client certificate of the cluster's authority. Its common name has the grants. An operation lists the role that it needs, once access is enforced.
+            description: A client certificate from the cluster's CA. Grants refer to its common name.
+                Each operation lists the role that it requires when access control is enabled.
         token:
             type: http
             scheme: bearer
-            description: A token that an administrator has made, in place of a certificate.
+            description: A token created by an administrator, used instead of a certificate.
 `
 
 var (
