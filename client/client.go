@@ -50,7 +50,7 @@ const (
 	idlePerHost     = 256
 )
 
-// Client talks to one cluster. Make it with New.
+// Client is a client for one cluster. Create it with New.
 type Client struct {
 	opts        Options
 	conns       *failover.Conns

@@ -26,7 +26,7 @@ const (
 type ConsumerOptions struct {
 	// Group is the consumer group. It is required.
 	Group string
-	// Ahead bounds the records that are reserved and not acknowledged, those that wait for Next included. Zero is 1000.
+	// Ahead bounds the reserved and unacknowledged records, including those prefetched for Next. Zero means 1000.
 	Ahead int
 	// Visibility is how long records stay reserved after this process dies. Zero means 30 s. A running consumer
 	// extends its reservations automatically.

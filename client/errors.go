@@ -25,12 +25,12 @@ type Attempt struct {
 type UnreachableError struct {
 	// Party is "controller" or "agent".
 	Party string
-	// Attempts are in order, the last one for each address.
+	// Attempts holds the last attempt at each address, in order.
 	Attempts []Attempt
 	cause    error // the context's end, or ErrOutcomeUnknown; or nil
 }
 
-// Error names each address with its fault.
+// Error lists each address with its error.
 func (e *UnreachableError) Error() string {
 	inner := failover.UnreachableError{Party: e.Party, Cause: e.cause}
 	for _, a := range e.Attempts {

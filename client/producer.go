@@ -27,7 +27,7 @@ func newBackoff() *backoff.Backoff { return backoff.New(50*time.Millisecond, 2*t
 // ErrClosed means that the producer or consumer is closed.
 var ErrClosed = errors.New("client: closed")
 
-// ProducerOptions bound a Producer.
+// ProducerOptions configure a Producer.
 type ProducerOptions struct {
 	// Buffer bounds the bytes of records that are not yet durable; Send blocks when it is full. Zero means 16 MiB.
 	Buffer int

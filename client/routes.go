@@ -217,7 +217,7 @@ func (t *table) agents(ctx context.Context, patience time.Duration, first func()
 	}
 }
 
-// ErrNoAgent says that the cluster has no living node.
+// ErrNoAgent means that the cluster has no live node.
 var ErrNoAgent = errors.New("no node is alive")
 
 // look returns the agents, or why there are none, and what to wait for. The node that first names comes first.

@@ -12,30 +12,30 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// WatchOptions say what is watched, and from where on.
+// WatchOptions select the topics to watch and the revision to start from.
 type WatchOptions struct {
-	// Topics are names; none is all topics.
+	// Topics holds the names of the topics to watch. Empty means all.
 	Topics []string
-	// After is the revision of the last event that was handled before; zero begins with a snapshot.
+	// After resumes the watch after this revision, that of the last event handled. Zero starts with a snapshot.
 	After uint64
-	// Idle is how long a stream may be silent before another one is opened. Zero is 10 s; controllers send a sign of life
+	// Idle is how long a stream may be silent before it is reopened. Zero means 10 s. Controllers send a keep-alive
 	// every 2 s.
 	Idle time.Duration
 }
 
 // Event is one step of a watch.
 type Event struct {
-	// Revision is what the watcher has seen once it has handled the event; it grows with each one, but for a Reset.
+	// Revision is the watcher's position after this event. It increases with every event except a Reset.
 	Revision uint64
-	// Reset says that Changes are the whole state at Revision: what was folded before is void.
+	// Reset reports that Changes hold the whole state at Revision. Discard the state built from earlier events.
 	Reset bool
-	// Changes are all that the revision changed of what is watched. They may be none: then the revision has only gone on.
+	// Changes holds the revision's changes to the watched records. It is empty if only the revision has advanced.
 	Changes []*planev1.Change
 }
 
-// WatchRoutes follows nodes, topics and assignments: first the whole state, then each revision, whole and in order. It goes
-// on over broken connections, and over controllers that stop, without losing a revision; when the history does not reach
-// back to where it was, it goes on with a Reset. It ends with an error: ctx's own, or a refusal of the request.
+// WatchRoutes streams nodes, topics and assignments: first a snapshot, then each revision, complete and in order. It
+// resumes after a broken connection or a controller failure without losing a revision. If its revision has been
+// compacted, it resumes with a Reset. It ends with ctx's error, or with an error if the request is refused.
 //
 // Leaving the loop ends the watch.
 func (c *Client) WatchRoutes(ctx context.Context, o WatchOptions) iter.Seq2[Event, error] {

@@ -1,5 +1,5 @@
-# A controller whose log is kept by an etcd that is there already; alike on all controllers but for listen.
-# docs/etcd.md says what etcd needs for it.
+# A controller that keeps its log in an existing etcd cluster. Use the same file on all controllers, changing only
+# listen. See docs/etcd.md for the requirements on etcd.
 controller:
   listen: 10.0.0.1:7400
   data_dir: /var/lib/naradctl-plane/controller

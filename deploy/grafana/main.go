@@ -1,5 +1,5 @@
-// Command grafana writes the dashboards, one file for each question that people have. `make dashboards` runs it. It lives in a module of its own, so that
-// the product does not depend on Grafana's builders.
+// Command grafana writes the dashboards, one file each. `make dashboards` runs it. It is a separate module, so that the
+// product does not depend on Grafana's builders.
 package main
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/timeseries"
 )
 
-// panel is one graph. Queries have the legend first.
+// panel is one graph. Each query is preceded by its legend.
 type panel struct {
 	title, unit, why string
 	queries          [][2]string
@@ -23,7 +23,7 @@ type panel struct {
 
 type board struct {
 	name, title string
-	// byNode gives the board a choice of agents, $node.
+	// byNode adds the variable $node, which selects an agent.
 	byNode bool
 	panels []panel
 }
@@ -53,7 +53,7 @@ var boards = []board{
 			{"controllers", `sum(naradplane_disk_full)`}}},
 		{"Leases", "short", "1 while the node's lease is valid.", [][2]string{
 			{"{{instance}}", `naradnode_lease_valid`}}},
-		{"Certificates", "d", "Days until they expire. Files that are replaced are read again without a restart.", [][2]string{
+		{"Certificates", "d", "Days until they expire. Replaced files are reloaded without a restart.", [][2]string{
 			{"{{instance}}", `(naradnode_certificate_expiry_timestamp_seconds - time()) / 86400`},
 			{"{{instance}}", `(naradplane_certificate_expiry_timestamp_seconds - time()) / 86400`}}},
 		{"State changes", "ops", "Topics, moves, settings, registrations.", [][2]string{

@@ -1,4 +1,4 @@
-# What the packages hold. `make packages` builds them.
+# Contents of the .deb and .rpm packages. `make packages` builds them.
 name: naradctl-plane
 arch: ${ARCH}
 version: ${VERSION}

@@ -17,7 +17,7 @@ tests:
       - {series: 'naradplane_drain_blocked{instance="c1", reason="owned"}', values: '9x100'}
       - {series: 'naradnode_certificate_expiry_timestamp_seconds{instance="a1"}', values: '864000x100'}
       - {series: 'naradplane_certificate_expiry_timestamp_seconds{instance="c1"}', values: '8640000x100'}
-    # Which alerts fire, minute by minute. The controllers lose their leader after ten.
+    # Which alerts fire, minute by minute. The controllers lose their leader after ten minutes.
     promql_expr_test:
       - expr: &firing count by (alertname, instance, reason) (ALERTS{alertstate="firing"})
         eval_time: 2m
@@ -41,7 +41,8 @@ tests:
           - {labels: '{alertname="NaradplaneDrainBlocked", reason="no_space"}', value: 1}
           - {labels: '{alertname="NaradplaneDiskFull", instance="a1"}', value: 1}
           - {labels: '{alertname="NaradplanePartitionProblems", instance="a1"}', value: 1}
-  # What gets worse slowly, or is told once: a disk with room for twenty hours, a restore, a copy that loses records after two hours, an older disk.
+  # Gradual and one-time conditions: a disk that fills in twenty hours, a restore, a follower that misses records after
+  # two hours, and a rolled-back disk.
   - interval: 1m
     input_series:
       - {series: 'naradplane_revision{instance="c1"}', values: '1x600'}

@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Tenants in SQLite files behind HTTP, and the driver by which naradctl-plane moves them. Python 3.9, nothing else.
+"""An HTTP service with one SQLite file per tenant, and its naradctl-plane driver. Requires only Python 3.9.
 
   tenants.py --listen 127.0.0.1:8080 --driver /run/tenants.sock
 
-  curl -d 'buy milk' http://127.0.0.1:8080/tenants/3     adds a note to tenant 3; answered when it is on disk
-  curl http://127.0.0.1:8080/tenants/3                   its notes
+  curl -d 'buy milk' http://127.0.0.1:8080/tenants/3     adds a note to tenant 3; returns once it is on disk
+  curl http://127.0.0.1:8080/tenants/3                   lists its notes
 
-Each tenant is a partition with one database. Take Tenant as the pattern for a store of your own: a state, and a lock
+Each tenant is a partition with one database. Use Tenant as a model for your own store: a state, and a lock
 that writes and the driver's calls share. docs/drivers.md explains the calls.
 """
 
@@ -52,14 +52,14 @@ class Tenant:
         self.scanned = (0, 0.0)  # on a source: the database's ctime at its last clean scan, and when that expires
         self.trust_until = 0.0  # on a destination: until when the source's scan stands in for its own
 
-    # What clients do.
+    # Client operations.
 
     def add(self, text: str) -> int | None:
         with self.changed:
             self.changed.wait_for(lambda: self.state != "frozen", timeout=PATIENCE)
             if self.state != "open" or self.db is None:
                 raise TryAgain(f"{self.name} is {self.state} here")
-            # While a move copies the database, changes stay in the write-ahead log beside it.
+            # While a move copies the database, changes stay in its write-ahead log.
             held = time.monotonic() < self.hold_until
             self.db.execute(f"pragma wal_autocheckpoint = {0 if held else 1000}").fetchall()
             return self.db.execute("insert into notes (text) values (?)", (text,)).lastrowid
@@ -71,7 +71,7 @@ class Tenant:
                 raise TryAgain(f"{self.name} is {self.state} here")
             return self.db.execute("select id, text from notes order by id").fetchall()
 
-    # What the agent asks for. The lock is held: the write in progress has ended.
+    # Driver calls. The lock is held, so no write is in progress.
 
     def open(self, call: Message) -> Message:
         if self.state == "open" and self.directory == call["directory"]:
@@ -169,8 +169,8 @@ class Tenant:
         return int(db.execute("select coalesce(max(id), 0) from notes").fetchone()[0])
 
     def release(self) -> None:
-        """Closes the files as they are. The last writer to leave would write the log into the database, which takes
-        time while clients wait, and the database would have to be copied again; a reader can't."""
+        """Closes the files without a checkpoint. The last writer to close would run one, which keeps clients waiting
+        and forces the database to be copied again. A reader cannot checkpoint."""
         if self.db is None:
             return
         reader = self.reader()
@@ -206,7 +206,7 @@ class Handler(BaseHTTPRequestHandler):
             self.end_headers()
             self.wfile.write(text)
         except ConnectionError:
-            self.close_connection = True  # who asked has given up
+            self.close_connection = True  # the caller has disconnected
 
     def log_message(self, format: str, *args: Any) -> None:
         pass
@@ -237,7 +237,7 @@ class Driver(Handler):
         call = json.loads(self.body() or b"{}")
         try:
             self.answer(200, self.perform(self.path.rsplit("/", 1)[-1], call))
-        except Exception as e:  # whatever it is, the agent has to hear of it, and to ask again
+        except Exception as e:  # report every error, so that the agent retries
             self.answer(500, {"code": "unknown", "message": f"{type(e).__name__}: {e}"})
 
     def perform(self, name: str, call: Message) -> Message:
@@ -258,7 +258,7 @@ class Driver(Handler):
             if name not in ("Files", "Offer", "Preflight"):
                 sequence = int(call["sequence"])
                 if sequence < t.sequence:
-                    raise ValueError(f"call {sequence} is late: {t.sequence} was carried out already")
+                    raise ValueError(f"call {sequence} is late: {t.sequence} has already run")
                 t.sequence = sequence
             try:
                 return action(t, call)
@@ -285,7 +285,7 @@ def main() -> None:
     clients = TcpServer((host, int(port)), Clients)
     if os.path.exists(given.driver):
         os.unlink(given.driver)
-    os.umask(0o077)  # whoever can reach the driver can close tenants
+    os.umask(0o077)  # any user who can reach the driver can close tenants
     driver = UnixServer(given.driver, Driver)
     threading.Thread(target=driver.serve_forever, daemon=True).start()
     print(f"clients at http://{host}:{clients.server_address[1]}, driver at unix:{given.driver}", flush=True)

@@ -15,41 +15,42 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 )
 
-// Subject is a driver with what the suite needs to try it.
+// Subject is the driver under test, with the hooks that the suite needs.
 type Subject struct {
 	Driver driver.Driver
 	// Destination runs the standbys of warm moves, for stores whose source and standby need different addresses. The
 	// default is Driver.
 	Destination driver.Driver
-	// Dir is an empty directory in which the driver can make those of its partitions.
+	// Dir is an empty directory in which the partitions' directories are created.
 	Dir string
-	// Topic is that of the partitions; empty is "store-test".
+	// Topic is the topic name of the test partitions. Empty means "store-test".
 	Topic string
-	// Write writes something under a key as a client does, and returns nil when the store has acknowledged it. It ends with its context.
-	// Without it the suite cannot detect lost writes.
+	// Write writes a key as a client would, and returns nil once the store has acknowledged it. It must return when its
+	// context ends. Without it the suite cannot detect lost writes.
 	Write func(ctx context.Context, p driver.Partition, key string) error
 	// Read returns nil if a client finds what Write wrote under a key.
 	Read func(ctx context.Context, p driver.Partition, key string) error
 	// Restart kills the driver, with the store if it is the same process, and starts it again. May be nil.
 	Restart func(ctx context.Context) error
-	// Starts says that the driver starts a process for each partition. The suite kills it, and wants it to be started again.
+	// Starts indicates that the driver starts a process for each partition. The suite kills that process and checks
+	// that it is started again.
 	Starts bool
-	// Patience bounds each call; zero is a minute.
+	// Patience is the timeout of each call. Zero means one minute.
 	Patience time.Duration
 }
 
-// Result is what came of one check.
+// Result is the outcome of one check.
 type Result struct {
 	Check string
-	// Problem is what was wrong; empty when all was well.
+	// Problem describes the failure, or why the check was skipped. It is empty if the check passed.
 	Problem string
-	// Why is what a problem leads to, or what a check that was left out would have shown.
+	// Why is the consequence of a failure, or what a skipped check would have detected.
 	Why string
-	// LeftOut says that the check could not be tried.
+	// LeftOut reports that the check was skipped.
 	LeftOut bool
 }
 
-// Failed says that the driver did something wrong.
+// Failed reports whether the check ran and failed.
 func (r Result) Failed() bool { return r.Problem != "" && !r.LeftOut }
 
 // check is one thing that must hold. After an error of a check that others need, these are left out.

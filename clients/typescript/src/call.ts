@@ -9,22 +9,22 @@ import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
 import { HungAgents } from "./hung.js";
 import type { Duration } from "@bufbuild/protobuf/wkt";
 
-/** Party is one kind of daemon, of which any one can answer. */
+/** Party is a set of daemons of one kind, any of which can serve a call. */
 export interface Party {
   what: "controller" | "agent";
-  /** addresses are whom a call asks, in order; the node through comes first. */
+  /** addresses returns the addresses to try, in order. The node named by `through` comes first. */
   addresses(request: unknown, signal?: AbortSignal, through?: string): Promise<string[]>;
-  /** at is the transport to one address. */
+  /** at returns the transport for one address. */
   at(address: string): Transport;
-  /** answered notes who answered, and whom it named as the leader. */
+  /** answered records the address that responded, and the leader that it named. */
   answered(address: string, leader: string | null): void;
-  /** silent notes who did not answer. */
+  /** silent records an address that did not respond. */
   silent(address: string): void;
-  /** spread says that calls go to the agents in proportion to the partitions that they own. */
+  /** Whether calls are spread over the agents in proportion to the partitions that they own. */
   spread?: boolean;
   /** attemptTimeoutMs bounds one attempt. */
   attemptTimeoutMs: number;
-  /** patienceMs is how long a call goes on while nobody answers. */
+  /** patienceMs is how long a call is retried while no address responds. */
   patienceMs: number;
 }
 
@@ -142,13 +142,13 @@ export class Failover implements Transport {
     return this.party.at(address!).stream(method, signal, timeoutMs, header, input, contextValues);
   }
 
-  /** attemptTimeout bounds one attempt; the time for which a Consume waits is added. */
+  /** attemptTimeout returns the timeout of one attempt, including a Consume's wait. */
   private attemptTimeout(request: unknown): number {
     return this.party.attemptTimeoutMs + milliseconds((request as { wait?: Duration }).wait);
   }
 }
 
-/** elsewhere says whether a refusal speaks for one address, or for one moment. */
+/** elsewhere reports whether a refusal is specific to one address or is temporary. */
 function elsewhere(party: Party, reason: ErrorReason, retryAfter: boolean): boolean {
   switch (reason) {
     case ErrorReason.NO_LEADER:
@@ -162,7 +162,7 @@ function elsewhere(party: Party, reason: ErrorReason, retryAfter: boolean): bool
   return false;
 }
 
-/** mutates says whether a call changes something that its repetition would change again, if the cluster did not know it. */
+/** mutates reports whether repeating a call would apply it twice unless the cluster deduplicates it. */
 function mutates(party: Party, method: DescMethodUnary): boolean {
   return party.what === "controller" && !/^(Get|List|Describe)/.test(method.name);
 }

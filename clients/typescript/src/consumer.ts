@@ -64,7 +64,7 @@ export class Consumer implements AsyncIterable<Message> {
     this.loops = [this.fetch(), this.acknowledge(), this.keep()];
   }
 
-  /** next returns the next record, and waits for one. It fails with the signal, with ClosedError, or with the reason why there will be none. */
+  /** next waits for the next record. It rejects with the signal's reason, ClosedError or a permanent error. */
   async next(signal?: AbortSignal): Promise<Message> {
     for (;;) {
       const m = this.ready.shift();
@@ -95,8 +95,8 @@ export class Consumer implements AsyncIterable<Message> {
   }
 
   /**
-   * flush waits until all acknowledgements have arrived. It fails when some were refused since the last flush, because others have got the
-   * records meanwhile, or with the signal.
+   * flush waits for all acknowledgements. It rejects if the signal aborts, or if any was refused since the last flush
+   * because its record had been delivered to another consumer.
    */
   async flush(signal?: AbortSignal): Promise<void> {
     while (this.acks.length + this.acking > 0 && !this.end.signal.aborted) {
@@ -128,7 +128,7 @@ export class Consumer implements AsyncIterable<Message> {
     [this.more, this.acked].forEach(wake);
   }
 
-  /** fetch keeps records ready. */
+  /** fetch prefetches records. */
   private async fetch(): Promise<void> {
     const signal = this.end.signal;
     for (let backoff = minBackoffMs; !signal.aborted; ) {
@@ -179,7 +179,7 @@ export class Consumer implements AsyncIterable<Message> {
     };
   }
 
-  /** acknowledge sends acknowledgements, as many together as wait. */
+  /** acknowledge sends the pending acknowledgements in batches. */
   private async acknowledge(): Promise<void> {
     while (!this.end.signal.aborted) {
       const batch = this.acks.splice(0, maxReceipts);
@@ -194,7 +194,7 @@ export class Consumer implements AsyncIterable<Message> {
     }
   }
 
-  /** ack tries until there is an answer, and says how many receipts were refused. */
+  /** ack retries until it gets a response, and returns the number of refused receipts. */
   private async ack(receipts: string[]): Promise<number> {
     for (let backoff = minBackoffMs; ; backoff = Math.min(2 * backoff, maxBackoffMs)) {
       try {
@@ -207,7 +207,7 @@ export class Consumer implements AsyncIterable<Message> {
     }
   }
 
-  /** keep extends the reservations of what is worked on. */
+  /** keep extends the reservations of the records being processed. */
   private async keep(): Promise<void> {
     while (await pause(this.visibilityMs / 3, this.end.signal)) {
       await this.extend(this.visibilityMs, this.end.signal).catch(() => undefined); // the next turn tries it anew

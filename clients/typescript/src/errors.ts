@@ -1,7 +1,9 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { ErrorDetailSchema, ErrorReason, type ErrorDetail } from "./gen/naradplane/v1/error_pb.js";
 
-/** OutcomeUnknownError marks a mutation that may have been applied, or be applied later, and could not be repeated. */
+/**
+ * OutcomeUnknownError marks a mutation that could not be retried and may have been applied, or may be applied later.
+ */
 export class OutcomeUnknownError extends Error {
   constructor(cause: unknown) {
     super(`the outcome is unknown: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
@@ -9,7 +11,7 @@ export class OutcomeUnknownError extends Error {
   }
 }
 
-/** UnreachableError says that no address answered, and why each did not. */
+/** UnreachableError means that no address responded. It lists the error of each. */
 export class UnreachableError extends Error {
   constructor(
     readonly party: string,
@@ -23,7 +25,7 @@ export class UnreachableError extends Error {
   }
 }
 
-/** ClosedError says that a producer or a consumer is closed. */
+/** ClosedError means that the producer or consumer is closed. */
 export class ClosedError extends Error {
   constructor() {
     super("closed");
@@ -31,19 +33,19 @@ export class ClosedError extends Error {
   }
 }
 
-/** detailOf returns the cluster's detail of an error; undefined when nobody answered or the answer was lost. */
+/** detailOf returns the cluster's error detail; undefined if no response arrived. */
 export function detailOf(err: unknown): ErrorDetail | undefined {
   return err instanceof ConnectError ? err.findDetails(ErrorDetailSchema)[0] : undefined;
 }
 
-/** reasonOf returns why the cluster refused: what callers branch on. UNSPECIFIED when there is no detail. */
+/** reasonOf returns the reason of a refusal, for callers to branch on. It is UNSPECIFIED if there is no detail. */
 export function reasonOf(err: unknown): ErrorReason {
   return detailOf(err)?.reason ?? ErrorReason.UNSPECIFIED;
 }
 
 const unsent = new Set(["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH"]);
 
-/** neverSent says whether a request certainly did not leave. */
+/** neverSent reports whether a request was definitely not sent. */
 export function neverSent(err: unknown): boolean {
   for (let e: unknown = err; e instanceof Error; e = e.cause) {
     if (unsent.has((e as NodeJS.ErrnoException).code as string)) {
@@ -53,7 +55,7 @@ export function neverSent(err: unknown): boolean {
   return false;
 }
 
-/** isCancelled says whether the caller ended the call. */
+/** isCancelled reports whether the caller cancelled the call. */
 export function isCancelled(signal: AbortSignal | undefined): boolean {
   return signal?.aborted === true;
 }

@@ -108,8 +108,9 @@ export class Naradplane {
   }
 
   /**
-   * watchRoutes follows nodes, topics and assignments: first the whole state, then each revision, whole and in order, over
-   * broken connections and controllers that stop. It ends with the signal, by leaving the loop, or with a refusal.
+   * watchRoutes streams nodes, topics and assignments: first a snapshot, then each revision, complete and in order. It
+   * resumes after a broken connection or a controller failure. It ends when the signal aborts, the caller leaves the
+   * loop, or the request is refused.
    */
   watchRoutes(options: WatchOptions = {}): AsyncGenerator<WatchEvent, void, undefined> {
     return this.watch(options, () => undefined);
@@ -185,7 +186,7 @@ export class Naradplane {
           if (s.first) {
             partial = { revision: m.revision, reset: true, changes: [] };
           } else if (partial?.revision !== m.revision) {
-            throw new Error(`a part of a snapshot of revision ${m.revision} without its beginning`);
+            throw new Error(`the snapshot of revision ${m.revision} is missing its first part`);
           }
           partial.changes.push(...s.changes);
           const whole = s.last ? partial : undefined;
@@ -209,7 +210,7 @@ export class Naradplane {
     }
   }
 
-  /** at is the transport to one address. */
+  /** at returns the transport for one address. */
   private at(address: string): Transport {
     let t = this.transports.get(address);
     if (t === undefined) {

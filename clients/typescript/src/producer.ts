@@ -60,8 +60,8 @@ export class Producer {
   }
 
   /**
-   * send takes a record, and waits for room if the buffer is full: await it, or memory has no bound. What became of the record says
-   * `done` of the result, and `flush` for all together.
+   * send buffers a record, waiting while the buffer is full. Await it, or memory use is unbounded. The result's `done`
+   * reports the outcome of this record, and `flush` that of all records.
    */
   send(value: Bytes, key: Bytes = ""): Promise<Sent> {
     if (this.closed) {
@@ -74,7 +74,7 @@ export class Producer {
     });
   }
 
-  /** flush waits until each record has its fate. It fails when one was not taken since the last flush, or with the signal. */
+  /** flush waits for all buffered records. It rejects if any failed since the last flush, or if the signal aborts. */
   async flush(signal?: AbortSignal): Promise<void> {
     while (this.left + this.entering.length > 0) {
       await until(this.idle, signal);
@@ -87,7 +87,10 @@ export class Producer {
     }
   }
 
-  /** close takes no more records, flushes, and ends the producer. When the signal comes first, what waits may be there all the same. */
+  /**
+   * close stops accepting records, flushes and stops the producer. If the signal aborts first, pending records may
+   * still have been stored.
+   */
   async close(signal?: AbortSignal): Promise<void> {
     this.closed = true;
     try {
@@ -97,7 +100,7 @@ export class Producer {
     }
   }
 
-  /** enter lets in those for whom there is room, in their order. */
+  /** enter admits waiting records in order while the buffer has space. */
   private enter(): void {
     let n = 0;
     for (const { record, resolve } of this.entering) {
@@ -132,7 +135,7 @@ export class Producer {
     this.running = false;
   }
 
-  /** deliver tries a batch until it has its fate. A refusal that is about one record is told to that one alone. */
+  /** deliver retries a batch until it succeeds or fails. A refusal of one record fails only that record. */
   private async deliver(batch: Waiting[]): Promise<void> {
     const signal = AbortSignal.any([this.end.signal, AbortSignal.timeout(Math.max(batch[0]!.at + this.patienceMs - Date.now(), 0))]);
     const records = batch.map(({ key, value }) => ({ key, value }));
@@ -189,13 +192,13 @@ function bytesOf(b: Bytes): Uint8Array {
   return typeof b === "string" ? new TextEncoder().encode(b) : b;
 }
 
-/** pause waits, and says whether it did so to the end. */
+/** pause sleeps, and reports whether it slept for the full time. */
 export async function pause(ms: number, signal: AbortSignal): Promise<boolean> {
   await wait(ms, undefined, { signal }).catch(() => undefined);
   return !signal.aborted;
 }
 
-/** until waits to be woken by way of a list; it fails with the signal. */
+/** until joins a wait list and waits to be woken. It rejects if the signal aborts. */
 export function until(list: (() => void)[], signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) {
@@ -211,7 +214,7 @@ export function until(list: (() => void)[], signal?: AbortSignal): Promise<void>
   });
 }
 
-/** wake wakes all who wait by way of a list. */
+/** wake wakes every waiter on a list. */
 export function wake(list: (() => void)[]): void {
   list.splice(0).forEach((fn) => fn());
 }

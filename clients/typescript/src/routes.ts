@@ -5,7 +5,7 @@ import type { WatchEvent, WatchOptions } from "./watch.js";
 
 const shunForMs = 10_000;
 
-/** Pool orders the controllers' addresses: the leader first when it is known, those that did not answer last. */
+/** Pool orders the controllers' addresses: the leader first if it is known, unresponsive ones last. */
 export class Pool {
   private first: string | undefined;
   private readonly shunned = new Map<string, number>();
@@ -36,7 +36,7 @@ export class Pool {
 
 type Watch = (o: WatchOptions, failed: (err: unknown) => void) => AsyncIterable<WatchEvent>;
 
-/** Routes knows where the partitions of the topics are that calls were about: one watch for each topic. */
+/** Routes tracks the partition owners of the topics that calls have used, with one watch per topic. */
 export class Routes {
   private readonly tables = new Map<string, Table>();
   private readonly end = new AbortController();
@@ -58,7 +58,7 @@ export class Routes {
   }
 }
 
-/** Table is the routes of one topic. */
+/** Table holds the routes of one topic. */
 class Table {
   private known = false;
   private failed: unknown;
@@ -112,8 +112,8 @@ class Table {
   }
 
   /**
-   * agents are the owners of the topic's partitions, each as often the first as it has partitions, then other living nodes, then those that
-   * drain. One that a call has to go through comes before all.
+   * agents returns the owners of the topic's partitions, then other live nodes, then draining ones. Each owner comes
+   * first in proportion to its partitions. A node that the call must go through precedes all others.
    */
   async agents(patienceMs: number, signal?: AbortSignal, through?: string): Promise<string[]> {
     const start = Date.now();

@@ -1,21 +1,21 @@
 import type { Change } from "./gen/naradplane/v1/types_pb.js";
 
 export interface WatchOptions {
-  /** Names; none is all topics. */
+  /** The names of the topics to watch; all by default. */
   topics?: string[];
-  /** The revision of the last event that was handled before; 0n begins with a snapshot. */
+  /** Resume after this revision, that of the last event handled. 0n starts with a snapshot. */
   after?: bigint;
-  /** How long a stream may be silent before another one is opened; 10000 unless it is given. */
+  /** How long a stream may be silent before it is reopened; 10000 by default. */
   idleMs?: number;
   signal?: AbortSignal;
 }
 
 /** One step of a watch. */
 export interface WatchEvent {
-  /** What the watcher has seen once it has handled the event. */
+  /** The watcher's position after this event. */
   revision: bigint;
-  /** Whether changes are the whole state at revision: what was folded before is void. */
+  /** Whether changes hold the whole state at revision. If so, discard the state built from earlier events. */
   reset: boolean;
-  /** All that the revision changed; may be empty. */
+  /** The revision's changes; may be empty. */
   changes: Change[];
 }
