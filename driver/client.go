@@ -93,7 +93,7 @@ func callError(call string, err error) error {
 	case errors.As(err, &e) && e.IsRemote() && e.Code() == connect.CodeUnimplemented:
 		return fmt.Errorf("%s: %w: %s", call, errors.ErrUnsupported, e.Message())
 	case errors.As(err, &e) && e.IsRemote() && e.Message() != "":
-		return fmt.Errorf("%s: the driver says: %s", call, e.Message())
+		return fmt.Errorf("%s: driver error: %s", call, e.Message())
 	}
 	return fmt.Errorf("%s: %w", call, err)
 }
@@ -117,7 +117,8 @@ func (c *Client) open(ctx context.Context, p Partition, fresh bool, sequence uin
 	return callError("open", err)
 }
 
-// OpenLate is an Open that was overtaken by all other calls, as when a connection was slow. The driver must refuse it. For tests.
+// OpenLate sends an Open with a sequence number below those of all other calls, as if a slow connection had delayed it.
+// The driver must refuse it. It is intended for tests.
 func (c *Client) OpenLate(ctx context.Context, p Partition) error { return c.open(ctx, p, false, 1) }
 
 // Freeze implements Driver.

@@ -107,7 +107,7 @@ func TestErrorsAreTheDriversWords(t *testing.T) {
 	r := &recorder{err: errors.New("disk 3 is missing")}
 	c := serve(t, driver.Handler(r))
 	err := c.Close(context.Background(), driver.Partition{Name: "tenants/3", Directory: "/data/3"})
-	if err == nil || err.Error() != "close: the driver says: disk 3 is missing" {
+	if err == nil || err.Error() != "close: driver error: disk 3 is missing" {
 		t.Errorf("got %v", err)
 	}
 	if err := c.Close(context.Background(), driver.Partition{Name: "tenants/3", Directory: "data/3"}); err == nil || len(r.calls) != 1 {

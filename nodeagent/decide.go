@@ -304,9 +304,9 @@ func MayCreate(v transfer.MoveView, self cluster.NodeID, epoch cluster.Epoch) (o
 	case a.Owner != self:
 		return false, "it is owned by " + string(a.Owner)
 	case a.OwnerEpoch != epoch:
-		return false, fmt.Sprintf("this node owns it since epoch %d, not %d", a.OwnerEpoch, epoch)
+		return false, fmt.Sprintf("this node has owned it since epoch %d, not %d", a.OwnerEpoch, epoch)
 	case a.Opened:
-		return false, "it was opened already"
+		return false, "it was already opened"
 	}
 	return true, ""
 }

@@ -277,12 +277,13 @@ func (s *session) accept(ctx context.Context, e enrolment, inc cluster.Incarnati
 			return err
 		}
 		if have != "" {
-			s.log.Warn("the controllers were restored from a backup: this directory belongs to their cluster from now on",
+			s.log.Warn("the controllers were restored from a backup: this directory now belongs to their cluster",
 				zap.String("from", string(have)), zap.String("cluster", string(e.cluster)))
 		}
 	default:
 		return cluster.Errorf(cluster.ReasonForeignStore,
-			"data directory %s belongs to cluster %s, the controllers are of cluster %s: correct controllers, or give this node another data_dir",
+			"data directory %s belongs to cluster %s, but the controllers belong to cluster %s: "+
+				"correct agent.controllers, or give this node another data_dir",
 			s.cfg.DataDir, have, e.cluster)
 	}
 	if err := s.db.setRefused(false); err != nil {
@@ -316,7 +317,7 @@ func (s *session) claim(ctx context.Context, inc cluster.Incarnation) error {
 		if err == nil {
 			return nil
 		}
-		s.setProblem("telling the restored controllers what this node holds: %v", err)
+		s.setProblem("reporting this node's copies to the restored controllers: %v", err)
 		s.log.Warn("copies not claimed yet, retrying", zap.Error(err))
 		if !b.Wait(ctx) {
 			return ctx.Err()

@@ -92,7 +92,7 @@ func (a *Agent) awaitRegistration(ctx context.Context) {
 	select {
 	case <-a.registeredFirst:
 	case <-t.C:
-		a.log.Warn("no controller has registered this agent yet: serving what it owned last")
+		a.log.Warn("no controller has registered this agent yet: serving the partitions that it last owned")
 	case <-ctx.Done():
 	}
 }
@@ -140,7 +140,7 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 		a.setBack.mu.Lock()
 		a.setBack.found = true
 		a.setBack.mu.Unlock()
-		a.log.Error("the data directory is an older copy: the cluster knows later starts of this agent",
+		a.log.Error("the data directory is an older copy: the cluster has seen later incarnations of this agent",
 			zap.Uint64("incarnation", uint64(inc)), zap.Uint64("known", uint64(self.Incarnation)))
 	}
 	return self.Incarnation, nil
@@ -161,7 +161,7 @@ func (a *Agent) reached(known []cluster.PartitionOffset) {
 	older, err := a.db.Older()
 	copies, cerr := a.store.Copies()
 	if err = errors.Join(err, cerr); err != nil {
-		a.log.Error("copies can't be compared with what the cluster knows", zap.Error(err))
+		a.log.Error("cannot compare the copies with the cluster's state", zap.Error(err))
 		return
 	}
 	unknown := map[cluster.PartitionID]store.Identity{}

@@ -43,7 +43,7 @@ func (l *Life) Run(log *zap.Logger, release func() error, goroutines ...func() e
 	go func() {
 		<-l.Stopping.Done()
 		if err := l.Err(); err != nil {
-			log.Error("consensus stops", zap.Error(err))
+			log.Error("consensus is stopping", zap.Error(err))
 		}
 		wg.Wait()
 		l.closeErr = release()

@@ -96,7 +96,7 @@ func testMembers(t *testing.T, f Factory) {
 	Propose(t, c, "four voters")
 	Alike(t, c)
 	leader := Leader(t, c)
-	Eventually(t, "the leader hears of all members, none lags", func() bool {
+	Eventually(t, "all members are active and caught up", func() bool {
 		return !slices.ContainsFunc(c.Backend(leader).Status().Members, func(m consensus.MemberStatus) bool { return !m.Active || m.Lag != 0 })
 	})
 	wantVoters(t, c, others(c)...)
@@ -202,7 +202,7 @@ func testTransfer(t *testing.T, f Factory) {
 	c := f(t, 3, never)
 	// A member that has just started may not be ready yet to lead.
 	transfer := func(from int, to consensus.ID) (err error) {
-		Eventually(t, "somebody is ready to lead", func() bool {
+		Eventually(t, "a voter is ready to lead", func() bool {
 			err = c.Backend(from).TransferLeadership(Context(t), to)
 			return !errors.Is(err, consensus.ErrNotReady)
 		})

@@ -93,7 +93,7 @@ func Eventually(t testing.TB, what string, cond func() bool) {
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			t.Fatalf("after %v still not: %s", Patience, what)
+			t.Fatalf("timed out after %v waiting for: %s", Patience, what)
 		}
 	}
 }
@@ -170,7 +170,7 @@ func wantEnd(t testing.TB, b consensus.Backend, want error) {
 	select {
 	case <-b.Done():
 	case <-time.After(Patience):
-		t.Fatalf("a member goes on that should end with %v", want)
+		t.Fatalf("a member is still running, want it to stop with %v", want)
 	}
 	if err := b.Err(); !errors.Is(err, want) {
 		t.Fatalf("it stopped because of %v, want %v", err, want)

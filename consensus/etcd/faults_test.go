@@ -279,7 +279,9 @@ func TestWipedController(t *testing.T) {
 	node, err := etcd.New(cfg, c.log)
 	must(t, err)
 	defer node.Close()
-	if _, err := node.Start(consensustest.Context(t), consensustest.Open(&consensustest.Disk{})); !errors.Is(err, etcd.ErrForeign) || !strings.Contains(err.Error(), "a name of its own") {
+	if _, err := node.Start(consensustest.Context(t),
+		consensustest.Open(&consensustest.Disk{})); !errors.Is(err, etcd.ErrForeign) ||
+		!strings.Contains(err.Error(), "a different name") {
 		t.Errorf("a second controller of one name: %v", err)
 	}
 	must(t, c.hosts[0].backend.Stop())

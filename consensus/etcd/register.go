@@ -133,7 +133,8 @@ func (b *Backend) taken(have controllerRecord) error {
 		b.takenSince = time.Now()
 	}
 	if time.Since(b.takenSince) > takenFor {
-		return fatal("%w: controller %s runs at %s, with a data directory of its own: give this one a name of its own", ErrForeign, b.cfg.Name, have.Address)
+		return fatal("%w: controller %s runs at %s with another data directory: give this one a different name",
+			ErrForeign, b.cfg.Name, have.Address)
 	}
 	return fmt.Errorf("controller %s still runs at %s", b.cfg.Name, have.Address)
 }

@@ -159,8 +159,8 @@ func (n *Node) refuseForeign(boot *raftv1.Bootstrap, by string) error {
 	for _, m := range boot.GetMembers() {
 		if m.GetName() == n.cfg.Name {
 			if n.runsElsewhere(m) {
-				return &misnamedError{fmt.Sprintf("controller %s runs at %s, with a data directory of its own: give this one a name of its own, "+
-					"and start it with --join", n.cfg.Name, m.GetAddress())}
+				return &misnamedError{fmt.Sprintf("controller %s runs at %s with another data directory: "+
+					"give this one a different name, and start it with --join", n.cfg.Name, m.GetAddress())}
 			}
 			return fmt.Errorf("%w: %s knows %q with store id %s, but the directory %s has store id %s: its disk was wiped or belongs to "+
 				"another controller; if the old data is lost, %s", ErrForeignStore, by, n.cfg.Name, m.GetStoreId(), n.cfg.DataDir, n.dir.storeID, remedy)

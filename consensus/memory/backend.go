@@ -49,7 +49,7 @@ func (c *Cluster) Start(id consensus.ID, sm consensus.StateMachine) (*Backend, e
 		return nil, consensus.ErrRemoved
 	}
 	if c.mu.nodes[id] != nil {
-		return nil, fmt.Errorf("member %d runs already", id)
+		return nil, fmt.Errorf("member %d is already running", id)
 	}
 	b := &Backend{c: c, id: id, sm: sm, stopping: make(chan struct{}), done: make(chan struct{})}
 	b.mu.results = map[uint64]chan any{}
@@ -152,7 +152,7 @@ func (b *Backend) restore() error {
 	}
 	b.c.mu.Unlock()
 	if best == nil {
-		return errors.New("restore: no member has what was compacted")
+		return errors.New("restore: no member has the compacted entries")
 	}
 	snap, err := best.sm.Snapshot()
 	if err != nil {

@@ -78,7 +78,7 @@ func (b *Backend) change(ctx context.Context, edit func(*conf) error) error {
 func (b *Backend) AddLearner(ctx context.Context, m consensus.Member) error {
 	return b.change(ctx, func(cf *conf) error {
 		if cf.Removed[m.ID] || m.ID == 0 {
-			return fmt.Errorf("member id %d was removed and never comes back", m.ID)
+			return fmt.Errorf("member id %d was removed and cannot be reused", m.ID)
 		}
 		if old, ok := cf.Members[m.ID]; ok {
 			if old.Name == m.Name && old.Address == m.Address && old.StoreID == m.StoreID {

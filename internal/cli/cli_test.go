@@ -423,7 +423,8 @@ func TestDryRunWithBlockersIsARefusal(t *testing.T) {
 func TestCancelThatIsTooLateIsARefusal(t *testing.T) {
 	a := serveAnswers(t)
 	a.says(&planev1.CancelMoveResponse{Outcome: &planev1.Outcome{MoveId: 9, Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED, Source: "a", Destination: "b"}})
-	run(t, "", "cluster", "move", "cancel", "orders/3", "--addr", a.address).is(t, codeRefused, "too late: move 9 of orders/3 had ended (flipped, from a to b)")
+	run(t, "", "cluster", "move", "cancel", "orders/3", "--addr", a.address).is(t, codeRefused,
+		"too late: move 9 of orders/3 had already ended (flipped, from a to b)")
 }
 
 func TestSettingsAreParsedByTheirKind(t *testing.T) {

@@ -144,7 +144,7 @@ func (a *app) explain(err error) error {
 		}
 		said := fmt.Errorf("%w (%s)", err, a.remedy(nobody, flag))
 		if a.toAgents && nobody.Party == "controller" {
-			said = fmt.Errorf("%w; agents serve without controllers, too: --agent HOST:PORT", said)
+			said = fmt.Errorf("%w; to reach an agent without the controllers, use --agent HOST:PORT", said)
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
 			return withCode(codeTimeout, said)

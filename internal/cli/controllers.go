@@ -84,7 +84,7 @@ then the command is refused and reports the lag in entries.`,
 			req := &planev1.PromoteControllerRequest{Name: args[0]}
 			return show(cmd.Context(), a, clients.PromoteController, req, func(w io.Writer, m *planev1.PromoteControllerResponse) {
 				if m.GetAlready() {
-					fmt.Fprintf(w, "%s is a voter already\n", args[0])
+					fmt.Fprintf(w, "%s is already a voter\n", args[0])
 				} else {
 					fmt.Fprintf(w, "%s is a voter\n", args[0])
 				}
@@ -122,7 +122,7 @@ func (a *app) transferCommand() *cobra.Command {
 				req.To = args[0]
 			}
 			return show(cmd.Context(), a, clients.TransferLeadership, req, func(w io.Writer, m *planev1.TransferLeadershipResponse) {
-				fmt.Fprintf(w, "%s leads\n", m.GetLeader())
+				fmt.Fprintf(w, "%s is the leader\n", m.GetLeader())
 			})
 		},
 	}

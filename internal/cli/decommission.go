@@ -113,7 +113,7 @@ func (d *decommission) runDry(ctx context.Context) error {
 	case m.GetAccepted():
 		return &exitError{code: codeRefused, word: "blocked", err: fmt.Errorf("the drain of %s would start, but cannot finish until this is fixed: %s", names, blockers)}
 	}
-	return withCode(codeRefused, fmt.Errorf("%s could not leave: %s", names, blockers))
+	return withCode(codeRefused, fmt.Errorf("%s cannot be decommissioned: %s", names, blockers))
 }
 
 func dryRunTable(w io.Writer, m *planev1.DecommissionResponse) {

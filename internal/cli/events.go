@@ -92,10 +92,11 @@ func (e *events) table(w io.Writer, m *planev1.ListEventsResponse) {
 		row(w, e.cells(v)...)
 	}
 	if e.node != "" && len(m.GetEvents()) == 0 {
-		fmt.Fprintf(w, "no event is about a node %s\n", e.node)
+		fmt.Fprintf(w, "no events for node %s\n", e.node)
 	}
 	if n := m.GetNewestId(); n > 0 {
-		fmt.Fprintf(w, "%d of %d that are kept (at most %d)\n", len(m.GetEvents()), n-m.GetOldestId()+1, m.GetKeptLimit())
+		fmt.Fprintf(w, "%d of %d retained events (limit %d)\n",
+			len(m.GetEvents()), n-m.GetOldestId()+1, m.GetKeptLimit())
 	}
 }
 

@@ -188,7 +188,8 @@ func setPosition(req *nodev1.ResetGroupRequest, to string, now time.Time) error 
 	}
 	t, err := parseSince(to, now)
 	if err != nil {
-		return fmt.Errorf("--to %q is none of: start, end, an offset such as 1234, a time such as %s, or how long ago, such as 2h", to, now.UTC().Format(time.RFC3339))
+		return fmt.Errorf("--to %q: must be start, end, an offset such as 1234, "+
+			"a time such as %s, or a duration ago, such as 2h", to, now.UTC().Format(time.RFC3339))
 	}
 	req.To = &nodev1.ResetGroupRequest_Time{Time: timestamppb.New(t)}
 	return nil

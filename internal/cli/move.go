@@ -76,8 +76,9 @@ func (a *app) moveCancelCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cancel TOPIC/INDEX",
 		Short: "Cancel a move that has not completed",
-		Long: `Cancel a move. The answer is definite: cancelled, and the owner stays, or too late, and how the
-move had ended (exit code 3). The planner may start it again; pause it to prevent that.
+		Long: `Cancel a move. Either the move is cancelled and the owner is unchanged, or it has already ended and
+the command reports its outcome (exit code 3). The planner may start the move again; pause rebalancing
+to prevent that.
 
 For a store's partition, cancelling also interrupts a hung stop, check or start command. If a failed
 start changed the files on the destination, --accept-loss returns to the source's original copy.`,
@@ -101,8 +102,9 @@ start changed the files on the destination, --accept-loss returns to the source'
 			})
 			if err == nil && !m.GetCancelled() && !m.GetReturning() {
 				o := m.GetOutcome()
-				return withCode(codeRefused, fmt.Errorf("too late: move %d of %s had ended (%s, from %s to %s)", o.GetMoveId(),
-					partitionName(p), enumWord(o.GetKind(), "OUTCOME_KIND_"), o.GetSource(), o.GetDestination()))
+				return withCode(codeRefused, fmt.Errorf("too late: move %d of %s had already ended (%s, from %s to %s)",
+					o.GetMoveId(), partitionName(p), enumWord(o.GetKind(), "OUTCOME_KIND_"),
+					o.GetSource(), o.GetDestination()))
 			}
 			return err
 		}),
@@ -134,7 +136,8 @@ the service did not start on the destination.`,
 				if e := v.GetProgress().GetLastError(); e != "" {
 					was += ": " + e
 				}
-				fmt.Fprintf(w, "%s tries again to take %s (it was %s)\n", v.GetAssignment().GetTarget(), partitionName(p), was)
+				fmt.Fprintf(w, "%s is retrying the move of %s (it was %s)\n",
+					v.GetAssignment().GetTarget(), partitionName(p), was)
 			})
 		}),
 	}
@@ -231,15 +234,18 @@ func (p *promotion) run(ctx context.Context) error {
 func (p *promotion) ended(as *planev1.Assignment, m *planev1.GetAssignmentResponse, hwm uint64) error {
 	o := m.GetOutcome()
 	if o.GetKind() != planev1.OutcomeKind_OUTCOME_KIND_FORCED {
-		return withCode(codeRefused, fmt.Errorf("%s was not promoted: the move ended otherwise (%s)", p.name, enumWord(o.GetKind(), "OUTCOME_KIND_")))
+		return withCode(codeRefused, fmt.Errorf("%s was not promoted: the move had a different outcome (%s)",
+			p.name, enumWord(o.GetKind(), "OUTCOME_KIND_")))
 	}
 	return p.print(m, func(w io.Writer) {
 		leo := o.GetPromotedLeo()
 		fmt.Fprintf(w, "%s is promoted: %s owns it, up to offset %d (exclusive)\n", p.name, as.GetTarget(), leo)
 		if n := o.GetMissingAtMost(); n > 0 {
-			fmt.Fprintf(w, "lost: at most %s, offsets %d to %d (exclusive); they come back when the disk of %s does\n", plural(int(n), "record"), leo, leo+n, as.GetOwner())
+			fmt.Fprintf(w, "lost: at most %s, offsets %d to %d (exclusive); "+
+				"they are salvaged if the disk of %s returns\n", plural(int(n), "record"), leo, leo+n, as.GetOwner())
 		} else if p.acceptLoss && hwm == 0 {
-			fmt.Fprintf(w, "lost: what %s acknowledged from offset %d on is not known; it comes back when its disk does\n", as.GetOwner(), leo)
+			fmt.Fprintf(w, "lost: any records that %s acknowledged from offset %d onward; "+
+				"they are salvaged if its disk returns\n", as.GetOwner(), leo)
 		}
 	})
 }

@@ -20,22 +20,22 @@ func (a *app) movesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "moves",
 		Short: "List in-flight, blocked and completed moves",
-		Long: `List moves in flight and partitions that should move and can't, with the reason.
+		Long: `List in-flight moves, and blocked partitions with the reason that they cannot move.
 
-Phases: pending (the destination has not begun), catching up (copying while the source accepts
-writes), frozen (the fixed tail is copied and verified), flipping, opening, waiting (an attempt
-failed, the next one comes by itself), blocked (the error names what is needed).
+Phases: pending (the destination has not started), catching up (copying while the source accepts
+writes), frozen (the remaining tail is copied and verified), flipping, opening, waiting (an attempt
+failed and is retried automatically), blocked (the error names the remedy).
 
-FROZEN is for how long the partition takes no writes already. Before that, of a Redis or another
-service, it is about how long its clients are going to wait: ~3s.
+FROZEN is how long the partition has been frozen for writes. Before the freeze, for Redis and other
+services, it shows the expected client pause, such as ~3s.
 
-The time for all of it is what is left at the rates at which destinations copy; the last line says how it
-was estimated.
+The total time is estimated from the remaining bytes and the destinations' copy rates. The last line
+shows the basis of the estimate.
 
---history adds ended moves with what they cost: bytes, time, the freeze, and how much was read
-while frozen, which is the tail and not the partition. The newest 10000 are kept.
-FREEZE ends at the flip. DOWNTIME is what clients saw: from the start of the final freeze until the
-destination served. A dash means unknown.`,
+--history adds completed moves with their bytes, duration, freeze time and bytes read during the
+freeze (only the tail, not the whole partition). The newest 10000 are kept.
+FREEZE ends at the flip. DOWNTIME is the pause that clients saw, from the start of the final freeze
+until the destination served the partition. A dash means unknown.`,
 		Example: "  naradctl-plane cluster moves\n  naradctl-plane cluster moves --watch\n  naradctl-plane cluster moves --history -o wide",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {
@@ -74,12 +74,13 @@ func (a *app) movesTable(w io.Writer, m *planev1.ListMovesResponse, history bool
 	}
 	blockedTable(w, m.GetBlocked())
 	if e := m.GetEstimate(); e.GetMovesInFlight()+e.GetMovesWaiting() > 0 {
-		fmt.Fprintf(w, "\n%d in flight, %d wait; %s\n", e.GetMovesInFlight(), e.GetMovesWaiting(), estimateLine(e))
+		fmt.Fprintf(w, "\n%d in flight, %d waiting; %s\n", e.GetMovesInFlight(), e.GetMovesWaiting(), estimateLine(e))
 	}
 	if history {
 		fmt.Fprintln(w)
 		a.historyTable(w, m.GetHistory())
-		fmt.Fprintf(w, "%d of %d ended moves that are kept (at most %d)\n", len(m.GetHistory()), m.GetHistoryKept(), m.GetHistoryKeptLimit())
+		fmt.Fprintf(w, "%d of %d retained moves (limit %d)\n",
+			len(m.GetHistory()), m.GetHistoryKept(), m.GetHistoryKeptLimit())
 	}
 }
 

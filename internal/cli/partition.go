@@ -57,7 +57,8 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 				case m.GetOwner():
 					fmt.Fprintf(w, "%s is the owner of %s\n", from, partitionName(p))
 				case wait:
-					fmt.Fprintf(w, "what %s held of %s is in the topic again, and its copy is removed\n", from, partitionName(p))
+					fmt.Fprintf(w, "%s salvaged its copy of %s into the topic, and deleted the copy\n",
+						from, partitionName(p))
 				default:
 					fmt.Fprintf(w, "%s is salvaging its copy of %s (move %d), and then deletes it\n", from, partitionName(p), m.GetMoveId())
 				}

@@ -151,11 +151,11 @@ func estimateLine(e *planev1.Estimate) string {
 	if e.GetEta() == nil {
 		return left + "; time " + e.GetBasis()
 	}
-	about := "less than a second"
+	about := "under 1s"
 	if e.GetEta().AsDuration() >= time.Second {
 		about = "about " + duration(e.GetEta())
 	}
-	return fmt.Sprintf("%s; %s, by %s", left, about, e.GetBasis())
+	return fmt.Sprintf("%s; %s, based on %s", left, about, e.GetBasis())
 }
 
 const whyNotLong = `Explain why a partition does or does not move, and which placement rules apply to it.

@@ -67,7 +67,7 @@ func (a *app) saveSnapshot(ctx context.Context, file, dir string) (h fsm.BackupH
 	defer cancel()
 	part, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".part-*")
 	if err != nil {
-		return h, 0, fmt.Errorf("make the backup's file: %w", err)
+		return h, 0, fmt.Errorf("create the backup file: %w", err)
 	}
 	defer func() {
 		_ = part.Close()
@@ -99,7 +99,7 @@ func (a *app) saveSnapshot(ctx context.Context, file, dir string) (h fsm.BackupH
 		return h, 0, fmt.Errorf("sync the backup: %w", err)
 	}
 	if err := os.Rename(part.Name(), file); err != nil {
-		return h, 0, fmt.Errorf("name the backup: %w", err)
+		return h, 0, fmt.Errorf("rename the backup file: %w", err)
 	}
 	return h, size, datadir.Sync(filepath.Dir(file))
 }

@@ -114,7 +114,7 @@ func (a *app) testStore(ctx context.Context, address string, s storeTest) error 
 		a.showCheck(r)
 	})
 	if left, _ := os.ReadDir(dir); err != nil && len(left) > 0 {
-		return fmt.Errorf("%w; see what is left in %s", err, dir)
+		return fmt.Errorf("%w; its files are left in %s", err, dir)
 	}
 	if err := errors.Join(err, remove()); err != nil {
 		return err
@@ -122,7 +122,7 @@ func (a *app) testStore(ctx context.Context, address string, s storeTest) error 
 	if failed > 0 {
 		return withCode(codeRefused, fmt.Errorf("%d of %s failed: do not move data with this driver yet", failed, plural(tried, "check")))
 	}
-	fmt.Fprintf(a.stdout, "all is well with %s\n", plural(tried, "check"))
+	fmt.Fprintf(a.stdout, "%s passed\n", plural(tried, "check"))
 	return nil
 }
 
@@ -154,7 +154,7 @@ func (s storeTest) directory() (dir string, remove func() error, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return dir, func() error { return os.RemoveAll(dir) }, os.MkdirAll(dir, 0o755)
 	case err == nil && len(entries) > 0:
-		err = fmt.Errorf("%s is not empty: name a directory that the test may fill", dir)
+		err = fmt.Errorf("%s is not empty: the test needs an empty scratch directory", dir)
 	}
 	return dir, func() error {
 		made, err := filepath.Glob(filepath.Join(dir, "*"))
@@ -243,7 +243,8 @@ To stop the services instead, use "topic delete".`,
 			req := &planev1.ReleaseDirectoryRequest{Topic: args[0]}
 			return withBlockers(show(cmd.Context(), a, clients.ReleaseDirectory, req, func(w io.Writer, m *planev1.ReleaseDirectoryResponse) {
 				for i, d := range m.GetDirectories() {
-					fmt.Fprintf(w, "%s is yours again: %s on %s\n", cluster.FormatPartition(args[0], uint32(i)), d.GetDirectory(), d.GetNodeId())
+					fmt.Fprintf(w, "%s is released: %s on %s\n",
+						cluster.FormatPartition(args[0], uint32(i)), d.GetDirectory(), d.GetNodeId())
 				}
 			}))
 		},
@@ -384,7 +385,7 @@ func (r *replacement) foresee(w io.Writer, m *planev1.ReplacePartitionResponse) 
 // later is what to know beside that.
 func (r *replacement) later(w io.Writer, m *planev1.ReplacePartitionResponse) {
 	for _, n := range m.GetEarlierOwners() {
-		fmt.Fprintf(w, "%s still has a copy from before %s moved away from there\n", n, r.name())
+		fmt.Fprintf(w, "%s still has a copy from before %s moved off it\n", n, r.name())
 	}
 	for _, h := range m.GetHindrances() {
 		fmt.Fprintf(w, "before a move: %s\n", h)
@@ -397,7 +398,8 @@ func (r *replacement) opened(ctx context.Context, p *planev1.Partition) error {
 		m, err := r.readMove(ctx, p, 0)
 		return err == nil && m.GetAssignment().GetOpened(), err
 	}, func(context.Context) error {
-		return withCode(codeTimeout, fmt.Errorf("%s is %s on %s from now on, and is not served yet; see: naradctl-plane cluster status", r.name(), r.what(), r.req.GetNodeId()))
+		return withCode(codeTimeout, fmt.Errorf("%s is %s on %s, but is not served yet; "+
+			"see: naradctl-plane cluster status", r.name(), r.what(), r.req.GetNodeId()))
 	})
 }
 

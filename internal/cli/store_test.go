@@ -69,7 +69,7 @@ func TestStoreTestOfNothing(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{address}, codeError, "the driver does not answer: describe: the driver says: not now"},
+		{[]string{address}, codeError, "the driver does not answer: describe: driver error: not now"},
 		{[]string{"unix:" + full + "/a.sock"}, codeError, "/a.sock"},
 		{[]string{full + "/a.sock"}, codeUsage, "unix:/path"},
 		{[]string{"exec:/nowhere.yaml"}, codeUsage, "/nowhere.yaml"},

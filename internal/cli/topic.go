@@ -169,14 +169,15 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete NAME", SuggestFor: []string{"remove", "rm", "drop"},
 		Short: "Delete a topic",
-		Long: `Delete a topic and end its moves. The data is set aside on its nodes, and removed after the setting
-reclaim_after, a minute by default. A topic that is created again under the same name shares nothing with it.
+		Long: `Delete a topic and end its moves. Its data is quarantined on its nodes and deleted after reclaim_after,
+one minute by default. A new topic with the same name shares nothing with it.
 
 A store's services are stopped and their files deleted in the same way, except that adopted data stays
 quarantined until "cluster partition discard". "store release" leaves services and files untouched.
-On a terminal you are asked first.
+On a terminal, the command asks for confirmation.
 
-Topics that follow it keep it from being deleted. --detach leaves them the records that they have taken, and makes them topics of their own.`,
+A topic that has followers cannot be deleted without --detach, which turns them into independent topics
+that keep the records they have replicated.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.DeleteTopicRequest{Name: args[0], Detach: detach}
 			if !yes && interactive(cmd.InOrStdin(), a.stderr) {
@@ -203,7 +204,7 @@ func (a *app) confirmDeletion(cmd *cobra.Command, topic string) error {
 	}
 	question := fmt.Sprintf("Delete topic %s with the records of %s?", topic, plural(int(m.GetTopic().GetPartitions()), "partition"))
 	if store := m.GetTopic().GetStore(); store != "" {
-		question = fmt.Sprintf("End the %s of %s and delete their files (store release %s keeps them)?",
+		question = fmt.Sprintf("Stop the %s of %s and delete their files (store release %s keeps them)?",
 			plural(int(m.GetTopic().GetPartitions()), store+" service"), topic, topic)
 	}
 	if m.GetTopic().GetAdopted() != nil {
@@ -257,11 +258,12 @@ func printFill(w io.Writer, topic, from string, m *nodev1.FillTopicResponse, dry
 	case m.GetRecords() == 0:
 		fmt.Fprintf(w, "%s has nothing that %s has lost\n", from, topic)
 	case dryRun && m.GetRestored() == 0:
-		fmt.Fprintf(w, "dry run: %s would come back from %s; nothing was changed\n", what, from)
+		fmt.Fprintf(w, "dry run: %s would be restored from %s; nothing was changed\n", what, from)
 	default:
-		fmt.Fprintf(w, "%s: %d of %s are back from %s\n", topic, m.GetRestored(), what, from)
+		fmt.Fprintf(w, "%s: %d of %s restored from %s\n", topic, m.GetRestored(), what, from)
 	}
 	if len(m.GetUnavailable()) > 0 {
-		fmt.Fprintf(w, "some partitions can't be filled now, run it again: %s\n", strings.Join(m.GetUnavailable(), "; "))
+		fmt.Fprintf(w, "some partitions cannot be filled now; retry later: %s\n",
+			strings.Join(m.GetUnavailable(), "; "))
 	}
 }

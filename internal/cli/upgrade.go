@@ -49,7 +49,7 @@ func upgradeTable(w io.Writer, m *planev1.GetUpgradeResponse) {
 	}
 	switch {
 	case m.GetLevel() >= m.GetNewest():
-		fmt.Fprintf(w, "the state uses level %d: every controller needs a version that knows it\n", m.GetLevel())
+		fmt.Fprintf(w, "the state uses level %d: every controller needs a version that supports it\n", m.GetLevel())
 	case behind > 0:
 		fmt.Fprintf(w, "the state uses level %d of %d: upgrade the other controllers; a downgrade is still possible\n", m.GetLevel(), m.GetNewest())
 	default:

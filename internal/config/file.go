@@ -143,7 +143,7 @@ func (f *file) entry(k, v *yaml.Node, name string, merges int) {
 	}
 	if first, ok := f.line[name]; ok {
 		if merges == 0 {
-			f.fault(k, "%s is in line %d already: keep one of them", name, first)
+			f.fault(k, "%s is already set in line %d: keep one of them", name, first)
 		}
 		return
 	}

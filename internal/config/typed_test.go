@@ -74,9 +74,9 @@ func TestWhatMayMeanTwoThingsIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		"agent: {segment_bytes: '1,5GiB'}":                  `agent.segment_bytes: "1,5GiB" is not a size: the comma may separate thousands or decimals; write 1.5GiB or 15GiB (FILE, line 1)`,
 		"agent: {min_disk_free: 0.5}":                       "a fraction needs a unit",
-		"agent:\n  zone: a\n  Zone: b":                      "FILE, line 3: agent.zone is in line 2 already",
-		"agent: {zone: a}\nAgent: {zone: b}":                "line 2: agent is in line 1 already",
-		"agent: {zone: a}\nagent.zone: b":                   "line 2: agent.zone is in line 1 already",
+		"agent:\n  zone: a\n  Zone: b":                      "FILE, line 3: agent.zone is already set in line 2",
+		"agent: {zone: a}\nAgent: {zone: b}":                "line 2: agent is already set in line 1",
+		"agent: {zone: a}\nagent.zone: b":                   "line 2: agent.zone is already set in line 1",
 		"agent: {node_id: 012}":                             `012 without quotes is 10 to YAML: write "012", or "10" if that is meant`,
 		"agent: {node_id: 12e3}":                            `write "12e3", or "12000"`,
 		"agent: {zone: 1.10}":                               `write "1.10", or "1.1"`,

@@ -63,7 +63,8 @@ func (c *Controller) AdoptDirectory(ctx context.Context, req *planev1.AdoptDirec
 	case exists && (t.Store != store || t.Adopted != at):
 		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s already exists and is not %s on %s", topic, at.Path, at.Node)
 	case moved != "":
-		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s was %s on %s, and has moved since: %s has it", topic, at.Path, at.Node, moved)
+		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s was %s on %s, and has since moved to %s",
+			topic, at.Path, at.Node, moved)
 	}
 	if !exists {
 		t = cluster.Topic{Name: topic, Partitions: 1, Store: store, Adopted: at, BalanceOff: balanceOffByDefault(nodes, store)}

@@ -96,7 +96,8 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 			t.Error("an agent was asked to release what moves")
 		}
 		l.flip(l.moving()[0], true)
-		if e := l.refused(cluster.ReasonAlreadyExists)(adopt("main", at, true)); !strings.Contains(e.Error(), "b has it") {
+		e := l.refused(cluster.ReasonAlreadyExists)(adopt("main", at, true))
+		if !strings.Contains(e.Error(), "has since moved to b") {
 			t.Errorf("%v does not say where it is", e)
 		}
 

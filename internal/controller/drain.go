@@ -122,7 +122,8 @@ func (c *Controller) depart(ctx context.Context, w snapshot.State, n cluster.Nod
 	if n.Voter != "" && c.backend.Status().Keeper == "" {
 		if err := c.removeMember(ctx, w, n.Voter, false); err != nil {
 			if cluster.ReasonOf(err) == cluster.ReasonBlocked {
-				c.log.Warn("drained node stays for its controller", zap.String("node", string(n.ID)), zap.Error(err))
+				c.log.Warn("drained node not removed: its controller cannot be removed yet",
+					zap.String("node", string(n.ID)), zap.Error(err))
 				return nil
 			}
 			return err
@@ -136,7 +137,7 @@ func (c *Controller) depart(ctx context.Context, w snapshot.State, n cluster.Nod
 		return err
 	}
 	if r.Err != nil {
-		c.log.Info("removal refused; looked at again", zap.String("node", string(n.ID)), zap.Error(r.Err))
+		c.log.Info("node removal refused; will retry", zap.String("node", string(n.ID)), zap.Error(r.Err))
 		return nil
 	}
 	c.live.Remove(n.ID)

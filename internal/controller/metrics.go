@@ -26,7 +26,7 @@ type instruments struct {
 // The histogram of freezes is described where others see it, so that it can be shown before the first move.
 const (
 	FreezeMetric = "naradplane_move_freeze_seconds"
-	FreezeHelp   = "From the source's lock to the committed flip."
+	FreezeHelp   = "Freeze duration, from the source's lock to the committed flip."
 )
 
 // FreezeBounds returns its buckets, in seconds: the freeze is meant to last milliseconds.
@@ -61,7 +61,8 @@ func newInstruments(c *Controller) *instruments {
 	i.freeze, _ = m.Float64Histogram(FreezeMetric, metric.WithUnit("s"),
 		metric.WithDescription(FreezeHelp), metric.WithExplicitBucketBoundaries(FreezeBounds()...))
 	i.nonConverged, _ = m.Int64Counter("naradplane_move_non_converged_total", metric.WithDescription("Moves whose catch-up ended without converging."))
-	i.retries, _ = m.Int64Counter("naradplane_move_retries_total", metric.WithDescription("Attempts of moves beyond the first."))
+	i.retries, _ = m.Int64Counter("naradplane_move_retries_total",
+		metric.WithDescription("Move attempts after the first."))
 	drainTime, _ := m.Float64ObservableGauge("naradplane_drain_left_seconds",
 		metric.WithDescription("Estimated time until all drains finish; NaN if unknown."))
 	gauges, all := map[string]metric.Int64ObservableGauge{}, []metric.Observable{drainTime}

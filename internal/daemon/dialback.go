@@ -86,9 +86,9 @@ func identify(resp *http.Response, d controller.Daemon) error {
 	err := json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&h)
 	switch {
 	case resp.StatusCode != http.StatusOK:
-		return fmt.Errorf("something else answers there, with %s", resp.Status)
+		return fmt.Errorf("another service answers there, with %s", resp.Status)
 	case err != nil || h.Status == "":
-		return errors.New("something else answers there")
+		return errors.New("another service answers there")
 	case h.Node != "" && h.Node != d.Node:
 		return fmt.Errorf("node %s answers there", h.Node)
 	case h.Controller != "" && h.Controller != d.Controller:

@@ -29,7 +29,7 @@ func TestDialerKnowsWhoAnswers(t *testing.T) {
 		{`{"status":"ok","reasons":[]}`, 200, ""},
 		{`{"status":"ok","reasons":[],"node":"n2"}`, 200, "node n2 answers there"},
 		{`{"status":"ok","controller":"ctl-1"}`, 200, "controller ctl-1 answers there"},
-		{`welcome`, 200, "something else answers there"},
+		{`welcome`, 200, "another service answers there"},
 		{`{}`, 404, "404"},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -38,7 +38,7 @@ func (n *agentNode) observe(m metric.Meter) error {
 	b.gauge("naradnode_ingress_bytes", "Bytes in the ingress queue.", func() uint64 { _, bytes := n.plane.Depth(); return uint64(bytes) })
 	b.gauge("naradnode_lease_valid", "1 while the node's lease is valid.", func() uint64 { return bit(n.agent.LeaseValid()) })
 	b.gauge("naradnode_disk_full", "1 while free disk space is below the reserve: the node accepts no records or incoming moves.", func() uint64 { return bit(n.disk.Check() != nil) })
-	b.gauge("naradnode_partition_problems", "Partitions that something keeps from being served or moved.", n.lastingProblems)
+	b.gauge("naradnode_partition_problems", "Partitions that cannot be served or moved.", n.lastingProblems)
 	b.counter("naradnode_services_ended", "Unexpected exits of partition services.", func() uint64 { return uint64(n.agent.Endings()) })
 	b.gauge("naradnode_set_back_partitions", "Partitions renumbered since the agent started, because its data directory was rolled back.",
 		func() uint64 { anew, _ := n.agent.SetBack(); return uint64(anew) })

@@ -51,7 +51,7 @@ func Restore(file, dir, name, advertise, backend, operator string) (
 	// The directory is locked, so any existing files belong to an interrupted restore.
 	building := filepath.Join(dir, restoringDir)
 	if err := os.RemoveAll(building); err != nil {
-		return h, "", restored, fmt.Errorf("remove what an interrupted restore left: %w", err)
+		return h, "", restored, fmt.Errorf("clean up an interrupted restore: %w", err)
 	}
 	m, err := fsm.Open(building, fsm.Options{})
 	if err != nil {
@@ -72,7 +72,7 @@ func Restore(file, dir, name, advertise, backend, operator string) (
 	}
 	// This rename commits the restore.
 	if err := os.Rename(building, filepath.Join(dir, "state")); err != nil {
-		return h, "", restored, fmt.Errorf("put the restored state in its place: %w", err)
+		return h, "", restored, fmt.Errorf("install the restored state: %w", err)
 	}
 	return h, id, restored, datadir.Sync(dir)
 }

@@ -182,7 +182,7 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Byte
 		return read, err
 	}
 	if t.Position != uint64(m.LEO) {
-		return read, corrupt(treeName, "it is of another freeze")
+		return read, corrupt(treeName, "it belongs to another freeze")
 	}
 	unsynced, err := st.swapMirror(nil).Finish(ctx, t.Entries)
 	if err == nil {
@@ -227,7 +227,8 @@ func (st *staging) checkNames(m store.Manifest, t tree) error {
 }
 
 func (st *staging) FinalizeForced(context.Context, store.Manifest) (cluster.Offset, error) {
-	return 0, cluster.Errorf(cluster.ReasonGate, "partition %s was copied while clients wrote to it, which proves nothing: only its source can hand it over", st.sl.p)
+	return 0, cluster.Errorf(cluster.ReasonGate, "partition %s was copied during writes, "+
+		"so the copy may be inconsistent: only its source can hand it over", st.sl.p)
 }
 
 // syncMetadata syncs the paths, or the whole file system if there are at least threshold of them.

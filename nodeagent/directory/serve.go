@@ -258,7 +258,8 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	case r.Released:
 		return released(r)
 	case later(held, token):
-		e := cluster.Errorf(cluster.ReasonHandoffRevoked, "partition %s is frozen for move %d, handoff %d already", sl.p, held.MoveID, held.Handoff)
+		e := cluster.Errorf(cluster.ReasonHandoffRevoked, "partition %s is already frozen for move %d, handoff %d",
+			sl.p, held.MoveID, held.Handoff)
 		e.MoveID, e.Handoff = held.MoveID, held.Handoff
 		return e
 	case fenced(token) && !r.Frozen:

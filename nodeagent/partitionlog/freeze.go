@@ -57,7 +57,8 @@ func (l *Log) freeze(ctx context.Context, token store.FreezeToken) error {
 	before := l.queue.frozen
 	if before != nil && earlier(token, *before) {
 		l.queue.Unlock()
-		e := cluster.Errorf(cluster.ReasonHandoffRevoked, "partition %s is frozen for move %d, handoff %d already", l.p, before.MoveID, before.Handoff)
+		e := cluster.Errorf(cluster.ReasonHandoffRevoked, "partition %s is already frozen for move %d, handoff %d",
+			l.p, before.MoveID, before.Handoff)
 		e.MoveID, e.Handoff = before.MoveID, before.Handoff
 		return e
 	}

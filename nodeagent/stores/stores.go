@@ -190,7 +190,8 @@ func (s *Stores) CreateAt(p cluster.PartitionID, id store.Identity, directory st
 	return s.do(p, func(st store.PartitionStore) error {
 		other, ok := st.(store.Restoring)
 		if !ok {
-			return cluster.Errorf(cluster.ReasonBlocked, "partition %s can't begin in %s: its store does not keep directories", p, directory)
+			return cluster.Errorf(cluster.ReasonBlocked,
+				"partition %s cannot be created from %s: its store does not use directories", p, directory)
 		}
 		return other.CreateAt(p, id, directory)
 	})

@@ -61,7 +61,8 @@ func TestForgetAndAdopt(t *testing.T) {
 	for i := range uint32(3) {
 		copies := dead.Partition(e.assignment("orders", i).GetPartition().GetTopicId(), i)
 		if _, err := os.Stat(copies); err == nil {
-			t.Log(e.wants(0, "is in the topic again", "cluster", "partition", "adopt", fmt.Sprintf("orders/%d", i), "--from", victim, "--wait"))
+			t.Log(e.wants(0, "into the topic, and deleted the copy",
+				"cluster", "partition", "adopt", fmt.Sprintf("orders/%d", i), "--from", victim, "--wait"))
 			if _, err := os.Stat(copies); err == nil {
 				t.Errorf("%s is still there", copies)
 			}
@@ -100,7 +101,7 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.wants(0, "moving", "cluster", "move", "start", name, "--to", to)
 	e.struck(record)
 	e.wants(3, "is alive", "cluster", "move", "force-promote", name)
-	e.wants(0, "tries again", "cluster", "move", "retry", name)
+	e.wants(0, "is retrying the move", "cluster", "move", "retry", name)
 	e.until("some of it is copied", func() error {
 		m, err := e.cluster.API.Moves(e.ctx, false)
 		return errors.Join(err, harness.Check(len(m.GetMoves()) != 0 && m.GetMoves()[0].GetProgress().GetDoneBytes() != 0, "%v", m.GetMoves()))
@@ -127,7 +128,7 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 func TestControllersByHand(t *testing.T) {
 	e := start(t, 3, 0)
 	e.wants(5, "ctl-9", "cluster", "controllers", "promote", "ctl-9")
-	e.wants(0, "voter already", "cluster", "controllers", "promote", "ctl-2")
+	e.wants(0, "already a voter", "cluster", "controllers", "promote", "ctl-2")
 	e.wants(2, "--store-id", "cluster", "controllers", "add", "ctl-4")
 	e.wants(0, "learner", "cluster", "controllers", "add", "ctl-4", "--address", harness.FreeAddress(), "--store-id", "0d2f1f6e-3f0a-4f53-9c38-111111111111")
 	e.wants(0, "learner", "cluster", "controllers", "list")

@@ -377,7 +377,7 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	e.must(e.cluster.Controllers[0].Signal(syscall.SIGSTOP))
 	e.must(agent.Start())
 	e.until("the agent looks for controllers", func() error {
-		_, alone, _ := strings.Cut(agent.LogTail(1<<20), "serving what it owned last")
+		_, alone, _ := strings.Cut(agent.LogTail(1<<20), "serving the partitions that it last owned")
 		return harness.Check(strings.Contains(alone, "no controller answers"), "it may still wait for them before it serves anything")
 	})
 	if pid := a.pid(); pid != "" {

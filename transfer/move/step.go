@@ -243,7 +243,7 @@ func (c *stepper) sourceIsDead() {
 	case after == 0 && !s.PromoteAsked:
 		gate = "force_promote_after is 0"
 	case !s.Reached:
-		gate = "gate reached: the source never answered in this move"
+		gate = "gate reached: the source never responded during this move"
 	case s.SourceIncarnation != s.DeadIncarnation:
 		gate = fmt.Sprintf("gate incarnation: the copy is from incarnation %d, but incarnation %d was declared dead",
 			s.SourceIncarnation, s.DeadIncarnation)

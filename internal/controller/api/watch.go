@@ -76,7 +76,8 @@ func (s *Server) watch(ctx context.Context, after cluster.Revision, id cluster.N
 func (s *Server) admitWatch() (release func(), err error) {
 	if s.watchers.Add(1) > int64(s.deps.MaxWatchers) {
 		s.watchers.Add(-1)
-		return nil, cluster.Limit("watchers", time.Second, "this controller serves %d watches already; ask another one", s.deps.MaxWatchers)
+		return nil, cluster.Limit("watchers", time.Second,
+			"this controller has reached its limit of %d watches; use another one", s.deps.MaxWatchers)
 	}
 	return func() { s.watchers.Add(-1) }, nil
 }

@@ -41,13 +41,13 @@ func Range(f File, from, to int64) error {
 			if err == nil || err == io.EOF {
 				err = io.ErrUnexpectedEOF
 			}
-			return fmt.Errorf("read what is to be synced again: %w", err)
+			return fmt.Errorf("read the data to resync: %w", err)
 		}
 		// ext4 remembers with a cached page that its place on the disk is in use. After a failed write it is not, and without this
 		// the page would be written to a place that reads as zeros.
 		dropCached(f, begin, step)
 		if _, err := f.WriteAt(b, from); err != nil {
-			return fmt.Errorf("write again: %w", err)
+			return fmt.Errorf("rewrite the data to resync: %w", err)
 		}
 		from += int64(len(b))
 	}

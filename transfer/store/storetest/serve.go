@@ -102,7 +102,7 @@ func testManifestKnown(t *testing.T, f Factory) {
 	must(t, err)
 	for i, file := range k.Files {
 		if file.Sealed && file.Blocks != nil {
-			t.Logf("file %s is known, and its digests are listed all the same", file.Name)
+			t.Logf("file %s is known, and its digests are still listed", file.Name)
 		}
 		if i < len(m.Files) && file.Size != m.Files[i].Size && file.Blocks == nil {
 			t.Fatalf("file %s has another size, and no digests", file.Name)
@@ -307,7 +307,7 @@ func testHiddenTail(t *testing.T, f Factory) {
 	must(t, err)
 	now := manifest(t, src, part)
 	if a, b := was.Files[len(was.Files)-1], now.Files[len(now.Files)-1]; a.Name == b.Name && a.Identity == b.Identity {
-		t.Fatalf("file %s has the identity %s before and after its tail was cut and written anew", a.Name, a.Identity)
+		t.Fatalf("file %s has the identity %s before and after its tail was cut and rewritten", a.Name, a.Identity)
 	}
 }
 
