@@ -53,7 +53,7 @@ func (st *state) setAccess(c *storagev1.SetAccess) Result {
 		}
 	}
 	a.Version = cluster.Revision(st.next)
-	for _, what := range accessChanges(st.access, a) {
+	for _, what := range st.accessChanges(st.access, a) {
 		st.event(cluster.EventAccessChanged, what[0], "", what[1])
 	}
 	st.access = a
@@ -72,10 +72,14 @@ func (st *state) dropAdmission(name string) {
 	st.set(keyAccess, marshal(AccessRecord(st.access)))
 }
 
-// accessChanges lists who got something else, and what.
-func accessChanges(was, is cluster.Access) (out [][2]string) {
+// accessChanges returns the subject and the text of an event for each difference.
+func (st *state) accessChanges(was, is cluster.Access) (out [][2]string) {
 	if was.Enforced != is.Enforced {
-		out = append(out, [2]string{"", map[bool]string{true: "grants are needed from now on", false: "whoever has a certificate may do everything"}[is.Enforced]})
+		text := st.reworded("grants are needed from now on", "access control enabled")
+		if !is.Enforced {
+			text = st.reworded("whoever has a certificate may do everything", "access control disabled")
+		}
+		out = append(out, [2]string{"", text})
 	}
 	if is.ExactHosts && (!was.ExactHosts || !slices.Equal(was.WildcardHosts, is.WildcardHosts)) {
 		out = append(out, [2]string{"", fmt.Sprintf("hosts that may use a wildcard certificate: %d", len(is.WildcardHosts))})
@@ -84,7 +88,7 @@ func accessChanges(was, is cluster.Access) (out [][2]string) {
 		if old, ok := was.Grant(g.Name); !ok || describeGrant(old) != describeGrant(g) {
 			out = append(out, [2]string{g.Name, describeGrant(g)})
 		} else if old.TokenHash != g.TokenHash {
-			out = append(out, [2]string{g.Name, "another token"})
+			out = append(out, [2]string{g.Name, st.reworded("another token", "token replaced")})
 		}
 	}
 	for _, g := range was.Grants {

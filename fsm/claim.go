@@ -115,8 +115,10 @@ func (st *state) revive(from cluster.NodeID, t cluster.Topic) {
 	st.putTopic(t)
 	st.addAssignments(t.ID, as)
 	if t.Name != of {
-		st.event(cluster.EventTopicCreated, t.Name, "made after the backup, and its name belongs to another topic since the restore",
-			fmt.Sprintf("has the records of the %s with id %d", of, t.ID), from)
+		reason := st.reworded("made after the backup, and its name belongs to another topic since the restore",
+			"made after the backup; another topic has taken its name since the restore")
+		result := st.reworded("has the records of the %s with id %d", "holds the records of topic %s, id %d")
+		st.event(cluster.EventTopicCreated, t.Name, reason, fmt.Sprintf(result, of, t.ID), from)
 	}
 }
 

@@ -30,6 +30,14 @@ func (st *state) event(kind cluster.EventKind, subject, reason, result string, n
 	})
 }
 
+// reworded selects an event text that changed at level 3. Until then, older replicas write the original.
+func (st *state) reworded(original, current string) string {
+	if st.level < 3 {
+		return original
+	}
+	return current
+}
+
 // writeEvents numbers and writes what the command noted, and forgets what is beyond the limit.
 func (st *state) writeEvents() {
 	for _, e := range st.noted {

@@ -30,7 +30,8 @@ func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	if refusal != nil {
 		return refused(refusal)
 	}
-	st.event(cluster.EventNodeForgotten, string(id), "its disk is gone", partitions(len(owners))+" began anew, empty", id)
+	result := partitions(len(owners)) + st.reworded(" began anew, empty", " recreated empty")
+	st.event(cluster.EventNodeForgotten, string(id), "its disk is gone", result, id)
 	for _, topic := range slices.Sorted(maps.Keys(st.assignments)) {
 		for _, a := range slices.Clone(st.assignments[topic]) {
 			switch {
@@ -118,12 +119,12 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 	if err := cmp.Or(st.checkReceiver(to), st.checkKeeper(to, store, "")); err != nil {
 		return refused(err)
 	}
-	what := "begins with nothing"
+	what := st.reworded("it begins with nothing", "recreated empty")
 	if dir := c.GetDirectory(); dir != "" {
 		if err := cluster.ValidateDirectory(dir); err != nil {
 			return refused(err)
 		}
-		what = "is " + dir
+		what = st.reworded("it is ", "replaced with ") + dir
 	}
 	a.MovedAt = st.now
 	after := st.beginAnew(a, to, c.GetDirectory())
@@ -131,7 +132,8 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 		st.confirm(after, to, nil)
 		after, _ = st.assignment(p)
 	}
-	st.event(cluster.EventPartitionReplaced, name, "the copy of "+string(a.Owner)+" is given up", fmt.Sprintf("it %s on %s", what, to), a.Owner, to)
+	reason := fmt.Sprintf(st.reworded("the copy of %s is given up", "the copy on %s was abandoned"), a.Owner)
+	st.event(cluster.EventPartitionReplaced, name, reason, fmt.Sprintf("%s on %s", what, to), a.Owner, to)
 	return Result{Assignment: &after}
 }
 
@@ -158,6 +160,7 @@ func (st *state) adoptCopy(c *storagev1.AdoptCopy, a cluster.Assignment) Result 
 		Epoch: a.OwnerEpoch, Opened: a.Opened,
 	}
 	st.putOutcome(o)
-	st.event(cluster.EventCopyAdopted, st.partitionName(p), "", fmt.Sprintf("%s puts what its copy has into the topic", id), id, a.Owner)
+	result := string(id) + st.reworded(" puts what its copy has into the topic", " salvages its copy into the topic")
+	st.event(cluster.EventCopyAdopted, st.partitionName(p), "", result, id, a.Owner)
 	return Result{Value: uint64(o.MoveID), Assignment: &a, Outcome: &o}
 }

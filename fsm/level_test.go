@@ -138,3 +138,19 @@ func TestNotedEvent(t *testing.T) {
 		}
 	})
 }
+
+// Replicas of the previous release write the original text, so it may change only with the level.
+func TestEventTextChangesWithTheLevel(t *testing.T) {
+	for level, want := range map[Level]string{2: "grants are needed from now on", 3: "access control enabled"} {
+		m := openTest(t, vfs.NewMem())
+		do(t, m, raise(level))
+		enforce := Command(&storagev1.SetAccess{Access: &storagev1.AccessRecord{Enforced: true}})
+		enforce.Actor = ActorRecord(actorNamed("leader"))
+		do(t, m, enforce)
+		m.Read(func(r Reader) {
+			if events, _, _ := r.Events(0, 0, nil); len(events) != 1 || events[0].Result != want {
+				t.Errorf("level %d: %+v", level, events)
+			}
+		})
+	}
+}

@@ -114,7 +114,9 @@ func rebirth(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluster.Re
 		return restored, r.Err
 	}
 	st.actor = b.Actor
-	st.event(cluster.EventClusterRestored, string(h.ClusterID), "", fmt.Sprintf("goes on from revision %d of %s", h.Revision, h.CreatedAt.Format(time.RFC3339)))
+	result := fmt.Sprintf(st.reworded("goes on from revision %d of %s", "restored from revision %d, saved at %s"),
+		h.Revision, h.CreatedAt.Format(time.RFC3339))
+	st.event(cluster.EventClusterRestored, string(h.ClusterID), "", result)
 	st.writeEvents()
 	st.set(keyRestored, marshal(restoredRecord(restored)))
 	st.set(keyRevision, value64(uint64(base)))

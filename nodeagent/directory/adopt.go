@@ -22,8 +22,9 @@ import (
 // An adopted directory stays where it is, so that the service runs on with the settings that it has. Its partition's record refers to it; when
 // the partition is frozen or moves away, the directory is renamed beside itself, as others are.
 
-const whyMoved = "The files that were here became a partition of naradctl-plane. It is on another host by now, or was deleted: `naradctl-plane topic list`, `topic describe` and " +
-	"`cluster events` say which. This file keeps the service from beginning anew here; remove it when nothing starts the service on this host any more."
+const whyMoved = "naradctl-plane adopted the directory that was here. It is on another host by now, or was deleted; " +
+	"see `naradctl-plane topic list` and `cluster events`. This file prevents the service from starting empty. " +
+	"Remove it once nothing starts the service on this host."
 
 // removeAdopted removes the files of a copy that lies where it was adopted, whole or not at all, and leaves the plain file there. Its path alone
 // does not make a directory the copy's: people bring files back, start services on them, and have them adopted again.

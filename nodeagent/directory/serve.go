@@ -15,9 +15,12 @@ import (
 )
 
 const (
-	whyFrozen  = "This partition is frozen: naradctl-plane moves it to another host. Its files are in %s. Starting the store on them would lose what clients write."
-	whyPending = "This is a copy of a partition that another host still serves. Its files are in %s. Starting the store on them would lose what clients write."
-	whyClosed  = "This partition is not served here: naradctl-plane has it on another host, or not open yet, or its topic was deleted. Its files are in %s."
+	whyFrozen = "naradctl-plane has frozen this partition to move it to another host. Its files are in %s. " +
+		"Do not start the service on them: new writes would be lost."
+	whyPending = "This is a copy of a partition that another host still serves. Its files are in %s. " +
+		"Do not start the service on them: new writes would be lost."
+	whyClosed = "This partition is not served here: it has moved to another host, is not open yet, or was deleted. " +
+		"Its files are in %s."
 )
 
 func fenced(t store.FreezeToken) bool { return t.Handoff == cluster.FenceHandoff }
