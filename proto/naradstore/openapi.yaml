@@ -291,8 +291,8 @@ paths:
             tags:
                 - StoreService
             description: |-
-                Check opens a copy where no client reaches it and looks whether all is well. Open or Close comes next. It may keep what it has
-                 loaded for the Open, and may repair what a start after a crash repairs.
+                Check validates a copy without exposing it to clients. The next call is Open or Close. It may run crash recovery,
+                 and keep the data loaded for the Open.
             operationId: StoreService_Check
             requestBody:
                 content:
@@ -318,8 +318,8 @@ paths:
             tags:
                 - StoreService
             description: |-
-                Close ends reading and writing. When it answers, no process has a file of the partition open. Writes that waited get an error that
-                 tells the client to try again elsewhere, and are not carried out.
+                Close stops reads and writes. When it returns, no process has a file of the partition open. Waiting writes are not
+                 executed: they fail with an error that makes the client retry elsewhere.
             operationId: StoreService_Close
             requestBody:
                 content:
@@ -344,7 +344,7 @@ paths:
         post:
             tags:
                 - StoreService
-            description: Describe says what the store is, and what a host needs to open its copies. It is asked every few seconds.
+            description: Describe identifies the store and what a host needs to open its copies. It is called every few seconds.
             operationId: StoreService_Describe
             requestBody:
                 content:
@@ -370,8 +370,8 @@ paths:
             tags:
                 - StoreService
             description: |-
-                Files says how the store uses its files, which spares the agent from reading them again. Without patterns all files are
-                 copied, and may change anywhere.
+                Files reports how the store uses its files, so that the agent can avoid re-reading them. Without patterns, all
+                 files are copied and may change anywhere.
             operationId: StoreService_Files
             requestBody:
                 content:
@@ -397,9 +397,9 @@ paths:
             tags:
                 - StoreService
             description: |-
-                Freeze ends writing until the next Open, however long that takes. When it answers, the write in progress has ended and is in the
-                 files, later ones wait or fail, and no process has a file of the partition open for writing or mapped. The agent takes the
-                 directory away meanwhile, so that nothing else can start on it.
+                Freeze stops writes until the next Open, with no timeout. When it returns, any write in progress has completed and
+                 is in the files, later writes wait or fail, and no process has a file of the partition open for writing or mapped.
+                 The agent then moves the directory, so that nothing else can start on it.
             operationId: StoreService_Freeze
             requestBody:
                 content:
@@ -424,7 +424,7 @@ paths:
         post:
             tags:
                 - StoreService
-            description: Open lets clients read and write. After a freeze, what waited goes on.
+            description: Open lets clients read and write, and resumes writes that waited in a freeze.
             operationId: StoreService_Open
             requestBody:
                 content:
@@ -480,14 +480,14 @@ components:
                     type: string
                 sequence:
                     type: string
-            description: CheckRequest names a partition and the copy's directory; the fields are OpenRequest's.
+            description: CheckRequest names a partition and the copy's directory. The fields are those of OpenRequest.
         naradstore.v1.CheckResponse:
             type: object
             properties:
                 position:
                     type: string
                     description: As in FreezeResponse.
-            description: CheckResponse says that the copy can be opened.
+            description: CheckResponse confirms that the copy can be opened.
         naradstore.v1.CloseRequest:
             type: object
             properties:
@@ -497,11 +497,11 @@ components:
                     type: string
                 sequence:
                     type: string
-            description: CloseRequest names a partition; the fields are OpenRequest's.
+            description: CloseRequest names a partition. The fields are those of OpenRequest.
         naradstore.v1.CloseResponse:
             type: object
             properties: {}
-            description: CloseResponse says that nothing is open any more.
+            description: CloseResponse confirms that all files are closed.
         naradstore.v1.CutoverRequest:
             type: object
             properties:
@@ -521,25 +521,25 @@ components:
         naradstore.v1.DescribeRequest:
             type: object
             properties: {}
-            description: DescribeRequest asks what the store is.
+            description: DescribeRequest is the input of Describe.
         naradstore.v1.DescribeResponse:
             type: object
             properties:
                 version:
                     type: string
-                    description: Of the files' format, such as "15" for all of PostgreSQL 15.
+                    description: The version of the file format, such as "15" for every PostgreSQL 15 release.
                 needs:
                     type: array
                     items:
                         type: string
                     description: |-
-                        What else must be the same on both hosts, such as "x86_64" if other processors can't use the files, or "glibc 2.36" for the order
-                         of strings in an index.
+                        Other properties that must match on both hosts, such as "x86_64" if the files depend on the CPU architecture, or
+                         "glibc 2.36" if indexes depend on its collation order.
                 started:
                     type: string
                     description: |-
-                        Another one after each start of the driver, such as a process id with its time. The agent then opens again what was open. Empty if
-                         partitions stay open and frozen without the driver.
+                        A value that changes with each start of the driver, such as its process ID and start time. A change makes the agent
+                         reopen the partitions that were open. Empty if partitions stay open or frozen without the driver.
                 features:
                     type: array
                     items:
@@ -547,7 +547,7 @@ components:
                     description: |-
                         The parts of OptionalService that the driver implements: "probe", "preflight", "replication". The agent makes no other
                          optional call.
-            description: DescribeResponse is what the store is. Partitions move only between hosts whose answers have the same version and needs.
+            description: DescribeResponse identifies the store. Partitions move only between hosts with equal version and needs.
         naradstore.v1.DialSourceRequest:
             type: object
             properties:
@@ -582,8 +582,8 @@ components:
                 holdSeconds:
                     type: integer
                     description: |-
-                        A move copies the files: for so many seconds the store should not rewrite large ones, if it can help it. Asked again while
-                         the move lasts; zero ends it.
+                        The store should avoid rewriting large files for this many seconds, because a move is copying them. The agent
+                         renews the hold during the move, and zero ends it.
                     format: uint32
             description: FilesRequest names a partition.
         naradstore.v1.FilesResponse:
@@ -593,20 +593,21 @@ components:
                     type: array
                     items:
                         type: string
-                    description: Never change once they are there.
+                    description: Files that never change once they exist.
                 appended:
                     type: array
                     items:
                         type: string
-                    description: Only ever grow, but for an unfinished end of at most 16 MiB that a start after a crash cuts off.
+                    description: Files that only grow, except that crash recovery may truncate an incomplete tail of up to 16 MiB.
                 omitted:
                     type: array
                     items:
                         type: string
-                    description: Are not a part of a copy; whole directories, too.
+                    description: Files and directories that are not copied.
             description: |-
-                FilesResponse has patterns of file names, with *, ? and [a-z] as in a shell. One without a slash holds in every directory, one with a
-                 slash for the path below the partition's directory. Temporary files and those about a running process are best omitted.
+                FilesResponse classifies files with shell patterns (*, ? and [a-z]). A pattern without a slash matches a name in any
+                 directory, and one with a slash matches a path relative to the partition's directory. Omit temporary files and those
+                 that describe a running process.
         naradstore.v1.Final:
             type: object
             properties:
@@ -632,16 +633,16 @@ components:
                     type: string
                 sequence:
                     type: string
-            description: FreezeRequest names a partition; the fields are OpenRequest's.
+            description: FreezeRequest names a partition. The fields are those of OpenRequest.
         naradstore.v1.FreezeResponse:
             type: object
             properties:
                 position:
                     type: string
                     description: |-
-                        How far the data goes: it grows with what is written, and Check finds it in a copy. Zero if the store has no such number, or the
-                         partition was closed.
-            description: FreezeResponse says that nothing changes any more.
+                        The position of the last write. It grows with each write, and Check must find the same one in a copy. Zero if the
+                         store has no position or the partition was closed.
+            description: FreezeResponse confirms that writes have stopped.
         naradstore.v1.Offer:
             type: object
             properties:
@@ -674,23 +675,25 @@ components:
             properties:
                 partition:
                     type: string
-                    description: Topic and number, such as "tenants/3".
+                    description: The topic and index, such as "tenants/3".
                 directory:
                     type: string
                     description: Absolute path of the partition's files.
                 sequence:
                     type: string
                     description: |-
-                        Grows with each call of Open, Freeze, Close and Check. One that is lower than the highest of its partition was late, and is refused:
-                         else it could open what was frozen after it. Only the running driver needs to know it.
+                        Increases with each call of Open, Freeze, Close and Check. Refuse a call whose sequence is below the partition's
+                         highest: it was delayed, and could undo a later freeze. The driver does not need to persist it.
                 fresh:
                     type: boolean
-                    description: The partition may be new. Only then is an empty directory filled; else it is a lost disk, and refused. What is there is kept.
+                    description: |-
+                        The partition may be new, so an empty directory is initialized. Otherwise an empty directory indicates a lost disk
+                         and is refused. Existing data is always kept.
             description: OpenRequest names a partition.
         naradstore.v1.OpenResponse:
             type: object
             properties: {}
-            description: OpenResponse says that clients can write.
+            description: OpenResponse confirms that clients can write.
         naradstore.v1.Plan:
             type: object
             properties:
@@ -852,9 +855,9 @@ tags:
          run concurrently with any other call.
     - name: StoreService
       description: |-
-        StoreService is what a driver answers, so that the agent beside it can move the partitions of its store. It listens on a unix socket
-         or on loopback; each call is a POST with a JSON body.
+        StoreService is implemented by a driver, so that the agent on the same host can move the store's partitions. The
+         driver listens on a unix socket or on loopback. Each call is a POST with a JSON body.
 
-         A partition is closed, frozen or open. Open, Freeze and Close lead there from each of the three, and what is repeated does no harm.
-         When a driver starts, all partitions are closed until it is told to open them. An answer other than 200 means that nobody knows
-         what was done; the agent then asks again and never takes it for done.
+         A partition is closed, frozen or open. Open, Freeze and Close reach their state from any state, and are idempotent.
+         When a driver starts, all partitions are closed until it is told to open them. Any status other than 200 means that
+         the outcome is unknown: the agent retries, and never assumes success.

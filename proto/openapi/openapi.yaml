@@ -187,7 +187,7 @@ paths:
                     type: string
                 - name: force
                   in: query
-                  description: Go below min_voters.
+                  description: Allow fewer voters than min_voters.
                   schema:
                     type: boolean
                 - name: requestId
@@ -255,7 +255,7 @@ paths:
             parameters:
                 - name: afterId
                   in: query
-                  description: Zero for the newest that match; otherwise those with a higher id, from the oldest on.
+                  description: Zero returns the newest matching events. Otherwise events with a higher ID are returned, oldest first.
                   schema:
                     type: string
                 - name: limit
@@ -271,7 +271,7 @@ paths:
                     type: string
                 - name: since
                   in: query
-                  description: Only those from then on, by the proposers' clocks.
+                  description: Only events at or after this time, by the proposers' clocks.
                   schema:
                     type: string
                     format: date-time
@@ -526,7 +526,7 @@ paths:
             parameters:
                 - name: history
                   in: query
-                  description: Also ended moves, newest last.
+                  description: Include completed moves, newest last.
                   schema:
                     type: boolean
                 - name: historyLimit
@@ -612,7 +612,7 @@ paths:
                     format: uint32
                 - name: moveId
                   in: query
-                  description: Zero for the present move, whichever it is.
+                  description: Zero selects the current move.
                   schema:
                     type: string
                 - name: requestId
@@ -723,7 +723,7 @@ paths:
         post:
             tags:
                 - ClusterService
-            description: AdoptPartition brings a copy that a node holds back into its partition.
+            description: AdoptPartition salvages a node's copy into its partition.
             summary: Adopt partition
             operationId: ClusterService_AdoptPartition
             security:
@@ -1068,7 +1068,7 @@ paths:
             parameters:
                 - name: nodeId
                   in: query
-                  description: One node's; empty for all.
+                  description: Only this node's copies; empty for all nodes.
                   schema:
                     type: string
             responses:
@@ -1453,8 +1453,8 @@ paths:
             tags:
                 - DataService
             description: |-
-                Ack confirms reserved records. Out of order is fine; the committed offset is the end of the
-                 contiguous prefix.
+                Ack acknowledges reserved records, in any order. The committed offset is the end of the contiguous acknowledged
+                 prefix.
             summary: Ack
             operationId: DataService_Ack
             security:
@@ -1650,7 +1650,7 @@ paths:
                     type: string
                 - name: ownedTopicId
                   in: query
-                  description: Like in ListGroupsRequest.
+                  description: As in ListGroupsRequest.
                   schema:
                     type: string
             responses:
@@ -1888,11 +1888,12 @@ components:
     securitySchemes:
         certificate:
             type: mutualTLS
-            description: A client certificate of the cluster's authority. Its common name has the grants. An operation lists the role that it needs, once access is enforced.
+            description: A client certificate from the cluster's CA. Grants refer to its common name.
+                Each operation lists the role that it requires when access control is enabled.
         token:
             type: http
             scheme: bearer
-            description: A token that an administrator has made, in place of a certificate.
+            description: A token created by an administrator, used instead of a certificate.
     schemas:
         google.protobuf.Any:
             type: object
@@ -1928,7 +1929,7 @@ components:
                     items:
                         type: string
                     description: At most 10000.
-            description: AckRequest confirms records.
+            description: AckRequest acknowledges records.
         naradnode.v1.AckResponse:
             type: object
             properties:
@@ -1939,7 +1940,7 @@ components:
                     type: array
                     items:
                         $ref: '#/components/schemas/naradnode.v1.ReceiptError'
-            description: AckResponse says how many were confirmed.
+            description: AckResponse reports how many records were acknowledged.
         naradnode.v1.BlockingRecord:
             type: object
             properties:
@@ -2092,7 +2093,7 @@ components:
                     type: array
                     items:
                         $ref: '#/components/schemas/naradnode.v1.ReceiptError'
-            description: ExtendResponse says how many were extended.
+            description: ExtendResponse reports how many reservations were extended.
         naradnode.v1.FileDamage:
             type: object
             properties:
@@ -2264,7 +2265,7 @@ components:
                     description: |-
                         The ID of this node, if it has queued some of the records, for example during a freeze. To preserve key order,
                          send later records with these keys through this node until a response leaves this field empty.
-            description: ProduceResponse says that all records are durable.
+            description: ProduceResponse confirms that all records are durable.
         naradnode.v1.ReceiptError:
             type: object
             properties:
@@ -2372,17 +2373,17 @@ components:
                     description: The end of the log.
                 offset:
                     type: string
-                    description: This record. Beyond the end it is refused.
+                    description: The record at this offset. An offset beyond the end is refused.
                 time:
                     type: string
-                    description: The first record that was produced then or later.
+                    description: The first record produced at or after this time.
                     format: date-time
                 dryRun:
                     type: boolean
                     description: Report the effect without applying it.
                 ownedTopicId:
                     type: string
-                    description: Like in ListGroupsRequest.
+                    description: As in ListGroupsRequest.
             description: ResetGroupRequest sets a group's position.
         naradnode.v1.ResetGroupResponse:
             type: object
@@ -2445,7 +2446,7 @@ components:
                     format: enum
                 name:
                     type: string
-                    description: The controller's or the node's name, or what an operator is called; may be empty.
+                    description: The name of the controller, node or operator; may be empty.
                 verified:
                     type: boolean
                     description: The name is authenticated. Otherwise it is the client's own claim.
@@ -2488,10 +2489,10 @@ components:
                     description: The new topic.
                 store:
                     type: string
-                    description: The store whose driver serves it from now on.
+                    description: The store whose driver will manage the directory.
                 nodeId:
                     type: string
-                    description: Where the directory is.
+                    description: The node and path of the directory.
                 directory:
                     type: string
                 dryRun:
@@ -2515,7 +2516,7 @@ components:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
                     description: The longest predicted pause with which a move may freeze a partition. Absent is unlimited.
-            description: AdoptDirectoryRequest names a directory, and what it becomes.
+            description: AdoptDirectoryRequest names a directory and the topic to create from it.
         naradplane.v1.AdoptDirectoryResponse:
             type: object
             properties:
@@ -2613,7 +2614,7 @@ components:
                     description: 'After a restore: owner comes from the backup and is not confirmed yet.'
                 fresh:
                     type: string
-                    description: Identity with which the owner makes an empty copy in place of a lost one; zero is the topic's id.
+                    description: The identity of the copy that the owner creates to replace a lost one; zero means the topic's ID.
                 directory:
                     type: string
                     description: The existing directory of the copy that fresh names, on the owner's host; empty if it must be created.
@@ -2657,7 +2658,7 @@ components:
                     type: string
                 cancelled:
                     type: boolean
-                    description: 'False: too late, the move had ended; outcome says how.'
+                    description: False if the move had already ended; see outcome.
                 outcome:
                     $ref: '#/components/schemas/naradplane.v1.Outcome'
                 returning:
@@ -2764,7 +2765,7 @@ components:
                     type: array
                     items:
                         type: string
-                    description: Further nodes of the same plan.
+                    description: Additional nodes to drain in the same plan.
                 dryRun:
                     type: boolean
                     description: Report the plan without starting it.
@@ -2794,7 +2795,7 @@ components:
                     type: array
                     items:
                         type: string
-                    description: What would keep the nodes from leaving; empty when nothing would.
+                    description: What would block the drain; empty if nothing would.
                 nodes:
                     type: array
                     items:
@@ -2806,13 +2807,13 @@ components:
                     type: array
                     items:
                         $ref: '#/components/schemas/naradplane.v1.BlockedMove'
-                    description: Every partition that could not leave, and why.
+                    description: Every partition that cannot be moved, with the reason.
                 accepted:
                     type: boolean
                     description: |-
                         In a dry run with blockers: the real request would be accepted, and the drain would wait for them. Older
                          controllers return false.
-            description: DecommissionResponse says what happens.
+            description: DecommissionResponse describes the drain's plan.
         naradplane.v1.DeleteTopicResponse:
             type: object
             properties:
@@ -2821,7 +2822,7 @@ components:
                 topic:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Topic'
-                    description: The topic as it was before the deletion. Absent if the request was a repetition.
+                    description: The topic as it was before the deletion. Absent if the request was a retry.
             description: DeleteTopicResponse answers DeleteTopic.
         naradplane.v1.DescribeTopicResponse:
             type: object
@@ -2854,9 +2855,9 @@ components:
                 reason:
                     type: string
                     description: |-
-                        One of few words, which naradplane_drain_blocked has as its label: owner_dead, no_receivers, no_space,
-                         paused, move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported,
-                         ingress, accepts_records, quarantine, voter_guard, other.
+                        The reason, which is also the label of naradplane_drain_blocked: owner_dead, no_receivers, no_space, paused,
+                         move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported, ingress,
+                         accepts_records, quarantine, voter_guard or other.
                 text:
                     type: string
                 act:
@@ -2864,7 +2865,7 @@ components:
                     description: The blocker requires operator action.
                 count:
                     type: string
-                    description: Of partitions, copies or records.
+                    description: The number of partitions, copies or records.
             description: DrainBlocker is one thing that a draining node waits for.
         naradplane.v1.EnforceAccessRequest:
             type: object
@@ -2910,7 +2911,7 @@ components:
             properties:
                 id:
                     type: string
-                    description: Counts events from 1 without a gap.
+                    description: Sequential, starting at 1, without gaps.
                 revision:
                     type: string
                     description: The revision that it is part of.
@@ -2968,7 +2969,7 @@ components:
                     description: All nodes that it concerns.
                 reason:
                     type: string
-                    description: Why, as the actor gave it; may be empty.
+                    description: The reason given by the actor; may be empty.
                 result:
                     type: string
                     description: A short description of the result.
@@ -3010,7 +3011,7 @@ components:
                 progress:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.MoveProgress'
-                    description: Of the move in flight; absent when there is none, or it was not reported yet.
+                    description: The progress of the move in flight; absent if there is none or it has not been reported yet.
                 nextCommand:
                     type: string
                     description: What to run next; empty when there is nothing to do.
@@ -3060,7 +3061,7 @@ components:
                     format: uint32
                 acceptLoss:
                     type: boolean
-                    description: Promote a copy that is not complete, too.
+                    description: Promote the copy even if it is incomplete.
             description: ForcePromoteMoveRequest names a partition.
         naradplane.v1.ForcePromoteMoveResponse:
             type: object
@@ -3168,8 +3169,8 @@ components:
                 estimate:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Estimate'
-                    description: Of all moves in flight and waiting; absent when there are none.
-            description: GetClusterStatusResponse is one screen.
+                    description: The estimate for all in-flight and waiting moves; absent if there are none.
+            description: GetClusterStatusResponse summarizes the cluster's health.
         naradplane.v1.GetControllerStateResponse:
             type: object
             properties:
@@ -3215,11 +3216,11 @@ components:
             properties:
                 level:
                     type: integer
-                    description: What the state uses.
+                    description: The feature level that the state uses.
                     format: uint32
                 newest:
                     type: integer
-                    description: What the leader knows.
+                    description: The highest level that the leader supports.
                     format: uint32
                 controllers:
                     type: array
@@ -3258,7 +3259,7 @@ components:
                     format: date-time
                 token:
                     type: boolean
-                    description: Whether it belongs to a token, and not to a certificate.
+                    description: Whether the grant belongs to a token instead of a certificate.
                 host:
                     type: string
                     description: |-
@@ -3372,12 +3373,12 @@ components:
                         $ref: '#/components/schemas/naradplane.v1.Event'
                 oldestId:
                     type: string
-                    description: The oldest and the newest id that are kept; zero when there is none.
+                    description: The oldest and the newest retained ID; zero if there are no events.
                 newestId:
                     type: string
                 keptLimit:
                     type: integer
-                    description: How many are kept at most.
+                    description: The maximum number of retained events.
                     format: uint32
             description: ListEventsResponse lists events, oldest first.
         naradplane.v1.ListMembersResponse:
@@ -3409,7 +3410,7 @@ components:
                         $ref: '#/components/schemas/naradplane.v1.MoveRecord'
                 historyKept:
                     type: integer
-                    description: How many ended moves are kept now, and at most.
+                    description: The number of completed moves that are retained, and the limit.
                     format: uint32
                 historyKeptLimit:
                     type: integer
@@ -3417,7 +3418,7 @@ components:
                 estimate:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Estimate'
-                    description: Of all moves in flight and waiting.
+                    description: The estimate for all in-flight and waiting moves.
             description: ListMovesResponse lists moves.
         naradplane.v1.ListPartitionsResponse:
             type: object
@@ -3468,7 +3469,7 @@ components:
                     type: array
                     items:
                         type: string
-                    description: Nodes that still hold an earlier copy; its records come back as new ones.
+                    description: Nodes that still hold an earlier copy. Its records are salvaged as new records.
                 copyIn:
                     type: string
                     description: |-
@@ -3479,7 +3480,7 @@ components:
                 store:
                     type: string
                     description: The partition's store, or empty for the log. ReplacePartition can restore a store's backup.
-            description: LostPartition is a partition whose data was on the forgotten node alone.
+            description: LostPartition is a partition whose data was only on the forgotten node.
         naradplane.v1.Member:
             type: object
             properties:
@@ -3518,7 +3519,7 @@ components:
                     description: One message per condition that keeps a draining node from being removed.
                 unopened:
                     type: integer
-                    description: Copies it gave away that their new owner has not opened yet.
+                    description: Partitions moved off this node that their new owners have not opened yet.
                     format: uint32
                 drainBlockers:
                     type: array
@@ -3619,7 +3620,7 @@ components:
                     type: boolean
                 nonConverged:
                     type: boolean
-                    description: The catch-up ended by max_passes or stall_passes instead.
+                    description: The catch-up was ended by max_passes or stall_passes without converging.
                 lastError:
                     type: string
                 frozenFor:
@@ -3629,8 +3630,9 @@ components:
                 gate:
                     type: string
                     description: |-
-                        What keeps the copy from being promoted while the source is dead: "reached" (the source never answered in this move), "incarnation"
-                         (the copy is of another life of the source) or "completeness" (it does not have all that was acknowledged). Empty when nothing does.
+                        What prevents promotion of the copy while the source is dead: "reached" (the source never responded during this
+                         move), "incarnation" (the copy is from another incarnation of the source) or "completeness" (it lacks acknowledged
+                         records). Empty if nothing does.
                 freezeForecast:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
@@ -3684,7 +3686,7 @@ components:
                 duration:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
-                    description: From the move's begin at the destination to its opening.
+                    description: From the start of the move on the destination until it opened the partition.
                 freeze:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
@@ -3708,7 +3710,7 @@ components:
                 warm:
                     type: boolean
                     description: The partition moved by replication instead of a file copy.
-            description: MoveStats is what the destination measured of a move.
+            description: MoveStats holds the destination's measurements of a move.
         naradplane.v1.Node:
             type: object
             properties:
@@ -3753,10 +3755,10 @@ components:
                     description: High watermarks that the dead node reported last.
                 unclaimed:
                     type: boolean
-                    description: 'After a restore: the node has not said yet which copies it holds.'
+                    description: 'After a restore: the node has not yet reported which copies it holds.'
                 maintenance:
                     type: boolean
-                    description: No move to or from the node is begun, and what it owns is not promoted elsewhere.
+                    description: No move to or from the node starts, and its partitions are not force-promoted.
                 maintenanceReason:
                     type: string
                 deadHwmsUnknown:
@@ -3778,7 +3780,7 @@ components:
                     format: date-time
                 drainRevision:
                     type: string
-                    description: The revision by which the present drain began; zero when the node is not draining.
+                    description: The revision at which the current drain began; zero if the node is not draining.
                 stores:
                     type: array
                     items:
@@ -3888,7 +3890,7 @@ components:
                     description: Log end offset that a forced promotion made the high watermark.
                 missingAtMost:
                     type: string
-                    description: How many offsets an accepted loss may have cost.
+                    description: The maximum number of offsets missing after an accepted loss.
                 opened:
                     type: boolean
                     description: Whether the destination reported the partition open.
@@ -3971,7 +3973,7 @@ components:
                     description: 'The moves in start order: first those that start immediately, then those that wait.'
                 bytes:
                     type: string
-                    description: The size of all moves.
+                    description: The total bytes of all moves.
                 blocked:
                     type: array
                     items:
@@ -4011,7 +4013,7 @@ components:
                     type: string
                 oldTarget:
                     type: string
-                    description: The present target that is replaced or given up; empty for a new move.
+                    description: The current target that is replaced or cancelled; empty for a new move.
                 waits:
                     type: string
                     description: The limit that the move waits for; empty if it starts immediately.
@@ -4033,7 +4035,7 @@ components:
                     type: string
                 already:
                     type: boolean
-                    description: It was a voter already.
+                    description: The controller was already a voter.
             description: PromoteControllerResponse answers PromoteController.
         naradplane.v1.ReleaseDirectoryRequest:
             type: object
@@ -4107,7 +4109,7 @@ components:
                     description: Where the restored files are on the new owner's host; they stay there. Empty with fresh.
                 fresh:
                     type: boolean
-                    description: Begin with nothing.
+                    description: Start with an empty directory.
                 dryRun:
                     type: boolean
                     description: Report losses and blockers without changing anything.
@@ -4143,7 +4145,7 @@ components:
                     type: array
                     items:
                         type: string
-                    description: Living nodes that still have a copy from before the partition moved away from them.
+                    description: Live nodes that still have a copy from before the partition moved off them.
                 partition:
                     $ref: '#/components/schemas/naradplane.v1.Partition'
             description: ReplacePartitionResponse answers ReplacePartition.
@@ -4280,7 +4282,7 @@ components:
                 moveCooldown:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
-                    description: How long a partition that moved stays where it is, unless its node drains; zero for no time.
+                    description: Minimum time before a partition moves again, unless its node is drained; zero disables the cooldown.
                 maxAwayPercent:
                     type: integer
                     description: Balancing is suspended while more than this percentage of nodes is dead or unreachable; 1 to 100.
@@ -4291,7 +4293,7 @@ components:
                         - BALANCE_BY_PARTITIONS
                         - BALANCE_BY_BYTES
                     type: string
-                    description: What nodes share in proportion to their weights. BALANCE_BY_UNSPECIFIED is as absent.
+                    description: What is balanced across nodes in proportion to their weights. BALANCE_BY_UNSPECIFIED is treated as absent.
                     format: enum
                 rebalanceWindow:
                     type: string
@@ -4385,7 +4387,7 @@ components:
                 adopted:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.AdoptedDirectory'
-                    description: The directory that the topic's partition was adopted in, and the node where that was; absent for others.
+                    description: The directory and node from which the topic's partition was adopted; absent for other topics.
                 require:
                     type: string
                     description: Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
@@ -4441,7 +4443,7 @@ components:
                 previous:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Settings'
-                    description: What the settings were before.
+                    description: The previous settings.
             description: UpdateSettingsResponse has every field set.
         naradplane.v1.UpdateTopicRequest:
             type: object

@@ -152,7 +152,7 @@ func (x *ProduceRequest) GetQueue() bool {
 	return false
 }
 
-// ProduceResponse says that all records are durable.
+// ProduceResponse confirms that all records are durable.
 type ProduceResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Accepted uint32                 `protobuf:"varint,1,opt,name=accepted,proto3" json:"accepted,omitempty"`
@@ -545,7 +545,7 @@ func (x *ConsumeResponse) GetReserved() uint64 {
 	return 0
 }
 
-// AckRequest confirms records.
+// AckRequest acknowledges records.
 type AckRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -661,7 +661,7 @@ func (x *ReceiptError) GetMessage() string {
 	return ""
 }
 
-// AckResponse says how many were confirmed.
+// AckResponse reports how many records were acknowledged.
 type AckResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Acked         uint32                 `protobuf:"varint,1,opt,name=acked,proto3" json:"acked,omitempty"`
@@ -776,7 +776,7 @@ func (x *ExtendRequest) GetVisibilityTimeout() *durationpb.Duration {
 	return nil
 }
 
-// ExtendResponse says how many were extended.
+// ExtendResponse reports how many reservations were extended.
 type ExtendResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Extended      uint32                 `protobuf:"varint,1,opt,name=extended,proto3" json:"extended,omitempty"`

@@ -194,7 +194,7 @@ type ReadBackRequest struct {
 	// The history that lacks the records, and the offset at which it diverged.
 	History uint64 `protobuf:"varint,3,opt,name=history,proto3" json:"history,omitempty"`
 	Parted  uint64 `protobuf:"varint,4,opt,name=parted,proto3" json:"parted,omitempty"`
-	// The follower's own offset to read from; absent for the range alone.
+	// The follower's own offset to read from. If absent, only the range is returned.
 	Next *uint64 `protobuf:"varint,5,opt,name=next,proto3,oneof" json:"next,omitempty"`
 	// As in ReadOnResponse. If set, the response has the first range that is still missing.
 	Losses        []string `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`
@@ -277,7 +277,7 @@ func (x *ReadBackRequest) GetLosses() []string {
 // ReadBackResponse holds records with consecutive offsets.
 type ReadBackResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The follower's own offsets of what the other one lacks; with next, from is the first record's.
+	// The range that the parent lacks, in the follower's offsets. If next was set, from is the first record's offset.
 	From    uint64          `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
 	Until   uint64          `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
 	Records []*AppendRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
@@ -450,9 +450,9 @@ type ReadOnResponse struct {
 	History uint64          `protobuf:"varint,1,opt,name=history,proto3" json:"history,omitempty"`
 	First   uint64          `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
 	Records []*AppendRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
-	// Records between what was asked for and first that retention has removed.
+	// The number of records between the requested offset and first that retention has removed.
 	Missed uint64 `protobuf:"varint,4,opt,name=missed,proto3" json:"missed,omitempty"`
-	// Where the followed partition ends now.
+	// The current end of the followed partition.
 	End uint64 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
 	// The offset at which the current history diverged, and whether the lost records were restored from this
 	// follower.

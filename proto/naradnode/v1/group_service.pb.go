@@ -290,7 +290,7 @@ type DeleteGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	// Like in ListGroupsRequest.
+	// As in ListGroupsRequest.
 	OwnedTopicId  uint64 `protobuf:"varint,3,opt,name=owned_topic_id,json=ownedTopicId,proto3" json:"owned_topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -420,7 +420,7 @@ type ResetGroupRequest struct {
 	To isResetGroupRequest_To `protobuf_oneof:"to"`
 	// Report the effect without applying it.
 	DryRun bool `protobuf:"varint,8,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Like in ListGroupsRequest.
+	// As in ListGroupsRequest.
 	OwnedTopicId  uint64 `protobuf:"varint,9,opt,name=owned_topic_id,json=ownedTopicId,proto3" json:"owned_topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -549,12 +549,12 @@ type ResetGroupRequest_End struct {
 }
 
 type ResetGroupRequest_Offset struct {
-	// This record. Beyond the end it is refused.
+	// The record at this offset. An offset beyond the end is refused.
 	Offset uint64 `protobuf:"varint,6,opt,name=offset,proto3,oneof"`
 }
 
 type ResetGroupRequest_Time struct {
-	// The first record that was produced then or later.
+	// The first record produced at or after this time.
 	Time *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=time,proto3,oneof"`
 }
 

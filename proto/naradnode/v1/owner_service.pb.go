@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// AppendRecord is a record on its way to the log.
+// AppendRecord is a record to be appended to the log.
 type AppendRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -200,7 +200,7 @@ func (x *AppendRequest) GetFrom() string {
 	return ""
 }
 
-// PartitionAppendResult answers one batch; in the request's order.
+// PartitionAppendResult is the result of one batch. Results are in request order.
 type PartitionAppendResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty on success; otherwise NOT_OWNER, FROZEN, LIMIT, NOT_FOUND, CORRUPT, NO_LEADER (the owner's
@@ -332,7 +332,7 @@ type ConsumeOwnedRequest struct {
 	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	Indexes []uint32               `protobuf:"varint,2,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
 	Group   string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
-	// Zero reserves nothing: the call returns when there is something to reserve, or when wait is over.
+	// Zero reserves nothing: the call returns when a record is available or wait has elapsed.
 	MaxRecords        uint32               `protobuf:"varint,4,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	MaxBytes          uint64               `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	Wait              *durationpb.Duration `protobuf:"bytes,6,opt,name=wait,proto3" json:"wait,omitempty"`
@@ -424,7 +424,7 @@ func (x *ConsumeOwnedRequest) GetVisibilityTimeout() *durationpb.Duration {
 type ConsumeOwnedResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	// Partitions that the asked node does not own.
+	// Partitions that the receiving node does not own.
 	NotOwned []uint32 `protobuf:"varint,2,rep,packed,name=not_owned,json=notOwned,proto3" json:"not_owned,omitempty"`
 	// As in ConsumeResponse.
 	Damaged  []*RecordRange `protobuf:"bytes,3,rep,name=damaged,proto3" json:"damaged,omitempty"`
@@ -508,7 +508,7 @@ func (x *ConsumeOwnedResponse) GetProblems() map[uint32]string {
 	return nil
 }
 
-// AckOwnedRequest confirms records.
+// AckOwnedRequest acknowledges records.
 type AckOwnedRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Receipts      []string               `protobuf:"bytes,1,rep,name=receipts,proto3" json:"receipts,omitempty"`
@@ -610,7 +610,7 @@ func (x *AckOwnedResponse) GetErrors() []*ReceiptError {
 type ExtendOwnedRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Receipts []string               `protobuf:"bytes,1,rep,name=receipts,proto3" json:"receipts,omitempty"`
-	// Zero gives the records back; absent is 30 s.
+	// Zero releases the records; absent means 30 s.
 	VisibilityTimeout *durationpb.Duration `protobuf:"bytes,2,opt,name=visibility_timeout,json=visibilityTimeout,proto3" json:"visibility_timeout,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache

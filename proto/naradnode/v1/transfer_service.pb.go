@@ -265,7 +265,7 @@ func (x *GroupOffset) GetIdle() *durationpb.Duration {
 	return nil
 }
 
-// OffsetRange is offsets of a partition.
+// OffsetRange is a range of offsets in a partition.
 type OffsetRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	From  uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
@@ -591,7 +591,7 @@ func (x *BeginResponse) GetOffer() *MoveOffer {
 type ManifestRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Move  *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`
-	// Files whose digests the caller has already: name and size; their block digests may be left out.
+	// Names and sizes of the files whose digests the caller already has. The response may omit their block digests.
 	Known []*ManifestFile `protobuf:"bytes,2,rep,name=known,proto3" json:"known,omitempty"`
 	// The checksum of the caller's latest manifest. The source may respond with the difference from it.
 	Base          uint64 `protobuf:"fixed64,3,opt,name=base,proto3" json:"base,omitempty"`
@@ -709,9 +709,9 @@ type PrepareHandoffRequest struct {
 	Move  *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`
 	// How long the freeze outlives the destination's last progress.
 	Ttl *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// Like in ManifestRequest.
+	// As in ManifestRequest.
 	Known []*ManifestFile `protobuf:"bytes,3,rep,name=known,proto3" json:"known,omitempty"`
-	// Like in ManifestRequest.
+	// As in ManifestRequest.
 	Base          uint64 `protobuf:"fixed64,4,opt,name=base,proto3" json:"base,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -783,7 +783,7 @@ type PrepareHandoffResponse struct {
 	// 16 bytes.
 	Nonce    []byte             `protobuf:"bytes,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	Manifest *PartitionManifest `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	// How long the partition was frozen when this was answered.
+	// How long the partition had been frozen when this response was sent.
 	FrozenFor *durationpb.Duration `protobuf:"bytes,5,opt,name=frozen_for,json=frozenFor,proto3" json:"frozen_for,omitempty"`
 	// The source reopens its copy if the move is rolled back after the flip. Older agents do not.
 	Revertible    bool `protobuf:"varint,30,opt,name=revertible,proto3" json:"revertible,omitempty"`
@@ -868,7 +868,7 @@ type KeepFrozenRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Move    *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`
 	Handoff uint32                 `protobuf:"varint,2,opt,name=handoff,proto3" json:"handoff,omitempty"`
-	// Grows with every step of the destination; a step that is not later does not extend the freeze.
+	// Increases with every step of the destination. Only a higher value extends the freeze.
 	Step uint64 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
 	// If set, the destination abandons this handoff for the given reason, and the source revokes it immediately.
 	Abort         string `protobuf:"bytes,4,opt,name=abort,proto3" json:"abort,omitempty"`
@@ -971,7 +971,7 @@ func (*KeepFrozenResponse) Descriptor() ([]byte, []int) {
 	return file_naradnode_v1_transfer_service_proto_rawDescGZIP(), []int{12}
 }
 
-// NotifyOpenedRequest tells the source.
+// NotifyOpenedRequest names the move whose partition was opened.
 type NotifyOpenedRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Move          *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`

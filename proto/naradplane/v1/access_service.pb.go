@@ -34,7 +34,7 @@ type Grant struct {
 	Consume []string `protobuf:"bytes,4,rep,name=consume,proto3" json:"consume,omitempty"`
 	// Expiry time; absent for never.
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
-	// Whether it belongs to a token, and not to a certificate.
+	// Whether the grant belongs to a token instead of a certificate.
 	Token bool `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
 	// Makes the grant an admission: a daemon whose certificate names this host may join. The name is then "node:ID" or
 	// "controller:NAME", and role, topics and token are absent.

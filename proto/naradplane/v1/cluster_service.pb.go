@@ -195,7 +195,7 @@ func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
 	return file_naradplane_v1_cluster_service_proto_rawDescGZIP(), []int{0}
 }
 
-// GetClusterStatusResponse is one screen.
+// GetClusterStatusResponse summarizes the cluster's health.
 type GetClusterStatusResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -222,7 +222,7 @@ type GetClusterStatusResponse struct {
 	MovesWaiting uint32 `protobuf:"varint,18,opt,name=moves_waiting,json=movesWaiting,proto3" json:"moves_waiting,omitempty"`
 	// The reasons, each with its own verdict and the command to run next; the worst first.
 	Findings []*StatusFinding `protobuf:"bytes,19,rep,name=findings,proto3" json:"findings,omitempty"`
-	// Of all moves in flight and waiting; absent when there are none.
+	// The estimate for all in-flight and waiting moves; absent if there are none.
 	Estimate      *Estimate `protobuf:"bytes,20,opt,name=estimate,proto3" json:"estimate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -541,7 +541,7 @@ type Member struct {
 	Quarantined    uint32               `protobuf:"varint,11,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
 	// One message per condition that keeps a draining node from being removed.
 	Blockers []string `protobuf:"bytes,12,rep,name=blockers,proto3" json:"blockers,omitempty"`
-	// Copies it gave away that their new owner has not opened yet.
+	// Partitions moved off this node that their new owners have not opened yet.
 	Unopened uint32 `protobuf:"varint,13,opt,name=unopened,proto3" json:"unopened,omitempty"`
 	// The structured form of blockers, per partition where applicable.
 	DrainBlockers []*DrainBlocker `protobuf:"bytes,14,rep,name=drain_blockers,json=drainBlockers,proto3" json:"drain_blockers,omitempty"`
@@ -691,14 +691,14 @@ type DrainBlocker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent when it is not about one partition.
 	Partition *Partition `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// One of few words, which naradplane_drain_blocked has as its label: owner_dead, no_receivers, no_space,
-	// paused, move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported,
-	// ingress, accepts_records, quarantine, voter_guard, other.
+	// The reason, which is also the label of naradplane_drain_blocked: owner_dead, no_receivers, no_space, paused,
+	// move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported, ingress,
+	// accepts_records, quarantine, voter_guard or other.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Text   string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	// The blocker requires operator action.
 	Act bool `protobuf:"varint,4,opt,name=act,proto3" json:"act,omitempty"`
-	// Of partitions, copies or records.
+	// The number of partitions, copies or records.
 	Count         uint64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -825,7 +825,7 @@ func (x *ListMembersResponse) GetMembers() []*Member {
 // ListMovesRequest selects moves.
 type ListMovesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Also ended moves, newest last.
+	// Include completed moves, newest last.
 	History bool `protobuf:"varint,1,opt,name=history,proto3" json:"history,omitempty"`
 	// The maximum number of completed moves, counted from the newest; zero means all.
 	HistoryLimit  uint32 `protobuf:"varint,2,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
@@ -1025,10 +1025,10 @@ type ListMovesResponse struct {
 	Moves    []*Move                `protobuf:"bytes,2,rep,name=moves,proto3" json:"moves,omitempty"`
 	Blocked  []*BlockedMove         `protobuf:"bytes,3,rep,name=blocked,proto3" json:"blocked,omitempty"`
 	History  []*MoveRecord          `protobuf:"bytes,4,rep,name=history,proto3" json:"history,omitempty"`
-	// How many ended moves are kept now, and at most.
+	// The number of completed moves that are retained, and the limit.
 	HistoryKept      uint32 `protobuf:"varint,5,opt,name=history_kept,json=historyKept,proto3" json:"history_kept,omitempty"`
 	HistoryKeptLimit uint32 `protobuf:"varint,6,opt,name=history_kept_limit,json=historyKeptLimit,proto3" json:"history_kept_limit,omitempty"`
-	// Of all moves in flight and waiting.
+	// The estimate for all in-flight and waiting moves.
 	Estimate      *Estimate `protobuf:"bytes,7,opt,name=estimate,proto3" json:"estimate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1117,7 +1117,7 @@ func (x *ListMovesResponse) GetEstimate() *Estimate {
 type DecommissionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Further nodes of the same plan.
+	// Additional nodes to drain in the same plan.
 	OtherIds []string `protobuf:"bytes,2,rep,name=other_ids,json=otherIds,proto3" json:"other_ids,omitempty"`
 	// Report the plan without starting it.
 	DryRun bool   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
@@ -1211,7 +1211,7 @@ type PlannedMove struct {
 	To     string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	Bytes  uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The present target that is replaced or given up; empty for a new move.
+	// The current target that is replaced or cancelled; empty for a new move.
 	OldTarget string `protobuf:"bytes,6,opt,name=old_target,json=oldTarget,proto3" json:"old_target,omitempty"`
 	// The limit that the move waits for; empty if it starts immediately.
 	Waits string `protobuf:"bytes,7,opt,name=waits,proto3" json:"waits,omitempty"`
@@ -1307,19 +1307,19 @@ func (x *PlannedMove) GetForecast() *MoveForecast {
 	return nil
 }
 
-// DecommissionResponse says what happens.
+// DecommissionResponse describes the drain's plan.
 type DecommissionResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	DryRun   bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	Moves    []*PlannedMove         `protobuf:"bytes,3,rep,name=moves,proto3" json:"moves,omitempty"`
 	Bytes    uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// What would keep the nodes from leaving; empty when nothing would.
+	// What would block the drain; empty if nothing would.
 	Blockers []string `protobuf:"bytes,5,rep,name=blockers,proto3" json:"blockers,omitempty"`
 	// All nodes by id, before and after.
 	Nodes    []*NodeForesight `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Estimate *Estimate        `protobuf:"bytes,7,opt,name=estimate,proto3" json:"estimate,omitempty"`
-	// Every partition that could not leave, and why.
+	// Every partition that cannot be moved, with the reason.
 	Blocked []*BlockedMove `protobuf:"bytes,8,rep,name=blocked,proto3" json:"blocked,omitempty"`
 	// In a dry run with blockers: the real request would be accepted, and the drain would wait for them. Older
 	// controllers return false.
@@ -1656,7 +1656,7 @@ type CancelMoveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Index uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// Zero for the present move, whichever it is.
+	// Zero selects the current move.
 	MoveId    uint64 `protobuf:"varint,3,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
 	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Return a stranded partition to the source's original copy, without any writes that the destination accepted.
@@ -1734,7 +1734,7 @@ func (x *CancelMoveRequest) GetAcceptLoss() bool {
 type CancelMoveResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// False: too late, the move had ended; outcome says how.
+	// False if the move had already ended; see outcome.
 	Cancelled bool     `protobuf:"varint,2,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
 	Outcome   *Outcome `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The move had flipped but the service is not up yet. The destination was told to stop it and give the partition back.
@@ -1949,7 +1949,7 @@ type UpdateSettingsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Settings *Settings              `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
-	// What the settings were before.
+	// The previous settings.
 	Previous      *Settings `protobuf:"bytes,3,opt,name=previous,proto3" json:"previous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2327,7 +2327,7 @@ func (x *AddControllerResponse) GetControllers() []*Controller {
 type RemoveControllerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Go below min_voters.
+	// Allow fewer voters than min_voters.
 	Force         bool   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2737,7 +2737,7 @@ func (x *PromoteControllerRequest) GetName() string {
 type PromoteControllerResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// It was a voter already.
+	// The controller was already a voter.
 	Already       bool `protobuf:"varint,2,opt,name=already,proto3" json:"already,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2941,7 +2941,7 @@ func (x *ForgetMemberRequest) GetRequestId() string {
 	return ""
 }
 
-// LostPartition is a partition whose data was on the forgotten node alone.
+// LostPartition is a partition whose data was only on the forgotten node.
 type LostPartition struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -2949,7 +2949,7 @@ type LostPartition struct {
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The node on which it is recreated; empty in a dry run.
 	NewOwner string `protobuf:"bytes,3,opt,name=new_owner,json=newOwner,proto3" json:"new_owner,omitempty"`
-	// Nodes that still hold an earlier copy; its records come back as new ones.
+	// Nodes that still hold an earlier copy. Its records are salvaged as new records.
 	SalvagedFrom []string `protobuf:"bytes,4,rep,name=salvaged_from,json=salvagedFrom,proto3" json:"salvaged_from,omitempty"`
 	// A follower topic that has the partition's records on a live node, and that topic's last reported lag. See
 	// FillTopic.
@@ -3336,7 +3336,7 @@ type ForcePromoteMoveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Index uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// Promote a copy that is not complete, too.
+	// Promote the copy even if it is incomplete.
 	AcceptLoss    bool `protobuf:"varint,3,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3919,7 +3919,7 @@ type PlanMovesResponse struct {
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The moves in start order: first those that start immediately, then those that wait.
 	Moves []*PlannedMove `protobuf:"bytes,2,rep,name=moves,proto3" json:"moves,omitempty"`
-	// The size of all moves.
+	// The total bytes of all moves.
 	Bytes   uint64         `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Blocked []*BlockedMove `protobuf:"bytes,4,rep,name=blocked,proto3" json:"blocked,omitempty"`
 	// All nodes by ID, including simulated ones.
@@ -4087,7 +4087,7 @@ type ExplainPartitionResponse struct {
 	Reasons []string `protobuf:"bytes,7,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	// The planned move; absent when there is none.
 	Planned *PlannedMove `protobuf:"bytes,8,opt,name=planned,proto3" json:"planned,omitempty"`
-	// Of the move in flight; absent when there is none, or it was not reported yet.
+	// The progress of the move in flight; absent if there is none or it has not been reported yet.
 	Progress *MoveProgress `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
 	// What to run next; empty when there is nothing to do.
 	NextCommand   string `protobuf:"bytes,10,opt,name=next_command,json=nextCommand,proto3" json:"next_command,omitempty"`

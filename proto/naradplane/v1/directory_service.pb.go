@@ -23,14 +23,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// AdoptDirectoryRequest names a directory, and what it becomes.
+// AdoptDirectoryRequest names a directory and the topic to create from it.
 type AdoptDirectoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The new topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// The store whose driver serves it from now on.
+	// The store whose driver will manage the directory.
 	Store string `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
-	// Where the directory is.
+	// The node and path of the directory.
 	NodeId    string `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Directory string `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"`
 	// Run the checks without adopting the directory.
@@ -232,7 +232,7 @@ type ReplacePartitionRequest struct {
 	NodeId string `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Where the restored files are on the new owner's host; they stay there. Empty with fresh.
 	Directory string `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"`
-	// Begin with nothing.
+	// Start with an empty directory.
 	Fresh bool `protobuf:"varint,5,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// Report losses and blockers without changing anything.
 	DryRun bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
@@ -342,7 +342,7 @@ type ReplacePartitionResponse struct {
 	Users []string `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`
 	// What would keep the partition from moving to another node, each with a remedy.
 	Hindrances []string `protobuf:"bytes,5,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
-	// Living nodes that still have a copy from before the partition moved away from them.
+	// Live nodes that still have a copy from before the partition moved off them.
 	EarlierOwners []string   `protobuf:"bytes,6,rep,name=earlier_owners,json=earlierOwners,proto3" json:"earlier_owners,omitempty"`
 	Partition     *Partition `protobuf:"bytes,7,opt,name=partition,proto3" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -428,10 +428,10 @@ func (x *ReplacePartitionResponse) GetPartition() *Partition {
 	return nil
 }
 
-// ListCopiesRequest says whose.
+// ListCopiesRequest selects the nodes whose copies are listed.
 type ListCopiesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One node's; empty for all.
+	// Only this node's copies; empty for all nodes.
 	NodeId        string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -22,7 +22,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ErrorReason classifies a refusal. Clients branch on it, never on text.
+// ErrorReason classifies a refusal. Clients branch on it, never on text. The names after a semicolon are the fields of
+// ErrorDetail that accompany the reason.
 type ErrorReason int32
 
 const (
@@ -48,17 +49,17 @@ const (
 	ErrorReason_ERROR_REASON_FROZEN ErrorReason = 9
 	// The revision is no longer kept; oldest_revision.
 	ErrorReason_ERROR_REASON_REVISION_COMPACTED ErrorReason = 10
-	// A guard refuses; blockers.
+	// A safety check refused the request; blockers.
 	ErrorReason_ERROR_REASON_BLOCKED ErrorReason = 11
-	// A bound is reached; field, retry_after.
+	// A limit was reached; field, retry_after.
 	ErrorReason_ERROR_REASON_LIMIT ErrorReason = 12
 	// A checksum differs.
 	ErrorReason_ERROR_REASON_CORRUPT ErrorReason = 13
 	// The receipt belongs to an earlier epoch; the record may be delivered again.
 	ErrorReason_ERROR_REASON_STALE_RECEIPT ErrorReason = 14
-	// The incarnation is not the registered, living one.
+	// The incarnation is not the one that is registered and alive.
 	ErrorReason_ERROR_REASON_STALE_INCARNATION ErrorReason = 15
-	// A known id came with another store id.
+	// A known ID was presented with a different store ID.
 	ErrorReason_ERROR_REASON_FOREIGN_STORE ErrorReason = 16
 	// A precondition of forced promotion is not met; field.
 	ErrorReason_ERROR_REASON_GATE ErrorReason = 17
@@ -143,7 +144,7 @@ func (ErrorReason) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_error_proto_rawDescGZIP(), []int{0}
 }
 
-// ErrorDetail is the one detail of every error.
+// ErrorDetail is the single detail attached to every error.
 type ErrorDetail struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Reason ErrorReason            `protobuf:"varint,1,opt,name=reason,proto3,enum=naradplane.v1.ErrorReason" json:"reason,omitempty"`

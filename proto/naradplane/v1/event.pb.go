@@ -26,9 +26,9 @@ const (
 type ActorKind int32
 
 const (
-	// Nobody is known.
+	// The caller is unknown.
 	ActorKind_ACTOR_KIND_UNSPECIFIED ActorKind = 0
-	// A client of the cluster's or the topics' service.
+	// A client of ClusterService or TopicService.
 	ActorKind_ACTOR_KIND_OPERATOR ActorKind = 1
 	// The leader itself: planning, declaring nodes dead and removing drained nodes.
 	ActorKind_ACTOR_KIND_LEADER ActorKind = 2
@@ -79,7 +79,7 @@ func (ActorKind) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_event_proto_rawDescGZIP(), []int{0}
 }
 
-// EventKind says what happened.
+// EventKind is the type of an event.
 type EventKind int32
 
 const (
@@ -115,7 +115,7 @@ const (
 	EventKind_EVENT_KIND_CONTROLLER_ADDED EventKind = 14
 	// A learner became a voter.
 	EventKind_EVENT_KIND_CONTROLLER_PROMOTED EventKind = 15
-	// A controller's record changed otherwise.
+	// A controller's record changed in another way.
 	EventKind_EVENT_KIND_CONTROLLER_CHANGED EventKind = 16
 	// A controller was removed.
 	EventKind_EVENT_KIND_CONTROLLER_REMOVED EventKind = 17
@@ -125,9 +125,9 @@ const (
 	EventKind_EVENT_KIND_MAINTENANCE_ENDED EventKind = 19
 	// A dead node was forgotten and its partitions were recreated.
 	EventKind_EVENT_KIND_NODE_FORGOTTEN EventKind = 20
-	// A copy that a node holds is brought back into its partition.
+	// The salvage of a node's copy into its partition was started.
 	EventKind_EVENT_KIND_COPY_ADOPTED EventKind = 21
-	// The cluster was made from the backup of another one.
+	// The cluster was restored from a backup of another cluster.
 	EventKind_EVENT_KIND_CLUSTER_RESTORED EventKind = 22
 	// The feature level was raised. Controllers cannot be downgraded below it.
 	EventKind_EVENT_KIND_LEVEL_RAISED EventKind = 23
@@ -260,7 +260,7 @@ func (EventKind) EnumDescriptor() ([]byte, []int) {
 type Actor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  ActorKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=naradplane.v1.ActorKind" json:"kind,omitempty"`
-	// The controller's or the node's name, or what an operator is called; may be empty.
+	// The name of the controller, node or operator; may be empty.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The name is authenticated. Otherwise it is the client's own claim.
 	Verified bool `protobuf:"varint,3,opt,name=verified,proto3" json:"verified,omitempty"`
@@ -331,7 +331,7 @@ func (x *Actor) GetAddress() string {
 // Event is one entry of the audit log.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Counts events from 1 without a gap.
+	// Sequential, starting at 1, without gaps.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The revision that it is part of.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -343,7 +343,7 @@ type Event struct {
 	Subject string `protobuf:"bytes,6,opt,name=subject,proto3" json:"subject,omitempty"`
 	// All nodes that it concerns.
 	Nodes []string `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// Why, as the actor gave it; may be empty.
+	// The reason given by the actor; may be empty.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	// A short description of the result.
 	Result        string `protobuf:"bytes,9,opt,name=result,proto3" json:"result,omitempty"`
@@ -447,13 +447,13 @@ func (x *Event) GetResult() string {
 // ListEventsRequest selects events.
 type ListEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Zero for the newest that match; otherwise those with a higher id, from the oldest on.
+	// Zero returns the newest matching events. Otherwise events with a higher ID are returned, oldest first.
 	AfterId uint64 `protobuf:"varint,1,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`
 	// The maximum number of events, up to 10000. Zero means 100.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only those that concern this node; empty for all.
 	Node string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
-	// Only those from then on, by the proposers' clocks.
+	// Only events at or after this time, by the proposers' clocks.
 	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -522,10 +522,10 @@ type ListEventsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Events   []*Event               `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
-	// The oldest and the newest id that are kept; zero when there is none.
+	// The oldest and the newest retained ID; zero if there are no events.
 	OldestId uint64 `protobuf:"varint,3,opt,name=oldest_id,json=oldestId,proto3" json:"oldest_id,omitempty"`
 	NewestId uint64 `protobuf:"varint,4,opt,name=newest_id,json=newestId,proto3" json:"newest_id,omitempty"`
-	// How many are kept at most.
+	// The maximum number of retained events.
 	KeptLimit     uint32 `protobuf:"varint,5,opt,name=kept_limit,json=keptLimit,proto3" json:"kept_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

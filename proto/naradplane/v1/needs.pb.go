@@ -26,19 +26,19 @@ const (
 type Access int32
 
 const (
-	// An administrator alone.
+	// Requires the admin role.
 	Access_ACCESS_UNSPECIFIED Access = 0
-	// Whoever may look.
+	// The viewer role, which can read the cluster's state.
 	Access_ACCESS_VIEWER Access = 1
 	// The operator role, which can move partitions and drain nodes.
 	Access_ACCESS_OPERATOR Access = 2
-	// Whoever may do everything.
+	// The admin role, which has full access.
 	Access_ACCESS_ADMIN Access = 3
 	// Agents. If the request names a node, only that node.
 	Access_ACCESS_NODE Access = 4
 	// Clients that may write to the topic.
 	Access_ACCESS_PRODUCE Access = 5
-	// Clients that may read the topic, and groups of it.
+	// Clients that may read the topic and use its consumer groups.
 	Access_ACCESS_CONSUME Access = 6
 )
 

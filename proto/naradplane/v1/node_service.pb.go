@@ -22,17 +22,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// MoveState is what a linearizable read says of one move.
+// MoveState is the state of one move, from a linearizable read.
 type MoveState int32
 
 const (
 	// No move was asked for.
 	MoveState_MOVE_STATE_UNSPECIFIED MoveState = 0
-	// The move is the partition's present one.
+	// The move is the partition's current one.
 	MoveState_MOVE_STATE_CURRENT MoveState = 1
 	// The move has ended; outcome says how.
 	MoveState_MOVE_STATE_ENDED MoveState = 2
-	// Neither current nor recorded: it was cancelled, or ended and was reclaimed, long ago.
+	// Neither current nor recorded: it was cancelled or reclaimed, and its outcome is no longer retained.
 	MoveState_MOVE_STATE_FORGOTTEN MoveState = 3
 )
 
@@ -98,7 +98,7 @@ type RegisterNodeRequest struct {
 	// The cluster that the node's data directory belongs to; empty for a fresh one. Another cluster's is refused,
 	// unless this one was restored from a backup of it.
 	ClusterId string `protobuf:"bytes,9,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The latest revision that the node has seen of that cluster; zero when it does not know.
+	// The latest revision of that cluster that the node has seen; zero if unknown.
 	SeenRevision  uint64 `protobuf:"varint,10,opt,name=seen_revision,json=seenRevision,proto3" json:"seen_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -212,7 +212,7 @@ type RegisterNodeResponse struct {
 	Node      *Node                  `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	// The clusters that this one was restored from, oldest first.
 	Predecessors []string `protobuf:"bytes,4,rep,name=predecessors,proto3" json:"predecessors,omitempty"`
-	// The high watermarks that the node itself has reported to this leader, of partitions that it owns still.
+	// The high watermarks that the node has reported to this leader for partitions that it still owns.
 	KnownHwms     []*PartitionOffset `protobuf:"bytes,5,rep,name=known_hwms,json=knownHwms,proto3" json:"known_hwms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -287,11 +287,11 @@ func (x *RegisterNodeResponse) GetKnownHwms() []*PartitionOffset {
 type CopyClaim struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Names the copy: the move that brought it, or the topic's id.
+	// The copy's identity: the ID of the move that created it, or the topic's ID.
 	Identity uint64 `protobuf:"varint,2,opt,name=identity,proto3" json:"identity,omitempty"`
 	// The copy is in the active location and its flip is confirmed. Otherwise it is quarantined.
 	Active bool `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
-	// It came by a forced promotion.
+	// The copy came from a forced promotion.
 	Forced bool `protobuf:"varint,4,opt,name=forced,proto3" json:"forced,omitempty"`
 	// Moves that may have taken it over, oldest first.
 	Markers       []*OutboundMove `protobuf:"bytes,5,rep,name=markers,proto3" json:"markers,omitempty"`
@@ -364,7 +364,7 @@ func (x *CopyClaim) GetMarkers() []*OutboundMove {
 	return nil
 }
 
-// OutboundMove is a move of which a copy has an outbound marker.
+// OutboundMove is a move for which a copy has an outbound marker.
 type OutboundMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MoveId        uint64                 `protobuf:"varint,1,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
@@ -425,7 +425,7 @@ type ClaimPartitionsRequest struct {
 	Claims      []*CopyClaim           `protobuf:"bytes,3,rep,name=claims,proto3" json:"claims,omitempty"`
 	// Topics of the claimed copies, as the node knows them.
 	Topics []*Topic `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Nothing more is claimed.
+	// This is the last part.
 	Last          bool `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -695,12 +695,12 @@ type HeartbeatRequest struct {
 	// The drain_revision that ingress_closed refers to. A report for an earlier drain is ignored, because the node
 	// may have accepted records since.
 	ClosedDrainRevision uint64 `protobuf:"varint,14,opt,name=closed_drain_revision,json=closedDrainRevision,proto3" json:"closed_drain_revision,omitempty"`
-	// Owned partitions that the node has not been able to serve for ten seconds or more: the first few, and how many there are.
+	// Owned partitions that the node has been unable to serve for at least ten seconds: the first few, and the total.
 	Unserved      []*PartitionProblem `protobuf:"bytes,15,rep,name=unserved,proto3" json:"unserved,omitempty"`
 	UnservedCount uint32              `protobuf:"varint,16,opt,name=unserved_count,json=unservedCount,proto3" json:"unserved_count,omitempty"`
-	// Other agents that have not answered this one lately: the first few.
+	// The first few agents that have recently failed to respond to this one.
 	LostPeers []*LostPeer `protobuf:"bytes,17,rep,name=lost_peers,json=lostPeers,proto3" json:"lost_peers,omitempty"`
-	// Set from when it was found until the agent starts again.
+	// Set from the detection of a rollback until the agent restarts.
 	SetBack *SetBack `protobuf:"bytes,18,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`
 	// The number of owned partitions still queued for opening after ten seconds, and one example.
 	OpeningCount uint32     `protobuf:"varint,19,opt,name=opening_count,json=openingCount,proto3" json:"opening_count,omitempty"`
@@ -1277,11 +1277,11 @@ type HeartbeatResponse struct {
 	LeaseTtl *durationpb.Duration   `protobuf:"bytes,1,opt,name=lease_ttl,json=leaseTtl,proto3" json:"lease_ttl,omitempty"`
 	// Name of the leading controller.
 	Leader string `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
-	// The leader has no sizes of this node; send all next time.
+	// The leader has no sizes for this node: send all of them in the next heartbeat.
 	WantSizes bool `protobuf:"varint,3,opt,name=want_sizes,json=wantSizes,proto3" json:"want_sizes,omitempty"`
-	// What operators ask of moves towards this node.
+	// Operators' orders for moves to this node.
 	Orders []*MoveOrder `protobuf:"bytes,4,rep,name=orders,proto3" json:"orders,omitempty"`
-	// Why others can't connect to this node at the address that it advertises, though it reaches the leader; empty when they can.
+	// Why the node is unreachable at its advertised address, although it reaches the leader; empty if it is reachable.
 	Unreachable string `protobuf:"bytes,5,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
 	// The version of the access policy. An agent with a different version fetches the policy.
 	AccessVersion uint64 `protobuf:"varint,6,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"`
@@ -1366,9 +1366,9 @@ type MoveOrder struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	MoveId    uint64                 `protobuf:"varint,2,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
-	// Promote the copy now, the source being dead; otherwise the back-off ends.
+	// Promote the copy now, because the source is dead. If false, retry without waiting for the back-off.
 	Promote bool `protobuf:"varint,3,opt,name=promote,proto3" json:"promote,omitempty"`
-	// Promote an incomplete copy, too.
+	// Promote the copy even if it is incomplete.
 	AcceptLoss bool `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	// Identifies the order across repeated deliveries. Zero from older controllers.
 	Id uint64 `protobuf:"varint,30,opt,name=id,proto3" json:"id,omitempty"`
@@ -1602,7 +1602,7 @@ type WatchNodeResponse_Snapshot struct {
 }
 
 type WatchNodeResponse_Delta struct {
-	// All of one revision that the watcher may see.
+	// All changes of one revision that are visible to the watcher.
 	Delta *Delta `protobuf:"bytes,3,opt,name=delta,proto3,oneof"`
 }
 
@@ -1622,7 +1622,7 @@ type WatchRoutesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero requests a snapshot; otherwise the stream resumes after this revision.
 	AfterRevision uint64 `protobuf:"varint,1,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
-	// Names; empty for all topics.
+	// Topic names; empty for all topics.
 	Topics        []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1770,7 +1770,7 @@ type WatchRoutesResponse_Snapshot struct {
 }
 
 type WatchRoutesResponse_Delta struct {
-	// All of one revision that the watcher may see.
+	// All changes of one revision that are visible to the watcher.
 	Delta *Delta `protobuf:"bytes,3,opt,name=delta,proto3,oneof"`
 }
 
@@ -2242,7 +2242,7 @@ type RevokeHandoffRequest struct {
 	Index   uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	MoveId  uint64                 `protobuf:"varint,3,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
 	Handoff uint32                 `protobuf:"varint,4,opt,name=handoff,proto3" json:"handoff,omitempty"`
-	// Why, for the log.
+	// The reason, for logging.
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Set by the destination to give the partition back after the flip. reason holds its error.
 	OpenFailure   *OpenFailure `protobuf:"bytes,30,opt,name=open_failure,json=openFailure,proto3" json:"open_failure,omitempty"`
@@ -2395,16 +2395,15 @@ func (x *OpenFailure) GetComplete() bool {
 	return false
 }
 
-// RevokeHandoffResponse is definite: from now on no flip of that handoff can happen that has not
-// happened already.
+// RevokeHandoffResponse is definitive: unless the handoff has already flipped, it never will.
 type RevokeHandoffResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The handoff's latest number is the asked one and it is not live any more.
+	// The requested handoff is the latest one, and is no longer live.
 	Revoked bool `protobuf:"varint,2,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	// The move had ended already; how. Absent otherwise.
+	// The outcome, if the move had already ended.
 	Outcome *Outcome `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// The present assignment; absent when the topic is gone.
+	// The current assignment; absent if the topic was deleted.
 	Assignment    *Assignment `protobuf:"bytes,4,opt,name=assignment,proto3" json:"assignment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -582,7 +582,7 @@ func (x *DeleteTopicRequest) GetDetach() bool {
 type DeleteTopicResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The topic as it was before the deletion. Absent if the request was a repetition.
+	// The topic as it was before the deletion. Absent if the request was a retry.
 	Topic         *Topic `protobuf:"bytes,30,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -31,7 +31,7 @@ const (
 	NodeStatus_NODE_STATUS_UNSPECIFIED NodeStatus = 0
 	// Registered and not declared dead.
 	NodeStatus_NODE_STATUS_ALIVE NodeStatus = 1
-	// Declared dead; it comes back by registering.
+	// Declared dead, until it registers again.
 	NodeStatus_NODE_STATUS_DEAD NodeStatus = 2
 )
 
@@ -84,9 +84,9 @@ const (
 	OutcomeKind_OUTCOME_KIND_UNSPECIFIED OutcomeKind = 0
 	// Ownership went to the target with a granted handoff.
 	OutcomeKind_OUTCOME_KIND_FLIPPED OutcomeKind = 1
-	// Ownership went to the target without one, the source being dead.
+	// Ownership went to the target without a handoff, because the source was dead.
 	OutcomeKind_OUTCOME_KIND_FORCED OutcomeKind = 2
-	// The move was given up; the owner stayed.
+	// The move was cancelled; the owner is unchanged.
 	OutcomeKind_OUTCOME_KIND_CANCELLED OutcomeKind = 3
 )
 
@@ -133,7 +133,7 @@ func (OutcomeKind) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{1}
 }
 
-// MovePhase is where a running move stands, as its destination reports it.
+// MovePhase is the phase of an in-flight move, as reported by its destination.
 type MovePhase int32
 
 const (
@@ -449,9 +449,9 @@ type Node struct {
 	JoinedAt *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=joined_at,json=joinedAt,proto3" json:"joined_at,omitempty"`
 	// High watermarks that the dead node reported last.
 	DeadHwms []*PartitionOffset `protobuf:"bytes,12,rep,name=dead_hwms,json=deadHwms,proto3" json:"dead_hwms,omitempty"`
-	// After a restore: the node has not said yet which copies it holds.
+	// After a restore: the node has not yet reported which copies it holds.
 	Unclaimed bool `protobuf:"varint,13,opt,name=unclaimed,proto3" json:"unclaimed,omitempty"`
-	// No move to or from the node is begun, and what it owns is not promoted elsewhere.
+	// No move to or from the node starts, and its partitions are not force-promoted.
 	Maintenance       bool   `protobuf:"varint,14,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	MaintenanceReason string `protobuf:"bytes,15,opt,name=maintenance_reason,json=maintenanceReason,proto3" json:"maintenance_reason,omitempty"`
 	// The dead node's last high watermarks are unknown; ignore dead_hwms.
@@ -463,7 +463,7 @@ type Node struct {
 	Flaps uint32 `protobuf:"varint,21,opt,name=flaps,proto3" json:"flaps,omitempty"`
 	// When it joined or last recovered.
 	AliveSince *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=alive_since,json=aliveSince,proto3" json:"alive_since,omitempty"`
-	// The revision by which the present drain began; zero when the node is not draining.
+	// The revision at which the current drain began; zero if the node is not draining.
 	DrainRevision uint64 `protobuf:"varint,23,opt,name=drain_revision,json=drainRevision,proto3" json:"drain_revision,omitempty"`
 	// The node's stores other than the log, sorted by name.
 	Stores []*NodeStore `protobuf:"bytes,24,rep,name=stores,proto3" json:"stores,omitempty"`
@@ -812,7 +812,7 @@ type Topic struct {
 	Store string `protobuf:"bytes,8,opt,name=store,proto3" json:"store,omitempty"`
 	// The topic replicates its parent, partition by partition, and rejects producers.
 	Follows bool `protobuf:"varint,9,opt,name=follows,proto3" json:"follows,omitempty"`
-	// The directory that the topic's partition was adopted in, and the node where that was; absent for others.
+	// The directory and node from which the topic's partition was adopted; absent for other topics.
 	Adopted *AdoptedDirectory `protobuf:"bytes,10,opt,name=adopted,proto3" json:"adopted,omitempty"`
 	// Constraints on node labels, for example "disk=nvme,rack!=r7". Empty allows every node.
 	Require string `protobuf:"bytes,11,opt,name=require,proto3" json:"require,omitempty"`
@@ -1023,7 +1023,7 @@ type Assignment struct {
 	OwnerEpoch uint64 `protobuf:"varint,11,opt,name=owner_epoch,json=ownerEpoch,proto3" json:"owner_epoch,omitempty"`
 	// After a restore: owner comes from the backup and is not confirmed yet.
 	Unconfirmed bool `protobuf:"varint,12,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	// Identity with which the owner makes an empty copy in place of a lost one; zero is the topic's id.
+	// The identity of the copy that the owner creates to replace a lost one; zero means the topic's ID.
 	Fresh uint64 `protobuf:"varint,13,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// The existing directory of the copy that fresh names, on the owner's host; empty if it must be created.
 	Directory string `protobuf:"bytes,14,opt,name=directory,proto3" json:"directory,omitempty"`
@@ -1279,7 +1279,7 @@ type Outcome struct {
 	Epoch uint64 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Log end offset that a forced promotion made the high watermark.
 	PromotedLeo uint64 `protobuf:"varint,8,opt,name=promoted_leo,json=promotedLeo,proto3" json:"promoted_leo,omitempty"`
-	// How many offsets an accepted loss may have cost.
+	// The maximum number of offsets missing after an accepted loss.
 	MissingAtMost uint64 `protobuf:"varint,9,opt,name=missing_at_most,json=missingAtMost,proto3" json:"missing_at_most,omitempty"`
 	// Whether the destination reported the partition open.
 	Opened        bool `protobuf:"varint,10,opt,name=opened,proto3" json:"opened,omitempty"`
@@ -1387,11 +1387,11 @@ func (x *Outcome) GetOpened() bool {
 	return false
 }
 
-// MoveStats is what the destination measured of a move.
+// MoveStats holds the destination's measurements of a move.
 type MoveStats struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Bytes uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// From the move's begin at the destination to its opening.
+	// From the start of the move on the destination until it opened the partition.
 	Duration *durationpb.Duration `protobuf:"bytes,2,opt,name=duration,proto3" json:"duration,omitempty"`
 	// From the source's lock to the committed flip.
 	Freeze   *durationpb.Duration `protobuf:"bytes,3,opt,name=freeze,proto3" json:"freeze,omitempty"`
@@ -1707,13 +1707,14 @@ type MoveProgress struct {
 	Passes         uint32                 `protobuf:"varint,8,opt,name=passes,proto3" json:"passes,omitempty"`
 	Attempt        uint32                 `protobuf:"varint,9,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Converged      bool                   `protobuf:"varint,10,opt,name=converged,proto3" json:"converged,omitempty"`
-	// The catch-up ended by max_passes or stall_passes instead.
+	// The catch-up was ended by max_passes or stall_passes without converging.
 	NonConverged bool   `protobuf:"varint,11,opt,name=non_converged,json=nonConverged,proto3" json:"non_converged,omitempty"`
 	LastError    string `protobuf:"bytes,12,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
 	// How long the source has been frozen; absent unless it is.
 	FrozenFor *durationpb.Duration `protobuf:"bytes,13,opt,name=frozen_for,json=frozenFor,proto3" json:"frozen_for,omitempty"`
-	// What keeps the copy from being promoted while the source is dead: "reached" (the source never answered in this move), "incarnation"
-	// (the copy is of another life of the source) or "completeness" (it does not have all that was acknowledged). Empty when nothing does.
+	// What prevents promotion of the copy while the source is dead: "reached" (the source never responded during this
+	// move), "incarnation" (the copy is from another incarnation of the source) or "completeness" (it lacks acknowledged
+	// records). Empty if nothing does.
 	Gate string `protobuf:"bytes,14,opt,name=gate,proto3" json:"gate,omitempty"`
 	// The expected freeze, including the time to open the partition. Absent for the log, where it is a few
 	// milliseconds.
@@ -1896,11 +1897,11 @@ type Settings struct {
 	MinVoters         *uint32              `protobuf:"varint,13,opt,name=min_voters,json=minVoters,proto3,oneof" json:"min_voters,omitempty"`
 	// In percent, 1 to 100.
 	HighDiskPercent *uint32 `protobuf:"varint,14,opt,name=high_disk_percent,json=highDiskPercent,proto3,oneof" json:"high_disk_percent,omitempty"`
-	// How long a partition that moved stays where it is, unless its node drains; zero for no time.
+	// Minimum time before a partition moves again, unless its node is drained; zero disables the cooldown.
 	MoveCooldown *durationpb.Duration `protobuf:"bytes,15,opt,name=move_cooldown,json=moveCooldown,proto3" json:"move_cooldown,omitempty"`
 	// Balancing is suspended while more than this percentage of nodes is dead or unreachable; 1 to 100.
 	MaxAwayPercent *uint32 `protobuf:"varint,16,opt,name=max_away_percent,json=maxAwayPercent,proto3,oneof" json:"max_away_percent,omitempty"`
-	// What nodes share in proportion to their weights. BALANCE_BY_UNSPECIFIED is as absent.
+	// What is balanced across nodes in proportion to their weights. BALANCE_BY_UNSPECIFIED is treated as absent.
 	BalanceBy BalanceBy `protobuf:"varint,17,opt,name=balance_by,json=balanceBy,proto3,enum=naradplane.v1.BalanceBy" json:"balance_by,omitempty"`
 	// When balancing moves may start, for example "Mon-Fri 22:00-06:00 Europe/Berlin". Empty means always.
 	RebalanceWindow *string `protobuf:"bytes,18,opt,name=rebalance_window,json=rebalanceWindow,proto3,oneof" json:"rebalance_window,omitempty"`
@@ -2390,8 +2391,8 @@ func (*Change_ControllerRemoved) isChange_Change() {}
 
 func (*Change_Restored) isChange_Change() {}
 
-// Restored says that the cluster's state was made from a backup. Topics and moves that are numbered between the two
-// revisions, both exclusive, are unknown to it, not deleted.
+// Restored records that the cluster's state was restored from a backup. Topics and moves with IDs strictly between the
+// two revisions are unknown to the cluster, not deleted.
 type Restored struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The backup's revision.

@@ -134,9 +134,9 @@ func (x *ControllerVersion) GetError() string {
 // GetUpgradeResponse compares the controllers.
 type GetUpgradeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the state uses.
+	// The feature level that the state uses.
 	Level uint32 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
-	// What the leader knows.
+	// The highest level that the leader supports.
 	Newest        uint32               `protobuf:"varint,2,opt,name=newest,proto3" json:"newest,omitempty"`
 	Controllers   []*ControllerVersion `protobuf:"bytes,3,rep,name=controllers,proto3" json:"controllers,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// DescribeRequest asks what the store is.
+// DescribeRequest is the input of Describe.
 type DescribeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -59,16 +59,16 @@ func (*DescribeRequest) Descriptor() ([]byte, []int) {
 	return file_naradstore_v1_store_proto_rawDescGZIP(), []int{0}
 }
 
-// DescribeResponse is what the store is. Partitions move only between hosts whose answers have the same version and needs.
+// DescribeResponse identifies the store. Partitions move only between hosts with equal version and needs.
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of the files' format, such as "15" for all of PostgreSQL 15.
+	// The version of the file format, such as "15" for every PostgreSQL 15 release.
 	Version string `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	// What else must be the same on both hosts, such as "x86_64" if other processors can't use the files, or "glibc 2.36" for the order
-	// of strings in an index.
+	// Other properties that must match on both hosts, such as "x86_64" if the files depend on the CPU architecture, or
+	// "glibc 2.36" if indexes depend on its collation order.
 	Needs []string `protobuf:"bytes,2,rep,name=needs,proto3" json:"needs,omitempty"`
-	// Another one after each start of the driver, such as a process id with its time. The agent then opens again what was open. Empty if
-	// partitions stay open and frozen without the driver.
+	// A value that changes with each start of the driver, such as its process ID and start time. A change makes the agent
+	// reopen the partitions that were open. Empty if partitions stay open or frozen without the driver.
 	Started string `protobuf:"bytes,3,opt,name=started,proto3" json:"started,omitempty"`
 	// The parts of OptionalService that the driver implements: "probe", "preflight", "replication". The agent makes no other
 	// optional call.
@@ -138,14 +138,15 @@ func (x *DescribeResponse) GetFeatures() []string {
 // OpenRequest names a partition.
 type OpenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Topic and number, such as "tenants/3".
+	// The topic and index, such as "tenants/3".
 	Partition string `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Absolute path of the partition's files.
 	Directory string `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`
-	// Grows with each call of Open, Freeze, Close and Check. One that is lower than the highest of its partition was late, and is refused:
-	// else it could open what was frozen after it. Only the running driver needs to know it.
+	// Increases with each call of Open, Freeze, Close and Check. Refuse a call whose sequence is below the partition's
+	// highest: it was delayed, and could undo a later freeze. The driver does not need to persist it.
 	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// The partition may be new. Only then is an empty directory filled; else it is a lost disk, and refused. What is there is kept.
+	// The partition may be new, so an empty directory is initialized. Otherwise an empty directory indicates a lost disk
+	// and is refused. Existing data is always kept.
 	Fresh         bool `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -209,7 +210,7 @@ func (x *OpenRequest) GetFresh() bool {
 	return false
 }
 
-// OpenResponse says that clients can write.
+// OpenResponse confirms that clients can write.
 type OpenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -246,7 +247,7 @@ func (*OpenResponse) Descriptor() ([]byte, []int) {
 	return file_naradstore_v1_store_proto_rawDescGZIP(), []int{3}
 }
 
-// FreezeRequest names a partition; the fields are OpenRequest's.
+// FreezeRequest names a partition. The fields are those of OpenRequest.
 type FreezeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     string                 `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -307,11 +308,11 @@ func (x *FreezeRequest) GetSequence() uint64 {
 	return 0
 }
 
-// FreezeResponse says that nothing changes any more.
+// FreezeResponse confirms that writes have stopped.
 type FreezeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How far the data goes: it grows with what is written, and Check finds it in a copy. Zero if the store has no such number, or the
-	// partition was closed.
+	// The position of the last write. It grows with each write, and Check must find the same one in a copy. Zero if the
+	// store has no position or the partition was closed.
 	Position      uint64 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -354,7 +355,7 @@ func (x *FreezeResponse) GetPosition() uint64 {
 	return 0
 }
 
-// CloseRequest names a partition; the fields are OpenRequest's.
+// CloseRequest names a partition. The fields are those of OpenRequest.
 type CloseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     string                 `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -415,7 +416,7 @@ func (x *CloseRequest) GetSequence() uint64 {
 	return 0
 }
 
-// CloseResponse says that nothing is open any more.
+// CloseResponse confirms that all files are closed.
 type CloseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -452,7 +453,7 @@ func (*CloseResponse) Descriptor() ([]byte, []int) {
 	return file_naradstore_v1_store_proto_rawDescGZIP(), []int{7}
 }
 
-// CheckRequest names a partition and the copy's directory; the fields are OpenRequest's.
+// CheckRequest names a partition and the copy's directory. The fields are those of OpenRequest.
 type CheckRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     string                 `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -513,7 +514,7 @@ func (x *CheckRequest) GetSequence() uint64 {
 	return 0
 }
 
-// CheckResponse says that the copy can be opened.
+// CheckResponse confirms that the copy can be opened.
 type CheckResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in FreezeResponse.
@@ -564,8 +565,8 @@ type FilesRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition string                 `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	Directory string                 `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`
-	// A move copies the files: for so many seconds the store should not rewrite large ones, if it can help it. Asked again while
-	// the move lasts; zero ends it.
+	// The store should avoid rewriting large files for this many seconds, because a move is copying them. The agent
+	// renews the hold during the move, and zero ends it.
 	HoldSeconds   uint32 `protobuf:"varint,3,opt,name=hold_seconds,json=holdSeconds,proto3" json:"hold_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -622,15 +623,16 @@ func (x *FilesRequest) GetHoldSeconds() uint32 {
 	return 0
 }
 
-// FilesResponse has patterns of file names, with *, ? and [a-z] as in a shell. One without a slash holds in every directory, one with a
-// slash for the path below the partition's directory. Temporary files and those about a running process are best omitted.
+// FilesResponse classifies files with shell patterns (*, ? and [a-z]). A pattern without a slash matches a name in any
+// directory, and one with a slash matches a path relative to the partition's directory. Omit temporary files and those
+// that describe a running process.
 type FilesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Never change once they are there.
+	// Files that never change once they exist.
 	Sealed []string `protobuf:"bytes,1,rep,name=sealed,proto3" json:"sealed,omitempty"`
-	// Only ever grow, but for an unfinished end of at most 16 MiB that a start after a crash cuts off.
+	// Files that only grow, except that crash recovery may truncate an incomplete tail of up to 16 MiB.
 	Appended []string `protobuf:"bytes,2,rep,name=appended,proto3" json:"appended,omitempty"`
-	// Are not a part of a copy; whole directories, too.
+	// Files and directories that are not copied.
 	Omitted       []string `protobuf:"bytes,3,rep,name=omitted,proto3" json:"omitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -72,8 +72,8 @@ type DataServiceClient interface {
 	Produce(context.Context, *v1.ProduceRequest) (*v1.ProduceResponse, error)
 	// Consume reserves records for a group and returns them.
 	Consume(context.Context, *v1.ConsumeRequest) (*v1.ConsumeResponse, error)
-	// Ack confirms reserved records. Out of order is fine; the committed offset is the end of the
-	// contiguous prefix.
+	// Ack acknowledges reserved records, in any order. The committed offset is the end of the contiguous acknowledged
+	// prefix.
 	Ack(context.Context, *v1.AckRequest) (*v1.AckResponse, error)
 	// Extend restarts the visibility time-out of reserved records.
 	Extend(context.Context, *v1.ExtendRequest) (*v1.ExtendResponse, error)
@@ -92,8 +92,8 @@ type DataServiceHandler interface {
 	Produce(context.Context, *v1.ProduceRequest) (*v1.ProduceResponse, error)
 	// Consume reserves records for a group and returns them.
 	Consume(context.Context, *v1.ConsumeRequest) (*v1.ConsumeResponse, error)
-	// Ack confirms reserved records. Out of order is fine; the committed offset is the end of the
-	// contiguous prefix.
+	// Ack acknowledges reserved records, in any order. The committed offset is the end of the contiguous acknowledged
+	// prefix.
 	Ack(context.Context, *v1.AckRequest) (*v1.AckResponse, error)
 	// Extend restarts the visibility time-out of reserved records.
 	Extend(context.Context, *v1.ExtendRequest) (*v1.ExtendResponse, error)

@@ -67,14 +67,14 @@ var (
 
 // OwnerServiceClient is a client for the naradnode.v1.OwnerService service.
 type OwnerServiceClient interface {
-	// Append appends a batch to partitions of the asked node. Each partition succeeds or is refused on
-	// its own; a success is synced.
+	// Append appends batches to partitions of the receiving node. Each partition succeeds or fails independently, and
+	// success means that its batch is synced.
 	Append(context.Context, *v1.AppendRequest) (*v1.AppendResponse, error)
-	// ConsumeOwned reserves records of the given partitions, which the asked node should own.
+	// ConsumeOwned reserves records of the given partitions, which the receiving node should own.
 	ConsumeOwned(context.Context, *v1.ConsumeOwnedRequest) (*v1.ConsumeOwnedResponse, error)
-	// AckOwned confirms records that the asked node reserved.
+	// AckOwned acknowledges records that the receiving node reserved.
 	AckOwned(context.Context, *v1.AckOwnedRequest) (*v1.AckOwnedResponse, error)
-	// ExtendOwned extends reservations of the asked node.
+	// ExtendOwned extends reservations made by the receiving node.
 	ExtendOwned(context.Context, *v1.ExtendOwnedRequest) (*v1.ExtendOwnedResponse, error)
 }
 
@@ -86,14 +86,14 @@ func NewOwnerServiceClient(client *connect.Client) OwnerServiceClient {
 
 // OwnerServiceHandler is an implementation of the naradnode.v1.OwnerService service.
 type OwnerServiceHandler interface {
-	// Append appends a batch to partitions of the asked node. Each partition succeeds or is refused on
-	// its own; a success is synced.
+	// Append appends batches to partitions of the receiving node. Each partition succeeds or fails independently, and
+	// success means that its batch is synced.
 	Append(context.Context, *v1.AppendRequest) (*v1.AppendResponse, error)
-	// ConsumeOwned reserves records of the given partitions, which the asked node should own.
+	// ConsumeOwned reserves records of the given partitions, which the receiving node should own.
 	ConsumeOwned(context.Context, *v1.ConsumeOwnedRequest) (*v1.ConsumeOwnedResponse, error)
-	// AckOwned confirms records that the asked node reserved.
+	// AckOwned acknowledges records that the receiving node reserved.
 	AckOwned(context.Context, *v1.AckOwnedRequest) (*v1.AckOwnedResponse, error)
-	// ExtendOwned extends reservations of the asked node.
+	// ExtendOwned extends reservations made by the receiving node.
 	ExtendOwned(context.Context, *v1.ExtendOwnedRequest) (*v1.ExtendOwnedResponse, error)
 }
 

@@ -96,7 +96,7 @@ type TransferServiceClient interface {
 	Manifest(context.Context, *v1.ManifestRequest) (*v1.ManifestResponse, error)
 	// PrepareHandoff commits a grant, freezes the partition and answers with the final manifest.
 	PrepareHandoff(context.Context, *v1.PrepareHandoffRequest) (*v1.PrepareHandoffResponse, error)
-	// KeepFrozen reports a later step of the destination and so extends the freeze.
+	// KeepFrozen reports the destination's progress, which extends the freeze.
 	KeepFrozen(context.Context, *v1.KeepFrozenRequest) (*v1.KeepFrozenResponse, error)
 	// NotifyOpened tells the source that the destination owns and serves the partition.
 	NotifyOpened(context.Context, *v1.NotifyOpenedRequest) (*v1.NotifyOpenedResponse, error)
@@ -116,7 +116,7 @@ type TransferServiceHandler interface {
 	Manifest(context.Context, *v1.ManifestRequest) (*v1.ManifestResponse, error)
 	// PrepareHandoff commits a grant, freezes the partition and answers with the final manifest.
 	PrepareHandoff(context.Context, *v1.PrepareHandoffRequest) (*v1.PrepareHandoffResponse, error)
-	// KeepFrozen reports a later step of the destination and so extends the freeze.
+	// KeepFrozen reports the destination's progress, which extends the freeze.
 	KeepFrozen(context.Context, *v1.KeepFrozenRequest) (*v1.KeepFrozenResponse, error)
 	// NotifyOpened tells the source that the destination owns and serves the partition.
 	NotifyOpened(context.Context, *v1.NotifyOpenedRequest) (*v1.NotifyOpenedResponse, error)

@@ -309,11 +309,11 @@ type ClusterServiceClient interface {
 	TransferLeadership(context.Context, *v1.TransferLeadershipRequest) (*v1.TransferLeadershipResponse, error)
 	// PromoteController makes a caught-up learner a voter, or reports its lag.
 	PromoteController(context.Context, *v1.PromoteControllerRequest) (*v1.PromoteControllerResponse, error)
-	// SaveSnapshot streams a backup of the control plane, linearizable, from the controller that is asked.
+	// SaveSnapshot streams a linearizable backup of the control plane from the controller that receives the call.
 	SaveSnapshot(context.Context, *v1.SaveSnapshotRequest) (ClusterServiceSaveSnapshotClientStream, error)
 	// ForgetMember removes a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes.
 	ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error)
-	// AdoptPartition brings a copy that a node holds back into its partition.
+	// AdoptPartition salvages a node's copy into its partition.
 	AdoptPartition(context.Context, *v1.AdoptPartitionRequest) (*v1.AdoptPartitionResponse, error)
 	// RetryMove retries a waiting or blocked move immediately.
 	RetryMove(context.Context, *v1.RetryMoveRequest) (*v1.RetryMoveResponse, error)
@@ -412,11 +412,11 @@ type ClusterServiceHandler interface {
 	TransferLeadership(context.Context, *v1.TransferLeadershipRequest) (*v1.TransferLeadershipResponse, error)
 	// PromoteController makes a caught-up learner a voter, or reports its lag.
 	PromoteController(context.Context, *v1.PromoteControllerRequest) (*v1.PromoteControllerResponse, error)
-	// SaveSnapshot streams a backup of the control plane, linearizable, from the controller that is asked.
+	// SaveSnapshot streams a linearizable backup of the control plane from the controller that receives the call.
 	SaveSnapshot(context.Context, *v1.SaveSnapshotRequest, ClusterServiceSaveSnapshotServerStream) error
 	// ForgetMember removes a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes.
 	ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error)
-	// AdoptPartition brings a copy that a node holds back into its partition.
+	// AdoptPartition salvages a node's copy into its partition.
 	AdoptPartition(context.Context, *v1.AdoptPartitionRequest) (*v1.AdoptPartitionResponse, error)
 	// RetryMove retries a waiting or blocked move immediately.
 	RetryMove(context.Context, *v1.RetryMoveRequest) (*v1.RetryMoveResponse, error)

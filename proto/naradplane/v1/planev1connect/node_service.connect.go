@@ -142,35 +142,35 @@ var (
 
 // NodeServiceClient is a client for the naradplane.v1.NodeService service.
 type NodeServiceClient interface {
-	// RegisterNode begins a node session. A higher incarnation than the recorded one is required; it
-	// revokes the node's live grants in the same entry. The same incarnation from the same store is
-	// answered like the first time while the node is alive.
+	// RegisterNode starts a node session. It requires an incarnation higher than the recorded one, and revokes the node's
+	// live grants in the same entry. While the node is alive, repeating the call with the same incarnation and store
+	// returns the same response.
 	RegisterNode(context.Context, *v1.RegisterNodeRequest) (*v1.RegisterNodeResponse, error)
-	// Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION: the node was
-	// declared dead or another incarnation registered; take a new one and register.
+	// Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION means that the node was declared
+	// dead or another incarnation has registered: register again with a new incarnation.
 	Heartbeat(context.Context, *v1.HeartbeatRequest) (*v1.HeartbeatResponse, error)
 	// ClaimPartitions reports the copies that a node holds. Restored controllers request it at registration to
 	// establish ownership.
 	ClaimPartitions(context.Context, *v1.ClaimPartitionsRequest) (*v1.ClaimPartitionsResponse, error)
-	// WatchNode streams what an agent must act on: node addresses, topics, settings, the assignments
-	// that have the node as owner or target (or had it until that revision), outcomes with it as
-	// source or destination. Snapshot, whole revisions, progress.
+	// WatchNode streams what an agent must act on: node addresses, topics, settings, the assignments that have the node
+	// as owner or target (or did until that revision), and the outcomes that have it as source or destination. It sends a
+	// snapshot, then whole revisions and progress messages.
 	WatchNode(context.Context, *v1.WatchNodeRequest) (NodeServiceWatchNodeClientStream, error)
-	// WatchRoutes streams nodes, topics and all assignments. Snapshot, whole revisions, progress.
+	// WatchRoutes streams nodes, topics and all assignments: a snapshot, then whole revisions and progress messages.
 	WatchRoutes(context.Context, *v1.WatchRoutesRequest) (NodeServiceWatchRoutesClientStream, error)
 	// GetAssignment is a linearizable read of one partition and of one move of it.
 	GetAssignment(context.Context, *v1.GetAssignmentRequest) (*v1.GetAssignmentResponse, error)
-	// GrantHandoff asks for the right to freeze. One grant is live at a time; the same incarnation with
-	// the same hash is answered like the first time.
+	// GrantHandoff requests permission to freeze. Only one grant is live at a time. Repeating the call with the same
+	// incarnation and hash returns the same response.
 	GrantHandoff(context.Context, *v1.GrantHandoffRequest) (*v1.GrantHandoffResponse, error)
-	// RevokeHandoff makes flips of a handoff impossible, or says how the move ended.
+	// RevokeHandoff prevents a handoff from flipping, or reports how the move ended.
 	RevokeHandoff(context.Context, *v1.RevokeHandoffRequest) (*v1.RevokeHandoffResponse, error)
 	// CompleteMove flips ownership iff the move is current, the handoff is the live grant and the nonce
 	// matches. Repeating it after success succeeds.
 	CompleteMove(context.Context, *v1.CompleteMoveRequest) (*v1.CompleteMoveResponse, error)
 	// ForceCompleteMove flips ownership away from a dead source. Repeating it after success succeeds.
 	ForceCompleteMove(context.Context, *v1.ForceCompleteMoveRequest) (*v1.ForceCompleteMoveResponse, error)
-	// ReportOpened says that the owner serves the partition.
+	// ReportOpened reports that the owner serves the partition.
 	ReportOpened(context.Context, *v1.ReportOpenedRequest) (*v1.ReportOpenedResponse, error)
 	// ReportReclaimed reports that the source has deleted its copy, so the move's outcome can be dropped.
 	ReportReclaimed(context.Context, *v1.ReportReclaimedRequest) (*v1.ReportReclaimedResponse, error)
@@ -224,35 +224,35 @@ func (s NodeServiceWatchRoutesClientStream) Close() error {
 
 // NodeServiceHandler is an implementation of the naradplane.v1.NodeService service.
 type NodeServiceHandler interface {
-	// RegisterNode begins a node session. A higher incarnation than the recorded one is required; it
-	// revokes the node's live grants in the same entry. The same incarnation from the same store is
-	// answered like the first time while the node is alive.
+	// RegisterNode starts a node session. It requires an incarnation higher than the recorded one, and revokes the node's
+	// live grants in the same entry. While the node is alive, repeating the call with the same incarnation and store
+	// returns the same response.
 	RegisterNode(context.Context, *v1.RegisterNodeRequest) (*v1.RegisterNodeResponse, error)
-	// Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION: the node was
-	// declared dead or another incarnation registered; take a new one and register.
+	// Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION means that the node was declared
+	// dead or another incarnation has registered: register again with a new incarnation.
 	Heartbeat(context.Context, *v1.HeartbeatRequest) (*v1.HeartbeatResponse, error)
 	// ClaimPartitions reports the copies that a node holds. Restored controllers request it at registration to
 	// establish ownership.
 	ClaimPartitions(context.Context, *v1.ClaimPartitionsRequest) (*v1.ClaimPartitionsResponse, error)
-	// WatchNode streams what an agent must act on: node addresses, topics, settings, the assignments
-	// that have the node as owner or target (or had it until that revision), outcomes with it as
-	// source or destination. Snapshot, whole revisions, progress.
+	// WatchNode streams what an agent must act on: node addresses, topics, settings, the assignments that have the node
+	// as owner or target (or did until that revision), and the outcomes that have it as source or destination. It sends a
+	// snapshot, then whole revisions and progress messages.
 	WatchNode(context.Context, *v1.WatchNodeRequest, NodeServiceWatchNodeServerStream) error
-	// WatchRoutes streams nodes, topics and all assignments. Snapshot, whole revisions, progress.
+	// WatchRoutes streams nodes, topics and all assignments: a snapshot, then whole revisions and progress messages.
 	WatchRoutes(context.Context, *v1.WatchRoutesRequest, NodeServiceWatchRoutesServerStream) error
 	// GetAssignment is a linearizable read of one partition and of one move of it.
 	GetAssignment(context.Context, *v1.GetAssignmentRequest) (*v1.GetAssignmentResponse, error)
-	// GrantHandoff asks for the right to freeze. One grant is live at a time; the same incarnation with
-	// the same hash is answered like the first time.
+	// GrantHandoff requests permission to freeze. Only one grant is live at a time. Repeating the call with the same
+	// incarnation and hash returns the same response.
 	GrantHandoff(context.Context, *v1.GrantHandoffRequest) (*v1.GrantHandoffResponse, error)
-	// RevokeHandoff makes flips of a handoff impossible, or says how the move ended.
+	// RevokeHandoff prevents a handoff from flipping, or reports how the move ended.
 	RevokeHandoff(context.Context, *v1.RevokeHandoffRequest) (*v1.RevokeHandoffResponse, error)
 	// CompleteMove flips ownership iff the move is current, the handoff is the live grant and the nonce
 	// matches. Repeating it after success succeeds.
 	CompleteMove(context.Context, *v1.CompleteMoveRequest) (*v1.CompleteMoveResponse, error)
 	// ForceCompleteMove flips ownership away from a dead source. Repeating it after success succeeds.
 	ForceCompleteMove(context.Context, *v1.ForceCompleteMoveRequest) (*v1.ForceCompleteMoveResponse, error)
-	// ReportOpened says that the owner serves the partition.
+	// ReportOpened reports that the owner serves the partition.
 	ReportOpened(context.Context, *v1.ReportOpenedRequest) (*v1.ReportOpenedResponse, error)
 	// ReportReclaimed reports that the source has deleted its copy, so the move's outcome can be dropped.
 	ReportReclaimed(context.Context, *v1.ReportReclaimedRequest) (*v1.ReportReclaimedResponse, error)

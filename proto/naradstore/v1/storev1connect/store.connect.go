@@ -85,22 +85,22 @@ var (
 
 // StoreServiceClient is a client for the naradstore.v1.StoreService service.
 type StoreServiceClient interface {
-	// Describe says what the store is, and what a host needs to open its copies. It is asked every few seconds.
+	// Describe identifies the store and what a host needs to open its copies. It is called every few seconds.
 	Describe(context.Context, *v1.DescribeRequest) (*v1.DescribeResponse, error)
-	// Open lets clients read and write. After a freeze, what waited goes on.
+	// Open lets clients read and write, and resumes writes that waited in a freeze.
 	Open(context.Context, *v1.OpenRequest) (*v1.OpenResponse, error)
-	// Freeze ends writing until the next Open, however long that takes. When it answers, the write in progress has ended and is in the
-	// files, later ones wait or fail, and no process has a file of the partition open for writing or mapped. The agent takes the
-	// directory away meanwhile, so that nothing else can start on it.
+	// Freeze stops writes until the next Open, with no timeout. When it returns, any write in progress has completed and
+	// is in the files, later writes wait or fail, and no process has a file of the partition open for writing or mapped.
+	// The agent then moves the directory, so that nothing else can start on it.
 	Freeze(context.Context, *v1.FreezeRequest) (*v1.FreezeResponse, error)
-	// Close ends reading and writing. When it answers, no process has a file of the partition open. Writes that waited get an error that
-	// tells the client to try again elsewhere, and are not carried out.
+	// Close stops reads and writes. When it returns, no process has a file of the partition open. Waiting writes are not
+	// executed: they fail with an error that makes the client retry elsewhere.
 	Close(context.Context, *v1.CloseRequest) (*v1.CloseResponse, error)
-	// Check opens a copy where no client reaches it and looks whether all is well. Open or Close comes next. It may keep what it has
-	// loaded for the Open, and may repair what a start after a crash repairs.
+	// Check validates a copy without exposing it to clients. The next call is Open or Close. It may run crash recovery,
+	// and keep the data loaded for the Open.
 	Check(context.Context, *v1.CheckRequest) (*v1.CheckResponse, error)
-	// Files says how the store uses its files, which spares the agent from reading them again. Without patterns all files are
-	// copied, and may change anywhere.
+	// Files reports how the store uses its files, so that the agent can avoid re-reading them. Without patterns, all
+	// files are copied and may change anywhere.
 	Files(context.Context, *v1.FilesRequest) (*v1.FilesResponse, error)
 }
 
@@ -112,22 +112,22 @@ func NewStoreServiceClient(client *connect.Client) StoreServiceClient {
 
 // StoreServiceHandler is an implementation of the naradstore.v1.StoreService service.
 type StoreServiceHandler interface {
-	// Describe says what the store is, and what a host needs to open its copies. It is asked every few seconds.
+	// Describe identifies the store and what a host needs to open its copies. It is called every few seconds.
 	Describe(context.Context, *v1.DescribeRequest) (*v1.DescribeResponse, error)
-	// Open lets clients read and write. After a freeze, what waited goes on.
+	// Open lets clients read and write, and resumes writes that waited in a freeze.
 	Open(context.Context, *v1.OpenRequest) (*v1.OpenResponse, error)
-	// Freeze ends writing until the next Open, however long that takes. When it answers, the write in progress has ended and is in the
-	// files, later ones wait or fail, and no process has a file of the partition open for writing or mapped. The agent takes the
-	// directory away meanwhile, so that nothing else can start on it.
+	// Freeze stops writes until the next Open, with no timeout. When it returns, any write in progress has completed and
+	// is in the files, later writes wait or fail, and no process has a file of the partition open for writing or mapped.
+	// The agent then moves the directory, so that nothing else can start on it.
 	Freeze(context.Context, *v1.FreezeRequest) (*v1.FreezeResponse, error)
-	// Close ends reading and writing. When it answers, no process has a file of the partition open. Writes that waited get an error that
-	// tells the client to try again elsewhere, and are not carried out.
+	// Close stops reads and writes. When it returns, no process has a file of the partition open. Waiting writes are not
+	// executed: they fail with an error that makes the client retry elsewhere.
 	Close(context.Context, *v1.CloseRequest) (*v1.CloseResponse, error)
-	// Check opens a copy where no client reaches it and looks whether all is well. Open or Close comes next. It may keep what it has
-	// loaded for the Open, and may repair what a start after a crash repairs.
+	// Check validates a copy without exposing it to clients. The next call is Open or Close. It may run crash recovery,
+	// and keep the data loaded for the Open.
 	Check(context.Context, *v1.CheckRequest) (*v1.CheckResponse, error)
-	// Files says how the store uses its files, which spares the agent from reading them again. Without patterns all files are
-	// copied, and may change anywhere.
+	// Files reports how the store uses its files, so that the agent can avoid re-reading them. Without patterns, all
+	// files are copied and may change anywhere.
 	Files(context.Context, *v1.FilesRequest) (*v1.FilesResponse, error)
 }
 

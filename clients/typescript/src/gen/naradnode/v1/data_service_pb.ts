@@ -84,7 +84,7 @@ export const ProduceRequestSchema: GenMessage<ProduceRequest> = /*@__PURE__*/
   messageDesc(file_naradnode_v1_data_service, 1);
 
 /**
- * ProduceResponse says that all records are durable.
+ * ProduceResponse confirms that all records are durable.
  *
  * @generated from message naradnode.v1.ProduceResponse
  */
@@ -304,7 +304,7 @@ export const ConsumeResponseSchema: GenMessage<ConsumeResponse> = /*@__PURE__*/
   messageDesc(file_naradnode_v1_data_service, 6);
 
 /**
- * AckRequest confirms records.
+ * AckRequest acknowledges records.
  *
  * @generated from message naradnode.v1.AckRequest
  */
@@ -361,7 +361,7 @@ export const ReceiptErrorSchema: GenMessage<ReceiptError> = /*@__PURE__*/
   messageDesc(file_naradnode_v1_data_service, 8);
 
 /**
- * AckResponse says how many were confirmed.
+ * AckResponse reports how many records were acknowledged.
  *
  * @generated from message naradnode.v1.AckResponse
  */
@@ -416,7 +416,7 @@ export const ExtendRequestSchema: GenMessage<ExtendRequest> = /*@__PURE__*/
   messageDesc(file_naradnode_v1_data_service, 10);
 
 /**
- * ExtendResponse says how many were extended.
+ * ExtendResponse reports how many reservations were extended.
  *
  * @generated from message naradnode.v1.ExtendResponse
  */
@@ -467,8 +467,8 @@ export const DataService: GenService<{
     output: typeof ConsumeResponseSchema;
   },
   /**
-   * Ack confirms reserved records. Out of order is fine; the committed offset is the end of the
-   * contiguous prefix.
+   * Ack acknowledges reserved records, in any order. The committed offset is the end of the contiguous acknowledged
+   * prefix.
    *
    * @generated from rpc naradnode.v1.DataService.Ack
    */

@@ -170,7 +170,7 @@ export type DeleteGroupRequest = Message<"naradnode.v1.DeleteGroupRequest"> & {
   group: string;
 
   /**
-   * Like in ListGroupsRequest.
+   * As in ListGroupsRequest.
    *
    * @generated from field: uint64 owned_topic_id = 3;
    */
@@ -258,7 +258,7 @@ export type ResetGroupRequest = Message<"naradnode.v1.ResetGroupRequest"> & {
     case: "end";
   } | {
     /**
-     * This record. Beyond the end it is refused.
+     * The record at this offset. An offset beyond the end is refused.
      *
      * @generated from field: uint64 offset = 6;
      */
@@ -266,7 +266,7 @@ export type ResetGroupRequest = Message<"naradnode.v1.ResetGroupRequest"> & {
     case: "offset";
   } | {
     /**
-     * The first record that was produced then or later.
+     * The first record produced at or after this time.
      *
      * @generated from field: google.protobuf.Timestamp time = 7;
      */
@@ -282,7 +282,7 @@ export type ResetGroupRequest = Message<"naradnode.v1.ResetGroupRequest"> & {
   dryRun: boolean;
 
   /**
-   * Like in ListGroupsRequest.
+   * As in ListGroupsRequest.
    *
    * @generated from field: uint64 owned_topic_id = 9;
    */

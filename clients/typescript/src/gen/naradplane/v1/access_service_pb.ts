@@ -55,7 +55,7 @@ export type Grant = Message<"naradplane.v1.Grant"> & {
   expiresAt?: Timestamp | undefined;
 
   /**
-   * Whether it belongs to a token, and not to a certificate.
+   * Whether the grant belongs to a token instead of a certificate.
    *
    * @generated from field: bool token = 6;
    */

@@ -36,7 +36,7 @@ export const GetClusterStatusRequestSchema: GenMessage<GetClusterStatusRequest> 
   messageDesc(file_naradplane_v1_cluster_service, 0);
 
 /**
- * GetClusterStatusResponse is one screen.
+ * GetClusterStatusResponse summarizes the cluster's health.
  *
  * @generated from message naradplane.v1.GetClusterStatusResponse
  */
@@ -147,7 +147,7 @@ export type GetClusterStatusResponse = Message<"naradplane.v1.GetClusterStatusRe
   findings: StatusFinding[];
 
   /**
-   * Of all moves in flight and waiting; absent when there are none.
+   * The estimate for all in-flight and waiting moves; absent if there are none.
    *
    * @generated from field: naradplane.v1.Estimate estimate = 20;
    */
@@ -299,7 +299,7 @@ export type Member = Message<"naradplane.v1.Member"> & {
   blockers: string[];
 
   /**
-   * Copies it gave away that their new owner has not opened yet.
+   * Partitions moved off this node that their new owners have not opened yet.
    *
    * @generated from field: uint32 unopened = 13;
    */
@@ -341,9 +341,9 @@ export type DrainBlocker = Message<"naradplane.v1.DrainBlocker"> & {
   partition?: Partition | undefined;
 
   /**
-   * One of few words, which naradplane_drain_blocked has as its label: owner_dead, no_receivers, no_space,
-   * paused, move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported,
-   * ingress, accepts_records, quarantine, voter_guard, other.
+   * The reason, which is also the label of naradplane_drain_blocked: owner_dead, no_receivers, no_space, paused,
+   * move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported, ingress,
+   * accepts_records, quarantine, voter_guard or other.
    *
    * @generated from field: string reason = 2;
    */
@@ -362,7 +362,7 @@ export type DrainBlocker = Message<"naradplane.v1.DrainBlocker"> & {
   act: boolean;
 
   /**
-   * Of partitions, copies or records.
+   * The number of partitions, copies or records.
    *
    * @generated from field: uint64 count = 5;
    */
@@ -407,7 +407,7 @@ export const ListMembersResponseSchema: GenMessage<ListMembersResponse> = /*@__P
  */
 export type ListMovesRequest = Message<"naradplane.v1.ListMovesRequest"> & {
   /**
-   * Also ended moves, newest last.
+   * Include completed moves, newest last.
    *
    * @generated from field: bool history = 1;
    */
@@ -529,7 +529,7 @@ export type ListMovesResponse = Message<"naradplane.v1.ListMovesResponse"> & {
   history: MoveRecord[];
 
   /**
-   * How many ended moves are kept now, and at most.
+   * The number of completed moves that are retained, and the limit.
    *
    * @generated from field: uint32 history_kept = 5;
    */
@@ -541,7 +541,7 @@ export type ListMovesResponse = Message<"naradplane.v1.ListMovesResponse"> & {
   historyKeptLimit: number;
 
   /**
-   * Of all moves in flight and waiting.
+   * The estimate for all in-flight and waiting moves.
    *
    * @generated from field: naradplane.v1.Estimate estimate = 7;
    */
@@ -567,7 +567,7 @@ export type DecommissionRequest = Message<"naradplane.v1.DecommissionRequest"> &
   id: string;
 
   /**
-   * Further nodes of the same plan.
+   * Additional nodes to drain in the same plan.
    *
    * @generated from field: repeated string other_ids = 2;
    */
@@ -641,7 +641,7 @@ export type PlannedMove = Message<"naradplane.v1.PlannedMove"> & {
   reason: string;
 
   /**
-   * The present target that is replaced or given up; empty for a new move.
+   * The current target that is replaced or cancelled; empty for a new move.
    *
    * @generated from field: string old_target = 6;
    */
@@ -670,7 +670,7 @@ export const PlannedMoveSchema: GenMessage<PlannedMove> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_cluster_service, 12);
 
 /**
- * DecommissionResponse says what happens.
+ * DecommissionResponse describes the drain's plan.
  *
  * @generated from message naradplane.v1.DecommissionResponse
  */
@@ -696,7 +696,7 @@ export type DecommissionResponse = Message<"naradplane.v1.DecommissionResponse">
   bytes: bigint;
 
   /**
-   * What would keep the nodes from leaving; empty when nothing would.
+   * What would block the drain; empty if nothing would.
    *
    * @generated from field: repeated string blockers = 5;
    */
@@ -715,7 +715,7 @@ export type DecommissionResponse = Message<"naradplane.v1.DecommissionResponse">
   estimate?: Estimate | undefined;
 
   /**
-   * Every partition that could not leave, and why.
+   * Every partition that cannot be moved, with the reason.
    *
    * @generated from field: repeated naradplane.v1.BlockedMove blocked = 8;
    */
@@ -864,7 +864,7 @@ export type CancelMoveRequest = Message<"naradplane.v1.CancelMoveRequest"> & {
   index: number;
 
   /**
-   * Zero for the present move, whichever it is.
+   * Zero selects the current move.
    *
    * @generated from field: uint64 move_id = 3;
    */
@@ -902,7 +902,7 @@ export type CancelMoveResponse = Message<"naradplane.v1.CancelMoveResponse"> & {
   revision: bigint;
 
   /**
-   * False: too late, the move had ended; outcome says how.
+   * False if the move had already ended; see outcome.
    *
    * @generated from field: bool cancelled = 2;
    */
@@ -1008,7 +1008,7 @@ export type UpdateSettingsResponse = Message<"naradplane.v1.UpdateSettingsRespon
   settings?: Settings | undefined;
 
   /**
-   * What the settings were before.
+   * The previous settings.
    *
    * @generated from field: naradplane.v1.Settings previous = 3;
    */
@@ -1193,7 +1193,7 @@ export type RemoveControllerRequest = Message<"naradplane.v1.RemoveControllerReq
   name: string;
 
   /**
-   * Go below min_voters.
+   * Allow fewer voters than min_voters.
    *
    * @generated from field: bool force = 2;
    */
@@ -1395,7 +1395,7 @@ export type PromoteControllerResponse = Message<"naradplane.v1.PromoteController
   revision: bigint;
 
   /**
-   * It was a voter already.
+   * The controller was already a voter.
    *
    * @generated from field: bool already = 2;
    */
@@ -1484,7 +1484,7 @@ export const ForgetMemberRequestSchema: GenMessage<ForgetMemberRequest> = /*@__P
   messageDesc(file_naradplane_v1_cluster_service, 39);
 
 /**
- * LostPartition is a partition whose data was on the forgotten node alone.
+ * LostPartition is a partition whose data was only on the forgotten node.
  *
  * @generated from message naradplane.v1.LostPartition
  */
@@ -1509,7 +1509,7 @@ export type LostPartition = Message<"naradplane.v1.LostPartition"> & {
   newOwner: string;
 
   /**
-   * Nodes that still hold an earlier copy; its records come back as new ones.
+   * Nodes that still hold an earlier copy. Its records are salvaged as new records.
    *
    * @generated from field: repeated string salvaged_from = 4;
    */
@@ -1699,7 +1699,7 @@ export type ForcePromoteMoveRequest = Message<"naradplane.v1.ForcePromoteMoveReq
   index: number;
 
   /**
-   * Promote a copy that is not complete, too.
+   * Promote the copy even if it is incomplete.
    *
    * @generated from field: bool accept_loss = 3;
    */
@@ -2025,7 +2025,7 @@ export type PlanMovesResponse = Message<"naradplane.v1.PlanMovesResponse"> & {
   moves: PlannedMove[];
 
   /**
-   * The size of all moves.
+   * The total bytes of all moves.
    *
    * @generated from field: uint64 bytes = 3;
    */
@@ -2149,7 +2149,7 @@ export type ExplainPartitionResponse = Message<"naradplane.v1.ExplainPartitionRe
   planned?: PlannedMove | undefined;
 
   /**
-   * Of the move in flight; absent when there is none, or it was not reported yet.
+   * The progress of the move in flight; absent if there is none or it has not been reported yet.
    *
    * @generated from field: naradplane.v1.MoveProgress progress = 9;
    */
@@ -2476,7 +2476,7 @@ export const ClusterService: GenService<{
     output: typeof PromoteControllerResponseSchema;
   },
   /**
-   * SaveSnapshot streams a backup of the control plane, linearizable, from the controller that is asked.
+   * SaveSnapshot streams a linearizable backup of the control plane from the controller that receives the call.
    *
    * @generated from rpc naradplane.v1.ClusterService.SaveSnapshot
    */
@@ -2496,7 +2496,7 @@ export const ClusterService: GenService<{
     output: typeof ForgetMemberResponseSchema;
   },
   /**
-   * AdoptPartition brings a copy that a node holds back into its partition.
+   * AdoptPartition salvages a node's copy into its partition.
    *
    * @generated from rpc naradplane.v1.ClusterService.AdoptPartition
    */

@@ -19,7 +19,7 @@ export const file_naradplane_v1_directory_service: GenFile = /*@__PURE__*/
   fileDesc("CiVuYXJhZHBsYW5lL3YxL2RpcmVjdG9yeV9zZXJ2aWNlLnByb3RvEg1uYXJhZHBsYW5lLnYxIu4BChVBZG9wdERpcmVjdG9yeVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RvcmUYAiABKAkSDwoHbm9kZV9pZBgDIAEoCRIRCglkaXJlY3RvcnkYBCABKAkSDwoHZHJ5X3J1bhgFIAEoCBISCgpyZXF1ZXN0X2lkGAYgASgJEg0KBXN0YXJ0GAcgASgIEg8KB3JlcXVpcmUYCCABKAkSFAoHYmFsYW5jZRgJIAEoCEgAiAEBEiwKCW1heF9wYXVzZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkIKCghfYmFsYW5jZSJyChZBZG9wdERpcmVjdG9yeVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg0KBXVzZXJzGAIgAygJEhIKCmhpbmRyYW5jZXMYAyADKAkSIwoFdG9waWMYBCABKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljIqIBChdSZXBsYWNlUGFydGl0aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVpbmRleBgCIAEoDRIPCgdub2RlX2lkGAMgASgJEhEKCWRpcmVjdG9yeRgEIAEoCRINCgVmcmVzaBgFIAEoCBIPCgdkcnlfcnVuGAYgASgIEhEKCWNvbmZpcm1lZBgHIAEoCBISCgpyZXF1ZXN0X2lkGAggASgJIrsBChhSZXBsYWNlUGFydGl0aW9uUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSFgoOcHJldmlvdXNfb3duZXIYAiABKAkSDQoFYnl0ZXMYAyABKAQSDQoFdXNlcnMYBCADKAkSEgoKaGluZHJhbmNlcxgFIAMoCRIWCg5lYXJsaWVyX293bmVycxgGIAMoCRIrCglwYXJ0aXRpb24YByABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbiIkChFMaXN0Q29waWVzUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJIlIKEkxpc3RDb3BpZXNSZXNwb25zZRIrCgZjb3BpZXMYASADKAsyGy5uYXJhZHBsYW5lLnYxLlNldEFzaWRlQ29weRIPCgd1bmhlYXJkGAIgAygJIlQKEVJlbW92ZUNvcHlSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSDQoFdG9waWMYAiABKAkSDQoFaW5kZXgYAyABKA0SEAoIaWRlbnRpdHkYBCABKAQiPwoSUmVtb3ZlQ29weVJlc3BvbnNlEikKBGNvcHkYASABKAsyGy5uYXJhZHBsYW5lLnYxLlNldEFzaWRlQ29weSI8ChdSZWxlYXNlRGlyZWN0b3J5UmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgpyZXF1ZXN0X2lkGAIgASgJIjcKEVJlbGVhc2VkRGlyZWN0b3J5Eg8KB25vZGVfaWQYASABKAkSEQoJZGlyZWN0b3J5GAIgASgJImMKGFJlbGVhc2VEaXJlY3RvcnlSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBI1CgtkaXJlY3RvcmllcxgCIAMoCzIgLm5hcmFkcGxhbmUudjEuUmVsZWFzZWREaXJlY3RvcnkyqAUKEERpcmVjdG9yeVNlcnZpY2UShwEKDkFkb3B0RGlyZWN0b3J5EiQubmFyYWRwbGFuZS52MS5BZG9wdERpcmVjdG9yeVJlcXVlc3QaJS5uYXJhZHBsYW5lLnYxLkFkb3B0RGlyZWN0b3J5UmVzcG9uc2UiKIK1GAQIARADgtPkkwIaOgEqIhUvdjEvZGlyZWN0b3JpZXMvYWRvcHQSjwEKEFJlcGxhY2VQYXJ0aXRpb24SJi5uYXJhZHBsYW5lLnYxLlJlcGxhY2VQYXJ0aXRpb25SZXF1ZXN0GicubmFyYWRwbGFuZS52MS5SZXBsYWNlUGFydGl0aW9uUmVzcG9uc2UiKoK1GAQIARADgtPkkwIcOgEqIhcvdjEvZGlyZWN0b3JpZXMvcmVwbGFjZRJtCgpMaXN0Q29waWVzEiAubmFyYWRwbGFuZS52MS5MaXN0Q29waWVzUmVxdWVzdBohLm5hcmFkcGxhbmUudjEuTGlzdENvcGllc1Jlc3BvbnNlIhqCtRgECAEQAYLT5JMCDBIKL3YxL2NvcGllcxJ3CgpSZW1vdmVDb3B5EiAubmFyYWRwbGFuZS52MS5SZW1vdmVDb3B5UmVxdWVzdBohLm5hcmFkcGxhbmUudjEuUmVtb3ZlQ29weVJlc3BvbnNlIiSCtRgECAEQA4LT5JMCFjoBKiIRL3YxL2NvcGllcy9yZW1vdmUSjwEKEFJlbGVhc2VEaXJlY3RvcnkSJi5uYXJhZHBsYW5lLnYxLlJlbGVhc2VEaXJlY3RvcnlSZXF1ZXN0GicubmFyYWRwbGFuZS52MS5SZWxlYXNlRGlyZWN0b3J5UmVzcG9uc2UiKoK1GAQIARADgtPkkwIcOgEqIhcvdjEvZGlyZWN0b3JpZXMvcmVsZWFzZUJAWj5naXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkcGxhbmUvdjE7cGxhbmV2MWIGcHJvdG8z", [file_google_api_annotations, file_google_protobuf_duration, file_naradplane_v1_needs, file_naradplane_v1_types]);
 
 /**
- * AdoptDirectoryRequest names a directory, and what it becomes.
+ * AdoptDirectoryRequest names a directory and the topic to create from it.
  *
  * @generated from message naradplane.v1.AdoptDirectoryRequest
  */
@@ -32,14 +32,14 @@ export type AdoptDirectoryRequest = Message<"naradplane.v1.AdoptDirectoryRequest
   topic: string;
 
   /**
-   * The store whose driver serves it from now on.
+   * The store whose driver will manage the directory.
    *
    * @generated from field: string store = 2;
    */
   store: string;
 
   /**
-   * Where the directory is.
+   * The node and path of the directory.
    *
    * @generated from field: string node_id = 3;
    */
@@ -174,7 +174,7 @@ export type ReplacePartitionRequest = Message<"naradplane.v1.ReplacePartitionReq
   directory: string;
 
   /**
-   * Begin with nothing.
+   * Start with an empty directory.
    *
    * @generated from field: bool fresh = 5;
    */
@@ -249,7 +249,7 @@ export type ReplacePartitionResponse = Message<"naradplane.v1.ReplacePartitionRe
   hindrances: string[];
 
   /**
-   * Living nodes that still have a copy from before the partition moved away from them.
+   * Live nodes that still have a copy from before the partition moved off them.
    *
    * @generated from field: repeated string earlier_owners = 6;
    */
@@ -269,13 +269,13 @@ export const ReplacePartitionResponseSchema: GenMessage<ReplacePartitionResponse
   messageDesc(file_naradplane_v1_directory_service, 3);
 
 /**
- * ListCopiesRequest says whose.
+ * ListCopiesRequest selects the nodes whose copies are listed.
  *
  * @generated from message naradplane.v1.ListCopiesRequest
  */
 export type ListCopiesRequest = Message<"naradplane.v1.ListCopiesRequest"> & {
   /**
-   * One node's; empty for all.
+   * Only this node's copies; empty for all nodes.
    *
    * @generated from field: string node_id = 1;
    */

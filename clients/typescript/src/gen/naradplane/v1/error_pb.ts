@@ -17,7 +17,7 @@ export const file_naradplane_v1_error: GenFile = /*@__PURE__*/
   fileDesc("ChluYXJhZHBsYW5lL3YxL2Vycm9yLnByb3RvEg1uYXJhZHBsYW5lLnYxIv0CCgtFcnJvckRldGFpbBIqCgZyZWFzb24YASABKA4yGi5uYXJhZHBsYW5lLnYxLkVycm9yUmVhc29uEg0KBWZpZWxkGAIgASgJEi4KC3JldHJ5X2FmdGVyGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBW93bmVyGAQgASgJEhUKDW93bmVyX2FkZHJlc3MYBSABKAkSDQoFZXBvY2gYBiABKAQSDwoHbW92ZV9pZBgHIAEoBBIPCgdoYW5kb2ZmGAggASgNEhcKD29sZGVzdF9yZXZpc2lvbhgJIAEoBBIQCghibG9ja2VycxgKIAMoCRItCgphc3NpZ25tZW50GAsgASgLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50EicKB291dGNvbWUYDCABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUSDAoEa2luZBgNIAEoCRIMCgRuYW1lGA4gASgJEg0KBWNhdXNlGA8gASgJKtEECgtFcnJvclJlYXNvbhIcChhFUlJPUl9SRUFTT05fVU5TUEVDSUZJRUQQABIYChRFUlJPUl9SRUFTT05fSU5WQUxJRBABEhoKFkVSUk9SX1JFQVNPTl9OT1RfRk9VTkQQAhIfChtFUlJPUl9SRUFTT05fQUxSRUFEWV9FWElTVFMQAxIaChZFUlJPUl9SRUFTT05fTk9fTEVBREVSEAQSHAoYRVJST1JfUkVBU09OX1NUQUxFX0VQT0NIEAUSHgoaRVJST1JfUkVBU09OX01PVkVfTUlTTUFUQ0gQBhIgChxFUlJPUl9SRUFTT05fSEFORE9GRl9SRVZPS0VEEAcSGgoWRVJST1JfUkVBU09OX05PVF9PV05FUhAIEhcKE0VSUk9SX1JFQVNPTl9GUk9aRU4QCRIjCh9FUlJPUl9SRUFTT05fUkVWSVNJT05fQ09NUEFDVEVEEAoSGAoURVJST1JfUkVBU09OX0JMT0NLRUQQCxIWChJFUlJPUl9SRUFTT05fTElNSVQQDBIYChRFUlJPUl9SRUFTT05fQ09SUlVQVBANEh4KGkVSUk9SX1JFQVNPTl9TVEFMRV9SRUNFSVBUEA4SIgoeRVJST1JfUkVBU09OX1NUQUxFX0lOQ0FSTkFUSU9OEA8SHgoaRVJST1JfUkVBU09OX0ZPUkVJR05fU1RPUkUQEBIVChFFUlJPUl9SRUFTT05fR0FURRAREhQKEEVSUk9SX1JFQVNPTl9CVUcQEhIaChZFUlJPUl9SRUFTT05fRk9SQklEREVOEBNCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_protobuf_duration, file_naradplane_v1_types]);
 
 /**
- * ErrorDetail is the one detail of every error.
+ * ErrorDetail is the single detail attached to every error.
  *
  * @generated from message naradplane.v1.ErrorDetail
  */
@@ -113,7 +113,8 @@ export const ErrorDetailSchema: GenMessage<ErrorDetail> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_error, 0);
 
 /**
- * ErrorReason classifies a refusal. Clients branch on it, never on text.
+ * ErrorReason classifies a refusal. Clients branch on it, never on text. The names after a semicolon are the fields of
+ * ErrorDetail that accompany the reason.
  *
  * @generated from enum naradplane.v1.ErrorReason
  */
@@ -196,14 +197,14 @@ export enum ErrorReason {
   REVISION_COMPACTED = 10,
 
   /**
-   * A guard refuses; blockers.
+   * A safety check refused the request; blockers.
    *
    * @generated from enum value: ERROR_REASON_BLOCKED = 11;
    */
   BLOCKED = 11,
 
   /**
-   * A bound is reached; field, retry_after.
+   * A limit was reached; field, retry_after.
    *
    * @generated from enum value: ERROR_REASON_LIMIT = 12;
    */
@@ -224,14 +225,14 @@ export enum ErrorReason {
   STALE_RECEIPT = 14,
 
   /**
-   * The incarnation is not the registered, living one.
+   * The incarnation is not the one that is registered and alive.
    *
    * @generated from enum value: ERROR_REASON_STALE_INCARNATION = 15;
    */
   STALE_INCARNATION = 15,
 
   /**
-   * A known id came with another store id.
+   * A known ID was presented with a different store ID.
    *
    * @generated from enum value: ERROR_REASON_FOREIGN_STORE = 16;
    */

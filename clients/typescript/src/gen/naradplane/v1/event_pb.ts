@@ -26,7 +26,7 @@ export type Actor = Message<"naradplane.v1.Actor"> & {
   kind: ActorKind;
 
   /**
-   * The controller's or the node's name, or what an operator is called; may be empty.
+   * The name of the controller, node or operator; may be empty.
    *
    * @generated from field: string name = 2;
    */
@@ -61,7 +61,7 @@ export const ActorSchema: GenMessage<Actor> = /*@__PURE__*/
  */
 export type Event = Message<"naradplane.v1.Event"> & {
   /**
-   * Counts events from 1 without a gap.
+   * Sequential, starting at 1, without gaps.
    *
    * @generated from field: uint64 id = 1;
    */
@@ -106,7 +106,7 @@ export type Event = Message<"naradplane.v1.Event"> & {
   nodes: string[];
 
   /**
-   * Why, as the actor gave it; may be empty.
+   * The reason given by the actor; may be empty.
    *
    * @generated from field: string reason = 8;
    */
@@ -134,7 +134,7 @@ export const EventSchema: GenMessage<Event> = /*@__PURE__*/
  */
 export type ListEventsRequest = Message<"naradplane.v1.ListEventsRequest"> & {
   /**
-   * Zero for the newest that match; otherwise those with a higher id, from the oldest on.
+   * Zero returns the newest matching events. Otherwise events with a higher ID are returned, oldest first.
    *
    * @generated from field: uint64 after_id = 1;
    */
@@ -155,7 +155,7 @@ export type ListEventsRequest = Message<"naradplane.v1.ListEventsRequest"> & {
   node: string;
 
   /**
-   * Only those from then on, by the proposers' clocks.
+   * Only events at or after this time, by the proposers' clocks.
    *
    * @generated from field: google.protobuf.Timestamp since = 4;
    */
@@ -186,7 +186,7 @@ export type ListEventsResponse = Message<"naradplane.v1.ListEventsResponse"> & {
   events: Event[];
 
   /**
-   * The oldest and the newest id that are kept; zero when there is none.
+   * The oldest and the newest retained ID; zero if there are no events.
    *
    * @generated from field: uint64 oldest_id = 3;
    */
@@ -198,7 +198,7 @@ export type ListEventsResponse = Message<"naradplane.v1.ListEventsResponse"> & {
   newestId: bigint;
 
   /**
-   * How many are kept at most.
+   * The maximum number of retained events.
    *
    * @generated from field: uint32 kept_limit = 5;
    */
@@ -275,14 +275,14 @@ export const WatchEventsResponseSchema: GenMessage<WatchEventsResponse> = /*@__P
  */
 export enum ActorKind {
   /**
-   * Nobody is known.
+   * The caller is unknown.
    *
    * @generated from enum value: ACTOR_KIND_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * A client of the cluster's or the topics' service.
+   * A client of ClusterService or TopicService.
    *
    * @generated from enum value: ACTOR_KIND_OPERATOR = 1;
    */
@@ -310,7 +310,7 @@ export const ActorKindSchema: GenEnum<ActorKind> = /*@__PURE__*/
   enumDesc(file_naradplane_v1_event, 0);
 
 /**
- * EventKind says what happened.
+ * EventKind is the type of an event.
  *
  * @generated from enum naradplane.v1.EventKind
  */
@@ -428,7 +428,7 @@ export enum EventKind {
   CONTROLLER_PROMOTED = 15,
 
   /**
-   * A controller's record changed otherwise.
+   * A controller's record changed in another way.
    *
    * @generated from enum value: EVENT_KIND_CONTROLLER_CHANGED = 16;
    */
@@ -463,14 +463,14 @@ export enum EventKind {
   NODE_FORGOTTEN = 20,
 
   /**
-   * A copy that a node holds is brought back into its partition.
+   * The salvage of a node's copy into its partition was started.
    *
    * @generated from enum value: EVENT_KIND_COPY_ADOPTED = 21;
    */
   COPY_ADOPTED = 21,
 
   /**
-   * The cluster was made from the backup of another one.
+   * The cluster was restored from a backup of another cluster.
    *
    * @generated from enum value: EVENT_KIND_CLUSTER_RESTORED = 22;
    */

@@ -49,14 +49,14 @@ export const NeedsSchema: GenMessage<Needs> = /*@__PURE__*/
  */
 export enum Access {
   /**
-   * An administrator alone.
+   * Requires the admin role.
    *
    * @generated from enum value: ACCESS_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * Whoever may look.
+   * The viewer role, which can read the cluster's state.
    *
    * @generated from enum value: ACCESS_VIEWER = 1;
    */
@@ -70,7 +70,7 @@ export enum Access {
   OPERATOR = 2,
 
   /**
-   * Whoever may do everything.
+   * The admin role, which has full access.
    *
    * @generated from enum value: ACCESS_ADMIN = 3;
    */
@@ -91,7 +91,7 @@ export enum Access {
   PRODUCE = 5,
 
   /**
-   * Clients that may read the topic, and groups of it.
+   * Clients that may read the topic and use its consumer groups.
    *
    * @generated from enum value: ACCESS_CONSUME = 6;
    */

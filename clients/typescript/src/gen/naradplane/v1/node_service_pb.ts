@@ -82,7 +82,7 @@ export type RegisterNodeRequest = Message<"naradplane.v1.RegisterNodeRequest"> &
   clusterId: string;
 
   /**
-   * The latest revision that the node has seen of that cluster; zero when it does not know.
+   * The latest revision of that cluster that the node has seen; zero if unknown.
    *
    * @generated from field: uint64 seen_revision = 10;
    */
@@ -125,7 +125,7 @@ export type RegisterNodeResponse = Message<"naradplane.v1.RegisterNodeResponse">
   predecessors: string[];
 
   /**
-   * The high watermarks that the node itself has reported to this leader, of partitions that it owns still.
+   * The high watermarks that the node has reported to this leader for partitions that it still owns.
    *
    * @generated from field: repeated naradplane.v1.PartitionOffset known_hwms = 5;
    */
@@ -151,7 +151,7 @@ export type CopyClaim = Message<"naradplane.v1.CopyClaim"> & {
   partition?: Partition | undefined;
 
   /**
-   * Names the copy: the move that brought it, or the topic's id.
+   * The copy's identity: the ID of the move that created it, or the topic's ID.
    *
    * @generated from field: uint64 identity = 2;
    */
@@ -165,7 +165,7 @@ export type CopyClaim = Message<"naradplane.v1.CopyClaim"> & {
   active: boolean;
 
   /**
-   * It came by a forced promotion.
+   * The copy came from a forced promotion.
    *
    * @generated from field: bool forced = 4;
    */
@@ -187,7 +187,7 @@ export const CopyClaimSchema: GenMessage<CopyClaim> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_node_service, 2);
 
 /**
- * OutboundMove is a move of which a copy has an outbound marker.
+ * OutboundMove is a move for which a copy has an outbound marker.
  *
  * @generated from message naradplane.v1.OutboundMove
  */
@@ -239,7 +239,7 @@ export type ClaimPartitionsRequest = Message<"naradplane.v1.ClaimPartitionsReque
   topics: Topic[];
 
   /**
-   * Nothing more is claimed.
+   * This is the last part.
    *
    * @generated from field: bool last = 5;
    */
@@ -435,7 +435,7 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
   closedDrainRevision: bigint;
 
   /**
-   * Owned partitions that the node has not been able to serve for ten seconds or more: the first few, and how many there are.
+   * Owned partitions that the node has been unable to serve for at least ten seconds: the first few, and the total.
    *
    * @generated from field: repeated naradplane.v1.PartitionProblem unserved = 15;
    */
@@ -447,14 +447,14 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
   unservedCount: number;
 
   /**
-   * Other agents that have not answered this one lately: the first few.
+   * The first few agents that have recently failed to respond to this one.
    *
    * @generated from field: repeated naradplane.v1.LostPeer lost_peers = 17;
    */
   lostPeers: LostPeer[];
 
   /**
-   * Set from when it was found until the agent starts again.
+   * Set from the detection of a rollback until the agent restarts.
    *
    * @generated from field: naradplane.v1.SetBack set_back = 18;
    */
@@ -719,21 +719,21 @@ export type HeartbeatResponse = Message<"naradplane.v1.HeartbeatResponse"> & {
   leader: string;
 
   /**
-   * The leader has no sizes of this node; send all next time.
+   * The leader has no sizes for this node: send all of them in the next heartbeat.
    *
    * @generated from field: bool want_sizes = 3;
    */
   wantSizes: boolean;
 
   /**
-   * What operators ask of moves towards this node.
+   * Operators' orders for moves to this node.
    *
    * @generated from field: repeated naradplane.v1.MoveOrder orders = 4;
    */
   orders: MoveOrder[];
 
   /**
-   * Why others can't connect to this node at the address that it advertises, though it reaches the leader; empty when they can.
+   * Why the node is unreachable at its advertised address, although it reaches the leader; empty if it is reachable.
    *
    * @generated from field: string unreachable = 5;
    */
@@ -771,14 +771,14 @@ export type MoveOrder = Message<"naradplane.v1.MoveOrder"> & {
   moveId: bigint;
 
   /**
-   * Promote the copy now, the source being dead; otherwise the back-off ends.
+   * Promote the copy now, because the source is dead. If false, retry without waiting for the back-off.
    *
    * @generated from field: bool promote = 3;
    */
   promote: boolean;
 
   /**
-   * Promote an incomplete copy, too.
+   * Promote the copy even if it is incomplete.
    *
    * @generated from field: bool accept_loss = 4;
    */
@@ -860,7 +860,7 @@ export type WatchNodeResponse = Message<"naradplane.v1.WatchNodeResponse"> & {
     case: "snapshot";
   } | {
     /**
-     * All of one revision that the watcher may see.
+     * All changes of one revision that are visible to the watcher.
      *
      * @generated from field: naradplane.v1.Delta delta = 3;
      */
@@ -898,7 +898,7 @@ export type WatchRoutesRequest = Message<"naradplane.v1.WatchRoutesRequest"> & {
   afterRevision: bigint;
 
   /**
-   * Names; empty for all topics.
+   * Topic names; empty for all topics.
    *
    * @generated from field: repeated string topics = 2;
    */
@@ -940,7 +940,7 @@ export type WatchRoutesResponse = Message<"naradplane.v1.WatchRoutesResponse"> &
     case: "snapshot";
   } | {
     /**
-     * All of one revision that the watcher may see.
+     * All changes of one revision that are visible to the watcher.
      *
      * @generated from field: naradplane.v1.Delta delta = 3;
      */
@@ -1219,7 +1219,7 @@ export type RevokeHandoffRequest = Message<"naradplane.v1.RevokeHandoffRequest">
   handoff: number;
 
   /**
-   * Why, for the log.
+   * The reason, for logging.
    *
    * @generated from field: string reason = 5;
    */
@@ -1283,8 +1283,7 @@ export const OpenFailureSchema: GenMessage<OpenFailure> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_node_service, 28);
 
 /**
- * RevokeHandoffResponse is definite: from now on no flip of that handoff can happen that has not
- * happened already.
+ * RevokeHandoffResponse is definitive: unless the handoff has already flipped, it never will.
  *
  * @generated from message naradplane.v1.RevokeHandoffResponse
  */
@@ -1295,21 +1294,21 @@ export type RevokeHandoffResponse = Message<"naradplane.v1.RevokeHandoffResponse
   revision: bigint;
 
   /**
-   * The handoff's latest number is the asked one and it is not live any more.
+   * The requested handoff is the latest one, and is no longer live.
    *
    * @generated from field: bool revoked = 2;
    */
   revoked: boolean;
 
   /**
-   * The move had ended already; how. Absent otherwise.
+   * The outcome, if the move had already ended.
    *
    * @generated from field: naradplane.v1.Outcome outcome = 3;
    */
   outcome?: Outcome | undefined;
 
   /**
-   * The present assignment; absent when the topic is gone.
+   * The current assignment; absent if the topic was deleted.
    *
    * @generated from field: naradplane.v1.Assignment assignment = 4;
    */
@@ -1592,7 +1591,7 @@ export const ReportReclaimedResponseSchema: GenMessage<ReportReclaimedResponse> 
   messageDesc(file_naradplane_v1_node_service, 37);
 
 /**
- * MoveState is what a linearizable read says of one move.
+ * MoveState is the state of one move, from a linearizable read.
  *
  * @generated from enum naradplane.v1.MoveState
  */
@@ -1605,7 +1604,7 @@ export enum MoveState {
   UNSPECIFIED = 0,
 
   /**
-   * The move is the partition's present one.
+   * The move is the partition's current one.
    *
    * @generated from enum value: MOVE_STATE_CURRENT = 1;
    */
@@ -1619,7 +1618,7 @@ export enum MoveState {
   ENDED = 2,
 
   /**
-   * Neither current nor recorded: it was cancelled, or ended and was reclaimed, long ago.
+   * Neither current nor recorded: it was cancelled or reclaimed, and its outcome is no longer retained.
    *
    * @generated from enum value: MOVE_STATE_FORGOTTEN = 3;
    */
@@ -1640,9 +1639,9 @@ export const MoveStateSchema: GenEnum<MoveState> = /*@__PURE__*/
  */
 export const NodeService: GenService<{
   /**
-   * RegisterNode begins a node session. A higher incarnation than the recorded one is required; it
-   * revokes the node's live grants in the same entry. The same incarnation from the same store is
-   * answered like the first time while the node is alive.
+   * RegisterNode starts a node session. It requires an incarnation higher than the recorded one, and revokes the node's
+   * live grants in the same entry. While the node is alive, repeating the call with the same incarnation and store
+   * returns the same response.
    *
    * @generated from rpc naradplane.v1.NodeService.RegisterNode
    */
@@ -1652,8 +1651,8 @@ export const NodeService: GenService<{
     output: typeof RegisterNodeResponseSchema;
   },
   /**
-   * Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION: the node was
-   * declared dead or another incarnation registered; take a new one and register.
+   * Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION means that the node was declared
+   * dead or another incarnation has registered: register again with a new incarnation.
    *
    * @generated from rpc naradplane.v1.NodeService.Heartbeat
    */
@@ -1674,9 +1673,9 @@ export const NodeService: GenService<{
     output: typeof ClaimPartitionsResponseSchema;
   },
   /**
-   * WatchNode streams what an agent must act on: node addresses, topics, settings, the assignments
-   * that have the node as owner or target (or had it until that revision), outcomes with it as
-   * source or destination. Snapshot, whole revisions, progress.
+   * WatchNode streams what an agent must act on: node addresses, topics, settings, the assignments that have the node
+   * as owner or target (or did until that revision), and the outcomes that have it as source or destination. It sends a
+   * snapshot, then whole revisions and progress messages.
    *
    * @generated from rpc naradplane.v1.NodeService.WatchNode
    */
@@ -1686,7 +1685,7 @@ export const NodeService: GenService<{
     output: typeof WatchNodeResponseSchema;
   },
   /**
-   * WatchRoutes streams nodes, topics and all assignments. Snapshot, whole revisions, progress.
+   * WatchRoutes streams nodes, topics and all assignments: a snapshot, then whole revisions and progress messages.
    *
    * @generated from rpc naradplane.v1.NodeService.WatchRoutes
    */
@@ -1706,8 +1705,8 @@ export const NodeService: GenService<{
     output: typeof GetAssignmentResponseSchema;
   },
   /**
-   * GrantHandoff asks for the right to freeze. One grant is live at a time; the same incarnation with
-   * the same hash is answered like the first time.
+   * GrantHandoff requests permission to freeze. Only one grant is live at a time. Repeating the call with the same
+   * incarnation and hash returns the same response.
    *
    * @generated from rpc naradplane.v1.NodeService.GrantHandoff
    */
@@ -1717,7 +1716,7 @@ export const NodeService: GenService<{
     output: typeof GrantHandoffResponseSchema;
   },
   /**
-   * RevokeHandoff makes flips of a handoff impossible, or says how the move ended.
+   * RevokeHandoff prevents a handoff from flipping, or reports how the move ended.
    *
    * @generated from rpc naradplane.v1.NodeService.RevokeHandoff
    */
@@ -1748,7 +1747,7 @@ export const NodeService: GenService<{
     output: typeof ForceCompleteMoveResponseSchema;
   },
   /**
-   * ReportOpened says that the owner serves the partition.
+   * ReportOpened reports that the owner serves the partition.
    *
    * @generated from rpc naradplane.v1.NodeService.ReportOpened
    */

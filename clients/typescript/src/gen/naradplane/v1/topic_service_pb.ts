@@ -331,7 +331,7 @@ export type DeleteTopicResponse = Message<"naradplane.v1.DeleteTopicResponse"> &
   revision: bigint;
 
   /**
-   * The topic as it was before the deletion. Absent if the request was a repetition.
+   * The topic as it was before the deletion. Absent if the request was a retry.
    *
    * @generated from field: naradplane.v1.Topic topic = 30;
    */

@@ -190,14 +190,14 @@ export type Node = Message<"naradplane.v1.Node"> & {
   deadHwms: PartitionOffset[];
 
   /**
-   * After a restore: the node has not said yet which copies it holds.
+   * After a restore: the node has not yet reported which copies it holds.
    *
    * @generated from field: bool unclaimed = 13;
    */
   unclaimed: boolean;
 
   /**
-   * No move to or from the node is begun, and what it owns is not promoted elsewhere.
+   * No move to or from the node starts, and its partitions are not force-promoted.
    *
    * @generated from field: bool maintenance = 14;
    */
@@ -238,7 +238,7 @@ export type Node = Message<"naradplane.v1.Node"> & {
   aliveSince?: Timestamp | undefined;
 
   /**
-   * The revision by which the present drain began; zero when the node is not draining.
+   * The revision at which the current drain began; zero if the node is not draining.
    *
    * @generated from field: uint64 drain_revision = 23;
    */
@@ -406,7 +406,7 @@ export type Topic = Message<"naradplane.v1.Topic"> & {
   follows: boolean;
 
   /**
-   * The directory that the topic's partition was adopted in, and the node where that was; absent for others.
+   * The directory and node from which the topic's partition was adopted; absent for other topics.
    *
    * @generated from field: naradplane.v1.AdoptedDirectory adopted = 10;
    */
@@ -552,7 +552,7 @@ export type Assignment = Message<"naradplane.v1.Assignment"> & {
   unconfirmed: boolean;
 
   /**
-   * Identity with which the owner makes an empty copy in place of a lost one; zero is the topic's id.
+   * The identity of the copy that the owner creates to replace a lost one; zero means the topic's ID.
    *
    * @generated from field: uint64 fresh = 13;
    */
@@ -690,7 +690,7 @@ export type Outcome = Message<"naradplane.v1.Outcome"> & {
   promotedLeo: bigint;
 
   /**
-   * How many offsets an accepted loss may have cost.
+   * The maximum number of offsets missing after an accepted loss.
    *
    * @generated from field: uint64 missing_at_most = 9;
    */
@@ -712,7 +712,7 @@ export const OutcomeSchema: GenMessage<Outcome> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_types, 9);
 
 /**
- * MoveStats is what the destination measured of a move.
+ * MoveStats holds the destination's measurements of a move.
  *
  * @generated from message naradplane.v1.MoveStats
  */
@@ -723,7 +723,7 @@ export type MoveStats = Message<"naradplane.v1.MoveStats"> & {
   bytes: bigint;
 
   /**
-   * From the move's begin at the destination to its opening.
+   * From the start of the move on the destination until it opened the partition.
    *
    * @generated from field: google.protobuf.Duration duration = 2;
    */
@@ -949,7 +949,7 @@ export type MoveProgress = Message<"naradplane.v1.MoveProgress"> & {
   converged: boolean;
 
   /**
-   * The catch-up ended by max_passes or stall_passes instead.
+   * The catch-up was ended by max_passes or stall_passes without converging.
    *
    * @generated from field: bool non_converged = 11;
    */
@@ -968,8 +968,9 @@ export type MoveProgress = Message<"naradplane.v1.MoveProgress"> & {
   frozenFor?: Duration | undefined;
 
   /**
-   * What keeps the copy from being promoted while the source is dead: "reached" (the source never answered in this move), "incarnation"
-   * (the copy is of another life of the source) or "completeness" (it does not have all that was acknowledged). Empty when nothing does.
+   * What prevents promotion of the copy while the source is dead: "reached" (the source never responded during this
+   * move), "incarnation" (the copy is from another incarnation of the source) or "completeness" (it lacks acknowledged
+   * records). Empty if nothing does.
    *
    * @generated from field: string gate = 14;
    */
@@ -1089,7 +1090,7 @@ export type Settings = Message<"naradplane.v1.Settings"> & {
   highDiskPercent?: number | undefined;
 
   /**
-   * How long a partition that moved stays where it is, unless its node drains; zero for no time.
+   * Minimum time before a partition moves again, unless its node is drained; zero disables the cooldown.
    *
    * @generated from field: google.protobuf.Duration move_cooldown = 15;
    */
@@ -1103,7 +1104,7 @@ export type Settings = Message<"naradplane.v1.Settings"> & {
   maxAwayPercent?: number | undefined;
 
   /**
-   * What nodes share in proportion to their weights. BALANCE_BY_UNSPECIFIED is as absent.
+   * What is balanced across nodes in proportion to their weights. BALANCE_BY_UNSPECIFIED is treated as absent.
    *
    * @generated from field: naradplane.v1.BalanceBy balance_by = 17;
    */
@@ -1264,8 +1265,8 @@ export const ChangeSchema: GenMessage<Change> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_types, 16);
 
 /**
- * Restored says that the cluster's state was made from a backup. Topics and moves that are numbered between the two
- * revisions, both exclusive, are unknown to it, not deleted.
+ * Restored records that the cluster's state was restored from a backup. Topics and moves with IDs strictly between the
+ * two revisions are unknown to the cluster, not deleted.
  *
  * @generated from message naradplane.v1.Restored
  */
@@ -1325,7 +1326,7 @@ export enum NodeStatus {
   ALIVE = 1,
 
   /**
-   * Declared dead; it comes back by registering.
+   * Declared dead, until it registers again.
    *
    * @generated from enum value: NODE_STATUS_DEAD = 2;
    */
@@ -1359,14 +1360,14 @@ export enum OutcomeKind {
   FLIPPED = 1,
 
   /**
-   * Ownership went to the target without one, the source being dead.
+   * Ownership went to the target without a handoff, because the source was dead.
    *
    * @generated from enum value: OUTCOME_KIND_FORCED = 2;
    */
   FORCED = 2,
 
   /**
-   * The move was given up; the owner stayed.
+   * The move was cancelled; the owner is unchanged.
    *
    * @generated from enum value: OUTCOME_KIND_CANCELLED = 3;
    */
@@ -1380,7 +1381,7 @@ export const OutcomeKindSchema: GenEnum<OutcomeKind> = /*@__PURE__*/
   enumDesc(file_naradplane_v1_types, 1);
 
 /**
- * MovePhase is where a running move stands, as its destination reports it.
+ * MovePhase is the phase of an in-flight move, as reported by its destination.
  *
  * @generated from enum naradplane.v1.MovePhase
  */

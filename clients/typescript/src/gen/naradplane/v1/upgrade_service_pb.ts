@@ -76,14 +76,14 @@ export const ControllerVersionSchema: GenMessage<ControllerVersion> = /*@__PURE_
  */
 export type GetUpgradeResponse = Message<"naradplane.v1.GetUpgradeResponse"> & {
   /**
-   * What the state uses.
+   * The feature level that the state uses.
    *
    * @generated from field: uint32 level = 1;
    */
   level: number;
 
   /**
-   * What the leader knows.
+   * The highest level that the leader supports.
    *
    * @generated from field: uint32 newest = 2;
    */
