@@ -113,6 +113,7 @@ func suggestsDamage(err error) bool {
 // extentLocked returns what g should contain; false if g is no longer part of the log.
 func (l *Log) extentLocked(g *segment) (extent, bool) {
 	x := extent{path: l.path(g.name), base: g.base, end: l.view.leo, size: g.size, sealed: g.sealed}
+	x.newest, x.hasNewest = g.last, g.known || g.lastListed
 	i := slices.Index(l.view.segs, g)
 	switch {
 	case i+1 < len(l.view.segs):

@@ -311,7 +311,8 @@ func (l *Log) stateLocked() *state {
 	st.Segments = make([]segmentState, len(l.view.segs))
 	for i, g := range l.view.segs {
 		// Recovery reads every segment that is not listed as sealed, so known damage survives a restart.
-		sealed := g.sealed && g.survey == nil
+		// A foreign file is only recognized by what is listed for a sealed one.
+		sealed := g.sealed && (g.survey == nil || g.survey.foreign)
 		st.Segments[i] = segmentState{Base: g.base, Cut: g.cut, Sealed: sealed, Size: g.size, LastTime: g.last}
 	}
 	st.Groups, st.Progress = l.groupsLocked(l.view.written)

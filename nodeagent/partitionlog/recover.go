@@ -45,6 +45,9 @@ func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.
 	l.saver.floor = floorOf(st)
 	l.view.logStart = st.LogStart
 	l.restoreGroups(st)
+	if files, err = l.removeStrays(st, files); err != nil {
+		return nil, err
+	}
 	if files, err = l.dropExpired(files, st.LogStart); err != nil {
 		return nil, err
 	}
@@ -85,7 +88,7 @@ func (l *Log) recoverSegments(st *state, files []dirFile, proven map[string]*sca
 	for i, f := range files {
 		g := &segment{base: f.base, name: f.name, size: f.size, cut: cut, sealed: i+1 < len(files)}
 		if ls, ok := listed[f.base]; ok {
-			g.cut, g.last = ls.Cut, ls.LastTime
+			g.cut, g.last, g.lastListed = ls.Cut, ls.LastTime, ls.Sealed && g.sealed
 		}
 		cut = g.cut
 		l.view.segs = append(l.view.segs, g)

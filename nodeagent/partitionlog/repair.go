@@ -127,6 +127,13 @@ func (r *repair) rewrite(ctx context.Context, g *segment) (err error) {
 		defer func() { err = errors.Join(err, w.out.Flush(), f.Sync(), f.Close()) }()
 	}
 	replace := func(d Damage) error { return r.replace(ctx, w, d, x.size-d.Position) }
+	found, err := surveyor{fs: fs}.run(ctx, x)
+	if err != nil {
+		return err
+	}
+	if found.foreign {
+		return replace(found.damage[0])
+	}
 	_, err = surveyor{fs: fs, onRecord: w.write, onDamage: replace}.run(ctx, x)
 	return err
 }
@@ -280,24 +287,29 @@ func (s *Store) keep(p cluster.PartitionID, name string, result *Repaired) error
 	if _, err := s.fs.Stat(from); notExist(err) {
 		return nil
 	}
-	dir := s.placeDir(damagedName, p)
-	if err := s.remakeDir(dir); err != nil {
-		return fmt.Errorf("keep the damaged file: %w", err)
+	to, err := s.keptPath(p, name)
+	if err == nil {
+		err = vfs.LinkOrCopy(s.fs, from, to)
 	}
-	taken, err := list(s.fs, dir)
 	if err != nil {
 		return fmt.Errorf("keep the damaged file: %w", err)
 	}
+	result.Kept = append(result.Kept, to)
+	return syncDir(s.fs, s.fs.PathDir(to))
+}
+
+// keptPath returns an unused path for a file in the partition's damaged directory, which it creates.
+func (s *Store) keptPath(p cluster.PartitionID, name string) (string, error) {
+	dir := s.placeDir(damagedName, p)
+	if err := s.remakeDir(dir); err != nil {
+		return "", err
+	}
+	taken, err := list(s.fs, dir)
 	free := name
 	for n := 2; slices.Contains(taken, free); n++ {
 		free = fmt.Sprintf("%s.%d", name, n)
 	}
-	to := s.fs.PathJoin(dir, free)
-	if err := vfs.LinkOrCopy(s.fs, from, to); err != nil {
-		return fmt.Errorf("keep the damaged file: %w", err)
-	}
-	result.Kept = append(result.Kept, to)
-	return syncDir(s.fs, dir)
+	return s.fs.PathJoin(dir, free), err
 }
 
 // stateDamage reports whether the active copy's state file is missing or damaged.

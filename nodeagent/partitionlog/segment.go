@@ -28,6 +28,8 @@ type segment struct {
 	reading sync.Mutex // held while a sealed segment is being read
 	known   bool       // idx and digests are right
 
+	// lastListed means that the state file recorded last when the segment was already sealed.
+	lastListed bool
 	// survey is set while the segment is damaged, and then replaces idx.
 	survey *survey
 	// endUnknown marks an active segment that was already damaged when the log was opened.
@@ -94,6 +96,14 @@ func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 			err = fs.ErrNotExist // retention removed it
 		}
 		return fmt.Errorf("read segment %s: %w", g.name, cmp.Or(err, errBadFrame))
+	}
+	l.view.RLock()
+	suspect := g.lastListed && s.chk.last != g.last
+	l.view.RUnlock()
+	if suspect {
+		if found, err := l.inspect(context.Background(), g, nil); err != nil || len(found.damage) > 0 {
+			return err
+		}
 	}
 	l.view.Lock()
 	g.learn(s)

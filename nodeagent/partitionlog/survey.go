@@ -29,6 +29,9 @@ type extent struct {
 	size      int64
 	// sealed means that the file must end at size. An active file may have grown since.
 	sealed bool
+	// newest is the time of the newest record, if hasNewest is set.
+	newest    int64
+	hasNewest bool
 }
 
 // survey is the result of reading a segment file without stopping at damage.
@@ -40,6 +43,10 @@ type survey struct {
 	size    int64                // bytes examined
 	// next is the offset after the last record known to exist.
 	next cluster.Offset
+	// newest is the time of the newest intact record.
+	newest int64
+	// foreign means that the file belongs to another log, so that none of its records count.
+	foreign bool
 }
 
 // surveyor reads segment files. All fields except fs are optional.
@@ -71,7 +78,11 @@ func (v surveyor) run(ctx context.Context, x extent) (*survey, error) {
 	if !x.sealed {
 		w.size = min(w.size, x.size)
 	}
-	return v.walk(w, x, "the file is truncated")
+	s, err := v.walk(w, x, "the file is truncated")
+	if err == nil && s.contradicts(x) {
+		return foreignSurvey(x, s.size), nil
+	}
+	return s, err
 }
 
 // walk surveys w. shortCause explains a file that ends early.
@@ -123,6 +134,7 @@ func (s *survey) incomplete(x extent, pos int64) bool {
 func (s *survey) add(base cluster.Offset, r store.Record, pos int64) {
 	s.idx = s.idx.add(base, r.Offset, pos)
 	s.next++
+	s.newest = max(s.newest, r.Time)
 	if IsPlaceholder(r) {
 		s.lost = s.lost.Add(r.Offset)
 	} else {
