@@ -58,7 +58,8 @@ func (s *Service) explainStoreError(p cluster.PartitionID, err error) error {
 	name := s.router.nameOf(p)
 	switch cluster.ReasonOf(err) {
 	case cluster.ReasonNotOwner:
-		return retryLater(cluster.CauseOwnerUnavailable,
+		// A retryable error would send the client to another agent, whose redirect would hide this one.
+		return cluster.Errorf(cluster.ReasonBlocked,
 			"%s is not open on %s; \"naradctl-plane cluster status\" shows the cause", name, s.deps.Self)
 	case cluster.ReasonBlocked:
 		// The store does not know the topic's name.
