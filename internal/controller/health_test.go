@@ -152,3 +152,33 @@ func TestFailingMoveHasNoETA(t *testing.T) {
 		}
 	})
 }
+
+func TestServiceMoveFromADownSourcePromisesNoPromotion(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a")
+		l.has("a", "7.0")
+		l.accepted(l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "db", Partitions: 1, Store: "redis"}))
+		l.join("b")
+		l.has("b", "7.0")
+		l.open(l.state().Assignments[0], 0)
+		l.accepted(l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "db", To: "b"}))
+		a := l.moving()[0]
+		l.agent("a", func(a *agent) { a.silent = true })
+		l.report("b", cluster.MoveProgress{
+			Partition: a.Partition, MoveID: a.MoveID, Phase: cluster.PhaseWaiting, Attempt: 9,
+			LastError: "source a is dead; promotion after 2m0s",
+		})
+		for _, silence := range []time.Duration{15 * time.Second, time.Minute} { // silent, then dead
+			l.pass(silence)
+			l.wantFinding(degraded, "the agent of a is down and may have stopped the service")
+			list, err := l.leader().ListMoves(l.ctx, &planev1.ListMovesRequest{})
+			must(t, err)
+			if shown := l.status().String() + list.String(); strings.Contains(shown, "promotion after") ||
+				strings.Contains(shown, "move retry") {
+				t.Errorf("after %s: %s", silence, shown)
+			}
+		}
+		promote := &planev1.ForcePromoteMoveRequest{Topic: "db", AcceptLoss: true}
+		l.refused(cluster.ReasonGate)(l.leader().ForcePromoteMove(l.ctx, promote))
+	})
+}

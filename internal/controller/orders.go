@@ -51,7 +51,9 @@ func (c *Controller) orderMove(ctx context.Context, req partitionRequest, promot
 		return nil, owner, cluster.NoMove(name)
 	}
 	var target cluster.Node
+	var topic cluster.Topic
 	c.machine.Read(func(r fsm.Reader) {
+		topic, _ = r.TopicByName(req.GetTopic())
 		owner, _ = r.Node(a.Owner)
 		target, _ = r.Node(a.Target)
 	})
@@ -61,6 +63,9 @@ func (c *Controller) orderMove(ctx context.Context, req partitionRequest, promot
 		return err
 	}
 	switch {
+	case promote && topic.Store != "":
+		err = gate("store", "the copy of a service is never promoted without its source: restart the agent of %s, "+
+			"or restore a backup with %q", a.Owner, report.ReplaceCommand(name))
 	case target.Status != cluster.NodeAlive || !c.live.Session(target.ID).Reported():
 		err = cluster.Blocked("node "+string(a.Target)+" is unavailable", "the destination of %s, node %s, is unavailable: start it, or cancel the move", name, a.Target)
 	case promote && owner.Status != cluster.NodeDead:

@@ -8,6 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/drain"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 )
@@ -93,11 +94,26 @@ func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
 	return text
 }
 
+// serviceSourceIsDown reports whether a service is being moved off a dead or silent node. Its destination cannot tell
+// whether the service still runs.
+func serviceSourceIsDown(c *snapshot.Cluster, a cluster.Assignment) bool {
+	owner, _ := c.Node(a.Owner)
+	return c.Topics[a.Partition.Topic].Store != "" && (owner.Status == cluster.NodeDead || c.Live.Silent(a.Owner))
+}
+
+func serviceSourceText(a cluster.Assignment) string {
+	return fmt.Sprintf("the agent of %s is down and may have stopped the service for the handoff; restart that agent, "+
+		"because the copy is never promoted without it", a.Owner)
+}
+
 func moveText(c *snapshot.Cluster, b drain.Blocker) string {
 	a := *b.Move
 	if a.Failed() && !a.Moving() {
 		text, _ := FailedMove(c.Name(a.Partition), a)
 		return text
+	}
+	if serviceSourceIsDown(c, a) {
+		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, serviceSourceText(a))
 	}
 	p, _ := c.Live.Progress(a)
 	switch b.Reason {

@@ -76,6 +76,8 @@ func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
 		if p, ok := c.Live.Progress(a); ok && progressIsStale(c, a) {
 			m.Progress.BytesPerSecond = 0
 			m.Progress.LastError = fmt.Sprintf("%s is silent; this is its last report", a.Target) + because(p.LastError)
+		} else if ok && serviceSourceIsDown(c, a) {
+			m.Progress.LastError = serviceSourceText(a)
 		} else if p.BytesPerSecond > 0 && p.Total > p.Done && !unpredictable(c, a) {
 			m.Eta = durationpb.New(time.Duration(float64(p.Total-p.Done) / float64(p.BytesPerSecond) * float64(time.Second)))
 		}

@@ -59,6 +59,8 @@ func (s status) moveRemedy(a cluster.Assignment) string {
 		return next
 	case owner.Status == cluster.NodeDead:
 		return reviewLossCommand(a.Owner) // a retry cannot succeed without the source
+	case serviceSourceIsDown(s.Cluster, a):
+		return nextMembers + " " + string(a.Owner)
 	}
 	return retryCommand(name)
 }
