@@ -235,7 +235,7 @@ func (a *app) storeReleaseCommand() *cobra.Command {
 		Short: "Stop managing a topic and leave its services running",
 		Long: `Stop managing a store's topic. Its services keep running on their current nodes, and the command
 prints their directories. Arrange for them to start at boot, and keep those directories when you
-remove the agent.
+remove the agent. Routers drop the topic, so first point your proxy or clients at the services.
 
 To stop the services instead, use "topic delete".`,
 		Example: "  naradctl-plane store release redis-main",
@@ -246,6 +246,7 @@ To stop the services instead, use "topic delete".`,
 					fmt.Fprintf(w, "%s is released: %s on %s\n",
 						cluster.FormatPartition(args[0], uint32(i)), d.GetDirectory(), d.GetNodeId())
 				}
+				fmt.Fprintln(a.stderr, "note: routers no longer serve this topic; point proxies directly at its services")
 			}))
 		},
 	}
@@ -409,7 +410,7 @@ func printUndoDelete(w io.Writer, t *planev1.Topic) {
 		return
 	}
 	fmt.Fprintf(w, `its service is stopped, and the adopted data stays quarantined
-  find it:   naradctl-plane cluster partition copies
+  find it:   naradctl-plane cluster partition copies (skip those marked as outdated)
   undo:      naradctl-plane store adopt %s --store %s --node NODE --dir DIRECTORY --start
   erase it:  naradctl-plane cluster partition discard %[1]s/0 --from NODE
 `, t.GetName(), t.GetStore())

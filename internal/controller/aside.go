@@ -79,6 +79,9 @@ func (c *Controller) ListCopies(ctx context.Context, req *planev1.ListCopiesRequ
 				k.Partition.Topic = cmp.Or(topics[k.GetPartition().GetTopicId()], k.GetPartition().GetTopic())
 				if at := supersededAt(k, moves[wire.PartitionFromProto(k.GetPartition())]); !at.IsZero() {
 					k.Since = timestamppb.New(at)
+					if _, exists := topics[k.GetPartition().GetTopicId()]; !exists {
+						k.Reason += "; outdated: the partition had moved away from it"
+					}
 				}
 				res.Copies = append(res.Copies, k)
 			}

@@ -333,3 +333,16 @@ func TestExecBlockersReachAdoptAndDryRuns(t *testing.T) {
 	}
 	f.load.kept()
 }
+
+func TestDeletedTopicMarksItsOutdatedCopy(t *testing.T) {
+	f, _, _ := adoptedForFailure(t)
+	f.does("cluster", "settings", "set", "reclaim_after=1h")
+	f.startMove()
+	f.servedBy("agent-2")
+	f.does("topic", "delete", "db")
+	f.says("its topic was deleted; outdated", "cluster", "partition", "copies", "--from", "agent-1")
+	current := f.says("its topic was deleted", "cluster", "partition", "copies", "--from", "agent-2")
+	if strings.Contains(current, "outdated") {
+		t.Errorf("the current copy is marked:\n%s", current)
+	}
+}
