@@ -167,7 +167,7 @@ func TestBuiltinRedisPreflight(t *testing.T) {
 	equal(t, "blockers", b.blockers(a.offer()), "")
 
 	a.redis("config", "set", "requirepass", "rotated")
-	contains(t, fmt.Sprint(a.driver.Probe(a.ctx, a.p)), "password_file")
+	contains(t, fmt.Sprint(a.driver.Probe(a.ctx, a.p)), "correct the password in password_file "+a.Dir)
 	must(t, os.WriteFile(filepath.Join(a.Dir, "password"), []byte("\ufeffrotated\r\n"), 0o600))
 	must(t, a.driver.Probe(a.ctx, a.p))
 }

@@ -98,8 +98,7 @@ func (h Host) Password(partition string) (string, error) {
 	if h.PasswordFile == "" {
 		return "", nil
 	}
-	topic, _, _ := strings.Cut(partition, "/")
-	path := strings.ReplaceAll(h.PasswordFile, "{topic}", topic)
+	path := h.passwordPath(partition)
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("read password_file: %w", err)
@@ -109,6 +108,20 @@ func (h Host) Password(partition string) (string, error) {
 		return "", fmt.Errorf("password_file %s must contain the password as one line of UTF-8 text", path)
 	}
 	return password, nil
+}
+
+func (h Host) passwordPath(partition string) string {
+	topic, _, _ := strings.Cut(partition, "/")
+	return strings.ReplaceAll(h.PasswordFile, "{topic}", topic)
+}
+
+// LoginRemedy returns the advice for a server that has rejected the driver's login.
+func (h Host) LoginRemedy(partition string) string {
+	if h.PasswordFile == "" {
+		return "add ?password_file=/PATH to the store in agent.stores, and &login=USER unless the default one applies"
+	}
+	return fmt.Sprintf("correct the password in password_file %s, or set the store's login option",
+		h.passwordPath(partition))
 }
 
 const (

@@ -1,6 +1,7 @@
 package dbhost
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -105,7 +106,7 @@ func (h Host) Exited(ctx context.Context, s Server, logFile string) error {
 	if output == "" && logFile != "" {
 		output, _ = s.Account.Run(ctx, "tail", "-n", "8", logFile)
 	}
-	return fmt.Errorf("the server of %s exited: %s", s.Partition, lastLines(output))
+	return fmt.Errorf("the server of %s exited: %s", s.Partition, cmp.Or(lastLines(output), "it logged nothing"))
 }
 
 // foreignUnit returns the unit of an adopted server, or "". A unit counts only if the server is its main process: a

@@ -198,8 +198,8 @@ func (s *server) connect(ctx context.Context) error {
 		first = cmp.Or(first, err)
 	}
 	if hasCode(first, codeUnauthorized) {
-		return fmt.Errorf(`%w: allow "local all %s peer" in pg_hba.conf, or add ?login=ROLE&password_file=/PATH `+
-			"to the store in agent.stores", first, s.account.Name)
+		return fmt.Errorf(`%w: %s; or allow "local all %s peer" in pg_hba.conf`,
+			first, s.host.LoginRemedy(s.partition.Name), s.account.Name)
 	}
 	return cmp.Or(first, fmt.Errorf("no PostgreSQL server is running in %s", s.partition.Directory))
 }

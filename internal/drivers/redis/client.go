@@ -27,8 +27,7 @@ type client struct {
 	release  func() bool
 }
 
-var errDenied = errors.New("the driver cannot log in to Redis: add ?password_file=/PATH to the store in " +
-	"agent.stores, and &login=USER for an ACL user with +@all")
+var errDenied = errors.New("the driver cannot log in to Redis as a user with +@all")
 
 // dial connects with the first credentials that the server accepts.
 func dial(ctx context.Context, account dbhost.Account, at dbhost.Endpoint, logins []credentials) (*client, error) {

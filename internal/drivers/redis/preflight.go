@@ -203,7 +203,7 @@ func (s *server) rehearse(ctx context.Context, from spec) error {
 		c, err := dial(ctx, s.account, socket, logins)
 		c.close()
 		if errors.Is(err, errDenied) {
-			return false, err
+			return false, fmt.Errorf("%w: %s", err, s.host.LoginRemedy(s.partition.Name))
 		}
 		return err == nil, nil
 	})

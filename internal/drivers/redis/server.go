@@ -106,7 +106,7 @@ func (s *server) connect(ctx context.Context) error {
 			return nil
 		}
 		if errors.Is(err, errDenied) {
-			return err
+			return fmt.Errorf("%w: %s", err, s.host.LoginRemedy(s.partition.Name))
 		}
 	}
 	return fmt.Errorf("process %d does not answer on a Unix socket or a port without TLS: %w",
