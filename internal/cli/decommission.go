@@ -204,7 +204,8 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			if len(d.ids) > 1 {
 				verb = "have left"
 			}
-			fmt.Fprintf(w, "%s %s the cluster (%s): stop the process; its data may be deleted%s\n", names, verb, time.Since(started).Round(100*time.Millisecond), but)
+			fmt.Fprintf(w, "%s %s the cluster (%s): the agent exits, and its data may be deleted%s\n",
+				names, verb, time.Since(started).Round(100*time.Millisecond), but)
 		})
 	}, func(ctx context.Context) error {
 		why := "interrupted"

@@ -65,9 +65,12 @@ If some records cannot be read, the command prints the others and exits with cod
 }
 
 func (p *peek) checkFlags(cmd *cobra.Command) error {
-	for _, i := range p.partitions {
+	for n, i := range p.partitions {
 		if i < 0 || i >= cluster.MaxPartitions {
 			return fmt.Errorf("--partition %d: there is no such partition", i)
+		}
+		if slices.Contains(p.partitions[:n], i) {
+			return fmt.Errorf("--partition %d is given twice", i)
 		}
 	}
 	if cmd.Flags().Changed("since") {

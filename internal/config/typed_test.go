@@ -183,7 +183,10 @@ func TestDurationsAsTheyAreTyped(t *testing.T) {
 			t.Errorf("%q: got %s, %v", text, d, err)
 		}
 	}
-	for text, want := range map[string]string{"7 days": "write 168h", "2 weeks": "write 336h", "10": "write 10s", "soon": "such as 250ms", "5 Sec": "write 5s"} {
+	for text, want := range map[string]string{
+		"7 days": "write 168h", "2 weeks": "write 336h", "10": "write 10s", "soon": "such as 250ms", "5 Sec": "write 5s",
+		"99999999w": "too long",
+	} {
 		_, err := ParseDuration(text)
 		wants(t, text, err, want)
 	}

@@ -104,6 +104,9 @@ func ParseDuration(text string) (time.Duration, error) {
 		return 0, fmt.Errorf("%q is not a duration: it has no unit; write %ss for seconds or %sms for milliseconds", text, t, t)
 	}
 	if meant := respell(t); meant != "" {
+		if _, err := time.ParseDuration(meant); err != nil {
+			return 0, fmt.Errorf("%q is too long: the limit is 292 years", text)
+		}
 		return 0, fmt.Errorf("%q is not a duration: write %s", text, meant)
 	}
 	return 0, fmt.Errorf("%q is not a duration, such as 250ms, 10s or 1h30m", text)
