@@ -53,7 +53,7 @@ func TestYieldingCopyRequestsTheNextFileHalfway(t *testing.T) {
 	r.m.cfg = MoverConfig{Node: node, Streams: defaultStreams, ProgressTimeout: time.Hour}
 	r.address.Store(&source.URL)
 	files := []store.File{{Name: "a", Size: size}, {Name: "b", Size: size}}
-	r.copy = stagedCopy{staging: staging, manifest: store.Manifest{Files: files}}
+	r.copy = stagedCopy{staging: staging, pending: files}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if n, err := r.pull(ctx, false); err != nil || n != 2*size {

@@ -245,7 +245,7 @@ func TestWhatCantBeAdopted(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(root, "used.away"), 0o755))
 	for path, want := range map[string]string{
 		"redis": "absolute", "/var/lib/": "absolute", "/nowhere/redis": "no such file", "/etc": "system directory",
-		root + "/empty": "is empty", root + "/link": "use that path", root + "/moved": "became a partition",
+		root + "/empty": "is empty", root + "/link": "use that path", root + "/moved": "adopted the directory that was here",
 		root + "/frozen": "Its files are in " + root + "/frozen.away", root + "/file": "is a file, not a directory", root + "/posing": "is a file, not a directory",
 		root + "/used": "used.away already exists",
 		dir:            "is already the directory of redis-main/0", filepath.Dir(dir): "already", s.opts.Dir: "agent's own files",

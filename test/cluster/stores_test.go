@@ -315,7 +315,7 @@ func TestAdoptedRedisOutlivesItsAgent(t *testing.T) {
 	e.until("the old files are gone", func() error {
 		left, err := filepath.Glob(a.dir + ".*")
 		why, rerr := os.ReadFile(a.dir)
-		return harness.Check(len(left) == 0 && strings.Contains(string(why), "became a partition"), "left are %q, %s: %v", left, why, errors.Join(err, rerr))
+		return harness.Check(len(left) == 0 && strings.Contains(string(why), "adopted the directory"), "left are %q, %s: %v", left, why, errors.Join(err, rerr))
 	})
 	if a.pid() != "" {
 		t.Error("the old server serves still")
