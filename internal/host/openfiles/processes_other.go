@@ -7,6 +7,7 @@ import "errors"
 // Process is one that uses a directory.
 type Process struct {
 	PID  int
+	Name string
 	Unit string
 }
 
