@@ -108,6 +108,7 @@ func New(o Options) (*Client, error) {
 		Harmless: true, // delivery is at least once
 		// One that drains takes no more records; another one does.
 		Passing: []planev1.ErrorReason{planev1.ErrorReason_ERROR_REASON_BLOCKED, planev1.ErrorReason_ERROR_REASON_NOT_OWNER},
+		Final:   refusedByOwner,
 	}
 	c.batcher.pending = map[destination]*pendingBatch{}
 	c.routes = newRoutes(c)
@@ -244,4 +245,13 @@ func (c *Client) attemptTimeout(req proto.Message) time.Duration {
 		return c.opts.AttemptTimeout + max(r.GetWait().AsDuration(), 0)
 	}
 	return c.opts.AttemptTimeout
+}
+
+// refusedByOwner reports whether a refusal concerns the partition itself, so that no retry or other agent can help.
+func refusedByOwner(req proto.Message, reason planev1.ErrorReason) bool {
+	switch req.(type) {
+	case *nodev1.VerifyPartitionRequest, *nodev1.RepairPartitionRequest:
+		return reason == planev1.ErrorReason_ERROR_REASON_BLOCKED
+	}
+	return false
 }

@@ -58,7 +58,7 @@ func (s *Service) explainStoreError(p cluster.PartitionID, err error) error {
 	name := s.router.nameOf(p)
 	switch cluster.ReasonOf(err) {
 	case cluster.ReasonNotOwner:
-		// A retryable error would send the client to another agent, whose redirect would hide this one.
+		// Not retryable: the client would end with another agent's redirect instead of this error.
 		return cluster.Errorf(cluster.ReasonBlocked,
 			"%s is not open on %s; \"naradctl-plane cluster status\" shows the cause", name, s.deps.Self)
 	case cluster.ReasonBlocked:

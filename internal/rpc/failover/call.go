@@ -48,6 +48,8 @@ type Party struct {
 	Rounds int
 	// Passing are refusals that speak for one address alone, besides "no leader".
 	Passing []planev1.ErrorReason
+	// Final, if set, reports whether a reason in Passing nevertheless ends this request.
+	Final func(req proto.Message, reason planev1.ErrorReason) bool
 	// Harmless says that nobody minds whether a call is applied once more. Known says that the cluster knows repetitions even without a
 	// request id. What is neither, and may have been applied, is not repeated.
 	Harmless, Known bool
@@ -162,7 +164,7 @@ func (c *call) passes(d *planev1.ErrorDetail) bool {
 	case planev1.ErrorReason_ERROR_REASON_LIMIT:
 		return d.GetRetryAfter() != nil
 	}
-	return slices.Contains(c.Passing, d.GetReason())
+	return slices.Contains(c.Passing, d.GetReason()) && (c.Final == nil || !c.Final(c.req, d.GetReason()))
 }
 
 // lost notes an attempt that may have been applied.
