@@ -116,6 +116,7 @@ func (r *run) atRest(ctx context.Context) error {
 			m.Owned--
 		}
 	}
+	r.stopRemovedAgents(members)
 	var want []string
 	for _, d := range r.daemons(isAgent) {
 		want = append(want, d.Name)
