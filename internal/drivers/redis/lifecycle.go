@@ -277,7 +277,11 @@ func (s *server) dropAOF(ctx context.Context, info settings) (done bool, err err
 		}
 		if m.savesBefore == "" || m.savesBefore == info["rdb_saves"] || info["rdb_last_bgsave_status"] != "ok" {
 			m.savesBefore = info["rdb_saves"]
-			return false, s.client.Do(ctx, "bgsave", "schedule").Err()
+			err := s.client.Do(ctx, "bgsave", "schedule").Err()
+			if err != nil && strings.Contains(err.Error(), "already in progress") {
+				return false, nil // a save point has started one since INFO, which serves as well
+			}
+			return false, err
 		}
 	}
 	s.Settings["appendonly"] = "no"
