@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -146,6 +147,9 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 	return self.Incarnation, nil
 }
 
+// renumberConcurrency overlaps the fsyncs of several logs. The node sends no heartbeat until all are renumbered.
+const renumberConcurrency = 8
+
 // reached compares what is on disk with what the cluster knows of it. On a directory that is known to be an older copy, a partition of which
 // nothing is known counts as set back, too.
 func (a *Agent) reached(known []cluster.PartitionOffset) {
@@ -172,15 +176,22 @@ func (a *Agent) reached(known []cluster.PartitionOffset) {
 	}
 	// Only the first registration renumbers them. That can take longer than dead_after, which causes another one.
 	first := older && a.setBack.expect(unknown)
+	var g errgroup.Group
+	g.SetLimit(renumberConcurrency)
 	for _, c := range copies {
 		hwm, ok := hwms[c.Partition]
 		if c.Place != store.Active || !ok && !first {
 			continue
 		}
-		if err := a.store.Reached(c.Partition, hwm, !ok); err != nil {
-			a.log.Error("cannot renumber a rolled-back log yet: it stays closed", zap.Stringer("partition", c.Partition), zap.Error(err))
-		}
+		g.Go(func() error {
+			if err := a.store.Reached(c.Partition, hwm, !ok); err != nil {
+				a.log.Error("cannot renumber a rolled-back log yet: it stays closed",
+					zap.Stringer("partition", c.Partition), zap.Error(err))
+			}
+			return nil
+		})
 	}
+	_ = g.Wait() // errors are logged per partition
 	a.finishRollback()
 }
 
