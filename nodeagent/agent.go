@@ -126,6 +126,8 @@ type Agent struct {
 		self         cluster.Node
 		refusedSince time.Time        // since when produce is refused; zero when it is not
 		refusedBy    cluster.Revision // by which drain
+		// drainRecorded is set once the current refusal is durable; see recordDrain.
+		drainRecorded bool
 	}
 }
 
@@ -472,10 +474,8 @@ func (a *Agent) unknownNode() error {
 
 // empty reports whether nothing on this disk is needed: no record waits, no copy lies aside, no copy is marked.
 func (a *Agent) empty() bool {
-	if a.plane.Ingress != nil {
-		if n, _ := a.plane.Ingress.Depth(); n > 0 {
-			return false
-		}
+	if a.queued() > 0 {
+		return false
 	}
 	copies, err := a.store.Copies()
 	if err != nil {

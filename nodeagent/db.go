@@ -408,7 +408,7 @@ const cacheKey = cachePrefix + "view"
 // SaveView replaces the cached view. It is not synced: it is a cache, and what safety needs is in the
 // markers.
 func (db *DB) SaveView(v *View, self cluster.NodeID) error {
-	return db.saveCachedView(newCachedView(v, self))
+	return db.saveCachedView(newCachedView(v, self), pebble.NoSync)
 }
 
 func newCachedView(v *View, self cluster.NodeID) cachedView {
@@ -418,12 +418,12 @@ func newCachedView(v *View, self cluster.NodeID) cachedView {
 	}
 }
 
-func (db *DB) saveCachedView(c cachedView) error {
+func (db *DB) saveCachedView(c cachedView, opts *pebble.WriteOptions) error {
 	data, err := json.Marshal(c)
 	if err != nil {
 		return fmt.Errorf("encode the cached view: %w", err)
 	}
-	if err := db.pebble.Set([]byte(cacheKey), data, pebble.NoSync); err != nil {
+	if err := db.pebble.Set([]byte(cacheKey), data, opts); err != nil {
 		return fmt.Errorf("write the cached view: %w", err)
 	}
 	return nil

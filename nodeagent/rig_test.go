@@ -14,6 +14,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
 
@@ -176,6 +177,8 @@ type agentOptions struct {
 	pinned bool
 	// wrap, when set, stands between the agent and its store.
 	wrap func(*partitionlog.Store) *stores.Stores
+	// fs holds the agent's database; nil is the real disk.
+	fs vfs.FS
 }
 
 func newAgent(t *testing.T, o agentOptions) (*testAgent, net.Listener, error) {
@@ -191,7 +194,7 @@ func newAgent(t *testing.T, o agentOptions) (*testAgent, net.Listener, error) {
 	cfg.CallTimeout, cfg.FollowControllers = time.Second, !o.pinned
 	a := &testAgent{options: o, address: ln.Addr().String(), ended: make(chan error, 1)}
 	log := zaptest.NewLogger(t, zaptest.Level(zap.InfoLevel))
-	a.Agent, err = New(cfg, Deps{Log: log, OpenStore: func(lease store.LeaseCheck) (*stores.Stores, error) {
+	a.Agent, err = New(cfg, Deps{Log: log, FS: o.fs, OpenStore: func(lease store.LeaseCheck) (*stores.Stores, error) {
 		a.logs, err = partitionlog.Open(partitionlog.Options{Dir: PartitionsDir(o.dir), Lease: lease, SegmentBytes: 64 << 10,
 			Renumbered: func(p cluster.PartitionID, n uint64) { a.Renumbered(p, n) }})
 		if err == nil && o.wrap != nil {

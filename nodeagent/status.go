@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
@@ -56,24 +57,6 @@ func (a *Agent) seen() cluster.Revision {
 	return a.mu.view.Revision
 }
 
-// ingressGrace is how long produce must have been refused before the ingress queue counts as closed.
-const ingressGrace = time.Second
-
-// ingressClosed reports whether produce has been refused for a while, and by which drain.
-func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
-	refused := a.AcceptsProduce() != nil
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	drain = a.mu.self.DrainRevision
-	switch {
-	case !refused:
-		a.mu.refusedSince = time.Time{}
-	case a.mu.refusedSince.IsZero() || a.mu.refusedBy != drain:
-		a.mu.refusedSince, a.mu.refusedBy = time.Now(), drain
-	}
-	return refused && time.Since(a.mu.refusedSince) >= ingressGrace, drain
-}
-
 // housekeep checks the partitions and saves the cached view. It runs apart from the heartbeats, which must continue
 // when a disk hangs.
 func (a *Agent) housekeep(ctx context.Context) {
@@ -94,6 +77,7 @@ func (a *Agent) housekeep(ctx context.Context) {
 				a.saveCache()
 				saved = time.Now()
 			}
+			a.recordDrain()
 			a.finishRollback()
 			return health.Unreported, err
 		})
@@ -159,7 +143,7 @@ func (a *Agent) saveCache() {
 	cached := newCachedView(a.mu.view, a.cfg.NodeID)
 	a.mu.cacheDirty = false
 	a.mu.Unlock()
-	if err := a.db.saveCachedView(cached); err != nil {
+	if err := a.db.saveCachedView(cached, pebble.NoSync); err != nil {
 		a.log.Warn("view not cached", zap.Error(err))
 		a.mu.Lock()
 		a.mu.cacheDirty = true
@@ -186,21 +170,6 @@ func (a *Agent) ownedSet() map[cluster.PartitionID]bool {
 		}
 	}
 	return out
-}
-
-// drained reports whether this node is draining and owns nothing.
-func (a *Agent) drained() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if !a.mu.synced || !a.mu.self.Draining {
-		return false
-	}
-	for _, as := range a.mu.view.Assignments {
-		if as.Owner == a.cfg.NodeID {
-			return false
-		}
-	}
-	return true
 }
 
 // AcceptsProduce returns nil, or a ReasonBlocked error that names other agents when this one is being

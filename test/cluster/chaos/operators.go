@@ -202,17 +202,6 @@ func (r *run) stopRemoved(ctx context.Context) {
 	}
 }
 
-// stopRemovedAgents does the same for decommissioned agents, which stay up if they were down when their drain ended.
-func (r *run) stopRemovedAgents(members map[string]*planev1.Member) {
-	if !r.Secured {
-		return
-	}
-	for _, d := range r.daemons(func(d *daemon) bool { return d.agent && d.leaving && members[d.Name] == nil }) {
-		r.kill(d)
-		r.retire(d)
-	}
-}
-
 // replace adds a controller, waits until it votes, and removes another one.
 func (r *run) replace(ctx context.Context, s Step) string {
 	r.stopRemoved(ctx)

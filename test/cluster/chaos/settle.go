@@ -116,7 +116,6 @@ func (r *run) atRest(ctx context.Context) error {
 			m.Owned--
 		}
 	}
-	r.stopRemovedAgents(members)
 	var want []string
 	for _, d := range r.daemons(isAgent) {
 		want = append(want, d.Name)

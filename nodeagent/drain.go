@@ -1,0 +1,84 @@
+package nodeagent
+
+import (
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+const (
+	// ingressGrace is how long produce must have been refused before the ingress queue counts as closed.
+	ingressGrace = time.Second
+	// drainRecordTimeout bounds the wait for recordDrain, so that a node with a broken disk can be decommissioned.
+	drainRecordTimeout = 30 * time.Second
+)
+
+// drained reports whether this node is draining and owns nothing.
+func (a *Agent) drained() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.drainedLocked()
+}
+
+func (a *Agent) drainedLocked() bool {
+	if !a.mu.synced || !a.mu.self.Draining {
+		return false
+	}
+	for _, as := range a.mu.view.Assignments {
+		if as.Owner == a.cfg.NodeID {
+			return false
+		}
+	}
+	return true
+}
+
+// ingressClosed reports whether the node may be removed once its queue is empty, and for which drain.
+func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
+	refused := a.AcceptsProduce() != nil
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	drain = a.mu.self.DrainRevision
+	switch {
+	case !refused:
+		a.mu.refusedSince, a.mu.drainRecorded = time.Time{}, false
+	case a.mu.refusedSince.IsZero() || a.mu.refusedBy != drain:
+		a.mu.refusedSince, a.mu.refusedBy, a.mu.drainRecorded = time.Now(), drain, false
+	}
+	return refused && (a.mu.drainRecorded || time.Since(a.mu.refusedSince) >= drainRecordTimeout), drain
+}
+
+// recordDrain fsyncs the drained view and the empty ingress queue. This must precede the node's removal: a removed
+// node loses access to the controllers, so after a crash only its own disk can tell it that it has left.
+func (a *Agent) recordDrain() {
+	a.mu.Lock()
+	since := a.mu.refusedSince
+	_, member := a.mu.view.Nodes[a.cfg.NodeID]
+	if a.mu.drainRecorded || since.IsZero() || time.Since(since) < ingressGrace || !member || !a.drainedLocked() {
+		a.mu.Unlock()
+		return
+	}
+	cached := newCachedView(a.mu.view, a.cfg.NodeID)
+	a.mu.Unlock()
+	if a.queued() > 0 {
+		return
+	}
+	if err := a.db.saveCachedView(cached, pebble.Sync); err != nil {
+		a.log.Warn("cannot record the end of the drain", zap.Error(err))
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.drainRecorded = a.mu.refusedSince.Equal(since)
+}
+
+// queued returns the number of records in the ingress queue.
+func (a *Agent) queued() uint64 {
+	if a.plane.Ingress == nil {
+		return 0
+	}
+	n, _ := a.plane.Ingress.Depth()
+	return n
+}

@@ -1,0 +1,44 @@
+package nodeagent
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// With access control, the controllers refuse a removed node. Its own disk must show that it has left.
+func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
+	c := startController(t)
+	disk := vfs.NewCrashableMem()
+	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{c.address}, fs: disk})
+	a.append(t, pid(c.createTopic(t, "orders", 1).ID, 0), "1")
+	c.agent(t, "n2")
+	// The moved copy delays the removal, so that the power cut comes before the agent learns of it.
+	c.set(t, &planev1.Settings{RebalancePaused: proto.Bool(false), ReclaimAfter: durationpb.New(time.Hour)})
+	_, err := c.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
+	must(t, err)
+	eventually(t, "n1 asks to be removed", func() error {
+		if closed, _ := a.ingressClosed(); !closed {
+			return errors.New("its ingress is open")
+		}
+		return nil
+	})
+	crashed := disk.CrashClone(vfs.CrashCloneCfg{})
+
+	db, err := OpenDB(DBOptions{Dir: a.options.dir, NodeID: "n1", FS: crashed})
+	must(t, err)
+	defer db.Close()
+	cached, _, err := db.LoadView()
+	must(t, err)
+	view := NewView()
+	view.Fold(true, 0, cached)
+	if owned := view.Owned("n1"); !view.Nodes["n1"].Draining || len(owned) > 0 {
+		t.Fatalf("after the power cut: draining=%v, owns %v", view.Nodes["n1"].Draining, owned)
+	}
+}
