@@ -377,6 +377,9 @@ func (s *state) whyStays(i int32) (Placement, string) {
 		return Settled, fmt.Sprintf("no move is needed: %s holds %s and its share is about %s; "+
 			"the nodes are balanced, or moving this partition would not improve the balance",
 			owner, formatBytes(Bytes(s.start.load[o])), formatBytes(s.byteShare(o)))
+	case s.start.cnt[o] > s.cnt[o]:
+		return Settled, fmt.Sprintf("%s holds %d and its share is %d, but other partitions were chosen to move",
+			owner, s.start.cnt[o], s.cnt[o])
 	}
 	return Settled, fmt.Sprintf("no move is needed: %s holds %d and its share is %d of %d partitions on %d eligible nodes",
 		owner, s.start.cnt[o], s.cnt[o], s.total, len(s.recv))

@@ -34,3 +34,19 @@ func TestCompensatingMoveWaitsForTheSeparatingMove(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestPartitionThatStaysOnAnOverloadedNodeIsExplained(t *testing.T) {
+	v := View{Nodes: parseNodes(t, "a\nb"), Partitions: parsePartitions(t, "1: a a a a")}
+	stay := 0
+	for _, p := range v.Partitions {
+		if e, _ := Explain(v, Limits{}, p.ID); e.Placement == Settled {
+			stay++
+			if want := "a holds 4 and its share is 2, but other partitions were chosen to move"; e.Why != want {
+				t.Errorf("%s: %s", p.ID, e.Why)
+			}
+		}
+	}
+	if stay != 2 {
+		t.Errorf("%d partitions stay", stay)
+	}
+}
