@@ -153,6 +153,36 @@ func TestFailingMoveHasNoETA(t *testing.T) {
 	})
 }
 
+func TestNextCommandAddressesTheCause(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a")
+		topic := l.topic("t", 1)
+		l.join("b")
+		l.accepted(l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
+		a := l.moving()[0]
+		l.report("b", cluster.MoveProgress{
+			Partition: a.Partition, MoveID: a.MoveID, Phase: cluster.PhaseWaiting, Attempt: 3, LastError: "checksum mismatch",
+		})
+		wantNext := func(cause, command string) {
+			t.Helper()
+			findings := l.status().Findings
+			i := slices.IndexFunc(findings, func(f *planev1.StatusFinding) bool { return f.Cause == cause })
+			if i < 0 || findings[i].NextCommand != "naradctl-plane cluster "+command {
+				t.Errorf("want %q for %s in %v", command, cause, findings)
+			}
+		}
+		wantNext("move_retrying", "move retry t/0")
+
+		problem := &planev1.HealthProblem{Partition: &planev1.Partition{TopicId: uint64(topic.ID)}, Cause: "damaged"}
+		l.reportHealth("a", 1, problem)
+		wantNext("move_retrying", "partition verify t/0")
+
+		problem.Cause, problem.Detail = "open_failed", `no copy: run "naradctl-plane cluster partition repair t/0"`
+		l.reportHealth("a", 1, problem)
+		wantNext("open_failed", "partition repair t/0")
+	})
+}
+
 func TestServiceMoveFromADownSourcePromisesNoPromotion(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")

@@ -137,6 +137,7 @@ func TestDeletedPartitionIsRecreatedAndFilled(t *testing.T) {
 	e.must(owner.Stop(30 * time.Second))
 	e.must(os.RemoveAll(filepath.Dir(files[0])))
 	e.must(owner.Start())
+	e.says("next: naradctl-plane cluster partition repair orders/0", "cluster", "status")
 	e.follow(e.says("would lose all its records", "cluster", "partition", "repair", "orders/0"))
 	e.says("0 intact records", "cluster", "partition", "verify", "orders/0")
 	e.does("topic", "fill", "orders", "--from", "copy", "--wait")

@@ -79,6 +79,7 @@ func TestDryRunsPredictMoves(t *testing.T) {
 
 	_, remedy, _ := strings.Cut(out, "to allow it: naradctl-plane ")
 	remedy, _, _ = strings.Cut(remedy, ")")
+	e.says("next: naradctl-plane topic update db --max-pause", "cluster", "status")
 	e.does(strings.Fields(remedy)...)
 	e.moved("db", 0, "node-1")
 	e.must(a.Read(e.ctx, db, "second"))

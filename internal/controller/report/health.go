@@ -181,7 +181,11 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	a, _ := c.Assignment(id)
 	isLog := c.Topics[id.Topic].Store == ""
 	state, remedy := "is not served", "fix the cause; the agent retries automatically"
+	repair := "naradctl-plane cluster partition repair " + o.partition
 	switch {
+	case isLog && strings.Contains(p.GetDetail(), `"`+repair+`"`):
+		remedy = "the repair first shows what would be lost"
+		o.next = repair
 	case o.cause == health.Damaged && isLog:
 		state, remedy = "is damaged", "verify it to see the affected offsets and how to repair it"
 		o.next = "naradctl-plane cluster partition verify " + o.partition

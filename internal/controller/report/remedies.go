@@ -1,13 +1,17 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/drain"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
 )
 
@@ -62,7 +66,33 @@ func (s status) moveRemedy(a cluster.Assignment) string {
 	case serviceSourceIsDown(s.Cluster, a):
 		return nextMembers + " " + string(a.Owner)
 	}
-	return retryCommand(name)
+	// A retry cannot succeed before the source is repaired or the limit is raised.
+	return cmp.Or(s.repairRemedy(a, owner), s.maxPauseRemedy(a), retryCommand(name))
+}
+
+// repairRemedy returns the next command for a log partition that its owner reports as damaged, or "".
+func (s status) repairRemedy(a cluster.Assignment, owner cluster.Node) string {
+	for _, p := range s.Live.Sessions[owner.ID].Report.GetHealth().GetProblems() {
+		damaged := p.GetCause() == string(health.Damaged) && s.Topics[a.Partition.Topic].Store == ""
+		if damaged && wire.PartitionFromProto(p.GetPartition()) == a.Partition {
+			return partitionOutage(s.Cluster, owner, p).next
+		}
+	}
+	return ""
+}
+
+// maxPauseRemedy returns the command that raises a topic's max_pause to what the destination asks for, or "". Only the
+// duration is taken from the error, which may also quote a store's output.
+func (s status) maxPauseRemedy(a cluster.Assignment) string {
+	topic := s.Topics[a.Partition.Topic]
+	command := fmt.Sprintf("naradctl-plane topic update %s --max-pause ", topic.Name)
+	progress, _ := s.Live.Progress(a)
+	_, value, _ := strings.Cut(progress.LastError, command)
+	value, _, _ = strings.Cut(value, ")")
+	if limit, err := time.ParseDuration(value); err == nil && topic.MaxPause > 0 && limit > topic.MaxPause {
+		return command + limit.String()
+	}
+	return ""
 }
 
 // removeControllerCommand includes --force if min_voters would refuse the removal. That flag never risks the quorum.
