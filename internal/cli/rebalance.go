@@ -68,6 +68,9 @@ To restrict balancing without stopping drains, set a window or turn balancing of
 				}
 				row(w, "in flight", fmt.Sprintf("%d (at most %d)", s.GetMovesInFlight(), m.GetSettings().GetMaxInFlightMoves()))
 				row(w, "waiting", s.GetMovesWaiting())
+				if deferred := s.GetMovesDeferred(); deferred > 0 {
+					row(w, "deferred", fmt.Sprintf("%d (until the window opens)", deferred))
+				}
 				row(w, "blocked", s.GetMovesBlocked())
 			})
 		},

@@ -98,6 +98,9 @@ func TestBalancingStartsWhenTheWindowOpens(t *testing.T) {
 		l.g.Lead(2)
 		l.pass(time.Until(start.Add(5*time.Minute - time.Second)))
 		l.wantFinding(fine, "closed until Sat 2000-01-01 01:05 CET: 2 moves deferred")
+		if s := l.status(); s.GetMovesDeferred() != 2 || s.GetMovesWaiting() != 0 {
+			t.Errorf("%d moves are deferred and %d waiting", s.GetMovesDeferred(), s.GetMovesWaiting())
+		}
 		l.pass(2 * time.Second)
 		l.wantMoves(2, "in the window")
 		l.pass(2 * time.Minute)

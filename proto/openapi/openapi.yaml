@@ -3170,6 +3170,10 @@ components:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Estimate'
                     description: The estimate for all in-flight and waiting moves; absent if there are none.
+                movesDeferred:
+                    type: integer
+                    description: Planned moves that wait for the rebalance window to open. They are not counted in moves_waiting.
+                    format: uint32
             description: GetClusterStatusResponse summarizes the cluster's health.
         naradplane.v1.GetControllerStateResponse:
             type: object

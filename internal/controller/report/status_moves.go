@@ -15,7 +15,7 @@ import (
 func (s status) checkPlan() {
 	blocked := append(drain.Unplaced(s.Plan.Blocked), drain.StuckMoves(s.Cluster)...)
 	s.out.MovesBlocked += uint32(len(blocked))
-	s.out.MovesWaiting = uint32(s.Plan.Waiting)
+	s.out.MovesWaiting, s.out.MovesDeferred = uint32(s.Plan.Waiting), uint32(s.Plan.Deferred)
 	s.addBlockers("", nextMoves, slices.DeleteFunc(blocked, s.blocksDrain))
 	switch waiting := english.Plural(s.Plan.Waiting, "move is waiting", "moves are waiting"); {
 	case s.Plan.Waiting == 0:

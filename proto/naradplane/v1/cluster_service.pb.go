@@ -223,7 +223,9 @@ type GetClusterStatusResponse struct {
 	// The reasons, each with its own verdict and the command to run next; the worst first.
 	Findings []*StatusFinding `protobuf:"bytes,19,rep,name=findings,proto3" json:"findings,omitempty"`
 	// The estimate for all in-flight and waiting moves; absent if there are none.
-	Estimate      *Estimate `protobuf:"bytes,20,opt,name=estimate,proto3" json:"estimate,omitempty"`
+	Estimate *Estimate `protobuf:"bytes,20,opt,name=estimate,proto3" json:"estimate,omitempty"`
+	// Planned moves that wait for the rebalance window to open. They are not counted in moves_waiting.
+	MovesDeferred uint32 `protobuf:"varint,21,opt,name=moves_deferred,json=movesDeferred,proto3" json:"moves_deferred,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -396,6 +398,13 @@ func (x *GetClusterStatusResponse) GetEstimate() *Estimate {
 		return x.Estimate
 	}
 	return nil
+}
+
+func (x *GetClusterStatusResponse) GetMovesDeferred() uint32 {
+	if x != nil {
+		return x.MovesDeferred
+	}
+	return 0
 }
 
 // StatusFinding is one problem or ongoing operation.
@@ -4200,7 +4209,7 @@ var File_naradplane_v1_cluster_service_proto protoreflect.FileDescriptor
 const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
 	"#naradplane/v1/cluster_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/event.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\xc1\x05\n" +
+	"\x17GetClusterStatusRequest\"\xe8\x05\n" +
 	"\x18GetClusterStatusResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x127\n" +
 	"\averdict\x18\x02 \x01(\x0e2\x1d.naradplane.v1.ClusterVerdictR\averdict\x12\x18\n" +
@@ -4227,7 +4236,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x05bytes\x18\x11 \x01(\x04R\x05bytes\x12#\n" +
 	"\rmoves_waiting\x18\x12 \x01(\rR\fmovesWaiting\x128\n" +
 	"\bfindings\x18\x13 \x03(\v2\x1c.naradplane.v1.StatusFindingR\bfindings\x123\n" +
-	"\bestimate\x18\x14 \x01(\v2\x17.naradplane.v1.EstimateR\bestimate\"\xc7\x01\n" +
+	"\bestimate\x18\x14 \x01(\v2\x17.naradplane.v1.EstimateR\bestimate\x12%\n" +
+	"\x0emoves_deferred\x18\x15 \x01(\rR\rmovesDeferred\"\xc7\x01\n" +
 	"\rStatusFinding\x127\n" +
 	"\averdict\x18\x01 \x01(\x0e2\x1d.naradplane.v1.ClusterVerdictR\averdict\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12!\n" +
