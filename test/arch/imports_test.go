@@ -35,6 +35,7 @@ var allowed = map[string][]string{
 	"internal/host/datadir":      {},
 	"internal/host/hostclock":    {},
 	"internal/host/resync":       {},
+	"internal/host/subprocess":   {},
 	"internal/host/diskspace":    {"internal/health", "internal/backoff", "internal/cluster"},
 
 	// Pure decisions.
@@ -92,11 +93,11 @@ var allowed = map[string][]string{
 	"internal/rpc/relay":          {},
 	"driver/drivertest":           {"driver", "internal/host/openfiles"},
 	"internal/host/openfiles":     {"internal/host/fstree"},
-	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/cluster", "internal/host/openfiles"},
+	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "internal/host/subprocess"},
 
 	// Built-in database drivers.
 	"internal/drivers/builtin":    {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql", "internal/drivers/redis"},
-	"internal/drivers/dbhost":     {"driver", "internal/backoff", "internal/host/atomicfile"},
+	"internal/drivers/dbhost":     {"driver", "internal/backoff", "internal/host/atomicfile", "internal/host/subprocess"},
 	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace"},
 	"internal/drivers/redis":      {"driver", "internal/drivers/dbhost"},
 	// Files that the CLI writes.

@@ -116,6 +116,27 @@ func TestRepeatedCheckFailureHaltsTheMove(t *testing.T) {
 	}
 }
 
+// A start command that survived its agent would race with the next agent's and could start the service twice.
+func TestCommandsEndWithTheirAgent(t *testing.T) {
+	f, _, _ := adoptedForFailure(t)
+	dir := t.TempDir()
+	f.destination.set("before-start", "echo $$ >"+dir+"/pid; while [ -d "+dir+" ]; do sleep 0.1; done")
+	f.startMove()
+	var pid []byte
+	f.until("start hangs", func() error {
+		pid, _ = os.ReadFile(dir + "/pid")
+		return harness.Check(len(pid) > 0, "it has not run yet")
+	})
+	f.destination.set("before-start", "")
+	f.restart(f.cluster.Process("agent-2"))
+	f.servedBy("agent-2")
+	// A zombie has no command line.
+	if command, _ := os.ReadFile("/proc/" + strings.TrimSpace(string(pid)) + "/cmdline"); len(command) > 0 {
+		t.Errorf("the killed agent's command is still running: %q", command)
+	}
+	f.load.kept()
+}
+
 func TestCancelInterruptsHungCommands(t *testing.T) {
 	f, _, _ := adoptedForFailure(t)
 	for _, step := range []struct {

@@ -9,11 +9,12 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
 // Account is an operating system user.
@@ -126,14 +127,10 @@ func (a Account) command(ctx context.Context, program string, args ...string) *e
 
 // Run runs a program as the account and returns its standard output. The program ends with ctx or with the agent.
 func (a Account) Run(ctx context.Context, program string, args ...string) (string, error) {
-	// The parent death signal is tied to the thread that starts the program.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	cmd := a.command(ctx, program, args...)
-	dieWithParent(cmd.SysProcAttr)
 	var stdout, stderr strings.Builder
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	if err := cmd.Run(); err != nil {
+	if err := subprocess.Run(cmd); err != nil {
 		output := lastLines(stdout.String() + stderr.String())
 		return "", fmt.Errorf("%s: %w: %s", filepath.Base(program), cmp.Or(ctx.Err(), err), output)
 	}

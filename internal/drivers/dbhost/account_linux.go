@@ -4,12 +4,9 @@ import (
 	"fmt"
 	"os"
 	"runtime"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 )
-
-func dieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
 // impersonate runs fn on a thread whose effective IDs are the account's. Linux keeps credentials per thread.
 func (a Account) impersonate(fn func() error) error {

@@ -2,12 +2,7 @@
 
 package dbhost
 
-import (
-	"errors"
-	"syscall"
-)
-
-func dieWithParent(*syscall.SysProcAttr) {}
+import "errors"
 
 func (Account) impersonate(func() error) error {
 	return errors.New("the built-in database drivers require Linux")

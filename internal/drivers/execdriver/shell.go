@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
 const (
@@ -75,7 +76,7 @@ func shell(ctx context.Context, script string, p driver.Partition, vars map[stri
 	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	switch err := cmd.Run(); {
+	switch err := subprocess.Run(cmd); {
 	case err == nil:
 		text, err := io.ReadAll(io.NewSectionReader(output, 0, limit))
 		return string(text), err
