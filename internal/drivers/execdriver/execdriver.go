@@ -66,13 +66,7 @@ type Driver struct {
 	until     time.Time // for how long that holds
 
 	holds sync.Mutex
-	held  map[string]held // by partition
-}
-
-// held is a service that leaves large files alone.
-type held struct {
-	since time.Time
-	end   *time.Timer
+	held  map[string]*holdState // by partition
 }
 
 var _ driver.Driver = (*Driver)(nil)
@@ -116,7 +110,7 @@ func New(c Commands) (*Driver, error) {
 	if (c.Hold == "") != (c.Release == "") {
 		return nil, errors.New("hold and release must be set together")
 	}
-	d := &Driver{commands: c, stopGrace: defaultStopGrace, held: map[string]held{}}
+	d := &Driver{commands: c, stopGrace: defaultStopGrace, held: map[string]*holdState{}}
 	return d, d.files().Validate()
 }
 
@@ -195,52 +189,4 @@ func served(ctx context.Context, dir string) error {
 			return fmt.Errorf("no process uses %s yet: %w", dir, ctx.Err())
 		}
 	}
-}
-
-// Check implements driver.Driver.
-func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) {
-	_, err := run(ctx, "check", d.commands.Check, p)
-	return 0, err
-}
-
-// Files implements driver.Driver.
-func (d *Driver) Files(ctx context.Context, p driver.Partition, hold time.Duration) (driver.Files, error) {
-	return d.files(), d.hold(ctx, p, hold)
-}
-
-// hold has a service leave large files alone for a time. Zero is for one that has ended: it starts without a hold.
-func (d *Driver) hold(ctx context.Context, p driver.Partition, length time.Duration) error {
-	if d.commands.Hold == "" {
-		return nil
-	}
-	d.holds.Lock()
-	defer d.holds.Unlock()
-	h, is := d.held[p.Name]
-	if is && length > 0 && time.Since(h.since) < length/2 {
-		return nil
-	}
-	if is {
-		h.end.Stop()
-		delete(d.held, p.Name)
-	}
-	if length == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, holdTime)
-	defer cancel()
-	if _, err := run(ctx, "hold", d.commands.Hold, p); err != nil {
-		return err
-	}
-	d.held[p.Name] = held{time.Now(), time.AfterFunc(length, func() { d.release(p) })}
-	return nil
-}
-
-// release ends a hold that nobody has renewed. If it fails, the service has ended, and starts without one.
-func (d *Driver) release(p driver.Partition) {
-	d.holds.Lock()
-	defer d.holds.Unlock()
-	delete(d.held, p.Name)
-	ctx, cancel := context.WithTimeout(context.Background(), releaseTime)
-	defer cancel()
-	_, _ = run(ctx, "release", d.commands.Release, p)
 }

@@ -1,7 +1,9 @@
 package execdriver
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -46,6 +48,42 @@ func TestStopLeavesAnUnrelatedServiceAlone(t *testing.T) {
 	d.stopGrace = 100 * time.Millisecond
 	if err := d.Close(ctx, other); !errors.Is(err, errStopHung) {
 		t.Errorf("a stop command that outlives its service: %v", err)
+	}
+}
+
+func TestHungHoldDelaysNoOtherCall(t *testing.T) {
+	d := made(t, Commands{
+		Version: "echo 7", Start: "true", Stop: "true", Release: "true",
+		Hold: `[ {topic} != slow ] || { touch "{directory}"/hung; sleep 3600; }`,
+	})
+	slow := driver.Partition{Name: "slow/0", Directory: t.TempDir()}
+	other := driver.Partition{Name: "other/0", Directory: t.TempDir()}
+	ctx, interrupt := context.WithCancel(within(t, time.Minute))
+	hung := make(chan error, 1)
+	go func() {
+		_, err := d.Files(ctx, slow, time.Hour)
+		hung <- err
+	}()
+	_, err := Run(ctx, `until [ -e "{directory}"/hung ]; do sleep 0.01; done`, slow, "")
+	must(t, err)
+	must(t, d.hold(ctx, other, time.Hour))
+	must(t, d.hold(ctx, other, 0))
+	must(t, d.hold(ctx, slow, 0))
+	interrupt()
+	if err := <-hung; !errors.Is(err, context.Canceled) {
+		t.Errorf("the calls waited until the hung hold ended with: %v", err)
+	}
+}
+
+func TestCheckMustNotTruncateTheCopy(t *testing.T) {
+	commands := Commands{Version: "echo 7", Start: "true", Stop: "true", Check: `truncate -s 2 "{directory}"/*`}
+	commands.Files.Appended = []string{"*.aof"}
+	d, p := made(t, commands), driver.Partition{Name: "db/0", Directory: t.TempDir()}
+	for _, step := range []struct{ file, want string }{{"pid", "<nil>"}, {"1.aof", "truncated 1.aof from 4 to 2"}} {
+		must(t, os.WriteFile(filepath.Join(p.Directory, step.file), []byte("data"), 0o600))
+		if _, err := d.Check(within(t, time.Minute), p); !strings.Contains(fmt.Sprint(err), step.want) {
+			t.Errorf("with %s: got %v, want %s", step.file, err, step.want)
+		}
 	}
 }
 
