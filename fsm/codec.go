@@ -220,6 +220,7 @@ func outcomeRecord(o cluster.Outcome) *storagev1.OutcomeRecord {
 		TopicId: uint64(o.Partition.Topic), Index: o.Partition.Index, MoveId: uint64(o.MoveID), Kind: uint32(o.Kind),
 		Source: string(o.Source), Destination: string(o.Destination), Handoff: uint32(o.Handoff), Epoch: uint64(o.Epoch),
 		PromotedLeo: uint64(o.PromotedLEO), MissingAtMost: o.MissingAtMost, Opened: o.Opened,
+		KeepOriginal: o.KeepOriginal,
 	}
 }
 
@@ -230,6 +231,7 @@ func outcome(r *storagev1.OutcomeRecord) cluster.Outcome {
 		Source: cluster.NodeID(r.GetSource()), Destination: cluster.NodeID(r.GetDestination()),
 		Handoff: cluster.Handoff(r.GetHandoff()), Epoch: cluster.Epoch(r.GetEpoch()),
 		PromotedLEO: cluster.Offset(r.GetPromotedLeo()), MissingAtMost: r.GetMissingAtMost(), Opened: r.GetOpened(),
+		KeepOriginal: r.GetKeepOriginal(),
 	}
 }
 

@@ -352,6 +352,10 @@ func (st *state) reportOpened(c *storagev1.ReportOpened, a cluster.Assignment) R
 		return o.Kind != cluster.OutcomeCancelled && !o.Opened &&
 			(o.Destination == id && o.Epoch == epoch || current && o.Epoch <= epoch)
 	}) {
+		if o.KeepOriginal {
+			st.dropOutcome(o) // see keepOriginal
+			continue
+		}
 		o.Opened = true
 		st.putOutcome(o)
 	}

@@ -96,6 +96,10 @@ func (st *state) resolveFailedMove(c *storagev1.ResolveFailedMove, a cluster.Ass
 	case !a.Failed():
 		return refused(cluster.NoMove(name))
 	case !c.GetRevert():
+		if a.Failure.Stranded && o.Kind == cluster.OutcomeFlipped {
+			o.KeepOriginal = true // the outcome itself is needed until the start succeeds
+			st.putOutcome(o)
+		}
 		a = st.withoutMove(a)
 		a.Failure = cluster.MoveFailure{}
 		st.putAssignment(a)

@@ -100,6 +100,20 @@ func TestI1NoRevertWhileTheDestinationMayServe(t *testing.T) {
 	s.is(s.topic("db"), "b")
 }
 
+func TestI9RetryOfAChangedCopyKeepsTheOriginal(t *testing.T) {
+	s, report := flippedDatabase(t)
+	for range 2 { // a retry that fails can still be reverted
+		s.takes(report)
+		s.takes(s.resolution(false))
+		report.ExpectEpoch = s.resolution(false).ExpectEpoch
+	}
+	_, a := s.partition("db/0")
+	s.takes(&storagev1.ReportOpened{Partition: report.Partition, NodeId: "b", Epoch: uint64(a.OwnerEpoch)})
+	if o := s.outcome(s.topic("db"), 0, report.MoveId); o.Kind != 0 {
+		t.Errorf("the original copy would be reclaimed: %+v", o)
+	}
+}
+
 func TestReplacedCopyNeverWinsAfterARestore(t *testing.T) {
 	before := withDatabase(t)
 	topic := before.topic("db")

@@ -105,6 +105,8 @@ type Outcome struct {
 	MissingAtMost uint64
 	// Opened says that the destination has opened the partition.
 	Opened bool
+	// KeepOriginal is set if a failed start changed the destination's copy. Only the controllers use it.
+	KeepOriginal bool
 }
 
 // Reverted reports whether the move flipped and was then rolled back to the source's original copy.

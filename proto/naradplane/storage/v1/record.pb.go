@@ -1039,6 +1039,8 @@ type OutcomeRecord struct {
 	PromotedLeo   uint64                 `protobuf:"varint,9,opt,name=promoted_leo,json=promotedLeo,proto3" json:"promoted_leo,omitempty"`
 	MissingAtMost uint64                 `protobuf:"varint,10,opt,name=missing_at_most,json=missingAtMost,proto3" json:"missing_at_most,omitempty"`
 	Opened        bool                   `protobuf:"varint,11,opt,name=opened,proto3" json:"opened,omitempty"`
+	// A failed start changed the destination's copy, so opening it does not release the source's.
+	KeepOriginal  bool `protobuf:"varint,30,opt,name=keep_original,json=keepOriginal,proto3" json:"keep_original,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1146,6 +1148,13 @@ func (x *OutcomeRecord) GetMissingAtMost() uint64 {
 func (x *OutcomeRecord) GetOpened() bool {
 	if x != nil {
 		return x.Opened
+	}
+	return false
+}
+
+func (x *OutcomeRecord) GetKeepOriginal() bool {
+	if x != nil {
+		return x.KeepOriginal
 	}
 	return false
 }
@@ -2697,7 +2706,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\x06source\x18\x02 \x01(\tB\x04\x80\xb5\x18\x03R\x06source\x12&\n" +
 	"\vdestination\x18\x03 \x01(\tB\x04\x80\xb5\x18\x03R\vdestination\x12\x1a\n" +
 	"\x05cause\x18\x04 \x01(\tB\x04\x80\xb5\x18\x03R\x05cause\x12 \n" +
-	"\bstranded\x18\x05 \x01(\bB\x04\x80\xb5\x18\x03R\bstranded\"\xba\x02\n" +
+	"\bstranded\x18\x05 \x01(\bB\x04\x80\xb5\x18\x03R\bstranded\"\xe5\x02\n" +
 	"\rOutcomeRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -2710,7 +2719,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\fpromoted_leo\x18\t \x01(\x04R\vpromotedLeo\x12&\n" +
 	"\x0fmissing_at_most\x18\n" +
 	" \x01(\x04R\rmissingAtMost\x12\x16\n" +
-	"\x06opened\x18\v \x01(\bR\x06opened\"\x95\x02\n" +
+	"\x06opened\x18\v \x01(\bR\x06opened\x12)\n" +
+	"\rkeep_original\x18\x1e \x01(\bB\x04\x80\xb5\x18\x03R\fkeepOriginal\"\x95\x02\n" +
 	"\x0fMoveStatsRecord\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x1a\n" +
 	"\bduration\x18\x02 \x01(\x03R\bduration\x12\x16\n" +
