@@ -295,7 +295,11 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 	if r == nil {
 		err := cluster.Errorf(cluster.ReasonBlocked, "node %s has not reported a copy of partition %s", id, st.partitionName(p))
 		for _, c := range st.claimsOf(p) {
-			err.Blockers = append(err.Blockers, "held by "+c.GetNodeId())
+			if c.GetActive() {
+				err.Blockers = append(err.Blockers, "held by "+c.GetNodeId())
+			} else {
+				err.Blockers = append(err.Blockers, c.GetNodeId()+" has only a quarantined or unfinished copy")
+			}
 		}
 		return refused(err)
 	}

@@ -89,9 +89,11 @@ func (a *Agent) logHealth(before map[health.Cause]bool) map[health.Cause]bool {
 	return causes
 }
 
-// partitionFaults returns the problems that the stores have detected in owned partitions.
+// partitionFaults returns the problems that the stores have detected in owned partitions, and failed stops in any.
 func (a *Agent) partitionFaults(owned map[cluster.PartitionID]bool) []health.Problem {
-	return slices.DeleteFunc(a.store.Problems(), func(p health.Problem) bool { return !owned[p.Partition] })
+	return slices.DeleteFunc(a.store.Problems(), func(p health.Problem) bool {
+		return !owned[p.Partition] && p.Cause != health.StopFailed
+	})
 }
 
 // partitionsDown returns every owned partition that has no open, running and writable copy. It does no I/O.

@@ -409,7 +409,7 @@ func printUndoDelete(w io.Writer, t *planev1.Topic) {
 	if t.GetAdopted() == nil {
 		return
 	}
-	fmt.Fprintf(w, `its service is stopped, and the adopted data stays quarantined
+	fmt.Fprintf(w, `its service is being stopped, and the adopted data stays quarantined
   find it:   naradctl-plane cluster partition copies (skip those marked as outdated)
   undo:      naradctl-plane store adopt %s --store %s --node NODE --dir DIRECTORY --start
   erase it:  naradctl-plane cluster partition discard %[1]s/0 --from NODE

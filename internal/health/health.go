@@ -35,6 +35,9 @@ const (
 	ServiceDown Cause = "service_down"
 )
 
+// StopFailed means that a service keeps running although it must not. The node need not own its partition.
+const StopFailed Cause = "stop_failed"
+
 // Causes that concern a whole node and make it unready.
 const (
 	// DiskStalled means that a synced write takes longer than Grace.
@@ -64,7 +67,7 @@ var (
 	PartitionCauses = []Cause{Damaged, IOError, OpenFailed, Opening, Frozen, CommandHung, ServiceDown}
 	NodeCauses      = []Cause{DiskStalled, DiskError, DiskFull, IngressFull, Unreported}
 	LeaderCauses    = []Cause{OwnerDead, OwnerSilent, Unreachable}
-	Causes          = slices.Concat(PartitionCauses, NodeCauses, LeaderCauses)
+	Causes          = slices.Concat(PartitionCauses, NodeCauses, LeaderCauses, []Cause{StopFailed})
 )
 
 // Problem is one reason why a partition or a node cannot be fully served.

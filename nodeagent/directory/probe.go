@@ -28,8 +28,8 @@ const (
 	unsupportedRetry = time.Minute
 )
 
-// Problems returns the open partitions whose service fails its health probe or does not stop. It implements
-// health.Reporter.
+// Problems returns the partitions whose service fails its health probe, does not stop or does not restart. It
+// implements health.Reporter.
 func (s *Store) Problems() []health.Problem {
 	return slices.DeleteFunc(s.problems.Problems(), func(p health.Problem) bool {
 		return p.Cause == health.ServiceDown && s.slot(p.Partition).serving() == nil
@@ -50,29 +50,9 @@ func (sl *slot) serving() *record {
 	return &c.record
 }
 
-// stopping reports whether a freeze has begun but not completed. The service may already be down.
-func (sl *slot) stopping() bool {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	c := sl.view.copies[activeSpot]
-	return c != nil && c.Frozen && sl.view.open && sl.view.token == nil
-}
-
-func (s *Store) checkStopping(sl *slot, state *probeState) {
-	if !sl.stopping() {
-		state.stoppingSince = time.Time{}
-		s.problems.Report(sl.p, health.CommandHung, nil)
-		return
-	}
-	state.stoppingSince = cmp.Or(state.stoppingSince, time.Now())
-	if time.Since(state.stoppingSince) >= probeTimeout {
-		s.problems.Report(sl.p, health.CommandHung, errors.New("stopping the service for a move has not completed"))
-	}
-}
-
 // probeState is what probeServices remembers about one partition.
 type probeState struct {
-	stoppingSince time.Time
+	frozenSince time.Time
 	// While running is set, the fields below belong to the probe's goroutine.
 	running      atomic.Bool
 	notBefore    time.Time
@@ -92,7 +72,8 @@ func (s *Store) probeServices() {
 				states[sl] = &probeState{}
 			}
 			state := states[sl]
-			s.checkStopping(sl, state)
+			s.checkFreeze(sl, state)
+			s.checkClose(sl)
 			if prober == nil || state.running.Load() || time.Now().Before(state.notBefore) {
 				continue
 			}

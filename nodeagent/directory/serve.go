@@ -28,6 +28,7 @@ func fenced(t store.FreezeToken) bool { return t.Handoff == cluster.FenceHandoff
 func (s *Store) Open(p cluster.PartitionID, _ cluster.Epoch) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
+	sl.finish(&sl.view.closing, nil) // it may run again
 	r, open, err := s.servable(sl)
 	if err == nil && r.Stranded != nil {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is stopped after a failed start: %s", r.Name, r.Stranded.Cause)
@@ -132,7 +133,7 @@ func (s *Store) Close(p cluster.PartitionID) error {
 	return s.closeLocked(sl)
 }
 
-func (s *Store) closeLocked(sl *slot) error {
+func (s *Store) closeLocked(sl *slot) (err error) {
 	r, _ := sl.active()
 	if r == nil {
 		return nil
@@ -140,6 +141,8 @@ func (s *Store) closeLocked(sl *slot) error {
 	if r.Released {
 		return released(*r)
 	}
+	sl.begin(&sl.view.closing)
+	defer func() { sl.finish(&sl.view.closing, err) }()
 	ctx, cancel := s.callTime()
 	defer cancel()
 	s.mu.Lock()
@@ -280,6 +283,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		ctx, done = sl.calls.during(ctx, token.MoveID)
 		defer done()
 	}
+	sl.finish(&sl.view.thaw, nil)
 	r.Frozen = true
 	if err := s.set(sl, r); err != nil {
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
@@ -331,7 +335,13 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	}
 	// If this fails, the service may have been opened all the same: without a token the next freeze asks the driver anew.
 	sl.setOpen(true, nil)
-	if err := s.serve(sl, *r); err != nil {
+	sl.begin(&sl.view.thaw)
+	err := s.serve(sl, *r)
+	if sl.finish(&sl.view.thaw, err) {
+		s.log.Error("cannot restart the service after a failed move, retrying",
+			zap.String("partition", r.Name), zap.Error(err))
+	}
+	if err != nil {
 		return errors.Join(fmt.Errorf("thaw partition %s: it stays down until this succeeds", p), err)
 	}
 	sl.setOpen(true, nil)

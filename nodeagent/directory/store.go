@@ -114,6 +114,8 @@ type slot struct {
 		ended  bool // open, not frozen, and nobody serves it
 		token  *store.FreezeToken
 		held   map[cluster.MoveID]bool // a Staging is out
+
+		thaw, closing attempt
 	}
 }
 

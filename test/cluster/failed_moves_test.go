@@ -116,6 +116,51 @@ func TestRepeatedCheckFailureHaltsTheMove(t *testing.T) {
 	}
 }
 
+func TestSourceThatDoesNotRestartIsReported(t *testing.T) {
+	f, _, _ := adoptedForFailure(t)
+	f.destination.set("before-check", "exit 1")
+	f.source.set("before-start", "echo typo in the configuration; exit 1")
+	f.startMove()
+	if found := f.finding("typo in the configuration"); found.GetCause() != "open_failed" {
+		t.Errorf("got %v", found)
+	}
+	f.source.set("before-start", "")
+	f.says("halted", "cluster", "status")
+	f.load.more()
+	f.wants(3, "halted", "cluster", "decommission", "agent-1", "--dry-run")
+	f.load.kept()
+}
+
+func TestServiceThatDoesNotStopIsReported(t *testing.T) {
+	f, a, _ := adoptedForFailure(t)
+	f.load.kept()
+	f.source.set("before-stop", "echo permission denied; exit 1")
+	f.does("topic", "delete", "db")
+	running := f.problem("stop_failed", "permission denied")
+	f.source.set("before-stop", "")
+	running.resolved()
+	if reply, err := a.call(f.ctx, "ping"); err == nil {
+		t.Errorf("the deleted topic's service answers %q", reply)
+	}
+}
+
+func TestRetryOfATruncatedCopyKeepsTheOriginal(t *testing.T) {
+	f, a, _ := adoptedForFailure(t)
+	f.load.kept()
+	f.destination.set("before-start", `truncate -s 0 "$directory"/appendonlydir/*.incr.aof; exit 1`)
+	f.does("cluster", "decommission", "agent-1", "--yes")
+	changed := f.finding("that changed its files")
+	f.destination.set("before-start", "")
+	f.follow(changed.GetText())
+	f.moved("db", 0, "agent-2")
+	copies := f.follow(f.finding("waits for its quarantined copies").GetNextCommand())
+	if !strings.Contains(copies, a.dir+".away") {
+		t.Fatalf("the original is not listed: %s", copies)
+	}
+	f.does(append(f.advice(copies), "--yes")...)
+	f.says("OK", "cluster", "status")
+}
+
 // A start command that survived its agent would race with the next agent's and could start the service twice.
 func TestCommandsEndWithTheirAgent(t *testing.T) {
 	f, _, _ := adoptedForFailure(t)

@@ -20,7 +20,8 @@ func FailedMove(name string, a cluster.Assignment) (text, next string) {
 			"%q returns to the original copy", f.Destination, f.Source, f.Cause, original), nextMoves
 	}
 	return fmt.Sprintf("is down after a failed start on %s that changed its files: %s; %q returns to the original copy "+
-		"on %s, and %q starts the changed one", f.Destination, f.Cause, original, f.Source, retry), original
+		"on %s, and %q starts the changed one, which may lack data",
+		f.Destination, f.Cause, original, f.Source, retry), original
 }
 
 func (s status) checkFailedMoves() {
@@ -48,6 +49,11 @@ func (s status) checkUnconfirmedServices() {
 	for _, a := range s.Assignments {
 		if a.Unconfirmed && s.Topics[a.Partition.Topic].Store != "" {
 			name := s.Name(a.Partition)
+			if s.NewestCopies[a.Partition] == "" {
+				s.add(degraded, causeUnconfirmed, nextMembers, "no node has reported a usable copy of %s: start the "+
+					"missing agents; if its topic was deleted or released after the backup, delete the topic again", name)
+				return
+			}
 			s.add(degraded, causeUnconfirmed, s.adoptCommand(a.Partition),
 				"a node other than %s may have a newer copy of %s; no service is started or stopped until that is "+
 					"resolved: start the missing agents, or choose a copy if they are permanently gone", a.Owner, name)

@@ -45,7 +45,7 @@ func Measure(c *snapshot.Cluster) Gauges {
 		Unserved:      zeros("owner_dead", "unconfirmed", "opening", "problem"),
 		Followers:     Followers(c),
 
-		UnhealthyNodes:      zeros(slices.Concat(health.NodeCauses, health.LeaderCauses)...),
+		UnhealthyNodes:      zeros(append(slices.Concat(health.NodeCauses, health.LeaderCauses), health.StopFailed)...),
 		UnhealthyPartitions: zeros(health.Causes...),
 	}
 	unconfirmed := map[cluster.NodeID]int{}

@@ -94,6 +94,12 @@ func healthOf(req *planev1.HeartbeatRequest) *planev1.HealthReport {
 // deadOutage describes a dead node. One that owns nothing may have left after the backup that was restored.
 func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 	o := outage{cause: health.OwnerDead, wholeNode: true, affected: c.Holdings[n.ID].Owned}
+	if o.affected == 0 && n.Unclaimed && slices.ContainsFunc(c.Assignments, isUnconfirmed) {
+		o.text = fmt.Sprintf("node %s has not reported since the restore and may hold the newest copies: start its "+
+			"agent; forget the node only if its host is permanently gone", n.ID)
+		o.next = reviewLossCommand(n.ID)
+		return o
+	}
 	if o.affected == 0 {
 		o.text = fmt.Sprintf("node %s is dead and owns nothing: restart its agent, or forget the node if its host is "+
 			"permanently gone", n.ID)
@@ -105,6 +111,8 @@ func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 	o.next = reviewLossCommand(n.ID)
 	return o
 }
+
+func isUnconfirmed(a cluster.Assignment) bool { return a.Unconfirmed }
 
 // reachability explains why the leader or other agents cannot reach a node. It is empty if they can.
 func reachability(c *snapshot.Cluster, n cluster.Node) string {
@@ -178,6 +186,9 @@ func partitionOutages(c *snapshot.Cluster, n cluster.Node, r *planev1.HealthRepo
 func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProblem) outage {
 	id := wire.PartitionFromProto(p.GetPartition())
 	o := outage{cause: health.Cause(p.GetCause()), affected: 1, partition: c.Name(id), next: nextMembers}
+	if o.cause == health.StopFailed {
+		return stopOutage(c, n, id, p)
+	}
 	a, _ := c.Assignment(id)
 	isLog := c.Topics[id.Topic].Store == ""
 	state, remedy := "is not served", "fix the cause; the agent retries automatically"
@@ -189,6 +200,16 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	case o.cause == health.Damaged && isLog:
 		state, remedy = "is damaged", "verify it to see the affected offsets and how to repair it"
 		o.next = "naradctl-plane cluster partition verify " + o.partition
+	case a.Failure.Stranded:
+		remedy = "it stays stopped until its failed move is resolved"
+		_, o.next = FailedMove(o.partition, a)
+	case o.cause == health.Opening && c.Starting(a):
+		state = "is not served yet"
+		remedy = "wait for its start and release commands, or cancel the move to return it to its source"
+		o.next = "naradctl-plane cluster move cancel " + o.partition
+	case o.cause == health.Opening && !isLog:
+		state, remedy = "is not served yet", "if that lasts, check the service's log"
+		o.next = ""
 	case o.cause == health.Opening:
 		state, remedy = "is not served yet", "partitions that clients request are opened first"
 		o.next = ""
@@ -205,6 +226,17 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		remedy = "fix the cause and restart the agent"
 	}
 	o.text = fmt.Sprintf("partition %s %s: its owner %s reports %s; %s", o.partition, state, n.ID, describe(p), remedy)
+	return o
+}
+
+// stopOutage describes a service that its node has to stop but cannot. Its remedy is on that host.
+func stopOutage(c *snapshot.Cluster, n cluster.Node, id cluster.PartitionID, p *planev1.HealthProblem) outage {
+	o, name := outage{cause: health.StopFailed, wholeNode: true}, "a deleted topic"
+	if _, exists := c.Topics[id.Topic]; exists {
+		o.partition, name = c.Name(id), c.Name(id)
+	}
+	o.text = fmt.Sprintf("node %s may still accept writes to an obsolete copy of %s: it reports %s; "+
+		"fix the store's stop command, or stop the service on that host; the agent retries", n.ID, name, describe(p))
 	return o
 }
 

@@ -51,6 +51,11 @@ func SimulatedDrain(c *snapshot.Cluster, f planner.Foresight, ids []cluster.Node
 			blockers = append(blockers, drain.Blocker{Reason: drain.NodeDead, Node: id})
 		}
 	}
+	for _, b := range drain.StuckMoves(c) {
+		if slices.Contains(ids, b.Move.Owner) {
+			blockers = append(blockers, b)
+		}
+	}
 	if c.Settings.RebalancePaused && len(res.Moves) > 0 {
 		blockers = append(blockers, drain.Blocker{Reason: drain.Paused})
 	}

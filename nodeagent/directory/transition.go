@@ -1,0 +1,81 @@
+package directory
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/health"
+)
+
+// attempt is a start or stop of a service that has not succeeded yet. The zero value means that there is none.
+type attempt struct {
+	since time.Time // of the first try
+	err   error     // of the latest try that has returned
+}
+
+// begin records a try of one of the slot's attempts.
+func (sl *slot) begin(a *attempt) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	a.since = cmp.Or(a.since, time.Now())
+}
+
+// finish records the result of a try, and reports whether it is a new error.
+func (sl *slot) finish(a *attempt, err error) (changed bool) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	if err == nil {
+		*a = attempt{}
+		return false
+	}
+	changed = a.err == nil || a.err.Error() != err.Error()
+	a.err = err
+	return changed
+}
+
+// freezeProblem explains why a partition is neither served nor completely frozen. The error is nil if it is either.
+func (sl *slot) freezeProblem() (health.Cause, error) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	switch c, thaw := sl.view.copies[activeSpot], sl.view.thaw; {
+	case c == nil || !c.Frozen || !sl.view.open || sl.view.token != nil:
+		return "", nil
+	case c.Stranded != nil:
+		return health.OpenFailed, errors.New(c.Stranded.Cause)
+	case thaw.err != nil:
+		return health.OpenFailed, fmt.Errorf("restart after a failed move: %w", thaw.err)
+	case !thaw.since.IsZero():
+		return health.Opening, errors.New("restarting the service after a failed move has not completed")
+	}
+	return health.CommandHung, errors.New("stopping the service for a move has not completed")
+}
+
+func (s *Store) checkFreeze(sl *slot, state *probeState) {
+	current, err := sl.freezeProblem()
+	if err == nil {
+		state.frozenSince = time.Time{}
+	} else {
+		state.frozenSince = cmp.Or(state.frozenSince, time.Now())
+	}
+	for _, cause := range []health.Cause{health.CommandHung, health.OpenFailed, health.Opening} {
+		if cause == current && time.Since(state.frozenSince) >= probeTimeout {
+			s.problems.Report(sl.p, cause, err)
+		} else {
+			s.problems.Report(sl.p, cause, nil)
+		}
+	}
+}
+
+// checkClose reports a service that keeps running although its partition was replaced, deleted or rolled back.
+func (s *Store) checkClose(sl *slot) {
+	sl.view.Lock()
+	closing := sl.view.closing
+	sl.view.Unlock()
+	var err error
+	if !closing.since.IsZero() && time.Since(closing.since) >= probeTimeout {
+		err = cmp.Or(closing.err, errors.New("the stop has not completed"))
+	}
+	s.problems.Report(sl.p, health.StopFailed, err)
+}
