@@ -186,8 +186,12 @@ const verifyStep = 64 << 20
 func (s *Store) Verify(ctx context.Context, p cluster.PartitionID, from cluster.Offset) (Verification, error) {
 	l, err := s.Log(p)
 	if err != nil {
-		if d, damaged := s.stateDamage(p); damaged {
-			return Verification{Damage: []Damage{d}}, nil
+		if sl := s.known(p); sl != nil {
+			sl.structure.Lock()
+			defer sl.structure.Unlock()
+			if damage := s.closedDamage(sl); len(damage) > 0 {
+				return Verification{Damage: damage}, nil
+			}
 		}
 		return Verification{}, err
 	}

@@ -86,7 +86,9 @@ func (s *Store) meta(dir string) (*copyMeta, []dirFile, error) {
 func (s *Store) loadActive(sl *slot, dir string) error {
 	m, segs, err := s.meta(dir)
 	if err != nil {
-		return err
+		// Only this partition stays closed. Invariant I9: it has a copy, so none is created in its place.
+		sl.view.active = &copyMeta{damaged: err, unlisted: true}
+		return nil
 	}
 	if m.damaged != nil && len(segs) == 0 && m.pending == nil {
 		return nil // a Create that was not completed

@@ -34,6 +34,16 @@ type RepairOptions struct {
 	DryRun          bool
 }
 
+// checkLoss returns BLOCKED unless the offsets may be given up.
+func (o RepairOptions) checkLoss(lost cluster.OffsetRange) error {
+	covers := func(a cluster.OffsetRange) bool { return a.From <= lost.From && lost.To <= a.To }
+	if o.DryRun || slices.ContainsFunc(o.AcceptLoss, covers) {
+		return nil
+	}
+	return cluster.Errorf(cluster.ReasonBlocked,
+		"offsets %d-%d cannot be restored and their loss was not accepted; nothing was changed", lost.From, lost.To-1)
+}
+
 // Repaired describes a repair.
 type Repaired struct {
 	Damage         []Damage
@@ -209,12 +219,8 @@ func (r *repair) giveUp(w *segmentWriter, from, to cluster.Offset) error {
 			"offsets %d-%d cannot have been one segment: check %s for files that do not belong there", from, to-1, r.log.dir)
 	}
 	lost := cluster.OffsetRange{From: from, To: to}
-	accepted := slices.ContainsFunc(r.opts.AcceptLoss, func(a cluster.OffsetRange) bool {
-		return a.From <= from && to <= a.To
-	})
-	if !accepted && !r.opts.DryRun {
-		return cluster.Errorf(cluster.ReasonBlocked,
-			"offsets %d-%d cannot be restored and their loss was not accepted; nothing was changed", from, to-1)
+	if err := r.opts.checkLoss(lost); err != nil {
+		return err
 	}
 	r.result.Lost = appendRanges(r.result.Lost, lost)
 	for offset := from; offset < to; offset++ {
@@ -310,68 +316,4 @@ func (s *Store) keptPath(p cluster.PartitionID, name string) (string, error) {
 		free = fmt.Sprintf("%s.%d", name, n)
 	}
 	return s.fs.PathJoin(dir, free), err
-}
-
-// stateDamage reports whether the active copy's state file is missing or damaged.
-func (s *Store) stateDamage(p cluster.PartitionID) (Damage, bool) {
-	copies, _ := s.CopiesOf(p)
-	if len(copies) == 0 || copies[0].Place != store.Active || copies[0].Open {
-		return Damage{}, false
-	}
-	d := Damage{File: s.fs.PathJoin(s.activeDir(p), stateName), Cause: "the file is missing"}
-	_, err := readState(s.fs, s.activeDir(p))
-	if err != nil && !notExist(err) {
-		d.Cause = err.Error()
-	}
-	return d, err != nil
-}
-
-// rebuildState replaces an unreadable state file with one derived from the segments. The agent then opens the copy.
-func (s *Store) rebuildState(sl *slot, o RepairOptions) (Repaired, error) {
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
-	d, damaged := s.stateDamage(sl.p)
-	if !damaged {
-		return Repaired{}, notOwner(sl.p)
-	}
-	result := Repaired{Damage: []Damage{d}, StateLost: true}
-	m, dir := sl.view.active, s.activeDir(sl.p)
-	st := &state{Identity: m.identity}
-	switch {
-	case m.damaged == nil:
-	case m.pending != nil:
-		st.Identity = store.Identity(m.pending.MoveID)
-	default:
-		var err error
-		if st.Identity, err = sl.replacementIdentity(); err != nil {
-			return Repaired{}, err
-		}
-	}
-	if o.DryRun {
-		return result, nil
-	}
-	if !o.AcceptStateLoss {
-		return Repaired{}, cluster.Errorf(cluster.ReasonBlocked,
-			"rebuilding the state file loses the consumer groups' positions, which was not accepted; nothing was changed")
-	}
-	files, _, err := readDir(s.fs, dir)
-	if err != nil {
-		return Repaired{}, err
-	}
-	if len(files) > 0 {
-		st.LogStart = files[0].base
-	}
-	if err := s.keep(sl.p, stateName, &result); err != nil {
-		return Repaired{}, err
-	}
-	if err := writeState(s.fs, dir, st.encode()); err != nil {
-		return Repaired{}, err
-	}
-	rebuilt := &copyMeta{identity: st.Identity, pending: m.pending}
-	rebuilt.bytes.Store(m.bytes.Load())
-	sl.view.Lock()
-	sl.view.active = rebuilt
-	sl.view.Unlock()
-	s.problems.Clear(sl.p)
-	return result, nil
 }

@@ -138,11 +138,12 @@ type copyMeta struct {
 	pending  *store.Pending
 	bytes    atomic.Int64
 	damaged  error // the state file can't be read
+	unlisted bool  // neither can the directory, so the damage may not be the state file's
 }
 
 // unmarked describes the same copy without a marker.
 func (m *copyMeta) unmarked() *copyMeta {
-	c := &copyMeta{identity: m.identity, damaged: m.damaged}
+	c := &copyMeta{identity: m.identity, damaged: m.damaged, unlisted: m.unlisted}
 	c.bytes.Store(m.bytes.Load())
 	return c
 }
@@ -411,6 +412,8 @@ func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *stor
 	switch {
 	case m == nil:
 		return cluster.NotFound("partition %s has no active copy here", p)
+	case m.unlisted:
+		return fmt.Errorf("partition %s was not loaded at startup: %w", p, m.damaged)
 	case m.damaged != nil:
 		err := corrupt(p, stateName, 0, "%v", m.damaged)
 		s.problems.Report(p, health.Damaged, err)

@@ -1,0 +1,110 @@
+package partitionlog
+
+import (
+	"context"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// stateDamage reports whether the active copy's state file is missing or damaged.
+func (s *Store) stateDamage(p cluster.PartitionID) (Damage, bool) {
+	copies, _ := s.CopiesOf(p)
+	if len(copies) == 0 || copies[0].Place != store.Active || copies[0].Open {
+		return Damage{}, false
+	}
+	d := Damage{File: s.fs.PathJoin(s.activeDir(p), stateName), Cause: "the file is missing"}
+	_, err := readState(s.fs, s.activeDir(p))
+	if err != nil && !notExist(err) {
+		d.Cause = err.Error()
+	}
+	return d, err != nil
+}
+
+// rebuildState replaces an unreadable state file with one derived from the segments. The agent then opens the copy.
+func (s *Store) rebuildState(sl *slot, o RepairOptions) (Repaired, error) {
+	sl.structure.Lock()
+	defer sl.structure.Unlock()
+	damage := s.closedDamage(sl)
+	if len(damage) == 0 {
+		return Repaired{}, notOwner(sl.p)
+	}
+	result := Repaired{Damage: damage, StateLost: true}
+	for _, d := range damage {
+		result.Lost = appendRanges(result.Lost, cluster.OffsetRange{From: d.From, To: d.To})
+	}
+	m, dir := sl.view.active, s.activeDir(sl.p)
+	st := &state{Identity: m.identity}
+	switch {
+	case m.damaged == nil:
+	case m.pending != nil:
+		st.Identity = store.Identity(m.pending.MoveID)
+	default:
+		var err error
+		if st.Identity, err = sl.replacementIdentity(); err != nil {
+			return Repaired{}, err
+		}
+	}
+	if o.DryRun {
+		return result, nil
+	}
+	if !o.AcceptStateLoss {
+		return Repaired{}, cluster.Errorf(cluster.ReasonBlocked,
+			"rebuilding the state file loses the consumer groups' positions, which was not accepted; nothing was changed")
+	}
+	for _, lost := range result.Lost {
+		if err := o.checkLoss(lost); err != nil {
+			return Repaired{}, err
+		}
+	}
+	files, _, err := readDir(s.fs, dir)
+	if err != nil {
+		return Repaired{}, err
+	}
+	if len(files) > 0 {
+		st.LogStart = files[0].base
+	}
+	if err := s.keep(sl.p, stateName, &result); err != nil {
+		return Repaired{}, err
+	}
+	if err := writeState(s.fs, dir, st.encode()); err != nil {
+		return Repaired{}, err
+	}
+	rebuilt := &copyMeta{identity: st.Identity, pending: m.pending}
+	rebuilt.bytes.Store(m.bytes.Load())
+	sl.view.Lock()
+	sl.view.active = rebuilt
+	sl.view.Unlock()
+	s.problems.Clear(sl.p)
+	return result, nil
+}
+
+// missingEnd reports the records that the controllers know of and the segments lack. Without the state file, nothing
+// else shows that the newest segments are gone. The structure lock is held.
+func (s *Store) missingEnd(sl *slot) (Damage, bool) {
+	dir := s.activeDir(sl.p)
+	files, _, err := readDir(s.fs, dir)
+	if err != nil || len(files) == 0 || sl.reached.hwm == 0 {
+		return Damage{}, false
+	}
+	last := files[len(files)-1]
+	x := extent{path: s.fs.PathJoin(dir, last.name), base: last.base, end: unknownEnd, size: last.size}
+	found, err := surveyor{fs: s.fs}.run(context.Background(), x)
+	if err != nil || len(found.damage) > 0 {
+		return Damage{}, false // opening the log reports that
+	}
+	d := Damage{File: dir, Cause: "the end of the log is missing", From: found.next, To: sl.reached.hwm}
+	return d, d.From < d.To
+}
+
+// closedDamage returns the damage of a copy without a readable state file. The structure lock is held.
+func (s *Store) closedDamage(sl *slot) []Damage {
+	d, damaged := s.stateDamage(sl.p)
+	if !damaged || sl.view.active.unlisted {
+		return nil
+	}
+	if end, missing := s.missingEnd(sl); missing {
+		return []Damage{d, end}
+	}
+	return []Damage{d}
+}
