@@ -127,7 +127,7 @@ func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, move clust
 	return transfer.MoveView{
 		Assignment: given(res.Assignment, wire.AssignmentFromProto), Owner: given(res.Owner, wire.NodeFromProto),
 		Current: res.GetMoveState() == planev1.MoveState_MOVE_STATE_CURRENT, Outcome: given(res.Outcome, wire.OutcomeFromProto),
-		Revertible: res.GetRevertible(),
+		Revertible: res.GetRevertible(), OwnerDamaged: res.GetOwnerDamaged(),
 	}, nil
 }
 

@@ -156,7 +156,8 @@ func (r *Reclaimer) flipped(ctx context.Context, m Marker, v MoveView) (time.Dur
 		return pollAfter, nil
 	}
 	// Invariant I9: while the present owner is dead its disk may be gone, and this the best copy that is left.
-	if ok && v.Owner != nil && v.Owner.Status == cluster.NodeDead {
+	// The same holds until a damaged copy is repaired.
+	if ok && (v.OwnerDamaged || v.Owner != nil && v.Owner.Status == cluster.NodeDead) {
 		r.unconfirm(m)
 		return pollAfter, nil
 	}

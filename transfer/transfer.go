@@ -60,6 +60,8 @@ type MoveView struct {
 	Outcome *cluster.Outcome
 	// Revertible means that the move can be rolled back if the destination fails to start the service.
 	Revertible bool
+	// OwnerDamaged means that the owner reports its copy or its disk as failing.
+	OwnerDamaged bool
 }
 
 // Forgotten says that the move is neither current nor recorded. It was cancelled, or was reclaimed, long ago.

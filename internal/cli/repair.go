@@ -173,6 +173,9 @@ func (r *partitionRepair) run(cmd *cobra.Command, p *planev1.Partition) error {
 // describeLoss returns what a repair gives up; empty if nothing.
 func describeLoss(m *nodev1.RepairPartitionResponse) string {
 	switch {
+	case m.GetStateLost() && len(m.GetLost()) > 0 && m.GetLost()[0].GetFirst() > 0:
+		return describeRanges(m.GetLost()) + ` or more, which "topic peek" can copy from a follower, ` +
+			"and the positions of all consumer groups"
 	case m.GetStateLost() && len(m.GetLost()) > 0:
 		return `all its records (afterwards, "topic fill" can restore those that a follower has, as new records)`
 	case m.GetStateLost():
@@ -189,7 +192,8 @@ func (r *partitionRepair) confirmLoss(in io.Reader, name, loss string) error {
 		return nil
 	case !r.acceptLoss:
 		return withCode(codeRefused, fmt.Errorf("repairing %s would lose %s; nothing was changed. "+
-			"To accept that, run: naradctl-plane cluster partition repair %[1]s --accept-loss", name, loss))
+			`After a recent move, "cluster partition copies" may list intact files. `+
+			"To accept the loss, run: naradctl-plane cluster partition repair %[1]s --accept-loss", name, loss))
 	case r.yes || !interactive(in, r.stderr):
 		return nil
 	}

@@ -154,5 +154,6 @@ func (c *Controller) GetAssignment(ctx context.Context, req *planev1.GetAssignme
 		}
 	})
 	res.Revertible = res.Outcome != nil && c.revertible(p, move)
+	res.OwnerDamaged = res.Outcome != nil && c.live.Session(cluster.NodeID(res.GetAssignment().GetOwner())).Damaged(p)
 	return res, nil
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -144,6 +145,34 @@ func TestDeletedPartitionIsRecreatedAndFilled(t *testing.T) {
 	e.wantValues(e.wants(0, "has no offset 299", "topic", "peek", "orders", "--offset", "299"), numberedValues(0, 300))
 	e.does("produce", "orders", "numbered-record-0300")
 	e.wantValues(e.says("-0300", "topic", "peek", "copy"), numberedValues(0, 301))
+}
+
+func TestOldCopyIsKeptWhileTheNewOneIsDamaged(t *testing.T) {
+	e := startWithRecords(t, 2)
+	source, original := e.filesOf("orders")
+	e.does("cluster", "settings", "set", "reclaim_after=1h")
+	e.does("cluster", "move", "start", "orders/0", "--to", e.another(source.Name), "--pin", "--wait")
+	e.corrupt("orders", 3)
+	e.wants(1, "checksum mismatch", "cluster", "partition", "verify", "orders/0")
+	e.finding("orders/0 is damaged")
+
+	// The reclaim of another partition shows that this one has had its turn.
+	e.does("cluster", "settings", "set", "reclaim_after=0s")
+	e.create("other", 1)
+	if e.assignment("other", 0).GetOwner() != source.Name {
+		e.does("cluster", "move", "start", "other/0", "--to", source.Name, "--wait")
+	}
+	e.does("cluster", "move", "start", "other/0", "--to", e.another(source.Name), "--pin", "--wait")
+	e.until("only the damaged partition has an old copy", func() error {
+		copies := e.does("cluster", "partition", "copies")
+		return harness.Check(!strings.Contains(copies, "other/0"), "%s", copies)
+	})
+	intact, err := os.ReadFile(original[0])
+	e.must(err)
+	_, files := e.filesOf("orders")
+	e.must(os.WriteFile(files[0], intact, 0o600))
+	e.wants(0, "300 intact records", "cluster", "partition", "verify", "orders/0")
+	e.says("no quarantined copies", "cluster", "partition", "copies")
 }
 
 func TestPeekSelectsRecordsWithoutSideEffects(t *testing.T) {

@@ -27,6 +27,15 @@ func (s Session) DiskProblem() *planev1.HealthProblem {
 // DiskFailing reports whether the disk hangs or returns errors. Unlike a full disk, it cannot hand partitions off.
 func (s Session) DiskFailing() bool { return s.Problem(health.DiskStalled, health.DiskError) != nil }
 
+// Damaged reports whether the node's copy of a partition may be incomplete, because it or its disk is failing.
+func (s Session) Damaged(p cluster.PartitionID) bool {
+	return s.DiskFailing() || slices.ContainsFunc(s.Report.GetHealth().GetProblems(), func(x *planev1.HealthProblem) bool {
+		at, cause := x.GetPartition(), health.Cause(x.GetCause())
+		return (cause == health.Damaged || cause == health.IOError) &&
+			at.GetTopicId() == uint64(p.Topic) && at.GetIndex() == p.Index
+	})
+}
+
 // trackCoverage compares the partitions that a report covers with those that the node owns. The two differ briefly
 // after each assignment, so a gap counts only once the node's view of the cluster has stopped advancing.
 func (s *session) trackCoverage(h Heartbeat) {

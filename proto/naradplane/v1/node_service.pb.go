@@ -2004,7 +2004,9 @@ type GetAssignmentResponse struct {
 	// The cluster was restored from a backup that may predate the topic, so its absence does not imply deletion.
 	UnknownTopic bool `protobuf:"varint,6,opt,name=unknown_topic,json=unknownTopic,proto3" json:"unknown_topic,omitempty"`
 	// The move can be rolled back if the destination fails to start the service.
-	Revertible    bool `protobuf:"varint,30,opt,name=revertible,proto3" json:"revertible,omitempty"`
+	Revertible bool `protobuf:"varint,30,opt,name=revertible,proto3" json:"revertible,omitempty"`
+	// The owner reports damage or I/O errors in its copy, or a failing disk. Only the leader sets it.
+	OwnerDamaged  bool `protobuf:"varint,31,opt,name=owner_damaged,json=ownerDamaged,proto3" json:"owner_damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2084,6 +2086,13 @@ func (x *GetAssignmentResponse) GetUnknownTopic() bool {
 func (x *GetAssignmentResponse) GetRevertible() bool {
 	if x != nil {
 		return x.Revertible
+	}
+	return false
+}
+
+func (x *GetAssignmentResponse) GetOwnerDamaged() bool {
+	if x != nil {
+		return x.OwnerDamaged
 	}
 	return false
 }
@@ -3154,7 +3163,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x14GetAssignmentRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
-	"\amove_id\x18\x03 \x01(\x04R\x06moveId\"\xc9\x02\n" +
+	"\amove_id\x18\x03 \x01(\x04R\x06moveId\"\xee\x02\n" +
 	"\x15GetAssignmentResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x129\n" +
 	"\n" +
@@ -3167,7 +3176,8 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\runknown_topic\x18\x06 \x01(\bR\funknownTopic\x12\x1e\n" +
 	"\n" +
 	"revertible\x18\x1e \x01(\bR\n" +
-	"revertible\"\xb9\x01\n" +
+	"revertible\x12#\n" +
+	"\rowner_damaged\x18\x1f \x01(\bR\fownerDamaged\"\xb9\x01\n" +
 	"\x13GrantHandoffRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
