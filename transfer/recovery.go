@@ -163,7 +163,8 @@ func (r *run) abandon(c store.Copy, a cluster.Assignment) error {
 
 // quarantineOriginal quarantines the kept copy of a service that runs elsewhere, so that a drain waits for its discard.
 func (r *Reclaimer) quarantineOriginal(m Marker, a cluster.Assignment) error {
-	if store.RecoveryOf(r.Store, m.Partition) == nil || a.Owner == r.ID || a.Target == r.ID || !a.Opened || a.Unconfirmed {
+	servedElsewhere := a.Owner != r.ID && a.Target != r.ID && a.Opened && !a.Unconfirmed
+	if !servedElsewhere || store.RecoveryOf(r.Store, m.Partition) == nil {
 		return nil
 	}
 	c, ok, err := r.copyOf(m)

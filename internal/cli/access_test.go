@@ -103,6 +103,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	// Topics, and what an agent says of other nodes.
 	run(t, "x\n", append([]string{"produce", "orders", "--agent", at}, flagsOf(carl)...)...).is(t, codeRefused, "--produce orders")
 	ok(t, "", append([]string{"consume", "orders", "--group", "g", "--agent", at}, flagsOf(carl)...)...)
+	run(t, "", as(carl, "consume", "orders", "--group", "g")...).is(t, codeRefused, "works with --agent")
 	creds, err := mtls.Load(agent)
 	must(t, err)
 	body := `{"nodeId":"node-2","storeId":"s","incarnation":"1","address":"127.0.0.1:7000"}`

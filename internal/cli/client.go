@@ -161,7 +161,8 @@ func (a *app) explain(err error) error {
 	if cluster.ReasonOf(answer) == cluster.ReasonNoLeader {
 		return a.explainUnavailable(answer)
 	}
-	if a.toAgents && cluster.ReasonOf(answer) == cluster.ReasonForbidden && strings.Contains(answer.Error(), "WatchRoutes") {
+	forbidden := cluster.ReasonOf(answer) == cluster.ReasonForbidden
+	if forbidden && a.toAgents && strings.Contains(answer.Error(), "WatchRoutes") {
 		return fmt.Errorf("%w; a grant for topics alone works with --agent HOST:PORT", answer)
 	}
 	return answer

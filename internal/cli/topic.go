@@ -256,7 +256,7 @@ func printFill(w io.Writer, topic, from string, m *nodev1.FillTopicResponse, dry
 	what := plural(int(m.GetRecords()), "record") + " on " + plural(int(m.GetPartitions()), "partition")
 	switch {
 	case m.GetRecords() == 0:
-		fmt.Fprintf(w, "%s has nothing that %s has lost\n", from, topic)
+		fmt.Fprintf(w, "%s has nothing that %s has lost to a forced promotion or a replaced disk\n", from, topic)
 	case dryRun && m.GetRestored() == 0:
 		fmt.Fprintf(w, "dry run: %s would be restored from %s; nothing was changed\n", what, from)
 	default:

@@ -161,7 +161,7 @@ func TestNextCommandAddressesTheCause(t *testing.T) {
 		l.accepted(l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
 		a := l.moving()[0]
 		l.report("b", cluster.MoveProgress{
-			Partition: a.Partition, MoveID: a.MoveID, Phase: cluster.PhaseWaiting, Attempt: 3, LastError: "checksum mismatch",
+			Partition: a.Partition, MoveID: a.MoveID, Phase: cluster.PhaseWaiting, Attempt: 3, LastError: "bad block",
 		})
 		wantNext := func(cause, command string) {
 			t.Helper()

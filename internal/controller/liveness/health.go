@@ -29,7 +29,8 @@ func (s Session) DiskFailing() bool { return s.Problem(health.DiskStalled, healt
 
 // Damaged reports whether the node's copy of a partition may be incomplete, because it or its disk is failing.
 func (s Session) Damaged(p cluster.PartitionID) bool {
-	return s.DiskFailing() || slices.ContainsFunc(s.Report.GetHealth().GetProblems(), func(x *planev1.HealthProblem) bool {
+	problems := s.Report.GetHealth().GetProblems()
+	return s.DiskFailing() || slices.ContainsFunc(problems, func(x *planev1.HealthProblem) bool {
 		at, cause := x.GetPartition(), health.Cause(x.GetCause())
 		return (cause == health.Damaged || cause == health.IOError) &&
 			at.GetTopicId() == uint64(p.Topic) && at.GetIndex() == p.Index

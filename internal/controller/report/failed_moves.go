@@ -51,7 +51,7 @@ func (s status) checkUnconfirmedServices() {
 			name := s.Name(a.Partition)
 			if s.NewestCopies[a.Partition] == "" {
 				s.add(degraded, causeUnconfirmed, nextMembers, "no node has reported a usable copy of %s: start the "+
-					"missing agents; if its topic was deleted or released after the backup, delete the topic again", name)
+					"missing agents; if its topic was deleted or released after the backup, delete it again", name)
 				return
 			}
 			s.add(degraded, causeUnconfirmed, s.adoptCommand(a.Partition),

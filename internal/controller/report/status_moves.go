@@ -30,8 +30,8 @@ func (s status) checkPlan() {
 			s.Plan.Unavailable, len(s.Nodes), s.Settings.MaxAwayPercent, s.Plan.OnHold)
 	}
 	if s.Plan.Cooling > 0 {
-		s.note("%d partitions moved recently and will be rebalanced after their cooldown (move_cooldown=%s)",
-			s.Plan.Cooling, s.Settings.MoveCooldown)
+		s.note("%s moved recently and will be rebalanced after the cooldown (move_cooldown=%s)",
+			partitions(s.Plan.Cooling), s.Settings.MoveCooldown)
 	}
 	if l := currentWorkload(s.Cluster, nil); l.inFlight+l.waiting > 0 {
 		s.out.Estimate = estimate(s.Cluster, l)
