@@ -63,11 +63,11 @@ groups:
           description: '"naradctl-plane cluster status" names each partition, the underlying error and the remedy.'
           runbook_url: &health https://github.com/naradctl/naradctl-plane/blob/main/docs/health.md#causes-and-remedies
       - alert: NaradplaneNodeUnhealthy
-        expr: max by (cause) (naradplane_nodes_unhealthy{cause=~"disk_.*|ingress_full"} unless on (instance) naradplane:former_leader) > 0
+        expr: max by (cause) (naradplane_nodes_unhealthy{cause=~"disk_.*|ingress_full|stop_failed"} unless on (instance) naradplane:former_leader) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $value }} node(s) cannot accept records: {{ $labels.cause }}'
+          summary: '{{ $value }} node(s) are unhealthy: {{ $labels.cause }}'
           description: '"naradctl-plane cluster status" names each node, the underlying error and the remedy.'
           runbook_url: *health
       - alert: NaradplanePartitionProblems

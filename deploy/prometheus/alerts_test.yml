@@ -107,6 +107,7 @@ tests:
       - {series: 'naradplane_revision{instance="c1"}', values: '1x10'}
       - {series: 'naradplane_nodes{instance="c1", status="alive"}', values: '3x10'}
       - {series: 'naradplane_nodes_unhealthy{instance="c1", cause="disk_stalled"}', values: '1x10'}
+      - {series: 'naradplane_nodes_unhealthy{instance="c1", cause="stop_failed"}', values: '1x10'}
       - {series: 'naradplane_partitions_unhealthy{instance="c1", cause="disk_stalled"}', values: '4x10'}
       - {series: 'naradplane_partitions_unhealthy{instance="c1", cause="damaged"}', values: '1x10'}
       - {series: 'naradplane_partitions_unhealthy{instance="c1", cause="frozen"}', values: '0x5 1 0x3'}
@@ -115,4 +116,5 @@ tests:
         eval_time: 3m
         exp_samples:
           - {labels: '{alertname="NaradplaneNodeUnhealthy", cause="disk_stalled"}', value: 1}
+          - {labels: '{alertname="NaradplaneNodeUnhealthy", cause="stop_failed"}', value: 1}
           - {labels: '{alertname="NaradplanePartitionsUnhealthy", cause="damaged"}', value: 1}
