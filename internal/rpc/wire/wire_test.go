@@ -38,6 +38,7 @@ func vocabulary[V any]() *rapid.Generator[V] {
 		Fields: map[reflect.Type]map[string]*rapid.Generator[any]{
 			reflect.TypeFor[cluster.Assignment](): {"NonceHash": zero[cluster.NonceHash](), "GrantIncarnation": zero[cluster.Incarnation]()},
 			reflect.TypeFor[cluster.Change]():     {"Before": zero[*cluster.Assignment]()},
+			reflect.TypeFor[cluster.Outcome]():    {"KeepOriginal": zero[bool]()},
 			reflect.TypeFor[cluster.OutcomeKey](): {"Source": zero[cluster.NodeID](), "Destination": zero[cluster.NodeID]()},
 		},
 	})
