@@ -175,6 +175,8 @@ func Open(opts Options) (*Store, error) {
 		return nil, fmt.Errorf("open the store in %s: %w", opts.Dir, err)
 	}
 	if !opts.Unwatched {
+		// The first heartbeat must list the store. If the driver does not answer, watch asks again.
+		_, _ = s.describe()
 		s.done.Go(s.watch)
 	}
 	return s, nil

@@ -183,6 +183,18 @@ func TestMaintenanceLeavesServicesToPeople(t *testing.T) {
 	l.finds(false)
 }
 
+// The controllers take a heartbeat without the store to mean that the node has lost it.
+func TestStoreIsKnownBeforeTheFirstHeartbeat(t *testing.T) {
+	d, err := execdriver.New(execdriver.Commands{Version: "echo 7", Start: "true", Stop: "true"})
+	must(t, err)
+	s, err := Open(Options{Dir: t.TempDir(), Driver: d})
+	must(t, err)
+	defer s.Shutdown()
+	if fits, ok := s.Fits(); fits != "7" || !ok {
+		t.Errorf("got %q, %v", fits, ok)
+	}
+}
+
 // TestADriverThatIsGoneServesNothing, when it serves its partitions itself.
 func TestADriverThatIsGoneServesNothing(t *testing.T) {
 	n := newNotes()
