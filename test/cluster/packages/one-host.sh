@@ -96,8 +96,10 @@ within 30 ready 7500
 [ "$(redis-cli -s /run/daemonized.sock get key)" = value ] || fail "the service does not answer"
 
 say "remove: the data stay"
-n=$(naradctl-plane consume orders --group g --ack --max 5000 | sort -u | wc -l)
-[ "$n" = 1000 ] || fail "$n of 1000 records"
+# The crash may have duplicated records, so compare the values.
+naradctl-plane consume orders --group g --ack --max 5000 --format %v | sort -nu >/tmp/consumed
+n=$(wc -l </tmp/consumed)
+seq 1000 | cmp - /tmp/consumed || fail "$n of 1000 records"
 dpkg -r naradctl-plane || fail remove
 ls -l /proc/*/exe 2>/dev/null | grep naradctl-plane && fail "it still runs"
 [ -d /var/lib/naradctl-plane/agent ] && [ -e /etc/naradctl-plane/agent.yaml ] || fail "data or configuration are gone"

@@ -4,6 +4,7 @@
 set -eEu
 export TERM=dumb PAGER=cat
 say() { echo "--- $*"; }
+fails() { ! "$@"; } # set -e ignores a command that is negated in place
 trap 'echo "verdict: FAIL in line $LINENO"; journalctl -n 30 --no-pager' ERR
 trap 'for h in node-2 node-3; do ssh "$h" systemctl poweroff || true; done >/dev/null 2>&1' EXIT
 manual() { # manual HEADING: what the page has below it
@@ -94,7 +95,8 @@ $adopt --dry-run | tee /tmp/dry-run
 grep -q 'systemctl disable redis-server' /tmp/dry-run
 ssh node-3 systemctl disable redis-server
 ssh node-1 systemctl disable --now redis-server
-! $adopt --dry-run | grep 'before a move'
+$adopt --dry-run >/tmp/dry-run
+fails grep 'before a move' /tmp/dry-run
 was=$(ssh node-3 systemctl show -p MainPID redis-server)
 $adopt
 [ "$(ssh node-3 systemctl show -p MainPID redis-server)" = "$was" ]
@@ -116,10 +118,10 @@ naradctl-plane cluster decommission node-3 --wait --timeout 3m
 for p in 0 1; do
   [ "$(ssh node-1 "redis-cli -s /run/redis-sessions-$p/redis.sock get key20")" = value20 ]
   [ "$(ssh node-1 "redis-cli -s /run/redis-sessions-$p/redis.sock dbsize")" = 20 ]
-  ! ssh node-3 systemctl is-active "redis-sessions-$p"
+  fails ssh node-3 systemctl is-active "redis-sessions-$p"
 done
 [ "$(ssh node-1 redis-cli dbsize)" = 100 ]
-! ssh node-3 systemctl is-active redis-server
+fails ssh node-3 systemctl is-active redis-server
 ssh node-3 cat /var/lib/redis
 naradctl-plane store release redis-main
 [ "$(ssh node-1 redis-cli get old100)" = 100 ]
@@ -129,8 +131,14 @@ ssh node-3 test -d /var/lib/naradctl-plane/agent
 touch /tmp/stop
 wait $writer
 naradctl-plane cluster status || true
-naradctl-plane consume orders --group check --ack --max 1000000 | sort -u >/tmp/consumed
+naradctl-plane consume orders --group check --ack --max 1000000 --format %v | sort -u >/tmp/consumed
 missing=$(sort /tmp/acknowledged | comm -23 - /tmp/consumed | wc -l)
 cat /tmp/errors
-[ "$missing" = 0 ] && [ ! -s /tmp/refused ]
-echo "verdict: PASS acknowledged=$(wc -l </tmp/acknowledged) refused=0 missing=0"
+refused=0
+[ ! -e /tmp/refused ] || refused=$(wc -l </tmp/refused)
+counts="acknowledged=$(wc -l </tmp/acknowledged) refused=$refused missing=$missing"
+if [ "$missing" != 0 ] || [ "$refused" != 0 ]; then
+  echo "verdict: FAIL $counts"
+  exit 1
+fi
+echo "verdict: PASS $counts"
