@@ -107,9 +107,6 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 		return 0, r.source.Forget(m)
 	case v.Forgotten() && !r.claimed(m):
 		// Doubtful: a copy goes before its outcome does. So the data is kept, and somebody is told.
-		if err := r.quarantineOriginal(m, *v.Assignment); err != nil {
-			return 0, err
-		}
 		return 0, cluster.Errorf(cluster.ReasonBlocked, "the controllers have no record of move %d, which replaced this copy (identity %d); "+
 			"it is kept: when owner %s serves the whole partition, "+
 			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",

@@ -161,19 +161,6 @@ func (r *run) abandon(c store.Copy, a cluster.Assignment) error {
 	return errAbandoned
 }
 
-// quarantineOriginal quarantines the kept copy of a service that runs elsewhere, so that a drain waits for its discard.
-func (r *Reclaimer) quarantineOriginal(m Marker, a cluster.Assignment) error {
-	servedElsewhere := a.Owner != r.ID && a.Target != r.ID && a.Opened && !a.Unconfirmed
-	if !servedElsewhere || store.RecoveryOf(r.Store, m.Partition) == nil {
-		return nil
-	}
-	c, ok, err := r.copyOf(m)
-	if err != nil || !ok || c.Place != store.Active {
-		return err
-	}
-	return r.Store.Quarantine(m.Partition, m.Identity)
-}
-
 // reinstate hands the original copy of a reverted move back to the agent, which opens it like any partition it owns.
 func (r *Reclaimer) reinstate(m Marker) (time.Duration, error) {
 	if r.Busy != nil && r.Busy(m.Partition) {

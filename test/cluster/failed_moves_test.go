@@ -148,17 +148,34 @@ func TestRetryOfATruncatedCopyKeepsTheOriginal(t *testing.T) {
 	f, a, _ := adoptedForFailure(t)
 	f.load.kept()
 	f.destination.set("before-start", `truncate -s 0 "$directory"/appendonlydir/*.incr.aof; exit 1`)
-	f.does("cluster", "decommission", "agent-1", "--yes")
+	f.startMove()
 	changed := f.finding("that changed its files")
 	f.destination.set("before-start", "")
 	f.follow(changed.GetText())
 	f.moved("db", 0, "agent-2")
-	copies := f.follow(f.finding("waits for its quarantined copies").GetNextCommand())
+	copies := f.says("to delete a kept copy", "cluster", "partition", "copies")
 	if !strings.Contains(copies, a.dir+".away") {
 		t.Fatalf("the original is not listed: %s", copies)
 	}
 	f.does(append(f.advice(copies), "--yes")...)
-	f.says("OK", "cluster", "status")
+	f.says("no quarantined copies", "cluster", "partition", "copies")
+}
+
+// The removal drops the records of the node's moves. Its old copies must not make it join again.
+func TestDrainedNodeLeavesBeforeItsCopiesAreReclaimed(t *testing.T) {
+	f, _, _ := adoptedForFailure(t)
+	f.does("cluster", "settings", "set", "reclaim_after=1h")
+	f.does("cluster", "decommission", "agent-1", "--yes", "--wait")
+	source := f.cluster.Process("agent-1")
+	f.until("the agent exits or joins again", func() error {
+		rejoined := strings.Contains(source.LogTail(1<<20), "registering again")
+		return harness.Check(rejoined || !source.Running(), "it is still running")
+	})
+	if members := f.does("cluster", "members"); source.Running() || strings.Contains(members, "agent-1") {
+		t.Errorf("the decommissioned node joined again:\n%s", members)
+	}
+	f.servedBy("agent-2")
+	f.load.kept()
 }
 
 // A start command that survived its agent would race with the next agent's and could start the service twice.
