@@ -107,8 +107,9 @@ func New(o Options) (*Client, error) {
 		Attempt:  c.attemptAgent,
 		Harmless: true, // delivery is at least once
 		// One that drains takes no more records; another one does.
-		Passing: []planev1.ErrorReason{planev1.ErrorReason_ERROR_REASON_BLOCKED, planev1.ErrorReason_ERROR_REASON_NOT_OWNER},
-		Final:   refusedByOwner,
+		Passing: []planev1.ErrorReason{planev1.ErrorReason_ERROR_REASON_BLOCKED,
+			planev1.ErrorReason_ERROR_REASON_NOT_OWNER},
+		Final: refusedByOwner,
 	}
 	c.batcher.pending = map[destination]*pendingBatch{}
 	c.routes = newRoutes(c)
@@ -145,7 +146,8 @@ func (n named) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.Header.Set(userHeader, n.user)
 	}
 	if n.token != "" {
-		if ip := net.ParseIP(r.URL.Hostname()); r.URL.Scheme != "https" && r.URL.Hostname() != "localhost" && (ip == nil || !ip.IsLoopback()) {
+		if ip := net.ParseIP(r.URL.Hostname()); r.URL.Scheme != "https" && r.URL.Hostname() != "localhost" &&
+			(ip == nil || !ip.IsLoopback()) {
 			return nil, errors.New("refusing to send a token to a remote host over plain HTTP: use TLS")
 		}
 		r = r.Clone(r.Context())

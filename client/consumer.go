@@ -141,7 +141,8 @@ func (k *Consumer) Flush(ctx context.Context) error {
 		k.mu.Unlock()
 		switch {
 		case left == 0 && refused > 0:
-			return fmt.Errorf("%d acknowledgements for topic %s came too late: the records will be delivered again", refused, k.topic)
+			return fmt.Errorf("%d acknowledgements for topic %s came too late: the records will be delivered again",
+				refused, k.topic)
 		case left == 0:
 			return nil
 		}
@@ -169,10 +170,12 @@ func (k *Consumer) fetch(ctx context.Context) {
 		if !ok {
 			return
 		}
-		res, err := k.c.data.Consume(ctx, &nodev1.ConsumeRequest{Topic: k.topic, Group: k.opts.Group, MaxRecords: uint32(room),
-			Wait: durationpb.New(consumeWait), VisibilityTimeout: durationpb.New(k.opts.Visibility)})
+		res, err := k.c.data.Consume(ctx,
+			&nodev1.ConsumeRequest{Topic: k.topic, Group: k.opts.Group, MaxRecords: uint32(room),
+				Wait: durationpb.New(consumeWait), VisibilityTimeout: durationpb.New(k.opts.Visibility)})
 		if err != nil {
-			if r := ReasonOf(err); r == planev1.ErrorReason_ERROR_REASON_INVALID || r == planev1.ErrorReason_ERROR_REASON_NOT_FOUND {
+			if r := ReasonOf(err); r == planev1.ErrorReason_ERROR_REASON_INVALID ||
+				r == planev1.ErrorReason_ERROR_REASON_NOT_FOUND {
 				k.mu.Lock()
 				k.mu.err = err
 				k.mu.Unlock()
@@ -276,7 +279,9 @@ func (k *Consumer) extend(ctx context.Context, d time.Duration) error {
 	k.mu.Unlock()
 	for len(receipts) > 0 {
 		n := min(len(receipts), maxReceipts)
-		if _, err := k.c.data.Extend(ctx, &nodev1.ExtendRequest{Topic: k.topic, Receipts: receipts[:n], VisibilityTimeout: durationpb.New(d)}); err != nil {
+		if _, err := k.c.data.Extend(ctx, &nodev1.ExtendRequest{
+			Topic: k.topic, Receipts: receipts[:n], VisibilityTimeout: durationpb.New(d),
+		}); err != nil {
 			return fmt.Errorf("extend %d reservations of topic %s: %w", len(receipts), k.topic, err)
 		}
 		receipts = receipts[n:]

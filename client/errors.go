@@ -39,7 +39,8 @@ func (e *UnreachableError) Error() string {
 	return inner.Error()
 }
 
-// Unwrap returns the context's error when it ended first, and ErrOutcomeUnknown for a mutation that may have been applied.
+// Unwrap returns the context's error when it ended first, and ErrOutcomeUnknown for a mutation that may have been
+// applied.
 func (e *UnreachableError) Unwrap() error { return e.cause }
 
 // public returns an error as this package promises it.

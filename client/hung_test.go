@@ -103,7 +103,8 @@ func TestRecordsOfATimedOutConsumeAreReleased(t *testing.T) {
 	agent.resume()
 	select {
 	case req := <-agent.extended:
-		if !slices.Equal(req.GetReceipts(), []string{"late"}) || req.GetVisibilityTimeout().AsDuration() != time.Second {
+		if !slices.Equal(req.GetReceipts(), []string{"late"}) ||
+			req.GetVisibilityTimeout().AsDuration() != time.Second {
 			t.Errorf("released with %v", req)
 		}
 	case <-time.After(time.Minute):

@@ -89,7 +89,8 @@ func (c *Client) Producer(topic string, o ProducerOptions) *Producer {
 // Send buffers a record, blocking while the buffer is full. An error means that it was not buffered; otherwise
 // Sent and Flush report the result. The key may be nil. Do not modify the key or value before Done.
 func (p *Producer) Send(ctx context.Context, key, value []byte) (*Sent, error) {
-	s := &Sent{record: &nodev1.ProduceRecord{Key: key, Value: value}, size: len(key) + len(value) + recordOverhead, at: time.Now(), done: make(chan struct{})}
+	s := &Sent{record: &nodev1.ProduceRecord{Key: key, Value: value}, size: len(key) + len(value) + recordOverhead,
+		at: time.Now(), done: make(chan struct{})}
 	for {
 		p.mu.Lock()
 		if p.mu.closed {
@@ -227,7 +228,8 @@ func (p *Producer) deliver(ctx context.Context, batch []*Sent) {
 			p.deliver(ctx, batch[:len(batch)/2])
 			p.deliver(ctx, batch[len(batch)/2:])
 			return
-		case reason == planev1.ErrorReason_ERROR_REASON_INVALID || reason == planev1.ErrorReason_ERROR_REASON_NOT_FOUND || !wait.Wait(within):
+		case reason == planev1.ErrorReason_ERROR_REASON_INVALID ||
+			reason == planev1.ErrorReason_ERROR_REASON_NOT_FOUND || !wait.Wait(within):
 			if ctx.Err() != nil {
 				err = ErrClosed
 			}

@@ -14,8 +14,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// routes knows where the partitions of the topics are that calls were about: one watch for each topic, begun by its first
-// call. Safe for concurrent use.
+// routes knows where the partitions of the topics are that calls were about: one watch for each topic, begun by its
+// first call. Safe for concurrent use.
 type routes struct {
 	c    *Client
 	ctx  context.Context // of the watches
@@ -38,8 +38,8 @@ func (r *routes) close() {
 	r.wg.Wait()
 }
 
-// agents returns whom to ask about a topic: the owners of its partitions, then other living nodes, then those that drain.
-// It waits for the controllers' first answer, until ctx ends or no controller could be reached.
+// agents returns whom to ask about a topic: the owners of its partitions, then other living nodes, then those that
+// drain. It waits for the controllers' first answer, until ctx ends or no controller could be reached.
 //
 // The first is the node for the request's keys or partition, the node for long polls, or else the owner of a
 // random partition.
@@ -194,8 +194,8 @@ func (t *table) apply(e Event) {
 	})
 }
 
-// agents waits for the first state and orders the agents by it. While there is no leader it waits until ctx ends, while no
-// controller answers for as long as patience.
+// agents waits for the first state and orders the agents by it. While there is no leader it waits until ctx ends, while
+// no controller answers for as long as patience.
 func (t *table) agents(ctx context.Context, patience time.Duration, first func() string) ([]string, error) {
 	start := time.Now()
 	for {

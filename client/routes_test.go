@@ -12,7 +12,9 @@ import (
 )
 
 func node(id string, alive, draining bool) *planev1.Change {
-	n := &planev1.Node{NodeId: id, Address: id + ":7500", Status: planev1.NodeStatus_NODE_STATUS_DEAD, Draining: draining}
+	n := &planev1.Node{
+		NodeId: id, Address: id + ":7500", Status: planev1.NodeStatus_NODE_STATUS_DEAD, Draining: draining,
+	}
 	if alive {
 		n.Status = planev1.NodeStatus_NODE_STATUS_ALIVE
 	}
@@ -26,8 +28,8 @@ func owned(index uint32, owner string) *planev1.Change {
 		Partition: &planev1.Partition{TopicId: 1, Index: index}, Owner: owner}}}
 }
 
-// TestC33DataAsksLivingNodes: owners of the topic first, draining nodes last, dead ones never; and it follows a move, a drain
-// and a removal.
+// TestC33DataAsksLivingNodes: owners of the topic first, draining nodes last, dead ones never; and it follows a move, a
+// drain and a removal.
 func TestC33DataAsksLivingNodes(t *testing.T) {
 	tab := newTable()
 	want := func(addresses ...string) {
@@ -41,11 +43,13 @@ func TestC33DataAsksLivingNodes(t *testing.T) {
 		}
 	}
 	tab.apply(Event{Revision: 1, Reset: true, Changes: []*planev1.Change{
-		node("dead", false, false), node("draining", true, true), node("good", true, false), node("owner", true, false), owned(0, "owner"), owned(1, "dead")}})
+		node("dead", false, false), node("draining", true, true), node("good", true, false), node("owner", true, false),
+		owned(0, "owner"), owned(1, "dead")}})
 	want("owner:7500", "good:7500", "draining:7500")
 	tab.apply(Event{Revision: 2, Changes: []*planev1.Change{owned(0, "good")}})
 	want("good:7500", "owner:7500", "draining:7500")
-	tab.apply(Event{Revision: 3, Changes: []*planev1.Change{node("good", true, true), {Change: &planev1.Change_NodeRemoved{NodeRemoved: "draining"}}}})
+	tab.apply(Event{Revision: 3, Changes: []*planev1.Change{node("good", true, true),
+		{Change: &planev1.Change_NodeRemoved{NodeRemoved: "draining"}}}})
 	want("owner:7500", "good:7500")
 	tab.apply(Event{Revision: 4, Reset: true, Changes: []*planev1.Change{node("dead", false, false)}})
 	if got, err := tab.agents(t.Context(), 0, nobody); err == nil {
@@ -77,13 +81,15 @@ func TestProduceAsksTheOwnerFirst(t *testing.T) {
 	tab.apply(Event{Revision: 1, Reset: true, Changes: []*planev1.Change{node("a", true, false), node("b", true, false),
 		owned(0, "a"), owned(1, "b"), owned(2, "a")}})
 	for number, want := range []string{"a:7500", "b:7500", "a:7500", "a:7500", "b:7500"} {
-		if list, err := tab.agents(t.Context(), 0, func() string { return tab.owner(uint64(number)) }); err != nil || len(list) != 2 || list[0] != want {
+		if list, err := tab.agents(t.Context(), 0, func() string { return tab.owner(uint64(number)) }); err != nil ||
+			len(list) != 2 || list[0] != want {
 			t.Errorf("number %d: %v, %v; want %s first", number, list, err, want)
 		}
 	}
 }
 
-// TestKeysStayBehindWhatWaits: records go where earlier ones of their key wait, until an answer that began later names nobody.
+// TestKeysStayBehindWhatWaits: records go where earlier ones of their key wait, until an answer that began later names
+// nobody.
 func TestKeysStayBehindWhatWaits(t *testing.T) {
 	c, err := New(Options{Controllers: []string{"127.0.0.1:1"}})
 	if err != nil {
@@ -93,14 +99,17 @@ func TestKeysStayBehindWhatWaits(t *testing.T) {
 	r := c.routes
 	tab := newTable()
 	r.of["orders"] = tab
-	tab.apply(Event{Revision: 1, Reset: true, Changes: []*planev1.Change{node("old", true, false), node("new", true, false), owned(0, "new")}})
+	tab.apply(Event{Revision: 1, Reset: true, Changes: []*planev1.Change{node("old", true, false),
+		node("new", true, false), owned(0, "new")}})
 	record := &nodev1.ProduceRecord{Key: []byte("k")}
 	want := func(what, node string) {
 		t.Helper()
 		if got, err := r.nodeFor(t.Context(), "orders", record); err != nil || got != node {
 			t.Errorf("%s: by way of %s, %v, want %s", what, got, err, node)
 		}
-		list, err := r.agents(t.Context(), &nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{record}})
+		list, err := r.agents(t.Context(), &nodev1.ProduceRequest{
+			Topic: "orders", Records: []*nodev1.ProduceRecord{record},
+		})
 		if err != nil || len(list) != 2 || list[0] != node+":7500" {
 			t.Errorf("%s: %v, %v; want %s first", what, list, err, node)
 		}

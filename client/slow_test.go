@@ -24,7 +24,9 @@ func TestDirectoryScansGetTheCallersWholeTimeout(t *testing.T) {
 	server.Config.Protocols.SetUnencryptedHTTP2(true)
 	server.Start()
 	defer server.Close()
-	c, err := client.New(client.Options{Controllers: []string{server.Listener.Addr().String()}, AttemptTimeout: time.Minute})
+	c, err := client.New(client.Options{
+		Controllers: []string{server.Listener.Addr().String()}, AttemptTimeout: time.Minute,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

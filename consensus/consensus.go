@@ -55,10 +55,11 @@ type MemberStatus struct {
 	Member
 	// Lag is how many entries of the leader's log the member has not acknowledged.
 	Lag uint64
-	// Active says that the member follows the leader's log: within an election time-out it has answered what it was sent, and it takes
-	// the entries. Elsewhere, and only without a leader, that this member has heard of it lately.
+	// Active says that the member follows the leader's log: within an election time-out it has answered what it was
+	// sent, and it takes the entries. Elsewhere, and only without a leader, that this member has heard of it lately.
 	Active bool
-	// Outdated says that the member has found itself on an older copy of its directory, and ended. It has to be removed, and to join anew.
+	// Outdated says that the member has found itself on an older copy of its directory, and ended. It has to be
+	// removed, and to join anew.
 	Outdated bool
 }
 
@@ -72,8 +73,8 @@ type Status struct {
 	AppliedIndex uint64
 	// Members are ordered by ID.
 	Members []MemberStatus
-	// Keeper names what keeps the log when the members do not, such as "etcd". Its quorum is its own then: members only follow, each of
-	// them may lead, and all but one may be away. Empty when the members vote.
+	// Keeper names what keeps the log when the members do not, such as "etcd". Its quorum is its own then: members only
+	// follow, each of them may lead, and all but one may be away. Empty when the members vote.
 	Keeper string
 	// Trouble says what is wrong with the keeper, a sentence each.
 	Trouble []string

@@ -49,10 +49,12 @@ func CheckAddress(address string) error {
 	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || port == "" {
-		return fmt.Errorf("%q is not a valid address: use unix:/path, or a loopback address such as 127.0.0.1:7600", address)
+		return fmt.Errorf("%q is not a valid address: use unix:/path, or a loopback address such as 127.0.0.1:7600",
+			address)
 	}
 	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return fmt.Errorf("%s is not on loopback: a driver runs on the agent's own host, at unix:/path or 127.0.0.1:port", address)
+		return fmt.Errorf(
+			"%s is not on loopback: a driver runs on the agent's own host, at unix:/path or 127.0.0.1:port", address)
 	}
 	return nil
 }
@@ -67,12 +69,15 @@ func Dial(address string, after uint64) (*Client, error) {
 		// Redirects and proxies could send a call to another host.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			DialContext:        func(ctx context.Context, _, _ string) (net.Conn, error) { return dialAddress(ctx, address) },
+			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return dialAddress(ctx, address)
+			},
 			DisableCompression: true, IdleConnTimeout: 10 * time.Second,
 		},
 	}}
 	c.sequence.Store(after)
-	transport := connecthttp.NewTransport(c.http, "http://localhost", connecthttp.WithProtoJSON(), connecthttp.WithReadMaxBytes(maxMessageBytes))
+	transport := connecthttp.NewTransport(c.http, "http://localhost", connecthttp.WithProtoJSON(),
+		connecthttp.WithReadMaxBytes(maxMessageBytes))
 	c.service = storev1connect.NewStoreServiceClient(connect.NewClient(transport))
 	c.optional = storev1connect.NewOptionalServiceClient(connect.NewClient(transport))
 	return c, nil
@@ -104,7 +109,8 @@ func (c *Client) Describe(ctx context.Context) (Description, error) {
 	if err == nil {
 		c.features.Store(&r.Features)
 	}
-	return Description{Version: r.GetVersion(), Needs: r.GetNeeds(), Started: r.GetStarted()}, callError("describe", err)
+	return Description{Version: r.GetVersion(), Needs: r.GetNeeds(), Started: r.GetStarted()}, callError("describe",
+		err)
 }
 
 // Open implements Driver.
@@ -113,7 +119,9 @@ func (c *Client) Open(ctx context.Context, p Partition, fresh bool) error {
 }
 
 func (c *Client) open(ctx context.Context, p Partition, fresh bool, sequence uint64) error {
-	_, err := c.service.Open(ctx, &storev1.OpenRequest{Partition: p.Name, Directory: p.Directory, Sequence: sequence, Fresh: fresh})
+	_, err := c.service.Open(ctx, &storev1.OpenRequest{
+		Partition: p.Name, Directory: p.Directory, Sequence: sequence, Fresh: fresh,
+	})
 	return callError("open", err)
 }
 
@@ -123,26 +131,34 @@ func (c *Client) OpenLate(ctx context.Context, p Partition) error { return c.ope
 
 // Freeze implements Driver.
 func (c *Client) Freeze(ctx context.Context, p Partition) (uint64, error) {
-	r, err := c.service.Freeze(ctx, &storev1.FreezeRequest{Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1)})
+	r, err := c.service.Freeze(ctx, &storev1.FreezeRequest{
+		Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1),
+	})
 	return r.GetPosition(), callError("freeze", err)
 }
 
 // Close implements Driver.
 func (c *Client) Close(ctx context.Context, p Partition) error {
 	defer c.upstreams.close(p)
-	_, err := c.service.Close(ctx, &storev1.CloseRequest{Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1)})
+	_, err := c.service.Close(ctx, &storev1.CloseRequest{
+		Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1),
+	})
 	return callError("close", err)
 }
 
 // Check implements Driver.
 func (c *Client) Check(ctx context.Context, p Partition) (uint64, error) {
-	r, err := c.service.Check(ctx, &storev1.CheckRequest{Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1)})
+	r, err := c.service.Check(ctx, &storev1.CheckRequest{
+		Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1),
+	})
 	return r.GetPosition(), callError("check", err)
 }
 
 // Files implements Driver.
 func (c *Client) Files(ctx context.Context, p Partition, hold time.Duration) (Files, error) {
 	seconds := min(int64(math.Ceil(hold.Seconds())), math.MaxUint32)
-	r, err := c.service.Files(ctx, &storev1.FilesRequest{Partition: p.Name, Directory: p.Directory, HoldSeconds: uint32(seconds)})
+	r, err := c.service.Files(ctx, &storev1.FilesRequest{
+		Partition: p.Name, Directory: p.Directory, HoldSeconds: uint32(seconds),
+	})
 	return Files{Sealed: r.GetSealed(), Appended: r.GetAppended(), Omitted: r.GetOmitted()}, callError("files", err)
 }

@@ -26,7 +26,8 @@ func (r *recorder) note(call string, p driver.Partition) error {
 }
 
 func (r *recorder) Describe(context.Context) (driver.Description, error) {
-	return driver.Description{Version: "7", Needs: []string{"x86_64"}, Started: "a"}, r.note("describe", driver.Partition{})
+	return driver.Description{Version: "7", Needs: []string{"x86_64"}, Started: "a"}, r.note("describe",
+		driver.Partition{})
 }
 
 func (r *recorder) Open(_ context.Context, p driver.Partition, fresh bool) error {
@@ -82,8 +83,8 @@ func TestClientAndHandlerCarryEveryCall(t *testing.T) {
 	if err != nil || !f.IsSealed("a/1.sst") || !f.IsOmitted("tmp/x/y") || f.IsOmitted("a/tmpx") {
 		t.Errorf("files are %+v, %v", f, err)
 	}
-	want := []string{"describe", "open fresh tenants/3 /data/3", "open tenants/3 /data/3", "close tenants/3 /data/3", "freeze tenants/3 /data/3",
-		"check tenants/3 /data/3", "files 2s tenants/3 /data/3"}
+	want := []string{"describe", "open fresh tenants/3 /data/3", "open tenants/3 /data/3", "close tenants/3 /data/3",
+		"freeze tenants/3 /data/3", "check tenants/3 /data/3", "files 2s tenants/3 /data/3"}
 	if diff := cmp.Diff(want, r.calls); diff != "" {
 		t.Errorf("calls (-want +got):\n%s", diff)
 	}
@@ -110,7 +111,8 @@ func TestErrorsAreTheDriversWords(t *testing.T) {
 	if err == nil || err.Error() != "close: driver error: disk 3 is missing" {
 		t.Errorf("got %v", err)
 	}
-	if err := c.Close(context.Background(), driver.Partition{Name: "tenants/3", Directory: "data/3"}); err == nil || len(r.calls) != 1 {
+	if err := c.Close(context.Background(), driver.Partition{Name: "tenants/3", Directory: "data/3"}); err == nil ||
+		len(r.calls) != 1 {
 		t.Errorf("a relative path was taken: %v", err)
 	}
 }
@@ -125,7 +127,8 @@ func TestAnythingButADriverIsAnError(t *testing.T) {
 		"missing": http.NotFound,
 	} {
 		t.Run(name, func(t *testing.T) {
-			if at, err := serve(t, h).Freeze(context.Background(), driver.Partition{Name: "a/0", Directory: "/a"}); err == nil {
+			if at, err := serve(t, h).Freeze(context.Background(),
+				driver.Partition{Name: "a/0", Directory: "/a"}); err == nil {
 				t.Errorf("frozen at %d", at)
 			}
 		})
@@ -135,7 +138,8 @@ func TestAnythingButADriverIsAnError(t *testing.T) {
 func TestOnlyTheOwnHostIsAsked(t *testing.T) {
 	for address, good := range map[string]bool{
 		"unix:/run/a.sock": true, "127.0.0.1:7600": true, "[::1]:7600": true, "localhost:7600": true,
-		"unix:a.sock": false, "/run/a.sock": false, "10.0.0.1:7600": false, "example.org:80": false, ":7600": false, "0.0.0.0:7600": false, "http://127.0.0.1:7600": false,
+		"unix:a.sock": false, "/run/a.sock": false, "10.0.0.1:7600": false, "example.org:80": false, ":7600": false,
+		"0.0.0.0:7600": false, "http://127.0.0.1:7600": false,
 	} {
 		if err := driver.CheckAddress(address); good != (err == nil) {
 			t.Errorf("%s: %v", address, err)

@@ -56,7 +56,8 @@ type orderedRequest interface {
 func partitionOf(r request) (Partition, error) {
 	p := Partition{Name: r.GetPartition(), Directory: r.GetDirectory()}
 	if p.Name == "" || !filepath.IsAbs(p.Directory) {
-		return p, connect.Errorf(connect.CodeInvalidArgument, "partition %q in directory %q: a name and an absolute path are required", p.Name, p.Directory)
+		return p, connect.Errorf(connect.CodeInvalidArgument,
+			"partition %q in directory %q: a name and an absolute path are required", p.Name, p.Directory)
 	}
 	return p, nil
 }
@@ -77,7 +78,8 @@ func (s *service) inOrder(r orderedRequest, fn func(Partition) error) error {
 	o.Lock()
 	defer o.Unlock()
 	if r.GetSequence() < o.highest {
-		return connect.Errorf(connect.CodeAborted, "partition %s: call %d is late, call %d has already run", p.Name, r.GetSequence(), o.highest)
+		return connect.Errorf(connect.CodeAborted, "partition %s: call %d is late, call %d has already run",
+			p.Name, r.GetSequence(), o.highest)
 	}
 	o.highest = r.GetSequence()
 	return answer(fn(p))

@@ -15,8 +15,8 @@ func AccessRecord(a cluster.Access) *storagev1.AccessRecord {
 	r.ExactHosts, r.WildcardHosts = a.ExactHosts, a.WildcardHosts
 	for _, g := range a.Grants {
 		r.Grants = append(r.Grants, &storagev1.GrantRecord{
-			Name: g.Name, Role: uint32(g.Role), Produce: g.Produce, Consume: g.Consume, ExpiresAt: nanos(g.Expires), TokenHash: []byte(g.TokenHash),
-			Host: g.Host,
+			Name: g.Name, Role: uint32(g.Role), Produce: g.Produce, Consume: g.Consume, ExpiresAt: nanos(g.Expires),
+			TokenHash: []byte(g.TokenHash), Host: g.Host,
 		})
 	}
 	return r
@@ -28,17 +28,19 @@ func AccessOf(r *storagev1.AccessRecord) cluster.Access {
 	a.ExactHosts, a.WildcardHosts = r.GetExactHosts(), r.GetWildcardHosts()
 	for _, g := range r.GetGrants() {
 		a.Grants = append(a.Grants, cluster.Grant{
-			Name: g.GetName(), Role: cluster.Role(g.GetRole()), Produce: g.GetProduce(), Consume: g.GetConsume(), Expires: fromNanos(g.GetExpiresAt()),
-			TokenHash: string(g.GetTokenHash()), Host: g.GetHost(),
+			Name: g.GetName(), Role: cluster.Role(g.GetRole()), Produce: g.GetProduce(), Consume: g.GetConsume(),
+			Expires: fromNanos(g.GetExpiresAt()), TokenHash: string(g.GetTokenHash()), Host: g.GetHost(),
 		})
 	}
 	return a
 }
 
-// setAccess replaces who may do what: a compare-and-swap, so that of two administrators none undoes what the other one did.
+// setAccess replaces who may do what: a compare-and-swap, so that of two administrators none undoes what the other one
+// did.
 func (st *state) setAccess(c *storagev1.SetAccess) Result {
 	if v := cluster.Revision(c.GetExpectVersion()); v != st.access.Version {
-		return refused(cluster.Errorf(cluster.ReasonStaleEpoch, "the access list changed concurrently at revision %d; try again", st.access.Version))
+		return refused(cluster.Errorf(cluster.ReasonStaleEpoch,
+			"the access list changed concurrently at revision %d; try again", st.access.Version))
 	}
 	a := AccessOf(c.GetAccess())
 	if len(a.Grants) > cluster.MaxGrants {
@@ -82,7 +84,8 @@ func (st *state) accessChanges(was, is cluster.Access) (out [][2]string) {
 		out = append(out, [2]string{"", text})
 	}
 	if is.ExactHosts && (!was.ExactHosts || !slices.Equal(was.WildcardHosts, is.WildcardHosts)) {
-		out = append(out, [2]string{"", fmt.Sprintf("hosts that may use a wildcard certificate: %d", len(is.WildcardHosts))})
+		out = append(out,
+			[2]string{"", fmt.Sprintf("hosts that may use a wildcard certificate: %d", len(is.WildcardHosts))})
 	}
 	for _, g := range is.Grants {
 		if old, ok := was.Grant(g.Name); !ok || describeGrant(old) != describeGrant(g) {
@@ -100,7 +103,8 @@ func (st *state) accessChanges(was, is cluster.Access) (out [][2]string) {
 }
 
 func describeGrant(g cluster.Grant) string {
-	parts := slices.DeleteFunc([]string{g.Role.String(), topicsOf("produces into", g.Produce), topicsOf("consumes", g.Consume)}, func(s string) bool { return s == "" })
+	parts := slices.DeleteFunc([]string{g.Role.String(), topicsOf("produces into", g.Produce),
+		topicsOf("consumes", g.Consume)}, func(s string) bool { return s == "" })
 	if g.Host != "" {
 		parts = append(parts, "admitted at "+g.Host)
 	}

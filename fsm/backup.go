@@ -15,8 +15,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// A backup file is: backupMagic; the length of the head as 4 bytes big-endian, and the head, a BackupHeader; a stream of
-// Snapshot.WriteTo; the XXH3-64 of everything before, 8 bytes big-endian; and nothing after it.
+// A backup file is: backupMagic; the length of the head as 4 bytes big-endian, and the head, a BackupHeader; a stream
+// of Snapshot.WriteTo; the XXH3-64 of everything before, 8 bytes big-endian; and nothing after it.
 const (
 	backupMagic = "NPBACKUP"
 	// backupFormat is the version of the file. Version 1: as above.
@@ -61,7 +61,8 @@ func VerifyBackup(r io.Reader) (BackupHeader, error) {
 	return readBackup(r, func(_, _ []byte) error { return nil })
 }
 
-// readBackup calls pair with everything of the state. What it was called with counts only when readBackup returns no error.
+// readBackup calls pair with everything of the state. What it was called with counts only when readBackup returns no
+// error.
 func readBackup(r io.Reader, pair func(key, value []byte) error) (BackupHeader, error) {
 	sum := xxh3.New()
 	br := &hashingReader{r: bufio.NewReaderSize(r, 1<<16), h: sum}
@@ -78,7 +79,8 @@ func readBackup(r io.Reader, pair func(key, value []byte) error) (BackupHeader, 
 		return h, fmt.Errorf("read the backup: its checksum is missing: %w", noEOF(err))
 	}
 	if got := decode64(tail[:]); got != want {
-		return h, fmt.Errorf("read the backup: its checksum is %016x, the content's is %016x: the file is damaged", got, want)
+		return h, fmt.Errorf("read the backup: its checksum is %016x, the content's is %016x: the file is damaged",
+			got, want)
 	}
 	if _, err := br.r.ReadByte(); !errors.Is(err, io.EOF) {
 		return h, errors.New("read the backup: unexpected trailing data: the file is damaged")
@@ -105,10 +107,12 @@ func readBackupHead(r io.Reader) (BackupHeader, error) {
 		return h, fmt.Errorf("read the backup: cannot decode the header: %w", err)
 	}
 	if v := m.GetFormatVersion(); v != backupFormat {
-		return h, fmt.Errorf("the backup has format %d, this program reads %d: use the version that wrote it (%s)", v, backupFormat, m.GetVersion())
+		return h, fmt.Errorf("the backup has format %d, this program reads %d: use the version that wrote it (%s)",
+			v, backupFormat, m.GetVersion())
 	}
 	return BackupHeader{
-		ClusterID: cluster.ClusterID(m.GetClusterId()), Revision: cluster.Revision(m.GetRevision()), CreatedAt: fromNanos(m.GetCreatedAt()),
+		ClusterID: cluster.ClusterID(m.GetClusterId()), Revision: cluster.Revision(m.GetRevision()),
+		CreatedAt:  fromNanos(m.GetCreatedAt()),
 		Controller: cluster.ControllerName(m.GetController()), Version: m.GetVersion(),
 	}, nil
 }

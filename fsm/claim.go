@@ -10,8 +10,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// After a restore the nodes' disks know more than the state does. Each node says once which copies it holds, and a partition is
-// confirmed by that: identities of copies only grow, and a copy that was given away has a marker.
+// After a restore the nodes' disks know more than the state does. Each node says once which copies it holds, and a
+// partition is confirmed by that: identities of copies only grow, and a copy that was given away has a marker.
 
 // claimKey names a claim on a partition.
 type claimKey struct {
@@ -109,7 +109,8 @@ func (st *state) revive(from cluster.NodeID, t cluster.Topic) {
 	for i := range as {
 		e := cluster.Epoch(st.next)
 		as[i] = cluster.Assignment{
-			Partition: cluster.PartitionID{Topic: t.ID, Index: uint32(i)}, Owner: from, Epoch: e, OwnerEpoch: e, Opened: true, Unconfirmed: true,
+			Partition: cluster.PartitionID{Topic: t.ID, Index: uint32(i)}, Owner: from, Epoch: e, OwnerEpoch: e,
+			Opened: true, Unconfirmed: true,
 		}
 	}
 	st.putTopic(t)
@@ -175,9 +176,9 @@ func (st *state) settleAll() {
 	}
 }
 
-// settle confirms the owner of a partition, if it is proven. The latest copy that is in its place is the owner's. Without an
-// outbound marker it was never given away, whatever else there is; with one, another node may hold a later copy, so that
-// all of them have to have spoken, also those to which it was to go and which the backup does not know.
+// settle confirms the owner of a partition, if it is proven. The latest copy that is in its place is the owner's.
+// Without an outbound marker it was never given away, whatever else there is; with one, another node may hold a later
+// copy, so that all of them have to have spoken, also those to which it was to go and which the backup does not know.
 func (st *state) settle(a cluster.Assignment, all bool) {
 	top := st.topClaim(a.Partition)
 	switch {
@@ -224,8 +225,8 @@ func (st *state) topClaim(p cluster.PartitionID) *storagev1.ClaimRecord {
 
 // confirm settles who owns a partition. top is the owner's copy; nil when it has to make one.
 //
-// Invariant I1: besides flip and revert, this and beginAnew are the only places where an owner changes. Nobody serves a partition that is not
-// confirmed but a node whose copy was never given away, and that is who is confirmed.
+// Invariant I1: besides flip and revert, this and beginAnew are the only places where an owner changes. Nobody serves a
+// partition that is not confirmed but a node whose copy was never given away, and that is who is confirmed.
 func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storagev1.ClaimRecord) {
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.Unconfirmed = owner, after.Epoch, false, false
@@ -263,8 +264,9 @@ func newestMarker(c *storagev1.ClaimRecord) *storagev1.ClaimMarker {
 	return newest
 }
 
-// supersede gives a copy that another owner's replaced an outcome, so that its node knows what to do with it. Where the present
-// owner's copy is not known to have all of it, it ends as after a promotion: what it holds is put into the topic again.
+// supersede gives a copy that another owner's replaced an outcome, so that its node knows what to do with it. Where the
+// present owner's copy is not known to have all of it, it ends as after a promotion: what it holds is put into the
+// topic again.
 func (st *state) supersede(c *storagev1.ClaimRecord, a cluster.Assignment, kind cluster.OutcomeKind) {
 	m := newestMarker(c)
 	if m == nil {
@@ -284,7 +286,8 @@ func (st *state) supersede(c *storagev1.ClaimRecord, a cluster.Assignment, kind 
 func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignment) Result {
 	p, id := a.Partition, cluster.NodeID(c.GetNodeId())
 	if !a.Unconfirmed {
-		return refused(cluster.Errorf(cluster.ReasonBlocked, "partition %s is owned by %s", st.partitionName(p), a.Owner))
+		return refused(cluster.Errorf(cluster.ReasonBlocked, "partition %s is owned by %s",
+			st.partitionName(p), a.Owner))
 	}
 	var r *storagev1.ClaimRecord
 	for _, c := range st.claimsOf(p) {
@@ -293,7 +296,8 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 		}
 	}
 	if r == nil {
-		err := cluster.Errorf(cluster.ReasonBlocked, "node %s has not reported a copy of partition %s", id, st.partitionName(p))
+		err := cluster.Errorf(cluster.ReasonBlocked, "node %s has not reported a copy of partition %s",
+			id, st.partitionName(p))
 		for _, c := range st.claimsOf(p) {
 			if c.GetActive() {
 				err.Blockers = append(err.Blockers, "held by "+c.GetNodeId())

@@ -14,7 +14,9 @@ func TestClaimOfAnotherTopicWithTheSameIDIsRefused(t *testing.T) {
 	s.runAll("register id=a store=sa inc=9", "register id=b store=sb inc=9")
 	claim := func(node, name string, created int64) *storagev1.ClaimPartitions {
 		topic := &storagev1.TopicRecord{TopicId: 900, Name: name, Partitions: 1, CreatedAt: created}
-		return &storagev1.ClaimPartitions{NodeId: node, Incarnation: 9, Last: true, Topics: []*storagev1.TopicRecord{topic}}
+		return &storagev1.ClaimPartitions{
+			NodeId: node, Incarnation: 9, Last: true, Topics: []*storagev1.TopicRecord{topic},
+		}
 	}
 	s.takes(claim("a", "payroll", 1))
 	if r := do(t, s.m, Command(claim("b", "scratch", 2))); r.Err == nil || r.Err.Reason != cluster.ReasonForeignStore {

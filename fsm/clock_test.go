@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestC30FlapsAreCounted: verdicts that come soon after the return from the one before add up; the first one, and one after
-// a long time, does not.
+// TestC30FlapsAreCounted: verdicts that come soon after the return from the one before add up; the first one, and one
+// after a long time, does not.
 func TestC30FlapsAreCounted(t *testing.T) {
 	s := scripted(t, "register id=a store=A inc=1 at=100")
 	at, window := 200, int(cluster.FlapWindow/time.Second)

@@ -82,11 +82,13 @@ func fromNanos(n int64) time.Time {
 func nodeRecord(n cluster.Node) *storagev1.NodeRecord {
 	r := &storagev1.NodeRecord{
 		NodeId: string(n.ID), StoreId: string(n.StoreID), Incarnation: uint64(n.Incarnation),
-		Address: n.Address, Zone: n.Zone, Status: uint32(n.Status), Draining: n.Draining, DrainRevision: uint64(n.DrainRevision),
-		DrainReason: n.DrainReason, Voter: string(n.Voter), DeadAt: nanos(n.DeadAt), JoinedAt: nanos(n.JoinedAt),
+		Address: n.Address, Zone: n.Zone, Status: uint32(n.Status), Draining: n.Draining,
+		DrainRevision: uint64(n.DrainRevision),
+		DrainReason:   n.DrainReason, Voter: string(n.Voter), DeadAt: nanos(n.DeadAt), JoinedAt: nanos(n.JoinedAt),
 		CapacityWeight: n.Weight, Flaps: n.Flaps, AliveSince: nanos(n.AliveSince),
-		Unclaimed: n.Unclaimed, Maintenance: n.Maintenance, MaintenanceReason: n.MaintenanceReason, DeadHwmsUnknown: n.DeadHWMsUnknown,
-		Labels: string(n.Labels), AgentLabels: string(n.AgentLabels), DrainOverridesPins: n.DrainOverridesPins,
+		Unclaimed: n.Unclaimed, Maintenance: n.Maintenance, MaintenanceReason: n.MaintenanceReason,
+		DeadHwmsUnknown: n.DeadHWMsUnknown,
+		Labels:          string(n.Labels), AgentLabels: string(n.AgentLabels), DrainOverridesPins: n.DrainOverridesPins,
 	}
 	r.Stores = StoreRecords(n.Stores)
 	for _, h := range n.DeadHWMs {
@@ -100,9 +102,11 @@ func node(r *storagev1.NodeRecord) cluster.Node {
 	n := cluster.Node{
 		ID: cluster.NodeID(r.GetNodeId()), StoreID: cluster.StoreID(r.GetStoreId()),
 		Incarnation: cluster.Incarnation(r.GetIncarnation()), Address: r.GetAddress(), Zone: r.GetZone(),
-		Status: cluster.NodeStatus(r.GetStatus()), Draining: r.GetDraining(), DrainRevision: cluster.Revision(r.GetDrainRevision()), DrainReason: r.GetDrainReason(),
-		Voter: cluster.ControllerName(r.GetVoter()), DeadAt: fromNanos(r.GetDeadAt()), JoinedAt: fromNanos(r.GetJoinedAt()),
-		Weight: r.GetCapacityWeight(), Flaps: r.GetFlaps(), AliveSince: fromNanos(r.GetAliveSince()),
+		Status: cluster.NodeStatus(r.GetStatus()), Draining: r.GetDraining(),
+		DrainRevision: cluster.Revision(r.GetDrainRevision()), DrainReason: r.GetDrainReason(),
+		Voter: cluster.ControllerName(r.GetVoter()), DeadAt: fromNanos(r.GetDeadAt()),
+		JoinedAt: fromNanos(r.GetJoinedAt()),
+		Weight:   r.GetCapacityWeight(), Flaps: r.GetFlaps(), AliveSince: fromNanos(r.GetAliveSince()),
 		Unclaimed: r.GetUnclaimed(), Maintenance: r.GetMaintenance(), MaintenanceReason: r.GetMaintenanceReason(),
 		DeadHWMsUnknown: r.GetDeadHwmsUnknown(), DrainOverridesPins: r.GetDrainOverridesPins(),
 		Labels: cluster.Labels(r.GetLabels()), AgentLabels: cluster.Labels(r.GetAgentLabels()),
@@ -114,8 +118,10 @@ func node(r *storagev1.NodeRecord) cluster.Node {
 
 // register puts into n what the node says of itself. All else stays.
 func register(n *cluster.Node, c *storagev1.RegisterNode) {
-	n.ID, n.StoreID, n.Incarnation = cluster.NodeID(c.GetNodeId()), cluster.StoreID(c.GetStoreId()), cluster.Incarnation(c.GetIncarnation())
-	n.Address, n.Zone, n.Voter, n.Weight = c.GetAddress(), c.GetZone(), cluster.ControllerName(c.GetVoter()), max(c.GetCapacityWeight(), 1)
+	n.ID, n.StoreID, n.Incarnation = cluster.NodeID(c.GetNodeId()), cluster.StoreID(c.GetStoreId()),
+		cluster.Incarnation(c.GetIncarnation())
+	n.Address, n.Zone, n.Voter, n.Weight = c.GetAddress(), c.GetZone(), cluster.ControllerName(c.GetVoter()),
+		max(c.GetCapacityWeight(), 1)
 }
 
 // StoreRecords returns the records of a node's stores, for SetNodeStores.
@@ -161,7 +167,8 @@ func adopted(r *storagev1.AdoptedRecord) cluster.AdoptedDirectory {
 func TopicRecord(t cluster.Topic) *storagev1.TopicRecord {
 	return &storagev1.TopicRecord{
 		TopicId: uint64(t.ID), Name: t.Name, Partitions: t.Partitions, ParentId: uint64(t.Parent),
-		RetentionNanos: int64(t.Retention), CreatedAt: nanos(t.CreatedAt), Store: t.Store, Follows: t.Follows, Adopted: AdoptedRecord(t.Adopted),
+		RetentionNanos: int64(t.Retention), CreatedAt: nanos(t.CreatedAt), Store: t.Store, Follows: t.Follows,
+		Adopted: AdoptedRecord(t.Adopted),
 		Require: string(t.Require), BalanceOff: t.BalanceOff, MaxPauseNanos: int64(t.MaxPause),
 	}
 }
@@ -199,7 +206,8 @@ func assignmentRecord(a cluster.Assignment) *storagev1.AssignmentRecord {
 func assignment(r *storagev1.AssignmentRecord) cluster.Assignment {
 	a := cluster.Assignment{
 		Partition: cluster.PartitionID{Topic: cluster.TopicID(r.GetTopicId()), Index: r.GetIndex()},
-		Owner:     cluster.NodeID(r.GetOwner()), Target: cluster.NodeID(r.GetTarget()), Epoch: cluster.Epoch(r.GetEpoch()),
+		Owner:     cluster.NodeID(r.GetOwner()), Target: cluster.NodeID(r.GetTarget()),
+		Epoch:      cluster.Epoch(r.GetEpoch()),
 		OwnerEpoch: cluster.Epoch(r.GetOwnerEpoch()), MoveID: cluster.MoveID(r.GetMoveId()),
 		Handoff: cluster.Handoff(r.GetHandoff()), Granted: r.GetGranted(),
 		GrantIncarnation: cluster.Incarnation(r.GetGrantIncarnation()), Opened: r.GetOpened(), Reason: r.GetReason(),
@@ -218,8 +226,8 @@ func assignment(r *storagev1.AssignmentRecord) cluster.Assignment {
 func outcomeRecord(o cluster.Outcome) *storagev1.OutcomeRecord {
 	return &storagev1.OutcomeRecord{
 		TopicId: uint64(o.Partition.Topic), Index: o.Partition.Index, MoveId: uint64(o.MoveID), Kind: uint32(o.Kind),
-		Source: string(o.Source), Destination: string(o.Destination), Handoff: uint32(o.Handoff), Epoch: uint64(o.Epoch),
-		PromotedLeo: uint64(o.PromotedLEO), MissingAtMost: o.MissingAtMost, Opened: o.Opened,
+		Source: string(o.Source), Destination: string(o.Destination), Handoff: uint32(o.Handoff),
+		Epoch: uint64(o.Epoch), PromotedLeo: uint64(o.PromotedLEO), MissingAtMost: o.MissingAtMost, Opened: o.Opened,
 		KeepOriginal: o.KeepOriginal,
 	}
 }
@@ -245,7 +253,8 @@ func statsRecord(s cluster.MoveStats) *storagev1.MoveStatsRecord {
 
 func stats(r *storagev1.MoveStatsRecord) cluster.MoveStats {
 	return cluster.MoveStats{
-		Bytes: cluster.Bytes(r.GetBytes()), Duration: time.Duration(r.GetDuration()), Freeze: time.Duration(r.GetFreeze()),
+		Bytes: cluster.Bytes(r.GetBytes()), Duration: time.Duration(r.GetDuration()),
+		Freeze: time.Duration(r.GetFreeze()),
 		Passes: r.GetPasses(), Attempts: r.GetAttempts(), Converged: r.GetConverged(),
 		FrozenReadBytes: cluster.Bytes(r.GetFrozenReadBytes()), Downtime: time.Duration(r.GetDowntime()),
 		Warm: r.GetWarm(),
@@ -272,10 +281,13 @@ func ended(r *storagev1.MoveHistoryRecord) cluster.MoveRecord {
 // SettingsRecord returns the record of a SetSettings command.
 func SettingsRecord(s cluster.Settings) *storagev1.SettingsRecord {
 	return &storagev1.SettingsRecord{
-		MaxInFlightMoves: s.MaxInFlightMoves, MaxMovesPerNode: s.MaxMovesPerNode, CopyRatePerNode: uint64(s.CopyRatePerNode),
-		LagBytes: uint64(s.LagBytes), FreezeBudget: int64(s.FreezeBudget), MaxPasses: s.MaxPasses, StallPasses: s.StallPasses,
-		HandoffTtl: int64(s.HandoffTTL), ReclaimAfter: int64(s.ReclaimAfter), ForcePromoteAfter: int64(s.ForcePromoteAfter),
-		RebalanceDelay: int64(s.RebalanceDelay), RebalancePaused: s.RebalancePaused, MinVoters: s.MinVoters,
+		MaxInFlightMoves: s.MaxInFlightMoves, MaxMovesPerNode: s.MaxMovesPerNode,
+		CopyRatePerNode: uint64(s.CopyRatePerNode),
+		LagBytes:        uint64(s.LagBytes), FreezeBudget: int64(s.FreezeBudget), MaxPasses: s.MaxPasses,
+		StallPasses: s.StallPasses,
+		HandoffTtl:  int64(s.HandoffTTL), ReclaimAfter: int64(s.ReclaimAfter),
+		ForcePromoteAfter: int64(s.ForcePromoteAfter),
+		RebalanceDelay:    int64(s.RebalanceDelay), RebalancePaused: s.RebalancePaused, MinVoters: s.MinVoters,
 		HighDiskPercent: s.HighDiskPercent, MoveCooldown: int64(s.MoveCooldown), MaxAwayPercent: s.MaxAwayPercent,
 		BalanceBy: uint32(s.BalanceBy), RebalanceWindow: s.RebalanceWindow,
 	}
@@ -287,8 +299,9 @@ func settings(r *storagev1.SettingsRecord) cluster.Settings {
 		CopyRatePerNode: cluster.Bytes(r.GetCopyRatePerNode()), LagBytes: cluster.Bytes(r.GetLagBytes()),
 		FreezeBudget: time.Duration(r.GetFreezeBudget()), MaxPasses: r.GetMaxPasses(), StallPasses: r.GetStallPasses(),
 		HandoffTTL: time.Duration(r.GetHandoffTtl()), ReclaimAfter: time.Duration(r.GetReclaimAfter()),
-		ForcePromoteAfter: time.Duration(r.GetForcePromoteAfter()), RebalanceDelay: time.Duration(r.GetRebalanceDelay()),
-		RebalancePaused: r.GetRebalancePaused(), MinVoters: r.GetMinVoters(), HighDiskPercent: r.GetHighDiskPercent(),
+		ForcePromoteAfter: time.Duration(r.GetForcePromoteAfter()),
+		RebalanceDelay:    time.Duration(r.GetRebalanceDelay()),
+		RebalancePaused:   r.GetRebalancePaused(), MinVoters: r.GetMinVoters(), HighDiskPercent: r.GetHighDiskPercent(),
 		MoveCooldown: time.Duration(r.GetMoveCooldown()), MaxAwayPercent: r.GetMaxAwayPercent(),
 		BalanceBy: cluster.BalanceBy(r.GetBalanceBy()), RebalanceWindow: r.GetRebalanceWindow(),
 	}
@@ -303,7 +316,8 @@ func settings(r *storagev1.SettingsRecord) cluster.Settings {
 
 func controllerRecord(c cluster.Controller) *storagev1.ControllerRecord {
 	return &storagev1.ControllerRecord{
-		Name: string(c.Name), RaftId: uint64(c.RaftID), Address: c.Address, StoreId: string(c.StoreID), Learner: c.Learner,
+		Name: string(c.Name), RaftId: uint64(c.RaftID), Address: c.Address, StoreId: string(c.StoreID),
+		Learner: c.Learner,
 	}
 }
 

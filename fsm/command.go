@@ -10,8 +10,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// handlers carry out commands, one for each message that storagev1.Command can hold. Each checks everything before it writes
-// anything, so that a refusal changes nothing.
+// handlers carry out commands, one for each message that storagev1.Command can hold. Each checks everything before it
+// writes anything, so that a refusal changes nothing.
 var handlers = []handler{
 	on(func(*state, *storagev1.Noop) Result { return Result{} }),
 	on((*state).registerNode),
@@ -55,7 +55,9 @@ type handler struct {
 
 func on[M proto.Message](run func(*state, M) Result) handler {
 	var none M
-	return handler{none.ProtoReflect().Descriptor(), func(st *state, what proto.Message) Result { return run(st, what.(M)) }}
+	return handler{none.ProtoReflect().Descriptor(), func(st *state, what proto.Message) Result {
+		return run(st, what.(M))
+	}}
 }
 
 // onPartition is on for a command about a partition, which has to exist.
@@ -82,7 +84,8 @@ func (st *state) carryOut(cmd *storagev1.Command) (Result, error) {
 			return h.run(st, what.Interface()), st.err
 		}
 	}
-	return Result{}, fmt.Errorf("command %T is of a type that this version does not support; upgrade this process", cmd.GetCommand())
+	return Result{}, fmt.Errorf("command %T is of a type that this version does not support; upgrade this process",
+		cmd.GetCommand())
 }
 
 // Command returns the command to do what a message says. It panics for one that storagev1.Command can't hold.

@@ -123,8 +123,8 @@ func (m *Machine) syncDir(dir string) error {
 // memTableBytes bounds what a database holds in memory before it writes by itself.
 const memTableBytes = 64 << 20
 
-// pebbleFormat is the form of the database's files. It is a fixed one: with the newest a new version of the library would
-// raise the files on opening, and the version before could not go back.
+// pebbleFormat is the form of the database's files. It is a fixed one: with the newest a new version of the library
+// would raise the files on opening, and the version before could not go back.
 const pebbleFormat = pebble.FormatValueSeparation
 
 // openDB opens one database. Its write-ahead log is off: the consensus log is the write-ahead log, and a
@@ -132,8 +132,8 @@ const pebbleFormat = pebble.FormatValueSeparation
 func (m *Machine) openDB(name string) (*handle, error) {
 	o := &pebble.Options{
 		FS: m.fs, DisableWAL: true, FormatMajorVersion: pebbleFormat, Logger: m.opts.Logger,
-		// Reads are of memory, but for old history and at start: many tables at the top cost little, and each compaction
-		// of them rewrites what is below. What is flushed is bounded by the entries between two flushes.
+		// Reads are of memory, but for old history and at start: many tables at the top cost little, and each
+		// compaction of them rewrites what is below. What is flushed is bounded by the entries between two flushes.
 		MemTableSize: memTableBytes, L0CompactionThreshold: 8, L0StopWritesThreshold: 32,
 	}
 	// Most of what comes here is history, which the next compaction rewrites or drops.

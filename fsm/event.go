@@ -24,9 +24,11 @@ func (st *state) event(kind cluster.EventKind, subject, reason, result string, n
 	if st.actor.Kind == 0 {
 		return
 	}
-	nodes = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(nodes))), func(id cluster.NodeID) bool { return id == "" })
+	nodes = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(nodes))),
+		func(id cluster.NodeID) bool { return id == "" })
 	st.noted = append(st.noted, cluster.Event{
-		Revision: st.next, At: st.now, Actor: st.actor, Kind: kind, Subject: subject, Nodes: nodes, Reason: reason, Result: result,
+		Revision: st.next, At: st.now, Actor: st.actor, Kind: kind, Subject: subject, Nodes: nodes, Reason: reason,
+		Result: result,
 	})
 }
 
@@ -60,12 +62,16 @@ func (st *state) byOperator() bool { return st.actor.Kind == cluster.ActorOperat
 
 // Events returns events with an id above after, oldest first, at most limit of them (zero: all), and the
 // oldest and the newest id that are kept; both are zero when there is none.
-func (r Reader) Events(after uint64, limit int, match func(cluster.Event) bool) (out []cluster.Event, oldest, newest uint64) {
+func (r Reader) Events(
+	after uint64, limit int, match func(cluster.Event) bool,
+) (out []cluster.Event, oldest, newest uint64) {
 	all := r.st.events
 	if len(all) == 0 {
 		return nil, 0, 0
 	}
-	from, _ := slices.BinarySearchFunc(all, after+1, func(e cluster.Event, id uint64) int { return cmp.Compare(e.ID, id) })
+	from, _ := slices.BinarySearchFunc(all, after+1, func(e cluster.Event, id uint64) int {
+		return cmp.Compare(e.ID, id)
+	})
 	for _, e := range all[from:] {
 		if match != nil && !match(e) {
 			continue
@@ -77,7 +83,8 @@ func (r Reader) Events(after uint64, limit int, match func(cluster.Event) bool) 
 	return out, all[0].ID, all[len(all)-1].ID
 }
 
-// actorRecord returns the record of an event's actor. It is there for nobody, too: controllers of all versions keep the same bytes.
+// actorRecord returns the record of an event's actor. It is there for nobody, too: controllers of all versions keep the
+// same bytes.
 func actorRecord(a cluster.Actor) *storagev1.ActorRecord {
 	return &storagev1.ActorRecord{Kind: uint32(a.Kind), Name: a.Name, Verified: a.Verified, Address: a.Address}
 }
@@ -91,7 +98,9 @@ func ActorRecord(a cluster.Actor) *storagev1.ActorRecord {
 }
 
 func actor(r *storagev1.ActorRecord) cluster.Actor {
-	return cluster.Actor{Kind: cluster.ActorKind(r.GetKind()), Name: r.GetName(), Verified: r.GetVerified(), Address: r.GetAddress()}
+	return cluster.Actor{
+		Kind: cluster.ActorKind(r.GetKind()), Name: r.GetName(), Verified: r.GetVerified(), Address: r.GetAddress(),
+	}
 }
 
 func eventRecord(e cluster.Event) *storagev1.EventRecord {
@@ -103,8 +112,10 @@ func eventRecord(e cluster.Event) *storagev1.EventRecord {
 
 func event(r *storagev1.EventRecord) cluster.Event {
 	return cluster.Event{
-		Revision: cluster.Revision(r.GetRevision()), At: fromNanos(r.GetAt()), Actor: actor(r.GetActor()), Kind: cluster.EventKind(r.GetKind()),
-		Subject: r.GetSubject(), Reason: r.GetReason(), Result: r.GetResult(), Nodes: cluster.Names[cluster.NodeID](r.GetNodes()),
+		Revision: cluster.Revision(r.GetRevision()), At: fromNanos(r.GetAt()), Actor: actor(r.GetActor()),
+		Kind:    cluster.EventKind(r.GetKind()),
+		Subject: r.GetSubject(), Reason: r.GetReason(), Result: r.GetResult(),
+		Nodes: cluster.Names[cluster.NodeID](r.GetNodes()),
 	}
 }
 

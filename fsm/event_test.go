@@ -22,7 +22,9 @@ func TestEventsAreBounded(t *testing.T) {
 		set := cluster.DefaultSettings()
 		set.MaxInFlightMoves = uint32(i%9000 + 1)
 		b := mustEncode(t, &storagev1.Command{NowUnixNano: int64(i + 1), Actor: ActorRecord(actorNamed("alice")),
-			Command: &storagev1.Command_SetSettings{SetSettings: &storagev1.SetSettings{Settings: SettingsRecord(set)}}})
+			Command: &storagev1.Command_SetSettings{
+				SetSettings: &storagev1.SetSettings{Settings: SettingsRecord(set)},
+			}})
 		entries = append(entries, Entry{Index: uint64(i + 1), Command: b})
 	}
 	apply(t, m, entries)
@@ -56,7 +58,8 @@ func TestEventsAreBounded(t *testing.T) {
 	cmd.Actor = ActorRecord(actorNamed("agent"))
 	do(t, again, cmd)
 	last, _, _ := read(again, newest, 0)
-	if len(last) != 1 || last[0].ID != newest+1 || last[0].Kind != cluster.EventNodeJoined || fmt.Sprint(last[0].Nodes) != "[agent-1]" {
+	if len(last) != 1 || last[0].ID != newest+1 || last[0].Kind != cluster.EventNodeJoined ||
+		fmt.Sprint(last[0].Nodes) != "[agent-1]" {
 		t.Errorf("after a restart: %+v", last)
 	}
 }

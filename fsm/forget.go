@@ -10,11 +10,12 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// forgetNode removes a dead node whose disk is gone, and gives what it owned a new, empty beginning on the nodes that the command
-// names. It is all or nothing: a partition that the command does not name, or that changed since, refuses it.
+// forgetNode removes a dead node whose disk is gone, and gives what it owned a new, empty beginning on the nodes that
+// the command names. It is all or nothing: a partition that the command does not name, or that changed since, refuses
+// it.
 //
-// The new ownership has an epoch and a copy of its own, so that a disk that comes back all the same can't serve. Copies that
-// earlier owners still hold are salvaged into the new partition.
+// The new ownership has an epoch and a copy of its own, so that a disk that comes back all the same can't serve. Copies
+// that earlier owners still hold are salvaged into the new partition.
 func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	id := cluster.NodeID(c.GetNodeId())
 	n, ok := st.nodes[id]
@@ -22,9 +23,11 @@ func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	case !ok:
 		return refused(cluster.NoNode(id))
 	case n.Incarnation != cluster.Incarnation(c.GetIncarnation()):
-		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d", id, n.Incarnation, c.GetIncarnation()))
+		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d",
+			id, n.Incarnation, c.GetIncarnation()))
 	case n.Status != cluster.NodeDead:
-		return refused(cluster.Blocked(fmt.Sprintf("node %s is alive", id), "node %s is alive and owns %s: decommission it", id, partitions(st.owned[id])))
+		return refused(cluster.Blocked(fmt.Sprintf("node %s is alive", id),
+			"node %s is alive and owns %s: decommission it", id, partitions(st.owned[id])))
 	}
 	owners, refusal := st.replacements(id, c.GetReplacements())
 	if refusal != nil {
@@ -61,13 +64,16 @@ func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 }
 
 // replacements returns the new owner of each partition that id owns.
-func (st *state) replacements(id cluster.NodeID, list []*storagev1.Replacement) (map[cluster.PartitionID]cluster.NodeID, *cluster.Error) {
+func (st *state) replacements(
+	id cluster.NodeID, list []*storagev1.Replacement,
+) (map[cluster.PartitionID]cluster.NodeID, *cluster.Error) {
 	owners := map[cluster.PartitionID]cluster.NodeID{}
 	for _, r := range list {
 		p, to := partitionOf(r.GetPartition()), cluster.NodeID(r.GetOwner())
 		a, ok := st.assignment(p)
 		if !ok || a.Owner != id || uint64(a.Epoch) != r.GetExpectEpoch() {
-			return nil, cluster.Errorf(cluster.ReasonStaleEpoch, "partition %s has changed since the request; try again", st.partitionName(p))
+			return nil, cluster.Errorf(cluster.ReasonStaleEpoch,
+				"partition %s has changed since the request; try again", st.partitionName(p))
 		}
 		if err := cmp.Or(st.checkReceiver(to), st.checkKeeper(to, st.topics[p.Topic].Store, "")); err != nil {
 			return nil, err
@@ -75,7 +81,8 @@ func (st *state) replacements(id cluster.NodeID, list []*storagev1.Replacement) 
 		owners[p] = to
 	}
 	if n := st.owned[id]; n != len(owners) {
-		return nil, cluster.Errorf(cluster.ReasonStaleEpoch, "node %s owns %d partitions, the request names %d; try again", id, n, len(owners))
+		return nil, cluster.Errorf(cluster.ReasonStaleEpoch,
+			"node %s owns %d partitions, the request names %d; try again", id, n, len(owners))
 	}
 	return owners, nil
 }
@@ -86,7 +93,8 @@ func (st *state) beginAnew(a cluster.Assignment, owner cluster.NodeID, directory
 		st.endMove(a, cluster.OutcomeCancelled, cluster.Outcome{Epoch: a.Epoch + 1})
 	}
 	after := stable(a)
-	after.Owner, after.OwnerEpoch, after.Opened, after.Fresh, after.Directory = owner, after.Epoch, false, uint64(st.next), directory
+	after.Owner, after.OwnerEpoch, after.Opened, after.Fresh, after.Directory = owner, after.Epoch, false,
+		uint64(st.next), directory
 	after.Failure = cluster.MoveFailure{}
 	if !a.Unconfirmed {
 		for _, c := range st.claimsOf(a.Partition) {
@@ -98,23 +106,26 @@ func (st *state) beginAnew(a cluster.Assignment, owner cluster.NodeID, directory
 	return after
 }
 
-// replacePartition gives a store's partition another beginning, when the copy of its owner is lost: that is dead, or it is the node that
-// begins anew, which sets aside what it has before.
+// replacePartition gives a store's partition another beginning, when the copy of its owner is lost: that is dead, or it
+// is the node that begins anew, which sets aside what it has before.
 //
-// Invariant I1: nobody knows whether a dead owner's service still runs. The operator has confirmed that it does not, and its agent sets the copy
-// aside before it serves anything else.
+// Invariant I1: nobody knows whether a dead owner's service still runs. The operator has confirmed that it does not,
+// and its agent sets the copy aside before it serves anything else.
 func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assignment) Result {
 	p, to := a.Partition, cluster.NodeID(c.GetOwner())
 	name, store, owner := st.partitionName(p), st.topics[p.Topic].Store, st.nodes[a.Owner]
 	switch {
 	case store == "":
-		return refused(cluster.Invalid("topic", "partition %s is a log partition: only partitions of other stores are directories", name))
+		return refused(cluster.Invalid("topic",
+			"partition %s is a log partition: only partitions of other stores are directories", name))
 	case uint64(a.Epoch) != c.GetExpectEpoch():
-		return refused(cluster.Errorf(cluster.ReasonStaleEpoch, "partition %s has changed since the request; try again", name))
+		return refused(cluster.Errorf(cluster.ReasonStaleEpoch, "partition %s has changed since the request; try again",
+			name))
 	case a.Owner != to && owner.Status != cluster.NodeDead:
 		return refused(cluster.Errorf(cluster.ReasonBlocked, "partition %s: its owner %s is alive", name, a.Owner))
 	case a.Owner != to && owner.Incarnation != cluster.Incarnation(c.GetIncarnation()):
-		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d", a.Owner, owner.Incarnation, c.GetIncarnation()))
+		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d",
+			a.Owner, owner.Incarnation, c.GetIncarnation()))
 	}
 	if err := cmp.Or(st.checkReceiver(to), st.checkKeeper(to, store, "")); err != nil {
 		return refused(err)
@@ -137,8 +148,8 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 	return Result{Assignment: &after}
 }
 
-// adoptCopy has a node put what it holds of a partition, beside the owner's copy, into the topic as new records. It makes an
-// outcome as of a forced promotion: the copy is salvaged like one that came back after it, and goes only then.
+// adoptCopy has a node put what it holds of a partition, beside the owner's copy, into the topic as new records. It
+// makes an outcome as of a forced promotion: the copy is salvaged like one that came back after it, and goes only then.
 func (st *state) adoptCopy(c *storagev1.AdoptCopy, a cluster.Assignment) Result {
 	p, id := a.Partition, cluster.NodeID(c.GetNodeId())
 	n, known := st.nodes[id]
@@ -148,7 +159,8 @@ func (st *state) adoptCopy(c *storagev1.AdoptCopy, a cluster.Assignment) Result 
 	case a.Unconfirmed:
 		return refused(st.unconfirmed(a))
 	case n.Status != cluster.NodeAlive:
-		return refused(cluster.Blocked("node "+string(id)+" is dead", "node %s is dead: start it, so that it can salvage its copy's records into %s", id, st.partitionName(p)))
+		return refused(cluster.Blocked("node "+string(id)+" is dead",
+			"node %s is dead: start it, so that it can salvage its copy's records into %s", id, st.partitionName(p)))
 	}
 	for _, o := range st.outcomesWhere(func(o cluster.Outcome) bool {
 		return o.Partition == p && o.Source == id && o.Kind == cluster.OutcomeForced

@@ -7,15 +7,18 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// TestI1OnlyTheDeadAreForgotten: partitions begin anew elsewhere when their owner is dead in the very incarnation that the operator saw, and
-// when nothing of them has changed since. Whoever lives acknowledges writes to them.
+// TestI1OnlyTheDeadAreForgotten: partitions begin anew elsewhere when their owner is dead in the very incarnation that
+// the operator saw, and when nothing of them has changed since. Whoever lives acknowledges writes to them.
 func TestI1OnlyTheDeadAreForgotten(t *testing.T) {
-	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "create name=t owners=a", "opened p=t/0 node=a epoch=1")
+	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "create name=t owners=a",
+		"opened p=t/0 node=a epoch=1")
 	topic := s.topic("t")
 	forget := func(inc, epoch uint64) cluster.Reason {
 		return cluster.ReasonOf(do(t, s.m, Command(&storagev1.ForgetNode{
 			NodeId: "a", Incarnation: inc,
-			Replacements: []*storagev1.Replacement{{Partition: &storagev1.PartitionRef{TopicId: topic}, ExpectEpoch: epoch, Owner: "b"}},
+			Replacements: []*storagev1.Replacement{
+				{Partition: &storagev1.PartitionRef{TopicId: topic}, ExpectEpoch: epoch, Owner: "b"},
+			},
 		})).Err)
 	}
 	if r := forget(5, 1); r != cluster.ReasonBlocked {
@@ -36,10 +39,11 @@ func TestI1OnlyTheDeadAreForgotten(t *testing.T) {
 	s.is(topic, "b")
 }
 
-// TestI1OnlyALostServiceIsReplaced: a partition gets a restored backup when its owner is dead in the very incarnation that the operator saw, or when
-// its owner itself begins anew.
+// TestI1OnlyALostServiceIsReplaced: a partition gets a restored backup when its owner is dead in the very incarnation
+// that the operator saw, or when its owner itself begins anew.
 func TestI1OnlyALostServiceIsReplaced(t *testing.T) {
-	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "register id=c store=sc inc=5", "create name=log owners=a")
+	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "register id=c store=sc inc=5",
+		"create name=log owners=a")
 	for _, id := range []string{"a", "b"} {
 		do(t, s.m, Command(&storagev1.SetNodeStores{
 			NodeId: id, Incarnation: 5, Stores: []*storagev1.NodeStoreRecord{{Name: "redis", Fits: "7"}}}))
@@ -48,9 +52,11 @@ func TestI1OnlyALostServiceIsReplaced(t *testing.T) {
 	s.runAll("opened p=main/0 node=a epoch=1", "target p=main/0 to=b")
 	replace := func(topic, node, dir string, inc, epoch uint64) cluster.Reason {
 		t.Helper()
-		return cluster.ReasonOf(do(t, s.m, &storagev1.Command{NowUnixNano: 1e9, Command: &storagev1.Command_ReplacePartition{ReplacePartition: &storagev1.ReplacePartition{
-			Partition: &storagev1.PartitionRef{TopicId: s.topic(topic)}, ExpectEpoch: epoch, Incarnation: inc, Owner: node, Directory: dir,
-		}}}).Err)
+		return cluster.ReasonOf(do(t, s.m, &storagev1.Command{NowUnixNano: 1e9,
+			Command: &storagev1.Command_ReplacePartition{ReplacePartition: &storagev1.ReplacePartition{
+				Partition: &storagev1.PartitionRef{TopicId: s.topic(topic)}, ExpectEpoch: epoch, Incarnation: inc,
+				Owner: node, Directory: dir,
+			}}}).Err)
 	}
 	const dir = "/var/lib/restored"
 	refuses := func(what string, want, got cluster.Reason) {
@@ -75,7 +81,8 @@ func TestI1OnlyALostServiceIsReplaced(t *testing.T) {
 	is := func(what string, directory string) {
 		t.Helper()
 		_, a := s.partition("main/0")
-		if a.Owner != "b" || a.Moving() || a.Opened || a.Fresh == 0 || a.Directory != directory || a.MovedAt.IsZero() || a.OwnerEpoch != a.Epoch {
+		if a.Owner != "b" || a.Moving() || a.Opened || a.Fresh == 0 || a.Directory != directory || a.MovedAt.IsZero() ||
+			a.OwnerEpoch != a.Epoch {
 			t.Errorf("%s: %+v", what, a)
 		}
 	}

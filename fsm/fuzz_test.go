@@ -30,8 +30,10 @@ func FuzzCommand(f *testing.F) {
 func FuzzRecord(f *testing.F) {
 	s := cluster.DefaultSettings()
 	b, err := proto.Marshal(revisionRecord(cluster.RevisionChanges{Revision: 4, Changes: []cluster.Change{
-		{Node: &cluster.Node{ID: "a", Incarnation: 3}}, {NodeRemoved: "b"}, {Topic: &cluster.Topic{ID: 2, Name: "t"}}, {TopicRemoved: 2},
-		{Assignment: &cluster.Assignment{Partition: cluster.PartitionID{Topic: 2, Index: 1}, Owner: "a"}}, {Settings: &s},
+		{Node: &cluster.Node{ID: "a", Incarnation: 3}}, {NodeRemoved: "b"}, {Topic: &cluster.Topic{ID: 2, Name: "t"}},
+		{TopicRemoved: 2},
+		{Assignment: &cluster.Assignment{Partition: cluster.PartitionID{Topic: 2, Index: 1}, Owner: "a"}},
+		{Settings: &s},
 		{Outcome: &cluster.Outcome{MoveID: 3}}, {Controller: &cluster.Controller{Name: "c"}}, {ControllerRemoved: "d"},
 	}}))
 	must(f, err)

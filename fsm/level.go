@@ -14,8 +14,8 @@ import (
 )
 
 // Level numbers what commands and records may say. Replicas of different versions stay equal because nothing of a level
-// is proposed before all of them know it, and RaiseLevel is the entry that says so. A command that does something new with old
-// fields asks the state's level, too.
+// is proposed before all of them know it, and RaiseLevel is the entry that says so. A command that does something new
+// with old fields asks the state's level, too.
 type Level uint32
 
 const (
@@ -64,7 +64,8 @@ var sinceOf = sync.OnceValue(func() map[protoreflect.FullName]Level {
 // messages are all that commands and records are made of.
 func messages() []protoreflect.MessageDescriptor {
 	var out []protoreflect.MessageDescriptor
-	for _, file := range []protoreflect.FileDescriptor{storagev1.File_naradplane_storage_v1_command_proto, storagev1.File_naradplane_storage_v1_record_proto} {
+	for _, file := range []protoreflect.FileDescriptor{storagev1.File_naradplane_storage_v1_command_proto,
+		storagev1.File_naradplane_storage_v1_record_proto} {
 		for i := range file.Messages().Len() {
 			out = append(out, file.Messages().Get(i))
 		}
@@ -83,7 +84,8 @@ func (st *state) raiseLevel(c *storagev1.RaiseLevel) Result {
 	}
 	for _, name := range slices.Sorted(maps.Keys(st.controllers)) {
 		if !slices.Contains(c.GetControllers(), string(name)) {
-			return refused(cluster.Errorf(cluster.ReasonBlocked, "controller %s was added concurrently: try again", name))
+			return refused(cluster.Errorf(cluster.ReasonBlocked, "controller %s was added concurrently: try again",
+				name))
 		}
 	}
 	// A cluster without nodes has nobody who could have used an older version.
@@ -98,7 +100,8 @@ func (st *state) raiseLevel(c *storagev1.RaiseLevel) Result {
 
 // tooNew is why a program does not go on with a state that it can't read.
 func tooNew(l Level) error {
-	return fmt.Errorf("the state uses level %d, but this binary supports only %d: run the version that the cluster was upgraded to, or a newer one", l, NewestLevel)
+	return fmt.Errorf("the state uses level %d, but this binary supports only %d: "+
+		"run the version that the cluster was upgraded to, or a newer one", l, NewestLevel)
 }
 
 // revise makes a revision of a command that changes no record that is watched: it tells the settings once more.
@@ -108,7 +111,8 @@ func (st *state) revise() {
 }
 
 func (st *state) noteEvent(c *storagev1.NoteEvent) Result {
-	st.event(cluster.EventKind(c.GetKind()), c.GetSubject(), c.GetReason(), c.GetResult(), cluster.Names[cluster.NodeID](c.GetNodes())...)
+	st.event(cluster.EventKind(c.GetKind()), c.GetSubject(), c.GetReason(), c.GetResult(),
+		cluster.Names[cluster.NodeID](c.GetNodes())...)
 	st.revise()
 	return Result{}
 }

@@ -19,9 +19,10 @@ import (
 
 var release = flag.Bool("release", false, "record the fields of the newest level")
 
-// TestNewFieldsHaveTheirLevel: testdata/fields-N.txt lists the fields that commands and records had when level N was released. A
-// field that came later says since when it is there, or controllers of an older version would stop at the first command that has
-// it. Fields of a message that came later need no level: the field that holds the message has one.
+// TestNewFieldsHaveTheirLevel: testdata/fields-N.txt lists the fields that commands and records had when level N was
+// released. A field that came later says since when it is there, or controllers of an older version would stop at the
+// first command that has it. Fields of a message that came later need no level: the field that holds the message has
+// one.
 func TestNewFieldsHaveTheirLevel(t *testing.T) {
 	released := map[string]Level{}
 	holders := map[string]Level{} // the level that introduced each message
@@ -43,7 +44,8 @@ func TestNewFieldsHaveTheirLevel(t *testing.T) {
 	for _, m := range messages() {
 		for i := range m.Fields().Len() {
 			f := m.Fields().Get(i)
-			name := fmt.Sprintf("%s=%d:%s", strings.TrimPrefix(string(f.FullName()), "naradplane.storage.v1."), f.Number(), f.Kind())
+			name := fmt.Sprintf("%s=%d:%s", strings.TrimPrefix(string(f.FullName()), "naradplane.storage.v1."),
+				f.Number(), f.Kind())
 			now[name] = true
 			since := max(holders[string(m.Name())], sinceOf()[f.FullName()])
 			switch was, ok := released[name]; {
@@ -81,8 +83,9 @@ func TestLevelOf(t *testing.T) {
 }
 
 func raise(level Level, controllers ...string) *storagev1.Command {
-	return &storagev1.Command{NowUnixNano: 1, Actor: ActorRecord(actorNamed("leader")), Command: &storagev1.Command_RaiseLevel{
-		RaiseLevel: &storagev1.RaiseLevel{Level: uint32(level), Controllers: controllers}}}
+	return &storagev1.Command{NowUnixNano: 1, Actor: ActorRecord(actorNamed("leader")),
+		Command: &storagev1.Command_RaiseLevel{
+			RaiseLevel: &storagev1.RaiseLevel{Level: uint32(level), Controllers: controllers}}}
 }
 
 // TestLevelIsRaisedOnceAllVouch: a controller that was recorded after the others were asked has not said what it knows.
@@ -97,7 +100,8 @@ func TestLevelIsRaisedOnceAllVouch(t *testing.T) {
 		do(t, m, Command(&storagev1.PutController{
 			Name: name, RaftId: uint64(i + 1), Address: "a:1", StoreId: name}))
 	}
-	if r := do(t, m, raise(2, "ctl-1")); cluster.ReasonOf(r.Err) != cluster.ReasonBlocked || !strings.Contains(r.Err.Message, "ctl-2") {
+	if r := do(t, m, raise(2, "ctl-1")); cluster.ReasonOf(r.Err) != cluster.ReasonBlocked ||
+		!strings.Contains(r.Err.Message, "ctl-2") {
 		t.Errorf("without ctl-2: %+v", r)
 	}
 	if l := level(); l != FirstLevel {
@@ -116,10 +120,12 @@ func TestLevelIsRaisedOnceAllVouch(t *testing.T) {
 	}
 	// What a newer version raised stops this one, by the log and by the state.
 	b := mustEncode(t, raise(NewestLevel+1, "ctl-1", "ctl-2"))
-	if _, err := m.Apply([]Entry{{Index: m.AppliedIndex() + 1, Command: b}}); err == nil || !strings.Contains(err.Error(), "run the version") {
+	if _, err := m.Apply([]Entry{{Index: m.AppliedIndex() + 1, Command: b}}); err == nil ||
+		!strings.Contains(err.Error(), "run the version") {
 		t.Errorf("a newer level was applied: %v", err)
 	}
-	if err := newState(1).loadMeta(keyLevel, value64(uint64(NewestLevel)+1)); err == nil || !strings.Contains(err.Error(), "run the version") {
+	if err := newState(1).loadMeta(keyLevel, value64(uint64(NewestLevel)+1)); err == nil ||
+		!strings.Contains(err.Error(), "run the version") {
 		t.Errorf("a newer level was loaded: %v", err)
 	}
 }
@@ -127,13 +133,16 @@ func TestLevelIsRaisedOnceAllVouch(t *testing.T) {
 func TestNotedEvent(t *testing.T) {
 	m := openTest(t, vfs.NewMem())
 	r := do(t, m, &storagev1.Command{NowUnixNano: 1, Actor: ActorRecord(actorNamed("leader")),
-		Command: &storagev1.Command_NoteEvent{NoteEvent: &storagev1.NoteEvent{Kind: uint32(cluster.EventNodeReturned), Subject: "n1", Nodes: []string{"n1"}, Result: "seen"}}})
+		Command: &storagev1.Command_NoteEvent{NoteEvent: &storagev1.NoteEvent{
+			Kind: uint32(cluster.EventNodeReturned), Subject: "n1", Nodes: []string{"n1"}, Result: "seen",
+		}}})
 	if r.Err != nil || !r.Changed {
 		t.Fatalf("%+v", r)
 	}
 	m.Read(func(rd Reader) {
 		events, _, _ := rd.Events(0, 0, nil)
-		if len(events) != 1 || events[0].Subject != "n1" || events[0].Result != "seen" || !slices.Equal(events[0].Nodes, []cluster.NodeID{"n1"}) {
+		if len(events) != 1 || events[0].Subject != "n1" || events[0].Result != "seen" ||
+			!slices.Equal(events[0].Nodes, []cluster.NodeID{"n1"}) {
 			t.Errorf("%+v", events)
 		}
 	})

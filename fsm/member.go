@@ -46,7 +46,8 @@ func (st *state) controllerPut(c cluster.Controller) Result {
 	old, known := st.controllers[c.Name]
 	if known && old.StoreID != c.StoreID {
 		return refused(cluster.Errorf(cluster.ReasonForeignStore,
-			"controller %s is known with data directory %s, not %s: its disk was wiped or belongs to another controller; "+
+			"controller %s is known with data directory %s, not %s: "+
+				"its disk was wiped or belongs to another controller; "+
 				"run \"naradctl-plane cluster controllers remove %s\", then start it with --join",
 			c.Name, old.StoreID, c.StoreID, c.Name))
 	}

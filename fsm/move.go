@@ -27,8 +27,10 @@ func (st *state) mismatch(a cluster.Assignment, move cluster.MoveID) Result {
 
 func (st *state) setTarget(c *storagev1.SetTarget, a cluster.Assignment) Result {
 	p, target := a.Partition, cluster.NodeID(c.GetTarget())
-	if string(a.Owner) != c.GetExpectOwner() || string(a.Target) != c.GetExpectTarget() || uint64(a.Epoch) != c.GetExpectEpoch() {
-		err := cluster.Errorf(cluster.ReasonStaleEpoch, "partition %s is owned by %s with target %q at epoch %d, not as expected",
+	if string(a.Owner) != c.GetExpectOwner() || string(a.Target) != c.GetExpectTarget() ||
+		uint64(a.Epoch) != c.GetExpectEpoch() {
+		err := cluster.Errorf(cluster.ReasonStaleEpoch,
+			"partition %s is owned by %s with target %q at epoch %d, not as expected",
 			st.partitionName(p), a.Owner, a.Target, a.Epoch)
 		err.Assignment = &a
 		return Result{Assignment: &a, Err: err}
@@ -72,9 +74,11 @@ func (st *state) checkTarget(a cluster.Assignment, target cluster.NodeID) *clust
 		return cluster.Invalid("target", "%s already owns partition %s", target, st.partitionName(a.Partition))
 	}
 	if target == a.Target {
-		return cluster.Invalid("target", "%s is already the target of partition %s", target, st.partitionName(a.Partition))
+		return cluster.Invalid("target", "%s is already the target of partition %s",
+			target, st.partitionName(a.Partition))
 	}
-	if err := cmp.Or(st.checkReceiver(target), st.checkEligible(target, st.topics[a.Partition.Topic], a.Owner), st.checkSource(a)); err != nil {
+	if err := cmp.Or(st.checkReceiver(target), st.checkEligible(target, st.topics[a.Partition.Topic], a.Owner),
+		st.checkSource(a)); err != nil {
 		return err
 	}
 	if a.Unconfirmed {
@@ -90,7 +94,8 @@ func (st *state) checkTarget(a cluster.Assignment, target cluster.NodeID) *clust
 // target lives: the target may hold the last copy.
 func (st *state) checkSource(a cluster.Assignment) *cluster.Error {
 	if st.nodes[a.Owner].Maintenance {
-		return cluster.Blocked(string(a.Owner)+" is in maintenance", "partition %s: owner %s is in maintenance (override: cluster maintenance stop %s)",
+		return cluster.Blocked(string(a.Owner)+" is in maintenance",
+			"partition %s: owner %s is in maintenance (override: cluster maintenance stop %s)",
 			st.partitionName(a.Partition), a.Owner, a.Owner)
 	}
 	if st.nodes[a.Owner].Status != cluster.NodeDead {
@@ -104,8 +109,10 @@ func (st *state) checkSource(a cluster.Assignment) *cluster.Error {
 
 // unconfirmed refuses what needs an owner.
 func (st *state) unconfirmed(a cluster.Assignment) *cluster.Error {
-	return cluster.Blocked("not confirmed since the restore", "partition %s has no confirmed owner: the controllers were restored from a backup, and not all "+
-		"nodes that may hold it have reported (override: cluster partition adopt %s --from NODE)", st.partitionName(a.Partition), st.partitionName(a.Partition))
+	return cluster.Blocked("not confirmed since the restore",
+		"partition %s has no confirmed owner: the controllers were restored from a backup, and not all "+
+			"nodes that may hold it have reported (override: cluster partition adopt %s --from NODE)",
+		st.partitionName(a.Partition), st.partitionName(a.Partition))
 }
 
 // stable returns a without a move, one epoch later.
@@ -160,7 +167,8 @@ func (st *state) cancelMove(c *storagev1.CancelMove, a cluster.Assignment) Resul
 	st.putAssignment(after)
 	if st.byOperator() {
 		st.event(cluster.EventMoveCancelled, st.partitionName(p), c.GetReason(),
-			fmt.Sprintf("move %d from %s to %s; %s stays the owner", a.MoveID, a.Owner, a.Target, a.Owner), a.Owner, a.Target)
+			fmt.Sprintf("move %d from %s to %s; %s stays the owner",
+				a.MoveID, a.Owner, a.Target, a.Owner), a.Owner, a.Target)
 	}
 	return Result{Value: uint64(a.MoveID), Assignment: &after, Outcome: &o}
 }
@@ -171,7 +179,8 @@ func (st *state) grantHandoff(c *storagev1.GrantHandoff, a cluster.Assignment) R
 		return st.mismatch(a, move)
 	}
 	var hash cluster.NonceHash
-	if copy(hash[:], c.GetNonceHash()) != len(hash) || len(c.GetNonceHash()) != len(hash) || hash == (cluster.NonceHash{}) {
+	if copy(hash[:], c.GetNonceHash()) != len(hash) || len(c.GetNonceHash()) != len(hash) ||
+		hash == (cluster.NonceHash{}) {
 		return refused(cluster.Invalid("nonce_hash", "must be %d bytes, not all zero", len(hash)))
 	}
 	incarnation := cluster.Incarnation(c.GetIncarnation())
@@ -185,7 +194,8 @@ func (st *state) grantHandoff(c *storagev1.GrantHandoff, a cluster.Assignment) R
 	case a.Granted && a.GrantIncarnation == incarnation && a.NonceHash == hash:
 		return Result{Value: uint64(a.Handoff), Assignment: &a}
 	case a.Granted:
-		err := cluster.Blocked(fmt.Sprintf("handoff %d is live", a.Handoff), "handoff %d of move %d of %s is live; revoke it first", a.Handoff, move, st.partitionName(p))
+		err := cluster.Blocked(fmt.Sprintf("handoff %d is live", a.Handoff),
+			"handoff %d of move %d of %s is live; revoke it first", a.Handoff, move, st.partitionName(p))
 		err.Handoff, err.MoveID, err.Assignment = a.Handoff, move, &a
 		return Result{Assignment: &a, Err: err}
 	}
@@ -288,14 +298,17 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 	}
 	// A new leader that never heard the node knows nothing of what it acknowledged.
 	if source.DeadHWMsUnknown && !c.GetAcceptLoss() {
-		return st.gate(a, "completeness", "the copy ends at offset %d, and the high watermark of owner %s was unknown to the controller that declared it dead",
+		return st.gate(a, "completeness",
+			"the copy ends at offset %d, and the high watermark of owner %s was unknown to the controller that "+
+				"declared it dead",
 			c.GetStagedLeo(), source.ID)
 	}
 	leo, need := c.GetStagedLeo(), max(c.GetReadHwm(), deadHWM(source, p))
 	var missing uint64
 	if leo < need {
 		if !c.GetAcceptLoss() {
-			return st.gate(a, "completeness", "the copy ends at offset %d, the last known high watermark is %d: %d records may be missing",
+			return st.gate(a, "completeness",
+				"the copy ends at offset %d, the last known high watermark is %d: %d records may be missing",
 				leo, need, need-leo)
 		}
 		missing = need - leo
@@ -307,7 +320,8 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 		st.keepEarlier(after, o.MoveID)
 	}
 	st.event(cluster.EventMoveForced, st.partitionName(p), fmt.Sprintf("owner %s is dead", a.Owner),
-		fmt.Sprintf("%s promoted its copy up to offset %d; records missing at most: %d", a.Target, leo, missing), a.Owner, a.Target)
+		fmt.Sprintf("%s promoted its copy up to offset %d; records missing at most: %d",
+			a.Target, leo, missing), a.Owner, a.Target)
 	return Result{Assignment: &after, Outcome: &o}
 }
 
@@ -324,7 +338,8 @@ func (st *state) keepEarlier(a cluster.Assignment, but cluster.MoveID) {
 }
 
 func (st *state) gate(a cluster.Assignment, field, format string, args ...any) Result {
-	err := cluster.Errorf(cluster.ReasonGate, "partition %s can't be promoted: %s", st.partitionName(a.Partition), fmt.Sprintf(format, args...))
+	err := cluster.Errorf(cluster.ReasonGate, "partition %s can't be promoted: %s",
+		st.partitionName(a.Partition), fmt.Sprintf(format, args...))
 	err.Field, err.Assignment, err.MoveID = field, &a, a.MoveID
 	return Result{Assignment: &a, Err: err}
 }
@@ -379,11 +394,13 @@ func (st *state) reportReclaimed(c *storagev1.ReportReclaimed) Result {
 		return Result{}
 	}
 	if string(o.Source) != c.GetNodeId() {
-		return refused(cluster.Invalid("node_id", "%s is not the source of move %d of %s (%s is)", c.GetNodeId(), move, st.partitionName(p), o.Source))
+		return refused(cluster.Invalid("node_id", "%s is not the source of move %d of %s (%s is)",
+			c.GetNodeId(), move, st.partitionName(p), o.Source))
 	}
 	// Invariant I9: nothing may be gone before the new owner has opened its copy.
 	if o.Kind != cluster.OutcomeCancelled && !o.Opened {
-		return refused(cluster.Blocked("not opened", "move %d of %s: %s has not opened its copy", move, st.partitionName(p), o.Destination))
+		return refused(cluster.Blocked("not opened", "move %d of %s: %s has not opened its copy",
+			move, st.partitionName(p), o.Destination))
 	}
 	st.dropOutcome(o)
 	return Result{}

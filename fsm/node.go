@@ -36,13 +36,15 @@ func (st *state) registerNode(c *storagev1.RegisterNode) Result {
 		}
 		// A delayed registration never replaces a newer one.
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
-			"node %s has registered with incarnation %d (%s); incarnation %d is not higher", id, old.Incarnation, old.Status, incarnation))
+			"node %s has registered with incarnation %d (%s); incarnation %d is not higher",
+			id, old.Incarnation, old.Status, incarnation))
 	}
 	if last, gone := st.removed[store]; gone {
 		// Nor does one bring back a node that was removed: another host may have its id by now.
 		if incarnation <= last {
 			return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
-				"data directory %s left the cluster with incarnation %d; incarnation %d is not higher", store, last, incarnation))
+				"data directory %s left the cluster with incarnation %d; incarnation %d is not higher",
+				store, last, incarnation))
 		}
 		delete(st.removed, store)
 		st.delete(keyString(prefixRemoved, string(store)))
@@ -87,7 +89,8 @@ func (st *state) checkStore(id cluster.NodeID, store cluster.StoreID, old cluste
 	}
 	if other, taken := st.stores[store]; taken && other != id {
 		return cluster.Errorf(cluster.ReasonForeignStore,
-			"data directory %s belongs to node %s: it was copied, or node_id was changed; set node_id back to %s, or use an empty directory",
+			"data directory %s belongs to node %s: it was copied, or node_id was changed; set node_id back to %s, "+
+				"or use an empty directory",
 			store, other, other)
 	}
 	return nil
@@ -121,7 +124,8 @@ func (st *state) markDead(c *storagev1.MarkDead) Result {
 	// Invariant I10: a verdict is about one incarnation; a node that came back meanwhile is not hit.
 	if n.Status != cluster.NodeAlive || n.Incarnation != cluster.Incarnation(c.GetIncarnation()) {
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
-			"node %s is %s with incarnation %d; the missed heartbeats were those of incarnation %d", n.ID, n.Status, n.Incarnation, c.GetIncarnation()))
+			"node %s is %s with incarnation %d; the missed heartbeats were those of incarnation %d",
+			n.ID, n.Status, n.Incarnation, c.GetIncarnation()))
 	}
 	n.Status = cluster.NodeDead
 	n.DeadAt = st.now
@@ -219,7 +223,8 @@ func (st *state) checkReceivers(drain map[cluster.NodeID]bool) *cluster.Error {
 		return nil
 	}
 	return cluster.Blocked("no receivers",
-		"no receivers: of %d nodes none would be alive and not draining (%d dead); add a node first, or cancel another drain", len(st.nodes), dead)
+		"no receivers: of %d nodes none would be alive and not draining (%d dead); add a node first, "+
+			"or cancel another drain", len(st.nodes), dead)
 }
 
 // removeNode forgets a node that drained. Its conditions are those of the protocol's removal that the state
@@ -249,12 +254,14 @@ func (st *state) removeNode(c *storagev1.RemoveNode) Result {
 	return Result{}
 }
 
-// removalBlockers says for what the state machine refuses to remove a node. It is asked for after each change while a node drains: it does
-// not look at the outcomes of all that the node gave away, but at those that hold it.
+// removalBlockers says for what the state machine refuses to remove a node. It is asked for after each change while a
+// node drains: it does not look at the outcomes of all that the node gave away, but at those that hold it.
 func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
 	var blockers []cluster.Blocker
 	add := func(reason string, p *cluster.PartitionID, count int, format string, args ...any) {
-		blockers = append(blockers, cluster.Blocker{Reason: reason, Partition: p, Count: count, Text: fmt.Sprintf(format, args...)})
+		blockers = append(blockers, cluster.Blocker{
+			Reason: reason, Partition: p, Count: count, Text: fmt.Sprintf(format, args...),
+		})
 	}
 	if !n.Draining {
 		add("not_draining", nil, 1, "it is not draining")
@@ -272,7 +279,8 @@ func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
 			continue
 		}
 		// Until the new owner opened it, this node's copy may be the only good one.
-		add("unopened", &o.Partition, 1, "its copy of %s is not opened by %s", st.partitionName(o.Partition), o.Destination)
+		add("unopened", &o.Partition, 1, "its copy of %s is not opened by %s",
+			st.partitionName(o.Partition), o.Destination)
 	}
 	return blockers
 }
@@ -286,7 +294,8 @@ func (st *state) partitionName(p cluster.PartitionID) string {
 
 // inMaintenance refuses a drain that could not begin.
 func inMaintenance(n cluster.Node) *cluster.Error {
-	return cluster.Blocked("node "+string(n.ID)+" is in maintenance", "node %s is in maintenance: nothing moves off it (override: cluster maintenance stop %s)", n.ID, n.ID)
+	return cluster.Blocked("node "+string(n.ID)+" is in maintenance",
+		"node %s is in maintenance: nothing moves off it (override: cluster maintenance stop %s)", n.ID, n.ID)
 }
 
 func (st *state) setMaintenance(c *storagev1.SetMaintenance) Result {
@@ -320,7 +329,8 @@ func (st *state) setNodeStores(c *storagev1.SetNodeStores) Result {
 	case !ok:
 		return refused(cluster.NoNode(cluster.NodeID(c.GetNodeId())))
 	case n.Incarnation != cluster.Incarnation(c.GetIncarnation()):
-		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d", n.ID, n.Incarnation, c.GetIncarnation()))
+		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d",
+			n.ID, n.Incarnation, c.GetIncarnation()))
 	}
 	said := stores(c.GetStores())
 	if err := cluster.ValidateStores(said); err != nil {
@@ -334,18 +344,21 @@ func (st *state) setNodeStores(c *storagev1.SetNodeStores) Result {
 	return Result{}
 }
 
-// checkKeeper says why a node can't keep a partition of a store that comes from another node; from is empty for a new one. It
-// asks nothing for the log, as earlier versions did.
+// checkKeeper says why a node can't keep a partition of a store that comes from another node; from is empty for a new
+// one. It asks nothing for the log, as earlier versions did.
 func (st *state) checkKeeper(id cluster.NodeID, store string, from cluster.NodeID) *cluster.Error {
 	if store == "" {
 		return nil
 	}
 	has, ok := st.nodes[id].Keeps(store)
 	if !ok {
-		return cluster.Blocked(string(id)+" does not have the store "+store, "node %s does not have the store %s: it is missing in its agent's configuration, or its driver does not answer", id, store)
+		return cluster.Blocked(string(id)+" does not have the store "+store,
+			"node %s does not have the store %s: it is missing in its agent's configuration, "+
+				"or its driver does not answer", id, store)
 	}
 	if old, ok := st.nodes[from].Keeps(store); from != "" && ok && old.Fits != has.Fits {
-		return cluster.Blocked(string(id)+" has "+describeFits(has), "data of store %s can't move from node %s, which has %s, to node %s, which has %s",
+		return cluster.Blocked(string(id)+" has "+describeFits(has),
+			"data of store %s can't move from node %s, which has %s, to node %s, which has %s",
 			store, from, describeFits(old), id, describeFits(has))
 	}
 	return nil

@@ -16,7 +16,9 @@ func twoNodes(t *testing.T) *script {
 func TestMovePlannedBeforeARuleIsRefused(t *testing.T) {
 	s := twoNodes(t)
 	ref, a := s.partition("t/0")
-	planned := Command(&storagev1.SetTarget{Partition: ref, ExpectOwner: "a", ExpectEpoch: uint64(a.Epoch), Target: "b"})
+	planned := Command(&storagev1.SetTarget{
+		Partition: ref, ExpectOwner: "a", ExpectEpoch: uint64(a.Epoch), Target: "b",
+	})
 	s.takes(&storagev1.UpdateTopic{TopicId: s.topic("t"), Require: new("disk=nvme")})
 	if r := do(t, s.m, planned); r.Err == nil || r.Err.Reason != cluster.ReasonBlocked {
 		t.Errorf("after a new constraint: %v", r.Err)
@@ -45,7 +47,9 @@ func TestRestoreKeepsTheLongerRetention(t *testing.T) {
 	must(t, snap.WriteBackup(&backup, BackupHeader{ClusterID: "old"}))
 	must(t, snap.Close())
 	topicOf := func(s *script) cluster.Topic { return Get(s.m, Reader.Topics)[0] }
-	for known, want := range map[time.Duration]time.Duration{time.Minute: time.Hour, 2 * time.Hour: 2 * time.Hour, 0: 0} {
+	for known, want := range map[time.Duration]time.Duration{
+		time.Minute: time.Hour, 2 * time.Hour: 2 * time.Hour, 0: 0,
+	} {
 		restored, claimed := imported(t, backup.Bytes()), topicOf(s)
 		claimed.Retention = known
 		restored.run("register id=a store=sa inc=9")

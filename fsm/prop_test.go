@@ -59,13 +59,18 @@ func drawCommand(t *rapid.T, m *Machine) *storagev1.Command {
 	case 10:
 		what = &storagev1.CancelMove{Partition: ref, MoveId: move}
 	case 11, 12:
-		what = &storagev1.GrantHandoff{Partition: ref, MoveId: move, NodeId: string(a.Owner), Incarnation: inc, NonceHash: hashOf(nonce)}
+		what = &storagev1.GrantHandoff{
+			Partition: ref, MoveId: move, NodeId: string(a.Owner), Incarnation: inc, NonceHash: hashOf(nonce),
+		}
 	case 13:
 		what = &storagev1.RevokeHandoff{Partition: ref, MoveId: move, Handoff: handoff}
 	case 14:
 		what = &storagev1.CompleteMove{Partition: ref, MoveId: move, Handoff: handoff, Nonce: nonceOf(nonce)}
 	case 15:
-		what = &storagev1.ForceCompleteMove{Partition: ref, MoveId: move, SourceIncarnation: inc, StagedLeo: 3, ReadHwm: uint64(rapid.IntRange(2, 4).Draw(t, "hwm"))}
+		what = &storagev1.ForceCompleteMove{
+			Partition: ref, MoveId: move, SourceIncarnation: inc, StagedLeo: 3,
+			ReadHwm: uint64(rapid.IntRange(2, 4).Draw(t, "hwm")),
+		}
 	case 16:
 		if rapid.Bool().Draw(t, "reclaim") {
 			what = &storagev1.ReportReclaimed{Partition: ref, MoveId: move, NodeId: node}
@@ -92,7 +97,8 @@ type dump struct {
 func dumpOf(m *Machine) (d dump) {
 	m.Read(func(r Reader) {
 		events, _, _ := r.Events(0, 0, nil)
-		d = dump{r.Revision(), r.Nodes(), r.Topics(), slices.Collect(r.Assignments()), r.Outcomes(), r.MoveHistory(), r.Settings(), events, maps.Clone(r.st.removed)}
+		d = dump{r.Revision(), r.Nodes(), r.Topics(), slices.Collect(r.Assignments()), r.Outcomes(), r.MoveHistory(),
+			r.Settings(), events, maps.Clone(r.st.removed)}
 	})
 	return d
 }
@@ -214,7 +220,8 @@ func checkHistory(t *rapid.T, m *Machine) {
 	}
 	d := dumpOf(m)
 	if len(as) != len(d.Assignments) || len(nodes) != len(d.Nodes) {
-		t.Fatalf("folded %d assignments and %d nodes, the state has %d and %d", len(as), len(nodes), len(d.Assignments), len(d.Nodes))
+		t.Fatalf("folded %d assignments and %d nodes, the state has %d and %d", len(as), len(nodes), len(d.Assignments),
+			len(d.Nodes))
 	}
 	for _, a := range d.Assignments {
 		if diff := cmp.Diff(a, as[a.Partition]); diff != "" {
@@ -266,7 +273,8 @@ func TestC55CompactedHistory(t *testing.T) {
 		do(t, m, registerCmd("n1", "s1", uint64(i+1)))
 	}
 	for after, want := range map[cluster.Revision]cluster.Reason{
-		0: cluster.ReasonRevisionCompacted, 3: cluster.ReasonRevisionCompacted, 4: 0, 8: 0, 9: 0, 10: cluster.ReasonRevisionCompacted,
+		0: cluster.ReasonRevisionCompacted, 3: cluster.ReasonRevisionCompacted, 4: 0, 8: 0, 9: 0,
+		10: cluster.ReasonRevisionCompacted,
 	} {
 		rcs, err := m.Changes(after, 100)
 		if got := cluster.ReasonOf(err); got != want {

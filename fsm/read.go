@@ -63,7 +63,9 @@ func (r Reader) Outbound(id cluster.NodeID) []cluster.Assignment {
 
 // Topics returns all topics by name.
 func (r Reader) Topics() []cluster.Topic {
-	return slices.SortedFunc(maps.Values(r.st.topics), func(a, b cluster.Topic) int { return cmp.Compare(a.Name, b.Name) })
+	return slices.SortedFunc(maps.Values(r.st.topics), func(a, b cluster.Topic) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
 }
 
 // Topic returns one topic.
@@ -81,7 +83,8 @@ func (r Reader) TopicByName(name string) (cluster.Topic, bool) {
 // PartitionName returns "topic/index", or the topic's id when the topic is gone.
 func (r Reader) PartitionName(p cluster.PartitionID) string { return r.st.partitionName(p) }
 
-// Assignments returns all assignments by partition, of which there may be millions: nothing is copied but what the caller keeps.
+// Assignments returns all assignments by partition, of which there may be millions: nothing is copied but what the
+// caller keeps.
 func (r Reader) Assignments() iter.Seq[cluster.Assignment] {
 	return func(yield func(cluster.Assignment) bool) {
 		for _, id := range slices.Sorted(maps.Keys(r.st.assignments)) {
@@ -124,8 +127,8 @@ func (r Reader) RemovalBlockers(id cluster.NodeID) []cluster.Blocker {
 	return r.st.removalBlockers(n)
 }
 
-// Held counts a node's copies that nobody has yet: those that were taken over by a promotion and are not salvaged, and all
-// whose new owner has not opened the partition.
+// Held counts a node's copies that nobody has yet: those that were taken over by a promotion and are not salvaged, and
+// all whose new owner has not opened the partition.
 func (r Reader) Held(id cluster.NodeID) (unsalvaged, unopened int) {
 	for k := range r.st.holding[id] {
 		o := r.st.outcomes[k]
@@ -147,7 +150,9 @@ func (r Reader) Settings() cluster.Settings { return r.st.settings }
 
 // Controllers returns all consensus members by raft id.
 func (r Reader) Controllers() []cluster.Controller {
-	return slices.SortedFunc(maps.Values(r.st.controllers), func(a, b cluster.Controller) int { return cmp.Compare(a.RaftID, b.RaftID) })
+	return slices.SortedFunc(maps.Values(r.st.controllers), func(a, b cluster.Controller) int {
+		return cmp.Compare(a.RaftID, b.RaftID)
+	})
 }
 
 // MoveHistory returns the ended moves that are remembered, oldest first.

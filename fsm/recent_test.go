@@ -28,7 +28,8 @@ func TestRecentChangesAreBounded(t *testing.T) {
 		held += len(rc.Changes)
 	}
 	if held != m.mu.state.kept || held > recentChanges+each+1 || held < each {
-		t.Errorf("%d changes are in memory and %d counted, want at most %d beside the newest revision's", held, m.mu.state.kept, recentChanges)
+		t.Errorf("%d changes are in memory and %d counted, want at most %d beside the newest revision's",
+			held, m.mu.state.kept, recentChanges)
 	}
 	var got []int
 	for after := cluster.Revision(0); ; {

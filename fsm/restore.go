@@ -16,9 +16,9 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// rebaseStep is how far a restored state begins above the backup: at the next multiple. Every identifier is a revision, and what
-// the lost controllers numbered after the backup must never be numbered again. At ten thousand revisions a second it takes three
-// years to use a step up.
+// rebaseStep is how far a restored state begins above the backup: at the next multiple. Every identifier is a revision,
+// and what the lost controllers numbered after the backup must never be numbered again. At ten thousand revisions a
+// second it takes three years to use a step up.
 const rebaseStep = 1_000_000_000_000
 
 // Rebirth is what a restored state becomes the state of.
@@ -47,11 +47,12 @@ func NextRaftID(r io.Reader) (cluster.RaftID, error) {
 	return cluster.RaftID(next), nil
 }
 
-// Import makes a backup the state of a new cluster, durably, on a machine that has applied nothing. The state of the machine
-// stays as it is when it fails.
+// Import makes a backup the state of a new cluster, durably, on a machine that has applied nothing. The state of the
+// machine stays as it is when it fails.
 //
-// Nothing that the lost cluster decided after the backup is known, so nothing is taken for granted: every node is dead until it
-// registers, moves that were in flight are over, and no partition has an owner until the nodes have said what they hold.
+// Nothing that the lost cluster decided after the backup is known, so nothing is taken for granted: every node is dead
+// until it registers, moves that were in flight are over, and no partition has an owner until the nodes have said what
+// they hold.
 func (m *Machine) Import(r io.Reader, b Rebirth) (BackupHeader, cluster.Restored, error) {
 	var h BackupHeader
 	var restored cluster.Restored
@@ -79,7 +80,8 @@ func rebirth(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluster.Re
 		return cluster.Restored{}, err
 	}
 	if st.revision != h.Revision {
-		return cluster.Restored{}, fmt.Errorf("the backup header has revision %d, but its state is at %d", h.Revision, st.revision)
+		return cluster.Restored{}, fmt.Errorf("the backup header has revision %d, but its state is at %d",
+			h.Revision, st.revision)
 	}
 	base := cluster.Revision((uint64(st.revision)/rebaseStep + 1) * rebaseStep)
 	restored := cluster.Restored{
@@ -177,12 +179,13 @@ func (m *Machine) replace(fill func(db *pebble.DB) error) error {
 }
 
 func restoredRecord(r cluster.Restored) *storagev1.RestoredRecord {
-	return &storagev1.RestoredRecord{FromRevision: uint64(r.From), BaseRevision: uint64(r.Base), At: nanos(r.At), Predecessors: cluster.Names[string](r.Predecessors)}
+	return &storagev1.RestoredRecord{FromRevision: uint64(r.From), BaseRevision: uint64(r.Base), At: nanos(r.At),
+		Predecessors: cluster.Names[string](r.Predecessors)}
 }
 
 func restored(r *storagev1.RestoredRecord) cluster.Restored {
 	return cluster.Restored{
-		From: cluster.Revision(r.GetFromRevision()), Base: cluster.Revision(r.GetBaseRevision()), At: fromNanos(r.GetAt()),
-		Predecessors: cluster.Names[cluster.ClusterID](r.GetPredecessors()),
+		From: cluster.Revision(r.GetFromRevision()), Base: cluster.Revision(r.GetBaseRevision()),
+		At: fromNanos(r.GetAt()), Predecessors: cluster.Names[cluster.ClusterID](r.GetPredecessors()),
 	}
 }

@@ -14,12 +14,13 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// backedUp returns a backup of a cluster of nodes a, b, c with topic t of 3 partitions at a; partition 0 is on its way to b.
+// backedUp returns a backup of a cluster of nodes a, b, c with topic t of 3 partitions at a; partition 0 is on its way
+// to b.
 func backedUp(t *testing.T) (file []byte, topic uint64) {
 	t.Helper()
 	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "register id=c store=sc inc=5",
-		"create name=t owners=a,a,a", "opened p=t/0 node=a epoch=1", "opened p=t/1 node=a epoch=1", "opened p=t/2 node=a epoch=1",
-		"target p=t/0 to=b")
+		"create name=t owners=a,a,a", "opened p=t/0 node=a epoch=1", "opened p=t/1 node=a epoch=1",
+		"opened p=t/2 node=a epoch=1", "target p=t/0 to=b")
 	snap, err := s.m.Snapshot()
 	must(t, err)
 	var b bytes.Buffer
@@ -40,7 +41,8 @@ func imported(t *testing.T, file []byte) *script {
 	return s
 }
 
-// claim registers a node anew and has it claim copies "index identity[ marker:dest]…", where a leading "-" is one that lies aside.
+// claim registers a node anew and has it claim copies "index identity[ marker:dest]…", where a leading "-" is one that
+// lies aside.
 func (s *script) claim(topic uint64, node string, copies ...string) {
 	s.t.Helper()
 	s.run(fmt.Sprintf("register id=%s store=s%s inc=9", node, node))
@@ -139,8 +141,8 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// TestClaims: a copy without a marker settles its partition at once; one with a marker when all have spoken, and then the latest copy
-// wins. What came off worse is salvaged, unless the winner's copy came by that very move.
+// TestClaims: a copy without a marker settles its partition at once; one with a marker when all have spoken, and then
+// the latest copy wins. What came off worse is salvaged, unless the winner's copy came by that very move.
 func TestClaims(t *testing.T) {
 	file, topic := backedUp(t)
 	id := func(format string) string { return fmt.Sprintf(format, topic) }
@@ -181,7 +183,8 @@ func TestClaims(t *testing.T) {
 	s.is(topic, "b", "d", "?")
 }
 
-// TestTopicWhoseNameWasTakenComesBackByAnother: after a restore somebody makes a topic again before the node that has the old one's records returns.
+// TestTopicWhoseNameWasTakenComesBackByAnother: after a restore somebody makes a topic again before the node that has
+// the old one's records returns.
 func TestTopicWhoseNameWasTakenComesBackByAnother(t *testing.T) {
 	file, _ := backedUp(t)
 	long := strings.Repeat("l", 200)
@@ -191,9 +194,12 @@ func TestTopicWhoseNameWasTakenComesBackByAnother(t *testing.T) {
 	} {
 		s := imported(t, file)
 		s.takes(&storagev1.RaiseLevel{Level: level, Controllers: []string{"ctl-1"}})
-		s.runAll("register id=b store=sb inc=9", "create name=orders owners=b", "create name="+long+" owners=b", "register id=a store=sa inc=9")
+		s.runAll("register id=b store=sb inc=9", "create name=orders owners=b", "create name="+long+" owners=b",
+			"register id=a store=sa inc=9")
 		cmd := &storagev1.ClaimPartitions{NodeId: "a", Incarnation: 9, Last: true, Topics: []*storagev1.TopicRecord{
-			{TopicId: 900, Name: "orders", Partitions: 1}, {TopicId: 901, Name: "orders", Partitions: 1}, {TopicId: 902, Name: long, Partitions: 1},
+			{TopicId: 900, Name: "orders", Partitions: 1}, {TopicId: 901, Name: "orders", Partitions: 1}, {
+				TopicId: 902, Name: long, Partitions: 1,
+			},
 			{TopicId: 903, Name: "t", Partitions: 1, Store: "redis"},
 		}}
 		for id := range uint64(4) {
@@ -215,7 +221,8 @@ func TestTopicWhoseNameWasTakenComesBackByAnother(t *testing.T) {
 	}
 }
 
-// TestClaimWaitsForADestinationThatTheBackupDoesNotKnow: it may have taken the partition over. An operator can decide without it.
+// TestClaimWaitsForADestinationThatTheBackupDoesNotKnow: it may have taken the partition over. An operator can decide
+// without it.
 func TestClaimWaitsForADestinationThatTheBackupDoesNotKnow(t *testing.T) {
 	file, topic := backedUp(t)
 	spoken := func() *script {
@@ -237,11 +244,13 @@ func TestClaimWaitsForADestinationThatTheBackupDoesNotKnow(t *testing.T) {
 	s.is(topic, "a", "?", "?")
 }
 
-// TestAcceptedLossDoesNotVouch: with an accepted loss, earlier owners' copies are salvaged and not reclaimed (I9); a verdict that knows
-// nothing of high watermarks, and maintenance, shut a gate.
+// TestAcceptedLossDoesNotVouch: with an accepted loss, earlier owners' copies are salvaged and not reclaimed (I9); a
+// verdict that knows nothing of high watermarks, and maintenance, shut a gate.
 func TestAcceptedLossDoesNotVouch(t *testing.T) {
-	s := scripted(t, "register id=a store=sa inc=1", "register id=b store=sb inc=1", "register id=c store=sc inc=1", "create name=t owners=a",
-		"opened p=t/0 node=a epoch=1", "target p=t/0 to=b", "grant p=t/0 node=a inc=1 nonce=n", "flip p=t/0 handoff=1 nonce=n")
+	s := scripted(t, "register id=a store=sa inc=1", "register id=b store=sb inc=1", "register id=c store=sc inc=1",
+		"create name=t owners=a",
+		"opened p=t/0 node=a epoch=1", "target p=t/0 to=b", "grant p=t/0 node=a inc=1 nonce=n",
+		"flip p=t/0 handoff=1 nonce=n")
 	_, a := s.partition("t/0")
 	s.run(fmt.Sprintf("opened p=t/0 node=b epoch=%d", a.OwnerEpoch))
 	first := uint64(0)

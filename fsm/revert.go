@@ -75,7 +75,8 @@ func (st *state) revert(a cluster.Assignment, o cluster.Outcome) Result {
 		}
 	}
 	result := fmt.Sprintf("move %d to %s was rolled back; %s reopens its copy", o.MoveID, o.Destination, o.Source)
-	st.event(cluster.EventMoveCancelled, st.partitionName(a.Partition), a.Failure.Cause, result, o.Source, o.Destination)
+	st.event(cluster.EventMoveCancelled, st.partitionName(a.Partition), a.Failure.Cause, result, o.Source,
+		o.Destination)
 	return Result{Value: uint64(o.MoveID), Assignment: &a, Outcome: &o}
 }
 

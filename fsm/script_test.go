@@ -131,7 +131,9 @@ func (s *script) run(line string) string {
 	}
 	_, off := arg["off"]
 	_, loss := arg["loss"]
-	cmd := &storagev1.Command{NowUnixNano: max(1, int64(num("at"))) * 1e9, RequestId: arg["req"], Actor: ActorRecord(actorNamed(arg["by"]))}
+	cmd := &storagev1.Command{
+		NowUnixNano: max(1, int64(num("at"))) * 1e9, RequestId: arg["req"], Actor: ActorRecord(actorNamed(arg["by"])),
+	}
 	var what proto.Message
 	switch fields[0] {
 	case "register":
@@ -142,7 +144,9 @@ func (s *script) run(line string) string {
 		if index, off, ok := strings.Cut(arg["hwm"], ":"); ok {
 			i, _ := strconv.Atoi(index)
 			o, _ := strconv.Atoi(off)
-			dead.Hwms = []*storagev1.PartitionOffsetRecord{{TopicId: p.GetTopicId(), Index: uint32(i), Offset: uint64(o)}}
+			dead.Hwms = []*storagev1.PartitionOffsetRecord{
+				{TopicId: p.GetTopicId(), Index: uint32(i), Offset: uint64(o)},
+			}
 		}
 		what = dead
 	case "drain":
@@ -210,7 +214,8 @@ func (s *script) events() string {
 		list, oldest, newest := r.Events(0, 0, nil)
 		fmt.Fprintf(&b, "kept: %d to %d\n", oldest, newest)
 		for _, e := range list {
-			fmt.Fprintf(&b, "%d r%d %s: %s %s %v reason=%q: %s\n", e.ID, e.Revision, e.Actor, e.Kind, e.Subject, e.Nodes, e.Reason, e.Result)
+			fmt.Fprintf(&b, "%d r%d %s: %s %s %v reason=%q: %s\n", e.ID, e.Revision, e.Actor, e.Kind, e.Subject,
+				e.Nodes, e.Reason, e.Result)
 		}
 	})
 	return b.String()
@@ -254,18 +259,22 @@ func (s *script) show() string {
 	s.m.Read(func(r Reader) {
 		fmt.Fprintf(&b, "revision %d\n", r.Revision())
 		for _, n := range r.Nodes() {
-			fmt.Fprintf(&b, "node %s inc=%d %s draining=%t owned=%d inbound=%d\n", n.ID, n.Incarnation, n.Status, n.Draining, r.Owned(n.ID), r.st.inbound[n.ID])
+			fmt.Fprintf(&b, "node %s inc=%d %s draining=%t owned=%d inbound=%d\n",
+				n.ID, n.Incarnation, n.Status, n.Draining, r.Owned(n.ID), r.st.inbound[n.ID])
 		}
 		for a := range r.Assignments() {
-			fmt.Fprintf(&b, "%s owner=%s target=%s epoch=%d/%d move=%d handoff=%d granted=%t opened=%t\n", r.PartitionName(a.Partition),
+			fmt.Fprintf(&b, "%s owner=%s target=%s epoch=%d/%d move=%d handoff=%d granted=%t opened=%t\n",
+				r.PartitionName(a.Partition),
 				a.Owner, a.Target, a.Epoch, a.OwnerEpoch, a.MoveID, a.Handoff, a.Granted, a.Opened)
 		}
 		for _, o := range r.Outcomes() {
-			fmt.Fprintf(&b, "outcome %s move=%d %s %s->%s leo=%d missing=%d opened=%t\n", r.PartitionName(o.Partition), o.MoveID, o.Kind,
+			fmt.Fprintf(&b, "outcome %s move=%d %s %s->%s leo=%d missing=%d opened=%t\n",
+				r.PartitionName(o.Partition), o.MoveID, o.Kind,
 				o.Source, o.Destination, o.PromotedLEO, o.MissingAtMost, o.Opened)
 		}
 		for _, h := range r.MoveHistory() {
-			fmt.Fprintf(&b, "ended move=%d %s %s->%s bytes=%d\n", h.MoveID, h.Kind, h.Source, h.Destination, h.Stats.Bytes)
+			fmt.Fprintf(&b, "ended move=%d %s %s->%s bytes=%d\n", h.MoveID, h.Kind, h.Source, h.Destination,
+				h.Stats.Bytes)
 		}
 	})
 	return b.String()

@@ -113,7 +113,9 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 // the new one is complete, verified and on disk.
 func (m *Machine) Restore(r io.Reader) error {
 	return m.replace(func(db *pebble.DB) error {
-		return fill(db, func(set func(key, value []byte) error) error { return readStream(bufio.NewReaderSize(r, 1<<16), set) })
+		return fill(db, func(set func(key, value []byte) error) error {
+			return readStream(bufio.NewReaderSize(r, 1<<16), set)
+		})
 	})
 }
 

@@ -13,8 +13,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// recentLimit is how many revisions are kept decoded for watches, and recentChanges how many changes there may be in those
-// before the newest; what is older is read from the database.
+// recentLimit is how many revisions are kept decoded for watches, and recentChanges how many changes there may be in
+// those before the newest; what is older is read from the database.
 const (
 	recentLimit   = 4096
 	recentChanges = 100_000
@@ -81,11 +81,13 @@ type endedMove struct {
 func newState(limit uint64) *state {
 	return &state{
 		limit: limit, level: FirstLevel, settings: cluster.DefaultSettings(), nextRaftID: 1,
-		nodes: map[cluster.NodeID]cluster.Node{}, stores: map[cluster.StoreID]cluster.NodeID{}, topics: map[cluster.TopicID]cluster.Topic{},
+		nodes: map[cluster.NodeID]cluster.Node{}, stores: map[cluster.StoreID]cluster.NodeID{},
+		topics:     map[cluster.TopicID]cluster.Topic{},
 		topicNames: map[string]cluster.TopicID{}, assignments: map[cluster.TopicID][]cluster.Assignment{},
 		outcomes: map[outcomeKey]cluster.Outcome{}, outcomesAt: map[cluster.PartitionID][]cluster.MoveID{},
-		outcomesBy: map[cluster.NodeID]map[outcomeKey]struct{}{}, holding: map[cluster.NodeID]map[outcomeKey]struct{}{}, controllers: map[cluster.ControllerName]cluster.Controller{},
-		owned: map[cluster.NodeID]int{}, inbound: map[cluster.NodeID]int{},
+		outcomesBy: map[cluster.NodeID]map[outcomeKey]struct{}{}, holding: map[cluster.NodeID]map[outcomeKey]struct{}{},
+		controllers: map[cluster.ControllerName]cluster.Controller{},
+		owned:       map[cluster.NodeID]int{}, inbound: map[cluster.NodeID]int{},
 		granted: map[cluster.PartitionID]struct{}{}, requests: map[string]*storagev1.ResultRecord{},
 		claims:  map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord{},
 		removed: map[cluster.StoreID]cluster.Incarnation{},
@@ -217,7 +219,9 @@ func (st *state) releaseStore(id cluster.NodeID) {
 
 // place is where a node is, or belongs, in order.
 func (st *state) place(id cluster.NodeID) (int, bool) {
-	return slices.BinarySearchFunc(st.order, id, func(n *cluster.Node, id cluster.NodeID) int { return cmp.Compare(n.ID, id) })
+	return slices.BinarySearchFunc(st.order, id, func(n *cluster.Node, id cluster.NodeID) int {
+		return cmp.Compare(n.ID, id)
+	})
 }
 
 // dropNode removes a node and remembers up to which incarnation it was one.

@@ -22,7 +22,8 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 		return refused(cluster.Invalid("retention", "must not be negative"))
 	}
 	if id, ok := st.topicNames[c.GetName()]; ok {
-		return refused(cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s exists with %s", c.GetName(), partitions(int(st.topics[id].Partitions))))
+		return refused(cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s exists with %s",
+			c.GetName(), partitions(int(st.topics[id].Partitions))))
 	}
 	var parent cluster.TopicID
 	if c.GetParent() != "" {
@@ -48,7 +49,8 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 	as := make([]cluster.Assignment, len(c.GetOwners()))
 	for i, owner := range c.GetOwners() {
 		// The placement may be older than a drain or a verdict.
-		if err := cmp.Or(st.checkReceiver(cluster.NodeID(owner)), st.checkEligible(cluster.NodeID(owner), t, "")); err != nil {
+		if err := cmp.Or(st.checkReceiver(cluster.NodeID(owner)),
+			st.checkEligible(cluster.NodeID(owner), t, "")); err != nil {
 			return refused(err)
 		}
 		as[i] = cluster.Assignment{
@@ -59,7 +61,8 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 	st.putTopic(t)
 	st.addAssignments(t.ID, as)
 	if at := t.Adopted; at.Path != "" {
-		st.event(cluster.EventDirectoryAdopted, t.Name, "", fmt.Sprintf("%s on %s, id %d", at.Path, at.Node, t.ID), at.Node)
+		st.event(cluster.EventDirectoryAdopted, t.Name, "", fmt.Sprintf("%s on %s, id %d", at.Path, at.Node, t.ID),
+			at.Node)
 	} else {
 		st.event(cluster.EventTopicCreated, t.Name, "", fmt.Sprintf("%s, id %d", partitions(int(t.Partitions)), t.ID))
 	}
@@ -137,7 +140,8 @@ func (st *state) deleteTopic(c *storagev1.DeleteTopic) Result {
 	}
 	followers := st.followers(t.ID)
 	if len(followers) > 0 && !c.GetDetach() {
-		err := cluster.Errorf(cluster.ReasonBlocked, "topic %s is followed by %s (override: topic delete %s --detach, after which followers keep their records)",
+		err := cluster.Errorf(cluster.ReasonBlocked,
+			"topic %s is followed by %s (override: topic delete %s --detach, after which followers keep their records)",
 			t.Name, followers[0].Name, t.Name)
 		for _, f := range followers {
 			err.Blockers = append(err.Blockers, f.Name+" follows it")

@@ -34,7 +34,8 @@ func (m *Machine) Changes(after cluster.Revision, limit int) ([]cluster.Revision
 		return nil, nil
 	}
 	if oldest := st.oldest(); after > st.revision || after+1 < oldest {
-		err := cluster.Errorf(cluster.ReasonRevisionCompacted, "revision %d is not available (available: %d to %d)", after+1, oldest, st.revision)
+		err := cluster.Errorf(cluster.ReasonRevisionCompacted, "revision %d is not available (available: %d to %d)",
+			after+1, oldest, st.revision)
 		err.Oldest = oldest
 		return nil, err
 	}
@@ -154,7 +155,8 @@ func changeOf(r *storagev1.ChangeRecord) cluster.Change {
 		k := v.OutcomeRemoved
 		c.OutcomeRemoved = &cluster.OutcomeKey{
 			Partition: cluster.PartitionID{Topic: cluster.TopicID(k.GetTopicId()), Index: k.GetIndex()},
-			MoveID:    cluster.MoveID(k.GetMoveId()), Source: cluster.NodeID(k.GetSource()), Destination: cluster.NodeID(k.GetDestination())}
+			MoveID:    cluster.MoveID(k.GetMoveId()), Source: cluster.NodeID(k.GetSource()),
+			Destination: cluster.NodeID(k.GetDestination())}
 	case *storagev1.ChangeRecord_Settings:
 		c.Settings = new(settings(v.Settings))
 	case *storagev1.ChangeRecord_Controller:

@@ -20,7 +20,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// accessList is the agent's copy of the grants. It is stored, so that it also applies after a start without controllers.
+// accessList is the agent's copy of the grants. It is stored, so that it also applies after a start without
+// controllers.
 type accessList struct {
 	present atomic.Pointer[cluster.Access]
 	news    chan struct{}

@@ -57,8 +57,8 @@ type Plane struct {
 
 // Deps are what an agent is given.
 type Deps struct {
-	// OpenStore opens the stores of partitions, which the agent shuts down. The log asks lease before it acknowledges an append to a
-	// partition with an outbound marker. Required.
+	// OpenStore opens the stores of partitions, which the agent shuts down. The log asks lease before it acknowledges
+	// an append to a partition with an outbound marker. Required.
 	OpenStore func(lease store.LeaseCheck) (*stores.Stores, error)
 	// FS holds the agent's database; nil is the real disk.
 	FS vfs.FS
@@ -146,7 +146,9 @@ func New(cfg Config, deps Deps) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Agent{cfg: cfg, deps: deps, log: log, db: db, registeredFirst: make(chan struct{}), firstView: make(chan struct{})}
+	a := &Agent{
+		cfg: cfg, deps: deps, log: log, db: db, registeredFirst: make(chan struct{}), firstView: make(chan struct{}),
+	}
 	if err := a.build(); err != nil {
 		return nil, errors.Join(err, a.Close())
 	}
@@ -197,8 +199,8 @@ func (a *Agent) build() error {
 
 func (a *Agent) buildTransfer() (err error) {
 	node := transfer.Node{
-		ID: a.cfg.NodeID, Store: a.store, Control: a.control, Journal: a.db.Journal(), HTTP: a.peers, BaseURL: a.baseURL, Log: a.log,
-		Cluster: a.clusterID, CallTimeout: a.callTimeout(),
+		ID: a.cfg.NodeID, Store: a.store, Control: a.control, Journal: a.db.Journal(), HTTP: a.peers,
+		BaseURL: a.baseURL, Log: a.log, Cluster: a.clusterID, CallTimeout: a.callTimeout(),
 	}
 	a.source, err = transfer.NewSource(transfer.SourceConfig{
 		Node: node, Session: a.session.Incarnation, OnRedirected: a.rec.touch, OnEnded: a.rec.touch,
@@ -266,8 +268,8 @@ func (a *Agent) observedMove(p cluster.PartitionID, move cluster.MoveID) transfe
 // newPerformer makes what does the reconciler's decisions.
 func (a *Agent) newPerformer() *Performer {
 	return &Performer{
-		Self: a.cfg.NodeID, Store: a.store, Control: a.control, Moves: a.moves(), Log: a.log, Now: time.Now, ReclaimAfter: a.reclaimAfter,
-		Resync: a.cfg.ResyncInterval, Situation: a.rec.situation, Changed: a.rec.touch,
+		Self: a.cfg.NodeID, Store: a.store, Control: a.control, Moves: a.moves(), Log: a.log, Now: time.Now,
+		ReclaimAfter: a.reclaimAfter, Resync: a.cfg.ResyncInterval, Situation: a.rec.situation, Changed: a.rec.touch,
 		Opened: func(p cluster.PartitionID, epoch cluster.Epoch) { a.rec.setEpoch(p, epoch); a.configure(p) },
 	}
 }
@@ -308,7 +310,8 @@ func (a *Agent) Pebble() *pebble.DB { return a.db.Pebble() }
 // Want has a partition that a client asks for, and that is not open, opened before others. It is cheap.
 func (a *Agent) Want(p cluster.PartitionID) { a.rec.want(p) }
 
-// Ended has a partition opened again whose service has ended by itself. Those that were known to have are not counted anew.
+// Ended has a partition opened again whose service has ended by itself. Those that were known to have are not counted
+// anew.
 func (a *Agent) Ended(p cluster.PartitionID, known bool) {
 	if !known {
 		a.endings.Add(1)
@@ -338,8 +341,8 @@ func (a *Agent) Incarnation() (cluster.Incarnation, bool) { return a.session.Inc
 // StoreID is the data directory's identity.
 func (a *Agent) StoreID() cluster.StoreID { return a.db.StoreID() }
 
-// Handlers registers the services for other agents and the leader on a Connect server, whose errors wire.Errors makes, and mounts the bulk
-// reads on mux. The caller mounts the server.
+// Handlers registers the services for other agents and the leader on a Connect server, whose errors wire.Errors makes,
+// and mounts the bulk reads on mux. The caller mounts the server.
 func (a *Agent) Handlers(mux *http.ServeMux, server *connect.Server) {
 	a.source.RegisterConnect(server)
 	a.mover.RegisterConnect(server)
@@ -459,8 +462,8 @@ func (a *Agent) registered() {
 	a.registeredOnce.Do(func() { close(a.registeredFirst) })
 }
 
-// unknownNode is asked when the cluster does not know this node. A decommissioned node with nothing left stops for good;
-// any other (a control plane restored from an older copy) registers again, since it has data.
+// unknownNode is asked when the cluster does not know this node. A decommissioned node with nothing left stops for
+// good; any other (a control plane restored from an older copy) registers again, since it has data.
 func (a *Agent) unknownNode() error {
 	if !a.drained() || !a.empty() {
 		a.log.Warn("the cluster does not know this node, registering again")
@@ -511,8 +514,8 @@ func (a *Agent) orders(list []*planev1.MoveOrder) {
 // maxControllers bounds the addresses that one message tells.
 const maxControllers = 100
 
-// ControllersAt tells where the controllers are, as the leader says when it dials this node. It counts while none answers where they were
-// known to be. The caller must have verified that a controller sent the list.
+// ControllersAt tells where the controllers are, as the leader says when it dials this node. It counts while none
+// answers where they were known to be. The caller must have verified that a controller sent the list.
 func (a *Agent) ControllersAt(addresses []string) {
 	if a.cfg.FollowControllers && !a.session.LeaseValid() && len(addresses) <= maxControllers {
 		a.client.Learn(addresses)

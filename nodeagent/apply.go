@@ -20,7 +20,8 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 			a.mu.Unlock()
 			return
 		}
-		reset, changes = false, nil // controllers that were put back in time have answered, and nothing is learned of them
+		// controllers that were put back in time have answered, and nothing is learned of them
+		reset, changes = false, nil
 	}
 	if !a.mu.synced {
 		a.mu.synced = true
@@ -40,7 +41,8 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 
 	a.controllerMembers.Store(&controllers)
 	a.moves().Tell(news)
-	// Copies that lie aside wait by the grace that there was, and services that have ended for the end of the maintenance.
+	// Copies that lie aside wait by the grace that there was, and services that have ended for the end of the
+	// maintenance.
 	all, moved := reset || grace || worked, reset
 	for _, c := range changes {
 		all = all || c.Topic != nil || c.TopicRemoved != 0

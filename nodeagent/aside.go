@@ -17,15 +17,17 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Copies lie aside after moves, promotions and lost hosts. Most go by themselves. The others are kept until somebody removes them, since no rule
-// can tell whether they have something that nobody else has.
+// Copies lie aside after moves, promotions and lost hosts. Most go by themselves. The others are kept until somebody
+// removes them, since no rule can tell whether they have something that nobody else has.
 
-// WhyAside says how a copy that lies aside came to that, and whether it is kept until somebody removes it; an empty reason for one that does not lie
-// aside. move is the latest that took the copy away and has an outcome, which may be nil, with its marker. Pure.
+// WhyAside says how a copy that lies aside came to that, and whether it is kept until somebody removes it; an empty
+// reason for one that does not lie aside. move is the latest that took the copy away and has an outcome, which may be
+// nil, with its marker. Pure.
 func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outcome) (why string, kept bool) {
 	a := s.Assignment // nil also for a partition that has nothing to do with this node any more
 	switch {
-	case c.Place == store.Staged, c.Pending != nil, s.Unknown, a != nil && a.Unconfirmed, c.Place == store.Active && (!s.Topic || s.Busy || a != nil && a.Owner == s.Self):
+	case c.Place == store.Staged, c.Pending != nil, s.Unknown, a != nil && a.Unconfirmed, c.Place == store.Active &&
+		(!s.Topic || s.Busy || a != nil && a.Owner == s.Self):
 		return "", false
 	case !s.Topic:
 		return "its topic was deleted", c.AdoptedAs != ""
@@ -80,7 +82,8 @@ func (a *Agent) tookAway(c store.Copy) (*transfer.Marker, *cluster.Outcome) {
 	return nil, nil
 }
 
-// MayDiscard says whether a copy that lies aside may be removed by an operator's word, by a linearizable read; why not, otherwise.
+// MayDiscard says whether a copy that lies aside may be removed by an operator's word, by a linearizable read; why not,
+// otherwise.
 func MayDiscard(v transfer.MoveView, self cluster.NodeID, c store.Copy) (ok bool, why string) {
 	a := v.Assignment
 	switch {
@@ -130,7 +133,8 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 	if err := a.store.Delete(p, copies[i].Place, id); err != nil {
 		return err
 	}
-	a.log.Warn("copy removed by an operator", zap.Stringer("partition", p), zap.Uint64("identity", uint64(id)), zap.Uint64("bytes", uint64(copies[i].Bytes)))
+	a.log.Warn("copy removed by an operator", zap.Stringer("partition", p), zap.Uint64("identity", uint64(id)),
+		zap.Uint64("bytes", uint64(copies[i].Bytes)))
 	a.rec.touch(p)
 	return nil
 }
@@ -143,7 +147,9 @@ func (s copyService) ListCopies(context.Context, *nodev1.ListCopiesRequest) (*no
 	return &nodev1.ListCopiesResponse{Copies: list}, err
 }
 
-func (s copyService) RemoveCopy(ctx context.Context, req *nodev1.RemoveCopyRequest) (*nodev1.RemoveCopyResponse, error) {
+func (s copyService) RemoveCopy(
+	ctx context.Context, req *nodev1.RemoveCopyRequest,
+) (*nodev1.RemoveCopyResponse, error) {
 	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
 	return &nodev1.RemoveCopyResponse{}, s.a.discard(ctx, p, store.Identity(req.GetIdentity()))
 }

@@ -11,7 +11,9 @@ import (
 
 // TestWhatLiesAside: an owner's copy never does, and what only a copy may have is not said to go by itself.
 func TestWhatLiesAside(t *testing.T) {
-	flipped, forced := &cluster.Outcome{Kind: cluster.OutcomeFlipped, Destination: "other"}, &cluster.Outcome{Kind: cluster.OutcomeForced, Destination: "other"}
+	flipped, forced := &cluster.Outcome{Kind: cluster.OutcomeFlipped, Destination: "other"}, &cluster.Outcome{
+		Kind: cluster.OutcomeForced, Destination: "other",
+	}
 	for _, tt := range []struct {
 		name   string
 		in     Situation
@@ -25,14 +27,22 @@ func TestWhatLiesAside(t *testing.T) {
 		{"staged", Situation{Assignment: theirs(3)}, aside(store.Staged, 9), transfer.Marker{}, nil, "", false},
 		{"installed, not flipped", Situation{Assignment: theirs(3)}, pendingCopy(9), transfer.Marker{}, nil, "", false},
 		{"a deleted topic's", Situation{}, aside(store.Quarantined, 7), transfer.Marker{}, nil, "deleted", false},
-		{"moved away", Situation{Assignment: theirs(3)}, activeCopy(7, false), transfer.Marker{}, flipped, "moved to other", false},
-		{"came home, older one aside", Situation{Assignment: mine(5, true)}, aside(store.Quarantined, 7), transfer.Marker{}, flipped, "moved to other", false},
-		{"promoted without it", Situation{Assignment: theirs(3)}, aside(store.Quarantined, 7), transfer.Marker{}, forced, "being salvaged", false},
-		{"promoted without it, damaged", Situation{Assignment: theirs(3)}, aside(store.Quarantined, 7), transfer.Marker{Damage: "no frame"}, forced, "no frame", true},
-		{"a service's, replaced", Situation{Assignment: theirs(3), Service: true}, aside(store.Quarantined, 7), transfer.Marker{}, forced, "did not come from this one", true},
-		{"without a record, by a view of what is this node's alone", Situation{}, activeCopy(7, false), transfer.Marker{}, nil, "did not come from this one", true},
-		{"without a record", Situation{Assignment: theirs(3)}, activeCopy(7, false), transfer.Marker{}, nil, "did not come from this one", true},
-		{"not settled since a restore", Situation{Unknown: true}, aside(store.Quarantined, 7), transfer.Marker{}, nil, "", false},
+		{"moved away", Situation{Assignment: theirs(3)}, activeCopy(7, false), transfer.Marker{}, flipped,
+			"moved to other", false},
+		{"came home, older one aside", Situation{Assignment: mine(5, true)}, aside(store.Quarantined, 7),
+			transfer.Marker{}, flipped, "moved to other", false},
+		{"promoted without it", Situation{Assignment: theirs(3)}, aside(store.Quarantined, 7), transfer.Marker{},
+			forced, "being salvaged", false},
+		{"promoted without it, damaged", Situation{Assignment: theirs(3)}, aside(store.Quarantined, 7),
+			transfer.Marker{Damage: "no frame"}, forced, "no frame", true},
+		{"a service's, replaced", Situation{Assignment: theirs(3), Service: true}, aside(store.Quarantined, 7),
+			transfer.Marker{}, forced, "did not come from this one", true},
+		{"without a record, by a view of what is this node's alone", Situation{}, activeCopy(7, false),
+			transfer.Marker{}, nil, "did not come from this one", true},
+		{"without a record", Situation{Assignment: theirs(3)}, activeCopy(7, false), transfer.Marker{}, nil,
+			"did not come from this one", true},
+		{"not settled since a restore", Situation{Unknown: true}, aside(store.Quarantined, 7), transfer.Marker{},
+			nil, "", false},
 	} {
 		tt.in.Self, tt.in.Topic = "me", tt.want != "deleted"
 		why, kept := WhyAside(tt.in, tt.copy, &tt.marker, tt.move)
@@ -42,9 +52,12 @@ func TestWhatLiesAside(t *testing.T) {
 	}
 }
 
-// TestI9OnlyWhatIsSpareIsDiscarded: an operator's word removes no copy that is served, or that may be the best that is left.
+// TestI9OnlyWhatIsSpareIsDiscarded: an operator's word removes no copy that is served, or that may be the best that is
+// left.
 func TestI9OnlyWhatIsSpareIsDiscarded(t *testing.T) {
-	alive, dead := &cluster.Node{ID: "other", Status: cluster.NodeAlive}, &cluster.Node{ID: "other", Status: cluster.NodeDead}
+	alive, dead := &cluster.Node{ID: "other", Status: cluster.NodeAlive}, &cluster.Node{
+		ID: "other", Status: cluster.NodeDead,
+	}
 	coming, unopened, unconfirmed := theirs(3), theirs(3), theirs(3)
 	coming.Target, unopened.Opened, unconfirmed.Unconfirmed = "me", false, true
 	lost := aside(store.Quarantined, 7)
@@ -55,7 +68,8 @@ func TestI9OnlyWhatIsSpareIsDiscarded(t *testing.T) {
 		may  bool
 	}{
 		{"served elsewhere", transfer.MoveView{Assignment: theirs(3), Owner: alive}, lost, true},
-		{"served elsewhere, in its old place", transfer.MoveView{Assignment: theirs(3), Owner: alive}, activeCopy(7, false), true},
+		{"served elsewhere, in its old place", transfer.MoveView{Assignment: theirs(3), Owner: alive},
+			activeCopy(7, false), true},
 		{"an older one beside the owner's", transfer.MoveView{Assignment: mine(3, true), Owner: alive}, lost, true},
 		{"the owner's", transfer.MoveView{Assignment: mine(3, true), Owner: alive}, activeCopy(7, true), false},
 		{"the owner is dead", transfer.MoveView{Assignment: theirs(3), Owner: dead}, lost, false},

@@ -13,9 +13,9 @@ import (
 // claimPart bounds one part of the claims.
 const claimPart = 1000
 
-// claim tells controllers that were restored from a backup what lies on this node's disk, which is newer than what they know: each
-// copy that is served or was set aside, and the moves that may have taken it over. Invariant I7: marked partitions are fenced by
-// then, so that what is claimed stays true until the answer.
+// claim tells controllers that were restored from a backup what lies on this node's disk, which is newer than what they
+// know: each copy that is served or was set aside, and the moves that may have taken it over. Invariant I7: marked
+// partitions are fenced by then, so that what is claimed stays true until the answer.
 func (a *Agent) claim(ctx context.Context, inc cluster.Incarnation) error {
 	claims, topics, err := a.claims()
 	if err != nil {
@@ -59,7 +59,9 @@ func (a *Agent) claims() (claims []*planev1.CopyClaim, topics []*planev1.Topic, 
 		}
 		for _, m := range a.source.MarkersOf(c.Partition) {
 			if m.Identity == c.Identity {
-				claim.Markers = append(claim.Markers, &planev1.OutboundMove{MoveId: uint64(m.MoveID), Destination: string(m.Destination)})
+				claim.Markers = append(claim.Markers, &planev1.OutboundMove{
+					MoveId: uint64(m.MoveID), Destination: string(m.Destination),
+				})
 			}
 		}
 		claims = append(claims, claim)

@@ -107,8 +107,11 @@ func (c *Client) Close() {
 // Learn replaces what the cluster said of its controllers' addresses.
 func (c *Client) Learn(addresses []string) { c.pool.Learn(addresses) }
 
-// call asks the controllers in turn until one gives a definite answer. Its error is a *cluster.Error only when it is definite.
-func call[Q, A any](ctx context.Context, c *Client, what string, fn func(nodeClient, context.Context, Q) (A, error), req Q) (A, error) {
+// call asks the controllers in turn until one gives a definite answer. Its error is a *cluster.Error only when it is
+// definite.
+func call[Q, A any](
+	ctx context.Context, c *Client, what string, fn func(nodeClient, context.Context, Q) (A, error), req Q,
+) (A, error) {
 	res, err := fn(c.all, ctx, req)
 	return res, answer(what, err)
 }
@@ -122,7 +125,9 @@ func step[Q, A any](
 }
 
 // once is call with a single attempt. A heartbeat must not be repeated late: the lease counts from when it was sent.
-func once[Q, A any](ctx context.Context, c *Client, timeout time.Duration, fn func(nodeClient, context.Context, Q) (A, error), req Q) (A, error) {
+func once[Q, A any](
+	ctx context.Context, c *Client, timeout time.Duration, fn func(nodeClient, context.Context, Q) (A, error), req Q,
+) (A, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	res, err := fn(c.one, ctx, req)

@@ -38,7 +38,9 @@ func (a *answers) CompleteMove(context.Context, *planev1.CompleteMoveRequest) (*
 	if err != nil {
 		return nil, wire.ErrorToConnect(err)
 	}
-	return &planev1.CompleteMoveResponse{Outcome: &planev1.Outcome{MoveId: 9, Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED}}, nil
+	return &planev1.CompleteMoveResponse{
+		Outcome: &planev1.Outcome{MoveId: 9, Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED},
+	}, nil
 }
 
 func (a *answers) serve(t *testing.T) string {

@@ -6,7 +6,8 @@ import (
 	"unsafe"
 )
 
-// stepped returns t as it would read if the wall clock had been set meanwhile: another date, the same monotonic reading.
+// stepped returns t as it would read if the wall clock had been set meanwhile: another date, the same monotonic
+// reading.
 func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 	t.Helper()
 	out := at

@@ -146,7 +146,8 @@ func CheckAdvertise(address string) error {
 		return cluster.Invalid("advertise", "%q names no host; give the host name or address that others dial", address)
 	}
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
-		return cluster.Invalid("advertise", "%q is unspecified, so that others would dial themselves; give the address that they dial", address)
+		return cluster.Invalid("advertise",
+			"%q is unspecified, so that others would dial themselves; give the address that they dial", address)
 	}
 	return nil
 }

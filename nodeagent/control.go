@@ -26,9 +26,12 @@ type control struct {
 
 var _ transfer.ControlPlane = control{}
 
-// register begins a session. The request id is the same in all attempts. have is the cluster that the directory belongs to, and
-// seen its latest revision that this node knows of.
-func (c control) register(ctx context.Context, cfg Config, store cluster.StoreID, have cluster.ClusterID, seen cluster.Revision, inc cluster.Incarnation) (enrolment, error) {
+// register begins a session. The request id is the same in all attempts. have is the cluster that the directory belongs
+// to, and seen its latest revision that this node knows of.
+func (c control) register(
+	ctx context.Context, cfg Config, store cluster.StoreID, have cluster.ClusterID, seen cluster.Revision,
+	inc cluster.Incarnation,
+) (enrolment, error) {
 	req := &planev1.RegisterNodeRequest{
 		NodeId:         string(c.node),
 		StoreId:        string(store),
@@ -58,7 +61,9 @@ func (c control) claim(ctx context.Context, req *planev1.ClaimPartitionsRequest)
 
 // heartbeat makes one attempt: the lease counts from when the request was sent, so that a late repetition
 // would be worth less than a new one.
-func (c control) heartbeat(ctx context.Context, timeout time.Duration, req *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
+func (c control) heartbeat(
+	ctx context.Context, timeout time.Duration, req *planev1.HeartbeatRequest,
+) (*planev1.HeartbeatResponse, error) {
 	return once(ctx, c.client, timeout, nodeClient.Heartbeat, req)
 }
 
@@ -113,20 +118,24 @@ func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, move clust
 	if err != nil {
 		return transfer.MoveView{}, err
 	}
-	// Invariant I9: after a restore the state is older than what was decided since. It proves nothing about a partition that it
-	// does not know, or that is not confirmed yet.
-	// Nor does that of controllers that were put back to an earlier time.
+	// Invariant I9: after a restore the state is older than what was decided since. It proves nothing about a partition
+	// that it does not know, or that is not confirmed yet. Nor does that of controllers that were put back to an
+	// earlier time.
 	switch {
 	case cluster.Revision(res.GetRevision()) < seen:
-		return transfer.MoveView{}, unsettled("the controllers are at revision %d, and this node has seen %d", res.GetRevision(), seen)
+		return transfer.MoveView{}, unsettled("the controllers are at revision %d, and this node has seen %d",
+			res.GetRevision(), seen)
 	case res.GetUnknownTopic():
-		return transfer.MoveView{}, unsettled("topic %d is newer than the backup that the controllers were restored from", p.Topic)
+		return transfer.MoveView{},
+			unsettled("topic %d is newer than the backup that the controllers were restored from", p.Topic)
 	case res.GetAssignment().GetUnconfirmed():
-		return transfer.MoveView{}, unsettled("partition %s waits for its confirmation: the controllers were restored from a backup", p)
+		return transfer.MoveView{},
+			unsettled("partition %s waits for its confirmation: the controllers were restored from a backup", p)
 	}
 	return transfer.MoveView{
 		Assignment: given(res.Assignment, wire.AssignmentFromProto), Owner: given(res.Owner, wire.NodeFromProto),
-		Current: res.GetMoveState() == planev1.MoveState_MOVE_STATE_CURRENT, Outcome: given(res.Outcome, wire.OutcomeFromProto),
+		Current: res.GetMoveState() == planev1.MoveState_MOVE_STATE_CURRENT, Outcome: given(res.Outcome,
+			wire.OutcomeFromProto),
 		Revertible: res.GetRevertible(), OwnerDamaged: res.GetOwnerDamaged(),
 	}, nil
 }

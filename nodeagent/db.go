@@ -51,13 +51,13 @@ const (
 	accessKey      = metaPrefix + "access"
 )
 
-// pebbleFormat is the form of the database's files. It is a fixed one: with the newest a new version of the library would
-// raise the files on opening, and the version before could not go back.
+// pebbleFormat is the form of the database's files. It is a fixed one: with the newest a new version of the library
+// would raise the files on opening, and the version before could not go back.
 const pebbleFormat = pebble.FormatValueSeparation
 
-// DB is the agent's one database: identity, incarnation, move journal, outbound markers, topics, cached view; the ingress queue lives beside
-// them under its own prefix. Methods are safe for concurrent use. What they write is synced when they return nil, except the cached view and
-// the journal's deletions.
+// DB is the agent's one database: identity, incarnation, move journal, outbound markers, topics, cached view; the
+// ingress queue lives beside them under its own prefix. Methods are safe for concurrent use. What they write is synced
+// when they return nil, except the cached view and the journal's deletions.
 type DB struct {
 	pebble *pebble.DB
 	lock   io.Closer
@@ -181,11 +181,13 @@ func (db *DB) load(o DBOptions) error {
 	}
 	if v := binary.BigEndian.Uint64(pad8(format)); v != FormatVersion {
 		return cluster.Errorf(cluster.ReasonBlocked,
-			"data directory %s has format %d, this version reads %d: run the version that wrote it", o.Dir, v, FormatVersion)
+			"data directory %s has format %d, this version reads %d: run the version that wrote it",
+			o.Dir, v, FormatVersion)
 	}
 	if node != string(o.NodeID) {
 		return cluster.Errorf(cluster.ReasonForeignStore,
-			"data directory %s belongs to node %q, not %q: set node_id to %q, or give this node another data_dir", o.Dir, node, o.NodeID, node)
+			"data directory %s belongs to node %q, not %q: set node_id to %q, or give this node another data_dir",
+			o.Dir, node, o.NodeID, node)
 	}
 	db.store = cluster.StoreID(meta[storeKey])
 	db.mu.incarnation = cluster.Incarnation(binary.BigEndian.Uint64(pad8(meta[incarnationKey])))
@@ -268,7 +270,8 @@ func (db *DB) SetClusterID(id cluster.ClusterID) error { return db.put(clusterKe
 // SetRemoved records that the cluster removed this node, so that a restart does not join it again.
 func (db *DB) SetRemoved() error { return db.put(removedKey, []byte{1}) }
 
-// SetOlder records that the directory is an older copy, of which not all partitions were compared with what the cluster knows.
+// SetOlder records that the directory is an older copy, of which not all partitions were compared with what the cluster
+// knows.
 func (db *DB) SetOlder(older bool) error {
 	if older {
 		return db.put(olderKey, []byte{1})
@@ -413,7 +416,8 @@ func (db *DB) SaveView(v *View, self cluster.NodeID) error {
 
 func newCachedView(v *View, self cluster.NodeID) cachedView {
 	return cachedView{
-		Revision: v.Revision, Settings: v.Settings, Assignments: v.Owned(self), Restored: v.Restored, Nodes: slices.Collect(maps.Values(v.Nodes)),
+		Revision: v.Revision, Settings: v.Settings, Assignments: v.Owned(self), Restored: v.Restored,
+		Nodes:  slices.Collect(maps.Values(v.Nodes)),
 		Topics: slices.Collect(maps.Values(v.Topics)), Controllers: slices.Collect(maps.Values(v.Controllers)),
 	}
 }

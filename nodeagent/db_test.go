@@ -82,7 +82,8 @@ func TestC37SecondProcessOnOneDirectoryIsRefused(t *testing.T) {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestC37SecondProcessOnOneDirectoryIsRefused$")
 	cmd.Env = append(os.Environ(), "NARAD_LOCK_DIR="+dir)
 	out, err := cmd.CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "in use by another process") || !strings.Contains(string(out), "another data_dir") {
+	if err == nil || !strings.Contains(string(out), "in use by another process") ||
+		!strings.Contains(string(out), "another data_dir") {
 		t.Fatalf("a second process got %v:\n%s", err, out)
 	}
 }

@@ -25,7 +25,8 @@ type Situation struct {
 	Unknown bool
 	// Nameless is the name of such a topic that belongs to another topic since.
 	Nameless string
-	// Adopted is the move by which an operator, or a restore, asks for the records of a copy that has no marker here; zero for none.
+	// Adopted is the move by which an operator, or a restore, asks for the records of a copy that has no marker here;
+	// zero for none.
 	Adopted cluster.MoveID
 	// Arrived says that the view has an outcome by which this node became the owner.
 	Arrived bool
@@ -50,7 +51,8 @@ const (
 	ActCreate ActionKind = iota + 1
 	// ActOpen serves the active copy at an epoch, or re-stamps an open one.
 	ActOpen
-	// ActReopen asks (linearizable) whether this node still owns a partition whose service has ended by itself, and has it started again.
+	// ActReopen asks (linearizable) whether this node still owns a partition whose service has ended by itself, and has
+	// it started again.
 	ActReopen
 	// ActReport tells the cluster that the partition is open.
 	ActReport
@@ -73,7 +75,8 @@ const (
 )
 
 func (k ActionKind) String() string {
-	return [...]string{"none", "create", "open", "reopen", "report", "close", "retire", "remove", "staging", "unbegun", "aside", "adopt", "problem"}[k]
+	return [...]string{"none", "create", "open", "reopen", "report", "close", "retire", "remove", "staging", "unbegun",
+		"aside", "adopt", "problem"}[k]
 }
 
 // Action is one thing to do about a partition. They are idempotent.
@@ -109,10 +112,13 @@ func (a Action) String() string {
 // is left to the move's two sides: a marked copy to the source, a busy partition to the destination.
 func Decide(s Situation) []Action {
 	if s.Unknown || (s.Assignment != nil && s.Assignment.Unconfirmed) {
-		// Restored controllers don't know who owns it. What is open was never given away and stays so; nothing else happens.
+		// Restored controllers don't know who owns it. What is open was never given away and stays so; nothing else
+		// happens.
 		if s.Nameless != "" && len(s.Copies) > 0 {
-			return []Action{{Kind: ActProblem, Problem: fmt.Sprintf("a copy of a topic %s that is newer than the backup from which the controllers were restored, "+
-				"and its name has been reused: it is kept unchanged and belongs to no topic", s.Nameless)}}
+			return []Action{{Kind: ActProblem,
+				Problem: fmt.Sprintf(
+					"a copy of a topic %s that is newer than the backup from which the controllers were restored, "+
+						"and its name has been reused: it is kept unchanged and belongs to no topic", s.Nameless)}}
 		}
 		return nil
 	}
@@ -199,10 +205,14 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 		return decideMarked(s, active)
 	}
 	if active.Pending != nil {
-		return []Action{{Kind: ActProblem, Problem: fmt.Sprintf("the copy of move %d waits for its flip and no move claims it", active.Pending.MoveID)}}
+		return []Action{
+			{Kind: ActProblem, Problem: fmt.Sprintf("the copy of move %d waits for its flip and no move claims it",
+				active.Pending.MoveID)},
+		}
 	}
 	if s.Service && !s.Synced && !active.Open {
-		// Another node may have the partition by an operator's word, who has restored it there while this host was away.
+		// Another node may have the partition by an operator's word, who has restored it there while this host was
+		// away.
 		return nil
 	}
 	var out []Action
@@ -229,7 +239,8 @@ func missingCopy(service bool) string {
 
 // decideMarked is decideOwned for a copy with an outbound marker. Invariant I7: the source side alone knows
 // when it may accept writes. It is asked to open one that it could not open when it fenced, and refuses
-// for as long as it must. One that was open, and whose service has ended, is opened again whatever the move does: unless it is frozen.
+// for as long as it must. One that was open, and whose service has ended, is opened again whatever the move does:
+// unless it is frozen.
 func decideMarked(s Situation, active *store.Copy) []Action {
 	switch {
 	case active.Ended:
@@ -256,15 +267,19 @@ func decideForeign(s Situation, active *store.Copy) []Action {
 	case slices.Contains(s.Marked, active.Identity):
 		return nil
 	case active.Pending != nil:
-		return []Action{{Kind: ActProblem, Problem: fmt.Sprintf("the copy of move %d waits for its flip and no move claims it", active.Pending.MoveID)}}
+		return []Action{
+			{Kind: ActProblem, Problem: fmt.Sprintf("the copy of move %d waits for its flip and no move claims it",
+				active.Pending.MoveID)},
+		}
 	case s.Service:
 		// Its service may run still, although this process has not opened it.
 		return []Action{{Kind: ActAside, Identity: active.Identity}}
 	case active.Open:
 		return []Action{{Kind: ActClose, Identity: active.Identity}}
 	}
-	return []Action{{Kind: ActProblem, Problem: "a copy of a partition that another node owns, with no record of a move; " +
-		"it is kept until \"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it"}}
+	return []Action{{Kind: ActProblem,
+		Problem: "a copy of a partition that another node owns, with no record of a move; " +
+			"it is kept until \"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it"}}
 }
 
 // MayDropStaging says whether the staging of a move that no one here works on may go, after a
@@ -293,9 +308,9 @@ func MayRemove(v transfer.MoveView) (ok bool, why string) {
 	return true, ""
 }
 
-// MayCreate says whether an empty copy of a partition may be made, by a linearizable read and the owner's epoch for which it was
-// decided. A view that is behind may show a partition as new to this node which was written, moved on and reclaimed since: an empty
-// log in its place would acknowledge records beside the owner (invariant I1).
+// MayCreate says whether an empty copy of a partition may be made, by a linearizable read and the owner's epoch for
+// which it was decided. A view that is behind may show a partition as new to this node which was written, moved on and
+// reclaimed since: an empty log in its place would acknowledge records beside the owner (invariant I1).
 func MayCreate(v transfer.MoveView, self cluster.NodeID, epoch cluster.Epoch) (ok bool, why string) {
 	a := v.Assignment
 	switch {

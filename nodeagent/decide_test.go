@@ -63,43 +63,100 @@ func TestDecide(t *testing.T) {
 		want string
 		gone bool
 	}{
-		{"initial placement", Situation{Assignment: mine(1, false)}, "create identity=7; open epoch=1; report epoch=1", false},
-		{"initial placement, crashed before opening", Situation{Assignment: mine(1, false), Copies: copies(activeCopy(7, false))}, "open epoch=1; report epoch=1", false},
-		{"initial placement, report lost", Situation{Assignment: mine(1, false), Copies: copies(activeCopy(7, true)), OpenEpoch: 1}, "report epoch=1", false},
-		{"served already", Situation{Assignment: mine(3, true), Copies: copies(activeCopy(7, true)), OpenEpoch: 3}, "", false},
-		{"a target was set, receipts stay good", Situation{Assignment: leaving(3, 4), Copies: copies(activeCopy(7, true)), OpenEpoch: 3}, "", false},
-		{"restart with a target set", Situation{Assignment: leaving(3, 4), Copies: copies(activeCopy(7, false))}, "open epoch=3", false},
-		{"lost and won again", Situation{Assignment: mine(4, true), Copies: copies(activeCopy(7, true)), OpenEpoch: 3}, "open epoch=4", false},
-		{"its service has ended", Situation{Assignment: mine(3, true), Copies: copies(endedCopy(7)), OpenEpoch: 3}, "reopen epoch=3", false},
-		{"its service has ended while it is copied away", Situation{Assignment: leaving(3, 4), Marked: ids(7), Copies: copies(endedCopy(7)), OpenEpoch: 3}, "reopen epoch=3", false},
-		{"another node's, whose service has ended here", Situation{Assignment: theirs(5), Copies: copies(endedCopy(7)), OpenEpoch: 4}, "close", false},
+		{"initial placement", Situation{Assignment: mine(1, false)}, "create identity=7; open epoch=1; report epoch=1",
+			false},
+		{"initial placement, crashed before opening", Situation{
+			Assignment: mine(1, false), Copies: copies(activeCopy(7, false)),
+		}, "open epoch=1; report epoch=1", false},
+		{"initial placement, report lost", Situation{
+			Assignment: mine(1, false), Copies: copies(activeCopy(7, true)), OpenEpoch: 1,
+		}, "report epoch=1", false},
+		{"served already", Situation{Assignment: mine(3, true), Copies: copies(activeCopy(7, true)), OpenEpoch: 3}, "",
+			false},
+		{"a target was set, receipts stay good", Situation{
+			Assignment: leaving(3, 4), Copies: copies(activeCopy(7, true)), OpenEpoch: 3,
+		}, "", false},
+		{"restart with a target set", Situation{Assignment: leaving(3, 4), Copies: copies(activeCopy(7, false))},
+			"open epoch=3", false},
+		{"lost and won again", Situation{Assignment: mine(4, true), Copies: copies(activeCopy(7, true)), OpenEpoch: 3},
+			"open epoch=4", false},
+		{"its service has ended", Situation{Assignment: mine(3, true), Copies: copies(endedCopy(7)), OpenEpoch: 3},
+			"reopen epoch=3", false},
+		{"its service has ended while it is copied away", Situation{
+			Assignment: leaving(3, 4), Marked: ids(7), Copies: copies(endedCopy(7)), OpenEpoch: 3,
+		}, "reopen epoch=3", false},
+		{"another node's, whose service has ended here", Situation{
+			Assignment: theirs(5), Copies: copies(endedCopy(7)), OpenEpoch: 4,
+		}, "close", false},
 		{"restart", Situation{Assignment: mine(4, true), Copies: copies(activeCopy(9, false))}, "open epoch=4", false},
 		{"I9 a lost copy is not replaced by an empty one", Situation{Assignment: mine(4, true)}, "problem", false},
-		{"I9 a copy that a move brought and that is gone", Situation{Assignment: mine(4, false), Arrived: true}, "problem", false},
-		{"I7 a marked copy is opened by the source alone", Situation{Assignment: mine(4, true), Marked: ids(7), Copies: copies(activeCopy(7, false))}, "open epoch=4", false},
-		{"I7 a marked, open copy is the source's", Situation{Assignment: leaving(3, 4), Marked: ids(7), Copies: copies(activeCopy(7, true)), OpenEpoch: 2}, "", false},
-		{"a marked copy, opened and not reported", Situation{Assignment: mine(4, false), Marked: ids(7), Copies: copies(activeCopy(7, true))}, "report epoch=4", false},
-		{"the destination is at work", Situation{Assignment: theirs(4), Busy: true, Copies: copies(pendingCopy(9), aside(store.Staged, 9))}, "", false},
-		{"opened by a move, view behind", Situation{Assignment: theirs(4), OpenEpoch: 5, Copies: copies(activeCopy(9, true))}, "", false},
-		{"pending copy without a move", Situation{Assignment: mine(4, true), Copies: copies(pendingCopy(9))}, "problem", false},
-		{"moved away, marked", Situation{Assignment: theirs(5), Marked: ids(7), Copies: copies(activeCopy(7, true))}, "", false},
-		{"another node's, still open here", Situation{Assignment: theirs(5), Copies: copies(activeCopy(7, true)), OpenEpoch: 4}, "close", false},
-		{"a stale copy is not served", Situation{Assignment: theirs(5), Copies: copies(activeCopy(7, false))}, "problem", false},
-		{"a service that was replaced elsewhere, and may run", Situation{Assignment: theirs(5), Service: true, Copies: copies(activeCopy(7, false))}, "aside identity=7", false},
-		{"a replaced service, open", Situation{Assignment: theirs(5), Service: true, Copies: copies(activeCopy(7, true)), OpenEpoch: 4}, "aside identity=7", false},
-		{"a service that moved away, marked", Situation{Assignment: theirs(5), Service: true, Marked: ids(7), Copies: copies(activeCopy(7, true))}, "", false},
-		{"cancelled before it began", Situation{Assignment: mine(4, true), OpenEpoch: 4, Copies: copies(activeCopy(7, true)), Cancelled: []cluster.MoveID{9}}, "unbegun move=9", false},
-		{"what lies aside is not in the way of serving", Situation{Assignment: mine(4, true), Copies: copies(activeCopy(12, false), aside(store.Quarantined, 7), aside(store.Staged, 9))}, "open epoch=4; remove quarantined identity=7; staging identity=9", false},
-		{"restored controllers don't know the topic yet", Situation{Unknown: true, Copies: copies(activeCopy(7, true))}, "", false},
-		{"and never will", Situation{Unknown: true, Nameless: "orders", Copies: copies(activeCopy(7, true))}, "problem", false},
-		{"orphaned staging", Situation{Assignment: theirs(5), Copies: copies(aside(store.Staged, 9))}, "staging identity=9", false},
+		{"I9 a copy that a move brought and that is gone", Situation{Assignment: mine(4, false), Arrived: true},
+			"problem", false},
+		{"I7 a marked copy is opened by the source alone", Situation{
+			Assignment: mine(4, true), Marked: ids(7), Copies: copies(activeCopy(7, false)),
+		}, "open epoch=4", false},
+		{"I7 a marked, open copy is the source's", Situation{
+			Assignment: leaving(3, 4), Marked: ids(7), Copies: copies(activeCopy(7, true)), OpenEpoch: 2,
+		}, "", false},
+		{"a marked copy, opened and not reported", Situation{
+			Assignment: mine(4, false), Marked: ids(7), Copies: copies(activeCopy(7, true)),
+		}, "report epoch=4", false},
+		{"the destination is at work", Situation{
+			Assignment: theirs(4), Busy: true, Copies: copies(pendingCopy(9), aside(store.Staged, 9)),
+		}, "", false},
+		{"opened by a move, view behind", Situation{
+			Assignment: theirs(4), OpenEpoch: 5, Copies: copies(activeCopy(9, true)),
+		}, "", false},
+		{"pending copy without a move", Situation{Assignment: mine(4, true), Copies: copies(pendingCopy(9))},
+			"problem", false},
+		{"moved away, marked", Situation{Assignment: theirs(5), Marked: ids(7), Copies: copies(activeCopy(7, true))},
+			"", false},
+		{"another node's, still open here", Situation{
+			Assignment: theirs(5), Copies: copies(activeCopy(7, true)), OpenEpoch: 4,
+		}, "close", false},
+		{"a stale copy is not served", Situation{Assignment: theirs(5), Copies: copies(activeCopy(7, false))},
+			"problem", false},
+		{"a service that was replaced elsewhere, and may run", Situation{
+			Assignment: theirs(5), Service: true, Copies: copies(activeCopy(7, false)),
+		}, "aside identity=7", false},
+		{"a replaced service, open", Situation{
+			Assignment: theirs(5), Service: true, Copies: copies(activeCopy(7, true)), OpenEpoch: 4,
+		}, "aside identity=7", false},
+		{"a service that moved away, marked", Situation{
+			Assignment: theirs(5), Service: true, Marked: ids(7), Copies: copies(activeCopy(7, true)),
+		}, "", false},
+		{"cancelled before it began", Situation{
+			Assignment: mine(4, true), OpenEpoch: 4, Copies: copies(activeCopy(7, true)),
+			Cancelled: []cluster.MoveID{9},
+		}, "unbegun move=9", false},
+		{"what lies aside is not in the way of serving", Situation{
+			Assignment: mine(4, true), Copies: copies(activeCopy(12, false), aside(store.Quarantined, 7),
+				aside(store.Staged, 9)),
+		}, "open epoch=4; remove quarantined identity=7; staging identity=9", false},
+		{"restored controllers don't know the topic yet", Situation{Unknown: true, Copies: copies(activeCopy(7, true))},
+			"", false},
+		{"and never will", Situation{Unknown: true, Nameless: "orders", Copies: copies(activeCopy(7, true))},
+			"problem", false},
+		{"orphaned staging", Situation{Assignment: theirs(5), Copies: copies(aside(store.Staged, 9))},
+			"staging identity=9", false},
 		{"staging of a deleted topic", Situation{Copies: copies(aside(store.Staged, 9))}, "staging identity=9", true},
 		{"topic deleted", Situation{Copies: copies(activeCopy(7, true))}, "retire identity=7", true},
-		{"topic deleted, set aside", Situation{Copies: copies(aside(store.Quarantined, 7))}, "remove quarantined identity=7", true},
-		{"adopted data outlives its topic", Situation{Copies: copies(store.Copy{Place: store.Quarantined, AdoptedAs: "db/0"})}, "", true},
-		{"quarantine of a move is the reclaimer's", Situation{Assignment: theirs(5), Marked: ids(7), Copies: copies(aside(store.Quarantined, 7))}, "", false},
-		{"returned home and restarted, older copy aside", Situation{Assignment: mine(8, true), Marked: ids(7), Copies: copies(activeCopy(12, false), aside(store.Quarantined, 7))}, "open epoch=8", false},
-		{"returned home, older copy aside", Situation{Assignment: mine(8, true), OpenEpoch: 8, Marked: ids(7), Copies: copies(activeCopy(12, true), aside(store.Quarantined, 7))}, "", false},
+		{"topic deleted, set aside", Situation{Copies: copies(aside(store.Quarantined, 7))},
+			"remove quarantined identity=7", true},
+		{"adopted data outlives its topic", Situation{
+			Copies: copies(store.Copy{Place: store.Quarantined, AdoptedAs: "db/0"}),
+		}, "", true},
+		{"quarantine of a move is the reclaimer's", Situation{
+			Assignment: theirs(5), Marked: ids(7), Copies: copies(aside(store.Quarantined, 7)),
+		}, "", false},
+		{"returned home and restarted, older copy aside", Situation{
+			Assignment: mine(8, true), Marked: ids(7), Copies: copies(activeCopy(12, false),
+				aside(store.Quarantined, 7)),
+		}, "open epoch=8", false},
+		{"returned home, older copy aside", Situation{
+			Assignment: mine(8, true), OpenEpoch: 8, Marked: ids(7), Copies: copies(activeCopy(12, true),
+				aside(store.Quarantined, 7)),
+		}, "", false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -130,12 +187,14 @@ func TestI9NothingButOpeningOnACachedView(t *testing.T) {
 				nil, {activeCopy(7, false)}, {activeCopy(7, true)}, {pendingCopy(9)},
 				{aside(store.Staged, 9)}, {aside(store.Quarantined, 7)},
 			} {
-				s := Situation{Self: "me", Partition: pid(7, 0), Assignment: assignment, Marked: marked, Copies: c, Topic: assignment != nil}
+				s := Situation{Self: "me", Partition: pid(7, 0), Assignment: assignment, Marked: marked, Copies: c,
+					Topic: assignment != nil}
 				for _, a := range Decide(s) {
 					if a.Kind != ActOpen && a.Kind != ActProblem {
 						t.Errorf("%s: %s", describe(s), a)
 					}
-					if a.Kind == ActOpen && (marked != nil || assignment == nil || assignment.Owner != "me" || c[0].Pending != nil) {
+					if a.Kind == ActOpen && (marked != nil || assignment == nil || assignment.Owner != "me" ||
+						c[0].Pending != nil) {
 						t.Errorf("%s: %s", describe(s), a)
 					}
 				}
@@ -144,9 +203,11 @@ func TestI9NothingButOpeningOnACachedView(t *testing.T) {
 	}
 }
 
-// TestI1NoServiceStartsOnACachedView: an operator may have restored it on another host while this one was away. One that runs is left alone.
+// TestI1NoServiceStartsOnACachedView: an operator may have restored it on another host while this one was away. One
+// that runs is left alone.
 func TestI1NoServiceStartsOnACachedView(t *testing.T) {
-	s := Situation{Self: "me", Partition: pid(7, 0), Topic: true, Service: true, Assignment: mine(3, true), Copies: []store.Copy{activeCopy(7, false)}}
+	s := Situation{Self: "me", Partition: pid(7, 0), Topic: true, Service: true, Assignment: mine(3,
+		true), Copies: []store.Copy{activeCopy(7, false)}}
 	if got := render(Decide(s)); got != "" {
 		t.Errorf("not synced: %s", got)
 	}
@@ -192,10 +253,14 @@ func TestI9StagingIsKeptWhileItMayBeTheLastCopy(t *testing.T) {
 	}{
 		{"topic deleted", transfer.MoveView{}, true},
 		{"move current", transfer.MoveView{Assignment: theirs(4), Current: true, Owner: alive}, false},
-		{"ended, owner dead", transfer.MoveView{Assignment: theirs(4), Outcome: &cluster.Outcome{}, Owner: dead}, false},
+		{"ended, owner dead", transfer.MoveView{Assignment: theirs(4), Outcome: &cluster.Outcome{}, Owner: dead},
+			false},
 		{"ended, owner unknown", transfer.MoveView{Assignment: theirs(4), Outcome: &cluster.Outcome{}}, false},
-		{"ended, not opened by its owner", transfer.MoveView{Assignment: unopened, Outcome: &cluster.Outcome{}, Owner: alive}, false},
-		{"ended, served elsewhere", transfer.MoveView{Assignment: theirs(4), Outcome: &cluster.Outcome{}, Owner: alive}, true},
+		{"ended, not opened by its owner", transfer.MoveView{
+			Assignment: unopened, Outcome: &cluster.Outcome{}, Owner: alive,
+		}, false},
+		{"ended, served elsewhere", transfer.MoveView{Assignment: theirs(4), Outcome: &cluster.Outcome{}, Owner: alive},
+			true},
 		{"forgotten, served elsewhere", transfer.MoveView{Assignment: theirs(4), Owner: alive}, true},
 	}
 	for _, tt := range tests {
@@ -214,8 +279,8 @@ func TestC38QuarantineGoesOnlyWithItsTopic(t *testing.T) {
 	}
 }
 
-// An empty copy is made where the cluster says that the partition is new to this node, and nowhere else, whatever a view that is
-// behind says.
+// An empty copy is made where the cluster says that the partition is new to this node, and nowhere else, whatever a
+// view that is behind says.
 func TestI1NoEmptyCopyOnAViewThatIsBehind(t *testing.T) {
 	fresh := mine(4, false)
 	fresh.Fresh = 9
@@ -232,7 +297,8 @@ func TestI1NoEmptyCopyOnAViewThatIsBehind(t *testing.T) {
 		{"opened since", mine(1, true), 1, false},
 		{"the topic is gone", nil, 1, false},
 	} {
-		if got, why := MayCreate(transfer.MoveView{Assignment: tt.now}, "me", tt.epoch); got != tt.want || (why == "") != tt.want {
+		if got, why := MayCreate(transfer.MoveView{Assignment: tt.now}, "me", tt.epoch); got != tt.want ||
+			(why == "") != tt.want {
 			t.Errorf("%s: %t, %q", tt.name, got, why)
 		}
 	}
@@ -249,7 +315,8 @@ func (v endedView) ReadMove(context.Context, cluster.PartitionID, cluster.MoveID
 	return transfer.MoveView{Assignment: v.a}, v.err
 }
 
-// TestI1NoServiceStartsAgainOnAView that may be behind: somebody has stopped it here to restore the partition elsewhere.
+// TestI1NoServiceStartsAgainOnAView that may be behind: somebody has stopped it here to restore the partition
+// elsewhere.
 func TestI1NoServiceStartsAgainOnAView(t *testing.T) {
 	for _, v := range []endedView{{a: theirs(4)}, {}, {err: errors.New("nobody answers")}} {
 		f := &Performer{Self: "me", Control: v} // whatever it opened would be a nil store's

@@ -15,8 +15,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A topic that is deleted while a move of it has begun takes the marker and the copy along, though no freeze and no flip ever
-// tell the source.
+// A topic that is deleted while a move of it has begun takes the marker and the copy along, though no freeze and no
+// flip ever tell the source.
 func TestC38MarkerGoesWithItsTopic(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
@@ -27,7 +27,8 @@ func TestC38MarkerGoesWithItsTopic(t *testing.T) {
 	started, err := c.StartMove(t.Context(), &planev1.StartMoveRequest{Topic: "orders", To: "n2"})
 	must(t, err)
 	_, err = a.source.Begin(t.Context(), &nodev1.BeginRequest{
-		Move: &nodev1.MoveRef{TopicId: uint64(topic.ID), MoveId: started.GetAssignment().GetMoveId()}, Destination: "n2",
+		Move:        &nodev1.MoveRef{TopicId: uint64(topic.ID), MoveId: started.GetAssignment().GetMoveId()},
+		Destination: "n2",
 	})
 	must(t, err)
 	if m := a.source.Marked(); len(m) != 1 {
@@ -43,9 +44,9 @@ func TestC38MarkerGoesWithItsTopic(t *testing.T) {
 	})
 }
 
-// A move that a node takes up from its journal after its topic was deleted ends, though its source was removed and the watch told of no
-// deletion: the snapshot came before the move was taken up, and has nothing of the topic. It is read again when it is taken up, and after
-// some failed attempts; without either it would try for ever.
+// A move that a node takes up from its journal after its topic was deleted ends, though its source was removed and the
+// watch told of no deletion: the snapshot came before the move was taken up, and has nothing of the topic. It is read
+// again when it is taken up, and after some failed attempts; without either it would try for ever.
 func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
@@ -80,7 +81,9 @@ func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
 	})
 
 	var listed atomic.Bool
-	first.options.wrap = func(s *partitionlog.Store) *stores.Stores { return stores.New(unlistedStore{s, &listed}, nil, nil) }
+	first.options.wrap = func(s *partitionlog.Store) *stores.Stores {
+		return stores.New(unlistedStore{s, &listed}, nil, nil)
+	}
 	second := first.restart(t)
 	eventually(t, "the view is there before the move is taken up", func() error {
 		second.mu.Lock()

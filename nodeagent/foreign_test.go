@@ -6,8 +6,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestC37ForeignHostTakesNoMove: a host whose id belongs to another data directory is refused, and before it hears so it begins no
-// move of that id: the copy would be where no node is that may serve it.
+// TestC37ForeignHostTakesNoMove: a host whose id belongs to another data directory is refused, and before it hears so
+// it begins no move of that id: the copy would be where no node is that may serve it.
 func TestC37ForeignHostTakesNoMove(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
@@ -21,7 +21,8 @@ func TestC37ForeignHostTakesNoMove(t *testing.T) {
 		a.mu.Unlock()
 		self.StoreID = k.store
 		a.applyNode(false, now+1, []cluster.Change{{Node: &self}, {Assignment: &cluster.Assignment{
-			Partition: p, Owner: "n2", Target: "n1", MoveID: cluster.MoveID(7 + i), Epoch: cluster.Epoch(7 + i), OwnerEpoch: 1,
+			Partition: p, Owner: "n2", Target: "n1", MoveID: cluster.MoveID(7 + i), Epoch: cluster.Epoch(7 + i),
+			OwnerEpoch: 1,
 		}}})
 		if got := len(a.mover.Progress()); got != k.moves {
 			t.Errorf("as the node with data directory %q it begins %d moves, want %d", k.store, got, k.moves)

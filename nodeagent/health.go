@@ -77,7 +77,8 @@ func (a *Agent) logHealth(before map[health.Cause]bool) map[health.Cause]bool {
 	for _, p := range current.Partitions {
 		if !before[p.Cause] && !causes[p.Cause] {
 			a.log.Warn("partitions are unhealthy", zap.String("cause", string(p.Cause)),
-				zap.Int("count", current.Counts()[p.Cause]), zap.Stringer("first", p.Partition), zap.String("error", p.Detail))
+				zap.Int("count", current.Counts()[p.Cause]), zap.Stringer("first", p.Partition),
+				zap.String("error", p.Detail))
 		}
 		causes[p.Cause] = true
 	}
@@ -159,7 +160,8 @@ func fillHealth(req *planev1.HeartbeatRequest, r health.Report) {
 		} else {
 			req.UnservedCount++
 			if len(req.Unserved) < maxLegacyPartitions {
-				req.Unserved = append(req.Unserved, &planev1.PartitionProblem{Partition: partition, Text: oneLine(p.Detail)})
+				req.Unserved = append(req.Unserved,
+					&planev1.PartitionProblem{Partition: partition, Text: oneLine(p.Detail)})
 			}
 		}
 		if listed < maxReportedPartitions {

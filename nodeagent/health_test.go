@@ -34,7 +34,8 @@ func TestHealthReportIsBoundedAndEncodes(t *testing.T) {
 		t.Errorf("%d unserved, %d opening, %d listed", req.UnservedCount, req.OpeningCount, len(req.Health.Problems))
 	}
 	detail := req.Health.Problems[1].Detail
-	if len(detail) > maxDetailBytes || strings.ContainsAny(detail, "\n\x1b") || !strings.HasSuffix(detail, "port in use") {
+	if len(detail) > maxDetailBytes || strings.ContainsAny(detail, "\n\x1b") ||
+		!strings.HasSuffix(detail, "port in use") {
 		t.Errorf("detail: %q", detail)
 	}
 }

@@ -168,13 +168,17 @@ func TestI7RestartWithoutControlPlaneServesUnmarkedPartitions(t *testing.T) {
 }
 
 // saveMarkerOf lets a move begin at a and loses its destination for good.
-func saveMarkerOf(t *testing.T, a *testAgent, p cluster.PartitionID, c *testController, to cluster.NodeID, dest *testAgent) {
+func saveMarkerOf(
+	t *testing.T, a *testAgent, p cluster.PartitionID, c *testController, to cluster.NodeID, dest *testAgent,
+) {
 	t.Helper()
 	dest.stop()
 	c.move(t, "orders", p.Index, to)
 	eventually(t, "begin", func() error {
 		_, err := a.source.Begin(t.Context(), &nodev1.BeginRequest{
-			Move:        &nodev1.MoveRef{TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(c.assignment(p).MoveID)},
+			Move: &nodev1.MoveRef{
+				TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(c.assignment(p).MoveID),
+			},
 			Destination: string(to),
 		})
 		return err
@@ -210,10 +214,13 @@ func (l *listing) Manifest(p cluster.PartitionID, known []store.File) (store.Man
 func TestOnlyMovesListADirectory(t *testing.T) {
 	c := startController(t)
 	var l *listing
-	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{c.address}, wrap: func(s *partitionlog.Store) *stores.Stores {
-		l = &listing{Store: s}
-		return stores.New(s, map[string]stores.Other{"listing": l}, func(cluster.TopicID) (cluster.Topic, bool) { return cluster.Topic{Store: "listing"}, true })
-	}})
+	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{c.address},
+		wrap: func(s *partitionlog.Store) *stores.Stores {
+			l = &listing{Store: s}
+			return stores.New(s, map[string]stores.Other{"listing": l}, func(cluster.TopicID) (cluster.Topic, bool) {
+				return cluster.Topic{Store: "listing"}, true
+			})
+		}})
 	a.waitReady(t)
 	p := pid(c.createTopic(t, "orders", 1).ID, 0)
 	a.append(t, p, "one")
@@ -266,7 +273,9 @@ func TestC38TopicRecreatedWhileItsOwnerWasDown(t *testing.T) {
 func TestC60DroppedPacketsLeadToAnotherController(t *testing.T) {
 	c := startController(t)
 	one, two := startNetsplit(t, c.address), startNetsplit(t, c.address)
-	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{one.address, two.address}, pinned: true})
+	a := startAgent(t, agentOptions{
+		id: "n1", dir: t.TempDir(), controllers: []string{one.address, two.address}, pinned: true,
+	})
 	a.waitReady(t)
 	for i, split := range []*netsplit{one, two, one} {
 		split.drop(true)

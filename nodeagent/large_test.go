@@ -40,8 +40,11 @@ func TestLargestTopicReachesAgents(t *testing.T) {
 	c.machine.Read(func(r fsm.Reader) { before = r.Revision() })
 	var made *planev1.CreateTopicResponse
 	eventually(t, "create topic", func() (err error) {
-		if err = beat(); err == nil { // who was silent for a while gets nothing; an attempt without an answer may succeed
-			made, err = c.CreateTopic(t.Context(), &planev1.CreateTopicRequest{Name: "wide", Partitions: cluster.MaxPartitions, RequestId: "once"})
+		// who was silent for a while gets nothing; an attempt without an answer may succeed
+		if err = beat(); err == nil {
+			made, err = c.CreateTopic(t.Context(), &planev1.CreateTopicRequest{
+				Name: "wide", Partitions: cluster.MaxPartitions, RequestId: "once",
+			})
 		}
 		return err
 	})
@@ -59,7 +62,8 @@ func TestLargestTopicReachesAgents(t *testing.T) {
 					v.Fold(e.Reset, cluster.Revision(e.Revision), e.Changes)
 					return len(v.Assignments) == 0
 				})
-				if n := len(v.Assignments); err != nil || n != cluster.MaxPartitions || v.Topics[cluster.TopicID(made.GetTopic().GetTopicId())].Name != "wide" {
+				if n := len(v.Assignments); err != nil || n != cluster.MaxPartitions ||
+					v.Topics[cluster.TopicID(made.GetTopic().GetTopicId())].Name != "wide" {
 					t.Fatalf("%d assignments of %+v, %v", n, v.Topics, err)
 				}
 			})

@@ -39,7 +39,8 @@ func controllers(t *testing.T, n int, leads func() string) (addresses []string, 
 	return addresses, asked
 }
 
-// TestLeaderIsCalledDirectly: after one answer that came from the leader through another controller, calls go to the leader.
+// TestLeaderIsCalledDirectly: after one answer that came from the leader through another controller, calls go to the
+// leader.
 func TestLeaderIsCalledDirectly(t *testing.T) {
 	var leader atomic.Value
 	addresses, asked := controllers(t, 3, func() string { return leader.Load().(string) })
@@ -49,7 +50,8 @@ func TestLeaderIsCalledDirectly(t *testing.T) {
 		leader.Store(a)
 		before := asked[i].Load()
 		for range 10 {
-			if _, err := (control{client: c, node: "n1"}).CompleteMove(t.Context(), pid(1, 0), 9, 1, cluster.Nonce{}); err != nil {
+			if _, err := (control{client: c, node: "n1"}).CompleteMove(t.Context(), pid(1, 0), 9, 1,
+				cluster.Nonce{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -65,7 +67,9 @@ func TestUnreachableLeaderIsNotTriedEachTime(t *testing.T) {
 	dead := strings.TrimPrefix(gone.URL, "http://")
 	gone.Close()
 	addresses, asked := controllers(t, 1, func() string { return dead })
-	c := NewClient(ClientOptions{Controllers: append(addresses, dead), CallTimeout: time.Second, DialTimeout: time.Second})
+	c := NewClient(ClientOptions{
+		Controllers: append(addresses, dead), CallTimeout: time.Second, DialTimeout: time.Second,
+	})
 	t.Cleanup(c.Close)
 	failed := 0
 	for range 10 {

@@ -82,7 +82,8 @@ func (a *Agent) trackAdmission(w *watcher) {
 // canDeliver returns an error if the other agents would not take the records that this one accepts.
 func (a *Agent) canDeliver() error {
 	if a.unadmitted.Load() && !a.LeaseValid() {
-		return cluster.Unavailable(cluster.CauseStarting, "node %s is not a member: produce to another agent", a.cfg.NodeID)
+		return cluster.Unavailable(cluster.CauseStarting, "node %s is not a member: produce to another agent",
+			a.cfg.NodeID)
 	}
 	return a.Joined()
 }

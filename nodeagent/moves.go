@@ -14,8 +14,11 @@ type Moves struct {
 	Mover  *transfer.Mover
 }
 
-// News picks what a fold of the view has brought for moves to and from a node with a data directory. It reads the view alone.
-func (m Moves) News(v *View, reset bool, changes []cluster.Change, self cluster.NodeID, id cluster.StoreID) []cluster.Change {
+// News picks what a fold of the view has brought for moves to and from a node with a data directory. It reads the view
+// alone.
+func (m Moves) News(
+	v *View, reset bool, changes []cluster.Change, self cluster.NodeID, id cluster.StoreID,
+) []cluster.Change {
 	me, known := v.Nodes[self]
 	foreign := known && me.StoreID != id // another host has this node's id, as which this one is refused
 	var first, then []cluster.Change     // nodes first: a move that an assignment begins needs its source's address
@@ -27,15 +30,16 @@ func (m Moves) News(v *View, reset bool, changes []cluster.Change, self cluster.
 		switch {
 		case c.Settings != nil, c.Node != nil:
 			first = append(first, c)
-		case c.AssignmentRemoved != nil, c.Assignment != nil && !foreign && !c.Assignment.Unconfirmed: // else what it says of owner and move is a backup's
+		// else what it says of owner and move is a backup's
+		case c.AssignmentRemoved != nil, c.Assignment != nil && !foreign && !c.Assignment.Unconfirmed:
 			then = append(then, c)
 		}
 	}
 	return append(first, then...)
 }
 
-// Absent removes the partitions that a side of a move works on and the view does not have: after a snapshot, and when journaled moves are
-// taken up, since a watch that goes on from the cached view tells of no earlier deletion.
+// Absent removes the partitions that a side of a move works on and the view does not have: after a snapshot, and when
+// journaled moves are taken up, since a watch that goes on from the cached view tells of no earlier deletion.
 func (m Moves) Absent(v *View) (out []cluster.Change) {
 	add := func(p cluster.PartitionID) {
 		if _, there := v.Assignments[p]; !there {
@@ -70,7 +74,9 @@ func (m Moves) Tell(news []cluster.Change) {
 }
 
 // Fence freezes every marked partition. Those that self owns, by a view that is confirmed, are opened for reading.
-func (m Moves) Fence(ctx context.Context, self cluster.NodeID, assignment func(cluster.PartitionID) (cluster.Assignment, bool)) error {
+func (m Moves) Fence(
+	ctx context.Context, self cluster.NodeID, assignment func(cluster.PartitionID) (cluster.Assignment, bool),
+) error {
 	return m.Source.Fence(ctx, func(p cluster.PartitionID) (cluster.Epoch, bool) {
 		a, ok := assignment(p)
 		return a.OwnerEpoch, ok && a.Owner == self && !a.Unconfirmed
@@ -83,7 +89,9 @@ func (m Moves) Situation(s Situation) Situation {
 		s.Marked = append(s.Marked, x.Identity)
 	}
 	// A marker's own side reports its move.
-	s.Cancelled = slices.DeleteFunc(s.Cancelled, func(id cluster.MoveID) bool { return m.Source.Began(s.Partition, id) })
+	s.Cancelled = slices.DeleteFunc(s.Cancelled, func(id cluster.MoveID) bool {
+		return m.Source.Began(s.Partition, id)
+	})
 	if s.Adopted != 0 && m.Source.Began(s.Partition, s.Adopted) {
 		s.Adopted = 0
 	}

@@ -37,7 +37,8 @@ func (r *reconciler) perform(ctx context.Context, k taskKey, actions []Action, c
 	return res
 }
 
-// Performer does what was decided about a partition. It keeps nothing; it is safe for concurrent use. All fields are required.
+// Performer does what was decided about a partition. It keeps nothing; it is safe for concurrent use. All fields are
+// required.
 type Performer struct {
 	Self    cluster.NodeID
 	Store   store.Restoring
@@ -60,7 +61,9 @@ type Performer struct {
 type Confirmed map[store.Identity]time.Time
 
 // Act performs one action. It returns when to look again, and what is in the way.
-func (f *Performer) Act(ctx context.Context, p cluster.PartitionID, act Action, confirmed Confirmed) (time.Duration, string, error) {
+func (f *Performer) Act(
+	ctx context.Context, p cluster.PartitionID, act Action, confirmed Confirmed,
+) (time.Duration, string, error) {
 	switch act.Kind {
 	case ActOpen:
 		err := f.open(p, act.Epoch)
@@ -81,7 +84,8 @@ func (f *Performer) Act(ctx context.Context, p cluster.PartitionID, act Action, 
 	}
 	v, err := f.Control.ReadMove(ctx, p, move)
 	if err != nil && act.Kind == ActReopen {
-		err = fmt.Errorf("its service has exited, and restarts once a controller confirms that this node still owns it: %w", err)
+		err = fmt.Errorf(
+			"its service has exited, and restarts once a controller confirms that this node still owns it: %w", err)
 	}
 	if err != nil {
 		return 0, "", err
@@ -110,7 +114,8 @@ func (f *Performer) Act(ctx context.Context, p cluster.PartitionID, act Action, 
 // create makes an empty copy.
 func (f *Performer) create(p cluster.PartitionID, act Action, v transfer.MoveView) error {
 	if ok, why := MayCreate(v, f.Self, act.Epoch); !ok {
-		return cluster.Errorf(cluster.ReasonStaleEpoch, "not creating a copy of %s: %s; the local view is stale", p, why)
+		return cluster.Errorf(cluster.ReasonStaleEpoch, "not creating a copy of %s: %s; the local view is stale",
+			p, why)
 	}
 	if dir := v.Assignment.Directory; dir != "" {
 		return f.Store.CreateAt(p, act.Identity, dir)
@@ -128,11 +133,13 @@ func (f *Performer) open(p cluster.PartitionID, epoch cluster.Epoch) error {
 	return nil
 }
 
-// reopen has a service started again, if this node still owns it: an operator may have stopped it and restored the partition elsewhere, while this
-// node was cut off and its view stood still.
+// reopen has a service started again, if this node still owns it: an operator may have stopped it and restored the
+// partition elsewhere, while this node was cut off and its view stood still.
 func (f *Performer) reopen(p cluster.PartitionID, epoch cluster.Epoch, v transfer.MoveView) error {
 	if a := v.Assignment; a == nil || a.Owner != f.Self || a.Unconfirmed {
-		return cluster.Errorf(cluster.ReasonStaleEpoch, "the service of %s has exited, and the controllers do not confirm this node as its owner; the local view is stale", p)
+		return cluster.Errorf(cluster.ReasonStaleEpoch,
+			"the service of %s has exited, and the controllers do not confirm this node as its owner; "+
+				"the local view is stale", p)
 	}
 	return f.open(p, epoch)
 }
@@ -141,7 +148,9 @@ func (f *Performer) reopen(p cluster.PartitionID, epoch cluster.Epoch, v transfe
 // waited for a slot.
 func (f *Performer) close(p cluster.PartitionID, id store.Identity) error {
 	open := store.Copy{Partition: p, Place: store.Active, Identity: id, Open: true}
-	still := slices.ContainsFunc(Decide(f.Situation(p, []store.Copy{open})), func(a Action) bool { return a.Kind == ActClose })
+	still := slices.ContainsFunc(Decide(f.Situation(p, []store.Copy{open})), func(a Action) bool {
+		return a.Kind == ActClose
+	})
 	if !still {
 		return nil
 	}
@@ -149,7 +158,9 @@ func (f *Performer) close(p cluster.PartitionID, id store.Identity) error {
 }
 
 // retire sets the copy of a deleted topic aside, unless the view is behind a topic that was just created.
-func (f *Performer) retire(p cluster.PartitionID, id store.Identity, v transfer.MoveView) (time.Duration, string, error) {
+func (f *Performer) retire(
+	p cluster.PartitionID, id store.Identity, v transfer.MoveView,
+) (time.Duration, string, error) {
 	if v.Assignment != nil {
 		return time.Second, "the topic exists on the controllers but not yet in the local view", nil
 	}
@@ -163,7 +174,9 @@ func (f *Performer) retire(p cluster.PartitionID, id store.Identity, v transfer.
 
 // remove deletes a copy that lies aside, after a confirmation that is as old as the grace and another one
 // now (I9).
-func (f *Performer) remove(p cluster.PartitionID, act Action, v transfer.MoveView, confirmed Confirmed) (time.Duration, string, error) {
+func (f *Performer) remove(
+	p cluster.PartitionID, act Action, v transfer.MoveView, confirmed Confirmed,
+) (time.Duration, string, error) {
 	if ok, why := MayRemove(v); !ok {
 		delete(confirmed, act.Identity)
 		return 0, "quarantined copy kept: " + why, nil
@@ -185,9 +198,12 @@ func (f *Performer) remove(p cluster.PartitionID, act Action, v transfer.MoveVie
 }
 
 // dropStaging removes the staging of a move that has ended and that no one here works on.
-func (f *Performer) dropStaging(p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView) (time.Duration, string, error) {
+func (f *Performer) dropStaging(
+	p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView,
+) (time.Duration, string, error) {
 	if ok, why := MayDropStaging(v); !ok {
-		f.Log.Debug("staging kept", zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)), zap.String("why", why))
+		f.Log.Debug("staging kept", zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)),
+			zap.String("why", why))
 		return f.Resync, "", nil // that is no problem of anybody's
 	}
 	if f.Moves.Mover.Busy(p) {
@@ -202,15 +218,20 @@ func (f *Performer) dropStaging(p cluster.PartitionID, move cluster.MoveID, v tr
 
 // unbegun reports a move that was cancelled before it reached this node, its source: nobody else would, and the record
 // would stay.
-func (f *Performer) unbegun(ctx context.Context, p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView) error {
+func (f *Performer) unbegun(
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView,
+) error {
 	if v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeCancelled || f.Moves.Source.Began(p, move) {
 		return nil // the view is behind, or a marker is: whoever holds it reports
 	}
 	return f.Control.ReportReclaimed(ctx, p, move)
 }
 
-// aside makes room for a copy that begins anew here, or stops a service whose partition began anew elsewhere. It destroys nothing.
-func (f *Performer) aside(p cluster.PartitionID, id store.Identity, v transfer.MoveView) (time.Duration, string, error) {
+// aside makes room for a copy that begins anew here, or stops a service whose partition began anew elsewhere. It
+// destroys nothing.
+func (f *Performer) aside(
+	p cluster.PartitionID, id store.Identity, v transfer.MoveView,
+) (time.Duration, string, error) {
 	a := v.Assignment
 	switch {
 	case a == nil, a.Target == f.Self, a.Owner == f.Self && (a.Opened || a.Fresh == 0 || store.Identity(a.Fresh) == id):
@@ -219,13 +240,17 @@ func (f *Performer) aside(p cluster.PartitionID, id store.Identity, v transfer.M
 	if err := f.Store.Quarantine(p, id); err != nil {
 		return 0, "", err
 	}
-	f.Log.Warn("old copy quarantined because its partition was recreated", zap.Stringer("partition", p), zap.Uint64("identity", uint64(id)))
+	f.Log.Warn("old copy quarantined because its partition was recreated", zap.Stringer("partition", p),
+		zap.Uint64("identity", uint64(id)))
 	f.Changed(p)
 	return 0, "", nil
 }
 
-// adopt gives a copy the marker of the move that asks for its records; the salvage that follows is like that after a promotion.
-func (f *Performer) adopt(ctx context.Context, p cluster.PartitionID, act Action, v transfer.MoveView) (time.Duration, string, error) {
+// adopt gives a copy the marker of the move that asks for its records; the salvage that follows is like that after a
+// promotion.
+func (f *Performer) adopt(
+	ctx context.Context, p cluster.PartitionID, act Action, v transfer.MoveView,
+) (time.Duration, string, error) {
 	if v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeForced || v.Outcome.Source != f.Self {
 		return time.Second, "", nil // the view is behind
 	}
@@ -236,8 +261,8 @@ func (f *Performer) adopt(ctx context.Context, p cluster.PartitionID, act Action
 	if err := f.Moves.Source.Adopt(p, act.Move, act.Identity, v.Outcome.Destination); err != nil {
 		return 0, "", err
 	}
-	f.Log.Warn("copy is salvaged into its partition", zap.Stringer("partition", p), zap.Uint64("identity", uint64(act.Identity)),
-		zap.Uint64("move_id", uint64(act.Move)))
+	f.Log.Warn("copy is salvaged into its partition", zap.Stringer("partition", p),
+		zap.Uint64("identity", uint64(act.Identity)), zap.Uint64("move_id", uint64(act.Move)))
 	f.Changed(p)
 	return 0, "", nil
 }

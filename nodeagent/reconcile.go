@@ -155,7 +155,9 @@ func (r *reconciler) epoch(p cluster.PartitionID) cluster.Epoch {
 func (r *reconciler) problemList() []Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.SortedFunc(maps.Values(r.mu.problems), func(a, b Problem) int { return a.Partition.Compare(b.Partition) })
+	return slices.SortedFunc(maps.Values(r.mu.problems), func(a, b Problem) int {
+		return a.Partition.Compare(b.Partition)
+	})
 }
 
 // run reconciles until ctx ends, and waits for its tasks.
@@ -203,9 +205,9 @@ func (r *reconciler) until(now time.Time) time.Duration {
 	return max(0, next.Sub(now), r.nextPass.Sub(now))
 }
 
-// pass queues every partition that is dirty or due, and looks at no other unless all are to be looked at: a source keeps the
-// markers of thousands of moves until their copies may go. It lists the copies first, and leaves four times as long as that
-// took for other work.
+// pass queues every partition that is dirty or due, and looks at no other unless all are to be looked at: a source
+// keeps the markers of thousands of moves until their copies may go. It lists the copies first, and leaves four times
+// as long as that took for other work.
 func (r *reconciler) pass(now time.Time) {
 	r.mu.Lock()
 	look, all := r.mu.dirty, r.mu.all // what to look at, and whether it has changed
@@ -424,7 +426,8 @@ func (r *reconciler) setProblem(k taskKey, text string) {
 	}
 	r.mu.Unlock()
 	if tell {
-		r.a.log.Warn("partition is stuck, retrying", zap.Stringer("partition", k.p), zap.String("problem", text), zap.Time("since", now.Since))
+		r.a.log.Warn("partition is stuck, retrying", zap.Stringer("partition", k.p), zap.String("problem", text),
+			zap.Time("since", now.Since))
 	}
 }
 

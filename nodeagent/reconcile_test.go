@@ -73,7 +73,8 @@ func TestUnopenedPartitionsAreTold(t *testing.T) {
 		want  uint32
 	}{{0, 0}, {ProblemAfter / 2, 0}, {ProblemAfter, 2}} {
 		at := began.Add(c.after)
-		arrived := cluster.PartitionID{Topic: 4, Index: uint32(c.after / time.Second)} // another one each time, as in a drain
+		// another one each time, as in a drain
+		arrived := cluster.PartitionID{Topic: 4, Index: uint32(c.after / time.Second)}
 		m := measured{at: at}
 		for _, p := range []cluster.PartitionID{{Topic: 3, Index: 1}, {Topic: 3, Index: 2}, arrived} {
 			m.down = append(m.down, health.Problem{Partition: p, Cause: health.Opening})

@@ -55,7 +55,9 @@ func TestC41StuckPartitionHoldsUpNoOther(t *testing.T) {
 			c := startController(t)
 			a := startAgent(t, agentOptions{
 				id: "n1", dir: t.TempDir(), controllers: []string{c.address},
-				wrap: func(s *partitionlog.Store) *stores.Stores { return stores.New(stuckStore{s, 3, stuck}, nil, nil) },
+				wrap: func(s *partitionlog.Store) *stores.Stores {
+					return stores.New(stuckStore{s, 3, stuck}, nil, nil)
+				},
 			})
 			a.waitReady(t)
 			topic := c.createTopic(t, "orders", 40)
@@ -69,7 +71,8 @@ func TestC41StuckPartitionHoldsUpNoOther(t *testing.T) {
 			}
 			if name == "failing" {
 				eventually(t, "problem", func() error {
-					if ps := a.Problems(); len(ps) != 1 || ps[0].Name != "orders/3" || !strings.Contains(ps[0].Text, "read-only") {
+					if ps := a.Problems(); len(ps) != 1 || ps[0].Name != "orders/3" ||
+						!strings.Contains(ps[0].Text, "read-only") {
 						return fmt.Errorf("%+v", ps)
 					}
 					return nil

@@ -57,7 +57,9 @@ func (r *reporter) reportedHealthy(p cluster.PartitionID, since time.Time) bool 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.delivered.began.After(since) &&
-		!slices.ContainsFunc(r.mu.delivered.problems, func(problem health.Problem) bool { return problem.Partition == p })
+		!slices.ContainsFunc(r.mu.delivered.problems, func(problem health.Problem) bool {
+			return problem.Partition == p
+		})
 }
 
 func (r *reporter) set(m measured) {
@@ -121,7 +123,9 @@ func sizeChanges(sent, now map[cluster.PartitionID]extent) (out []*planev1.Parti
 		}
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(changed), cluster.PartitionID.Compare) {
-		out = append(out, &planev1.PartitionSize{Partition: wire.PartitionToProto(p), Bytes: uint64(changed[p].bytes), Hwm: uint64(changed[p].hwm)})
+		out = append(out, &planev1.PartitionSize{
+			Partition: wire.PartitionToProto(p), Bytes: uint64(changed[p].bytes), Hwm: uint64(changed[p].hwm),
+		})
 	}
 	return out
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// retries orders tasks by when they are due. An entry counts only while its task has that very time: a task that was queued
-// or forgotten since leaves its entry behind.
+// retries orders tasks by when they are due. An entry counts only while its task has that very time: a task that was
+// queued or forgotten since leaves its entry behind.
 type retries []retry
 
 type retry struct {

@@ -7,8 +7,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Tasks are due in the order of their times, whatever the order in which they failed; one that was queued, forgotten or put
-// off since is not due at its earlier time, and none is due twice.
+// Tasks are due in the order of their times, whatever the order in which they failed; one that was queued, forgotten or
+// put off since is not due at its earlier time, and none is due twice.
 func TestRetriesAreDueOnce(t *testing.T) {
 	r := &reconciler{tasks: map[taskKey]*task{}}
 	now := time.Now()

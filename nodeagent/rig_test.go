@@ -64,7 +64,9 @@ func startController(t *testing.T) *testController {
 	var inner atomic.Pointer[http.Handler]
 	raft := node.Handler()
 	inner.Store(&raft)
-	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*inner.Load()).ServeHTTP(w, r) })}
+	web := &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*inner.Load()).ServeHTTP(w, r) }),
+	}
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = web.Serve(ln) })
 	if c.machine, err = fsm.Open(filepath.Join(dir, "state"), fsm.Options{}); err != nil {
@@ -76,7 +78,9 @@ func startController(t *testing.T) *testController {
 	cfg.Name, cfg.ClusterID = "c1", cluster.ClusterID(backend.ClusterID())
 	cfg.LeaseTTL, cfg.DeadAfter, cfg.SlowTick = testLease, testDeadAfter, 100*time.Millisecond
 	c.Controller = controller.New(cfg, backend, c.machine, zap.NewNop())
-	server, err := api.New(api.Deps{Controller: c.Controller, Backend: backend, Machine: c.machine, KeepAlive: 200 * time.Millisecond})
+	server, err := api.New(api.Deps{
+		Controller: c.Controller, Backend: backend, Machine: c.machine, KeepAlive: 200 * time.Millisecond,
+	})
 	must(t, err)
 	var handler http.Handler = server
 	inner.Store(&handler)
@@ -195,8 +199,8 @@ func newAgent(t *testing.T, o agentOptions) (*testAgent, net.Listener, error) {
 	a := &testAgent{options: o, address: ln.Addr().String(), ended: make(chan error, 1)}
 	log := zaptest.NewLogger(t, zaptest.Level(zap.InfoLevel))
 	a.Agent, err = New(cfg, Deps{Log: log, FS: o.fs, OpenStore: func(lease store.LeaseCheck) (*stores.Stores, error) {
-		a.logs, err = partitionlog.Open(partitionlog.Options{Dir: PartitionsDir(o.dir), Lease: lease, SegmentBytes: 64 << 10,
-			Renumbered: func(p cluster.PartitionID, n uint64) { a.Renumbered(p, n) }})
+		a.logs, err = partitionlog.Open(partitionlog.Options{Dir: PartitionsDir(o.dir), Lease: lease,
+			SegmentBytes: 64 << 10, Renumbered: func(p cluster.PartitionID, n uint64) { a.Renumbered(p, n) }})
 		if err == nil && o.wrap != nil {
 			return o.wrap(a.logs), nil
 		}

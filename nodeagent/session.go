@@ -34,7 +34,8 @@ func (l lease) valid(now time.Time) bool { return now.Before(l.until) }
 
 // ErrRemoved says that the node was decommissioned: the agent has stopped and its data directory may be
 // deleted.
-var ErrRemoved = errors.New("this node was removed from the cluster; to let it join again, start it with an empty data_dir")
+var ErrRemoved = errors.New(
+	"this node was removed from the cluster; to let it join again, start it with an empty data_dir")
 
 // errSuperseded ends a session: the node was declared dead, or another incarnation registered.
 var errSuperseded = errors.New("the incarnation was superseded")
@@ -72,8 +73,8 @@ type sessionHooks struct {
 	orders func([]*planev1.MoveOrder)
 	// access is called with the version of who may do what. It must not block.
 	access func(version uint64)
-	// recorded waits for what the cluster has on record of this data directory before the process registers for the first time, and
-	// returns its incarnation; zero for none.
+	// recorded waits for what the cluster has on record of this data directory before the process registers for the
+	// first time, and returns its incarnation; zero for none.
 	recorded func(ctx context.Context) (cluster.Incarnation, error)
 	// reached is called before registered, with what the leader knows of this node's partitions.
 	reached func([]cluster.PartitionOffset)
@@ -197,7 +198,9 @@ func (s *session) run(ctx context.Context) error {
 			stale++
 			if stale >= maxStaleRegistrations {
 				return cluster.Errorf(cluster.ReasonStaleIncarnation,
-					"the cluster knows later incarnations of node %s than %s has: the directory was restored from an older copy, or a clone of it runs elsewhere; stop the clone, or remove the node and start with an empty data_dir",
+					"the cluster knows later incarnations of node %s than %s has: "+
+						"the directory was restored from an older copy, or a clone of it runs elsewhere; "+
+						"stop the clone, or remove the node and start with an empty data_dir",
 					s.cfg.NodeID, s.cfg.DataDir)
 			}
 		}
@@ -219,7 +222,8 @@ func (s *session) run(ctx context.Context) error {
 
 // catchUp passes over the incarnations that this directory had and does not know of, as on a disk that was set back.
 //
-// Invariant I7: an incarnation is of one process. One that is on record before this process has registered was another's.
+// Invariant I7: an incarnation is of one process. One that is on record before this process has registered was
+// another's.
 func (s *session) catchUp(ctx context.Context) error {
 	recorded, err := s.hooks.recorded(ctx)
 	if inc, _ := s.Incarnation(); err != nil || recorded < inc {
@@ -254,7 +258,8 @@ func (s *session) register(ctx context.Context) error {
 		}
 		s.setProblem("registration: %v", err)
 		s.log.Warn("registration failed, retrying", zap.Error(err))
-		if e := cluster.AsError(err); e != nil && e.RetryAfter > 0 && !backoff.Sleep(ctx, min(e.RetryAfter, 5*time.Second)) {
+		if e := cluster.AsError(err); e != nil && e.RetryAfter > 0 &&
+			!backoff.Sleep(ctx, min(e.RetryAfter, 5*time.Second)) {
 			return ctx.Err()
 		}
 		if !b.Wait(ctx) {
@@ -272,7 +277,8 @@ func (s *session) accept(ctx context.Context, e enrolment, inc cluster.Incarnati
 	switch {
 	case have == e.cluster:
 	case have == "", slices.Contains(e.predecessors, have):
-		// The directory goes with the restored cluster and never back: who is left of the old one can't use it any more.
+		// The directory goes with the restored cluster and never back: who is left of the old one can't use it any
+		// more.
 		if err := s.db.SetClusterID(e.cluster); err != nil {
 			return err
 		}

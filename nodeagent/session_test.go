@@ -56,7 +56,9 @@ func newSessionRig(t *testing.T) *sessionRig {
 	return r
 }
 
-func granted(ttl time.Duration) func(context.Context, time.Duration, *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
+func granted(
+	ttl time.Duration,
+) func(context.Context, time.Duration, *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
 	return func(context.Context, time.Duration, *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
 		return &planev1.HeartbeatResponse{LeaseTtl: durationpb.New(ttl)}, nil
 	}
@@ -85,7 +87,9 @@ func TestI10LeaseCountsFromWhenTheRequestWasSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		answered := 0
-		r.send = func(ctx context.Context, _ time.Duration, _ *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
+		r.send = func(
+			ctx context.Context, _ time.Duration, _ *planev1.HeartbeatRequest,
+		) (*planev1.HeartbeatResponse, error) {
 			if answered > 0 {
 				<-ctx.Done()
 				return nil, ctx.Err()
@@ -118,7 +122,9 @@ func TestI10LeaseEndsWhenNobodyAnswers(t *testing.T) {
 		r := newSessionRig(t)
 		var silent atomic.Bool
 		answer := r.send
-		r.send = func(ctx context.Context, timeout time.Duration, req *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
+		r.send = func(
+			ctx context.Context, timeout time.Duration, req *planev1.HeartbeatRequest,
+		) (*planev1.HeartbeatResponse, error) {
 			if !silent.Load() {
 				return answer(ctx, timeout, req)
 			}
@@ -190,7 +196,9 @@ func TestC74SupersededSessionFencesBeforeItRegisters(t *testing.T) {
 			r.events = append(r.events, "register "+string('0'+rune(inc)))
 			return enrolment{cluster: "c"}, nil
 		}
-		r.send = func(_ context.Context, _ time.Duration, req *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
+		r.send = func(
+			_ context.Context, _ time.Duration, req *planev1.HeartbeatRequest,
+		) (*planev1.HeartbeatResponse, error) {
 			if dead && req.GetIncarnation() == 1 {
 				if len(r.events) > 2 {
 					t.Error("a heartbeat of a dead incarnation")
@@ -246,7 +254,8 @@ func TestC37ForeignStoreStopsTheAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		r.enroll = func(context.Context, cluster.Incarnation) (enrolment, error) {
-			return enrolment{}, cluster.Errorf(cluster.ReasonForeignStore, "known with another store: decommission it first")
+			return enrolment{}, cluster.Errorf(cluster.ReasonForeignStore,
+				"known with another store: decommission it first")
 		}
 		err := r.run(t.Context())
 		wantRefusal(t, err, cluster.ReasonForeignStore, "decommission it first")
@@ -293,7 +302,9 @@ func TestC60AnotherControllerWithinHalfALease(t *testing.T) {
 		var silent atomic.Bool
 		var attempts []time.Duration
 		start := time.Now()
-		r.send = func(_ context.Context, timeout time.Duration, _ *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
+		r.send = func(
+			_ context.Context, timeout time.Duration, _ *planev1.HeartbeatRequest,
+		) (*planev1.HeartbeatResponse, error) {
 			if silent.Load() {
 				attempts = append(attempts, time.Since(start))
 				<-time.After(timeout)

@@ -18,8 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// serveAlone is how long after its start an agent waits for the controllers before it serves what its cached view says. They know whether
-// its disk is the one that it had.
+// serveAlone is how long after its start an agent waits for the controllers before it serves what its cached view says.
+// They know whether its disk is the one that it had.
 const serveAlone = 3 * time.Second
 
 // setBack is what was found of a disk that is older than what the cluster knows. Safe for concurrent use.
@@ -69,8 +69,8 @@ func (b *setBack) report() *planev1.SetBack {
 	return out
 }
 
-// SetBack returns how many partitions began anew since the agent's start because their disk was set back, and how many of their records
-// are known to be missing.
+// SetBack returns how many partitions began anew since the agent's start because their disk was set back, and how many
+// of their records are known to be missing.
 func (a *Agent) SetBack() (partitions int, records uint64) {
 	r := a.setBack.report()
 	return int(r.GetPartitions()), r.GetRecords()
@@ -112,7 +112,8 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 				return 0, cmp.Or(a.db.SetRemoved(), ErrRemoved)
 			}
 			a.session.setProblem("no state of the cluster yet: %v", err)
-			a.log.Warn("cannot get the cluster state from any controller, retrying", zap.Strings("controllers", a.cfg.Controllers), zap.Error(err))
+			a.log.Warn("cannot get the cluster state from any controller, retrying",
+				zap.Strings("controllers", a.cfg.Controllers), zap.Error(err))
 			complain.Reset(10 * time.Second)
 		case <-ctx.Done():
 			return 0, ctx.Err()
@@ -150,8 +151,8 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 // renumberConcurrency overlaps the fsyncs of several logs. The node sends no heartbeat until all are renumbered.
 const renumberConcurrency = 8
 
-// reached compares what is on disk with what the cluster knows of it. On a directory that is known to be an older copy, a partition of which
-// nothing is known counts as set back, too.
+// reached compares what is on disk with what the cluster knows of it. On a directory that is known to be an older copy,
+// a partition of which nothing is known counts as set back, too.
 func (a *Agent) reached(known []cluster.PartitionOffset) {
 	owned, hwms := a.ownedSet(), map[cluster.PartitionID]cluster.Offset{}
 	a.setBack.mu.Lock()

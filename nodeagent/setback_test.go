@@ -16,100 +16,107 @@ import (
 func TestAgentWithoutControllersSaysSo(t *testing.T) {
 	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{"127.0.0.1:1"}})
 	eventually(t, "the reason", func() error {
-		if r := strings.Join(a.Ready(), "; "); !strings.Contains(r, "no controller answers") || !strings.Contains(r, "127.0.0.1:1") {
+		if r := strings.Join(a.Ready(), "; "); !strings.Contains(r, "no controller answers") ||
+			!strings.Contains(r, "127.0.0.1:1") {
 			return errors.New(r)
 		}
 		return nil
 	})
 }
 
-// TestDiskThatWentBackInTime: an image of the agent's directory, taken while it ran or while it was stopped, takes the place of the newer one.
-// No incarnation and no offset is used twice, what is on the image is served, and the cluster says what is missing.
+// TestDiskThatWentBackInTime: an image of the agent's directory, taken while it ran or while it was stopped, takes the
+// place of the newer one. No incarnation and no offset is used twice, what is on the image is served, and the cluster
+// says what is missing.
 func TestDiskThatWentBackInTime(t *testing.T) {
 	for _, running := range []bool{true, false} {
-		t.Run(map[bool]string{true: "image of a running agent", false: "image of a stopped agent"}[running], func(t *testing.T) {
-			c := startController(t)
-			o := agentOptions{id: "n1", dir: filepath.Join(t.TempDir(), "data"), controllers: []string{c.address}}
-			a := startAgent(t, o)
-			a.waitReady(t)
-			o.listen = a.address
-			p := pid(c.createTopic(t, "orders", 1).ID, 0)
-			for k := range 20 {
-				a.append(t, p, fmt.Sprint(k))
-			}
-			image := t.TempDir()
-			if !running {
+		t.Run(map[bool]string{true: "image of a running agent", false: "image of a stopped agent"}[running],
+			func(t *testing.T) {
+				c := startController(t)
+				o := agentOptions{id: "n1", dir: filepath.Join(t.TempDir(), "data"), controllers: []string{c.address}}
+				a := startAgent(t, o)
+				a.waitReady(t)
+				o.listen = a.address
+				p := pid(c.createTopic(t, "orders", 1).ID, 0)
+				for k := range 20 {
+					a.append(t, p, fmt.Sprint(k))
+				}
+				image := t.TempDir()
+				if !running {
+					a.stop()
+				}
+				must(t, os.CopyFS(filepath.Join(image, "data"), os.DirFS(o.dir)))
+				if !running {
+					a = startAgent(t, o)
+					a.waitReady(t)
+				}
+				for k := range 30 {
+					a.append(t, p, fmt.Sprint("late ", k))
+				}
+				eventually(t, "the leader knows the high watermark", func() error {
+					if r := c.Reached("n1"); len(r) != 1 || r[0].Offset != 50 {
+						return fmt.Errorf("it knows %v", r)
+					}
+					return nil
+				})
+				last := c.node("n1").Incarnation
 				a.stop()
-			}
-			must(t, os.CopyFS(filepath.Join(image, "data"), os.DirFS(o.dir)))
-			if !running {
+				must(t, os.RemoveAll(o.dir))
+				must(t, os.Rename(filepath.Join(image, "data"), o.dir))
+
 				a = startAgent(t, o)
 				a.waitReady(t)
-			}
-			for k := range 30 {
-				a.append(t, p, fmt.Sprint("late ", k))
-			}
-			eventually(t, "the leader knows the high watermark", func() error {
-				if r := c.Reached("n1"); len(r) != 1 || r[0].Offset != 50 {
-					return fmt.Errorf("it knows %v", r)
+				if inc, _ := a.Incarnation(); inc <= last || c.node("n1").Incarnation != inc {
+					t.Errorf("incarnation %d after %d; on record is %d", inc, last, c.node("n1").Incarnation)
 				}
-				return nil
-			})
-			last := c.node("n1").Incarnation
-			a.stop()
-			must(t, os.RemoveAll(o.dir))
-			must(t, os.Rename(filepath.Join(image, "data"), o.dir))
-
-			a = startAgent(t, o)
-			a.waitReady(t)
-			if inc, _ := a.Incarnation(); inc <= last || c.node("n1").Incarnation != inc {
-				t.Errorf("incarnation %d after %d; on record is %d", inc, last, c.node("n1").Incarnation)
-			}
-			eventually(t, "the partition is served", func() error { _, err := a.logs.Log(p); return err })
-			if got, err := a.values(p); err != nil || len(got) != 20 {
-				t.Errorf("%d records, %v; the image has 20", len(got), err)
-			}
-			l, err := a.logs.Log(p)
-			must(t, err)
-			if off, err := l.Append(t.Context(), []store.Record{{Value: []byte("new")}}); err != nil || off < 50 {
-				t.Errorf("the next record has offset %d, %v; 50 were given out", off, err)
-			}
-			eventually(t, "the status says what is missing", func() error {
-				s, err := c.GetClusterStatus(t.Context(), nil)
-				reasons := strings.Join(s.GetReasons(), "; ")
-				if !strings.Contains(reasons, "node n1 runs on an older copy of its data directory: 30 records") || !strings.Contains(reasons, "orders/0: 30") {
-					return fmt.Errorf("%s", reasons)
+				eventually(t, "the partition is served", func() error { _, err := a.logs.Log(p); return err })
+				if got, err := a.values(p); err != nil || len(got) != 20 {
+					t.Errorf("%d records, %v; the image has 20", len(got), err)
 				}
-				return err
-			})
-			eventually(t, "one event says so, too", func() error {
-				var list []cluster.Event
-				c.machine.Read(func(r fsm.Reader) {
-					list, _, _ = r.Events(0, 0, func(e cluster.Event) bool { return e.Kind == cluster.EventOlderCopy })
+				l, err := a.logs.Log(p)
+				must(t, err)
+				if off, err := l.Append(t.Context(), []store.Record{{Value: []byte("new")}}); err != nil || off < 50 {
+					t.Errorf("the next record has offset %d, %v; 50 were given out", off, err)
+				}
+				eventually(t, "the status says what is missing", func() error {
+					s, err := c.GetClusterStatus(t.Context(), nil)
+					reasons := strings.Join(s.GetReasons(), "; ")
+					if !strings.Contains(reasons, "node n1 runs on an older copy of its data directory: 30 records") ||
+						!strings.Contains(reasons, "orders/0: 30") {
+						return fmt.Errorf("%s", reasons)
+					}
+					return err
 				})
-				if len(list) != 1 || list[0].Subject != "n1" || !strings.Contains(list[0].Result, "orders/0: 30") {
-					return fmt.Errorf("%+v", list)
+				eventually(t, "one event says so, too", func() error {
+					var list []cluster.Event
+					c.machine.Read(func(r fsm.Reader) {
+						list, _, _ = r.Events(0, 0, func(e cluster.Event) bool {
+							return e.Kind == cluster.EventOlderCopy
+						})
+					})
+					if len(list) != 1 || list[0].Subject != "n1" || !strings.Contains(list[0].Result, "orders/0: 30") {
+						return fmt.Errorf("%+v", list)
+					}
+					return nil
+				})
+				// From here on all is as ever.
+				a.stop()
+				a = startAgent(t, o)
+				a.waitReady(t)
+				eventually(t, "the partition is served again", func() error {
+					if got, err := a.values(p); err != nil || len(got) != 21 {
+						return fmt.Errorf("%d records, %w", len(got), err)
+					}
+					return nil
+				})
+				if n, _ := a.SetBack(); n != 0 {
+					t.Errorf("%d partitions were set back once more", n)
 				}
-				return nil
 			})
-			// From here on all is as ever.
-			a.stop()
-			a = startAgent(t, o)
-			a.waitReady(t)
-			eventually(t, "the partition is served again", func() error {
-				if got, err := a.values(p); err != nil || len(got) != 21 {
-					return fmt.Errorf("%d records, %w", len(got), err)
-				}
-				return nil
-			})
-			if n, _ := a.SetBack(); n != 0 {
-				t.Errorf("%d partitions were set back once more", n)
-			}
-		})
 	}
 }
 
-// TestVerdictOutlivesItsLeader: a leader that never heard the node knows of it what was recorded when it was declared dead.
+// TestVerdictOutlivesItsLeader: a leader that never heard the node knows of it what was recorded when it was declared
+// dead.
 func TestVerdictOutlivesItsLeader(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")

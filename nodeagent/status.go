@@ -182,7 +182,8 @@ func (a *Agent) AcceptsProduce() error {
 		return nil
 	}
 	others := a.otherAgents(3)
-	err := cluster.Errorf(cluster.ReasonBlocked, "node %s is being decommissioned and owns nothing any more: produce to another agent: %s",
+	err := cluster.Errorf(cluster.ReasonBlocked,
+		"node %s is being decommissioned and owns nothing any more: produce to another agent: %s",
 		a.cfg.NodeID, strings.Join(others, ", "))
 	err.Blockers = others
 	return err

@@ -11,13 +11,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// topicRecords are what the disk says of the topics that have partitions here, by id and as they are written. After a restore from an
-// older backup nobody else may know the name of what a copy belongs to, and the cached view may be older than the copy. They are read
-// at the start, and belong to the goroutine that applies the node's watch from then on.
+// topicRecords are what the disk says of the topics that have partitions here, by id and as they are written. After a
+// restore from an older backup nobody else may know the name of what a copy belongs to, and the cached view may be
+// older than the copy. They are read at the start, and belong to the goroutine that applies the node's watch from then
+// on.
 type topicRecords map[cluster.TopicID]string
 
-// describe writes what a revision says of topics that have, or are about to get, partitions here. It comes before the view shows the
-// revision, so that the disk can name what a copy belongs to before the copy is there.
+// describe writes what a revision says of topics that have, or are about to get, partitions here. It comes before the
+// view shows the revision, so that the disk can name what a copy belongs to before the copy is there.
 func (a *Agent) describe(reset bool, rev cluster.Revision, changes []cluster.Change) {
 	a.mu.Lock()
 	var put []cluster.Topic
@@ -27,12 +28,15 @@ func (a *Agent) describe(reset bool, rev cluster.Revision, changes []cluster.Cha
 	}
 	a.mu.Unlock()
 	if err := a.db.saveTopics(a.topics, put, gone); err != nil {
-		a.log.Error("cannot persist topic metadata locally; a restore from an older backup would not recover these topics", zap.Error(err))
+		a.log.Error("cannot persist topic metadata locally; a restore from an older backup would not recover "+
+			"these topics", zap.Error(err))
 	}
 }
 
 // news returns the topics whose records a revision changes, and those that it deletes. Pure.
-func (r topicRecords) news(v *View, self cluster.NodeID, reset bool, changes []cluster.Change) (put []cluster.Topic, gone []cluster.TopicID) {
+func (r topicRecords) news(
+	v *View, self cluster.NodeID, reset bool, changes []cluster.Change,
+) (put []cluster.Topic, gone []cluster.TopicID) {
 	restored := v.Restored
 	told, here := map[cluster.TopicID]cluster.Topic{}, map[cluster.TopicID]bool{}
 	for _, c := range changes {

@@ -27,8 +27,9 @@ func (s namedStore) Create(p cluster.PartitionID, id store.Identity) error {
 	return s.Store.Create(p, id)
 }
 
-// TestKilledAgentKnowsTheTopicsOfItsCopies: the cached view is written now and then, and not synced. An agent that was killed soon after a topic was
-// made has records of it and an older view, and can still tell restored controllers what they belong to.
+// TestKilledAgentKnowsTheTopicsOfItsCopies: the cached view is written now and then, and not synced. An agent that was
+// killed soon after a topic was made has records of it and an older view, and can still tell restored controllers what
+// they belong to.
 func TestKilledAgentKnowsTheTopicsOfItsCopies(t *testing.T) {
 	c := startController(t)
 	o := agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{c.address}}
@@ -53,7 +54,8 @@ func TestKilledAgentKnowsTheTopicsOfItsCopies(t *testing.T) {
 	must(t, a.boot(t.Context()))
 	claims, topics, err := a.claims()
 	must(t, err)
-	if len(claims) != 1 || len(topics) != 1 || topics[0].GetTopicId() != uint64(later.ID) || topics[0].GetName() != "later" || topics[0].GetPartitions() != 1 {
+	if len(claims) != 1 || len(topics) != 1 || topics[0].GetTopicId() != uint64(later.ID) ||
+		topics[0].GetName() != "later" || topics[0].GetPartitions() != 1 {
 		t.Errorf("claims %v of topics %v: want one of topic later, %d", claims, topics, later.ID)
 	}
 	if len(a.topics) != 1 {
@@ -69,8 +71,8 @@ func cacheView(t *testing.T, dir string, v *View) {
 	must(t, db.SaveView(v, "n1"))
 }
 
-// TestTopicRecords: a topic is on record when a partition of it is here or on its way, as it is now, until it is deleted. One that
-// restored controllers can't know is not deleted.
+// TestTopicRecords: a topic is on record when a partition of it is here or on its way, as it is now, until it is
+// deleted. One that restored controllers can't know is not deleted.
 func TestTopicRecords(t *testing.T) {
 	topic := func(id cluster.TopicID, name string) cluster.Change {
 		return cluster.Change{Topic: &cluster.Topic{ID: id, Name: name}}
@@ -88,12 +90,15 @@ func TestTopicRecords(t *testing.T) {
 		changes []cluster.Change
 		want    string
 	}{
-		{"a snapshot", true, []cluster.Change{topic(1, "mine"), at(1, "n1", ""), topic(2, "theirs"), at(2, "n2", "")}, "mine"},
+		{"a snapshot", true, []cluster.Change{topic(1, "mine"), at(1, "n1", ""), topic(2, "theirs"), at(2, "n2", "")},
+			"mine"},
 		{"a move to here", false, []cluster.Change{at(2, "n2", "n1")}, "mine theirs"},
 		{"a change", false, []cluster.Change{topic(2, "renamed"), topic(3, "other")}, "mine renamed"},
 		{"a new topic", false, []cluster.Change{topic(4, "late"), at(4, "n1", "")}, "mine renamed late"},
 		{"a deletion", false, []cluster.Change{{TopicRemoved: 1}}, "renamed late"},
-		{"a snapshot of restored controllers", true, []cluster.Change{{Restored: &cluster.Restored{From: 3, Base: 1000}}}, "late"},
+		{"a snapshot of restored controllers", true, []cluster.Change{
+			{Restored: &cluster.Restored{From: 3, Base: 1000}},
+		}, "late"},
 	} {
 		rev := cluster.Revision(i + 1)
 		a.describe(step.reset, rev, step.changes)

@@ -52,8 +52,8 @@ func (v *View) Fold(reset bool, rev cluster.Revision, changes []cluster.Change) 
 	return true
 }
 
-// keepUnknown keeps the topics that the controllers, restored from an older backup, can't know: this node may hold all that
-// is left of them.
+// keepUnknown keeps the topics that the controllers, restored from an older backup, can't know: this node may hold all
+// that is left of them.
 func (v *View) keepUnknown(topics map[cluster.TopicID]cluster.Topic) {
 	for id, topic := range topics {
 		if _, ok := v.Topics[id]; !ok && v.Restored.Unknown(cluster.Revision(id)) {
@@ -121,8 +121,8 @@ func (v *View) Arrived(p cluster.PartitionID, node cluster.NodeID) bool {
 	return false
 }
 
-// Adopted returns the latest forced outcome of p with node as source; zero when there is none. Without a marker here it is
-// an operator's: the node is to put the records of its copy into the topic again.
+// Adopted returns the latest forced outcome of p with node as source; zero when there is none. Without a marker here it
+// is an operator's: the node is to put the records of its copy into the topic again.
 func (v *View) Adopted(p cluster.PartitionID, node cluster.NodeID) cluster.MoveID {
 	var latest cluster.MoveID
 	for _, o := range v.Outcomes[p] {
@@ -148,7 +148,8 @@ func (v *View) Cancelled(p cluster.PartitionID, node cluster.NodeID) []cluster.M
 // Situation is what the view says of a partition to a node.
 func (v *View) Situation(self cluster.NodeID, p cluster.PartitionID) Situation {
 	s := Situation{
-		Self: self, Partition: p, Adopted: v.Adopted(p, self), Arrived: v.Arrived(p, self), Cancelled: v.Cancelled(p, self),
+		Self: self, Partition: p, Adopted: v.Adopted(p, self), Arrived: v.Arrived(p, self),
+		Cancelled: v.Cancelled(p, self),
 	}
 	if a, ok := v.Assignments[p]; ok {
 		s.Assignment = &a

@@ -91,7 +91,8 @@ func TestViewNeverGoesBack(t *testing.T) {
 	if v.Fold(true, 9, nil) || len(v.Assignments) != 1 || v.Revision != 10 {
 		t.Fatalf("a lagging controller's snapshot was taken: %v", v)
 	}
-	if v.Fold(false, 10, []cluster.Change{{AssignmentRemoved: &cluster.PartitionID{Topic: 7}}}); len(v.Assignments) != 1 {
+	if v.Fold(false, 10,
+		[]cluster.Change{{AssignmentRemoved: &cluster.PartitionID{Topic: 7}}}); len(v.Assignments) != 1 {
 		t.Fatal("a revision was folded twice")
 	}
 }
@@ -136,7 +137,8 @@ func TestReportedSizesConverge(t *testing.T) {
 			now = map[cluster.PartitionID]extent{}
 			for range rapid.IntRange(0, 4).Draw(t, "partitions") {
 				now[pid(1, rapid.Uint32Range(0, 3).Draw(t, "index"))] = extent{
-					cluster.Bytes(rapid.Uint64Range(0, 2).Draw(t, "bytes")), cluster.Offset(rapid.Uint64Range(0, 2).Draw(t, "hwm")),
+					cluster.Bytes(rapid.Uint64Range(0, 2).Draw(t, "bytes")),
+					cluster.Offset(rapid.Uint64Range(0, 2).Draw(t, "hwm")),
 				}
 			}
 			r.set(measured{at: time.Unix(1, 0), sizes: now})
@@ -150,7 +152,8 @@ func TestReportedSizesConverge(t *testing.T) {
 				clear(leader)
 			}
 			for _, s := range req.GetSizes() {
-				leader[pid(1, s.GetPartition().GetIndex())] = extent{cluster.Bytes(s.GetBytes()), cluster.Offset(s.GetHwm())}
+				leader[pid(1, s.GetPartition().GetIndex())] = extent{cluster.Bytes(s.GetBytes()),
+					cluster.Offset(s.GetHwm())}
 			}
 			r.accepted(req)
 			maps.DeleteFunc(leader, func(_ cluster.PartitionID, e extent) bool { return e.bytes == 0 })

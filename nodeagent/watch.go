@@ -25,13 +25,15 @@ type opener func(ctx context.Context, at *connect.Client, after uint64) (failove
 // nodeWatch is about what concerns one node.
 func nodeWatch(id cluster.NodeID) opener {
 	return func(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error) {
-		return failover.StreamOf(planev1connect.NewNodeServiceClient(at).WatchNode(ctx, &planev1.WatchNodeRequest{NodeId: string(id), AfterRevision: after}))
+		return failover.StreamOf(planev1connect.NewNodeServiceClient(at).WatchNode(ctx,
+			&planev1.WatchNodeRequest{NodeId: string(id), AfterRevision: after}))
 	}
 }
 
 // routesWatch is about where all partitions are.
 func routesWatch(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error) {
-	return failover.StreamOf(planev1connect.NewNodeServiceClient(at).WatchRoutes(ctx, &planev1.WatchRoutesRequest{AfterRevision: after}))
+	return failover.StreamOf(planev1connect.NewNodeServiceClient(at).WatchRoutes(ctx,
+		&planev1.WatchRoutesRequest{AfterRevision: after}))
 }
 
 // watcher tells a folder what a watch brings.
@@ -43,7 +45,9 @@ type watcher struct {
 
 func (c *Client) watch(open opener, apply folder, idle time.Duration, log *zap.Logger) *watcher {
 	w := &watcher{apply: apply}
-	w.Watch = failover.Watch[cluster.Change]{Pool: c.pool, Conns: c.conns, Open: open, Convert: wire.ChangesFromProto, Idle: idle}
+	w.Watch = failover.Watch[cluster.Change]{
+		Pool: c.pool, Conns: c.conns, Open: open, Convert: wire.ChangesFromProto, Idle: idle,
+	}
 	w.Failed = func(err error) {
 		w.failed.Store(&err)
 		if failover.DetailOf(err).GetReason() == planev1.ErrorReason_ERROR_REASON_REVISION_COMPACTED {

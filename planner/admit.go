@@ -200,8 +200,8 @@ func (a *round) cancel(i int32) {
 
 func (a *round) cancellation(i int32) Move {
 	return Move{
-		Partition: a.id(i), From: a.name(a.owner[i]), OldTarget: a.name(a.target[i]), Epoch: a.epoch[i], Bytes: a.bytes[i],
-		Reason: "cancel: target " + a.plight(a.target[i]),
+		Partition: a.id(i), From: a.name(a.owner[i]), OldTarget: a.name(a.target[i]), Epoch: a.epoch[i],
+		Bytes: a.bytes[i], Reason: "cancel: target " + a.plight(a.target[i]),
 	}
 }
 

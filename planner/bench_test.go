@@ -119,7 +119,8 @@ func BenchmarkBoard(b *testing.B) {
 				event(b, func(on bool) {
 					nodes := slices.Clone(v.Nodes)
 					if on {
-						nodes = append(nodes, Node{ID: "b", Alive: true, Zone: "zone-1", DiskTotal: 8 << 40, DiskFree: 8 << 40})
+						nodes = append(nodes,
+							Node{ID: "b", Alive: true, Zone: "zone-1", DiskTotal: 8 << 40, DiskFree: 8 << 40})
 					}
 					board.SetNodes(nodes)
 				})
@@ -132,11 +133,15 @@ func BenchmarkBoard(b *testing.B) {
 				for b.Loop() {
 					r := board.Plan(lim)
 					for _, m := range r.Moves {
-						board.Set(Partition{ID: m.Partition, Owner: m.From, Target: m.To, Epoch: m.Epoch + 1, Parent: parentOf(m.Partition), Bytes: m.Bytes})
+						board.Set(Partition{ID: m.Partition, Owner: m.From, Target: m.To, Epoch: m.Epoch +
+							1, Parent: parentOf(m.Partition), Bytes: m.Bytes})
 					}
 					flight = append(flight, r.Moves...)
 					if m := flight[0]; len(flight) > 1 || r.Waiting > 0 {
-						board.Set(Partition{ID: m.Partition, Owner: m.To, Epoch: m.Epoch + 2, Parent: parentOf(m.Partition), Bytes: m.Bytes})
+						board.Set(Partition{
+							ID: m.Partition, Owner: m.To, Epoch: m.Epoch + 2, Parent: parentOf(m.Partition),
+							Bytes: m.Bytes,
+						})
 						flight = flight[1:]
 						continue
 					}

@@ -46,8 +46,9 @@ func (b *Board) View() View {
 	for _, t := range b.topics {
 		for i := t.begin; i < t.end; i++ {
 			p := Partition{
-				ID: cluster.PartitionID{Topic: t.id, Index: b.index[i]}, Owner: b.name(b.owner[i]), Target: b.name(b.target[i]),
-				Epoch: b.epoch[i], Parent: t.parentID, Store: b.pool.store, Require: b.pool.require, Bytes: b.bytes[i],
+				ID: cluster.PartitionID{Topic: t.id, Index: b.index[i]}, Owner: b.name(b.owner[i]),
+				Target: b.name(b.target[i]),
+				Epoch:  b.epoch[i], Parent: t.parentID, Store: b.pool.store, Require: b.pool.require, Bytes: b.bytes[i],
 				Stuck: b.marks[i]&stuck != 0, Cooling: b.marks[i]&cooling != 0, Follows: t.follows,
 				Pinned: b.marks[i]&pinned != 0, BalanceOff: b.marks[i]&balanceOff != 0, Held: b.marks[i]&held != 0,
 			}

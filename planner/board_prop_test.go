@@ -27,7 +27,8 @@ func TestBoardPlansLikeItsView(t *testing.T) {
 			}
 			got, want := b.Plan(lim), Plan(w.View, lim)
 			if g, n := tally(got), tally(want); g != n {
-				t.Fatalf("the board plans %s, its view %s:\n%s%s%s", g, n, w.show(), formatResult(got), formatResult(want))
+				t.Fatalf("the board plans %s, its view %s:\n%s%s%s",
+					g, n, w.show(), formatResult(got), formatResult(want))
 			}
 			carryOut(t, w, b, lim, got)
 		}
@@ -66,7 +67,8 @@ func tally(r Result) string {
 			cancels++
 		}
 	}
-	return fmt.Sprintf("%d cancelled, %d moved or to be moved, %d held, %d blocked", cancels, len(r.Moves)-cancels+r.Waiting, r.OnHold, len(r.Blocked))
+	return fmt.Sprintf("%d cancelled, %d moved or to be moved, %d held, %d blocked",
+		cancels, len(r.Moves)-cancels+r.Waiting, r.OnHold, len(r.Blocked))
 }
 
 // carryOut checks a plan and sets its targets in both.

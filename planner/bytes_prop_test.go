@@ -71,11 +71,12 @@ func uneven(fills map[cluster.NodeID]fill, percent int64) bool {
 	return false
 }
 
-// TestBytesPlanImproves: a plan that empties no node lowers the list of fills, the fullest first. So planning again ends, and nothing
-// moves in circles.
+// TestBytesPlanImproves: a plan that empties no node lowers the list of fills, the fullest first. So planning again
+// ends, and nothing moves in circles.
 func TestBytesPlanImproves(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := drawLargeWorld(t, options{disks: true, dead: true, settling: true, weights: true, cooling: true, inFlight: true})
+		w := drawLargeWorld(t,
+			options{disks: true, dead: true, settling: true, weights: true, cooling: true, inFlight: true})
 		lim := Limits{ByBytes: true}
 		before := sorted(w.fills())
 		wasUneven := uneven(w.fills(), unevenPercent)
@@ -93,7 +94,8 @@ func TestBytesPlanImproves(t *testing.T) {
 	})
 }
 
-// TestBytesEndEvenOrAsEvenAsCanBe: when all moves have ended nodes are near their shares, or no single move makes them so.
+// TestBytesEndEvenOrAsEvenAsCanBe: when all moves have ended nodes are near their shares, or no single move makes them
+// so.
 func TestBytesEndEvenOrAsEvenAsCanBe(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawLargeWorld(t, options{draining: true, weights: true, inFlight: true})

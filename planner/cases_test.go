@@ -111,7 +111,8 @@ func TestC39NoReceivers(t *testing.T) {
 		if len(r.Moves) > 0 {
 			t.Fatalf("moves without receivers: %s", formatResult(r))
 		}
-		if _, err := Place(w.View, Limits{}, Request{Count: 1}); !errors.Is(err, &cluster.Error{Reason: cluster.ReasonBlocked}) {
+		if _, err := Place(w.View, Limits{}, Request{Count: 1}); !errors.Is(err,
+			&cluster.Error{Reason: cluster.ReasonBlocked}) {
 			t.Fatalf("placed without receivers: %v", err)
 		}
 	})
@@ -146,7 +147,8 @@ func TestC42NeverAboveTheHighMark(t *testing.T) {
 			for _, n := range w.Nodes {
 				used := n.DiskTotal - n.DiskFree
 				if received[n.ID] && used*100 > n.DiskTotal*cluster.Bytes(lim.HighDiskPercent) {
-					t.Fatalf("%s received partitions and is at %d of %d, the mark is %d%%", n.ID, used, n.DiskTotal, lim.HighDiskPercent)
+					t.Fatalf("%s received partitions and is at %d of %d, the mark is %d%%",
+						n.ID, used, n.DiskTotal, lim.HighDiskPercent)
 				}
 			}
 		})

@@ -80,7 +80,8 @@ func (s *state) desire() {
 	}
 	attempt(false)
 	if blocked := s.leaving; blocked > 0 && blocked*len(s.recv) <= packBudget {
-		// Something could not leave for lack of room: large ones first, each where it leaves the least room, may fit better.
+		// Something could not leave for lack of room: large ones first, each where it leaves the least room, may fit
+		// better.
 		s.rewind()
 		if attempt(true); s.leaving >= blocked {
 			s.rewind()
@@ -213,8 +214,8 @@ func (s *state) ceiling(t *topic, to sink) part {
 	return part{}
 }
 
-// isIdle reports whether no partition of topic t comes into question for a stage, as far as can be told without looking at
-// all. Nodes above their share receive nothing, so that what they have of a topic only gets less.
+// isIdle reports whether no partition of topic t comes into question for a stage, as far as can be told without looking
+// at all. Nodes above their share receive nothing, so that what they have of a topic only gets less.
 func (s *state) isIdle(t *topic, st stage) bool {
 	return st.from == aboveCeil && t.most > 0 && int64(t.most-1)*s.weighs < int64(t.counted)*s.lightest ||
 		st.from >= aboveCeil && st.to == belowFloor && int64(t.counted)*s.heaviest < s.weighs

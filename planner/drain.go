@@ -28,8 +28,9 @@ type Destination struct {
 	Room      cluster.Bytes
 }
 
-// Drain plans as if the nodes ids were draining, without limits on concurrency, without pause and hold. [Foresee] does it; this
-// picks what is about those nodes. The error is nil or a *cluster.Error with ReasonNotFound for an unknown node.
+// Drain plans as if the nodes ids were draining, without limits on concurrency, without pause and hold. [Foresee] does
+// it; this picks what is about those nodes. The error is nil or a *cluster.Error with ReasonNotFound for an unknown
+// node.
 func Drain(v View, lim Limits, ids []cluster.NodeID) (DrainPlan, error) {
 	lim.MaxInFlight, lim.MaxPerNode, lim.Paused, lim.HoldRebalancing = 0, 0, false, false
 	f, err := Foresee(v, lim, WhatIf{Drain: ids})

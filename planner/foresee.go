@@ -51,9 +51,11 @@ func (a *round) limit(i int32) string {
 	case !has && all > 0 && a.slots.all >= all:
 		return fmt.Sprintf("%d moves are in flight (max_in_flight_moves=%d)", a.slots.all, all)
 	case !has && per > 0 && a.slots.src[from] >= per:
-		return fmt.Sprintf("%s is the source of %d moves (max_moves_per_node=%d)", a.name(from), a.slots.src[from], a.lim.MaxPerNode)
+		return fmt.Sprintf("%s is the source of %d moves (max_moves_per_node=%d)",
+			a.name(from), a.slots.src[from], a.lim.MaxPerNode)
 	}
-	return fmt.Sprintf("%s is the destination of %d moves (max_moves_per_node=%d)", a.name(to), a.slots.dst[to], a.lim.MaxPerNode)
+	return fmt.Sprintf("%s is the destination of %d moves (max_moves_per_node=%d)",
+		a.name(to), a.slots.dst[to], a.lim.MaxPerNode)
 }
 
 // WhatIf changes the view before it is planned. The zero value changes nothing.
@@ -142,7 +144,8 @@ func (f Foresight) size() (sum cluster.Bytes) {
 	return sum
 }
 
-// About returns the part that is about some nodes: what would leave them, or be turned away from them, and what can't. Nodes stays whole.
+// About returns the part that is about some nodes: what would leave them, or be turned away from them, and what can't.
+// Nodes stays whole.
 func (f Foresight) About(ids []cluster.NodeID) Foresight {
 	about := func(owner, target cluster.NodeID) bool {
 		return slices.Contains(ids, owner) || slices.Contains(ids, target)
@@ -381,8 +384,9 @@ func (s *state) whyStays(i int32) (Placement, string) {
 		return Settled, fmt.Sprintf("%s holds %d and its share is %d, but other partitions were chosen to move",
 			owner, s.start.cnt[o], s.cnt[o])
 	}
-	return Settled, fmt.Sprintf("no move is needed: %s holds %d and its share is %d of %d partitions on %d eligible nodes",
-		owner, s.start.cnt[o], s.cnt[o], s.total, len(s.recv))
+	return Settled,
+		fmt.Sprintf("no move is needed: %s holds %d and its share is %d of %d partitions on %d eligible nodes",
+			owner, s.start.cnt[o], s.cnt[o], s.total, len(s.recv))
 }
 
 // whyInactive explains why a live node takes no part in balancing.

@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestIdleTopicsHaveNothing: a topic that a stage passes over has nothing for it: no node above its share has as much of the
-// topic as the stage takes from, or no receiver as little as it gives to.
+// TestIdleTopicsHaveNothing: a topic that a stage passes over has nothing for it: no node above its share has as much
+// of the topic as the stage takes from, or no receiver as little as it gives to.
 func TestIdleTopicsHaveNothing(t *testing.T) {
 	passed := 0
 	check := func(t *rapid.T) {
@@ -32,8 +32,12 @@ func TestIdleTopicsHaveNothing(t *testing.T) {
 				if topic := &s.topics[ti]; s.isIdle(topic, st) {
 					passed++
 					s.enter(topic)
-					takes := slices.ContainsFunc(s.recv, func(n int32) bool { return s.excess[n] > 0 && s.isAbove(n, topic, st.from) })
-					gives := slices.ContainsFunc(s.recv, func(n int32) bool { return s.isBelow(n, s.ceiling(topic, st.to)) })
+					takes := slices.ContainsFunc(s.recv, func(n int32) bool {
+						return s.excess[n] > 0 && s.isAbove(n, topic, st.from)
+					})
+					gives := slices.ContainsFunc(s.recv, func(n int32) bool {
+						return s.isBelow(n, s.ceiling(topic, st.to))
+					})
 					s.leave(topic)
 					if takes && gives {
 						t.Fatalf("%+v passes over topic %d:\n%s", st, topic.id, w.show())

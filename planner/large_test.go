@@ -73,7 +73,9 @@ func TestLargeDrain(t *testing.T) {
 func TestLimitsOfSettings(t *testing.T) {
 	s := cluster.DefaultSettings()
 	s.RebalancePaused = true
-	if got, want := LimitsOf(s), (Limits{MaxInFlight: 8, MaxPerNode: 4, HighDiskPercent: 90, Paused: true}); got != want {
+	if got, want := LimitsOf(s), (Limits{
+		MaxInFlight: 8, MaxPerNode: 4, HighDiskPercent: 90, Paused: true,
+	}); got != want {
 		t.Fatalf("LimitsOf(%+v) = %+v, want %+v", s, got, want)
 	}
 }

@@ -97,7 +97,8 @@ func (h *byFill) Pop() any {
 	return last
 }
 
-// levelOut makes a plan when bytes are balanced: it places what leaves draining nodes and then evens out what nodes hold.
+// levelOut makes a plan when bytes are balanced: it places what leaves draining nodes and then evens out what nodes
+// hold.
 func (s *state) levelOut(pack bool) {
 	s.openAll()
 	if pack {
@@ -228,7 +229,8 @@ func (s *state) worth(from int32, empty *byFill, first []int, mine []int32) bool
 	return sum >= much/worthShare
 }
 
-// better reports whether partition i leaves node to less full than from was. Rounding to KiB may be off by one on each side.
+// better reports whether partition i leaves node to less full than from was. Rounding to KiB may be off by one on each
+// side.
 func (s *state) better(i, from, to int32) bool {
 	return (s.held(to)+s.heft(i)+2)*s.weight[from] < s.held(from)*s.weight[to]
 }
@@ -267,8 +269,8 @@ func (h *byFill) first(n int) []int {
 	return out
 }
 
-// fitting chooses a partition of from for node to, as an index in mine, or -1: one that is not beside a related partition there, if
-// one of those looked at is such.
+// fitting chooses a partition of from for node to, as an index in mine, or -1: one that is not beside a related
+// partition there, if one of those looked at is such.
 func (s *state) fitting(from, to int32, mine []int32) int {
 	hf, ht, wf, wt := s.held(from), s.held(to), s.weight[from], s.weight[to]
 	ideal := (hf*wt - ht*wf) / (wf + wt)

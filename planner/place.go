@@ -88,7 +88,8 @@ func (s *state) countOtherPool(other *Board) {
 const maxBlockers = 20
 
 func (s *state) noReceivers() *cluster.Error {
-	err := cluster.Errorf(cluster.ReasonBlocked, "%s: none of %d nodes may receive partitions", BlockedNoReceivers, s.members)
+	err := cluster.Errorf(cluster.ReasonBlocked, "%s: none of %d nodes may receive partitions",
+		BlockedNoReceivers, s.members)
 	for i := range s.nodes[:s.members] {
 		if i == maxBlockers {
 			err.Blockers = append(err.Blockers, fmt.Sprintf("and %d more nodes", s.members-i))

@@ -17,7 +17,9 @@ type options struct {
 	disks, inFlight, draining, dead, settling, weights, cooling bool
 }
 
-var anything = options{disks: true, inFlight: true, draining: true, dead: true, settling: true, weights: true, cooling: true}
+var anything = options{
+	disks: true, inFlight: true, draining: true, dead: true, settling: true, weights: true, cooling: true,
+}
 
 func drawWorld(t *rapid.T, o options) *world {
 	w := &world{}
@@ -108,8 +110,8 @@ func (w *world) receivers() []cluster.NodeID {
 
 // leastMoves is the smallest number of moves after which T movable partitions over receivers are floor or ceil of
 // their quota each (T times their part of all weight), by a formula that knows nothing of the planner: what drains, and
-// what is above floor, less one for each of the ceil slots that a node above its floor may keep. That many more partitions count as
-// placed where they need no move.
+// what is above floor, less one for each of the ceil slots that a node above its floor may keep. That many more
+// partitions count as placed where they need no move.
 func (w *world) leastMoves(more int) int {
 	recv := w.receivers()
 	if len(recv) == 0 {
@@ -159,7 +161,8 @@ func TestPlanIsBalancedAndMinimal(t *testing.T) {
 		before := w.clone()
 		r := Plan(w.View, Limits{})
 		if got, want := len(r.Moves), before.leastMoves(0); got != want {
-			t.Fatalf("preferences never cost a move: planned %d, the least is %d\n%s%s", got, want, before.show(), formatResult(r))
+			t.Fatalf("preferences never cost a move: planned %d, the least is %d\n%s%s",
+				got, want, before.show(), formatResult(r))
 		}
 		w.apply(t, r)
 		w.flipAll()
@@ -180,7 +183,8 @@ func assertBalanced(t *rapid.T, w *world) {
 	floors, ceils := w.quotas(total)
 	for k, c := range counts {
 		if c < floors[k] || c > ceils[k] {
-			t.Fatalf("every receiver ends at floor or ceil of its quota: %s has %d, not %d or %d\n%s", recv[k], c, floors[k], ceils[k], w.show())
+			t.Fatalf("every receiver ends at floor or ceil of its quota: %s has %d, not %d or %d\n%s",
+				recv[k], c, floors[k], ceils[k], w.show())
 		}
 	}
 }

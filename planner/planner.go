@@ -28,11 +28,11 @@ type Node struct {
 	Settling bool
 	// Silent nodes have not been heard of for a lease. They are treated like settling ones, by placements too.
 	Silent bool
-	// Unreachable nodes can't be dialled by those who would use them. They receive nothing, placements included, and what
-	// they own stays.
+	// Unreachable nodes can't be dialled by those who would use them. They receive nothing, placements included, and
+	// what they own stays.
 	Unreachable bool
-	// Lacking nodes don't keep the store that is planned for. They receive nothing, and what they own of it stays. [Stores]
-	// sets it from Keepers.
+	// Lacking nodes don't keep the store that is planned for. They receive nothing, and what they own of it stays.
+	// [Stores] sets it from Keepers.
 	Lacking bool
 	// Zone is the failure domain; nodes with an equal zone share it. Empty is a zone like any other.
 	Zone string
@@ -62,8 +62,8 @@ type Partition struct {
 	Epoch cluster.Epoch
 	// Parent is the parent topic; zero when there is none. It is equal for all partitions of a topic.
 	Parent cluster.TopicID
-	// Store is what keeps the partition, equal for all partitions of a topic that may move among the same nodes. Empty for one
-	// that every node keeps.
+	// Store is what keeps the partition, equal for all partitions of a topic that may move among the same nodes. Empty
+	// for one that every node keeps.
 	Store string
 	// Bytes is the size of the partition's data; zero when unknown or empty.
 	Bytes cluster.Bytes

@@ -63,7 +63,8 @@ func (s *state) moved() []int32 {
 	return out
 }
 
-// homesOfSources lists, for each node that sheds something, some of the partitions that it keeps and might shed instead.
+// homesOfSources lists, for each node that sheds something, some of the partitions that it keeps and might shed
+// instead.
 func (s *state) homesOfSources() [][]int32 {
 	var sources []int32
 	for _, n := range s.recv {

@@ -19,7 +19,8 @@ func drawRules(t *rapid.T, w *world) {
 	for i := range w.Partitions {
 		p := &w.Partitions[i]
 		if p.ID.Index == 0 {
-			topic.Require = rapid.SampledFrom([]Constraints{"", "", "disk=nvme", "disk!=hdd", "zone!=x"}).Draw(t, "require")
+			topic.Require = rapid.SampledFrom([]Constraints{"", "", "disk=nvme", "disk!=hdd", "zone!=x"}).Draw(t,
+				"require")
 			topic.BalanceOff = rare("balance off")
 			topic.Follows = p.Parent != 0 && !rare("plain child")
 		}
@@ -92,7 +93,9 @@ func TestRulesHoldAndPlansConverge(t *testing.T) {
 			w.settle(t, lim, check)
 		}
 		for _, p := range w.Partitions {
-			reported := slices.ContainsFunc(last.Blocked, func(b Blocked) bool { return b.Partition == p.ID && b.Cause != "" })
+			reported := slices.ContainsFunc(last.Blocked, func(b Blocked) bool {
+				return b.Partition == p.ID && b.Cause != ""
+			})
 			if w.node(p.Owner).Alive && p.Target == "" && !w.eligible(p, p.Owner) && !reported {
 				t.Fatalf("%s stays on %s without an explanation", p.ID, p.Owner)
 			}

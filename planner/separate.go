@@ -291,8 +291,8 @@ func (x *separator) imbalance() (over, under int32) {
 	return over, under
 }
 
-// tradesPlaces reports whether, by bytes, the chain leaves node n hardly fuller (sign 1) or emptier (sign -1) than other
-// was before it. With few large partitions no layout is near the shares, and such a chain is as balanced as any.
+// tradesPlaces reports whether, by bytes, the chain leaves node n hardly fuller (sign 1) or emptier (sign -1) than
+// other was before it. With few large partitions no layout is near the shares, and such a chain is as balanced as any.
 func (x *separator) tradesPlaces(n, other int32, sign int64) bool {
 	if !x.lim.ByBytes {
 		return false

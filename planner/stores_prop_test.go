@@ -9,8 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestEachStoreByItself plans clusters with several stores to their end: nothing goes where its store is not kept, and the
-// limits hold over all stores.
+// TestEachStoreByItself plans clusters with several stores to their end: nothing goes where its store is not kept, and
+// the limits hold over all stores.
 func TestEachStoreByItself(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, anything)

@@ -158,8 +158,8 @@ func parseBytes(t fataler, s string) cluster.Bytes {
 	return cluster.Bytes(n) * mul
 }
 
-// parsePartitions reads lines of "topic [parent=topic] [size=bytes] [store=name]: place …". A place is the owner of the next
-// index, with ">target" when it moves, "!" when the move is stuck, "~" when it cools down, "#bytes" for its own
+// parsePartitions reads lines of "topic [parent=topic] [size=bytes] [store=name]: place …". A place is the owner of the
+// next index, with ">target" when it moves, "!" when the move is stuck, "~" when it cools down, "#bytes" for its own
 // size and "*n" to repeat it.
 func parsePartitions(t fataler, in string) []Partition {
 	t.Helper()

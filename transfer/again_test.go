@@ -40,7 +40,8 @@ func TestI1FinishedMoveDoesNotOpenWhatWasHandedOn(t *testing.T) {
 	checkHolds(t, a, id, append(want, "later"))
 }
 
-// TestC38NoMarkerOfADeletedTopic: a topic is deleted between the source's read of a move and its marker. Nobody would tell the marker.
+// TestC38NoMarkerOfADeletedTopic: a topic is deleted between the source's read of a move and its marker. Nobody would
+// tell the marker.
 func TestC38NoMarkerOfADeletedTopic(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 5, 100)

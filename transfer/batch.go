@@ -39,7 +39,9 @@ func (b fileBatchService) outbound(move *nodev1.MoveRef, incarnation uint64) (*o
 	return o, err
 }
 
-func (b fileBatchService) ReadFiles(_ context.Context, req *nodev1.ReadFilesRequest) (*nodev1.ReadFilesResponse, error) {
+func (b fileBatchService) ReadFiles(
+	_ context.Context, req *nodev1.ReadFilesRequest,
+) (*nodev1.ReadFilesResponse, error) {
 	o, err := b.outbound(req.GetMove(), req.GetIncarnation())
 	if err != nil {
 		return nil, err
@@ -48,7 +50,8 @@ func (b fileBatchService) ReadFiles(_ context.Context, req *nodev1.ReadFilesRequ
 	budget := uint64(maxBatchBytes)
 	for i, f := range req.GetFiles() {
 		if i == maxBatchFiles || f.GetSize() > budget {
-			return nil, cluster.Invalid("files", "a batch is limited to %d files and %d bytes", maxBatchFiles, maxBatchBytes)
+			return nil, cluster.Invalid("files", "a batch is limited to %d files and %d bytes",
+				maxBatchFiles, maxBatchBytes)
 		}
 		budget -= f.GetSize()
 		content, err := o.readWhole(f)

@@ -36,7 +36,9 @@ func fill(t *testing.T, n *node, id cluster.PartitionID, name string, count, siz
 
 func moved(t *testing.T, p *plane, id cluster.PartitionID, to cluster.NodeID) {
 	t.Helper()
-	eventually.Holds(t, fmt.Sprintf("%s at %s: %+v", id, to, p.assignment(id)), func() bool { return p.settled(id, to) })
+	eventually.Holds(t, fmt.Sprintf("%s at %s: %+v", id, to, p.assignment(id)), func() bool {
+		return p.settled(id, to)
+	})
 }
 
 // I5, I7, I8: the destination dies before every single effect of a move, and loses what it had not synced.
@@ -169,7 +171,9 @@ func TestC70DelayedFlipIsApplied(t *testing.T) {
 	for _, v := range saved {
 		st, err := move.Decode(v)
 		must(t, err)
-		p.must(&storagev1.CompleteMove{Partition: ref(id), MoveId: uint64(m), Handoff: uint32(a2.Handoff), Nonce: st.Nonce[:]})
+		p.must(&storagev1.CompleteMove{
+			Partition: ref(id), MoveId: uint64(m), Handoff: uint32(a2.Handoff), Nonce: st.Nonce[:],
+		})
 	}
 	hold.Store(false)
 	b.start()
@@ -241,7 +245,9 @@ func TestC08FlipByHand(t *testing.T) {
 		return method == "CompleteMove" || method == "RevokeHandoff"
 	})
 	byHand := func(move cluster.MoveID, h uint32) *cluster.Error {
-		return p.apply(&storagev1.CompleteMove{Partition: ref(id), MoveId: uint64(move), Handoff: h, Nonce: make([]byte, 16)}).Err
+		return p.apply(&storagev1.CompleteMove{
+			Partition: ref(id), MoveId: uint64(move), Handoff: h, Nonce: make([]byte, 16),
+		}).Err
 	}
 	a.kill()
 	move := p.setTarget(id, "b")
@@ -274,7 +280,9 @@ func TestC12SameTargetAgain(t *testing.T) {
 		if p.assignment(id).Owner != "a" {
 			break // it flipped before the cancellation
 		}
-		eventually.Holds(t, "accepts after the cancellation", func() bool { return a.append(id, fmt.Sprintf("c-%d", i)) == nil })
+		eventually.Holds(t, "accepts after the cancellation", func() bool {
+			return a.append(id, fmt.Sprintf("c-%d", i)) == nil
+		})
 		want = append(want, fmt.Sprintf("c-%d", i))
 	}
 	if p.assignment(id).Owner == "a" {
@@ -286,8 +294,8 @@ func TestC12SameTargetAgain(t *testing.T) {
 	eventually.Holds(t, "no marker is left", func() bool { return len(a.source.Marked()) == 0 })
 }
 
-// A tail that takes longer than the TTL keeps its freeze, since the destination makes progress. A machine that stands still for longer
-// than the TTL shows no progress, so that everything is slower then.
+// A tail that takes longer than the TTL keeps its freeze, since the destination makes progress. A machine that stands
+// still for longer than the TTL shows no progress, so that everything is slower then.
 func TestC14LongTailKeepsTheFreeze(t *testing.T) {
 	ttl := 500 * time.Millisecond
 	for ; ttl < 10*time.Second; ttl *= 3 {

@@ -25,8 +25,9 @@ const (
 	defaultProgressTimeout = 10 * time.Second
 	defaultFreezeTimeout   = 10 * time.Second
 	defaultStreams         = 4
-	// bufferSize is what a pull reads and stages at once, and what a serve reads and sends at once. It stays in a processor's cache on
-	// its way. Steps of 1 MiB take longer for the same bytes, and clients wait for those that are under way.
+	// bufferSize is what a pull reads and stages at once, and what a serve reads and sends at once. It stays in a
+	// processor's cache on its way. Steps of 1 MiB take longer for the same bytes, and clients wait for those that are
+	// under way.
 	bufferSize = 256 << 10
 	// paceBurst is what a limited node may copy at once after it was late.
 	paceBurst = 1 << 20

@@ -86,7 +86,8 @@ func manifestToProto(m store.Manifest) *nodev1.PartitionManifest {
 func manifestFromProto(m *nodev1.PartitionManifest) (store.Manifest, error) {
 	out := store.Manifest{
 		Files: filesFromProto(m.GetFiles()), LEO: cluster.Offset(m.GetLogEndOffset()),
-		HWM: cluster.Offset(m.GetHighWatermark()), LogStart: cluster.Offset(m.GetLogStartOffset()), Pause: m.GetPause().AsDuration(),
+		HWM: cluster.Offset(m.GetHighWatermark()), LogStart: cluster.Offset(m.GetLogStartOffset()),
+		Pause: m.GetPause().AsDuration(),
 	}
 	if m == nil || out.HWM > out.LEO || out.LogStart > out.LEO {
 		return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: log start %d, high watermark %d, end %d",
@@ -102,7 +103,8 @@ func manifestFromProto(m *nodev1.PartitionManifest) (store.Manifest, error) {
 		case !plainName(f.Name) || seen[f.Name]:
 			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: file name %q", f.Name)
 		case f.Size > math.MaxInt64:
-			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: %s has %d bytes, more than a file can have", f.Name, uint64(f.Size))
+			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: %s has %d bytes, more than a file can have",
+				f.Name, uint64(f.Size))
 		case !validHoles(f):
 			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: %s has invalid holes", f.Name)
 		case f.Blocks != nil && len(f.Blocks) != blocks:
@@ -115,10 +117,13 @@ func manifestFromProto(m *nodev1.PartitionManifest) (store.Manifest, error) {
 		out.Groups = append(out.Groups, store.GroupOffset{Group: g.GetGroup(), Offset: cluster.Offset(g.GetOffset())})
 		more := store.GroupProgress{Group: g.GetGroup(), Idle: max(g.GetIdle().AsDuration(), 0)}
 		for _, r := range g.GetAcked() {
-			more.Acked = append(more.Acked, cluster.OffsetRange{From: cluster.Offset(r.GetFrom()), To: cluster.Offset(r.GetTo())})
+			more.Acked = append(more.Acked, cluster.OffsetRange{
+				From: cluster.Offset(r.GetFrom()), To: cluster.Offset(r.GetTo()),
+			})
 		}
 		if !more.Acked.Valid(0, out.HWM) {
-			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: group %q has invalid acknowledged ranges", more.Group)
+			return out, cluster.Errorf(cluster.ReasonCorrupt, "manifest: group %q has invalid acknowledged ranges",
+				more.Group)
 		}
 		if more.Acked != nil || more.Idle > 0 {
 			out.Progress = append(out.Progress, more)
@@ -151,7 +156,8 @@ func plainName(name string) bool {
 	return true
 }
 
-// journaled is a manifest as the journal has it: metaVersion, then this as JSON. A field that the manifest gets has to be decided on here, too.
+// journaled is a manifest as the journal has it: metaVersion, then this as JSON. A field that the manifest gets has to
+// be decided on here, too.
 type journaled struct {
 	Files    []store.File          `json:"files,omitempty"` // without their digests
 	LEO      cluster.Offset        `json:"leo"`

@@ -20,7 +20,9 @@ import (
 
 // copiedUntilFreeze is a move of 40 records from a to b that stays in front of its freeze until release: all
 // that a has synced is staged at b, more than once compared. onA and onB are faults of their disks; nil has none.
-func copiedUntilFreeze(t *testing.T, onA, onB func(errorfs.Op) error) (p *plane, a, b *node, id cluster.PartitionID, want []string, release func()) {
+func copiedUntilFreeze(
+	t *testing.T, onA, onB func(errorfs.Op) error,
+) (p *plane, a, b *node, id cluster.PartitionID, want []string, release func()) {
 	t.Helper()
 	p = newPlane(t)
 	a, b = newNode(t, p, "a"), newNode(t, p, "b")
@@ -273,7 +275,9 @@ func TestC71UnsyncedBytesAreNotCopied(t *testing.T) {
 	}()
 	<-stalled
 	passes := b.mover.Progress()[0].Attempt
-	eventually.Holds(t, "more attempts while bytes are unsynced", func() bool { return b.mover.Progress()[0].Attempt > passes+2 })
+	eventually.Holds(t, "more attempts while bytes are unsynced", func() bool {
+		return b.mover.Progress()[0].Attempt > passes+2
+	})
 	crashed := a.fs.CrashClone(vfs.CrashCloneCfg{})
 	close(syncs)
 	if err := <-lost; err == nil {

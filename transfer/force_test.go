@@ -87,7 +87,8 @@ func TestC80NoReclaimBeforeTheOwnerOpened(t *testing.T) {
 	}
 }
 
-// The new owner has opened its copy, and is declared dead before the source's copy went: its disk may be gone, and that copy the best that is left.
+// The new owner has opened its copy, and is declared dead before the source's copy went: its disk may be gone, and that
+// copy the best that is left.
 func TestI9CopyStaysWhileTheOwnerIsDead(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 30, 100)
@@ -117,7 +118,8 @@ func TestBulkReadsAreChecked(t *testing.T) {
 	f := m.Files[0]
 	get := func(change func(h http.Header), path string) int {
 		t.Helper()
-		url := "http://" + a.server.Addr + strings.NewReplacer("TOPIC", itoa(uint64(id.Topic)), "FILE", f.Name).Replace(path)
+		url := "http://" + a.server.Addr + strings.NewReplacer("TOPIC", itoa(uint64(id.Topic)), "FILE",
+			f.Name).Replace(path)
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 		must(t, err)
 		inc, _ := a.session()
@@ -134,7 +136,9 @@ func TestBulkReadsAreChecked(t *testing.T) {
 	const good = "/transfer/v1/TOPIC/0/FILE"
 	set := func(k, v string) func(http.Header) { return func(h http.Header) { h.Set(k, v) } }
 	none := func(http.Header) {}
-	eventually.Holds(t, "the source has said what its files are", func() bool { return get(none, good) == http.StatusPartialContent })
+	eventually.Holds(t, "the source has said what its files are", func() bool {
+		return get(none, good) == http.StatusPartialContent
+	})
 	for _, c := range []struct {
 		name   string
 		change func(http.Header)

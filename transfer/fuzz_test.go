@@ -14,7 +14,8 @@ import (
 
 // FuzzMarker: what a journal holds is a marker that is written the same again, or CORRUPT.
 func FuzzMarker(f *testing.F) {
-	b, err := Marker{Partition: cluster.PartitionID{Topic: 3, Index: 1}, MoveID: 9, Destination: "b", Identity: 7, SalvageAt: 4, Damage: "x"}.encode()
+	b, err := Marker{Partition: cluster.PartitionID{Topic: 3, Index: 1}, MoveID: 9, Destination: "b", Identity: 7,
+		SalvageAt: 4, Damage: "x"}.encode()
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -44,7 +45,9 @@ func FuzzMarker(f *testing.F) {
 func FuzzManifest(f *testing.F) {
 	for _, m := range []store.Manifest{
 		{LEO: 5, HWM: 4, LogStart: 1, Groups: []store.GroupOffset{{Group: "g", Offset: 3}},
-			Files: []store.File{{Name: "00000000000000000000.log", Identity: "i", Size: 10, Blocks: []uint64{1}, LastRecordTime: -1}}},
+			Files: []store.File{
+				{Name: "00000000000000000000.log", Identity: "i", Size: 10, Blocks: []uint64{1}, LastRecordTime: -1},
+			}},
 		{},
 	} {
 		b, err := proto.Marshal(manifestToProto(m))
@@ -125,7 +128,8 @@ func FuzzJournaledManifest(f *testing.F) {
 
 // FuzzRange: a range that is accepted is not empty and does not overflow.
 func FuzzRange(f *testing.F) {
-	for _, h := range []string{"bytes=0-0", "bytes=5-1048580", "bytes=-5", "bytes=5-", "bytes=0-1,3-4", "bytes=4611686018427387903-4611686018427387903", ""} {
+	for _, h := range []string{"bytes=0-0", "bytes=5-1048580", "bytes=-5", "bytes=5-", "bytes=0-1,3-4",
+		"bytes=4611686018427387903-4611686018427387903", ""} {
 		f.Add(h)
 	}
 	f.Fuzz(func(t *testing.T, h string) {

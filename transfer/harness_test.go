@@ -54,7 +54,8 @@ type node struct {
 	// observeSource is called before and after every effect of the source's side.
 	observeSource func(effect string, after bool) error
 
-	// observe is called before every effect of the destination's side. Its error ends the move's goroutine as a crash would.
+	// observe is called before every effect of the destination's side. Its error ends the move's goroutine as a crash
+	// would.
 	observe atomic.Pointer[func(effect string) error]
 
 	mu  sync.Mutex
@@ -184,7 +185,8 @@ func (n *node) boot() {
 	n.mu.Unlock()
 	n.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16, DisableCompression: true}}
 	self := transfer.Node{
-		ID: n.id, Store: n.moved(), Control: nodePlane{n.p, n.id}, Journal: n.journal, HTTP: n.client, CallTimeout: 2 * time.Second,
+		ID: n.id, Store: n.moved(), Control: nodePlane{n.p, n.id}, Journal: n.journal, HTTP: n.client,
+		CallTimeout: 2 * time.Second,
 	}
 	n.source, err = transfer.NewSource(transfer.SourceConfig{
 		Node: self, Session: n.session,

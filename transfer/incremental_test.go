@@ -53,7 +53,8 @@ func TestSettledTreesEqualTheirFrozenSource(t *testing.T) {
 		root, passes := r.dir(r.a), 0
 		rng := rand.New(rand.NewPCG(rng.Uint64(), 3))
 		r.b.beforeEach(func(step string) error {
-			if step == move.Measuring.String() && passes < 2 || step == move.Preparing.String() && r.driver.freezes.Load() == 0 {
+			if step == move.Measuring.String() && passes < 2 || step == move.Preparing.String() &&
+				r.driver.freezes.Load() == 0 {
 				passes++
 				mutate(rng, root, 8)
 			}

@@ -157,7 +157,9 @@ func newModelWorld(t *rapid.T) *modelWorld {
 	w := &modelWorld{t: t, now: time.Second, set: cluster.DefaultSettings(), next: 1}
 	w.set.ForcePromoteAfter = 20 * time.Second
 	w.plane = modelPlane{owner: "a", next: 10, inc: 1, epoch: 1, outcomes: map[cluster.MoveID]cluster.OutcomeKind{}}
-	w.a = modelSource{up: true, registered: true, lease: true, inc: 1, open: true, moves: map[cluster.MoveID]*modelOut{}}
+	w.a = modelSource{
+		up: true, registered: true, lease: true, inc: 1, open: true, moves: map[cluster.MoveID]*modelOut{},
+	}
 	w.b = modelDest{saved: map[cluster.MoveID][]byte{}, staged: map[cluster.MoveID][]int{}}
 	return w
 }
@@ -196,7 +198,8 @@ func (w *modelWorld) out(m cluster.MoveID, e handoff.Event) {
 				w.b.waiting = false
 				w.b.manifest = slices.Clone(o.manifest)
 				w.dest(move.FreezeGranted{
-					Incarnation: o.s.Incarnation, Handoff: o.s.Handoff, Nonce: o.s.Nonce, HWM: cluster.Offset(len(o.manifest)),
+					Incarnation: o.s.Incarnation, Handoff: o.s.Handoff, Nonce: o.s.Nonce,
+					HWM: cluster.Offset(len(o.manifest)),
 				})
 			}
 		case handoff.Refuse:

@@ -30,13 +30,16 @@ func checkHolds(t *testing.T, n *node, id cluster.PartitionID, want []string) {
 	}
 	for _, v := range want {
 		if !have[v] {
-			t.Fatalf("acknowledged record %q is not at %s: it has %d records, %d were acknowledged", v, n.id, len(got), len(want))
+			t.Fatalf("acknowledged record %q is not at %s: it has %d records, %d were acknowledged",
+				v, n.id, len(got), len(want))
 		}
 	}
 }
 
 // writer appends to whoever accepts, until stop; it returns what was acknowledged.
-func writer(p *plane, id cluster.PartitionID, name string, size int, stop <-chan struct{}, nodes ...*node) func() []string {
+func writer(
+	p *plane, id cluster.PartitionID, name string, size int, stop <-chan struct{}, nodes ...*node,
+) func() []string {
 	var acked []string
 	var wg sync.WaitGroup
 	pad := strings.Repeat("x", size)
@@ -100,7 +103,8 @@ func TestMoveUnderLoad(t *testing.T) {
 		t.Error("the outcome is still there after the reclaim")
 	}
 	rec := p.record(move)
-	if rec.Kind != cluster.OutcomeFlipped || rec.Stats.Bytes < 800_000 || rec.Stats.Freeze <= 0 || rec.Stats.FrozenReadBytes > 600_000 {
+	if rec.Kind != cluster.OutcomeFlipped || rec.Stats.Bytes < 800_000 || rec.Stats.Freeze <= 0 ||
+		rec.Stats.FrozenReadBytes > 600_000 {
 		t.Errorf("history: %+v", rec)
 	}
 	t.Logf("stats %+v", rec.Stats)

@@ -65,8 +65,8 @@ type MoverConfig struct {
 	Streams int
 	// ProgressTimeout ends a pull or a call that makes no progress; zero is 10 s.
 	ProgressTimeout time.Duration
-	// Observe, when set, is called before something is done, with the name of the phase or of the effect; an error stops the
-	// move's goroutine as a crash would. For tests.
+	// Observe, when set, is called before something is done, with the name of the phase or of the effect; an error
+	// stops the move's goroutine as a crash would. For tests.
 	Observe func(p cluster.PartitionID, what string) error
 }
 
@@ -118,7 +118,8 @@ func (m *Mover) Resume(context.Context) error {
 		if c.Place != store.Active || c.Pending == nil {
 			continue
 		}
-		if r := m.mu.runs[c.Partition]; (r == nil || r.move != c.Pending.MoveID) && !m.isJournaled(c.Partition, c.Pending.MoveID) {
+		if r := m.mu.runs[c.Partition]; (r == nil || r.move != c.Pending.MoveID) &&
+			!m.isJournaled(c.Partition, c.Pending.MoveID) {
 			// Without its journal entry the token's nonce is lost; the revocation will say what became of it.
 			st := move.New(c.Partition, c.Pending.MoveID, "")
 			m.mu.journaled[c.Partition] = append([]move.State{st}, m.mu.journaled[c.Partition]...)
@@ -259,8 +260,8 @@ func (m *Mover) running() []*run {
 	return slices.SortedFunc(maps.Values(m.mu.runs), func(a, b *run) int { return a.p.Compare(b.p) })
 }
 
-// portion is how much a pull asks the limiter for at once: an eighth of a second's worth within bounds, so that a low limit
-// is no stutter of whole buffers.
+// portion is how much a pull asks the limiter for at once: an eighth of a second's worth within bounds, so that a low
+// limit is no stutter of whole buffers.
 func (m *Mover) portion() int {
 	return int(min(bufferSize, max(minPortion, m.limiter.limit()/8)))
 }
@@ -274,8 +275,8 @@ func (m *Mover) settings() cluster.Settings {
 // Retry ends the back-off of p's move, if one waits.
 func (m *Mover) Retry(p cluster.PartitionID) { m.tell(p, move.Retried{}) }
 
-// Promote has p's move promote its copy now, the source being dead: without waiting for force_promote_after, and with acceptLoss
-// even when the copy is not complete. It is ignored when the move is not p's present one.
+// Promote has p's move promote its copy now, the source being dead: without waiting for force_promote_after, and with
+// acceptLoss even when the copy is not complete. It is ignored when the move is not p's present one.
 func (m *Mover) Promote(p cluster.PartitionID, id cluster.MoveID, acceptLoss bool) {
 	m.mu.Lock()
 	r := m.mu.runs[p]

@@ -89,10 +89,14 @@ type peer struct {
 }
 
 // ask makes one call to another node.
-func ask[Q, A any](ctx context.Context, n *Node, c *connect.Client, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
+func ask[Q, A any](
+	ctx context.Context, n *Node, c *connect.Client, timeout time.Duration,
+	call func(peer, context.Context, *Q) (*A, error), req *Q,
+) (*A, error) {
 	ctx, cancel := n.Runtime.Timeout(ctx, timeout)
 	defer cancel()
-	answer, err := call(peer{nodev1connect.NewTransferServiceClient(c), nodev1connect.NewFileBatchServiceClient(c)}, ctx, req)
+	answer, err := call(peer{nodev1connect.NewTransferServiceClient(c), nodev1connect.NewFileBatchServiceClient(c)},
+		ctx, req)
 	return answer, wire.ErrorFromConnect(err)
 }
 

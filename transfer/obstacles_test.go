@@ -92,7 +92,8 @@ func TestC10LargeSlowAppendAcrossAFreeze(t *testing.T) {
 				if cluster.ReasonOf(err) == cluster.ReasonNotOwner {
 					return
 				}
-				<-time.After(time.Duration(i) * time.Millisecond) // less and less, so that a copy catches up on every machine
+				// less and less, so that a copy catches up on every machine
+				<-time.After(time.Duration(i) * time.Millisecond)
 			}
 		})
 	}
@@ -100,7 +101,8 @@ func TestC10LargeSlowAppendAcrossAFreeze(t *testing.T) {
 	firstFlipLost(p, id) // so that there are two freezes
 	p.setTarget(id, "b")
 	eventually.Holds(t, "the first freeze", func() bool { return p.assignment(id).Handoff > 0 })
-	b.mover.SetSettings(cluster.DefaultSettings()) // a slow machine needs longer than it takes to give the first freeze up
+	// a slow machine needs longer than it takes to give the first freeze up
+	b.mover.SetSettings(cluster.DefaultSettings())
 	moved(t, p, id, "b")
 	close(stop)
 	wg.Wait()
@@ -198,7 +200,8 @@ func TestC14StuckTailLetsGo(t *testing.T) {
 	hangs, release := make(chan struct{}), make(chan struct{})
 	var once sync.Once
 	b.onDisk(func(op errorfs.Op) error {
-		if armed.Load() && strings.Contains(op.Path, "staging") && (op.Kind == errorfs.OpFileWriteAt || op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
+		if armed.Load() && strings.Contains(op.Path, "staging") &&
+			(op.Kind == errorfs.OpFileWriteAt || op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
 			once.Do(func() { close(hangs) })
 			<-release
 		}
@@ -254,7 +257,8 @@ func TestC21RetentionDuringTheCopy(t *testing.T) {
 	lb, err := b.store.Log(id)
 	must(t, err)
 	if lb.LogStart() == 0 || lb.LogStart() != l.LogStart() || lb.HWM() != l.HWM() || passes.Load() < 2 {
-		t.Errorf("[%d, %d) at b, [%d, %d) at a when it was frozen, %d passes", lb.LogStart(), lb.HWM(), l.LogStart(), l.HWM(), passes.Load())
+		t.Errorf("[%d, %d) at b, [%d, %d) at a when it was frozen, %d passes",
+			lb.LogStart(), lb.HWM(), l.LogStart(), l.HWM(), passes.Load())
 	}
 	if got, err := b.read(id); err != nil || len(got) != int(lb.HWM()-lb.LogStart()) {
 		t.Errorf("%d records of [%d, %d) can be read: %v", len(got), lb.LogStart(), lb.HWM(), err)

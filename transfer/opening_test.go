@@ -10,7 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// slow is a store that opens a copy before it installs it, which takes longer than a freeze outlives a silent destination.
+// slow is a store that opens a copy before it installs it, which takes longer than a freeze outlives a silent
+// destination.
 type slow struct {
 	store.PartitionStore
 	takes, patience time.Duration

@@ -237,7 +237,8 @@ func (o *outbound) perform(ctx context.Context, e handoff.Effect) {
 		nonce := o.step.Nonce
 		o.answer(&nodev1.PrepareHandoffResponse{
 			Incarnation: uint64(o.step.Incarnation), Handoff: uint32(o.step.Handoff), Nonce: nonce[:],
-			Manifest: o.publish(o.manifest, o.base), FrozenFor: durationpb.New(o.src.cfg.Runtime.Now() - o.step.FrozenAt),
+			Manifest:   o.publish(o.manifest, o.base),
+			FrozenFor:  durationpb.New(o.src.cfg.Runtime.Now() - o.step.FrozenAt),
 			Revertible: store.RecoveryOf(o.src.cfg.Store, o.p) != nil,
 		})
 		o.crashed = o.observe(o.nameOf(e), true)
@@ -278,8 +279,8 @@ func (o *outbound) nameOf(e handoff.Effect) string {
 	return handoff.EffectName(e)
 }
 
-// work does what the phase says; an error is that it failed, or that its outcome is unknown. It touches nothing that loop
-// owns, but for the manifest, which loop reads after the result alone.
+// work does what the phase says; an error is that it failed, or that its outcome is unknown. It touches nothing that
+// loop owns, but for the manifest, which loop reads after the result alone.
 func (o *outbound) work(ctx context.Context, st handoff.State) (handoff.Event, error) {
 	switch st.Phase {
 	case handoff.Granting:

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// pace limits what copies take. Who waits for his turn hears of a new limit at once: at a low one a turn may be minutes away.
+// pace limits what copies take. Who waits for his turn hears of a new limit at once: at a low one a turn may be minutes
+// away.
 type pace struct {
 	limiter *rate.Limiter
 	mu      sync.Mutex

@@ -89,7 +89,9 @@ func TestOnlyWhatDiffersIsCopiedAgain(t *testing.T) {
 			defer source.Close()
 			p := &page{content: bytes.Clone(old)}
 			r := &run{m: &Mover{limiter: newPace(rate.Inf)}}
-			r.m.cfg = MoverConfig{Streams: 2, ProgressTimeout: time.Minute, Node: Node{HTTP: http.DefaultClient, BaseURL: func(a string) string { return a }}}
+			r.m.cfg = MoverConfig{Streams: 2, ProgressTimeout: time.Minute, Node: Node{
+				HTTP: http.DefaultClient, BaseURL: func(a string) string { return a },
+			}}
 			r.address.Store(&source.URL)
 			r.forgetStaged()
 			r.copy.staging = p

@@ -157,7 +157,9 @@ func (m *Mover) RegisterConnect(server *connect.Server) {
 // dryRunService runs the checks of a real move without starting one.
 type dryRunService struct{ m *Mover }
 
-func (s dryRunService) CheckSource(ctx context.Context, req *nodev1.CheckSourceRequest) (*nodev1.CheckSourceResponse, error) {
+func (s dryRunService) CheckSource(
+	ctx context.Context, req *nodev1.CheckSourceRequest,
+) (*nodev1.CheckSourceResponse, error) {
 	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
 	st, err := requireReplicating(s.m.cfg.Store, p)
 	if err != nil {
@@ -188,7 +190,9 @@ func (s dryRunService) CheckDestination(
 }
 
 func planToProto(p store.Plan) *planev1.MoveForecast {
-	return &planev1.MoveForecast{Warm: p.Warm, FallbackReason: p.Reason, Pause: durationpb.New(p.Pause), Blockers: p.Blockers}
+	return &planev1.MoveForecast{
+		Warm: p.Warm, FallbackReason: p.Reason, Pause: durationpb.New(p.Pause), Blockers: p.Blockers,
+	}
 }
 
 func planFromProto(p *planev1.MoveForecast) store.Plan {

@@ -177,14 +177,18 @@ func (n nodePlane) GrantHandoff(ctx context.Context, p cluster.PartitionID, move
 func (n nodePlane) RevokeHandoff(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
 	h cluster.Handoff, reason string,
 ) (ended *cluster.Outcome, err error) {
-	r, err := n.do(ctx, &storagev1.RevokeHandoff{Partition: ref(p), MoveId: uint64(move), Handoff: uint32(h), Reason: reason})
+	r, err := n.do(ctx, &storagev1.RevokeHandoff{
+		Partition: ref(p), MoveId: uint64(move), Handoff: uint32(h), Reason: reason,
+	})
 	return r.Outcome, err
 }
 
 func (n nodePlane) CompleteMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
 	h cluster.Handoff, nonce cluster.Nonce,
 ) (cluster.Outcome, error) {
-	r, err := n.do(ctx, &storagev1.CompleteMove{Partition: ref(p), MoveId: uint64(move), Handoff: uint32(h), Nonce: nonce[:]})
+	r, err := n.do(ctx, &storagev1.CompleteMove{
+		Partition: ref(p), MoveId: uint64(move), Handoff: uint32(h), Nonce: nonce[:],
+	})
 	if err != nil {
 		return cluster.Outcome{}, err
 	}
@@ -202,7 +206,9 @@ func (n nodePlane) ForceCompleteMove(ctx context.Context, f transfer.ForceReques
 	return *r.Outcome, nil
 }
 
-func (n nodePlane) ReadMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (transfer.MoveView, error) {
+func (n nodePlane) ReadMove(
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
+) (transfer.MoveView, error) {
 	if err := errors.Join(ctx.Err(), n.p.strike(n.node, "ReadMove", false)); err != nil {
 		return transfer.MoveView{}, err
 	}
@@ -224,7 +230,9 @@ func (n nodePlane) ReadMove(ctx context.Context, p cluster.PartitionID, move clu
 	return v, n.p.strike(n.node, "ReadMove", true)
 }
 
-func (n nodePlane) ReportOpened(ctx context.Context, p cluster.PartitionID, epoch cluster.Epoch, move cluster.MoveID, st *cluster.MoveStats) error {
+func (n nodePlane) ReportOpened(
+	ctx context.Context, p cluster.PartitionID, epoch cluster.Epoch, move cluster.MoveID, st *cluster.MoveStats,
+) error {
 	c := &storagev1.ReportOpened{Partition: ref(p), NodeId: string(n.node), Epoch: uint64(epoch), MoveId: uint64(move)}
 	if st != nil {
 		c.Stats = &storagev1.MoveStatsRecord{

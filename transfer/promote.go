@@ -23,7 +23,8 @@ func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 	if len(meta) == 0 {
 		// Only a warm move has no manifest. Its source does not check the lease, and may still be accepting writes.
 		return nil, cluster.Errorf(cluster.ReasonGate,
-			"a standby is never promoted without its source: restart %s, or see naradctl-plane store replace --help", r.sourceID)
+			"a standby is never promoted without its source: restart %s, or see naradctl-plane store replace --help",
+			r.sourceID)
 	}
 	m := r.copy.manifest
 	if r.copy.staging == nil || r.copy.incarnation == 0 {
@@ -69,8 +70,10 @@ func (r *run) report(ctx context.Context, st move.State) (move.Event, error) {
 		r.log.Info("report of an opened partition refused", zap.Error(err))
 	}
 	r.log.Info("partition moved here", zap.String("from", string(r.sourceID)),
-		zap.Uint64("bytes", uint64(stats.Bytes)), zap.Duration("took", stats.Duration), zap.Duration("frozen", stats.Freeze),
-		zap.Uint32("passes", stats.Passes), zap.Uint32("attempts", stats.Attempts), zap.Bool("forced", st.Forced), tracing.ID(ctx))
+		zap.Uint64("bytes", uint64(stats.Bytes)), zap.Duration("took", stats.Duration), zap.Duration("frozen",
+			stats.Freeze),
+		zap.Uint32("passes", stats.Passes), zap.Uint32("attempts", stats.Attempts), zap.Bool("forced", st.Forced),
+		tracing.ID(ctx))
 	if err := r.hit(faults.MoveReported, 0); err != nil {
 		return nil, err
 	}
@@ -78,7 +81,8 @@ func (r *run) report(ctx context.Context, st move.State) (move.Event, error) {
 	if st.Forced || st.ReadHWM == 0 && r.movesLog() {
 		return move.Succeeded{}, nil
 	}
-	if _, err := askSource(ctx, r, notifyTimeout, peer.NotifyOpened, &nodev1.NotifyOpenedRequest{Move: moveRef(r.p, r.move)}); err != nil {
+	if _, err := askSource(ctx, r, notifyTimeout, peer.NotifyOpened,
+		&nodev1.NotifyOpenedRequest{Move: moveRef(r.p, r.move)}); err != nil {
 		r.log.Debug("notify the source", zap.Error(err))
 	}
 	return move.Succeeded{}, nil

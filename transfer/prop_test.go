@@ -460,8 +460,8 @@ func (w *modelWorld) settle() {
 		serves = w.b.open && !w.a.open
 	}
 	if !serves || w.plane.move != 0 {
-		w.t.Fatalf("not settled: owner %s, move %d, a %+v, b %s %+v\n%s", w.plane.owner, w.plane.move, w.a, w.b.s.Phase, w.b,
-			strings.Join(w.trace[max(0, len(w.trace)-60):], "\n"))
+		w.t.Fatalf("not settled: owner %s, move %d, a %+v, b %s %+v\n%s",
+			w.plane.owner, w.plane.move, w.a, w.b.s.Phase, w.b, strings.Join(w.trace[max(0, len(w.trace)-60):], "\n"))
 	}
 }
 

@@ -40,12 +40,12 @@ type piece struct {
 
 var errGone = errors.New("the file no longer exists on the source")
 
-// pull stages every byte of the adopted manifest that is missing. Several files are under way at once, in the manifest's
-// order; each is read, written, synced and compared by itself, so that the syncs of some overlap the copying of others.
-// Damage found on the way or by comparing is fetched again.
+// pull stages every byte of the adopted manifest that is missing. Several files are under way at once, in the
+// manifest's order; each is read, written, synced and compared by itself, so that the syncs of some overlap the copying
+// of others. Damage found on the way or by comparing is fetched again.
 //
-// While the partition is not frozen, the node's copy rate applies, and what is complete is compared: sealed files, and the active
-// one as far as it is listed.
+// While the partition is not frozen, the node's copy rate applies, and what is complete is compared: sealed files, and
+// the active one as far as it is listed.
 func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
 	if r.standby != nil {
 		return r.standby.catchUp(ctx, frozen)

@@ -92,7 +92,9 @@ func TestOneFileAtATimeBesideClients(t *testing.T) {
 		}))
 		r := &run{m: &Mover{limiter: newPace(c.limit)}}
 		r.m.cfg = MoverConfig{
-			Streams: files, ProgressTimeout: time.Minute, Node: Node{HTTP: http.DefaultClient, BaseURL: func(a string) string { return a }},
+			Streams: files, ProgressTimeout: time.Minute, Node: Node{
+				HTTP: http.DefaultClient, BaseURL: func(a string) string { return a },
+			},
 		}
 		r.address.Store(&source.URL)
 		r.copy = stagedCopy{staging: &served{clients: c.clients}, pending: manifest.Files}

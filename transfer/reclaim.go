@@ -37,9 +37,12 @@ type Reclaimer struct {
 	}
 }
 
-// Reclaimer works on the copies of which Ended has the markers. What it salvages it gives to producer; after is for how long a copy is kept
-// when all other conditions hold. address finds the promoted owner, to learn where the copies differ: when it does not, everything is salvaged.
-func (s *Source) Reclaimer(producer Producer, after func() time.Duration, address func(cluster.NodeID) (string, bool)) *Reclaimer {
+// Reclaimer works on the copies of which Ended has the markers. What it salvages it gives to producer; after is for how
+// long a copy is kept when all other conditions hold. address finds the promoted owner, to learn where the copies
+// differ: when it does not, everything is salvaged.
+func (s *Source) Reclaimer(
+	producer Producer, after func() time.Duration, address func(cluster.NodeID) (string, bool),
+) *Reclaimer {
 	return &Reclaimer{Node: s.cfg.Node, source: s, producer: producer, After: after, address: address}
 }
 
@@ -107,9 +110,10 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 		return 0, r.source.Forget(m)
 	case v.Forgotten() && !r.claimed(m):
 		// Doubtful: a copy goes before its outcome does. So the data is kept, and somebody is told.
-		return 0, cluster.Errorf(cluster.ReasonBlocked, "the controllers have no record of move %d, which replaced this copy (identity %d); "+
-			"it is kept: when owner %s serves the whole partition, "+
-			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",
+		return 0, cluster.Errorf(cluster.ReasonBlocked,
+			"the controllers have no record of move %d, which replaced this copy (identity %d); "+
+				"it is kept: when owner %s serves the whole partition, "+
+				"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",
 			m.MoveID, m.Identity, v.Assignment.Owner)
 	}
 	return pollAfter, nil
@@ -118,7 +122,9 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 // claimed reports whether another marker names the same copy: of several moves one took the copy away, and its
 // marker speaks for all.
 func (r *Reclaimer) claimed(m Marker) bool {
-	return slices.ContainsFunc(r.source.MarkersOf(m.Partition), func(o Marker) bool { return o.Identity == m.Identity && o.MoveID > m.MoveID })
+	return slices.ContainsFunc(r.source.MarkersOf(m.Partition), func(o Marker) bool {
+		return o.Identity == m.Identity && o.MoveID > m.MoveID
+	})
 }
 
 // copyOf finds the marker's copy by its identity, wherever it lies.
@@ -255,9 +261,10 @@ func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Dura
 		return 0, err
 	}
 	if m.Damage != "" {
-		return 0, cluster.Errorf(cluster.ReasonCorrupt, "the readable part of the quarantined copy was salvaged, the rest is kept: %s; "+
-			"repair its disk, or remove it with "+
-			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\"", m.Damage)
+		return 0, cluster.Errorf(cluster.ReasonCorrupt,
+			"the readable part of the quarantined copy was salvaged, the rest is kept: %s; "+
+				"repair its disk, or remove it with "+
+				"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\"", m.Damage)
 	}
 	// Invariant I9: salvage took what the promoted copy never had. The rest is in that copy alone, so it must have
 	// been opened before this one goes.
@@ -319,12 +326,14 @@ func (r *Reclaimer) salvage(ctx context.Context, m Marker, o cluster.Outcome) (M
 		return m, fmt.Errorf("salvage %s: %w", m.Partition, err)
 	}
 	m.Salvaged = true
-	r.logOf(m.Partition, m.MoveID).Warn("records salvaged from a copy that a promotion left behind", zap.Uint64("from", uint64(from)), zap.Int("records", total))
+	r.logOf(m.Partition, m.MoveID).Warn("records salvaged from a copy that a promotion left behind",
+		zap.Uint64("from", uint64(from)), zap.Int("records", total))
 	return m, r.source.Update(m)
 }
 
-// noteDamage reads what is to be salvaged and notes, durably, whether some of it can't be read. It does so before anything
-// counts as salvaged: an attempt that is cut off is continued behind what it produced, and would not see damage before that.
+// noteDamage reads what is to be salvaged and notes, durably, whether some of it can't be read. It does so before
+// anything counts as salvaged: an attempt that is cut off is continued behind what it produced, and would not see
+// damage before that.
 func (r *Reclaimer) noteDamage(ctx context.Context, m Marker, from cluster.Offset) (Marker, error) {
 	err := r.Store.ReadQuarantined(m.Partition, m.Identity, from, func(store.Record) error { return ctx.Err() })
 	if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
@@ -341,7 +350,8 @@ func (r *Reclaimer) noteDamage(ctx context.Context, m Marker, from cluster.Offse
 func (r *Reclaimer) salvageFrom(ctx context.Context, m Marker, o cluster.Outcome) (cluster.Offset, error) {
 	mine, err := r.Store.QuarantinedManifest(m.Partition, m.Identity)
 	if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
-		r.logOf(m.Partition, m.MoveID).Warn("the copy in quarantine is damaged; everything that can be read is salvaged", zap.Error(err))
+		r.logOf(m.Partition,
+			m.MoveID).Warn("the copy in quarantine is damaged; everything that can be read is salvaged", zap.Error(err))
 		return 0, nil
 	}
 	if err != nil {
@@ -368,7 +378,8 @@ func (r *Reclaimer) askPromoted(ctx context.Context, m Marker, owner cluster.Nod
 		// The node was removed, and with it its record.
 		return store.Manifest{}, errUnknownPromotion
 	}
-	res, err := ask(ctx, &r.Node, r.connect(address), defaultCallTimeout, peer.Manifest, &nodev1.ManifestRequest{Move: moveRef(m.Partition, m.MoveID)})
+	res, err := ask(ctx, &r.Node, r.connect(address), defaultCallTimeout, peer.Manifest,
+		&nodev1.ManifestRequest{Move: moveRef(m.Partition, m.MoveID)})
 	switch {
 	case cluster.ReasonOf(err) == cluster.ReasonMoveMismatch:
 		return store.Manifest{}, errUnknownPromotion

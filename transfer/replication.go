@@ -39,7 +39,9 @@ func (o *outbound) offer(ctx context.Context) (*nodev1.BeginResponse, error) {
 }
 
 // PrepareCutover implements the ReplicationService.
-func (s *Source) PrepareCutover(ctx context.Context, req *nodev1.PrepareCutoverRequest) (*nodev1.PrepareCutoverResponse, error) {
+func (s *Source) PrepareCutover(
+	ctx context.Context, req *nodev1.PrepareCutoverRequest,
+) (*nodev1.PrepareCutoverResponse, error) {
 	_, o, err := s.begun(req.GetMove())
 	if err != nil {
 		return nil, err
@@ -175,7 +177,8 @@ func acceptUpgrade(w http.ResponseWriter) (net.Conn, error) {
 		http.Error(w, "replication streams require HTTP/1.1", http.StatusHTTPVersionNotSupported)
 		return nil, err
 	}
-	const response = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + tunnelProtocol + "\r\n\r\n"
+	const response = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " +
+		tunnelProtocol + "\r\n\r\n"
 	if _, err := io.WriteString(conn, response); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// What the control plane's answers about a move mean for its destination. Invariant I8: an error of these methods says that the outcome is
-// unknown; only an answer of the state machine is final.
+// What the control plane's answers about a move mean for its destination. Invariant I8: an error of these methods says
+// that the outcome is unknown; only an answer of the state machine is final.
 
 // mine reports whether an outcome made this node the owner.
 func (r *run) mine(o *cluster.Outcome) bool {
@@ -37,8 +37,8 @@ func (r *run) force(ctx context.Context, st move.State) (move.Event, error) {
 	call, cancel := r.m.cfg.call(ctx)
 	defer cancel()
 	o, err := r.m.cfg.Control.ForceCompleteMove(call, ForceRequest{
-		Partition: r.p, MoveID: r.move, SourceIncarnation: st.SourceIncarnation, StagedLEO: st.ForcedLEO, ReadHWM: st.ReadHWM,
-		AcceptLoss: st.AcceptLoss,
+		Partition: r.p, MoveID: r.move, SourceIncarnation: st.SourceIncarnation, StagedLEO: st.ForcedLEO,
+		ReadHWM: st.ReadHWM, AcceptLoss: st.AcceptLoss,
 	})
 	if lost := r.hit(faults.MoveForceReply, 0); lost != nil {
 		return nil, lost
@@ -83,7 +83,8 @@ func (r *run) revoke(ctx context.Context, h cluster.Handoff) (move.Event, error)
 	return move.FlipRefused{Message: revoked, Ended: ended != nil}, nil
 }
 
-// notCurrent is about a request that was refused because the move is not current. Whether it had flipped decides what becomes of the copy.
+// notCurrent is about a request that was refused because the move is not current. Whether it had flipped decides what
+// becomes of the copy.
 func (r *run) notCurrent(ctx context.Context, message string) (move.Event, error) {
 	v, err := r.read(ctx)
 	switch {

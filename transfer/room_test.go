@@ -13,7 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 )
 
-// opened starts the nodes and waits until partitions of a, with 10 records of 1000 bytes each but for the first, with 100, are open.
+// opened starts the nodes and waits until partitions of a, with 10 records of 1000 bytes each but for the first, with
+// 100, are open.
 func opened(t *testing.T, a, b *node, n int) (ids []cluster.PartitionID, want [][]string) {
 	t.Helper()
 	ids, count := partitions(a, b, n), 100
@@ -24,8 +25,8 @@ func opened(t *testing.T, a, b *node, n int) (ids []cluster.PartitionID, want []
 	return ids, want
 }
 
-// The destination's disk gets full in the middle of a copy. The move is blocked and says what it needs and what there is; also when it
-// looks before it begins again. Others go on meanwhile, and it completes by itself when there is room.
+// The destination's disk gets full in the middle of a copy. The move is blocked and says what it needs and what there
+// is; also when it looks before it begins again. Others go on meanwhile, and it completes by itself when there is room.
 func TestC25DiskFullInTheMiddle(t *testing.T) {
 	p, a, b := hosts(t)
 	a.segment = 8 << 10
@@ -47,7 +48,8 @@ func TestC25DiskFullInTheMiddle(t *testing.T) {
 	p.setTarget(ids[0], "b")
 	eventually.Holds(t, "the move is blocked and says what it needs", func() bool {
 		m := progressOf(b, ids[0])
-		return begun.Load() && m.Phase == cluster.PhaseBlocked && strings.Contains(m.LastError, "not enough free space: needs ") &&
+		return begun.Load() && m.Phase == cluster.PhaseBlocked &&
+			strings.Contains(m.LastError, "not enough free space: needs ") &&
 			strings.Contains(m.LastError, "has 3.0 KiB")
 	})
 	// What does not fit in 3 KiB is blocked, too; what fits goes on.
@@ -80,7 +82,8 @@ func TestC25CopiesUnderWayCount(t *testing.T) {
 	b.freeDisk = func() (cluster.Bytes, error) { return cluster.Bytes(free.Load()), nil }
 	hold, held := make(chan struct{}), make(chan struct{}, 100)
 	b.onDisk(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileWriteAt && strings.Contains(op.Path, "staging") && strings.Contains(op.Path, "/0/") {
+		if op.Kind == errorfs.OpFileWriteAt && strings.Contains(op.Path, "staging") &&
+			strings.Contains(op.Path, "/0/") {
 			held <- struct{}{}
 			<-hold
 		}
@@ -101,8 +104,8 @@ func TestC25CopiesUnderWayCount(t *testing.T) {
 	exactly(t, b, ids[1], append(want[1], more...))
 }
 
-// One partition's segment can't be read at the source. Its move backs off and says so, and what is staged does not grow; the others complete;
-// it completes, too, when the disk can be read again.
+// One partition's segment can't be read at the source. Its move backs off and says so, and what is staged does not
+// grow; the others complete; it completes, too, when the disk can be read again.
 func TestC26FailingReadsAtTheSource(t *testing.T) {
 	p, a, b := hosts(t)
 	a.segment = 8 << 10
@@ -136,7 +139,8 @@ func TestC26FailingReadsAtTheSource(t *testing.T) {
 		return before.Phase == cluster.PhaseWaiting && before.LastError != "" && before.Attempt >= 3
 	})
 	eventually.Holds(t, "it is tried again", func() bool { return progressOf(b, ids[0]).Attempt >= before.Attempt+2 })
-	if now := progressOf(b, ids[0]); now.Done > now.Total || now.Done > before.Done && before.Done == before.Total || failed.Load() == 0 {
+	if now := progressOf(b, ids[0]); now.Done > now.Total || now.Done > before.Done && before.Done == before.Total ||
+		failed.Load() == 0 {
 		t.Errorf("%d reads failed; staged %d of %d, before %d", failed.Load(), now.Done, now.Total, before.Done)
 	}
 	if got := p.assignment(ids[0]); got.Owner != "a" {

@@ -90,7 +90,9 @@ func newRun(m *Mover, st move.State) *run {
 
 // forgetStaged makes the next attempt measure everything anew.
 func (r *run) forgetStaged() {
-	r.copy = stagedCopy{identities: map[string]string{}, confirmed: map[string]cluster.Bytes{}, differing: map[string][]span{}}
+	r.copy = stagedCopy{
+		identities: map[string]string{}, confirmed: map[string]cluster.Bytes{}, differing: map[string][]span{},
+	}
 }
 
 func (r *run) send(e any) { r.inbox.post(e) }
@@ -328,6 +330,7 @@ func (r *run) progress() cluster.MoveProgress {
 		Warm: plan.Warm, FallbackReason: plan.Reason,
 		Partition: r.p, MoveID: r.move, Phase: st.Shown(), Done: st.Total - min(missing, st.Total), Total: st.Total,
 		BytesPerSecond: st.Bandwidth, Lag: missing, Passes: st.Stats.Passes, Attempt: st.Stats.Attempts,
-		Converged: st.Stats.Converged, NonConverged: st.NonConverged, LastError: text, Gate: st.Gate(), FrozenFor: frozen, FreezeForecast: forecast,
+		Converged: st.Stats.Converged, NonConverged: st.NonConverged, LastError: text, Gate: st.Gate(),
+		FrozenFor: frozen, FreezeForecast: forecast,
 	}
 }

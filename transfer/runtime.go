@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Runtime has moves run side by side, wait, and know the time. Goroutines does it in a process. A simulation brings its own, in
-// which one thing happens at a time, in an order that repeats.
+// Runtime has moves run side by side, wait, and know the time. Goroutines does it in a process. A simulation brings its
+// own, in which one thing happens at a time, in an order that repeats.
 type Runtime interface {
 	// Now is the monotonic time since some start. It is above zero, so that zero stays "never".
 	Now() time.Duration
@@ -81,8 +81,8 @@ func sleep(ctx context.Context, r Runtime, d time.Duration) error {
 	return ctx.Err()
 }
 
-// inbox has events wait, in order, for the goroutine that owns a move. There are as many as an assignment changes and a peer has calls
-// under way: it needs no bound.
+// inbox has events wait, in order, for the goroutine that owns a move. There are as many as an assignment changes and a
+// peer has calls under way: it needs no bound.
 type inbox struct {
 	news Signal
 	mu   struct {

@@ -16,7 +16,9 @@ import (
 
 // promoteAway has b take over a's partition without a freeze, after a has acknowledged count records that b never
 // got, and returns them. a is down at the end.
-func promoteAway(t *testing.T, p *plane, a, b *node, id cluster.PartitionID, count, size int) (cluster.MoveID, []string) {
+func promoteAway(
+	t *testing.T, p *plane, a, b *node, id cluster.PartitionID, count, size int,
+) (cluster.MoveID, []string) {
 	t.Helper()
 	m := copiedAlone(t, p, b, id)
 	inc, _ := a.session()
@@ -109,7 +111,8 @@ func damagedCopyIsKept(t *testing.T, failAfter int) {
 				_, _, err = a.reclaim.Step(t.Context(), m)
 			}
 			got := a.salvagedValues()
-			return cluster.ReasonOf(err) == cluster.ReasonCorrupt && len(got) > 0 && got[len(got)-1] == late[len(late)-1]
+			return cluster.ReasonOf(err) == cluster.ReasonCorrupt && len(got) > 0 &&
+				got[len(got)-1] == late[len(late)-1]
 		})
 		inQuarantine(t, a)
 	}

@@ -159,7 +159,9 @@ func (s *Source) Manifest(ctx context.Context, req *nodev1.ManifestRequest) (*no
 }
 
 // PrepareHandoff implements the TransferService. Requests for one move share one handoff.
-func (s *Source) PrepareHandoff(ctx context.Context, req *nodev1.PrepareHandoffRequest) (*nodev1.PrepareHandoffResponse, error) {
+func (s *Source) PrepareHandoff(
+	ctx context.Context, req *nodev1.PrepareHandoffRequest,
+) (*nodev1.PrepareHandoffResponse, error) {
 	inc, o, err := s.begun(req.GetMove())
 	if err != nil {
 		return nil, err
@@ -193,7 +195,8 @@ func (s *Source) KeepFrozen(ctx context.Context, req *nodev1.KeepFrozenRequest) 
 	}
 	st, h := o.state(), cluster.Handoff(req.GetHandoff())
 	if st.Phase != handoff.Frozen || st.Handoff != h {
-		return nil, cluster.Errorf(cluster.ReasonHandoffRevoked, "handoff %d of move %d of %s is not frozen", h, o.move, o.p)
+		return nil, cluster.Errorf(cluster.ReasonHandoffRevoked, "handoff %d of move %d of %s is not frozen",
+			h, o.move, o.p)
 	}
 	if cause := req.GetAbort(); cause != "" {
 		o.send(handoff.Aborted{Handoff: h, Cause: cluster.Excerpt(cause)})
@@ -203,7 +206,9 @@ func (s *Source) KeepFrozen(ctx context.Context, req *nodev1.KeepFrozenRequest) 
 }
 
 // NotifyOpened implements the TransferService. It is a hint: what follows is a linearizable read.
-func (s *Source) NotifyOpened(ctx context.Context, req *nodev1.NotifyOpenedRequest) (*nodev1.NotifyOpenedResponse, error) {
+func (s *Source) NotifyOpened(
+	ctx context.Context, req *nodev1.NotifyOpenedRequest,
+) (*nodev1.NotifyOpenedResponse, error) {
 	p, move, err := refOf(req.GetMove())
 	if err != nil {
 		return nil, err
@@ -251,7 +256,8 @@ func (s *Source) serveBulk(w http.ResponseWriter, r *http.Request) {
 	// Only what is synced now is sent; the rest of the range is for a later request.
 	end := b.start + b.size
 	if end > f.Size() {
-		http.Error(w, fmt.Sprintf("range ends at %d, but only %d bytes are synced", end, f.Size()), http.StatusRequestedRangeNotSatisfiable)
+		http.Error(w, fmt.Sprintf("range ends at %d, but only %d bytes are synced", end, f.Size()),
+			http.StatusRequestedRangeNotSatisfiable)
 		return
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
@@ -313,14 +319,16 @@ func (s *Source) parseBulk(r *http.Request) (b bulk, status int, err error) {
 	case err != nil:
 		return b, http.StatusConflict, err
 	case now != cluster.Incarnation(inc):
-		return b, http.StatusPreconditionFailed, cluster.Errorf(cluster.ReasonStaleIncarnation, "this is incarnation %d", now)
+		return b, http.StatusPreconditionFailed, cluster.Errorf(cluster.ReasonStaleIncarnation,
+			"this is incarnation %d", now)
 	}
 	b.o = o
 	if b.file, ok = o.file(parts[2]); !ok {
 		return b, http.StatusNotFound, cluster.NotFound("no file %s in the manifest of %s", parts[2], p)
 	}
 	if b.file.Identity != r.Header.Get(HeaderFileIdentity) {
-		return b, http.StatusPreconditionFailed, cluster.Errorf(cluster.ReasonStaleIncarnation, "%s was replaced", b.file.Name)
+		return b, http.StatusPreconditionFailed, cluster.Errorf(cluster.ReasonStaleIncarnation, "%s was replaced",
+			b.file.Name)
 	}
 	if b.start, b.size, err = parseRange(r.Header.Get("Range")); err != nil {
 		return b, http.StatusRequestedRangeNotSatisfiable, err

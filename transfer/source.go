@@ -52,8 +52,8 @@ type SourceConfig struct {
 	Authorize func(ctx context.Context, node cluster.NodeID) error
 	// FreezeTimeout bounds the wait for the append in progress; zero is 10 s.
 	FreezeTimeout time.Duration
-	// Observe, when set, is called before and after something is done, with the name of the phase or of the effect; an error
-	// stops the move's goroutine as a crash would. For tests.
+	// Observe, when set, is called before and after something is done, with the name of the phase or of the effect; an
+	// error stops the move's goroutine as a crash would. For tests.
 	Observe func(p cluster.PartitionID, what string, after bool) error
 }
 
@@ -69,8 +69,8 @@ type part struct {
 	mu struct {
 		sync.Mutex
 		moves map[cluster.MoveID]*outbound
-		// assignment is the latest that was observed; nil before, and after the partition was gone. removals counts how often
-		// that was told.
+		// assignment is the latest that was observed; nil before, and after the partition was gone. removals counts how
+		// often that was told.
 		assignment *cluster.Assignment
 		removals   int
 	}
@@ -387,9 +387,11 @@ func (s *Source) Owned(id cluster.PartitionID, epoch cluster.Epoch) error {
 	return s.cfg.Store.Open(id, epoch)
 }
 
-// Adopt makes a marker for a copy that no move of this node took away, so that it is salvaged as after a promotion by move. It
-// asks nobody: the caller has read that outcome.
-func (s *Source) Adopt(id cluster.PartitionID, move cluster.MoveID, identity store.Identity, dest cluster.NodeID) error {
+// Adopt makes a marker for a copy that no move of this node took away, so that it is salvaged as after a promotion by
+// move. It asks nobody: the caller has read that outcome.
+func (s *Source) Adopt(
+	id cluster.PartitionID, move cluster.MoveID, identity store.Identity, dest cluster.NodeID,
+) error {
 	p := s.part(id)
 	p.gate.Lock()
 	defer p.gate.Unlock()
@@ -421,8 +423,8 @@ func (s *Source) Forget(m Marker) error {
 	return nil
 }
 
-// removeMarker removes a marker, with the last one of a partition the store's knowledge too. The journal comes first: a marker
-// that comes back is resolved again.
+// removeMarker removes a marker, with the last one of a partition the store's knowledge too. The journal comes first: a
+// marker that comes back is resolved again.
 func (s *Source) removeMarker(m Marker) error {
 	if err := s.cfg.Journal.Delete(m.key()); err != nil {
 		return fmt.Errorf("remove marker of move %d of %s: %w", m.MoveID, m.Partition, err)

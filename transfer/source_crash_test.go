@@ -78,7 +78,8 @@ func TestC07SourceDiesAroundEveryEffect(t *testing.T) {
 	hit := map[string]bool{}
 	// Which effects a move has depends on how long each takes: what did not come up in one turn is waited for.
 	missing := func() (out []string) {
-		for _, effect := range []string{"granting", "freezing", "answer", "revoking", "thawing", "redirecting", "frozen", "unmarking"} {
+		for _, effect := range []string{"granting", "freezing", "answer", "revoking", "thawing", "redirecting",
+			"frozen", "unmarking"} {
 			for _, when := range []string{"before ", "after "} {
 				if !hit[when+effect] {
 					out = append(out, when+effect)

@@ -51,7 +51,9 @@ type standby struct {
 }
 
 // beginWarm starts an attempt of a warm move.
-func (r *run) beginWarm(ctx context.Context, m store.Manifest, inc cluster.Incarnation, size cluster.Bytes) (move.Event, error) {
+func (r *run) beginWarm(
+	ctx context.Context, m store.Manifest, inc cluster.Incarnation, size cluster.Bytes,
+) (move.Event, error) {
 	if err := r.attachStandby(ctx, m, size); err != nil {
 		return nil, err
 	}

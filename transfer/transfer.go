@@ -17,7 +17,8 @@ type ControlPlane interface {
 	// same hash in the same incarnation is answered like the first time.
 	GrantHandoff(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
 		incarnation cluster.Incarnation, hash cluster.NonceHash) (cluster.Handoff, error)
-	// RevokeHandoff makes flips of a handoff impossible. A move that had ended already is left as it is: ended says how.
+	// RevokeHandoff makes flips of a handoff impossible. A move that had ended already is left as it is: ended says
+	// how.
 	RevokeHandoff(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
 		handoff cluster.Handoff, reason string) (ended *cluster.Outcome, err error)
 	// CompleteMove flips. Repeating it after success succeeds.

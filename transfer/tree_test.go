@@ -106,7 +106,8 @@ func (r *treeRig) compare() {
 	eventually.Holds(r.t, "the old copy is fenced", func() bool { return filepath.Base(r.dir(r.a)) == "away" })
 	a, b := r.dir(r.a)+"/", r.dir(r.b)+"/"
 	for _, pair := range [][2]string{{a, b}, {b, a}} {
-		out, err := exec.Command("rsync", "-aHAXnci", "--delete", "--modify-window=-1", pair[0], pair[1]).CombinedOutput()
+		out, err := exec.Command("rsync", "-aHAXnci", "--delete", "--modify-window=-1", pair[0],
+			pair[1]).CombinedOutput()
 		if err != nil || len(out) > 0 {
 			r.t.Fatalf("the copy differs from the frozen source: %v\n%s", err, out)
 		}

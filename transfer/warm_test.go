@@ -70,7 +70,9 @@ func (d *database) Cutover(ctx context.Context, p driver.Partition) (driver.Fina
 	return final, err
 }
 
-func (d *database) Standby(ctx context.Context, p driver.Partition, from driver.Upstream) (driver.StandbyStatus, error) {
+func (d *database) Standby(
+	ctx context.Context, p driver.Partition, from driver.Upstream,
+) (driver.StandbyStatus, error) {
 	status, err := d.Store.Standby(ctx, p, from)
 	if status.Position > 0 && d.loseStandby.Swap(false) {
 		status.Lost = "its slot is gone"
@@ -143,7 +145,9 @@ func (r *warmRig) endsOn(owner *node) {
 	eventually.Holds(r.t, "the owner serves", func() bool {
 		return r.p.settled(r.id, owner.id) && db.Probe(r.t.Context(), databaseName) == nil && owner.onlyServes()
 	})
-	eventually.Holds(r.t, "nothing is left behind", func() bool { return other.empty() && !r.src.Busy() && !r.dst.Busy() })
+	eventually.Holds(r.t, "nothing is left behind", func() bool {
+		return other.empty() && !r.src.Busy() && !r.dst.Busy()
+	})
 	r.stopWriter()
 	text, err := os.ReadFile(filepath.Join(owner.directories.Where(owner.copies()[0]), linestore.DataFile))
 	must(r.t, err)
@@ -238,11 +242,20 @@ func TestWarmMoveRecoversFromDriverProblems(t *testing.T) {
 		fault             func(*warmRig) *atomic.Bool
 		cutovers, freezes int32
 	}{
-		"the destination cannot replicate": {"beginning", func(r *warmRig) *atomic.Bool { return &r.dst.filesOnly }, 0, 1},
-		"fallback before the freeze":       {"preparing", func(r *warmRig) *atomic.Bool { return &r.src.filesOnly }, 0, 1},
-		"fallback inside the freeze":       {"preparing", func(r *warmRig) *atomic.Bool { return &r.src.fallBack }, 1, 1},
-		"the standby is lost":              {"preparing", func(r *warmRig) *atomic.Bool { return &r.dst.loseStandby }, 1, 0},
-		"the proof fails":                  {"verifying", func(r *warmRig) *atomic.Bool { return &r.dst.failProof }, 2, 0},
+		"the destination cannot replicate": {"beginning", func(r *warmRig) *atomic.Bool {
+			return &r.dst.filesOnly
+		}, 0, 1},
+		"fallback before the freeze": {"preparing", func(r *warmRig) *atomic.Bool {
+			return &r.src.filesOnly
+		}, 0, 1},
+		"fallback inside the freeze": {"preparing", func(r *warmRig) *atomic.Bool { return &r.src.fallBack }, 1,
+			1},
+		"the standby is lost": {"preparing", func(r *warmRig) *atomic.Bool {
+			return &r.dst.loseStandby
+		}, 1, 0},
+		"the proof fails": {"verifying", func(r *warmRig) *atomic.Bool {
+			return &r.dst.failProof
+		}, 2, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWarmRig(t)
@@ -336,7 +349,9 @@ func TestAnOlderSourceGetsAFileMove(t *testing.T) {
 				var begin nodev1.BeginRequest
 				body, readErr := io.ReadAll(req.Body)
 				decodeErr := proto.Unmarshal(body, &begin)
-				body, encodeErr := proto.Marshal(&nodev1.BeginRequest{Move: begin.GetMove(), Destination: begin.GetDestination()})
+				body, encodeErr := proto.Marshal(&nodev1.BeginRequest{
+					Move: begin.GetMove(), Destination: begin.GetDestination(),
+				})
 				if err := errors.Join(readErr, decodeErr, encodeErr); err != nil {
 					t.Error(err)
 				}

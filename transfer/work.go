@@ -91,7 +91,9 @@ var errNoRoom = errors.New("not enough free space")
 func (r *run) hit(point string, h cluster.Handoff) error { return hit(point, r.p, r.move, h) }
 
 // askSource makes one call to the source.
-func askSource[Q, A any](ctx context.Context, r *run, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
+func askSource[Q, A any](
+	ctx context.Context, r *run, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q,
+) (*A, error) {
 	address, err := r.sourceAddress()
 	if err != nil {
 		return nil, err
@@ -215,11 +217,12 @@ func (r *run) fullDisk(err error) string {
 		return errors.Join(err, ferr).Error()
 	}
 	r.log.Warn("the disk is full", zap.Error(err))
-	return fmt.Sprintf("%v: needs %s, has %s", errNoRoom, humanize.IBytes(uint64(r.progress().Lag)), humanize.IBytes(uint64(free)))
+	return fmt.Sprintf("%v: needs %s, has %s", errNoRoom, humanize.IBytes(uint64(r.progress().Lag)),
+		humanize.IBytes(uint64(free)))
 }
 
-// measure goes on with the copy of an incarnation of the source. The staging directory may be closed, after a restart or when
-// a copy did not verify: what is staged counts by its digests then.
+// measure goes on with the copy of an incarnation of the source. The staging directory may be closed, after a restart
+// or when a copy did not verify: what is staged counts by its digests then.
 func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 	if st.Reaching && len(st.Meta) == 0 {
 		// A standby is never promoted without its source, so catching up with a dead one gains nothing.
@@ -296,7 +299,8 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 		HWM: m.HWM, FrozenFor: res.GetFrozenFor().AsDuration(), Revertible: res.GetRevertible(),
 	}
 	if len(res.GetNonce()) != len(e.Nonce) || e.Handoff == 0 {
-		return nil, cluster.Errorf(cluster.ReasonCorrupt, "handoff %d with a nonce of %d bytes", e.Handoff, len(res.GetNonce()))
+		return nil, cluster.Errorf(cluster.ReasonCorrupt, "handoff %d with a nonce of %d bytes",
+			e.Handoff, len(res.GetNonce()))
 	}
 	if e.Incarnation != r.copy.incarnation {
 		// The digests that were left out belong to another session. The freeze stays for the next attempt.
@@ -314,7 +318,8 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 	return e, nil
 }
 
-// keepFrozen tells the source of every later step until it is stopped, so that a long tail keeps its freeze and a stuck one loses it.
+// keepFrozen tells the source of every later step until it is stopped, so that a long tail keeps its freeze and a stuck
+// one loses it.
 func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
 	r.steps.Add(1)
 	r.m.wg.Add(1)

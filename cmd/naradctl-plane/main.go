@@ -1,5 +1,6 @@
 // Command naradctl-plane moves single-owner partitions between hosts. One binary contains the controller, the agent
-// and the operator CLI. This package only sets up the process: commands are in internal/cli, daemons in internal/daemon.
+// and the operator CLI. This package only sets up the process: commands are in internal/cli, daemons in
+// internal/daemon.
 package main
 
 import (

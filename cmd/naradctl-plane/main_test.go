@@ -12,7 +12,8 @@ import (
 	"testing"
 )
 
-// TestCrashedDaemonIsStartedAgain: neither a panic nor the watchdog's signal ends a daemon with a status that the units do not start again.
+// TestCrashedDaemonIsStartedAgain: neither a panic nor the watchdog's signal ends a daemon with a status that the units
+// do not start again.
 func TestCrashedDaemonIsStartedAgain(t *testing.T) {
 	if dir := os.Getenv("CRASH_DIR"); dir != "" {
 		go func() {

@@ -30,7 +30,8 @@ func NewLife() Life {
 	return l
 }
 
-// Run starts the backend's goroutines, which end with Stopping. An error of one ends all. Then release gives everything back.
+// Run starts the backend's goroutines, which end with Stopping. An error of one ends all. Then release gives everything
+// back.
 func (l *Life) Run(log *zap.Logger, release func() error, goroutines ...func() error) {
 	var wg sync.WaitGroup
 	for _, f := range goroutines {
@@ -80,7 +81,8 @@ func (l *Life) StopError() error {
 	return consensus.ErrStopped
 }
 
-// AwaitSuccessor returns when another member leads than b, which has handed leadership over. It waits no longer than limit.
+// AwaitSuccessor returns when another member leads than b, which has handed leadership over. It waits no longer than
+// limit.
 func AwaitSuccessor(ctx context.Context, b consensus.Backend, limit time.Duration) error {
 	late := time.NewTimer(limit)
 	defer late.Stop()

@@ -14,10 +14,11 @@ const maxProposals = 4096
 
 // Proposals are a member's that are not answered yet. K tells one entry of the log from all others.
 //
-// A proposal is answered "never applied" only when it can't be: nobody took it, the log refused it, or an entry of a later term was applied
-// while it was not. Everything else is consensus.ErrOutcomeUnknown.
+// A proposal is answered "never applied" only when it can't be: nobody took it, the log refused it, or an entry of a
+// later term was applied while it was not. Everything else is consensus.ErrOutcomeUnknown.
 type Proposals[K comparable] struct {
-	// Offered are the commands that nobody has taken yet. Their callers stand behind them, so none is left when who takes them ends.
+	// Offered are the commands that nobody has taken yet. Their callers stand behind them, so none is left when who
+	// takes them ends.
 	Offered chan *Proposal[K]
 
 	mu          sync.Mutex
@@ -54,7 +55,9 @@ func (ps *Proposals[K]) WithLimit(n int) *Proposals[K] {
 }
 
 // Propose offers a command and waits for what becomes of it. ErrNotLeader when over is done and nobody has taken it.
-func (ps *Proposals[K]) Propose(ctx context.Context, l *Life, over <-chan struct{}, command []byte) (result any, index uint64, err error) {
+func (ps *Proposals[K]) Propose(
+	ctx context.Context, l *Life, over <-chan struct{}, command []byte,
+) (result any, index uint64, err error) {
 	return ps.Await(ctx, l, func(p *Proposal[K]) error {
 		p.Command = command
 		select {
@@ -71,7 +74,9 @@ func (ps *Proposals[K]) Propose(ctx context.Context, l *Life, over <-chan struct
 }
 
 // Await has hand give a proposal to who will answer it, and waits for that.
-func (ps *Proposals[K]) Await(ctx context.Context, l *Life, hand func(*Proposal[K]) error) (result any, index uint64, err error) {
+func (ps *Proposals[K]) Await(
+	ctx context.Context, l *Life, hand func(*Proposal[K]) error,
+) (result any, index uint64, err error) {
 	if l.Stopping.Err() != nil {
 		return nil, 0, l.StopError()
 	}
@@ -131,7 +136,8 @@ func (ps *Proposals[K]) Expect(p *Proposal[K], entry K, term uint64) {
 	ps.expected[entry] = p
 }
 
-// Applied answers who waits for an entry, and all whose entries are of earlier terms. It is called for each entry, in order.
+// Applied answers who waits for an entry, and all whose entries are of earlier terms. It is called for each entry, in
+// order.
 func (ps *Proposals[K]) Applied(entry K, term, index uint64, result any, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

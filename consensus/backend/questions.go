@@ -6,8 +6,8 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// Questions are what barriers ask whoever knows how far the log goes. One is under way at a time, and all that come meanwhile share the next:
-// an answer counts only for those who came before it was asked for.
+// Questions are what barriers ask whoever knows how far the log goes. One is under way at a time, and all that come
+// meanwhile share the next: an answer counts only for those who came before it was asked for.
 type Questions[A any] struct {
 	// offered are the channels for answers of those whose question is not under way yet.
 	offered chan chan<- A

@@ -141,8 +141,8 @@ func testNotLeader(t *testing.T, f Factory) {
 	}
 }
 
-// testDeposed: what a leader took on that was deposed meanwhile has an unknown outcome at best, and does not come after what its successor
-// wrote. Once it has seen the next term it knows that.
+// testDeposed: what a leader took on that was deposed meanwhile has an unknown outcome at best, and does not come after
+// what its successor wrote. Once it has seen the next term it knows that.
 func testDeposed(t *testing.T, f Factory) {
 	c := f(t, 3, never)
 	l := Leader(t, c)
@@ -191,7 +191,8 @@ func testLeadershipChange(t *testing.T, f Factory) {
 		}
 		for _, i := range rest {
 			if err := c.Backend(i).Barrier(Context(t)); err != nil || c.Machine(i).Count(command) != 1 {
-				t.Fatalf("member %d passed a barrier with error %v, and %q applied %d times", i, err, command, c.Machine(i).Count(command))
+				t.Fatalf("member %d passed a barrier with error %v, and %q applied %d times",
+					i, err, command, c.Machine(i).Count(command))
 			}
 		}
 		<-changed
@@ -271,11 +272,12 @@ func testStop(t *testing.T, f Factory) {
 
 // neverApplied says whether an error means that the proposal will never be applied.
 func neverApplied(err error) bool {
-	return errors.Is(err, consensus.ErrNotLeader) || errors.Is(err, consensus.ErrBusy) || errors.Is(err, consensus.ErrRefused)
+	return errors.Is(err, consensus.ErrNotLeader) || errors.Is(err, consensus.ErrBusy) ||
+		errors.Is(err, consensus.ErrRefused)
 }
 
-// testOnce: clients propose while leaders are cut off, and members crash. What was answered is applied once, what was refused never, and what
-// is not known at most once.
+// testOnce: clients propose while leaders are cut off, and members crash. What was answered is applied once, what was
+// refused never, and what is not known at most once.
 func testOnce(t *testing.T, f Factory) {
 	c := f(t, 3, 40)
 	var mu sync.Mutex
@@ -340,8 +342,8 @@ func testOnce(t *testing.T, f Factory) {
 	t.Logf("%d applied, %d with an unknown outcome", applied, doubtful)
 }
 
-// testSnapshot: a member that was away gets a snapshot when the log no longer begins where it has ended, whether it was started anew
-// meanwhile or not.
+// testSnapshot: a member that was away gets a snapshot when the log no longer begins where it has ended, whether it was
+// started anew meanwhile or not.
 func testSnapshot(t *testing.T, f Factory) {
 	c := f(t, 3, 20)
 	Propose(t, c, "before")

@@ -88,7 +88,9 @@ func testMembers(t *testing.T, f Factory) {
 			self = m.Member
 		}
 	}
-	if err := atLeader(t, c, nil, func(b consensus.Backend) error { return b.AddLearner(Context(t), self) }); err != nil {
+	if err := atLeader(t, c, nil, func(b consensus.Backend) error {
+		return b.AddLearner(Context(t), self)
+	}); err != nil {
 		t.Fatalf("add a present member again: %v", err)
 	}
 	promote(t, c, n)
@@ -97,7 +99,9 @@ func testMembers(t *testing.T, f Factory) {
 	Alike(t, c)
 	leader := Leader(t, c)
 	Eventually(t, "all members are active and caught up", func() bool {
-		return !slices.ContainsFunc(c.Backend(leader).Status().Members, func(m consensus.MemberStatus) bool { return !m.Active || m.Lag != 0 })
+		return !slices.ContainsFunc(c.Backend(leader).Status().Members, func(m consensus.MemberStatus) bool {
+			return !m.Active || m.Lag != 0
+		})
 	})
 	wantVoters(t, c, others(c)...)
 	// Remove a follower.
@@ -171,8 +175,8 @@ func testRemoveLeader(t *testing.T, f Factory) {
 	}
 }
 
-// testRemovedWhileCutOff: nobody sends to a member that was removed, and a learner sends nothing by itself, so it has to ask. None of them
-// moves the term.
+// testRemovedWhileCutOff: nobody sends to a member that was removed, and a learner sends nothing by itself, so it has
+// to ask. None of them moves the term.
 func testRemovedWhileCutOff(t *testing.T, f Factory) {
 	c := f(t, 3, never)
 	Propose(t, c, "x")

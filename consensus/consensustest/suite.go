@@ -118,7 +118,9 @@ func Leader(t testing.TB, c Cluster, among ...int) int {
 			return false
 		}
 		leader = among[leader]
-		return !slices.ContainsFunc(among, func(i int) bool { return c.Backend(i).Status().Leader != c.Backend(leader).Status().Self })
+		return !slices.ContainsFunc(among, func(i int) bool {
+			return c.Backend(i).Status().Leader != c.Backend(leader).Status().Self
+		})
 	})
 	return leader
 }
@@ -189,7 +191,9 @@ func Alike(t testing.TB, c Cluster, among ...int) []Record {
 		}
 	}
 	Eventually(t, fmt.Sprintf("members %v have equal applied indexes", among), func() bool {
-		return !slices.ContainsFunc(among, func(i int) bool { return c.Machine(i).AppliedIndex() != c.Machine(among[0]).AppliedIndex() })
+		return !slices.ContainsFunc(among, func(i int) bool {
+			return c.Machine(i).AppliedIndex() != c.Machine(among[0]).AppliedIndex()
+		})
 	})
 	want := c.Machine(among[0]).Records()
 	for _, i := range among[1:] {

@@ -20,7 +20,8 @@ func enableAuth(t *testing.T, admin *clientv3.Client) {
 		func() error { _, err := admin.UserGrantRole(ctx, "root", "root"); return err },
 		func() error { _, err := admin.RoleAdd(ctx, "plane"); return err },
 		func() error {
-			_, err := admin.RoleGrantPermission(ctx, "plane", "/test/", clientv3.GetPrefixRangeEnd("/test/"), clientv3.PermissionType(clientv3.PermReadWrite))
+			_, err := admin.RoleGrantPermission(ctx, "plane", "/test/", clientv3.GetPrefixRangeEnd("/test/"),
+				clientv3.PermissionType(clientv3.PermReadWrite))
 			return err
 		},
 		func() error { _, err := admin.UserAdd(ctx, "plane", "password"); return err },

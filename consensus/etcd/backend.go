@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// attemptTimeout bounds one try of a request. Etcd gives up after 7 s with its defaults; another member may answer before.
+	// attemptTimeout bounds one try of a request. Etcd gives up after 7 s with its defaults; another member may answer
+	// before.
 	attemptTimeout = 3 * time.Second
 	// retryPause is between two tries.
 	retryPause = 100 * time.Millisecond
@@ -55,14 +56,17 @@ type Backend struct {
 		lease lease
 		// heard is when etcd answered last.
 		heard time.Time
-		// term is that of the present leadership of this controller; zero while it does not write. over is closed when the last one has ended.
+		// term is that of the present leadership of this controller; zero while it does not write. over is closed when
+		// the last one has ended.
 		term uint64
 		over <-chan struct{}
-		// head is how far the log is known to go; applied is up to where it is applied, and appliedTerm of which term that record is.
+		// head is how far the log is known to go; applied is up to where it is applied, and appliedTerm of which term
+		// that record is.
 		head, applied, appliedTerm uint64
 		checkpoint                 checkpoint
 		trouble                    []string
-		// published is what Status last said of who leads; changed is closed when that changes, stirred whenever something here does.
+		// published is what Status last said of who leads; changed is closed when that changes, stirred whenever
+		// something here does.
 		published struct {
 			leader consensus.ID
 			term   uint64
@@ -76,9 +80,10 @@ var _ consensus.Backend = (*Backend)(nil)
 
 func newBackend(n *Node, cli client, sm consensus.StateMachine) *Backend {
 	b := &Backend{
-		Life: backend.NewLife(), cfg: n.cfg, keys: keyspace(n.cfg.Prefix), log: n.log, dir: n.dir, cli: cli, leases: clientv3.RetryLeaseClient(cli.Client), sm: sm,
-		now:       new(hostclock.Clock).Now,
-		proposals: backend.NewProposals[place](), questions: backend.NewQuestions[known](), writing: make(chan struct{}, 1),
+		Life: backend.NewLife(), cfg: n.cfg, keys: keyspace(n.cfg.Prefix), log: n.log, dir: n.dir, cli: cli,
+		leases: clientv3.RetryLeaseClient(cli.Client), sm: sm, now: new(hostclock.Clock).Now,
+		proposals: backend.NewProposals[place](), questions: backend.NewQuestions[known](),
+		writing: make(chan struct{}, 1),
 	}
 	if n.now != nil {
 		b.now = n.now
@@ -144,7 +149,8 @@ func refused(err error) bool {
 		code = e.Code()
 	}
 	switch code {
-	case codes.InvalidArgument, codes.NotFound, codes.PermissionDenied, codes.ResourceExhausted, codes.FailedPrecondition, codes.OutOfRange, codes.Unauthenticated:
+	case codes.InvalidArgument, codes.NotFound, codes.PermissionDenied, codes.ResourceExhausted,
+		codes.FailedPrecondition, codes.OutOfRange, codes.Unauthenticated:
 		return true
 	}
 	return false
@@ -168,7 +174,8 @@ func (b *Backend) stirLocked() {
 		return
 	}
 	if leader != p.leader {
-		b.log.Info("leader changed", zap.Uint64("from", uint64(p.leader)), zap.Uint64("to", uint64(leader)), zap.Uint64("term", term))
+		b.log.Info("leader changed", zap.Uint64("from", uint64(p.leader)), zap.Uint64("to", uint64(leader)),
+			zap.Uint64("term", term))
 	}
 	p.leader, p.term, p.view = leader, term, b.mu.view.members
 	close(b.mu.changed)
@@ -194,7 +201,8 @@ func (b *Backend) wait(ctx context.Context, cond func() bool) error {
 	}
 }
 
-// leaderLocked is who leads, as far as this controller knows, and in which term; nobody when it has not heard of etcd for some leases.
+// leaderLocked is who leads, as far as this controller knows, and in which term; nobody when it has not heard of etcd
+// for some leases.
 func (b *Backend) leaderLocked() (consensus.ID, uint64) {
 	first, ok := b.mu.view.first()
 	term := max(b.mu.published.term, b.mu.appliedTerm, first.term)
@@ -222,7 +230,9 @@ func (b *Backend) leads() (uint64, bool) {
 func (b *Backend) Status() consensus.Status {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := consensus.Status{Self: b.mu.self, AppliedIndex: b.mu.applied, CommitIndex: b.mu.head, Keeper: "etcd", Trouble: b.mu.trouble}
+	s := consensus.Status{
+		Self: b.mu.self, AppliedIndex: b.mu.applied, CommitIndex: b.mu.head, Keeper: "etcd", Trouble: b.mu.trouble,
+	}
 	s.Leader, s.Term = b.leaderLocked()
 	s.Members = b.mu.view.list(s.Self, b.mu.head, b.mu.applied)
 	return s

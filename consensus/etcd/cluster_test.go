@@ -90,8 +90,11 @@ func newCluster(t testing.TB, on *harness.Etcd, n int, compactEvery uint64) *clu
 }
 
 // newClusterWith makes a cluster whose controllers are configured by edit, with a client of etcd's own.
-func newClusterWith(t testing.TB, on *harness.Etcd, n int, compactEvery uint64, cli *clientv3.Client, edit func(*etcd.Config)) *cluster {
-	c := &cluster{t: t, net: consensustest.NewNetwork(), client: cli, edit: edit, endpoints: on.Endpoints, snapshots: compactEvery, prefix: fmt.Sprintf("/test/%d/%s", clusters.Add(1), t.Name())}
+func newClusterWith(
+	t testing.TB, on *harness.Etcd, n int, compactEvery uint64, cli *clientv3.Client, edit func(*etcd.Config),
+) *cluster {
+	c := &cluster{t: t, net: consensustest.NewNetwork(), client: cli, edit: edit, endpoints: on.Endpoints,
+		snapshots: compactEvery, prefix: fmt.Sprintf("/test/%d/%s", clusters.Add(1), t.Name())}
 	c.log = zaptest.NewLogger(t, zaptest.Level(zap.InfoLevel))
 	// Cleanups run in reverse order. The first TempDir call registers the removal, which must follow the stop.
 	c.dir = t.TempDir()
@@ -131,7 +134,8 @@ func (c *cluster) Len() int                             { return len(c.hosts) }
 func (c *cluster) Backend(i int) consensus.Backend      { return c.hosts[i].backend }
 func (c *cluster) Machine(i int) *consensustest.Machine { return c.hosts[i].machine }
 
-// Isolate cuts a controller off from etcd. When it comes back the history is compacted, so that it finds what is there now and nothing else.
+// Isolate cuts a controller off from etcd. When it comes back the history is compacted, so that it finds what is there
+// now and nothing else.
 func (c *cluster) Isolate(i int, cut bool) {
 	c.t.Helper()
 	if !cut {
@@ -173,7 +177,8 @@ func (c *cluster) Join() int {
 	i := len(c.hosts)
 	h := &host{disk: &consensustest.Disk{}}
 	h.cfg = etcd.Config{
-		Name: fmt.Sprintf("c%d", i+1), AdvertiseAddress: fmt.Sprintf("host-%d:1", i+1), DataDir: filepath.Join(c.dir, fmt.Sprint(i)),
+		Name: fmt.Sprintf("c%d", i+1), AdvertiseAddress: fmt.Sprintf("host-%d:1",
+			i+1), DataDir: filepath.Join(c.dir, fmt.Sprint(i)),
 		Endpoints: c.endpoints, Prefix: c.prefix, SnapshotEntries: c.snapshots,
 		Dial: func(ctx context.Context, to string) (net.Conn, error) { return c.net.Dial(ctx, h.cfg.Name, to) },
 	}
@@ -188,7 +193,9 @@ func (c *cluster) Join() int {
 // client is etcd's, for what tests do behind the back of the controllers.
 func client(t testing.TB, on *harness.Etcd) *clientv3.Client {
 	t.Helper()
-	cli, err := clientv3.New(clientv3.Config{Endpoints: on.Endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
+	cli, err := clientv3.New(clientv3.Config{
+		Endpoints: on.Endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
+	})
 	must(t, err)
 	t.Cleanup(func() { _ = cli.Close() })
 	return cli

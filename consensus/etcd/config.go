@@ -28,10 +28,12 @@ type Config struct {
 	// User and Password are for an etcd with authentication. The user needs to read and write the prefix.
 	User, Password string
 
-	// LeaseTTL is after how long of silence a controller no longer leads; default 3 s. Shorter finds a dead leader sooner and mistakes a busy
-	// etcd for one more often. It is rounded up to seconds; etcd permits no less than 2 s by its defaults.
+	// LeaseTTL is after how long of silence a controller no longer leads; default 3 s. Shorter finds a dead leader
+	// sooner and mistakes a busy etcd for one more often. It is rounded up to seconds; etcd permits no less than 2 s by
+	// its defaults.
 	LeaseTTL time.Duration
-	// SnapshotEntries is how many entries the log has before it is cut behind a snapshot; more when the state is large. Default 10,000.
+	// SnapshotEntries is how many entries the log has before it is cut behind a snapshot; more when the state is large.
+	// Default 10,000.
 	SnapshotEntries uint64
 	// Dial opens connections to etcd; nil is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -59,7 +61,8 @@ func (c Config) Validate() error {
 	check(len(c.Endpoints) > 0, "no endpoints are set")
 	check(c.Prefix != "", "prefix must not be empty")
 	for _, e := range c.Endpoints {
-		check(strings.HasPrefix(e, "http://") || strings.HasPrefix(e, "https://"), "endpoint %q is neither an http nor an https URL", e)
+		check(strings.HasPrefix(e, "http://") || strings.HasPrefix(e, "https://"),
+			"endpoint %q is neither an http nor an https URL", e)
 		check(strings.HasPrefix(e, "https://") == (c.TLS != nil), "endpoint %q does not match the TLS setting", e)
 	}
 	return errors.Join(errs...)

@@ -57,7 +57,8 @@ func TestLostQuorum(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if _, _, err := c.Backend(l).Propose(ctx, []byte("maybe")); !errors.Is(err, consensus.ErrOutcomeUnknown) && !errors.Is(err, consensus.ErrNotLeader) {
+	if _, _, err := c.Backend(l).Propose(ctx, []byte("maybe")); !errors.Is(err, consensus.ErrOutcomeUnknown) &&
+		!errors.Is(err, consensus.ErrNotLeader) {
 		t.Fatalf("propose without a quorum: %v", err)
 	}
 	consensustest.Eventually(t, "nobody leads", func() bool {
@@ -153,7 +154,8 @@ func TestRevokedLease(t *testing.T) {
 	})
 }
 
-// An etcd that has used up its space refuses what adds to it, and the reason is told. Barriers pass, and it goes on when there is space.
+// An etcd that has used up its space refuses what adds to it, and the reason is told. Barriers pass, and it goes on
+// when there is space.
 func TestNoSpace(t *testing.T) {
 	on := own(t, "--quota-backend-bytes", fmt.Sprint(4<<20))
 	c := newCluster(t, on, 2, 1000)
@@ -203,7 +205,8 @@ func TestNoSpace(t *testing.T) {
 		return err == nil
 	})
 	consensustest.Alike(t, c)
-	if n := c.Machine(0).Count("refused"); n != 0 || c.Machine(0).Count("before") != 1 || c.Machine(0).Count("after") != 1 {
+	if n := c.Machine(0).Count("refused"); n != 0 || c.Machine(0).Count("before") != 1 ||
+		c.Machine(0).Count("after") != 1 {
 		t.Errorf("applied were %v", c.Machine(0).Records())
 	}
 	wantTrouble(t, c, "")
@@ -219,7 +222,8 @@ func TestClockJump(t *testing.T) {
 	if c.Backend(l).Status().IsLeader() {
 		t.Error("it leads by a lease that is an hour old")
 	}
-	if _, _, err := c.Backend(l).Propose(consensustest.Context(t), []byte("early")); err != nil && !errors.Is(err, consensus.ErrNotLeader) {
+	if _, _, err := c.Backend(l).Propose(consensustest.Context(t), []byte("early")); err != nil &&
+		!errors.Is(err, consensus.ErrNotLeader) {
 		t.Errorf("propose after the jump: %v", err)
 	}
 	consensustest.Propose(t, c, "after")
@@ -233,7 +237,8 @@ func TestClockJump(t *testing.T) {
 
 // With TLS and authentication a user needs no more than the prefix, and one with a wrong password is told so.
 func TestUserOfThePrefix(t *testing.T) {
-	on, err := harness.StartEtcd(consensustest.Context(t), binary, t.TempDir(), 1, harness.AutoTLS, "--bcrypt-cost", "4")
+	on, err := harness.StartEtcd(consensustest.Context(t), binary, t.TempDir(), 1, harness.AutoTLS,
+		"--bcrypt-cost", "4")
 	must(t, err)
 	t.Cleanup(func() { _ = on.Stop() })
 	pem, err := os.ReadFile(on.Certificates[0])
@@ -243,13 +248,17 @@ func TestUserOfThePrefix(t *testing.T) {
 		t.Fatal("no certificate")
 	}
 	dial := func(user, password string) *clientv3.Client {
-		cli, err := clientv3.New(clientv3.Config{Endpoints: on.Endpoints, TLS: trust, Username: user, Password: password, Logger: zap.NewNop()})
+		cli, err := clientv3.New(clientv3.Config{
+			Endpoints: on.Endpoints, TLS: trust, Username: user, Password: password, Logger: zap.NewNop(),
+		})
 		must(t, err)
 		t.Cleanup(func() { _ = cli.Close() })
 		return cli
 	}
 	enableAuth(t, dial("", ""))
-	c := newClusterWith(t, on, 2, 20, dial("root", "secret"), func(cfg *etcd.Config) { cfg.TLS, cfg.User, cfg.Password = trust, "plane", "password" })
+	c := newClusterWith(t, on, 2, 20, dial("root", "secret"), func(cfg *etcd.Config) {
+		cfg.TLS, cfg.User, cfg.Password = trust, "plane", "password"
+	})
 	consensustest.ProposeMany(t, c, 50)
 	l := consensustest.Leader(t, c)
 	if err := c.Backend(l).TransferLeadership(consensustest.Context(t), 0); err != nil {
@@ -264,12 +273,14 @@ func TestUserOfThePrefix(t *testing.T) {
 	node, err := etcd.New(cfg, c.log)
 	must(t, err)
 	defer node.Close()
-	if _, err := node.Start(consensustest.Context(t), consensustest.Open(&consensustest.Disk{})); !errors.Is(err, etcd.ErrForeign) || !strings.Contains(err.Error(), "rejected user") {
+	if _, err := node.Start(consensustest.Context(t), consensustest.Open(&consensustest.Disk{})); !errors.Is(err,
+		etcd.ErrForeign) || !strings.Contains(err.Error(), "rejected user") {
 		t.Errorf("a wrong password: %v", err)
 	}
 }
 
-// A controller whose disk was wiped comes back under its name, since etcd has all that was on it. While it runs nobody else takes the name.
+// A controller whose disk was wiped comes back under its name, since etcd has all that was on it. While it runs nobody
+// else takes the name.
 func TestWipedController(t *testing.T) {
 	c := newCluster(t, shared, 2, 20)
 	consensustest.ProposeMany(t, c, 30)

@@ -68,7 +68,8 @@ func (b *Backend) look(ctx context.Context) []string {
 	denied := b.checkAccess(ctx)
 	wg.Wait()
 	if denied != nil {
-		return []string{fmt.Sprintf("etcd denies access to %s/ (%s): check the controller's etcd user, password and role",
+		return []string{fmt.Sprintf(
+			"etcd denies access to %s/ (%s): check the controller's etcd user, password and role",
 			b.keys, brief(denied))}
 	}
 	return judge(b.cfg.Endpoints, answers, errs)
@@ -141,13 +142,16 @@ func judge(endpoints []string, answers []*clientv3.StatusResponse, errs []error)
 		said := strings.Join(a.Errors, " ")
 		full := strings.Contains(said, "NOSPACE")
 		if full {
-			add("etcd rejects writes because its space quota is exhausted (alarm NOSPACE): compact and defragment it, then \"etcdctl alarm disarm\"")
+			add("etcd rejects writes because its space quota is exhausted (alarm NOSPACE): " +
+				"compact and defragment it, then \"etcdctl alarm disarm\"")
 		}
 		if strings.Contains(said, "CORRUPT") {
-			add("etcd rejects writes because its data is corrupt (alarm CORRUPT): see its documentation on data corruption")
+			add("etcd rejects writes because its data is corrupt (alarm CORRUPT): " +
+				"see its documentation on data corruption")
 		}
 		if used := float64(a.DbSize); !full && a.DbSizeQuota > 0 && used > nearlyFull*float64(a.DbSizeQuota) {
-			add(fmt.Sprintf("etcd has nearly used up its space quota, %s: compact and defragment it", humanize.IBytes(uint64(a.DbSizeQuota))))
+			add(fmt.Sprintf("etcd has nearly used up its space quota, %s: compact and defragment it",
+				humanize.IBytes(uint64(a.DbSizeQuota))))
 		}
 	}
 	if len(silent) > 0 {

@@ -88,7 +88,8 @@ func (d *dataDir) load() error {
 		return fmt.Errorf("read the controller identity: %w", err)
 	}
 	if err := json.Unmarshal(raw, &d.identity); err != nil || d.StoreID == "" {
-		return fmt.Errorf("%w: %s is corrupt: empty the directory and restart; the state is reloaded from etcd", ErrForeign, file)
+		return fmt.Errorf("%w: %s is corrupt: empty the directory and restart; the state is reloaded from etcd",
+			ErrForeign, file)
 	}
 	return nil
 }

@@ -12,10 +12,12 @@ import (
 // format is the version of everything under the prefix. Version 1: as keyspace and record say.
 const format = 1
 
-// maxValue bounds a value, and so a request: etcd refuses requests above 1.5 MiB unless told otherwise, and large ones hold up others'.
+// maxValue bounds a value, and so a request: etcd refuses requests above 1.5 MiB unless told otherwise, and large ones
+// hold up others'.
 const maxValue = 512 << 10
 
-// keyspace names the keys under a prefix. The ranges of elections and of controllers are neighbours, for one watch of both.
+// keyspace names the keys under a prefix. The ranges of elections and of controllers are neighbours, for one watch of
+// both.
 //
 //	cluster            clusterRecord: whose prefix it is
 //	controllers/NAME   controllerRecord
@@ -84,8 +86,8 @@ type stateRecord struct {
 	Before string `json:"before,omitempty"`
 }
 
-// record is what one transaction adds to the log: the beginning of a term, or commands. It takes as many indexes as it has
-// commands, and one as a beginning.
+// record is what one transaction adds to the log: the beginning of a term, or commands. It takes as many indexes as it
+// has commands, and one as a beginning.
 type record struct {
 	// term is the fencing token: the revision at which the leader's key was made.
 	term  uint64

@@ -67,18 +67,23 @@ func TestOldestCandidateLeads(t *testing.T) {
 func TestWhatIsWrongWithEtcd(t *testing.T) {
 	type status = clientv3.StatusResponse
 	well := &status{Leader: 1, DbSize: 10, DbSizeQuota: 100}
-	full := &status{Leader: 1, Errors: []string{(&etcdserverpb.AlarmMember{MemberID: 1, Alarm: etcdserverpb.AlarmType_NOSPACE}).String()}}
+	full := &status{Leader: 1, Errors: []string{
+		(&etcdserverpb.AlarmMember{MemberID: 1, Alarm: etcdserverpb.AlarmType_NOSPACE}).String(),
+	}}
 	down := errors.New("rpc error: code = Unavailable desc = connection refused")
 	for name, tc := range map[string]struct {
 		answers []*status
 		errs    []error
 		want    []string
 	}{
-		"well":        {[]*status{well, well, well}, make([]error, 3), nil},
-		"one is away": {[]*status{well, nil, well}, []error{nil, down, nil}, []string{"does not answer at b (connection refused); other members do"}},
-		"no quorum":   {[]*status{{}, nil, nil}, []error{nil, down, down}, []string{"does not answer at b (connection refused), c", "no quorum: no leader is known to a"}},
-		"no space":    {[]*status{full, full, full}, make([]error, 3), []string{"alarm NOSPACE"}},
-		"nearly full": {[]*status{well, {Leader: 1, DbSize: 95, DbSizeQuota: 100}, well}, make([]error, 3), []string{"nearly used up"}},
+		"well": {[]*status{well, well, well}, make([]error, 3), nil},
+		"one is away": {[]*status{well, nil, well}, []error{nil, down, nil},
+			[]string{"does not answer at b (connection refused); other members do"}},
+		"no quorum": {[]*status{{}, nil, nil}, []error{nil, down, down},
+			[]string{"does not answer at b (connection refused), c", "no quorum: no leader is known to a"}},
+		"no space": {[]*status{full, full, full}, make([]error, 3), []string{"alarm NOSPACE"}},
+		"nearly full": {[]*status{well, {Leader: 1, DbSize: 95, DbSizeQuota: 100}, well}, make([]error, 3),
+			[]string{"nearly used up"}},
 	} {
 		got := judge([]string{"a", "b", "c"}, tc.answers, tc.errs)
 		if !slices.EqualFunc(got, tc.want, strings.Contains) {

@@ -17,7 +17,8 @@ import (
 // errDeposed: this leadership is over.
 var errDeposed = errors.New("another controller leads")
 
-// term is one leadership of this controller. Its goroutine alone writes the log; what is fenced may be written beside it.
+// term is one leadership of this controller. Its goroutine alone writes the log; what is fenced may be written beside
+// it.
 type term struct {
 	b *Backend
 	// number is the revision at which key was made: the fencing token.
@@ -49,7 +50,8 @@ func (b *Backend) runLead() error {
 	})
 }
 
-// lead writes the log until the leadership is over. While etcd is away it goes on trying: the term may have outlasted that.
+// lead writes the log until the leadership is over. While etcd is away it goes on trying: the term may have outlasted
+// that.
 func (t *term) lead(ctx context.Context) error {
 	b := t.b
 	ctx, end := context.WithCancel(ctx)
@@ -161,8 +163,8 @@ func (t *term) writeParts(ctx context.Context, r record) (record, error) {
 	return r, err
 }
 
-// append writes one record behind the head. It returns when etcd has it, ErrRefused when it never will, errDeposed when it is for
-// the log to tell.
+// append writes one record behind the head. It returns when etcd has it, ErrRefused when it never will, errDeposed when
+// it is for the log to tell.
 func (t *term) append(ctx context.Context, r record) error {
 	b, last := t.b, r.last()
 	value, key := string(r.encode()), b.keys.record(last)

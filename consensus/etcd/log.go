@@ -96,17 +96,21 @@ func (b *Backend) apply(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 		}
 		next = r.last() + 1
 		if r.parts > 0 {
-			command, err := io.ReadAll(&valueReader{ctx: ctx, b: b, prefix: b.keys.partsOf(r.first, r.term), parts: r.parts})
+			command, err := io.ReadAll(&valueReader{
+				ctx: ctx, b: b, prefix: b.keys.partsOf(r.first, r.term), parts: r.parts,
+			})
 			if err != nil {
 				return err
 			}
 			r.commands = [][]byte{command}
 		}
 		for i, c := range r.commands {
-			entries, terms = append(entries, consensus.Entry{Index: r.first + uint64(i), Command: c}), append(terms, r.term)
+			entries, terms = append(entries, consensus.Entry{Index: r.first + uint64(i), Command: c}),
+				append(terms, r.term)
 		}
 		if len(r.commands) == 0 {
-			entries, terms = append(entries, consensus.Entry{Index: r.first, Metadata: b.metadata}), append(terms, r.term)
+			entries, terms = append(entries, consensus.Entry{Index: r.first, Metadata: b.metadata}),
+				append(terms, r.term)
 		}
 	}
 	if len(entries) == 0 {
@@ -149,12 +153,14 @@ func (b *Backend) restoreState(ctx context.Context) error {
 	if s.Index <= applied {
 		return fmt.Errorf("%w after index %d, and the latest snapshot is at index %d", errGap, applied, s.Index)
 	}
-	b.log.Info("restoring a snapshot", zap.Uint64("applied", applied), zap.Uint64("index", s.Index), zap.Int64("bytes", s.Bytes))
+	b.log.Info("restoring a snapshot", zap.Uint64("applied", applied), zap.Uint64("index", s.Index),
+		zap.Int64("bytes", s.Bytes))
 	if err := b.sm.Restore(&valueReader{ctx: ctx, b: b, prefix: s.Key, parts: s.Parts, want: &s.Hash}); err != nil {
 		return fmt.Errorf("restore the snapshot of index %d: %w", s.Index, err) // The old state is whole.
 	}
 	if of, err := ClusterOf(b.sm.Metadata()); err != nil || of != b.dir.Cluster || b.sm.AppliedIndex() != s.Index {
-		return fatal("%w: the snapshot %s belongs to cluster %q at index %d", ErrForeign, s.Key, of, b.sm.AppliedIndex())
+		return fatal("%w: the snapshot %s belongs to cluster %q at index %d",
+			ErrForeign, s.Key, of, b.sm.AppliedIndex())
 	}
 	b.proposals.Fail(consensus.ErrOutcomeUnknown, nil)
 	b.appliedTo(s.Index, 0)

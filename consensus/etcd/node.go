@@ -23,7 +23,8 @@ type Node struct {
 	now func() time.Time
 }
 
-// New locks and reads the data directory, and creates it when absent. Close releases it, or Backend.Stop once Start has succeeded.
+// New locks and reads the data directory, and creates it when absent. Close releases it, or Backend.Stop once Start has
+// succeeded.
 func New(cfg Config, logger *zap.Logger) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("consensus configuration: %w", err)
@@ -35,7 +36,8 @@ func New(cfg Config, logger *zap.Logger) (*Node, error) {
 	return &Node{cfg: cfg.withDefaults(), log: logger, dir: dir}, nil
 }
 
-// Restored makes the data directory one of the first controller of a new cluster, whose restored state it brings to etcd when it starts.
+// Restored makes the data directory one of the first controller of a new cluster, whose restored state it brings to
+// etcd when it starts.
 func Restored(dir, name, cluster string, id consensus.ID) (storeID string, release func() error, err error) {
 	d, err := openDataDir(dir, name)
 	if err != nil {
@@ -47,16 +49,17 @@ func Restored(dir, name, cluster string, id consensus.ID) (storeID string, relea
 	return d.StoreID, d.lock.Close, nil
 }
 
-// Start registers the controller, founds the cluster if the prefix is empty, and follows the log. A controller that was registered
-// before starts without etcd, too; a new one waits for it until ctx is done. ctx does not bound the life of the Backend. sm must
-// outlive it.
+// Start registers the controller, founds the cluster if the prefix is empty, and follows the log. A controller that was
+// registered before starts without etcd, too; a new one waits for it until ctx is done. ctx does not bound the life of
+// the Backend. sm must outlive it.
 func (n *Node) Start(ctx context.Context, sm consensus.StateMachine) (*Backend, error) {
 	of, err := ClusterOf(sm.Metadata())
 	if err != nil {
 		return nil, err
 	}
 	if of != "" && of != n.dir.Cluster || of == "" && sm.AppliedIndex() > 0 {
-		return nil, fmt.Errorf("%w: %s belongs to cluster %q but its state to %q: empty the directory and restart; the state is reloaded from etcd",
+		return nil, fmt.Errorf("%w: %s belongs to cluster %q but its state to %q: empty the directory and restart; "+
+			"the state is reloaded from etcd",
 			ErrForeign, n.cfg.DataDir, n.dir.Cluster, of)
 	}
 	cli, err := n.dial(ctx)

@@ -49,38 +49,47 @@ func (b *Backend) firstRegistration(ctx context.Context) error {
 	}
 }
 
-// register finds this controller's place under the prefix, or makes it. It is done before each session, so that keys that have
-// changed hands are noticed. A fatalError ends the controller.
+// register finds this controller's place under the prefix, or makes it. It is done before each session, so that keys
+// that have changed hands are noticed. A fatalError ends the controller.
 func (b *Backend) register(ctx context.Context) error {
 	self := b.keys.controllers() + b.cfg.Name
 	resp, err := try(ctx, b, func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		return b.cli.Txn(ctx).Then(clientv3.OpGet(b.keys.cluster()), clientv3.OpGet(self), clientv3.OpGet(b.keys.election(), clientv3.WithPrefix())).Commit()
+		return b.cli.Txn(ctx).Then(clientv3.OpGet(b.keys.cluster()), clientv3.OpGet(self),
+			clientv3.OpGet(b.keys.election(), clientv3.WithPrefix())).Commit()
 	})
 	if err != nil {
 		return err
 	}
-	whose, mine, alive := resp.Responses[0].GetResponseRange(), resp.Responses[1].GetResponseRange(), resp.Responses[2].GetResponseRange()
+	whose, mine, alive := resp.Responses[0].GetResponseRange(), resp.Responses[1].GetResponseRange(),
+		resp.Responses[2].GetResponseRange()
 	if len(whose.Kvs) == 0 {
 		return b.found(ctx)
 	}
 	var c clusterRecord
 	if err := json.Unmarshal(whose.Kvs[0].Value, &c); err != nil || c.ID == "" {
-		return fatal("%w: %s in etcd was not written by naradctl-plane: choose another prefix", ErrForeign, b.keys.cluster())
+		return fatal("%w: %s in etcd was not written by naradctl-plane: choose another prefix",
+			ErrForeign, b.keys.cluster())
 	}
 	switch {
 	case c.Format != format:
-		return fatal("%w: the keys under %s have format %d, this program reads %d: use the version that wrote them", ErrForeign, b.keys, c.Format, format)
+		return fatal("%w: the keys under %s have format %d, this program reads %d: use the version that wrote them",
+			ErrForeign, b.keys, c.Format, format)
 	case b.dir.Founds && c.ID != b.dir.Cluster:
-		return fatal("%w: a restored state needs a prefix of its own, and %s holds cluster %s: choose another prefix, or delete that cluster's "+
-			"keys if it is obsolete and all its controllers are stopped: etcdctl del --prefix %s/", ErrForeign, b.keys, c.ID, b.keys)
+		return fatal("%w: a restored state needs a prefix of its own, and %s holds cluster %s: choose another prefix, "+
+			"or delete that cluster's "+
+			"keys if it is obsolete and all its controllers are stopped: etcdctl del --prefix %s/", ErrForeign, b.keys,
+			c.ID, b.keys)
 	case b.dir.Cluster != "" && c.ID != b.dir.Cluster:
-		return fatal("%w: %s holds cluster %s, and %s belongs to cluster %s: check endpoints and prefix, or empty the directory to join that cluster",
+		return fatal("%w: %s holds cluster %s, and %s belongs to cluster %s: check endpoints and prefix, "+
+			"or empty the directory to join that cluster",
 			ErrForeign, b.keys, c.ID, b.cfg.DataDir, b.dir.Cluster)
 	}
 	if _, err := b.verifyLog(ctx); err != nil {
 		return err
 	}
-	want := controllerRecord{ID: uint64(b.dir.ID), Address: b.cfg.AdvertiseAddress, StoreID: b.dir.StoreID, Applied: b.sm.AppliedIndex()}
+	want := controllerRecord{
+		ID: uint64(b.dir.ID), Address: b.cfg.AdvertiseAddress, StoreID: b.dir.StoreID, Applied: b.sm.AppliedIndex(),
+	}
 	var have controllerRecord
 	ops := []clientv3.Op{}
 	conditions := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(self), "=", 0)}
@@ -95,18 +104,21 @@ func (b *Backend) register(ctx context.Context) error {
 		c.Controllers++
 		want.ID = c.Controllers
 		ops = append(ops, clientv3.OpPut(b.keys.cluster(), marshal(c)))
-		conditions = append(conditions, clientv3.Compare(clientv3.ModRevision(b.keys.cluster()), "=", whose.Kvs[0].ModRevision))
+		conditions = append(conditions,
+			clientv3.Compare(clientv3.ModRevision(b.keys.cluster()), "=", whose.Kvs[0].ModRevision))
 	case have.ID == 0 || have.StoreID == want.StoreID:
 		want.ID = max(want.ID, have.ID)
 	default:
-		// Another directory under this name. It has nothing that etcd has not, so a new one takes its place once it is gone.
+		// Another directory under this name. It has nothing that etcd has not, so a new one takes its place once it is
+		// gone.
 		for _, kv := range alive.Kvs {
 			if string(kv.Value) == fmt.Sprint(have.ID) {
 				return b.taken(have)
 			}
 		}
 		if b.dir.Cluster != "" {
-			return fatal("%w: controller %s is now registered with another data directory: empty %s and give this controller a different name", ErrForeign, b.cfg.Name, b.cfg.DataDir)
+			return fatal("%w: controller %s is now registered with another data directory: "+
+				"empty %s and give this controller a different name", ErrForeign, b.cfg.Name, b.cfg.DataDir)
 		}
 		want.ID, want.StoreID = have.ID, have.StoreID
 	}
@@ -139,14 +151,17 @@ func (b *Backend) taken(have controllerRecord) error {
 	return fmt.Errorf("controller %s still runs at %s", b.cfg.Name, have.Address)
 }
 
-// found makes the prefix that of a new cluster, which begins with nothing, or with the restored state of this controller.
+// found makes the prefix that of a new cluster, which begins with nothing, or with the restored state of this
+// controller.
 func (b *Backend) found(ctx context.Context) error {
 	c := clusterRecord{Format: format, ID: strings.ReplaceAll(uuid.NewString(), "-", "")}
 	var ops []clientv3.Op
 	switch {
 	case b.dir.Founds:
 		c.ID, c.Controllers = b.dir.Cluster, uint64(b.dir.ID)
-		s, err := b.saveState(ctx, 0, func(ctx context.Context, ops ...clientv3.Op) error { return b.commit(ctx, nil, ops...) })
+		s, err := b.saveState(ctx, 0, func(ctx context.Context, ops ...clientv3.Op) error {
+			return b.commit(ctx, nil, ops...)
+		})
 		if err != nil {
 			return fmt.Errorf("upload the restored state to etcd: %w", err)
 		}
@@ -154,12 +169,15 @@ func (b *Backend) found(ctx context.Context) error {
 	case b.dir.Cluster != "":
 		return b.rolledBack("prefix %s is empty (check the endpoints and the prefix first)", b.keys)
 	}
-	ops = append(ops, clientv3.OpPut(b.keys.cluster(), marshal(c)), clientv3.OpPut(b.keys.head(), formatIndex(b.sm.AppliedIndex())))
+	ops = append(ops, clientv3.OpPut(b.keys.cluster(), marshal(c)),
+		clientv3.OpPut(b.keys.head(), formatIndex(b.sm.AppliedIndex())))
 	err := b.commit(ctx, []clientv3.Cmp{
-		clientv3.Compare(clientv3.CreateRevision(b.keys.cluster()), "=", 0), clientv3.Compare(clientv3.CreateRevision(b.keys.head()), "=", 0),
+		clientv3.Compare(clientv3.CreateRevision(b.keys.cluster()), "=", 0),
+		clientv3.Compare(clientv3.CreateRevision(b.keys.head()), "=", 0),
 	}, ops...)
 	if err == nil {
-		b.log.Info("created a new cluster", zap.String("prefix", string(b.keys)), zap.String("cluster", c.ID), zap.Uint64("index", b.sm.AppliedIndex()))
+		b.log.Info("created a new cluster", zap.String("prefix", string(b.keys)), zap.String("cluster", c.ID),
+			zap.Uint64("index", b.sm.AppliedIndex()))
 		err = errAgain // now there is a cluster to register with
 	}
 	return err

@@ -66,7 +66,8 @@ func (t *term) runForget(ctx context.Context) {
 		b.mu.Unlock()
 		for _, name := range gone {
 			if t.fenced(ctx, clientv3.OpDelete(b.keys.controllers()+name)) == nil {
-				b.log.Info("removed the record of a controller that has been down for a day", zap.String("controller", name))
+				b.log.Info("removed the record of a controller that has been down for a day",
+					zap.String("controller", name))
 				delete(away, name)
 			}
 		}

@@ -70,8 +70,8 @@ func (b *Backend) session(ctx context.Context) error {
 	}
 }
 
-// renewed notes how long the lease lasts at least: etcd counts from when the request came, which is after it was asked. With no ttl
-// nothing new is known.
+// renewed notes how long the lease lasts at least: etcd counts from when the request came, which is after it was asked.
+// With no ttl nothing new is known.
 func (b *Backend) renewed(id clientv3.LeaseID, asked time.Time, ttl int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -95,8 +95,8 @@ func (b *Backend) endSession(id clientv3.LeaseID) {
 	_, _ = b.cli.Revoke(ctx, id) // It ends by itself otherwise.
 }
 
-// renewer renews a lease. The client's own KeepAlive does not tell when it asked, and its KeepAliveOnce opens a stream each time, for which
-// a user has to show the password anew.
+// renewer renews a lease. The client's own KeepAlive does not tell when it asked, and its KeepAliveOnce opens a stream
+// each time, for which a user has to show the password anew.
 type renewer struct {
 	b      *Backend
 	id     clientv3.LeaseID

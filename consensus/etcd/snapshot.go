@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// entryBytes is what an entry takes at least, with its key. By it the log may grow as large as the state before a snapshot is worth
-	// writing.
+	// entryBytes is what an entry takes at least, with its key. By it the log may grow as large as the state before a
+	// snapshot is worth writing.
 	entryBytes = 256
 	// cutStep is how many indexes are deleted at once: others wait for etcd meanwhile.
 	cutStep = 1000
@@ -96,7 +96,9 @@ func (t *term) cut(ctx context.Context, upTo uint64) error {
 }
 
 // saveState writes the present state in values. It counts once its record is written.
-func (b *Backend) saveState(ctx context.Context, term uint64, put func(context.Context, ...clientv3.Op) error) (s stateRecord, err error) {
+func (b *Backend) saveState(
+	ctx context.Context, term uint64, put func(context.Context, ...clientv3.Op) error,
+) (s stateRecord, err error) {
 	snap, err := b.sm.Snapshot()
 	if err != nil {
 		return s, fmt.Errorf("pin the state: %w", err)

@@ -13,7 +13,8 @@ import (
 // maxAhead bounds how many candidates a transfer passes over: a transaction has 128 operations at most.
 const maxAhead = 100
 
-// TransferLeadership implements consensus.Backend: all who stand before the heir lose their keys, and stand again behind it.
+// TransferLeadership implements consensus.Backend: all who stand before the heir lose their keys, and stand again
+// behind it.
 func (b *Backend) TransferLeadership(ctx context.Context, to consensus.ID) error {
 	if b.Stopping.Err() != nil {
 		return consensus.ErrStopped
@@ -67,7 +68,8 @@ func (b *Backend) passOn(ctx context.Context, term uint64, to consensus.ID) erro
 	attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	resp, err := b.cli.Txn(attempt).If(
-		clientv3.Compare(clientv3.CreateRevision(own), "=", int64(term)), clientv3.Compare(clientv3.CreateRevision(heir.key), "=", int64(heir.term)),
+		clientv3.Compare(clientv3.CreateRevision(own), "=", int64(term)),
+		clientv3.Compare(clientv3.CreateRevision(heir.key), "=", int64(heir.term)),
 	).Then(ops...).Commit()
 	switch {
 	case err != nil:

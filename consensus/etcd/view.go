@@ -55,7 +55,9 @@ func (v view) list(self consensus.ID, head, applied uint64) []consensus.MemberSt
 	var out []consensus.MemberStatus
 	for name, c := range v.controllers {
 		m := consensus.MemberStatus{
-			Member: consensus.Member{ID: consensus.ID(c.ID), Name: name, Address: c.Address, StoreID: c.StoreID, Role: consensus.Voter},
+			Member: consensus.Member{
+				ID: consensus.ID(c.ID), Name: name, Address: c.Address, StoreID: c.StoreID, Role: consensus.Voter,
+			},
 			Active: v.lives(consensus.ID(c.ID)),
 		}
 		if m.ID == self {
@@ -110,7 +112,8 @@ func (b *Backend) watchView(ctx context.Context) error {
 		return err
 	}
 	b.mu.Lock()
-	b.mu.view = view{controllers: map[string]controllerRecord{}, candidates: map[string]candidate{}, revision: resp.Header.Revision, members: b.mu.view.members + 1}
+	b.mu.view = view{controllers: map[string]controllerRecord{}, candidates: map[string]candidate{},
+		revision: resp.Header.Revision, members: b.mu.view.members + 1}
 	for _, kv := range resp.Kvs {
 		b.mu.view.put(b.keys, kv)
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// The configuration has the address at which a member was admitted. A member may be started with another one later: it tells
-// it with every stream that it opens, and it opens streams to all when it hears nothing. So the others, which fail where it was, find it
-// again without a change of the configuration.
+// The configuration has the address at which a member was admitted. A member may be started with another one later: it
+// tells it with every stream that it opens, and it opens streams to all when it hears nothing. So the others, which
+// fail where it was, find it again without a change of the configuration.
 
 // address is where a member is now, as far as this one knows. Callers hold t.mu.
 func (t *transport) address(m consensus.Member) string {
@@ -35,12 +35,14 @@ func (t *transport) foundAt(id consensus.ID, address string) {
 	if !ok || m.Address == address {
 		return
 	}
-	t.log.Info("member address changed", zap.String("peer", m.Name), zap.String("from", m.Address), zap.String("to", address))
+	t.log.Info("member address changed", zap.String("peer", m.Name), zap.String("from", m.Address),
+		zap.String("to", address))
 	t.mu.moved[id] = address
 }
 
-// places are the addresses to try for a member, the likeliest first: where it was found last, where it says that it is, where it was
-// admitted, where it was recorded last, and where the configuration file has it. Who answers is checked by its store id.
+// places are the addresses to try for a member, the likeliest first: where it was found last, where it says that it is,
+// where it was admitted, where it was recorded last, and where the configuration file has it. Who answers is checked by
+// its store id.
 func (t *transport) places(id consensus.ID) []string {
 	t.mu.Lock()
 	m, _ := t.lookup(id)

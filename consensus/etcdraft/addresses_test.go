@@ -50,7 +50,8 @@ func (c *cluster) wantFollowing(h *host) {
 	})
 }
 
-// TestMembersMoveToOtherAddresses: one that is started elsewhere tells the others by itself. So all may move, one after the other.
+// TestMembersMoveToOtherAddresses: one that is started elsewhere tells the others by itself. So all may move, one after
+// the other.
 func TestMembersMoveToOtherAddresses(t *testing.T) {
 	c := newRawCluster(t, 3, 1<<30)
 	c.recorded = map[consensus.ID]string{}
@@ -67,8 +68,8 @@ func TestMembersMoveToOtherAddresses(t *testing.T) {
 	}
 }
 
-// TestActiveMeansThatItFollows: a voter that nobody reaches, and that reaches the others, gets no entries. It asks for elections, and
-// does not count for that.
+// TestActiveMeansThatItFollows: a voter that nobody reaches, and that reaches the others, gets no entries. It asks for
+// elections, and does not count for that.
 func TestActiveMeansThatItFollows(t *testing.T) {
 	c := running(t, 3)
 	var lost *host

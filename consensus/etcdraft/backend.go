@@ -54,8 +54,9 @@ type Backend struct {
 		outdated map[uint64]bool
 		// seq is the last proposal's number.
 		seq uint64
-		// appends and applies are for the workers, once they are free. Raft bounds them: uncommitted bytes, in-flight messages, and
-		// committed bytes that are not applied. due says that appends have to be written now; term and vote are of the state in them.
+		// appends and applies are for the workers, once they are free. Raft bounds them: uncommitted bytes, in-flight
+		// messages, and committed bytes that are not applied. due says that appends have to be written now; term and
+		// vote are of the state in them.
 		appends    []*raftpb.Message
 		applies    []applyJob
 		due        bool
@@ -84,8 +85,8 @@ var _ consensus.Backend = (*Backend)(nil)
 
 func startBackend(n *Node, d *Driver) *Backend {
 	b := &Backend{
-		Life: backend.NewLife(), cfg: n.cfg, log: n.log, self: d.id, node: n, driver: d, sm: d.sm, transport: n.transport,
-		inbox:     make(chan func(), inboxSize),
+		Life: backend.NewLife(), cfg: n.cfg, log: n.log, self: d.id, node: n, driver: d, sm: d.sm,
+		transport: n.transport, inbox: make(chan func(), inboxSize),
 		appends:   make(chan []*raftpb.Message),
 		applies:   make(chan []applyJob),
 		flush:     make(chan struct{}),
@@ -215,9 +216,9 @@ func (b *Backend) process() {
 	b.publish(false)
 }
 
-// append keeps m for the log worker. What only says that the commit index moved waits for what has to be synced, or for the
-// next tick: nothing depends on it, since a start takes what was applied for committed, and each such write would wake the worker,
-// the loop and, by its answer, the leader.
+// append keeps m for the log worker. What only says that the commit index moved waits for what has to be synced, or for
+// the next tick: nothing depends on it, since a start takes what was applied for committed, and each such write would
+// wake the worker, the loop and, by its answer, the leader.
 func (b *Backend) append(m *raftpb.Message) {
 	b.loop.appends = append(b.loop.appends, m)
 	if b.onlyCommits(m) {
@@ -245,7 +246,8 @@ func (b *Backend) leaderChanged(lead uint64) {
 	if lead == b.loop.leaderID {
 		return
 	}
-	b.log.Info("leader changed", zap.Uint64("from", b.loop.leaderID), zap.Uint64("to", lead), zap.Uint64("term", b.driver.Status().GetTerm()))
+	b.log.Info("leader changed", zap.Uint64("from", b.loop.leaderID), zap.Uint64("to", lead),
+		zap.Uint64("term", b.driver.Status().GetTerm()))
 	b.loop.leaderID = lead
 	clear(b.loop.lastHeard)
 	clear(b.loop.following)
@@ -405,10 +407,13 @@ func (b *Backend) maybeCompact() error {
 	if err != nil {
 		return err
 	}
-	return b.driver.log.Compact(&raftpb.SnapshotMetadata{Index: new(at), Term: new(term), ConfState: b.driver.members.Load().conf()})
+	return b.driver.log.Compact(&raftpb.SnapshotMetadata{
+		Index: new(at), Term: new(term), ConfState: b.driver.members.Load().conf(),
+	})
 }
 
-// runFlushes makes the state machine durable when the log is to be compacted. Appends go on meanwhile; a later one compacts.
+// runFlushes makes the state machine durable when the log is to be compacted. Appends go on meanwhile; a later one
+// compacts.
 func (b *Backend) runFlushes() error {
 	for {
 		select {

@@ -37,15 +37,19 @@ func (l *slowLog) Save(hs *raftpb.HardState, entries []*raftpb.Entry) error {
 // startOn runs a sole voter on log. Its clock stands still.
 func startOn(t *testing.T, log *slowLog) *Backend {
 	t.Helper()
-	n, err := New(Config{Name: "a", AdvertiseAddress: "127.0.0.1:1", DataDir: t.TempDir(), TickInterval: time.Hour}, zap.NewNop())
+	n, err := New(Config{Name: "a", AdvertiseAddress: "127.0.0.1:1", DataDir: t.TempDir(), TickInterval: time.Hour},
+		zap.NewNop())
 	must(t, err)
 	sm := consensustest.Open(&consensustest.Disk{})
 	first := consensus.Member{ID: 1, Name: "a", Address: "127.0.0.1:1", StoreID: "a", Role: consensus.Voter}
-	if _, err := sm.Apply([]consensus.Entry{{Index: BootstrapIndex, Metadata: BootstrapMetadata("c", []consensus.Member{first})}}); err != nil {
+	if _, err := sm.Apply([]consensus.Entry{
+		{Index: BootstrapIndex, Metadata: BootstrapMetadata("c", []consensus.Member{first})},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	d, err := NewDriver(DriverConfig{
-		ID: 1, Log: log, StateMachine: sm, ClusterID: "c", ElectionTicks: 10, HeartbeatTicks: 1, MaxMessageBytes: 1 << 20, MaxInflightMessages: 8,
+		ID: 1, Log: log, StateMachine: sm, ClusterID: "c", ElectionTicks: 10, HeartbeatTicks: 1,
+		MaxMessageBytes: 1 << 20, MaxInflightMessages: 8,
 	})
 	must(t, err)
 	b := startBackend(n, d)
@@ -68,7 +72,8 @@ func startOn(t *testing.T, log *slowLog) *Backend {
 }
 
 func newSlowLog(voters ...uint64) *slowLog {
-	return &slowLog{MemLog: NewMemLog(&raftpb.ConfState{Voters: voters}), hold: make(chan struct{}, 64), release: make(chan struct{})}
+	return &slowLog{MemLog: NewMemLog(&raftpb.ConfState{Voters: voters}), hold: make(chan struct{},
+		64), release: make(chan struct{})}
 }
 
 // Proposals that come while the leader syncs an earlier one wait, to share the next append.
@@ -110,9 +115,14 @@ func TestProposalsShareAMessage(t *testing.T) {
 	sm := consensustest.Open(&consensustest.Disk{})
 	var members []consensus.Member
 	for i := range 3 {
-		members = append(members, consensus.Member{ID: consensus.ID(i + 1), Name: fmt.Sprint(i), Address: fmt.Sprint(i), StoreID: fmt.Sprint(i), Role: consensus.Voter})
+		members = append(members, consensus.Member{
+			ID: consensus.ID(i + 1), Name: fmt.Sprint(i), Address: fmt.Sprint(i), StoreID: fmt.Sprint(i),
+			Role: consensus.Voter,
+		})
 	}
-	if _, err := sm.Apply([]consensus.Entry{{Index: BootstrapIndex, Metadata: BootstrapMetadata("c", members)}}); err != nil {
+	if _, err := sm.Apply([]consensus.Entry{
+		{Index: BootstrapIndex, Metadata: BootstrapMetadata("c", members)},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	d, err := NewDriver(DriverConfig{
@@ -161,7 +171,8 @@ func TestProposalsShareAMessage(t *testing.T) {
 	if !d.leads() {
 		t.Fatal("it does not lead")
 	}
-	must(t, d.Propose(Proposal{ProposalID{1, 1}, []byte("a")}, Proposal{ProposalID{1, 2}, []byte("b")}, Proposal{ProposalID{1, 3}, []byte("c")}))
+	must(t, d.Propose(Proposal{ProposalID{1, 1}, []byte("a")}, Proposal{ProposalID{1, 2}, []byte("b")},
+		Proposal{ProposalID{1, 3}, []byte("c")}))
 	entries := map[uint64][]int{}
 	for _, m := range work() {
 		entries[m.GetTo()] = append(entries[m.GetTo()], len(m.GetEntries()))

@@ -62,7 +62,8 @@ func (n *Node) poll(ctx context.Context, peers []Peer) (*raftv1.Bootstrap, error
 		}
 		previous = boot
 		if !backoff.Sleep(ctx, n.cfg.TickInterval) {
-			return nil, fmt.Errorf("wait for the other initial members (missing: %s): %w", strings.Join(missing, "; "), ctx.Err())
+			return nil, fmt.Errorf("wait for the other initial members (missing: %s): %w",
+				strings.Join(missing, "; "), ctx.Err())
 		}
 	}
 }
@@ -111,7 +112,8 @@ func (n *Node) identity(ctx context.Context, p Peer) (*raftv1.Identity, error) {
 		return nil, fmt.Errorf("decode an identity: %w", err)
 	}
 	if id.GetName() != p.Name {
-		return nil, fmt.Errorf("%s identifies as %q but is listed as %q; check initial_members", p.Address, id.GetName(), p.Name)
+		return nil, fmt.Errorf("%s identifies as %q but is listed as %q; check initial_members",
+			p.Address, id.GetName(), p.Name)
 	}
 	return id, nil
 }
@@ -162,11 +164,14 @@ func (n *Node) refuseForeign(boot *raftv1.Bootstrap, by string) error {
 				return &misnamedError{fmt.Sprintf("controller %s runs at %s with another data directory: "+
 					"give this one a different name, and start it with --join", n.cfg.Name, m.GetAddress())}
 			}
-			return fmt.Errorf("%w: %s knows %q with store id %s, but the directory %s has store id %s: its disk was wiped or belongs to "+
-				"another controller; if the old data is lost, %s", ErrForeignStore, by, n.cfg.Name, m.GetStoreId(), n.cfg.DataDir, n.dir.storeID, remedy)
+			return fmt.Errorf("%w: %s knows %q with store id %s, but the directory %s has store id %s: "+
+				"its disk was wiped or belongs to "+
+				"another controller; if the old data is lost, %s", ErrForeignStore, by, n.cfg.Name, m.GetStoreId(),
+				n.cfg.DataDir, n.dir.storeID, remedy)
 		}
 	}
-	return fmt.Errorf("%w: %s belongs to cluster %s, whose initial members do not include %q; to add this controller, start it with --join",
+	return fmt.Errorf("%w: %s belongs to cluster %s, whose initial members do not include %q; "+
+		"to add this controller, start it with --join",
 		ErrForeignStore, by, boot.GetClusterId(), n.cfg.Name)
 }
 

@@ -40,11 +40,13 @@ func (d *Driver) LearnerChange(m consensus.Member) (*raftpb.ConfChange, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the member: %w", err)
 	}
-	return &raftpb.ConfChange{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(m.ID)), Context: raw}, nil
+	return &raftpb.ConfChange{
+		Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(m.ID)), Context: raw,
+	}, nil
 }
 
-// VoterChange makes a learner a voter; nil when it is one. ErrNotReady when it is behind, or not active: not heard of within
-// an election time-out. Only the leader can say.
+// VoterChange makes a learner a voter; nil when it is one. ErrNotReady when it is behind, or not active: not heard of
+// within an election time-out. Only the leader can say.
 func (d *Driver) VoterChange(id consensus.ID, active bool) (*raftpb.ConfChange, error) {
 	m, ok := d.members.Load().members[id]
 	if ok && m.Role == consensus.Voter {
@@ -69,8 +71,8 @@ func (d *Driver) RemoveChange(id consensus.ID) *raftpb.ConfChange {
 	return &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(id))}
 }
 
-// SnapshotMessage makes m, raft's request to send a snapshot, say what is really sent: the state as of snap, which is never
-// older than m. Safe for concurrent use.
+// SnapshotMessage makes m, raft's request to send a snapshot, say what is really sent: the state as of snap, which is
+// never older than m. Safe for concurrent use.
 func (d *Driver) SnapshotMessage(m *raftpb.Message, snap consensus.Snapshot) (*raftpb.Message, error) {
 	term, err := d.log.Term(snap.Index())
 	if err != nil {
@@ -81,12 +83,14 @@ func (d *Driver) SnapshotMessage(m *raftpb.Message, snap consensus.Snapshot) (*r
 		return nil, err
 	}
 	out := proto.Clone(m).(*raftpb.Message)
-	out.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(snap.Index()), Term: new(term), ConfState: ms.conf()}}
+	out.Snapshot = &raftpb.Snapshot{
+		Metadata: &raftpb.SnapshotMetadata{Index: new(snap.Index()), Term: new(term), ConfState: ms.conf()},
+	}
 	return out, nil
 }
 
-// ReportSnapshot says how the sending of a snapshot to a member ended. Without this report raft sends nothing to the member any more, if
-// the log was compacted beyond the snapshot meanwhile.
+// ReportSnapshot says how the sending of a snapshot to a member ended. Without this report raft sends nothing to the
+// member any more, if the log was compacted beyond the snapshot meanwhile.
 func (d *Driver) ReportSnapshot(to consensus.ID, delivered bool) {
 	status := raft.SnapshotFinish
 	if !delivered {

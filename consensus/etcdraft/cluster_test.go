@@ -104,7 +104,9 @@ func running(t *testing.T, n int) *cluster {
 // refused fails unless err is want, and has all the words.
 func refused(t *testing.T, what string, err, want error, words ...string) {
 	t.Helper()
-	if !errors.Is(err, want) || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(err.Error(), w) }) {
+	if !errors.Is(err, want) || slices.ContainsFunc(words, func(w string) bool {
+		return !strings.Contains(err.Error(), w)
+	}) {
 		t.Fatalf("%s: %v; want %v with %q", what, err, want, words)
 	}
 }
@@ -120,7 +122,8 @@ func (c *cluster) addHost() *host {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(c.t, err)
 	c.made++
-	h := &host{name: fmt.Sprintf("c%d", c.made), dir: filepath.Join(c.t.TempDir(), "raft"), address: l.Addr().String(), disk: &consensustest.Disk{}}
+	h := &host{name: fmt.Sprintf("c%d", c.made), dir: filepath.Join(c.t.TempDir(),
+		"raft"), address: l.Addr().String(), disk: &consensustest.Disk{}}
 	h.rt = &http.Transport{DialContext: func(ctx context.Context, _, to string) (net.Conn, error) {
 		return c.net.Dial(ctx, h.address, to)
 	}}

@@ -62,8 +62,8 @@ type Config struct {
 	SegmentBytes int64
 	// Scheme is "http" (default) or "https".
 	Scheme string
-	// Locate returns the address that a member was known to have last, beside what the configuration says, which is where it was
-	// admitted; empty when there is none. It may be nil, and is called once the state machine is open.
+	// Locate returns the address that a member was known to have last, beside what the configuration says, which is
+	// where it was admitted; empty when there is none. It may be nil, and is called once the state machine is open.
 	Locate func(id consensus.ID) string
 	// RoundTripper carries requests to peers, by HTTP/1.1.
 	RoundTripper http.RoundTripper
@@ -99,10 +99,12 @@ func (c Config) Validate() error {
 	names, addresses := map[string]bool{}, map[string]bool{}
 	for _, p := range c.InitialMembers {
 		check(p.Name != "" && p.Address != "", "initial member %q=%q needs a name and an address", p.Name, p.Address)
-		check(!names[p.Name] && !addresses[p.Address], "initial member %s=%s is listed twice, by name or by address", p.Name, p.Address)
+		check(!names[p.Name] && !addresses[p.Address], "initial member %s=%s is listed twice, by name or by address",
+			p.Name, p.Address)
 		names[p.Name], addresses[p.Address] = true, true
 	}
-	check(c.Join != nil || len(c.InitialMembers) == 0 || names[c.Name], "initial members do not list this member, %q", c.Name)
+	check(c.Join != nil || len(c.InitialMembers) == 0 || names[c.Name], "initial members do not list this member, %q",
+		c.Name)
 	check(c.SegmentBytes == 0 || c.SegmentBytes >= 64<<10, "segment size %d is below 64 KiB", c.SegmentBytes)
 	check(c.MaxProposals >= 0 && c.MaxInflightMessages > 0, "in-flight limits must be positive")
 	check(c.Scheme == "http" || c.Scheme == "https", "scheme %q is neither http nor https", c.Scheme)
@@ -132,6 +134,7 @@ type DamageError struct {
 // Error names the place, the reason and the remedy.
 func (e *DamageError) Error() string {
 	return fmt.Sprintf("etcdraft: log file %s is damaged at offset %d: %s; nothing was changed: "+
-		"restore the file, or remove this controller from the cluster, empty its data directory and start it with --join",
+		"restore the file, or remove this controller from the cluster, "+
+		"empty its data directory and start it with --join",
 		e.File, e.Offset, e.Reason)
 }

@@ -97,8 +97,9 @@ func (d *dataDir) loadStoreID() error {
 	case !errors.Is(err, os.ErrNotExist):
 		return fmt.Errorf("read the store id: %w", err)
 	case d.hasLog():
-		return fmt.Errorf("%w: %s holds a log but no file %s; restore that file, or remove this controller from the cluster, "+
-			"empty the directory and start it with --join", ErrForeignStore, d.dir, storeIDFile)
+		return fmt.Errorf(
+			"%w: %s holds a log but no file %s; restore that file, or remove this controller from the cluster, "+
+				"empty the directory and start it with --join", ErrForeignStore, d.dir, storeIDFile)
 	}
 	id, err := uuid.NewRandom()
 	if err != nil {
@@ -136,7 +137,8 @@ func (d *dataDir) checkLost() error {
 	if _, err := os.Stat(d.path(logMarkFile)); err != nil || d.hasLog() {
 		return nil
 	}
-	return fmt.Errorf("%w: the log %s is gone; restore it, or remove this controller from the cluster, empty %s and start it with --join",
+	return fmt.Errorf("%w: the log %s is gone; restore it, or remove this controller from the cluster, "+
+		"empty %s and start it with --join",
 		ErrForeignStore, d.walDir(), d.dir)
 }
 

@@ -133,7 +133,8 @@ func NewDriver(cfg DriverConfig) (*Driver, error) {
 	return d, nil
 }
 
-// quietElections is after how many election time-outs without a word from a peer a member asks what the others know of it.
+// quietElections is after how many election time-outs without a word from a peer a member asks what the others know of
+// it.
 const quietElections = 3
 
 // Tick advances raft's clock. It says, once in an election time-out, that this member hears nothing and should ask the
@@ -156,7 +157,8 @@ func (d *Driver) Step(m *raftpb.Message) error {
 		// A sole voter would answer from a commit index that may be behind. The asker repeats.
 		return nil
 	}
-	if err := d.rn.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) && !errors.Is(err, raft.ErrProposalDropped) {
+	if err := d.rn.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) &&
+		!errors.Is(err, raft.ErrProposalDropped) {
 		return err
 	}
 	return nil
@@ -215,7 +217,9 @@ func (d *Driver) ProposeChange(id ProposalID, cc *raftpb.ConfChange) error {
 	if err != nil {
 		return fmt.Errorf("encode the configuration change: %w", err)
 	}
-	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(uint64(d.id)), Entries: []*raftpb.Entry{{Type: typ.Enum(), Data: data}}}
+	m := &raftpb.Message{
+		Type: raftpb.MsgProp.Enum(), From: new(uint64(d.id)), Entries: []*raftpb.Entry{{Type: typ.Enum(), Data: data}},
+	}
 	if err := d.rn.Step(m); err != nil {
 		return fmt.Errorf("%w: %w", consensus.ErrBusy, err)
 	}
@@ -331,7 +335,8 @@ func (d *Driver) Restore(meta *raftpb.SnapshotMetadata) (err error) {
 		return err
 	}
 	if err := ms.conf().Equivalent(meta.GetConfState()); err != nil {
-		return fmt.Errorf("restore the snapshot at index %d: its configuration differs from its message's: %w", meta.GetIndex(), err)
+		return fmt.Errorf("restore the snapshot at index %d: its configuration differs from its message's: %w",
+			meta.GetIndex(), err)
 	}
 	d.members.Store(ms)
 	return nil
@@ -397,7 +402,8 @@ func (d *Driver) Apply(ms []*raftpb.Message) (Applied, error) {
 		return a, fmt.Errorf("apply entries %d to %d: %w", batch[0].Index, batch[len(batch)-1].Index, err)
 	}
 	if len(results) != len(batch) {
-		return a, fmt.Errorf("apply entries %d to %d: %d results for %d entries", batch[0].Index, batch[len(batch)-1].Index, len(results), len(batch))
+		return a, fmt.Errorf("apply entries %d to %d: %d results for %d entries",
+			batch[0].Index, batch[len(batch)-1].Index, len(results), len(batch))
 	}
 	for i := range results {
 		a.Entries[i].Result = results[i]

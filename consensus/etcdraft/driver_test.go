@@ -54,11 +54,14 @@ func newSim(t *testing.T, seed uint64) *sim {
 	var first []consensus.Member
 	for i := range 3 {
 		id := consensus.ID(i + 1)
-		first = append(first, consensus.Member{ID: id, Name: fmt.Sprint(id), Address: fmt.Sprint(id), StoreID: fmt.Sprint(id), Role: consensus.Voter})
+		first = append(first, consensus.Member{
+			ID: id, Name: fmt.Sprint(id), Address: fmt.Sprint(id), StoreID: fmt.Sprint(id), Role: consensus.Voter,
+		})
 	}
 	record := etcdraft.BootstrapMetadata("sim", first)
 	for _, f := range first {
-		m := &simMember{id: f.ID, disk: &consensustest.Disk{}, proposed: map[etcdraft.ProposalID]string{}, snapshots: map[uint64][]byte{}}
+		m := &simMember{id: f.ID, disk: &consensustest.Disk{}, proposed: map[etcdraft.ProposalID]string{},
+			snapshots: map[uint64][]byte{}}
 		m.machine = consensustest.Open(m.disk)
 		if _, err := m.machine.Apply([]consensus.Entry{{Index: 1, Metadata: record}}); err != nil {
 			t.Fatal(err)
@@ -217,7 +220,9 @@ func (s *sim) compact(m *simMember) {
 	if err != nil {
 		return
 	}
-	must(s.t, m.log.Compact(&raftpb.SnapshotMetadata{Index: new(at), Term: new(term), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}))
+	must(s.t, m.log.Compact(&raftpb.SnapshotMetadata{
+		Index: new(at), Term: new(term), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
+	}))
 }
 
 // settled reports whether all members have applied the same.
@@ -252,7 +257,8 @@ func TestC50CrashAnywhere(t *testing.T) {
 				for _, m := range s.members {
 					t.Logf("member %d: applied %d, %v", m.id, m.machine.AppliedIndex(), m.driver.Status())
 				}
-				t.Fatalf("seed %d: the members do not converge: %d messages are on their way, acknowledged %d, before %d", seed, len(s.net), len(s.acked), before)
+				t.Fatalf("seed %d: the members do not converge: %d messages are on their way, acknowledged %d, "+
+					"before %d", seed, len(s.net), len(s.acked), before)
 			}
 			s.step()
 		}

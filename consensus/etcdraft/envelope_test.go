@@ -37,8 +37,10 @@ func TestEnvelopeOfStrangersIsRefused(t *testing.T) {
 		{"cluster", func(e *raftv1.Envelope) { e.ClusterId = "other" }, http.StatusConflict, "belongs to cluster"},
 		{"receiver", func(e *raftv1.Envelope) { e.To = 9 }, http.StatusConflict, "addresses"},
 		{"receiver's store", func(e *raftv1.Envelope) { e.ToStoreId = "other" }, http.StatusConflict, "store id"},
-		{"sender's store", func(e *raftv1.Envelope) { e.FromStoreId = "other" }, http.StatusConflict, "wiped or foreign disk"},
-		{"removed sender", func(e *raftv1.Envelope) { e.From, e.FromStoreId = left.From, left.FromStoreId }, http.StatusGone, "removed"},
+		{"sender's store", func(e *raftv1.Envelope) { e.FromStoreId = "other" }, http.StatusConflict,
+			"wiped or foreign disk"},
+		{"removed sender", func(e *raftv1.Envelope) { e.From, e.FromStoreId = left.From, left.FromStoreId },
+			http.StatusGone, "removed"},
 		{"unknown sender", func(e *raftv1.Envelope) { e.From, e.ToStoreId = 77, "" }, http.StatusForbidden, "unknown"},
 	}
 	for _, k := range cases {
@@ -59,14 +61,16 @@ func TestEnvelopeOfStrangersIsRefused(t *testing.T) {
 func (c *cluster) envelope(from, to int) *raftv1.Envelope {
 	return &raftv1.Envelope{
 		ClusterId: c.hosts[to].backend.ClusterID(), From: uint64(from + 1), To: uint64(to + 1),
-		FromStoreId: c.Backend(from).Status().Members[from].StoreID, ToStoreId: c.Backend(to).Status().Members[to].StoreID,
+		FromStoreId: c.Backend(from).Status().Members[from].StoreID,
+		ToStoreId:   c.Backend(to).Status().Members[to].StoreID,
 	}
 }
 
 // streamRequest asks for a stream as a member does.
 func streamRequest(t *testing.T, address string, env *raftv1.Envelope) *http.Request {
 	t.Helper()
-	req, err := http.NewRequestWithContext(consensustest.Context(t), http.MethodGet, "http://"+address+"/raft/v1/stream", nil)
+	req, err := http.NewRequestWithContext(consensustest.Context(t), http.MethodGet,
+		"http://"+address+"/raft/v1/stream", nil)
 	must(t, err)
 	raw, err := proto.Marshal(env)
 	must(t, err)
@@ -76,11 +80,13 @@ func streamRequest(t *testing.T, address string, env *raftv1.Envelope) *http.Req
 	return req
 }
 
-// A stream ends, and nothing more of it is stepped, once its sender was removed; nor when a message names another sender or
-// receiver, or is none. Until then frames are counted.
+// A stream ends, and nothing more of it is stepped, once its sender was removed; nor when a message names another
+// sender or receiver, or is none. Until then frames are counted.
 func TestStreamOfAMemberThatLeftEnds(t *testing.T) {
 	frame := func(from, to, term uint64) []byte {
-		raw, err := proto.Marshal(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(from), To: new(to), Term: new(term)})
+		raw, err := proto.Marshal(&raftpb.Message{
+			Type: raftpb.MsgHeartbeatResp.Enum(), From: new(from), To: new(to), Term: new(term),
+		})
 		must(t, err)
 		return append(binary.BigEndian.AppendUint32(nil, uint32(len(raw))), raw...)
 	}
@@ -146,7 +152,9 @@ func TestSilentStreamIsReplaced(t *testing.T) {
 	c.net.Deafen(c.hosts[f].address, true)
 	dials := c.net.Dialled(c.hosts[f].address)
 	consensustest.Propose(t, c, "during", l, other)
-	consensustest.Eventually(t, "the silent streams are replaced", func() bool { return c.net.Dialled(c.hosts[f].address) > dials })
+	consensustest.Eventually(t, "the silent streams are replaced", func() bool {
+		return c.net.Dialled(c.hosts[f].address) > dials
+	})
 	c.net.Deafen(c.hosts[f].address, false)
 	consensustest.Propose(t, c, "after", 0, 1, 2)
 	consensustest.Alike(t, c, 0, 1, 2)

@@ -9,7 +9,8 @@ import (
 
 // CreateWAL makes a log on disk for tests of the LogStore alone.
 func CreateWAL(dir string, conf *raftpb.ConfState) error {
-	return createWALLog(dir, &raftv1.WALMetadata{ClusterId: "c", RaftId: 1, StoreId: "s", Name: "n"}, conf, zap.NewNop())
+	return createWALLog(dir, &raftv1.WALMetadata{ClusterId: "c", RaftId: 1, StoreId: "s", Name: "n"}, conf,
+		zap.NewNop())
 }
 
 // OpenWAL opens a log on disk.

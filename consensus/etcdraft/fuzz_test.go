@@ -23,7 +23,9 @@ func fuzzMarshal(f *testing.F, m proto.Message) []byte {
 
 // FuzzStream: whatever a peer sends, what is read of it is messages that are read again as they were sent.
 func FuzzStream(f *testing.F) {
-	beat := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(3))}
+	beat := &raftpb.Message{
+		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(3)),
+	}
 	frames, err := appendFrame(nil, beat)
 	must(f, err)
 	f.Add(frames)
@@ -71,7 +73,9 @@ func FuzzSnapshotStream(f *testing.F) {
 // FuzzMembership: a record that is read is written the same by every replica.
 func FuzzMembership(f *testing.F) {
 	f.Add(membershipOf(&raftv1.Bootstrap{ClusterId: "c", Members: []*raftv1.Member{
-		{Name: "a", RaftId: 1, Address: "a:1", StoreId: "s"}, {Name: "b", RaftId: 2, Address: "b:1", StoreId: "t", Learner: true},
+		{Name: "a", RaftId: 1, Address: "a:1", StoreId: "s"}, {
+			Name: "b", RaftId: 2, Address: "b:1", StoreId: "t", Learner: true,
+		},
 	}}).encode())
 	f.Add(fuzzMarshal(f, &raftv1.Membership{ClusterId: "c", Removed: []uint64{3, 3}}))
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -92,7 +96,9 @@ func FuzzMembership(f *testing.F) {
 
 // FuzzConfChange: no change that a log may hold makes replicas panic, and a removed member never comes back.
 func FuzzConfChange(f *testing.F) {
-	member := fuzzMarshal(f, &raftv1.MemberContext{Member: &raftv1.Member{Name: "c", RaftId: 3, Address: "c:1", StoreId: "u"}})
+	member := fuzzMarshal(f, &raftv1.MemberContext{
+		Member: &raftv1.Member{Name: "c", RaftId: 3, Address: "c:1", StoreId: "u"},
+	})
 	for _, cc := range []*raftpb.ConfChange{
 		{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(3)), Context: member},
 		{Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(uint64(2))},
@@ -116,7 +122,9 @@ func FuzzConfChange(f *testing.F) {
 			t.Fatalf("%v leaves no voter", cc)
 		}
 		if cc.GetType() == raftpb.ConfChangeRemoveNode {
-			if _, err := next.apply(&raftpb.ConfChange{Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(cc.GetNodeId())}); err == nil {
+			if _, err := next.apply(&raftpb.ConfChange{
+				Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(cc.GetNodeId()),
+			}); err == nil {
 				t.Fatalf("member %d is back after its removal", cc.GetNodeId())
 			}
 		}

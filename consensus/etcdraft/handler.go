@@ -62,14 +62,20 @@ func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refu
 	from := consensus.ID(env.GetFrom())
 	switch {
 	case env.GetClusterId() != ms.clusterID:
-		return nil, refuse(http.StatusConflict, "controller %s belongs to cluster %s, the caller to %s; if both were just started, "+
-			"initial_members differ: they must list the same names in the same order", t.cfg.Name, ms.clusterID, env.GetClusterId())
+		return nil, refuse(http.StatusConflict,
+			"controller %s belongs to cluster %s, the caller to %s; if both were just started, "+
+				"initial_members differ: they must list the same names in the same order", t.cfg.Name, ms.clusterID,
+			env.GetClusterId())
 	case env.GetTo() != uint64(b.self):
-		return nil, refuse(http.StatusConflict, "controller %s is member %d, not %d; check that addresses lead to the right hosts", t.cfg.Name, b.self, env.GetTo())
+		return nil, refuse(http.StatusConflict,
+			"controller %s is member %d, not %d; check that addresses lead to the right hosts",
+			t.cfg.Name, b.self, env.GetTo())
 	case t.mu.older:
-		return nil, refuse(http.StatusPreconditionFailed, "controller %s runs on an older copy of its directory and is stopping", t.cfg.Name)
+		return nil, refuse(http.StatusPreconditionFailed,
+			"controller %s runs on an older copy of its directory and is stopping", t.cfg.Name)
 	case env.GetToStoreId() != "" && env.GetToStoreId() != t.dir.storeID:
-		return nil, refuse(http.StatusConflict, "controller %s has store id %s, the caller expects %s", t.cfg.Name, t.dir.storeID, env.GetToStoreId())
+		return nil, refuse(http.StatusConflict, "controller %s has store id %s, the caller expects %s",
+			t.cfg.Name, t.dir.storeID, env.GetToStoreId())
 	case ms.removed[from]:
 		return nil, refuse(http.StatusGone, "member %d was removed from the cluster", from)
 	}
@@ -80,12 +86,15 @@ func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refu
 		if env.GetToStoreId() == "" || env.GetFromStoreId() == "" || address == "" || from == 0 {
 			return nil, refuse(http.StatusForbidden, "member %d is unknown to controller %s", from, t.cfg.Name)
 		}
-		t.mu.book[from] = consensus.Member{ID: from, Name: fmt.Sprintf("member-%d", from), Address: address, StoreID: env.GetFromStoreId()}
+		t.mu.book[from] = consensus.Member{
+			ID: from, Name: fmt.Sprintf("member-%d", from), Address: address, StoreID: env.GetFromStoreId(),
+		}
 		return b, nil
 	}
 	if known.StoreID != env.GetFromStoreId() {
-		return nil, refuse(http.StatusConflict, "member %d (%s) is known with store id %s, but the caller has %s: a wiped or foreign disk; remove the "+
-			"member and join again", from, known.Name, known.StoreID, env.GetFromStoreId())
+		return nil, refuse(http.StatusConflict,
+			"member %d (%s) is known with store id %s, but the caller has %s: a wiped or foreign disk; remove the "+
+				"member and join again", from, known.Name, known.StoreID, env.GetFromStoreId())
 	}
 	return b, nil
 }
@@ -98,7 +107,8 @@ func (t *transport) refuseRequest(w http.ResponseWriter, env *raftv1.Envelope, r
 // addressed wants a message to be from the envelope's sender to its receiver.
 func addressed(m *raftpb.Message, env *raftv1.Envelope) error {
 	if m.GetTo() != env.GetTo() || (m.GetFrom() != env.GetFrom() && m.GetType() != raftpb.MsgReadIndex) {
-		return fmt.Errorf("raft message from %d to %d in an envelope from %d to %d", m.GetFrom(), m.GetTo(), env.GetFrom(), env.GetTo())
+		return fmt.Errorf("raft message from %d to %d in an envelope from %d to %d",
+			m.GetFrom(), m.GetTo(), env.GetFrom(), env.GetTo())
 	}
 	return nil
 }
@@ -119,7 +129,8 @@ func (t *transport) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	m := &raftpb.Message{}
-	if ms := env.GetMessages(); len(ms) != 1 || proto.Unmarshal(ms[0], m) != nil || addressed(m, env) != nil || m.GetType() != raftpb.MsgSnap {
+	if ms := env.GetMessages(); len(ms) != 1 || proto.Unmarshal(ms[0], m) != nil || addressed(m, env) != nil ||
+		m.GetType() != raftpb.MsgSnap {
 		http.Error(w, "a snapshot requires exactly one snapshot message", http.StatusBadRequest)
 		return
 	}

@@ -136,7 +136,8 @@ func TestC51TornTailStarts(t *testing.T) {
 			}
 			last, err := s.LastIndex()
 			if err != nil || last < 1+3*(batches-1) {
-				t.Fatalf("torn at %d by %s: the log ends at %d (%v), want at least %d", cut, how, last, err, 1+3*(batches-1))
+				t.Fatalf("torn at %d by %s: the log ends at %d (%v), want at least %d",
+					cut, how, last, err, 1+3*(batches-1))
 			}
 			if err := s.Save(logstoretest.State(3, 1, last), logstoretest.Entries(last+1, last+1, 3)); err != nil {
 				t.Fatalf("append after a torn tail: %v", err)
@@ -177,7 +178,8 @@ func TestC51DamageInTheMiddleRefused(t *testing.T) {
 			}
 			var damaged *etcdraft.DamageError
 			if !errors.As(err, &damaged) || damaged.File != path || damaged.Offset > int64(at[k]) {
-				t.Fatalf("record %d at %d damaged by %s: %v; want a DamageError that names file and offset", k, at[k], how, err)
+				t.Fatalf("record %d at %d damaged by %s: %v; want a DamageError that names file and offset",
+					k, at[k], how, err)
 			}
 			after, err := os.ReadFile(path)
 			if err != nil || string(after) != string(bad) {

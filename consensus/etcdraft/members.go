@@ -66,17 +66,18 @@ func (b *Backend) proposeChange(p *proposal, decide func() (*raftpb.ConfChange, 
 
 // following is what the leader knows of how a member follows its log.
 type following struct {
-	// answered is the tick of its last answer, moved that of the last one by which it was up to date, or had come nearer.
+	// answered is the tick of its last answer, moved that of the last one by which it was up to date, or had come
+	// nearer.
 	answered, moved uint64
 	match           uint64
 }
 
-// standsStill is after how many election time-outs a member that answers, and does not come nearer, no longer follows the log: its
-// disk hangs, or is full.
+// standsStill is after how many election time-outs a member that answers, and does not come nearer, no longer follows
+// the log: its disk hangs, or is full.
 const standsStill = 5
 
-// follows says whether the leader can count on a member: it answers what it is sent, and takes the log. That a member is heard
-// does not suffice. One that nobody reaches calls for elections.
+// follows says whether the leader can count on a member: it answers what it is sent, and takes the log. That a member
+// is heard does not suffice. One that nobody reaches calls for elections.
 func (b *Backend) follows(id uint64) bool {
 	if id == uint64(b.self) {
 		return true
@@ -89,7 +90,8 @@ func (b *Backend) follows(id uint64) bool {
 // answered takes note of a message that only a member sends which got one from this leader.
 func (b *Backend) answered(m *raftpb.Message) {
 	t := m.GetType()
-	if t != raftpb.MsgAppResp && t != raftpb.MsgHeartbeatResp || m.GetTerm() != b.driver.Status().GetTerm() || !b.driver.leads() {
+	if t != raftpb.MsgAppResp && t != raftpb.MsgHeartbeatResp || m.GetTerm() != b.driver.Status().GetTerm() ||
+		!b.driver.leads() {
 		return
 	}
 	f := b.loop.following[m.GetFrom()]

@@ -13,8 +13,8 @@ import (
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
 
-// BootstrapIndex is the log position that the bootstrap record stands for: a state machine that holds BootstrapMetadata and has applied
-// this index, with a fresh directory, is a first member's.
+// BootstrapIndex is the log position that the bootstrap record stands for: a state machine that holds BootstrapMetadata
+// and has applied this index, with a fresh directory, is a first member's.
 const BootstrapIndex = 1
 
 // membership is the configuration as of one applied index. Immutable: a change makes a new one.
@@ -178,11 +178,13 @@ func (ms *membership) checkNew(m consensus.Member) error {
 		if sameMember(old, m) && old.Role == consensus.Learner {
 			return nil
 		}
-		return fmt.Errorf("%w: member id %d is taken by %s at %s with store id %s", errRefused, m.ID, old.Name, old.Address, old.StoreID)
+		return fmt.Errorf("%w: member id %d is taken by %s at %s with store id %s",
+			errRefused, m.ID, old.Name, old.Address, old.StoreID)
 	}
 	for _, o := range ms.sorted() {
 		if o.Name == m.Name || o.Address == m.Address || o.StoreID == m.StoreID {
-			return fmt.Errorf("%w: member %d already has the name %s, the address %s or the store id %s; remove it first",
+			return fmt.Errorf(
+				"%w: member %d already has the name %s, the address %s or the store id %s; remove it first",
 				errRefused, o.ID, m.Name, m.Address, m.StoreID)
 		}
 	}
@@ -208,13 +210,15 @@ func memberOfContext(cc *raftpb.ConfChange) (consensus.Member, error) {
 
 func memberToProto(m consensus.Member) *raftv1.Member {
 	return &raftv1.Member{
-		Name: m.Name, RaftId: uint64(m.ID), Address: m.Address, StoreId: m.StoreID, Learner: m.Role == consensus.Learner,
+		Name: m.Name, RaftId: uint64(m.ID), Address: m.Address, StoreId: m.StoreID,
+		Learner: m.Role == consensus.Learner,
 	}
 }
 
 func memberFromProto(p *raftv1.Member) consensus.Member {
 	m := consensus.Member{
-		ID: consensus.ID(p.GetRaftId()), Name: p.GetName(), Address: p.GetAddress(), StoreID: p.GetStoreId(), Role: consensus.Voter,
+		ID: consensus.ID(p.GetRaftId()), Name: p.GetName(), Address: p.GetAddress(), StoreID: p.GetStoreId(),
+		Role: consensus.Voter,
 	}
 	if p.GetLearner() {
 		m.Role = consensus.Learner

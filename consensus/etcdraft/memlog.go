@@ -39,7 +39,9 @@ func NewMemLog(conf *raftpb.ConfState) *MemLog {
 // bootstrapState is how a log begins at the bootstrap record.
 func bootstrapState(conf *raftpb.ConfState) (*raftpb.SnapshotMetadata, *raftpb.HardState) {
 	index, term := uint64(BootstrapIndex), uint64(1)
-	return &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: conf}, &raftpb.HardState{Term: &term, Vote: new(uint64(0)), Commit: &index}
+	return &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: conf}, &raftpb.HardState{
+		Term: &term, Vote: new(uint64(0)), Commit: &index,
+	}
 }
 
 func openMemLog(records []logRecord, applied uint64) (*MemLog, error) {

@@ -22,7 +22,8 @@ type Node struct {
 	transport *transport
 }
 
-// New locks and reads the data directory, and creates it when absent. Close releases it, or Backend.Stop once Start has succeeded.
+// New locks and reads the data directory, and creates it when absent. Close releases it, or Backend.Stop once Start has
+// succeeded.
 func New(cfg Config, logger *zap.Logger) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("consensus configuration: %w", err)
@@ -45,7 +46,8 @@ func (n *Node) Handler() http.Handler { return n.transport.handler() }
 // StoreID is the identity of the data directory.
 func (n *Node) StoreID() string { return n.dir.storeID }
 
-// Initialized reports whether the directory has a log already. One that was to join and ended before that has to join anew.
+// Initialized reports whether the directory has a log already. One that was to join and ended before that has to join
+// anew.
 func (n *Node) Initialized() bool { return n.dir.hasLog() }
 
 // Start finds or continues the cluster, recovers the log and runs the member. It waits for the other
@@ -106,7 +108,8 @@ func (n *Node) createFirst(boot *raftv1.Bootstrap, sm consensus.StateMachine) er
 	case BootstrapIndex:
 	default:
 		return fmt.Errorf("%w: the state machine has applied index %d but %s holds no log; restore the log, or "+
-			"empty both directories and start this controller with --join", ErrStateMismatch, sm.AppliedIndex(), n.dir.walDir())
+			"empty both directories and start this controller with --join", ErrStateMismatch, sm.AppliedIndex(),
+			n.dir.walDir())
 	}
 	return n.createLog(boot, self.ID, members.conf())
 }
@@ -116,7 +119,9 @@ func (n *Node) createLog(boot *raftv1.Bootstrap, id consensus.ID, conf *raftpb.C
 	if err := n.dir.saveBootstrap(boot); err != nil {
 		return err
 	}
-	head := &raftv1.WALMetadata{ClusterId: boot.GetClusterId(), RaftId: uint64(id), StoreId: n.dir.storeID, Name: n.cfg.Name}
+	head := &raftv1.WALMetadata{
+		ClusterId: boot.GetClusterId(), RaftId: uint64(id), StoreId: n.dir.storeID, Name: n.cfg.Name,
+	}
 	return createWALLog(n.dir.walDir(), head, conf, n.log)
 }
 
@@ -124,14 +129,17 @@ func (n *Node) createLog(boot *raftv1.Bootstrap, id consensus.ID, conf *raftpb.C
 func (n *Node) createJoining(sm consensus.StateMachine) error {
 	j := n.cfg.Join
 	if j.Self.StoreID != n.dir.storeID || j.Self.Name != n.cfg.Name {
-		return fmt.Errorf("%w: the cluster admitted name %q and store %s, but this directory has name %q and store %s; remove "+
-			"member %d and join again", ErrForeignStore, j.Self.Name, j.Self.StoreID, n.cfg.Name, n.dir.storeID, j.Self.ID)
+		return fmt.Errorf(
+			"%w: the cluster admitted name %q and store %s, but this directory has name %q and store %s; remove "+
+				"member %d and join again", ErrForeignStore, j.Self.Name, j.Self.StoreID, n.cfg.Name,
+			n.dir.storeID, j.Self.ID)
 	}
 	if j.ClusterID == "" || j.Self.ID == 0 {
 		return errors.New("join: cluster id and member id are required")
 	}
 	if a := sm.AppliedIndex(); a != 0 {
-		return fmt.Errorf("%w: the state machine has applied index %d but the log is empty; empty it before joining", ErrStateMismatch, a)
+		return fmt.Errorf("%w: the state machine has applied index %d but the log is empty; empty it before joining",
+			ErrStateMismatch, a)
 	}
 	return n.createLog(bootstrapOf(j.ClusterID, j.Members), j.Self.ID, nil)
 }
@@ -139,8 +147,11 @@ func (n *Node) createJoining(sm consensus.StateMachine) error {
 // recover checks that directory, log and state machine belong together, and makes the driver.
 func (n *Node) recover(head *raftv1.WALMetadata, log LogStore, sm consensus.StateMachine) (*Driver, error) {
 	if head.GetStoreId() == n.dir.storeID && head.GetName() != n.cfg.Name {
-		return nil, &misnamedError{fmt.Sprintf("%s is the data directory of controller %q, and this one is called %q: a controller keeps its name, "+
-			"even if its host is renamed; start it with --name %s", n.cfg.DataDir, head.GetName(), n.cfg.Name, head.GetName())}
+		return nil,
+			&misnamedError{fmt.Sprintf(
+				"%s is the data directory of controller %q, and this one is called %q: a controller keeps its name, "+
+					"even if its host is renamed; start it with --name %s", n.cfg.DataDir, head.GetName(), n.cfg.Name,
+				head.GetName())}
 	}
 	if head.GetStoreId() != n.dir.storeID || head.GetName() != n.cfg.Name {
 		return nil, fmt.Errorf("%w: the log in %s was written by %q with store id %s, this is %q with store id %s; "+
@@ -161,11 +172,13 @@ func (n *Node) recover(head *raftv1.WALMetadata, log LogStore, sm consensus.Stat
 	m, ok := members.members[id]
 	switch {
 	case members.clusterID != head.GetClusterId():
-		return nil, fmt.Errorf("%w: the log belongs to cluster %s, but the state to cluster %s", ErrForeignStore, head.GetClusterId(), members.clusterID)
+		return nil, fmt.Errorf("%w: the log belongs to cluster %s, but the state to cluster %s",
+			ErrForeignStore, head.GetClusterId(), members.clusterID)
 	case members.removed[id]:
 		return nil, removedError(n.cfg.Name, id)
 	case ok && m.StoreID != n.dir.storeID:
-		return nil, fmt.Errorf("%w: member %d is known with store id %s, this directory is %s", ErrForeignStore, id, m.StoreID, n.dir.storeID)
+		return nil, fmt.Errorf("%w: member %d is known with store id %s, this directory is %s",
+			ErrForeignStore, id, m.StoreID, n.dir.storeID)
 	}
 	return d, nil
 }

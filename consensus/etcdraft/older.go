@@ -11,23 +11,25 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
-// ErrOlderCopy: the data directory was set back to an earlier time. Who goes on with it votes twice, and lacks what it has acknowledged: the
-// others count on both.
+// ErrOlderCopy: the data directory was set back to an earlier time. Who goes on with it votes twice, and lacks what it
+// has acknowledged: the others count on both.
 var ErrOlderCopy = errors.New("the data directory is an older copy of itself")
 
 // olderFile is in a directory that was found to be an older copy. The next leader has no means to find it out.
 const olderFile = "older-copy"
 
-// lingerOlder is how many election time-outs a member waits after it was found on an older copy, so that the leader learns why it ends.
+// lingerOlder is how many election time-outs a member waits after it was found on an older copy, so that the leader
+// learns why it ends.
 const lingerOlder = 2
 
-// forgot says whether m shows that this member has acknowledged more than it has: a leader names no entry in a heartbeat that the
-// member has not confirmed to it, in its term.
+// forgot says whether m shows that this member has acknowledged more than it has: a leader names no entry in a
+// heartbeat that the member has not confirmed to it, in its term.
 func (d *Driver) forgot(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgHeartbeat && m.GetTerm() >= d.Status().GetTerm() && m.GetCommit() > d.lastIndex
 }
 
-// older says whether this member runs on an older copy of its directory, which m may show. It takes no part any more then. Loop only.
+// older says whether this member runs on an older copy of its directory, which m may show. It takes no part any more
+// then. Loop only.
 func (b *Backend) older(m *raftpb.Message) bool {
 	if b.loop.older != nil {
 		return true

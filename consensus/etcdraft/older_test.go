@@ -10,7 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 )
 
-// TestMemberOnAnOlderCopyOfItsDirectory: the leader counts on what the member has confirmed, so it ends, says so, and does not start again.
+// TestMemberOnAnOlderCopyOfItsDirectory: the leader counts on what the member has confirmed, so it ends, says so, and
+// does not start again.
 func TestMemberOnAnOlderCopyOfItsDirectory(t *testing.T) {
 	c := running(t, 3)
 	consensustest.Propose(t, c, "x")

@@ -25,8 +25,8 @@ const (
 	complainEvery = 10 * time.Second
 )
 
-// peer sends to one member, on one stream at a time: that keeps messages in order, and none waits for the answer to another.
-// Those that come while a batch is written share the next.
+// peer sends to one member, on one stream at a time: that keeps messages in order, and none waits for the answer to
+// another. Those that come while a batch is written share the next.
 type peer struct {
 	t      *transport
 	member consensus.Member

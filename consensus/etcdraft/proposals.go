@@ -13,8 +13,8 @@ func (b *Backend) Propose(ctx context.Context, command []byte) (any, uint64, err
 	return b.proposals.Propose(ctx, &b.Life, nil, command)
 }
 
-// offered are the proposals that the loop takes. While the leader syncs an append of its own they go on waiting: what comes within one
-// sync shares the next message to each member and the next sync, at all of them.
+// offered are the proposals that the loop takes. While the leader syncs an append of its own they go on waiting: what
+// comes within one sync shares the next message to each member and the next sync, at all of them.
 func (b *Backend) offered() <-chan *proposal {
 	if b.loop.appending > 0 && b.driver.leads() {
 		return nil

@@ -12,7 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// committed is an answer to a barrier: how far the log is committed, and in which term this member leads; zero when another one does.
+// committed is an answer to a barrier: how far the log is committed, and in which term this member leads; zero when
+// another one does.
 type committed struct{ index, term uint64 }
 
 // reading is the question that is under way.
@@ -72,8 +73,8 @@ func (b *Backend) read(ctx context.Context) (committed, error) {
 	}
 }
 
-// sendReading sends the question unless it is sent already. Before that a leader has to be known, and a new one to have applied the first
-// entry of its term.
+// sendReading sends the question unless it is sent already. Before that a leader has to be known, and a new one to have
+// applied the first entry of its term.
 func (b *Backend) sendReading() {
 	r, st := b.loop.reading, b.driver.Status()
 	leads := st.RaftState == raft.StateLeader

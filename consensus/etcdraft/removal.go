@@ -25,7 +25,8 @@ func (b *Backend) checkOwnRemoval() {
 		return
 	}
 	b.loop.removal = &removal{b.loop.ticks + lingerElections*uint64(b.cfg.ElectionTicks), ms, map[consensus.ID]bool{}}
-	b.log.Warn("this member was removed; it stops once a quorum has confirmed the removal", zap.Uint64("id", uint64(b.self)))
+	b.log.Warn("this member was removed; it stops once a quorum has confirmed the removal",
+		zap.Uint64("id", uint64(b.self)))
 	b.transport.ping()
 }
 

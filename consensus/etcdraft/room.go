@@ -21,8 +21,8 @@ const roomRetry = time.Second
 // reopener is a LogStore that can go on after a write that failed.
 type reopener interface{ reopen() error }
 
-// write runs a write of the log. On a full disk it waits for room and writes again: until then this member acknowledges nothing,
-// like one that is away, and it needs no restart to come back.
+// write runs a write of the log. On a full disk it waits for room and writes again: until then this member acknowledges
+// nothing, like one that is away, and it needs no restart to come back.
 func (b *Backend) write(fn func() error) error {
 	err := fn()
 	log, ok := b.driver.log.(reopener)
@@ -44,8 +44,9 @@ func (b *Backend) write(fn func() error) error {
 	return err
 }
 
-// reopen makes the log usable after a write that failed. What that write left is replaced by the next one, which begins at the
-// same entry: nothing of it was acknowledged. It changes nothing while there is no room for another file of the log.
+// reopen makes the log usable after a write that failed. What that write left is replaced by the next one, which begins
+// at the same entry: nothing of it was acknowledged. It changes nothing while there is no room for another file of the
+// log.
 func (l *walLog) reopen() error {
 	if err := l.probe(); err != nil {
 		return err
@@ -64,7 +65,8 @@ func (l *walLog) reopen() error {
 	return nil
 }
 
-// probe allocates what opening the log does, and gives it back. A failed write is cut off at the opening, which needs room, too.
+// probe allocates what opening the log does, and gives it back. A failed write is cut off at the opening, which needs
+// room, too.
 func (l *walLog) probe() (err error) {
 	f, err := os.CreateTemp(l.dir, "room-*.tmp")
 	if err != nil {

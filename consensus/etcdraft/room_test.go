@@ -11,8 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 )
 
-// A member whose disk is full waits for room, also when its log has come to the end of its last file, and goes on by itself with
-// everything that was acknowledged.
+// A member whose disk is full waits for room, also when its log has come to the end of its last file, and goes on by
+// itself with everything that was acknowledged.
 func TestFullDiskIsWaitedFor(t *testing.T) {
 	small := mounts.NewSmall(t, 2<<20)
 	c := newRawCluster(t, 1, 1<<30)

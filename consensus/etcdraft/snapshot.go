@@ -94,7 +94,9 @@ func (t *transport) streamSnapshot(to consensus.Member, m *raftpb.Message) (err 
 	return t.judge(to, resp)
 }
 
-func (t *transport) snapshotEnvelope(b *Backend, to consensus.Member, m *raftpb.Message, snap consensus.Snapshot) (*raftv1.Envelope, error) {
+func (t *transport) snapshotEnvelope(
+	b *Backend, to consensus.Member, m *raftpb.Message, snap consensus.Snapshot,
+) (*raftv1.Envelope, error) {
 	msg, err := b.driver.SnapshotMessage(m, snap)
 	if err != nil {
 		return nil, err

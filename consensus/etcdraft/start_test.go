@@ -75,7 +75,8 @@ func TestC52WipedMemberIsRefused(t *testing.T) {
 	must(t, os.RemoveAll(h.dir))
 	h.disk = &consensustest.Disk{}
 	err := c.tryStart(consensustest.Context(t), h, c.config(h))
-	refused(t, "start on a wiped disk", err, etcdraft.ErrForeignStore, "naradctl-plane cluster controllers remove c2", "--join")
+	refused(t, "start on a wiped disk", err, etcdraft.ErrForeignStore, "naradctl-plane cluster controllers remove c2",
+		"--join")
 	// The remedy works.
 	leader := consensustest.Leader(t, c, 0, 2)
 	if err := c.Backend(leader).Remove(consensustest.Context(t), 2); err != nil {
@@ -126,7 +127,8 @@ func TestForeignLogIsRefused(t *testing.T) {
 	cfg := c.config(h)
 	cfg.Name, cfg.InitialMembers = "other", nil
 	err := c.tryStart(consensustest.Context(t), h, cfg)
-	if !errors.Is(err, etcdraft.ErrForeignStore) || !strings.Contains(err.Error(), "--name c1") || strings.Contains(err.Error(), "wiped") {
+	if !errors.Is(err, etcdraft.ErrForeignStore) || !strings.Contains(err.Error(), "--name c1") ||
+		strings.Contains(err.Error(), "wiped") {
 		t.Fatalf("start under another name: %v, want ErrForeignStore that names c1", err)
 	}
 	h.backend = nil
@@ -141,7 +143,8 @@ func TestNamesakeIsToldToTakeAnotherName(t *testing.T) {
 	cfg := c.config(h)
 	cfg.Name = "c1"
 	err := c.tryStart(consensustest.Context(t), h, cfg)
-	if !errors.Is(err, etcdraft.ErrForeignStore) || !strings.Contains(err.Error(), "c1 runs at "+c.hosts[0].address) || strings.Contains(err.Error(), "remove") {
+	if !errors.Is(err, etcdraft.ErrForeignStore) || !strings.Contains(err.Error(), "c1 runs at "+c.hosts[0].address) ||
+		strings.Contains(err.Error(), "remove") {
 		t.Fatalf("a second c1: %v, want ErrForeignStore that names the first", err)
 	}
 	_ = h.server.Close()

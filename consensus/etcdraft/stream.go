@@ -20,17 +20,18 @@ import (
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
 
-// A stream carries messages to one member, in order and without waiting for answers: a request that asks for the protocol
-// below, and its connection from then on. The request's header has the envelope, which the receiver checks before it agrees,
-// and again with every batch.
+// A stream carries messages to one member, in order and without waiting for answers: a request that asks for the
+// protocol below, and its connection from then on. The request's header has the envelope, which the receiver checks
+// before it agrees, and again with every batch.
 //
-// The sender writes frames, each a message with its length (4 bytes, big-endian); a length of zero only asks for another
-// check. The receiver writes how many frames it has handed on since the beginning (8 bytes, big-endian), now and then. A
-// sender whose frames are not counted within an election time-out takes them for lost.
+// The sender writes frames, each a message with its length (4 bytes, big-endian); a length of zero only asks for
+// another check. The receiver writes how many frames it has handed on since the beginning (8 bytes, big-endian), now
+// and then. A sender whose frames are not counted within an election time-out takes them for lost.
 const (
 	streamProtocol = "naradplane-raft/1"
 	headerEnvelope = "Naradplane-Raft-Envelope"
-	// maxFrameBytes bounds what a receiver reads of one message; a single entry may exceed DriverConfig.MaxMessageBytes.
+	// maxFrameBytes bounds what a receiver reads of one message; a single entry may exceed
+	// DriverConfig.MaxMessageBytes.
 	maxFrameBytes = 128 << 20
 	streamBuffer  = 64 << 10
 )
@@ -180,7 +181,8 @@ func (t *transport) serveStream(w http.ResponseWriter, r *http.Request) {
 		err = proto.Unmarshal(raw, env)
 	}
 	if err != nil || r.Header.Get("Upgrade") != streamProtocol {
-		http.Error(w, fmt.Sprintf("this path requires streams of %s with an envelope: %v", streamProtocol, err), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("this path requires streams of %s with an envelope: %v", streamProtocol, err),
+			http.StatusBadRequest)
 		return
 	}
 	b, no := t.check(env, r.Header.Get(headerAddress))
@@ -202,7 +204,8 @@ func (t *transport) serveStream(w http.ResponseWriter, r *http.Request) {
 	defer t.release(in)
 	err = conn.SetDeadline(time.Time{})
 	if err == nil {
-		_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", streamProtocol)
+		_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n",
+			streamProtocol)
 	}
 	if err == nil {
 		err = t.receive(b, in, rw.Reader, env, r.Header.Get(headerAddress))

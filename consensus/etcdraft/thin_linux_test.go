@@ -11,8 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 )
 
-// TestC51ReadAfterAFailedSync: the disk can't take a batch, and the controller ends. What the next one reads of it all the same counts as synced,
-// so it is there after a power cut. The disk and its page cache are real.
+// TestC51ReadAfterAFailedSync: the disk can't take a batch, and the controller ends. What the next one reads of it all
+// the same counts as synced, so it is there after a power cut. The disk and its page cache are real.
 func TestC51ReadAfterAFailedSync(t *testing.T) {
 	thin := mounts.NewThin(t)
 	if thin == nil {

@@ -44,7 +44,8 @@ type transport struct {
 		members *membership
 		// book holds members that are not in members: those to join by, and those that the log will bring.
 		book map[consensus.ID]consensus.Member
-		// moved are the addresses of members that are elsewhere than they were admitted, told those that members say of themselves.
+		// moved are the addresses of members that are elsewhere than they were admitted, told those that members say of
+		// themselves.
 		moved, told map[consensus.ID]string
 		peers       map[consensus.ID]*peer
 		snapshots   map[consensus.ID]bool
@@ -55,7 +56,9 @@ type transport struct {
 func newTransport(cfg Config, dir *dataDir, log *zap.Logger) *transport {
 	t := &transport{cfg: cfg, dir: dir, log: log.Named("raft-transport"), spool: &spool{path: dir.path(spoolFile)}}
 	// Redirects are never part of this protocol.
-	t.client = &http.Client{Transport: cfg.RoundTripper, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	t.client = &http.Client{Transport: cfg.RoundTripper, CheckRedirect: func(*http.Request, []*http.Request) error {
+		return http.ErrUseLastResponse
+	}}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.mu.members = emptyMembership("")
 	t.mu.book = map[consensus.ID]consensus.Member{}
@@ -197,6 +200,7 @@ func (t *transport) url(address, path string) string { return t.cfg.Scheme + ":/
 // envelope addresses messages to m.
 func (t *transport) envelope(b *Backend, m consensus.Member) *raftv1.Envelope {
 	return &raftv1.Envelope{
-		ClusterId: b.ClusterID(), From: uint64(b.self), To: uint64(m.ID), FromStoreId: t.dir.storeID, ToStoreId: m.StoreID,
+		ClusterId: b.ClusterID(), From: uint64(b.self), To: uint64(m.ID), FromStoreId: t.dir.storeID,
+		ToStoreId: m.StoreID,
 	}
 }

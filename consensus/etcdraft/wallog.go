@@ -87,7 +87,8 @@ func openWALLog(dir string, applied uint64, log *zap.Logger) (*raftv1.WALMetadat
 			return nil, nil, fmt.Errorf("truncate the torn end of the log %s", dir)
 		}
 	}
-	// What is read here counts as synced from now on. Files before the last are: the next one is begun after the sync that ends them.
+	// What is read here counts as synced from now on. Files before the last are: the next one is begun after the sync
+	// that ends them.
 	if err := resyncTail(scan.tail, scan.end); err != nil {
 		return nil, nil, fmt.Errorf("sync the log: %w", err)
 	}

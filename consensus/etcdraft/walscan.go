@@ -74,7 +74,8 @@ func scanWAL(dir string) (*walScan, error) {
 	for i, f := range files {
 		if i > 0 && f.seq != files[i-1].seq+1 {
 			return nil, &DamageError{File: filepath.Join(dir, f.name),
-				Reason: fmt.Sprintf("the previous file is missing: expected number %d, found %d", f.seq-1, files[i-1].seq)}
+				Reason: fmt.Sprintf("the previous file is missing: expected number %d, found %d",
+					f.seq-1, files[i-1].seq)}
 		}
 		crc, err = s.scanFile(filepath.Join(dir, f.name), crc, i == 0, i == len(files)-1)
 		if err != nil {
@@ -138,7 +139,9 @@ func decodeLogRecord(rec *walpb.Record) (logRecord, error) {
 	case wal.SnapshotType:
 		p := &walpb.Snapshot{}
 		err := proto.Unmarshal(rec.GetData(), p)
-		return logRecord{snap: &raftpb.SnapshotMetadata{Index: new(p.GetIndex()), Term: new(p.GetTerm()), ConfState: p.GetConfState()}}, err
+		return logRecord{snap: &raftpb.SnapshotMetadata{
+			Index: new(p.GetIndex()), Term: new(p.GetTerm()), ConfState: p.GetConfState(),
+		}}, err
 	default:
 		return logRecord{}, fmt.Errorf("unknown record type %d", rec.GetType())
 	}

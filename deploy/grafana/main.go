@@ -35,10 +35,12 @@ var boards = []board{
 			{"unreachable", `sum(naradplane_nodes_unreachable)`}}},
 		{"Leader", "short", "1 while there is a leader. At 0, start a quorum of controllers.", [][2]string{
 			{"leaders", `sum(naradplane_leads) or vector(0)`}}},
-		{"Unavailable partitions", "short", "By reason. naradctl-plane cluster status names their nodes, and what to do.", [][2]string{
-			{"{{reason}}", `sum by (reason) (naradplane_partitions_unserved)`}}},
-		{"Unhealthy partitions", "short", "By cause. naradctl-plane cluster status shows the error and the remedy.", [][2]string{
-			{"{{cause}}", `sum by (cause) (naradplane_partitions_unhealthy)`}}},
+		{"Unavailable partitions", "short",
+			"By reason. naradctl-plane cluster status names their nodes, and what to do.", [][2]string{
+				{"{{reason}}", `sum by (reason) (naradplane_partitions_unserved)`}}},
+		{"Unhealthy partitions", "short", "By cause. naradctl-plane cluster status shows the error and the remedy.",
+			[][2]string{
+				{"{{cause}}", `sum by (cause) (naradplane_partitions_unhealthy)`}}},
 		{"Unhealthy nodes", "short", "By cause, such as a stalled or full disk.", [][2]string{
 			{"{{cause}}", `sum by (cause) (naradplane_nodes_unhealthy)`}}},
 		{"Controllers up", "short", "Changes need a quorum. Agents keep serving without one.", [][2]string{
@@ -48,9 +50,10 @@ var boards = []board{
 		{"Disks", "percentunit", "Fraction of space used.", [][2]string{
 			{"{{instance}}", `1 - naradnode_disk_free_bytes / naradnode_disk_size_bytes`},
 			{"{{instance}}", `1 - naradplane_disk_free_bytes / naradplane_disk_size_bytes`}}},
-		{"Disks below their reserve", "short", "A full node rejects records, and a full controller does not lead.", [][2]string{
-			{"nodes", `sum(naradnode_disk_full)`},
-			{"controllers", `sum(naradplane_disk_full)`}}},
+		{"Disks below their reserve", "short", "A full node rejects records, and a full controller does not lead.",
+			[][2]string{
+				{"nodes", `sum(naradnode_disk_full)`},
+				{"controllers", `sum(naradplane_disk_full)`}}},
 		{"Leases", "short", "1 while the node's lease is valid.", [][2]string{
 			{"{{instance}}", `naradnode_lease_valid`}}},
 		{"Certificates", "d", "Days until they expire. Replaced files are reloaded without a restart.", [][2]string{
@@ -164,7 +167,8 @@ func write(dir string, b board) error {
 }
 
 func build(b board) (dashboard.Dashboard, error) {
-	d := dashboard.NewDashboardBuilder("naradctl-plane: "+b.title).Uid("naradctl-plane-"+b.name).Tags([]string{"naradctl-plane"}).
+	d := dashboard.NewDashboardBuilder("naradctl-plane: "+b.title).Uid("naradctl-plane-"+b.name).Tags(
+		[]string{"naradctl-plane"}).
 		Refresh("30s").Time("now-1h", "now").
 		WithVariable(dashboard.NewDatasourceVariableBuilder("datasource").Type("prometheus").Label("Prometheus"))
 	source := common.DataSourceRef{Type: ptr("prometheus"), Uid: ptr("${datasource}")}
@@ -174,10 +178,12 @@ func build(b board) (dashboard.Dashboard, error) {
 			Query(dashboard.StringOrMap{String: &query}).Refresh(dashboard.VariableRefreshOnTimeRangeChanged))
 	}
 	for _, p := range b.panels {
-		t := timeseries.NewPanelBuilder().Title(p.title).Description(p.why).Unit(p.unit).Min(0).Datasource(source).Span(12).Height(8)
+		t := timeseries.NewPanelBuilder().Title(p.title).Description(p.why).Unit(p.unit).Min(0).Datasource(source).Span(
+			12).Height(8)
 		t.Legend(common.NewVizLegendOptionsBuilder().ShowLegend(true).
 			DisplayMode(common.LegendDisplayModeList).Placement(common.LegendPlacementBottom))
-		t.Tooltip(common.NewVizTooltipOptionsBuilder().Mode(common.TooltipDisplayModeMulti).Sort(common.SortOrderDescending))
+		t.Tooltip(common.NewVizTooltipOptionsBuilder().Mode(common.TooltipDisplayModeMulti).Sort(
+			common.SortOrderDescending))
 		for i, q := range p.queries {
 			t.WithTarget(prometheus.NewDataqueryBuilder().RefId(string(rune('A' + i))).LegendFormat(q[0]).
 				Expr(fromCurrentLeader(q[1])))

@@ -202,7 +202,8 @@ func (t *trial) moveFiles(ctx context.Context, round int) error {
 	}
 	now, err := digests(old.Directory, t.files)
 	if err == nil && different(left, now) != "" {
-		err = fmt.Errorf("%s has changed in %s, though %s was opened", different(left, now), old.Directory, t.p.Directory)
+		err = fmt.Errorf("%s has changed in %s, though %s was opened",
+			different(left, now), old.Directory, t.p.Directory)
 	}
 	return err
 }
@@ -304,7 +305,8 @@ func (t *trial) restart(ctx context.Context) error {
 			d, err := t.Driver.Describe(ctx)
 			if err == nil {
 				if d.Started == t.Started && d.Started != "" {
-					return errors.New("started is the same as before the crash, so the agent would not open the partitions again")
+					return errors.New(
+						"started is the same as before the crash, so the agent would not open the partitions again")
 				}
 				t.Description = d
 				return nil

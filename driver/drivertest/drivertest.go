@@ -76,24 +76,29 @@ var checks = []check{
 	{"writes survive closing and reopening", "a move closes the partition on one host and opens it on another", keeps},
 	{"opening as new keeps existing data", "the agent repeats the first Open if its response is lost", freshKeeps},
 	{"its file patterns are valid", "the agent uses them to decide what to copy", saysFiles},
-	{"a freeze ends writing until the next open", "the new owner would lack writes acknowledged after the freeze", freezes},
+	{"a freeze ends writing until the next open", "the new owner would lack writes acknowledged after the freeze",
+		freezes},
 	{"a frozen partition needs no directory",
 		"the agent fences the directory, so that a reboot or an operator cannot start the store on it", frozenAway},
 	{"a late call is refused", "a delayed Open would end a later freeze", refusesLate},
 	{"a copy opens and has everything that was acknowledged", "this is what a file move does", copies},
 	{"writes resume after a cancelled freeze", "a move may be cancelled while the partition is frozen", thaws},
-	{"a call can be repeated after a lost response", "the agent retries after a broken connection or a restart", repeats},
+	{"a call can be repeated after a lost response", "the agent retries after a broken connection or a restart",
+		repeats},
 	{"closing rejects the writes that waited in a freeze",
 		"the copy is already final, so the new owner would lack them", rejectsWaiting},
-	{"a closed partition has no open files and takes no writes", "its directory is deleted or moved to another host", closes},
+	{"a closed partition has no open files and takes no writes", "its directory is deleted or moved to another host",
+		closes},
 	{"sealed files never change and appended files only grow",
 		"the agent does not re-read them, so the copy would be stale", patternsHold},
-	{"a frozen partition stays frozen when the driver crashes", "it would acknowledge writes that the new owner lacks", crashFrozen},
+	{"a frozen partition stays frozen when the driver crashes", "it would acknowledge writes that the new owner lacks",
+		crashFrozen},
 	{"acknowledged writes survive a crash of the driver", "there is no other copy", crashOpen},
 }
 
 var startsAgain = check{
-	"a service that was killed starts again", "only the agent may start it, so it would stay down after a crash", killed,
+	"a service that was killed starts again", "only the agent may start it, so it would stay down after a crash",
+	killed,
 }
 
 // Run tests the driver, calls report after each check, and returns the number of failed checks. An error means that

@@ -232,7 +232,9 @@ func (n *notes) restart(context.Context) error {
 func try(t *testing.T, flaw string) (failed []string) {
 	t.Helper()
 	n := &notes{flaw: flaw}
-	s := drivertest.Subject{Driver: n, Dir: t.TempDir(), Write: n.write, Read: n.read, Restart: n.restart, Patience: 10 * time.Second}
+	s := drivertest.Subject{
+		Driver: n, Dir: t.TempDir(), Write: n.write, Read: n.read, Restart: n.restart, Patience: 10 * time.Second,
+	}
 	count, err := drivertest.Run(context.Background(), s, func(r drivertest.Result) {
 		if r.Failed() {
 			failed = append(failed, r.Check+": "+r.Problem)

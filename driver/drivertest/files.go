@@ -93,7 +93,11 @@ func copyFiles(from, to string, files driver.Files) error {
 				return err
 			}
 		case info.Mode()&fs.ModeSymlink != 0:
-			return &fs.PathError{Op: "copy", Path: filepath.Join(from, rel), Err: errors.New("a symlink cannot be copied to another host: list it in omitted, or keep the files in the directory")}
+			return &fs.PathError{
+				Op: "copy", Path: filepath.Join(from, rel),
+				Err: errors.New("a symlink cannot be copied to another host: list it in omitted, " +
+					"or keep the files in the directory"),
+			}
 		default:
 			return nil // sockets and the like are of a running process
 		}

@@ -22,12 +22,15 @@ const (
 var errNotImplemented = errors.New("not implemented")
 
 var optionalChecks = []check{
-	{"the probe succeeds only while the partition is open", "cluster status would miss an outage or report a false one", probes},
+	{"the probe succeeds only while the partition is open", "cluster status would miss an outage or report a false one",
+		probes},
 	{"preflight checks change nothing", "dry runs call them on production data", preflights},
 	{"a warm move keeps every acknowledged write", "this is what a warm move does", warmMove},
-	{"a proven standby can be promoted after it was stopped", "the destination may crash right after the flip", warmMoveInterrupted},
+	{"a proven standby can be promoted after it was stopped", "the destination may crash right after the flip",
+		warmMoveInterrupted},
 	{"a standby that is behind is not proven", "the new owner would lack acknowledged writes", refusesPosition},
-	{"a standby of another history is not proven", "equal positions of different histories hold different data", refusesHistory},
+	{"a standby of another history is not proven", "equal positions of different histories hold different data",
+		refusesHistory},
 }
 
 func probes(t *trial, ctx context.Context) error {
@@ -128,7 +131,8 @@ func (t *trial) afterCutover(ctx context.Context, fn func(*warmTrial) error) err
 	if err = w.cutOver(ctx); err == nil {
 		err = fn(w)
 	}
-	return errors.Join(err, inOrder(ctx, w.standby.close, t.reopen, w.stopReplication, w.stopReplication, t.hasAll, t.write))
+	return errors.Join(err, inOrder(ctx, w.standby.close, t.reopen, w.stopReplication, w.stopReplication,
+		t.hasAll, t.write))
 }
 
 func (w *warmTrial) cutOver(ctx context.Context) error {

@@ -85,7 +85,8 @@ func TestOptionalChecks(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
-			if !strings.Contains(failed, want) || want == "" && (failed != "" || !strings.Contains(passed, "a warm move")) {
+			if !strings.Contains(failed, want) ||
+				want == "" && (failed != "" || !strings.Contains(passed, "a warm move")) {
 				t.Errorf("want failure %q; failed:\n%s\npassed:\n%s", want, failed, passed)
 			}
 			if store.Busy() {

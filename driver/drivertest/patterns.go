@@ -95,7 +95,8 @@ func patternsHold(t *trial, ctx context.Context) error {
 	}
 	w := &patternWatch{t: t, seen: map[string]fileState{}}
 	for _, step := range []func(context.Context) error{
-		release, t.reopen, t.write, t.write, t.halt, t.reopen, w.writeMany, t.halt, t.reopen, t.write, t.close, t.reopen,
+		release, t.reopen, t.write, t.write, t.halt, t.reopen, w.writeMany, t.halt, t.reopen, t.write,
+		t.close, t.reopen,
 	} {
 		if err := inOrder(ctx, step, w.observe); err != nil {
 			return errors.Join(err, t.reopen(ctx))

@@ -22,8 +22,8 @@ const (
 	pace = 5 * time.Millisecond
 	// remembered is how many keys at either end are looked for again after all of them were found.
 	remembered = 5
-	// A freeze that does not flush loses data only if a buffer happens to be non-empty. The copy is therefore checked at
-	// least minCopies times, and up to maxCopies times within copyBudget.
+	// A freeze that does not flush loses data only if a buffer happens to be non-empty. The copy is therefore checked
+	// at least minCopies times, and up to maxCopies times within copyBudget.
 	minCopies  = 4
 	maxCopies  = 12
 	copyBudget = 3 * time.Second
@@ -149,7 +149,8 @@ func (t *trial) hasAll(ctx context.Context) error {
 		}
 	}
 	if len(missing) > 0 {
-		return fmt.Errorf("%d of %d acknowledged writes are missing, including %s: %w", len(missing), len(t.acked), missing[0], last)
+		return fmt.Errorf("%d of %d acknowledged writes are missing, including %s: %w",
+			len(missing), len(t.acked), missing[0], last)
 	}
 	if n := len(t.acked); n > 2*remembered {
 		t.acked = slices.Concat(t.acked[:remembered], t.acked[n-remembered:])

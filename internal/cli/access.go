@@ -35,7 +35,8 @@ out, use a controller's certificate, which always has full access.`,
   naradctl-plane cluster access grant billing --consume 'orders*' --token > billing.token
   naradctl-plane cluster access enforce on`,
 	}
-	cmd.AddCommand(a.accessListCommand(), a.accessGrantCommand(), a.accessRevokeCommand(), a.accessEnforceCommand(), a.accessCallsCommand())
+	cmd.AddCommand(a.accessListCommand(), a.accessGrantCommand(), a.accessRevokeCommand(), a.accessEnforceCommand(),
+		a.accessCallsCommand())
 	cmd.AddCommand(a.accessAdmitCommand())
 	return cmd
 }
@@ -44,22 +45,24 @@ func (a *app) accessListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the grants",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return show(cmd.Context(), a, clients.ListAccess, &planev1.ListAccessRequest{}, func(w io.Writer, m *planev1.ListAccessResponse) {
-				row(w, "NAME", "ROLE", "PRODUCES INTO", "CONSUMES", "BY", "UNTIL")
-				for _, g := range m.GetGrants() {
-					by := "certificate"
-					if g.GetToken() {
-						by = "token"
-					} else if g.GetHost() != "" {
-						by = "host:" + g.GetHost()
+			return show(cmd.Context(), a, clients.ListAccess,
+				&planev1.ListAccessRequest{}, func(w io.Writer, m *planev1.ListAccessResponse) {
+					row(w, "NAME", "ROLE", "PRODUCES INTO", "CONSUMES", "BY", "UNTIL")
+					for _, g := range m.GetGrants() {
+						by := "certificate"
+						if g.GetToken() {
+							by = "token"
+						} else if g.GetHost() != "" {
+							by = "host:" + g.GetHost()
+						}
+						row(w, g.GetName(), roleWord(g.GetRole()), strings.Join(g.GetProduce(), " "),
+							strings.Join(g.GetConsume(), " "), by, timestamp(g.GetExpiresAt()))
 					}
-					row(w, g.GetName(), roleWord(g.GetRole()), strings.Join(g.GetProduce(), " "), strings.Join(g.GetConsume(), " "), by, timestamp(g.GetExpiresAt()))
-				}
-				a.warnOfAccess(m.GetWarnings())
-				if !m.GetEnforced() {
-					fmt.Fprintln(w, "not enforced: every certificate from the cluster's CA has full access")
-				}
-			})
+					a.warnOfAccess(m.GetWarnings())
+					if !m.GetEnforced() {
+						fmt.Fprintln(w, "not enforced: every certificate from the cluster's CA has full access")
+					}
+				})
 		},
 	}
 }
@@ -103,16 +106,17 @@ unexpired token of NAME stays valid, and keeps its expiry unless you pass --unti
 				}
 				g.ExpiresAt = timestamppb.New(end)
 			}
-			return show(cmd.Context(), a, clients.GrantAccess, &planev1.GrantAccessRequest{Grant: g}, func(w io.Writer, m *planev1.GrantAccessResponse) {
-				if m.GetNotice() != "" {
-					fmt.Fprintf(a.stderr, "%s: %s\n", args[0], m.GetNotice())
-				}
-				if token {
-					fmt.Fprintln(w, m.GetToken())
-					return
-				}
-				fmt.Fprintf(w, "%s: granted\n", args[0])
-			})
+			return show(cmd.Context(), a, clients.GrantAccess,
+				&planev1.GrantAccessRequest{Grant: g}, func(w io.Writer, m *planev1.GrantAccessResponse) {
+					if m.GetNotice() != "" {
+						fmt.Fprintf(a.stderr, "%s: %s\n", args[0], m.GetNotice())
+					}
+					if token {
+						fmt.Fprintln(w, m.GetToken())
+						return
+					}
+					fmt.Fprintf(w, "%s: granted\n", args[0])
+				})
 		},
 	}
 	f := cmd.Flags()
@@ -161,7 +165,8 @@ joined stays a member after the admission expires.`,
 					fmt.Fprintf(w, "%s may join from %s until %s\n", args[0], host, timestamp(g.GetExpiresAt()))
 				})
 			if e := cluster.AsError(err); e != nil && e.Field == "role" { // an older leader ignores the host
-				return withCode(codeRefused, errors.New("upgrade the controllers first (see: naradctl-plane cluster upgrade)"))
+				return withCode(codeRefused,
+					errors.New("upgrade the controllers first (see: naradctl-plane cluster upgrade)"))
 			}
 			return err
 		},
@@ -197,9 +202,10 @@ func (a *app) accessRevokeCommand() *cobra.Command {
 		Use: "revoke NAME", SuggestFor: []string{"delete", "remove", "rm"},
 		Short: "Delete a grant and end its open calls",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return show(cmd.Context(), a, clients.RevokeAccess, &planev1.RevokeAccessRequest{Name: args[0]}, func(w io.Writer, _ *planev1.RevokeAccessResponse) {
-				fmt.Fprintf(w, "%s: revoked\n", args[0])
-			})
+			return show(cmd.Context(), a, clients.RevokeAccess,
+				&planev1.RevokeAccessRequest{Name: args[0]}, func(w io.Writer, _ *planev1.RevokeAccessResponse) {
+					fmt.Fprintf(w, "%s: revoked\n", args[0])
+				})
 		},
 	}
 }
@@ -215,10 +221,11 @@ depend on one. "off" gives every certificate and token full access again.`,
 				return withCode(codeUsage, errors.New("the argument must be on or off"))
 			}
 			req := &planev1.EnforceAccessRequest{Enforced: args[0] == "on"}
-			return withBlockers(show(cmd.Context(), a, clients.EnforceAccess, req, func(w io.Writer, m *planev1.EnforceAccessResponse) {
-				a.warnOfAccess(m.GetWarnings())
-				fmt.Fprintf(w, "grants are enforced: %s\n", args[0])
-			}))
+			return withBlockers(show(cmd.Context(), a, clients.EnforceAccess,
+				req, func(w io.Writer, m *planev1.EnforceAccessResponse) {
+					a.warnOfAccess(m.GetWarnings())
+					fmt.Fprintf(w, "grants are enforced: %s\n", args[0])
+				}))
 		},
 	}
 }
@@ -230,7 +237,8 @@ func (a *app) accessCallsCommand() *cobra.Command {
 			w := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
 			row(w, "CALL", "NEEDS", "ROUTE")
 			for _, m := range access.Methods() {
-				row(w, string(m.Parent().Name())+"."+string(m.Name()), needWord(access.Need(m)), strings.Join(rest.Patterns(m), ", "))
+				row(w, string(m.Parent().Name())+"."+string(m.Name()), needWord(access.Need(m)),
+					strings.Join(rest.Patterns(m), ", "))
 			}
 			return w.Flush()
 		},

@@ -20,8 +20,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/testca"
 )
 
-// TestEveryCallIsGuarded runs a secured cluster and makes every call with each kind of credentials, at every controller: what is refused follows
-// from what the call is declared to need, and from nothing else.
+// TestEveryCallIsGuarded runs a secured cluster and makes every call with each kind of credentials, at every
+// controller: what is refused follows from what the call is declared to need, and from nothing else.
 func TestEveryCallIsGuarded(t *testing.T) {
 	ca := testca.New(t)
 	person := func(name string) config.TLS {
@@ -32,13 +32,16 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	daemons, addrs := startThree(t, daemon)
 	all := strings.Join(addrs, ",")
 	at := strings.Replace(nobody(t), "127.0.0.1", "127.0.0.2", 1)
-	node := start(t, append([]string{"agent", "--node-id", "node-1", "--listen", at, "--data-dir", t.TempDir(), "--controllers", all}, flagsOf(agent)...)...)
+	node := start(t, append([]string{"agent", "--node-id", "node-1", "--listen", at, "--data-dir", t.TempDir(),
+		"--controllers", all}, flagsOf(agent)...)...)
 	for _, p := range append(daemons, node) {
 		t.Cleanup(func() { p.end(t) })
 	}
 	as := func(f config.TLS, args ...string) []string { return append(append(args, "--addr", all), flagsOf(f)...) }
 	root := config.TLS{Cert: daemon[1], Key: daemon[3], CA: ca.File}
-	eventually(t, "the node has joined", func() bool { return strings.Contains(run(t, "", as(root, "cluster", "members")...).stdout, "alive") })
+	eventually(t, "the node has joined", func() bool {
+		return strings.Contains(run(t, "", as(root, "cluster", "members")...).stdout, "alive")
+	})
 
 	alice, oscar, vera, carl := person("alice"), person("oscar"), person("vera"), person("carl")
 	run(t, "", as(vera, "cluster", "access", "enforce", "on")...).is(t, codeRefused, "lock you out")
@@ -49,7 +52,8 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	ok(t, "", as(alice, "cluster", "access", "grant", "oscar", "--role", "operator")...)
 	ok(t, "", as(alice, "cluster", "access", "grant", "vera", "--role", "viewer")...)
 	ok(t, "", as(alice, "cluster", "access", "grant", "carl", "--consume", "orders", "--produce", "returns-*")...)
-	token := strings.TrimSpace(ok(t, "", as(alice, "cluster", "access", "grant", "ci", "--role", "viewer", "--token", "--until", "1h")...))
+	token := strings.TrimSpace(ok(t, "",
+		as(alice, "cluster", "access", "grant", "ci", "--role", "viewer", "--token", "--until", "1h")...))
 	ok(t, "", as(alice, "cluster", "access", "enforce", "on")...)
 
 	const viewer, operator, admin, agents, produce, consume = planev1.Access_ACCESS_VIEWER, planev1.Access_ACCESS_OPERATOR, planev1.Access_ACCESS_ADMIN,
@@ -72,7 +76,8 @@ func TestEveryCallIsGuarded(t *testing.T) {
 		{"nobody", config.TLS{CA: ca.File}, "", nil},
 	}
 	eventually(t, "the agent has heard of it", func() bool {
-		return strings.Contains(run(t, "x\n", append([]string{"produce", "orders", "--agent", at}, flagsOf(vera)...)...).stderr, "vera")
+		return strings.Contains(run(t, "x\n",
+			append([]string{"produce", "orders", "--agent", at}, flagsOf(vera)...)...).stderr, "vera")
 	})
 	for _, c := range callers {
 		creds, err := mtls.Load(c.files)
@@ -88,20 +93,24 @@ func TestEveryCallIsGuarded(t *testing.T) {
 			for _, n := range c.may {
 				may = may || n == need
 			}
-			// An agent hands on what an operator asked it, and names topics by their ids then. Who may end all this would.
+			// An agent hands on what an operator asked it, and names topics by their ids then. Who may end all this
+			// would.
 			if c.name == "an agent" && m.Name() == "FillTopic" || may && m.Name() == "EnforceAccess" {
 				continue
 			}
 			for _, address := range to {
-				if refused := refuses(t, client, address, string(m.Parent().FullName())+"/"+string(m.Name()), m.IsStreamingServer(), c.token); refused == may {
-					t.Errorf("%s calls %s, which needs %s, at %s: refused %t", c.name, m.FullName(), need, address, refused)
+				if refused := refuses(t, client, address, string(m.Parent().FullName())+"/"+string(m.Name()),
+					m.IsStreamingServer(), c.token); refused == may {
+					t.Errorf("%s calls %s, which needs %s, at %s: refused %t",
+						c.name, m.FullName(), need, address, refused)
 				}
 			}
 		}
 	}
 
 	// Topics, and what an agent says of other nodes.
-	run(t, "x\n", append([]string{"produce", "orders", "--agent", at}, flagsOf(carl)...)...).is(t, codeRefused, "--produce orders")
+	run(t, "x\n", append([]string{"produce", "orders", "--agent", at}, flagsOf(carl)...)...).is(t, codeRefused,
+		"--produce orders")
 	ok(t, "", append([]string{"consume", "orders", "--group", "g", "--agent", at}, flagsOf(carl)...)...)
 	run(t, "", as(carl, "consume", "orders", "--group", "g")...).is(t, codeRefused, "works with --agent")
 	creds, err := mtls.Load(agent)
@@ -109,9 +118,11 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	body := `{"nodeId":"node-2","storeId":"s","incarnation":"1","address":"127.0.0.1:7000"}`
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: creds.Client()}}
 	defer client.CloseIdleConnections()
-	resp, err := client.Post("https://"+addrs[0]+"/naradplane.v1.NodeService/RegisterNode", "application/json", strings.NewReader(body))
+	resp, err := client.Post("https://"+addrs[0]+"/naradplane.v1.NodeService/RegisterNode", "application/json",
+		strings.NewReader(body))
 	must(t, err)
-	if text, _ := io.ReadAll(resp.Body); resp.Body.Close() != nil || !bytes.Contains(text, []byte("only act for its own node")) {
+	if text, _ := io.ReadAll(resp.Body); resp.Body.Close() != nil ||
+		!bytes.Contains(text, []byte("only act for its own node")) {
 		t.Errorf("an agent registers a node of another host: %s", text)
 	}
 
@@ -123,17 +134,21 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	ok(t, "", as(alice, "cluster", "access", "revoke", "ci")...)
 	eventually(t, "the revoked token is refused everywhere", func() bool {
 		for _, address := range addrs {
-			if run(t, "", "cluster", "members", "--addr", address, "--tls-ca", ca.File, "--token-file", file).code == codeDone {
+			if run(t, "", "cluster", "members", "--addr", address, "--tls-ca", ca.File,
+				"--token-file", file).code == codeDone {
 				return false
 			}
 		}
 		return true
 	})
-	if events := ok(t, "", as(alice, "cluster", "events")...); !strings.Contains(events, "alice") || !strings.Contains(events, "access changed") {
+	if events := ok(t, "", as(alice, "cluster", "events")...); !strings.Contains(events, "alice") ||
+		!strings.Contains(events, "access changed") {
 		t.Errorf("nobody can see who granted what:\n%s", events)
 	}
 	ok(t, "", as(alice, "cluster", "access", "enforce", "off")...)
-	eventually(t, "everybody is let in again", func() bool { return run(t, "", as(person("mallory"), "cluster", "members")...).code == codeDone })
+	eventually(t, "everybody is let in again", func() bool {
+		return run(t, "", as(person("mallory"), "cluster", "members")...).code == codeDone
+	})
 }
 
 // refuses makes a call with an empty request.
@@ -144,7 +159,8 @@ func refuses(t *testing.T, client *http.Client, address, procedure string, strea
 		kind, body = "application/connect+json", []byte{0, 0, 0, 0, 2, '{', '}'}
 	}
 	ctx := t.Context()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+"/"+procedure, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+"/"+procedure,
+		bytes.NewReader(body))
 	must(t, err)
 	req.Header.Set("Content-Type", kind)
 	if token != "" {
@@ -152,7 +168,8 @@ func refuses(t *testing.T, client *http.Client, address, procedure string, strea
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		if _, handshake := err.(interface{ Timeout() bool }); handshake && strings.Contains(err.Error(), tls.AlertError(116).Error()) {
+		if _, handshake := err.(interface{ Timeout() bool }); handshake && strings.Contains(err.Error(),
+			tls.AlertError(116).Error()) {
 			return true // no certificate, and nobody has a token
 		}
 		t.Fatalf("%s at %s: %v", procedure, address, err)

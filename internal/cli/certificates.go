@@ -51,7 +51,8 @@ func (f *certificateFlags) add(cmd *cobra.Command, days int) {
 func (f *certificateFlags) validity() time.Duration { return time.Duration(f.days) * 24 * time.Hour }
 
 func (a *app) printPair(kind string, p *pki.Pair) {
-	fmt.Fprintf(a.stdout, "%s certificate: %s (valid until %s)\n", kind, p.CertFile, p.Cert.NotAfter.Format(time.DateOnly))
+	fmt.Fprintf(a.stdout, "%s certificate: %s (valid until %s)\n",
+		kind, p.CertFile, p.Cert.NotAfter.Format(time.DateOnly))
 	fmt.Fprintf(a.stdout, "%s key: %s\n", kind, p.KeyFile)
 }
 

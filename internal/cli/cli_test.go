@@ -87,36 +87,51 @@ func TestExitCodes(t *testing.T) {
 		"unknown sub-command": {nil, []string{"cluster", "statu"}, codeUsage, "did you mean status"},
 		"unknown, with flag":  {nil, []string{"topic", "alter", "x", "--retention", "1h"}, codeUsage, `unknown command "alter"`},
 		"unknown flag":        {nil, []string{"cluster", "status", "--nope"}, codeUsage, "--nope"},
-		"misspelt flag":       {nil, []string{"topic", "create", "x", "--partition", "6"}, codeUsage, "unknown flag: --partition; did you mean --partitions?"},
-		"elsewhere":           {nil, []string{"status"}, codeUsage, "did you mean naradctl-plane cluster status?"},
-		"another word":        {nil, []string{"cluster", "nodes"}, codeUsage, "did you mean members"},
-		"help of nothing":     {nil, []string{"help", "clutser"}, codeUsage, `unknown command "clutser" for naradctl-plane; did you mean cluster?`},
-		"none given":          {nil, []string{"cluster", "settings", "set"}, codeUsage, "KEY=VALUE is missing"},
-		"too much":            {nil, []string{"topic", "create", "my", "orders"}, codeUsage, `unexpected argument "orders"; quote values that contain spaces`},
-		"too much, daemon":    {nil, []string{"controller", "start"}, codeUsage, `unexpected argument "start"`},
-		"bad duration":        {nil, []string{"topic", "create", "x", "--retention", "7days"}, codeUsage, `--retention: "7days" is not a duration: write 168h`},
-		"bad size":            {nil, []string{"agent", "--segment-bytes", "1,5MiB"}, codeUsage, "write 1.5MiB or 15MiB"},
-		"quoted address":      {nil, []string{"cluster", "status", "--addr", "'10.0.0.1:7400'"}, codeUsage, "write 10.0.0.1:7400"},
-		"URL as address":      {nil, []string{"cluster", "status", "--addr", "http://10.0.0.1:7400/"}, codeUsage, "write 10.0.0.1:7400"},
-		"home of the shell":   {nil, []string{"dev", "--data-dir=~/narad"}, codeUsage, "write the whole path"},
-		"missing argument":    {nil, []string{"topic", "create"}, codeUsage, "topic create NAME"},
-		"bad output":          {nil, []string{"cluster", "status", "-o", "xml"}, codeUsage, "table, wide, json or yaml"},
-		"bad partition":       {nil, []string{"cluster", "move", "start", "orders", "--to", "b"}, codeUsage, "orders/3"},
-		"no target":           {nil, []string{"cluster", "move", "start", "orders/0"}, codeUsage, "--to"},
-		"no group":            {nil, []string{"consume", "orders"}, codeUsage, "--group"},
-		"unknown setting":     {nil, []string{"cluster", "settings", "set", "speed=1"}, codeUsage, "max_in_flight_moves"},
-		"bad setting":         {nil, []string{"cluster", "settings", "set", "lag_bytes=much"}, codeUsage, "4MiB"},
-		"bad configuration":   {nil, []string{"controller", "--dead-after", "1s"}, codeUsage, "controller.dead_after"},
-		"public address":      {nil, []string{"agent", "--listen", "10.0.0.1:7500"}, codeUsage, "insecure: true"},
-		"cancel and wait":     {nil, []string{"cluster", "decommission", "a", "--cancel", "--wait"}, codeUsage, "--cancel"},
-		"invalid":             {cluster.Invalid("name", "bad"), []string{"topic", "describe", "x"}, codeUsage, "name: bad"},
-		"not found":           {cluster.NoTopic("x"), []string{"topic", "describe", "x"}, codeNotFound, "topic x does not exist (see: naradctl-plane topic list)"},
-		"unknown node":        {cluster.NoNode("x"), []string{"cluster", "decommission", "x"}, codeNotFound, "naradctl-plane cluster members"},
-		"bad flag value":      {nil, []string{"topic", "create", "x", "--partitions", "many"}, codeUsage, `--partitions: "many" is not a valid uint32`},
-		"refused":             {refusal(cluster.ReasonBlocked, "no receivers"), []string{"cluster", "decommission", "a"}, codeRefused, "refused: no receivers"},
-		"no leader":           {refusal(cluster.ReasonNoLeader, "no leader"), []string{"topic", "describe", "x", "--timeout", "1s"}, codeNoLeader, "no leader"},
-		"unavailable":         {cluster.Unavailable(cluster.CauseDiskFull, "full"), []string{"topic", "describe", "x", "--timeout", "1s"}, codeNoLeader, "full (cause: disk_full; free disk space"},
-		"stale":               {refusal(cluster.ReasonStaleEpoch, "stale"), []string{"topic", "describe", "x"}, codeError, "stale"},
+		"misspelt flag": {nil, []string{"topic", "create", "x", "--partition", "6"}, codeUsage,
+			"unknown flag: --partition; did you mean --partitions?"},
+		"elsewhere":        {nil, []string{"status"}, codeUsage, "did you mean naradctl-plane cluster status?"},
+		"another word":     {nil, []string{"cluster", "nodes"}, codeUsage, "did you mean members"},
+		"help of nothing":  {nil, []string{"help", "clutser"}, codeUsage, `unknown command "clutser" for naradctl-plane; did you mean cluster?`},
+		"none given":       {nil, []string{"cluster", "settings", "set"}, codeUsage, "KEY=VALUE is missing"},
+		"too much":         {nil, []string{"topic", "create", "my", "orders"}, codeUsage, `unexpected argument "orders"; quote values that contain spaces`},
+		"too much, daemon": {nil, []string{"controller", "start"}, codeUsage, `unexpected argument "start"`},
+		"bad duration":     {nil, []string{"topic", "create", "x", "--retention", "7days"}, codeUsage, `--retention: "7days" is not a duration: write 168h`},
+		"bad size": {nil, []string{"agent", "--segment-bytes", "1,5MiB"}, codeUsage,
+			"write 1.5MiB or 15MiB"},
+		"quoted address": {nil, []string{"cluster", "status", "--addr", "'10.0.0.1:7400'"}, codeUsage,
+			"write 10.0.0.1:7400"},
+		"URL as address": {nil, []string{"cluster", "status", "--addr", "http://10.0.0.1:7400/"}, codeUsage,
+			"write 10.0.0.1:7400"},
+		"home of the shell": {nil, []string{"dev", "--data-dir=~/narad"}, codeUsage, "write the whole path"},
+		"missing argument":  {nil, []string{"topic", "create"}, codeUsage, "topic create NAME"},
+		"bad output": {nil, []string{"cluster", "status", "-o", "xml"}, codeUsage,
+			"table, wide, json or yaml"},
+		"bad partition": {nil, []string{"cluster", "move", "start", "orders", "--to", "b"}, codeUsage,
+			"orders/3"},
+		"no target": {nil, []string{"cluster", "move", "start", "orders/0"}, codeUsage, "--to"},
+		"no group":  {nil, []string{"consume", "orders"}, codeUsage, "--group"},
+		"unknown setting": {nil, []string{"cluster", "settings", "set", "speed=1"}, codeUsage,
+			"max_in_flight_moves"},
+		"bad setting":       {nil, []string{"cluster", "settings", "set", "lag_bytes=much"}, codeUsage, "4MiB"},
+		"bad configuration": {nil, []string{"controller", "--dead-after", "1s"}, codeUsage, "controller.dead_after"},
+		"public address":    {nil, []string{"agent", "--listen", "10.0.0.1:7500"}, codeUsage, "insecure: true"},
+		"cancel and wait": {nil, []string{"cluster", "decommission", "a", "--cancel", "--wait"}, codeUsage,
+			"--cancel"},
+		"invalid": {cluster.Invalid("name", "bad"), []string{"topic", "describe", "x"}, codeUsage,
+			"name: bad"},
+		"not found": {cluster.NoTopic("x"), []string{"topic", "describe", "x"}, codeNotFound,
+			"topic x does not exist (see: naradctl-plane topic list)"},
+		"unknown node": {cluster.NoNode("x"), []string{"cluster", "decommission", "x"}, codeNotFound,
+			"naradctl-plane cluster members"},
+		"bad flag value": {nil, []string{"topic", "create", "x", "--partitions", "many"}, codeUsage, `--partitions: "many" is not a valid uint32`},
+		"refused": {refusal(cluster.ReasonBlocked, "no receivers"),
+			[]string{"cluster", "decommission", "a"}, codeRefused, "refused: no receivers"},
+		"no leader": {refusal(cluster.ReasonNoLeader, "no leader"),
+			[]string{"topic", "describe", "x", "--timeout", "1s"}, codeNoLeader, "no leader"},
+		"unavailable": {cluster.Unavailable(cluster.CauseDiskFull, "full"), []string{"topic", "describe", "x",
+			"--timeout", "1s"}, codeNoLeader, "full (cause: disk_full; free disk space"},
+		"stale": {refusal(cluster.ReasonStaleEpoch, "stale"), []string{"topic", "describe", "x"},
+			codeError, "stale"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a.mu.Lock()
@@ -147,19 +162,28 @@ func TestMisspeltNamesGetAProposal(t *testing.T) {
 		args []string
 		want string
 	}{
-		{cluster.NoTopic("ordres"), []string{"topic", "describe", "ordres"}, "ordres does not exist; did you mean orders? (see: naradctl-plane topic list)"},
-		{cluster.NoTopic("order"), []string{"cluster", "move", "start", "order/1", "--to", "node-1"}, "did you mean orders?"},
-		{cluster.NoNode("nde-21"), []string{"cluster", "move", "start", "orders/1", "--to", "nde-21"}, "did you mean node-21? (see: naradctl-plane cluster members)"},
-		{cluster.NoNode("node-9"), []string{"cluster", "maintenance", "start", "node-9"}, "is not a member; did you mean node-1? (see"},
+		{cluster.NoTopic("ordres"), []string{"topic", "describe", "ordres"},
+			"ordres does not exist; did you mean orders? (see: naradctl-plane topic list)"},
+		{cluster.NoTopic("order"), []string{"cluster", "move", "start", "order/1", "--to", "node-1"},
+			"did you mean orders?"},
+		{cluster.NoNode("nde-21"), []string{"cluster", "move", "start", "orders/1", "--to", "nde-21"},
+			"did you mean node-21? (see: naradctl-plane cluster members)"},
+		{cluster.NoNode("node-9"), []string{"cluster", "maintenance", "start", "node-9"},
+			"is not a member; did you mean node-1? (see"},
 		{cluster.ValidateNodeID("NODE-1"), []string{"cluster", "decommission", "NODE-1"}, "did you mean node-1?"},
-		{cluster.NoController("ctl-9"), []string{"topic", "describe", "x"}, "(see: naradctl-plane cluster controllers list)"},
+		{cluster.NoController("ctl-9"), []string{"topic", "describe", "x"},
+			"(see: naradctl-plane cluster controllers list)"},
 		{cluster.NoGroup("orders", "me"), []string{"topic", "describe", "x"}, "(see: naradctl-plane group list TOPIC)"},
-		{cluster.NoMove("orders/1"), []string{"topic", "describe", "x"}, "(see: naradctl-plane cluster moves --history)"},
-		{cluster.NoTopic("payments"), []string{"topic", "delete", "payments"}, "payments does not exist (see: naradctl-plane topic list)"},
-		{cluster.NotFound("topic orders has 6 partitions, none is 9"), []string{"cluster", "move", "cancel", "orders/9"}, "none is 9 (see: naradctl-plane topic list)"},
+		{cluster.NoMove("orders/1"), []string{"topic", "describe", "x"},
+			"(see: naradctl-plane cluster moves --history)"},
+		{cluster.NoTopic("payments"), []string{"topic", "delete", "payments"},
+			"payments does not exist (see: naradctl-plane topic list)"},
+		{cluster.NotFound("topic orders has 6 partitions, none is 9"),
+			[]string{"cluster", "move", "cancel", "orders/9"}, "none is 9 (see: naradctl-plane topic list)"},
 	} {
 		a.notFound = tc.err
-		if got := run(t, "", append(tc.args, "--addr", a.address+", ")...); got.code != exitCode(tc.err) || !strings.Contains(got.stderr, tc.want) {
+		if got := run(t, "", append(tc.args, "--addr", a.address+", ")...); got.code != exitCode(tc.err) ||
+			!strings.Contains(got.stderr, tc.want) {
 			t.Errorf("%v: want %q, got %s", tc.args, tc.want, got)
 		}
 	}
@@ -180,7 +204,10 @@ func TestTopicDescribeSaysWhichOwnersAreDead(t *testing.T) {
 	dead := member("node-2", false, 1)
 	dead.Node.Status = planev1.NodeStatus_NODE_STATUS_DEAD
 	a.says(members(member("node-1", false, 1), dead))
-	a.says(&planev1.DescribeTopicResponse{Topic: &planev1.Topic{Name: "orders", Partitions: 2}, Assignments: []*planev1.Assignment{{Owner: "node-1"}, {Owner: "node-2"}}})
+	a.says(&planev1.DescribeTopicResponse{
+		Topic: &planev1.Topic{Name: "orders", Partitions: 2}, Assignments: []*planev1.Assignment{{Owner: "node-1"},
+			{Owner: "node-2"}},
+	})
 	got := run(t, "", "topic", "describe", "orders", "--addr", a.address)
 	got.is(t, codeDone, "node-2 (dead)")
 	if strings.Contains(got.stdout, "node-1 (dead)") {
@@ -198,7 +225,8 @@ func TestUnreachableNamesAddressAndRemedy(t *testing.T) {
 func TestI8RepeatedMutationsHaveOneRequestID(t *testing.T) {
 	a, b := serveAnswers(t), serveAnswers(t)
 	a.err, b.err = refusal(cluster.ReasonNoLeader, "no leader"), refusal(cluster.ReasonNoLeader, "no leader")
-	run(t, "", "cluster", "decommission", "n", "--addr", a.address+","+b.address, "--timeout", "300ms").is(t, codeNoLeader)
+	run(t, "", "cluster", "decommission", "n", "--addr", a.address+","+b.address, "--timeout", "300ms").is(t,
+		codeNoLeader)
 	ids := map[string]bool{}
 	for _, r := range append(a.requests(), b.requests()...) {
 		d, ok := r.(*planev1.DecommissionRequest)
@@ -215,21 +243,29 @@ func TestI8RepeatedMutationsHaveOneRequestID(t *testing.T) {
 func TestStatusSaysWhyAndWhatNext(t *testing.T) {
 	a := serveAnswers(t)
 	a.says(&planev1.GetClusterStatusResponse{
-		Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Reasons: []string{"node-2 is dead"}, NextCommand: "naradctl-plane cluster members",
-		Findings: []*planev1.StatusFinding{
-			{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Text: "node-2 is dead", NextCommand: "naradctl-plane cluster members"},
-			{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Text: "node-3 is silent", NextCommand: "naradctl-plane cluster members"},
-			{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_STALLED, Text: "partition t/1: no receivers", NextCommand: "naradctl-plane cluster moves -o wide"},
+		Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Reasons: []string{"node-2 is dead"},
+		NextCommand: "naradctl-plane cluster members", Findings: []*planev1.StatusFinding{
+			{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Text: "node-2 is dead",
+				NextCommand: "naradctl-plane cluster members"},
+			{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Text: "node-3 is silent",
+				NextCommand: "naradctl-plane cluster members"},
+			{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_STALLED, Text: "partition t/1: no receivers",
+				NextCommand: "naradctl-plane cluster moves -o wide"},
 			{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_MOVING, Text: "moves in flight: 2"},
 		},
-		Estimate:  &planev1.Estimate{Eta: durationpb.New(90e9), Basis: "the past", RemainingBytes: 9 << 20, BytesPerSecond: 1 << 20, MovesInFlight: 2},
-		ClusterId: "c1", Leader: "ctl-1", Term: 3, Voters: 3, NodesAlive: 2, NodesDead: 1, Topics: 1, Partitions: 6, Bytes: 3 << 20, Revision: 40,
+		Estimate: &planev1.Estimate{
+			Eta: durationpb.New(90e9), Basis: "the past", RemainingBytes: 9 << 20, BytesPerSecond: 1 << 20,
+			MovesInFlight: 2,
+		},
+		ClusterId: "c1", Leader: "ctl-1", Term: 3, Voters: 3, NodesAlive: 2, NodesDead: 1, Topics: 1, Partitions: 6,
+		Bytes: 3 << 20, Revision: 40,
 	})
 	got := run(t, "", "cluster", "status", "--addr", a.address)
 	golden(t, "status.txt", got.stdout)
 	got.is(t, codeDone)
 	a.says(&planev1.GetClusterStatusResponse{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER})
-	if got := run(t, "", "cluster", "status", "--addr", a.address); got.code != codeNoLeader || !strings.HasPrefix(got.stdout, "NO LEADER") {
+	if got := run(t, "", "cluster", "status", "--addr", a.address); got.code != codeNoLeader ||
+		!strings.HasPrefix(got.stdout, "NO LEADER") {
 		t.Errorf("without a leader: got %s", got)
 	}
 }
@@ -263,34 +299,58 @@ func TestOutputFormats(t *testing.T) {
 func TestUnderstandingInFourFormats(t *testing.T) {
 	a := serveAnswers(t)
 	p := func(i uint32) *planev1.Partition { return &planev1.Partition{TopicId: 7, Topic: "orders", Index: i} }
-	estimate := &planev1.Estimate{Eta: durationpb.New(90e9), Basis: "copy_rate_per_node=1.0 MiB", RemainingBytes: 9 << 20, MovesInFlight: 1, MovesWaiting: 2}
+	estimate := &planev1.Estimate{
+		Eta: durationpb.New(90e9), Basis: "copy_rate_per_node=1.0 MiB", RemainingBytes: 9 << 20, MovesInFlight: 1,
+		MovesWaiting: 2,
+	}
 	nodes := []*planev1.NodeForesight{
-		{NodeId: "node-1", Alive: true, Draining: true, OwnedBefore: 2, BytesBefore: 9 << 20, MovesOut: 2, DiskTotalBytes: 100 << 20, DiskUsedBeforeBytes: 50 << 20, DiskUsedAfterBytes: 41 << 20},
+		{NodeId: "node-1", Alive: true, Draining: true, OwnedBefore: 2, BytesBefore: 9 << 20, MovesOut: 2,
+			DiskTotalBytes: 100 << 20, DiskUsedBeforeBytes: 50 << 20, DiskUsedAfterBytes: 41 << 20},
 		{NodeId: "new-1", Added: true, Alive: true, OwnedAfter: 2, BytesAfter: 9 << 20, MovesIn: 2},
 	}
 	planned := []*planev1.PlannedMove{
 		{Partition: p(0), From: "node-1", To: "new-1", Bytes: 4 << 20, Reason: "drain node-1"},
-		{Partition: p(1), From: "node-1", To: "new-1", Bytes: 5 << 20, Reason: "drain node-1", Waits: "1 moves are in flight (max_in_flight_moves=1)"},
+		{Partition: p(1), From: "node-1", To: "new-1", Bytes: 5 << 20, Reason: "drain node-1",
+			Waits: "1 moves are in flight (max_in_flight_moves=1)"},
 		{Partition: p(2), From: "node-1", OldTarget: "node-9", Reason: "cancel: target node-9 is dead"},
 	}
 	blocked := []*planev1.BlockedMove{{Partition: p(3), Owner: "node-4", Bytes: 1 << 30, Reason: "owner dead"}}
-	a.says(&planev1.PlanMovesResponse{Revision: 9, Moves: planned, Bytes: 9 << 20, Blocked: blocked, Nodes: nodes, Estimate: estimate, Notes: []string{"rebalancing is paused"}})
-	a.says(&planev1.ExplainPartitionResponse{Revision: 9, Partition: p(1), Owner: "node-1", Bytes: 5 << 20, State: planev1.PlacementState_PLACEMENT_STATE_HELD_BACK,
-		Reasons: []string{"drain node-1; waits: 1 moves are in flight (max_in_flight_moves=1)"}, Planned: planned[1], NextCommand: "naradctl-plane cluster moves"})
-	a.says(&planev1.DecommissionResponse{DryRun: true, Moves: planned[:2], Bytes: 9 << 20, Nodes: nodes, Estimate: estimate})
+	a.says(&planev1.PlanMovesResponse{Revision: 9, Moves: planned, Bytes: 9 << 20, Blocked: blocked, Nodes: nodes,
+		Estimate: estimate, Notes: []string{"rebalancing is paused"}})
+	a.says(&planev1.ExplainPartitionResponse{Revision: 9, Partition: p(1), Owner: "node-1", Bytes: 5 << 20,
+		State:   planev1.PlacementState_PLACEMENT_STATE_HELD_BACK,
+		Reasons: []string{"drain node-1; waits: 1 moves are in flight (max_in_flight_moves=1)"}, Planned: planned[1],
+		NextCommand: "naradctl-plane cluster moves"})
+	a.says(&planev1.DecommissionResponse{
+		DryRun: true, Moves: planned[:2], Bytes: 9 << 20, Nodes: nodes, Estimate: estimate,
+	})
 	at := timestamppb.New(time.Unix(1_800_000_000, 0))
-	a.says(&planev1.ListMovesResponse{Revision: 9, HistoryKept: 1, HistoryKeptLimit: 10000, Estimate: estimate, Blocked: blocked,
-		Moves: []*planev1.Move{{Assignment: &planev1.Assignment{Partition: p(0), Owner: "node-1", Target: "node-2", MoveId: 5, Reason: "drain node-1", MoveStartedAt: at},
-			Progress: &planev1.MoveProgress{Phase: planev1.MovePhase_MOVE_PHASE_FROZEN, DoneBytes: 3 << 20, TotalBytes: 4 << 20, LagBytes: 1 << 20,
-				BytesPerSecond: 1 << 20, Passes: 2, Attempt: 1, FrozenFor: durationpb.New(12e6)}, Eta: durationpb.New(1e9)}},
-		History: []*planev1.MoveRecord{{Partition: p(8), MoveId: 4, Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED, Source: "node-1", Destination: "node-2",
-			Reason: "drain node-1", StartedAt: at, EndedAt: at, Stats: &planev1.MoveStats{Bytes: 4 << 20, Duration: durationpb.New(4e9), Freeze: durationpb.New(8e6), Passes: 1, Attempts: 1}}}})
-	a.says(&planev1.ListEventsResponse{Revision: 9, OldestId: 1, NewestId: 2, KeptLimit: 10000, Events: []*planev1.Event{
-		{Id: 1, Revision: 4, At: at, Kind: planev1.EventKind_EVENT_KIND_DRAIN_BEGUN, Subject: "node-1", Nodes: []string{"node-1"}, Reason: "disk", Result: "it owns 2 partitions",
-			Actor: &planev1.Actor{Kind: planev1.ActorKind_ACTOR_KIND_OPERATOR, Name: "alice@host", Address: "10.0.0.7"}},
-		{Id: 2, Revision: 8, At: at, Kind: planev1.EventKind_EVENT_KIND_SETTINGS_CHANGED, Result: "max_passes: 20 → 9",
-			Actor: &planev1.Actor{Kind: planev1.ActorKind_ACTOR_KIND_OPERATOR, Name: "bob", Verified: true, Address: "10.0.0.8"}},
-	}})
+	a.says(&planev1.ListMovesResponse{Revision: 9, HistoryKept: 1, HistoryKeptLimit: 10000, Estimate: estimate,
+		Blocked: blocked,
+		Moves: []*planev1.Move{{Assignment: &planev1.Assignment{
+			Partition: p(0), Owner: "node-1", Target: "node-2", MoveId: 5, Reason: "drain node-1", MoveStartedAt: at,
+		},
+			Progress: &planev1.MoveProgress{Phase: planev1.MovePhase_MOVE_PHASE_FROZEN, DoneBytes: 3 << 20,
+				TotalBytes: 4 << 20, LagBytes: 1 << 20,
+				BytesPerSecond: 1 << 20, Passes: 2, Attempt: 1, FrozenFor: durationpb.New(12e6)},
+			Eta: durationpb.New(1e9)}},
+		History: []*planev1.MoveRecord{{Partition: p(8), MoveId: 4, Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED,
+			Source: "node-1", Destination: "node-2",
+			Reason: "drain node-1", StartedAt: at, EndedAt: at, Stats: &planev1.MoveStats{
+				Bytes: 4 << 20, Duration: durationpb.New(4e9), Freeze: durationpb.New(8e6), Passes: 1, Attempts: 1,
+			}}}})
+	a.says(&planev1.ListEventsResponse{Revision: 9, OldestId: 1, NewestId: 2, KeptLimit: 10000,
+		Events: []*planev1.Event{
+			{Id: 1, Revision: 4, At: at, Kind: planev1.EventKind_EVENT_KIND_DRAIN_BEGUN, Subject: "node-1",
+				Nodes: []string{"node-1"}, Reason: "disk", Result: "it owns 2 partitions",
+				Actor: &planev1.Actor{
+					Kind: planev1.ActorKind_ACTOR_KIND_OPERATOR, Name: "alice@host", Address: "10.0.0.7",
+				}},
+			{Id: 2, Revision: 8, At: at, Kind: planev1.EventKind_EVENT_KIND_SETTINGS_CHANGED,
+				Result: "max_passes: 20 → 9", Actor: &planev1.Actor{
+					Kind: planev1.ActorKind_ACTOR_KIND_OPERATOR, Name: "bob", Verified: true, Address: "10.0.0.8",
+				}},
+		}})
 	for name, args := range map[string][]string{
 		"plan":    {"cluster", "plan", "--drain", "node-1", "--add", "1"},
 		"whynot":  {"cluster", "plan", "why-not", "orders/1"},
@@ -310,7 +370,8 @@ func TestUnderstandingInFourFormats(t *testing.T) {
 		}
 	}
 	for _, r := range a.requests() {
-		if e, ok := r.(*planev1.ListEventsRequest); ok && (e.GetNode() != "node-1" || e.GetLimit() != 100 || time.Since(e.GetSince().AsTime()) < time.Hour) {
+		if e, ok := r.(*planev1.ListEventsRequest); ok && (e.GetNode() != "node-1" || e.GetLimit() != 100 ||
+			time.Since(e.GetSince().AsTime()) < time.Hour) {
 			t.Errorf("asked for %v", e)
 		}
 		if e, ok := r.(*planev1.ListMovesRequest); ok && (!e.GetHistory() || e.GetHistoryLimit() != 100) {
@@ -324,11 +385,14 @@ func TestMembersByName(t *testing.T) {
 	a := serveAnswers(t)
 	m := member("node-1", true, 3, "partition t/0: no receivers", "and 1 more partitions")
 	for i := range 2 {
-		m.DrainBlockers = append(m.DrainBlockers, &planev1.DrainBlocker{Reason: "no_receivers", Act: true, Count: 1, Text: fmt.Sprintf("partition t/%d: no receivers", i)})
+		m.DrainBlockers = append(m.DrainBlockers, &planev1.DrainBlocker{
+			Reason: "no_receivers", Act: true, Count: 1, Text: fmt.Sprintf("partition t/%d: no receivers", i),
+		})
 	}
 	a.says(members(m, member("node-2", false, 1)))
 	got := run(t, "", "cluster", "members", "node-1", "--addr", a.address)
-	if got.code != codeDone || !strings.Contains(got.stdout, "node-1 is draining: partition t/1: no receivers") || strings.Contains(got.stdout, "node-2") {
+	if got.code != codeDone || !strings.Contains(got.stdout, "node-1 is draining: partition t/1: no receivers") ||
+		strings.Contains(got.stdout, "node-2") {
 		t.Errorf("got %s", got)
 	}
 	a.says(members(member("node-2", false, 1)))
@@ -337,7 +401,9 @@ func TestMembersByName(t *testing.T) {
 
 func TestSinceIsADurationOrATime(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0).UTC()
-	for in, want := range map[string]time.Time{"2h": now.Add(-2 * time.Hour), "2026-01-31T00:00:00Z": time.Date(2026, 1, 31, 0, 0, 0, 0, time.UTC)} {
+	for in, want := range map[string]time.Time{
+		"2h": now.Add(-2 * time.Hour), "2026-01-31T00:00:00Z": time.Date(2026, 1, 31, 0, 0, 0, 0, time.UTC),
+	} {
 		if got, err := parseSince(in, now); err != nil || !got.Equal(want) {
 			t.Errorf("%s is %s, want %s (%v)", in, got, want, err)
 		}
@@ -353,7 +419,9 @@ func TestSinceIsADurationOrATime(t *testing.T) {
 // TestDecommissionWaitsUntilTheNodeIsGone: an owner of nothing is still a member, and not done.
 func TestDecommissionWaitsUntilTheNodeIsGone(t *testing.T) {
 	a := serveAnswers(t)
-	a.says(&planev1.DecommissionResponse{Moves: []*planev1.PlannedMove{{From: "node-1", To: "node-2", Bytes: 7}}, Bytes: 7})
+	a.says(&planev1.DecommissionResponse{
+		Moves: []*planev1.PlannedMove{{From: "node-1", To: "node-2", Bytes: 7}}, Bytes: 7,
+	})
 	a.says(
 		members(member("node-1", true, 2), member("node-2", false, 1)),
 		members(member("node-1", true, 0, "1 copy is not opened yet"), member("node-2", false, 3)),
@@ -377,7 +445,8 @@ func TestDecommissionTimesOutAndSaysThatTheDrainGoesOn(t *testing.T) {
 	a := serveAnswers(t)
 	a.says(&planev1.DecommissionResponse{})
 	a.says(members(member("node-1", true, 2, "no receivers")))
-	run(t, "", "cluster", "decommission", "node-1", "--wait", "--timeout", "300ms", "--addr", a.address).is(t, codeTimeout, "continues", "--cancel node-1")
+	run(t, "", "cluster", "decommission", "node-1", "--wait", "--timeout", "300ms", "--addr", a.address).is(t,
+		codeTimeout, "continues", "--cancel node-1")
 }
 
 func TestDecommissionThatSomebodyCancelledEnds(t *testing.T) {
@@ -393,21 +462,24 @@ func TestDryRunWithBlockersIsARefusal(t *testing.T) {
 	drain := &planev1.DecommissionResponse{DryRun: true, Blockers: []string{"no receivers"}}
 	a.says(drain)
 	got := run(t, "", "cluster", "decommission", "a", "b", "--dry-run", "--reason", "rack", "--addr", a.address)
-	if got.code != codeRefused || !strings.Contains(got.stderr, "no receivers") || !strings.Contains(got.stdout, "nothing was changed") {
+	if got.code != codeRefused || !strings.Contains(got.stderr, "no receivers") ||
+		!strings.Contains(got.stdout, "nothing was changed") {
 		t.Errorf("got %s", got)
 	}
 	if !strings.HasPrefix(got.stderr, "refused: ") {
 		t.Errorf("a drain that would be refused: got %s", got)
 	}
 	drain.Accepted = true
-	if got := run(t, "", "cluster", "decommission", "a", "--dry-run", "--addr", a.address); got.code != codeRefused || !strings.HasPrefix(got.stderr, "blocked: the drain of a would start") {
+	if got := run(t, "", "cluster", "decommission", "a", "--dry-run", "--addr", a.address); got.code != codeRefused ||
+		!strings.HasPrefix(got.stderr, "blocked: the drain of a would start") {
 		t.Errorf("a drain that would wait: got %s", got)
 	}
 	drain.Accepted = false
 	for i := range 1000 {
 		drain.Blockers = append(drain.Blockers, fmt.Sprintf("partition t/%d: no receivers", i))
 	}
-	if long := run(t, "", "cluster", "decommission", "a", "--dry-run", "--addr", a.address); !strings.Contains(long.stderr, "; and 991 more (-o json has all)") {
+	if long := run(t, "", "cluster", "decommission", "a",
+		"--dry-run", "--addr", a.address); !strings.Contains(long.stderr, "; and 991 more (-o json has all)") {
 		t.Errorf("many blockers: got %s", long)
 	}
 	want := &planev1.DecommissionRequest{Id: "a", OtherIds: []string{"b"}, DryRun: true, Reason: "rack"}
@@ -415,25 +487,29 @@ func TestDryRunWithBlockersIsARefusal(t *testing.T) {
 	if !ok {
 		t.Fatalf("got request %T", a.requests()[0])
 	}
-	if req.GetId() != want.GetId() || !cmp.Equal(req.GetOtherIds(), want.GetOtherIds()) || !req.GetDryRun() || req.GetReason() != want.GetReason() {
+	if req.GetId() != want.GetId() || !cmp.Equal(req.GetOtherIds(), want.GetOtherIds()) || !req.GetDryRun() ||
+		req.GetReason() != want.GetReason() {
 		t.Errorf("got request %v, want %v", req, want)
 	}
 }
 
 func TestCancelThatIsTooLateIsARefusal(t *testing.T) {
 	a := serveAnswers(t)
-	a.says(&planev1.CancelMoveResponse{Outcome: &planev1.Outcome{MoveId: 9, Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED, Source: "a", Destination: "b"}})
+	a.says(&planev1.CancelMoveResponse{Outcome: &planev1.Outcome{
+		MoveId: 9, Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED, Source: "a", Destination: "b",
+	}})
 	run(t, "", "cluster", "move", "cancel", "orders/3", "--addr", a.address).is(t, codeRefused,
 		"too late: move 9 of orders/3 had already ended (flipped, from a to b)")
 }
 
 func TestSettingsAreParsedByTheirKind(t *testing.T) {
 	a := serveAnswers(t)
-	got := run(t, "", "cluster", "settings", "set", "copy_rate_per_node=50MiB", "freeze_budget=20ms", "rebalance_paused=true",
-		"max_passes=7", "--addr", a.address)
+	got := run(t, "", "cluster", "settings", "set", "copy_rate_per_node=50MiB", "freeze_budget=20ms",
+		"rebalance_paused=true", "max_passes=7", "--addr", a.address)
 	got.is(t, codeDone)
 	s := a.requests()[0].(*planev1.UpdateSettingsRequest).GetSettings()
-	if s.GetCopyRatePerNode() != 50<<20 || s.GetFreezeBudget().AsDuration().Milliseconds() != 20 || !s.GetRebalancePaused() || s.GetMaxPasses() != 7 {
+	if s.GetCopyRatePerNode() != 50<<20 || s.GetFreezeBudget().AsDuration().Milliseconds() != 20 ||
+		!s.GetRebalancePaused() || s.GetMaxPasses() != 7 {
 		t.Errorf("got %v", s)
 	}
 	if s.LagBytes != nil || s.HandoffTtl != nil {
@@ -456,7 +532,8 @@ func TestProduceFromStandardInput(t *testing.T) {
 	for _, m := range a.requests() {
 		records := m.(*nodev1.ProduceRequest).GetRecords()
 		total += len(records)
-		if len(records) > batchRecords || string(records[0].GetKey()) != "k" || string(records[0].GetValue()) != "line" {
+		if len(records) > batchRecords || string(records[0].GetKey()) != "k" ||
+			string(records[0].GetValue()) != "line" {
 			t.Errorf("got a request of %d records, the first %v", len(records), records[0])
 		}
 	}
@@ -472,7 +549,8 @@ func TestProduceNamesTheLineThatIsTooLong(t *testing.T) {
 	run(t, longest+"\r\n", "produce", "orders", "--agent", a.address).is(t, codeDone)
 	got := run(t, strings.Repeat("line\n", batchRecords+1)+longest+"x\n", "produce", "orders", "--agent", a.address)
 	got.is(t, codeUsage, "501 records accepted, then: ", "502")
-	if got := run(t, longest+longest, "produce", "orders", "--agent", a.address); !strings.Contains(got.stderr, "line 1 of standard input is longer than 1048576 bytes") {
+	if got := run(t, longest+longest, "produce", "orders", "--agent", a.address); !strings.Contains(got.stderr,
+		"line 1 of standard input is longer than 1048576 bytes") {
 		t.Errorf("got %s", got)
 	}
 }
@@ -486,7 +564,8 @@ func TestMovesWatchGoesOn(t *testing.T) {
 		a.err = err
 	}
 	record := func(id uint64, index uint32) *planev1.MoveRecord {
-		return &planev1.MoveRecord{MoveId: id, Partition: &planev1.Partition{Topic: "orders", Index: index}, Source: "node-1",
+		return &planev1.MoveRecord{MoveId: id, Partition: &planev1.Partition{Topic: "orders", Index: index},
+			Source:      "node-1",
 			Destination: "node-2", Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED, Reason: "drain node-1"}
 	}
 	old := record(1, 1)
@@ -514,7 +593,8 @@ func TestConfigShow(t *testing.T) {
 	run(t, "", "config", "show", "--effective", "--config", file).is(t, codeDone, "zone: by-file")
 	t.Setenv("NARADPLANE_AGENT_ZONE", "by-variable")
 	run(t, "", "config", "show", "--effective", "--config", file, "-o", "json").is(t, codeDone, `"zone": "by-variable"`)
-	run(t, "", "config", "show", "agent", "--effective", "--config", file, "--zone", "by-flag").is(t, codeDone, "zone: by-flag")
+	run(t, "", "config", "show", "agent", "--effective", "--config", file, "--zone", "by-flag").is(t, codeDone,
+		"zone: by-flag")
 	t.Setenv("NARADPLANE_AGENT_ZONNE", "x")
 	run(t, "", "config", "show", "--effective").is(t, codeUsage, "NARADPLANE_AGENT_ZONNE")
 	run(t, "", "config", "show").is(t, codeDone, "# Failure zone")

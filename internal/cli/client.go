@@ -38,7 +38,8 @@ type clients struct {
 	nodev1connect.LogServiceClient
 }
 
-// connect returns the client of the cluster, or of the agents that --agent names. It is kept for the life of the command.
+// connect returns the client of the cluster, or of the agents that --agent names. It is kept for the life of the
+// command.
 func (a *app) connect() (*client.Client, error) {
 	if a.client != nil {
 		return a.client, nil
@@ -74,7 +75,9 @@ func addresses(flag string, list []string, check func(string) error) ([]string, 
 
 // connectOne returns a client of one controller, for a stream. The caller closes it.
 func (a *app) connectOne(address string) (*client.Client, error) {
-	c, err := client.New(client.Options{TLS: a.creds.Client(), User: userName(), Token: a.token, Controllers: []string{strings.TrimSpace(address)}})
+	c, err := client.New(client.Options{
+		TLS: a.creds.Client(), User: userName(), Token: a.token, Controllers: []string{strings.TrimSpace(address)},
+	})
 	if err != nil {
 		return nil, withCode(codeUsage, err)
 	}
@@ -102,9 +105,11 @@ func (a *app) limit(ctx context.Context, waits bool) (context.Context, context.C
 	return context.WithTimeout(ctx, a.timeout)
 }
 
-// call asks the controllers or the agents until one answers with a result or a refusal, or --timeout has passed. Each mutation gets an id,
-// so that repeating it elsewhere after an unknown outcome does nothing twice.
-func call[Q, R any](ctx context.Context, a *app, method func(clients, context.Context, *Q) (*R, error), req *Q) (*R, error) {
+// call asks the controllers or the agents until one answers with a result or a refusal, or --timeout has passed. Each
+// mutation gets an id, so that repeating it elsewhere after an unknown outcome does nothing twice.
+func call[Q, R any](
+	ctx context.Context, a *app, method func(clients, context.Context, *Q) (*R, error), req *Q,
+) (*R, error) {
 	return callWithin(ctx, a, a.timeout, method, req)
 }
 
@@ -122,7 +127,8 @@ func callWithin[Q, R any](
 	if id := m.Descriptor().Fields().ByName("request_id"); id != nil {
 		m.Set(id, protoreflect.ValueOfString(uuid.NewString()))
 	}
-	res, err := method(clients{c.Cluster(), c.Topics(), c.Placement(), c.Nodes(), c.Upgrade(), c.Access(), c.Directories(), c.Data(), c.Groups(), c.Followers(), c.Logs()}, ctx, req)
+	res, err := method(clients{c.Cluster(), c.Topics(), c.Placement(), c.Nodes(), c.Upgrade(), c.Access(),
+		c.Directories(), c.Data(), c.Groups(), c.Followers(), c.Logs()}, ctx, req)
 	return res, a.explain(err)
 }
 
@@ -133,7 +139,8 @@ func (a *app) explain(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, client.ErrNoAgent):
-		return fmt.Errorf("%w: start an agent (naradctl-plane agent), or see: naradctl-plane cluster members", client.ErrNoAgent)
+		return fmt.Errorf("%w: start an agent (naradctl-plane agent), or see: naradctl-plane cluster members",
+			client.ErrNoAgent)
 	case errors.As(err, &nobody):
 		flag := "--addr"
 		switch {
@@ -171,14 +178,17 @@ func (a *app) explain(err error) error {
 // remedy says what to do when nobody answered. flag names other addresses.
 func (a *app) remedy(nobody *client.UnreachableError, flag string) string {
 	said := func(words string) bool {
-		return slices.ContainsFunc(nobody.Attempts, func(t client.Attempt) bool { return t.Err != nil && strings.Contains(t.Err.Error(), words) })
+		return slices.ContainsFunc(nobody.Attempts, func(t client.Attempt) bool {
+			return t.Err != nil && strings.Contains(t.Err.Error(), words)
+		})
 	}
 	switch {
 	// A listener with TLS says so to who comes without, before it knows what is asked.
 	case a.creds == nil && (said("400 Bad Request") || said("HTTP request to an HTTPS server")):
 		return "the server requires TLS: set --tls-cert, --tls-key and --tls-ca"
 	case a.creds != nil && (said("HTTP response to HTTPS client") || said("does not look like a TLS handshake")):
-		return "the server does not use TLS: omit the --tls-* flags and NARADPLANE_TLS_* variables, and use --context none"
+		return "the server does not use TLS: omit the --tls-* flags and NARADPLANE_TLS_* variables, " +
+			"and use --context none"
 	case a.token != "" && said("certificate required"):
 		return "the cluster has no tokens: this one was revoked, or belongs to another cluster"
 	case said("x509: "), said("tls: "):

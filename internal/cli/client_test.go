@@ -8,11 +8,13 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/testca"
 )
 
-// TestWithoutTheRightCredentials the error says what to give, or to leave out, and does not ask whether the daemon runs.
+// TestWithoutTheRightCredentials the error says what to give, or to leave out, and does not ask whether the daemon
+// runs.
 func TestWithoutTheRightCredentials(t *testing.T) {
 	ca := testca.New(t)
 	creds := flagsOf(ca.Files(t, 1))
-	secure := start(t, append([]string{"controller", "--name", "ctl-1", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir()}, creds...)...)
+	secure := start(t, append([]string{"controller", "--name", "ctl-1", "--listen", "127.0.0.1:0",
+		"--data-dir", t.TempDir()}, creds...)...)
 	plain := start(t, "controller", "--name", "ctl-2", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir())
 	stranger := flagsOf(testca.New(t).Files(t, 2))
 	for _, tc := range []struct {

@@ -24,7 +24,8 @@ Start with the status, which names each problem and the command to run next:
   naradctl-plane cluster status`,
 	}
 	a.clientFlags(cmd)
-	cmd.AddCommand(a.statusCommand(), a.membersCommand(), a.movesCommand(), a.planCommand(), a.eventsCommand(), a.decommissionCommand(),
+	cmd.AddCommand(a.statusCommand(), a.membersCommand(), a.movesCommand(), a.planCommand(), a.eventsCommand(),
+		a.decommissionCommand(),
 		a.moveCommand(), a.controllersCommand(), a.settingsCommand(), a.rebalanceCommand(), a.maintenanceCommand(),
 		a.partitionCommand(), a.snapshotCommand(), a.upgradeCommand(), a.accessCommand())
 	return cmd
@@ -71,7 +72,8 @@ func statusTable(w io.Writer, m *planev1.GetClusterStatusResponse) {
 	row(w, "cluster", m.GetClusterId())
 	row(w, "controllers", fmt.Sprintf("%s, %s, leader %s, term %d", plural(int(m.GetVoters()), "voter"),
 		plural(int(m.GetLearners()), "learner"), cmp.Or(m.GetLeader(), "none"), m.GetTerm()))
-	row(w, "nodes", fmt.Sprintf("%d alive, %d dead, %d draining", m.GetNodesAlive(), m.GetNodesDead(), m.GetNodesDraining()))
+	row(w, "nodes", fmt.Sprintf("%d alive, %d dead, %d draining",
+		m.GetNodesAlive(), m.GetNodesDead(), m.GetNodesDraining()))
 	row(w, "moves", fmt.Sprintf("%d in flight, %d blocked", m.GetMovesInFlight(), m.GetMovesBlocked()))
 	if e := m.GetEstimate(); e != nil {
 		row(w, "estimate", estimateLine(e))

@@ -16,14 +16,16 @@ import (
 // completeWithin bounds the question that a press of the tab key asks.
 const completeWithin = 2 * time.Second
 
-// complete has the shell offer topics, nodes, partitions, controllers and settings where the use line of a command, or the name of a flag, asks for
-// one. A cluster that does not answer offers nothing.
+// complete has the shell offer topics, nodes, partitions, controllers and settings where the use line of a command, or
+// the name of a flag, asks for one. A cluster that does not answer offers nothing.
 func (a *app) complete(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		a.complete(c)
 	}
 	if words := arguments(cmd); len(words) > 0 && cmd.ValidArgsFunction == nil {
-		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+		cmd.ValidArgsFunction = func(
+			cmd *cobra.Command, args []string, begun string,
+		) ([]string, cobra.ShellCompDirective) {
 			word := words[min(len(args), len(words)-1)]
 			if len(args) >= len(words) && !more(words) {
 				return nil, cobra.ShellCompDirectiveNoFileComp
@@ -34,16 +36,18 @@ func (a *app) complete(cmd *cobra.Command) {
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
 		if word := wordOfFlag[f.Name]; word != "" {
 			// It fails where a flag has its own already.
-			_ = cmd.RegisterFlagCompletionFunc(f.Name, func(cmd *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
-				return a.offer(cmd, word, nil, begun)
-			})
+			_ = cmd.RegisterFlagCompletionFunc(
+				f.Name, func(cmd *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
+					return a.offer(cmd, word, nil, begun)
+				})
 		}
 	})
 }
 
 // wordOfFlag is what a use line would call a flag's value.
 var wordOfFlag = map[string]string{
-	"parent": "TOPIC", "follow": "TOPIC", "produce": "TOPIC", "consume": "TOPIC", "to": "NODE", "node": "NODE", "drain": "NODE", "from": "NODE", "role": "ROLE",
+	"parent": "TOPIC", "follow": "TOPIC", "produce": "TOPIC", "consume": "TOPIC", "to": "NODE", "node": "NODE",
+	"drain": "NODE", "from": "NODE", "role": "ROLE",
 }
 
 func (a *app) offer(cmd *cobra.Command, word string, args []string, begun string) ([]string, cobra.ShellCompDirective) {

@@ -14,7 +14,9 @@ const configFlagHelp = "YAML file with configuration keys"
 // loadConfig reads the configuration of a daemon's command.
 func (a *app) loadConfig(cmd *cobra.Command, file string) (config.Config, error) {
 	c, err := config.Load(config.Sources{
-		File: file, Flags: cmd.Flags(), Environ: os.Environ(), Notice: func(text string) { a.notices = append(a.notices, text) },
+		File: file, Flags: cmd.Flags(), Environ: os.Environ(), Notice: func(text string) {
+			a.notices = append(a.notices, text)
+		},
 	})
 	if err != nil {
 		return c, withCode(codeUsage, err)

@@ -39,7 +39,9 @@ Commands use the context named by --context, then NARADPLANE_CONTEXT, then "cont
 		Use: "use NAME", SuggestFor: []string{"select", "switch"},
 		Short:             `Set the default context, or "none"`,
 		ValidArgsFunction: completeContexts,
-		RunE:              withContexts(func(s contexts.Store, args []string) error { return a.useContext(s, args[0]) }),
+		RunE: withContexts(func(s contexts.Store, args []string) error {
+			return a.useContext(s, args[0])
+		}),
 	}, &cobra.Command{
 		Use: "delete NAME", SuggestFor: []string{"remove", "rm"},
 		Short:             "Delete a context, keeping its credential files",

@@ -42,7 +42,8 @@ func controllersTable(w io.Writer, m *planev1.ListControllersResponse) {
 				active++
 			}
 		}
-		row(w, c.GetName(), role, yes(s.GetLeader()), yes(s.GetActive()), s.GetLagEntries(), c.GetAddress(), c.GetRaftId())
+		row(w, c.GetName(), role, yes(s.GetLeader()), yes(s.GetActive()), s.GetLagEntries(), c.GetAddress(),
+			c.GetRaftId())
 	}
 	// Controllers of version 0.1 count those that are away as well.
 	spare := max(0, min(int(m.GetFailureTolerance()), active-(voters/2+1)))
@@ -60,12 +61,17 @@ voter once it has caught up.`,
 		Example: "  naradctl-plane cluster controllers add ctl-4 --address 10.0.0.4:7400 --store-id 4f0c…",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if address == "" || store == "" {
-				return withCode(codeUsage, errors.New("--address and --store-id must be given; or start the controller with --join, which needs neither"))
+				return withCode(codeUsage,
+					errors.New("--address and --store-id must be given; or start the controller with --join, "+
+						"which needs neither"))
 			}
 			req := &planev1.AddControllerRequest{Name: args[0], Address: address, StoreId: store}
-			return show(cmd.Context(), a, clients.AddController, req, func(w io.Writer, m *planev1.AddControllerResponse) {
-				fmt.Fprintf(w, "%s is admitted as a learner (raft id %d); start it with --join; it votes when it has caught up\n", args[0], m.GetController().GetRaftId())
-			})
+			return show(cmd.Context(), a, clients.AddController,
+				req, func(w io.Writer, m *planev1.AddControllerResponse) {
+					fmt.Fprintf(w,
+						"%s is admitted as a learner (raft id %d); start it with --join; "+
+							"it votes when it has caught up\n", args[0], m.GetController().GetRaftId())
+				})
 		},
 	}
 	cmd.Flags().StringVar(&address, "address", "", "host:port that the controller advertises")
@@ -82,13 +88,14 @@ then the command is refused and reports the lag in entries.`,
 		Example: "  naradctl-plane cluster controllers promote ctl-4",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.PromoteControllerRequest{Name: args[0]}
-			return show(cmd.Context(), a, clients.PromoteController, req, func(w io.Writer, m *planev1.PromoteControllerResponse) {
-				if m.GetAlready() {
-					fmt.Fprintf(w, "%s is already a voter\n", args[0])
-				} else {
-					fmt.Fprintf(w, "%s is a voter\n", args[0])
-				}
-			})
+			return show(cmd.Context(), a, clients.PromoteController,
+				req, func(w io.Writer, m *planev1.PromoteControllerResponse) {
+					if m.GetAlready() {
+						fmt.Fprintf(w, "%s is already a voter\n", args[0])
+					} else {
+						fmt.Fprintf(w, "%s is a voter\n", args[0])
+					}
+				})
 		},
 	}
 }
@@ -103,9 +110,10 @@ remain. A leader transfers leadership first. The process exits, and its data dir
 		Example: "  naradctl-plane cluster controllers remove ctl-4",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.RemoveControllerRequest{Name: args[0], Force: force}
-			return show(cmd.Context(), a, clients.RemoveController, req, func(w io.Writer, _ *planev1.RemoveControllerResponse) {
-				fmt.Fprintf(w, "controller %s was removed\n", args[0])
-			})
+			return show(cmd.Context(), a, clients.RemoveController,
+				req, func(w io.Writer, _ *planev1.RemoveControllerResponse) {
+					fmt.Fprintf(w, "controller %s was removed\n", args[0])
+				})
 		},
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "allow fewer voters than min_voters")
@@ -121,9 +129,10 @@ func (a *app) transferCommand() *cobra.Command {
 			if len(args) == 1 {
 				req.To = args[0]
 			}
-			return show(cmd.Context(), a, clients.TransferLeadership, req, func(w io.Writer, m *planev1.TransferLeadershipResponse) {
-				fmt.Fprintf(w, "%s is the leader\n", m.GetLeader())
-			})
+			return show(cmd.Context(), a, clients.TransferLeadership,
+				req, func(w io.Writer, m *planev1.TransferLeadershipResponse) {
+					fmt.Fprintf(w, "%s is the leader\n", m.GetLeader())
+				})
 		},
 	}
 }

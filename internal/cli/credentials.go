@@ -30,7 +30,8 @@ func (a *app) credentialsFlags(cmd *cobra.Command) {
 func (a *app) dialCredentials() error {
 	if a.tokenFile != "" {
 		b, err := config.ReadMarked(a.tokenFile)
-		if a.token = strings.TrimSpace(string(b)); err == nil && (a.token == "" || strings.ContainsAny(a.token, " \t\r\n")) {
+		if a.token = strings.TrimSpace(string(b)); err == nil &&
+			(a.token == "" || strings.ContainsAny(a.token, " \t\r\n")) {
 			err = errors.New("the file must contain exactly one token")
 		}
 		if err != nil {
@@ -45,7 +46,8 @@ func (a *app) dialCredentials() error {
 		files = []string{a.tls.CA}
 	}
 	if slices.Contains(files, "") {
-		return withCode(codeUsage, errors.New("--tls-cert, --tls-key and --tls-ca must be set together; --token-file needs only --tls-ca"))
+		return withCode(codeUsage,
+			errors.New("--tls-cert, --tls-key and --tls-ca must be set together; --token-file needs only --tls-ca"))
 	}
 	for _, path := range files {
 		if err := config.CheckPath(path); err != nil {

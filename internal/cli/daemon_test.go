@@ -69,7 +69,8 @@ func startThree(t *testing.T, creds []string) (daemons []*process, addrs []strin
 		peers = append(peers, fmt.Sprintf("ctl-%d=%s", i+1, addrs[i]))
 	}
 	for i, a := range addrs {
-		args := []string{"controller", "--name", fmt.Sprint("ctl-", i+1), "--listen", a, "--data-dir", t.TempDir(), "--peers", strings.Join(peers, ",")}
+		args := []string{"controller", "--name", fmt.Sprint("ctl-", i+1), "--listen", a, "--data-dir", t.TempDir(),
+			"--peers", strings.Join(peers, ",")}
 		daemons = append(daemons, start(t, append(args, creds...)...))
 	}
 	return daemons, addrs
@@ -174,7 +175,9 @@ func TestQuickStart(t *testing.T) {
 	if out := ok(t, "", "cluster", "members", addr); strings.Contains(out, "node-1") {
 		t.Errorf("node-1 is still there:\n%s", out)
 	}
-	eventually(t, "node-1 stops by itself", func() bool { return strings.Contains(d.stdout.String(), "node-1 was decommissioned") })
+	eventually(t, "node-1 stops by itself", func() bool {
+		return strings.Contains(d.stdout.String(), "node-1 was decommissioned")
+	})
 	// There are more than those of the drain when the topic came before a node was ready for it.
 	out = ok(t, "", "cluster", "moves", "--history", addr)
 	flipped := strings.Count(out, "flipped")
@@ -200,17 +203,22 @@ func TestQuickStart(t *testing.T) {
 		return fmt.Sprintf("rpc_server_call_duration_seconds_count{rpc_method=%q} %s", method, number)
 	}
 	failures := func(method, code, number string) string {
-		return fmt.Sprintf("rpc_server_call_failures_total{rpc_method=%q,rpc_response_status_code=%q} %s", method, code, number)
+		return fmt.Sprintf("rpc_server_call_failures_total{rpc_method=%q,rpc_response_status_code=%q} %s",
+			method, code, number)
 	}
 	// Each part has its own metrics, as a daemon has, and what did not happen yet is a zero.
 	for name, series := range map[string][]string{
 		"ctl-1": {fmt.Sprintf(`naradplane_moves_total{outcome="flipped"} %d`, flipped), `naradplane_moves_total{outcome="forced"} 0`,
-			`naradplane_moves_in_flight{phase="frozen"} 0`, "naradplane_move_bytes_total ", fmt.Sprint("naradplane_move_freeze_seconds_count ", flipped),
+			`naradplane_moves_in_flight{phase="frozen"} 0`, "naradplane_move_bytes_total ",
+			fmt.Sprint("naradplane_move_freeze_seconds_count ", flipped),
 			"naradplane_move_non_converged_total ", "naradplane_move_retries_total ",
-			calls("naradplane.v1.TopicService/CreateTopic", "2"), failures("naradplane.v1.TopicService/CreateTopic", "ALREADY_EXISTS", "1"),
-			calls("naradplane.v1.TopicService/DeleteTopic", "0"), failures("naradplane.v1.TopicService/DeleteTopic", "NOT_FOUND", "0")},
+			calls("naradplane.v1.TopicService/CreateTopic", "2"), failures("naradplane.v1.TopicService/CreateTopic",
+				"ALREADY_EXISTS", "1"),
+			calls("naradplane.v1.TopicService/DeleteTopic", "0"), failures("naradplane.v1.TopicService/DeleteTopic",
+				"NOT_FOUND", "0")},
 		"node-2": {"naradnode_ingress_accepted_records_total ", "naradnode_lease_valid 1",
-			calls("naradnode.v1.DataService/Consume", ""), failures("naradnode.v1.TransferService/Begin", "UNAVAILABLE", "0")},
+			calls("naradnode.v1.DataService/Consume", ""), failures("naradnode.v1.TransferService/Begin",
+				"UNAVAILABLE", "0")},
 	} {
 		_, page := get(t, "http://"+d.address(t, name)+"/metrics")
 		for _, want := range series {
@@ -234,7 +242,9 @@ func TestQuickStart(t *testing.T) {
 	if !strings.Contains(d.stdout.String(), "node-1 was decommissioned in an earlier run") {
 		t.Errorf("nothing is said about node-1:\n%s", d.stdout.String())
 	}
-	eventually(t, "the greeting proposes a node that is there", func() bool { return strings.Contains(d.stdout.String(), "decommission node-3 --wait") })
+	eventually(t, "the greeting proposes a node that is there", func() bool {
+		return strings.Contains(d.stdout.String(), "decommission node-3 --wait")
+	})
 	d.end(t).is(t, codeDone)
 }
 
@@ -280,10 +290,12 @@ func TestFirstControllerOfThreeIsReady(t *testing.T) {
 	if code, body := get(t, base+"/healthz"); code != http.StatusOK {
 		t.Errorf("/healthz: %d %s", code, body)
 	}
-	if code, body := get(t, base+"/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(body, "all initial controllers") {
+	if code, body := get(t, base+"/readyz"); code != http.StatusServiceUnavailable ||
+		!strings.Contains(body, "all initial controllers") {
 		t.Errorf("/readyz: %d %s", code, body)
 	}
-	if code, body := get(t, base+"/v1/cluster/status"); code != http.StatusServiceUnavailable || !strings.Contains(body, "no leader") {
+	if code, body := get(t, base+"/v1/cluster/status"); code != http.StatusServiceUnavailable ||
+		!strings.Contains(body, "no leader") {
 		t.Errorf("/v1/cluster/status: %d %s", code, body)
 	}
 	if code, body := get(t, base+"/metrics"); code != http.StatusOK || !strings.Contains(body, "go_goroutines") {
@@ -299,9 +311,10 @@ func TestUnspecifiedListenAddress(t *testing.T) {
 	t.Setenv("NARADPLANE_INSECURE", "true")
 	_, port, err := net.SplitHostPort(nobody(t))
 	must(t, err)
-	ctl := start(t, "controller", "--name", "ctl-1", "--listen", "0.0.0.0:"+port, "--advertise", "127.0.0.1:"+port, "--data-dir", t.TempDir())
-	node := start(t, "agent", "--node-id", "node-1", "--listen", "0.0.0.0:0", "--advertise", "127.0.0.1:0", "--data-dir", t.TempDir(),
-		"--controllers", "127.0.0.1:"+port)
+	ctl := start(t, "controller", "--name", "ctl-1", "--listen", "0.0.0.0:"+port, "--advertise", "127.0.0.1:"+port,
+		"--data-dir", t.TempDir())
+	node := start(t, "agent", "--node-id", "node-1", "--listen", "0.0.0.0:0", "--advertise", "127.0.0.1:0",
+		"--data-dir", t.TempDir(), "--controllers", "127.0.0.1:"+port)
 	addr := "--addr=127.0.0.1:" + port
 	eventually(t, "the node is a member", func() bool {
 		return strings.Contains(run(t, "", "cluster", "members", "-o", "wide", addr).stdout, " 127.0.0.1:")
@@ -322,7 +335,8 @@ func TestRefusedStartsSayWhyAndHow(t *testing.T) {
 	ctl := start(t, "controller", "--name", "ctl-1", "--listen", "127.0.0.1:0", "--data-dir", filepath.Join(dir, "ctl"))
 	addr := ctl.address(t, "ctl-1")
 	agent := func(id, data string) *process {
-		return start(t, "agent", "--node-id", id, "--listen", "127.0.0.1:0", "--data-dir", filepath.Join(dir, data), "--controllers", addr)
+		return start(t, "agent", "--node-id", id, "--listen", "127.0.0.1:0", "--data-dir", filepath.Join(dir, data),
+			"--controllers", addr)
 	}
 	first := agent("node-1", "a")
 	eventually(t, "node-1 is a member", func() bool {
@@ -337,7 +351,8 @@ func TestRefusedStartsSayWhyAndHow(t *testing.T) {
 	for _, other := range []struct{ kind, name, data, first string }{
 		{"controller", "--name", "a", "agent node-1"}, {"agent", "--node-id", "ctl", "controller ctl-1"},
 	} {
-		d := start(t, other.kind, other.name, "x", "--listen", "127.0.0.1:0", "--data-dir", filepath.Join(dir, other.data))
+		d := start(t, other.kind, other.name, "x", "--listen", "127.0.0.1:0",
+			"--data-dir", filepath.Join(dir, other.data))
 		d.wait(t).is(t, codeRefused, other.first)
 	}
 	taken := start(t, "controller", "--name", "ctl-2", "--listen", addr, "--data-dir", filepath.Join(dir, "c2"))
@@ -353,7 +368,9 @@ func TestRefusedStartsSayWhyAndHow(t *testing.T) {
 func TestRESTTakesWhatCurlSends(t *testing.T) {
 	d := start(t, "dev", "--agents", "1", "--data-dir", t.TempDir())
 	addr, node := d.address(t, "ctl-1"), d.address(t, "node-1")
-	eventually(t, "the topic", func() bool { return run(t, "", "topic", "create", "t", "--addr", addr).code == codeDone })
+	eventually(t, "the topic", func() bool {
+		return run(t, "", "topic", "create", "t", "--addr", addr).code == codeDone
+	})
 	post := func(url, body string, header ...string) (int, string) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
 		must(t, err)
@@ -377,13 +394,16 @@ func TestRESTTakesWhatCurlSends(t *testing.T) {
 	if code, body := ask(rebound); code != http.StatusForbidden {
 		t.Errorf("a request for a foreign host was accepted: %d %s", code, body)
 	}
-	if code, body := post("http://"+node+"/v1/topics/t/consume", `{"group":"g","wait":"5s"}`); code != http.StatusOK || !strings.Contains(body, "aGVsbG8=") {
+	if code, body := post("http://"+node+"/v1/topics/t/consume", `{"group":"g","wait":"5s"}`); code != http.StatusOK ||
+		!strings.Contains(body, "aGVsbG8=") {
 		t.Errorf("consume: %d %s", code, body)
 	}
-	if code, body := post("http://"+addr+"/naradplane.v1.TopicService/DescribeTopic", `{"name":"t"}`); code != http.StatusOK || !strings.Contains(body, "node-1") {
+	if code, body := post("http://"+addr+"/naradplane.v1.TopicService/DescribeTopic",
+		`{"name":"t"}`); code != http.StatusOK || !strings.Contains(body, "node-1") {
 		t.Errorf("describe by Connect: %d %s", code, body)
 	}
-	if code, body := post("http://"+addr+"/v1/cluster/members/nobody/decommission", ""); code != http.StatusNotFound || !strings.Contains(body, "nobody") {
+	if code, body := post("http://"+addr+"/v1/cluster/members/nobody/decommission", ""); code != http.StatusNotFound ||
+		!strings.Contains(body, "nobody") {
 		t.Errorf("decommission of an unknown node: %d %s", code, body)
 	}
 	d.end(t)

@@ -67,7 +67,8 @@ line, with key and value as text. Any other --format is a template:
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.topic = args[0]
 			if c.group == "" {
-				return withCode(codeUsage, errors.New("--group must name the consumer group; it is created by its first consume"))
+				return withCode(codeUsage,
+					errors.New("--group must name the consumer group; it is created by its first consume"))
 			}
 			if err := c.parseFormat(); err != nil {
 				return withCode(codeUsage, err)
@@ -189,8 +190,9 @@ func (c *consume) keepWaiting(m *nodev1.ConsumeResponse) bool {
 func (c *consume) incomplete(m *nodev1.ConsumeResponse) error {
 	c.reportRanges(m.GetDamaged(), "damaged")
 	if n := c.reservedElsewhere(m); n > 0 {
-		fmt.Fprintf(c.stderr, "%s not printed: reserved by another consumer of the group or by an interrupted request, "+
-			"until acknowledged or the visibility timeout ends\n", plural(n, "record"))
+		fmt.Fprintf(c.stderr,
+			"%s not printed: reserved by another consumer of the group or by an interrupted request, "+
+				"until acknowledged or the visibility timeout ends\n", plural(n, "record"))
 	}
 	if len(m.GetUnavailable()) > 0 {
 		return fmt.Errorf("the read is incomplete: %s", describeUnavailable(m))
@@ -278,7 +280,8 @@ func (c *consume) confirm(ctx context.Context, m *nodev1.ConsumeResponse) error 
 		refused[e.GetReason()+": "+e.GetMessage()]++
 	}
 	for _, why := range slices.Sorted(maps.Keys(refused)) {
-		fmt.Fprintf(c.stderr, "%s not acknowledged, and may be delivered again: %s\n", plural(refused[why], "record"), why)
+		fmt.Fprintf(c.stderr, "%s not acknowledged, and may be delivered again: %s\n",
+			plural(refused[why], "record"), why)
 	}
 	return nil
 }

@@ -9,7 +9,8 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// TestProduceSendsWhenTheInputPauses: what was read leaves while the input is open, and Ctrl-C ends the command after it, with the count.
+// TestProduceSendsWhenTheInputPauses: what was read leaves while the input is open, and Ctrl-C ends the command after
+// it, with the count.
 func TestProduceSendsWhenTheInputPauses(t *testing.T) {
 	a := serveAnswers(t)
 	in, typed := io.Pipe()
@@ -39,11 +40,13 @@ func TestProduceSendsWhenTheInputPauses(t *testing.T) {
 	}
 }
 
-// TestConsumeEndsWhenRecordsComeAgain: without --ack they do, after --visibility, and the command says that it shows what is there.
+// TestConsumeEndsWhenRecordsComeAgain: without --ack they do, after --visibility, and the command says that it shows
+// what is there.
 func TestConsumeEndsWhenRecordsComeAgain(t *testing.T) {
 	a := serveAnswers(t)
 	a.consumed = func(n int) []*nodev1.ConsumedRecord { // four records, which are offered two by two, for ever
-		return []*nodev1.ConsumedRecord{{Offset: uint64((n + 1) % 2 * 2), Value: []byte("x")}, {Offset: uint64((n+1)%2*2 + 1), Value: []byte("x")}}
+		return []*nodev1.ConsumedRecord{{Offset: uint64((n + 1) % 2 * 2), Value: []byte("x")},
+			{Offset: uint64((n+1)%2*2 + 1), Value: []byte("x")}}
 	}
 	got := run(t, "", "consume", "orders", "--group", "look", "--visibility", "1s", "--agent", a.address)
 	if want := "0\t0\t\tx\n0\t1\t\tx\n0\t2\t\tx\n0\t3\t\tx\n"; got.code != codeDone || got.stdout != want {

@@ -70,7 +70,8 @@ func (a *app) decommissionCommand() *cobra.Command {
 	f.BoolVar(&d.wait, "wait", false, "return when the nodes are removed")
 	f.BoolVar(&d.dryRun, "dry-run", false, "show the plan without starting it")
 	f.BoolVarP(&d.yes, "yes", "y", false, "skip the confirmation prompt")
-	f.BoolVar(&d.overridePins, "override-pins", false, "also move pinned partitions; they stay pinned on their new nodes")
+	f.BoolVar(&d.overridePins, "override-pins", false,
+		"also move pinned partitions; they stay pinned on their new nodes")
 	f.StringVar(&d.reason, "reason", "", "reason to record in the audit log")
 	return cmd
 }
@@ -111,7 +112,10 @@ func (d *decommission) runDry(ctx context.Context) error {
 	case blockers == "":
 		return preflightTimeout(m.GetMoves()...)
 	case m.GetAccepted():
-		return &exitError{code: codeRefused, word: "blocked", err: fmt.Errorf("the drain of %s would start, but cannot finish until this is fixed: %s", names, blockers)}
+		return &exitError{
+			code: codeRefused, word: "blocked", err: fmt.Errorf(
+				"the drain of %s would start, but cannot finish until this is fixed: %s", names, blockers),
+		}
 	}
 	return withCode(codeRefused, fmt.Errorf("%s cannot be decommissioned: %s", names, blockers))
 }
@@ -148,7 +152,8 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 			return err
 		}
 		blocked(d.stderr, m)
-		question := fmt.Sprintf("Drain and remove %s: %s, %s. Continue?", names, plural(len(m.GetMoves()), "move"), estimateLine(m.GetEstimate()))
+		question := fmt.Sprintf("Drain and remove %s: %s, %s. Continue?", names, plural(len(m.GetMoves()), "move"),
+			estimateLine(m.GetEstimate()))
 		if err := confirm(in, d.stderr, question); err != nil {
 			return err
 		}
@@ -188,7 +193,8 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			case !slices.Contains(d.ids, id):
 				continue
 			case !e.GetNode().GetDraining():
-				return true, withCode(codeError, fmt.Errorf("%s is not draining any more: the decommission was cancelled", id))
+				return true, withCode(codeError,
+					fmt.Errorf("%s is not draining any more: the decommission was cancelled", id))
 			}
 			if left = append(left, e); len(e.GetNode().GetStores()) > 0 {
 				but = ", except the directories of released services, which the agent's log names"
@@ -212,19 +218,22 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			why = "timed out"
 		}
-		return withCode(codeTimeout, fmt.Errorf("%s: stopped watching; the drain of %s continues (progress: naradctl-plane cluster members; "+
-			"to cancel: naradctl-plane cluster decommission --cancel %s)", why, names, strings.Join(d.ids, " ")))
+		return withCode(codeTimeout,
+			fmt.Errorf("%s: stopped watching; the drain of %s continues (progress: naradctl-plane cluster members; "+
+				"to cancel: naradctl-plane cluster decommission --cancel %s)", why, names, strings.Join(d.ids, " ")))
 	})
 }
 
-// standing is how much draining nodes have to give away, in bytes, in words that fit into a line of a terminal, and in a line with all.
+// standing is how much draining nodes have to give away, in bytes, in words that fit into a line of a terminal, and in
+// a line with all.
 func standing(left []*planev1.Member) (bytes int64, words, line string) {
 	var parts []string
 	owned, blocked := 0, 0
 	var eta time.Duration
 	var rate uint64
 	for _, e := range left {
-		p := fmt.Sprintf("%s: owns %d (%s), %d leaving, %d unopened, %d records in its queue", e.GetNode().GetNodeId(), e.GetOwned(), size(e.GetBytes()),
+		p := fmt.Sprintf("%s: owns %d (%s), %d leaving, %d unopened, %d records in its queue",
+			e.GetNode().GetNodeId(), e.GetOwned(), size(e.GetBytes()),
 			e.GetOutbound(), e.GetUnopened(), e.GetIngressRecords())
 		if e.GetQuarantined() > 0 {
 			p += fmt.Sprintf(", %d in quarantine", e.GetQuarantined())

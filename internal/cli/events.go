@@ -81,7 +81,8 @@ func parseSince(s string, now time.Time) (time.Time, error) {
 	}
 	t, err := time.Parse(time.RFC3339, s)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("--since %q: is neither a duration such as 2h nor a time such as %s", s, now.UTC().Format(time.RFC3339))
+		return time.Time{}, fmt.Errorf("--since %q: is neither a duration such as 2h nor a time such as %s", s,
+			now.UTC().Format(time.RFC3339))
 	}
 	return t, nil
 }
@@ -102,7 +103,8 @@ func (e *events) table(w io.Writer, m *planev1.ListEventsResponse) {
 
 func (e *events) cells(v *planev1.Event) []any {
 	return append([]any{
-		timestamp(v.GetAt()), wire.ActorFromProto(v.GetActor()).String(), enumWord(v.GetKind(), "EVENT_KIND_"), v.GetSubject(), v.GetReason(), v.GetResult(),
+		timestamp(v.GetAt()), wire.ActorFromProto(v.GetActor()).String(), enumWord(v.GetKind(), "EVENT_KIND_"),
+		v.GetSubject(), v.GetReason(), v.GetResult(),
 	}, e.more(v.GetId(), v.GetRevision(), strings.Join(v.GetNodes(), ","))...)
 }
 
@@ -131,7 +133,8 @@ func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) 
 			return gone.err
 		case cluster.ReasonOf(err) == cluster.ReasonRevisionCompacted:
 			// Others came faster than they could be read.
-			fmt.Fprintf(e.stderr, "events after %d have been discarded; continuing with the oldest retained event\n", after)
+			fmt.Fprintf(e.stderr, "events after %d have been discarded; continuing with the oldest retained event\n",
+				after)
 			after = 0
 			continue
 		case cluster.ReasonOf(err) == cluster.ReasonInvalid, cluster.ReasonOf(err) == cluster.ReasonForbidden:

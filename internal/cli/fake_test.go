@@ -167,7 +167,9 @@ func nobody(t *testing.T) string {
 
 func member(id string, draining bool, owned uint32, blockers ...string) *planev1.Member {
 	return &planev1.Member{
-		Node:     &planev1.Node{NodeId: id, Draining: draining, Status: planev1.NodeStatus_NODE_STATUS_ALIVE, Address: id + ":7500"},
+		Node: &planev1.Node{
+			NodeId: id, Draining: draining, Status: planev1.NodeStatus_NODE_STATUS_ALIVE, Address: id + ":7500",
+		},
 		Owned:    owned,
 		Blockers: blockers,
 	}

@@ -26,7 +26,8 @@ func FuzzHTTP(f *testing.F) {
 		{"GET", "/v1/cluster/moves?history=true&page_size=-1", "", "", 0},
 		{"POST", "/v1/cluster/members/node-9/decommission", "application/json", `{"reason":"disk","dry_run":true}`, 0},
 		{"DELETE", "/v1/cluster/members/node-1/decommission", "", "", 0},
-		{"POST", rpc + "TopicService/CreateTopic", "application/json", `{"name":"t","partitions":3,"retention":"1h"}`, 0},
+		{"POST", rpc + "TopicService/CreateTopic", "application/json", `{"name":"t","partitions":3,"retention":"1h"}`,
+			0},
 		{"POST", rpc + "TopicService/DescribeTopic", "application/json", `{"name":"t"}`, 0},
 		{"POST", rpc + "ClusterService/UpdateSettings", "application/json", `{"settings":{"handoff_ttl":"-1s"}}`, 0},
 		{"POST", rpc + "ClusterService/StartMove", "application/json", `{"topic":"t","index":0,"to":"node-1"}`, 0},
@@ -39,8 +40,10 @@ func FuzzHTTP(f *testing.F) {
 		{"POST", "/v1/topics/t/produce", "application/json", `{"records":[{"key":"aw==","value":"aGVsbG8="}]}`, 1},
 		{"POST", "/v1/topics/t/consume", "", `{"group":"g","max_records":3,"max_bytes":"100"}`, 1},
 		{"POST", "/v1/topics/t/ack", "application/json", `{"receipts":["x"]}`, 1},
-		{"POST", "/naradnode.v1.OwnerService/Append", "application/json", `{"topic_id":"1","index":0,"records":[{}]}`, 1},
-		{"POST", "/naradnode.v1.TransferService/Begin", "application/json", `{"move":{"topic_id":"1","move_id":"2"}}`, 1},
+		{"POST", "/naradnode.v1.OwnerService/Append", "application/json", `{"topic_id":"1","index":0,"records":[{}]}`,
+			1},
+		{"POST", "/naradnode.v1.TransferService/Begin", "application/json", `{"move":{"topic_id":"1","move_id":"2"}}`,
+			1},
 		{"POST", "/naradnode.v1.TransferService/PrepareHandoff", "application/json", `{"move":{"topic_id":"1","move_id":"2"},"ttl":"1s"}`, 1},
 		{"GET", "/transfer/v1/1/0/00000000000000000000.log", "", "", 1},
 	} {
@@ -72,7 +75,8 @@ func FuzzHTTP(f *testing.F) {
 		var opErr *net.OpError
 		switch {
 		case err == nil:
-		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, syscall.ECONNRESET), errors.Is(err,
+			syscall.EPIPE):
 			return // slow, or refused before the body was read
 		case errors.As(err, &opErr) && opErr.Op == "dial":
 			t.Fatalf("%s %q: the daemon does not answer any more: %v", method, path, err)

@@ -90,12 +90,14 @@ at the oldest record of each partition. Use --dry-run to see how long it has bee
 			if dryRun {
 				return a.wouldDelete(cmd.Context(), topic, group)
 			}
-			m, err := call(cmd.Context(), a, clients.DeleteGroup, &nodev1.DeleteGroupRequest{Topic: topic, Group: group})
+			m, err := call(cmd.Context(), a, clients.DeleteGroup,
+				&nodev1.DeleteGroupRequest{Topic: topic, Group: group})
 			if err != nil {
 				return err
 			}
 			if len(m.GetUnavailable()) > 0 {
-				return fmt.Errorf("%s was deleted on %s and may remain on others; repeat the command when they are available: %s",
+				return fmt.Errorf(
+					"%s was deleted on %s and may remain on others; repeat the command when they are available: %s",
 					group, plural(int(m.GetPartitions()), "partition"), strings.Join(m.GetUnavailable(), "; "))
 			}
 			return a.print(m, func(w io.Writer) {
@@ -166,7 +168,8 @@ unless they precede the new position. A group that does not exist is created at 
 	f.IntSliceVarP(&partitions, "partition", "p", nil, "only these partitions, such as 0,3")
 	f.BoolVar(&dryRun, "dry-run", false, "show how many records would be repeated or skipped")
 	// The flag is there: it can't fail.
-	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{"start", "end"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("to",
+		cobra.FixedCompletions([]string{"start", "end"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
@@ -241,7 +244,8 @@ func (a *app) resetGroup(ctx context.Context, req *nodev1.ResetGroupRequest) err
 		fmt.Fprintf(a.stderr, "%s %s a new group: it does not exist on the selected partitions\n", req.GetGroup(), is)
 	}
 	if handedOut > 0 {
-		fmt.Fprintf(a.stderr, "consumers hold %s that they %s no longer acknowledge\n", plural(int(handedOut), "record"), can)
+		fmt.Fprintf(a.stderr, "consumers hold %s that they %s no longer acknowledge\n",
+			plural(int(handedOut), "record"), can)
 	}
 	if left > 0 {
 		return cluster.Errorf(reason, "%s was not reset on %s: %s", req.GetGroup(), plural(left, "partition"), refused)

@@ -18,7 +18,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestReferenceFollowsTheProgram: docs/reference.md has all commands, calls and settings as they are. With -update it gets them.
+// TestReferenceFollowsTheProgram: docs/reference.md has all commands, calls and settings as they are. With -update it
+// gets them.
 func TestReferenceFollowsTheProgram(t *testing.T) {
 	const file = "../../docs/reference.md"
 	text, err := os.ReadFile(file)
@@ -104,7 +105,8 @@ func settingRows(t *testing.T) string {
 	}
 	var out strings.Builder
 	for _, x := range cluster.AllSettings {
-		fmt.Fprintf(&out, "| `%s` | %s | %s |\n", x.Name, settingText(m, fields.ByName(protoreflect.Name(x.Name))), x.Help)
+		fmt.Fprintf(&out, "| `%s` | %s | %s |\n",
+			x.Name, settingText(m, fields.ByName(protoreflect.Name(x.Name))), x.Help)
 	}
 	return out.String()
 }
@@ -120,7 +122,9 @@ func inReference(t *testing.T, metrics string) {
 	text, err := os.ReadFile("../../docs/reference.md")
 	must(t, err)
 	named := func(words ...string) bool {
-		return slices.ContainsFunc(words, func(w string) bool { return regexp.MustCompile("`" + w + "[`{]").Match(text) })
+		return slices.ContainsFunc(words, func(w string) bool {
+			return regexp.MustCompile("`" + w + "[`{]").Match(text)
+		})
 	}
 	for _, m := range family.FindAllStringSubmatch(metrics, -1) {
 		if _, both, _ := strings.Cut(m[1], "_"); !named(m[1], "…_"+both) {

@@ -20,7 +20,8 @@ func (a *app) membersCommand() *cobra.Command {
 		Short: "List the nodes with their partitions and disk use",
 		Long: `List the nodes with their partitions, disk use and drain blockers. With node IDs, list only those
 nodes and show the blockers of each partition.`,
-		Example: "  naradctl-plane cluster members\n  naradctl-plane cluster members -o wide\n  naradctl-plane cluster members node-3",
+		Example: "  naradctl-plane cluster members\n  naradctl-plane cluster members -o wide\n" +
+			"  naradctl-plane cluster members node-3",
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			m, err := a.members(cmd.Context())
 			if err == nil && len(ids) > 0 {
@@ -43,7 +44,9 @@ func selectMembers(m *planev1.ListMembersResponse, ids []string) error {
 			return cluster.NoNode(cluster.NodeID(id))
 		}
 	}
-	m.Members = slices.DeleteFunc(m.Members, func(e *planev1.Member) bool { return !slices.Contains(ids, e.GetNode().GetNodeId()) })
+	m.Members = slices.DeleteFunc(m.Members, func(e *planev1.Member) bool {
+		return !slices.Contains(ids, e.GetNode().GetNodeId())
+	})
 	return nil
 }
 
@@ -63,7 +66,8 @@ func (a *app) deadNodes(ctx context.Context) map[string]bool {
 
 func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool) {
 	row(w, append([]any{"NODE", "STATUS", "DRAINING", "OWNED", "IN", "OUT", "BYTES", "DISK FREE", "ZONE", "HEARTBEAT"},
-		a.more("ADDRESS", "INCARNATION", "INGRESS", "QUARANTINE", "UNOPENED", "VOTER", "JOINED", "STORE", "KEEPS")...)...)
+		a.more("ADDRESS", "INCARNATION", "INGRESS", "QUARANTINE", "UNOPENED", "VOTER", "JOINED", "STORE",
+			"KEEPS")...)...)
 	for _, e := range m.GetMembers() {
 		n := e.GetNode()
 		free := ""
@@ -77,8 +81,10 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 		row(w, append([]any{
 			n.GetNodeId(), enumWord(n.GetStatus(), "NODE_STATUS_"), yes(n.GetDraining()), e.GetOwned(), e.GetInbound(),
 			e.GetOutbound(), size(e.GetBytes()), free, n.GetZone(), heartbeat,
-		}, a.more(n.GetAddress(), n.GetIncarnation(), fmt.Sprintf("%d (%s)", e.GetIngressRecords(), size(e.GetIngressBytes())),
-			e.GetQuarantined(), e.GetUnopened(), n.GetVoter(), timestamp(n.GetJoinedAt()), n.GetStoreId(), keeps(n))...)...)
+		}, a.more(n.GetAddress(), n.GetIncarnation(),
+			fmt.Sprintf("%d (%s)", e.GetIngressRecords(), size(e.GetIngressBytes())),
+			e.GetQuarantined(), e.GetUnopened(), n.GetVoter(), timestamp(n.GetJoinedAt()), n.GetStoreId(),
+			keeps(n))...)...)
 	}
 	for _, e := range m.GetMembers() {
 		if n := e.GetNode(); len(n.GetLabels())+len(n.GetAgentLabels()) > 0 {
@@ -137,12 +143,14 @@ existed only on that disk is lost, including its ingress queue. Older copies on 
 This requires --accept-loss. It is refused for a live node, and while an in-flight move has a copy that
 could be promoted instead. If the disk is recovered later, start its agent and salvage its records with
 "cluster partition adopt". A database cannot be salvaged: restore its backup first with "store replace".`,
-		Example: "  naradctl-plane cluster members forget node-3 --dry-run\n  naradctl-plane cluster members forget node-3 --accept-loss",
+		Example: "  naradctl-plane cluster members forget node-3 --dry-run\n" +
+			"  naradctl-plane cluster members forget node-3 --accept-loss",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.ForgetMemberRequest{Id: args[0], AcceptLoss: accept, DryRun: dryRun}
-			return withBlockers(show(cmd.Context(), a, clients.ForgetMember, req, func(w io.Writer, m *planev1.ForgetMemberResponse) {
-				lostTable(w, args[0], m, dryRun)
-			}))
+			return withBlockers(show(cmd.Context(), a, clients.ForgetMember,
+				req, func(w io.Writer, m *planev1.ForgetMemberResponse) {
+					lostTable(w, args[0], m, dryRun)
+				}))
 		},
 	}
 	cmd.Flags().BoolVar(&accept, "accept-loss", false, "confirm that the node's partitions are lost")
@@ -154,7 +162,8 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 	if len(m.GetLost()) > 0 {
 		row(w, "LOST", "BYTES", "BEGINS ANEW ON", "SALVAGED FROM", "COPY IN")
 		for _, l := range m.GetLost() {
-			row(w, partitionName(l.GetPartition()), size(l.GetBytes()), l.GetNewOwner(), strings.Join(l.GetSalvagedFrom(), ", "), l.GetCopyIn())
+			row(w, partitionName(l.GetPartition()), size(l.GetBytes()), l.GetNewOwner(),
+				strings.Join(l.GetSalvagedFrom(), ", "), l.GetCopyIn())
 		}
 	}
 	defer copiesLines(w, m.GetLost())
@@ -162,11 +171,14 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 		for _, l := range m.GetLost() {
 			if l.GetStore() != "" {
 				name := partitionName(l.GetPartition())
-				fmt.Fprintf(w, "if you have a backup of %s, restore it first: naradctl-plane store replace %s --node NODE --dir DIRECTORY\n", name, name)
+				fmt.Fprintf(w,
+					"if you have a backup of %s, restore it first: naradctl-plane store replace %s --node NODE --dir "+
+						"DIRECTORY\n", name, name)
 			}
 		}
 		fmt.Fprintf(w, "if its disk is permanently lost: naradctl-plane cluster members forget %s --accept-loss\n", id)
-		fmt.Fprintf(w, "dry run: forgetting %s would lose %s; nothing was changed\n", id, plural(len(m.GetLost()), "partition"))
+		fmt.Fprintf(w, "dry run: forgetting %s would lose %s; nothing was changed\n",
+			id, plural(len(m.GetLost()), "partition"))
 		return
 	}
 	fmt.Fprintf(w, "%s is forgotten; %s recreated\n", id, plural(len(m.GetLost()), "partition"))
@@ -178,7 +190,8 @@ func copiesLines(w io.Writer, lost []*planev1.LostPartition) {
 	for _, l := range lost {
 		if topic := l.GetPartition().GetTopic(); l.GetCopyIn() != "" && !told[topic] {
 			told[topic] = true
-			fmt.Fprintf(w, "%s has the records of %s, except %d that were not replicated at the last report; after forgetting the node, restore them: naradctl-plane topic fill %s --from %s\n",
+			fmt.Fprintf(w, "%s has the records of %s, except %d that were not replicated at the last report; "+
+				"after forgetting the node, restore them: naradctl-plane topic fill %s --from %s\n",
 				l.GetCopyIn(), topic, l.GetCopyBehind(), topic, l.GetCopyIn())
 		}
 	}

@@ -84,7 +84,9 @@ For a store's partition, cancelling also interrupts a hung stop, check or start 
 start changed the files on the destination, --accept-loss returns to the source's original copy.`,
 		Example: "  naradctl-plane cluster move cancel orders/3",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
-			req := &planev1.CancelMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex(), MoveId: id, AcceptLoss: acceptLoss}
+			req := &planev1.CancelMoveRequest{
+				Topic: p.GetTopic(), Index: p.GetIndex(), MoveId: id, AcceptLoss: acceptLoss,
+			}
 			m, err := call(cmd.Context(), a, clients.CancelMove, req)
 			if err != nil {
 				return err
@@ -126,7 +128,9 @@ This also resumes a store's move that was halted after two failed attempts, or r
 the service did not start on the destination.`,
 		Example: "  naradctl-plane cluster move retry orders/3",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
-			return show(cmd.Context(), a, clients.RetryMove, &planev1.RetryMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex()}, func(w io.Writer, m *planev1.RetryMoveResponse) {
+			return show(cmd.Context(), a, clients.RetryMove, &planev1.RetryMoveRequest{
+				Topic: p.GetTopic(), Index: p.GetIndex(),
+			}, func(w io.Writer, m *planev1.RetryMoveResponse) {
 				v := m.GetMove()
 				if v.GetProgress() == nil {
 					fmt.Fprintf(w, "retrying %s; watch it: naradctl-plane cluster moves --watch\n", partitionName(p))
@@ -149,7 +153,8 @@ func onPartition(run func(*cobra.Command, *planev1.Partition) error) func(*cobra
 		i := strings.LastIndexByte(args[0], '/')
 		n, err := strconv.ParseUint(args[0][i+1:], 10, 32)
 		if i <= 0 || err != nil {
-			return withCode(codeUsage, fmt.Errorf("%q is not a partition: write TOPIC/INDEX, such as orders/3", args[0]))
+			return withCode(codeUsage, fmt.Errorf("%q is not a partition: write TOPIC/INDEX, such as orders/3",
+				args[0]))
 		}
 		return run(cmd, &planev1.Partition{Topic: args[0][:i], Index: uint32(n)})
 	}
@@ -157,7 +162,9 @@ func onPartition(run func(*cobra.Command, *planev1.Partition) error) func(*cobra
 
 // readMove reads a partition and one move of it.
 func (a *app) readMove(ctx context.Context, p *planev1.Partition, move uint64) (*planev1.GetAssignmentResponse, error) {
-	return call(ctx, a, clients.GetAssignment, &planev1.GetAssignmentRequest{TopicId: p.GetTopicId(), Index: p.GetIndex(), MoveId: move})
+	return call(ctx, a, clients.GetAssignment, &planev1.GetAssignmentRequest{
+		TopicId: p.GetTopicId(), Index: p.GetIndex(), MoveId: move,
+	})
 }
 
 type promotion struct {
@@ -180,7 +187,8 @@ be dead, and must have responded at least once during this move.
 
 An incomplete copy requires --accept-loss; the output names the offsets that may be missing. If the
 source's disk returns, the missing records are appended to the topic.`,
-		Example: "  naradctl-plane cluster move force-promote orders/3\n  naradctl-plane cluster move force-promote orders/3 --accept-loss",
+		Example: "  naradctl-plane cluster move force-promote orders/3\n" +
+			"  naradctl-plane cluster move force-promote orders/3 --accept-loss",
 		RunE: onPartition(func(cmd *cobra.Command, which *planev1.Partition) error {
 			p.partition, p.name = which, partitionName(which)
 			return p.run(cmd.Context())
@@ -196,7 +204,9 @@ func (p *promotion) run(ctx context.Context) error {
 		ctx, cancel = context.WithTimeout(ctx, promoteWait)
 		defer cancel()
 	}
-	asked, err := call(ctx, p.app, clients.ForcePromoteMove, &planev1.ForcePromoteMoveRequest{Topic: p.partition.GetTopic(), Index: p.partition.GetIndex(), AcceptLoss: p.acceptLoss})
+	asked, err := call(ctx, p.app, clients.ForcePromoteMove, &planev1.ForcePromoteMoveRequest{
+		Topic: p.partition.GetTopic(), Index: p.partition.GetIndex(), AcceptLoss: p.acceptLoss,
+	})
 	if err != nil {
 		return err
 	}
@@ -219,15 +229,20 @@ func (p *promotion) run(ctx context.Context) error {
 			switch why := last.GetLastError(); cluster.Gate(last.GetGate()) {
 			case cluster.GateCompleteness:
 				if !p.acceptLoss {
-					return true, withCode(codeRefused, fmt.Errorf("%s is not promoted: %s (override: --accept-loss)", p.name, why))
+					return true, withCode(codeRefused, fmt.Errorf("%s is not promoted: %s (override: --accept-loss)",
+						p.name, why))
 				}
 			case cluster.GateReached, cluster.GateIncarnation:
-				return true, withCode(codeRefused, fmt.Errorf("%s cannot be promoted: %s: the copy may come from an earlier incarnation; restart %s, or forget it", p.name, why, as.GetOwner()))
+				return true, withCode(codeRefused,
+					fmt.Errorf("%s cannot be promoted: %s: the copy may come from an earlier incarnation; restart %s, "+
+						"or forget it", p.name, why, as.GetOwner()))
 			}
 		}
 		return false, err
 	}, func(context.Context) error {
-		return withCode(codeTimeout, fmt.Errorf("%s is not promoted yet (%s); see: naradctl-plane cluster moves -o wide", p.name, orDash(last.GetLastError())))
+		return withCode(codeTimeout,
+			fmt.Errorf("%s is not promoted yet (%s); see: naradctl-plane cluster moves -o wide",
+				p.name, orDash(last.GetLastError())))
 	})
 }
 

@@ -17,7 +17,9 @@ import (
 // dryRunMove prints the result of a move's preflight checks. It uses a read-only call, so that an older controller,
 // which ignores the new fields, cannot start the move.
 func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string) error {
-	res, err := call(ctx, a, clients.PlanMoves, &planev1.PlanMovesRequest{Topic: p.GetTopic(), Index: p.GetIndex(), To: to})
+	res, err := call(ctx, a, clients.PlanMoves, &planev1.PlanMovesRequest{
+		Topic: p.GetTopic(), Index: p.GetIndex(), To: to,
+	})
 	if err != nil {
 		return err
 	}
@@ -163,7 +165,8 @@ func (w *moveWaiter) poll(ctx context.Context) (done bool, err error) {
 
 func (w *moveWaiter) running(p *planev1.MoveProgress) (done bool, err error) {
 	if p.GetPhase() == planev1.MovePhase_MOVE_PHASE_BLOCKED {
-		if w.earlier.GetPhase() == p.GetPhase() && w.earlier.GetAttempt() == p.GetAttempt() && time.Now().Before(w.recheckBy) {
+		if w.earlier.GetPhase() == p.GetPhase() && w.earlier.GetAttempt() == p.GetAttempt() &&
+			time.Now().Before(w.recheckBy) {
 			const text = "waiting for the destination to check the blocker again"
 			w.progress.step(0, text, text)
 			return false, nil

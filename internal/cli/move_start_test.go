@@ -32,7 +32,8 @@ func TestMoveWaitJoinsAnActiveMove(t *testing.T) {
 		a := serveAnswers(t)
 		a.says(blocked(1, "fixed since"), blocked(1, "fixed since"), tc.list)
 		a.says(current, tc.state)
-		run(t, "", "cluster", "move", "start", "db/0", "--to", "b", "--wait", "--addr", a.address).is(t, tc.code, tc.want)
+		run(t, "", "cluster", "move", "start", "db/0", "--to", "b", "--wait", "--addr", a.address).is(t,
+			tc.code, tc.want)
 		for _, req := range a.requests() {
 			if _, ok := req.(*planev1.StartMoveRequest); ok {
 				t.Error("a second move was requested")

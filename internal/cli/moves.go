@@ -36,7 +36,8 @@ shows the basis of the estimate.
 freeze (only the tail, not the whole partition). The newest 10000 are kept.
 FREEZE ends at the flip. DOWNTIME is the pause that clients saw, from the start of the final freeze
 until the destination served the partition. A dash means unknown.`,
-		Example: "  naradctl-plane cluster moves\n  naradctl-plane cluster moves --watch\n  naradctl-plane cluster moves --history -o wide",
+		Example: "  naradctl-plane cluster moves\n  naradctl-plane cluster moves --watch\n" +
+			"  naradctl-plane cluster moves --history -o wide",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {
 				return a.watchMoves(cmd.Context(), history)
@@ -59,7 +60,8 @@ func (a *app) moves(ctx context.Context, history bool, limit uint32) (*planev1.L
 }
 
 func (a *app) moveHead() []any {
-	return append([]any{"PARTITION", "FROM", "TO", "PHASE", "DONE", "RATE", "LAG", "ETA", "FROZEN", "ATTEMPT", "REASON"},
+	return append([]any{"PARTITION", "FROM", "TO", "PHASE", "DONE", "RATE", "LAG", "ETA", "FROZEN",
+		"ATTEMPT", "REASON"},
 		a.more("MOVE", "HANDOFF", "PASSES", "STARTED", "LAST ERROR")...)
 }
 
@@ -107,7 +109,8 @@ func (a *app) moveCells(v *planev1.Move) []any {
 	if expected := p.GetFreezeForecast(); expected != nil {
 		frozen = "~" + duration(expected)
 	}
-	return append([]any{partitionName(as.GetPartition()), as.GetOwner(), as.GetTarget(), phase, done, rate, lag, duration(v.GetEta()), frozen, attempt, reason},
+	return append([]any{partitionName(as.GetPartition()), as.GetOwner(), as.GetTarget(), phase, done, rate, lag,
+		duration(v.GetEta()), frozen, attempt, reason},
 		a.more(as.GetMoveId(), as.GetHandoff(), p.GetPasses(), timestamp(as.GetMoveStartedAt()), p.GetLastError())...)
 }
 
@@ -124,7 +127,8 @@ func (a *app) historyTable(w io.Writer, list []*planev1.MoveRecord) {
 			timestamp(r.GetEndedAt()), partitionName(r.GetPartition()), r.GetSource(), r.GetDestination(),
 			enumWord(r.GetKind(), "OUTCOME_KIND_"), bytes, duration(s.GetDuration()), duration(s.GetFreeze()),
 			attempts, r.GetReason(),
-		}, a.more(r.GetMoveId(), s.GetPasses(), yes(s.GetConverged()), size(s.GetFrozenReadBytes()), timestamp(r.GetStartedAt()))...)
+		}, a.more(r.GetMoveId(), s.GetPasses(), yes(s.GetConverged()), size(s.GetFrozenReadBytes()),
+			timestamp(r.GetStartedAt()))...)
 		row(w, append(cells, duration(s.GetDowntime()))...)
 	}
 }
@@ -209,7 +213,8 @@ func (w *movesWatch) changed(m *planev1.ListMovesResponse) {
 		ended[r.GetMoveId()] = true
 		if w.begun && !w.ended[r.GetMoveId()] {
 			s := r.GetStats()
-			watchRow(w.stdout, timestamp(r.GetEndedAt()), partitionName(r.GetPartition()), r.GetSource(), r.GetDestination(),
+			watchRow(w.stdout, timestamp(r.GetEndedAt()), partitionName(r.GetPartition()), r.GetSource(),
+				r.GetDestination(),
 				enumWord(r.GetKind(), "OUTCOME_KIND_"), size(s.GetBytes()), fmt.Sprintf("in %s, frozen for %s%s, %s",
 					orDash(duration(s.GetDuration())), orDash(duration(s.GetFreeze())), downtimeNote(s), r.GetReason()))
 		}

@@ -45,7 +45,9 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 				return withBlockers(err)
 			}
 			if lacks && !m.GetOwner() {
-				fmt.Fprintf(a.stderr, "%s has no quarantined copy of %s, so there may be nothing to salvage (see: naradctl-plane cluster partition copies)\n", from, partitionName(p))
+				fmt.Fprintf(a.stderr,
+					"%s has no quarantined copy of %s, so there may be nothing to salvage (see: "+
+						"naradctl-plane cluster partition copies)\n", from, partitionName(p))
 			}
 			if wait && !m.GetOwner() {
 				if err := a.waitReclaimed(cmd.Context(), m.GetPartition(), m.GetMoveId()); err != nil {
@@ -60,22 +62,25 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 					fmt.Fprintf(w, "%s salvaged its copy of %s into the topic, and deleted the copy\n",
 						from, partitionName(p))
 				default:
-					fmt.Fprintf(w, "%s is salvaging its copy of %s (move %d), and then deletes it\n", from, partitionName(p), m.GetMoveId())
+					fmt.Fprintf(w, "%s is salvaging its copy of %s (move %d), and then deletes it\n",
+						from, partitionName(p), m.GetMoveId())
 				}
 			})
 		}),
 	}
 	cmd.Flags().StringVar(&from, "from", "", "node that holds the copy")
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the records are salvaged and the copy is deleted, after reclaim_after")
+	cmd.Flags().BoolVar(&wait, "wait", false,
+		"wait until the records are salvaged and the copy is deleted, after reclaim_after")
 	return cmd
 }
 
 // lacksCopy says that a node has answered which copies lie aside there, and that none is of a partition.
 func (a *app) lacksCopy(ctx context.Context, node string, p *planev1.Partition) bool {
 	m, err := call(ctx, a, clients.ListCopies, &planev1.ListCopiesRequest{NodeId: node})
-	return err == nil && len(m.GetUnheard()) == 0 && !slices.ContainsFunc(m.GetCopies(), func(c *planev1.SetAsideCopy) bool {
-		return c.GetPartition().GetTopic() == p.GetTopic() && c.GetPartition().GetIndex() == p.GetIndex()
-	})
+	return err == nil && len(m.GetUnheard()) == 0 &&
+		!slices.ContainsFunc(m.GetCopies(), func(c *planev1.SetAsideCopy) bool {
+			return c.GetPartition().GetTopic() == p.GetTopic() && c.GetPartition().GetIndex() == p.GetIndex()
+		})
 }
 
 // waitReclaimed returns when a move's source has nothing left of it.
@@ -130,7 +135,8 @@ func copiesTable(w io.Writer, m *planev1.ListCopiesResponse) {
 		if c.GetSince() != nil {
 			age = duration(durationpb.New(time.Since(c.GetSince().AsTime())))
 		}
-		row(w, partitionName(c.GetPartition()), c.GetNodeId(), c.GetIdentity(), size(c.GetBytes()), age, yes(c.GetKept()), c.GetReason(), c.GetDirectory())
+		row(w, partitionName(c.GetPartition()), c.GetNodeId(), c.GetIdentity(), size(c.GetBytes()), age,
+			yes(c.GetKept()), c.GetReason(), c.GetDirectory())
 	}
 	if len(m.GetCopies()) == 0 {
 		fmt.Fprintln(w, "no quarantined copies")
@@ -155,20 +161,26 @@ not serving the partition, because the copy may be the last usable one.`,
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			req.Topic, req.Index = p.GetTopic(), p.GetIndex()
 			if req.GetNodeId() == "" {
-				return withCode(codeUsage, errors.New("--from must name a node (see: naradctl-plane cluster partition copies)"))
+				return withCode(codeUsage,
+					errors.New("--from must name a node (see: naradctl-plane cluster partition copies)"))
 			}
 			if !yes {
-				question := fmt.Sprintf("Delete the copy of %s on %s? Data that exists only there is lost.", partitionName(p), req.GetNodeId())
+				question := fmt.Sprintf("Delete the copy of %s on %s? Data that exists only there is lost.",
+					partitionName(p), req.GetNodeId())
 				if !interactive(cmd.InOrStdin(), a.stderr) {
-					return withCode(codeRefused, fmt.Errorf("the copy of %s on %s would be permanently deleted (override: --yes)", partitionName(p), req.GetNodeId()))
+					return withCode(codeRefused,
+						fmt.Errorf("the copy of %s on %s would be permanently deleted (override: --yes)",
+							partitionName(p), req.GetNodeId()))
 				}
 				if err := confirm(cmd.InOrStdin(), a.stderr, question); err != nil {
 					return err
 				}
 			}
-			return withBlockers(show(cmd.Context(), a, clients.RemoveCopy, req, func(w io.Writer, m *planev1.RemoveCopyResponse) {
-				fmt.Fprintf(w, "the copy of %s on %s is removed: %s in %s\n", partitionName(p), req.GetNodeId(), size(m.GetCopy().GetBytes()), m.GetCopy().GetDirectory())
-			}))
+			return withBlockers(show(cmd.Context(), a, clients.RemoveCopy,
+				req, func(w io.Writer, m *planev1.RemoveCopyResponse) {
+					fmt.Fprintf(w, "the copy of %s on %s is removed: %s in %s\n",
+						partitionName(p), req.GetNodeId(), size(m.GetCopy().GetBytes()), m.GetCopy().GetDirectory())
+				}))
 		}),
 	}
 	cmd.Flags().StringVar(&req.NodeId, "from", "", "node that holds the copy")

@@ -107,7 +107,8 @@ func (a *app) setPinned(pinned bool) func(*cobra.Command, []string) error {
 				fmt.Fprintf(w, "%s is pinned to %s\n", name, as.GetOwner())
 			default:
 				fmt.Fprintf(w, "%s is pinned, but its move to %s continues "+
-					"(to keep it on %s: naradctl-plane cluster move cancel %s)\n", name, as.GetTarget(), as.GetOwner(), name)
+					"(to keep it on %s: naradctl-plane cluster move cancel %s)\n", name, as.GetTarget(),
+					as.GetOwner(), name)
 			}
 		})
 	})

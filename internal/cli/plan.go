@@ -43,7 +43,9 @@ func (a *app) planCommand() *cobra.Command {
 				return withCode(codeUsage, err)
 			}
 			req.AddLabels = labels.Map()
-			return show(cmd.Context(), a, clients.PlanMoves, req, func(w io.Writer, m *planev1.PlanMovesResponse) { a.planTable(w, m, explain) })
+			return show(cmd.Context(), a, clients.PlanMoves, req, func(w io.Writer, m *planev1.PlanMovesResponse) {
+				a.planTable(w, m, explain)
+			})
 		},
 	}
 	f := cmd.Flags()
@@ -72,8 +74,8 @@ func (a *app) planTable(w io.Writer, m *planev1.PlanMovesResponse, explain bool)
 			now++
 		}
 	}
-	fmt.Fprintf(w, "%s, %s: %d starting now, %d waiting, %d blocked\n", plural(len(m.GetMoves()), "move"), size(m.GetBytes()), now,
-		len(m.GetMoves())-now, len(m.GetBlocked()))
+	fmt.Fprintf(w, "%s, %s: %d starting now, %d waiting, %d blocked\n",
+		plural(len(m.GetMoves()), "move"), size(m.GetBytes()), now, len(m.GetMoves())-now, len(m.GetBlocked()))
 	fmt.Fprintln(w, estimateLine(m.GetEstimate()))
 	for _, n := range m.GetNotes() {
 		fmt.Fprintln(w, "note: "+n)
@@ -126,8 +128,10 @@ func nodesTable(w io.Writer, nodes []*planev1.NodeForesight) {
 			state = "draining"
 		}
 		row(w, n.GetNodeId(), state, fmt.Sprintf("%d → %d", n.GetOwnedBefore(), n.GetOwnedAfter()),
-			fmt.Sprintf("%s → %s", size(n.GetBytesBefore()), size(n.GetBytesAfter())), n.GetMovesIn()+n.GetInbound(), n.GetMovesOut()+n.GetOutbound(),
-			diskUsed(n.GetDiskUsedBeforeBytes(), n.GetDiskTotalBytes()), diskUsed(n.GetDiskUsedAfterBytes(), n.GetDiskTotalBytes()))
+			fmt.Sprintf("%s → %s", size(n.GetBytesBefore()), size(n.GetBytesAfter())), n.GetMovesIn()+n.GetInbound(),
+			n.GetMovesOut()+n.GetOutbound(),
+			diskUsed(n.GetDiskUsedBeforeBytes(), n.GetDiskTotalBytes()), diskUsed(n.GetDiskUsedAfterBytes(),
+				n.GetDiskTotalBytes()))
 	}
 }
 
@@ -174,7 +178,8 @@ func (a *app) whyNotCommand() *cobra.Command {
 		Long:    whyNotLong,
 		Example: "  naradctl-plane cluster plan why-not orders/3",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
-			return show(cmd.Context(), a, clients.ExplainPartition, &planev1.ExplainPartitionRequest{Topic: p.GetTopic(), Index: p.GetIndex()}, whyNotTable)
+			return show(cmd.Context(), a, clients.ExplainPartition,
+				&planev1.ExplainPartitionRequest{Topic: p.GetTopic(), Index: p.GetIndex()}, whyNotTable)
 		}),
 	}
 }

@@ -56,7 +56,10 @@ func (a *app) print(m proto.Message, table func(w io.Writer)) error {
 }
 
 // show calls the controllers and prints their answer: see print.
-func show[Q, R any](ctx context.Context, a *app, method func(clients, context.Context, *Q) (*R, error), req *Q, table func(io.Writer, *R)) error {
+func show[Q, R any](
+	ctx context.Context, a *app, method func(clients, context.Context, *Q) (*R, error), req *Q,
+	table func(io.Writer, *R),
+) error {
 	m, err := call(ctx, a, method, req)
 	if err != nil {
 		return err
@@ -234,8 +237,8 @@ func (o obstacles) String() string {
 	return strings.Join(out, "; ")
 }
 
-// A terminal that is narrower than a table breaks its lines, and nobody can read them. So long cells are cut, and then the last columns
-// are left out, which matter least. "-o wide" and everything that is no terminal has all.
+// A terminal that is narrower than a table breaks its lines, and nobody can read them. So long cells are cut, and then
+// the last columns are left out, which matter least. "-o wide" and everything that is no terminal has all.
 
 // narrowest is what a long cell is cut to at most, and gap what stands between two columns.
 const (

@@ -67,7 +67,8 @@ and an optional "key". A string is sent as its text, and any other type as JSON.
 	f := cmd.Flags()
 	f.StringVarP(&p.key, "key", "k", "", "key of all records")
 	f.StringVar(&p.separator, "key-separator", "", "separator between key and value on each line, such as : or \\t")
-	f.StringVar(&p.format, "format", "text", "input format: text (one value per line) or json (objects with key and value)")
+	f.StringVar(&p.format, "format", "text",
+		"input format: text (one value per line) or json (objects with key and value)")
 	f.BoolVar(&p.raw, "raw", false, "send lines byte for byte, keeping carriage returns, byte-order mark and encoding")
 	a.agentFlag(cmd)
 	return cmd
@@ -81,7 +82,8 @@ func (p *produce) understand(cmd *cobra.Command, values []string) (err error) {
 	case p.format != "text" && !p.json:
 		return fmt.Errorf("--format %q: must be text or json", p.format)
 	case len(values) > 0 && (given("key-separator") || p.json || p.raw):
-		return errors.New("--key-separator, --format and --raw apply to standard input and cannot be combined with value arguments")
+		return errors.New(
+			"--key-separator, --format and --raw apply to standard input and cannot be combined with value arguments")
 	case p.json && (given("key") || given("key-separator") || p.raw):
 		return errors.New("--format json cannot be combined with --key, --key-separator or --raw")
 	case given("key") && given("key-separator"):
@@ -102,7 +104,8 @@ func (p *produce) run(ctx context.Context, values []string, in io.Reader) error 
 	total := &nodev1.ProduceResponse{}
 	b := &batcher{send: func(batch []*nodev1.ProduceRecord) error {
 		// What was read is sent even when Ctrl-C came in between.
-		m, err := call(context.WithoutCancel(ctx), p.app, clients.Produce, &nodev1.ProduceRequest{Topic: p.topic, Records: batch})
+		m, err := call(context.WithoutCancel(ctx), p.app, clients.Produce,
+			&nodev1.ProduceRequest{Topic: p.topic, Records: batch})
 		total.Accepted += m.GetAccepted()
 		return err
 	}}
@@ -132,7 +135,9 @@ func (p *produce) read(in io.Reader, fn func(*nodev1.ProduceRecord) error) error
 	if !p.raw {
 		var mark string
 		if in, mark = asMarked(in); mark != "" {
-			fmt.Fprintf(p.stderr, "standard input begins with a byte-order mark: it is read as %s, and sent as UTF-8 without the mark (--raw sends the bytes as they are)\n", mark)
+			fmt.Fprintf(p.stderr,
+				"standard input begins with a byte-order mark: it is read as %s, "+
+					"and sent as UTF-8 without the mark (--raw sends the bytes as they are)\n", mark)
 		}
 	}
 	if p.json {
@@ -142,7 +147,9 @@ func (p *produce) read(in io.Reader, fn func(*nodev1.ProduceRecord) error) error
 	return eachLine(in, p.longest(), p.raw, func(number int, line []byte) error {
 		if !noted && (!utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0) {
 			noted = true
-			fmt.Fprintf(p.stderr, "line %d is not UTF-8 text and is sent unchanged (convert it with iconv, or use --raw to hide this note)\n", number)
+			fmt.Fprintf(p.stderr,
+				"line %d is not UTF-8 text and is sent unchanged (convert it with iconv, "+
+					"or use --raw to hide this note)\n", number)
 		}
 		r, err := p.record(line)
 		if err != nil {
@@ -213,8 +220,9 @@ type batcher struct {
 func (b *batcher) add(r *nodev1.ProduceRecord) error {
 	size := len(r.GetKey()) + len(r.GetValue())
 	if size > cluster.MaxRecordBytes || len(r.GetKey()) > cluster.MaxKeyBytes {
-		return withCode(codeUsage, fmt.Errorf("record %d has %d bytes, %d of them its key; at most %d and %d are allowed",
-			b.count+1, size, len(r.GetKey()), cluster.MaxRecordBytes, cluster.MaxKeyBytes))
+		return withCode(codeUsage,
+			fmt.Errorf("record %d has %d bytes, %d of them its key; at most %d and %d are allowed",
+				b.count+1, size, len(r.GetKey()), cluster.MaxRecordBytes, cluster.MaxKeyBytes))
 	}
 	if len(b.batch) == batchRecords || (len(b.batch) > 0 && b.bytes+size > batchBytes) {
 		if err := b.flush(); err != nil {

@@ -27,53 +27,56 @@ To restrict balancing without stopping drains, set a window or turn balancing of
 			Use: use, Short: short, Example: "  naradctl-plane cluster rebalance " + use,
 			RunE: func(cmd *cobra.Command, _ []string) error {
 				req := &planev1.UpdateSettingsRequest{Settings: &planev1.Settings{RebalancePaused: &paused}}
-				return show(cmd.Context(), a, clients.UpdateSettings, req, func(w io.Writer, m *planev1.UpdateSettingsResponse) {
-					was := m.GetPrevious().GetRebalancePaused()
-					switch {
-					case was == paused && paused:
-						fmt.Fprintln(w, "rebalancing was already paused")
-					case was == paused:
-						fmt.Fprintln(w, "rebalancing was not paused")
-					case paused:
-						fmt.Fprintln(w, "rebalancing is paused; moves in flight continue")
-					default:
-						fmt.Fprintln(w, "rebalancing resumed")
-					}
-				})
+				return show(cmd.Context(), a, clients.UpdateSettings,
+					req, func(w io.Writer, m *planev1.UpdateSettingsResponse) {
+						was := m.GetPrevious().GetRebalancePaused()
+						switch {
+						case was == paused && paused:
+							fmt.Fprintln(w, "rebalancing was already paused")
+						case was == paused:
+							fmt.Fprintln(w, "rebalancing was not paused")
+						case paused:
+							fmt.Fprintln(w, "rebalancing is paused; moves in flight continue")
+						default:
+							fmt.Fprintln(w, "rebalancing resumed")
+						}
+					})
 			},
 		}
 	}
-	cmd.AddCommand(set("pause", "Stop starting automatic moves", true), set("resume", "Resume automatic moves", false), &cobra.Command{
-		Use: "status", Short: "Show the rebalancing state and move counts", Example: "  naradctl-plane cluster rebalance status",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			s, err := call(cmd.Context(), a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
-			if err != nil {
-				return err
-			}
-			if s.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER {
-				return withCode(codeNoLeader, errors.New("the controllers have no leader"))
-			}
-			m, err := call(cmd.Context(), a, clients.GetSettings, &planev1.GetSettingsRequest{})
-			if err != nil {
-				return err
-			}
-			return a.print(s, func(w io.Writer) {
-				state := "on"
-				if m.GetSettings().GetRebalancePaused() {
-					state = "paused"
+	cmd.AddCommand(set("pause", "Stop starting automatic moves", true), set("resume", "Resume automatic moves", false),
+		&cobra.Command{
+			Use: "status", Short: "Show the rebalancing state and move counts",
+			Example: "  naradctl-plane cluster rebalance status", RunE: func(cmd *cobra.Command, _ []string) error {
+				s, err := call(cmd.Context(), a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
+				if err != nil {
+					return err
 				}
-				row(w, "rebalancing", state)
-				if window := m.GetSettings().GetRebalanceWindow(); window != "" {
-					row(w, "window", window)
+				if s.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER {
+					return withCode(codeNoLeader, errors.New("the controllers have no leader"))
 				}
-				row(w, "in flight", fmt.Sprintf("%d (at most %d)", s.GetMovesInFlight(), m.GetSettings().GetMaxInFlightMoves()))
-				row(w, "waiting", s.GetMovesWaiting())
-				if deferred := s.GetMovesDeferred(); deferred > 0 {
-					row(w, "deferred", fmt.Sprintf("%d (until the window opens)", deferred))
+				m, err := call(cmd.Context(), a, clients.GetSettings, &planev1.GetSettingsRequest{})
+				if err != nil {
+					return err
 				}
-				row(w, "blocked", s.GetMovesBlocked())
-			})
-		},
-	})
+				return a.print(s, func(w io.Writer) {
+					state := "on"
+					if m.GetSettings().GetRebalancePaused() {
+						state = "paused"
+					}
+					row(w, "rebalancing", state)
+					if window := m.GetSettings().GetRebalanceWindow(); window != "" {
+						row(w, "window", window)
+					}
+					row(w, "in flight", fmt.Sprintf("%d (at most %d)",
+						s.GetMovesInFlight(), m.GetSettings().GetMaxInFlightMoves()))
+					row(w, "waiting", s.GetMovesWaiting())
+					if deferred := s.GetMovesDeferred(); deferred > 0 {
+						row(w, "deferred", fmt.Sprintf("%d (until the window opens)", deferred))
+					}
+					row(w, "blocked", s.GetMovesBlocked())
+				})
+			},
+		})
 	return cmd
 }

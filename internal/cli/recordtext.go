@@ -34,7 +34,8 @@ var marks = []struct {
 	{"\xfe\xff", "UTF-16", unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)},
 }
 
-// asMarked returns in as UTF-8 and without the byte-order mark that it begins with, and what that says; empty without one.
+// asMarked returns in as UTF-8 and without the byte-order mark that it begins with, and what that says; empty without
+// one.
 func asMarked(in io.Reader) (io.Reader, string) {
 	r := bufio.NewReader(in)
 	for n := 1; ; n++ {
@@ -56,8 +57,8 @@ func asMarked(in io.Reader) (io.Reader, string) {
 	}
 }
 
-// eachLine calls fn with each line of in, of up to longest bytes, and its number. The end of a line is a line feed and, unless raw, a carriage
-// return before it.
+// eachLine calls fn with each line of in, of up to longest bytes, and its number. The end of a line is a line feed and,
+// unless raw, a carriage return before it.
 func eachLine(in io.Reader, longest int, raw bool, fn func(number int, line []byte) error) error {
 	s := bufio.NewScanner(in)
 	s.Buffer(make([]byte, 64<<10), longest+2) // with the end of the line
@@ -81,7 +82,9 @@ func eachLine(in io.Reader, longest int, raw bool, fn func(number int, line []by
 	}
 	switch err := s.Err(); {
 	case errors.Is(err, bufio.ErrTooLong):
-		return withCode(codeUsage, fmt.Errorf("line %d of standard input is longer than %d bytes, the maximum record size", lines+1, cluster.MaxRecordBytes))
+		return withCode(codeUsage,
+			fmt.Errorf("line %d of standard input is longer than %d bytes, the maximum record size",
+				lines+1, cluster.MaxRecordBytes))
 	case err != nil:
 		return fmt.Errorf("read standard input: %w", err)
 	}
@@ -117,8 +120,8 @@ func (f lineFormat) record(line []byte) (*nodev1.ProduceRecord, error) {
 	return &nodev1.ProduceRecord{Key: []byte(f.key), Value: bytes.Clone(line)}, nil
 }
 
-// jsonRecord is a record as a line of JSON, for both directions. Bytes that are no text are in base64. Where and when it was is of no account to
-// produce.
+// jsonRecord is a record as a line of JSON, for both directions. Bytes that are no text are in base64. Where and when
+// it was is of no account to produce.
 type jsonRecord struct {
 	Partition     uint32          `json:"partition"`
 	Offset        uint64          `json:"offset"`
@@ -181,7 +184,9 @@ func textOf(v json.RawMessage) []byte {
 }
 
 func jsonOfRecord(r *nodev1.ConsumedRecord) ([]byte, error) {
-	out := jsonRecord{Partition: r.GetPartition(), Offset: r.GetOffset(), Time: r.GetTime().AsTime().Format(time.RFC3339Nano)}
+	out := jsonRecord{
+		Partition: r.GetPartition(), Offset: r.GetOffset(), Time: r.GetTime().AsTime().Format(time.RFC3339Nano),
+	}
 	out.DeliveryCount = r.GetDeliveryCount()
 	var err error
 	field := func(b []byte, text *json.RawMessage, base64 *[]byte) {

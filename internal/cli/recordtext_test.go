@@ -31,15 +31,19 @@ func TestProduceReadsLines(t *testing.T) {
 	}{
 		"Windows line ends and an empty line": {"a\r\n\r\nb", "", []string{"=a", "=", "=b"}, ""},
 		"UTF-8 with a mark":                   {"\ufeffä\r\nb\n", "", []string{"=ä", "=b"}, "read as UTF-8"},
-		"UTF-16 from Windows":                 {utf16("\ufeffä\r\nb€\r\n", 1, 0), "", []string{"=ä", "=b€"}, "read as UTF-16"},
-		"UTF-16, the other order":             {utf16("\ufeffä\n", 0, 1), "", []string{"=ä"}, "read as UTF-16"},
-		"a mark and no more":                  {"\ufeff", "", nil, "read as UTF-8"},
-		"the beginning of a mark":             {"\xef", "", []string{"=\xef"}, "line 1 is not UTF-8 text"},
-		"UTF-16 without a mark":               {utf16("a\n", 1, 0), "", []string{"=a\x00", "=\x00"}, "line 1 is not UTF-8 text"},
-		"raw":                                 {"\ufeffa\r\n\xff\x00\nb", "--raw", []string{"=\ufeffa\r", "=\xff\x00", "=b"}, ""},
-		"keys":                                {"k:a:b\r\n\r\n:c\n", "--key-separator=:", []string{"k=a:b", "=c"}, ""},
-		"keys before a tab":                   {"k\ta\n", `--key-separator=\t`, []string{"k=a"}, ""},
-		"pretty-printed JSON": {"{\r\n  \"key\": \"}\\\"{\",\r\n  \"value\": {\r\n    \"b\": [1, 2]\r\n  }\r\n}\r\n{\n\"value\": \"x y\"}",
+		"UTF-16 from Windows": {utf16("\ufeffä\r\nb€\r\n", 1, 0), "", []string{"=ä", "=b€"},
+			"read as UTF-16"},
+		"UTF-16, the other order": {utf16("\ufeffä\n", 0, 1), "", []string{"=ä"}, "read as UTF-16"},
+		"a mark and no more":      {"\ufeff", "", nil, "read as UTF-8"},
+		"the beginning of a mark": {"\xef", "", []string{"=\xef"}, "line 1 is not UTF-8 text"},
+		"UTF-16 without a mark": {utf16("a\n", 1, 0), "", []string{"=a\x00", "=\x00"},
+			"line 1 is not UTF-8 text"},
+		"raw": {"\ufeffa\r\n\xff\x00\nb",
+			"--raw", []string{"=\ufeffa\r", "=\xff\x00", "=b"}, ""},
+		"keys":              {"k:a:b\r\n\r\n:c\n", "--key-separator=:", []string{"k=a:b", "=c"}, ""},
+		"keys before a tab": {"k\ta\n", `--key-separator=\t`, []string{"k=a"}, ""},
+		"pretty-printed JSON": {"{\r\n  \"key\": \"}\\\"{\",\r\n  \"value\": {\r\n    \"b\": [1, 2]\r\n  }\r\n}\r\n" +
+			"{\n\"value\": \"x y\"}",
 			"--format=json", []string{`}"{={"b":[1,2]}`, "=x y"}, ""},
 		"JSON": {"\ufeff" + `{"key":"k","value":"ä\n"}` + "\r\n\n" + `{"key":7,"value":{"b": 1}}` + "\n" + `{"value":null}` + "\n" + `{"keyBase64":"/w==","valueBase64":"AA=="}`,
 			"--format=json", []string{"k=ä\n", `7={"b": 1}`, "=", "\xff=\x00"}, "read as UTF-8"},
@@ -54,7 +58,8 @@ func TestProduceReadsLines(t *testing.T) {
 					sent = append(sent, fmt.Sprintf("%s=%s", r.GetKey(), r.GetValue()))
 				}
 			}
-			if got.code != codeDone || !slices.Equal(sent, c.want) || !strings.Contains(got.stderr, c.says) || (c.says == "") != (got.stderr == "") {
+			if got.code != codeDone || !slices.Equal(sent, c.want) || !strings.Contains(got.stderr, c.says) ||
+				(c.says == "") != (got.stderr == "") {
 				t.Errorf("sent %q, want %q and a note with %q\n%s", sent, c.want, c.says, got)
 			}
 		})
@@ -71,7 +76,8 @@ func TestProduceNamesTheLineThatIsNoRecord(t *testing.T) {
 	} {
 		a := serveAnswers(t)
 		got := run(t, in, "produce", "orders", strings.TrimSpace(flag), "--agent", a.address)
-		if got.code != codeUsage || !strings.Contains(got.stderr, "1 record accepted, then: line 2 of standard input ") {
+		if got.code != codeUsage ||
+			!strings.Contains(got.stderr, "1 record accepted, then: line 2 of standard input ") {
 			t.Errorf("%s: %s", flag, got)
 		}
 	}
@@ -85,7 +91,8 @@ func TestConsumeFormats(t *testing.T) {
 	a := serveAnswers(t)
 	a.consumed = func(int) []*nodev1.ConsumedRecord {
 		return []*nodev1.ConsumedRecord{
-			{Partition: 1, Offset: 2, Key: []byte("k"), Value: []byte("<ä>\n"), Time: timestamppb.New(time.Date(2026, 1, 31, 8, 0, 0, 5e8, time.UTC))},
+			{Partition: 1, Offset: 2, Key: []byte("k"), Value: []byte("<ä>\n"), Time: timestamppb.New(time.Date(2026, 1,
+				31, 8, 0, 0, 5e8, time.UTC))},
 			{Partition: 1, Offset: 3, Value: []byte("\xff")},
 		}
 	}

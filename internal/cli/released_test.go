@@ -27,11 +27,12 @@ const releasedSurface = "../../test/released/surface/names.txt"
 
 var release = flag.Bool("release", false, "write down what the present version offers, for a release only")
 
-// TestReleasedNamesRemain: no command, flag, exit code, key, variable, setting, route, reason or metric of the release is
-// gone or has another type. What is renamed keeps its old name as an alias.
+// TestReleasedNamesRemain: no command, flag, exit code, key, variable, setting, route, reason or metric of the release
+// is gone or has another type. What is renamed keeps its old name as an alias.
 func TestReleasedNamesRemain(t *testing.T) {
 	t.Setenv("NARADPLANE_ADDR", "")
-	present := slices.Concat(commandNames(), exitCodes(), keyNames(), variables(t), settingNamesAndTypes(), routes(), metricNames(t))
+	present := slices.Concat(commandNames(), exitCodes(), keyNames(), variables(t), settingNamesAndTypes(), routes(),
+		metricNames(t))
 	slices.Sort(present)
 	present = slices.Compact(present)
 	if *release {
@@ -78,7 +79,8 @@ func commandNames() []string {
 func exitCodes() []string {
 	out := []string{fmt.Sprintf("exit %d usage", codeUsage), fmt.Sprintf("exit %d timeout", codeTimeout)}
 	for _, r := range cluster.Reasons() {
-		out = append(out, fmt.Sprintf("exit %d %s", exitCode(refusal(r, "")), r), fmt.Sprintf("reason %s %d", r, planev1.ErrorReason_value["ERROR_REASON_"+r.String()]))
+		out = append(out, fmt.Sprintf("exit %d %s", exitCode(refusal(r, "")), r),
+			fmt.Sprintf("reason %s %d", r, planev1.ErrorReason_value["ERROR_REASON_"+r.String()]))
 	}
 	return out
 }
@@ -151,10 +153,15 @@ func metricNames(t *testing.T) []string {
 	d := start(t, "dev", "--data-dir", t.TempDir())
 	controller, agent := d.address(t, "ctl-1"), d.address(t, "node-1")
 	addr := "--addr=" + controller
-	eventually(t, "three nodes", func() bool { return strings.Count(run(t, "", "cluster", "members", addr).stdout, "alive") == 3 })
+	eventually(t, "three nodes", func() bool {
+		return strings.Count(run(t, "", "cluster", "members", addr).stdout, "alive") == 3
+	})
 	for _, path := range []string{"/healthz", "/readyz", "/openapi.yaml", "/metrics"} {
 		for _, a := range []string{controller, agent} {
-			eventually(t, "GET "+path+" of a daemon that is well", func() bool { code, _ := get(t, "http://"+a+path); return code == http.StatusOK })
+			eventually(t, "GET "+path+" of a daemon that is well", func() bool {
+				code, _ := get(t, "http://"+a+path)
+				return code == http.StatusOK
+			})
 		}
 	}
 	ok(t, "", "topic", "create", "orders", "--partitions", "1", addr)
@@ -164,7 +171,8 @@ func metricNames(t *testing.T) []string {
 		if strings.Contains(out, "node-1") {
 			to = "node-2"
 		}
-		return strings.Contains(out, "node-") && run(t, "", "cluster", "move", "start", "orders/0", "--to", to, addr).code == codeDone
+		return strings.Contains(out, "node-") && run(t, "", "cluster", "move", "start", "orders/0", "--to", to,
+			addr).code == codeDone
 	})
 	page := ""
 	eventually(t, "a move has ended", func() bool {

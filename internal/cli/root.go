@@ -105,8 +105,8 @@ func (a *app) root() *cobra.Command {
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.AddCommand(
 		a.controllerCommand(), a.agentCommand(), a.devCommand(), a.uiCommand(),
-		a.clusterCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.routesCommand(), a.storeCommand(),
-		a.tlsCommand(), a.contextCommand(),
+		a.clusterCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(),
+		a.routesCommand(), a.storeCommand(), a.tlsCommand(), a.contextCommand(),
 		a.configCommand(), a.versionCommand(), a.manCommand(),
 	)
 	acceptDays(root)
@@ -122,19 +122,23 @@ func (a *app) clientFlags(cmd *cobra.Command) {
 		addrs = strings.Split(env, ",")
 	}
 	f := cmd.PersistentFlags()
-	f.StringSliceVar(&a.addrs, "addr", addrs, "host:port of controllers, comma-separated; each is tried (environment: NARADPLANE_ADDR)")
-	f.DurationVar(&a.timeout, "timeout", 10*time.Second, "timeout of the whole command; commands that wait or follow have none by default")
+	f.StringSliceVar(&a.addrs, "addr", addrs,
+		"host:port of controllers, comma-separated; each is tried (environment: NARADPLANE_ADDR)")
+	f.DurationVar(&a.timeout, "timeout", 10*time.Second,
+		"timeout of the whole command; commands that wait or follow have none by default")
 	a.credentialsFlags(cmd)
 	a.outputFlag(cmd)
 }
 
 // agentFlag is for commands that ask the agents.
 func (a *app) agentFlag(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&a.agents, "agent", nil, "host:port of agents; by default they are discovered through the controllers")
+	cmd.Flags().StringSliceVar(&a.agents, "agent", nil,
+		"host:port of agents; by default they are discovered through the controllers")
 }
 
 func (a *app) outputFlag(cmd *cobra.Command) {
-	cmd.PersistentFlags().StringVarP(&a.output, "output", "o", "table", "output format: table, wide, json or yaml; json is the API response")
+	cmd.PersistentFlags().StringVarP(&a.output, "output", "o", "table",
+		"output format: table, wide, json or yaml; json is the API response")
 }
 
 // prepare checks the shared flags.
@@ -200,7 +204,8 @@ func exitCode(err error) int {
 		return codeNotFound
 	case cluster.ReasonNoLeader:
 		return codeNoLeader
-	case cluster.ReasonBlocked, cluster.ReasonGate, cluster.ReasonForeignStore, cluster.ReasonStaleIncarnation, cluster.ReasonForbidden:
+	case cluster.ReasonBlocked, cluster.ReasonGate, cluster.ReasonForeignStore, cluster.ReasonStaleIncarnation,
+		cluster.ReasonForbidden:
 		return codeRefused
 	}
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -156,9 +156,13 @@ func (a *app) printRoutes(ctx context.Context, o router.Options) error {
 
 // showRoutes prints an event, or the routes that it changed.
 func (a *app) showRoutes(e client.Event, changed []router.Route, follow bool) error {
-	m := &planev1.WatchRoutesResponse{Revision: e.Revision, Event: &planev1.WatchRoutesResponse_Delta{Delta: &planev1.Delta{Changes: e.Changes}}}
+	m := &planev1.WatchRoutesResponse{
+		Revision: e.Revision, Event: &planev1.WatchRoutesResponse_Delta{Delta: &planev1.Delta{Changes: e.Changes}},
+	}
 	if e.Reset {
-		m.Event = &planev1.WatchRoutesResponse_Snapshot{Snapshot: &planev1.Snapshot{First: true, Last: true, Changes: e.Changes}}
+		m.Event = &planev1.WatchRoutesResponse_Snapshot{
+			Snapshot: &planev1.Snapshot{First: true, Last: true, Changes: e.Changes},
+		}
 	}
 	if follow {
 		if done, err := a.streamed(m); done {

@@ -33,9 +33,10 @@ to in-flight moves immediately.
 		Short:   "Print all settings",
 		Example: "  naradctl-plane cluster settings get",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return show(cmd.Context(), a, clients.GetSettings, &planev1.GetSettingsRequest{}, func(w io.Writer, m *planev1.GetSettingsResponse) {
-				settingsTable(w, m.GetSettings())
-			})
+			return show(cmd.Context(), a, clients.GetSettings,
+				&planev1.GetSettingsRequest{}, func(w io.Writer, m *planev1.GetSettingsResponse) {
+					settingsTable(w, m.GetSettings())
+				})
 		},
 	}
 	set := &cobra.Command{
@@ -58,9 +59,10 @@ to in-flight moves immediately.
 				return err
 			}
 			req := &planev1.UpdateSettingsRequest{Settings: patch}
-			return show(cmd.Context(), a, clients.UpdateSettings, req, func(w io.Writer, m *planev1.UpdateSettingsResponse) {
-				settingsChanged(w, m.GetPrevious(), m.GetSettings())
-			})
+			return show(cmd.Context(), a, clients.UpdateSettings,
+				req, func(w io.Writer, m *planev1.UpdateSettingsResponse) {
+					settingsChanged(w, m.GetPrevious(), m.GetSettings())
+				})
 		},
 	}
 	cmd.AddCommand(get, set)
@@ -200,7 +202,8 @@ func settingOf(fields protoreflect.FieldDescriptors, name string) (protoreflect.
 	for i := range fields.Len() {
 		names = append(names, string(fields.Get(i).Name()))
 	}
-	return nil, fmt.Errorf("there is no setting %q%s (the settings are %s)", name, config.DidYouMean(name, names), strings.Join(names, ", "))
+	return nil, fmt.Errorf("there is no setting %q%s (the settings are %s)",
+		name, config.DidYouMean(name, names), strings.Join(names, ", "))
 }
 
 // assignment proposes KEY=VALUE for a key that stands alone, with the value that follows it, if one does.

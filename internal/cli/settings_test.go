@@ -36,7 +36,9 @@ func withEverySetting(n uint64) *planev1.Settings {
 		case protoreflect.Uint64Kind:
 			v = protoreflect.ValueOfUint64(n)
 		default:
-			v = protoreflect.ValueOfMessage((&durationpb.Duration{Seconds: int64(n) / 1000, Nanos: int32(n%1000) * 1e6}).ProtoReflect())
+			v = protoreflect.ValueOfMessage((&durationpb.Duration{
+				Seconds: int64(n) / 1000, Nanos: int32(n%1000) * 1e6,
+			}).ProtoReflect())
 		}
 		m.Set(f, v)
 	}
@@ -86,16 +88,17 @@ func TestPrintedSettingsCanBeSet(t *testing.T) {
 // TestSettingsSayWhatToWrite: each refusal names the setting, the value and the remedy.
 func TestSettingsSayWhatToWrite(t *testing.T) {
 	for args, want := range map[string]string{
-		"max_in_flight=4":               `there is no setting "max_in_flight"; did you mean max_in_flight_moves? (the settings are max_in_flight_moves, `,
-		"lag_byte=4":                    "did you mean lag_bytes?",
-		"speed=1":                       `there is no setting "speed" (the settings are`,
-		"lag_bytes=1,5MiB":              `lag_bytes: "1,5MiB" is not a size: the comma may separate thousands or decimals; write 1.5MiB or 15MiB`,
-		"lag_bytes 4MiB":                "lag_bytes has no value: write lag_bytes=4MiB",
-		"lag_bytes = 4MiB":              "write lag_bytes=4MiB",
-		"lag_bytes":                     "write lag_bytes=VALUE",
-		"lag_bytes=":                    "lag_bytes: is empty: write a size",
-		"max_passes=4 max_passes=5":     "max_passes is given twice",
-		"freeze_budget=50":              "freeze_budget: \"50\" is not a duration: it has no unit; write 50s for seconds or 50ms for milliseconds",
+		"max_in_flight=4":           `there is no setting "max_in_flight"; did you mean max_in_flight_moves? (the settings are max_in_flight_moves, `,
+		"lag_byte=4":                "did you mean lag_bytes?",
+		"speed=1":                   `there is no setting "speed" (the settings are`,
+		"lag_bytes=1,5MiB":          `lag_bytes: "1,5MiB" is not a size: the comma may separate thousands or decimals; write 1.5MiB or 15MiB`,
+		"lag_bytes 4MiB":            "lag_bytes has no value: write lag_bytes=4MiB",
+		"lag_bytes = 4MiB":          "write lag_bytes=4MiB",
+		"lag_bytes":                 "write lag_bytes=VALUE",
+		"lag_bytes=":                "lag_bytes: is empty: write a size",
+		"max_passes=4 max_passes=5": "max_passes is given twice",
+		"freeze_budget=50": "freeze_budget: \"50\" is not a duration: it has no unit; " +
+			"write 50s for seconds or 50ms for milliseconds",
 		"balance_by=size":               `balance_by: "size" is not partitions or bytes`,
 		"rebalance_paused=perhaps":      `rebalance_paused: "perhaps" is not true or false`,
 		"max_passes=1,000":              `max_passes: "1,000" is not a whole number`,

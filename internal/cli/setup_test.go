@@ -40,7 +40,8 @@ func TestSecuredSetUp(t *testing.T) {
 		"--tls-ca", "ca.crt", "--tls-cert", "host.crt", "--tls-key", "host.key")
 	defer controller.end(t)
 
-	typed(t, "context save prod --use --tls-ca ca.crt --tls-cert alice.crt --tls-key alice.key --addr "+address).is(t, codeDone)
+	typed(t, "context save prod --use --tls-ca ca.crt --tls-cert alice.crt --tls-key alice.key --addr "+address).is(t,
+		codeDone)
 	eventually(t, "the controller accepts grants", func() bool {
 		return typed(t, "cluster access grant alice --role viewer").code == codeDone
 	})
@@ -139,7 +140,8 @@ func TestContextPrecedence(t *testing.T) {
 	t.Setenv("NARADPLANE_CONTEXT", "")
 	typed(t, "context delete prod").is(t, codeDone)
 	connectsTo("127.0.0.1:7400")
-	if out := typed(t, "context list -o json").stdout; strings.Contains(out, "prod") || !strings.Contains(out, `"t:1"`) {
+	if out := typed(t, "context list -o json").stdout; strings.Contains(out, "prod") ||
+		!strings.Contains(out, `"t:1"`) {
 		t.Errorf("list: %s", out)
 	}
 }

@@ -53,7 +53,8 @@ after an etcd rollback. If that controller crashed, its most recent changes may 
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(a.stdout, "saved %s: %s, revision %d of cluster %s, by %s\n", args[0], humanize.IBytes(uint64(size)), h.Revision, h.ClusterID, h.Controller)
+			fmt.Fprintf(a.stdout, "saved %s: %s, revision %d of cluster %s, by %s\n",
+				args[0], humanize.IBytes(uint64(size)), h.Revision, h.ClusterID, h.Controller)
 			return nil
 		},
 	}
@@ -131,7 +132,9 @@ func receiveSnapshot(ctx context.Context, c planev1connect.ClusterServiceClient,
 }
 
 // eachController asks one controller after the other: what a stream is made of comes from one.
-func (a *app) eachController(ctx context.Context, fn func(context.Context, planev1connect.ClusterServiceClient) error) error {
+func (a *app) eachController(
+	ctx context.Context, fn func(context.Context, planev1connect.ClusterServiceClient) error,
+) error {
 	var nobody client.UnreachableError
 	for _, address := range a.addrs {
 		c, err := a.connectOne(address)
@@ -222,12 +225,17 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(a.stdout, "restored %s of %s (revision %d of cluster %s) to %s\n", args[0], h.CreatedAt.Format(time.RFC3339), h.Revision, h.ClusterID, dir)
+			fmt.Fprintf(a.stdout, "restored %s of %s (revision %d of cluster %s) to %s\n",
+				args[0], h.CreatedAt.Format(time.RFC3339), h.Revision, h.ClusterID, dir)
 			fmt.Fprintf(a.stdout, "the new cluster is %s; its revisions begin at %d\n", id, restored.Base)
 			if backend == config.BackendEtcd {
-				fmt.Fprintf(a.stdout, "next: naradctl-plane controller --name %s --data-dir %s --listen %s --backend etcd --etcd-endpoints URL,…; then the others likewise\n", name, dir, advertise)
+				fmt.Fprintf(a.stdout,
+					"next: naradctl-plane controller --name %s --data-dir %s --listen %s --backend etcd "+
+						"--etcd-endpoints URL,…; then the others likewise\n", name, dir, advertise)
 			} else {
-				fmt.Fprintf(a.stdout, "next: naradctl-plane controller --name %s --data-dir %s --listen %s; then the others with --join %s\n", name, dir, advertise, advertise)
+				fmt.Fprintf(a.stdout,
+					"next: naradctl-plane controller --name %s --data-dir %s --listen %s; "+
+						"then the others with --join %s\n", name, dir, advertise, advertise)
 			}
 			return nil
 		},

@@ -56,10 +56,12 @@ The exit code is 0 if all checks pass, and 3 otherwise.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return a.testStore(cmd.Context(), args[0], s) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&s.write, "write", "", "command that writes {key} as a client does, and succeeds when the store has acknowledged it")
+	f.StringVar(&s.write, "write", "",
+		"command that writes {key} as a client does, and succeeds when the store has acknowledged it")
 	f.StringVar(&s.read, "read", "", "command that succeeds if a client finds {key}")
 	f.StringVar(&s.restart, "restart", "", "command that kills the driver and starts it again")
-	f.StringVar(&s.dir, "dir", "", "empty scratch directory, created if needed and cleaned up (default: a temporary one)")
+	f.StringVar(&s.dir, "dir", "",
+		"empty scratch directory, created if needed and cleaned up (default: a temporary one)")
 	f.StringVar(&s.topic, "topic", "store-test", "topic name of the test partitions")
 	f.DurationVar(&s.patience, "patience", time.Minute, "timeout of one driver call")
 	return cmd
@@ -83,7 +85,9 @@ func (a *app) testStore(ctx context.Context, address string, s storeTest) error 
 	if err != nil {
 		return withCode(codeUsage, err)
 	}
-	subject := drivertest.Subject{Driver: d, Dir: dir, Topic: s.topic, Patience: s.patience, Starts: handle.StartsService}
+	subject := drivertest.Subject{
+		Driver: d, Dir: dir, Topic: s.topic, Patience: s.patience, Starts: handle.StartsService,
+	}
 	if builtin.Is(address) {
 		// A standby has the port of its source, so it needs another address.
 		if subject.Destination, err = builtin.NewAt(address, "127.0.0.2", state); err != nil {
@@ -120,7 +124,8 @@ func (a *app) testStore(ctx context.Context, address string, s storeTest) error 
 		return err
 	}
 	if failed > 0 {
-		return withCode(codeRefused, fmt.Errorf("%d of %s failed: do not move data with this driver yet", failed, plural(tried, "check")))
+		return withCode(codeRefused, fmt.Errorf("%d of %s failed: do not move data with this driver yet",
+			failed, plural(tried, "check")))
 	}
 	fmt.Fprintf(a.stdout, "%s passed\n", plural(tried, "check"))
 	return nil
@@ -185,7 +190,8 @@ stopped, --start has the agent start it.
 		Example: `  naradctl-plane store adopt redis-main --store redis --node node-1 --dir /var/lib/redis --dry-run
   naradctl-plane store adopt redis-main --store redis --node node-1 --dir /var/lib/redis`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			for _, f := range []struct{ name, value string }{{"--store", req.GetStore()}, {"--node", req.GetNodeId()}, {"--dir", req.GetDirectory()}} {
+			for _, f := range []struct{ name, value string }{{"--store", req.GetStore()}, {"--node", req.GetNodeId()},
+				{"--dir", req.GetDirectory()}} {
 				if f.value == "" {
 					return withCode(codeUsage, errors.New(f.name+" is missing"))
 				}
@@ -198,7 +204,8 @@ stopped, --start has the agent start it.
 			}
 			req.Require, req.Balance, req.MaxPause = rules.constraints(), rules.balance, rules.maxPause
 			req.Topic, req.Directory = args[0], cluster.CleanDirectory(req.GetDirectory())
-			return withBlockers(show(cmd.Context(), a, clients.AdoptDirectory, req, func(w io.Writer, m *planev1.AdoptDirectoryResponse) { adopted(w, req, m) }))
+			return withBlockers(show(cmd.Context(), a, clients.AdoptDirectory, req,
+				func(w io.Writer, m *planev1.AdoptDirectoryResponse) { adopted(w, req, m) }))
 		},
 	}
 	a.clientFlags(cmd)
@@ -241,13 +248,15 @@ To stop the services instead, use "topic delete".`,
 		Example: "  naradctl-plane store release redis-main",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.ReleaseDirectoryRequest{Topic: args[0]}
-			return withBlockers(show(cmd.Context(), a, clients.ReleaseDirectory, req, func(w io.Writer, m *planev1.ReleaseDirectoryResponse) {
-				for i, d := range m.GetDirectories() {
-					fmt.Fprintf(w, "%s is released: %s on %s\n",
-						cluster.FormatPartition(args[0], uint32(i)), d.GetDirectory(), d.GetNodeId())
-				}
-				fmt.Fprintln(a.stderr, "note: routers no longer serve this topic; point proxies directly at its services")
-			}))
+			return withBlockers(show(cmd.Context(), a, clients.ReleaseDirectory,
+				req, func(w io.Writer, m *planev1.ReleaseDirectoryResponse) {
+					for i, d := range m.GetDirectories() {
+						fmt.Fprintf(w, "%s is released: %s on %s\n",
+							cluster.FormatPartition(args[0], uint32(i)), d.GetDirectory(), d.GetNodeId())
+					}
+					fmt.Fprintln(a.stderr,
+						"note: routers no longer serve this topic; point proxies directly at its services")
+				}))
 		},
 	}
 	a.clientFlags(cmd)
@@ -367,7 +376,8 @@ func (r *replacement) foresee(w io.Writer, m *planev1.ReplacePartitionResponse) 
 	if m.GetBytes() > 0 {
 		had = ", " + size(m.GetBytes())
 	}
-	fmt.Fprintf(w, "%s is on %s%s; it would be replaced by %s on %s", r.name(), m.GetPreviousOwner(), had, r.what(), r.req.GetNodeId())
+	fmt.Fprintf(w, "%s is on %s%s; it would be replaced by %s on %s", r.name(), m.GetPreviousOwner(), had, r.what(),
+		r.req.GetNodeId())
 	switch {
 	case r.req.GetFresh():
 		fmt.Fprintln(w, "\nall of its data will be lost")
@@ -378,7 +388,8 @@ func (r *replacement) foresee(w io.Writer, m *planev1.ReplacePartitionResponse) 
 			"writes made after the backup will be lost")
 	}
 	if m.GetPreviousOwner() != r.req.GetNodeId() {
-		fmt.Fprintf(w, "two services will accept writes if the host of %s still runs: switch it off first\n", m.GetPreviousOwner())
+		fmt.Fprintf(w, "two services will accept writes if the host of %s still runs: switch it off first\n",
+			m.GetPreviousOwner())
 	}
 	r.later(w, m)
 }

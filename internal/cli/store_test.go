@@ -45,7 +45,8 @@ func TestStoreTestSaysWhatIsWrongAndWhy(t *testing.T) {
 	address := strings.TrimPrefix(s.URL, "http://")
 	got := run(t, "", "store", "test", address, "--dir", dir, "--write", "true", "--read", "true")
 	for _, want := range []string{
-		"ok         it reports a stable version", "FAILED     an empty directory is refused unless the partition is new: it was opened", "why it matters: an unmounted disk",
+		"ok         it reports a stable version", "FAILED     an empty directory is refused unless the partition is " +
+			"new: it was opened", "why it matters: an unmounted disk",
 		"FAILED     a freeze ends writing", "not tried  a frozen partition stays frozen when the driver crashes",
 	} {
 		if !strings.Contains(got.stdout, want) {
@@ -75,7 +76,8 @@ func TestStoreTestOfNothing(t *testing.T) {
 		{[]string{"exec:/nowhere.yaml"}, codeUsage, "/nowhere.yaml"},
 		{[]string{address, "--dir", full}, codeUsage, "is not empty"},
 	} {
-		if got := run(t, "", append([]string{"store", "test"}, tc.args...)...); got.code != tc.code || !strings.Contains(got.stderr, tc.want) {
+		if got := run(t, "", append([]string{"store", "test"}, tc.args...)...); got.code != tc.code ||
+			!strings.Contains(got.stderr, tc.want) {
 			t.Errorf("%v: want %d and %q, got %s", tc.args, tc.code, tc.want, got)
 		}
 	}
@@ -96,13 +98,17 @@ func TestAdoptSaysWhatTheDirectoryIs(t *testing.T) {
 		answer *planev1.AdoptDirectoryResponse
 		want   string
 	}{
-		{"--dry-run", &planev1.AdoptDirectoryResponse{Users: redis}, "can be adopted; redis-server (process 812) uses it"},
-		{"--dry-run", &planev1.AdoptDirectoryResponse{Users: redis, Revision: 7}, "is the partition main/0; redis-server (process 812) uses it"},
+		{"--dry-run", &planev1.AdoptDirectoryResponse{Users: redis},
+			"can be adopted; redis-server (process 812) uses it"},
+		{"--dry-run", &planev1.AdoptDirectoryResponse{Users: redis, Revision: 7},
+			"is the partition main/0; redis-server (process 812) uses it"},
 		{"--dry-run", &planev1.AdoptDirectoryResponse{Revision: 7}, "is the partition main/0; no process uses it"},
-		{"--start", &planev1.AdoptDirectoryResponse{Revision: 7}, "is the partition main/0; the agent starts its service"},
+		{"--start", &planev1.AdoptDirectoryResponse{Revision: 7},
+			"is the partition main/0; the agent starts its service"},
 	} {
 		a.says(tc.answer)
-		got := run(t, "", "store", "adopt", "main", "--store", "redis", "--node", "n1", "--dir", "/var/lib/redis/", tc.flag, "--addr", a.address)
+		got := run(t, "", "store", "adopt", "main", "--store", "redis", "--node", "n1", "--dir", "/var/lib/redis/",
+			tc.flag, "--addr", a.address)
 		if got.code != codeDone || got.stdout != "/var/lib/redis on n1 "+tc.want+"\n" {
 			t.Errorf("%s: got %s, want %q", tc.flag, got, tc.want)
 		}

@@ -20,7 +20,8 @@ func TestMutualTLSBetweenAllParts(t *testing.T) {
 	daemons, addrs := startThree(t, creds)
 	all := strings.Join(addrs, ",")
 	for _, id := range []string{"node-1", "node-2"} {
-		args := []string{"agent", "--node-id", id, "--listen", "127.0.0.1:0", "--data-dir", t.TempDir(), "--controllers", all}
+		args := []string{"agent", "--node-id", id, "--listen", "127.0.0.1:0", "--data-dir", t.TempDir(),
+			"--controllers", all}
 		daemons = append(daemons, start(t, append(args, creds...)...))
 	}
 	with := func(args ...string) []string { return append(append(args, "--addr", all), creds...) }
@@ -37,7 +38,8 @@ func TestMutualTLSBetweenAllParts(t *testing.T) {
 		t.Errorf("plain HTTP was answered: %s", r)
 	}
 	stranger := flagsOf(testca.New(t).Files(t, 8))
-	if r := run(t, "", append([]string{"cluster", "members", "--addr", all, "--timeout", "2s"}, stranger...)...); r.code == codeDone {
+	if r := run(t, "", append([]string{"cluster", "members", "--addr", all, "--timeout", "2s"},
+		stranger...)...); r.code == codeDone {
 		t.Errorf("a certificate of another authority was accepted: %s", r)
 	}
 	run(t, "", "cluster", "members", "--addr", all, "--tls-cert", "x").is(t, codeUsage)
@@ -53,13 +55,15 @@ func TestCertificateMustNameTheAdvertisedHost(t *testing.T) {
 	for _, daemon := range []string{"agent", "controller"} {
 		args := []string{daemon, "--listen", "127.0.0.1:0", "--advertise", "127.0.0.7:7500", "--data-dir", t.TempDir()}
 		r := run(t, "", append(args, creds...)...)
-		if r.code != codeUsage || !strings.Contains(r.stderr, "does not name 127.0.0.7") || !strings.Contains(r.stderr, "subject alternative names") {
+		if r.code != codeUsage || !strings.Contains(r.stderr, "does not name 127.0.0.7") ||
+			!strings.Contains(r.stderr, "subject alternative names") {
 			t.Errorf("%s with another host's certificate: %s", daemon, r)
 		}
 	}
 	stranger := testca.New(t).Files(t, 2)
 	stranger.CA = ca.File
-	r := run(t, "", append([]string{"agent", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir()}, flagsOf(stranger)...)...)
+	r := run(t, "", append([]string{"agent", "--listen", "127.0.0.1:0", "--data-dir", t.TempDir()},
+		flagsOf(stranger)...)...)
 	if r.code != codeUsage || !strings.Contains(r.stderr, "would refuse") {
 		t.Errorf("a certificate of another authority: %s", r)
 	}

@@ -51,7 +51,9 @@ index if that takes no extra moves. No records are copied.
   naradctl-plane topic create orders-copy --follow orders`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if follow != "" && parent != "" && parent != follow {
-				return withCode(codeUsage, fmt.Errorf("--parent %s and --follow %s conflict: a follower's parent is the topic that it follows", parent, follow))
+				return withCode(codeUsage,
+					fmt.Errorf("--parent %s and --follow %s conflict: a follower's parent is the topic that it follows",
+						parent, follow))
 			}
 			if follow != "" {
 				parent = follow
@@ -70,12 +72,14 @@ index if that takes no extra moves. No records are copied.
 				Name: args[0], Follow: follow != "", Partitions: partitions, Parent: parent, Store: store,
 				Retention: retention, Require: rules.constraints(), Balance: rules.balance, MaxPause: rules.maxPause,
 			}
-			return withBlockers(show(cmd.Context(), a, clients.CreateTopic, req, func(w io.Writer, m *planev1.CreateTopicResponse) {
-				fmt.Fprintf(w, "created %s with %s\n", m.GetTopic().GetName(), plural(int(m.GetTopic().GetPartitions()), "partition"))
-				if m.GetTopic().GetBalanceOff() {
-					printBalancing(w, m.GetTopic())
-				}
-			}))
+			return withBlockers(show(cmd.Context(), a, clients.CreateTopic,
+				req, func(w io.Writer, m *planev1.CreateTopicResponse) {
+					fmt.Fprintf(w, "created %s with %s\n",
+						m.GetTopic().GetName(), plural(int(m.GetTopic().GetPartitions()), "partition"))
+					if m.GetTopic().GetBalanceOff() {
+						printBalancing(w, m.GetTopic())
+					}
+				}))
 		},
 	}
 	f := cmd.Flags()
@@ -96,12 +100,14 @@ func (a *app) partitionsOf(ctx context.Context, topic string) (uint32, error) {
 
 // followingLine says how far a topic is behind.
 func followingLine(f *planev1.Following) string {
-	line := fmt.Sprintf("%s follows %s and is %s behind", f.GetTopic(), f.GetParent(), plural(int(f.GetBehind()), "record"))
+	line := fmt.Sprintf("%s follows %s and is %s behind",
+		f.GetTopic(), f.GetParent(), plural(int(f.GetBehind()), "record"))
 	if f.GetMissed() > 0 {
 		line += fmt.Sprintf("; retention removed %s before they were replicated", plural(int(f.GetMissed()), "record"))
 	}
 	if f.GetAhead() > 0 {
-		line += fmt.Sprintf("; it has %s that %s may have lost (naradctl-plane topic fill %s --from %s)", plural(int(f.GetAhead()), "record"), f.GetParent(), f.GetParent(), f.GetTopic())
+		line += fmt.Sprintf("; it has %s that %s may have lost (naradctl-plane topic fill %s --from %s)",
+			plural(int(f.GetAhead()), "record"), f.GetParent(), f.GetParent(), f.GetTopic())
 	}
 	if f.GetStalled() > 0 {
 		line += fmt.Sprintf("; %s can't follow now: %s", plural(int(f.GetStalled()), "partition"), f.GetProblem())
@@ -114,12 +120,14 @@ func (a *app) topicListCommand() *cobra.Command {
 		Use:   "list",
 		Short: "List topics",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return show(cmd.Context(), a, clients.ListTopics, &planev1.ListTopicsRequest{}, func(w io.Writer, m *planev1.ListTopicsResponse) {
-				row(w, "TOPIC", "PARTITIONS", "PARENT", "RETENTION", "ID", "CREATED")
-				for _, t := range m.GetTopics() {
-					row(w, t.GetName(), t.GetPartitions(), t.GetParent(), duration(t.GetRetention()), t.GetTopicId(), timestamp(t.GetCreatedAt()))
-				}
-			})
+			return show(cmd.Context(), a, clients.ListTopics,
+				&planev1.ListTopicsRequest{}, func(w io.Writer, m *planev1.ListTopicsResponse) {
+					row(w, "TOPIC", "PARTITIONS", "PARENT", "RETENTION", "ID", "CREATED")
+					for _, t := range m.GetTopics() {
+						row(w, t.GetName(), t.GetPartitions(), t.GetParent(), duration(t.GetRetention()),
+							t.GetTopicId(), timestamp(t.GetCreatedAt()))
+					}
+				})
 		},
 	}
 }
@@ -130,36 +138,38 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		Short:   "Show a topic's configuration and partition owners",
 		Example: "  naradctl-plane topic describe orders",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return show(cmd.Context(), a, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: args[0]}, func(w io.Writer, m *planev1.DescribeTopicResponse) {
-				t := m.GetTopic()
-				fmt.Fprintf(w, "%s: id %d, %s", t.GetName(), t.GetTopicId(), plural(int(t.GetPartitions()), "partition"))
-				if t.GetStore() != "" {
-					fmt.Fprintf(w, ", store %s", t.GetStore())
-				}
-				if t.GetParent() != "" {
-					fmt.Fprintf(w, ", parent %s", t.GetParent())
-				}
-				printTopicRules(w, m)
-				for _, f := range append(m.GetFollowers(), m.GetFollowing()) {
-					if f != nil {
-						fmt.Fprintln(w, followingLine(f))
+			return show(cmd.Context(), a, clients.DescribeTopic,
+				&planev1.DescribeTopicRequest{Name: args[0]}, func(w io.Writer, m *planev1.DescribeTopicResponse) {
+					t := m.GetTopic()
+					fmt.Fprintf(w, "%s: id %d, %s",
+						t.GetName(), t.GetTopicId(), plural(int(t.GetPartitions()), "partition"))
+					if t.GetStore() != "" {
+						fmt.Fprintf(w, ", store %s", t.GetStore())
 					}
-				}
-				dead := a.deadNodes(cmd.Context())
-				row(w, "PARTITION", "OWNER", "TARGET", "EPOCH", "MOVE", "HANDOFF", "OPENED", "REASON")
-				for _, as := range m.GetAssignments() {
-					owner := as.GetOwner()
-					if dead[owner] {
-						owner += " (dead)"
+					if t.GetParent() != "" {
+						fmt.Fprintf(w, ", parent %s", t.GetParent())
 					}
-					handoff := fmt.Sprint(as.GetHandoff())
-					if as.GetGranted() {
-						handoff += " (live)"
+					printTopicRules(w, m)
+					for _, f := range append(m.GetFollowers(), m.GetFollowing()) {
+						if f != nil {
+							fmt.Fprintln(w, followingLine(f))
+						}
 					}
-					row(w, partitionName(as.GetPartition()), owner, as.GetTarget(), as.GetEpoch(), as.GetMoveId(), handoff,
-						yes(as.GetOpened()), as.GetReason())
-				}
-			})
+					dead := a.deadNodes(cmd.Context())
+					row(w, "PARTITION", "OWNER", "TARGET", "EPOCH", "MOVE", "HANDOFF", "OPENED", "REASON")
+					for _, as := range m.GetAssignments() {
+						owner := as.GetOwner()
+						if dead[owner] {
+							owner += " (dead)"
+						}
+						handoff := fmt.Sprint(as.GetHandoff())
+						if as.GetGranted() {
+							handoff += " (live)"
+						}
+						row(w, partitionName(as.GetPartition()), owner, as.GetTarget(), as.GetEpoch(),
+							as.GetMoveId(), handoff, yes(as.GetOpened()), as.GetReason())
+					}
+				})
 		},
 	}
 }
@@ -202,13 +212,15 @@ func (a *app) confirmDeletion(cmd *cobra.Command, topic string) error {
 	if err != nil {
 		return err
 	}
-	question := fmt.Sprintf("Delete topic %s with the records of %s?", topic, plural(int(m.GetTopic().GetPartitions()), "partition"))
+	question := fmt.Sprintf("Delete topic %s with the records of %s?",
+		topic, plural(int(m.GetTopic().GetPartitions()), "partition"))
 	if store := m.GetTopic().GetStore(); store != "" {
 		question = fmt.Sprintf("Stop the %s of %s and delete their files (store release %s keeps them)?",
 			plural(int(m.GetTopic().GetPartitions()), store+" service"), topic, topic)
 	}
 	if m.GetTopic().GetAdopted() != nil {
-		question = fmt.Sprintf("Stop the service of %s and quarantine its files (store release %[1]s leaves it running)?", topic)
+		question = fmt.Sprintf(
+			"Stop the service of %s and quarantine its files (store release %[1]s leaves it running)?", topic)
 	}
 	return confirm(cmd.InOrStdin(), a.stderr, question)
 }
@@ -226,13 +238,17 @@ partitions or are queued.
 
 "cluster status" and "topic describe" report when records can be restored. The fill continues if this
 command exits; run it again to see the progress.`,
-		Example: "  naradctl-plane topic fill orders --from orders-copy --dry-run\n  naradctl-plane topic fill orders --from orders-copy --wait",
+		Example: "  naradctl-plane topic fill orders --from orders-copy --dry-run\n" +
+			"  naradctl-plane topic fill orders --from orders-copy --wait",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if from == "" {
-				return withCode(codeUsage, fmt.Errorf("--from must name the topic that follows %s (see: naradctl-plane topic describe %s)", args[0], args[0]))
+				return withCode(codeUsage,
+					fmt.Errorf("--from must name the topic that follows %s (see: naradctl-plane topic describe %s)",
+						args[0], args[0]))
 			}
 			return a.await(cmd.Context(), func(ctx context.Context) (bool, error) {
-				m, err := call(ctx, a, clients.FillTopic, &nodev1.FillTopicRequest{Topic: args[0], From: from, DryRun: dryRun})
+				m, err := call(ctx, a, clients.FillTopic,
+					&nodev1.FillTopicRequest{Topic: args[0], From: from, DryRun: dryRun})
 				if err != nil {
 					return true, err
 				}

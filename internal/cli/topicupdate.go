@@ -34,7 +34,8 @@ the rebalance window, unless they are pinned or balancing is off.`,
   naradctl-plane topic update pg-main --balance off --max-pause 5s`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if req.Retention == nil && !rules.given() {
-				return withCode(codeUsage, errors.New("nothing to update: use --retention, --require, --balance or --max-pause"))
+				return withCode(codeUsage,
+					errors.New("nothing to update: use --retention, --require, --balance or --max-pause"))
 			}
 			req.Name, req.Balance, req.MaxPause = args[0], rules.balance, rules.maxPause
 			if rules.require != nil {
@@ -98,7 +99,8 @@ func printRetentionEffect(w io.Writer, m *planev1.UpdateTopicResponse) {
 		fmt.Fprintf(w, "warning: these groups have not consumed all of them: %s\n", strings.Join(groups, ", "))
 	}
 	if n := effect.GetUnknownPartitions(); n > 0 {
-		fmt.Fprintf(w, "warning: %s could not be counted%s\n", plural(int(n), "partition"), because(few(effect.GetErrors())))
+		fmt.Fprintf(w, "warning: %s could not be counted%s\n",
+			plural(int(n), "partition"), because(few(effect.GetErrors())))
 	}
 }
 
@@ -130,7 +132,8 @@ func printBalancing(w io.Writer, t *planev1.Topic) {
 	case t.GetBalanceOff():
 		fmt.Fprintln(w, "balancing is off: only drains and manual moves relocate it")
 	case t.GetTopicId() == 0:
-		fmt.Fprintln(w, "balancing would be on: it could be moved and restarted automatically (to prevent that: --balance off)")
+		fmt.Fprintln(w,
+			"balancing would be on: it could be moved and restarted automatically (to prevent that: --balance off)")
 	default:
 		fmt.Fprintf(w, "balancing is on: it can be moved and restarted automatically "+
 			"(to prevent that: naradctl-plane topic update %s --balance off)\n", t.GetName())

@@ -18,7 +18,8 @@ func (a *app) uiCommand() *cobra.Command {
 credentials, so the browser needs no certificate and gets the same permissions as the CLI.
 
 Open the printed link to sign in. Each link works once; a new one is then printed for another browser.`,
-		Example: "  naradctl-plane ui\n  naradctl-plane ui --read-only --addr 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400",
+		Example: "  naradctl-plane ui\n" +
+			"  naradctl-plane ui --read-only --addr 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := a.watching(cmd.Context(), true)
 			defer cancel()
@@ -38,7 +39,8 @@ Open the printed link to sign in. Each link works once; a new one is then printe
 		},
 	}
 	a.clientFlags(cmd)
-	cmd.Flags().StringVar(&o.Listen, "listen", "", "loopback host:port (default 127.0.0.1:7600, or a free port if it is taken)")
+	cmd.Flags().StringVar(&o.Listen, "listen", "",
+		"loopback host:port (default 127.0.0.1:7600, or a free port if it is taken)")
 	cmd.Flags().BoolVar(&o.ReadOnly, "read-only", false, "refuse all actions")
 	return cmd
 }

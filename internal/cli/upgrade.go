@@ -23,14 +23,16 @@ support it. Its first use, or --finish, ends the upgrade and prevents a downgrad
 		Example: "  naradctl-plane cluster upgrade\n  naradctl-plane cluster upgrade --finish",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if finish {
-				return show(cmd.Context(), a, clients.FinishUpgrade, &planev1.FinishUpgradeRequest{}, func(w io.Writer, m *planev1.FinishUpgradeResponse) {
-					fmt.Fprintf(w, "the upgrade is finished: the state uses level %d\n", m.GetLevel())
-				})
+				return show(cmd.Context(), a, clients.FinishUpgrade,
+					&planev1.FinishUpgradeRequest{}, func(w io.Writer, m *planev1.FinishUpgradeResponse) {
+						fmt.Fprintf(w, "the upgrade is finished: the state uses level %d\n", m.GetLevel())
+					})
 			}
 			return show(cmd.Context(), a, clients.GetUpgrade, &planev1.GetUpgradeRequest{}, upgradeTable)
 		},
 	}
-	cmd.Flags().BoolVar(&finish, "finish", false, "enable this version's features; controllers cannot be downgraded afterwards")
+	cmd.Flags().BoolVar(&finish, "finish", false,
+		"enable this version's features; controllers cannot be downgraded afterwards")
 	return cmd
 }
 
@@ -51,8 +53,11 @@ func upgradeTable(w io.Writer, m *planev1.GetUpgradeResponse) {
 	case m.GetLevel() >= m.GetNewest():
 		fmt.Fprintf(w, "the state uses level %d: every controller needs a version that supports it\n", m.GetLevel())
 	case behind > 0:
-		fmt.Fprintf(w, "the state uses level %d of %d: upgrade the other controllers; a downgrade is still possible\n", m.GetLevel(), m.GetNewest())
+		fmt.Fprintf(w, "the state uses level %d of %d: upgrade the other controllers; a downgrade is still possible\n",
+			m.GetLevel(), m.GetNewest())
 	default:
-		fmt.Fprintf(w, "the state uses level %d of %d: a downgrade is still possible; finish with \"naradctl-plane cluster upgrade --finish\"\n", m.GetLevel(), m.GetNewest())
+		fmt.Fprintf(w,
+			"the state uses level %d of %d: a downgrade is still possible; "+
+				"finish with \"naradctl-plane cluster upgrade --finish\"\n", m.GetLevel(), m.GetNewest())
 	}
 }

@@ -16,8 +16,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// usageErrors has each command take the arguments that its use line names, and end with the usage code and what is meant
-// for others and for unknown sub-commands. A group without a sub-command prints its help.
+// usageErrors has each command take the arguments that its use line names, and end with the usage code and what is
+// meant for others and for unknown sub-commands. A group without a sub-command prints its help.
 func usageErrors(cmd *cobra.Command) {
 	cmd.SuggestionsMinimumDistance = 2
 	for _, c := range cmd.Commands() {
@@ -38,7 +38,8 @@ func usageErrors(cmd *cobra.Command) {
 	}
 }
 
-// arguments are the words of a use line before its flags: in brackets those that may be left out, with dots the last one if there may be more.
+// arguments are the words of a use line before its flags: in brackets those that may be left out, with dots the last
+// one if there may be more.
 func arguments(cmd *cobra.Command) (out []string) {
 	for _, word := range strings.Fields(cmd.Use)[1:] {
 		if strings.HasPrefix(word, "-") {
@@ -52,7 +53,8 @@ func arguments(cmd *cobra.Command) (out []string) {
 // bare is an argument's word alone.
 func bare(word string) string { return strings.Trim(word, "[]….") }
 
-// wrongArguments names the arguments that are missing, or the first that is too many; it is empty when they are as words want them.
+// wrongArguments names the arguments that are missing, or the first that is too many; it is empty when they are as
+// words want them.
 func wrongArguments(words, args []string) string {
 	var missing []string
 	for _, word := range words[min(len(args), len(words)):] {
@@ -84,7 +86,8 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	if len(meant) > 0 {
 		hint = "; did you mean " + strings.Join(meant, " or ") + "?"
 	}
-	return withCode(codeUsage, fmt.Errorf("unknown command %q for %s%s (see: %s --help)", name, cmd.CommandPath(), hint, cmd.CommandPath()))
+	return withCode(codeUsage, fmt.Errorf("unknown command %q for %s%s (see: %s --help)",
+		name, cmd.CommandPath(), hint, cmd.CommandPath()))
 }
 
 // elsewhere returns the commands below cmd that are called name, with all of their words: those nearest to the root.

@@ -34,7 +34,9 @@ func (a *app) manCommand() *cobra.Command {
 			}
 			root := cmd.Root()
 			root.DisableAutoGenTag = true
-			return doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "naradctl-plane " + buildinfo.Version, Manual: "naradctl-plane"}, filepath.Clean(args[0]))
+			return doc.GenManTree(root, &doc.GenManHeader{
+				Section: "1", Source: "naradctl-plane " + buildinfo.Version, Manual: "naradctl-plane",
+			}, filepath.Clean(args[0]))
 		},
 	}
 }

@@ -31,9 +31,11 @@ func (a *app) watching(ctx context.Context, waits bool) (context.Context, contex
 // pollInterval is how often commands that wait or follow ask again.
 const pollInterval = 500 * time.Millisecond
 
-// await asks again and again until ask says that it is done, also while there is no leader or nobody answers. When --timeout has passed or
-// somebody interrupts, it returns what late says.
-func (a *app) await(ctx context.Context, ask func(context.Context) (done bool, err error), late func(context.Context) error) error {
+// await asks again and again until ask says that it is done, also while there is no leader or nobody answers. When
+// --timeout has passed or somebody interrupts, it returns what late says.
+func (a *app) await(
+	ctx context.Context, ask func(context.Context) (done bool, err error), late func(context.Context) error,
+) error {
 	ctx, stop := a.watching(ctx, true)
 	defer stop()
 	for {
@@ -55,8 +57,8 @@ func transient(err error) bool {
 	return r == 0 || r == cluster.ReasonNoLeader || r == cluster.ReasonLimit
 }
 
-// progress shows how far something is that takes long: on a terminal as one line that is drawn anew, elsewhere as a line for each
-// change. It is not safe for concurrent use.
+// progress shows how far something is that takes long: on a terminal as one line that is drawn anew, elsewhere as a
+// line for each change. It is not safe for concurrent use.
 type progress struct {
 	news
 	bar   *progressbar.ProgressBar
@@ -80,8 +82,8 @@ func newProgress(w io.Writer) *progress {
 	p := &progress{news: news{w: w}}
 	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb" {
 		p.bar = progressbar.NewOptions64(1, progressbar.OptionSetWriter(w), progressbar.OptionSetWidth(24),
-			progressbar.OptionSetPredictTime(false), progressbar.OptionSetElapsedTime(false), progressbar.OptionFullWidth(),
-			progressbar.OptionThrottle(0))
+			progressbar.OptionSetPredictTime(false), progressbar.OptionSetElapsedTime(false),
+			progressbar.OptionFullWidth(), progressbar.OptionThrottle(0))
 	}
 	return p
 }

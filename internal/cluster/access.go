@@ -135,7 +135,9 @@ func covers(patterns []string, topic string) bool {
 
 // Grant returns what a name may do; false when nothing is said of it.
 func (a Access) Grant(name string) (Grant, bool) {
-	i, ok := slices.BinarySearchFunc(a.Grants, name, func(g Grant, name string) int { return strings.Compare(g.Name, name) })
+	i, ok := slices.BinarySearchFunc(a.Grants, name, func(g Grant, name string) int {
+		return strings.Compare(g.Name, name)
+	})
 	if !ok {
 		return Grant{}, false
 	}
@@ -145,7 +147,9 @@ func (a Access) Grant(name string) (Grant, bool) {
 // With returns the list with another grant for a name, Without with none.
 func (a Access) With(g Grant) Access {
 	a = a.Without(g.Name)
-	i, _ := slices.BinarySearchFunc(a.Grants, g.Name, func(x Grant, name string) int { return strings.Compare(x.Name, name) })
+	i, _ := slices.BinarySearchFunc(a.Grants, g.Name, func(x Grant, name string) int {
+		return strings.Compare(x.Name, name)
+	})
 	a.Grants = slices.Insert(a.Grants, i, g)
 	return a
 }

@@ -36,8 +36,8 @@ type Assignment struct {
 	// Fresh is the identity with which Owner makes an empty copy in place of one that was given up for
 	// lost; zero is the topic's id. It means nothing once the partition was opened or has moved.
 	Fresh uint64
-	// Directory is where the copy that Fresh names is already, on Owner's host: an operator has restored it from a backup. Empty for
-	// one that is to be made.
+	// Directory is where the copy that Fresh names is already, on Owner's host: an operator has restored it from a
+	// backup. Empty for one that is to be made.
 	Directory string
 	// Pinned keeps the planner from moving the partition. The pin survives changes of owner.
 	Pinned bool
@@ -192,7 +192,8 @@ type MoveProgress struct {
 	Gate Gate
 	// FrozenFor is how long the source has been frozen for this move; zero unless it is.
 	FrozenFor time.Duration
-	// FreezeForecast is about how long the freeze will last that comes; zero when that is some milliseconds, or not known.
+	// FreezeForecast is about how long the freeze will last that comes; zero when that is some milliseconds, or not
+	// known.
 	FreezeForecast time.Duration
 	// Warm reports that the move uses the store's replication. FallbackReason explains why a store that could does not.
 	Warm           bool

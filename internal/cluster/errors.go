@@ -120,7 +120,8 @@ func (e *Error) By(blockers ...string) *Error {
 	return e
 }
 
-// NoLeader returns a ReasonNoLeader error: the request was not and will not be carried out, and may be asked again after a while.
+// NoLeader returns a ReasonNoLeader error: the request was not and will not be carried out, and may be asked again
+// after a while.
 func NoLeader(after time.Duration, format string, args ...any) *Error {
 	return &Error{Reason: ReasonNoLeader, Message: fmt.Sprintf(format, args...), RetryAfter: after}
 }

@@ -37,8 +37,8 @@ type MoveID uint64
 // Handoff numbers the freeze attempts of one move: 1, 2, 3 … Zero means "none yet".
 type Handoff uint32
 
-// FenceHandoff stands for none: with it a node freezes what it has begun to give away, when it starts or was taken for dead. It is later than every
-// granted one, so that a thaw that is still under way does not open a fenced copy.
+// FenceHandoff stands for none: with it a node freezes what it has begun to give away, when it starts or was taken for
+// dead. It is later than every granted one, so that a thaw that is still under way does not open a fenced copy.
 const FenceHandoff Handoff = 1<<32 - 1
 
 // Epoch counts every change of one assignment.
@@ -101,7 +101,8 @@ var (
 // ValidateNodeID returns a ReasonInvalid error when id is not a legal node id.
 func ValidateNodeID(id NodeID) error {
 	if !nodeIDPattern.MatchString(string(id)) {
-		e := Invalid("node_id", "%q is not a node id: 1 to 63 of a-z, 0-9, '.', '-', beginning and ending with a letter or digit", id)
+		e := Invalid("node_id",
+			"%q is not a node id: 1 to 63 of a-z, 0-9, '.', '-', beginning and ending with a letter or digit", id)
 		e.Kind, e.Name = KindNode, string(id)
 		return e
 	}
@@ -111,7 +112,9 @@ func ValidateNodeID(id NodeID) error {
 // ValidateControllerName returns a ReasonInvalid error when name is not legal.
 func ValidateControllerName(name ControllerName) error {
 	if !nodeIDPattern.MatchString(string(name)) {
-		return Invalid("name", "%q is not a controller name: 1 to 63 of a-z, 0-9, '.', '-', beginning and ending with a letter or digit", name)
+		return Invalid("name",
+			"%q is not a controller name: 1 to 63 of a-z, 0-9, '.', '-', beginning and ending with a letter or digit",
+			name)
 	}
 	return nil
 }
@@ -124,7 +127,8 @@ func ValidateGroupName(name string) error { return validateName("group", name) }
 
 func validateName(field, name string) error {
 	if !namePattern.MatchString(name) || name == "." || name == ".." {
-		return Invalid(field, "%q is not a %s name: 1 to 200 of A-Z, a-z, 0-9, '.', '_', '-', and not '.' or '..'", name, field)
+		return Invalid(field, "%q is not a %s name: 1 to 200 of A-Z, a-z, 0-9, '.', '_', '-', and not '.' or '..'",
+			name, field)
 	}
 	return nil
 }

@@ -142,7 +142,8 @@ var storePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 // ValidateStoreName returns a ReasonInvalid error when name is not the legal name of a store beside the log.
 func ValidateStoreName(name string) error {
 	if !storePattern.MatchString(name) {
-		return Invalid("store", "%q is not a valid store name: 1 to 63 of a-z, 0-9, '-', beginning and ending with a letter or digit", name)
+		return Invalid("store",
+			"%q is not a valid store name: 1 to 63 of a-z, 0-9, '-', beginning and ending with a letter or digit", name)
 	}
 	if name == LogStore {
 		return Invalid("store", "the name %s is reserved for the built-in store", name)

@@ -33,7 +33,8 @@ func (r OffsetRanges) Has(o Offset) bool {
 	return i < len(r) && r[i].From <= o
 }
 
-// Next returns the first offset from o on that is not in the set, and where the set goes on behind it; end without that.
+// Next returns the first offset from o on that is not in the set, and where the set goes on behind it; end without
+// that.
 func (r OffsetRanges) Next(o, end Offset) (free, until Offset) {
 	i := r.after(o)
 	if i < len(r) && r[i].From <= o {

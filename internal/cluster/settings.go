@@ -9,8 +9,8 @@ import (
 )
 
 // Settings are the limits that operators change while the cluster runs. They live in the state
-// machine and reach agents on their watch streams. Their names are those of the API's fields. The tags have all that the API, the
-// command line and the manual know of them.
+// machine and reach agents on their watch streams. Their names are those of the API's fields. The tags have all that
+// the API, the command line and the manual know of them.
 type Settings struct {
 	MaxInFlightMoves  uint32        `name:"max_in_flight_moves" default:"8" min:"1" max:"10000" help:"maximum concurrent moves in the cluster. Higher values shorten drains but take bandwidth from clients"`
 	MaxMovesPerNode   uint32        `name:"max_moves_per_node" default:"4" min:"1" max:"10000" help:"maximum concurrent moves to one node and, separately, from one node"`
@@ -60,7 +60,8 @@ var AllSettings = func() (out []Setting) {
 	}
 	for f := range reflect.TypeFor[Settings]().Fields() {
 		tag := f.Tag.Get
-		out = append(out, Setting{tag("name"), tag("help"), number(tag("default")), number(tag("min")), number(tag("max")), f.Index[0]})
+		out = append(out, Setting{tag("name"), tag("help"), number(tag("default")), number(tag("min")),
+			number(tag("max")), f.Index[0]})
 	}
 	return out
 }()

@@ -47,14 +47,15 @@ type AdoptedDirectory struct {
 
 // ValidateDirectory returns a ReasonInvalid error when path can't be adopted on any host.
 func ValidateDirectory(path string) error {
-	if !filepath.IsAbs(path) || filepath.Clean(path) != path || len(path) > MaxDirectoryLen || strings.ContainsFunc(path, unicode.IsControl) {
+	if !filepath.IsAbs(path) || filepath.Clean(path) != path || len(path) > MaxDirectoryLen ||
+		strings.ContainsFunc(path, unicode.IsControl) {
 		return Invalid("directory", "%q is not a clean, absolute directory path, such as /var/lib/redis", path)
 	}
 	return nil
 }
 
-// CleanDirectory takes out of a path what means nothing, such as the slash that a shell's completion adds. One with ".." stays as it is: behind a
-// link that leads elsewhere.
+// CleanDirectory takes out of a path what means nothing, such as the slash that a shell's completion adds. One with
+// ".." stays as it is: behind a link that leads elsewhere.
 func CleanDirectory(dir string) string {
 	if !path.IsAbs(dir) || slices.Contains(strings.Split(dir, "/"), "..") {
 		return dir

@@ -5,8 +5,9 @@ import "testing"
 // TestDirectoriesAsPeopleTypeThem: an adopted directory has one name.
 func TestDirectoriesAsPeopleTypeThem(t *testing.T) {
 	for typed, want := range map[string]string{
-		"/var/lib/redis": "/var/lib/redis", "/var/lib/redis/": "/var/lib/redis", "/var//lib/./redis//": "/var/lib/redis",
-		"redis/": "", "./redis": "", "/var/lib/x/../redis": "", "": "", "/var/lib/re\ndis/": "",
+		"/var/lib/redis": "/var/lib/redis", "/var/lib/redis/": "/var/lib/redis",
+		"/var//lib/./redis//": "/var/lib/redis",
+		"redis/":              "", "./redis": "", "/var/lib/x/../redis": "", "": "", "/var/lib/re\ndis/": "",
 	} {
 		dir := CleanDirectory(typed)
 		if err := ValidateDirectory(dir); (err == nil) != (want != "") || err == nil && dir != want {

@@ -40,7 +40,8 @@ func TestWindow(t *testing.T) {
 func TestInvalidWindowsNameTheCause(t *testing.T) {
 	for text, cause := range map[string]string{
 		"nightly": "not a day", "Mon 22-06": "HH:MM-HH:MM", "25:00-26:00": "24:00", "01:00-01:00": "empty",
-		"Mon UTC; Tue": "time zone at the end", " ": "days or hours", "Sat Sun": "commas", "01:00-02:00 Mon-Fri": "commas",
+		"Mon UTC; Tue": "time zone at the end", " ": "days or hours", "Sat Sun": "commas",
+		"01:00-02:00 Mon-Fri": "commas",
 	} {
 		_, err := ParseWindow(text)
 		wantInvalid(t, text, err, cause)

@@ -38,7 +38,8 @@ func checkPeerAddress(text string) error {
 		return err
 	}
 	if host, _, _ := net.SplitHostPort(text); unspecified(host) {
-		return fmt.Errorf("%q is not host:port of one host: it is a wildcard listen address, which cannot be dialed", text)
+		return fmt.Errorf("%q is not host:port of one host: it is a wildcard listen address, which cannot be dialed",
+			text)
 	}
 	return nil
 }

@@ -12,14 +12,18 @@ func (c Config) backend(f *faults) {
 	switch cc.Backend {
 	case BackendRaft:
 		if def := DefaultConfig().Controller.Etcd; !reflect.DeepEqual(cc.Etcd, def) {
-			f.add("controller.etcd", "is set, but controller.backend is raft: set it to etcd, or remove controller.etcd")
+			f.add("controller.etcd",
+				"is set, but controller.backend is raft: set it to etcd, or remove controller.etcd")
 		}
 	case BackendEtcd:
 		if len(cc.Peers) > 0 {
-			f.add("controller.peers", "must be empty with controller.backend etcd: the controllers find each other by controller.etcd.prefix")
+			f.add("controller.peers",
+				"must be empty with controller.backend etcd: the controllers find each other by controller.etcd.prefix")
 		}
 		if len(cc.Join) > 0 {
-			f.add("controller.join", "must be empty with controller.backend etcd: controllers with the same controller.etcd.prefix join automatically")
+			f.add("controller.join",
+				"must be empty with controller.backend etcd: controllers with the same controller.etcd.prefix join "+
+					"automatically")
 		}
 		cc.Etcd.check(f, c.Insecure)
 	default:
@@ -36,15 +40,19 @@ func (e Etcd) check(f *faults, insecure bool) {
 		u, err := url.Parse(text)
 		switch {
 		case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
-			f.add("controller.etcd.endpoints", "%q is not a URL: write https://%s, or http:// if etcd has no TLS", text, strings.TrimLeft(text, "/"))
+			f.add("controller.etcd.endpoints", "%q is not a URL: write https://%s, or http:// if etcd has no TLS",
+				text, strings.TrimLeft(text, "/"))
 		case strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil:
-			f.add("controller.etcd.endpoints", "%s must end after the port; keys go under controller.etcd.prefix, and users into controller.etcd.user", u.Redacted())
+			f.add("controller.etcd.endpoints",
+				"%s must end after the port; keys go under controller.etcd.prefix, and users into controller.etcd.user",
+				u.Redacted())
 		case u.Port() == "":
 			f.add("controller.etcd.endpoints", "%s has no port: etcd's is usually 2379", text)
 		case u.Scheme == "https":
 			encrypted++
 		case !insecure && !loopback(u.Hostname()):
-			f.add("controller.etcd.endpoints", "%s is reached without TLS; use https, or insecure: true if the network is trusted", text)
+			f.add("controller.etcd.endpoints",
+				"%s is reached without TLS; use https, or insecure: true if the network is trusted", text)
 		}
 	}
 	if encrypted > 0 && encrypted < len(e.Endpoints) {
@@ -60,7 +68,8 @@ func (e Etcd) check(f *faults, insecure bool) {
 		f.add("controller.etcd.user", "must be set together with controller.etcd.password_file")
 	}
 	if p := strings.TrimRight(e.Prefix, "/"); p == "" || p[0] != '/' || strings.ContainsAny(p, " \t\x00") {
-		f.add("controller.etcd.prefix", "must be a non-empty path that starts with /, such as /naradctl-plane, is %q", e.Prefix)
+		f.add("controller.etcd.prefix", "must be a non-empty path that starts with /, such as /naradctl-plane, is %q",
+			e.Prefix)
 	}
 	f.path("controller.etcd.ca", e.CA, false)
 	f.path("controller.etcd.cert", e.Cert, false)

@@ -165,8 +165,10 @@ func TestUnknownKeysAreRefusedByName(t *testing.T) {
 }
 
 func TestVariablesOfOthersPass(t *testing.T) {
-	env := []string{"NARADPLANE_FAULTS=[]", "NARADPLANE_ADDR=x:1", "NARAD_OTHER=1", "PATH=/bin", "NARADPLANE_SERVICE_HOST=10.0.0.1",
-		"NARADPLANE_SERVICE_PORT_API=7400", "NARADPLANE_PORT=tcp://10.0.0.1:7400", "NARADPLANE_PORT_7400_TCP_ADDR=10.0.0.1"}
+	env := []string{"NARADPLANE_FAULTS=[]", "NARADPLANE_ADDR=x:1", "NARAD_OTHER=1", "PATH=/bin",
+		"NARADPLANE_SERVICE_HOST=10.0.0.1",
+		"NARADPLANE_SERVICE_PORT_API=7400", "NARADPLANE_PORT=tcp://10.0.0.1:7400",
+		"NARADPLANE_PORT_7400_TCP_ADDR=10.0.0.1"}
 	loaded(t, Sources{Environ: env})
 }
 
@@ -180,7 +182,8 @@ func TestDefaultsAreValid(t *testing.T) {
 func TestProfilesStayOnLoopback(t *testing.T) {
 	const no = "debug.listen"
 	for listen, want := range map[string]string{
-		"": "", "127.0.0.1:6060": "", "localhost:0": "", "[::1]:6060": "", "0.0.0.0:6060": no, ":6060": no, "10.0.0.5:6060": no, "127.0.0.1": no,
+		"": "", "127.0.0.1:6060": "", "localhost:0": "", "[::1]:6060": "", "0.0.0.0:6060": no, ":6060": no,
+		"10.0.0.5:6060": no, "127.0.0.1": no,
 	} {
 		c := DefaultConfig()
 		c.Controller.Name, c.Agent.NodeID = "c", "n"
@@ -282,7 +285,8 @@ func TestSampleIsGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(b.String(), string(got)); d != "" {
-		t.Errorf("deploy/naradctl-plane.yaml differs from the structs (go test ./internal/config -update) (-want +got):\n%s", d)
+		t.Errorf("deploy/naradctl-plane.yaml differs from the structs (go test ./internal/config -update) (-want "+
+			"+got):\n%s", d)
 	}
 	if d := cmp.Diff(loaded(t, Sources{}), loaded(t, Sources{File: path})); d != "" {
 		t.Errorf("the sample does not hold the defaults (-want +got):\n%s", d)
@@ -298,7 +302,8 @@ func TestEveryKeyIsDescribed(t *testing.T) {
 }
 
 func TestWriteYAMLAndJSONLoadAgain(t *testing.T) {
-	c := loaded(t, Sources{Environ: []string{"NARADPLANE_CONTROLLER_DEAD_AFTER=1h", "NARADPLANE_AGENT_CONTROLLERS=a:1,b:2"}})
+	c := loaded(t,
+		Sources{Environ: []string{"NARADPLANE_CONTROLLER_DEAD_AFTER=1h", "NARADPLANE_AGENT_CONTROLLERS=a:1,b:2"}})
 	for name, write := range map[string]func(*bytes.Buffer) error{
 		"yaml": func(b *bytes.Buffer) error { return WriteYAML(b, c) },
 		"json": func(b *bytes.Buffer) error { return WriteJSON(b, c) },

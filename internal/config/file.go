@@ -49,7 +49,8 @@ func readFile(path string) (*file, error) {
 		return nil, explainYAML(path, text, err)
 	}
 	if err := d.Decode(&more); !errors.Is(err, io.EOF) && !(err == nil && isNull(more.Content[0])) {
-		return nil, fmt.Errorf("%s has a second document after a line of ---, which would be ignored: merge the two", path)
+		return nil, fmt.Errorf("%s has a second document after a line of ---, which would be ignored: merge the two",
+			path)
 	}
 	f.section(doc.Content[0], "", 0)
 	return f, nil
@@ -156,7 +157,8 @@ func (f *file) entry(k, v *yaml.Node, name string, merges int) {
 		v = v.Alias
 	}
 	if isNull(v) {
-		f.empty = append(f.empty, fmt.Sprintf("%s has no value (%s, line %d) and keeps its default", name, f.path, k.Line))
+		f.empty = append(f.empty, fmt.Sprintf("%s has no value (%s, line %d) and keeps its default",
+			name, f.path, k.Line))
 		return
 	}
 	g := given{where: fmt.Sprintf("%s, line %d", f.path, v.Line)}
@@ -180,7 +182,8 @@ func (f *file) scalars(kind reflect.Type, nodes ...*yaml.Node) ([]string, error)
 			n = n.Alias
 		}
 		if n.Kind != yaml.ScalarNode {
-			return nil, errors.New("must be a list of single values; quote any element that contains a bracket, or a colon followed by a space")
+			return nil, errors.New("must be a list of single values; quote any element that contains a bracket, " +
+				"or a colon followed by a space")
 		}
 		if isNull(n) {
 			continue
@@ -194,8 +197,8 @@ func (f *file) scalars(kind reflect.Type, nodes ...*yaml.Node) ([]string, error)
 	return out, nil
 }
 
-// scalar returns a value as it is typed. YAML takes some of what is typed without quotes for something else, such as 012 for
-// the number 10 and 1.10 for 1.1: where either may be meant, it is refused.
+// scalar returns a value as it is typed. YAML takes some of what is typed without quotes for something else, such as
+// 012 for the number 10 and 1.10 for 1.1: where either may be meant, it is refused.
 func scalar(kind reflect.Type, n *yaml.Node) (string, error) {
 	const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	typed := n.Value
@@ -216,7 +219,8 @@ func scalar(kind reflect.Type, n *yaml.Node) (string, error) {
 	octal := number && len(typed) > 1 && typed[0] == '0' && strings.Trim(typed, "0123456789") == ""
 	switch {
 	case read != typed && (isText || octal):
-		return "", fmt.Errorf("%s without quotes is %s to YAML: write %q, or %q if that is meant", typed, read, typed, read)
+		return "", fmt.Errorf("%s without quotes is %s to YAML: write %q, or %q if that is meant",
+			typed, read, typed, read)
 	case kind == reflect.TypeFor[time.Duration]():
 		return nanoseconds(typed, read), nil
 	case number:
@@ -225,8 +229,8 @@ func scalar(kind reflect.Type, n *yaml.Node) (string, error) {
 	return typed, nil
 }
 
-// nanoseconds gives a duration its unit that a program wrote as Go's number. No smaller one is taken for that: a person who
-// writes 10 means seconds, or something else.
+// nanoseconds gives a duration its unit that a program wrote as Go's number. No smaller one is taken for that: a person
+// who writes 10 means seconds, or something else.
 func nanoseconds(typed, read string) string {
 	if ns, err := strconv.ParseInt(read, 10, 64); err == nil && ns >= int64(time.Millisecond) {
 		return time.Duration(ns).String()
@@ -255,7 +259,8 @@ func (f *file) fault(n *yaml.Node, format string, args ...any) {
 	f.faults = append(f.faults, fmt.Errorf("%s, line %d: %s", f.path, n.Line, fmt.Sprintf(format, args...)))
 }
 
-// meantKey says which key a name that is none was meant to be: one in another section, or one that is spelled nearly so.
+// meantKey says which key a name that is none was meant to be: one in another section, or one that is spelled nearly
+// so.
 func meantKey(name string, keys []key) string {
 	var names, same []string
 	last := name[strings.LastIndexByte(name, '.')+1:]

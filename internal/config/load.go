@@ -30,8 +30,8 @@ type Sources struct {
 	Flags *pflag.FlagSet
 	// Environ lists "NAME=value"; os.Environ in the program.
 	Environ []string
-	// Notice is told what is no fault and may surprise, such as a value in the file that a variable overrides. It may be
-	// nil.
+	// Notice is told what is no fault and may surprise, such as a value in the file that a variable overrides. It may
+	// be nil.
 	Notice func(text string)
 }
 
@@ -117,16 +117,18 @@ func (src Sources) notice(format string, args ...any) {
 	}
 }
 
-// noteOverride tells of a value in the file that is not used since a variable sets the key. A file that was made by "config
-// show" has every default, and those are nobody's wish.
+// noteOverride tells of a value in the file that is not used since a variable sets the key. A file that was made by
+// "config show" has every default, and those are nobody's wish.
 func (src Sources) noteOverride(k key, inFile, variable given) {
 	was, now, def := DefaultConfig(), DefaultConfig(), DefaultConfig()
 	at := func(c *Config) reflect.Value { return reflect.ValueOf(c).Elem().FieldByIndex(k.index) }
-	if _, flagged := src.flag(k); flagged || inFile.unclear != nil || set(at(&was), inFile.texts) != nil || set(at(&now), variable.texts) != nil {
+	if _, flagged := src.flag(k); flagged || inFile.unclear != nil || set(at(&was), inFile.texts) != nil ||
+		set(at(&now), variable.texts) != nil {
 		return
 	}
 	if !reflect.DeepEqual(was, now) && !reflect.DeepEqual(was, def) {
-		src.notice("%s is %v, by the variable %s; %v (%s) is not used: delete one of the two", k.name, at(&now), k.env(), at(&was), inFile.where)
+		src.notice("%s is %v, by the variable %s; %v (%s) is not used: delete one of the two",
+			k.name, at(&now), k.env(), at(&was), inFile.where)
 	}
 }
 
@@ -142,7 +144,9 @@ func (src Sources) unknownEnv(left map[string]string) []error {
 		if strings.HasPrefix(name, EnvPrefix) || !strings.Contains(upper, "NARAD") {
 			continue
 		}
-		if i := slices.IndexFunc(names, func(n string) bool { return strings.HasSuffix(upper, n[len(EnvPrefix)-1:]) }); i >= 0 {
+		if i := slices.IndexFunc(names, func(n string) bool {
+			return strings.HasSuffix(upper, n[len(EnvPrefix)-1:])
+		}); i >= 0 {
 			src.notice("the variable %s is not read; did you mean %s?", name, names[i])
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// ReadMarked reads a text file as editors save it: with a byte-order mark, which is removed, or in UTF-16. Without a mark the
-// bytes are returned as they are.
+// ReadMarked reads a text file as editors save it: with a byte-order mark, which is removed, or in UTF-16. Without a
+// mark the bytes are returned as they are.
 func ReadMarked(path string) ([]byte, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -36,12 +36,14 @@ func readText(path string) ([]byte, error) {
 		return nil, err
 	}
 	if i := bytes.IndexByte(text, 0); i >= 0 {
-		return nil, fmt.Errorf("%s is not UTF-8 text: it has a zero byte in line %d; save it as UTF-8", path, lineOf(text, i))
+		return nil, fmt.Errorf("%s is not UTF-8 text: it has a zero byte in line %d; save it as UTF-8",
+			path, lineOf(text, i))
 	}
 	for i := 0; i < len(text); {
 		r, n := utf8.DecodeRune(text[i:])
 		if r == utf8.RuneError && n == 1 {
-			return nil, fmt.Errorf("%s is not in UTF-8: check the non-ASCII characters in line %d; save it as UTF-8", path, lineOf(text, i))
+			return nil, fmt.Errorf("%s is not in UTF-8: check the non-ASCII characters in line %d; save it as UTF-8",
+				path, lineOf(text, i))
 		}
 		i += n
 	}

@@ -28,7 +28,9 @@ func (c Config) ValidateController() error {
 	c.common(&f)
 	cc := c.Controller
 	if err := cluster.ValidateControllerName(cluster.ControllerName(cc.Name)); err != nil {
-		f.add("controller.name", "%q is not a name: 1 to 63 of a-z, 0-9, '.', '-', beginning and ending with a letter or digit%s", cc.Name, legalName(cc.Name))
+		f.add("controller.name",
+			"%q is not a name: 1 to 63 of a-z, 0-9, '.', '-', beginning and ending with a letter or digit%s",
+			cc.Name, legalName(cc.Name))
 	}
 	c.addresses(&f, "controller", cc.Listen, cc.Advertise)
 	f.path("controller.data_dir", cc.DataDir, true)
@@ -39,7 +41,8 @@ func (c Config) ValidateController() error {
 	}
 	if cc.DeadAfter <= 2*cc.LeaseTTL {
 		// Invariant I10: a node must have stopped acknowledging long before it is declared dead.
-		f.add("controller.dead_after", "must be more than twice controller.lease_ttl (%s), is %s", cc.LeaseTTL, cc.DeadAfter)
+		f.add("controller.dead_after", "must be more than twice controller.lease_ttl (%s), is %s",
+			cc.LeaseTTL, cc.DeadAfter)
 	}
 	if cc.Tick < time.Millisecond || cc.Tick > 10*time.Second {
 		f.add("controller.tick", "must be 1ms to 10s, is %s", cc.Tick)
@@ -48,7 +51,8 @@ func (c Config) ValidateController() error {
 		f.add("controller.heartbeat_ticks", "must be at least 1, is %d", cc.HeartbeatTicks)
 	}
 	if cc.ElectionTicks < 5*cc.HeartbeatTicks {
-		f.add("controller.election_ticks", "must be at least 5 times controller.heartbeat_ticks (%d), is %d", cc.HeartbeatTicks, cc.ElectionTicks)
+		f.add("controller.election_ticks", "must be at least 5 times controller.heartbeat_ticks (%d), is %d",
+			cc.HeartbeatTicks, cc.ElectionTicks)
 	}
 	if cc.PlanInterval < 10*time.Millisecond {
 		f.add("controller.plan_interval", "must be at least 10ms, is %s", cc.PlanInterval)
@@ -60,7 +64,8 @@ func (c Config) ValidateController() error {
 // it must not find itself anywhere else, so that it never dials itself.
 func (cc Controller) peers(f *faults) {
 	if len(cc.Peers) > 0 && len(cc.Join) > 0 {
-		f.add("controller.join", "must be empty when controller.peers is set: a controller either bootstraps a cluster or joins one")
+		f.add("controller.join",
+			"must be empty when controller.peers is set: a controller either bootstraps a cluster or joins one")
 	}
 	self := cc.AdvertiseAddress()
 	var names, addrs []string
@@ -78,7 +83,9 @@ func (cc Controller) peers(f *faults) {
 		case string(p.Name) == cc.Name:
 			found = true
 			if p.Address != self {
-				f.add("controller.peers", "lists this controller, %s, at %s, but it advertises %s (controller.advertise)", cc.Name, p.Address, self)
+				f.add("controller.peers",
+					"lists this controller, %s, at %s, but it advertises %s (controller.advertise)",
+					cc.Name, p.Address, self)
 			}
 		case p.Address == self:
 			f.add("controller.peers", "gives %s the address of this controller, %s", p.Name, self)
@@ -102,7 +109,8 @@ func checkPeer(p Peer) error {
 	case p.Address == "":
 		return fmt.Errorf("%q is not name=host:port", p.Name)
 	case cluster.ValidateControllerName(p.Name) != nil:
-		return fmt.Errorf("%q is not name=host:port: %q is not a name%s", string(p.Name)+"="+p.Address, p.Name, legalName(string(p.Name)))
+		return fmt.Errorf("%q is not name=host:port: %q is not a name%s",
+			string(p.Name)+"="+p.Address, p.Name, legalName(string(p.Name)))
 	case err != nil:
 		return fmt.Errorf("%s is not name=host:port: %w", p.Name, err)
 	}
@@ -136,7 +144,9 @@ func (c Config) ValidateAgent() error {
 	c.common(&f)
 	a := c.Agent
 	if err := cluster.ValidateNodeID(cluster.NodeID(a.NodeID)); err != nil {
-		f.add("agent.node_id", "%q is not a node id: 1 to 63 of a-z, 0-9, '.', '-', beginning and ending with a letter or digit%s", a.NodeID, legalName(a.NodeID))
+		f.add("agent.node_id",
+			"%q is not a node id: 1 to 63 of a-z, 0-9, '.', '-', beginning and ending with a letter or digit%s",
+			a.NodeID, legalName(a.NodeID))
 	}
 	c.addresses(&f, "agent", a.Listen, a.Advertise)
 	f.path("agent.data_dir", a.DataDir, true)
@@ -250,11 +260,13 @@ func (c Config) addresses(f *faults, section, listen, advertise string) {
 	}
 	if !loopback(host) && !c.Insecure && !c.TLS.Enabled() {
 		f.add(section+".listen", "%s can be reached by other hosts and tls is not set; "+
-			"set tls.cert, tls.key and tls.ca, or insecure: true if the network is trusted, or listen on loopback", listen)
+			"set tls.cert, tls.key and tls.ca, or insecure: true if the network is trusted, or listen on loopback",
+			listen)
 	}
 	if advertise == "" {
 		if unspecified(host) {
-			f.add(section+".advertise", "must be set when %s.listen is %s: others can't dial an unspecified address", section, listen)
+			f.add(section+".advertise", "must be set when %s.listen is %s: others can't dial an unspecified address",
+				section, listen)
 		}
 		return
 	}

@@ -57,7 +57,8 @@ func ParseList(texts []string) ([]string, error) {
 				return nil, err
 			}
 			if fields := strings.Fields(part); len(fields) > 1 {
-				return nil, fmt.Errorf("%q contains a space: separate the elements by commas: %s", part, strings.Join(fields, ","))
+				return nil, fmt.Errorf("%q contains a space: separate the elements by commas: %s",
+					part, strings.Join(fields, ","))
 			}
 			if part != "" {
 				list = append(list, part)
@@ -101,7 +102,8 @@ func ParseDuration(text string) (time.Duration, error) {
 		return d, nil
 	}
 	if _, err := strconv.ParseFloat(t, 64); err == nil {
-		return 0, fmt.Errorf("%q is not a duration: it has no unit; write %ss for seconds or %sms for milliseconds", text, t, t)
+		return 0, fmt.Errorf("%q is not a duration: it has no unit; write %ss for seconds or %sms for milliseconds",
+			text, t, t)
 	}
 	if meant := respell(t); meant != "" {
 		if _, err := time.ParseDuration(meant); err != nil {

@@ -89,7 +89,9 @@ func forward[Q any, R proto.Message](procedure string, call func(context.Context
 		}
 		return stream.Send(res)
 	}
-	return connect.Method{Spec: connect.Spec{StreamType: connect.StreamTypeUnary, Procedure: procedure}, Handler: handler}
+	return connect.Method{
+		Spec: connect.Spec{StreamType: connect.StreamTypeUnary, Procedure: procedure}, Handler: handler,
+	}
 }
 
 // permitted rejects the variants of a listed call that could lose data.

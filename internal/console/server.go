@@ -22,7 +22,8 @@ import (
 var dist embed.FS
 
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
-	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'"
 
 // Options configures a console.
 type Options struct {
@@ -45,7 +46,9 @@ func Start(o Options) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	auth := newSession(o.ReadOnly, func(token string) { o.Announce(fmt.Sprintf("http://%s/?token=%s", ln.Addr(), token)) })
+	auth := newSession(o.ReadOnly, func(token string) {
+		o.Announce(fmt.Sprintf("http://%s/?token=%s", ln.Addr(), token))
+	})
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(assets))
 	mux.HandleFunc("POST /session", auth.signIn)

@@ -20,7 +20,9 @@ import (
 func (c *Controller) granted() cluster.Access { return fsm.Get(c.machine, fsm.Reader.Access) }
 
 // ListAccess answers on any controller.
-func (c *Controller) ListAccess(ctx context.Context, _ *planev1.ListAccessRequest) (*planev1.ListAccessResponse, error) {
+func (c *Controller) ListAccess(
+	ctx context.Context, _ *planev1.ListAccessRequest,
+) (*planev1.ListAccessResponse, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return nil, err
 	}
@@ -33,7 +35,9 @@ func (c *Controller) ListAccess(ctx context.Context, _ *planev1.ListAccessReques
 }
 
 // SyncAccess gives agents the list when they have an older one.
-func (c *Controller) SyncAccess(ctx context.Context, req *planev1.SyncAccessRequest) (*planev1.SyncAccessResponse, error) {
+func (c *Controller) SyncAccess(
+	ctx context.Context, req *planev1.SyncAccessRequest,
+) (*planev1.SyncAccessResponse, error) {
 	// A lagging follower must not bring back a revoked grant.
 	if err := c.Barrier(ctx); err != nil {
 		return nil, err
@@ -49,7 +53,9 @@ func (c *Controller) SyncAccess(ctx context.Context, req *planev1.SyncAccessRequ
 const tokenPrefix = "npt_"
 
 // GrantAccess creates or replaces a grant. Only the hash of a new token is stored.
-func (c *Controller) GrantAccess(ctx context.Context, req *planev1.GrantAccessRequest) (*planev1.GrantAccessResponse, error) {
+func (c *Controller) GrantAccess(
+	ctx context.Context, req *planev1.GrantAccessRequest,
+) (*planev1.GrantAccessResponse, error) {
 	if req.GetGrant().GetRole() > planev1.Access_ACCESS_ADMIN {
 		return nil, cluster.Invalid("role", "must be viewer, operator or admin")
 	}
@@ -94,7 +100,9 @@ func inheritToken(g, previous cluster.Grant, now time.Time) (_ cluster.Grant, no
 }
 
 // RevokeAccess deletes a grant.
-func (c *Controller) RevokeAccess(ctx context.Context, req *planev1.RevokeAccessRequest) (*planev1.RevokeAccessResponse, error) {
+func (c *Controller) RevokeAccess(
+	ctx context.Context, req *planev1.RevokeAccessRequest,
+) (*planev1.RevokeAccessResponse, error) {
 	return &planev1.RevokeAccessResponse{}, c.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
 		if _, ok := a.Grant(req.GetName()); !ok {
 			return a, cluster.NotFound("%s has no grant", req.GetName())
@@ -105,7 +113,9 @@ func (c *Controller) RevokeAccess(ctx context.Context, req *planev1.RevokeAccess
 
 // EnforceAccess enables or disables access control. Enabling it also restricts wildcard certificates to the hosts
 // that still depend on one.
-func (c *Controller) EnforceAccess(ctx context.Context, req *planev1.EnforceAccessRequest) (*planev1.EnforceAccessResponse, error) {
+func (c *Controller) EnforceAccess(
+	ctx context.Context, req *planev1.EnforceAccessRequest,
+) (*planev1.EnforceAccessResponse, error) {
 	if who := access.CallerOf(ctx); req.GetEnforced() && !who.IsAdmin() {
 		step := "connect with TLS as a user with the admin role"
 		if who != nil && who.Name != "" {

@@ -12,17 +12,20 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// RegisterNode begins a node's session with an incarnation of it. Errors: ReasonStaleIncarnation when that is not higher than the recorded one,
-// ReasonForeignStore when the data directory belongs to another cluster or another one has the id, ReasonBlocked when an agent with the same
-// directory holds a lease at another address, ReasonNoLeader.
-func (c *Controller) RegisterNode(ctx context.Context, req *planev1.RegisterNodeRequest) (*planev1.RegisterNodeResponse, error) {
+// RegisterNode begins a node's session with an incarnation of it. Errors: ReasonStaleIncarnation when that is not
+// higher than the recorded one, ReasonForeignStore when the data directory belongs to another cluster or another one
+// has the id, ReasonBlocked when an agent with the same directory holds a lease at another address, ReasonNoLeader.
+func (c *Controller) RegisterNode(
+	ctx context.Context, req *planev1.RegisterNodeRequest,
+) (*planev1.RegisterNodeResponse, error) {
 	if err := checkRegistration(req); err != nil {
 		return nil, err
 	}
 	from, id := c.restored(), cluster.ClusterID(req.GetClusterId())
 	foreign := func() bool { return id != "" && id != c.cfg.ClusterID && !slices.Contains(from.Predecessors, id) }
 	if foreign() {
-		// This controller may be new, and not know yet what the cluster was restored from; the refusal would end the agent.
+		// This controller may be new, and not know yet what the cluster was restored from; the refusal would end the
+		// agent.
 		if err := c.Barrier(ctx); err != nil {
 			return nil, err
 		}
@@ -30,7 +33,8 @@ func (c *Controller) RegisterNode(ctx context.Context, req *planev1.RegisterNode
 	}
 	if foreign() {
 		return nil, cluster.Errorf(cluster.ReasonForeignStore,
-			"the data directory of node %s belongs to cluster %s, but the controllers belong to cluster %s: correct agent.controllers, or use another data_dir",
+			"the data directory of node %s belongs to cluster %s, but the controllers belong to cluster %s: "+
+				"correct agent.controllers, or use another data_dir",
 			req.GetNodeId(), id, c.cfg.ClusterID)
 	}
 	node := cluster.NodeID(req.GetNodeId())
@@ -56,8 +60,8 @@ func (c *Controller) RegisterNode(ctx context.Context, req *planev1.RegisterNode
 	c.dialSoon()
 	c.wake()
 	return &planev1.RegisterNodeResponse{
-		Revision: uint64(r.Revision), ClusterId: string(c.cfg.ClusterID), Node: wire.NodeToProto(n), Predecessors: wire.RestoredToProto(from).GetPredecessors(),
-		KnownHwms: wire.PartitionOffsetsToProto(known),
+		Revision: uint64(r.Revision), ClusterId: string(c.cfg.ClusterID), Node: wire.NodeToProto(n),
+		Predecessors: wire.RestoredToProto(from).GetPredecessors(), KnownHwms: wire.PartitionOffsetsToProto(known),
 	}, nil
 }
 
@@ -81,7 +85,8 @@ func checkRegistration(req *planev1.RegisterNodeRequest) error {
 			return cluster.Invalid("voter", "%v", err)
 		}
 	}
-	return cmp.Or(checkStore(req.GetStoreId()), checkText("zone", req.GetZone(), maxZone), checkAddress(req.GetAddress()))
+	return cmp.Or(checkStore(req.GetStoreId()), checkText("zone", req.GetZone(), maxZone),
+		checkAddress(req.GetAddress()))
 }
 
 // asAgent says that a request comes from a node's agent.
@@ -95,7 +100,9 @@ func asAgent(ctx context.Context, id cluster.NodeID) context.Context {
 const maxClaims = 1000
 
 // ClaimPartitions takes over which copies a node holds, after a restore.
-func (c *Controller) ClaimPartitions(ctx context.Context, req *planev1.ClaimPartitionsRequest) (*planev1.ClaimPartitionsResponse, error) {
+func (c *Controller) ClaimPartitions(
+	ctx context.Context, req *planev1.ClaimPartitionsRequest,
+) (*planev1.ClaimPartitionsResponse, error) {
 	if err := cluster.ValidateNodeID(cluster.NodeID(req.GetNodeId())); err != nil {
 		return nil, err
 	}
@@ -110,7 +117,9 @@ func (c *Controller) ClaimPartitions(ctx context.Context, req *planev1.ClaimPart
 			Identity: k.GetIdentity(), Active: k.GetActive(), Forced: k.GetForced(),
 		}
 		for _, m := range k.GetMarkers() {
-			claim.Markers = append(claim.Markers, &storagev1.ClaimMarker{MoveId: m.GetMoveId(), Destination: m.GetDestination()})
+			claim.Markers = append(claim.Markers, &storagev1.ClaimMarker{
+				MoveId: m.GetMoveId(), Destination: m.GetDestination(),
+			})
 		}
 		cmd.Claims = append(cmd.Claims, claim)
 	}
@@ -122,7 +131,9 @@ func (c *Controller) ClaimPartitions(ctx context.Context, req *planev1.ClaimPart
 }
 
 // GetAssignment answers on any controller what became of a partition, and of one of its moves.
-func (c *Controller) GetAssignment(ctx context.Context, req *planev1.GetAssignmentRequest) (*planev1.GetAssignmentResponse, error) {
+func (c *Controller) GetAssignment(
+	ctx context.Context, req *planev1.GetAssignmentRequest,
+) (*planev1.GetAssignmentResponse, error) {
 	if req.GetTopicId() == 0 {
 		return nil, cluster.Invalid("topic_id", "is missing")
 	}

@@ -27,8 +27,11 @@ const (
 	askAtOnce = 32
 )
 
-// ListCopies lists the copies that lie aside on living nodes, by partition and node, and the nodes of which that is not known. Without a node it means all.
-func (c *Controller) ListCopies(ctx context.Context, req *planev1.ListCopiesRequest) (*planev1.ListCopiesResponse, error) {
+// ListCopies lists the copies that lie aside on living nodes, by partition and node, and the nodes of which that is not
+// known. Without a node it means all.
+func (c *Controller) ListCopies(
+	ctx context.Context, req *planev1.ListCopiesRequest,
+) (*planev1.ListCopiesResponse, error) {
 	id := cluster.NodeID(req.GetNodeId())
 	if id != "" {
 		if err := CheckNode("node_id", req.GetNodeId()); err != nil {
@@ -91,7 +94,8 @@ func (c *Controller) ListCopies(ctx context.Context, req *planev1.ListCopiesRequ
 	slices.Sort(res.Unheard)
 	slices.SortFunc(res.Copies, func(a, b *planev1.SetAsideCopy) int {
 		p, q := a.GetPartition(), b.GetPartition()
-		return cmp.Or(strings.Compare(p.GetTopic(), q.GetTopic()), wire.PartitionFromProto(p).Compare(wire.PartitionFromProto(q)),
+		return cmp.Or(strings.Compare(p.GetTopic(), q.GetTopic()),
+			wire.PartitionFromProto(p).Compare(wire.PartitionFromProto(q)),
 			strings.Compare(a.GetNodeId(), b.GetNodeId()), cmp.Compare(a.GetIdentity(), b.GetIdentity()))
 	})
 	return res, nil
@@ -109,9 +113,12 @@ func supersededAt(k *planev1.SetAsideCopy, moves []cluster.MoveRecord) time.Time
 	return moves[next].EndedAt
 }
 
-// RemoveCopy removes a copy that lies aside on a node; with a zero identity the only one that it has of the partition. Errors: ReasonNotFound;
-// ReasonInvalid when there are several; ReasonBlocked for one that goes by itself, that is somebody's, or while the owner does not serve the partition.
-func (c *Controller) RemoveCopy(ctx context.Context, req *planev1.RemoveCopyRequest) (*planev1.RemoveCopyResponse, error) {
+// RemoveCopy removes a copy that lies aside on a node; with a zero identity the only one that it has of the partition.
+// Errors: ReasonNotFound; ReasonInvalid when there are several; ReasonBlocked for one that goes by itself, that is
+// somebody's, or while the owner does not serve the partition.
+func (c *Controller) RemoveCopy(
+	ctx context.Context, req *planev1.RemoveCopyRequest,
+) (*planev1.RemoveCopyResponse, error) {
 	if err := cmp.Or(cluster.ValidateTopicName(req.GetTopic()), CheckNode("node_id", req.GetNodeId())); err != nil {
 		return nil, err
 	}
@@ -140,7 +147,8 @@ func (c *Controller) RemoveCopy(ctx context.Context, req *planev1.RemoveCopyRequ
 		for _, k := range list {
 			ids = append(ids, fmt.Sprint(k.GetIdentity()))
 		}
-		return nil, cluster.Invalid("identity", "node %s has several copies of %s: specify one of %s", id, name, strings.Join(ids, ", "))
+		return nil, cluster.Invalid("identity", "node %s has several copies of %s: specify one of %s",
+			id, name, strings.Join(ids, ", "))
 	}
 	n, _ := c.node(id)
 	gone := list[0]
@@ -155,7 +163,8 @@ func (c *Controller) RemoveCopy(ctx context.Context, req *planev1.RemoveCopyRequ
 		Result: fmt.Sprintf("%s in %s removed from %s", humanize.IBytes(gone.GetBytes()), gone.GetDirectory(), id),
 	}
 	if _, err := c.Propose(ctx, fsm.Command(note)); err != nil {
-		c.log.Warn("failed to record the event for a discarded copy", zap.String("partition", name), zap.String("node", string(id)), zap.Error(err))
+		c.log.Warn("failed to record the event for a discarded copy", zap.String("partition", name),
+			zap.String("node", string(id)), zap.Error(err))
 	}
 	return &planev1.RemoveCopyResponse{Copy: gone}, nil
 }

@@ -32,7 +32,8 @@ const followLimit = 1000
 func (c *Controller) follow(w snapshot.State, now time.Time) error {
 	b := &c.board
 	term := c.live.Term()
-	if b.planner == nil || b.term != term || b.cooldown != w.Settings.MoveCooldown || !b.stores.equal(storesOf(w.Nodes)) {
+	if b.planner == nil || b.term != term || b.cooldown != w.Settings.MoveCooldown ||
+		!b.stores.equal(storesOf(w.Nodes)) {
 		c.rebuild(w, term, now)
 	}
 	c.putNodes(w, now)
@@ -61,7 +62,8 @@ func (c *Controller) follow(w snapshot.State, now time.Time) error {
 // meanwhile is followed afterwards.
 func (c *Controller) rebuild(w snapshot.State, term uint64, now time.Time) {
 	b := &c.board
-	*b = board{planner: planner.NewStores(planner.View{}), term: term, cooldown: w.Settings.MoveCooldown, stores: storesOf(w.Nodes)}
+	*b = board{planner: planner.NewStores(planner.View{}), term: term, cooldown: w.Settings.MoveCooldown,
+		stores: storesOf(w.Nodes)}
 	b.topics = map[cluster.TopicID]cluster.Topic{}
 	var topics []cluster.Topic
 	c.machine.Read(func(r fsm.Reader) { b.revision, topics = r.Revision(), r.Topics() })

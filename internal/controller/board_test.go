@@ -12,9 +12,9 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestI8ProposedTargetsCountAsDone: targets that are proposed and not answered hold their slots and are not planned once
-// more, though rounds go on. When their outcome is unknown they are planned again, and the compare-and-swap
-// keeps each from being set twice.
+// TestI8ProposedTargetsCountAsDone: targets that are proposed and not answered hold their slots and are not planned
+// once more, though rounds go on. When their outcome is unknown they are planned again, and the compare-and-swap keeps
+// each from being set twice.
 func TestI8ProposedTargetsCountAsDone(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
@@ -103,7 +103,9 @@ func TestNoPingPongWithinTheCooldown(t *testing.T) {
 		drain("b")
 		l.pass(time.Minute)
 		l.wantMoves(0, "though all partitions moved a moment ago")
-		if s := l.status(); !slices.ContainsFunc(s.Reasons, func(r string) bool { return strings.Contains(r, "move_cooldown=2m0s") }) {
+		if s := l.status(); !slices.ContainsFunc(s.Reasons, func(r string) bool {
+			return strings.Contains(r, "move_cooldown=2m0s")
+		}) {
 			t.Fatalf("status says nothing of the cool-down: %q", s.Reasons)
 		}
 		l.pass(70 * time.Second)
@@ -111,8 +113,8 @@ func TestNoPingPongWithinTheCooldown(t *testing.T) {
 	})
 }
 
-// TestRebalancingHoldsWhileTooManyAreAway: with more than max_away_percent of the nodes dead or silent nothing moves for
-// balance, drains go on, and the status says so.
+// TestRebalancingHoldsWhileTooManyAreAway: with more than max_away_percent of the nodes dead or silent nothing moves
+// for balance, drains go on, and the status says so.
 func TestRebalancingHoldsWhileTooManyAreAway(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c", "d")
@@ -127,7 +129,8 @@ func TestRebalancingHoldsWhileTooManyAreAway(t *testing.T) {
 		l.pass(20 * time.Second) // two of five
 		l.wantMoves(0, "for balance with two of five nodes dead")
 		if s := l.status(); !slices.ContainsFunc(s.Reasons, func(r string) bool {
-			return strings.Contains(r, "rebalancing is suspended: 2 of 5 nodes are dead or silent (max_away_percent=35)")
+			return strings.Contains(r,
+				"rebalancing is suspended: 2 of 5 nodes are dead or silent (max_away_percent=35)")
 		}) {
 			t.Fatalf("status says nothing of the hold: %q", s.Reasons)
 		}
@@ -154,7 +157,9 @@ func TestWhatHasArrivedCountsBeforeItIsReported(t *testing.T) {
 		topic := l.topic("t", 20)
 		mine := map[cluster.NodeID][]*planev1.PartitionSize{}
 		for _, a := range l.state().Assignments {
-			mine[a.Owner] = append(mine[a.Owner], &planev1.PartitionSize{Partition: wire.PartitionToProto(a.Partition), Bytes: 10})
+			mine[a.Owner] = append(mine[a.Owner], &planev1.PartitionSize{
+				Partition: wire.PartitionToProto(a.Partition), Bytes: 10,
+			})
 		}
 		l.agent("a", func(a *agent) { a.report.Sizes = mine["a"] })
 		l.pass(5 * time.Second)

@@ -34,9 +34,9 @@ type Config struct {
 	BarrierTimeout time.Duration
 	// Version is what this program calls itself.
 	Version string
-	// Dial calls a daemon as its peers would, at the address that it advertises. An error says why they can't use it: nobody
-	// answers, another daemon does, or its certificate is refused. expires is when its certificate does, also of one that was
-	// refused; zero without TLS. Nil: nobody is dialled, and everybody counts as reachable.
+	// Dial calls a daemon as its peers would, at the address that it advertises. An error says why they can't use it:
+	// nobody answers, another daemon does, or its certificate is refused. expires is when its certificate does, also of
+	// one that was refused; zero without TLS. Nil: nobody is dialled, and everybody counts as reachable.
 	Dial func(ctx context.Context, d Daemon) (expires time.Time, err error)
 	// Certificate returns the certificate that the daemon at an address serves. It may be nil.
 	Certificate func(ctx context.Context, address string) (*x509.Certificate, error)
@@ -49,7 +49,8 @@ type Config struct {
 	// Now is the clock of leases, grace periods and verdicts. Its times carry a monotonic reading, or come
 	// from a clock that is never set.
 	Now func() time.Time
-	// Ask asks another controller which program it runs, and what its problems are; nil takes all for equal to this one, and well.
+	// Ask asks another controller which program it runs, and what its problems are; nil takes all for equal to this
+	// one, and well.
 	Ask func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error)
 	// Agent returns the API of the agent at an address.
 	Agent func(address string) Agent
@@ -62,7 +63,8 @@ type Config struct {
 // DefaultConfig returns the defaults.
 func DefaultConfig() Config {
 	return Config{
-		LeaseTTL: 10 * time.Second, DeadAfter: 30 * time.Second, SlowTick: 5 * time.Second, ProposeTimeout: 10 * time.Second, BarrierTimeout: 3 * time.Second,
+		LeaseTTL: 10 * time.Second, DeadAfter: 30 * time.Second, SlowTick: 5 * time.Second,
+		ProposeTimeout: 10 * time.Second, BarrierTimeout: 3 * time.Second,
 		Room: func() error { return nil }, Now: time.Now,
 	}
 }

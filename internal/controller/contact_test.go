@@ -55,9 +55,9 @@ func (l *lab) owners() map[cluster.NodeID]int {
 	return out
 }
 
-// TestNothingGoesWhereNobodyCanDial: a node that reaches the leader, and that the leader does not reach at the address that it
-// advertises, gets nothing, by a new topic, for balance or by hand; the status says why, and so does the node. When it is
-// reached, it gets its share.
+// TestNothingGoesWhereNobodyCanDial: a node that reaches the leader, and that the leader does not reach at the address
+// that it advertises, gets nothing, by a new topic, for balance or by hand; the status says why, and so does the node.
+// When it is reached, it gets its share.
 func TestNothingGoesWhereNobodyCanDial(t *testing.T) {
 	inDialledLab(t, 1, func(l *lab, p *phone) {
 		p.cut("b", true)
@@ -70,7 +70,8 @@ func TestNothingGoesWhereNobodyCanDial(t *testing.T) {
 		if got := l.owners(); got["b"] != 0 {
 			t.Errorf("moved to a node that was never reached: %v", got)
 		}
-		says(t, l.status(), degraded, "controller ctl-1 can't reach node b at "+address("b")+": connection refused", nextMembers)
+		says(t, l.status(), degraded, "controller ctl-1 can't reach node b at "+address("b")+": connection refused",
+			nextMembers)
 		_, err := l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
 		if e := l.wants(cluster.ReasonBlocked, err); !strings.Contains(e.Message, "connection refused") {
 			t.Errorf("the refusal does not say why: %v", e)
@@ -90,8 +91,8 @@ func TestNothingGoesWhereNobodyCanDial(t *testing.T) {
 	})
 }
 
-// TestOneLostPacketIsNoReason: a healthy node that fails to answer once goes on as before; one that fails again and again
-// keeps what it has, gets nothing more, and is named.
+// TestOneLostPacketIsNoReason: a healthy node that fails to answer once goes on as before; one that fails again and
+// again keeps what it has, gets nothing more, and is named.
 func TestOneLostPacketIsNoReason(t *testing.T) {
 	inDialledLab(t, 1, func(l *lab, p *phone) {
 		l.join("a", "b")
@@ -150,15 +151,17 @@ func TestCertificatesAreNamedDaysBefore(t *testing.T) {
 	})
 }
 
-// TestMostOthersDecide: agents tell whom they do not reach. One complaint is named; a node that most others do not reach gets nothing, and
-// the one that reaches nobody does not take the others along.
+// TestMostOthersDecide: agents tell whom they do not reach. One complaint is named; a node that most others do not
+// reach gets nothing, and the one that reaches nobody does not take the others along.
 func TestMostOthersDecide(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c", "d")
 		complain := func(about string, by ...cluster.NodeID) {
 			for _, id := range by {
 				l.agent(id, func(a *agent) {
-					a.report.LostPeers = append(a.report.LostPeers, &planev1.LostPeer{Address: address(cluster.NodeID(about)), Text: "i/o timeout"})
+					a.report.LostPeers = append(a.report.LostPeers, &planev1.LostPeer{
+						Address: address(cluster.NodeID(about)), Text: "i/o timeout",
+					})
 				})
 			}
 			l.beat()

@@ -51,7 +51,8 @@ func New(cfg Config, backend consensus.Backend, machine *fsm.Machine, logger *za
 	if cfg.Meter == nil {
 		cfg.Meter = noop.Meter{}
 	}
-	c := &Controller{cfg: cfg, backend: backend, machine: machine, log: logger, kick: make(chan struct{}, 1), dial: make(chan struct{}, 1), work: make(chan struct{}, 1)}
+	c := &Controller{cfg: cfg, backend: backend, machine: machine, log: logger, kick: make(chan struct{},
+		1), dial: make(chan struct{}, 1), work: make(chan struct{}, 1)}
 	c.live = liveness.NewTracker(liveness.Config{
 		LeaseTTL: cfg.LeaseTTL, DeadAfter: cfg.DeadAfter, DialBack: cfg.Dial != nil,
 	}, machine)
@@ -76,7 +77,8 @@ func (c *Controller) lock(ctx context.Context) error {
 
 func (c *Controller) unlock() { <-c.work }
 
-// lead takes work when this member is confirmed to lead; done gives it back. wrong is what was found wrong with the request, which ends it.
+// lead takes work when this member is confirmed to lead; done gives it back. wrong is what was found wrong with the
+// request, which ends it.
 func (c *Controller) lead(ctx context.Context, wrong ...error) (done func(), err error) {
 	if err := cmp.Or(wrong...); err != nil {
 		return nil, err
@@ -167,12 +169,15 @@ func (c *Controller) matters(seen *cluster.Revision) bool {
 	const limit = 1000
 	changes, err := c.machine.Changes(*seen, limit)
 	*seen = now
-	return err != nil || len(changes) == limit || slices.ContainsFunc(changes, func(rc cluster.RevisionChanges) bool { return slices.ContainsFunc(rc.Changes, relevant) })
+	return err != nil || len(changes) == limit || slices.ContainsFunc(changes, func(rc cluster.RevisionChanges) bool {
+		return slices.ContainsFunc(rc.Changes, relevant)
+	})
 }
 
 // relevant is false for grants and revocations of handoffs, which are most changes of a move.
 func relevant(ch cluster.Change) bool {
 	a, b := ch.Assignment, ch.Before
-	return a == nil || b == nil || a.Owner != b.Owner || a.Target != b.Target || a.MoveID != b.MoveID || a.Opened != b.Opened ||
+	return a == nil || b == nil || a.Owner != b.Owner || a.Target != b.Target || a.MoveID != b.MoveID ||
+		a.Opened != b.Opened ||
 		a.Failure != b.Failure || a.Unconfirmed != b.Unconfirmed
 }

@@ -53,7 +53,8 @@ func (c *Controller) converge(ctx context.Context, w snapshot.State) (busy bool,
 		if rec.Learner {
 			busy = true
 			if err := c.addLearner(ctx, rec); err != nil {
-				c.log.Warn("adding the controller failed, retrying", zap.String("controller", string(rec.Name)), zap.Error(err))
+				c.log.Warn("adding the controller failed, retrying", zap.String("controller", string(rec.Name)),
+					zap.Error(err))
 			}
 			continue
 		}
@@ -78,7 +79,8 @@ func recorded(cs []cluster.Controller, id consensus.ID) (cluster.Controller, boo
 
 func (c *Controller) put(ctx context.Context, rec cluster.Controller, requestID string) (fsm.Result, error) {
 	return c.do(ctx, requestID, &storagev1.PutController{
-		Name: string(rec.Name), RaftId: uint64(rec.RaftID), Address: rec.Address, StoreId: string(rec.StoreID), Learner: rec.Learner,
+		Name: string(rec.Name), RaftId: uint64(rec.RaftID), Address: rec.Address, StoreId: string(rec.StoreID),
+		Learner: rec.Learner,
 	})
 }
 
@@ -104,16 +106,20 @@ func (c *Controller) addLearner(ctx context.Context, rec cluster.Controller) err
 	actx, cancel := context.WithTimeout(ctx, c.cfg.ProposeTimeout)
 	defer cancel()
 	return c.backend.AddLearner(actx, consensus.Member{
-		ID: consensus.ID(rec.RaftID), Name: string(rec.Name), Address: rec.Address, StoreID: string(rec.StoreID), Role: consensus.Learner,
+		ID: consensus.ID(rec.RaftID), Name: string(rec.Name), Address: rec.Address, StoreID: string(rec.StoreID),
+		Role: consensus.Learner,
 	})
 }
 
 // AddController admits a controller as a learner and returns its record and all records. Asking again is
 // harmless. It is promoted by the leader's loop when it has caught up.
-func (c *Controller) AddController(ctx context.Context, req *planev1.AddControllerRequest) (*planev1.AddControllerResponse, error) {
+func (c *Controller) AddController(
+	ctx context.Context, req *planev1.AddControllerRequest,
+) (*planev1.AddControllerResponse, error) {
 	id, bad := requestID(ctx, req)
 	name := cluster.ControllerName(req.GetName())
-	done, err := c.lead(ctx, cluster.ValidateControllerName(name), checkAddress(req.GetAddress()), checkStore(req.GetStoreId()), bad, c.voteElsewhere())
+	done, err := c.lead(ctx, cluster.ValidateControllerName(name), checkAddress(req.GetAddress()),
+		checkStore(req.GetStoreId()), bad, c.voteElsewhere())
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +127,9 @@ func (c *Controller) AddController(ctx context.Context, req *planev1.AddControll
 	if _, err := c.converge(ctx, c.readSummary()); err != nil {
 		return nil, err
 	}
-	joins := cluster.Controller{Name: name, Address: req.GetAddress(), StoreID: cluster.StoreID(req.GetStoreId()), Learner: true}
+	joins := cluster.Controller{
+		Name: name, Address: req.GetAddress(), StoreID: cluster.StoreID(req.GetStoreId()), Learner: true,
+	}
 	if err := c.namesake(joins); err != nil {
 		return nil, err
 	}
@@ -145,7 +153,8 @@ func (c *Controller) AddController(ctx context.Context, req *planev1.AddControll
 			return nil, c.memberError("add controller "+string(name), err)
 		}
 	}
-	c.log.Info("controller added as a learner", zap.String("controller", string(name)), zap.Uint64("raft_id", uint64(joins.RaftID)))
+	c.log.Info("controller added as a learner", zap.String("controller", string(name)),
+		zap.Uint64("raft_id", uint64(joins.RaftID)))
 	c.wake()
 	return res, nil
 }
@@ -157,7 +166,9 @@ func (c *Controller) namesake(joins cluster.Controller) error {
 	if !ok || m.StoreID == string(joins.StoreID) || m.Address == joins.Address || !m.Active && m.ID != st.Self {
 		return nil
 	}
-	return cluster.Errorf(cluster.ReasonForeignStore, "controller %s is already running at %s with another data directory: give the new controller a different name", joins.Name, m.Address).
+	return cluster.Errorf(cluster.ReasonForeignStore,
+		"controller %s is already running at %s with another data directory: give the new controller a different name",
+		joins.Name, m.Address).
 		By(fmt.Sprintf("controller %s runs at %s", joins.Name, m.Address))
 }
 
@@ -174,7 +185,9 @@ func (c *Controller) memberError(what string, err error) error {
 
 // RemoveController removes a member behind the guards. When it leads, it hands leadership over and answers
 // ReasonNoLeader: the new leader finishes when asked again.
-func (c *Controller) RemoveController(ctx context.Context, req *planev1.RemoveControllerRequest) (*planev1.RemoveControllerResponse, error) {
+func (c *Controller) RemoveController(
+	ctx context.Context, req *planev1.RemoveControllerRequest,
+) (*planev1.RemoveControllerResponse, error) {
 	name := cluster.ControllerName(req.GetName())
 	done, err := c.lead(ctx, cluster.ValidateControllerName(name), c.voteElsewhere())
 	if err != nil {
@@ -194,7 +207,9 @@ func (c *Controller) RemoveController(ctx context.Context, req *planev1.RemoveCo
 
 // removeMember removes a controller from the configuration and its record. Removing an absent one
 // succeeds. The caller holds work.
-func (c *Controller) removeMember(ctx context.Context, w snapshot.State, name cluster.ControllerName, force bool) error {
+func (c *Controller) removeMember(
+	ctx context.Context, w snapshot.State, name cluster.ControllerName, force bool,
+) error {
 	st := c.backend.Status()
 	m, ok := memberByName(st, name)
 	if !ok {
@@ -219,7 +234,8 @@ func (c *Controller) removeMember(ctx context.Context, w snapshot.State, name cl
 		if err != nil {
 			return c.memberError(fmt.Sprintf("transfer leadership from %s before removing it", name), err)
 		}
-		return unavailable(cluster.CauseLeaderChanged, "leadership moved from %s to %s; retry to finish the removal", name, leader)
+		return unavailable(cluster.CauseLeaderChanged, "leadership moved from %s to %s; retry to finish the removal",
+			name, leader)
 	}
 	if err := c.removeFromLog(ctx, m); err != nil {
 		return err
@@ -237,9 +253,11 @@ func (c *Controller) removeFromLog(ctx context.Context, m consensus.MemberStatus
 	return nil
 }
 
-// PromoteController makes a learner a voter, as the leader's loop does by itself once it is caught up. ReasonBlocked, with how far
-// behind it is, when it is not.
-func (c *Controller) PromoteController(ctx context.Context, req *planev1.PromoteControllerRequest) (*planev1.PromoteControllerResponse, error) {
+// PromoteController makes a learner a voter, as the leader's loop does by itself once it is caught up. ReasonBlocked,
+// with how far behind it is, when it is not.
+func (c *Controller) PromoteController(
+	ctx context.Context, req *planev1.PromoteControllerRequest,
+) (*planev1.PromoteControllerResponse, error) {
 	name := cluster.ControllerName(req.GetName())
 	done, err := c.lead(ctx, cluster.ValidateControllerName(name), c.voteElsewhere())
 	if err != nil {
@@ -268,7 +286,9 @@ func (c *Controller) PromoteController(ctx context.Context, req *planev1.Promote
 
 // TransferLeadership hands leadership to a voter, or to the most up-to-date other one when none is named, and
 // returns the new leader's name.
-func (c *Controller) TransferLeadership(ctx context.Context, req *planev1.TransferLeadershipRequest) (*planev1.TransferLeadershipResponse, error) {
+func (c *Controller) TransferLeadership(
+	ctx context.Context, req *planev1.TransferLeadershipRequest,
+) (*planev1.TransferLeadershipResponse, error) {
 	to := cluster.ControllerName(req.GetTo())
 	if to != "" {
 		if err := cluster.ValidateControllerName(to); err != nil {
@@ -285,7 +305,8 @@ func (c *Controller) TransferLeadership(ctx context.Context, req *planev1.Transf
 		case !ok:
 			return nil, cluster.NoController(to)
 		case m.Role == consensus.Learner:
-			return nil, cluster.Blocked(string(to)+" is a learner", "controller %s is a learner; it can lead once it is promoted", to)
+			return nil, cluster.Blocked(string(to)+" is a learner",
+				"controller %s is a learner; it can lead once it is promoted", to)
 		}
 		id = m.ID
 	}
@@ -339,15 +360,20 @@ func (c *Controller) transfer(ctx context.Context, id consensus.ID) (cluster.Con
 }
 
 // ListControllers lists the consensus members and how many voters may fail.
-func (c *Controller) ListControllers(ctx context.Context, _ *planev1.ListControllersRequest) (*planev1.ListControllersResponse, error) {
+func (c *Controller) ListControllers(
+	ctx context.Context, _ *planev1.ListControllersRequest,
+) (*planev1.ListControllersResponse, error) {
 	if err := c.Confirm(ctx); err != nil {
 		return nil, err
 	}
 	st := c.backend.Status()
-	res := &planev1.ListControllersResponse{Revision: c.revision(), Term: st.Term, FailureTolerance: uint32(failureTolerance(st))}
+	res := &planev1.ListControllersResponse{
+		Revision: c.revision(), Term: st.Term, FailureTolerance: uint32(failureTolerance(st)),
+	}
 	for _, m := range st.Members {
 		res.Controllers = append(res.Controllers, &planev1.ControllerState{
-			Controller: wire.ControllerToProto(recordOf(m)), Leader: m.ID == st.Leader, LagEntries: m.Lag, Active: m.Active || m.ID == st.Self,
+			Controller: wire.ControllerToProto(recordOf(m)), Leader: m.ID == st.Leader, LagEntries: m.Lag,
+			Active: m.Active || m.ID == st.Self,
 		})
 	}
 	return res, nil

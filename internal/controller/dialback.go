@@ -106,7 +106,8 @@ func (c *Controller) checkTarget(ctx context.Context, id cluster.NodeID) error {
 	live := c.live.Snapshot(fsm.Get(c.machine, fsm.Reader.Nodes), nil, c.now())
 	switch disk := live.Sessions[id].DiskProblem(); {
 	case disk != nil:
-		return cluster.Blocked("", "node %s cannot receive partitions: it reports %s: %s", id, disk.GetCause(), disk.GetDetail())
+		return cluster.Blocked("", "node %s cannot receive partitions: it reports %s: %s",
+			id, disk.GetCause(), disk.GetDetail())
 	case live.Isolated(n):
 		first := live.PeerFailures[n.Address][0]
 		return cluster.Blocked(fmt.Sprintf("most other agents do not reach node %s", id),

@@ -21,8 +21,11 @@ type Agent struct {
 	nodev1connect.RetentionServiceClient
 }
 
-// inspect asks a node who uses a directory, and what would keep it from moving; the error says why it can't be a partition.
-func (c *Controller) inspect(ctx context.Context, n cluster.Node, req *nodev1.InspectDirectoryRequest) (users, hindrances []string, err error) {
+// inspect asks a node who uses a directory, and what would keep it from moving; the error says why it can't be a
+// partition.
+func (c *Controller) inspect(
+	ctx context.Context, n cluster.Node, req *nodev1.InspectDirectoryRequest,
+) (users, hindrances []string, err error) {
 	res, err := c.cfg.Agent(n.Address).InspectDirectory(ctx, req)
 	if err != nil {
 		return nil, nil, fmt.Errorf("node %s: %w", n.ID, wire.ErrorFromConnect(err))
@@ -30,14 +33,18 @@ func (c *Controller) inspect(ctx context.Context, n cluster.Node, req *nodev1.In
 	return res.GetUsers(), res.GetHindrances(), nil
 }
 
-// AdoptDirectory makes a directory the one partition of a new topic, without touching it. Errors: ReasonInvalid, ReasonNotFound for the node,
-// ReasonAlreadyExists for a topic that is something else, ReasonBlocked.
-func (c *Controller) AdoptDirectory(ctx context.Context, req *planev1.AdoptDirectoryRequest) (*planev1.AdoptDirectoryResponse, error) {
+// AdoptDirectory makes a directory the one partition of a new topic, without touching it. Errors: ReasonInvalid,
+// ReasonNotFound for the node, ReasonAlreadyExists for a topic that is something else, ReasonBlocked.
+func (c *Controller) AdoptDirectory(
+	ctx context.Context, req *planev1.AdoptDirectoryRequest,
+) (*planev1.AdoptDirectoryResponse, error) {
 	id, bad := requestID(ctx, req)
 	topic, store := req.GetTopic(), req.GetStore()
-	at := cluster.AdoptedDirectory{Node: cluster.NodeID(req.GetNodeId()), Path: cluster.CleanDirectory(req.GetDirectory())}
-	if err := c.Confirm(ctx, cluster.ValidateTopicName(topic), cluster.ValidateStoreName(store), CheckNode("node_id", req.GetNodeId()),
-		cluster.ValidateDirectory(at.Path), bad); err != nil {
+	at := cluster.AdoptedDirectory{
+		Node: cluster.NodeID(req.GetNodeId()), Path: cluster.CleanDirectory(req.GetDirectory()),
+	}
+	if err := c.Confirm(ctx, cluster.ValidateTopicName(topic), cluster.ValidateStoreName(store),
+		CheckNode("node_id", req.GetNodeId()), cluster.ValidateDirectory(at.Path), bad); err != nil {
 		return nil, err
 	}
 	var revision cluster.Revision
@@ -61,13 +68,16 @@ func (c *Controller) AdoptDirectory(ctx context.Context, req *planev1.AdoptDirec
 	case !known:
 		return nil, cluster.NoNode(at.Node)
 	case exists && (t.Store != store || t.Adopted != at):
-		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s already exists and is not %s on %s", topic, at.Path, at.Node)
+		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s already exists and is not %s on %s",
+			topic, at.Path, at.Node)
 	case moved != "":
 		return nil, cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s was %s on %s, and has since moved to %s",
 			topic, at.Path, at.Node, moved)
 	}
 	if !exists {
-		t = cluster.Topic{Name: topic, Partitions: 1, Store: store, Adopted: at, BalanceOff: balanceOffByDefault(nodes, store)}
+		t = cluster.Topic{
+			Name: topic, Partitions: 1, Store: store, Adopted: at, BalanceOff: balanceOffByDefault(nodes, store),
+		}
 	}
 	wanted, err := withRules(t, req, req.Balance)
 	switch violation := wanted.CheckConstraints(n); {
@@ -79,7 +89,9 @@ func (c *Controller) AdoptDirectory(ctx context.Context, req *planev1.AdoptDirec
 		return nil, violation
 	}
 	res := &planev1.AdoptDirectoryResponse{Topic: wire.TopicToProto(wanted)}
-	if res.Users, res.Hindrances, err = c.inspect(ctx, n, &nodev1.InspectDirectoryRequest{Store: store, Topic: topic, Directory: at.Path}); err != nil {
+	if res.Users, res.Hindrances, err = c.inspect(ctx, n, &nodev1.InspectDirectoryRequest{
+		Store: store, Topic: topic, Directory: at.Path,
+	}); err != nil {
 		return nil, err
 	}
 	if why := alone(nodes, n, store); why != "" {
@@ -91,7 +103,8 @@ func (c *Controller) AdoptDirectory(ctx context.Context, req *planev1.AdoptDirec
 		return res, nil
 	case len(res.Users) == 0 && !req.GetStart():
 		return nil, cluster.Invalid("directory",
-			"no process uses %s: specify the running service's directory, or pass --start to have the agent start the service", at.Path)
+			"no process uses %s: specify the running service's directory, "+
+				"or pass --start to have the agent start the service", at.Path)
 	case req.GetDryRun():
 		return res, nil
 	}
@@ -115,14 +128,18 @@ func alone(nodes []cluster.Node, n cluster.Node, store string) string {
 		}
 	}
 	if len(differ) > 0 {
-		return fmt.Sprintf("no other node is compatible: %s has %s of the store %s, %s", n.ID, has.Fits, store, strings.Join(differ, ", "))
+		return fmt.Sprintf("no other node is compatible: %s has %s of the store %s, %s",
+			n.ID, has.Fits, store, strings.Join(differ, ", "))
 	}
 	return fmt.Sprintf("no other node has the store %s: add it to agent.stores on a destination node", store)
 }
 
-// ReleaseDirectory forgets a topic of a store, whose services and files stay as they are. It returns where they are, by partition. Errors:
-// ReasonNotFound, ReasonInvalid for a topic of the log, ReasonBlocked while a partition moves or its owner is away.
-func (c *Controller) ReleaseDirectory(ctx context.Context, req *planev1.ReleaseDirectoryRequest) (*planev1.ReleaseDirectoryResponse, error) {
+// ReleaseDirectory forgets a topic of a store, whose services and files stay as they are. It returns where they are, by
+// partition. Errors: ReasonNotFound, ReasonInvalid for a topic of the log, ReasonBlocked while a partition moves or its
+// owner is away.
+func (c *Controller) ReleaseDirectory(
+	ctx context.Context, req *planev1.ReleaseDirectoryRequest,
+) (*planev1.ReleaseDirectoryResponse, error) {
 	id, bad := requestID(ctx, req)
 	topic := req.GetTopic()
 	if err := c.Confirm(ctx, cluster.ValidateTopicName(topic), bad); err != nil {
@@ -135,7 +152,9 @@ func (c *Controller) ReleaseDirectory(ctx context.Context, req *planev1.ReleaseD
 	was := ""
 	c.machine.Read(func(r fsm.Reader) {
 		if t, ok = r.TopicByName(topic); !ok {
-			gone, _, _ := r.Events(0, 0, func(e cluster.Event) bool { return e.Kind == cluster.EventDirectoryReleased && e.Subject == topic })
+			gone, _, _ := r.Events(0, 0, func(e cluster.Event) bool {
+				return e.Kind == cluster.EventDirectoryReleased && e.Subject == topic
+			})
 			if len(gone) > 0 {
 				was = "; it was released, and is " + gone[len(gone)-1].Result
 			}
@@ -153,18 +172,23 @@ func (c *Controller) ReleaseDirectory(ctx context.Context, req *planev1.ReleaseD
 	}
 	for _, a := range as {
 		if why := unreleasable(a, nodes[a.Owner]); why != "" {
-			return nil, cluster.Blocked(why, "partition %s can't be released: %s", cluster.FormatPartition(topic, a.Partition.Index), why)
+			return nil, cluster.Blocked(why, "partition %s can't be released: %s",
+				cluster.FormatPartition(topic, a.Partition.Index), why)
 		}
 	}
 	// The owners first: from then on no freeze succeeds, so that no partition can get another owner.
 	res := &planev1.ReleaseDirectoryResponse{}
 	var text []string
 	for _, a := range as {
-		left, err := c.cfg.Agent(nodes[a.Owner].Address).ReleasePartition(ctx, &nodev1.ReleasePartitionRequest{TopicId: uint64(a.Partition.Topic), Index: a.Partition.Index})
+		left, err := c.cfg.Agent(nodes[a.Owner].Address).ReleasePartition(ctx, &nodev1.ReleasePartitionRequest{
+			TopicId: uint64(a.Partition.Topic), Index: a.Partition.Index,
+		})
 		if err != nil {
 			return nil, fmt.Errorf("node %s: %w", a.Owner, wire.ErrorFromConnect(err))
 		}
-		res.Directories = append(res.Directories, &planev1.ReleasedDirectory{NodeId: string(a.Owner), Directory: left.GetDirectory()})
+		res.Directories = append(res.Directories, &planev1.ReleasedDirectory{
+			NodeId: string(a.Owner), Directory: left.GetDirectory(),
+		})
 		text = append(text, left.GetDirectory()+" on "+string(a.Owner))
 	}
 	r, err := c.do(ctx, id, &storagev1.DeleteTopic{TopicId: uint64(t.ID), Released: strings.Join(text, ", ")})

@@ -23,19 +23,24 @@ type hosts struct {
 
 func (h *hosts) agent(string) Agent { return Agent{DirectoryServiceClient: h, CopyServiceClient: h} }
 
-func (h *hosts) InspectDirectory(context.Context, *nodev1.InspectDirectoryRequest) (*nodev1.InspectDirectoryResponse, error) {
+func (h *hosts) InspectDirectory(
+	context.Context, *nodev1.InspectDirectoryRequest,
+) (*nodev1.InspectDirectoryResponse, error) {
 	if h.stopped {
 		return nil, h.err
 	}
 	return &nodev1.InspectDirectoryResponse{Users: []string{"redis-server (process 812)"}}, h.err
 }
 
-func (h *hosts) ReleasePartition(context.Context, *nodev1.ReleasePartitionRequest) (*nodev1.ReleasePartitionResponse, error) {
+func (h *hosts) ReleasePartition(
+	context.Context, *nodev1.ReleasePartitionRequest,
+) (*nodev1.ReleasePartitionResponse, error) {
 	h.released++
 	return &nodev1.ReleasePartitionResponse{Directory: "/var/lib/redis"}, h.err
 }
 
-// TestADirectoryIsAdoptedAndReleased: each may be asked for again after an answer was lost, and neither happens halfway.
+// TestADirectoryIsAdoptedAndReleased: each may be asked for again after an answer was lost, and neither happens
+// halfway.
 func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 	h := &hosts{}
 	inLabWith(t, 1, func(c *Config) { c.Agent = h.agent }, func(l *lab) {
@@ -45,12 +50,15 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 		l.has("a", "7")
 		at := cluster.AdoptedDirectory{Node: "a", Path: "/var/lib/redis"}
 		adopt := func(topic string, at cluster.AdoptedDirectory, dryRun bool) (*planev1.AdoptDirectoryResponse, error) {
-			return l.leader().AdoptDirectory(l.ctx, &planev1.AdoptDirectoryRequest{Topic: topic, Store: "redis", NodeId: string(at.Node), Directory: at.Path, DryRun: dryRun})
+			return l.leader().AdoptDirectory(l.ctx, &planev1.AdoptDirectoryRequest{
+				Topic: topic, Store: "redis", NodeId: string(at.Node), Directory: at.Path, DryRun: dryRun,
+			})
 		}
 		inTheWay := func(want string) {
 			t.Helper()
 			a, err := adopt("main", at, true)
-			if err != nil || a.Revision != 0 || !strings.Contains(strings.Join(a.Hindrances, "; "), want) || want == "" && len(a.Hindrances) > 0 {
+			if err != nil || a.Revision != 0 || !strings.Contains(strings.Join(a.Hindrances, "; "), want) ||
+				want == "" && len(a.Hindrances) > 0 {
 				t.Errorf("%+v, %v; in the way should be %q", a, err, want)
 			}
 		}
@@ -72,8 +80,10 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 				t.Fatalf("dry run %t: %+v, %v", dryRun, a, err)
 			}
 		}
-		l.refused(cluster.ReasonAlreadyExists)(adopt("main", cluster.AdoptedDirectory{Node: "a", Path: "/srv/redis"}, false))
-		l.refused(cluster.ReasonNotFound)(adopt("other", cluster.AdoptedDirectory{Node: "x", Path: "/srv/redis"}, false))
+		l.refused(cluster.ReasonAlreadyExists)(adopt("main", cluster.AdoptedDirectory{Node: "a", Path: "/srv/redis"},
+			false))
+		l.refused(cluster.ReasonNotFound)(adopt("other", cluster.AdoptedDirectory{Node: "x", Path: "/srv/redis"},
+			false))
 		l.refused(cluster.ReasonAlreadyExists)(adopt("orders", at, false))
 
 		release := func(topic string) (string, error) {
@@ -109,7 +119,8 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 		if where, err := release("main"); where != "b:/var/lib/redis" || err != nil {
 			t.Errorf("released at %q: %v", where, err)
 		}
-		if e := l.refused(cluster.ReasonNotFound)(release("main")); !strings.Contains(e.Error(), "/var/lib/redis on b") {
+		if e := l.refused(cluster.ReasonNotFound)(release("main")); !strings.Contains(e.Error(),
+			"/var/lib/redis on b") {
 			t.Errorf("%v does not say where it is", e)
 		}
 	})
@@ -124,12 +135,14 @@ func TestADirectoryThatNobodyUses(t *testing.T) {
 		l.has("a", "7")
 		adopt := func(dryRun, start bool) (*planev1.AdoptDirectoryResponse, error) {
 			return l.leader().AdoptDirectory(l.ctx, &planev1.AdoptDirectoryRequest{
-				Topic: "main", Store: "redis", NodeId: "a", Directory: "/var/backups/redis", DryRun: dryRun, Start: start,
+				Topic: "main", Store: "redis", NodeId: "a", Directory: "/var/backups/redis", DryRun: dryRun,
+				Start: start,
 			})
 		}
 		for _, dryRun := range []bool{true, false} {
 			_, err := adopt(dryRun, false)
-			if e := l.wants(cluster.ReasonInvalid, err); !strings.Contains(e.Error(), "no process uses /var/backups/redis") {
+			if e := l.wants(cluster.ReasonInvalid, err); !strings.Contains(e.Error(),
+				"no process uses /var/backups/redis") {
 				t.Errorf("%v does not say why", e)
 			}
 		}

@@ -21,7 +21,9 @@ import (
 // for an unknown node; ReasonBlocked, with nothing changed, when no receiver would be left or a
 // co-located voter could not be removed; ReasonNoLeader. A dry run changes nothing and lists
 // those refusals as blockers.
-func (c *Controller) Decommission(ctx context.Context, req *planev1.DecommissionRequest) (*planev1.DecommissionResponse, error) {
+func (c *Controller) Decommission(
+	ctx context.Context, req *planev1.DecommissionRequest,
+) (*planev1.DecommissionResponse, error) {
 	res, err := c.decommission(ctx, req)
 	if err == nil && req.GetDryRun() {
 		res.Blockers = append(res.Blockers, c.forecastMoves(ctx, res.GetMoves())...)
@@ -29,7 +31,9 @@ func (c *Controller) Decommission(ctx context.Context, req *planev1.Decommission
 	return res, err
 }
 
-func (c *Controller) decommission(ctx context.Context, req *planev1.DecommissionRequest) (*planev1.DecommissionResponse, error) {
+func (c *Controller) decommission(
+	ctx context.Context, req *planev1.DecommissionRequest,
+) (*planev1.DecommissionResponse, error) {
 	ids, badIDs := drainIDs(req)
 	id, badID := requestID(ctx, req)
 	done, err := c.lead(ctx, badIDs, checkText("reason", req.GetReason(), maxText), badID)
@@ -59,7 +63,8 @@ func (c *Controller) decommission(ctx context.Context, req *planev1.Decommission
 		return nil, refusals[0]
 	}
 	res.Revision, err = c.setDraining(ctx, id, &storagev1.SetDraining{
-		NodeIds: cluster.Names[string](ids), Draining: true, Reason: req.GetReason(), OverridePins: req.GetOverridePins(),
+		NodeIds: cluster.Names[string](ids), Draining: true, Reason: req.GetReason(),
+		OverridePins: req.GetOverridePins(),
 	})
 	c.wake()
 	return res, err
@@ -80,7 +85,9 @@ func drainIDs(req *planev1.DecommissionRequest) ([]cluster.NodeID, error) {
 }
 
 // CancelDecommission clears the draining mark.
-func (c *Controller) CancelDecommission(ctx context.Context, req *planev1.CancelDecommissionRequest) (*planev1.CancelDecommissionResponse, error) {
+func (c *Controller) CancelDecommission(
+	ctx context.Context, req *planev1.CancelDecommissionRequest,
+) (*planev1.CancelDecommissionResponse, error) {
 	id, bad := requestID(ctx, req)
 	done, err := c.lead(ctx, CheckNode("id", req.GetId()), bad)
 	if err != nil {
@@ -141,12 +148,15 @@ func (c *Controller) depart(ctx context.Context, w snapshot.State, n cluster.Nod
 		return nil
 	}
 	c.live.Remove(n.ID)
-	c.log.Info("node removed: decommissioned", zap.String("node", string(n.ID)), zap.Uint64("revision", uint64(r.Revision)))
+	c.log.Info("node removed: decommissioned", zap.String("node", string(n.ID)),
+		zap.Uint64("revision", uint64(r.Revision)))
 	return nil
 }
 
 // SetMaintenance marks or unmarks a node: no moves to or from it are begun, and what it owns is not promoted elsewhere.
-func (c *Controller) SetMaintenance(ctx context.Context, req *planev1.SetMaintenanceRequest) (*planev1.SetMaintenanceResponse, error) {
+func (c *Controller) SetMaintenance(
+	ctx context.Context, req *planev1.SetMaintenanceRequest,
+) (*planev1.SetMaintenanceResponse, error) {
 	id, bad := requestID(ctx, req)
 	done, err := c.lead(ctx, CheckNode("id", req.GetId()), checkText("reason", req.GetReason(), maxText), bad)
 	if err != nil {
@@ -159,7 +169,8 @@ func (c *Controller) SetMaintenance(ctx context.Context, req *planev1.SetMainten
 	if err != nil {
 		return nil, err
 	}
-	c.log.Info("maintenance changed", zap.String("node", req.GetId()), zap.Bool("maintenance", req.GetMaintenance()), zap.String("reason", req.GetReason()))
+	c.log.Info("maintenance changed", zap.String("node", req.GetId()), zap.Bool("maintenance", req.GetMaintenance()),
+		zap.String("reason", req.GetReason()))
 	c.wake()
 	return &planev1.SetMaintenanceResponse{Revision: uint64(r.Revision)}, nil
 }

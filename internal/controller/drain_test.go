@@ -61,7 +61,9 @@ func TestDrainedNodeLeavesWhenNothingIsLeft(t *testing.T) {
 			if l.gone("a") {
 				t.Fatalf("removed although: %s", why)
 			}
-			if bs := l.blockers("a"); !slices.ContainsFunc(bs, func(s string) bool { return strings.Contains(s, why) }) {
+			if bs := l.blockers("a"); !slices.ContainsFunc(bs, func(s string) bool {
+				return strings.Contains(s, why)
+			}) {
 				t.Fatalf("blockers %q, want one with %q", bs, why)
 			}
 		}
@@ -113,8 +115,8 @@ func TestTargetIsNotRemoved(t *testing.T) {
 	})
 }
 
-// TestI2LateReportOfAnEarlierDrainDoesNotCount: a node whose watch is behind says that it is closed for a drain that was cancelled, when
-// another one has begun. It is about to hear of the cancellation, and to accept records.
+// TestI2LateReportOfAnEarlierDrainDoesNotCount: a node whose watch is behind says that it is closed for a drain that
+// was cancelled, when another one has begun. It is about to hear of the cancellation, and to accept records.
 func TestI2LateReportOfAnEarlierDrainDoesNotCount(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c")
@@ -128,7 +130,9 @@ func TestI2LateReportOfAnEarlierDrainDoesNotCount(t *testing.T) {
 		second := drain()
 		l.agent("a", func(a *agent) { a.report.IngressClosed, a.report.ClosedDrainRevision = true, uint64(first) })
 		l.pass(10 * time.Second)
-		if l.gone("a") || !slices.ContainsFunc(l.blockers("a"), func(b string) bool { return strings.Contains(b, "still accepts records") }) {
+		if l.gone("a") || !slices.ContainsFunc(l.blockers("a"), func(b string) bool {
+			return strings.Contains(b, "still accepts records")
+		}) {
 			t.Fatalf("removed %t, blockers %q", l.gone("a"), l.blockers("a"))
 		}
 		l.agent("a", func(a *agent) { a.report.ClosedDrainRevision = uint64(second) })
@@ -181,8 +185,11 @@ func TestGuardsRefuseAndChangeNothing(t *testing.T) {
 		refused(cluster.ReasonNotFound, "nobody", "a", "nobody")
 		refused(cluster.ReasonBlocked, "min_voters=3, voters=3, removing ctl-2 leaves 2", "v")
 		refused(cluster.ReasonBlocked, "no receivers", "a", "b", "v")
-		d, err := l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", OtherIds: []string{"b", "v"}, DryRun: true})
-		if err != nil || d.Accepted || !slices.Contains(d.Blockers, "no receivers") || !slices.Contains(d.Blockers, "min_voters=3, voters=3, removing ctl-2 leaves 2") {
+		d, err := l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{
+			Id: "a", OtherIds: []string{"b", "v"}, DryRun: true,
+		})
+		if err != nil || d.Accepted || !slices.Contains(d.Blockers, "no receivers") ||
+			!slices.Contains(d.Blockers, "min_voters=3, voters=3, removing ctl-2 leaves 2") {
 			t.Fatalf("dry run: %+v %v", d, err)
 		}
 		// One after the other: the last receiver stays.
@@ -221,7 +228,8 @@ func TestDrainOfADeadNodeSaysWhy(t *testing.T) {
 		l.topic("orders", 4)
 		l.agent("a", func(a *agent) { a.silent = true })
 		l.pass(40 * time.Second)
-		if d, err := l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", DryRun: true}); err != nil || !d.Accepted || len(d.Blockers) == 0 {
+		if d, err := l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", DryRun: true}); err != nil ||
+			!d.Accepted || len(d.Blockers) == 0 {
 			t.Errorf("dry run: %+v %v; want blockers, and a drain that begins", d, err)
 		}
 		l.g.OK(l.drain("a"))

@@ -22,7 +22,8 @@ func says(t *testing.T, s *planev1.GetClusterStatusResponse, v planev1.ClusterVe
 	for _, f := range s.Findings {
 		if strings.Contains(f.Text, words) {
 			if f.Verdict != v || !strings.Contains(f.NextCommand, next) {
-				t.Errorf("%q has verdict %d and points to %q; want %d and %q", f.Text, f.Verdict, f.NextCommand, v, next)
+				t.Errorf("%q has verdict %d and points to %q; want %d and %q",
+					f.Text, f.Verdict, f.NextCommand, v, next)
 			}
 			return
 		}
@@ -41,7 +42,8 @@ func (l *lab) report(id cluster.NodeID, moves ...cluster.MoveProgress) {
 	l.beat()
 }
 
-// inMeasuredLab is inLab with one controller, whose metrics measure returns by series; of histograms how much is in them.
+// inMeasuredLab is inLab with one controller, whose metrics measure returns by series; of histograms how much is in
+// them.
 func inMeasuredLab(t *testing.T, fn func(l *lab, measure func() map[string]int64)) {
 	t.Helper()
 	reader := metric.NewManualReader()
@@ -95,20 +97,24 @@ func twoLeave(l *lab, partitions uint32) []cluster.Assignment {
 	return moving
 }
 
-// TestStuckDrainIsNamed: each partition that keeps a draining node is named with its reason, in the list of members, the
-// status and the metric, while the others have gone.
+// TestStuckDrainIsNamed: each partition that keeps a draining node is named with its reason, in the list of members,
+// the status and the metric, while the others have gone.
 func TestStuckDrainIsNamed(t *testing.T) {
 	inMeasuredLab(t, func(l *lab, measure func() map[string]int64) {
 		moving := twoLeave(l, 4)
 		stuck, failing := moving[0], moving[1]
 		l.report("b",
-			cluster.MoveProgress{Partition: stuck.Partition, MoveID: stuck.MoveID, Phase: cluster.PhaseBlocked, Attempt: 1, LastError: "not enough room: needs 2 GiB, has 1 GiB"},
-			cluster.MoveProgress{Partition: failing.Partition, MoveID: failing.MoveID, Phase: cluster.PhaseWaiting, Attempt: 4, LastError: "read 0.log: input/output error"})
+			cluster.MoveProgress{Partition: stuck.Partition, MoveID: stuck.MoveID, Phase: cluster.PhaseBlocked,
+				Attempt: 1, LastError: "not enough room: needs 2 GiB, has 1 GiB"},
+			cluster.MoveProgress{Partition: failing.Partition, MoveID: failing.MoveID, Phase: cluster.PhaseWaiting,
+				Attempt: 4, LastError: "read 0.log: input/output error"})
 		l.pass(6 * time.Second)
 		want := map[string]string{
-			"move_blocked":  fmt.Sprintf("partition t/%d: its move to b is blocked: not enough room: needs 2 GiB, has 1 GiB", stuck.Partition.Index),
-			"move_retrying": fmt.Sprintf("partition t/%d: its move to b failed 4 times and will be retried: read 0.log: input/output error", failing.Partition.Index),
-			"owned":         "it owns 2 partitions",
+			"move_blocked": fmt.Sprintf("partition t/%d: its move to b is blocked: not enough room: needs 2 GiB, "+
+				"has 1 GiB", stuck.Partition.Index),
+			"move_retrying": fmt.Sprintf("partition t/%d: its move to b failed 4 times and will be retried: "+
+				"read 0.log: input/output error", failing.Partition.Index),
+			"owned": "it owns 2 partitions",
 		}
 		got := map[string]string{}
 		for _, b := range l.member("a").GetDrainBlockers() {
@@ -147,8 +153,8 @@ func TestStuckDrainIsNamed(t *testing.T) {
 	})
 }
 
-// TestDrainOfADeadNodeIsNamed: each partition that a dead node keeps is named: where it goes, how much of it is there, and what
-// it waits for; one that goes nowhere as well.
+// TestDrainOfADeadNodeIsNamed: each partition that a dead node keeps is named: where it goes, how much of it is there,
+// and what it waits for; one that goes nowhere as well.
 func TestDrainOfADeadNodeIsNamed(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		moving := twoLeave(l, 6)
@@ -156,13 +162,15 @@ func TestDrainOfADeadNodeIsNamed(t *testing.T) {
 		l.pass(time.Minute)
 		copied := moving[0]
 		l.report("b", cluster.MoveProgress{
-			Partition: copied.Partition, MoveID: copied.MoveID, Phase: cluster.PhaseWaiting, Attempt: 1, Done: 1 << 20, Total: 2 << 20,
-			LastError: "source a is dead; promotion after 2m0s",
+			Partition: copied.Partition, MoveID: copied.MoveID, Phase: cluster.PhaseWaiting, Attempt: 1, Done: 1 << 20,
+			Total: 2 << 20, LastError: "source a is dead; promotion after 2m0s",
 		})
 		l.pass(6 * time.Second)
 		want := []string{
-			fmt.Sprintf("partition t/%d: its move to b, which holds 1.0 MiB of 2.0 MiB, is waiting: source a is dead; promotion after 2m0s", copied.Partition.Index),
-			fmt.Sprintf("partition t/%d: its move to b, which holds none of it yet, is waiting: source a is dead", moving[1].Partition.Index),
+			fmt.Sprintf("partition t/%d: its move to b, which holds 1.0 MiB of 2.0 MiB, is waiting: "+
+				"source a is dead; promotion after 2m0s", copied.Partition.Index),
+			fmt.Sprintf("partition t/%d: its move to b, which holds none of it yet, is waiting: source a is dead",
+				moving[1].Partition.Index),
 		}
 		named, member := map[cluster.PartitionID]string{}, l.member("a")
 		for _, b := range member.GetDrainBlockers() {
@@ -199,13 +207,16 @@ func TestStatusNamesEachTrouble(t *testing.T) {
 		says(t, l.status(), degraded, "node b's disk is 99 % full (high_disk_percent=90)", "cluster plan --add 1")
 		l.agent("b", func(a *agent) {
 			a.report.DiskFreeBytes = disk / 2
-			a.report.Unserved = []*planev1.PartitionProblem{{Partition: &planev1.Partition{TopicId: uint64(topic.ID), Index: 1}, Text: "state file is damaged"}}
+			a.report.Unserved = []*planev1.PartitionProblem{
+				{Partition: &planev1.Partition{TopicId: uint64(topic.ID), Index: 1}, Text: "state file is damaged"},
+			}
 			a.report.UnservedCount = 3
 			a.report.Opening, a.report.OpeningCount = &planev1.Partition{TopicId: uint64(topic.ID)}, 9
 		})
 		l.pass(3 * time.Second)
 		s := l.status()
-		says(t, s, degraded, `partition t/1 is not served: its owner b reports open_failed: state file is damaged`, "cluster members")
+		says(t, s, degraded, `partition t/1 is not served: its owner b reports open_failed: state file is damaged`,
+			"cluster members")
 		says(t, s, degraded, "node b reports open_failed for 2 more partitions", "cluster members")
 		l.agent("b", func(a *agent) { a.report.Unserved, a.report.UnservedCount, a.report.OpeningCount = nil, 0, 0 })
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
@@ -235,7 +246,8 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 		before := l.state().Revision
 		f, err := l.leader().PlanMoves(l.ctx, &planev1.PlanMovesRequest{Drain: []string{"a"}, AddNodes: 1})
 		must(t, err)
-		if len(f.Moves) != 4 || f.Moves[2].Waits != "" || !strings.Contains(f.Moves[3].Waits, "max_in_flight_moves=3") || len(f.Blocked) != 0 {
+		if len(f.Moves) != 4 || f.Moves[2].Waits != "" ||
+			!strings.Contains(f.Moves[3].Waits, "max_in_flight_moves=3") || len(f.Blocked) != 0 {
 			t.Errorf("plan %+v", f)
 		}
 		counts := map[string]uint32{}
@@ -249,32 +261,44 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 			t.Error("it changed something")
 		}
 		l.refused(cluster.ReasonNotFound)(l.leader().PlanMoves(l.ctx, &planev1.PlanMovesRequest{Drain: []string{"z"}}))
-		l.refused(cluster.ReasonInvalid)(l.leader().PlanMoves(l.ctx, &planev1.PlanMovesRequest{AddNodes: planner.MaxAdd + 1}))
+		l.refused(cluster.ReasonInvalid)(l.leader().PlanMoves(l.ctx,
+			&planev1.PlanMovesRequest{AddNodes: planner.MaxAdd + 1}))
 
 		e, err := l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t"})
-		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_SETTLED || !strings.Contains(e.Reasons[0], "share is 4 of 8") {
+		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_SETTLED ||
+			!strings.Contains(e.Reasons[0], "share is 4 of 8") {
 			t.Errorf("explanation %+v, %v", e, err)
 		}
-		l.refused(cluster.ReasonNotFound)(l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t", Index: 99}))
+		l.refused(cluster.ReasonNotFound)(l.leader().ExplainPartition(l.ctx,
+			&planev1.ExplainPartitionRequest{Topic: "t", Index: 99}))
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
 		l.g.OK(l.drain("a"))
 		a := slices.IndexFunc(l.state().Assignments, func(a cluster.Assignment) bool { return a.Owner == "a" })
 		e, err = l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t", Index: uint32(a)})
-		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_HELD_BACK || !strings.Contains(e.Reasons[0], "rebalancing is paused") || !strings.Contains(e.NextCommand, "rebalance resume") {
+		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_HELD_BACK || !strings.Contains(e.Reasons[0],
+			"rebalancing is paused") || !strings.Contains(e.NextCommand, "rebalance resume") {
 			t.Errorf("explanation %+v, %v", e, err)
 		}
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = false })
 		l.pass(time.Second)
 		moving := l.moving()[0]
-		l.report("b", cluster.MoveProgress{Partition: moving.Partition, MoveID: moving.MoveID, Phase: cluster.PhaseBlocked, LastError: "not enough room"})
-		e, err = l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t", Index: moving.Partition.Index})
-		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_MOVING || !slices.Contains(e.Reasons, "the move is blocked: not enough room") {
+		l.report("b", cluster.MoveProgress{
+			Partition: moving.Partition, MoveID: moving.MoveID, Phase: cluster.PhaseBlocked,
+			LastError: "not enough room",
+		})
+		e, err = l.leader().ExplainPartition(l.ctx,
+			&planev1.ExplainPartitionRequest{Topic: "t", Index: moving.Partition.Index})
+		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_MOVING ||
+			!slices.Contains(e.Reasons, "the move is blocked: not enough room") {
 			t.Errorf("explanation %+v, %v", e, err)
 		}
 		l.agent("a", func(a *agent) { a.silent = true })
 		l.pass(40 * time.Second)
-		e, err = l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t", Index: moving.Partition.Index})
-		if err != nil || !slices.ContainsFunc(e.Reasons, func(r string) bool { return strings.Contains(r, "its source a is dead") }) {
+		e, err = l.leader().ExplainPartition(l.ctx,
+			&planev1.ExplainPartitionRequest{Topic: "t", Index: moving.Partition.Index})
+		if err != nil || !slices.ContainsFunc(e.Reasons, func(r string) bool {
+			return strings.Contains(r, "its source a is dead")
+		}) {
 			t.Errorf("explanation %+v, %v", e, err)
 		}
 	})

@@ -26,11 +26,13 @@ func colocatedFollowers(r fsm.Reader) map[cluster.TopicID][]cluster.PartitionID 
 // followLevel is the first cluster.AgentLevel that knows how to follow.
 const followLevel = 2
 
-// checkFollowers names a node whose version would let clients produce into a following topic. The topic may get there at any time.
+// checkFollowers names a node whose version would let clients produce into a following topic. The topic may get there
+// at any time.
 func (c *Controller) checkFollowers(w snapshot.State) error {
 	for _, n := range w.Nodes {
 		if n.Status != cluster.NodeAlive || c.live.Session(n.ID).Report.GetLevel() < followLevel {
-			return cluster.Blocked("node "+string(n.ID), "follower topics require support on all nodes: node %s is dead, silent, or runs an older version", n.ID)
+			return cluster.Blocked("node "+string(n.ID),
+				"follower topics require support on all nodes: node %s is dead, silent, or runs an older version", n.ID)
 		}
 	}
 	return nil

@@ -25,7 +25,9 @@ const (
 )
 
 // planRequestedMove is the dry run of StartMove.
-func (c *Controller) planRequestedMove(ctx context.Context, req *planev1.PlanMovesRequest) (*planev1.PlanMovesResponse, error) {
+func (c *Controller) planRequestedMove(
+	ctx context.Context, req *planev1.PlanMovesRequest,
+) (*planev1.PlanMovesResponse, error) {
 	if len(req.GetDrain()) > 0 || req.GetAddNodes() > 0 {
 		return nil, cluster.Invalid("to", "cannot be combined with drain or add_nodes")
 	}

@@ -19,10 +19,12 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// ForgetMember removes a dead node whose disk is gone and begins its partitions anew, empty, elsewhere. Errors: ReasonNotFound;
-// ReasonBlocked, with nothing changed, for a node that is alive, without AcceptLoss, while a destination holds part of a partition that
-// could be promoted, or when no node can receive; ReasonNoLeader.
-func (c *Controller) ForgetMember(ctx context.Context, req *planev1.ForgetMemberRequest) (*planev1.ForgetMemberResponse, error) {
+// ForgetMember removes a dead node whose disk is gone and begins its partitions anew, empty, elsewhere. Errors:
+// ReasonNotFound; ReasonBlocked, with nothing changed, for a node that is alive, without AcceptLoss, while a
+// destination holds part of a partition that could be promoted, or when no node can receive; ReasonNoLeader.
+func (c *Controller) ForgetMember(
+	ctx context.Context, req *planev1.ForgetMemberRequest,
+) (*planev1.ForgetMemberResponse, error) {
 	id, bad := requestID(ctx, req)
 	done, err := c.lead(ctx, CheckNode("id", req.GetId()), bad)
 	if err != nil {
@@ -43,14 +45,17 @@ func (c *Controller) ForgetMember(ctx context.Context, req *planev1.ForgetMember
 	case n.Status != cluster.NodeDead:
 		silence := time.Since(c.live.Session(n.ID).LastSeen)
 		return nil, cluster.Blocked(fmt.Sprintf("node %s is alive", n.ID),
-			"node %s is alive (last heartbeat %.1fs ago) and owns %s, %s: decommission it; a node that is gone is declared dead after %s",
+			"node %s is alive (last heartbeat %.1fs ago) and owns %s, %s: decommission it; "+
+				"a node that is gone is declared dead after %s",
 			n.ID, silence.Seconds(), partitions(len(lost)), humanize.IBytes(bytes), c.cfg.DeadAfter)
 	case req.GetDryRun():
 		return &planev1.ForgetMemberResponse{Revision: uint64(w.Revision), Lost: lost}, nil
 	case len(blockers) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "%s", blockers[0]).By(blockers...)
 	case !req.GetAcceptLoss():
-		return nil, cluster.Errorf(cluster.ReasonBlocked, "forgetting %s loses %s, %s by its last report, and any records in its ingress queue; if its disk still exists, restart it instead (override: --accept-loss)",
+		return nil, cluster.Errorf(cluster.ReasonBlocked,
+			"forgetting %s loses %s, %s by its last report, and any records in its ingress queue; "+
+				"if its disk still exists, restart it instead (override: --accept-loss)",
 			n.ID, partitions(len(lost)), humanize.IBytes(bytes)).By(lossSentences(lost)...)
 	}
 	cmd := &storagev1.ForgetNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
@@ -124,7 +129,8 @@ func earlierOwners(r fsm.Reader) map[cluster.PartitionID][]string {
 	out := map[cluster.PartitionID][]string{}
 	for _, o := range r.Outcomes() {
 		holder, _ := r.Node(o.Source)
-		if holder.Status == cluster.NodeAlive && o.Kind != cluster.OutcomeCancelled && !slices.Contains(out[o.Partition], string(o.Source)) {
+		if holder.Status == cluster.NodeAlive && o.Kind != cluster.OutcomeCancelled &&
+			!slices.Contains(out[o.Partition], string(o.Source)) {
 			out[o.Partition] = append(out[o.Partition], string(o.Source))
 		}
 	}
@@ -140,23 +146,28 @@ func (c *Controller) lost(w snapshot.State, n cluster.Node) (lost []*planev1.Los
 		if a.Owner != n.ID {
 			continue
 		}
-		l := &planev1.LostPartition{Partition: w.Partition(a.Partition), Store: w.Topics[a.Partition.Topic].Store, Bytes: uint64(snap.Live.Sizes[a.Partition])}
+		l := &planev1.LostPartition{Partition: w.Partition(a.Partition), Store: w.Topics[a.Partition.Topic].Store,
+			Bytes: uint64(snap.Live.Sizes[a.Partition])}
 		if l.Store == "" { // else its copies can't be read as records
 			l.SalvagedFrom = earlier[a.Partition]
 		}
 		for _, f := range following {
 			copied, ok := w.Assignment(cluster.PartitionID{Topic: f.Record.ID, Index: a.Partition.Index})
-			if holder, _ := w.Node(copied.Owner); ok && f.Record.Parent == a.Partition.Topic && holder.Status == cluster.NodeAlive {
+			if holder, _ := w.Node(copied.Owner); ok && f.Record.Parent == a.Partition.Topic &&
+				holder.Status == cluster.NodeAlive {
 				l.CopyIn, l.CopyBehind = f.Record.Name, f.GetBehind()
 			}
 		}
 		lost = append(lost, l)
 		to, _ := w.Node(a.Target)
-		// How much of an interrupted pass is staged, only its destination knows; that it had begun says that there may be some.
+		// How much of an interrupted pass is staged, only its destination knows; that it had begun says that there may
+		// be some.
 		if p, ok := snap.Live.Progress(a); ok && p.Total > 0 && to.Status == cluster.NodeAlive {
 			name := w.Name(a.Partition)
-			blockers = append(blockers, fmt.Sprintf("%s holds part of %s, which would be lost with the rest: run \"naradctl-plane cluster move force-promote %s --accept-loss\" first, or cancel the move",
-				a.Target, name, name))
+			blockers = append(blockers,
+				fmt.Sprintf("%s holds part of %s, which would be lost with the rest: "+
+					"run \"naradctl-plane cluster move force-promote %s --accept-loss\" first, or cancel the move",
+					a.Target, name, name))
 		}
 	}
 	return lost, blockers

@@ -13,12 +13,14 @@ func (c *Controller) voteElsewhere() error {
 	if keeper == "" {
 		return nil
 	}
-	return cluster.Blocked(keeper+" manages its own members", "%s keeps the log and manages its own members: a controller joins when it is started with controller.backend %s "+
-		"and the same prefix, and is removed automatically a day after it stops", keeper, keeper)
+	return cluster.Blocked(keeper+" manages its own members",
+		"%s keeps the log and manages its own members: "+
+			"a controller joins when it is started with controller.backend %s "+
+			"and the same prefix, and is removed automatically a day after it stops", keeper, keeper)
 }
 
-// failureTolerance is how many more voters may fail with a leader still elected. self counts as active. Where they do not vote, one
-// is enough.
+// failureTolerance is how many more voters may fail with a leader still elected. self counts as active. Where they do
+// not vote, one is enough.
 func failureTolerance(st consensus.Status) int {
 	voters, active := 0, 0
 	for _, m := range st.Members {

@@ -17,13 +17,16 @@ import (
 // The steps of a move that its source and its destination ask for. The state machine decides on each.
 
 // GrantHandoff begins a handoff: its source freezes, and the destination may flip.
-func (c *Controller) GrantHandoff(ctx context.Context, req *planev1.GrantHandoffRequest) (*planev1.GrantHandoffResponse, error) {
+func (c *Controller) GrantHandoff(
+	ctx context.Context, req *planev1.GrantHandoffRequest,
+) (*planev1.GrantHandoffResponse, error) {
 	ref, err := moveOf(req)
 	if err != nil {
 		return nil, err
 	}
 	r, err := c.do(ctx, "", &storagev1.GrantHandoff{
-		Partition: ref, MoveId: req.GetMoveId(), NodeId: req.GetNodeId(), Incarnation: req.GetIncarnation(), NonceHash: req.GetNonceHash(),
+		Partition: ref, MoveId: req.GetMoveId(), NodeId: req.GetNodeId(), Incarnation: req.GetIncarnation(),
+		NonceHash: req.GetNonceHash(),
 	})
 	res := &planev1.GrantHandoffResponse{Revision: uint64(r.Revision), Handoff: uint32(r.Value)}
 	if r.Assignment != nil {
@@ -33,7 +36,9 @@ func (c *Controller) GrantHandoff(ctx context.Context, req *planev1.GrantHandoff
 }
 
 // RevokeHandoff ends a handoff, or says how its move has ended.
-func (c *Controller) RevokeHandoff(ctx context.Context, req *planev1.RevokeHandoffRequest) (*planev1.RevokeHandoffResponse, error) {
+func (c *Controller) RevokeHandoff(
+	ctx context.Context, req *planev1.RevokeHandoffRequest,
+) (*planev1.RevokeHandoffResponse, error) {
 	ref, err := moveOf(req)
 	if err = cmp.Or(err, checkText("reason", req.GetReason(), maxText)); err != nil {
 		return nil, err
@@ -49,7 +54,9 @@ func (c *Controller) RevokeHandoff(ctx context.Context, req *planev1.RevokeHando
 		Partition: ref, MoveId: req.GetMoveId(), Handoff: req.GetHandoff(), Reason: req.GetReason(),
 	})
 	// Invariant I6: accepted without an outcome means that this handoff is not live and never flipped.
-	res := &planev1.RevokeHandoffResponse{Revision: uint64(r.Revision), Revoked: r.Outcome == nil, Outcome: outcomeOf(r)}
+	res := &planev1.RevokeHandoffResponse{
+		Revision: uint64(r.Revision), Revoked: r.Outcome == nil, Outcome: outcomeOf(r),
+	}
 	if r.Assignment != nil {
 		res.Assignment = wire.AssignmentToProto(*r.Assignment)
 	}
@@ -64,7 +71,9 @@ func outcomeOf(r fsm.Result) *planev1.Outcome {
 }
 
 // CompleteMove flips a partition to its destination.
-func (c *Controller) CompleteMove(ctx context.Context, req *planev1.CompleteMoveRequest) (*planev1.CompleteMoveResponse, error) {
+func (c *Controller) CompleteMove(
+	ctx context.Context, req *planev1.CompleteMoveRequest,
+) (*planev1.CompleteMoveResponse, error) {
 	ref, err := moveOf(req)
 	if err != nil {
 		return nil, err
@@ -82,7 +91,9 @@ func (c *Controller) CompleteMove(ctx context.Context, req *planev1.CompleteMove
 }
 
 // ForceCompleteMove promotes a destination's copy without its source, which is dead.
-func (c *Controller) ForceCompleteMove(ctx context.Context, req *planev1.ForceCompleteMoveRequest) (*planev1.ForceCompleteMoveResponse, error) {
+func (c *Controller) ForceCompleteMove(
+	ctx context.Context, req *planev1.ForceCompleteMoveRequest,
+) (*planev1.ForceCompleteMoveResponse, error) {
 	ref, err := moveOf(req)
 	if err != nil {
 		return nil, err
@@ -103,7 +114,9 @@ func (c *Controller) ForceCompleteMove(ctx context.Context, req *planev1.ForceCo
 
 // hitFlip is where tests lose the answer to a flip: its outcome is unknown then.
 func hitFlip(point string, req moveRequest) error {
-	err := faults.Hit(faults.Event{Point: point, TopicID: req.GetTopicId(), Index: req.GetIndex(), MoveID: req.GetMoveId()})
+	err := faults.Hit(faults.Event{
+		Point: point, TopicID: req.GetTopicId(), Index: req.GetIndex(), MoveID: req.GetMoveId(),
+	})
 	if err != nil {
 		return connect.NewError(connect.CodeUnavailable, "the answer was lost: "+err.Error()).WithCause(err)
 	}
@@ -111,16 +124,22 @@ func hitFlip(point string, req moveRequest) error {
 }
 
 // ReportOpened takes over that a partition's owner serves it, and what its move cost.
-func (c *Controller) ReportOpened(ctx context.Context, req *planev1.ReportOpenedRequest) (*planev1.ReportOpenedResponse, error) {
+func (c *Controller) ReportOpened(
+	ctx context.Context, req *planev1.ReportOpenedRequest,
+) (*planev1.ReportOpenedResponse, error) {
 	ref, err := refOf(req)
 	if err != nil {
 		return nil, err
 	}
-	cmd := &storagev1.ReportOpened{Partition: ref, NodeId: req.GetNodeId(), Epoch: req.GetEpoch(), MoveId: req.GetMoveId()}
+	cmd := &storagev1.ReportOpened{
+		Partition: ref, NodeId: req.GetNodeId(), Epoch: req.GetEpoch(), MoveId: req.GetMoveId(),
+	}
 	if m := req.GetStats(); m != nil {
 		cmd.Stats = &storagev1.MoveStatsRecord{
-			Bytes: m.GetBytes(), Duration: int64(m.GetDuration().AsDuration()), Freeze: int64(m.GetFreeze().AsDuration()),
-			Passes: m.GetPasses(), Attempts: m.GetAttempts(), Converged: m.GetConverged(), FrozenReadBytes: m.GetFrozenReadBytes(),
+			Bytes: m.GetBytes(), Duration: int64(m.GetDuration().AsDuration()),
+			Freeze: int64(m.GetFreeze().AsDuration()),
+			Passes: m.GetPasses(), Attempts: m.GetAttempts(), Converged: m.GetConverged(),
+			FrozenReadBytes: m.GetFrozenReadBytes(),
 		}
 		if c.Level() >= revertLevel {
 			cmd.Stats.Downtime, cmd.Stats.Warm = int64(m.GetDowntime().AsDuration()), m.GetWarm()
@@ -134,7 +153,9 @@ func (c *Controller) ReportOpened(ctx context.Context, req *planev1.ReportOpened
 }
 
 // ReportReclaimed takes over that a move's source has nothing left of it.
-func (c *Controller) ReportReclaimed(ctx context.Context, req *planev1.ReportReclaimedRequest) (*planev1.ReportReclaimedResponse, error) {
+func (c *Controller) ReportReclaimed(
+	ctx context.Context, req *planev1.ReportReclaimedRequest,
+) (*planev1.ReportReclaimedResponse, error) {
 	ref, err := moveOf(req)
 	if err != nil {
 		return nil, err

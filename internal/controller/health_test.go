@@ -41,7 +41,8 @@ func TestEveryReportedCauseReachesStatusAndMetrics(t *testing.T) {
 				t.Fatalf("%s = %d, status %v", series, measure()[series], s)
 			}
 			f := s.Findings[0]
-			if f.Cause != string(cause) || f.Node != "a" || f.Partition != partition || !strings.Contains(f.Text, problem.Detail) {
+			if f.Cause != string(cause) || f.Node != "a" || f.Partition != partition ||
+				!strings.Contains(f.Text, problem.Detail) {
 				t.Errorf("%s: finding %v", cause, f)
 			}
 			l.reportHealth("a", 2)
@@ -73,7 +74,8 @@ func TestPartitionThatNoReportCoversIsUnhealthy(t *testing.T) {
 		l.agent("a", func(a *agent) { a.silent = true })
 		l.pass(12 * time.Second)
 		g := measure()
-		if g["naradplane_partitions_unhealthy{cause=owner_silent}"] != 3 || g["naradplane_partitions_unhealthy{cause=unreported}"] != 0 {
+		if g["naradplane_partitions_unhealthy{cause=owner_silent}"] != 3 ||
+			g["naradplane_partitions_unhealthy{cause=unreported}"] != 0 {
 			t.Errorf("each partition must be counted once: %v", g)
 		}
 	})
@@ -146,7 +148,8 @@ func TestFailingMoveHasNoETA(t *testing.T) {
 			l.report("b", p)
 			list, err := l.leader().ListMoves(l.ctx, &planev1.ListMovesRequest{})
 			must(t, err)
-			if failing := p.LastError != ""; (list.Estimate.Eta == nil) != failing || failing && list.Moves[0].Eta != nil {
+			if failing := p.LastError != ""; (list.Estimate.Eta == nil) != failing ||
+				failing && list.Moves[0].Eta != nil {
 				t.Errorf("%+v: %v", p, list)
 			}
 		}
@@ -187,7 +190,8 @@ func TestServiceMoveFromADownSourcePromisesNoPromotion(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
 		l.has("a", "7.0")
-		l.accepted(l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "db", Partitions: 1, Store: "redis"}))
+		l.accepted(l.leader().CreateTopic(l.ctx,
+			&planev1.CreateTopicRequest{Name: "db", Partitions: 1, Store: "redis"}))
 		l.join("b")
 		l.has("b", "7.0")
 		l.open(l.state().Assignments[0], 0)

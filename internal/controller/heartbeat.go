@@ -29,14 +29,15 @@ func (c *Controller) twin(req *planev1.RegisterNodeRequest) error {
 		return nil
 	}
 	err := cluster.Blocked("node "+string(n.ID)+" is alive at "+n.Address,
-		"node %s is alive at %s with the same data directory %s; stop that agent, or give the one at %s its own node_id and data directory",
+		"node %s is alive at %s with the same data directory %s; stop that agent, "+
+			"or give the one at %s its own node_id and data directory",
 		n.ID, n.Address, n.StoreID, req.GetAddress())
 	err.RetryAfter = left
 	return err
 }
 
-// Heartbeat renews a node's lease and takes over its report, which is the controller's from then on. ReasonStaleIncarnation: the node must
-// take a new incarnation and register.
+// Heartbeat renews a node's lease and takes over its report, which is the controller's from then on.
+// ReasonStaleIncarnation: the node must take a new incarnation and register.
 func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
 	arrived := c.now()
 	id, inc, address := cluster.NodeID(req.GetNodeId()), cluster.Incarnation(req.GetIncarnation()), req.GetAddress()

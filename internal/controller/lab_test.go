@@ -175,7 +175,8 @@ func (l *lab) start(id cluster.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.agents[id] = &agent{report: &planev1.HeartbeatRequest{
-		NodeId: string(id), Incarnation: 1, Address: address(id), DiskTotalBytes: disk, DiskFreeBytes: disk / 2, SizesComplete: true,
+		NodeId: string(id), Incarnation: 1, Address: address(id), DiskTotalBytes: disk, DiskFreeBytes: disk / 2,
+		SizesComplete: true,
 	}}
 }
 
@@ -201,7 +202,8 @@ func address(id cluster.NodeID) string { return string(id) + ".example:7000" }
 func (l *lab) register(id cluster.NodeID, inc cluster.Incarnation, voter cluster.ControllerName) {
 	l.t.Helper()
 	_, err := l.leader().RegisterNode(l.ctx, &planev1.RegisterNodeRequest{
-		NodeId: string(id), StoreId: "store-" + string(id), Incarnation: uint64(inc), Address: address(id), Voter: string(voter),
+		NodeId: string(id), StoreId: "store-" + string(id), Incarnation: uint64(inc), Address: address(id),
+		Voter: string(voter),
 	})
 	if err != nil {
 		l.t.Fatalf("register %s: %v", id, err)
@@ -266,7 +268,8 @@ func (l *lab) flip(a cluster.Assignment, open bool) {
 	hash := nonce.Hash()
 	ref := partitionRef(a.Partition)
 	r := l.propose(&storagev1.GrantHandoff{
-		Partition: ref, MoveId: uint64(a.MoveID), NodeId: string(a.Owner), Incarnation: uint64(l.node(a.Owner).Incarnation), NonceHash: hash[:],
+		Partition: ref, MoveId: uint64(a.MoveID), NodeId: string(a.Owner),
+		Incarnation: uint64(l.node(a.Owner).Incarnation), NonceHash: hash[:],
 	})
 	r = l.propose(&storagev1.CompleteMove{
 		Partition: ref, MoveId: uint64(a.MoveID), Handoff: uint32(r.Value), Nonce: nonce[:],
@@ -287,8 +290,9 @@ func (l *lab) flipAll() {
 func (l *lab) open(a cluster.Assignment, move cluster.MoveID) {
 	l.t.Helper()
 	l.propose(&storagev1.ReportOpened{
-		Partition: partitionRef(a.Partition), NodeId: string(a.Owner), Epoch: uint64(a.OwnerEpoch), MoveId: uint64(move),
-		Stats: &storagev1.MoveStatsRecord{Bytes: 100, Freeze: int64(20 * time.Millisecond), Attempts: 3, Passes: 2},
+		Partition: partitionRef(a.Partition), NodeId: string(a.Owner), Epoch: uint64(a.OwnerEpoch),
+		MoveId: uint64(move),
+		Stats:  &storagev1.MoveStatsRecord{Bytes: 100, Freeze: int64(20 * time.Millisecond), Attempts: 3, Passes: 2},
 	})
 }
 

@@ -82,8 +82,8 @@ func TestLeaderChangesDeclareNobodyDead(t *testing.T) {
 	})
 }
 
-// TestStalledLeaderDeclaresNobodyDead: a leader that nobody confirms for longer than dead_after, and that still leads afterwards, has heard
-// of no node meanwhile. Who stays silent then is declared dead all the same.
+// TestStalledLeaderDeclaresNobodyDead: a leader that nobody confirms for longer than dead_after, and that still leads
+// afterwards, has heard of no node meanwhile. Who stays silent then is declared dead all the same.
 func TestStalledLeaderDeclaresNobodyDead(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
@@ -199,7 +199,9 @@ func TestSecondAgentWithOneID(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
 		reg := func(store string, inc uint64, addr string) error {
-			_, err := l.leader().RegisterNode(l.ctx, &planev1.RegisterNodeRequest{NodeId: "a", StoreId: store, Incarnation: inc, Address: addr})
+			_, err := l.leader().RegisterNode(l.ctx, &planev1.RegisterNodeRequest{
+				NodeId: "a", StoreId: store, Incarnation: inc, Address: addr,
+			})
 			return err
 		}
 		// Another disk: refused for ever, with the command to run.

@@ -35,22 +35,30 @@ func TestFirstLeaderRecordsTheMembers(t *testing.T) {
 
 func TestNewControllerIsALearnerUntilCaughtUp(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
-		added, err := l.leader().AddController(l.ctx, &planev1.AddControllerRequest{Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4"})
-		if err != nil || added.Controller.RaftId != 4 || !added.Controller.Learner || len(added.Controllers) != 4 || added.ClusterId == "" {
+		added, err := l.leader().AddController(l.ctx, &planev1.AddControllerRequest{
+			Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4",
+		})
+		if err != nil || added.Controller.RaftId != 4 || !added.Controller.Learner || len(added.Controllers) != 4 ||
+			added.ClusterId == "" {
 			t.Fatalf("add: %+v %v", added, err)
 		}
 		// Asking again gets the same id; another disk under the name gets none.
-		again, err := l.leader().AddController(l.ctx, &planev1.AddControllerRequest{Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4"})
+		again, err := l.leader().AddController(l.ctx, &planev1.AddControllerRequest{
+			Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4",
+		})
 		if err != nil || !proto.Equal(again.Controller, added.Controller) {
 			t.Fatalf("again: %+v %v", again, err)
 		}
-		_, err = l.leader().AddController(l.ctx, &planev1.AddControllerRequest{Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-other"})
+		_, err = l.leader().AddController(l.ctx, &planev1.AddControllerRequest{
+			Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-other",
+		})
 		l.wants(cluster.ReasonForeignStore, err)
 		l.pass(20 * time.Second)
 		if m, ok := memberByName(l.g.Member(1).Status(), "ctl-4"); !ok || m.Role != consensus.Learner {
 			t.Fatalf("before it caught up: %+v", m)
 		}
-		l.refused(cluster.ReasonBlocked)(l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-4"}))
+		l.refused(cluster.ReasonBlocked)(l.leader().TransferLeadership(l.ctx,
+			&planev1.TransferLeadershipRequest{To: "ctl-4"}))
 		l.g.CatchUp(4)
 		l.pass(2 * time.Second)
 		if m, _ := memberByName(l.g.Member(1).Status(), "ctl-4"); m.Role != consensus.Voter {
@@ -66,7 +74,9 @@ func TestNewControllerIsALearnerUntilCaughtUp(t *testing.T) {
 func TestHalfDoneMembershipIsFinished(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		// Added to the record, not to the configuration.
-		l.g.OK(l.leader().put(l.ctx, cluster.Controller{Name: "ctl-4", Address: "10.0.0.4:7000", StoreID: "store-4", Learner: true}, ""))
+		l.g.OK(l.leader().put(l.ctx, cluster.Controller{
+			Name: "ctl-4", Address: "10.0.0.4:7000", StoreID: "store-4", Learner: true,
+		}, ""))
 		// Removed from the configuration, not from the record.
 		must(t, l.g.Member(1).Remove(l.ctx, 3))
 		l.g.Lead(2)
@@ -97,17 +107,21 @@ func TestRemovingTheLeaderTransfersFirst(t *testing.T) {
 		if _, ok := memberByName(l.leader().backend.Status(), "ctl-1"); ok {
 			t.Fatal("still a member")
 		}
-		e := l.refused(cluster.ReasonBlocked)(l.leader().RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-2"}))
+		e := l.refused(cluster.ReasonBlocked)(l.leader().RemoveController(l.ctx,
+			&planev1.RemoveControllerRequest{Name: "ctl-2"}))
 		if e.Message != "min_voters=3, voters=3, removing ctl-2 leaves 2 (override: --force)" {
 			t.Fatalf("refusal %q", e.Message)
 		}
-		l.refused(cluster.ReasonNotFound)(l.leader().RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-9"}))
+		l.refused(cluster.ReasonNotFound)(l.leader().RemoveController(l.ctx,
+			&planev1.RemoveControllerRequest{Name: "ctl-9"}))
 	})
 }
 
 func TestRemoveLearner(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
-		l.g.OK(l.leader().AddController(l.ctx, &planev1.AddControllerRequest{Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4"}))
+		l.g.OK(l.leader().AddController(l.ctx, &planev1.AddControllerRequest{
+			Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4",
+		}))
 		l.g.OK(l.leader().RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-4"}))
 		l.pass(10 * time.Second)
 		if _, ok := memberByID(l.g.Member(1).Status(), 4); ok {
@@ -122,17 +136,21 @@ func TestTransferLeadership(t *testing.T) {
 		if err != nil || to.Leader != "ctl-3" || !l.g.Member(3).Status().IsLeader() {
 			t.Fatalf("transferred to %s: %v", to, err)
 		}
-		l.refused(cluster.ReasonNotFound)(l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-9"}))
+		l.refused(cluster.ReasonNotFound)(l.leader().TransferLeadership(l.ctx,
+			&planev1.TransferLeadershipRequest{To: "ctl-9"}))
 		l.refused(cluster.ReasonNoLeader)(l.ctls[0].TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{}))
 	})
 }
 
 // TestToleranceCountsWhoIsAway: what may still fail, not what might if all were there.
 func TestToleranceCountsWhoIsAway(t *testing.T) {
-	for _, tc := range []struct{ voters, away, want int }{{1, 0, 0}, {3, 0, 1}, {3, 1, 0}, {5, 0, 2}, {5, 1, 1}, {5, 3, 0}, {4, 0, 1}} {
+	for _, tc := range []struct{ voters, away, want int }{{1, 0, 0}, {3, 0, 1}, {3, 1, 0}, {5, 0, 2}, {5, 1, 1},
+		{5, 3, 0}, {4, 0, 1}} {
 		var members []consensus.MemberStatus
 		for i := range tc.voters {
-			members = append(members, consensus.MemberStatus{Member: consensus.Member{ID: consensus.ID(i + 1), Role: consensus.Voter}, Active: i >= tc.away})
+			members = append(members, consensus.MemberStatus{
+				Member: consensus.Member{ID: consensus.ID(i + 1), Role: consensus.Voter}, Active: i >= tc.away,
+			})
 		}
 		if got := failureTolerance(consensus.Status{Members: members, Self: consensus.ID(tc.voters)}); got != tc.want {
 			t.Errorf("%d of %d away: %d more may fail, want %d", tc.away, tc.voters, got, tc.want)
@@ -140,15 +158,18 @@ func TestToleranceCountsWhoIsAway(t *testing.T) {
 	}
 }
 
-// TestTransferToWhoHangs is no refusal: it says who did not answer, and may be tried again. Without a name another voter takes over.
+// TestTransferToWhoHangs is no refusal: it says who did not answer, and may be tried again. Without a name another
+// voter takes over.
 func TestTransferToWhoHangs(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.SetActive(2, false)
 		_, err := l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-2"})
-		if !errors.Is(err, ErrNotTaken) || !strings.Contains(err.Error(), "ctl-2 did not answer in time; ctl-1 is still the leader") {
+		if !errors.Is(err, ErrNotTaken) ||
+			!strings.Contains(err.Error(), "ctl-2 did not answer in time; ctl-1 is still the leader") {
 			t.Errorf("got %v", err)
 		}
-		if to, err := l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{}); err != nil || to.Leader != "ctl-3" {
+		if to, err := l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{}); err != nil ||
+			to.Leader != "ctl-3" {
 			t.Errorf("without a name: %s, %v", to, err)
 		}
 	})

@@ -57,10 +57,12 @@ func newInstruments(c *Controller) *instruments {
 	// The names and units below are valid, so making an instrument can't fail; if it ever does, the
 	// instrument that is returned still works as a no-op.
 	i.ended, _ = m.Int64Counter("naradplane_moves_total", metric.WithDescription("Ended moves by outcome."))
-	i.bytes, _ = m.Int64Counter("naradplane_move_bytes_total", metric.WithUnit("By"), metric.WithDescription("Bytes of moves that opened at their destination."))
+	i.bytes, _ = m.Int64Counter("naradplane_move_bytes_total", metric.WithUnit("By"),
+		metric.WithDescription("Bytes of moves that opened at their destination."))
 	i.freeze, _ = m.Float64Histogram(FreezeMetric, metric.WithUnit("s"),
 		metric.WithDescription(FreezeHelp), metric.WithExplicitBucketBoundaries(FreezeBounds()...))
-	i.nonConverged, _ = m.Int64Counter("naradplane_move_non_converged_total", metric.WithDescription("Moves whose catch-up ended without converging."))
+	i.nonConverged, _ = m.Int64Counter("naradplane_move_non_converged_total",
+		metric.WithDescription("Moves whose catch-up ended without converging."))
 	i.retries, _ = m.Int64Counter("naradplane_move_retries_total",
 		metric.WithDescription("Move attempts after the first."))
 	drainTime, _ := m.Float64ObservableGauge("naradplane_drain_left_seconds",
@@ -104,8 +106,8 @@ func (i *instruments) close() {
 // maxFollowing bounds the topics that have series of their own.
 const maxFollowing = 200
 
-// observe sets the gauges, each with the name and the value of its label if it has one. While this controller leads it also returns how many
-// seconds the drains will take.
+// observe sets the gauges, each with the name and the value of its label if it has one. While this controller leads it
+// also returns how many seconds the drains will take.
 func (c *Controller) observe(set func(name string, n int, label ...string)) (drainsLeft float64, leads bool) {
 	leads = c.backend.Status().IsLeader()
 	bit := map[bool]int{true: 1}

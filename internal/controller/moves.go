@@ -61,10 +61,13 @@ func (c *Controller) StartMove(ctx context.Context, req *planev1.StartMoveReques
 	if err != nil {
 		return nil, err
 	}
-	return &planev1.StartMoveResponse{Revision: uint64(r.Revision), Assignment: report.Assignment(*r.Assignment, req.GetTopic())}, nil
+	return &planev1.StartMoveResponse{
+		Revision: uint64(r.Revision), Assignment: report.Assignment(*r.Assignment, req.GetTopic()),
+	}, nil
 }
 
-// madeAt returns a partition's assignment as a revision made it, for a request that was remembered: the present one may be another's.
+// madeAt returns a partition's assignment as a revision made it, for a request that was remembered: the present one may
+// be another's.
 func (c *Controller) madeAt(at cluster.Revision, p cluster.PartitionID) (*cluster.Assignment, error) {
 	changes, err := c.machine.Changes(at-1, 1)
 	if err != nil {
@@ -81,7 +84,9 @@ func (c *Controller) madeAt(at cluster.Revision, p cluster.PartitionID) (*cluste
 }
 
 // CancelMove ends a move without a flip. The answer says how the move really ended.
-func (c *Controller) CancelMove(ctx context.Context, req *planev1.CancelMoveRequest) (*planev1.CancelMoveResponse, error) {
+func (c *Controller) CancelMove(
+	ctx context.Context, req *planev1.CancelMoveRequest,
+) (*planev1.CancelMoveResponse, error) {
 	id, bad := requestID(ctx, req)
 	a, err := c.find(ctx, req, bad)
 	if err != nil {
@@ -110,7 +115,9 @@ func (c *Controller) CancelMove(ctx context.Context, req *planev1.CancelMoveRequ
 		}
 	}
 	// A remembered request carries no outcome; only a cancellation is remembered.
-	res := &planev1.CancelMoveResponse{Revision: uint64(r.Revision), Cancelled: r.Outcome == nil || r.Outcome.Kind == cluster.OutcomeCancelled}
+	res := &planev1.CancelMoveResponse{
+		Revision: uint64(r.Revision), Cancelled: r.Outcome == nil || r.Outcome.Kind == cluster.OutcomeCancelled,
+	}
 	if r.Outcome != nil {
 		res.Outcome = wire.OutcomeToProto(*r.Outcome)
 		res.Returning = c.interruptStart(*r.Outcome)
@@ -129,7 +136,9 @@ func (c *Controller) ended(p cluster.PartitionID, move cluster.MoveID) (fsm.Resu
 			}
 			o, ok := r.Outcome(p, e.MoveID)
 			if !ok { // both sides have confirmed it; what is left is for people
-				o = cluster.Outcome{Partition: p, MoveID: e.MoveID, Kind: e.Kind, Source: e.Source, Destination: e.Destination}
+				o = cluster.Outcome{
+					Partition: p, MoveID: e.MoveID, Kind: e.Kind, Source: e.Source, Destination: e.Destination,
+				}
 			}
 			found.Outcome = &o
 			return
@@ -144,7 +153,8 @@ type partitionRequest interface {
 	GetIndex() uint32
 }
 
-// find returns the partition that a request names, as the leader has it. wrong is what else was found wrong with the request.
+// find returns the partition that a request names, as the leader has it. wrong is what else was found wrong with the
+// request.
 func (c *Controller) find(ctx context.Context, req partitionRequest, wrong ...error) (cluster.Assignment, error) {
 	if err := c.Confirm(ctx, cluster.ValidateTopicName(req.GetTopic()), cmp.Or(wrong...)); err != nil {
 		return cluster.Assignment{}, err
@@ -161,16 +171,19 @@ func (c *Controller) partition(req partitionRequest) (a cluster.Assignment, err 
 		}
 		var found bool
 		if a, found = r.Assignment(cluster.PartitionID{Topic: t.ID, Index: req.GetIndex()}); !found {
-			err = cluster.NotFound("topic %s has %s; there is no partition %d", t.Name, partitions(int(t.Partitions)), req.GetIndex())
+			err = cluster.NotFound("topic %s has %s; there is no partition %d",
+				t.Name, partitions(int(t.Partitions)), req.GetIndex())
 		}
 	})
 	return a, err
 }
 
-// AdoptPartition brings a copy that a node holds back into its partition. Owner says that the node is the owner now, since the partition
-// was waiting for its confirmation after a restore; otherwise the copy's records are put into the topic as new ones, and the move is over
-// when they are.
-func (c *Controller) AdoptPartition(ctx context.Context, req *planev1.AdoptPartitionRequest) (*planev1.AdoptPartitionResponse, error) {
+// AdoptPartition brings a copy that a node holds back into its partition. Owner says that the node is the owner now,
+// since the partition was waiting for its confirmation after a restore; otherwise the copy's records are put into the
+// topic as new ones, and the move is over when they are.
+func (c *Controller) AdoptPartition(
+	ctx context.Context, req *planev1.AdoptPartitionRequest,
+) (*planev1.AdoptPartitionResponse, error) {
 	id, bad := requestID(ctx, req)
 	done, err := c.lead(ctx, cluster.ValidateTopicName(req.GetTopic()), CheckNode("from", req.GetFrom()), bad)
 	if err != nil {
@@ -185,7 +198,8 @@ func (c *Controller) AdoptPartition(ctx context.Context, req *planev1.AdoptParti
 	c.machine.Read(func(r fsm.Reader) { t, _ = r.TopicByName(req.GetTopic()) })
 	if t.Store != "" && !a.Unconfirmed {
 		return nil, cluster.Invalid("topic", "%s is not a log topic, so its copies cannot be merged: "+
-			"restore one with %q", req.GetTopic(), report.ReplaceCommand(cluster.FormatPartition(t.Name, req.GetIndex())))
+			"restore one with %q", req.GetTopic(),
+			report.ReplaceCommand(cluster.FormatPartition(t.Name, req.GetIndex())))
 	}
 	var what proto.Message = &storagev1.AdoptCopy{Partition: partitionRef(a.Partition), NodeId: req.GetFrom()}
 	if a.Unconfirmed {
@@ -193,6 +207,7 @@ func (c *Controller) AdoptPartition(ctx context.Context, req *planev1.AdoptParti
 	}
 	r, err := c.do(ctx, id, what)
 	return &planev1.AdoptPartitionResponse{
-		Revision: uint64(r.Revision), Owner: a.Unconfirmed, MoveId: r.Value, Partition: wire.PartitionWithTopic(a.Partition, req.GetTopic()),
+		Revision: uint64(r.Revision), Owner: a.Unconfirmed, MoveId: r.Value,
+		Partition: wire.PartitionWithTopic(a.Partition, req.GetTopic()),
 	}, err
 }

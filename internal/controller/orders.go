@@ -12,8 +12,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// RetryMove ends the back-off of a partition's move. Errors: ReasonNotFound without a move, ReasonBlocked when its destination is
-// not heard, ReasonNoLeader.
+// RetryMove ends the back-off of a partition's move. Errors: ReasonNotFound without a move, ReasonBlocked when its
+// destination is not heard, ReasonNoLeader.
 func (c *Controller) RetryMove(ctx context.Context, req *planev1.RetryMoveRequest) (*planev1.RetryMoveResponse, error) {
 	a, err := c.find(ctx, req)
 	if err != nil {
@@ -26,10 +26,12 @@ func (c *Controller) RetryMove(ctx context.Context, req *planev1.RetryMoveReques
 	return &planev1.RetryMoveResponse{Move: m}, err
 }
 
-// ForcePromoteMove has the destination of a partition's move promote its copy now. Errors: as RetryMove, and ReasonGate while the
-// source is not dead, or is in maintenance. What only the destination knows (whether the copy is complete) is in the move's
-// progress, and in its outcome.
-func (c *Controller) ForcePromoteMove(ctx context.Context, req *planev1.ForcePromoteMoveRequest) (*planev1.ForcePromoteMoveResponse, error) {
+// ForcePromoteMove has the destination of a partition's move promote its copy now. Errors: as RetryMove, and ReasonGate
+// while the source is not dead, or is in maintenance. What only the destination knows (whether the copy is complete) is
+// in the move's progress, and in its outcome.
+func (c *Controller) ForcePromoteMove(
+	ctx context.Context, req *planev1.ForcePromoteMoveRequest,
+) (*planev1.ForcePromoteMoveResponse, error) {
 	m, owner, err := c.orderMove(ctx, req, true, req.GetAcceptLoss())
 	res := &planev1.ForcePromoteMoveResponse{Move: m}
 	for _, h := range owner.DeadHWMs {
@@ -41,7 +43,9 @@ func (c *Controller) ForcePromoteMove(ctx context.Context, req *planev1.ForcePro
 }
 
 // orderMove leaves an order for the destination of a partition's move. It returns the move and its source.
-func (c *Controller) orderMove(ctx context.Context, req partitionRequest, promote, acceptLoss bool) (m *planev1.Move, owner cluster.Node, err error) {
+func (c *Controller) orderMove(
+	ctx context.Context, req partitionRequest, promote, acceptLoss bool,
+) (m *planev1.Move, owner cluster.Node, err error) {
 	a, err := c.find(ctx, req)
 	if err != nil {
 		return nil, owner, err
@@ -58,7 +62,8 @@ func (c *Controller) orderMove(ctx context.Context, req partitionRequest, promot
 		target, _ = r.Node(a.Target)
 	})
 	gate := func(field, format string, args ...any) error {
-		err := cluster.Errorf(cluster.ReasonGate, "partition %s can't be promoted: "+format, append([]any{name}, args...)...)
+		err := cluster.Errorf(cluster.ReasonGate, "partition %s can't be promoted: "+format,
+			append([]any{name}, args...)...)
 		err.Field, err.MoveID = field, a.MoveID
 		return err
 	}
@@ -67,15 +72,20 @@ func (c *Controller) orderMove(ctx context.Context, req partitionRequest, promot
 		err = gate("store", "the copy of a service is never promoted without its source: restart the agent of %s, "+
 			"or restore a backup with %q", a.Owner, report.ReplaceCommand(name))
 	case target.Status != cluster.NodeAlive || !c.live.Session(target.ID).Reported():
-		err = cluster.Blocked("node "+string(a.Target)+" is unavailable", "the destination of %s, node %s, is unavailable: start it, or cancel the move", name, a.Target)
+		err = cluster.Blocked("node "+string(a.Target)+" is unavailable",
+			"the destination of %s, node %s, is unavailable: start it, or cancel the move", name, a.Target)
 	case promote && owner.Status != cluster.NodeDead:
-		err = gate("source_dead", "its owner %s is alive (last heartbeat %.1fs ago): it would keep acknowledging writes; it is declared dead after %s of silence",
+		err = gate("source_dead",
+			"its owner %s is alive (last heartbeat %.1fs ago): it would keep acknowledging writes; "+
+				"it is declared dead after %s of silence",
 			owner.ID, time.Since(c.live.Session(owner.ID).LastSeen).Seconds(), c.cfg.DeadAfter)
 	case promote && owner.Maintenance:
-		err = gate("maintenance", "its owner %s is in maintenance (override: cluster maintenance stop %s)", owner.ID, owner.ID)
+		err = gate("maintenance", "its owner %s is in maintenance (override: cluster maintenance stop %s)",
+			owner.ID, owner.ID)
 	default:
 		order := &planev1.MoveOrder{
-			Partition: wire.PartitionToProto(a.Partition), MoveId: uint64(a.MoveID), Promote: promote, AcceptLoss: acceptLoss,
+			Partition: wire.PartitionToProto(a.Partition), MoveId: uint64(a.MoveID), Promote: promote,
+			AcceptLoss: acceptLoss,
 		}
 		if !promote {
 			order.Id = rand.Uint64() // without an ID, each redelivery would allow another outage

@@ -13,11 +13,14 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// peerTimeout bounds asking another controller how it is. One that does not answer is judged by what consensus hears of it.
+// peerTimeout bounds asking another controller how it is. One that does not answer is judged by what consensus hears of
+// it.
 const peerTimeout = time.Second
 
 // askPeers asks the other members that are heard of how they are, all at once.
-func (c *Controller) askPeers(ctx context.Context, st consensus.Status) map[consensus.ID]*planev1.GetControllerStateResponse {
+func (c *Controller) askPeers(
+	ctx context.Context, st consensus.Status,
+) map[consensus.ID]*planev1.GetControllerStateResponse {
 	out := map[consensus.ID]*planev1.GetControllerStateResponse{}
 	if c.cfg.Ask == nil {
 		return out
@@ -67,8 +70,8 @@ func (c *Controller) controllerProblems(ctx context.Context) map[consensus.ID][]
 	return out
 }
 
-// StandBack hands leadership over while this controller's disk is full, to one that has room. Call it now and then. Without such a
-// one it goes on leading: everything but new topics and new moves still works.
+// StandBack hands leadership over while this controller's disk is full, to one that has room. Call it now and then.
+// Without such a one it goes on leading: everything but new topics and new moves still works.
 func (c *Controller) StandBack(ctx context.Context) {
 	st := c.backend.Status()
 	why := c.Problems()

@@ -106,7 +106,9 @@ func (c *Controller) PinPartition(
 		return nil, err
 	}
 	c.wake()
-	res := &planev1.PinPartitionResponse{Revision: uint64(r.Revision), Assignment: wire.AssignmentToProto(*r.Assignment)}
+	res := &planev1.PinPartitionResponse{
+		Revision: uint64(r.Revision), Assignment: wire.AssignmentToProto(*r.Assignment),
+	}
 	res.Assignment.Partition.Topic = req.GetTopic()
 	return res, nil
 }

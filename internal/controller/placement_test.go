@@ -55,7 +55,8 @@ func TestConstraintsMovePartitionsUnlessARuleForbidsIt(t *testing.T) {
 		label := &planev1.LabelNodeRequest{Id: "b", Set: map[string]string{"disk": "nvme"}, DryRun: true}
 		dry, err := c.LabelNode(l.ctx, label)
 		l.accepted(dry, err)
-		if moves := dry.GetPlacement().GetMoves(); len(moves) != 1 || moves[0].GetTo() != "b" || l.node("b").Labels != "" {
+		if moves := dry.GetPlacement().GetMoves(); len(moves) != 1 || moves[0].GetTo() != "b" ||
+			l.node("b").Labels != "" {
 			t.Fatalf("dry run: %v", dry)
 		}
 		label.DryRun = false
@@ -115,7 +116,9 @@ func TestFollowerOnItsParentsNodeDegradesTheStatusOnlyIfAvoidable(t *testing.T) 
 		l.agent("a", func(a *agent) { a.report.Level = followLevel })
 		l.beat()
 		l.topic("t", 1)
-		l.accepted(c.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "copy", Partitions: 1, Parent: "t", Follow: true}))
+		l.accepted(c.CreateTopic(l.ctx, &planev1.CreateTopicRequest{
+			Name: "copy", Partitions: 1, Parent: "t", Follow: true,
+		}))
 		l.wantFinding(fine, "prevent separating")
 		l.settings(func(s *cluster.Settings) { s.RebalanceWindow = "Mon" })
 		l.join("b")
@@ -197,7 +200,9 @@ func TestRulesWaitForAllControllersToBeUpgraded(t *testing.T) {
 		blocked(c.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b", Pin: true}))
 		blocked(c.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", OverridePins: true}))
 		blocked(c.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "u", Partitions: 1, Require: "a!=b"}))
-		blocked(c.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{Settings: &planev1.Settings{RebalanceWindow: new("Mon")}}))
+		blocked(c.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{
+			Settings: &planev1.Settings{RebalanceWindow: new("Mon")},
+		}))
 		l.agent("a", func(a *agent) { a.report.Labels = map[string]string{"a": "b"} })
 		l.pass(time.Minute)
 		if n := l.node("a"); n.Status != cluster.NodeAlive || n.AgentLabels != "" {

@@ -39,7 +39,9 @@ func (c *Controller) Round(ctx context.Context) (time.Duration, error) {
 // readMembers returns the state without topics and partitions.
 func (c *Controller) readMembers() (w snapshot.State) {
 	c.machine.Read(func(r fsm.Reader) {
-		w = snapshot.State{Revision: r.Revision(), Nodes: r.Nodes(), Settings: r.Settings(), Controllers: r.Controllers()}
+		w = snapshot.State{
+			Revision: r.Revision(), Nodes: r.Nodes(), Settings: r.Settings(), Controllers: r.Controllers(),
+		}
 	})
 	return w
 }
@@ -88,7 +90,8 @@ func (c *Controller) expireNodes(ctx context.Context, w snapshot.State, now time
 		case err != nil:
 			failed = err // invariant I10: it may be applied yet; the flag stays
 		case r.Err != nil:
-			c.log.Info("node not declared dead: its state has changed", zap.String("node", v.GetNodeId()), zap.Error(r.Err))
+			c.log.Info("node not declared dead: its state has changed", zap.String("node", v.GetNodeId()),
+				zap.Error(r.Err))
 		default:
 			c.log.Warn("node declared dead", zap.String("node", v.GetNodeId()),
 				zap.Uint64("incarnation", v.GetIncarnation()), zap.Duration("silence", c.cfg.DeadAfter),
@@ -189,14 +192,16 @@ func (c *Controller) setTarget(ctx context.Context, m *planner.Move) error {
 	}
 	fields := []zap.Field{
 		zap.String("partition", name), zap.String("owner", string(m.From)),
-		zap.String("target", string(m.To)), zap.String("old_target", string(m.OldTarget)), zap.String("reason", m.Reason),
+		zap.String("target", string(m.To)), zap.String("old_target", string(m.OldTarget)),
+		zap.String("reason", m.Reason),
 	}
 	if r.Err != nil {
 		c.log.Info("target refused; will replan", append(fields, zap.Error(r.Err))...)
 		return nil
 	}
 	move := cluster.MoveID(r.Value)
-	c.log.Debug("target set", append(fields, zap.Uint64("move_id", uint64(move)), zap.Uint64("revision", uint64(r.Revision)))...)
+	c.log.Debug("target set",
+		append(fields, zap.Uint64("move_id", uint64(move)), zap.Uint64("revision", uint64(r.Revision)))...)
 	return faults.Hit(event(faults.LeaderProposed, m.Partition, move))
 }
 

@@ -104,7 +104,8 @@ func TestFreshLeaderWaitsForItsBarrier(t *testing.T) {
 		l.join("b", "c")
 		var before cluster.Revision = l.state().Revision
 		l.g.Lead(2)
-		l.refused(cluster.ReasonNoLeader)(l.ctls[1].CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "u", Partitions: 3}))
+		l.refused(cluster.ReasonNoLeader)(l.ctls[1].CreateTopic(l.ctx,
+			&planev1.CreateTopicRequest{Name: "u", Partitions: 3}))
 		l.pass(20 * time.Second)
 		if now := l.ctls[0].readFull().Revision; now != before {
 			t.Fatalf("a leader that is behind proposed %d revisions", now-before)
@@ -125,9 +126,13 @@ func TestInitialPlacementIsACompareAndSwap(t *testing.T) {
 		_, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "t", Partitions: 3})
 		l.wants(cluster.ReasonAlreadyExists, err)
 		// The same request again is answered like the first time.
-		u1, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "u", Partitions: 3, RequestId: "request-1"})
+		u1, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{
+			Name: "u", Partitions: 3, RequestId: "request-1",
+		})
 		must(t, err)
-		u2, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "u", Partitions: 3, RequestId: "request-1"})
+		u2, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{
+			Name: "u", Partitions: 3, RequestId: "request-1",
+		})
 		if err != nil || u1.Topic.TopicId != u2.Topic.TopicId || u1.Topic.TopicId == uint64(first.ID) {
 			t.Fatalf("repeated: %v %v %v", u1, u2, err)
 		}
@@ -225,7 +230,8 @@ func TestManualMoves(t *testing.T) {
 		ctl := l.leader()
 		_, err := ctl.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "nope", To: "a"})
 		l.wants(cluster.ReasonNotFound, err)
-		l.refused(cluster.ReasonNotFound)(ctl.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", Index: 2, To: "a"}))
+		l.refused(cluster.ReasonNotFound)(ctl.StartMove(l.ctx,
+			&planev1.StartMoveRequest{Topic: "t", Index: 2, To: "a"}))
 		l.refused(cluster.ReasonNotFound)(ctl.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "nobody"}))
 		l.refused(cluster.ReasonNotFound)(ctl.CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: "t"}))
 		a := l.state().Assignments[0]
@@ -236,7 +242,8 @@ func TestManualMoves(t *testing.T) {
 		// Too late: the answer says how it ended, whether the move is named or not.
 		for _, move := range []uint64{r.Assignment.MoveId, 0} {
 			c, err := ctl.CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: "t", MoveId: move})
-			if err != nil || c.Outcome == nil || c.Outcome.Kind != planev1.OutcomeKind_OUTCOME_KIND_FLIPPED || c.Outcome.Destination != string(to) || c.Outcome.MoveId != r.Assignment.MoveId {
+			if err != nil || c.Outcome == nil || c.Outcome.Kind != planev1.OutcomeKind_OUTCOME_KIND_FLIPPED ||
+				c.Outcome.Destination != string(to) || c.Outcome.MoveId != r.Assignment.MoveId {
 				t.Errorf("cancel of move %d after the flip: %+v %v", move, c, err)
 			}
 		}
@@ -256,12 +263,15 @@ func TestStatusVerdicts(t *testing.T) {
 			}
 			return s
 		}
-		if s := verdict(fine); s.NextCommand != "" || len(s.Findings) != 0 || s.Leader != "ctl-1" || s.Voters != 3 || s.NodesAlive != 2 {
+		if s := verdict(fine); s.NextCommand != "" || len(s.Findings) != 0 || s.Leader != "ctl-1" || s.Voters != 3 ||
+			s.NodesAlive != 2 {
 			t.Fatalf("status %+v", s)
 		}
 		// What is worth knowing and moves nothing is no MOVING.
 		for _, on := range []bool{true, false} {
-			l.g.OK(l.leader().SetMaintenance(l.ctx, &planev1.SetMaintenanceRequest{Id: "a", Maintenance: on, Reason: "new memory"}))
+			l.g.OK(l.leader().SetMaintenance(l.ctx, &planev1.SetMaintenanceRequest{
+				Id: "a", Maintenance: on, Reason: "new memory",
+			}))
 			if on {
 				says(t, verdict(fine), fine, "node a is in maintenance: new memory", "")
 			}
@@ -296,8 +306,10 @@ func TestMetricsAreBoundedAndCount(t *testing.T) {
 		l.flipAll()
 		got := measure()
 		for name, want := range map[string]int64{
-			"naradplane_moves_total{outcome=flipped}": 3, "naradplane_move_bytes_total": 300, "naradplane_move_freeze_seconds": 3,
-			"naradplane_move_non_converged_total": 3, "naradplane_move_retries_total": 6, "naradplane_nodes{status=alive}": 2,
+			"naradplane_moves_total{outcome=flipped}": 3, "naradplane_move_bytes_total": 300,
+			"naradplane_move_freeze_seconds":      3,
+			"naradplane_move_non_converged_total": 3, "naradplane_move_retries_total": 6,
+			"naradplane_nodes{status=alive}":            2,
 			"naradplane_moves_in_flight{phase=pending}": 0, "naradplane_moves_total{outcome=forced}": 0,
 			"naradplane_moves_total{outcome=cancelled}": 0,
 		} {

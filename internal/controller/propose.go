@@ -46,9 +46,9 @@ func (c *Controller) notConfirmed(ctx context.Context, err error) error {
 }
 
 // Propose orders cmd and waits until this member has applied it. A refusal by the state machine is in
-// Result.Err, not in the error. Errors: ReasonNoLeader, ReasonLimit and ReasonBlocked mean that the command will never be
-// applied; everything else, errors.Is(err, consensus.ErrOutcomeUnknown) included, that it may have been
-// or may yet be (invariant I8).
+// Result.Err, not in the error. Errors: ReasonNoLeader, ReasonLimit and ReasonBlocked mean that the command will never
+// be applied; everything else, errors.Is(err, consensus.ErrOutcomeUnknown) included, that it may have been or may yet
+// be (invariant I8).
 //
 // A command that a controller of an older version would not know is held back until all know it: see raise.
 func (c *Controller) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.Result, error) {
@@ -80,7 +80,8 @@ func (c *Controller) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.R
 	case errors.Is(err, consensus.ErrNotLeader):
 		return fsm.Result{}, unavailable(cluster.CauseLeaderChanged, "controller %s is not the leader", c.cfg.Name)
 	case errors.Is(err, consensus.ErrBusy):
-		return fsm.Result{}, cluster.Limit("proposals", retryAfter, "controller %s: too many pending requests", c.cfg.Name)
+		return fsm.Result{}, cluster.Limit("proposals", retryAfter, "controller %s: too many pending requests",
+			c.cfg.Name)
 	case errors.Is(err, consensus.ErrRefused):
 		return fsm.Result{}, cluster.Limit("log", retryAfter, "controller %s can't write the log: %v", c.cfg.Name, err)
 	case ctx.Err() != nil:
@@ -118,8 +119,8 @@ func (c *Controller) do(ctx context.Context, id string, what proto.Message) (fsm
 	return r, err
 }
 
-// Confirm returns when this member leads, with its state current as of the call. The soft state then belongs to its term.
-// ReasonNoLeader otherwise. wrong is what was found wrong with the request, which ends it.
+// Confirm returns when this member leads, with its state current as of the call. The soft state then belongs to its
+// term. ReasonNoLeader otherwise. wrong is what was found wrong with the request, which ends it.
 func (c *Controller) Confirm(ctx context.Context, wrong ...error) error {
 	if err := cmp.Or(wrong...); err != nil {
 		return err

@@ -18,10 +18,13 @@ import (
 // readOnlyLevel is the first agent level that honours InspectDirectoryRequest.ReadOnly.
 const readOnlyLevel = 3
 
-// ReplacePartition puts a restored backup, or nothing, in the place of a store's partition whose copy is lost. Errors: ReasonNotFound; ReasonInvalid
-// for a partition of the log or a directory that can't be it; ReasonBlocked, with nothing changed, while its owner lives or serves it, and without a
-// confirmation; ReasonStaleEpoch when it has changed meanwhile.
-func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplacePartitionRequest) (*planev1.ReplacePartitionResponse, error) {
+// ReplacePartition puts a restored backup, or nothing, in the place of a store's partition whose copy is lost. Errors:
+// ReasonNotFound; ReasonInvalid for a partition of the log or a directory that can't be it; ReasonBlocked, with nothing
+// changed, while its owner lives or serves it, and without a confirmation; ReasonStaleEpoch when it has changed
+// meanwhile.
+func (c *Controller) ReplacePartition(
+	ctx context.Context, req *planev1.ReplacePartitionRequest,
+) (*planev1.ReplacePartitionResponse, error) {
 	id, bad := requestID(ctx, req)
 	by, dir := cluster.NodeID(req.GetNodeId()), cluster.CleanDirectory(req.GetDirectory())
 	a, err := c.find(ctx, req, CheckNode("node_id", req.GetNodeId()), bad, checkReplacement(req.GetFresh(), dir))
@@ -33,7 +36,9 @@ func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplaceP
 	var owner, to cluster.Node
 	var known bool
 	name := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
-	res := &planev1.ReplacePartitionResponse{Partition: wire.PartitionWithTopic(a.Partition, req.GetTopic()), PreviousOwner: string(a.Owner)}
+	res := &planev1.ReplacePartitionResponse{
+		Partition: wire.PartitionWithTopic(a.Partition, req.GetTopic()), PreviousOwner: string(a.Owner),
+	}
 	c.machine.Read(func(r fsm.Reader) {
 		t, _ = r.TopicByName(req.GetTopic())
 		nodes = r.Nodes()
@@ -51,7 +56,9 @@ func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplaceP
 	case !known:
 		return nil, cluster.NoNode(by)
 	case by != a.Owner && owner.Status != cluster.NodeDead:
-		return nil, cluster.Blocked("", "%s is on node %s, which is alive (last heartbeat %.1fs ago): move it, or restore the backup on that node; a node that is gone is declared dead after %s",
+		return nil, cluster.Blocked("",
+			"%s is on node %s, which is alive (last heartbeat %.1fs ago): move it, "+
+				"or restore the backup on that node; a node that is gone is declared dead after %s",
 			name, a.Owner, silence.Seconds(), c.cfg.DeadAfter)
 	case to.Status != cluster.NodeAlive:
 		return nil, cluster.Blocked("", "node %s is dead: specify the node that has the restored backup", by)
@@ -60,7 +67,9 @@ func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplaceP
 		res.Revision = a.Fresh // by an earlier request, whose answer may be lost
 		return res, nil
 	}
-	backup := &nodev1.InspectDirectoryRequest{Store: t.Store, Topic: req.GetTopic(), Index: req.GetIndex(), Directory: dir, Restored: true}
+	backup := &nodev1.InspectDirectoryRequest{
+		Store: t.Store, Topic: req.GetTopic(), Index: req.GetIndex(), Directory: dir, Restored: true,
+	}
 	backup.ReadOnly = req.GetDryRun() || !req.GetConfirmed()
 	if backup.ReadOnly && dir != "" && c.live.Session(by).Report.GetLevel() < readOnlyLevel {
 		backup.Restored = false // an older agent would run the check regardless
@@ -75,17 +84,20 @@ func (c *Controller) ReplacePartition(ctx context.Context, req *planev1.ReplaceP
 	case req.GetDryRun():
 		return res, nil
 	case !req.GetConfirmed():
-		return nil, cluster.Blocked("", "node %s's copy of %s, %s, will be abandoned, and two services will accept writes if that host is still running: power it off first (override: --yes)",
+		return nil, cluster.Blocked("",
+			"node %s's copy of %s, %s, will be abandoned, and two services will accept writes if that host is still "+
+				"running: power it off first (override: --yes)",
 			a.Owner, name, sizeOrUnknown(res.Bytes))
 	}
 	r, err := c.do(ctx, id, &storagev1.ReplacePartition{
-		Partition: partitionRef(a.Partition), ExpectEpoch: uint64(a.Epoch), Incarnation: uint64(owner.Incarnation), Owner: string(by), Directory: dir,
+		Partition: partitionRef(a.Partition), ExpectEpoch: uint64(a.Epoch), Incarnation: uint64(owner.Incarnation),
+		Owner: string(by), Directory: dir,
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.log.Warn("a lost partition was replaced", zap.String("partition", name), zap.String("lost", string(a.Owner)), zap.String("node", string(by)),
-		zap.String("directory", dir), zap.Uint64("revision", uint64(r.Revision)))
+	c.log.Warn("a lost partition was replaced", zap.String("partition", name), zap.String("lost", string(a.Owner)),
+		zap.String("node", string(by)), zap.String("directory", dir), zap.Uint64("revision", uint64(r.Revision)))
 	res.Revision = uint64(r.Revision)
 	return res, nil
 }

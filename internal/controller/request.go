@@ -35,8 +35,8 @@ func RequestIDOf(ctx context.Context) string {
 	return id
 }
 
-// requestID returns the id under which the state machine remembers a request; empty when it is not to. The message's name
-// keeps an id that was used for two methods from being answered with the other one's result.
+// requestID returns the id under which the state machine remembers a request; empty when it is not to. The message's
+// name keeps an id that was used for two methods from being answered with the other one's result.
 func requestID(ctx context.Context, req interface {
 	proto.Message
 	GetRequestId() string

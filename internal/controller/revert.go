@@ -71,8 +71,9 @@ func (c *Controller) cancelFailed(ctx context.Context, id string, req *planev1.C
 	owner, _ := c.node(a.Owner)
 	switch {
 	case f.Stranded && !req.GetAcceptLoss():
-		return nil, cluster.Blocked("", "the failed start on %s changed the files of %s: returning to the original copy "+
-			"on %s drops any writes that %[1]s accepted (override: --accept-loss)", f.Destination, name, f.Source)
+		return nil, cluster.Blocked("",
+			"the failed start on %s changed the files of %s: returning to the original copy "+
+				"on %s drops any writes that %[1]s accepted (override: --accept-loss)", f.Destination, name, f.Source)
 	case !f.Stranded && owner.Draining:
 		return nil, cluster.Blocked("", "%s is back on %s, whose drain would move it again: pick a node with "+
 			`"cluster move start %[1]s --to NODE", or run "cluster decommission %[2]s --cancel" first`, name, a.Owner)

@@ -43,7 +43,8 @@ func (c *Controller) olderCopies() []*storagev1.Command {
 				return e.Kind == cluster.EventOlderCopy && e.Subject == subject && e.Reason == reason
 			}); len(list) == 0 {
 				out = append(out, fsm.Command(&storagev1.NoteEvent{
-					Kind: uint32(cluster.EventOlderCopy), Subject: subject, Reason: reason, Result: result, Nodes: nodes,
+					Kind: uint32(cluster.EventOlderCopy), Subject: subject, Reason: reason, Result: result,
+					Nodes: nodes,
 				}))
 			}
 		}
@@ -60,8 +61,8 @@ func (c *Controller) olderCopies() []*storagev1.Command {
 	return out
 }
 
-// witness is a node that has seen a later revision than there is: most controllers' directories were put back to an earlier time. What
-// was decided since is known to the nodes alone, and a new decision could contradict it.
+// witness is a node that has seen a later revision than there is: most controllers' directories were put back to an
+// earlier time. What was decided since is known to the nodes alone, and a new decision could contradict it.
 type witness struct {
 	node       cluster.NodeID
 	seen, have cluster.Revision
@@ -69,8 +70,10 @@ type witness struct {
 
 // String says what is wrong and what to do.
 func (w *witness) String() string {
-	return fmt.Sprintf("the controllers run on older copies of their data directories: node %s has seen revision %d, and theirs is %d. They refuse all changes, "+
-		"and agents keep serving. Restore the newer directories; if they are lost, save a snapshot, stop the controllers, and restore it "+
+	return fmt.Sprintf("the controllers run on older copies of their data directories: node %s has seen revision %d, "+
+		"and theirs is %d. They refuse all changes, "+
+		"and agents keep serving. Restore the newer directories; if they are lost, save a snapshot, "+
+		"stop the controllers, and restore it "+
 		"into an empty directory: the agents then report their partitions", w.node, w.seen, w.have)
 }
 
@@ -78,7 +81,8 @@ func (w *witness) refusal() error {
 	return cluster.Blocked("", "%s", w)
 }
 
-// behind refuses a node that has seen more than this state has, which is current as of the call: from then on nothing is decided.
+// behind refuses a node that has seen more than this state has, which is current as of the call: from then on nothing
+// is decided.
 func (c *Controller) behind(id cluster.NodeID, seen cluster.Revision) error {
 	if w := c.ahead.Load(); w != nil {
 		return w.refusal()

@@ -10,7 +10,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestReachedOutlivesALeadership: who has heard a node's high watermarks knows them still when another controller has led meanwhile.
+// TestReachedOutlivesALeadership: who has heard a node's high watermarks knows them still when another controller has
+// led meanwhile.
 func TestReachedOutlivesALeadership(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.Lead(1)
@@ -31,7 +32,8 @@ func TestReachedOutlivesALeadership(t *testing.T) {
 	})
 }
 
-// TestNothingIsDecidedOnAnOlderState: a node that has seen a later revision than there is ends all decisions, and the status says why.
+// TestNothingIsDecidedOnAnOlderState: a node that has seen a later revision than there is ends all decisions, and the
+// status says why.
 func TestNothingIsDecidedOnAnOlderState(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
@@ -45,10 +47,12 @@ func TestNothingIsDecidedOnAnOlderState(t *testing.T) {
 		}
 		must(t, beat(now))
 		l.wants(cluster.ReasonBlocked, beat(now+1))
-		l.refused(cluster.ReasonBlocked)(l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "new", Partitions: 1}))
+		l.refused(cluster.ReasonBlocked)(l.leader().CreateTopic(l.ctx,
+			&planev1.CreateTopicRequest{Name: "new", Partitions: 1}))
 		l.pass(time.Minute)
 		s := l.status()
-		if s.Revision != now || s.Verdict != degraded || !strings.Contains(s.Findings[0].Text, "node a has seen revision") {
+		if s.Revision != now || s.Verdict != degraded ||
+			!strings.Contains(s.Findings[0].Text, "node a has seen revision") {
 			t.Errorf("at revision %d, was %d: %+v", s.Revision, now, s.Findings)
 		}
 	})

@@ -15,7 +15,9 @@ import (
 )
 
 // GetSettings answers on any controller.
-func (c *Controller) GetSettings(ctx context.Context, _ *planev1.GetSettingsRequest) (*planev1.GetSettingsResponse, error) {
+func (c *Controller) GetSettings(
+	ctx context.Context, _ *planev1.GetSettingsRequest,
+) (*planev1.GetSettingsResponse, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return nil, err
 	}
@@ -27,7 +29,9 @@ func (c *Controller) GetSettings(ctx context.Context, _ *planev1.GetSettingsRequ
 }
 
 // UpdateSettings changes the settings that the request has.
-func (c *Controller) UpdateSettings(ctx context.Context, req *planev1.UpdateSettingsRequest) (*planev1.UpdateSettingsResponse, error) {
+func (c *Controller) UpdateSettings(
+	ctx context.Context, req *planev1.UpdateSettingsRequest,
+) (*planev1.UpdateSettingsResponse, error) {
 	id, bad := requestID(ctx, req)
 	done, err := c.lead(ctx, checkSettings(req.GetSettings()), bad)
 	if err != nil {
@@ -40,7 +44,9 @@ func (c *Controller) UpdateSettings(ctx context.Context, req *planev1.UpdateSett
 		return nil, err
 	}
 	r, err := c.do(ctx, id, &storagev1.SetSettings{Settings: fsm.SettingsRecord(set)})
-	return &planev1.UpdateSettingsResponse{Revision: uint64(r.Revision), Settings: wire.SettingsToProto(set), Previous: wire.SettingsToProto(old)}, err
+	return &planev1.UpdateSettingsResponse{
+		Revision: uint64(r.Revision), Settings: wire.SettingsToProto(set), Previous: wire.SettingsToProto(old),
+	}, err
 }
 
 // checkSettings refuses durations that are none.

@@ -57,7 +57,9 @@ func (c *Controller) limits(w snapshot.State, now time.Time) planner.Limits {
 }
 
 // ExplainPartition says why a partition does not move, or that it does. Errors: ReasonNotFound, ReasonNoLeader.
-func (c *Controller) ExplainPartition(ctx context.Context, req *planev1.ExplainPartitionRequest) (*planev1.ExplainPartitionResponse, error) {
+func (c *Controller) ExplainPartition(
+	ctx context.Context, req *planev1.ExplainPartitionRequest,
+) (*planev1.ExplainPartitionResponse, error) {
 	a, err := c.find(ctx, req)
 	if err != nil {
 		return nil, err

@@ -13,7 +13,9 @@ import (
 )
 
 // GetClusterStatus reports the cluster's health. It never fails: without a leader it answers from the local state.
-func (c *Controller) GetClusterStatus(ctx context.Context, _ *planev1.GetClusterStatusRequest) (*planev1.GetClusterStatusResponse, error) {
+func (c *Controller) GetClusterStatus(
+	ctx context.Context, _ *planev1.GetClusterStatusRequest,
+) (*planev1.GetClusterStatusResponse, error) {
 	in := report.StatusInput{ControllerProblems: c.controllerProblems(ctx)}
 	in.Leading = c.Confirm(ctx) == nil
 	in.AccessWarnings = c.accessWarnings()
@@ -46,7 +48,9 @@ func newestCopies(r fsm.Reader, assignments []cluster.Assignment) map[cluster.Pa
 }
 
 // ListMembers lists the nodes by id, with what they last reported.
-func (c *Controller) ListMembers(ctx context.Context, _ *planev1.ListMembersRequest) (*planev1.ListMembersResponse, error) {
+func (c *Controller) ListMembers(
+	ctx context.Context, _ *planev1.ListMembersRequest,
+) (*planev1.ListMembersResponse, error) {
 	if err := c.Confirm(ctx); err != nil {
 		return nil, err
 	}

@@ -14,9 +14,11 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// keepStores records which stores a node has, when it says something new with a heartbeat. A heartbeat never fails for it: while
-// some controller is too old to know of stores, the record stays as it is, and the next heartbeat comes soon.
-func (c *Controller) keepStores(ctx context.Context, id cluster.NodeID, inc cluster.Incarnation, stores []cluster.NodeStore) {
+// keepStores records which stores a node has, when it says something new with a heartbeat. A heartbeat never fails for
+// it: while some controller is too old to know of stores, the record stays as it is, and the next heartbeat comes soon.
+func (c *Controller) keepStores(
+	ctx context.Context, id cluster.NodeID, inc cluster.Incarnation, stores []cluster.NodeStore,
+) {
 	if n, _ := c.node(id); slices.Equal(n.Stores, stores) {
 		return
 	}

@@ -8,17 +8,20 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestPartitionsStayWithinTheirStore: a topic of a store lives on nodes that have it, in a version that fits, and moves among them.
+// TestPartitionsStayWithinTheirStore: a topic of a store lives on nodes that have it, in a version that fits, and moves
+// among them.
 func TestPartitionsStayWithinTheirStore(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c", "d")
 		l.pass(time.Minute)
-		_, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "cache", Partitions: 4, Store: "redis"})
+		_, err := l.leader().CreateTopic(l.ctx,
+			&planev1.CreateTopicRequest{Name: "cache", Partitions: 4, Store: "redis"})
 		l.wants(cluster.ReasonBlocked, err)
 		l.has("a", "redis 7")
 		l.has("b", "redis 7")
 		l.has("c", "redis 8")
-		made, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "cache", Partitions: 4, Store: "redis"})
+		made, err := l.leader().CreateTopic(l.ctx,
+			&planev1.CreateTopicRequest{Name: "cache", Partitions: 4, Store: "redis"})
 		if err != nil || made.Topic.Store != "redis" {
 			t.Fatalf("%+v: %v", made, err)
 		}
@@ -39,7 +42,8 @@ func TestPartitionsStayWithinTheirStore(t *testing.T) {
 		}
 		at(map[cluster.NodeID]int{"a": 2, "b": 2})
 		for _, to := range []cluster.NodeID{"c", "d"} {
-			l.refused(cluster.ReasonBlocked)(l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "cache", To: string(to)}))
+			l.refused(cluster.ReasonBlocked)(l.leader().StartMove(l.ctx,
+				&planev1.StartMoveRequest{Topic: "cache", To: string(to)}))
 		}
 
 		settle := func() {

@@ -19,7 +19,9 @@ const placeAttempts = 3
 
 // CreateTopic places a topic's partitions by the planner's rules and creates it in one entry. Errors:
 // ReasonInvalid, ReasonAlreadyExists, ReasonNotFound for the parent, ReasonBlocked when no node may receive.
-func (c *Controller) CreateTopic(ctx context.Context, req *planev1.CreateTopicRequest) (*planev1.CreateTopicResponse, error) {
+func (c *Controller) CreateTopic(
+	ctx context.Context, req *planev1.CreateTopicRequest,
+) (*planev1.CreateTopicResponse, error) {
 	id, bad := requestID(ctx, req)
 	if err := cmp.Or(checkTopic(req), bad); err != nil {
 		return nil, err
@@ -135,7 +137,9 @@ func (c *Controller) place(ctx context.Context, t cluster.Topic) ([]string, erro
 }
 
 // ListTopics answers on any controller.
-func (c *Controller) ListTopics(ctx context.Context, _ *planev1.ListTopicsRequest) (*planev1.ListTopicsResponse, error) {
+func (c *Controller) ListTopics(
+	ctx context.Context, _ *planev1.ListTopicsRequest,
+) (*planev1.ListTopicsResponse, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return nil, err
 	}
@@ -158,7 +162,9 @@ func topicToProto(r fsm.Reader, t cluster.Topic) *planev1.Topic {
 }
 
 // DescribeTopic says where a topic's partitions are, and which topics follow which.
-func (c *Controller) DescribeTopic(ctx context.Context, req *planev1.DescribeTopicRequest) (*planev1.DescribeTopicResponse, error) {
+func (c *Controller) DescribeTopic(
+	ctx context.Context, req *planev1.DescribeTopicRequest,
+) (*planev1.DescribeTopicResponse, error) {
 	if err := c.Confirm(ctx, cluster.ValidateTopicName(req.GetName())); err != nil {
 		return nil, err
 	}
@@ -189,9 +195,11 @@ func (c *Controller) DescribeTopic(ctx context.Context, req *planev1.DescribeTop
 	return res, nil
 }
 
-// DeleteTopic ends a topic and its moves. One that is not there still asks the state machine: it may remember this very request. Topic
-// zero never exists.
-func (c *Controller) DeleteTopic(ctx context.Context, req *planev1.DeleteTopicRequest) (*planev1.DeleteTopicResponse, error) {
+// DeleteTopic ends a topic and its moves. One that is not there still asks the state machine: it may remember this very
+// request. Topic zero never exists.
+func (c *Controller) DeleteTopic(
+	ctx context.Context, req *planev1.DeleteTopicRequest,
+) (*planev1.DeleteTopicResponse, error) {
 	id, bad := requestID(ctx, req)
 	if err := c.Confirm(ctx, cluster.ValidateTopicName(req.GetName()), bad); err != nil {
 		return nil, err

@@ -11,8 +11,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// trace notes the moves that a command has ended: as a whole when the destination serves the partition, or the move was cancelled, and
-// once more how long the source's copy was kept.
+// trace notes the moves that a command has ended: as a whole when the destination serves the partition, or the move was
+// cancelled, and once more how long the source's copy was kept.
 func (c *Controller) trace(cmd *storagev1.Command) {
 	if !tracing.On() {
 		return
@@ -43,7 +43,8 @@ func (c *Controller) traceMove(id uint64, reclaimed bool) {
 	case m.MoveID == 0: // many have ended since
 		return
 	case reclaimed:
-		tracing.Phase(string(c.cfg.ClusterID), id, "source keeps its copy", m.EndedAt, now, attribute.String("node", string(m.Source)))
+		tracing.Phase(string(c.cfg.ClusterID), id, "source keeps its copy", m.EndedAt, now,
+			attribute.String("node", string(m.Source)))
 		return
 	}
 	failure := ""
@@ -51,7 +52,9 @@ func (c *Controller) traceMove(id uint64, reclaimed bool) {
 		failure = "cancelled"
 	}
 	tracing.Whole(string(c.cfg.ClusterID), id, m.StartedAt, now, failure,
-		attribute.String("partition", name), attribute.String("source", string(m.Source)), attribute.String("destination", string(m.Destination)),
-		attribute.String("reason", m.Reason), attribute.String("outcome", m.Kind.String()), attribute.Int64("move_id", int64(id)),
+		attribute.String("partition", name), attribute.String("source", string(m.Source)),
+		attribute.String("destination", string(m.Destination)),
+		attribute.String("reason", m.Reason), attribute.String("outcome", m.Kind.String()),
+		attribute.Int64("move_id", int64(id)),
 		attribute.Int64("bytes", int64(m.Stats.Bytes)), attribute.Int64("freeze_us", m.Stats.Freeze.Microseconds()))
 }

@@ -22,8 +22,8 @@ import (
 // askTimeout bounds the question to one controller; all are asked at once.
 const askTimeout = 2 * time.Second
 
-// Level says which commands and records the controllers may use. What nobody asked for is not worth a raise: it waits until the
-// level is there.
+// Level says which commands and records the controllers may use. What nobody asked for is not worth a raise: it waits
+// until the level is there.
 func (c *Controller) Level() fsm.Level { return fsm.Get(c.machine, fsm.Reader.Level) }
 
 // programs asks all controllers, learners and those that are only recorded included, what they run.
@@ -56,36 +56,45 @@ func (c *Controller) programs(ctx context.Context) (out []*planev1.ControllerVer
 				p.Error = err.Error()
 				return
 			}
-			p.Version, p.Level = s.GetVersion(), max(uint32(fsm.FirstLevel), s.GetLevel()) // the first version does not say it
+			// the first version does not say it
+			p.Version, p.Level = s.GetVersion(), max(uint32(fsm.FirstLevel), s.GetLevel())
 		})
 	}
 	wg.Wait()
 	return out
 }
 
-// GetUpgrade says what the controllers run, and which level their state uses. Any controller answers: in the middle of an upgrade the leader may not
-// know the question.
-func (c *Controller) GetUpgrade(ctx context.Context, _ *planev1.GetUpgradeRequest) (*planev1.GetUpgradeResponse, error) {
+// GetUpgrade says what the controllers run, and which level their state uses. Any controller answers: in the middle of
+// an upgrade the leader may not know the question.
+func (c *Controller) GetUpgrade(
+	ctx context.Context, _ *planev1.GetUpgradeRequest,
+) (*planev1.GetUpgradeResponse, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	return &planev1.GetUpgradeResponse{Level: uint32(c.Level()), Newest: uint32(fsm.NewestLevel), Controllers: c.programs(ctx)}, nil
+	return &planev1.GetUpgradeResponse{
+		Level: uint32(c.Level()), Newest: uint32(fsm.NewestLevel), Controllers: c.programs(ctx),
+	}, nil
 }
 
-// raise has the cluster agree on a level, once every controller has said that it knows it. ReasonBlocked names those that do not.
+// raise has the cluster agree on a level, once every controller has said that it knows it. ReasonBlocked names those
+// that do not.
 func (c *Controller) raise(ctx context.Context, to fsm.Level) error {
 	var names, behind []string
 	for _, p := range c.programs(ctx) {
 		names = append(names, p.GetName())
 		switch {
 		case p.GetError() != "":
-			behind = append(behind, fmt.Sprintf("%s does not answer (%s): start it, or remove it", p.GetName(), p.GetError()))
+			behind = append(behind, fmt.Sprintf("%s does not answer (%s): start it, or remove it",
+				p.GetName(), p.GetError()))
 		case p.GetLevel() < uint32(to):
-			behind = append(behind, fmt.Sprintf("upgrade %s first: it runs %s", p.GetName(), versionText(p.GetVersion())))
+			behind = append(behind, fmt.Sprintf("upgrade %s first: it runs %s",
+				p.GetName(), versionText(p.GetVersion())))
 		}
 	}
 	if len(behind) > 0 {
-		return cluster.Errorf(cluster.ReasonBlocked, "not all controllers support this yet: %s", strings.Join(behind, "; ")).By(behind...)
+		return cluster.Errorf(cluster.ReasonBlocked, "not all controllers support this yet: %s",
+			strings.Join(behind, "; ")).By(behind...)
 	}
 	r, err := c.Propose(ctx, fsm.Command(&storagev1.RaiseLevel{Level: uint32(to), Controllers: names}))
 	switch {
@@ -109,7 +118,9 @@ func versionText(v string) string {
 }
 
 // FinishUpgrade raises the level to the newest one. ReasonBlocked names the controllers that do not know it.
-func (c *Controller) FinishUpgrade(ctx context.Context, _ *planev1.FinishUpgradeRequest) (*planev1.FinishUpgradeResponse, error) {
+func (c *Controller) FinishUpgrade(
+	ctx context.Context, _ *planev1.FinishUpgradeRequest,
+) (*planev1.FinishUpgradeResponse, error) {
 	if err := c.Confirm(ctx); err != nil {
 		return nil, err
 	}

@@ -16,8 +16,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestNewCommandsWaitForAllControllers: one controller is of an older version, another one is away for a while. What they would not
-// know is refused with their names, and everything else goes on.
+// TestNewCommandsWaitForAllControllers: one controller is of an older version, another one is away for a while. What
+// they would not know is refused with their names, and everything else goes on.
 func TestNewCommandsWaitForAllControllers(t *testing.T) {
 	var old, away atomic.Bool
 	old.Store(true)
@@ -48,7 +48,9 @@ func TestNewCommandsWaitForAllControllers(t *testing.T) {
 			}
 		}
 		refused("upgrade ctl-2 first")
-		if _, err := c.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{Settings: &planev1.Settings{MaxPasses: proto.Uint32(7)}}); err != nil {
+		if _, err := c.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{
+			Settings: &planev1.Settings{MaxPasses: proto.Uint32(7)},
+		}); err != nil {
 			t.Errorf("what all know is refused: %v", err)
 		}
 		old.Store(false)

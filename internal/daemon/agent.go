@@ -162,7 +162,8 @@ func (n *agentNode) following() []*planev1.FollowReport {
 	var out []*planev1.FollowReport
 	for _, f := range n.plane.Following() {
 		r := &planev1.FollowReport{
-			TopicId: uint64(f.Topic), Partitions: uint32(f.Partitions), Behind: f.Behind, Missed: f.Missed, Ahead: f.Ahead, Stalled: uint32(f.Stalled),
+			TopicId: uint64(f.Topic), Partitions: uint32(f.Partitions), Behind: f.Behind, Missed: f.Missed,
+			Ahead: f.Ahead, Stalled: uint32(f.Stalled),
 		}
 		if f.Problem != nil {
 			r.Problem = f.Problem.Error()
@@ -191,8 +192,9 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	}
 	known := access.Routes()
 	services, err := rest.NewHandler(rest.Options{
-		Server: server, MaxBytes: maxRequestBytes, Ready: n.agent.Ready, REST: []string{nodev1connect.DataServiceName, nodev1connect.GroupServiceName, nodev1connect.FollowServiceName, nodev1connect.LogServiceName}, Records: true,
-		Admit: func(r *http.Request) (context.Context, error) { return guard.Admit(known, r) },
+		Server: server, MaxBytes: maxRequestBytes, Ready: n.agent.Ready, REST: []string{nodev1connect.DataServiceName,
+			nodev1connect.GroupServiceName, nodev1connect.FollowServiceName, nodev1connect.LogServiceName},
+		Records: true, Admit: func(r *http.Request) (context.Context, error) { return guard.Admit(known, r) },
 	})
 	if err != nil {
 		return nil, err
@@ -250,7 +252,8 @@ func (n *agentNode) run(ctx context.Context, metrics http.Handler, started func(
 
 // Agent is the agent daemon.
 func Agent(ctx context.Context, d *Env, c config.Config) error {
-	ln, creds, end, err := d.bind(ctx, "agent", "naradnode", c.TLS, c.Agent.Listen, c.Agent.AdvertiseAddress(), c.Agent.DataDir)
+	ln, creds, end, err := d.bind(ctx, "agent", "naradnode", c.TLS, c.Agent.Listen, c.Agent.AdvertiseAddress(),
+		c.Agent.DataDir)
 	if err != nil {
 		return err
 	}
@@ -267,7 +270,8 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 	err = n.run(ctx, d.Metrics, func() {
 		d.announce("agent %s listening on %s, advertised as %s", c.Agent.NodeID, ln.Addr(), n.address)
 		d.Log.Info("agent started", zap.String("node", c.Agent.NodeID), zap.String("listen", ln.Addr().String()),
-			zap.String("advertise", n.address), zap.String("data_dir", c.Agent.DataDir), zap.Strings("controllers", c.Agent.Controllers))
+			zap.String("advertise", n.address), zap.String("data_dir", c.Agent.DataDir), zap.Strings("controllers",
+				c.Agent.Controllers))
 		notify = notifyReady(d.Log, "serving on "+n.address, selfCheck(ln, n.address, creds))
 		context.AfterFunc(ctx, notify.stopping)
 	})
@@ -277,7 +281,8 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 		if dirs := n.stores.Released(); len(dirs) > 0 {
 			but = fmt.Sprintf("; keep %s: it contains the files of released services", strings.Join(dirs, ", "))
 		}
-		d.announce("agent %s was decommissioned: it holds nothing that is needed; the data directory %s may be deleted%s", c.Agent.NodeID, c.Agent.DataDir, but)
+		d.announce("agent %s was decommissioned: it holds nothing that is needed; "+
+			"the data directory %s may be deleted%s", c.Agent.NodeID, c.Agent.DataDir, but)
 		return nil
 	}
 	return err

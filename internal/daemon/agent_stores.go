@@ -83,7 +83,9 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 		return nil, err
 	}
 	// Each agent start numbers its driver calls above those of all earlier starts.
-	handle, err := drivers.Open(address, drivers.Node{After: start << 32, Host: host, StateDir: filepath.Join(dir, "driver")})
+	handle, err := drivers.Open(address, drivers.Node{
+		After: start << 32, Host: host, StateDir: filepath.Join(dir, "driver"),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +167,8 @@ func (n *agentNode) adopted(p cluster.PartitionID) (string, error) {
 	case !ok:
 		return "", cluster.Unavailable(cluster.CauseMetadataPending, "the topic of partition %s is not known yet", p)
 	case at.Path != "" && at.Node != n.id:
-		return "", cluster.Errorf(cluster.ReasonBlocked, "the files of partition %s were adopted on node %s, and are not here", p, at.Node)
+		return "", cluster.Errorf(cluster.ReasonBlocked,
+			"the files of partition %s were adopted on node %s, and are not here", p, at.Node)
 	default:
 		return at.Path, nil
 	}

@@ -58,8 +58,10 @@ func checkBackend(dir, backend string) error {
 	if is == "" || is == backend {
 		return nil
 	}
-	return permanent(cluster.Errorf(cluster.ReasonBlocked, "%s is the data directory of a controller with backend %s: set controller.backend to %s; "+
-		"to change the backend, save a backup and restore it (naradctl-plane cluster snapshot restore --help)", dir, is, is))
+	return permanent(cluster.Errorf(cluster.ReasonBlocked,
+		"%s is the data directory of a controller with backend %s: set controller.backend to %s; "+
+			"to change the backend, save a backup and restore it (naradctl-plane cluster snapshot restore --help)",
+		dir, is, is))
 }
 
 func (n *controllerNode) openRaft(ctx context.Context) (openedBackend, error) {
@@ -91,8 +93,8 @@ func (n *controllerNode) openRaft(ctx context.Context) (openedBackend, error) {
 func (n *controllerNode) openEtcd() (openedBackend, error) {
 	e := n.cfg.Etcd
 	cfg := etcd.Config{
-		Name: n.cfg.Name, AdvertiseAddress: n.address, DataDir: n.cfg.DataDir, Endpoints: e.Endpoints, Prefix: e.Prefix, User: e.User,
-		LeaseTTL: 3 * n.cfg.Tick * time.Duration(n.cfg.ElectionTicks),
+		Name: n.cfg.Name, AdvertiseAddress: n.address, DataDir: n.cfg.DataDir, Endpoints: e.Endpoints, Prefix: e.Prefix,
+		User: e.User, LeaseTTL: 3 * n.cfg.Tick * time.Duration(n.cfg.ElectionTicks),
 	}
 	var err error
 	if cfg.TLS, err = mtls.EtcdClient(e); err != nil {
@@ -169,6 +171,7 @@ func memberOf(c *planev1.Controller) consensus.Member {
 		role = consensus.Learner
 	}
 	return consensus.Member{
-		ID: consensus.ID(c.GetRaftId()), Name: c.GetName(), Address: c.GetAddress(), StoreID: c.GetStoreId(), Role: role,
+		ID: consensus.ID(c.GetRaftId()), Name: c.GetName(), Address: c.GetAddress(),
+		StoreID: c.GetStoreId(), Role: role,
 	}
 }

@@ -73,7 +73,9 @@ func openController(ctx context.Context, c config.Controller, ln net.Listener, c
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "a restore into %s was not completed: repeat it "+
 			"(see: naradctl-plane cluster snapshot restore --help)", c.DataDir)
 	}
-	n := &controllerNode{cfg: c, log: log, meter: meter, creds: creds, join: join, ln: ln, address: advertised(c.AdvertiseAddress(), ln)}
+	n := &controllerNode{
+		cfg: c, log: log, meter: meter, creds: creds, join: join, ln: ln, address: advertised(c.AdvertiseAddress(), ln),
+	}
 	var err error
 	if n.backend, err = n.openBackend(ctx); err != nil {
 		return nil, err
@@ -82,7 +84,8 @@ func openController(ctx context.Context, c config.Controller, ln net.Listener, c
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	n.abandon = abandon
 	n.machine, err = fsm.Open(filepath.Join(c.DataDir, "state"), fsm.Options{
-		FS: n.disk.FS(life, vfs.Default), Abandon: life.Done(), Logger: log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar(),
+		FS: n.disk.FS(life, vfs.Default), Abandon: life.Done(),
+		Logger: log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar(),
 	})
 	if err != nil {
 		abandon()
@@ -209,7 +212,8 @@ func (n *controllerNode) close(backend consensus.Backend) error {
 func (n *controllerNode) assemble(backend runningBackend) (*controller.Controller, *api.Server, error) {
 	peers := dial.HTTP2(n.creds.Client(), 2*time.Second)
 	at := func(address string) *connect.Client {
-		return connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: peers}, n.creds.Scheme()+"://"+address))
+		return connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: peers},
+			n.creds.Scheme()+"://"+address))
 	}
 	cfg := controller.DefaultConfig()
 	cfg.Name = cluster.ControllerName(n.cfg.Name)
@@ -224,14 +228,16 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Room = n.disk.Check
 	cfg.DiskHealth = n.health.Report
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
-		return planev1connect.NewClusterServiceClient(at(address)).GetControllerState(ctx, &planev1.GetControllerStateRequest{})
+		return planev1connect.NewClusterServiceClient(at(address)).GetControllerState(ctx,
+			&planev1.GetControllerStateRequest{})
 	}
 	cfg.DryRun = func(address string) nodev1connect.DryRunServiceClient {
 		return nodev1connect.NewDryRunServiceClient(at(address))
 	}
 	cfg.Agent = func(address string) controller.Agent {
 		return controller.Agent{
-			DirectoryServiceClient: nodev1connect.NewDirectoryServiceClient(at(address)), CopyServiceClient: nodev1connect.NewCopyServiceClient(at(address)),
+			DirectoryServiceClient: nodev1connect.NewDirectoryServiceClient(at(address)),
+			CopyServiceClient:      nodev1connect.NewCopyServiceClient(at(address)),
 			RetentionServiceClient: nodev1connect.NewRetentionServiceClient(at(address)),
 		}
 	}
@@ -269,7 +275,8 @@ func handOver(ctx context.Context, b consensus.Backend, log *zap.Logger) {
 
 // Controller is the controller daemon.
 func Controller(ctx context.Context, d *Env, c config.Config) error {
-	ln, creds, end, err := d.bind(ctx, "controller", "naradplane", c.TLS, c.Controller.Listen, c.Controller.AdvertiseAddress(), c.Controller.DataDir)
+	ln, creds, end, err := d.bind(ctx, "controller", "naradplane", c.TLS, c.Controller.Listen,
+		c.Controller.AdvertiseAddress(), c.Controller.DataDir)
 	if err != nil {
 		return err
 	}
@@ -281,15 +288,18 @@ func Controller(ctx context.Context, d *Env, c config.Config) error {
 	n.browsers = browserGuard(c)
 	err = n.run(ctx, d.Metrics, func() {
 		d.announce("controller %s listening on %s, advertised as %s", c.Controller.Name, ln.Addr(), n.address)
-		d.Log.Info("controller started", zap.String("name", c.Controller.Name), zap.String("listen", ln.Addr().String()),
-			zap.String("advertise", n.address), zap.String("data_dir", c.Controller.DataDir), zap.Strings("peers", c.Controller.Peers))
+		d.Log.Info("controller started", zap.String("name", c.Controller.Name),
+			zap.String("listen", ln.Addr().String()),
+			zap.String("advertise", n.address), zap.String("data_dir", c.Controller.DataDir), zap.Strings("peers",
+				c.Controller.Peers))
 		notify := notifyReady(d.Log, "serving on "+n.address, selfCheck(ln, n.address, creds))
 		context.AfterFunc(ctx, notify.stopping)
 	})
 	switch {
 	case errors.Is(err, consensus.ErrRemoved) && n.serving.Load():
 		// Removal from the cluster is a clean exit.
-		d.announce("controller %s was removed from the cluster: its data directory %s can be deleted", c.Controller.Name, c.Controller.DataDir)
+		d.announce("controller %s was removed from the cluster: its data directory %s can be deleted",
+			c.Controller.Name, c.Controller.DataDir)
 		return nil
 	case err != nil && !n.serving.Load() && ctx.Err() == nil:
 		return startError("controller", c.Controller.DataDir, err)

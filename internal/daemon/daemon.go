@@ -53,7 +53,9 @@ type Env struct {
 }
 
 // bind loads the TLS credentials, binds the listener and waits for disk space. The caller calls end on exit.
-func (d *Env) bind(ctx context.Context, section, prefix string, files config.TLS, address, advertise, dir string) (ln net.Listener, creds *mtls.Credentials, end func(), err error) {
+func (d *Env) bind(
+	ctx context.Context, section, prefix string, files config.TLS, address, advertise, dir string,
+) (ln net.Listener, creds *mtls.Credentials, end func(), err error) {
 	if creds, err = mtls.Load(files); err == nil {
 		err = creds.ServeAt(advertise, d.Log)
 	}
@@ -133,7 +135,8 @@ func exitIfStopHangs(ctx context.Context, ended <-chan struct{}, stderr io.Write
 	select {
 	case <-ended:
 	case <-t.C:
-		fmt.Fprintf(stderr, "error: shutdown timed out after %s; exiting, and recovering at the next start\n", stopTimeout)
+		fmt.Fprintf(stderr, "error: shutdown timed out after %s; exiting, and recovering at the next start\n",
+			stopTimeout)
 		os.Exit(1)
 	}
 }
@@ -141,7 +144,8 @@ func exitIfStopHangs(ctx context.Context, ended <-chan struct{}, stderr io.Write
 func telemetryConfig(service, instance string, c config.Config) telemetry.Config {
 	return telemetry.Config{
 		Level: c.Log.Level, Format: c.Log.Format,
-		OTLPEndpoint: c.Telemetry.OTLPEndpoint, Protocol: c.Telemetry.OTLPProtocol, Interval: c.Telemetry.Interval, Traces: c.Telemetry.Traces,
+		OTLPEndpoint: c.Telemetry.OTLPEndpoint, Protocol: c.Telemetry.OTLPProtocol, Interval: c.Telemetry.Interval,
+		Traces:  c.Telemetry.Traces,
 		Service: service, Instance: instance, Version: buildinfo.Version, Histograms: initialHistograms(service),
 	}
 }
@@ -158,13 +162,16 @@ func initialHistograms(service string) []telemetry.Histogram {
 		return []telemetry.Histogram{agentCalls.Histogram()}
 	}
 	return []telemetry.Histogram{
-		{Name: controller.FreezeMetric, Help: controller.FreezeHelp, Bounds: controller.FreezeBounds()}, controllerCalls.Histogram(),
+		{Name: controller.FreezeMetric, Help: controller.FreezeHelp, Bounds: controller.FreezeBounds()},
+		controllerCalls.Histogram(),
 	}
 }
 
 // awaitDiskSpace blocks until the disk of dir has enough free space to start, and returns the listener to use.
 // Meanwhile the daemon reports that it is not ready, and why.
-func awaitDiskSpace(ctx context.Context, d *Env, ln net.Listener, creds *mtls.Credentials, dir string) (net.Listener, error) {
+func awaitDiskSpace(
+	ctx context.Context, d *Env, ln net.Listener, creds *mtls.Credentials, dir string,
+) (net.Listener, error) {
 	guard := diskspace.New(nearestExisting(dir), d.Log)
 	full := guard.CheckStart()
 	if full == nil {

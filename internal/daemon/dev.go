@@ -153,7 +153,8 @@ func (d *dev) addControllers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		n, err := openController(ctx, c, ln, nil, d.join, d.Log.With(zap.String("controller", c.Name)), meters.Meter("naradplane"))
+		n, err := openController(ctx, c, ln, nil, d.join, d.Log.With(zap.String("controller", c.Name)),
+			meters.Meter("naradplane"))
 		if err != nil {
 			return startError("controller", c.DataDir, err)
 		}

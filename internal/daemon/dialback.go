@@ -19,15 +19,20 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 )
 
-// controllersHeader tells an agent that is dialled back where the controllers are, in case that all of them moved since it heard of them.
+// controllersHeader tells an agent that is dialled back where the controllers are, in case that all of them moved since
+// it heard of them.
 const controllersHeader = "Naradplane-Controllers"
 
 // dialer returns a probe that calls a daemon at its advertised address as a peer would: on a new connection,
 // with mutual TLS. controllers returns the current controller addresses.
-func dialer(creds *mtls.Credentials, controllers func() []string) func(context.Context, controller.Daemon) (time.Time, error) {
+func dialer(
+	creds *mtls.Credentials, controllers func() []string,
+) func(context.Context, controller.Daemon) (time.Time, error) {
 	transport := dial.HTTP1(creds.Client(), 2*time.Second, 0)
 	transport.DisableKeepAlives = true
-	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error {
+		return http.ErrUseLastResponse
+	}}
 	return func(ctx context.Context, d controller.Daemon) (time.Time, error) {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, creds.Scheme()+"://"+d.Address+"/healthz", nil)
 		if err != nil {
@@ -36,7 +41,8 @@ func dialer(creds *mtls.Credentials, controllers func() []string) func(context.C
 		req.Header.Set(controllersHeader, strings.Join(controllers(), ","))
 		resp, err := client.Do(req)
 		if err != nil {
-			if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(bad.UnverifiedCertificates) > 0 {
+			if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok &&
+				len(bad.UnverifiedCertificates) > 0 {
 				return bad.UnverifiedCertificates[0].NotAfter, bad.Err
 			}
 			return time.Time{}, withoutAddress(err)

@@ -16,8 +16,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/testca"
 )
 
-// TestDialerKnowsWhoAnswers: that something answers at the address does not do, but for an agent of the first version, which does not say
-// who it is.
+// TestDialerKnowsWhoAnswers: that something answers at the address does not do, but for an agent of the first version,
+// which does not say who it is.
 func TestDialerKnowsWhoAnswers(t *testing.T) {
 	dial := dialer(nil, func() []string { return []string{"10.0.0.1:7400", "10.0.0.2:7400"} })
 	for _, tc := range []struct {
@@ -47,7 +47,9 @@ func TestDialerKnowsWhoAnswers(t *testing.T) {
 	}
 	closed := httptest.NewServer(nil)
 	closed.Close()
-	if _, err := dial(t.Context(), controller.Daemon{Node: "n1", Address: closed.Listener.Addr().String()}); err == nil {
+	if _, err := dial(t.Context(), controller.Daemon{
+		Node: "n1", Address: closed.Listener.Addr().String(),
+	}); err == nil {
 		t.Error("nobody listens, and that is fine")
 	}
 }
@@ -71,7 +73,8 @@ func TestDialerSeesWhenCertificatesEnd(t *testing.T) {
 		mux := http.NewServeMux()
 		mountHealth(mux, "n1", func() []string { return nil })
 		web := serveHTTP(ln, mux, theirs, zap.NewNop())
-		expires, err := dialer(mine, func() []string { return nil })(t.Context(), controller.Daemon{Node: "n1", Address: ln.Addr().String()})
+		expires, err := dialer(mine, func() []string { return nil })(t.Context(),
+			controller.Daemon{Node: "n1", Address: ln.Addr().String()})
 		if !expires.Equal(end) || (err == nil) != (left > 0) {
 			t.Errorf("with %s left: expires %s, want %s; %v", left, expires, end, err)
 		}

@@ -39,7 +39,8 @@ func isPermanent(err error) bool {
 func startError(daemon, dir string, err error) error {
 	wrapped := fmt.Errorf("%s cannot start with data directory %s: %w", daemon, dir, err)
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
-		wrapped = fmt.Errorf("%w; the directory must be writable for this user, or choose another one with --data-dir", wrapped)
+		wrapped = fmt.Errorf("%w; the directory must be writable for this user, or choose another one with --data-dir",
+			wrapped)
 	}
 	if isPermanent(err) {
 		return permanent(wrapped)

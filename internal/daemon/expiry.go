@@ -56,7 +56,8 @@ func warnOfExpiry(c *mtls.Credentials, now time.Time, log *zap.Logger) bool {
 	fields := []zap.Field{zap.String("file", c.Files().Cert), zap.Time("expires", end)}
 	switch left := end.Sub(now); {
 	case left <= 0:
-		log.Error("the certificate has expired and new connections fail: replace the files; no restart is needed", fields...)
+		log.Error("the certificate has expired and new connections fail: replace the files; no restart is needed",
+			fields...)
 	case left <= controller.CertificateNotice:
 		log.Warn("the certificate expires soon: replace the files; no restart is needed", fields...)
 	default:

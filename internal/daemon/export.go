@@ -62,6 +62,7 @@ func ExportBackup(dir string, w io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
 	return snapshot.WriteBackup(w, fsm.BackupHeader{
-		ClusterID: cluster.ClusterID(id), CreatedAt: time.Now(), Controller: "offline-export", Version: buildinfo.Version,
+		ClusterID: cluster.ClusterID(id), CreatedAt: time.Now(), Controller: "offline-export",
+		Version: buildinfo.Version,
 	})
 }

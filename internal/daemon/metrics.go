@@ -21,26 +21,47 @@ import (
 // maxGroups bounds the consumer groups of a node that have series of their own.
 const maxGroups = 100
 
-// observe registers an agent's metrics. Only those of consumer groups have labels, so that their number does not grow with partitions.
+// observe registers an agent's metrics. Only those of consumer groups have labels, so that their number does not grow
+// with partitions.
 func (n *agentNode) observe(m metric.Meter) error {
 	n.meter = m
 	b := instruments{meter: m}
-	b.counter("naradnode_ingress_accepted_records", "Records accepted durably from producers.", n.plane.Stats.Accepted.Load)
-	b.counter("naradnode_ingress_delivered_records", "Accepted records that an owner has acknowledged.", n.plane.Stats.Delivered.Load)
-	b.counter("naradnode_ingress_rerouted_records", "Records rerouted to another partition.", n.plane.Stats.Rerouted.Load)
-	b.counter("naradnode_append_refused", "Appends that an owner did not acknowledge and that were retried.", n.plane.Stats.Refused.Load)
-	b.counter("naradnode_append_late", "Refused appends whose acknowledgement came later than lease_ttl.", n.plane.Stats.Late.Load)
-	b.counter("naradnode_consumed_records", "Records delivered to consumers by this node as owner.", n.plane.Stats.Consumed.Load)
+	b.counter("naradnode_ingress_accepted_records", "Records accepted durably from producers.",
+		n.plane.Stats.Accepted.Load)
+	b.counter("naradnode_ingress_delivered_records", "Accepted records that an owner has acknowledged.",
+		n.plane.Stats.Delivered.Load)
+	b.counter("naradnode_ingress_rerouted_records", "Records rerouted to another partition.",
+		n.plane.Stats.Rerouted.Load)
+	b.counter("naradnode_append_refused", "Appends that an owner did not acknowledge and that were retried.",
+		n.plane.Stats.Refused.Load)
+	b.counter("naradnode_append_late", "Refused appends whose acknowledgement came later than lease_ttl.",
+		n.plane.Stats.Late.Load)
+	b.counter("naradnode_consumed_records", "Records delivered to consumers by this node as owner.",
+		n.plane.Stats.Consumed.Load)
 	b.counter("naradnode_redelivered_records", "Records redelivered to consumers.", n.plane.Stats.Redelivered.Load)
 	b.counter("naradnode_scrubbed_bytes", "Bytes of logs verified by the background scrub.", n.logs.ScrubbedBytes)
 	b.counter("naradnode_acked_records", "Records acknowledged by consumers.", n.plane.Stats.Acked.Load)
-	b.gauge("naradnode_ingress_records", "Records in the ingress queue.", func() uint64 { records, _ := n.plane.Depth(); return records })
-	b.gauge("naradnode_ingress_bytes", "Bytes in the ingress queue.", func() uint64 { _, bytes := n.plane.Depth(); return uint64(bytes) })
-	b.gauge("naradnode_lease_valid", "1 while the node's lease is valid.", func() uint64 { return bit(n.agent.LeaseValid()) })
-	b.gauge("naradnode_disk_full", "1 while free disk space is below the reserve: the node accepts no records or incoming moves.", func() uint64 { return bit(n.disk.Check() != nil) })
+	b.gauge("naradnode_ingress_records", "Records in the ingress queue.", func() uint64 {
+		records, _ := n.plane.Depth()
+		return records
+	})
+	b.gauge("naradnode_ingress_bytes", "Bytes in the ingress queue.", func() uint64 {
+		_, bytes := n.plane.Depth()
+		return uint64(bytes)
+	})
+	b.gauge("naradnode_lease_valid", "1 while the node's lease is valid.", func() uint64 {
+		return bit(n.agent.LeaseValid())
+	})
+	b.gauge("naradnode_disk_full",
+		"1 while free disk space is below the reserve: the node accepts no records or incoming moves.", func() uint64 {
+			return bit(n.disk.Check() != nil)
+		})
 	b.gauge("naradnode_partition_problems", "Partitions that cannot be served or moved.", n.lastingProblems)
-	b.counter("naradnode_services_ended", "Unexpected exits of partition services.", func() uint64 { return uint64(n.agent.Endings()) })
-	b.gauge("naradnode_set_back_partitions", "Partitions renumbered since the agent started, because its data directory was rolled back.",
+	b.counter("naradnode_services_ended", "Unexpected exits of partition services.", func() uint64 {
+		return uint64(n.agent.Endings())
+	})
+	b.gauge("naradnode_set_back_partitions",
+		"Partitions renumbered since the agent started, because its data directory was rolled back.",
 		func() uint64 { anew, _ := n.agent.SetBack(); return uint64(anew) })
 	b.gauge("naradnode_set_back_missing_records", "Records known to be lost in that rollback.",
 		func() uint64 { _, lost := n.agent.SetBack(); return lost })
@@ -50,7 +71,8 @@ func (n *agentNode) observe(m metric.Meter) error {
 			left := n.logs.Left()
 			for _, g := range furthestBehind(left, maxGroups) {
 				if t, ok := n.router.TopicByID(g.Topic); ok {
-					o.Observe(int64(left[g]), metric.WithAttributes(attribute.String("topic", t.Name), attribute.String("group", g.Group)))
+					o.Observe(int64(left[g]),
+						metric.WithAttributes(attribute.String("topic", t.Name), attribute.String("group", g.Group)))
 				}
 			}
 			return nil
@@ -106,8 +128,12 @@ func furthestBehind(left map[partitionlog.GroupOf]uint64, most int) []partitionl
 // observeDisk registers the disk gauges.
 func observeDisk(prefix string, m metric.Meter, disk *diskspace.Guard) error {
 	b := instruments{meter: m}
-	b.gauge(prefix+"_disk_free_bytes", "Free space on the data disk.", func() uint64 { return uint64(disk.Space().Free) })
-	b.gauge(prefix+"_disk_size_bytes", "Total size of the data disk.", func() uint64 { return uint64(disk.Space().Total) })
+	b.gauge(prefix+"_disk_free_bytes", "Free space on the data disk.", func() uint64 {
+		return uint64(disk.Space().Free)
+	})
+	b.gauge(prefix+"_disk_size_bytes", "Total size of the data disk.", func() uint64 {
+		return uint64(disk.Space().Total)
+	})
 	return b.err
 }
 

@@ -50,7 +50,8 @@ func (n *controllerNode) discoverLeader(ctx context.Context, backend consensus.B
 			continue
 		}
 		peer := connect.NewClient(connecthttp.NewTransport(client, n.creds.Scheme()+"://"+peers[turn%len(peers)]))
-		list, err := planev1connect.NewClusterServiceClient(peer).ListControllers(ctx, &planev1.ListControllersRequest{})
+		list, err := planev1connect.NewClusterServiceClient(peer).ListControllers(ctx,
+			&planev1.ListControllersRequest{})
 		if err != nil {
 			continue // the next turn asks another controller
 		}

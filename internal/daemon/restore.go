@@ -43,7 +43,9 @@ func Restore(file, dir, name, advertise, backend, operator string) (
 		return h, "", restored, err
 	}
 	id = cluster.ClusterID(strings.ReplaceAll(uuid.NewString(), "-", ""))
-	first, err := newFirst(backend, dir, string(id), consensus.Member{ID: consensus.ID(raftID), Name: name, Address: advertise, Role: consensus.Voter})
+	first, err := newFirst(backend, dir, string(id), consensus.Member{
+		ID: consensus.ID(raftID), Name: name, Address: advertise, Role: consensus.Voter,
+	})
 	if err != nil {
 		return h, "", restored, startError("a restore", dir, err)
 	}
@@ -63,7 +65,8 @@ func Restore(file, dir, name, advertise, backend, operator string) (
 			Metadata: first.metadata, FirstIndex: first.index, Now: time.Now(),
 			Actor: cluster.Actor{Kind: cluster.ActorOperator, Name: operator},
 			Controller: cluster.Controller{
-				Name: cluster.ControllerName(name), RaftID: raftID, Address: advertise, StoreID: cluster.StoreID(first.storeID),
+				Name: cluster.ControllerName(name), RaftID: raftID, Address: advertise,
+				StoreID: cluster.StoreID(first.storeID),
 			},
 		})
 	}
@@ -92,13 +95,16 @@ func newFirst(backend, dir, id string, self consensus.Member) (firstMember, erro
 		return firstMember{storeID, etcd.Metadata(id), etcd.FirstIndex, release}, err
 	}
 	node, err := etcdraft.New(etcdraft.Config{
-		Name: self.Name, AdvertiseAddress: self.Address, DataDir: dir, InitialMembers: []etcdraft.Peer{{Name: self.Name, Address: self.Address}},
+		Name: self.Name, AdvertiseAddress: self.Address, DataDir: dir, InitialMembers: []etcdraft.Peer{
+			{Name: self.Name, Address: self.Address},
+		},
 	}, zap.NewNop())
 	if err != nil {
 		return firstMember{}, err
 	}
 	self.StoreID = node.StoreID()
-	return firstMember{self.StoreID, etcdraft.BootstrapMetadata(id, []consensus.Member{self}), etcdraft.BootstrapIndex, node.Close}, nil
+	return firstMember{self.StoreID, etcdraft.BootstrapMetadata(id, []consensus.Member{self}), etcdraft.BootstrapIndex,
+		node.Close}, nil
 }
 
 // emptyForRestore rejects a directory that contains anything except the files of an interrupted restore.
@@ -119,7 +125,9 @@ func emptyForRestore(dir string) error {
 		if owner := datadir.Owner(dir); owner != "" {
 			what = "it is the data directory of " + owner
 		}
-		return cluster.Blocked(dir+" is not empty", "%s is not empty (%s): a restore creates a new controller; choose another directory, or rename this one", dir, what)
+		return cluster.Blocked(dir+" is not empty",
+			"%s is not empty (%s): a restore creates a new controller; choose another directory, or rename this one",
+			dir, what)
 	}
 	return nil
 }

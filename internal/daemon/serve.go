@@ -33,7 +33,8 @@ func listen(key, address string) (net.Listener, error) {
 	ln, err := net.Listen("tcp", address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, fmt.Errorf("%s: %s is in use: is another one running? choose another port with --listen", key, address)
+		return nil, fmt.Errorf("%s: %s is in use: is another one running? choose another port with --listen",
+			key, address)
 	case err != nil:
 		return nil, fmt.Errorf("%s: listen on %s: %w", key, address, err)
 	}
@@ -54,8 +55,8 @@ func advertised(configured string, ln net.Listener) string {
 	return net.JoinHostPort(host, port)
 }
 
-// newHTTPServer serves HTTP/1.1 and HTTP/2, over TLS when there are credentials. There is no WriteTimeout: it would cut watch
-// streams; those set a deadline for each message.
+// newHTTPServer serves HTTP/1.1 and HTTP/2, over TLS when there are credentials. There is no WriteTimeout: it would cut
+// watch streams; those set a deadline for each message.
 func newHTTPServer(handler http.Handler, creds *mtls.Credentials, log *zap.Logger) *http.Server {
 	p := new(http.Protocols)
 	p.SetHTTP1(true)
@@ -83,7 +84,9 @@ func mountHealth(mux *http.ServeMux, node cluster.NodeID, notReady func() []stri
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(code)
 		// The client has gone when this fails.
-		_ = json.NewEncoder(w).Encode(healthResponse{Status: status, Reasons: append([]string{}, reasons...), Node: node})
+		_ = json.NewEncoder(w).Encode(healthResponse{
+			Status: status, Reasons: append([]string{}, reasons...), Node: node,
+		})
 	}
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		answer(w, http.StatusOK, "ok", nil)
@@ -190,7 +193,8 @@ func boundCalls(next http.Handler, limit int64) http.Handler {
 		if calls, ok := r.Context().Value(callsKey{}).(*atomic.Int64); ok {
 			defer calls.Add(-1)
 			if calls.Add(1) > limit {
-				rest.WriteError(w, r, cluster.Limit("calls", time.Second, "this connection has %d calls in progress, which is the limit: open another one", limit))
+				rest.WriteError(w, r, cluster.Limit("calls", time.Second,
+					"this connection has %d calls in progress, which is the limit: open another one", limit))
 				return
 			}
 		}

@@ -34,10 +34,11 @@ func TestCallsOnOneConnection(t *testing.T) {
 			var dials atomic.Int32
 			p := new(http.Protocols)
 			p.SetUnencryptedHTTP2(true)
-			client := &http.Client{Transport: &http.Transport{Protocols: p, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-				dials.Add(1)
-				return (&net.Dialer{}).DialContext(ctx, network, address)
-			}}}
+			client := &http.Client{Transport: &http.Transport{Protocols: p,
+				DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+					dials.Add(1)
+					return (&net.Dialer{}).DialContext(ctx, network, address)
+				}}}
 			defer client.CloseIdleConnections()
 			get := func(path string) *http.Response {
 				resp, err := client.Get("http://" + ln.Addr().String() + path)
@@ -62,7 +63,8 @@ func TestCallsOnOneConnection(t *testing.T) {
 			resp := get("/")
 			text, _ := io.ReadAll(resp.Body)
 			_ = resp.Body.Close()
-			if full := limit == waiting; full != (resp.StatusCode == http.StatusTooManyRequests) || full != strings.Contains(string(text), "open another one") {
+			if full := limit == waiting; full != (resp.StatusCode == http.StatusTooManyRequests) ||
+				full != strings.Contains(string(text), "open another one") {
 				t.Errorf("one more call: %d %s", resp.StatusCode, text)
 			}
 			close(release)

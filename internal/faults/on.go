@@ -145,7 +145,8 @@ func Handler() http.Handler {
 				return
 			}
 			if setWallStep == nil {
-				http.Error(w, "the clock of this binary can't be set; build it with test/cluster/chaos/clock.sh", http.StatusNotImplemented)
+				http.Error(w, "the clock of this binary can't be set; build it with test/cluster/chaos/clock.sh",
+					http.StatusNotImplemented)
 				return
 			}
 			setWallStep(c.Seconds)

@@ -13,7 +13,8 @@ func TestRestartDoesNotGrantAnotherFullGrace(t *testing.T) {
 	m.NoteRestart(start)
 	down := []Problem{{Cause: Opening}, {Cause: Frozen, Partition: cluster.PartitionID{Index: 1}}}
 	// The first partition is down from the start, and the second one from 4 s.
-	for _, step := range []struct{ second, down, reported int }{{0, 1, 0}, {3, 1, 1}, {4, 2, 1}, {10, 2, 1}, {11, 2, 2}} {
+	for _, step := range []struct{ second, down, reported int }{{0, 1, 0}, {3, 1, 1}, {4, 2, 1}, {10, 2, 1},
+		{11, 2, 2}} {
 		m.SetPartitions(start.Add(time.Duration(step.second)*time.Second), 2, nil, down[:step.down])
 		if got := m.Report().Partitions; len(got) != step.reported {
 			t.Errorf("after %d s: got %v, want %d problems", step.second, got, step.reported)

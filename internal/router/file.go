@@ -66,7 +66,8 @@ func (f *File) Load() error {
 	}
 	// Find unknown fields before anything is written.
 	example, err := f.execute([]Route{{
-		Topic: "example", Node: "node-1", Host: "localhost", Address: "localhost:7500", ServiceHost: "localhost", Port: 1,
+		Topic: "example", Node: "node-1", Host: "localhost", Address: "localhost:7500",
+		ServiceHost: "localhost", Port: 1,
 	}})
 	switch info, statErr := os.Stat(f.Path); {
 	case err != nil:

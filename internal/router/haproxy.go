@@ -90,7 +90,8 @@ func (h haProxy) repoint(ctx context.Context, routes []Route, _ bool) error {
 	}
 	for name, r := range wanted {
 		if r.Port != 0 {
-			errs = append(errs, fmt.Errorf("HAProxy has no server %s/%s: check the template and reload", name, ownerServer))
+			errs = append(errs, fmt.Errorf("HAProxy has no server %s/%s: check the template and reload",
+				name, ownerServer))
 		}
 	}
 	return errors.Join(errs...)

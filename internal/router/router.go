@@ -252,7 +252,8 @@ func (r *Router) checkReady(routes []Route) (bool, error) {
 	}
 	for _, topic := range r.Topics {
 		if r.File.usesEndpoints && !slices.ContainsFunc(routes, func(r Route) bool { return r.Topic == topic }) {
-			return false, fmt.Errorf("topic %s has no store, so it has no endpoints: use .Address in the template", topic)
+			return false, fmt.Errorf("topic %s has no store, so it has no endpoints: use .Address in the template",
+				topic)
 		}
 	}
 	for _, s := range r.services {
@@ -316,7 +317,8 @@ func (r *Router) drive(ctx context.Context, routes []Route, rewritten bool) erro
 		done, proxied := drained[s.route.partition()]
 		s.drained = done || !proxied && err == nil
 		if !proxied && err == nil && s.route.Port != 0 {
-			errs = append(errs, fmt.Errorf("the proxy has no entry for %s: does it read %s?", s.route.partition(), r.File.Path))
+			errs = append(errs, fmt.Errorf("the proxy has no entry for %s: does it read %s?",
+				s.route.partition(), r.File.Path))
 		}
 	}
 	return errors.Join(errs...)

@@ -76,7 +76,10 @@ func (t *Table) Apply(e client.Event) []Route {
 			})
 			all = true
 		case *planev1.Change_Assignment:
-			p := cluster.PartitionID{Topic: cluster.TopicID(c.Assignment.GetPartition().GetTopicId()), Index: c.Assignment.GetPartition().GetIndex()}
+			p := cluster.PartitionID{
+				Topic: cluster.TopicID(c.Assignment.GetPartition().GetTopicId()),
+				Index: c.Assignment.GetPartition().GetIndex(),
+			}
 			t.assignments[p] = c.Assignment
 			if node := t.servingNode(p, c.Assignment); node != "" {
 				owners[p] = node
@@ -128,7 +131,9 @@ func (t *Table) list() []Route {
 }
 
 func inOrder(rs []Route) []Route {
-	slices.SortFunc(rs, func(a, b Route) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index)) })
+	slices.SortFunc(rs, func(a, b Route) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
+	})
 	return rs
 }
 

@@ -47,9 +47,12 @@ func TestRoutesAreWhatChanged(t *testing.T) {
 		{"a flip", client.Event{Changes: []*planev1.Change{ownedBy(1, 0, "n2", false)}}, []Route{moved}},
 		{"a node with another address", client.Event{Changes: []*planev1.Change{nodeAt("n2", "h9:7500")}},
 			[]Route{elsewhere(moved), elsewhere(a1), elsewhere(b0)}},
-		{"a deleted topic", client.Event{Changes: []*planev1.Change{{Change: &planev1.Change_TopicRemoved{TopicRemoved: 2}}}}, []Route{{Topic: "b"}}},
+		{"a deleted topic", client.Event{
+			Changes: []*planev1.Change{{Change: &planev1.Change_TopicRemoved{TopicRemoved: 2}}},
+		}, []Route{{Topic: "b"}}},
 		{"a backup that knows older owners", client.Event{Reset: true, Changes: []*planev1.Change{
-			nodeAt("n1", "h1:7500"), nodeAt("n2", "h9:7500"), topicNamed(1, "a"), ownedBy(1, 0, "n1", true), ownedBy(1, 1, "n2", false),
+			nodeAt("n1", "h1:7500"), nodeAt("n2", "h9:7500"), topicNamed(1, "a"), ownedBy(1, 0, "n1", true), ownedBy(1,
+				1, "n2", false),
 		}}, nil},
 		{"the owner is confirmed", client.Event{Changes: []*planev1.Change{ownedBy(1, 0, "n1", false)}}, []Route{a0}},
 	} {
@@ -62,7 +65,8 @@ func TestRoutesAreWhatChanged(t *testing.T) {
 	}
 }
 
-// TestRouteFileIsReplaced keeps mode and link of the file, leaves it alone when nothing changes, and runs a command that failed again.
+// TestRouteFileIsReplaced keeps mode and link of the file, leaves it alone when nothing changes, and runs a command
+// that failed again.
 func TestRouteFileIsReplaced(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -72,7 +76,8 @@ func TestRouteFileIsReplaced(t *testing.T) {
 	write("t", "{{range .Partitions}}{{.Host}}:{{add 7000 .Index}} {{end}}", 0o600)
 	write("real", "old", 0o640)
 	must(t, os.Symlink("real", at("link")))
-	f := &File{Template: at("t"), Path: at("link"), Command: "echo x >> " + at("runs") + "; test -e " + at("ready"), Log: os.Stderr}
+	f := &File{Template: at("t"), Path: at("link"), Command: "echo x >> " + at("runs") + "; test -e " +
+		at("ready"), Log: os.Stderr}
 	must(t, f.Load())
 	rs := []Route{{Host: "h1"}, {Host: "h2", Index: 1}}
 	if err := f.update(t.Context(), rs); err == nil {

@@ -94,7 +94,8 @@ func Watchdog(ctx context.Context, heartbeats io.Reader, p Proxy, output string,
 	logf(log, "the router has exited with clients held; resuming in %s unless it restarts", restartGrace)
 	for range maxResumeAttempts {
 		time.Sleep(restartGrace)
-		if err = resumeAbandoned(ctx, p, output); err == nil || errors.Is(err, errLocked) || errors.Is(err, os.ErrNotExist) {
+		if err = resumeAbandoned(ctx, p, output); err == nil || errors.Is(err, errLocked) ||
+			errors.Is(err, os.ErrNotExist) {
 			return nil
 		}
 	}

@@ -15,8 +15,9 @@ type Histogram struct {
 	Series []prometheus.Labels
 }
 
-// begin adds the series that have seen nothing yet, which OpenTelemetry leaves out: one that appears with its first value hides that value from
-// Prometheus' rate() and increase(). What is pushed by OTLP says when a series began, and needs none of it.
+// begin adds the series that have seen nothing yet, which OpenTelemetry leaves out: one that appears with its first
+// value hides that value from Prometheus' rate() and increase(). What is pushed by OTLP says when a series began, and
+// needs none of it.
 type begin struct {
 	prometheus.Gatherer
 	empty []*dto.MetricFamily
@@ -31,7 +32,9 @@ func newBegin(g prometheus.Gatherer, histograms []Histogram) (begin, error) {
 		}
 		for _, labels := range h.Series {
 			var m dto.Metric
-			if err := prometheus.NewHistogram(prometheus.HistogramOpts{Name: h.Name, Help: h.Help, Buckets: h.Bounds, ConstLabels: labels}).Write(&m); err != nil {
+			if err := prometheus.NewHistogram(prometheus.HistogramOpts{
+				Name: h.Name, Help: h.Help, Buckets: h.Bounds, ConstLabels: labels,
+			}).Write(&m); err != nil {
 				return b, err
 			}
 			f.Metric = append(f.Metric, &m)

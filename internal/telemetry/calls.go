@@ -30,19 +30,22 @@ func callBounds() []float64 {
 	return []float64{0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10}
 }
 
-// Server returns an interceptor that measures requests by method, counts those that fail by method and code, and makes each a part of the caller's trace. A nil
-// meter measures nothing.
+// Server returns an interceptor that measures requests by method, counts those that fail by method and code, and makes
+// each a part of the caller's trace. A nil meter measures nothing.
 func (c Calls) Server(m metric.Meter) (connect.ServerInterceptor, error) {
 	if m == nil {
 		m = noop.Meter{}
 	}
-	measure, err := otelconnect.NewServerInterceptor(otelconnect.WithMeterProvider(one{meter: m}), otelconnect.WithTrustRemote(),
+	measure, err := otelconnect.NewServerInterceptor(otelconnect.WithMeterProvider(one{meter: m}),
+		otelconnect.WithTrustRemote(),
 		otelconnect.WithDurationHistogramOptions(metric.WithExplicitBucketBoundaries(callBounds()...)),
 		otelconnect.WithFilter(func(_ context.Context, s connect.Spec) bool {
 			service, _, _ := strings.Cut(strings.TrimPrefix(s.Procedure, "/"), "/")
 			return c.measured(service)
 		}),
-		otelconnect.WithAttributeFilter(func(_ connect.Spec, kv attribute.KeyValue) bool { return kv.Key == keyMethod }))
+		otelconnect.WithAttributeFilter(func(_ connect.Spec, kv attribute.KeyValue) bool {
+			return kv.Key == keyMethod
+		}))
 	if err != nil {
 		return nil, err
 	}
@@ -55,10 +58,11 @@ func (c Calls) Server(m metric.Meter) (connect.ServerInterceptor, error) {
 
 const keyMethod, keyCode = attribute.Key("rpc.method"), attribute.Key("rpc.response.status_code")
 
-// failures returns an interceptor that counts errors. Each method has a number for each code from the start. These are not the histogram's, which has a
-// line for each of its bounds.
+// failures returns an interceptor that counts errors. Each method has a number for each code from the start. These are
+// not the histogram's, which has a line for each of its bounds.
 func (c Calls) failures(m metric.Meter) (connect.ServerInterceptor, error) {
-	failed, err := m.Int64Counter("rpc_server_call_failures_total", metric.WithDescription("Incoming Remote Procedure Calls (RPC) that failed."))
+	failed, err := m.Int64Counter("rpc_server_call_failures_total",
+		metric.WithDescription("Incoming Remote Procedure Calls (RPC) that failed."))
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +105,10 @@ func (c Calls) methods() (all []string) {
 
 // Histogram describes what Server measures, with each method.
 func (c Calls) Histogram() Histogram {
-	h := Histogram{Name: "rpc_server_call_duration_seconds", Help: "Measures the duration of an incoming Remote Procedure Call (RPC).", Bounds: callBounds()}
+	h := Histogram{
+		Name: "rpc_server_call_duration_seconds",
+		Help: "Measures the duration of an incoming Remote Procedure Call (RPC).", Bounds: callBounds(),
+	}
 	for _, method := range c.methods() {
 		h.Series = append(h.Series, prometheus.Labels{"rpc_method": method})
 	}

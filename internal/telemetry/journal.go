@@ -12,7 +12,8 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// InJournal says whether systemd's journal reads a file: it names device and inode of what it has connected (systemd.exec(5)).
+// InJournal says whether systemd's journal reads a file: it names device and inode of what it has connected
+// (systemd.exec(5)).
 func InJournal(f *os.File) bool {
 	info, err := f.Stat()
 	if err != nil {
@@ -53,8 +54,12 @@ func (p prioritized) EncodeEntry(e zapcore.Entry, fields []zapcore.Field) (*buff
 
 // prioritize registers the encoders under names that a zap.Config can have.
 var prioritize = sync.OnceValue(func() error {
-	for name, make := range map[string]func(zapcore.EncoderConfig) zapcore.Encoder{"json": zapcore.NewJSONEncoder, "console": zapcore.NewConsoleEncoder} {
-		err := zap.RegisterEncoder("journal-"+name, func(c zapcore.EncoderConfig) (zapcore.Encoder, error) { return prioritized{make(c)}, nil })
+	for name, make := range map[string]func(zapcore.EncoderConfig) zapcore.Encoder{
+		"json": zapcore.NewJSONEncoder, "console": zapcore.NewConsoleEncoder,
+	} {
+		err := zap.RegisterEncoder("journal-"+name, func(c zapcore.EncoderConfig) (zapcore.Encoder, error) {
+			return prioritized{make(c)}, nil
+		})
 		if err != nil {
 			return err
 		}

@@ -39,7 +39,8 @@ func TestJournalGetsPriorities(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := strings.Split(strings.TrimSpace(string(b)), "\n")
-		if len(got) != 2 || strings.HasPrefix(got[0], "<6>{") != journal || strings.HasPrefix(got[1], "<4>{") != journal {
+		if len(got) != 2 || strings.HasPrefix(got[0], "<6>{") != journal ||
+			strings.HasPrefix(got[1], "<4>{") != journal {
 			t.Errorf("journal %t: %q", journal, got)
 		}
 	}

@@ -23,9 +23,11 @@ import (
 // GRPC is the Config.Protocol of collectors that are asked by gRPC; all others are by HTTP.
 const GRPC = "grpc"
 
-// asked says whether OpenTelemetry's standard variables name a collector, or another exporter, for a signal: METRICS or TRACES.
+// asked says whether OpenTelemetry's standard variables name a collector, or another exporter, for a signal: METRICS or
+// TRACES.
 func asked(signal string) bool {
-	for _, name := range []string{"OTEL_" + signal + "_EXPORTER", "OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_" + signal + "_ENDPOINT"} {
+	for _, name := range []string{"OTEL_" + signal + "_EXPORTER", "OTEL_EXPORTER_OTLP_ENDPOINT",
+		"OTEL_EXPORTER_OTLP_" + signal + "_ENDPOINT"} {
 		if os.Getenv(name) != "" {
 			return true
 		}

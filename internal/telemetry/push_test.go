@@ -31,8 +31,8 @@ func (c *collector) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	c.bodies[r.URL.Path] = append(c.bodies[r.URL.Path], b...)
 }
 
-// TestStandardVariables: without a key of our own OpenTelemetry's say where metrics and traces go, what the service is called, and that nothing goes
-// anywhere. The Go runtime's metrics go along.
+// TestStandardVariables: without a key of our own OpenTelemetry's say where metrics and traces go, what the service is
+// called, and that nothing goes anywhere. The Go runtime's metrics go along.
 func TestStandardVariables(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -41,7 +41,8 @@ func TestStandardVariables(t *testing.T) {
 	}{
 		{"nothing is asked for", nil, nil},
 		{"an endpoint", map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "URL"}, []string{"/v1/metrics", "/v1/traces"}},
-		{"metrics alone", map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "URL", "OTEL_TRACES_EXPORTER": "none"}, []string{"/v1/metrics"}},
+		{"metrics alone", map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "URL", "OTEL_TRACES_EXPORTER": "none"},
+			[]string{"/v1/metrics"}},
 		{"lists and invalid entries", map[string]string{
 			"OTEL_EXPORTER_OTLP_ENDPOINT": "URL",
 			"OTEL_METRICS_EXPORTER":       "none, OTLP,",
@@ -63,7 +64,8 @@ func TestStandardVariables(t *testing.T) {
 			for k, v := range c.env {
 				t.Setenv(k, strings.ReplaceAll(v, "URL", server.URL))
 			}
-			tel, err := New(t.Context(), Config{Level: "error", Format: "json", Interval: time.Hour, Service: "controller", Instance: "t-1"})
+			tel, err := New(t.Context(),
+				Config{Level: "error", Format: "json", Interval: time.Hour, Service: "controller", Instance: "t-1"})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -36,7 +36,8 @@ type Config struct {
 	Level string
 	// Format is json or console.
 	Format string
-	// OTLPEndpoint is the URL of an OTLP collector. Where it is empty OpenTelemetry's standard variables say whether something is pushed.
+	// OTLPEndpoint is the URL of an OTLP collector. Where it is empty OpenTelemetry's standard variables say whether
+	// something is pushed.
 	OTLPEndpoint string
 	// Protocol is GRPC, or else HTTP.
 	Protocol string
@@ -148,8 +149,8 @@ func New(ctx context.Context, c Config) (*Telemetry, error) {
 	return t, nil
 }
 
-// newPage returns a page with the metrics of who gets the reader, and with what libraries register for the whole process: the Go runtime, the
-// process, and the log's sync times.
+// newPage returns a page with the metrics of who gets the reader, and with what libraries register for the whole
+// process: the Go runtime, the process, and the log's sync times.
 func newPage(begun []Histogram) (sdkmetric.Reader, http.Handler, error) {
 	own := prometheus.NewRegistry()
 	read, err := otelprom.New(otelprom.WithRegisterer(own), otelprom.WithoutTargetInfo(), otelprom.WithoutScopeInfo())
@@ -160,7 +161,8 @@ func newPage(begun []Histogram) (sdkmetric.Reader, http.Handler, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("set up a metrics page: %w", err)
 	}
-	return read, promhttp.HandlerFor(prometheus.Gatherers{page, prometheus.DefaultGatherer}, promhttp.HandlerOpts{}), nil
+	return read, promhttp.HandlerFor(prometheus.Gatherers{page, prometheus.DefaultGatherer},
+		promhttp.HandlerOpts{}), nil
 }
 
 // NewPage returns a meter provider of its own and the page with its metrics and the process's. It is for several

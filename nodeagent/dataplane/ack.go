@@ -13,10 +13,11 @@ import (
 
 // Ack confirms records at the owners of their partitions.
 func (h dataHandler) Ack(ctx context.Context, req *nodev1.AckRequest) (*nodev1.AckResponse, error) {
-	out, err := h.s.settle(ctx, req.GetTopic(), req.GetReceipts(), func(ctx context.Context, at *peer, receipts []string) (uint32, []*nodev1.ReceiptError, error) {
-		resp, err := at.client.AckOwned(ctx, &nodev1.AckOwnedRequest{Receipts: receipts})
-		return resp.GetAcked(), resp.GetErrors(), err
-	})
+	out, err := h.s.settle(ctx, req.GetTopic(), req.GetReceipts(),
+		func(ctx context.Context, at *peer, receipts []string) (uint32, []*nodev1.ReceiptError, error) {
+			resp, err := at.client.AckOwned(ctx, &nodev1.AckOwnedRequest{Receipts: receipts})
+			return resp.GetAcked(), resp.GetErrors(), err
+		})
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +43,9 @@ type settleCall func(ctx context.Context, at *peer, receipts []string) (uint32, 
 // extending restarts reservations for a time; zero ends them.
 func extending(visibility time.Duration) settleCall {
 	return func(ctx context.Context, at *peer, receipts []string) (uint32, []*nodev1.ReceiptError, error) {
-		resp, err := at.client.ExtendOwned(ctx, &nodev1.ExtendOwnedRequest{Receipts: receipts, VisibilityTimeout: durationpb.New(visibility)})
+		resp, err := at.client.ExtendOwned(ctx, &nodev1.ExtendOwnedRequest{
+			Receipts: receipts, VisibilityTimeout: durationpb.New(visibility),
+		})
 		return resp.GetExtended(), resp.GetErrors(), err
 	}
 }
@@ -92,7 +95,8 @@ func (s *Service) settleOnce(ctx context.Context, topic cluster.Topic, texts []s
 	out := &outcome{}
 	owners := parseReceipts(texts, func(r receipt) (*peer, error) {
 		if r.partition.Topic != topic.ID {
-			return nil, cluster.Invalid("receipts", "the receipt does not belong to topic %q, or the topic was deleted and recreated", topic.Name)
+			return nil, cluster.Invalid("receipts",
+				"the receipt does not belong to topic %q, or the topic was deleted and recreated", topic.Name)
 		}
 		route, ok := s.router.Route(r.partition)
 		if !ok {

@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestTopicThatWasJustCreatedIsWaitedFor: whoever created a topic may use it before every agent has heard of it. One that
-// never was is told in bounded time, and an agent without a view does not say that anything is missing.
+// TestTopicThatWasJustCreatedIsWaitedFor: whoever created a topic may use it before every agent has heard of it. One
+// that never was is told in bounded time, and an agent without a view does not say that anything is missing.
 func TestTopicThatWasJustCreatedIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRouter()
@@ -18,7 +18,8 @@ func TestTopicThatWasJustCreatedIsWaitedFor(t *testing.T) {
 		}
 		r.Apply(true, 5, nil)
 		begin := time.Now()
-		if _, err := r.Await(t.Context(), "nothing"); cluster.ReasonOf(err) != cluster.ReasonNotFound || time.Since(begin) != topicWait {
+		if _, err := r.Await(t.Context(), "nothing"); cluster.ReasonOf(err) != cluster.ReasonNotFound ||
+			time.Since(begin) != topicWait {
 			t.Errorf("an unknown topic after %s: %v", time.Since(begin), err)
 		}
 		found := make(chan cluster.TopicID)

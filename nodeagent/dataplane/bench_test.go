@@ -17,7 +17,9 @@ func benchProduce(b *testing.B, records, size, clients int) {
 	c.topic("orders", "a", "b", "a", "b", "a", "b")
 	req := &nodev1.ProduceRequest{Topic: "orders"}
 	for i := range records {
-		req.Records = append(req.Records, &nodev1.ProduceRecord{Key: fmt.Appendf(nil, "key-%d", i), Value: make([]byte, size)})
+		req.Records = append(req.Records, &nodev1.ProduceRecord{
+			Key: fmt.Appendf(nil, "key-%d", i), Value: make([]byte, size),
+		})
 	}
 	b.SetBytes(int64(records * size))
 	b.SetParallelism(clients)

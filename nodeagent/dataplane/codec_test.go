@@ -40,7 +40,9 @@ func FuzzChunk(f *testing.F) {
 }
 
 func FuzzReceipt(f *testing.F) {
-	f.Add(receipt{partition: cluster.PartitionID{Topic: 7, Index: 3}, group: "g", offset: 9, nonce: 1 << 63, epoch: 4}.String())
+	f.Add(receipt{
+		partition: cluster.PartitionID{Topic: 7, Index: 3}, group: "g", offset: 9, nonce: 1 << 63, epoch: 4,
+	}.String())
 	f.Add("")
 	f.Fuzz(func(t *testing.T, s string) {
 		r, err := parseReceipt(s)

@@ -8,8 +8,8 @@ import (
 
 // Limits of requests. Beyond them a request is refused with INVALID.
 const (
-	// MaxProduceBytes bounds an encoded ProduceRequest, MaxProduceRecords its records: a record takes memory and time also when it is
-	// empty.
+	// MaxProduceBytes bounds an encoded ProduceRequest, MaxProduceRecords its records: a record takes memory and time
+	// also when it is empty.
 	MaxProduceBytes   = 4 << 20
 	MaxProduceRecords = 100_000
 	// MaxConsumeRecords, MaxConsumeBytes and MaxConsumeWait bound one Consume.
@@ -37,8 +37,8 @@ type Config struct {
 	// DiskReserve is the free space on the agent's disk below which produce is refused with LIMIT, so
 	// that the partitions' owners on the same disk can still append. Zero switches the guard off.
 	DiskReserve cluster.Bytes
-	// RerouteAfter is how long a batch waits for its own partition before another one gets it. One with keys waits for keyOrderTimeout, unless
-	// the owner is dead.
+	// RerouteAfter is how long a batch waits for its own partition before another one gets it. One with keys waits for
+	// keyOrderTimeout, unless the owner is dead.
 	RerouteAfter time.Duration
 	// DispatchMemory bounds accepted records that are kept in memory for their dispatch. What exceeds
 	// it is read back from the database.

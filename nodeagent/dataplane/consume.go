@@ -105,7 +105,8 @@ func (h dataHandler) Consume(ctx context.Context, req *nodev1.ConsumeRequest) (*
 			fruitless = 0
 		}
 		// What is offered and not handed out, such as by an owner that just closed, must not spin.
-		if fruitless > 0 && !wait(ctx, s.life.Done(), minTime(began.Add(min(backoff(fruitless), maxRoundBackoff)), end)) {
+		if fruitless > 0 &&
+			!wait(ctx, s.life.Done(), minTime(began.Add(min(backoff(fruitless), maxRoundBackoff)), end)) {
 			return c.answer(), nil
 		}
 	}
@@ -238,13 +239,15 @@ func (c *consumer) take(records []*nodev1.ConsumedRecord) bool {
 func (c *consumer) giveBack(ctx context.Context, records []*nodev1.ConsumedRecord) {
 	out := c.s.settleOnce(context.WithoutCancel(ctx), c.topic, receiptsOf(records), extending(0))
 	if len(out.errors) > 0 {
-		c.s.log.Debug("cannot release reservations; they will expire", zap.Int("records", len(out.errors)), zap.String("why", out.errors[0].GetMessage()))
+		c.s.log.Debug("cannot release reservations; they will expire", zap.Int("records", len(out.errors)),
+			zap.String("why", out.errors[0].GetMessage()))
 	}
 }
 
 func (c *consumer) request(o ownerParts, records uint32, wait time.Duration) *nodev1.ConsumeOwnedRequest {
 	return &nodev1.ConsumeOwnedRequest{TopicId: uint64(c.topic.ID), Indexes: o.indexes, Group: c.group,
-		MaxRecords: records, MaxBytes: uint64(max(c.bytes, 1)), Wait: durationpb.New(wait), VisibilityTimeout: c.visibility}
+		MaxRecords: records, MaxBytes: uint64(max(c.bytes, 1)), Wait: durationpb.New(wait),
+		VisibilityTimeout: c.visibility}
 }
 
 // await returns when an owner has something to reserve, the routes change, or at end. It asks all owners
@@ -299,7 +302,8 @@ func (c *consumer) answer() *nodev1.ConsumeResponse {
 	indexes := slices.Sorted(maps.Keys(c.unavailable))
 	for n, i := range indexes {
 		if n == maxUnavailable {
-			c.resp.Unavailable = append(c.resp.Unavailable, fmt.Sprintf("%s: %d more partitions are unavailable", c.topic.Name, len(indexes)-n))
+			c.resp.Unavailable = append(c.resp.Unavailable, fmt.Sprintf("%s: %d more partitions are unavailable",
+				c.topic.Name, len(indexes)-n))
 			break
 		}
 		c.resp.Unavailable = append(c.resp.Unavailable, c.unavailable[i])
@@ -345,7 +349,8 @@ func (s *Service) reserveAt(
 		case got = <-answered:
 			return got.err
 		case <-ctx.Done():
-			return connect.NewError(connect.CodeDeadlineExceeded, "the owner did not answer in time").WithCause(ctx.Err())
+			return connect.NewError(connect.CodeDeadlineExceeded,
+				"the owner did not answer in time").WithCause(ctx.Err())
 		}
 	})
 	return got.resp, err

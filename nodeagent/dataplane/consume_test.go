@@ -26,13 +26,17 @@ func TestConsumeFromAnyAgent(t *testing.T) {
 	c.nodes["a"].produce("orders", nil, want...)
 	var got []string
 	eventually.Holds(t, "400 records", func() bool {
-		resp := c.nodes["b"].consume(&nodev1.ConsumeRequest{Topic: "orders", MaxRecords: 70, Wait: durationpb.New(time.Second)})
+		resp := c.nodes["b"].consume(&nodev1.ConsumeRequest{
+			Topic: "orders", MaxRecords: 70, Wait: durationpb.New(time.Second),
+		})
 		if len(resp.GetUnavailable()) > 0 || len(resp.GetRecords()) > 70 {
 			t.Fatalf("%d records, unavailable: %v", len(resp.GetRecords()), resp.GetUnavailable())
 		}
 		got = append(got, valuesOf(resp.GetRecords())...)
 		if len(resp.GetRecords()) > 0 {
-			ack, err := c.nodes["c"].client.Ack(t.Context(), &nodev1.AckRequest{Topic: "orders", Receipts: receiptsOf(resp.GetRecords())})
+			ack, err := c.nodes["c"].client.Ack(t.Context(), &nodev1.AckRequest{
+				Topic: "orders", Receipts: receiptsOf(resp.GetRecords()),
+			})
 			c.ok(err)
 			if int(ack.GetAcked()) != len(resp.GetRecords()) || len(ack.GetErrors()) > 0 {
 				t.Fatalf("%d of %d acknowledged, errors: %v", ack.GetAcked(), len(resp.GetRecords()), ack.GetErrors())
@@ -48,13 +52,15 @@ func TestConsumeFromAnyAgent(t *testing.T) {
 		t.Errorf("%d records after all are acknowledged", len(resp.GetRecords()))
 	}
 	// Another group starts at the log start.
-	if resp := c.nodes["a"].consume(&nodev1.ConsumeRequest{Topic: "orders", Group: "late", MaxRecords: 1000}); len(resp.GetRecords()) != 400 {
+	if resp := c.nodes["a"].consume(&nodev1.ConsumeRequest{
+		Topic: "orders", Group: "late", MaxRecords: 1000,
+	}); len(resp.GetRecords()) != 400 {
 		t.Errorf("a new group gets %d records, want 400", len(resp.GetRecords()))
 	}
 }
 
-// TestConsumersWaitAtAllOwners, and give up all but the one that has something, which they get at once. That must not cost a connection each
-// time, with TLS least of all.
+// TestConsumersWaitAtAllOwners, and give up all but the one that has something, which they get at once. That must not
+// cost a connection each time, with TLS least of all.
 func TestConsumersWaitAtAllOwners(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	id := c.topic("orders", "b", "c")
@@ -64,8 +70,9 @@ func TestConsumersWaitAtAllOwners(t *testing.T) {
 	for i := range rounds {
 		got := make(chan int)
 		go func() {
-			resp, err := c.nodes["a"].client.Consume(context.Background(), &nodev1.ConsumeRequest{Topic: "orders", Group: "g",
-				Wait: durationpb.New(MaxConsumeWait)})
+			resp, err := c.nodes["a"].client.Consume(context.Background(),
+				&nodev1.ConsumeRequest{Topic: "orders", Group: "g",
+					Wait: durationpb.New(MaxConsumeWait)})
 			if err != nil {
 				t.Error(err)
 			}
@@ -114,8 +121,9 @@ func TestI4RedeliveryAndOutOfOrderAcks(t *testing.T) {
 	if ack := c.nodes["b"].ack([]string{receipts[0]}); ack.GetAcked() != 1 || c.nodes["b"].svc.Stats.Acked.Load() != 4 {
 		t.Errorf("%d acknowledged, %d counted; want 1 and 4", ack.GetAcked(), c.nodes["b"].svc.Stats.Acked.Load())
 	}
-	extended, err := n.client.Extend(t.Context(), &nodev1.ExtendRequest{Topic: "orders", Receipts: []string{receipts[1]},
-		VisibilityTimeout: durationpb.New(time.Hour)})
+	extended, err := n.client.Extend(t.Context(),
+		&nodev1.ExtendRequest{Topic: "orders", Receipts: []string{receipts[1]},
+			VisibilityTimeout: durationpb.New(time.Hour)})
 	c.ok(err)
 	if extended.GetExtended() != 1 {
 		t.Fatalf("extended %d (%v), want 1", extended.GetExtended(), extended.GetErrors())
@@ -164,8 +172,8 @@ func TestC24NewOwnerStartsAtTheCommittedOffset(t *testing.T) {
 	}
 }
 
-// TestAckedOutOfOrderIsNotDeliveredAgain: one record that nobody acknowledges does not bring back all that were acknowledged after it,
-// when the partition is opened anew.
+// TestAckedOutOfOrderIsNotDeliveredAgain: one record that nobody acknowledges does not bring back all that were
+// acknowledged after it, when the partition is opened anew.
 func TestAckedOutOfOrderIsNotDeliveredAgain(t *testing.T) {
 	n, p := oneNode(t)
 	n.fill(1, 5000)
@@ -223,7 +231,8 @@ func TestC41ConsumeNamesWhatIsUnavailable(t *testing.T) {
 	}
 	resp = c.nodes["a"].consume(&nodev1.ConsumeRequest{Topic: "orders"})
 	if all := strings.Join(resp.GetUnavailable(), "\n"); len(resp.GetUnavailable()) != 2 ||
-		!strings.Contains(all, "orders/1: its owner silent does not answer") || !strings.Contains(all, "orders/2: its owner dead is dead") {
+		!strings.Contains(all, "orders/1: its owner silent does not answer") ||
+		!strings.Contains(all, "orders/2: its owner dead is dead") {
 		t.Errorf("unavailable: %q; want a sentence about orders/1 and one about orders/2", resp.GetUnavailable())
 	}
 }
@@ -234,15 +243,20 @@ func TestConsumeKeepsItsBounds(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	id := c.topic("orders", "a", "b", "c")
 	for i := range uint32(3) {
-		c.nodes["a"].produce("orders", keyFor(i, 3), strings.Repeat(fmt.Sprint(i), 1000), strings.Repeat(fmt.Sprint(i), 1000))
+		c.nodes["a"].produce("orders", keyFor(i, 3), strings.Repeat(fmt.Sprint(i), 1000),
+			strings.Repeat(fmt.Sprint(i), 1000))
 	}
 	eventually.Holds(t, "the records", func() bool {
-		return len(c.nodes["a"].values(cluster.PartitionID{Topic: id}))+len(c.nodes["b"].values(cluster.PartitionID{Topic: id, Index: 1}))+
+		return len(c.nodes["a"].values(cluster.PartitionID{Topic: id}))+
+			len(c.nodes["b"].values(cluster.PartitionID{Topic: id, Index: 1}))+
 			len(c.nodes["c"].values(cluster.PartitionID{Topic: id, Index: 2})) == 6
 	})
 	total := 0
-	for _, limits := range []struct{ records, bytes, want int }{{1, 0, 1}, {0, 10, 1}, {0, 2500, 2}, {0, 1500, 1}, {100, 1 << 20, 1}, {100, 1 << 20, 0}} {
-		resp := c.nodes["b"].consume(&nodev1.ConsumeRequest{Topic: "orders", MaxRecords: uint32(limits.records), MaxBytes: uint64(limits.bytes)})
+	for _, limits := range []struct{ records, bytes, want int }{{1, 0, 1}, {0, 10, 1}, {0, 2500, 2}, {0, 1500, 1},
+		{100, 1 << 20, 1}, {100, 1 << 20, 0}} {
+		resp := c.nodes["b"].consume(&nodev1.ConsumeRequest{
+			Topic: "orders", MaxRecords: uint32(limits.records), MaxBytes: uint64(limits.bytes),
+		})
 		if len(resp.GetRecords()) != limits.want {
 			t.Errorf("limits %+v: %d records", limits, len(resp.GetRecords()))
 		}
@@ -267,7 +281,8 @@ func TestConsumeRefusals(t *testing.T) {
 		{&nodev1.ConsumeRequest{Topic: "orders"}, cluster.ReasonInvalid, "group"},
 		{&nodev1.ConsumeRequest{Topic: "orders", Group: "g", MaxRecords: 10_001}, cluster.ReasonInvalid, "max_records"},
 		{&nodev1.ConsumeRequest{Topic: "orders", Group: "g", MaxBytes: 4<<20 + 1}, cluster.ReasonInvalid, "max_bytes"},
-		{&nodev1.ConsumeRequest{Topic: "orders", Group: "g", Wait: durationpb.New(31 * time.Second)}, cluster.ReasonInvalid, "wait"},
+		{&nodev1.ConsumeRequest{Topic: "orders", Group: "g", Wait: durationpb.New(31 * time.Second)},
+			cluster.ReasonInvalid, "wait"},
 		{&nodev1.ConsumeRequest{Topic: "orders", Group: "g", VisibilityTimeout: durationpb.New(time.Millisecond)},
 			cluster.ReasonInvalid, "visibility_timeout"},
 	} {
@@ -281,7 +296,9 @@ func TestConsumeRefusals(t *testing.T) {
 	stale := receipt{partition: cluster.PartitionID{Topic: id}, group: "g", epoch: 1, offset: 5}.String()
 	foreign := receipt{partition: cluster.PartitionID{Topic: other}, group: "g", epoch: 1}.String()
 	nowhere := receipt{partition: cluster.PartitionID{Topic: id, Index: 7}, group: "g", epoch: 1}.String()
-	resp, err := n.client.Ack(t.Context(), &nodev1.AckRequest{Topic: "orders", Receipts: []string{"junk", stale, foreign, nowhere}})
+	resp, err := n.client.Ack(t.Context(), &nodev1.AckRequest{
+		Topic: "orders", Receipts: []string{"junk", stale, foreign, nowhere},
+	})
 	c.ok(err)
 	got := map[string]string{}
 	for _, e := range resp.GetErrors() {
@@ -298,9 +315,12 @@ func TestAppendAnswersPerPartition(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "a", "a", "b")
 	n := c.nodes["a"]
-	c.ok(n.store.Freeze(t.Context(), cluster.PartitionID{Topic: id, Index: 1}, store.FreezeToken{MoveID: 9, Handoff: 1}))
+	c.ok(n.store.Freeze(t.Context(), cluster.PartitionID{Topic: id, Index: 1},
+		store.FreezeToken{MoveID: 9, Handoff: 1}))
 	batch := func(topic cluster.TopicID, index uint32) *nodev1.PartitionBatch {
-		return &nodev1.PartitionBatch{TopicId: uint64(topic), Index: index, Records: []*nodev1.AppendRecord{{Value: []byte("x")}}}
+		return &nodev1.PartitionBatch{
+			TopicId: uint64(topic), Index: index, Records: []*nodev1.AppendRecord{{Value: []byte("x")}},
+		}
 	}
 	resp, err := ownerHandler{n.svc}.Append(t.Context(), &nodev1.AppendRequest{Batches: []*nodev1.PartitionBatch{
 		batch(id, 0), batch(id, 1), batch(id, 2), batch(id, 0), batch(1, 0)}})

@@ -153,7 +153,8 @@ func (a attempt) after(err error, route Route, now time.Time) attempt {
 	a.failures++
 	a.retryAt = now.Add(backoff(a.failures))
 	a.overload = cluster.ReasonOf(err) == cluster.ReasonLimit
-	if e := cluster.AsError(err); e != nil && e.Reason == cluster.ReasonNotOwner && e.Owner != "" && e.Epoch > route.Epoch {
+	if e := cluster.AsError(err); e != nil && e.Reason == cluster.ReasonNotOwner && e.Owner != "" &&
+		e.Epoch > route.Epoch {
 		a.hintOwner, a.hintEpoch = e.Owner, e.Epoch
 	}
 	return a

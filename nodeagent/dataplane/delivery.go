@@ -12,9 +12,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Delivery brings one partition's queue to the owners, one step after the other. It decides and keeps the queue, and neither
-// waits nor sends: Next says what to do, and for an append Ended takes what came of it. The dispatcher's workers drive
-// it, and simulations do. There is one at a time for a partition; it is not safe for concurrent use.
+// Delivery brings one partition's queue to the owners, one step after the other. It decides and keeps the queue, and
+// neither waits nor sends: Next says what to do, and for an append Ended takes what came of it. The dispatcher's
+// workers drive it, and simulations do. There is one at a time for a partition; it is not safe for concurrent use.
 type Delivery struct {
 	d     *dispatcher
 	p     cluster.PartitionID
@@ -51,8 +51,8 @@ type Step struct {
 	reroute bool
 }
 
-// Drive has wake called for every partition whose queue begins to have something to deliver, now and later, for who drives
-// deliveries by hand instead of calling Run. wake must not block.
+// Drive has wake called for every partition whose queue begins to have something to deliver, now and later, for who
+// drives deliveries by hand instead of calling Run. wake must not block.
 func (s *Service) Drive(wake func(cluster.PartitionID)) { s.in.attach(wake) }
 
 // Delivery begins the delivery of a partition that wake was called for.
@@ -87,7 +87,8 @@ func (v *Delivery) Next() Step {
 		case actDiscard:
 			n := amountOf(v.batch...).records
 			v.d.s.Stats.Discarded.Add(n)
-			v.d.s.log.Warn("records of a deleted topic are dropped", zap.Stringer("partition", v.p), zap.Uint64("records", n))
+			v.d.s.log.Warn("records of a deleted topic are dropped", zap.Stringer("partition", v.p),
+				zap.Uint64("records", n))
 			v.done()
 		case actSend:
 			return Step{Kind: StepAppend, Route: s.route, batch: v.batch}
@@ -117,7 +118,8 @@ func (v *Delivery) other() (Route, bool) {
 	return route, true
 }
 
-// Ended takes why an append failed that was sent at sent, or nil. Only an acknowledgement in time ends the batch (I2, I10).
+// Ended takes why an append failed that was sent at sent, or nil. Only an acknowledgement in time ends the batch (I2,
+// I10).
 func (v *Delivery) Ended(s Step, err error, sent time.Time) {
 	now := v.d.s.deps.Now()
 	judged := judge(err, sent, v.d.leaseNow(), v.d.s.deps.LeaseTTL())
@@ -170,7 +172,9 @@ func appendRequest(from cluster.NodeID, load ...Step) *nodev1.AppendRequest {
 	req := &nodev1.AppendRequest{From: string(from), Batches: make([]*nodev1.PartitionBatch, len(load))}
 	for i, s := range load {
 		p := s.Route.Partition
-		req.Batches[i] = &nodev1.PartitionBatch{TopicId: uint64(p.Topic), Index: p.Index, Records: toWire(flatten(s.batch))}
+		req.Batches[i] = &nodev1.PartitionBatch{
+			TopicId: uint64(p.Topic), Index: p.Index, Records: toWire(flatten(s.batch)),
+		}
 	}
 	return req
 }
@@ -204,7 +208,8 @@ func fromWire(in []*nodev1.AppendRecord) []store.Record {
 	return out
 }
 
-// AnswerOf says why an AppendRequest failed; nil when the records are durable at the owner. Without an answer the outcome is unknown.
+// AnswerOf says why an AppendRequest failed; nil when the records are durable at the owner. Without an answer the
+// outcome is unknown.
 func AnswerOf(resp *nodev1.AppendResponse, err error) error { return answersOf(resp, 1, err)[0] }
 
 // answersOf is AnswerOf for each batch of a request of n.

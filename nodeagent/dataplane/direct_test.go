@@ -17,7 +17,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestRecordsGoStraightToTheirOwner: while all is well an acknowledged record is in its owner's log, and the queue has never had it.
+// TestRecordsGoStraightToTheirOwner: while all is well an acknowledged record is in its owner's log, and the queue has
+// never had it.
 func TestRecordsGoStraightToTheirOwner(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "a", "b")
@@ -31,7 +32,8 @@ func TestRecordsGoStraightToTheirOwner(t *testing.T) {
 			}
 		}
 	}
-	if got := &c.nodes["a"].svc.Stats; got.Accepted.Load() != 1000 || got.Delivered.Load() != 1000 || got.Rerouted.Load() != 0 {
+	if got := &c.nodes["a"].svc.Stats; got.Accepted.Load() != 1000 || got.Delivered.Load() != 1000 ||
+		got.Rerouted.Load() != 0 {
 		t.Errorf("counts: %+v; want 1000 accepted and delivered, none rerouted", got)
 	}
 	in := c.nodes["a"].svc.in
@@ -42,7 +44,8 @@ func TestRecordsGoStraightToTheirOwner(t *testing.T) {
 	}
 }
 
-// TestOneRequestForManyPartitions: what owners take goes straight to them, in one request each, and the queue has the rest.
+// TestOneRequestForManyPartitions: what owners take goes straight to them, in one request each, and the queue has the
+// rest.
 func TestOneRequestForManyPartitions(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "a", "b", "b", "b")
@@ -61,12 +64,14 @@ func TestOneRequestForManyPartitions(t *testing.T) {
 	}
 	c.ok(c.nodes["b"].store.Thaw(frozen, token))
 	c.nodes["a"].delivers()
-	if got := &c.nodes["a"].svc.Stats; got.Accepted.Load() != 40 || got.Delivered.Load() != 40 || got.Refused.Load() == 0 {
+	if got := &c.nodes["a"].svc.Stats; got.Accepted.Load() != 40 || got.Delivered.Load() != 40 ||
+		got.Refused.Load() == 0 {
 		t.Errorf("counts: %+v", got)
 	}
 }
 
-// TestExpressStaysBehindTheQueue: records of one key keep their order while the partition is frozen and thawed under them.
+// TestExpressStaysBehindTheQueue: records of one key keep their order while the partition is frozen and thawed under
+// them.
 func TestExpressStaysBehindTheQueue(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	p := cluster.PartitionID{Topic: c.topic("orders", "b")}
@@ -87,7 +92,8 @@ func TestExpressStaysBehindTheQueue(t *testing.T) {
 	}
 }
 
-// TestI10LateAcknowledgementIsNotBelieved: an owner whose answer comes after its lease may have been replaced, so the queue takes the record, too.
+// TestI10LateAcknowledgementIsNotBelieved: an owner whose answer comes after its lease may have been replaced, so the
+// queue takes the record, too.
 func TestI10LateAcknowledgementIsNotBelieved(t *testing.T) {
 	a, p := oneNode(t)
 	var lease atomic.Int64
@@ -103,7 +109,8 @@ func TestI10LateAcknowledgementIsNotBelieved(t *testing.T) {
 	}
 }
 
-// TestWhatComesMeanwhileGoesTogether: records of many requests that come while an append is under way share the next one.
+// TestWhatComesMeanwhileGoesTogether: records of many requests that come while an append is under way share the next
+// one.
 func TestWhatComesMeanwhileGoesTogether(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	p := cluster.PartitionID{Topic: c.topic("orders", "b")}

@@ -121,9 +121,11 @@ func (d *dispatcher) note(route Route, err error) {
 		zap.String("owner", string(route.Owner)), zap.Uint64("epoch", uint64(route.Epoch)), zap.Error(err))
 }
 
-// send performs appends at one owner, and returns why each failed. A peer that answers after timeout, or after the lease, is too late. stop ends the wait
-// for a slot early; sent is when they left.
-func (d *dispatcher) send(ctx context.Context, timeout time.Duration, stop <-chan struct{}, load ...Step) (errs []error, sent time.Time) {
+// send performs appends at one owner, and returns why each failed. A peer that answers after timeout, or after the
+// lease, is too late. stop ends the wait for a slot early; sent is when they left.
+func (d *dispatcher) send(
+	ctx context.Context, timeout time.Duration, stop <-chan struct{}, load ...Step,
+) (errs []error, sent time.Time) {
 	to := d.s.peers.to(load[0].Route)
 	if !to.acquire(ctx, stop) {
 		return answersOf(nil, len(load), errNoSlot), d.leaseNow()
@@ -133,7 +135,8 @@ func (d *dispatcher) send(ctx context.Context, timeout time.Duration, stop <-cha
 	if to.here {
 		return d.appendHere(ctx, load), sent
 	}
-	resp, err := request(ctx, to, min(timeout, d.s.deps.LeaseTTL()), to.client.Append, appendRequest(d.s.deps.Self, load...))
+	resp, err := request(ctx, to, min(timeout, d.s.deps.LeaseTTL()), to.client.Append,
+		appendRequest(d.s.deps.Self, load...))
 	return answersOf(resp, len(load), err), sent
 }
 

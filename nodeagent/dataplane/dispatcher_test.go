@@ -18,8 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestProduceGoesOnInAFreeze: records for a frozen partition are acknowledged. Those without a key go to other partitions of their topic, one
-// with a key waits for its own.
+// TestProduceGoesOnInAFreeze: records for a frozen partition are acknowledged. Those without a key go to other
+// partitions of their topic, one with a key waits for its own.
 func TestProduceGoesOnInAFreeze(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b", "b", "a")
@@ -40,10 +40,14 @@ func TestProduceGoesOnInAFreeze(t *testing.T) {
 	if n := len(c.nodes["b"].values(p0)); n != 0 {
 		t.Errorf("the frozen partition has %d records", n)
 	}
-	eventually.Holds(t, "the reroute is counted", func() bool { return c.nodes["a"].svc.Stats.Rerouted.Load() == runRecords })
+	eventually.Holds(t, "the reroute is counted", func() bool {
+		return c.nodes["a"].svc.Stats.Rerouted.Load() == runRecords
+	})
 	refused := c.nodes["a"].svc.Stats.Refused.Load()
 	c.nodes["a"].produce("orders", keyFor(0, 3), "y")
-	eventually.Holds(t, "it has been tried for longer than reroute_after", func() bool { return c.nodes["a"].svc.Stats.Refused.Load() >= refused+6 })
+	eventually.Holds(t, "it has been tried for longer than reroute_after", func() bool {
+		return c.nodes["a"].svc.Stats.Refused.Load() >= refused+6
+	})
 	c.ok(c.nodes["b"].store.Thaw(p0, token))
 	c.nodes["b"].holds(p0, "y")
 }
@@ -85,7 +89,9 @@ func TestHintLeadsToTheNewOwner(t *testing.T) {
 	c.ok(c.nodes["c"].store.Open(p, 4))
 	c.nodes["b"].router.Apply(false, 1000, []cluster.Change{assign(id, 0, "c", 4)})
 	c.nodes["a"].produce("orders", nil, "x")
-	eventually.Holds(t, "the record at the owner that only b knows of", func() bool { return len(c.nodes["c"].values(p)) == 1 })
+	eventually.Holds(t, "the record at the owner that only b knows of", func() bool {
+		return len(c.nodes["c"].values(p)) == 1
+	})
 }
 
 // silentPeer accepts connections and never answers, like a stopped process.
@@ -144,7 +150,10 @@ func TestC41SilentOwnerDelaysNobodyElse(t *testing.T) {
 	if d := time.Since(begun); d > cfg.RequestTimeout/2 {
 		t.Errorf("the good topic waited %s", d)
 	}
-	eventually.Holds(t, "only the silent owner's 12 records wait", func() bool { records, _ := c.nodes["a"].svc.Depth(); return records == 12 })
+	eventually.Holds(t, "only the silent owner's 12 records wait", func() bool {
+		records, _ := c.nodes["a"].svc.Depth()
+		return records == 12
+	})
 	var changes []cluster.Change
 	for i := range uint32(6) {
 		p := cluster.PartitionID{Topic: stuck, Index: i}
@@ -246,10 +255,14 @@ func TestProduceRefusals(t *testing.T) {
 		reason  cluster.Reason
 		mention string
 	}{
-		{"unknown topic", &nodev1.ProduceRequest{Topic: "nope", Records: []*nodev1.ProduceRecord{rec(1, 1)}}, cluster.ReasonNotFound, "nope"},
-		{"bad name", &nodev1.ProduceRequest{Topic: "../x", Records: []*nodev1.ProduceRecord{rec(1, 1)}}, cluster.ReasonInvalid, "topic"},
+		{"unknown topic", &nodev1.ProduceRequest{Topic: "nope", Records: []*nodev1.ProduceRecord{rec(1, 1)}},
+			cluster.ReasonNotFound, "nope"},
+		{"bad name", &nodev1.ProduceRequest{Topic: "../x", Records: []*nodev1.ProduceRecord{rec(1, 1)}},
+			cluster.ReasonInvalid, "topic"},
 		{"no record", &nodev1.ProduceRequest{Topic: "orders"}, cluster.ReasonInvalid, "records"},
-		{"long key", &nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{rec(1, 1), rec(64<<10+1, 1)}},
+		{"long key", &nodev1.ProduceRequest{
+			Topic: "orders", Records: []*nodev1.ProduceRecord{rec(1, 1), rec(64<<10+1, 1)},
+		},
 			cluster.ReasonInvalid, "records[1].key"},
 		{"long record", &nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{rec(10, 1<<20-9)}},
 			cluster.ReasonInvalid, "records[0].value"},
@@ -280,7 +293,9 @@ func TestSalvagedRecordsKeepTheirTime(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b")
 	c.ok(c.nodes["a"].svc.Produce(t.Context(), id, []store.Record{{Offset: 99, Time: 12345, Value: []byte("x")}}))
-	eventually.Holds(t, "the record", func() bool { return len(c.nodes["b"].values(cluster.PartitionID{Topic: id})) == 1 })
+	eventually.Holds(t, "the record", func() bool {
+		return len(c.nodes["b"].values(cluster.PartitionID{Topic: id})) == 1
+	})
 	l, err := c.nodes["b"].store.Log(cluster.PartitionID{Topic: id})
 	c.ok(err)
 	records, err := l.Read(0, 1, 100)
@@ -290,7 +305,8 @@ func TestSalvagedRecordsKeepTheirTime(t *testing.T) {
 	}
 }
 
-// TestSalvagedRecordsGoByTheirTopicsID: a number is a legal name, and a name may be given again after its topic was deleted.
+// TestSalvagedRecordsGoByTheirTopicsID: a number is a legal name, and a name may be given again after its topic was
+// deleted.
 func TestSalvagedRecordsGoByTheirTopicsID(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a")
 	old := c.topic("orders", "a")
@@ -321,7 +337,8 @@ func TestStoppingRefuses(t *testing.T) {
 	n.start()
 }
 
-// TestRefusedKeysDontOvertake: an agent that takes no more records sends a client on when what it has accepted of the keys before is at the owner.
+// TestRefusedKeysDontOvertake: an agent that takes no more records sends a client on when what it has accepted of the
+// keys before is at the owner.
 func TestRefusedKeysDontOvertake(t *testing.T) {
 	n, p := oneNode(t)
 	token := store.FreezeToken{MoveID: 1, Handoff: 1}
@@ -330,7 +347,9 @@ func TestRefusedKeysDontOvertake(t *testing.T) {
 	n.accept = func() error { return cluster.Errorf(cluster.ReasonBlocked, "produce to another agent") }
 	refused := make(chan error, 1)
 	go func() {
-		_, err := n.client.Produce(t.Context(), &nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{{Key: []byte("k")}}})
+		_, err := n.client.Produce(t.Context(), &nodev1.ProduceRequest{
+			Topic: "orders", Records: []*nodev1.ProduceRecord{{Key: []byte("k")}},
+		})
 		refused <- err
 	}()
 	select {

@@ -13,10 +13,12 @@ import (
 )
 
 // readBack puts a question to the owner of a follower's partition.
-type readBack func(ctx context.Context, child cluster.PartitionID, req *nodev1.ReadBackRequest) (*nodev1.ReadBackResponse, error)
+type readBack func(
+	ctx context.Context, child cluster.PartitionID, req *nodev1.ReadBackRequest,
+) (*nodev1.ReadBackResponse, error)
 
-// BeginFill has a partition here note what a follower still has of it, and Restore has it append that, as far as that goes now. They are for who
-// fills by hand instead of calling Run; ask brings the question to the follower's owner.
+// BeginFill has a partition here note what a follower still has of it, and Restore has it append that, as far as that
+// goes now. They are for who fills by hand instead of calling Run; ask brings the question to the follower's owner.
 func (s *Service) BeginFill(ctx context.Context, p cluster.PartitionID, from cluster.TopicID, ask readBack) error {
 	o, err := s.owned.get(p)
 	if err == nil {
@@ -46,7 +48,8 @@ func (f *followers) fill(ctx context.Context, topic cluster.TopicID) {
 			f.wg.Go(func() {
 				err := f.s.restore(ctx, o, f.s.askFollower)
 				if err != nil {
-					f.s.log.Info("cannot fill the partition from its follower; retrying", zap.Stringer("partition", o.partition), zap.Error(err))
+					f.s.log.Info("cannot fill the partition from its follower; retrying",
+						zap.Stringer("partition", o.partition), zap.Error(err))
 				}
 				f.mu.Lock()
 				defer f.mu.Unlock()
@@ -68,9 +71,10 @@ func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 		if !s.router.Follows(fill.Child, o.partition.Topic) {
 			return o.log.SkipFill(uint64(fill.Until) - next) // it was deleted, or detached
 		}
-		answer, err := ask(ctx, cluster.PartitionID{Topic: fill.Child, Index: o.partition.Index}, &nodev1.ReadBackRequest{
-			TopicId: uint64(fill.Child), Index: o.partition.Index, History: fill.History, Next: &next,
-		})
+		answer, err := ask(ctx, cluster.PartitionID{Topic: fill.Child, Index: o.partition.Index},
+			&nodev1.ReadBackRequest{
+				TopicId: uint64(fill.Child), Index: o.partition.Index, History: fill.History, Next: &next,
+			})
 		if err != nil {
 			return err
 		}
@@ -83,7 +87,8 @@ func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 		records := fromWire(answer.GetRecords())
 		records = records[:min(uint64(len(records)), uint64(fill.Until)-next)]
 		if len(records) == 0 {
-			return fmt.Errorf("partition %s did not return record %d", s.router.nameOf(cluster.PartitionID{Topic: fill.Child, Index: o.partition.Index}), next)
+			return fmt.Errorf("partition %s did not return record %d",
+				s.router.nameOf(cluster.PartitionID{Topic: fill.Child, Index: o.partition.Index}), next)
 		}
 		if err := o.log.AppendFill(context.WithoutCancel(ctx), records); err != nil {
 			return err
@@ -99,7 +104,9 @@ func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 }
 
 // askFollower is the readBack of a node that runs.
-func (s *Service) askFollower(ctx context.Context, child cluster.PartitionID, req *nodev1.ReadBackRequest) (*nodev1.ReadBackResponse, error) {
+func (s *Service) askFollower(
+	ctx context.Context, child cluster.PartitionID, req *nodev1.ReadBackRequest,
+) (*nodev1.ReadBackResponse, error) {
 	return askOwner(ctx, s, child, nodev1connect.FollowServiceClient.ReadBack, req)
 }
 
@@ -150,9 +157,12 @@ func (h followHandler) FillTopic(ctx context.Context, req *nodev1.FillTopicReque
 	if parent, ok := h.s.router.Topic(req.GetTopic()); ok && (!from.Follows || from.Parent != parent.ID) {
 		return nil, cluster.Invalid("from", "topic %s does not follow %s", from.Name, parent.Name)
 	}
-	answers, unavailable, err := askOwners(ctx, h.s, req.GetTopic(), func(ctx context.Context, id cluster.TopicID, at *peer) (*nodev1.FillTopicResponse, error) {
-		return at.follow.FillTopic(ctx, &nodev1.FillTopicRequest{OwnedTopicId: uint64(id), FromId: uint64(from.ID), DryRun: req.GetDryRun()})
-	})
+	answers, unavailable, err := askOwners(ctx, h.s,
+		req.GetTopic(), func(ctx context.Context, id cluster.TopicID, at *peer) (*nodev1.FillTopicResponse, error) {
+			return at.follow.FillTopic(ctx, &nodev1.FillTopicRequest{
+				OwnedTopicId: uint64(id), FromId: uint64(from.ID), DryRun: req.GetDryRun(),
+			})
+		})
 	if err != nil {
 		return nil, err
 	}

@@ -84,7 +84,8 @@ func (f *followed) fillRestores(lost ...string) {
 	want := slices.Concat(f.owner.values(f.parent), lost)
 	f.reportsLost(len(lost))
 	for _, restored := range []int{0, len(lost)} {
-		got, err := f.owner.svc.Follow().FillTopic(f.t.Context(), &nodev1.FillTopicRequest{Topic: "orders", From: "copy"})
+		got, err := f.owner.svc.Follow().FillTopic(f.t.Context(),
+			&nodev1.FillTopicRequest{Topic: "orders", From: "copy"})
 		f.ok(err)
 		if got.GetRecords() != uint64(len(lost)) || got.GetRestored() != uint64(restored) {
 			f.t.Fatalf("got %v, want %d of %d records restored", got, restored, len(lost))
@@ -144,7 +145,9 @@ func TestFillFromAFollowerOfAnEarlierRelease(t *testing.T) {
 	promote := f.stage("b")
 	lost := f.write("lost", 5)
 	promote()
-	ask := func(ctx context.Context, _ cluster.PartitionID, req *nodev1.ReadBackRequest) (*nodev1.ReadBackResponse, error) {
+	ask := func(
+		ctx context.Context, _ cluster.PartitionID, req *nodev1.ReadBackRequest,
+	) (*nodev1.ReadBackResponse, error) {
 		req.Losses = nil
 		return f.nodes["f"].svc.Follow().ReadBack(ctx, req)
 	}
@@ -195,7 +198,9 @@ func (c onWait) Done() <-chan struct{} {
 func TestFollowerPollEndsWhenTheParentMovesAway(t *testing.T) {
 	a, p := oneNode(t)
 	ctx := onWait{t.Context(), sync.OnceFunc(func() { a.c.ok(a.store.Close(p)) })}
-	_, err := a.svc.Follow().ReadOn(ctx, &nodev1.ReadOnRequest{TopicId: uint64(p.Topic), Wait: durationpb.New(followWait)})
+	_, err := a.svc.Follow().ReadOn(ctx, &nodev1.ReadOnRequest{
+		TopicId: uint64(p.Topic), Wait: durationpb.New(followWait),
+	})
 	if cluster.ReasonOf(err) != cluster.ReasonNotOwner {
 		t.Errorf("got %v, want NOT_OWNER", err)
 	}

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// followWait is how long a follower waits for new records with one request, followBytes and followRecords what it takes at once.
+	// followWait is how long a follower waits for new records with one request, followBytes and followRecords what it
+	// takes at once.
 	followWait    = 10 * time.Second
 	followBytes   = 1 << 20
 	followRecords = 10_000
@@ -28,7 +29,8 @@ const (
 	holdEvery = 5 * time.Second
 )
 
-// followers takes the records of other topics into the partitions of this node that follow them. Each partition worries about itself.
+// followers takes the records of other topics into the partitions of this node that follow them. Each partition worries
+// about itself.
 type followers struct {
 	s  *Service
 	wg sync.WaitGroup
@@ -57,8 +59,8 @@ type follower struct {
 // readOn puts a question to the owner of a followed partition.
 type readOn func(context.Context, *nodev1.ReadOnRequest) (*nodev1.ReadOnResponse, error)
 
-// Take has a partition here take what comes next of the one that it follows, once. It is for who lets partitions follow by hand instead of
-// calling Run; ask brings the question to the owner of parent.
+// Take has a partition here take what comes next of the one that it follows, once. It is for who lets partitions follow
+// by hand instead of calling Run; ask brings the question to the owner of parent.
 func (s *Service) Take(ctx context.Context, child, parent cluster.PartitionID, ask readOn) error {
 	return (&follower{s: s, child: child, parent: parent, ask: ask, wait: followWait}).take(ctx)
 }
@@ -67,8 +69,8 @@ func (s *Service) Take(ctx context.Context, child, parent cluster.PartitionID, a
 type Following struct {
 	Topic      cluster.TopicID
 	Partitions int
-	// Behind counts records that were not taken yet, Missed those that retention removed before, and Ahead those that the followed topic has
-	// lost.
+	// Behind counts records that were not taken yet, Missed those that retention removed before, and Ahead those that
+	// the followed topic has lost.
 	Behind, Missed, Ahead uint64
 	// Stalled partitions can't take records now. Problem is what one of them says.
 	Stalled int
@@ -96,7 +98,9 @@ func (f *followers) begin(ctx context.Context) {
 			}
 			f.mu.Lock()
 			if f.mu.running[r.Partition] == nil {
-				one := &follower{s: f.s, child: r.Partition, parent: cluster.PartitionID{Topic: t.Parent, Index: r.Partition.Index}}
+				one := &follower{
+					s: f.s, child: r.Partition, parent: cluster.PartitionID{Topic: t.Parent, Index: r.Partition.Index},
+				}
 				one.ask = one.askOwner
 				f.mu.running[r.Partition] = one
 				f.wg.Go(func() {
@@ -153,7 +157,8 @@ func (f *follower) run(ctx context.Context) {
 			pause = minPeerBackoff
 			continue
 		}
-		f.s.log.Debug("cannot copy from the followed partition; retrying", zap.Stringer("partition", f.child), zap.Stringer("parent", f.parent), zap.Error(err))
+		f.s.log.Debug("cannot copy from the followed partition; retrying", zap.Stringer("partition", f.child),
+			zap.Stringer("parent", f.parent), zap.Error(err))
 		wait(ctx, nil, time.Now().Add(pause))
 		pause = min(2*pause, maxPeerBackoff)
 	}
@@ -184,8 +189,8 @@ func (f *follower) take(ctx context.Context) error {
 				return err
 			}
 		}
-		// Invariant I8: an append that was given up may still be written, and the next one would be written beside it. So its end
-		// is awaited.
+		// Invariant I8: an append that was given up may still be written, and the next one would be written beside it.
+		// So its end is awaited.
 		if _, err := l.Append(context.WithoutCancel(ctx), fromWire(answer.GetRecords())); err != nil {
 			return err
 		}
@@ -214,7 +219,10 @@ func (f *follower) askOwner(ctx context.Context, req *nodev1.ReadOnRequest) (*no
 }
 
 // askOwner asks the owner of a partition.
-func askOwner[Q, A any](ctx context.Context, s *Service, p cluster.PartitionID, method func(nodev1connect.FollowServiceClient, context.Context, Q) (A, error), req Q) (answer A, err error) {
+func askOwner[Q, A any](
+	ctx context.Context, s *Service, p cluster.PartitionID,
+	method func(nodev1connect.FollowServiceClient, context.Context, Q) (A, error), req Q,
+) (answer A, err error) {
 	r, ok := s.router.Route(p)
 	if !ok {
 		return answer, fmt.Errorf("partition %s has no known owner", s.router.nameOf(p))
@@ -271,7 +279,10 @@ func (h followHandler) ReadOn(ctx context.Context, req *nodev1.ReadOnRequest) (*
 		if err := s.holds.note(l, cluster.TopicID(req.GetFollowerId()), from, s.deps.Now()); err != nil {
 			return nil, err
 		}
-		answer := &nodev1.ReadOnResponse{History: r.History, First: uint64(from), Missed: r.Missed, End: uint64(l.HWM()), Parted: uint64(r.Parted), Filled: r.Filled}
+		answer := &nodev1.ReadOnResponse{
+			History: r.History, First: uint64(from), Missed: r.Missed, End: uint64(l.HWM()), Parted: uint64(r.Parted),
+			Filled: r.Filled,
+		}
 		if tracker, ok := l.(lossTracker); ok && r.History != 0 {
 			answer.Losses = tracker.Losses(cluster.TopicID(req.GetFollowerId()))
 		}

@@ -23,8 +23,8 @@ func (c *testCluster) follower(name string, parent cluster.TopicID, owners ...st
 	return id
 }
 
-// TestFollowingTopicHasItsParentsRecords: each partition takes the same one's records in order, whoever owns them, also what was there
-// before; a restart of either side repeats nothing; and nobody else gets anything in.
+// TestFollowingTopicHasItsParentsRecords: each partition takes the same one's records in order, whoever owns them, also
+// what was there before; a restart of either side repeats nothing; and nobody else gets anything in.
 func TestFollowingTopicHasItsParentsRecords(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	a, b := c.nodes["a"], c.nodes["b"]
@@ -53,19 +53,22 @@ func TestFollowingTopicHasItsParentsRecords(t *testing.T) {
 		a.produce("orders", keyFor(0, 2), numbered("more-", 20)...)
 		same("after a restart")
 	}
-	_, err := a.client.Produce(t.Context(), &nodev1.ProduceRequest{Topic: "orders-copy", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}}})
+	_, err := a.client.Produce(t.Context(), &nodev1.ProduceRequest{
+		Topic: "orders-copy", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}},
+	})
 	wantReason(t, err, cluster.ReasonInvalid, "produce to that topic")
 	eventually.Holds(t, "nothing is behind", func() bool {
 		f := b.svc.Following()
 		return len(f) == 1 && f[0].Partitions == 2 && f[0].Behind == 0 && f[0].Stalled == 0
 	})
-	if got := valuesOf(b.consume(&nodev1.ConsumeRequest{Topic: "orders-copy", MaxRecords: 10}).GetRecords()); len(got) != 10 {
+	if got := valuesOf(b.consume(&nodev1.ConsumeRequest{Topic: "orders-copy", MaxRecords: 10}).GetRecords()); len(
+		got) != 10 {
 		t.Fatalf("consumers of the copy get %d records", len(got))
 	}
 }
 
-// TestFollowingAcrossAPromotion: the promoted copy is shorter than what was followed, and gives offsets out again. What comes there is
-// not missed.
+// TestFollowingAcrossAPromotion: the promoted copy is shorter than what was followed, and gives offsets out again. What
+// comes there is not missed.
 func TestFollowingAcrossAPromotion(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	a, b := c.nodes["a"], c.nodes["b"]
@@ -104,8 +107,9 @@ func TestFollowingAcrossAPromotion(t *testing.T) {
 	c.nodes["c"].holds(child, want...)
 }
 
-// TestTopicIsFilledFromItsFollower: a disk is lost with a partition, which begins anew. What the copy has of it comes back behind what was
-// produced since, though the filler is restarted in the middle, and the copy does not take it twice.
+// TestTopicIsFilledFromItsFollower: a disk is lost with a partition, which begins anew. What the copy has of it comes
+// back behind what was produced since, though the filler is restarted in the middle, and the copy does not take it
+// twice.
 func TestTopicIsFilledFromItsFollower(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	a, b, copies := c.nodes["a"], c.nodes["b"], c.nodes["c"]
@@ -128,11 +132,15 @@ func TestTopicIsFilledFromItsFollower(t *testing.T) {
 	since := numbered("new-", 50)
 	b.produce("orders", []byte("k"), since...)
 	eventually.Holds(t, "the copy goes on", func() bool { return len(copies.values(child)) == len(big)+len(since) })
-	eventually.Holds(t, "the copy says what was lost", func() bool { f := copies.svc.Following(); return len(f) == 1 && f[0].Ahead == uint64(len(big)) })
+	eventually.Holds(t, "the copy says what was lost", func() bool {
+		f := copies.svc.Following()
+		return len(f) == 1 && f[0].Ahead == uint64(len(big))
+	})
 
 	fill := func(dry bool) *nodev1.FillTopicResponse {
 		t.Helper()
-		m, err := b.svc.Follow().FillTopic(t.Context(), &nodev1.FillTopicRequest{Topic: "orders", From: "copy", DryRun: dry})
+		m, err := b.svc.Follow().FillTopic(t.Context(),
+			&nodev1.FillTopicRequest{Topic: "orders", From: "copy", DryRun: dry})
 		c.ok(err)
 		return m
 	}
@@ -151,10 +159,14 @@ func TestTopicIsFilledFromItsFollower(t *testing.T) {
 	}
 	want = append(append(slices.Clone(big), since...), "last")
 	copies.holds(child, want...)
-	eventually.Holds(t, "nothing is lost any more", func() bool { f := copies.svc.Following(); return len(f) == 1 && f[0].Ahead == 0 })
+	eventually.Holds(t, "nothing is lost any more", func() bool {
+		f := copies.svc.Following()
+		return len(f) == 1 && f[0].Ahead == 0
+	})
 }
 
-// TestFollowerIsNoProbe: an owner that comes back is asked by everybody again before a follower waits there for new records.
+// TestFollowerIsNoProbe: an owner that comes back is asked by everybody again before a follower waits there for new
+// records.
 func TestFollowerIsNoProbe(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	a, b := c.nodes["a"], c.nodes["b"]
@@ -168,8 +180,13 @@ func TestFollowerIsNoProbe(t *testing.T) {
 		before, b.handler.Handler = b.handler.Handler, h
 		return before
 	}
-	served := serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
-	_, err := b.svc.Data().Produce(t.Context(), &nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{{}}}) // ends the wait
+	served := serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}))
+	// ends the wait
+	_, err := b.svc.Data().Produce(t.Context(), &nodev1.ProduceRequest{
+		Topic: "orders", Records: []*nodev1.ProduceRecord{{}},
+	})
 	c.ok(err)
 	owner := a.svc.peers.at(b.server.Listener.Addr().String())
 	eventually.Holds(t, "the owner does not answer", owner.failing)

@@ -53,7 +53,9 @@ func TestOwnerThatHangsDelaysOthersOnce(t *testing.T) {
 	var slow []time.Duration
 	for got := 0; got < 20; {
 		begun := time.Now()
-		resp := c.nodes["a"].consume(&nodev1.ConsumeRequest{Topic: "orders", MaxRecords: 1, Wait: durationpb.New(5 * time.Second)})
+		resp := c.nodes["a"].consume(&nodev1.ConsumeRequest{
+			Topic: "orders", MaxRecords: 1, Wait: durationpb.New(5 * time.Second),
+		})
 		got += len(resp.GetRecords())
 		if d := time.Since(begun); d > 500*time.Millisecond {
 			slow = append(slow, d)
@@ -64,7 +66,9 @@ func TestOwnerThatHangsDelaysOthersOnce(t *testing.T) {
 	}
 	waiting := make(chan time.Time, 1)
 	go func() {
-		resp, err := c.nodes["a"].client.Consume(context.Background(), &nodev1.ConsumeRequest{Topic: "orders", Group: "g", Wait: durationpb.New(20 * time.Second)})
+		resp, err := c.nodes["a"].client.Consume(context.Background(), &nodev1.ConsumeRequest{
+			Topic: "orders", Group: "g", Wait: durationpb.New(20 * time.Second),
+		})
 		if err != nil || len(resp.GetRecords()) == 0 {
 			t.Errorf("%d records, %v", len(resp.GetRecords()), err)
 		}
@@ -77,8 +81,8 @@ func TestOwnerThatHangsDelaysOthersOnce(t *testing.T) {
 	}
 }
 
-// TestConsumerThatIsGoneGivesBack: what was reserved for a client that has gone is for the next one at once, also when that
-// one waits already.
+// TestConsumerThatIsGoneGivesBack: what was reserved for a client that has gone is for the next one at once, also when
+// that one waits already.
 func TestConsumerThatIsGoneGivesBack(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	c.topic("orders", "a", "b", "c")
@@ -98,8 +102,9 @@ func TestConsumerThatIsGoneGivesBack(t *testing.T) {
 	left := make(chan struct{})
 	go func() {
 		defer close(left)
-		resp, err := c.nodes["a"].client.Consume(ctx, &nodev1.ConsumeRequest{Topic: "orders", Group: "g", MaxRecords: 100,
-			VisibilityTimeout: durationpb.New(time.Hour)})
+		resp, err := c.nodes["a"].client.Consume(ctx,
+			&nodev1.ConsumeRequest{Topic: "orders", Group: "g", MaxRecords: 100,
+				VisibilityTimeout: durationpb.New(time.Hour)})
 		if err == nil {
 			t.Errorf("an answer with %d records, want none", len(resp.GetRecords()))
 		}
@@ -113,7 +118,9 @@ func TestConsumerThatIsGoneGivesBack(t *testing.T) {
 	<-left
 	begun, got := time.Now(), 0
 	for got < 20 && time.Since(begun) < 5*time.Second {
-		got += len(c.nodes["b"].consume(&nodev1.ConsumeRequest{Topic: "orders", Wait: durationpb.New(time.Second)}).GetRecords())
+		got += len(c.nodes["b"].consume(&nodev1.ConsumeRequest{
+			Topic: "orders", Wait: durationpb.New(time.Second),
+		}).GetRecords())
 	}
 	if got != 20 {
 		t.Errorf("%d of 20 records within %s after the client had gone", got, time.Since(begun))

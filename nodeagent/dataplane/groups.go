@@ -15,23 +15,27 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// groupHandler serves GroupService: for clients it asks the owners, for agents it answers as one. allow judges who asks.
+// groupHandler serves GroupService: for clients it asks the owners, for agents it answers as one. allow judges who
+// asks.
 type groupHandler struct {
 	s     *Service
 	allow func(ctx context.Context, writes bool, topic string) error
 }
 
 // ListGroups lists a topic's consumer groups.
-func (h groupHandler) ListGroups(ctx context.Context, req *nodev1.ListGroupsRequest) (*nodev1.ListGroupsResponse, error) {
+func (h groupHandler) ListGroups(
+	ctx context.Context, req *nodev1.ListGroupsRequest,
+) (*nodev1.ListGroupsResponse, error) {
 	if err := h.allowAll(ctx, req.GetTopic(), req.GetOwnedTopicId()); err != nil {
 		return nil, err
 	}
 	if id := cluster.TopicID(req.GetOwnedTopicId()); id != 0 {
 		return h.s.groupsHere(id), nil
 	}
-	answers, unavailable, err := askOwners(ctx, h.s, req.GetTopic(), func(ctx context.Context, id cluster.TopicID, at *peer) (*nodev1.ListGroupsResponse, error) {
-		return at.groups.ListGroups(ctx, &nodev1.ListGroupsRequest{OwnedTopicId: uint64(id)})
-	})
+	answers, unavailable, err := askOwners(ctx, h.s,
+		req.GetTopic(), func(ctx context.Context, id cluster.TopicID, at *peer) (*nodev1.ListGroupsResponse, error) {
+			return at.groups.ListGroups(ctx, &nodev1.ListGroupsRequest{OwnedTopicId: uint64(id)})
+		})
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +49,9 @@ func (h groupHandler) ListGroups(ctx context.Context, req *nodev1.ListGroupsRequ
 }
 
 // DeleteGroup forgets a group wherever it is known.
-func (h groupHandler) DeleteGroup(ctx context.Context, req *nodev1.DeleteGroupRequest) (*nodev1.DeleteGroupResponse, error) {
+func (h groupHandler) DeleteGroup(
+	ctx context.Context, req *nodev1.DeleteGroupRequest,
+) (*nodev1.DeleteGroupResponse, error) {
 	if err := cluster.ValidateGroupName(req.GetGroup()); err != nil {
 		return nil, err
 	}
@@ -55,9 +61,12 @@ func (h groupHandler) DeleteGroup(ctx context.Context, req *nodev1.DeleteGroupRe
 	if id := cluster.TopicID(req.GetOwnedTopicId()); id != 0 {
 		return h.s.deleteHere(id, req.GetGroup())
 	}
-	answers, unavailable, err := askOwners(ctx, h.s, req.GetTopic(), func(ctx context.Context, id cluster.TopicID, at *peer) (*nodev1.DeleteGroupResponse, error) {
-		return at.groups.DeleteGroup(ctx, &nodev1.DeleteGroupRequest{Group: req.GetGroup(), OwnedTopicId: uint64(id)})
-	})
+	answers, unavailable, err := askOwners(ctx, h.s,
+		req.GetTopic(), func(ctx context.Context, id cluster.TopicID, at *peer) (*nodev1.DeleteGroupResponse, error) {
+			return at.groups.DeleteGroup(ctx, &nodev1.DeleteGroupRequest{
+				Group: req.GetGroup(), OwnedTopicId: uint64(id),
+			})
+		})
 	out := &nodev1.DeleteGroupResponse{Unavailable: unavailable}
 	for _, a := range answers {
 		out.Partitions += a.GetPartitions()
@@ -84,7 +93,9 @@ func (h groupHandler) allowAll(ctx context.Context, topic string, owned uint64) 
 
 // askOwners calls ask for each owner of a topic's partitions. It returns all answers, also those that came
 // with an error, and why some could not be asked.
-func askOwners[A any](ctx context.Context, s *Service, name string, ask func(context.Context, cluster.TopicID, *peer) (A, error)) (answers []A, unavailable []string, err error) {
+func askOwners[A any](
+	ctx context.Context, s *Service, name string, ask func(context.Context, cluster.TopicID, *peer) (A, error),
+) (answers []A, unavailable []string, err error) {
 	if err := cluster.ValidateTopicName(name); err != nil {
 		return nil, nil, err
 	}
@@ -118,7 +129,9 @@ func askOwners[A any](ctx context.Context, s *Service, name string, ask func(con
 			miss("%s is dead", id)
 			return
 		}
-		err := p.call(ctx, s.cfg.RequestTimeout, func(ctx context.Context) error { return answer(ask(ctx, topic.ID, p)) })
+		err := p.call(ctx, s.cfg.RequestTimeout, func(ctx context.Context) error {
+			return answer(ask(ctx, topic.ID, p))
+		})
 		switch {
 		case err != nil && p.here:
 			miss("%s: %v", id, err)
@@ -198,5 +211,7 @@ func stalledFirst(a, b *nodev1.BlockingRecord) int {
 }
 
 func byName(all map[string]*nodev1.ConsumerGroup) []*nodev1.ConsumerGroup {
-	return slices.SortedFunc(maps.Values(all), func(a, b *nodev1.ConsumerGroup) int { return strings.Compare(a.GetGroup(), b.GetGroup()) })
+	return slices.SortedFunc(maps.Values(all), func(a, b *nodev1.ConsumerGroup) int {
+		return strings.Compare(a.GetGroup(), b.GetGroup())
+	})
 }

@@ -11,7 +11,8 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// TestGroupsAreListedAndDeleted at all owners, by way of any agent. A deleted group begins anew, whatever is still on its way of the old one.
+// TestGroupsAreListedAndDeleted at all owners, by way of any agent. A deleted group begins anew, whatever is still on
+// its way of the old one.
 func TestGroupsAreListedAndDeleted(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	c.topic("orders", "a", "b")
@@ -28,7 +29,8 @@ func TestGroupsAreListedAndDeleted(t *testing.T) {
 	h := n.svc.Groups()
 	list, err := h.ListGroups(t.Context(), &nodev1.ListGroupsRequest{Topic: "orders"})
 	c.ok(err)
-	if g := list.GetGroups(); len(g) != 1 || g[0].GetGroup() != "g" || g[0].GetPartitions() != 2 || g[0].GetLeft() != 1 || len(list.GetUnavailable()) > 0 {
+	if g := list.GetGroups(); len(g) != 1 || g[0].GetGroup() != "g" || g[0].GetPartitions() != 2 ||
+		g[0].GetLeft() != 1 || len(list.GetUnavailable()) > 0 {
 		t.Errorf("groups: %v, want one with one record left on two partitions", list)
 	}
 	deleted, err := h.DeleteGroup(t.Context(), &nodev1.DeleteGroupRequest{Topic: "orders", Group: "g"})
@@ -53,7 +55,8 @@ func TestGroupsAreListedAndDeleted(t *testing.T) {
 	}
 }
 
-// TestUnusedGroupsMakeRoom: more groups than may be in memory come one after the other, and none of them loses what it has acknowledged.
+// TestUnusedGroupsMakeRoom: more groups than may be in memory come one after the other, and none of them loses what it
+// has acknowledged.
 func TestUnusedGroupsMakeRoom(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxGroups = 3
@@ -66,7 +69,9 @@ func TestUnusedGroupsMakeRoom(t *testing.T) {
 	for round := range 2 {
 		for i := range 8 {
 			group := fmt.Sprint("g", i)
-			got := n.consume(&nodev1.ConsumeRequest{Topic: "orders", Group: group, VisibilityTimeout: durationpb.New(time.Second)}).GetRecords()
+			got := n.consume(&nodev1.ConsumeRequest{
+				Topic: "orders", Group: group, VisibilityTimeout: durationpb.New(time.Second),
+			}).GetRecords()
 			if want := 3 - 2*round; len(got) != want {
 				t.Fatalf("round %d, group %s: %d records, want %d", round, group, len(got), want)
 			}

@@ -101,7 +101,9 @@ func newClusterOn(t testing.TB, cfg Config, disk func() (vfs.FS, string), ids ..
 		}
 		n.server.Start()
 		t.Cleanup(n.server.Close)
-		s, err := partitionlog.Open(partitionlog.Options{Dir: n.fs.PathJoin(n.dir, "logs"), FS: n.fs, RetentionInterval: -1})
+		s, err := partitionlog.Open(partitionlog.Options{
+			Dir: n.fs.PathJoin(n.dir, "logs"), FS: n.fs, RetentionInterval: -1,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -128,17 +130,17 @@ func (n *testNode) start() {
 	n.c.state.Lock()
 	n.router.Apply(true, n.c.state.revision, n.c.state.changes)
 	n.c.state.Unlock()
-	svc, err := New(n.c.cfg, Deps{DB: n.db, Prefix: testPrefix, Logs: StoreLogs(n.store, func(cluster.PartitionID) {}), Router: n.router,
-		Self: cluster.NodeID(n.id), LeaseTTL: func() time.Duration { return 10 * time.Second },
+	svc, err := New(n.c.cfg, Deps{DB: n.db, Prefix: testPrefix, Logs: StoreLogs(n.store, func(cluster.PartitionID) {}),
+		Router: n.router, Self: cluster.NodeID(n.id), LeaseTTL: func() time.Duration { return 10 * time.Second },
 		AcceptsProduce: func() error {
 			if n.accept != nil {
 				return n.accept()
 			}
 			return nil
 		},
-		DiskFree:   func() (cluster.Bytes, error) { return n.free, nil },
-		HTTPClient: &http.Client{Transport: dial.HTTP1(nil, time.Second, n.c.cfg.AppendsPerOwner)}, WaitingClient: &http.Client{Transport: dial.HTTP2(nil, time.Second)},
-		Scheme: "http", Store: n.store})
+		DiskFree:      func() (cluster.Bytes, error) { return n.free, nil },
+		HTTPClient:    &http.Client{Transport: dial.HTTP1(nil, time.Second, n.c.cfg.AppendsPerOwner)},
+		WaitingClient: &http.Client{Transport: dial.HTTP2(nil, time.Second)}, Scheme: "http", Store: n.store})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -238,7 +240,9 @@ func (n *testNode) values(p cluster.PartitionID) []string {
 // holds waits until a partition has as many records as are wanted, which are to be these.
 func (n *testNode) holds(p cluster.PartitionID, want ...string) {
 	n.c.t.Helper()
-	eventually.Holds(n.c.t, fmt.Sprintf("%d records in %s at %s", len(want), p, n.id), func() bool { return len(n.values(p)) >= len(want) })
+	eventually.Holds(n.c.t, fmt.Sprintf("%d records in %s at %s", len(want), p, n.id), func() bool {
+		return len(n.values(p)) >= len(want)
+	})
 	if diff := cmp.Diff(want, n.values(p)); diff != "" {
 		n.c.t.Fatalf("partition %s at %s differs (-want +got)\n%s", p, n.id, diff)
 	}
@@ -247,7 +251,10 @@ func (n *testNode) holds(p cluster.PartitionID, want ...string) {
 // delivers waits until nothing is left in the queue.
 func (n *testNode) delivers() {
 	n.c.t.Helper()
-	eventually.Holds(n.c.t, "an empty queue", func() bool { records, bytes := n.svc.Depth(); return records == 0 && bytes == 0 })
+	eventually.Holds(n.c.t, "an empty queue", func() bool {
+		records, bytes := n.svc.Depth()
+		return records == 0 && bytes == 0
+	})
 }
 
 // keyFor returns a key that belongs to a partition.
@@ -319,7 +326,8 @@ func numbered(prefix string, n int) []string {
 
 func wantReason(t testing.TB, err error, reason cluster.Reason, mention string) {
 	t.Helper()
-	if err == nil || cluster.ReasonOf(err) != reason && !strings.Contains(err.Error(), reason.String()) || !strings.Contains(err.Error(), mention) {
+	if err == nil || cluster.ReasonOf(err) != reason && !strings.Contains(err.Error(), reason.String()) ||
+		!strings.Contains(err.Error(), mention) {
 		t.Errorf("got %v, want %s mentioning %q", err, reason, mention)
 	}
 }

@@ -184,8 +184,8 @@ func (in *ingress) release(room amount) {
 	in.mu.total.sub(room)
 }
 
-// accept makes chunks durable for which there is room, all or none. When it returns nil they are synced and will be delivered.
-// On an error the outcome is unknown: they may be delivered.
+// accept makes chunks durable for which there is room, all or none. When it returns nil they are synced and will be
+// delivered. On an error the outcome is unknown: they may be delivered.
 func (in *ingress) accept(chunks []*chunk) error {
 	in.mu.Lock()
 	a := &acceptance{chunks: chunks, first: in.mu.next}

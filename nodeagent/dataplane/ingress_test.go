@@ -101,7 +101,9 @@ func TestI2AcceptedSurvivesACrash(t *testing.T) {
 		if err := in.done(p, chunks); err != nil {
 			t.Fatal(err)
 		}
-		crashed := fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: int(seed) * 25, RNG: rand.New(rand.NewPCG(seed, 1))})
+		crashed := fs.CrashClone(vfs.CrashCloneCfg{
+			UnsyncedDataPercent: int(seed) * 25, RNG: rand.New(rand.NewPCG(seed, 1)),
+		})
 		again := open(t, openDB(t, crashed, "db"), DefaultConfig())
 		records, _ := again.depth()
 		if want := uint64(producers*each - len(delivered)); records < want {
@@ -167,7 +169,8 @@ func TestQueueBeyondMemory(t *testing.T) {
 		if step%6 == 0 {
 			again, err := in.take(p, 64<<10)
 			if err != nil || len(again) == 0 || again[0].seq != chunks[0].seq {
-				t.Fatalf("step %d: after shedding %d chunks came, %v; want the same from %d on", step, len(again), err, chunks[0].seq)
+				t.Fatalf("step %d: after shedding %d chunks came, %v; want the same from %d on",
+					step, len(again), err, chunks[0].seq)
 			}
 			chunks = again
 		}
@@ -186,7 +189,8 @@ func TestQueueBeyondMemory(t *testing.T) {
 		}
 	}
 	if records, bytes := in.depth(); next != n || records != 0 || bytes != 0 || in.mu.inMemory != 0 {
-		t.Errorf("%d of %d records taken; left: %d records, %d bytes, %d in memory", next, n, records, bytes, in.mu.inMemory)
+		t.Errorf("%d of %d records taken; left: %d records, %d bytes, %d in memory",
+			next, n, records, bytes, in.mu.inMemory)
 	}
 }
 

@@ -8,7 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Log is an open partition log. What its methods do is said at partitionlog.Log. Two values are equal iff they are the same opening of it.
+// Log is an open partition log. What its methods do is said at partitionlog.Log. Two values are equal iff they are the
+// same opening of it.
 type Log interface {
 	Append(ctx context.Context, records []store.Record) (first cluster.Offset, err error)
 	Read(from cluster.Offset, maxRecords int, maxBytes cluster.Bytes) ([]store.Record, error)
@@ -52,7 +53,8 @@ var _ lossTracker = (*partitionlog.Log)(nil)
 // Logs returns the open log of a partition; NOT_OWNER when it is not served here.
 type Logs func(cluster.PartitionID) (Log, error)
 
-// StoreLogs returns the logs of the embedded store. missing is told of each partition that was asked for and is not open.
+// StoreLogs returns the logs of the embedded store. missing is told of each partition that was asked for and is not
+// open.
 func StoreLogs(s *partitionlog.Store, missing func(cluster.PartitionID)) Logs {
 	return func(p cluster.PartitionID) (Log, error) {
 		l, err := s.Log(p)

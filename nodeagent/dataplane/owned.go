@@ -132,7 +132,8 @@ func (o *owned) group(name string, create bool, cfg Config) (*group, error) {
 		o.forgetUnused()
 	}
 	if len(o.mu.groups) >= cfg.MaxGroups {
-		return nil, notNow(cluster.ReasonLimit, "max_groups", "partition %s has reached the limit of %d active groups (max_groups)", o.partition, len(o.mu.groups))
+		return nil, notNow(cluster.ReasonLimit, "max_groups",
+			"partition %s has reached the limit of %d active groups (max_groups)", o.partition, len(o.mu.groups))
 	}
 	if !exists {
 		if err := o.log.Commit(name, 0, nil); err != nil { // it begins at the log start
@@ -226,8 +227,8 @@ func (o *owned) resetGroup(name string, to cluster.Offset, dry bool) (r partitio
 	return r, handedOut, err
 }
 
-// end ends a group's reservations. The caller holds committing: an acknowledgement that is on its way must not put its position on what the log
-// has under that name from now on.
+// end ends a group's reservations. The caller holds committing: an acknowledgement that is on its way must not put its
+// position on what the log has under that name from now on.
 func (o *owned) end(g *group) {
 	delete(o.mu.groups, g.name)
 	g.over.Store(true)
@@ -345,7 +346,9 @@ func consumedRecord(p cluster.PartitionID, r *store.Record) *nodev1.ConsumedReco
 
 func (o *owned) record(r *store.Record, g *group) *nodev1.ConsumedRecord {
 	out := consumedRecord(o.partition, r)
-	out.Receipt = receipt{partition: o.partition, group: g.name, offset: r.Offset, nonce: g.mu.nonce, epoch: o.epoch}.String()
+	out.Receipt = receipt{
+		partition: o.partition, group: g.name, offset: r.Offset, nonce: g.mu.nonce, epoch: o.epoch,
+	}.String()
 	out.DeliveryCount = g.mu.res.held[r.Offset].deliveries
 	return out
 }
@@ -368,7 +371,8 @@ func (o *owned) describeWithheld(g *group, resp *nodev1.ConsumeOwnedResponse) {
 	resp.Reserved += uint64(len(res.held))
 	if next, _ := res.fresh(); res.full() && next < o.log.HWM() {
 		addProblem(resp, o.partition, fmt.Sprintf(
-			"the group has reached the limit of %d unacknowledged records, the oldest at offset %d", res.limit, res.committed))
+			"the group has reached the limit of %d unacknowledged records, the oldest at offset %d",
+			res.limit, res.committed))
 	}
 }
 

@@ -16,7 +16,8 @@ func (aheadLog) Position(string) (cluster.Offset, cluster.OffsetRanges, bool) {
 	return 5, cluster.OffsetRanges{{From: 7, To: 9}}, true
 }
 
-// TestI4GroupBeginsWhereTheLogEnds: a position beyond the high watermark would pass over the records that are written there next.
+// TestI4GroupBeginsWhereTheLogEnds: a position beyond the high watermark would pass over the records that are written
+// there next.
 func TestI4GroupBeginsWhereTheLogEnds(t *testing.T) {
 	o := &owned{log: aheadLog{}, now: time.Now}
 	o.mu.groups = map[string]*group{}
@@ -25,6 +26,7 @@ func TestI4GroupBeginsWhereTheLogEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	if from, _ := g.mu.res.fresh(); from != 3 || len(g.mu.res.acked) > 0 {
-		t.Errorf("the next record that the group gets is %d, and it has %v behind it; want 3 and nothing", from, g.mu.res.acked)
+		t.Errorf("the next record that the group gets is %d, and it has %v behind it; want 3 and nothing",
+			from, g.mu.res.acked)
 	}
 }

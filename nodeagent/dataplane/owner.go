@@ -43,7 +43,9 @@ func (s *Service) appendOwned(ctx context.Context, b *nodev1.PartitionBatch) *no
 	return res
 }
 
-func (s *Service) appendBatch(ctx context.Context, p cluster.PartitionID, in []*nodev1.AppendRecord) (cluster.Offset, error) {
+func (s *Service) appendBatch(
+	ctx context.Context, p cluster.PartitionID, in []*nodev1.AppendRecord,
+) (cluster.Offset, error) {
 	if s.router.Gone(p.Topic) {
 		return 0, cluster.NotFound("topic %d does not exist", p.Topic)
 	}
@@ -58,7 +60,9 @@ func (s *Service) appendBatch(ctx context.Context, p cluster.PartitionID, in []*
 }
 
 // ConsumeOwned reserves records of this node's partitions.
-func (h ownerHandler) ConsumeOwned(ctx context.Context, req *nodev1.ConsumeOwnedRequest) (*nodev1.ConsumeOwnedResponse, error) {
+func (h ownerHandler) ConsumeOwned(
+	ctx context.Context, req *nodev1.ConsumeOwnedRequest,
+) (*nodev1.ConsumeOwnedResponse, error) {
 	s := h.s
 	if err := s.enter(); err != nil {
 		return nil, err
@@ -81,7 +85,8 @@ func (h ownerHandler) ConsumeOwned(ctx context.Context, req *nodev1.ConsumeOwned
 			_, _, err := s.settleOwned(context.WithoutCancel(ctx), receiptsOf(resp.GetRecords()), s.extendBy(0))
 			return nil, errors.Join(cerr, err)
 		}
-		if err != nil || len(resp.GetRecords())+len(resp.GetLost()) > 0 || w.ready || ctx.Err() != nil || !s.deps.Now().Before(end) ||
+		if err != nil || len(resp.GetRecords())+len(resp.GetLost()) > 0 || w.ready || ctx.Err() != nil ||
+			!s.deps.Now().Before(end) ||
 			len(resp.GetNotOwned()) == len(req.GetIndexes()) {
 			return resp, err
 		}
@@ -139,7 +144,9 @@ func (op *ownedPartitions) createGroup(req *nodev1.ConsumeOwnedRequest) (postpon
 }
 
 // round asks each partition once, or twice when a fair share of each leaves room.
-func (op *ownedPartitions) round(ctx context.Context, req *nodev1.ConsumeOwnedRequest, b budget) (*nodev1.ConsumeOwnedResponse, watch, error) {
+func (op *ownedPartitions) round(
+	ctx context.Context, req *nodev1.ConsumeOwnedRequest, b budget,
+) (*nodev1.ConsumeOwnedResponse, watch, error) {
 	resp := &nodev1.ConsumeOwnedResponse{}
 	w := watch{until: op.now().Add(MaxConsumeWait)}
 	type source struct {
@@ -235,7 +242,9 @@ func (h ownerHandler) AckOwned(ctx context.Context, req *nodev1.AckOwnedRequest)
 }
 
 // ExtendOwned extends reservations of this node; by zero it ends them.
-func (h ownerHandler) ExtendOwned(ctx context.Context, req *nodev1.ExtendOwnedRequest) (*nodev1.ExtendOwnedResponse, error) {
+func (h ownerHandler) ExtendOwned(
+	ctx context.Context, req *nodev1.ExtendOwnedRequest,
+) (*nodev1.ExtendOwnedResponse, error) {
 	var visibility time.Duration
 	if d := req.GetVisibilityTimeout(); d == nil || d.AsDuration() != 0 {
 		var err error

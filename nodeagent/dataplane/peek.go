@@ -68,7 +68,8 @@ func (s *Service) findPartition(
 ) (cluster.Topic, cluster.PartitionID, error) {
 	topic, err := s.router.Await(ctx, name)
 	if err == nil && index >= topic.Partitions {
-		err = cluster.NotFound("topic %s has no partition %d; its last partition is %d", name, index, topic.Partitions-1)
+		err = cluster.NotFound("topic %s has no partition %d; its last partition is %d",
+			name, index, topic.Partitions-1)
 	}
 	return topic, cluster.PartitionID{Topic: topic.ID, Index: index}, err
 }
@@ -80,7 +81,8 @@ func (s *Service) liveRoute(p cluster.PartitionID) (Route, error) {
 	case !ok:
 		return route, retryLater(cluster.CauseOwnerUnavailable, "%s has no known owner", s.router.nameOf(p))
 	case !route.Alive && route.Owner != s.deps.Self:
-		return route, cluster.Errorf(cluster.ReasonBlocked, "%s is on %s, which is dead", s.router.nameOf(p), route.Owner)
+		return route, cluster.Errorf(cluster.ReasonBlocked, "%s is on %s, which is dead",
+			s.router.nameOf(p), route.Owner)
 	}
 	return route, nil
 }
@@ -163,5 +165,7 @@ func damageToWire(p cluster.PartitionID, d partitionlog.Damage) *nodev1.RecordRa
 	if d.From == d.To {
 		return nil
 	}
-	return &nodev1.RecordRange{Partition: p.Index, First: uint64(d.From), Last: uint64(d.To - 1), Estimated: d.Estimated}
+	return &nodev1.RecordRange{
+		Partition: p.Index, First: uint64(d.From), Last: uint64(d.To - 1), Estimated: d.Estimated,
+	}
 }

@@ -35,8 +35,8 @@ const maxPeerMessage = 8 << 20
 // maxPeers bounds the clients that are kept; at the limit all idle ones are forgotten.
 const maxPeers = 4096
 
-// peer is an agent that owns partitions: another one, or this one, whose handlers are called without a connection. Its breaker opens when the
-// agent does not answer, and then lets one call at a time through.
+// peer is an agent that owns partitions: another one, or this one, whose handlers are called without a connection. Its
+// breaker opens when the agent does not answer, and then lets one call at a time through.
 type peer struct {
 	address string
 	here    bool
@@ -100,11 +100,15 @@ func (ps *peers) at(address string) *peer {
 	url := ps.deps.Scheme + "://" + address
 	dial := func(by connecthttp.HTTPClient) connect.Transport {
 		// Between agents the processor is scarcer than the network.
-		return connecthttp.NewTransport(by, url, connecthttp.WithReadMaxBytes(maxPeerMessage), connecthttp.WithCompressors())
+		return connecthttp.NewTransport(by, url, connecthttp.WithReadMaxBytes(maxPeerMessage),
+			connecthttp.WithCompressors())
 	}
-	often := connect.NewClient(&frames.Transport{HTTP: ps.deps.HTTPClient, URL: url, MaxBytes: maxPeerMessage, Next: dial(ps.deps.HTTPClient)})
+	often := connect.NewClient(&frames.Transport{
+		HTTP: ps.deps.HTTPClient, URL: url, MaxBytes: maxPeerMessage, Next: dial(ps.deps.HTTPClient),
+	})
 	patient := connect.NewClient(dial(ps.deps.WaitingClient))
-	p := &peer{address: address, client: nodev1connect.NewOwnerServiceClient(often), groups: nodev1connect.NewGroupServiceClient(often),
+	p := &peer{address: address, client: nodev1connect.NewOwnerServiceClient(often),
+		groups:  nodev1connect.NewGroupServiceClient(often),
 		waiting: nodev1connect.NewOwnerServiceClient(patient), follow: nodev1connect.NewFollowServiceClient(patient),
 		logs: nodev1connect.NewLogServiceClient(patient), slots: make(chan struct{}, ps.slots)}
 	ps.mu.byAddress[address] = p
@@ -170,7 +174,9 @@ func (p *peer) call(ctx context.Context, timeout time.Duration, fn func(context.
 }
 
 // request is call with one message and its answer.
-func request[Q, A any](ctx context.Context, p *peer, timeout time.Duration, method func(context.Context, Q) (A, error), message Q) (answer A, err error) {
+func request[Q, A any](
+	ctx context.Context, p *peer, timeout time.Duration, method func(context.Context, Q) (A, error), message Q,
+) (answer A, err error) {
 	err = p.call(ctx, timeout, func(ctx context.Context) error {
 		answer, err = method(ctx, message)
 		return err
@@ -198,8 +204,8 @@ func (p *peer) failing() bool {
 	return p.mu.failures > 0
 }
 
-// ask is call for who has others to ask as well: it leaves a peer alone that did not answer the last call, until a probe
-// was answered, and waits for an answer no longer than the peer's patience.
+// ask is call for who has others to ask as well: it leaves a peer alone that did not answer the last call, until a
+// probe was answered, and waits for an answer no longer than the peer's patience.
 func (p *peer) ask(ctx context.Context, most time.Duration, fn func(context.Context) error) error {
 	p.mu.Lock()
 	if p.mu.failures > 0 {
@@ -246,8 +252,8 @@ type LostPeer struct {
 }
 
 const (
-	// lostAfter is for how long, and forgetAfter how lately, an agent must have failed to answer to be told of. Who is not asked any
-	// more may be back.
+	// lostAfter is for how long, and forgetAfter how lately, an agent must have failed to answer to be told of. Who is
+	// not asked any more may be back.
 	lostAfter   = 10 * time.Second
 	forgetAfter = 10 * time.Second
 	// maxLost bounds how many are told.

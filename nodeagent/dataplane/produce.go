@@ -58,7 +58,8 @@ func (s *Service) produce(ctx context.Context, req *nodev1.ProduceRequest) (queu
 	}
 	if topic.Follows {
 		parent, _ := s.router.TopicByID(topic.Parent)
-		return false, cluster.Invalid("topic", "%s is a read-only follower of %s: produce to that topic", topic.Name, parent.Name)
+		return false, cluster.Invalid("topic", "%s is a read-only follower of %s: produce to that topic",
+			topic.Name, parent.Name)
 	}
 	near := cluster.NodeID("")
 	if req.GetNear() {
@@ -97,11 +98,12 @@ func validateProduce(req *nodev1.ProduceRequest) error {
 	}
 	for i, r := range req.GetRecords() {
 		if n := len(r.GetKey()); n > cluster.MaxKeyBytes {
-			return cluster.Invalid(fmt.Sprintf("records[%d].key", i), "%d bytes; at most %d are allowed", n, cluster.MaxKeyBytes)
+			return cluster.Invalid(fmt.Sprintf("records[%d].key", i), "%d bytes; at most %d are allowed",
+				n, cluster.MaxKeyBytes)
 		}
 		if n := len(r.GetKey()) + len(r.GetValue()); n > cluster.MaxRecordBytes {
-			return cluster.Invalid(fmt.Sprintf("records[%d].value", i), "key and value have %d bytes; at most %d are allowed",
-				n, cluster.MaxRecordBytes)
+			return cluster.Invalid(fmt.Sprintf("records[%d].value", i),
+				"key and value have %d bytes; at most %d are allowed", n, cluster.MaxRecordBytes)
 		}
 	}
 	if n := proto.Size(req); n > MaxProduceBytes {
@@ -140,8 +142,8 @@ func (s *Service) Produce(ctx context.Context, topic cluster.TopicID, records []
 	return nil
 }
 
-// accept makes records durable, all or none, and says whether some wait in the queue. Those without a key go to partitions of near, if there
-// are any. With queueOnly no direct append is tried.
+// accept makes records durable, all or none, and says whether some wait in the queue. Those without a key go to
+// partitions of near, if there are any. With queueOnly no direct append is tried.
 func (s *Service) accept(
 	ctx context.Context, topic cluster.TopicID, records []store.Record, near cluster.NodeID, queueOnly bool,
 ) (queued bool, err error) {
@@ -180,7 +182,9 @@ func (s *Service) accept(
 		if err := s.in.accept(left); err != nil {
 			return false, err
 		}
-		if err := faults.Hit(faults.Event{Point: faults.IngressSynced, TopicID: uint64(topic), Index: at[0]}); err != nil {
+		if err := faults.Hit(faults.Event{
+			Point: faults.IngressSynced, TopicID: uint64(topic), Index: at[0],
+		}); err != nil {
 			return false, err
 		}
 	}

@@ -48,7 +48,8 @@ func (in *ingress) loaded(q *queue, before amount, chunks []*chunk, end bool) {
 	got := amountOf(chunks...)
 	if end {
 		q.disk.sub(before)
-		in.mu.total.sub(amount{0, before.records - min(before.records, got.records), before.bytes - min(before.bytes, got.bytes)})
+		in.mu.total.sub(amount{0, before.records - min(before.records, got.records),
+			before.bytes - min(before.bytes, got.bytes)})
 	} else {
 		q.disk.sub(got)
 	}

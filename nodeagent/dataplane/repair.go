@@ -163,7 +163,8 @@ func (h logHandler) RepairPartition(
 		}
 	}
 	if !req.GetDryRun() && len(done.Damage) > 0 {
-		s.log.Warn("partition repaired", zap.String("partition", s.router.nameOf(p)), zap.Any("restored", done.Restored),
+		s.log.Warn("partition repaired", zap.String("partition", s.router.nameOf(p)),
+			zap.Any("restored", done.Restored),
 			zap.Any("lost", done.Lost), zap.Bool("state_lost", done.StateLost), zap.Strings("kept", done.Kept))
 		if s.deps.Repaired != nil {
 			s.deps.Repaired(ctx, p)

@@ -12,8 +12,8 @@ import (
 // records. Not safe for concurrent use.
 //
 // Every offset in [committed, next) is reserved (its time may have run out), damaged, or acknowledged out of
-// order; nothing else is reserved. committed is therefore the end of the contiguous acknowledged prefix. From next on are
-// only offsets that were acknowledged before the partition was opened here; they are passed over.
+// order; nothing else is reserved. committed is therefore the end of the contiguous acknowledged prefix. From next on
+// are only offsets that were acknowledged before the partition was opened here; they are passed over.
 //
 // Invariant I4: committed passes an offset only in settle, which needs its acknowledgement, or in
 // advance, which says that retention removed it.
@@ -40,7 +40,9 @@ type hold struct {
 
 // newReservations begins where a group stands. It takes acked over.
 func newReservations(committed cluster.Offset, acked cluster.OffsetRanges, limit int) *reservations {
-	r := &reservations{committed: committed, next: committed, held: map[cluster.Offset]hold{}, acked: acked, limit: uint64(limit)}
+	r := &reservations{
+		committed: committed, next: committed, held: map[cluster.Offset]hold{}, acked: acked, limit: uint64(limit),
+	}
 	r.settle()
 	return r
 }

@@ -12,8 +12,8 @@ import (
 
 // TestI4CommittedOffsetNeverSkips runs random consumers against a plain model: for every offset the set of
 // what happened to it. The committed offset must be the end of the contiguous acknowledged prefix, no record
-// may be handed out while it is reserved or after it was acknowledged, here or before the partition was opened, and none may
-// be forgotten.
+// may be handed out while it is reserved or after it was acknowledged, here or before the partition was opened, and
+// none may be forgotten.
 func TestI4CommittedOffsetNeverSkips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const limit = 12
@@ -144,7 +144,8 @@ func TestI4CommittedOffsetNeverSkips(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				if r.committed != committed() {
-					t.Fatalf("committed offset: got %d, want %d, the end of the acknowledged prefix", r.committed, committed())
+					t.Fatalf("committed offset: got %d, want %d, the end of the acknowledged prefix",
+						r.committed, committed())
 				}
 				if at, ok := r.nextExpiry(now); ok {
 					for o := committed(); o < next; o++ {

@@ -13,13 +13,16 @@ import (
 )
 
 const (
-	// resetPatience is how long a reset waits for an owner, and for partitions that are being handed over: less than clients give one attempt.
+	// resetPatience is how long a reset waits for an owner, and for partitions that are being handed over: less than
+	// clients give one attempt.
 	resetPatience = 3 * time.Second
 	resetRetry    = 50 * time.Millisecond
 )
 
 // ResetGroup sets a group back or forward at the owners of a topic's partitions.
-func (h groupHandler) ResetGroup(ctx context.Context, req *nodev1.ResetGroupRequest) (*nodev1.ResetGroupResponse, error) {
+func (h groupHandler) ResetGroup(
+	ctx context.Context, req *nodev1.ResetGroupRequest,
+) (*nodev1.ResetGroupResponse, error) {
 	if err := validateReset(req); err != nil {
 		return nil, err
 	}
@@ -64,7 +67,8 @@ func (s *Service) reset(ctx context.Context, req *nodev1.ResetGroupRequest) ([]*
 		}
 	}
 	if last := left[len(left)-1]; last >= topic.Partitions {
-		return nil, cluster.Invalid("partitions", "topic %s has no partition %d: its partitions are 0 to %d", topic.Name, last, topic.Partitions-1)
+		return nil, cluster.Invalid("partitions", "topic %s has no partition %d: its partitions are 0 to %d",
+			topic.Name, last, topic.Partitions-1)
 	}
 	patience, cancel := context.WithTimeout(ctx, resetPatience)
 	defer cancel()
@@ -86,12 +90,16 @@ func (s *Service) reset(ctx context.Context, req *nodev1.ResetGroupRequest) ([]*
 		for _, i := range left {
 			done[i].Message = "it is being handed over to another node; repeat the request"
 		}
-		return slices.SortedFunc(maps.Values(done), func(a, b *nodev1.PartitionReset) int { return int(a.GetPartition()) - int(b.GetPartition()) }), nil
+		return slices.SortedFunc(maps.Values(done), func(a, b *nodev1.PartitionReset) int {
+			return int(a.GetPartition()) - int(b.GetPartition())
+		}), nil
 	}
 }
 
 // resetOnce asks each partition's owner once.
-func (s *Service) resetOnce(ctx context.Context, id cluster.TopicID, req *nodev1.ResetGroupRequest, indexes []uint32) []*nodev1.PartitionReset {
+func (s *Service) resetOnce(
+	ctx context.Context, id cluster.TopicID, req *nodev1.ResetGroupRequest, indexes []uint32,
+) []*nodev1.PartitionReset {
 	at := map[Route][]uint32{} // by owner
 	for _, i := range indexes {
 		r, _ := s.router.Route(cluster.PartitionID{Topic: id, Index: i})
@@ -101,13 +109,17 @@ func (s *Service) resetOnce(ctx context.Context, id cluster.TopicID, req *nodev1
 	var mu sync.Mutex
 	var out []*nodev1.PartitionReset
 	each(maps.All(at), func(o Route, indexes []uint32) {
-		there := &nodev1.ResetGroupRequest{Group: req.GetGroup(), Partitions: indexes, To: req.GetTo(), DryRun: req.GetDryRun(), OwnedTopicId: uint64(id)}
+		there := &nodev1.ResetGroupRequest{
+			Group: req.GetGroup(), Partitions: indexes, To: req.GetTo(), DryRun: req.GetDryRun(),
+			OwnedTopicId: uint64(id),
+		}
 		var answer *nodev1.ResetGroupResponse
 		var err error
 		if p := s.peers.to(o); !p.here && !o.Alive {
 			err = cluster.Unavailable(cluster.CauseOwnerUnavailable,
 				"its owner is dead, or not known: %s", cmp.Or(string(o.Owner), "-"))
-		} else if answer, err = request(ctx, p, min(s.cfg.RequestTimeout, resetPatience), p.groups.ResetGroup, there); err != nil && !p.here {
+		} else if answer, err = request(ctx, p, min(s.cfg.RequestTimeout, resetPatience), p.groups.ResetGroup,
+			there); err != nil && !p.here {
 			err = cluster.Unavailable(cluster.CauseOwnerUnavailable,
 				"%s does not answer, or its version does not support this request: %v", o.Owner, err)
 		}

@@ -47,7 +47,8 @@ func TestGroupsAreSetBackAndForward(t *testing.T) {
 	start := &nodev1.ResetGroupRequest_Start{Start: true}
 	for _, dry := range []bool{true, false} {
 		for i, r := range n.reset(&nodev1.ResetGroupRequest{To: start, DryRun: dry}) {
-			if r.GetPartition() != uint32(i) || r.GetFrom() != 4 || r.GetTo() != 0 || r.GetAgain() != 9 || r.GetSkipped() != 0 || r.GetHandedOut() != 1 || r.GetReason() != "" {
+			if r.GetPartition() != uint32(i) || r.GetFrom() != 4 || r.GetTo() != 0 || r.GetAgain() != 9 ||
+				r.GetSkipped() != 0 || r.GetHandedOut() != 1 || r.GetReason() != "" {
 				t.Errorf("dry %t: %v", dry, r)
 			}
 		}
@@ -58,14 +59,18 @@ func TestGroupsAreSetBackAndForward(t *testing.T) {
 	// What was in work can't be acknowledged any more, and comes with all the others.
 	ack := n.ack(receiptsOf(got))
 	if ack.GetAcked() != 0 || len(ack.GetErrors()) != 20 {
-		t.Errorf("%d late acknowledgements were taken, %d refused; want all refused", ack.GetAcked(), len(ack.GetErrors()))
+		t.Errorf("%d late acknowledgements were taken, %d refused; want all refused",
+			ack.GetAcked(), len(ack.GetErrors()))
 	}
 	consume(20)
 
-	if r := n.reset(&nodev1.ResetGroupRequest{To: &nodev1.ResetGroupRequest_End{End: true}, Partitions: []uint32{1}}); len(r) != 1 || r[0].GetPartition() != 1 || r[0].GetSkipped() != 10 {
+	if r := n.reset(&nodev1.ResetGroupRequest{
+		To: &nodev1.ResetGroupRequest_End{End: true}, Partitions: []uint32{1},
+	}); len(r) != 1 || r[0].GetPartition() != 1 || r[0].GetSkipped() != 10 {
 		t.Errorf("partition 1 to the end: %v", r)
 	}
-	if r := n.reset(&nodev1.ResetGroupRequest{To: &nodev1.ResetGroupRequest_Offset{Offset: 8}}); r[0].GetTo() != 8 || r[1].GetAgain() != 2 {
+	if r := n.reset(&nodev1.ResetGroupRequest{To: &nodev1.ResetGroupRequest_Offset{Offset: 8}}); r[0].GetTo() != 8 ||
+		r[1].GetAgain() != 2 {
 		t.Errorf("to offset 8: %v", r)
 	}
 	consume(4)
@@ -74,7 +79,9 @@ func TestGroupsAreSetBackAndForward(t *testing.T) {
 	c.ok(err)
 	second, err := l.Read(10, 1, 1)
 	c.ok(err)
-	n.reset(&nodev1.ResetGroupRequest{To: &nodev1.ResetGroupRequest_Time{Time: timestamppb.New(time.UnixMilli(second[0].Time))}})
+	n.reset(&nodev1.ResetGroupRequest{
+		To: &nodev1.ResetGroupRequest_Time{Time: timestamppb.New(time.UnixMilli(second[0].Time))},
+	})
 	consume(20)
 	for _, r := range n.reset(&nodev1.ResetGroupRequest{To: &nodev1.ResetGroupRequest_Offset{Offset: 21}}) {
 		if r.GetReason() != "INVALID" {
@@ -92,7 +99,10 @@ func TestResetWaitsForAFreeze(t *testing.T) {
 	n, p := oneNode(t)
 	token := store.FreezeToken{MoveID: 1, Handoff: 1}
 	n.c.ok(n.store.Freeze(t.Context(), p, token))
-	req := &nodev1.ResetGroupRequest{Group: "g", OwnedTopicId: uint64(p.Topic), Partitions: []uint32{0}, To: &nodev1.ResetGroupRequest_Start{Start: true}}
+	req := &nodev1.ResetGroupRequest{
+		Group: "g", OwnedTopicId: uint64(p.Topic), Partitions: []uint32{0},
+		To: &nodev1.ResetGroupRequest_Start{Start: true},
+	}
 	resp, err := n.svc.Groups().ResetGroup(t.Context(), req)
 	n.c.ok(err)
 	if r := resp.GetPartitions()[0]; r.GetReason() != "FROZEN" {
@@ -136,7 +146,9 @@ func TestResetWakesConsumers(t *testing.T) {
 	n.reset(&nodev1.ResetGroupRequest{To: &nodev1.ResetGroupRequest_End{End: true}})
 	began, got := time.Now(), make(chan int)
 	go func() {
-		got <- len(n.consume(&nodev1.ConsumeRequest{Topic: "orders", Wait: durationpb.New(MaxConsumeWait)}).GetRecords())
+		got <- len(n.consume(&nodev1.ConsumeRequest{
+			Topic: "orders", Wait: durationpb.New(MaxConsumeWait),
+		}).GetRecords())
 	}()
 	o, err := n.svc.owned.get(p)
 	n.c.ok(err)

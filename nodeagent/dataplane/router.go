@@ -186,7 +186,8 @@ func (r *Router) Changed() <-chan struct{} {
 	return r.mu.changed
 }
 
-// TopicChanged is Changed of one topic and the nodes that its routes lead to. What others do must not wake every consumer.
+// TopicChanged is Changed of one topic and the nodes that its routes lead to. What others do must not wake every
+// consumer.
 func (r *Router) TopicChanged(id cluster.TopicID) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -289,7 +290,9 @@ func (r *Router) Await(ctx context.Context, name string) (cluster.Topic, error) 
 		changed := r.Changed()
 		if t, ok := r.Topic(name); ok && t.Partitions > 0 {
 			if t.Store != "" {
-				return t, cluster.Invalid("topic", "%s is kept by the store %s: connect to that store directly, on the host that owns the partition", name, t.Store)
+				return t, cluster.Invalid("topic",
+					"%s is kept by the store %s: connect to that store directly, on the host that owns the partition",
+					name, t.Store)
 			}
 			return t, nil
 		}
@@ -311,8 +314,8 @@ func unknownTopic(rev cluster.Revision, name string) error {
 }
 
 // Gone reports whether a topic was deleted. It is certain: ids are revisions, so a revision at or past
-// the id without the topic comes after its deletion. Controllers that were restored from a backup know nothing of topics that were
-// made after it; their records are kept.
+// the id without the topic comes after its deletion. Controllers that were restored from a backup know nothing of
+// topics that were made after it; their records are kept.
 func (r *Router) Gone(id cluster.TopicID) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -382,9 +385,9 @@ func PartitionOf(key []byte, partitions uint32) uint32 {
 // maxPick bounds how many partitions a round robin looks at for one that is available.
 const maxPick = 1024
 
-// Records without a key that follow each other stay together, up to this much, before the next partition gets its turn: each partition that a
-// request touches costs an append with a sync at its owner, and another for the position of whoever consumes it. Kafka's producers
-// do so for the same reason (KIP-480).
+// Records without a key that follow each other stay together, up to this much, before the next partition gets its turn:
+// each partition that a request touches costs an append with a sync at its owner, and another for the position of
+// whoever consumes it. Kafka's producers do so for the same reason (KIP-480).
 const (
 	runBytes   = 64 << 10
 	runRecords = 100
@@ -393,7 +396,9 @@ const (
 // place chooses a partition for each of some records of a topic: by key, or in runs, round robin over partitions that
 // are alive, not frozen and not avoided. When none is available any will do, since the record waits in the
 // queue. With near, those of that node go before others. avoid must not call the router.
-func (r *Router) place(id cluster.TopicID, records []store.Record, near cluster.NodeID, avoid func(cluster.PartitionID) bool) ([]uint32, error) {
+func (r *Router) place(
+	id cluster.TopicID, records []store.Record, near cluster.NodeID, avoid func(cluster.PartitionID) bool,
+) ([]uint32, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	t, ok := r.mu.topics[id]

@@ -27,7 +27,8 @@ func TestRouterFolds(t *testing.T) {
 	}
 	changed := r.Changed()
 	// Assignments may come before their topic.
-	r.Apply(true, 10, []cluster.Change{nodeChange("a", "a:1", cluster.NodeAlive), assign(3, 1, "a", 7), topicChange(3, "orders", 2)})
+	r.Apply(true, 10, []cluster.Change{nodeChange("a", "a:1", cluster.NodeAlive), assign(3, 1, "a", 7),
+		topicChange(3, "orders", 2)})
 	select {
 	case <-changed:
 	default:
@@ -89,8 +90,11 @@ func TestPlaceSpreadsAndAvoids(t *testing.T) {
 	r := NewRouter()
 	frozen := assign(3, 2, "a", 7)
 	frozen.Assignment.Granted = true
-	r.Apply(true, 10, []cluster.Change{nodeChange("a", "a:1", cluster.NodeAlive), nodeChange("d", "d:1", cluster.NodeDead),
-		topicChange(3, "orders", 5), assign(3, 0, "a", 7), assign(3, 1, "a", 7), frozen, assign(3, 3, "d", 7), assign(3, 4, "a", 7)})
+	r.Apply(true, 10,
+		[]cluster.Change{nodeChange("a", "a:1", cluster.NodeAlive), nodeChange("d", "d:1", cluster.NodeDead),
+			topicChange(3, "orders", 5), assign(3, 0, "a", 7), assign(3, 1, "a", 7), frozen, assign(3, 3, "d",
+				7), assign(3,
+				4, "a", 7)})
 	stuck := func(p cluster.PartitionID) bool { return p.Index == 4 }
 	small, large := make([]store.Record, 10*runRecords), make([]store.Record, 10)
 	for i := range large {
@@ -120,17 +124,20 @@ func TestPlaceSpreadsAndAvoids(t *testing.T) {
 	if _, err := r.place(4, make([]store.Record, 1), "", never); cluster.ReasonOf(err) != cluster.ReasonNotFound {
 		t.Errorf("an unknown topic: %v, want NOT_FOUND", err)
 	}
-	if r, ok := r.pickOther(3, func(p cluster.PartitionID) bool { return p.Index != 1 }); !ok || r.Partition.Index != 1 {
+	if r, ok := r.pickOther(3, func(p cluster.PartitionID) bool { return p.Index != 1 }); !ok ||
+		r.Partition.Index != 1 {
 		t.Errorf("the only fit partition: got %+v, %t", r, ok)
 	}
 }
 
-// TestNearPartitionsTakeTurns: a client that spreads its requests itself fills the partitions of whom it asks, each as much; others only when
-// none of them can be had.
+// TestNearPartitionsTakeTurns: a client that spreads its requests itself fills the partitions of whom it asks, each as
+// much; others only when none of them can be had.
 func TestNearPartitionsTakeTurns(t *testing.T) {
 	r := NewRouter()
-	r.Apply(true, 10, []cluster.Change{nodeChange("a", "a:1", cluster.NodeAlive), nodeChange("b", "b:1", cluster.NodeAlive),
-		topicChange(3, "orders", 4), assign(3, 0, "a", 7), assign(3, 1, "b", 7), assign(3, 2, "a", 7), assign(3, 3, "b", 7)})
+	r.Apply(true, 10,
+		[]cluster.Change{nodeChange("a", "a:1", cluster.NodeAlive), nodeChange("b", "b:1", cluster.NodeAlive),
+			topicChange(3, "orders", 4), assign(3, 0, "a", 7), assign(3, 1, "b", 7), assign(3, 2, "a", 7), assign(3,
+				3, "b", 7)})
 	count := func(avoid func(cluster.PartitionID) bool) (n [4]int) {
 		for range 10 * runRecords {
 			at, err := r.place(3, make([]store.Record, 1), "b", avoid)
@@ -144,7 +151,9 @@ func TestNearPartitionsTakeTurns(t *testing.T) {
 	if n := count(never); n != [4]int{1: 5 * runRecords, 3: 5 * runRecords} {
 		t.Errorf("near b the partitions got %v", n)
 	}
-	if n := count(func(p cluster.PartitionID) bool { return p.Index%2 == 1 }); n != [4]int{0: 5 * runRecords, 2: 5 * runRecords} {
+	if n := count(func(p cluster.PartitionID) bool { return p.Index%2 == 1 }); n != [4]int{
+		0: 5 * runRecords, 2: 5 * runRecords,
+	} {
 		t.Errorf("without those of b the partitions got %v", n)
 	}
 }

@@ -30,14 +30,15 @@ type Deps struct {
 	// AcceptsProduce returns nil, or why this agent takes no more records (BLOCKED while draining, naming
 	// other agents).
 	AcceptsProduce func() error
-	// Allow says why the caller of a context may not write to a topic, or read it; with no topic, why it is no other agent. May be
-	// nil: everybody may.
+	// Allow says why the caller of a context may not write to a topic, or read it; with no topic, why it is no other
+	// agent. May be nil: everybody may.
 	Allow func(ctx context.Context, writes bool, topic string) error
 	// DiskFree returns the free bytes of the agent's disk. May be nil: no disk guard.
 	DiskFree func() (cluster.Bytes, error)
 	// Room says why the disk has no room for anything new, whatever DiskReserve is; nil when it has. May be nil.
 	Room func() error
-	// HTTPClient dials other agents, and WaitingClient for calls that wait and are mostly given up, by HTTP/2. Scheme is "http" or "https".
+	// HTTPClient dials other agents, and WaitingClient for calls that wait and are mostly given up, by HTTP/2. Scheme
+	// is "http" or "https".
 	HTTPClient, WaitingClient connecthttp.HTTPClient
 	Scheme                    string
 	// Now is the clock of reservations, deliveries and record times; nil is time.Now.
@@ -82,8 +83,8 @@ type Service struct {
 
 // Stats counts since the start of the process. All count records but Refused and Late, which count appends.
 type Stats struct {
-	// Accepted records are durable; Delivered were acknowledged by an owner, of which Rerouted to another partition than their own.
-	// Discarded belonged to deleted topics.
+	// Accepted records are durable; Delivered were acknowledged by an owner, of which Rerouted to another partition
+	// than their own. Discarded belonged to deleted topics.
 	Accepted, Delivered, Rerouted, Discarded atomic.Uint64
 	// Refused appends were not acknowledged and repeated, of which Late were acknowledged after lease_ttl.
 	Refused, Late atomic.Uint64
@@ -112,8 +113,8 @@ func New(cfg Config, deps Deps) (*Service, error) {
 	s.life, s.end = context.WithCancel(context.Background())
 	s.peers = newPeers(deps, cfg.AppendsPerOwner)
 	s.disk = diskGuard{free: deps.DiskFree, reserve: cfg.DiskReserve, now: deps.Now}
-	s.peers.here = &peer{here: true, client: s.Owner(), waiting: s.Owner(), groups: groupHandler{s, anybody}, follow: followHandler{s, anybody},
-		logs: logHandler{s}, slots: make(chan struct{}, cfg.AppendsPerOwner)}
+	s.peers.here = &peer{here: true, client: s.Owner(), waiting: s.Owner(), groups: groupHandler{s, anybody},
+		follow: followHandler{s, anybody}, logs: logHandler{s}, slots: make(chan struct{}, cfg.AppendsPerOwner)}
 	s.dispatcher = &dispatcher{s: s, leaseNow: leaseNow}
 	s.direct = &directAppender{d: s.dispatcher, pending: map[cluster.NodeID]*pendingBatch{}}
 	s.owned = newOwnedPartitions(cfg, deps, &s.Stats)
@@ -131,8 +132,8 @@ func (s *Service) Register(server *connect.Server) {
 	nodev1connect.RegisterLogServiceHandler(server, logHandler{s})
 }
 
-// Data, Owner, Groups and Follow are the clients' side, the owner's side, consumer groups and what followers ask, for who does without a server, such
-// as a simulation.
+// Data, Owner, Groups and Follow are the clients' side, the owner's side, consumer groups and what followers ask, for
+// who does without a server, such as a simulation.
 func (s *Service) Data() nodev1connect.DataServiceHandler { return dataHandler{s, false} }
 
 // Owner is documented at Data.
@@ -153,7 +154,8 @@ func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.dispatcher.run(ctx) })
 	wg.Go(func() {
-		// A request that meets a log that is not open any more tears down what belongs to it. This is for partitions that nobody asks for.
+		// A request that meets a log that is not open any more tears down what belongs to it. This is for partitions
+		// that nobody asks for.
 		for wait(ctx, nil, time.Now().Add(sweepEvery)) {
 			s.owned.sweep()
 		}
@@ -223,5 +225,6 @@ func (g *diskGuard) check() error {
 	if g.err != nil || g.last >= g.reserve {
 		return nil
 	}
-	return notNow(cluster.ReasonLimit, "min_disk_free", "the disk has %d bytes left, min_disk_free is %d", g.last, g.reserve)
+	return notNow(cluster.ReasonLimit, "min_disk_free", "the disk has %d bytes left, min_disk_free is %d",
+		g.last, g.reserve)
 }

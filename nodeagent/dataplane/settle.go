@@ -47,7 +47,8 @@ func (o *outcome) refuse(err error, receipts ...given) {
 	}
 }
 
-// parseReceipts groups receipts by what of returns. Those that are none are refused, as are those that of has an error for.
+// parseReceipts groups receipts by what of returns. Those that are none are refused, as are those that of has an error
+// for.
 func parseReceipts[K comparable](texts []string, of func(receipt) (K, error), out *outcome) map[K][]given {
 	groups := map[K][]given{}
 	for _, text := range texts {
@@ -66,7 +67,9 @@ func parseReceipts[K comparable](texts []string, of func(receipt) (K, error), ou
 }
 
 // settleOwned settles receipts of this node's partitions. What counts as done is durable.
-func (s *Service) settleOwned(ctx context.Context, texts []string, fn settleFunc) (uint32, []*nodev1.ReceiptError, error) {
+func (s *Service) settleOwned(
+	ctx context.Context, texts []string, fn settleFunc,
+) (uint32, []*nodev1.ReceiptError, error) {
 	if err := s.enter(); err != nil {
 		return 0, nil, err
 	}
@@ -102,7 +105,8 @@ func (op *ownedPartitions) settle(p cluster.PartitionID, name string, receipts [
 	for _, r := range receipts {
 		if g == nil || r.epoch != o.epoch {
 			out.refuse(cluster.Errorf(cluster.ReasonStaleReceipt,
-				"the receipt is from epoch %d, but partition %s was reopened at epoch %d; the record may be delivered again",
+				"the receipt is from epoch %d, but partition %s was reopened at epoch %d; "+
+					"the record may be delivered again",
 				r.epoch, p, o.epoch), r)
 			continue
 		}

@@ -40,7 +40,8 @@ func TestOneUnacknowledgedRecordDoesNotStallTheGroup(t *testing.T) {
 		t.Helper()
 		list, err := a.svc.Groups().ListGroups(t.Context(), &nodev1.ListGroupsRequest{Topic: "orders"})
 		c.ok(err)
-		if b := list.GetGroups()[0].GetBlocking(); len(b) != 1 || b[0].GetOffset() != 2 || b[0].GetStalled() != stalled {
+		if b := list.GetGroups()[0].GetBlocking(); len(b) != 1 || b[0].GetOffset() != 2 ||
+			b[0].GetStalled() != stalled {
 			t.Fatalf("blocking records: %v", b)
 		}
 	}
@@ -53,7 +54,8 @@ func TestOneUnacknowledgedRecordDoesNotStallTheGroup(t *testing.T) {
 	}
 	wantBlocking(false)
 	a.reserve(100)
-	if got := a.reserve(100); got.GetReserved() != 10 || !strings.Contains(strings.Join(got.GetUnavailable(), ""), "offset 2") {
+	if got := a.reserve(100); got.GetReserved() != 10 ||
+		!strings.Contains(strings.Join(got.GetUnavailable(), ""), "offset 2") {
 		t.Fatalf("at the limit: %v", got)
 	}
 	wantBlocking(true)
@@ -118,7 +120,9 @@ func TestInvalidKeyedRequestIsNotHeldForKeyOrder(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), keyOrderTimeout-time.Second)
 	defer cancel()
 	_, err := a.client.Produce(ctx, &nodev1.ProduceRequest{
-		Topic: "orders", Records: []*nodev1.ProduceRecord{{Key: []byte("k"), Value: make([]byte, cluster.MaxRecordBytes)}},
+		Topic: "orders", Records: []*nodev1.ProduceRecord{
+			{Key: []byte("k"), Value: make([]byte, cluster.MaxRecordBytes)},
+		},
 	})
 	wantReason(t, err, cluster.ReasonInvalid, "records[0]")
 }

@@ -19,15 +19,17 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// An adopted directory stays where it is, so that the service runs on with the settings that it has. Its partition's record refers to it; when
-// the partition is frozen or moves away, the directory is renamed beside itself, as others are.
+// An adopted directory stays where it is, so that the service runs on with the settings that it has. Its partition's
+// record refers to it; when the partition is frozen or moves away, the directory is renamed beside itself, as others
+// are.
 
 const whyMoved = "naradctl-plane adopted the directory that was here. It is on another host by now, or was deleted; " +
 	"see `naradctl-plane topic list` and `cluster events`. This file prevents the service from starting empty. " +
 	"Remove it once nothing starts the service on this host."
 
-// removeAdopted removes the files of a copy that lies where it was adopted, whole or not at all, and leaves the plain file there. Its path alone
-// does not make a directory the copy's: people bring files back, start services on them, and have them adopted again.
+// removeAdopted removes the files of a copy that lies where it was adopted, whole or not at all, and leaves the plain
+// file there. Its path alone does not make a directory the copy's: people bring files back, start services on them, and
+// have them adopted again.
 func (s *Store) removeAdopted(r record) error {
 	if r.Adopted == "" || s.adoptedAgain(r.Identity, r.files("")) {
 		return nil
@@ -57,7 +59,8 @@ func (s *Store) adoptedAgain(id store.Identity, own files) bool {
 		copies := slices.Collect(maps.Values(sl.view.copies))
 		sl.view.Unlock()
 		for _, c := range copies {
-			if at := c.files(""); c.Adopted != "" && c.Identity > id && (overlap(at.data, own.away) || overlap(at.away, own.away)) {
+			if at := c.files(""); c.Adopted != "" && c.Identity > id &&
+				(overlap(at.data, own.away) || overlap(at.away, own.away)) {
 				return true
 			}
 		}
@@ -67,8 +70,8 @@ func (s *Store) adoptedAgain(id store.Identity, own files) bool {
 
 const endPoll = 100 * time.Millisecond
 
-// runsAlready says whether the service of an adopted directory runs. The driver may know it by another name than it has, and would
-// start a second one on the same files.
+// runsAlready says whether the service of an adopted directory runs. The driver may know it by another name than it
+// has, and would start a second one on the same files.
 func (s *Store) runsAlready(ctx context.Context, r record) (bool, error) {
 	// A replicating driver finds the running server itself, and may have to lift the pause of a failed cutover.
 	if r.Adopted == "" || !s.opts.Starts || s.replicates() {
@@ -89,27 +92,30 @@ func (s *Store) runsAlready(ctx context.Context, r record) (bool, error) {
 	}
 }
 
-// ended refuses a freeze of an adopted directory while its service runs, which may have no file open and all data in memory.
+// ended refuses a freeze of an adopted directory while its service runs, which may have no file open and all data in
+// memory.
 func (s *Store) ended(r record) error {
 	if r.Adopted == "" || !s.opts.Starts {
 		return nil
 	}
 	users, err := openfiles.Processes(r.files("").now())
 	if err == nil && len(users) > 0 {
-		err = cluster.Errorf(cluster.ReasonBlocked, "%s still runs in %s: the store's stop command did not stop it", users[0], r.Adopted)
+		err = cluster.Errorf(cluster.ReasonBlocked, "%s still runs in %s: the store's stop command did not stop it",
+			users[0], r.Adopted)
 	}
 	return err
 }
 
-// Release has a partition that is served left alone from now on: it is neither frozen nor closed, and forgotten when its topic is gone. It
-// returns where the files are, and may be repeated.
+// Release has a partition that is served left alone from now on: it is neither frozen nor closed, and forgotten when
+// its topic is gone. It returns where the files are, and may be repeated.
 func (s *Store) Release(p cluster.PartitionID) (string, error) {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	r, open := sl.active()
 	switch {
 	case !s.opts.Starts:
-		return "", cluster.Errorf(cluster.ReasonBlocked, "partition %s cannot be released: its driver needs an agent", p)
+		return "", cluster.Errorf(cluster.ReasonBlocked, "partition %s cannot be released: its driver needs an agent",
+			p)
 	case r != nil && r.Released:
 		return s.files(sl, *r).data, nil
 	case r == nil || !open:
@@ -133,7 +139,8 @@ func (s *Store) forget(sl *slot, r record) error {
 	if err := errors.Join(os.Remove(filepath.Join(dir, recordName)), syncDir(dir)); err != nil {
 		return err
 	}
-	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name), zap.String("directory", s.files(sl, r).data))
+	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name),
+		zap.String("directory", s.files(sl, r).data))
 	s.freeName(sl, r)
 	sl.view.Lock()
 	defer sl.view.Unlock()
@@ -150,7 +157,8 @@ func (s *Store) Released() (dirs []string) {
 			continue
 		}
 		info, err := os.Stat(dir)
-		if _, none := os.Stat(filepath.Join(filepath.Dir(dir), recordName)); err == nil && info.IsDir() && errors.Is(none, fs.ErrNotExist) {
+		if _, none := os.Stat(filepath.Join(filepath.Dir(dir), recordName)); err == nil && info.IsDir() &&
+			errors.Is(none, fs.ErrNotExist) {
 			dirs = append(dirs, dir)
 		}
 	}

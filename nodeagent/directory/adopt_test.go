@@ -49,7 +49,8 @@ func has(t *testing.T, path, text string) {
 	}
 }
 
-// TestAnAdoptedDirectoryStays: it is served where it is, and gives way to a plain file while it is frozen and after it has gone.
+// TestAnAdoptedDirectoryStays: it is served where it is, and gives way to a plain file while it is frozen and after it
+// has gone.
 func TestAnAdoptedDirectoryStays(t *testing.T) {
 	ctx := context.Background()
 	s, n, dir := adopt(t)
@@ -75,7 +76,8 @@ func TestAnAdoptedDirectoryStays(t *testing.T) {
 	}
 }
 
-// TestAnAdoptedDirectorySurvivesEachStep: the agent dies between two steps, and a later start finds the files where they are.
+// TestAnAdoptedDirectorySurvivesEachStep: the agent dies between two steps, and a later start finds the files where
+// they are.
 func TestAnAdoptedDirectorySurvivesEachStep(t *testing.T) {
 	s, n, dir := adopt(t)
 	must(t, s.Freeze(context.Background(), part, token(1)))
@@ -146,7 +148,8 @@ func TestAReleasedPartitionIsLeftAlone(t *testing.T) {
 	has(t, filepath.Join(dir, "sub", "notes"), "before")
 }
 
-// TestFilesThatPeopleTookBackAreKept: what a deleted topic left is removed later, by when its path may be somebody else's.
+// TestFilesThatPeopleTookBackAreKept: what a deleted topic left is removed later, by when its path may be somebody
+// else's.
 func TestFilesThatPeopleTookBackAreKept(t *testing.T) {
 	for what, back := range map[string]func(s *Store, dir string) string{
 		"brought back": func(_ *Store, dir string) string {
@@ -160,11 +163,14 @@ func TestFilesThatPeopleTookBackAreKept(t *testing.T) {
 			return dir + ".away"
 		},
 		"adopted again where it lay": func(s *Store, dir string) string {
-			s.slot(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[activeSpot] = &shown{record: record{Identity: topicID + 1, Adopted: dir + ".away"}}
+			s.slot(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[activeSpot] = &shown{
+				record: record{Identity: topicID + 1, Adopted: dir + ".away"},
+			}
 			return dir + ".away"
 		},
 		"adopted again, and deleted again": func(s *Store, dir string) string {
-			s.slot(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[spot{store.Quarantined, topicID + 1}] = &shown{record: record{Identity: topicID + 1, Adopted: dir}}
+			s.slot(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[spot{store.Quarantined,
+				topicID + 1}] = &shown{record: record{Identity: topicID + 1, Adopted: dir}}
 			return dir + ".away"
 		},
 	} {
@@ -203,14 +209,17 @@ type stranger struct {
 func (s *stranger) Open(context.Context, driver.Partition, bool) error       { s.started++; return nil }
 func (s *stranger) Freeze(context.Context, driver.Partition) (uint64, error) { return 0, nil }
 
-// TestAServiceThatTheDriverDoesNotKnow has no file open, as a Redis without an append-only file: all that clients write is in its memory.
+// TestAServiceThatTheDriverDoesNotKnow has no file open, as a Redis without an append-only file: all that clients write
+// is in its memory.
 func TestAServiceThatTheDriverDoesNotKnow(t *testing.T) {
 	dir, socket := filepath.Join(t.TempDir(), "redis"), filepath.Join(t.TempDir(), "s")
 	must(t, os.Mkdir(dir, 0o755))
 	server := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "3600 1")
 	must(t, server.Start())
 	t.Cleanup(func() { _ = server.Process.Kill(); _ = server.Wait() })
-	eventually.Holds(t, "Redis answers", func() bool { return exec.Command("redis-cli", "-e", "-s", socket, "set", "a", "1").Run() == nil })
+	eventually.Holds(t, "Redis answers", func() bool {
+		return exec.Command("redis-cli", "-e", "-s", socket, "set", "a", "1").Run() == nil
+	})
 
 	d := &stranger{notes: newNotes()}
 	s := adopting(t, t.TempDir(), dir, d)
@@ -238,19 +247,23 @@ func TestWhatCantBeAdopted(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(root, "empty"), 0o755))
 	must(t, os.Symlink(dir, filepath.Join(root, "link")))
 	must(t, files{data: filepath.Join(root, "moved")}.explain(whyMoved))
-	must(t, files{data: filepath.Join(root, "frozen")}.explain(fmt.Sprintf(whyFrozen, filepath.Join(root, "frozen.away"))))
+	must(t, files{data: filepath.Join(root, "frozen")}.explain(fmt.Sprintf(whyFrozen,
+		filepath.Join(root, "frozen.away"))))
 	must(t, os.WriteFile(filepath.Join(root, "file"), []byte("first line\nsecond line secret\n"), 0o600))
 	must(t, os.WriteFile(filepath.Join(root, "posing"), []byte(whyMoved[:len(whyMoved)-6]+"secret\n"), 0o600))
 	must(t, os.MkdirAll(filepath.Join(root, "used", "x"), 0o755))
 	must(t, os.Mkdir(filepath.Join(root, "used.away"), 0o755))
 	for path, want := range map[string]string{
 		"redis": "absolute", "/var/lib/": "absolute", "/nowhere/redis": "no such file", "/etc": "system directory",
-		root + "/empty": "is empty", root + "/link": "use that path", root + "/moved": "adopted the directory that was here",
-		root + "/frozen": "Its files are in " + root + "/frozen.away", root + "/file": "is a file, not a directory", root + "/posing": "is a file, not a directory",
-		root + "/used": "used.away already exists",
-		dir:            "is already the directory of redis-main/0", filepath.Dir(dir): "already", s.opts.Dir: "agent's own files",
+		root + "/empty": "is empty", root + "/link": "use that path",
+		root + "/moved":  "adopted the directory that was here",
+		root + "/frozen": "Its files are in " + root + "/frozen.away", root + "/file": "is a file, not a directory",
+		root + "/posing": "is a file, not a directory", root + "/used": "used.away already exists",
+		dir: "is already the directory of redis-main/0", filepath.Dir(dir): "already",
+		s.opts.Dir: "agent's own files",
 	} {
-		if _, _, err := s.Inspect(t.Context(), "other", path); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+		if _, _, err := s.Inspect(t.Context(), "other", path); err == nil || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v, want %q", path, err, want)
 		}
 	}
@@ -263,10 +276,13 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 	server := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--appendonly", "yes")
 	must(t, server.Start())
 	t.Cleanup(func() { _ = server.Process.Kill(); _ = server.Wait() })
-	eventually.Holds(t, "Redis answers", func() bool { return exec.Command("redis-cli", "-e", "-s", socket, "set", "a", "1").Run() == nil })
+	eventually.Holds(t, "Redis answers", func() bool {
+		return exec.Command("redis-cli", "-e", "-s", socket, "set", "a", "1").Run() == nil
+	})
 	inner := filepath.Join(dir, "appendonlydir")
 	s := adopting(t, t.TempDir(), inner, newNotes())
-	if _, _, err := s.Inspect(t.Context(), "redis-main", inner); err == nil || !strings.Contains(err.Error(), "runs in "+dir+": adopt that") {
+	if _, _, err := s.Inspect(t.Context(), "redis-main", inner); err == nil ||
+		!strings.Contains(err.Error(), "runs in "+dir+": adopt that") {
 		t.Errorf("a part: %v", err)
 	}
 	if users, _, err := s.Inspect(t.Context(), "redis-main", dir); err != nil || len(users) != 1 {
@@ -277,7 +293,8 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 		t.Errorf("adopted before: %v", err)
 	}
 
-	// One that works elsewhere may have its log beside its directory, and one that was told the directory may have been started above it.
+	// One that works elsewhere may have its log beside its directory, and one that was told the directory may have been
+	// started above it.
 	for _, tc := range []struct {
 		from, told string
 		whole      bool
@@ -290,7 +307,10 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 		must(t, err)
 		must(t, other.Start())
 		t.Cleanup(func() { _ = in.Close(); _ = other.Wait() })
-		eventually.Holds(t, "its log is there", func() bool { _, err := os.Stat(filepath.Join(root, "log")); return err == nil })
+		eventually.Holds(t, "its log is there", func() bool {
+			_, err := os.Stat(filepath.Join(root, "log"))
+			return err == nil
+		})
 		if _, _, err := s.Inspect(t.Context(), "other", filepath.Join(root, "data")); (err == nil) != tc.whole {
 			t.Errorf("%+v: %v", tc, err)
 		}
@@ -314,7 +334,8 @@ func TestARestoredCopy(t *testing.T) {
 	s, n, dir := adopt(t)
 	backup := filepath.Join(t.TempDir(), "restored")
 	must(t, os.CopyFS(backup, os.DirFS(dir)))
-	if _, _, err := s.InspectRestored(t.Context(), "redis-main/0", backup); cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), dir) {
+	if _, _, err := s.InspectRestored(t.Context(), "redis-main/0",
+		backup); cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), dir) {
 		t.Errorf("what is served may be replaced: %v", err)
 	}
 	must(t, s.Quarantine(part, topicID))

@@ -57,7 +57,9 @@ var baselineOrder = delta.Order[baselineFile, fstree.Name]{
 func statFiles(dir string, patterns driver.Files) (files []baselineFile, err error) {
 	err = walk(dir, patterns, func(path string, info fstree.Info) error {
 		if s := stampOf(info); info.Mode.IsRegular() {
-			files = append(files, baselineFile{Path: fstree.Name(path), Inode: s.inode, Size: s.size, Modified: s.modified})
+			files = append(files, baselineFile{
+				Path: fstree.Name(path), Inode: s.inode, Size: s.size, Modified: s.modified,
+			})
 		}
 		return nil
 	})

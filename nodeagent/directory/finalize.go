@@ -121,7 +121,8 @@ func (st *staging) prove(ctx context.Context, files []store.File) (cluster.Bytes
 	var unproven []*store.File
 	for i := range files {
 		want := &files[i]
-		if f := st.file(want.Name); f == nil || f.size != int64(want.Size) || !f.hasDigests(want.Blocks) || !f.isProven() {
+		if f := st.file(want.Name); f == nil || f.size != int64(want.Size) || !f.hasDigests(want.Blocks) ||
+			!f.isProven() {
 			unproven = append(unproven, want)
 		}
 	}

@@ -20,7 +20,8 @@ import (
 // maxHindrances bounds those that are named of one kind.
 const maxHindrances = 5
 
-// Inspect says who uses a directory that is to be a topic's partition, or is it already, and what would keep it from moving. It is an error if it can't be one. Nothing changes.
+// Inspect says who uses a directory that is to be a topic's partition, or is it already, and what would keep it from
+// moving. It is an error if it can't be one. Nothing changes.
 func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindrances []string, err error) {
 	return s.inspect(ctx, cluster.FormatPartition(topic, 0), dir, "use topic create for a new partition")
 }
@@ -29,7 +30,8 @@ func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindranc
 func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
 	for _, sl := range s.allSlots() {
 		if r, open := sl.active(); open && r.Name == partition && r.Stranded == nil {
-			return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement", partition, s.files(sl, *r).now())
+			return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
+				partition, s.files(sl, *r).now())
 		}
 	}
 	if dir == "" {
@@ -80,7 +82,8 @@ func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (us
 		return nil, nil, err
 	}
 	for _, p := range processes {
-		// Its other files prove nothing: logs of many services lie together. Nor does where it was started, when it was told the directory.
+		// Its other files prove nothing: logs of many services lie together. Nor does where it was started, when it was
+		// told the directory.
 		if parent := filepath.Dir(dir); !adopted && p.WorksIn(parent) && !p.Names(dir) {
 			return nil, nil, cluster.Invalid("directory",
 				"%s seems to be only a part of the data of %s, which runs in %s: adopt that directory, or start the "+
@@ -158,7 +161,8 @@ func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 			return true, nil
 		}
 		if r != nil && overlap(s.files(sl, *r).data, dir) {
-			return false, cluster.Errorf(cluster.ReasonAlreadyExists, "%s is already the directory of %s", s.files(sl, *r).data, r.Name)
+			return false, cluster.Errorf(cluster.ReasonAlreadyExists, "%s is already the directory of %s",
+				s.files(sl, *r).data, r.Name)
 		}
 	}
 	if program, err := os.Executable(); err == nil && overlap(dir, program) || within(s.opts.Dir, dir) {
@@ -171,10 +175,12 @@ func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 	return false, nil
 }
 
-// ownWords repeats what takeAway or removeAdopted wrote into the file that is in a directory's place. Of any other file nothing is told.
+// ownWords repeats what takeAway or removeAdopted wrote into the file that is in a directory's place. Of any other file
+// nothing is told.
 func ownWords(path string, info fs.FileInfo) string {
 	away := record{Adopted: path}.files("").away
-	for _, why := range []string{whyMoved, fmt.Sprintf(whyFrozen, away), fmt.Sprintf(whyPending, away), fmt.Sprintf(whyClosed, away)} {
+	for _, why := range []string{whyMoved, fmt.Sprintf(whyFrozen, away), fmt.Sprintf(whyPending, away),
+		fmt.Sprintf(whyClosed, away)} {
 		if !info.Mode().IsRegular() || info.Size() != int64(len(why)+1) {
 			continue
 		}
@@ -199,7 +205,8 @@ func renamable(dir string) error {
 		return checkMountFence(dir)
 	}
 	if err := unix.Access(filepath.Dir(dir), unix.W_OK|unix.X_OK); err != nil {
-		return blocked("the agent can't rename %s, since it may not write to %s (%v): run it as root, and with ReadWritePaths=%s if systemd runs it",
+		return blocked("the agent can't rename %s, since it may not write to %s (%v): run it as root, "+
+			"and with ReadWritePaths=%s if systemd runs it",
 			dir, filepath.Dir(dir), err, filepath.Dir(dir))
 	}
 	return nil

@@ -31,7 +31,8 @@ func encodeName(path string) string { return filePrefix + url.PathEscape(path) }
 func decodeName(name string) (string, error) {
 	escaped, ok := strings.CutPrefix(name, filePrefix)
 	path, err := url.PathUnescape(escaped)
-	if !ok || err != nil || !filepath.IsLocal(path) || filepath.Clean(path) != path || path == "." || encodeName(path) != name {
+	if !ok || err != nil || !filepath.IsLocal(path) || filepath.Clean(path) != path || path == "." ||
+		encodeName(path) != name {
 		return "", cluster.Invalid("name", "%q is not the name of a partition's file", name)
 	}
 	return path, nil
@@ -39,7 +40,8 @@ func decodeName(name string) (string, error) {
 
 // Manifest implements store.PartitionStore.
 //
-// Without a freeze a file that clients write to is listed without digests: it is copied as it is, and compared when it is frozen.
+// Without a freeze a file that clients write to is listed without digests: it is copied as it is, and compared when it
+// is frozen.
 func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manifest, error) {
 	return s.manifest(p, known, false)
 }
@@ -173,9 +175,11 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 	if err != nil {
 		return nil, err
 	}
-	if i, ok := nodeOrder.Find(l.nodes, fstree.Name(path)); ok && l.nodes[i].holds && l.nodes[i].stamp != stampOf(info) {
+	if i, ok := nodeOrder.Find(l.nodes, fstree.Name(path)); ok && l.nodes[i].holds &&
+		l.nodes[i].stamp != stampOf(info) {
 		// The manifest's digests are outdated.
-		return nil, errors.Join(cluster.NotFound("file %s of partition %s has changed since it was listed", path, p), f.Close())
+		return nil, errors.Join(cluster.NotFound("file %s of partition %s has changed since it was listed", path, p),
+			f.Close())
 	}
 	return readFile{f, info.Size}, nil
 }

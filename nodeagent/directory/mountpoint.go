@@ -60,7 +60,8 @@ func checkMountFence(dir string) error {
 		return blocked("%s is a mount point, which only root can fence: run the agent as root", dir)
 	}
 	if err := unix.Access(dir, unix.W_OK); err != nil {
-		return blocked("the agent cannot write to the mount point %s (%v): add ReadWritePaths=%[1]s to its unit", dir, err)
+		return blocked("the agent cannot write to the mount point %s (%v): add ReadWritePaths=%[1]s to its unit",
+			dir, err)
 	}
 	return nil
 }
@@ -182,7 +183,8 @@ func moveEntries(from, to string) error {
 	for _, e := range entries {
 		name := e.Name()
 		source, target := filepath.Join(from, name), filepath.Join(to, name)
-		if name == "lost+found" || name == mountNoticeName || strings.HasPrefix(name, mountAwayName) || isPlaceholder(source) {
+		if name == "lost+found" || name == mountNoticeName || strings.HasPrefix(name, mountAwayName) ||
+			isPlaceholder(source) {
 			continue
 		}
 		if isPlaceholder(target) {

@@ -18,7 +18,8 @@ const (
 	readRate = 16 << 20
 )
 
-// Patience implements store.Opening. A driver that hangs would keep clients waiting for as long as it may take for the largest partition.
+// Patience implements store.Opening. A driver that hangs would keep clients waiting for as long as it may take for the
+// largest partition.
 func (st *staging) Patience() time.Duration {
 	st.mu.Lock()
 	final := st.mu.final
@@ -83,7 +84,8 @@ func (st *staging) Install(pending store.Pending) error {
 		return fmt.Errorf("the store rejected the copy of partition %s: %w", p, err)
 	}
 	if position != r.Position && position > 0 && r.Position > 0 {
-		return cluster.Errorf(cluster.ReasonCorrupt, "the copy of partition %s ends at position %d, but its source at %d", p, position, r.Position)
+		return cluster.Errorf(cluster.ReasonCorrupt,
+			"the copy of partition %s ends at position %d, but its source at %d", p, position, r.Position)
 	}
 	// The source owns it until the flip.
 	if err := at.takeAway(fmt.Sprintf(whyPending, at.away)); err != nil {
@@ -106,7 +108,8 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 		return cluster.NotFound("partition %s has no copy of move %d to roll back", p, move)
 	}
 	if r.Pending == nil {
-		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the copy of move %d is not awaiting a flip", p, move)
+		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the copy of move %d is not awaiting a flip",
+			p, move)
 	}
 	// The check may have left it loaded.
 	if err := s.vacate(sl, staged(move), record{Identity: r.Identity}); err != nil {
@@ -175,7 +178,8 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 		return cluster.NotFound("partition %s has no copy of identity %d", p, id)
 	}
 	if there {
-		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: a copy of identity %d is already quarantined", p, id)
+		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: a copy of identity %d is already quarantined",
+			p, id)
 	}
 	if r.Released {
 		return s.forget(sl, *r)
@@ -186,7 +190,9 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 	return nil
 }
 
-func (s *Store) ReadQuarantined(p cluster.PartitionID, id store.Identity, _ cluster.Offset, _ func(store.Record) error) error {
+func (s *Store) ReadQuarantined(
+	p cluster.PartitionID, id store.Identity, _ cluster.Offset, _ func(store.Record) error,
+) error {
 	return s.noRecords(p, id)
 }
 
@@ -195,8 +201,9 @@ func (s *Store) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (s
 }
 
 func (s *Store) noRecords(p cluster.PartitionID, id store.Identity) error {
-	return cluster.Errorf(cluster.ReasonBlocked, "the copy of partition %s in %s cannot be read as records: it is kept until "+
-		"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",
+	return cluster.Errorf(cluster.ReasonBlocked,
+		"the copy of partition %s in %s cannot be read as records: it is kept until "+
+			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",
 		p, s.dir(p, spot{store.Quarantined, id}))
 }
 

@@ -34,7 +34,8 @@ type record struct {
 	Frozen bool `json:"frozen,omitempty"`
 	// Position is what the driver said of the freeze.
 	Position uint64 `json:"position,omitempty"`
-	// Adopted is the directory in which the files were before they were a partition's, and stay; empty when they are beside the record.
+	// Adopted is the directory in which the files were before they were a partition's, and stay; empty when they are
+	// beside the record.
 	Adopted string `json:"adopted,omitempty"`
 	// TopicAdopted marks a copy that descends from an adopted directory. Deleting the topic does not delete it.
 	TopicAdopted bool `json:"topic_adopted,omitempty"`
@@ -120,7 +121,8 @@ func filesIn(dir string) files {
 	return files{filepath.Join(dir, dataName), filepath.Join(dir, awayName)}
 }
 
-// files returns where those of a copy are whose record is in dir. An adopted directory is renamed where it lies, on its own file system.
+// files returns where those of a copy are whose record is in dir. An adopted directory is renamed where it lies, on its
+// own file system.
 func (r record) files(dir string) files {
 	if r.Adopted != "" {
 		return adoptedFiles(r.Adopted)

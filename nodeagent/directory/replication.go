@@ -178,7 +178,9 @@ func (s *Store) source(p cluster.PartitionID, move cluster.MoveID) (driver.Repli
 }
 
 // Replication implements store.Replicating.
-func (s *Store) Replication(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (*store.Replication, error) {
+func (s *Store) Replication(
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
+) (*store.Replication, error) {
 	sl := s.slot(p)
 	r, _ := sl.active()
 	if r == nil || r.Replicating != move {

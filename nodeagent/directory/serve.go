@@ -56,7 +56,8 @@ func (s *Store) servable(sl *slot) (*record, bool, error) {
 	case r == nil:
 		return nil, false, cluster.NotFound("partition %s has no active copy here", sl.p)
 	case r.Pending != nil:
-		return nil, false, cluster.Errorf(cluster.ReasonBlocked, "partition %s waits for the flip of move %d", sl.p, r.Pending.MoveID)
+		return nil, false, cluster.Errorf(cluster.ReasonBlocked, "partition %s waits for the flip of move %d",
+			sl.p, r.Pending.MoveID)
 	}
 	return r, open, nil
 }
@@ -106,8 +107,8 @@ func (s *Store) serve(sl *slot, r record) error {
 	return s.set(sl, r)
 }
 
-// OpenFrozen implements store.PartitionStore. Invariant I7: what was frozen stays so. A service that was not is left alone: the handoffs
-// before this start are revoked, and nobody can flip without a later freeze.
+// OpenFrozen implements store.PartitionStore. Invariant I7: what was frozen stays so. A service that was not is left
+// alone: the handoffs before this start are revoked, and nobody can flip without a later freeze.
 func (s *Store) OpenFrozen(p cluster.PartitionID, _ cluster.Epoch, token store.FreezeToken) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
@@ -216,13 +217,14 @@ func blockIfUsed(uses []openfiles.Use, err error) error {
 		return err
 	}
 	if len(uses) > 0 {
-		return cluster.Errorf(cluster.ReasonBlocked, "%s: the service has not exited, or another process uses its files", uses[0])
+		return cluster.Errorf(cluster.ReasonBlocked,
+			"%s: the service has not exited, or another process uses its files", uses[0])
 	}
 	return nil
 }
 
-// SetOutbound implements store.PartitionStore. No lease is looked at: such a partition is never promoted without its source but by an
-// operator, who confirms that the source is off.
+// SetOutbound implements store.PartitionStore. No lease is looked at: such a partition is never promoted without its
+// source but by an operator, who confirms that the source is off.
 func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -243,7 +245,8 @@ func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.F
 	if r == nil || !open {
 		return notOpen(p)
 	}
-	// A service may need longer to end than a log does, so the deadline is the driver's. If the caller goes, so does the call.
+	// A service may need longer to end than a log does, so the deadline is the driver's. If the caller goes, so does
+	// the call.
 	call, cancel := s.callTime()
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
@@ -325,7 +328,8 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	r, open := sl.active()
-	// Invariant I1: a thaw may come late, when a later move has taken the partition away. What is closed is for Open alone.
+	// Invariant I1: a thaw may come late, when a later move has taken the partition away. What is closed is for Open
+	// alone.
 	if !open || !r.Frozen {
 		return nil
 	}
@@ -333,7 +337,8 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	if held := sl.view.token; held != nil && *held != token {
 		return nil
 	}
-	// If this fails, the service may have been opened all the same: without a token the next freeze asks the driver anew.
+	// If this fails, the service may have been opened all the same: without a token the next freeze asks the driver
+	// anew.
 	sl.setOpen(true, nil)
 	sl.begin(&sl.view.thaw)
 	err := s.serve(sl, *r)

@@ -143,7 +143,9 @@ func (st *staging) open() error {
 func (st *staging) sorted() []*stagedFile {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return slices.SortedFunc(maps.Values(st.mu.files), func(a, b *stagedFile) int { return cmp.Compare(a.name, b.name) })
+	return slices.SortedFunc(maps.Values(st.mu.files), func(a, b *stagedFile) int {
+		return cmp.Compare(a.name, b.name)
+	})
 }
 
 // size returns the bytes that the files occupy. Blocks of zeros are holes.

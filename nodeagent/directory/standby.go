@@ -161,7 +161,9 @@ func (sl *slot) holdsStandby(where spot) bool {
 func removeStandbyMarker(dir string) error { return os.RemoveAll(filepath.Join(dir, standbyName)) }
 
 // ProveStandby implements store.Replicating. Invariant I5.
-func (s *Store) ProveStandby(ctx context.Context, p cluster.PartitionID, move cluster.MoveID, final store.Replication) error {
+func (s *Store) ProveStandby(
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, final store.Replication,
+) error {
 	d, err := s.replicator()
 	if err != nil {
 		return err

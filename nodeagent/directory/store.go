@@ -29,22 +29,25 @@ type Options struct {
 	Driver driver.Driver
 	// Name returns topic and number of a partition as people know it; false while it is not known.
 	Name func(cluster.PartitionID) (string, bool)
-	// Adopted returns the directory here that a partition was adopted in; empty for those that begin with nothing. May be nil.
+	// Adopted returns the directory here that a partition was adopted in; empty for those that begin with nothing. May
+	// be nil.
 	Adopted func(cluster.PartitionID) (string, error)
 	// TopicAdopted reports whether the partition's topic was created by adopting a directory on any node. May be nil.
 	TopicAdopted func(cluster.PartitionID) bool
-	// Starts says that the driver starts a process on the files. One that runs on an adopted directory already serves it.
+	// Starts says that the driver starts a process on the files. One that runs on an adopted directory already serves
+	// it.
 	Starts bool
 	// Stops says whether the driver's command that stops a partition is about a unit of systemd. May be nil.
 	Stops func(partition, unit string) bool
-	// EndTime is how long such a process gets to end that was told to, before it counts as one that the driver does not know; zero is 30 seconds.
+	// EndTime is how long such a process gets to end that was told to, before it counts as one that the driver does not
+	// know; zero is 30 seconds.
 	EndTime time.Duration
 	// Log may be nil.
 	Log *zap.Logger
 	// DriverTimeout bounds a call to the driver for which nobody gives another time; zero is five minutes.
 	DriverTimeout time.Duration
-	// Ended is told of a partition whose service has ended by itself: Open starts it again. It is told once more, with known, when that has become
-	// possible. May be nil.
+	// Ended is told of a partition whose service has ended by itself: Open starts it again. It is told once more, with
+	// known, when that has become possible. May be nil.
 	Ended func(p cluster.PartitionID, known bool)
 	// Maintenance says that somebody works on the host: no service is started again that has ended. May be nil.
 	Maintenance func() bool
@@ -66,7 +69,8 @@ type Store struct {
 		sync.Mutex
 		slots map[cluster.PartitionID]*slot
 		fits  string // empty while the driver does not answer
-		// served says whose copy the driver may have open under a name: a topic that was deleted and made again has the same names.
+		// served says whose copy the driver may have open under a name: a topic that was deleted and made again has the
+		// same names.
 		served map[string]cluster.PartitionID
 		// started is the driver's last start, and heard is when it said so.
 		started string
@@ -106,7 +110,8 @@ type slot struct {
 	// standby is nil unless the active directory holds a standby. It changes under structure.
 	standby atomic.Pointer[standby]
 
-	// view is what Copies shows. open, ended and token change under structure, too: who holds that reads them without this lock.
+	// view is what Copies shows. open, ended and token change under structure, too: who holds that reads them without
+	// this lock.
 	view struct {
 		sync.Mutex
 		copies map[spot]*shown

@@ -136,7 +136,9 @@ func must(t *testing.T, err error) {
 
 func open(t *testing.T, dir string, d driver.Driver) *Store {
 	t.Helper()
-	s, err := Open(Options{Dir: dir, Driver: d, Name: func(p cluster.PartitionID) (string, bool) { return fmt.Sprintf("tenants/%d", p.Index), true }})
+	s, err := Open(Options{Dir: dir, Driver: d, Name: func(p cluster.PartitionID) (string, bool) {
+		return fmt.Sprintf("tenants/%d", p.Index), true
+	}})
 	must(t, err)
 	t.Cleanup(func() { must(t, s.Shutdown()) })
 	return s
@@ -212,7 +214,8 @@ func TestAPartitionMoves(t *testing.T) {
 	if m, err = src.Manifest(part, nil); err != nil || m.Pause < 2*time.Minute || m.Pause > 3*time.Minute {
 		t.Errorf("a freeze of what took a minute to open is expected to last %s, %v", m.Pause, err)
 	}
-	if short, long := (record{}).pause(0, 0), (record{}).pause(0, 1<<30); short > 2*time.Second || long < short+5*time.Second {
+	if short, long := (record{}).pause(0, 0), (record{}).pause(0, 1<<30); short > 2*time.Second ||
+		long < short+5*time.Second {
 		t.Errorf("a freeze is expected to last %s, and %s if a GiB has to be compared", short, long)
 	}
 	must(t, src.Freeze(ctx, part, token(1)))
@@ -238,16 +241,19 @@ func TestAPartitionMoves(t *testing.T) {
 	must(t, src.Close(part))
 
 	text, err := os.ReadFile(filepath.Join(dst.activeDir(part), dataName, "sub", "link"))
-	if want := "one\n" + strings.Repeat("x", 1<<20+3) + "y" + strings.Repeat("x", 2<<20-4) + "\ntwo\nthree\n"; err != nil || string(text) != want {
+	if want := "one\n" + strings.Repeat("x", 1<<20+3) + "y" + strings.Repeat("x",
+		2<<20-4) + "\ntwo\nthree\n"; err != nil || string(text) != want {
 		t.Errorf("%d bytes arrived, want %d, %v", len(text), len(want), err)
 	}
 	var names []string
-	must(t, filepath.WalkDir(filepath.Join(dst.activeDir(part), dataName), func(path string, d os.DirEntry, err error) error {
+	must(t, filepath.WalkDir(filepath.Join(dst.activeDir(part),
+		dataName), func(path string, d os.DirEntry, err error) error {
 		info, ierr := d.Info()
 		names = append(names, strings.TrimPrefix(path, dst.activeDir(part))+" "+info.Mode().Perm().String())
 		return errors.Join(err, ierr)
 	}))
-	if diff := cmp.Diff([]string{"/data -rwxr-x---", "/data/empty -rw-------", "/data/sub -rwxr-x---", "/data/sub/empty -rwxr-x---", "/data/sub/link -rwxrwxrwx", "/data/sub/notes -rw-r-----"}, names); diff != "" {
+	if diff := cmp.Diff([]string{"/data -rwxr-x---", "/data/empty -rw-------", "/data/sub -rwxr-x---",
+		"/data/sub/empty -rwxr-x---", "/data/sub/link -rwxrwxrwx", "/data/sub/notes -rw-r-----"}, names); diff != "" {
 		t.Errorf("the copy (-want +got):\n%s", diff)
 	}
 	// What was given away can't be started by mistake.
@@ -281,7 +287,8 @@ func TestI6AFreezeEndsByThawAlone(t *testing.T) {
 	n.write(t, s, "two")
 }
 
-// TestI1ALateThawOpensNothingThatWasClosed: the thaw of a cancelled move is still under way while the next move takes the partition away.
+// TestI1ALateThawOpensNothingThatWasClosed: the thaw of a cancelled move is still under way while the next move takes
+// the partition away.
 func TestI1ALateThawOpensNothingThatWasClosed(t *testing.T) {
 	ctx := context.Background()
 	s, n := served(t)
@@ -338,7 +345,8 @@ func TestI7ARestartLeavesServicesAlone(t *testing.T) {
 func TestAServiceThatGoesOnIsNotFrozen(t *testing.T) {
 	s, n := served(t)
 	n.stuck = true
-	if err := s.Freeze(context.Background(), part, token(1)); err == nil || !strings.Contains(err.Error(), "sub/notes open for writing") {
+	if err := s.Freeze(context.Background(), part, token(1)); err == nil ||
+		!strings.Contains(err.Error(), "sub/notes open for writing") {
 		t.Fatalf("got %v", err)
 	}
 	if _, err := os.Stat(filepath.Join(s.activeDir(part), dataName, "sub")); err != nil {
@@ -371,7 +379,8 @@ func TestOnlyANewPartitionMayBeEmpty(t *testing.T) {
 	if err := s.Open(part, 2); err == nil {
 		t.Error("a lost directory was opened")
 	}
-	if diff := cmp.Diff([]string{"open tenants/3 true", "close tenants/3", "open tenants/3 false"}, n.calls); diff != "" {
+	if diff := cmp.Diff([]string{"open tenants/3 true", "close tenants/3", "open tenants/3 false"},
+		n.calls); diff != "" {
 		t.Errorf("calls (-want +got):\n%s", diff)
 	}
 }
@@ -397,7 +406,8 @@ func TestI5ACopyThatDoesNotOpenIsNotInstalled(t *testing.T) {
 	pull(t, src, st, m)
 	_, err = st.Finalize(ctx, m)
 	must(t, err)
-	if err := st.Install(store.Pending{MoveID: 9, Handoff: 1}); err == nil || !strings.Contains(err.Error(), "it is damaged") {
+	if err := st.Install(store.Pending{MoveID: 9, Handoff: 1}); err == nil ||
+		!strings.Contains(err.Error(), "it is damaged") {
 		t.Fatalf("got %v", err)
 	}
 	must(t, dst.Rollback(part, 9))
@@ -413,18 +423,21 @@ func TestI5ACopyThatDoesNotOpenIsNotInstalled(t *testing.T) {
 func TestWhatLeadsOutsideIsNamedBeforeTheMove(t *testing.T) {
 	s, _ := served(t)
 	must(t, os.Symlink("/etc", filepath.Join(s.activeDir(part), dataName, "settings")))
-	if _, err := s.Manifest(part, nil); cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), "settings is a link to /etc") {
+	if _, err := s.Manifest(part, nil); cluster.ReasonOf(err) != cluster.ReasonBlocked ||
+		!strings.Contains(err.Error(), "settings is a link to /etc") {
 		t.Errorf("got %v", err)
 	}
 }
 
 func TestNamesCannotLeaveTheDirectory(t *testing.T) {
 	for _, path := range []string{"a", "base/1/1259", "a b%/ü", "..a"} {
-		if got, err := decodeName(encodeName(path)); err != nil || got != path || strings.Contains(encodeName(path), "/") {
+		if got, err := decodeName(encodeName(path)); err != nil || got != path ||
+			strings.Contains(encodeName(path), "/") {
 			t.Errorf("%s became %s, %v", path, got, err)
 		}
 	}
-	for _, name := range []string{"", "=", "=..", "=..%2Fa", "=%2Fetc", "=a%2F..%2F..%2Fb", "=a%2F%2Fb", "a", "=%zz", "=.", "=a/b"} {
+	for _, name := range []string{"", "=", "=..", "=..%2Fa", "=%2Fetc", "=a%2F..%2F..%2Fb", "=a%2F%2Fb", "a", "=%zz",
+		"=.", "=a/b"} {
 		if got, err := decodeName(name); err == nil {
 			t.Errorf("%q was taken for %q", name, got)
 		}

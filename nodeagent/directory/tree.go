@@ -78,7 +78,9 @@ func (t tree) encode(name string) (treeFile, error) {
 		size += int64(len(text))
 		f.ends = append(f.ends, size)
 	}
-	f.file = store.File{Name: name, Identity: fmt.Sprintf("%x", d.Blocks()), Size: cluster.Bytes(size), Blocks: d.Blocks()}
+	f.file = store.File{
+		Name: name, Identity: fmt.Sprintf("%x", d.Blocks()), Size: cluster.Bytes(size), Blocks: d.Blocks(),
+	}
 	return f, nil
 }
 

@@ -39,7 +39,9 @@ func TestTreeFileEqualsTheMarshalledTree(t *testing.T) {
 	for _, n := range []int{1, treeChunk, 3*treeChunk + 1} {
 		want := tree{Name: "t/0", Position: 7, Opening: time.Second, Removed: []fstree.Name{"gone"}}
 		for i := range n {
-			want.Entries = append(want.Entries, fstree.Entry{Path: fstree.Name(fmt.Sprint(i)), Attrs: &fstree.Attrs{Mode: 0o600}})
+			want.Entries = append(want.Entries, fstree.Entry{
+				Path: fstree.Name(fmt.Sprint(i)), Attrs: &fstree.Attrs{Mode: 0o600},
+			})
 		}
 		f, encodeErr := want.encode(treeName)
 		text, readErr := io.ReadAll(io.NewSectionReader(f, 0, f.Size()+1))

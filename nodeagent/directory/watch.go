@@ -13,8 +13,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// A service may end by itself: it crashes, or somebody stops it. Its partition is open all the same, and nobody but the agent may start it. So the
-// store looks, and has Open called again. It looks at what is open and not frozen alone, and opens nothing itself.
+// A service may end by itself: it crashes, or somebody stops it. Its partition is open all the same, and nobody but the
+// agent may start it. So the store looks, and has Open called again. It looks at what is open and not frozen alone, and
+// opens nothing itself.
 
 const (
 	watchInterval = 2 * time.Second
@@ -26,8 +27,8 @@ const (
 	searchTime = 200 * time.Millisecond
 	// searchAgain is when to search again for processes that can't be seen.
 	searchAgain = time.Minute
-	// pauseMin and pauseMax are how long a service stays down that ends again and again. The first time it is started at once, and so is one that
-	// has run for as long as steady.
+	// pauseMin and pauseMax are how long a service stays down that ends again and again. The first time it is started
+	// at once, and so is one that has run for as long as steady.
 	pauseMin = 5 * time.Second
 	pauseMax = 5 * time.Minute
 	steady   = 10 * time.Minute
@@ -38,7 +39,8 @@ type service struct {
 	// driver is the driver's start by which it was opened; empty if drivers come and go while partitions stay open.
 	driver string
 	opened time.Time
-	// servers are the processes that served it when somebody looked last, and search is when to look for others at the earliest.
+	// servers are the processes that served it when somebody looked last, and search is when to look for others at the
+	// earliest.
 	servers []openfiles.Process
 	search  time.Time
 	// endings counts how often it has ended by itself soon after it was opened. It is not started before due.
@@ -118,7 +120,8 @@ func (s *Store) driverNow() (started string, silent time.Duration) {
 	return s.mu.started, time.Since(s.mu.heard)
 }
 
-// hasEnded says whether the service of an open partition was found to have ended by this look. The slot's structure is held.
+// hasEnded says whether the service of an open partition was found to have ended by this look. The slot's structure is
+// held.
 func (s *Store) hasEnded(sl *slot, until time.Time) bool {
 	r, open := sl.active()
 	if r == nil || !open || r.Frozen || r.Released || sl.view.ended {
@@ -160,7 +163,8 @@ func (s *Store) unserved(sl *slot, r record, until time.Time) bool {
 	found, err := openfiles.Servers(dir)
 	if err != nil || len(found) > 0 {
 		if err != nil && sl.service.search.IsZero() {
-			s.log.Warn("cannot see the service's processes, so an exit will go unnoticed", zap.String("partition", r.Name), zap.Error(err))
+			s.log.Warn("cannot see the service's processes, so an exit will go unnoticed",
+				zap.String("partition", r.Name), zap.Error(err))
 		}
 		if sl.service.servers = found; err != nil || found[0].PID == 0 {
 			sl.service.search = now.Add(searchAgain)

@@ -38,8 +38,10 @@ func redis(t *testing.T) *looked {
 	must(t, err)
 	l := &looked{T: t}
 	l.Store, err = Open(Options{
-		Dir: t.TempDir(), Driver: d, Starts: true, Unwatched: true, Name: func(cluster.PartitionID) (string, bool) { return "redis/0", true },
-		Ended: func(p cluster.PartitionID, _ bool) { l.ended = append(l.ended, p) }, Maintenance: func() bool { return l.maintenance },
+		Dir: t.TempDir(), Driver: d, Starts: true, Unwatched: true,
+		Name:        func(cluster.PartitionID) (string, bool) { return "redis/0", true },
+		Ended:       func(p cluster.PartitionID, _ bool) { l.ended = append(l.ended, p) },
+		Maintenance: func() bool { return l.maintenance },
 	})
 	must(t, err)
 	must(t, l.Create(part, topicID))
@@ -94,7 +96,8 @@ func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 
 	l.kill()
 	l.finds(true)
-	if err := l.Open(part, 1); cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), "2 times in a row") || len(l.servers()) > 0 {
+	if err := l.Open(part, 1); cluster.ReasonOf(err) != cluster.ReasonBlocked ||
+		!strings.Contains(err.Error(), "2 times in a row") || len(l.servers()) > 0 {
 		t.Errorf("it ends again and again, and is started at once: %v", err)
 	}
 	l.slot(part).service.due = time.Now()
@@ -199,7 +202,11 @@ func TestStoreIsKnownBeforeTheFirstHeartbeat(t *testing.T) {
 func TestADriverThatIsGoneServesNothing(t *testing.T) {
 	n := newNotes()
 	var told []bool
-	s, err := Open(Options{Dir: t.TempDir(), Driver: n, Unwatched: true, Ended: func(_ cluster.PartitionID, known bool) { told = append(told, known) }, Name: func(cluster.PartitionID) (string, bool) { return "tenants/0", true }})
+	s, err := Open(Options{
+		Dir: t.TempDir(), Driver: n, Unwatched: true, Ended: func(_ cluster.PartitionID, known bool) {
+			told = append(told, known)
+		}, Name: func(cluster.PartitionID) (string, bool) { return "tenants/0", true },
+	})
 	must(t, err)
 	must(t, s.Create(part, topicID))
 	must(t, s.Open(part, 1))

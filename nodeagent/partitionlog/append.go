@@ -45,8 +45,8 @@ func (s *Store) newAppendReq() *appendReq {
 // Offset fields are ignored. The records may be used again when it returns. Concurrent appends share
 // one write and one sync.
 //
-// NOT_OWNER, FROZEN, LIMIT and BLOCKED (the disk is full) say that nothing was written, as does ctx's error. After all other errors, NO_LEADER
-// (the lease has run out) and CORRUPT included, the outcome is unknown.
+// NOT_OWNER, FROZEN, LIMIT and BLOCKED (the disk is full) say that nothing was written, as does ctx's error. After all
+// other errors, NO_LEADER (the lease has run out) and CORRUPT included, the outcome is unknown.
 func (l *Log) Append(ctx context.Context, recs []store.Record) (first cluster.Offset, err error) {
 	return l.append(ctx, recs, false)
 }
@@ -59,7 +59,8 @@ func (l *Log) append(ctx context.Context, recs []store.Record, filling bool) (fi
 	for i := range recs {
 		r := &recs[i]
 		if len(r.Key) > cluster.MaxKeyBytes || len(r.Key)+len(r.Value) > cluster.MaxRecordBytes {
-			return 0, limit("record", "%d bytes of key and %d of key and value; at most %d and %d", len(r.Key), len(r.Key)+len(r.Value), cluster.MaxKeyBytes, cluster.MaxRecordBytes)
+			return 0, limit("record", "%d bytes of key and %d of key and value; at most %d and %d",
+				len(r.Key), len(r.Key)+len(r.Value), cluster.MaxKeyBytes, cluster.MaxRecordBytes)
 		}
 		size += frameSize(r)
 	}

@@ -15,7 +15,9 @@ import (
 
 func FuzzFrame(f *testing.F) {
 	for _, r := range []store.Record{
-		{}, {Offset: 1, Time: 2, Key: []byte("k"), Value: []byte("v")}, {Offset: 1 << 60, Time: -5, Value: make([]byte, 300)},
+		{}, {Offset: 1, Time: 2, Key: []byte("k"), Value: []byte("v")}, {
+			Offset: 1 << 60, Time: -5, Value: make([]byte, 300),
+		},
 	} {
 		f.Add(appendFrame(nil, r.Offset, &r))
 	}
@@ -52,7 +54,8 @@ func FuzzChecker(f *testing.F) {
 		for at, n := 0, int(step)+1; at < len(b) && perr == nil; at += n {
 			perr = pieces.write(b[at:min(at+n, len(b))])
 		}
-		if (err == nil) != (perr == nil) || whole.good != pieces.good || whole.next != pieces.next || whole.last != pieces.last {
+		if (err == nil) != (perr == nil) || whole.good != pieces.good || whole.next != pieces.next ||
+			whole.last != pieces.last {
 			t.Fatalf("at once: %v, end %d, record %d; in pieces of %d: %v, end %d, record %d",
 				err, whole.good, whole.next, int(step)+1, perr, pieces.good, pieces.next)
 		}
@@ -76,7 +79,9 @@ func exampleState() *state {
 // exampleProgress is exampleState with more than committed offsets.
 func exampleProgress() *state {
 	s := exampleState()
-	s.Progress = []store.GroupProgress{{Group: "b", Acked: cluster.OffsetRanges{{From: 241, To: 243}, {From: 249, To: 250}}, Idle: 3 * time.Hour}}
+	s.Progress = []store.GroupProgress{
+		{Group: "b", Acked: cluster.OffsetRanges{{From: 241, To: 243}, {From: 249, To: 250}}, Idle: 3 * time.Hour},
+	}
 	return s
 }
 
@@ -114,13 +119,15 @@ func sealState(b []byte) []byte {
 
 // TestStateFormatVersion1: files that were written stay readable.
 func TestStateFormatVersion1(t *testing.T) {
-	golden := []byte("NPLS\x01_UL\xc6\td\x01\xfa\x01\x02Z\x00\x01\x80 \x05\xc8\x01\x02\x00M\x80\xa0\xab\xfe\xf9b\x02\x01ad\x01b\xf0\x01")
+	golden := []byte("NPLS\x01_UL\xc6\td\x01\xfa\x01\x02Z\x00\x01\x80 " +
+		"\x05\xc8\x01\x02\x00M\x80\xa0\xab\xfe\xf9b\x02\x01ad\x01b\xf0\x01")
 	checkGoldenState(t, golden, len(golden))
 }
 
 // TestStateFormatVersion2: what is written stays the same, and readable.
 func TestStateFormatVersion2(t *testing.T) {
-	golden := []byte("NPLS\x02=?\xac\x01 \x00\x00\x00\x03\td\x01\xfa\x01\x02Z\x00\x01\x80 \x05\xc8\x01\x02\x00M\x80\xa0\xab\xfe\xf9b\x02\x01ad\x01b\xf0\x01")
+	golden := []byte("NPLS\x02=?\xac\x01 \x00\x00\x00\x03\td\x01\xfa\x01\x02Z\x00\x01\x80 " +
+		"\x05\xc8\x01\x02\x00M\x80\xa0\xab\xfe\xf9b\x02\x01ad\x01b\xf0\x01")
 	slot := exampleState().encodeSlot(3)
 	if !bytes.Equal(bytes.TrimRight(slot, "\x00"), golden) {
 		t.Fatalf("encoding has changed without a new version:\n got %q\nwant %q", bytes.TrimRight(slot, "\x00"), golden)
@@ -129,8 +136,9 @@ func TestStateFormatVersion2(t *testing.T) {
 	checkGoldenState(t, append(make([]byte, len(slot)), slot...), 0)
 }
 
-// TestStateFormatProgress: what groups have besides their committed offsets lies behind a state of version 2, which is unchanged for
-// programs that know nothing of it. It is read with its own state alone, or else with what is still true of the state before.
+// TestStateFormatProgress: what groups have besides their committed offsets lies behind a state of version 2, which is
+// unchanged for programs that know nothing of it. It is read with its own state alone, or else with what is still true
+// of the state before.
 func TestStateFormatProgress(t *testing.T) {
 	golden := []byte(".\xea\x05+\t\x00\x00\x00\x01\x01\xb4\x01\x02\x01\x02\x06\x01")
 	plain, slot := bytes.TrimRight(exampleState().encodeSlot(3), "\x00"), exampleProgress().encodeSlot(3)
@@ -179,7 +187,8 @@ func checkGoldenState(t *testing.T, b []byte, bytesOfState int) {
 // TestFrameFormatVersion1: files that were written stay readable.
 func TestFrameFormatVersion1(t *testing.T) {
 	r := store.Record{Offset: 258, Time: 3, Key: []byte("key"), Value: []byte("value")}
-	golden := []byte("\xc9t\xd5\xc6\x1c\x00\x00\x01\x02\x01\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00keyvalue")
+	golden := []byte(
+		"\xc9t\xd5\xc6\x1c\x00\x00\x01\x02\x01\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00keyvalue")
 	if got := appendFrame(nil, r.Offset, &r); !bytes.Equal(got, golden) {
 		t.Fatalf("frame has changed without a new version:\n got %q\nwant %q", got, golden)
 	}

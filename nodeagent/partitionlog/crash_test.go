@@ -141,18 +141,20 @@ func TestC83I2I3AckedRecordsSurviveEveryCrash(t *testing.T) {
 			acked := map[int]string{}
 			next := 0
 			for range 6 {
-				s, err := Open(Options{Dir: "/data", FS: fs, SegmentBytes: 2 << 10, RetentionInterval: -1, Clock: func() time.Time {
-					mu.Lock()
-					defer mu.Unlock()
-					return time.UnixMilli(int64(next))
-				}})
+				s, err := Open(Options{Dir: "/data", FS: fs, SegmentBytes: 2 << 10, RetentionInterval: -1,
+					Clock: func() time.Time {
+						mu.Lock()
+						defer mu.Unlock()
+						return time.UnixMilli(int64(next))
+					}})
 				must(t, err)
 				l := openPart(t, s)
 				got := values(t, l)
 				start := int(l.LogStart())
 				for off, key := range acked {
 					if off >= start && (off >= start+len(got) || got[off-start] != key) {
-						t.Fatalf("record %d, %s, was acknowledged; there are %d to %d: %v", off, key, start, start+len(got), got)
+						t.Fatalf("record %d, %s, was acknowledged; there are %d to %d: %v",
+							off, key, start, start+len(got), got)
 					}
 				}
 				// What was written and not acknowledged may be there (a duplicate at most), and stays.
@@ -235,7 +237,8 @@ func TestC20PowerCutAtEveryWrite(t *testing.T) {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			for _, percent := range []int{0, 50, 100} {
 				moments = append(moments, moment{
-					mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng}), fmt.Sprintf("%v %s, %d%%", op.Kind, path.Base(op.Path), percent), phase,
+					mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng}),
+					fmt.Sprintf("%v %s, %d%%", op.Kind, path.Base(op.Path), percent), phase,
 				})
 			}
 		}
@@ -274,7 +277,8 @@ func checkMoment(t *testing.T, fs *vfs.MemFS, phase, op string, m store.Manifest
 	}
 	c := cs[0]
 	switch {
-	case phase == "installed" && c.Place != store.Active, phase == "confirmed" && (c.Place != store.Active || c.Pending != nil),
+	case phase == "installed" && c.Place != store.Active, phase == "confirmed" &&
+		(c.Place != store.Active || c.Pending != nil),
 		phase == "final" && c.Place == store.Active && c.Pending == nil:
 		t.Fatalf("%s, before %s: copy %+v", phase, op, c)
 	}
@@ -317,7 +321,8 @@ func TestI3FailedSyncStaysHidden(t *testing.T) {
 				mem := vfs.NewMem()
 				fs := errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 					isLog := path.Ext(op.Path) == segmentSuffix
-					if on.Load() && (isLog && op.Kind == kind || stateToo && !isLog && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpFileClose) {
+					if on.Load() && (isLog && op.Kind == kind || stateToo && !isLog &&
+						op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpFileClose) {
 						return errors.New("no space left")
 					}
 					return nil

@@ -201,7 +201,9 @@ func TestInterruptedRepair(t *testing.T) {
 			if op.Kind.ReadOrWrite() != errorfs.OpIsWrite || countdown.Add(-1) != 0 {
 				return nil
 			}
-			crashed = mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rand.New(rand.NewPCG(1, uint64(failAt)))})
+			crashed = mem.CrashClone(vfs.CrashCloneCfg{
+				UnsyncedDataPercent: 50, RNG: rand.New(rand.NewPCG(1, uint64(failAt))),
+			})
 			return syscall.ENOSPC
 		})))
 		for _, g := range l.segments()[2:] {
@@ -292,7 +294,8 @@ func TestVerifyAcceptsARestoredFile(t *testing.T) {
 	for _, damaged := range []int{1, 0} {
 		flip(t, fs, l.path(segmentName(0)), 100)
 		v, err := s.Verify(bg, part, 0)
-		if err != nil || len(v.Damage) != damaged || int(v.Records) != testRecords-damaged || len(s.Problems()) != damaged {
+		if err != nil || len(v.Damage) != damaged || int(v.Records) != testRecords-damaged ||
+			len(s.Problems()) != damaged {
 			t.Fatalf("%+v, %v, problems %v", v, err, s.Problems())
 		}
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Fill is how a log gets back from a follower what it has lost: the follower's records [From, Until), as its own from At on. Meanwhile nobody else
-// appends, so that its own length says how far it is, and the follower knows which records not to take again.
+// Fill is how a log gets back from a follower what it has lost: the follower's records [From, Until), as its own from
+// At on. Meanwhile nobody else appends, so that its own length says how far it is, and the follower knows which records
+// not to take again.
 type Fill struct {
 	Child cluster.TopicID
 	// History is the one that lacks them.
@@ -63,8 +64,8 @@ func (l *Log) resumeFill() {
 	l.queue.filling = ok && restored < uint64(f.Until-f.From)
 }
 
-// BeginFill notes durably what is to come back, and refuses the appends of all others until it is there. It changes nothing while another
-// fill is incomplete, or if the range was already restored in this history.
+// BeginFill notes durably what is to come back, and refuses the appends of all others until it is there. It changes
+// nothing while another fill is incomplete, or if the range was already restored in this history.
 func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 	l.queue.Lock()
 	if err := l.usableLocked(); err != nil {
@@ -115,7 +116,8 @@ func (l *Log) AppendFill(ctx context.Context, recs []store.Record) error {
 	return err
 }
 
-// noted makes the fill durable as it is now, if a full disk refused that before: a restart tells by it which records came back.
+// noted makes the fill durable as it is now, if a full disk refused that before: a restart tells by it which records
+// came back.
 func (l *Log) noted() error {
 	l.view.RLock()
 	seq := l.view.shape
@@ -138,13 +140,14 @@ func (l *Log) SkipFill(n uint64) error {
 }
 
 func (l *Log) fillingError() error {
-	e := cluster.Errorf(cluster.ReasonFrozen, "partition %s is being filled from its follower and accepts no new records yet", l.p)
+	e := cluster.Errorf(cluster.ReasonFrozen,
+		"partition %s is being filled from its follower and accepts no new records yet", l.p)
 	e.RetryAfter = queueRetry
 	return e
 }
 
-// Beyond returns which of a following log's own records its parent lacks, when that one began a history that gives offsets out again from parted on.
-// It is an estimate for parents that do not report their Losses; see Missing.
+// Beyond returns which of a following log's own records its parent lacks, when that one began a history that gives
+// offsets out again from parted on. It is an estimate for parents that do not report their Losses; see Missing.
 func (l *Log) Beyond(history uint64, parted cluster.Offset) (from, until cluster.Offset) {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -158,7 +161,8 @@ func (l *Log) Beyond(history uint64, parted cluster.Offset) (from, until cluster
 		case m.From >= parted:
 			from = m.At
 		case m.History > marks[0].History:
-			// What was lost before this history may have come back in it, and be lost again. Rather all of it comes twice.
+			// What was lost before this history may have come back in it, and be lost again. Rather all of it comes
+			// twice.
 			return max(marks[0].At, l.view.logStart), until
 		default:
 			return max(min(from, m.At+parted-m.From), l.view.logStart), until

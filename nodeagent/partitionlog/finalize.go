@@ -68,7 +68,8 @@ func (st *staging) syncEntries() error {
 // want's. It returns how many bytes it read.
 func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (cluster.Bytes, error) {
 	if int64(want.Size) != f.size {
-		return 0, corrupt(st.sl.p, f.name, min(f.size, int64(want.Size)), "%d bytes are staged, want %d", f.size, want.Size)
+		return 0, corrupt(st.sl.p, f.name, min(f.size, int64(want.Size)), "%d bytes are staged, want %d",
+			f.size, want.Size)
 	}
 	have := f.hash.Blocks()
 	if i := firstDifference(have, want.Blocks); i >= 0 {
@@ -116,7 +117,9 @@ func firstDifference(a, b []uint64) int {
 const rehashStep = 256 << 10
 
 // rehash reads [from, size) and compares its blocks; bad is where the first different one begins, or -1.
-func (st *staging) rehash(ctx context.Context, path string, from, size int64, want []uint64) (read cluster.Bytes, bad int64, err error) {
+func (st *staging) rehash(
+	ctx context.Context, path string, from, size int64, want []uint64,
+) (read cluster.Bytes, bad int64, err error) {
 	r, err := st.s.fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
 		return 0, -1, err
@@ -255,7 +258,8 @@ func (st *staging) covers(start, leo cluster.Offset) error {
 		next = f.chk.next
 	}
 	if next != leo {
-		return corrupt(st.sl.p, files[len(files)-1].name, files[len(files)-1].size, "the log ends at record %d, want %d", next, leo)
+		return corrupt(st.sl.p, files[len(files)-1].name, files[len(files)-1].size,
+			"the log ends at record %d, want %d", next, leo)
 	}
 	return nil
 }
@@ -272,7 +276,9 @@ func (st *staging) seal(m store.Manifest) error {
 		if err := st.sync(f); err != nil { // an empty one was not proven
 			return err
 		}
-		s.Segments = append(s.Segments, segmentState{Base: f.chk.base, Sealed: i+1 < len(files), Size: f.size, LastTime: f.chk.last})
+		s.Segments = append(s.Segments, segmentState{
+			Base: f.chk.base, Sealed: i+1 < len(files), Size: f.size, LastTime: f.chk.last,
+		})
 		final.files[f.name] = &scanned{size: f.size, chk: f.chk, hash: f.hash}
 	}
 	if len(files) > 0 {
@@ -299,7 +305,8 @@ func (st *staging) FinalizeForced(ctx context.Context, m store.Manifest) (cluste
 	}
 	files := st.sorted()
 	if len(files) > 0 && files[0].chk.base > m.LogStart {
-		return 0, corrupt(st.sl.p, files[0].name, 0, "the staged log begins at record %d, the source's at %d", files[0].chk.base, m.LogStart)
+		return 0, corrupt(st.sl.p, files[0].name, 0, "the staged log begins at record %d, the source's at %d",
+			files[0].chk.base, m.LogStart)
 	}
 	// All is verified before anything is cut.
 	for _, f := range files {
@@ -327,11 +334,14 @@ func (st *staging) FinalizeForced(ctx context.Context, m store.Manifest) (cluste
 		leo = f.chk.next
 	}
 	if leo < m.LogStart {
-		return 0, corrupt(st.sl.p, files[0].name, files[0].size, "the staged log ends at record %d, before the source's log start %d", leo, m.LogStart)
+		return 0, corrupt(st.sl.p, files[0].name, files[0].size,
+			"the staged log ends at record %d, before the source's log start %d", leo, m.LogStart)
 	}
 	forced := store.Manifest{LEO: leo, HWM: leo, LogStart: m.LogStart}
 	for _, g := range m.Groups {
-		forced.Groups = append(forced.Groups, store.GroupOffset{Group: g.Group, Offset: min(max(g.Offset, m.LogStart), leo)})
+		forced.Groups = append(forced.Groups, store.GroupOffset{
+			Group: g.Group, Offset: min(max(g.Offset, m.LogStart), leo),
+		})
 	}
 	forced.Groups = parted(forced.Groups, parting{uint64(st.move), leo})
 	// Invariant I4: what was acknowledged beyond the promoted end is another record from now on.

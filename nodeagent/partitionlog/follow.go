@@ -10,15 +10,15 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A log that follows another one holds that one's records, in order, and nothing else. So how far it is follows from its own length: a
-// mark says which record of which history the record at an offset of its own was, and appending more writes no mark. A crash or a
-// promotion that takes records away takes the position back with them.
+// A log that follows another one holds that one's records, in order, and nothing else. So how far it is follows from
+// its own length: a mark says which record of which history the record at an offset of its own was, and appending more
+// writes no mark. A crash or a promotion that takes records away takes the position back with them.
 //
-// A history is the move of the last forced promotion, or the identity of the copy that began anew, or zero: from then on offsets are
-// given out a second time. A parting says from which.
+// A history is the move of the last forced promotion, or the identity of the copy that began anew, or zero: from then
+// on offsets are given out a second time. A parting says from which.
 //
-// Marks, partings and holds are kept as groups whose names no client can give. So the files and manifests of every version carry them, and
-// they go along with each move.
+// Marks, partings and holds are kept as groups whose names no client can give. So the files and manifests of every
+// version carry them, and they go along with each move.
 const (
 	markPrefix    = "/mark/"
 	partingPrefix = "/parted/"
@@ -29,7 +29,8 @@ const (
 // isNote says that a group is none, but something that the log remembers for itself.
 func isNote(group string) bool { return strings.HasPrefix(group, "/") }
 
-// maxMarks bounds what is remembered of earlier marks. They matter when a promotion takes the log back behind the newest.
+// maxMarks bounds what is remembered of earlier marks. They matter when a promotion takes the log back behind the
+// newest.
 const maxMarks = 32
 
 // Mark says where a following log has its records from.
@@ -75,8 +76,8 @@ func (l *Log) marksLocked() []Mark {
 	return out
 }
 
-// Followed says how far a following log is: its next record is the one of History at From. At is its own end. False when it has
-// taken nothing yet.
+// Followed says how far a following log is: its next record is the one of History at From. At is its own end. False
+// when it has taken nothing yet.
 func (l *Log) Followed() (Mark, bool) {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -128,8 +129,9 @@ type Reading struct {
 	Filled bool
 }
 
-// GoOn says where to read on for a topic that has read a history up to an offset: in the present one, from where the two part. What was
-// read of the old one beyond that is another record now. What the log has got back from that topic is passed over.
+// GoOn says where to read on for a topic that has read a history up to an offset: in the present one, from where the
+// two part. What was read of the old one beyond that is another record now. What the log has got back from that topic
+// is passed over.
 func (l *Log) GoOn(follower cluster.TopicID, history uint64, from cluster.Offset) Reading {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -244,8 +246,8 @@ func shifted(group string, by cluster.Offset) string {
 // maxPartings bounds what is remembered of earlier histories.
 const maxPartings = 32
 
-// parted adds a parting to the groups of a copy that begins another history. Beyond maxPartings the two oldest become one, which
-// parts where the first of them did: who followed one of them may read something twice.
+// parted adds a parting to the groups of a copy that begins another history. Beyond maxPartings the two oldest become
+// one, which parts where the first of them did: who followed one of them may read something twice.
 func parted(groups []store.GroupOffset, now parting) []store.GroupOffset {
 	all := []parting{now}
 	out := slices.DeleteFunc(slices.Clone(groups), func(g store.GroupOffset) bool {

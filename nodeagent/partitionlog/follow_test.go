@@ -19,7 +19,8 @@ func wantFollowed(t *testing.T, l *Log, want Mark) {
 	}
 }
 
-// TestFollowedGoesByTheLogsOwnEnd: no append writes a mark, and a log that was set back, or promoted from a shorter copy, takes again what it lost.
+// TestFollowedGoesByTheLogsOwnEnd: no append writes a mark, and a log that was set back, or promoted from a shorter
+// copy, takes again what it lost.
 func TestFollowedGoesByTheLogsOwnEnd(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openStore(t, fs, 2000)
@@ -91,11 +92,14 @@ func TestHistoriesPart(t *testing.T) {
 	}
 }
 
-// TestFollowersHoldRecordsBack: retention leaves what a following topic has not taken yet, up to a size, and no longer than it follows.
+// TestFollowersHoldRecordsBack: retention leaves what a following topic has not taken yet, up to a size, and no longer
+// than it follows.
 func TestFollowersHoldRecordsBack(t *testing.T) {
 	now, follows := time.UnixMilli(1000), true
 	s := openWith(t, Options{FS: vfs.NewMem(), SegmentBytes: 2000, FollowHold: 12_000,
-		Clock: func() time.Time { return now }, Follows: func(child, parent cluster.TopicID) bool { return follows && child == 9 && parent == part.Topic }})
+		Clock: func() time.Time { return now }, Follows: func(child, parent cluster.TopicID) bool {
+			return follows && child == 9 && parent == part.Topic
+		}})
 	l := openPart(t, s)
 	l.SetRetention(time.Second)
 	enforce := func() cluster.Offset {
@@ -124,8 +128,8 @@ func TestFollowersHoldRecordsBack(t *testing.T) {
 	}
 }
 
-// TestLostRecordsComeBack: a log that began anew gets from its follower what that one has of the old history, nobody else appends meanwhile, also after a
-// crash in the middle, and the follower does not take it again.
+// TestLostRecordsComeBack: a log that began anew gets from its follower what that one has of the old history, nobody
+// else appends meanwhile, also after a crash in the middle, and the follower does not take it again.
 func TestLostRecordsComeBack(t *testing.T) {
 	child := openPart(t, openStore(t, vfs.NewMem(), 2000))
 	must(t, child.Follow(Mark{History: 0, From: 0}))
@@ -202,7 +206,8 @@ func TestLostRecordsComeBack(t *testing.T) {
 	}
 }
 
-// TestAFullDiskForgetsNoFill: what it refused to note is noted before records come back, so that a restart knows which ones are there.
+// TestAFullDiskForgetsNoFill: what it refused to note is noted before records come back, so that a restart knows which
+// ones are there.
 func TestAFullDiskForgetsNoFill(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	fs := &brimFS{FS: mem}

@@ -46,7 +46,8 @@ func TestSegmentOfAnotherPartitionIsNotServed(t *testing.T) {
 				l = serve(t, s, 1)
 			}
 			damage := l.Damage()
-			if len(damage) != 1 || !strings.Contains(damage[0].Cause, "another partition") || !reported(s, health.Damaged) {
+			if len(damage) != 1 || !strings.Contains(damage[0].Cause, "another partition") ||
+				!reported(s, health.Damaged) {
 				t.Fatalf("damage: %v", damage)
 			}
 			wantReadable(t, l, appendRanges(nil,
@@ -70,7 +71,8 @@ func TestStrayFileHidesNoRecords(t *testing.T) {
 		l = serve(t, s, 1)
 		wantReadable(t, l, cluster.OffsetRange{To: testRecords})
 		putEach(t, l, testRecords, testRecords+1)
-		if kept := fileContent(t, fs, fs.PathJoin(s.placeDir(damagedName, part), stray)); !bytes.Equal(kept, []byte("stray")) {
+		if kept := fileContent(t, fs, fs.PathJoin(s.placeDir(damagedName, part), stray)); !bytes.Equal(kept,
+			[]byte("stray")) {
 			t.Errorf("segment %d: the stray file now holds %q", segment, kept)
 		}
 	}

@@ -8,7 +8,8 @@ import (
 
 // FuzzNames: a name in a partition's directory means one thing, or nothing.
 func FuzzNames(f *testing.F) {
-	for _, n := range []string{segmentName(0), segmentName(1 << 63), pendingName(store.Pending{MoveID: 7, Handoff: 2}), "pending-flip-1-", "42", "042", "+1", ""} {
+	for _, n := range []string{segmentName(0), segmentName(1 << 63), pendingName(store.Pending{MoveID: 7, Handoff: 2}),
+		"pending-flip-1-", "42", "042", "+1", ""} {
 		f.Add(n)
 	}
 	f.Fuzz(func(t *testing.T, name string) {

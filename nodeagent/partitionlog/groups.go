@@ -13,8 +13,9 @@ import (
 const (
 	// MaxGroups bounds the consumer groups of one partition. More are refused with LIMIT.
 	MaxGroups = 10_000
-	// MaxAckedRanges bounds the ranges that are kept of what one group has acknowledged out of order, maxPartitionRanges those of
-	// all groups together: each commit writes them. The lowest are kept, since the newest gaps are mostly records in work.
+	// MaxAckedRanges bounds the ranges that are kept of what one group has acknowledged out of order,
+	// maxPartitionRanges those of all groups together: each commit writes them. The lowest are kept, since the newest
+	// gaps are mostly records in work.
 	MaxAckedRanges     = 1_000
 	maxPartitionRanges = 10_000
 )
@@ -25,7 +26,8 @@ type position struct {
 	offset cluster.Offset
 	// acked was acknowledged out of order, above offset. It is replaced, and never changed.
 	acked cluster.OffsetRanges
-	// used is when the group was used last, or its copy opened, as Options.Uptime. idle is how long it had been idle by then.
+	// used is when the group was used last, or its copy opened, as Options.Uptime. idle is how long it had been idle by
+	// then.
 	used, idle time.Duration
 }
 
@@ -52,8 +54,8 @@ func (l *Log) restoreGroups(st *state) {
 	}
 }
 
-// clampLocked returns g as far as the log reaches. Invariant I4: what is acknowledged lies below the HWM, so that no record that is
-// yet to be written is passed over.
+// clampLocked returns g as far as the log reaches. Invariant I4: what is acknowledged lies below the HWM, so that no
+// record that is yet to be written is passed over.
 func (l *Log) clampLocked(g position) position {
 	g.offset = min(max(g.offset, l.view.logStart), l.view.hwm)
 	g.acked = g.acked.Within(g.offset, l.view.hwm)
@@ -79,8 +81,8 @@ func (l *Log) groupsLocked(at time.Duration) ([]store.GroupOffset, []store.Group
 	return offsets, more
 }
 
-// Position returns the group's committed offset, between log start and HWM, and what it has acknowledged above that; false without
-// the group. The ranges are not to be changed.
+// Position returns the group's committed offset, between log start and HWM, and what it has acknowledged above that;
+// false without the group. The ranges are not to be changed.
 func (l *Log) Position(group string) (cluster.Offset, cluster.OffsetRanges, bool) {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -89,10 +91,10 @@ func (l *Log) Position(group string) (cluster.Offset, cluster.OffsetRanges, bool
 	return g.offset, g.acked, ok
 }
 
-// Commit makes a group, if there is none, sets its committed offset and what it has acknowledged above that, clamped to [log start, HWM], and makes both
-// durable; concurrent calls share a sync. The committed offset never goes back: a lower one changes nothing. acked
-// has all that the group has acknowledged, now and before; the log keeps the slice, and remembers its lowest MaxAckedRanges
-// ranges. Commits go on during a freeze.
+// Commit makes a group, if there is none, sets its committed offset and what it has acknowledged above that, clamped to
+// [log start, HWM], and makes both durable; concurrent calls share a sync. The committed offset never goes back: a
+// lower one changes nothing. acked has all that the group has acknowledged, now and before; the log keeps the slice,
+// and remembers its lowest MaxAckedRanges ranges. Commits go on during a freeze.
 func (l *Log) Commit(group string, off cluster.Offset, acked cluster.OffsetRanges) error {
 	if err := cluster.ValidateGroupName(group); err != nil {
 		return err
@@ -124,8 +126,8 @@ func (l *Log) Commit(group string, off cluster.Offset, acked cluster.OffsetRange
 	return l.save(seq)
 }
 
-// Use says that somebody uses a group, and reports whether it exists. Who has used a group may go on with it for a while: it does
-// not expire.
+// Use says that somebody uses a group, and reports whether it exists. Who has used a group may go on with it for a
+// while: it does not expire.
 func (l *Log) Use(group string) bool {
 	l.view.Lock()
 	g, ok := l.view.groups[group]
@@ -210,8 +212,8 @@ func (s *Store) Left() map[GroupOf]uint64 {
 	return left
 }
 
-// expireGroups forgets the groups that nobody has used for so long. Now and then it writes down how long the others are idle, so that
-// restarts do not keep them for ever.
+// expireGroups forgets the groups that nobody has used for so long. Now and then it writes down how long the others are
+// idle, so that restarts do not keep them for ever.
 func (l *Log) expireGroups(after time.Duration) error {
 	if after <= 0 || l.usable() != nil || l.Frozen() != nil {
 		return nil

@@ -45,7 +45,8 @@ func TestI4StoredPositionBeyondTheEnd(t *testing.T) {
 	want(reopen(), 4)
 }
 
-// TestI4AckedBeyondAPromotedEnd: records that a promotion left behind give their offsets to others, which a group has not acknowledged.
+// TestI4AckedBeyondAPromotedEnd: records that a promotion left behind give their offsets to others, which a group has
+// not acknowledged.
 func TestI4AckedBeyondAPromotedEnd(t *testing.T) {
 	src := openStore(t, vfs.NewMem(), 100)
 	l := openPart(t, src)
@@ -72,7 +73,8 @@ func TestI4AckedBeyondAPromotedEnd(t *testing.T) {
 	put(t, l, rec(100))
 	off, acked, _ := l.Position("g")
 	if want := (cluster.OffsetRanges{{From: 1, To: leo}}); off != 0 || leo < 2 || !slices.Equal(acked, want) {
-		t.Fatalf("promoted with %d records, the group is at %d and has acknowledged %v; want 0 and %v", leo, off, acked, want)
+		t.Fatalf("promoted with %d records, the group is at %d and has acknowledged %v; want 0 and %v",
+			leo, off, acked, want)
 	}
 }
 
@@ -100,8 +102,8 @@ func TestAckedRangesAreBounded(t *testing.T) {
 	}
 }
 
-// TestIdleGroupsExpire: a group goes after nobody has used it for so long while its partition was open. Neither a restart nor a crash makes it
-// older or younger by much, and one that is used stays.
+// TestIdleGroupsExpire: a group goes after nobody has used it for so long while its partition was open. Neither a
+// restart nor a crash makes it older or younger by much, and one that is used stays.
 func TestIdleGroupsExpire(t *testing.T) {
 	const after = 10 * time.Hour
 	now := time.Hour

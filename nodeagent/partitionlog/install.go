@@ -90,7 +90,8 @@ func (st *staging) mark(pending store.Pending, final *state, to string) error {
 	}
 	// State and marker are durable before the directory is in the active place, where a copy without a marker is
 	// served. The file comes first: what it makes the file system write has the directory's entries in it, so that
-	// most often the second sync finds nothing to do. It is written each time, since a sync that is tried again writes nothing.
+	// most often the second sync finds nothing to do. It is written each time, since a sync that is tried again writes
+	// nothing.
 	if err := errors.Join(f.Close(), writeSynced(fs, st.statePath(), final.encode())); err != nil {
 		return err
 	}

@@ -20,7 +20,8 @@ type Log struct {
 	copyID   store.Identity
 	outbound *atomic.Bool
 
-	// write is the write lock: who has put a value in may change files. When the log has ended nobody gets it any more, and ended is closed.
+	// write is the write lock: who has put a value in may change files. When the log has ended nobody gets it any more,
+	// and ended is closed.
 	write, ended chan struct{}
 	// Under the write lock: the active segment's file (nil until it is needed), whether its directory
 	// entry is durable yet, whether bytes beyond its size may be on disk, and the state change that must
@@ -72,8 +73,8 @@ type Log struct {
 		changed   chan struct{} // nil when nobody waits
 		ended     bool
 		seq       uint64 // counts changes of what the state file holds
-		// shape is the newest change of something that a restart can't do without, which is all but the groups' positions
-		// and the active segment's size.
+		// shape is the newest change of something that a restart can't do without, which is all but the groups'
+		// positions and the active segment's size.
 		shape uint64
 	}
 
@@ -223,8 +224,8 @@ func (l *Log) close() error {
 	l.wake()
 	l.view.ended = true
 	l.view.Unlock()
-	// A floor at the end, and a state that is known to be durable, spare the next opening its syncs. Without them the log is
-	// recovered all the same, so a failure is not the caller's business.
+	// A floor at the end, and a state that is known to be durable, spare the next opening its syncs. Without them the
+	// log is recovered all the same, so a failure is not the caller's business.
 	if !l.tailLeft && !l.saved() {
 		_ = l.save(l.changedSize())
 	}

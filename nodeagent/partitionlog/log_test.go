@@ -20,7 +20,8 @@ func stallingLog(t *testing.T) (s *Store, l *Log, arm func(), stalled, release c
 	var armed atomic.Bool
 	stalled, release = make(chan struct{}), make(chan struct{})
 	s = openStore(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileSyncData && path.Ext(op.Path) == segmentSuffix && armed.CompareAndSwap(true, false) {
+		if op.Kind == errorfs.OpFileSyncData && path.Ext(op.Path) == segmentSuffix &&
+			armed.CompareAndSwap(true, false) {
 			close(stalled)
 			<-release
 		}
@@ -113,7 +114,9 @@ func TestLimits(t *testing.T) {
 	for what, recs := range map[string][]store.Record{
 		"a value that is too long": {{Key: []byte("k"), Value: big.Value}},
 		"a key that is too long":   {{Key: make([]byte, cluster.MaxKeyBytes+1)}},
-		"too much at once":         append(make([]store.Record, 40), big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big),
+		"too much at once": append(make([]store.Record, 40), big, big, big, big, big, big, big, big, big, big,
+			big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big, big,
+			big, big, big),
 	} {
 		if _, err := l.Append(bg, recs); cluster.ReasonOf(err) != cluster.ReasonLimit {
 			t.Errorf("append of %s: %v, want LIMIT", what, err)

@@ -78,7 +78,9 @@ func (m *model) draw(t *rapid.T) []store.Record {
 	out := make([]store.Record, n)
 	for i := range out {
 		m.now += int64(rapid.IntRange(0, 3).Draw(t, "later"))
-		out[i] = store.Record{Time: m.now, Value: bytes.Repeat([]byte{byte(len(m.recs) + i)}, rapid.IntRange(0, 200).Draw(t, "length"))}
+		out[i] = store.Record{
+			Time: m.now, Value: bytes.Repeat([]byte{byte(len(m.recs) + i)}, rapid.IntRange(0, 200).Draw(t, "length")),
+		}
 	}
 	return out
 }
@@ -228,7 +230,8 @@ func (m *model) expire(t *rapid.T) {
 
 func (m *model) check(t *rapid.T) {
 	if m.l.LogStart() != m.start || int(m.l.HWM()) != len(m.recs) || m.l.LEO() < m.l.HWM() {
-		t.Fatalf("log start %d, HWM %d, LEO %d; want %d and %d", m.l.LogStart(), m.l.HWM(), m.l.LEO(), m.start, len(m.recs))
+		t.Fatalf("log start %d, HWM %d, LEO %d; want %d and %d", m.l.LogStart(), m.l.HWM(), m.l.LEO(), m.start,
+			len(m.recs))
 	}
 	for name, g := range m.groups {
 		g = g.within(m.start, cluster.Offset(len(m.recs)))
@@ -269,7 +272,8 @@ func (m *model) checkManifest(t *rapid.T) {
 		s, err := scan(bg, m.fs, m.l.path(f.Name), f.BaseOffset, int64(f.Size))
 		m.must(err)
 		if s.chk.good != int64(f.Size) || firstDifference(s.hash.Blocks(), f.Blocks) >= 0 {
-			t.Fatalf("file %s: manifest %+v, on disk frames up to %d, digests %x", f.Name, f, s.chk.good, s.hash.Blocks())
+			t.Fatalf("file %s: manifest %+v, on disk frames up to %d, digests %x",
+				f.Name, f, s.chk.good, s.hash.Blocks())
 		}
 		end := man.LEO
 		if i+1 < len(man.Files) {

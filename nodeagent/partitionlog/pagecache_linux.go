@@ -9,8 +9,9 @@ import (
 // a long copy has little left to do. It is a hint.
 func startWriteback(f vfs.File, off, n int64) { _ = syncRange(f, off, n, unix.SYNC_FILE_RANGE_WRITE) }
 
-// awaitWriteback waits until what startWriteback began is at the disk. It makes nothing durable: the file's size, and what
-// tells where its bytes are, are not written. An error says that bytes are lost, and comes once: the sync after it succeeds.
+// awaitWriteback waits until what startWriteback began is at the disk. It makes nothing durable: the file's size, and
+// what tells where its bytes are, are not written. An error says that bytes are lost, and comes once: the sync after it
+// succeeds.
 func awaitWriteback(f vfs.File, off, n int64) error {
 	err := syncRange(f, off, n, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
 	switch err {

@@ -62,7 +62,8 @@ func cachedPages(t *testing.T, dir, name string) int {
 	must(t, err)
 	defer func() { _ = unix.Munmap(b) }()
 	resident := make([]byte, (len(b)+os.Getpagesize()-1)/os.Getpagesize())
-	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), uintptr(unsafe.Pointer(&resident[0])))
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)),
+		uintptr(unsafe.Pointer(&resident[0])))
 	if errno != 0 {
 		t.Fatal(errno)
 	}

@@ -24,7 +24,8 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 		return cluster.NotFound("partition %s has no copy of move %d to roll back", p, move)
 	}
 	if m.pending == nil {
-		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the copy of move %d does not wait for a flip", p, move)
+		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the copy of move %d does not wait for a flip",
+			p, move)
 	}
 	if sl.view.staged[move] != nil {
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: move %d is staged and installed", p, move)
@@ -93,7 +94,8 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 		return cluster.NotFound("partition %s has no copy of identity %d", p, id)
 	}
 	if there {
-		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: a copy of identity %d is already quarantined", p, id)
+		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: a copy of identity %d is already quarantined",
+			p, id)
 	}
 	if err := s.closeLocked(sl); err != nil {
 		return fmt.Errorf("quarantine partition %s: %w", p, err)

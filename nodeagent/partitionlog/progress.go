@@ -13,12 +13,13 @@ import (
 // progressHeader is a checksum and a length.
 const progressHeader = 8
 
-// appendProgress adds s.Progress to a slot that has all the rest. It lies behind the slot's length, where programs that do not know it
-// read nothing, so that they open the file, too: to them a group is where its committed offset is.
+// appendProgress adds s.Progress to a slot that has all the rest. It lies behind the slot's length, where programs that
+// do not know it read nothing, so that they open the file, too: to them a group is where its committed offset is.
 //
-// It is: CRC32C over the slot's own checksum and all that follows, the length of what follows after it (both four bytes, little
-// endian), then unsigned varints: number of groups, for each {its place among the slot's groups, idle minutes, number of
-// ranges, for each {distance from the end of the one before, or from the committed offset; length}}. More may be added behind.
+// It is: CRC32C over the slot's own checksum and all that follows, the length of what follows after it (both four
+// bytes, little endian), then unsigned varints: number of groups, for each {its place among the slot's groups, idle
+// minutes, number of ranges, for each {distance from the end of the one before, or from the committed offset; length}}.
+// More may be added behind.
 func (s *state) appendProgress(b []byte) []byte {
 	more := make(map[string]store.GroupProgress, len(s.Progress))
 	for _, g := range s.Progress {
@@ -55,7 +56,8 @@ func (s *state) appendProgress(b []byte) []byte {
 	return b
 }
 
-// progressSum binds progress to its slot: what an earlier and longer state left behind a shorter one is not taken for its own.
+// progressSum binds progress to its slot: what an earlier and longer state left behind a shorter one is not taken for
+// its own.
 func progressSum(slot, b []byte) uint32 {
 	return crc32.Update(crc32.Checksum(slot[stateHeader-4:stateHeader], castagnoli), castagnoli, b)
 }
@@ -66,7 +68,8 @@ func (s *state) decodeProgress(slot, b []byte) []store.GroupProgress {
 		return nil
 	}
 	n := uint64(binary.LittleEndian.Uint32(b[4:]))
-	if n > uint64(len(b)-progressHeader) || binary.LittleEndian.Uint32(b) != progressSum(slot, b[4:progressHeader+int(n)]) {
+	if n > uint64(len(b)-progressHeader) ||
+		binary.LittleEndian.Uint32(b) != progressSum(slot, b[4:progressHeader+int(n)]) {
 		return nil
 	}
 	r := &stateReader{b: b[progressHeader : progressHeader+int(n)]}
@@ -93,8 +96,8 @@ func (s *state) decodeProgress(slot, b []byte) []store.GroupProgress {
 	return out
 }
 
-// withAcked returns s, and when it has no progress what the state before it had acknowledged: that stays true, and it is what
-// counts when a power cut left s without the end of its slot.
+// withAcked returns s, and when it has no progress what the state before it had acknowledged: that stays true, and it
+// is what counts when a power cut left s without the end of its slot.
 func (s *state) withAcked(before *state) *state {
 	if s.Progress != nil {
 		return s

@@ -25,7 +25,9 @@ func (s *Store) quarantined(p cluster.PartitionID, id store.Identity) (dir strin
 
 // ReadQuarantined implements store.PartitionStore. Damage does not end it: all that can be read is, and then
 // CORRUPT names the first damage.
-func (s *Store) ReadQuarantined(p cluster.PartitionID, id store.Identity, from cluster.Offset, fn func(store.Record) error) error {
+func (s *Store) ReadQuarantined(
+	p cluster.PartitionID, id store.Identity, from cluster.Offset, fn func(store.Record) error,
+) error {
 	dir, files, err := s.quarantined(p, id)
 	if err != nil {
 		return err
@@ -86,7 +88,8 @@ func (s *Store) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (s
 		}
 		last := i+1 == len(files)
 		if !last && (sc.chk.good != f.size || sc.chk.next != files[i+1].base) {
-			return store.Manifest{}, corrupt(p, f.name, sc.chk.good, "ends at record %d, the next segment begins with %d", sc.chk.next, files[i+1].base)
+			return store.Manifest{}, corrupt(p, f.name, sc.chk.good,
+				"ends at record %d, the next segment begins with %d", sc.chk.next, files[i+1].base)
 		}
 		m.LEO = max(m.LEO, sc.chk.next)
 		if sc.chk.good == 0 {

@@ -27,7 +27,9 @@ const (
 
 // readFrames calls fn with the frames in [pos, limit) of a file until it returns false. chunk is a guess of
 // how much will be wanted. Keys and values stay valid. *badFrame says where frames end before limit.
-func readFrames(fs vfs.FS, path string, pos, limit int64, chunk int, fn func(r store.Record, start, end int64) bool) (err error) {
+func readFrames(
+	fs vfs.FS, path string, pos, limit int64, chunk int, fn func(r store.Record, start, end int64) bool,
+) (err error) {
 	if pos >= limit {
 		return nil
 	}
@@ -71,8 +73,8 @@ func readFrames(fs vfs.FS, path string, pos, limit int64, chunk int, fn func(r s
 }
 
 // Read returns up to maxRecords records (at least one, if there is one) from an offset on, below the HWM
-// only, whose keys and values together take up to maxBytes, or one larger record. From below the log start it begins at the log start; from
-// the HWM on there is nothing. The records are the caller's.
+// only, whose keys and values together take up to maxBytes, or one larger record. From below the log start it begins at
+// the log start; from the HWM on there is nothing. The records are the caller's.
 //
 // The records are consecutive and include placeholders. They end before any damage; if the first one is unreadable,
 // the error is a Damage.
@@ -104,7 +106,8 @@ func (l *Log) Read(from cluster.Offset, maxRecords int, maxBytes cluster.Bytes) 
 		if g == nil {
 			return out, nil
 		}
-		recs, full, err := l.readSegment(g, from, min(end, hwm), end, size, maxRecords-len(out), maxBytes, &bytes, len(out) == 0)
+		recs, full, err := l.readSegment(g, from, min(end, hwm), end, size, maxRecords-len(out), maxBytes, &bytes,
+			len(out) == 0)
 		if err != nil && len(out) > 0 {
 			return out, nil // the next call meets the error
 		}
@@ -135,7 +138,10 @@ func (l *Log) Read(from cluster.Offset, maxRecords int, maxBytes cluster.Bytes) 
 }
 
 // readSegment reads [from, to) of one segment.
-func (l *Log) readSegment(g *segment, from, to, end cluster.Offset, size int64, maxRecords int, maxBytes cluster.Bytes, bytes *cluster.Bytes, first bool) (recs []store.Record, full bool, err error) {
+func (l *Log) readSegment(
+	g *segment, from, to, end cluster.Offset, size int64, maxRecords int, maxBytes cluster.Bytes,
+	bytes *cluster.Bytes, first bool,
+) (recs []store.Record, full bool, err error) {
 	if err := l.ensureKnown(g, end); err != nil {
 		return nil, false, err
 	}
@@ -145,7 +151,8 @@ func (l *Log) readSegment(g *segment, from, to, end cluster.Offset, size int64, 
 	l.view.RUnlock()
 	if found != nil {
 		pos = found.idx.locate(g.base, from)
-		if i := sort.Search(len(found.damage), func(i int) bool { return found.damage[i].To > from }); i < len(found.damage) {
+		if i := sort.Search(len(found.damage),
+			func(i int) bool { return found.damage[i].To > from }); i < len(found.damage) {
 			d := found.damage[i]
 			if d.From <= from {
 				return nil, false, d

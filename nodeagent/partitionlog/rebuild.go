@@ -50,7 +50,8 @@ func (s *Store) rebuildState(sl *slot, o RepairOptions) (Repaired, error) {
 	}
 	if !o.AcceptStateLoss {
 		return Repaired{}, cluster.Errorf(cluster.ReasonBlocked,
-			"rebuilding the state file loses the consumer groups' positions, which was not accepted; nothing was changed")
+			"rebuilding the state file loses the consumer groups' positions, which was not accepted; "+
+				"nothing was changed")
 	}
 	for _, lost := range result.Lost {
 		if err := o.checkLoss(lost); err != nil {

@@ -20,7 +20,8 @@ const verifyOnOpen = 4 << 20
 // openLog recovers the copy and returns its log. What it changes on disk it may change again after a crash.
 func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
 	dir := s.activeDir(sl.p)
-	l := &Log{store: s, p: sl.p, dir: dir, copyID: m.identity, outbound: &sl.outbound, write: make(chan struct{}, 1), ended: make(chan struct{})}
+	l := &Log{store: s, p: sl.p, dir: dir, copyID: m.identity, outbound: &sl.outbound, write: make(chan struct{},
+		1), ended: make(chan struct{})}
 	l.view.epoch = epoch
 	l.view.groups, l.view.written = map[string]position{}, s.opts.Uptime()
 	if token != nil {
@@ -141,8 +142,8 @@ func withMissing(files []dirFile, st *state) []dirFile {
 }
 
 // recoverActive finds the end of the last complete frame, which is the HWM unless the state file says
-// that it is lower. It cuts what is after it, and makes durable what is before: after a mere restart it may be in memory
-// only, and it will be shown to readers, copied, and appended to.
+// that it is lower. It cuts what is after it, and makes durable what is before: after a mere restart it may be in
+// memory only, and it will be shown to readers, copied, and appended to.
 func (l *Log) recoverActive(st *state, proven map[string]*scanned, reached cluster.Offset) error {
 	if len(l.view.segs) == 0 {
 		return l.recoverEnds(st, st.LogStart)
@@ -266,8 +267,8 @@ func (l *Log) resync(g *segment, from, to int64) error {
 // floorStep bounds what an opening after a crash has to write again, for a sync of the state file each time.
 const floorStep = 16 << 20
 
-// raiseFloor makes it durable up to where the active segment is synced, when much was since the last time. The write lock is held,
-// or the log is being opened. It may fail: then there is more to write again.
+// raiseFloor makes it durable up to where the active segment is synced, when much was since the last time. The write
+// lock is held, or the log is being opened. It may fail: then there is more to write again.
 func (l *Log) raiseFloor() {
 	l.view.RLock()
 	g := l.view.segs[len(l.view.segs)-1]

@@ -43,7 +43,8 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 	dir := s.activeDir(p)
 	files, _, err := readDir(s.fs, dir)
 	if len(files) > 0 {
-		return Repaired{}, cluster.Errorf(cluster.ReasonBlocked, "%s has files again: restart the agent to load them", dir)
+		return Repaired{}, cluster.Errorf(cluster.ReasonBlocked, "%s has files again: restart the agent to load them",
+			dir)
 	}
 	if err == nil {
 		err = s.remakeDir(dir)

@@ -11,13 +11,16 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A log that was set back to an earlier time, with its disk, has given out offsets that it does not know of. Its records get new ones,
-// above all of those: as long a log as before, further on, so that who reads or copies it needs to know nothing of it.
+// A log that was set back to an earlier time, with its disk, has given out offsets that it does not know of. Its
+// records get new ones, above all of those: as long a log as before, further on, so that who reads or copies it needs
+// to know nothing of it.
 //
-// The new segments are written beside the old ones, under names that don't count. The state file that begins at the first of them
-// is the commit. Opening gives them their names, and removes what is below the log start, as after retention.
+// The new segments are written beside the old ones, under names that don't count. The state file that begins at the
+// first of them is the commit. Opening gives them their names, and removes what is below the log start, as after
+// retention.
 
-// renumberStride is the distance of new beginnings: far more than a log can have given out since its last high watermark was heard of.
+// renumberStride is the distance of new beginnings: far more than a log can have given out since its last high
+// watermark was heard of.
 const renumberStride = 1 << 40
 
 const renumberedSuffix = ".new"
@@ -49,9 +52,9 @@ func (sl *slot) needsRenumbering(l *Log) bool {
 	return !l.isDamaged()
 }
 
-// Reached says which high watermark the active copy of a partition is known to have had on this node. A log that ends below it was set
-// back: its records are renumbered, now or when it is opened, before anything is appended. With anew it was set back in any case.
-// Options.Renumbered hears of it.
+// Reached says which high watermark the active copy of a partition is known to have had on this node. A log that ends
+// below it was set back: its records are renumbered, now or when it is opened, before anything is appended. With anew
+// it was set back in any case. Options.Renumbered hears of it.
 func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error {
 	sl := s.slot(p)
 	sl.structure.Lock()
@@ -97,7 +100,8 @@ func (s *Store) renumber(sl *slot, m *copyMeta, l *Log) (*Log, error) {
 	return openLog(s, sl, m, epoch, token)
 }
 
-// rewrite gives the records of a closed log the offsets from begin on. What is hidden above the HWM was never acknowledged and stays behind.
+// rewrite gives the records of a closed log the offsets from begin on. What is hidden above the HWM was never
+// acknowledged and stays behind.
 func (l *Log) rewrite(begin cluster.Offset) error {
 	l.view.RLock()
 	old, segs, hwm := l.stateLocked(), l.view.segs, l.view.hwm

@@ -26,7 +26,8 @@ func filled(t *testing.T, fs vfs.FS, n int) (*Store, *Log) {
 	return s, l
 }
 
-// TestLogThatWasSetBackGetsNewOffsets: whether it is open or not, its records and its groups' positions stay, and no offset comes twice.
+// TestLogThatWasSetBackGetsNewOffsets: whether it is open or not, its records and its groups' positions stay, and no
+// offset comes twice.
 func TestLogThatWasSetBackGetsNewOffsets(t *testing.T) {
 	for _, n := range []int{0, 50} {
 		for _, open := range []bool{true, false} {
@@ -52,10 +53,12 @@ func TestLogThatWasSetBackGetsNewOffsets(t *testing.T) {
 			}
 			first, err := l.Append(bg, []store.Record{rec(n)})
 			if err != nil || first <= known || l.LogStart() <= known {
-				t.Errorf("the log begins at %d, the next record has offset %d, %v; %d was given out", l.LogStart(), first, err, known)
+				t.Errorf("the log begins at %d, the next record has offset %d, %v; %d was given out",
+					l.LogStart(), first, err, known)
 			}
 			start := l.LogStart()
-			if off, acked, ok := l.Position("g"); n > 0 && (!ok || off != start+10 || !slices.Equal(acked, cluster.OffsetRanges{{From: start + 12, To: start + 15}})) {
+			if off, acked, ok := l.Position("g"); n > 0 && (!ok || off != start+10 ||
+				!slices.Equal(acked, cluster.OffsetRanges{{From: start + 12, To: start + 15}})) {
 				t.Errorf("the group is at %d with %v, %v; want 10, and 12 to 15, behind %d", off, acked, ok, start)
 			}
 		}
@@ -90,7 +93,8 @@ func TestPowerCutDuringRenumbering(t *testing.T) {
 		before := values(t, l)
 		left.Store(cut)
 		err := s.Reached(part, 60, false)
-		after := openStore(t, fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rand.New(rand.NewPCG(uint64(cut), 1))}), 2000)
+		after := openStore(t,
+			fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rand.New(rand.NewPCG(uint64(cut), 1))}), 2000)
 		if err := after.Open(part, 2); err != nil {
 			t.Fatalf("cut at write %d: %v", cut, err)
 		}

@@ -216,7 +216,8 @@ func (r *repair) giveUp(w *segmentWriter, from, to cluster.Offset) error {
 	}
 	if to-from > maxPlaceholders {
 		return cluster.Errorf(cluster.ReasonBlocked,
-			"offsets %d-%d cannot have been one segment: check %s for files that do not belong there", from, to-1, r.log.dir)
+			"offsets %d-%d cannot have been one segment: check %s for files that do not belong there",
+			from, to-1, r.log.dir)
 	}
 	lost := cluster.OffsetRange{From: from, To: to}
 	if err := r.opts.checkLoss(lost); err != nil {

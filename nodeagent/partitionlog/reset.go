@@ -11,16 +11,18 @@ import (
 type Reset struct {
 	// From and To are the committed offsets before and after.
 	From, To cluster.Offset
-	// Again counts the records that the group had acknowledged and gets again, Skipped those that it had not and is passed over.
+	// Again counts the records that the group had acknowledged and gets again, Skipped those that it had not and is
+	// passed over.
 	Again, Skipped uint64
 	// Created says that there was no such group.
 	Created bool
 }
 
-// ResetGroup puts a group's committed offset at to, durably, and forgets what it has acknowledged from there on. What lies before the log start is
-// the log start. A group that there is not begins there. With dry nothing changes.
+// ResetGroup puts a group's committed offset at to, durably, and forgets what it has acknowledged from there on. What
+// lies before the log start is the log start. A group that there is not begins there. With dry nothing changes.
 //
-// FROZEN, LIMIT and INVALID (to is beyond the HWM) say that nothing has changed. After other errors the outcome is unknown.
+// FROZEN, LIMIT and INVALID (to is beyond the HWM) say that nothing has changed. After other errors the outcome is
+// unknown.
 func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, err error) {
 	if err := cluster.ValidateGroupName(group); err != nil {
 		return Reset{}, err
@@ -30,8 +32,8 @@ func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, er
 		defer l.view.RUnlock()
 		return l.resetLocked(group, to)
 	}
-	// A freeze waits for the write lock before its manifest is made. So a move brings along each position that was set, and none is set
-	// that it would leave behind.
+	// A freeze waits for the write lock before its manifest is made. So a move brings along each position that was set,
+	// and none is set that it would leave behind.
 	if err := l.lock(); err != nil {
 		return Reset{}, err
 	}
@@ -42,7 +44,8 @@ func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, er
 	if t := l.Frozen(); t != nil {
 		return Reset{}, frozenError(l.p, *t)
 	}
-	// It counts as a change of shape, which makes a new file: a power cut must not bring back what the state before had as acknowledged.
+	// It counts as a change of shape, which makes a new file: a power cut must not bring back what the state before had
+	// as acknowledged.
 	seq := l.changedState(func() {
 		if r, err = l.resetLocked(group, to); err == nil {
 			l.setGroupLocked(group, position{offset: r.To, used: l.store.opts.Uptime()})
@@ -91,7 +94,8 @@ func resetOf(old position, to cluster.Offset) Reset {
 	return r
 }
 
-// OffsetAt returns the first record that is not older than a time in milliseconds; the HWM without one. Records' times need not ascend.
+// OffsetAt returns the first record that is not older than a time in milliseconds; the HWM without one. Records' times
+// need not ascend.
 func (l *Log) OffsetAt(ms int64) (cluster.Offset, error) {
 	from := cluster.Offset(0)
 	// Unreadable records directly before the match may match too.

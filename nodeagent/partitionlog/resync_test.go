@@ -40,8 +40,8 @@ func (d *badDisk) fail(path string) error {
 func (d *badDisk) restart()  { d.FS, d.away = d.Restart(), false }
 func (d *badDisk) powerCut() { d.FS, d.away = d.PowerCut(nil), false }
 
-// TestI2AckedAfterAFailedSync: Linux says once that it could not write a page, and keeps it readable. What a restart reads is
-// written again before it is shown, and before anything is acknowledged behind it.
+// TestI2AckedAfterAFailedSync: Linux says once that it could not write a page, and keeps it readable. What a restart
+// reads is written again before it is shown, and before anything is acknowledged behind it.
 func TestI2AckedAfterAFailedSync(t *testing.T) {
 	for _, failed := range []int{1, 40, 400} { // records, of up to 500 bytes: on the same page, and over many
 		t.Run(fmt.Sprint(failed), func(t *testing.T) {
@@ -63,7 +63,8 @@ func TestI2AckedAfterAFailedSync(t *testing.T) {
 			d.powerCut()
 			got := values(t, openPart(t, openStore(t, d, 0)))
 			if want := append(shown, "k1000"); !slices.Equal(got, want) {
-				t.Fatalf("after the power cut there are %d records, ending in %s; %d were shown or acknowledged", len(got), got[len(got)-1], len(want))
+				t.Fatalf("after the power cut there are %d records, ending in %s; %d were shown or acknowledged",
+					len(got), got[len(got)-1], len(want))
 			}
 		})
 	}
@@ -108,8 +109,8 @@ func TestCommittedOffsetAfterAFailedSync(t *testing.T) {
 	}
 }
 
-// TestI5StagedAfterAFailedSync: an attempt of a move goes on with what an earlier one has left readable, and installs it. All of it is there
-// after a power cut.
+// TestI5StagedAfterAFailedSync: an attempt of a move goes on with what an earlier one has left readable, and installs
+// it. All of it is there after a power cut.
 func TestI5StagedAfterAFailedSync(t *testing.T) {
 	src := openStore(t, vfs.NewMem(), 4<<10)
 	l := openPart(t, src)
@@ -176,8 +177,8 @@ func install(t *testing.T, d *badDisk, st store.Staging) {
 	must(t, st.Install(store.Pending{MoveID: 11, Handoff: 1}))
 }
 
-// TestOpeningWritesWhatIsNotProven: an opening after a clean end syncs nothing, and one after a crash writes the end of the
-// active segment again.
+// TestOpeningWritesWhatIsNotProven: an opening after a clean end syncs nothing, and one after a crash writes the end of
+// the active segment again.
 func TestOpeningWritesWhatIsNotProven(t *testing.T) {
 	written, syncs := 0, 0
 	fs := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -205,7 +206,8 @@ func TestOpeningWritesWhatIsNotProven(t *testing.T) {
 	// The first one is killed: it does nothing more.
 	s, l := open()
 	if limit := (floorStep+cluster.MaxRecordBytes)>>20 + 8; written > limit || l.LEO() != 40 {
-		t.Errorf("an opening after a crash made %d writes of a megabyte or less, want at most %d; the log ends at %d", written, limit, l.LEO())
+		t.Errorf("an opening after a crash made %d writes of a megabyte or less, want at most %d; the log ends at %d",
+			written, limit, l.LEO())
 	}
 	must(t, s.Shutdown())
 	s, _ = open()

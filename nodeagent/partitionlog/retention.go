@@ -25,8 +25,8 @@ func (s *Store) retentionLoop() {
 	}
 }
 
-// EnforceRetention removes, from every open log, the sealed segments whose records are all too old, and the consumer groups that nobody
-// uses.
+// EnforceRetention removes, from every open log, the sealed segments whose records are all too old, and the consumer
+// groups that nobody uses.
 func (s *Store) EnforceRetention() error {
 	var errs []error
 	for _, sl := range s.allSlots() {

@@ -127,7 +127,8 @@ func (c *checker) headGood() bool {
 
 func (c *checker) headRecord() store.Record {
 	return store.Record{
-		Offset: cluster.Offset(binary.LittleEndian.Uint64(c.head[8:])), Time: int64(binary.LittleEndian.Uint64(c.head[16:])),
+		Offset: cluster.Offset(binary.LittleEndian.Uint64(c.head[8:])),
+		Time:   int64(binary.LittleEndian.Uint64(c.head[16:])),
 	}
 }
 
@@ -206,7 +207,8 @@ func scan(ctx context.Context, fs vfs.FS, path string, base cluster.Offset, size
 
 // corrupt names the file and the position in it.
 func corrupt(p cluster.PartitionID, name string, pos int64, format string, args ...any) *cluster.Error {
-	e := cluster.Errorf(cluster.ReasonCorrupt, "partition %s: file %s, byte %d: %s", p, name, pos, fmt.Sprintf(format, args...))
+	e := cluster.Errorf(cluster.ReasonCorrupt, "partition %s: file %s, byte %d: %s",
+		p, name, pos, fmt.Sprintf(format, args...))
 	e.Field = name
 	return e
 }

@@ -67,7 +67,8 @@ func (g *segment) seal() {
 }
 
 // ensureKnown reads a sealed segment that nobody has read since the log was opened: its frames, digests
-// and index. end is the offset that it must end at. The active one is known from the start. Damage is recorded, not returned.
+// and index. end is the offset that it must end at. The active one is known from the start. Damage is recorded, not
+// returned.
 func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 	look := func() (known bool, size int64) {
 		l.view.RLock()

@@ -17,9 +17,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// What is written to a staged file is handed to the disk in steps, and what is further ahead than this is waited for. The small syncs
-// that clients wait for have no longer a queue before them than that: without the wait it grows as fast as the network brings
-// bytes, to 40 ms on a disk that syncs in 0.3 ms. While clients are served, it is one step.
+// What is written to a staged file is handed to the disk in steps, and what is further ahead than this is waited for.
+// The small syncs that clients wait for have no longer a queue before them than that: without the wait it grows as fast
+// as the network brings bytes, to 40 ms on a disk that syncs in 0.3 ms. While clients are served, it is one step.
 const (
 	writebackStep  = 256 << 10
 	writebackAhead = 2 << 20
@@ -39,8 +39,8 @@ type staging struct {
 		// made counts the files that were created; up to which of them the directory's entries are durable, and the
 		// directory itself, is in durable, which begins below all.
 		made, durable int
-		// synced is up to where files are known to be durable, by name. The state file repeats it for the next attempt, which else
-		// would have to write everything again: see package resync.
+		// synced is up to where files are known to be durable, by name. The state file repeats it for the next attempt,
+		// which else would have to write everything again: see package resync.
 		synced map[string]int64
 		// final is what the last Finalize proved; nil after every change.
 		final *carried
@@ -158,8 +158,8 @@ func (st *staging) measure(ctx context.Context) error {
 	return nil
 }
 
-// note writes down what is durable. Neither that nor the note's own sync matters if it is lost: what it says is true once it can
-// be read.
+// note writes down what is durable. Neither that nor the note's own sync matters if it is lost: what it says is true
+// once it can be read.
 func (st *staging) note() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -246,8 +246,8 @@ func (st *staging) usable() error {
 	return st.open()
 }
 
-// usableFile is usable for calls that work on one file, which others may do for other files meanwhile. nil when it is not
-// staged.
+// usableFile is usable for calls that work on one file, which others may do for other files meanwhile. nil when it is
+// not staged.
 func (st *staging) usableFile(name string) (*stagedFile, error) {
 	if err := st.open(); err != nil {
 		return nil, err
@@ -299,14 +299,17 @@ func (f *stagedFile) describe() store.File {
 		return store.File{Name: f.name, BaseOffset: f.chk.base}
 	}
 	return store.File{
-		Name: f.name, Size: cluster.Bytes(f.size), BaseOffset: f.chk.base, Blocks: f.hash.Blocks(), LastRecordTime: f.chk.last,
+		Name: f.name, Size: cluster.Bytes(f.size), BaseOffset: f.chk.base, Blocks: f.hash.Blocks(),
+		LastRecordTime: f.chk.last,
 	}
 }
 
 func (st *staging) sorted() []*stagedFile {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return slices.SortedFunc(maps.Values(st.mu.files), func(a, b *stagedFile) int { return cmp.Compare(a.chk.base, b.chk.base) })
+	return slices.SortedFunc(maps.Values(st.mu.files), func(a, b *stagedFile) int {
+		return cmp.Compare(a.chk.base, b.chk.base)
+	})
 }
 
 // Write implements store.Staging.
@@ -374,8 +377,8 @@ func (st *staging) add(f *stagedFile, data []byte) error {
 	return nil
 }
 
-// lost is for a disk that could not take all of f. Which part it has is not known, and a second sync would succeed without the
-// rest being there, so all of it is copied again.
+// lost is for a disk that could not take all of f. Which part it has is not known, and a second sync would succeed
+// without the rest being there, so all of it is copied again.
 func (st *staging) lost(f *stagedFile, err error) error {
 	f.compared = 0
 	return errors.Join(fmt.Errorf("sync staged file %s: %w", f.name, err), st.reload(f, 0))

@@ -47,15 +47,17 @@ func (f *brimFile) WriteAt(b []byte, at int64) (int, error) {
 	return n, errors.Join(err, syscall.ENOSPC)
 }
 
-// TestStagingGoesOnAfterAFullDisk: a write that failed, and a cut that failed after it, leave nothing that is believed: when
-// there is room again the file is measured, and the rest is staged and found whole.
+// TestStagingGoesOnAfterAFullDisk: a write that failed, and a cut that failed after it, leave nothing that is believed:
+// when there is room again the file is measured, and the rest is staged and found whole.
 func TestStagingGoesOnAfterAFullDisk(t *testing.T) {
 	ctx, p := context.Background(), cluster.PartitionID{Topic: 7}
 	fs := &brimFS{FS: vfs.NewMem()}
 	s := openStore(t, fs, 0)
 	var frames []byte
 	for i := range 20 {
-		frames = appendFrame(frames, cluster.Offset(i), &store.Record{Time: 1, Key: []byte("k"), Value: make([]byte, 50)})
+		frames = appendFrame(frames, cluster.Offset(i), &store.Record{
+			Time: 1, Key: []byte("k"), Value: make([]byte, 50),
+		})
 	}
 	st, err := s.Stage(ctx, p, 9)
 	must(t, err)
@@ -73,7 +75,9 @@ func TestStagingGoesOnAfterAFullDisk(t *testing.T) {
 	must(t, st.Truncate(name, 0))
 	must(t, st.Write(name, 0, frames))
 	file := st.Files()[0]
-	m := store.Manifest{LEO: 20, HWM: 20, Files: []store.File{{Name: name, Size: cluster.Bytes(len(frames)), Blocks: file.Blocks}}}
+	m := store.Manifest{
+		LEO: 20, HWM: 20, Files: []store.File{{Name: name, Size: cluster.Bytes(len(frames)), Blocks: file.Blocks}},
+	}
 	if _, err := st.Finalize(ctx, m); err != nil {
 		t.Errorf("the staged copy is not whole: %v", err)
 	}

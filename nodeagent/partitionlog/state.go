@@ -19,8 +19,8 @@ import (
 // number of segments, for each {base, cut, 1 or 0 for sealed, size, time as zigzag}, number of groups, for each
 // {length, name, offset}. What appendProgress makes may follow. Zeros fill the slot.
 //
-// A state may be there twice, under two numbers: then whoever reads it knows that it is durable. In a staging directory the
-// file names the segments that are synced so far, and how much of them, and nothing else in it counts.
+// A state may be there twice, under two numbers: then whoever reads it knows that it is durable. In a staging directory
+// the file names the segments that are synced so far, and how much of them, and nothing else in it counts.
 //
 // Version 1 is a single state that fills the file, without length and number. It is read, and not written.
 type state struct {
@@ -159,14 +159,15 @@ func (r *stateReader) string() string {
 type slots struct {
 	room   int    // the length of one; 0 for version 1, which has none
 	number uint64 // of the state that counts
-	// repeated says that the state is there twice. The second writing comes after the sync of the first, so that one is durable,
-	// whatever became of the second.
+	// repeated says that the state is there twice. The second writing comes after the sync of the first, so that one is
+	// durable, whatever became of the second.
 	repeated bool
 }
 
 func decodeSlots(b []byte) (*state, slots, error) {
 	if len(b) > len(stateMagic) && string(b[:len(stateMagic)]) == stateMagic && b[len(stateMagic)] == 1 {
-		if len(b) < stateHeader || crc32.Checksum(b[stateHeader:], castagnoli) != binary.LittleEndian.Uint32(b[stateHeader-4:]) {
+		if len(b) < stateHeader ||
+			crc32.Checksum(b[stateHeader:], castagnoli) != binary.LittleEndian.Uint32(b[stateHeader-4:]) {
 			return nil, slots{}, errBadState
 		}
 		s, err := decodeContent(&stateReader{b: b[stateHeader:]})

@@ -41,8 +41,8 @@ func readState(fs vfs.FS, dir string) (*state, error) {
 	return s, err
 }
 
-// settle makes a file durable that was opened: whoever wrote it may have been told that a sync failed, or may have died before
-// it. A state that was repeated is durable.
+// settle makes a file durable that was opened: whoever wrote it may have been told that a sync failed, or may have died
+// before it. A state that was repeated is durable.
 func (f *stateFile) settle() error {
 	if f.repeated {
 		return nil
@@ -53,8 +53,8 @@ func (f *stateFile) settle() error {
 	return syncDir(f.fs, f.dir)
 }
 
-// repeat writes the newest state, which is durable, a second time. This need not be synced: if it is lost, the next opening
-// syncs what it could have left alone.
+// repeat writes the newest state, which is durable, a second time. This need not be synced: if it is lost, the next
+// opening syncs what it could have left alone.
 func (f *stateFile) repeat(s *state) {
 	b := s.encodeSlot(f.number + 1)
 	if f.repeated || f.room == 0 || len(b) > f.room {
@@ -96,9 +96,9 @@ func (f *stateFile) replace(s *state) error {
 	return nil
 }
 
-// update writes s over the older of the file's two states, durably: one sync, where replace has two, a file made and one
-// renamed. A newest state that gets damaged on the disk is not noticed then, since the one before it counts. So it is for
-// changes that may be lost in that case.
+// update writes s over the older of the file's two states, durably: one sync, where replace has two, a file made and
+// one renamed. A newest state that gets damaged on the disk is not noticed then, since the one before it counts. So it
+// is for changes that may be lost in that case.
 func (f *stateFile) update(s *state) error {
 	b := s.encodeSlot(f.number + 1)
 	if len(b) > f.room {

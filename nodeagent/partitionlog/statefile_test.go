@@ -14,8 +14,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestStateSurvivesPowerCuts cuts the power before each operation of the file system while a state changes, now and then into
-// one that needs longer slots: what a write has returned is there, and nothing that was never written.
+// TestStateSurvivesPowerCuts cuts the power before each operation of the file system while a state changes, now and
+// then into one that needs longer slots: what a write has returned is there, and nothing that was never written.
 func TestStateSurvivesPowerCuts(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	rng := rand.New(rand.NewPCG(5, 6))
@@ -31,10 +31,12 @@ func TestStateSurvivesPowerCuts(t *testing.T) {
 			cuts++
 			st, err := readState(mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng}), "d")
 			if err != nil {
-				t.Fatalf("power cut before %v of %s, with %d%% of what was not synced: %v", op.Kind, op.Path, percent, err)
+				t.Fatalf("power cut before %v of %s, with %d%% of what was not synced: %v",
+					op.Kind, op.Path, percent, err)
 			}
 			if got := uint64(st.LogStart); got != written && got != written+1 {
-				t.Fatalf("power cut before %v of %s: state %d, want %d or the one after it", op.Kind, op.Path, got, written)
+				t.Fatalf("power cut before %v of %s: state %d, want %d or the one after it",
+					op.Kind, op.Path, got, written)
 			}
 		}
 		return nil
@@ -58,8 +60,8 @@ func TestStateSurvivesPowerCuts(t *testing.T) {
 	}
 }
 
-// TestUpdateAfterAFailure: a write that failed may still reach the disk, or take the pages of both states with it. The next one
-// writes a new file.
+// TestUpdateAfterAFailure: a write that failed may still reach the disk, or take the pages of both states with it. The
+// next one writes a new file.
 func TestUpdateAfterAFailure(t *testing.T) {
 	mem := vfs.NewMem()
 	fail := false
@@ -85,8 +87,8 @@ func TestUpdateAfterAFailure(t *testing.T) {
 	}
 }
 
-// TestDamagedStateLosesOffsetsOnly: whichever of the two states is damaged on the disk, the other one has the new log start, and a group
-// at most a commit behind, or the damage is reported.
+// TestDamagedStateLosesOffsetsOnly: whichever of the two states is damaged on the disk, the other one has the new log
+// start, and a group at most a commit behind, or the damage is reported.
 func TestDamagedStateLosesOffsetsOnly(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openStore(t, fs, 0)
@@ -105,8 +107,10 @@ func TestDamagedStateLosesOffsetsOnly(t *testing.T) {
 		for _, slot := range []int64{0, slotUnit} {
 			flip(t, fs, path, slot+int64(slotHeader))
 			st, err := readState(fs, s.activeDir(part))
-			if err != nil && readable || err == nil && (st.LogStart != 2 || len(st.Groups) != 1 || st.Groups[0].Offset < 4) {
-				t.Errorf("%s, with damage at %d: state %+v, %v; want log start 2, and the group at 4 or 5", when, slot, st, err)
+			if err != nil && readable ||
+				err == nil && (st.LogStart != 2 || len(st.Groups) != 1 || st.Groups[0].Offset < 4) {
+				t.Errorf("%s, with damage at %d: state %+v, %v; want log start 2, and the group at 4 or 5",
+					when, slot, st, err)
 			}
 			flip(t, fs, path, slot+int64(slotHeader))
 		}

@@ -37,22 +37,22 @@ type Options struct {
 	// RetentionInterval is how often segments are looked through for old ones; zero is 30 s, negative is
 	// never (EnforceRetention does it by hand).
 	RetentionInterval time.Duration
-	// ExpireGroups is how long nobody may use a consumer group before it is forgotten; zero is for ever. Only time counts in which
-	// the partition was open, here or at the owners before. It is looked at every RetentionInterval.
+	// ExpireGroups is how long nobody may use a consumer group before it is forgotten; zero is for ever. Only time
+	// counts in which the partition was open, here or at the owners before. It is looked at every RetentionInterval.
 	ExpireGroups time.Duration
 	// Uptime measures it; nil is the time since Open, whatever becomes of the wall clock.
 	Uptime func() time.Duration
 	// GroupsExpired hears of it; may be nil.
 	GroupsExpired func(p cluster.PartitionID, groups []string)
-	// Follows says whether a topic takes the records of another one; nil is never. FollowHold is how much of a partition is kept
-	// for it beyond the retention; zero is 1 GiB.
+	// Follows says whether a topic takes the records of another one; nil is never. FollowHold is how much of a
+	// partition is kept for it beyond the retention; zero is 1 GiB.
 	Follows    func(child, parent cluster.TopicID) bool
 	FollowHold cluster.Bytes
 	// SweepFailed gets the errors of freeing what was removed, which is tried again; nil ignores them. It is called by
 	// one goroutine at a time.
 	SweepFailed func(error)
-	// Renumbered is told of a log that was set back and got new offsets, and how many records are known to be missing; see Reached. It must
-	// not block. Nil ignores it.
+	// Renumbered is told of a log that was set back and got new offsets, and how many records are known to be missing;
+	// see Reached. It must not block. Nil ignores it.
 	Renumbered func(p cluster.PartitionID, missing uint64)
 	// Damaged is called when damage is first found in a partition. It must not block, and may be nil.
 	Damaged func(p cluster.PartitionID, err error)
@@ -477,7 +477,8 @@ func (s *Store) closeLocked(sl *slot) error {
 // The directories.
 
 func (s *Store) placeDir(place string, p cluster.PartitionID) string {
-	return s.fs.PathJoin(s.opts.Dir, place, strconv.FormatUint(uint64(p.Topic), 10), strconv.FormatUint(uint64(p.Index), 10))
+	return s.fs.PathJoin(s.opts.Dir, place, strconv.FormatUint(uint64(p.Topic), 10),
+		strconv.FormatUint(uint64(p.Index), 10))
 }
 
 func (s *Store) activeDir(p cluster.PartitionID) string { return s.placeDir(activeName, p) }
@@ -549,7 +550,8 @@ func (s *Store) syncParents(paths ...string) error {
 	return nil
 }
 
-// remove takes a directory away whole: after the synced rename it is gone, whatever happens. Its space is freed after that.
+// remove takes a directory away whole: after the synced rename it is gone, whatever happens. Its space is freed after
+// that.
 func (s *Store) remove(dir string) (removed bool, err error) {
 	trash := s.newTrash()
 	removed, err = s.move(dir, trash)

@@ -69,7 +69,9 @@ func instance(t *testing.T, fs vfs.FS, dir string, o storetest.Options) *storete
 			must(t, s.Shutdown())
 			return instance(t, fs, dir, o)
 		},
-		Damage: func(t *testing.T, p cluster.PartitionID, place store.Place, id store.Identity, name string, off int64) {
+		Damage: func(
+			t *testing.T, p cluster.PartitionID, place store.Place, id store.Identity, name string, off int64,
+		) {
 			t.Helper()
 			flip(t, fs, fs.PathJoin(s.Where(store.Copy{Partition: p, Place: place, Identity: id}), name), off)
 		},

@@ -102,8 +102,8 @@ func TestFailedSweepIsTold(t *testing.T) {
 	awaitEmpty(t, trash)
 }
 
-// TestExpiredSegmentIsNoDamage: retention takes a segment away under a read, whose file gets shorter while it is swept. The
-// partition is served as before.
+// TestExpiredSegmentIsNoDamage: retention takes a segment away under a read, whose file gets shorter while it is swept.
+// The partition is served as before.
 func TestExpiredSegmentIsNoDamage(t *testing.T) {
 	now := time.UnixMilli(1)
 	s := openWith(t, Options{FS: vfs.NewMem(), SegmentBytes: 4 << 10, Clock: func() time.Time { return now }})

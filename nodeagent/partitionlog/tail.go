@@ -147,7 +147,8 @@ func (l *Log) cutSegment() error {
 		return err
 	}
 	if s.chk.good != pos || s.chk.next != hwm {
-		return l.damage(corrupt(l.p, g.name, s.chk.good, "record %d where the hidden tail should begin with %d", s.chk.next, hwm))
+		return l.damage(corrupt(l.p, g.name, s.chk.good, "record %d where the hidden tail should begin with %d",
+			s.chk.next, hwm))
 	}
 	l.tailLeft = true
 	l.cutSeq = l.changedState(func() {

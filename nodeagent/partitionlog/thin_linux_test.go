@@ -19,8 +19,8 @@ func openReal(t *testing.T, dir string) *Store {
 	return s
 }
 
-// TestI2AckedAfterAFailedWrite: a real disk can't take an append. What is acknowledged behind it is there after a power cut, and everything
-// before it, whether the process goes on or another one takes over.
+// TestI2AckedAfterAFailedWrite: a real disk can't take an append. What is acknowledged behind it is there after a power
+// cut, and everything before it, whether the process goes on or another one takes over.
 func TestI2AckedAfterAFailedWrite(t *testing.T) {
 	for _, tc := range []struct {
 		what    string
@@ -67,8 +67,8 @@ func TestI2AckedAfterAFailedWrite(t *testing.T) {
 	}
 }
 
-// TestI5LostWriteback stages a file on a real disk that loses a part of it while the kernel writes back. The kernel says so once, and
-// that is to whoever waits for the writing, not to the sync after it.
+// TestI5LostWriteback stages a file on a real disk that loses a part of it while the kernel writes back. The kernel
+// says so once, and that is to whoever waits for the writing, not to the sync after it.
 func TestI5LostWriteback(t *testing.T) {
 	thin := mounts.NewThin(t)
 	if thin == nil {

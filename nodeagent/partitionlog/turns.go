@@ -26,8 +26,9 @@ func (st *staging) Yields() bool { return !st.hurried.Load() && st.s.serving() }
 // Hurry implements store.Staging.
 func (st *staging) Hurry(on bool) { st.hurried.Store(on) }
 
-// inTurn does a step of copying. All that are made way for clients do theirs one at a time, because clients wait for those that are
-// under way: on two processors with three copies at once, half of the producers' requests took 10 ms instead of 3.
+// inTurn does a step of copying. All that are made way for clients do theirs one at a time, because clients wait for
+// those that are under way: on two processors with three copies at once, half of the producers' requests took 10 ms
+// instead of 3.
 func (st *staging) inTurn(step func()) {
 	if st.Yields() {
 		st.s.copying.Lock()

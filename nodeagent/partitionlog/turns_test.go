@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestCopyMakesWayForClients: steps of copying are taken one at a time while records are appended, unless clients wait for
-// the copy, and only then.
+// TestCopyMakesWayForClients: steps of copying are taken one at a time while records are appended, unless clients wait
+// for the copy, and only then.
 func TestCopyMakesWayForClients(t *testing.T) {
 	s := openDisk(t, t.TempDir(), nil)
 	l := openPart(t, s)

@@ -26,7 +26,9 @@ type previewer interface {
 // service implements nodev1connect.DirectoryServiceHandler.
 type service struct{ s *Stores }
 
-func (h service) InspectDirectory(ctx context.Context, req *nodev1.InspectDirectoryRequest) (*nodev1.InspectDirectoryResponse, error) {
+func (h service) InspectDirectory(
+	ctx context.Context, req *nodev1.InspectDirectoryRequest,
+) (*nodev1.InspectDirectoryResponse, error) {
 	other, err := h.s.other(req.GetStore())
 	if err != nil {
 		return nil, err
@@ -44,7 +46,9 @@ func (h service) InspectDirectory(ctx context.Context, req *nodev1.InspectDirect
 	return &nodev1.InspectDirectoryResponse{Users: users, Hindrances: hindrances}, err
 }
 
-func (h service) ReleasePartition(_ context.Context, req *nodev1.ReleasePartitionRequest) (*nodev1.ReleasePartitionResponse, error) {
+func (h service) ReleasePartition(
+	_ context.Context, req *nodev1.ReleasePartitionRequest,
+) (*nodev1.ReleasePartitionResponse, error) {
 	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
 	t, known := h.s.topic(p.Topic)
 	if !known {
@@ -76,5 +80,6 @@ func (s *Stores) other(name string) (Other, error) {
 	if len(s.others) > 0 {
 		has = strings.Join(slices.Sorted(maps.Keys(s.others)), ", ")
 	}
-	return nil, cluster.Invalid("store", "the agent's configuration has no store %s other than the log; it has %s", name, has)
+	return nil, cluster.Invalid("store", "the agent's configuration has no store %s other than the log; it has %s",
+		name, has)
 }

@@ -21,8 +21,8 @@ type Log interface {
 	store.PartitionStore
 	// Shutdown closes every partition and releases the store's files.
 	Shutdown() error
-	// Reached says which high watermark a partition had on this node, as far as the cluster knows; with anew, that its log was set back
-	// wherever it ends. What was set back gives out no offset again that it may have given out before.
+	// Reached says which high watermark a partition had on this node, as far as the cluster knows; with anew, that its
+	// log was set back wherever it ends. What was set back gives out no offset again that it may have given out before.
 	Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error
 }
 
@@ -32,9 +32,11 @@ type Other interface {
 	Shutdown() error
 	// Fits says what data of this store needs on another host; false while the store does not work.
 	Fits() (string, bool)
-	// Inspect says who uses a directory that is to be a partition, and what would keep it from moving; an error why it can't be one.
+	// Inspect says who uses a directory that is to be a partition, and what would keep it from moving; an error why it
+	// can't be one.
 	Inspect(ctx context.Context, topic, dir string) (users, hindrances []string, err error)
-	// InspectRestored says the same of a restored copy that is to be a partition, by the partition's name. The store has to open it.
+	// InspectRestored says the same of a restored copy that is to be a partition, by the partition's name. The store
+	// has to open it.
 	InspectRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
 	// Release has a partition left alone from now on, and returns where its files are.
 	Release(p cluster.PartitionID) (string, error)
@@ -66,7 +68,9 @@ func (s *Stores) Keeps() []cluster.NodeStore {
 	var out []cluster.NodeStore
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
 		if fits, ok := s.others[name].Fits(); ok {
-			out = append(out, cluster.NodeStore{Name: name, Fits: fits, BalanceOff: slices.Contains(s.balanceOff, name)})
+			out = append(out, cluster.NodeStore{
+				Name: name, Fits: fits, BalanceOff: slices.Contains(s.balanceOff, name),
+			})
 		}
 	}
 	return out
@@ -84,7 +88,8 @@ func (s *Stores) of(p cluster.PartitionID) (store.PartitionStore, error) {
 		case ok:
 			return other, nil
 		}
-		return nil, cluster.Errorf(cluster.ReasonBlocked, "partition %s is kept by the store %s, which this agent's configuration does not have", p, t.Store)
+		return nil, cluster.Errorf(cluster.ReasonBlocked,
+			"partition %s is kept by the store %s, which this agent's configuration does not have", p, t.Store)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
 		if copies, err := transfer.CopiesOf(s.others[name], p); err != nil || len(copies) > 0 {
@@ -127,8 +132,8 @@ func (s *Stores) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) e
 	return s.log.Reached(p, hwm, anew)
 }
 
-// HasOffsets says whether a partition is the log's, which alone gives them out. Elsewhere a manifest costs as much as reading what has changed in
-// a whole directory.
+// HasOffsets says whether a partition is the log's, which alone gives them out. Elsewhere a manifest costs as much as
+// reading what has changed in a whole directory.
 func (s *Stores) HasOffsets(p cluster.PartitionID) bool {
 	st, err := s.of(p)
 	return err == nil && st == store.PartitionStore(s.log)
@@ -147,7 +152,8 @@ func (s *Stores) Copies() ([]store.Copy, error) {
 		out = append(out, more...)
 	}
 	slices.SortStableFunc(out, func(a, b store.Copy) int {
-		return cmp.Or(a.Partition.Compare(b.Partition), cmp.Compare(a.Place, b.Place), cmp.Compare(a.Identity, b.Identity))
+		return cmp.Or(a.Partition.Compare(b.Partition), cmp.Compare(a.Place, b.Place),
+			cmp.Compare(a.Identity, b.Identity))
 	})
 	return out, nil
 }
@@ -209,7 +215,8 @@ func (s *Stores) Close(p cluster.PartitionID) error {
 	return s.do(p, func(st store.PartitionStore) error { return st.Close(p) })
 }
 
-// SetOutbound implements store.PartitionStore. The log is told in any case: it may hear of the marker before the topic is known.
+// SetOutbound implements store.PartitionStore. The log is told in any case: it may hear of the marker before the topic
+// is known.
 func (s *Stores) SetOutbound(p cluster.PartitionID, outbound bool) {
 	s.log.SetOutbound(p, outbound)
 	for _, o := range s.others {
@@ -281,7 +288,9 @@ func (s *Stores) Quarantine(p cluster.PartitionID, id store.Identity) error {
 	return s.do(p, func(st store.PartitionStore) error { return st.Quarantine(p, id) })
 }
 
-func (s *Stores) ReadQuarantined(p cluster.PartitionID, id store.Identity, from cluster.Offset, fn func(store.Record) error) error {
+func (s *Stores) ReadQuarantined(
+	p cluster.PartitionID, id store.Identity, from cluster.Offset, fn func(store.Record) error,
+) error {
 	return s.do(p, func(st store.PartitionStore) error { return st.ReadQuarantined(p, id, from, fn) })
 }
 

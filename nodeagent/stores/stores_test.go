@@ -44,7 +44,9 @@ func TestATopicNamesItsStore(t *testing.T) {
 		topic, ok := topics[id]
 		return topic, ok
 	})
-	for topic, want := range map[cluster.TopicID]cluster.Reason{1: 0, 2: 0, 3: cluster.ReasonBlocked, 4: 0, 5: cluster.ReasonNoLeader} {
+	for topic, want := range map[cluster.TopicID]cluster.Reason{
+		1: 0, 2: 0, 3: cluster.ReasonBlocked, 4: 0, 5: cluster.ReasonNoLeader,
+	} {
 		if err := s.Create(part(topic), 9); cluster.ReasonOf(err) != want {
 			t.Errorf("topic %d: %v, want reason %s", topic, err, want)
 		}

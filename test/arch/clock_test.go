@@ -9,47 +9,56 @@ import (
 )
 
 // wallCalls make a time that has lost its monotonic reading, so that comparing it follows steps of the wall clock.
-var wallCalls = []string{"UTC", "Local", "In", "Round", "Truncate", "Unix", "UnixMicro", "UnixMilli", "UnixNano", "AsTime"}
+var wallCalls = []string{"UTC", "Local", "In", "Round", "Truncate", "Unix", "UnixMicro", "UnixMilli",
+	"UnixNano", "AsTime"}
 
-// wallUses are the calls that show or store a time, or go by the records' own; none takes part in a lease, a freeze, a verdict
-// or a back-off. Those of other types have the same name by chance.
+// wallUses are the calls that show or store a time, or go by the records' own; none takes part in a lease, a freeze, a
+// verdict or a back-off. Those of other types have the same name by chance.
 var wallUses = map[string][]string{
-	"fsm/codec.go":                                     {"UnixNano", "Unix", "UTC"}, // what records show
-	"internal/controller/api/health.go":                {"Round"},                   // of a duration
-	"internal/controller/report/status_controllers.go": {"UTC"},                     // a certificate's last day, as it is shown
-	"internal/controller/controller.go":                {"Round"},                   // of the leader
-	"internal/controller/propose.go":                   {"UnixNano"},                // what records show
-	"internal/controller/api/events.go":                {"AsTime"},                  // what is asked for of what records show
-	"internal/controller/report/estimate.go":           {"Round"},                   // of a duration
-	"internal/controller/report/health.go":             {"Round"},                   // of a duration
-	"internal/controller/window.go":                    {"In", "Truncate"},          // the rebalance window is in wall-clock time
-	"nodeagent/partitionlog/preview.go":                {"UnixMilli"},               // compared with record times
-	"internal/rpc/wire/wire.go":                        {"AsTime"},                  // what records show
-	"nodeagent/changed_linux.go":                       {"Unix"},                    // how old a copy is, as it is shown
-	"nodeagent/dataplane/owned.go":                     {"UnixMilli"},               // a record's time
-	"nodeagent/dataplane/peek.go":                      {"AsTime", "UnixMilli"},     // compared with record times
-	"nodeagent/partitionlog/recreate.go":               {"UnixMicro"},               // an offset beyond all earlier ones
-	"nodeagent/partitionlog/scrub.go":                  {"UnixMilli"},               // compared with record times
-	"nodeagent/dataplane/produce.go":                   {"UnixMilli"},               // a record's time
-	"nodeagent/dataplane/reset.go":                     {"AsTime", "UnixMilli"},     // what records' times are compared with
-	"nodeagent/directory/baseline.go":                  {"Unix"},                    // a file's time
-	"nodeagent/directory/digest.go":                    {"UnixNano"},                // what a file's own times are compared with
-	"transfer/batch.go":                                {"Truncate"},                // of a staged file
-	"transfer/plan.go":                                 {"Round", "Truncate"},       // of a duration
-	"nodeagent/directory/stagedfile.go":                {"Truncate"},                // of a file
-	"nodeagent/partitionlog/files.go":                  {"Truncate"},                // of a file
-	"nodeagent/partitionlog/retention.go":              {"UnixMilli"},               // retention goes by the records' times
-	"nodeagent/partitionlog/sweep.go":                  {"Truncate"},                // of a file
-	"transfer/patch.go":                                {"Truncate"},                // of a staged file
-	"transfer/pull.go":                                 {"Truncate"},                // of a staged file
-	"transfer/reconcile.go":                            {"Truncate"},                // of a staged file
-	"transfer/store/storetest/serve.go":                {"UnixMilli"},
-	"transfer/store/storetest/staging.go":              {"Truncate"},
-	"transfer/store/storetest/storetest.go":            {"UnixMilli"},
+	"fsm/codec.go":                      {"UnixNano", "Unix", "UTC"}, // what records show
+	"internal/controller/api/health.go": {"Round"},                   // of a duration
+	// a certificate's last day, as it is shown
+	"internal/controller/report/status_controllers.go": {"UTC"},
+	"internal/controller/controller.go":                {"Round"},    // of the leader
+	"internal/controller/propose.go":                   {"UnixNano"}, // what records show
+	// what is asked for of what records show
+	"internal/controller/api/events.go":      {"AsTime"},
+	"internal/controller/report/estimate.go": {"Round"}, // of a duration
+	"internal/controller/report/health.go":   {"Round"}, // of a duration
+	// the rebalance window is in wall-clock time
+	"internal/controller/window.go":     {"In", "Truncate"},
+	"nodeagent/partitionlog/preview.go": {"UnixMilli"}, // compared with record times
+	"internal/rpc/wire/wire.go":         {"AsTime"},    // what records show
+	// how old a copy is, as it is shown
+	"nodeagent/changed_linux.go":   {"Unix"},
+	"nodeagent/dataplane/owned.go": {"UnixMilli"},           // a record's time
+	"nodeagent/dataplane/peek.go":  {"AsTime", "UnixMilli"}, // compared with record times
+	// an offset beyond all earlier ones
+	"nodeagent/partitionlog/recreate.go": {"UnixMicro"},
+	"nodeagent/partitionlog/scrub.go":    {"UnixMilli"}, // compared with record times
+	"nodeagent/dataplane/produce.go":     {"UnixMilli"}, // a record's time
+	// what records' times are compared with
+	"nodeagent/dataplane/reset.go":    {"AsTime", "UnixMilli"},
+	"nodeagent/directory/baseline.go": {"Unix"}, // a file's time
+	// what a file's own times are compared with
+	"nodeagent/directory/digest.go":     {"UnixNano"},
+	"transfer/batch.go":                 {"Truncate"},          // of a staged file
+	"transfer/plan.go":                  {"Round", "Truncate"}, // of a duration
+	"nodeagent/directory/stagedfile.go": {"Truncate"},          // of a file
+	"nodeagent/partitionlog/files.go":   {"Truncate"},          // of a file
+	// retention goes by the records' times
+	"nodeagent/partitionlog/retention.go":   {"UnixMilli"},
+	"nodeagent/partitionlog/sweep.go":       {"Truncate"}, // of a file
+	"transfer/patch.go":                     {"Truncate"}, // of a staged file
+	"transfer/pull.go":                      {"Truncate"}, // of a staged file
+	"transfer/reconcile.go":                 {"Truncate"}, // of a staged file
+	"transfer/store/storetest/serve.go":     {"UnixMilli"},
+	"transfer/store/storetest/staging.go":   {"Truncate"},
+	"transfer/store/storetest/storetest.go": {"UnixMilli"},
 }
 
-// TestC54NoDecisionByTheWallClock: where leases, freezes, verdicts and retries are timed, no time loses its monotonic reading,
-// so a clock that is set by an hour neither thaws early nor declares anybody dead.
+// TestC54NoDecisionByTheWallClock: where leases, freezes, verdicts and retries are timed, no time loses its monotonic
+// reading, so a clock that is set by an hour neither thaws early nor declares anybody dead.
 func TestC54NoDecisionByTheWallClock(t *testing.T) {
 	used := map[string]bool{}
 	for _, f := range loadFiles(t) {
@@ -59,7 +68,8 @@ func TestC54NoDecisionByTheWallClock(t *testing.T) {
 		for _, c := range wallTimes(f) {
 			used[f.path+" "+c.name] = true
 			if !slices.Contains(wallUses[f.path], c.name) {
-				t.Errorf("%s: .%s() drops the monotonic reading of a time; if nothing is decided by it, say so in wallUses", f.position(c.at), c.name)
+				t.Errorf("%s: .%s() drops the monotonic reading of a time; if nothing is decided by it, "+
+					"say so in wallUses", f.position(c.at), c.name)
 			}
 		}
 	}
@@ -73,7 +83,8 @@ func TestC54NoDecisionByTheWallClock(t *testing.T) {
 }
 
 func timed(file string) bool {
-	for _, dir := range []string{"consensus", "fsm", "internal/controller/api", "internal/controller", "internal/rpc/wire", "nodeagent", "planner", "transfer"} {
+	for _, dir := range []string{"consensus", "fsm", "internal/controller/api", "internal/controller",
+		"internal/rpc/wire", "nodeagent", "planner", "transfer"} {
 		if strings.HasPrefix(path.Dir(file)+"/", dir+"/") {
 			return true
 		}

@@ -123,7 +123,8 @@ func TestEveryInvariantHasATest(t *testing.T) {
 	}
 }
 
-// TestEveryReasonIsMapped: each error reason is in the schema and in internal/rpc/wire. A test of the manual asks for it there.
+// TestEveryReasonIsMapped: each error reason is in the schema and in internal/rpc/wire. A test of the manual asks for
+// it there.
 func TestEveryReasonIsMapped(t *testing.T) {
 	schema := read(t, "proto/naradplane/v1/error.proto")
 	mapping := read(t, "internal/rpc/wire/errors.go")
@@ -139,11 +140,13 @@ func TestEveryReasonIsMapped(t *testing.T) {
 		}
 	}
 	if len(constants) != len(cluster.Reasons()) {
-		t.Errorf("internal/cluster declares %d reasons (%s), Reasons returns %d", len(constants), strings.Join(constants, ", "), len(cluster.Reasons()))
+		t.Errorf("internal/cluster declares %d reasons (%s), Reasons returns %d",
+			len(constants), strings.Join(constants, ", "), len(cluster.Reasons()))
 	}
 }
 
-// TestDocumentedMetricsExist: docs/reference.md has no metric that is gone. That none is missing there is tested beside a daemon.
+// TestDocumentedMetricsExist: docs/reference.md has no metric that is gone. That none is missing there is tested beside
+// a daemon.
 func TestDocumentedMetricsExist(t *testing.T) {
 	made := map[string]bool{}
 	name := regexp.MustCompile(`naradplane_\w+|naradnode_\w+`)
@@ -186,7 +189,8 @@ func reasonConstants(t *testing.T) []string {
 	return out
 }
 
-// TestEveryPackageIsInTheArchitecture: somebody new finds there what a package is for. Suites stand beside what they try.
+// TestEveryPackageIsInTheArchitecture: somebody new finds there what a package is for. Suites stand beside what they
+// try.
 func TestEveryPackageIsInTheArchitecture(t *testing.T) {
 	page := read(t, "docs/architecture.md")
 	beside := regexp.MustCompile(`^(proto|test|deploy|internal/tools)/|test$`)
@@ -220,7 +224,8 @@ func TestTheTestsOfTheInvariantTableExist(t *testing.T) {
 	}
 }
 
-// TestCasesHaveTheirTests: test/README.md has a row for each number that a test is named after, and a test for each row.
+// TestCasesHaveTheirTests: test/README.md has a row for each number that a test is named after, and a test for each
+// row.
 func TestCasesHaveTheirTests(t *testing.T) {
 	table := read(t, "test/README.md")
 	// Functions, and the parts of suites: TestC05SilentDestination, "C21_retention".
@@ -268,7 +273,8 @@ func TestLinksInDocumentsLead(t *testing.T) {
 	}
 }
 
-// hasHeading says whether a heading has this anchor, as GitHub makes them: small letters, no punctuation, hyphens for spaces.
+// hasHeading says whether a heading has this anchor, as GitHub makes them: small letters, no punctuation, hyphens for
+// spaces.
 func hasHeading(t *testing.T, file, anchor string) bool {
 	t.Helper()
 	text, err := os.ReadFile(file)

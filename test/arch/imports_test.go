@@ -28,15 +28,16 @@ var allowed = map[string][]string{
 	"internal/config":            {"internal/cluster"},
 	"internal/telemetry":         {"internal/telemetry/tracing"},
 	"internal/telemetry/tracing": {},
-	"internal/rpc/access":        {"internal/cluster", "internal/rpc/frames", "internal/rpc/rest", "internal/rpc/wire", planev1, nodev1},
-	"internal/rpc/frames":        {},
-	"internal/rpc/dial":          {},
-	"internal/backoff":           {},
-	"internal/host/datadir":      {},
-	"internal/host/hostclock":    {},
-	"internal/host/resync":       {},
-	"internal/host/subprocess":   {},
-	"internal/host/diskspace":    {"internal/health", "internal/backoff", "internal/cluster"},
+	"internal/rpc/access": {"internal/cluster", "internal/rpc/frames", "internal/rpc/rest", "internal/rpc/wire",
+		planev1, nodev1},
+	"internal/rpc/frames":      {},
+	"internal/rpc/dial":        {},
+	"internal/backoff":         {},
+	"internal/host/datadir":    {},
+	"internal/host/hostclock":  {},
+	"internal/host/resync":     {},
+	"internal/host/subprocess": {},
+	"internal/host/diskspace":  {"internal/health", "internal/backoff", "internal/cluster"},
 
 	// Pure decisions.
 	"planner":          {"internal/cluster"},
@@ -44,10 +45,12 @@ var allowed = map[string][]string{
 	"transfer/handoff": {"internal/cluster"},
 
 	// State and consensus do not know each other; cmd wires them.
-	"fsm":                     {"internal/cluster", "internal/faults", storagev1},
-	"consensus/backend":       {"consensus"},
-	"consensus/etcdraft":      {"consensus", "consensus/backend", "internal/backoff", "internal/host/datadir", "internal/host/resync", raftv1},
-	"consensus/etcd":          {"consensus", "consensus/backend", "internal/backoff", "internal/host/datadir", "internal/host/hostclock"},
+	"fsm":               {"internal/cluster", "internal/faults", storagev1},
+	"consensus/backend": {"consensus"},
+	"consensus/etcdraft": {"consensus", "consensus/backend", "internal/backoff", "internal/host/datadir",
+		"internal/host/resync", raftv1},
+	"consensus/etcd": {"consensus", "consensus/backend", "internal/backoff", "internal/host/datadir",
+		"internal/host/hostclock"},
 	"consensus/consensustest": {"consensus"},
 
 	// Test support for other modules.
@@ -57,31 +60,45 @@ var allowed = map[string][]string{
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
-	"transfer":                 {"internal/delta", "internal/rpc/relay", "internal/health", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff", "transfer/store", planev1, nodev1, nodeRPC},
-	"nodeagent/partitionlog":   {"internal/health", "internal/backoff", "internal/cluster", "internal/faults", "internal/host/resync", "transfer/store"},
-	"internal/delta":           {},
-	"internal/host/fstree":     {"internal/delta"},
-	"nodeagent/directory":      {"internal/delta", "internal/host/fstree", "internal/health", "driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
-	"nodeagent/stores":         {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer", "transfer/store", nodev1, nodeRPC},
-	"nodeagent/dataplane":      {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/host/diskspace", "internal/rpc/access", "internal/health", "nodeagent/stores", "internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover", "internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer", "transfer/store", "transfer/move",
-		"transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
+	"transfer": {"internal/delta", "internal/rpc/relay", "internal/health", "internal/cluster",
+		"internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff",
+		"transfer/store", planev1, nodev1, nodeRPC},
+	"nodeagent/partitionlog": {"internal/health", "internal/backoff", "internal/cluster", "internal/faults",
+		"internal/host/resync", "transfer/store"},
+	"internal/delta":       {},
+	"internal/host/fstree": {"internal/delta"},
+	"nodeagent/directory": {"internal/delta", "internal/host/fstree", "internal/health", "driver",
+		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
+	"nodeagent/stores": {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer",
+		"transfer/store", nodev1, nodeRPC},
+	"nodeagent/dataplane": {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults",
+		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
+	"nodeagent": {"internal/host/diskspace", "internal/rpc/access", "internal/health", "nodeagent/stores",
+		"internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover",
+		"internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer",
+		"transfer/store", "transfer/move", "transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
 
 	// What the leader knows, and pure functions over it.
-	"internal/controller/liveness": {"internal/cluster", "internal/health", "internal/rpc/wire", "fsm", storagev1, planev1},
-	"internal/controller/snapshot": {"internal/cluster", "internal/controller/liveness", "internal/rpc/wire", "consensus", "fsm", "planner", planev1},
-	"internal/controller/drain":    {"internal/cluster", "internal/controller/snapshot", "consensus", "planner"},
-	"internal/controller/report": {"internal/cluster", "internal/controller/drain", "internal/controller/liveness", "internal/controller/snapshot",
-		"internal/health", "internal/rpc/wire", "consensus", "planner", planev1},
+	"internal/controller/liveness": {"internal/cluster", "internal/health", "internal/rpc/wire", "fsm",
+		storagev1, planev1},
+	"internal/controller/snapshot": {"internal/cluster", "internal/controller/liveness", "internal/rpc/wire",
+		"consensus", "fsm", "planner", planev1},
+	"internal/controller/drain": {"internal/cluster", "internal/controller/snapshot", "consensus", "planner"},
+	"internal/controller/report": {"internal/cluster", "internal/controller/drain", "internal/controller/liveness",
+		"internal/controller/snapshot", "internal/health", "internal/rpc/wire", "consensus", "planner", planev1},
 
 	// Controllers.
 	"internal/rpc/wire": {"internal/cluster", planev1},
-	"internal/controller": {"internal/health", "internal/controller/liveness", "internal/controller/snapshot", "internal/controller/drain", "internal/controller/report",
-		"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},
+	"internal/controller": {"internal/health", "internal/controller/liveness", "internal/controller/snapshot",
+		"internal/controller/drain", "internal/controller/report",
+		"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire",
+		"planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},
 	"internal/rpc/openapi": {planev1},
-	"internal/rpc/rest":    {"internal/cluster", "internal/rpc/frames", "internal/rpc/wire", planev1, nodev1, "proto/openapi"},
-	"internal/controller/api": {"internal/controller/report", "internal/rpc/access", "internal/cluster", "internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "internal/controller", "fsm", "consensus",
-		"planner", storagev1, planev1, planeRPC},
+	"internal/rpc/rest": {"internal/cluster", "internal/rpc/frames", "internal/rpc/wire", planev1, nodev1,
+		"proto/openapi"},
+	"internal/controller/api": {"internal/controller/report", "internal/rpc/access", "internal/cluster",
+		"internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "internal/controller", "fsm",
+		"consensus", "planner", storagev1, planev1, planeRPC},
 
 	// Who asks a cluster: it stands on the contract alone.
 	"internal/rpc/failover": {"internal/backoff", "internal/rpc/frames", planev1},
@@ -89,15 +106,18 @@ var allowed = map[string][]string{
 	"client": {"internal/backoff", "internal/rpc/dial", "internal/rpc/failover", planev1, planeRPC, nodev1, nodeRPC},
 
 	// Stores in other processes. Other programs import driver and its suite.
-	"driver":                      {"internal/rpc/relay", storev1, storeRPC},
-	"internal/rpc/relay":          {},
-	"driver/drivertest":           {"driver", "internal/host/openfiles"},
-	"internal/host/openfiles":     {"internal/host/fstree"},
-	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/cluster", "internal/host/openfiles", "internal/host/subprocess"},
+	"driver":                  {"internal/rpc/relay", storev1, storeRPC},
+	"internal/rpc/relay":      {},
+	"driver/drivertest":       {"driver", "internal/host/openfiles"},
+	"internal/host/openfiles": {"internal/host/fstree"},
+	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/cluster", "internal/host/openfiles",
+		"internal/host/subprocess"},
 
 	// Built-in database drivers.
-	"internal/drivers/builtin":    {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql", "internal/drivers/redis"},
-	"internal/drivers/dbhost":     {"driver", "internal/backoff", "internal/host/atomicfile", "internal/host/subprocess"},
+	"internal/drivers/builtin": {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql",
+		"internal/drivers/redis"},
+	"internal/drivers/dbhost": {"driver", "internal/backoff", "internal/host/atomicfile",
+		"internal/host/subprocess"},
 	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace"},
 	"internal/drivers/redis":      {"driver", "internal/drivers/dbhost"},
 	// Files that the CLI writes.
@@ -172,7 +192,8 @@ func permits(row []string, name string) bool {
 // TestTheTableCanFail: the check itself refuses what it should.
 func TestTheTableCanFail(t *testing.T) {
 	for _, tc := range []struct{ from, to string }{
-		{"fsm", "consensus"}, {"consensus/etcdraft", "fsm"}, {"planner", "fsm"}, {"internal/cluster", "internal/rpc/wire"},
+		{"fsm", "consensus"}, {"consensus/etcdraft", "fsm"}, {"planner", "fsm"}, {"internal/cluster",
+			"internal/rpc/wire"},
 		{"transfer/move", "transfer"}, {"test/cluster", "cmd/naradctl-plane"}, {"internal/config", "nodeagent"},
 	} {
 		row, ok := allowedFor(tc.from)
@@ -184,12 +205,13 @@ func TestTheTableCanFail(t *testing.T) {
 
 // owners are the packages that alone may import a library.
 var owners = map[string][]string{
-	"github.com/spf13/viper":        {"internal/config"},
-	"github.com/spf13/cobra":        {"internal/cli"},
-	"go.etcd.io/raft/v3":            {"consensus/etcdraft", "consensus/etcdraft/logstoretest"},
-	"go.etcd.io/etcd/server/v3":     {"consensus/etcdraft"},
-	"go.etcd.io/etcd/client/v3":     {"consensus/etcd"},
-	"github.com/cockroachdb/pebble": {"fsm", "internal/host/resync", "internal/host/diskspace", "nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", "internal/daemon"},
+	"github.com/spf13/viper":    {"internal/config"},
+	"github.com/spf13/cobra":    {"internal/cli"},
+	"go.etcd.io/raft/v3":        {"consensus/etcdraft", "consensus/etcdraft/logstoretest"},
+	"go.etcd.io/etcd/server/v3": {"consensus/etcdraft"},
+	"go.etcd.io/etcd/client/v3": {"consensus/etcd"},
+	"github.com/cockroachdb/pebble": {"fsm", "internal/host/resync", "internal/host/diskspace", "nodeagent",
+		"nodeagent/partitionlog", "nodeagent/dataplane", "internal/daemon"},
 }
 
 // TestLibrariesHaveOneHome: a library that shapes a package does not leak out of it.

@@ -21,14 +21,15 @@ func pureFile(f goFile) bool {
 		"internal/controller/snapshot", "internal/controller/drain", "internal/controller/report":
 		return true
 	case "fsm":
-		return slices.Contains([]string{"codec.go", "keys.go", "state.go", "topic.go", "move.go", "node.go", "member.go"}, path.Base(f.path))
+		return slices.Contains([]string{"codec.go", "keys.go", "state.go", "topic.go", "move.go", "node.go",
+			"member.go"}, path.Base(f.path))
 	}
 	return false
 }
 
 var impureImports = []string{
-	"os", "net", "net/http", "sync", "sync/atomic", "math/rand", "math/rand/v2", "crypto/rand", "context", "go.uber.org/zap",
-	"github.com/google/uuid",
+	"os", "net", "net/http", "sync", "sync/atomic", "math/rand", "math/rand/v2", "crypto/rand", "context",
+	"go.uber.org/zap", "github.com/google/uuid",
 }
 
 var impureTime = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}

@@ -46,9 +46,10 @@ type drainKind struct {
 	took               time.Duration
 }
 
-// clients measures produce latency and the longest gap of consumers while nodes with a third of the data are drained. Each drain is
-// compared with as much time without a move, right after it, since what else the machine does may change, and with a bare loop that copies
-// the same files as fast, right before it: what that costs clients is the disk's, whoever copies.
+// clients measures produce latency and the longest gap of consumers while nodes with a third of the data are drained.
+// Each drain is compared with as much time without a move, right after it, since what else the machine does may change,
+// and with a bare loop that copies the same files as fast, right before it: what that costs clients is the disk's,
+// whoever copies.
 func clients(ctx context.Context, e *env, c *harness.Cluster) {
 	t := must.Get(c.API.CreateTopic(ctx, "served", 9))
 	must.Do(c.API.AwaitOpen(ctx, "served"))
@@ -69,12 +70,15 @@ func clients(ctx context.Context, e *env, c *harness.Cluster) {
 	limit := bare(ctx, e.dir, [][]string{files})
 	e.log("the limit is %.0f MB/s", limit/1e6)
 	for i := range 4 {
-		load.Produce(ctx, harness.Producer{Topic: "served", Batch: 10, Size: 1024, Every: 20 * time.Millisecond, Start: i})
+		load.Produce(ctx, harness.Producer{
+			Topic: "served", Batch: 10, Size: 1024, Every: 20 * time.Millisecond, Start: i,
+		})
 	}
 	defer load.StopProducers()
 	kinds := []*drainKind{
 		// The destinations share this machine.
-		{name: "copies at a quarter of the limit", rate: uint64(limit / 4 / 2), produce: ratioAtMost(1.1), gap: ratioAtMost(1)},
+		{name: "copies at a quarter of the limit", rate: uint64(limit / 4 / 2), produce: ratioAtMost(1.1),
+			gap: ratioAtMost(1)},
 		{name: "unthrottled", produce: reported, gap: ratioAtMost(1)},
 	}
 	node := 3
@@ -90,7 +94,8 @@ func clients(ctx context.Context, e *env, c *harness.Cluster) {
 	}
 }
 
-// drainOnce measures without a move, beside a bare copy, and while a node is drained, and puts the next one in its place.
+// drainOnce measures without a move, beside a bare copy, and while a node is drained, and puts the next one in its
+// place.
 func (e *env) drainOnce(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, node int, k *drainKind) {
 	leaving, next := fmt.Sprintf("agent-%d", node), fmt.Sprintf("agent-%d", node+1)
 	before := must.Get(c.API.Assignments(ctx, "served"))
@@ -156,16 +161,19 @@ func (e *env) addFelt(k *drainKind) {
 		f    *felt
 		g    goal
 	}{{"in a drain", &k.drain, k.produce}, {"beside a bare copy", &k.bare, reported}} {
-		note := fmt.Sprintf("against without; %d requests against %d; p50 %.1f against %.1f", len(row.f.produce), len(k.still.produce),
-			at(row.f.produce, 0.5), at(k.still.produce, 0.5))
+		note := fmt.Sprintf("against without; %d requests against %d; p50 %.1f against %.1f",
+			len(row.f.produce), len(k.still.produce), at(row.f.produce, 0.5), at(k.still.produce, 0.5))
 		if row.f == &k.drain {
 			note += fmt.Sprintf("; %d moves at %.0f MB/s in all", k.moves, float64(k.bytes)/1e6/k.took.Seconds())
 		}
-		e.add(compared("produce p99 "+row.name+", "+k.name, at(row.f.produce, 0.99), at(k.still.produce, 0.99), "ms", row.g, note))
+		e.add(compared("produce p99 "+row.name+", "+k.name, at(row.f.produce, 0.99), at(k.still.produce, 0.99), "ms",
+			row.g, note))
 	}
-	note := fmt.Sprintf("median of %d drains, the longest %.1f; against the gap without a move, the longest %.1f, + the longest freeze of %.1f; beside a bare copy %.1f",
+	note := fmt.Sprintf("median of %d drains, the longest %.1f; against the gap without a move, the longest %.1f, "+
+		"+ the longest freeze of %.1f; beside a bare copy %.1f",
 		len(k.drain.gaps), at(k.drain.gaps, 1), at(k.still.gaps, 1), at(k.freezes, 0.5), at(k.bare.gaps, 0.5))
-	e.add(compared("longest gap in consume in a drain, "+k.name, at(k.drain.gaps, 0.5), at(k.still.gaps, 0.5)+at(k.freezes, 0.5), "ms", k.gap, note))
+	e.add(compared("longest gap in consume in a drain, "+k.name, at(k.drain.gaps, 0.5),
+		at(k.still.gaps, 0.5)+at(k.freezes, 0.5), "ms", k.gap, note))
 }
 
 // decommission drains a node and waits until it owns nothing.

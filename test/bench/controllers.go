@@ -21,8 +21,10 @@ import (
 func leaders(ctx context.Context, e *env, c *harness.Cluster) {
 	const election = time.Second // the default of election_ticks and tick
 	took := e.killLeaders(ctx, c)
-	note := fmt.Sprintf("against the election time-out; max %.0f of %d kills", milli(harness.Quantile(took, 1)), leaderKills)
-	e.add(compared("leader killed to the next proposal, p50", milli(harness.Quantile(took, 0.5)), milli(election), "ms", ratioAtMost(2), note))
+	note := fmt.Sprintf("against the election time-out; max %.0f of %d kills",
+		milli(harness.Quantile(took, 1)), leaderKills)
+	e.add(compared("leader killed to the next proposal, p50", milli(harness.Quantile(took, 0.5)), milli(election), "ms",
+		ratioAtMost(2), note))
 }
 
 // leaderKills is how often a leader is killed.
@@ -52,7 +54,9 @@ func proposeSoon(ctx context.Context, c *harness.Cluster, but string, n uint32) 
 	for ctx.Err() == nil {
 		for _, a := range addresses {
 			attempt, cancel := context.WithTimeout(ctx, time.Second)
-			_, err := harness.ClientsOf(a).UpdateSettings(attempt, &planev1.UpdateSettingsRequest{Settings: &planev1.Settings{MaxPasses: &passes}})
+			_, err := harness.ClientsOf(a).UpdateSettings(attempt, &planev1.UpdateSettingsRequest{
+				Settings: &planev1.Settings{MaxPasses: &passes},
+			})
 			cancel()
 			if err == nil {
 				return
@@ -64,8 +68,8 @@ func proposeSoon(ctx context.Context, c *harness.Cluster, but string, n uint32) 
 	must.Do(fmt.Errorf("no proposal succeeds: %w", last))
 }
 
-// restarts measures how long a controller takes to come back with a large state, and a new one to receive it, and the memory
-// of both.
+// restarts measures how long a controller takes to come back with a large state, and a new one to receive it, and the
+// memory of both.
 func restarts(ctx context.Context, e *env, c *harness.Cluster) {
 	ns := registerNodes(ctx, c, "node", 100)
 	defer ns.keepAlive(ctx)()
@@ -89,7 +93,9 @@ func (e *env) assign(ctx context.Context, c *harness.Cluster) {
 	began := time.Now()
 	for left, i := e.assignments, 0; left > 0; left, i = left-topic, i+1 {
 		n := uint32(min(left, topic))
-		create := func(_ harness.Clients, _ context.Context, req *planev1.CreateTopicRequest) (*planev1.CreateTopicResponse, error) {
+		create := func(
+			_ harness.Clients, _ context.Context, req *planev1.CreateTopicRequest,
+		) (*planev1.CreateTopicResponse, error) {
 			long, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
 			address, err := leaderAddress(long, c)
@@ -134,7 +140,8 @@ func (e *env) restore(ctx context.Context, c *harness.Cluster, old, leader *harn
 	must.Do(old.Kill())
 	must.Do(os.RemoveAll(filepath.Join(c.Dir, old.Name)))
 	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{MinVoters: new(uint32(2))}))
-	must.Get(harness.Call(ctx, c.API, harness.Clients.RemoveController, &planev1.RemoveControllerRequest{Name: old.Name}))
+	must.Get(harness.Call(ctx, c.API, harness.Clients.RemoveController,
+		&planev1.RemoveControllerRequest{Name: old.Name}))
 	_, made := memory(leader.PID())
 	forgetPeak(leader.PID())
 	began := time.Now()
@@ -144,10 +151,13 @@ func (e *env) restore(ctx context.Context, c *harness.Cluster, old, leader *harn
 	_, peak := memory(p.PID())
 	_, leaderPeak := memory(leader.PID())
 	name := fmt.Sprintf("snapshot and restore, %d assignments", e.assignments)
-	e.add(row(name, took.Seconds(), "s", valueAtMost(10), "from the start of a new controller until it serves a linearizable read"),
+	e.add(row(name, took.Seconds(), "s", valueAtMost(10),
+		"from the start of a new controller until it serves a linearizable read"),
 		row(name+", peak memory", peak/(1<<30), "GiB", valueAtMost(1), "of the controller that receives"),
-		row(name+", peak memory of the leader", leaderPeak/(1<<30), "GiB", valueAtMost(1), "of the controller that sends, which created the topics before"),
-		row(fmt.Sprintf("creation of %d assignments, peak memory of the leader", e.assignments), made/(1<<30), "GiB", valueAtMost(1), "in topics of 50,000 partitions"))
+		row(name+", peak memory of the leader", leaderPeak/(1<<30), "GiB", valueAtMost(1),
+			"of the controller that sends, which created the topics before"),
+		row(fmt.Sprintf("creation of %d assignments, peak memory of the leader", e.assignments), made/(1<<30), "GiB",
+			valueAtMost(1), "in topics of 50,000 partitions"))
 }
 
 // heartbeats measures how many heartbeats the leader answers, against how many the agents of a large cluster send.
@@ -163,7 +173,9 @@ func heartbeats(ctx context.Context, e *env, c *harness.Cluster) {
 	}))
 	cpu := cpuTime(c) - before
 	every := config.DefaultConfig().Agent.HeartbeatInterval
-	note := fmt.Sprintf("against what they send, one each %s; p99 %.1f ms with %d at once, %.0f us of processor time each",
+	note := fmt.Sprintf(
+		"against what they send, one each %s; p99 %.1f ms with %d at once, %.0f us of processor time each",
 		every, r.P99, connections, 1000*milli(cpu)/float64(r.Count))
-	e.add(compared(fmt.Sprintf("heartbeats of %d agents", e.agents), r.PerSecond, float64(e.agents)/every.Seconds(), "/s", ratioAtLeast(1), note))
+	e.add(compared(fmt.Sprintf("heartbeats of %d agents", e.agents), r.PerSecond, float64(e.agents)/every.Seconds(),
+		"/s", ratioAtLeast(1), note))
 }

@@ -21,26 +21,30 @@ import (
 func copies(ctx context.Context, e *env, _ *harness.Cluster) {
 	plain, bareRate := e.copyOnce(ctx, harness.Options{}, 1)
 	eight, bareEight := e.copyOnce(ctx, harness.Options{}, 8)
-	e.add(compared(fmt.Sprintf("copy of one partition of %d MiB", e.sizeMiB), plain, bareRate, "MB/s", ratioAtLeast(0.9),
-		"against a bare loop: read, one loopback TCP connection, write, sync"),
-		compared(fmt.Sprintf("copy of 8 partitions at once, %d MiB in all", e.sizeMiB), eight, bareEight, "MB/s", ratioAtLeast(0.9), "against 8 such loops at once"))
+	e.add(compared(fmt.Sprintf("copy of one partition of %d MiB", e.sizeMiB), plain, bareRate, "MB/s",
+		ratioAtLeast(0.9), "against a bare loop: read, one loopback TCP connection, write, sync"),
+		compared(fmt.Sprintf("copy of 8 partitions at once, %d MiB in all", e.sizeMiB), eight, bareEight, "MB/s",
+			ratioAtLeast(0.9), "against 8 such loops at once"))
 	credentials := must.Get(harness.SecureWith(e.dir))
 	defer harness.Plain()
 	secured, _ := e.copyOnce(ctx, harness.Options{ControllerArgs: credentials, AgentArgs: credentials}, 1)
-	e.add(compared(fmt.Sprintf("copy of one partition of %d MiB with TLS", e.sizeMiB), secured, plain, "MB/s", reported, "against the same without"))
+	e.add(compared(fmt.Sprintf("copy of one partition of %d MiB with TLS", e.sizeMiB), secured, plain, "MB/s", reported,
+		"against the same without"))
 }
 
-// copyOnce moves n partitions that hold the size in all to and fro. It returns the medians of the moves and of the bare loop,
-// in megabytes per second.
+// copyOnce moves n partitions that hold the size in all to and fro. It returns the medians of the moves and of the bare
+// loop, in megabytes per second.
 func (e *env) copyOnce(ctx context.Context, opts harness.Options, n int) (moved, limit float64) {
 	c, topicID := e.filled(ctx, opts, n, e.sizeMiB)
 	defer c.KillAll()
 	return e.against(ctx, c, topicID, n, func(files [][]string) float64 { return bare(ctx, e.dir, files) })
 }
 
-// against moves all partitions of "copied" to and fro, and has something else read the same files before each time. It returns the medians of
-// both, in megabytes per second.
-func (e *env) against(ctx context.Context, c *harness.Cluster, topicID uint64, n int, other func(files [][]string) float64) (moved, rival float64) {
+// against moves all partitions of "copied" to and fro, and has something else read the same files before each time. It
+// returns the medians of both, in megabytes per second.
+func (e *env) against(
+	ctx context.Context, c *harness.Cluster, topicID uint64, n int, other func(files [][]string) float64,
+) (moved, rival float64) {
 	var ours, theirs []float64
 	owner, next := "agent-1", "agent-2"
 	for range e.runs {
@@ -75,7 +79,9 @@ func fill(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, topic
 	load := harness.NewLoad(ledger, direct)
 	const producers, value = 4, 4096
 	for range producers {
-		load.Produce(ctx, harness.Producer{Topic: topic, Batch: 200, Size: value, Records: uint64(mib<<20) / value / producers, Patient: true})
+		load.Produce(ctx, harness.Producer{
+			Topic: topic, Batch: 200, Size: value, Records: uint64(mib<<20) / value / producers, Patient: true,
+		})
 	}
 	load.WaitProducers()
 	if t := ledger.Tally(); len(t.ProduceFailed) > 0 {
@@ -100,8 +106,8 @@ func evictAll(streams [][]string) {
 	}
 }
 
-// moveAll moves all partitions of a topic to the other agent at once and returns bytes per second, from the first target to the
-// last flip.
+// moveAll moves all partitions of a topic to the other agent at once and returns bytes per second, from the first
+// target to the last flip.
 func (e *env) moveAll(ctx context.Context, c *harness.Cluster, topic string, topicID uint64, n int) float64 {
 	defer e.profile(ctx, fmt.Sprintf("copy-%d", n), c.Agents...)()
 	moves := make([]uint64, n)

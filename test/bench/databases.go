@@ -90,7 +90,8 @@ func (e *env) pauses(ctx context.Context, kind, name string, db database) {
 		moved, gap := run.measure(ctx, writers, e.dbMoves, func(_, to int) {
 			must.Do(ended(ctx, c, topic, 0, must.Get(c.API.StartMove(ctx, "db", 0, c.Agents[to].Name))))
 		})
-		note := fmt.Sprintf("max %.0f, longest gap in any phase %.0f, %d moves; against a scripted switchover, max %.0f",
+		note := fmt.Sprintf(
+			"max %.0f, longest gap in any phase %.0f, %d moves; against a scripted switchover, max %.0f",
 			milli(harness.Quantile(moved, 1)), milli(gap), len(moved), milli(harness.Quantile(scripted[writers], 1)))
 		e.add(compared(fmt.Sprintf("pause p50, %s, writers: %d", name, writers),
 			milli(harness.Quantile(moved, 0.5)), milli(harness.Quantile(scripted[writers], 0.5)), "ms", goal, note))
@@ -115,9 +116,11 @@ type pauseRun struct {
 
 func (r *pauseRun) adopt(ctx context.Context, c *harness.Cluster, driver func(dbNode) string) (topic uint64) {
 	for i, node := range r.nodes {
-		agent := must.Get(c.AddAgent(ctx, fmt.Sprint("agent-", i), "--stores", "db="+driver(node), "--stores-dir", node.Dir))
+		agent := must.Get(c.AddAgent(ctx, fmt.Sprint("agent-", i), "--stores", "db="+driver(node),
+			"--stores-dir", node.Dir))
 		must.Do(harness.Poll(ctx, "the agent has its store", func() error {
-			return harness.Check(len(must.Get(c.API.Members(ctx))[agent.Name].GetNode().GetStores()) == 1, "it has none")
+			return harness.Check(len(must.Get(c.API.Members(ctx))[agent.Name].GetNode().GetStores()) == 1,
+				"it has none")
 		}))
 	}
 	must.Get(c.CLI(ctx, "store", "adopt", "db", "--store", "db", "--node", c.Agents[r.owner].Name,

@@ -134,8 +134,8 @@ func load() float64 {
 	return v
 }
 
-// cluster runs three controllers and some agents with default settings, but that nothing is rebalanced and that stale copies
-// go at once. It ends with the group.
+// cluster runs three controllers and some agents with default settings, but that nothing is rebalanced and that stale
+// copies go at once. It ends with the group.
 func (e *env) cluster(ctx context.Context, opts harness.Options, agents int) *harness.Cluster {
 	opts.Release, opts.Debug = cmp.Or(opts.Release, e.release), e.profiles != ""
 	if opts.Dir == "" {
@@ -169,7 +169,8 @@ func ended(ctx context.Context, c *harness.Cluster, topicID uint64, index uint32
 		if err != nil {
 			return err
 		}
-		return harness.Check(got.GetMoveState() == planev1.MoveState_MOVE_STATE_FORGOTTEN, "it has not, or the stale copy is not reclaimed")
+		return harness.Check(got.GetMoveState() == planev1.MoveState_MOVE_STATE_FORGOTTEN,
+			"it has not, or the stale copy is not reclaimed")
 	})
 }
 

@@ -67,19 +67,24 @@ func proposals(ctx context.Context, e *env, c *harness.Cluster) {
 	sides, theirs := []*side{ours}, &side{}
 	rival, why := e.startEtcd(ctx)
 	if rival != nil {
-		theirs = &side{members: rival.Members, propose: func(ctx context.Context, clients int) workload.Result { return rival.put(ctx, clients, e.round) }}
+		theirs = &side{members: rival.Members, propose: func(ctx context.Context, clients int) workload.Result {
+			return rival.put(ctx, clients, e.round)
+		}}
 		sides = append(sides, theirs)
 	}
 	for _, n := range proposeClients {
 		e.inTurn(ctx, n, sides...)
-		e.add(against(fmt.Sprintf("proposals, %d clients", n), ours.rates, theirs.rates, "/s", ratioAtLeast(1), "etcd: "+why,
-			fmt.Sprintf("against puts to etcd with 3 members; processor time of all members %.0f against %.0f us each", median(ours.cpus), median(theirs.cpus))),
+		e.add(against(fmt.Sprintf("proposals, %d clients", n), ours.rates, theirs.rates, "/s", ratioAtLeast(1),
+			"etcd: "+why,
+			fmt.Sprintf("against puts to etcd with 3 members; processor time of all members %.0f against %.0f us each",
+				median(ours.cpus), median(theirs.cpus))),
 			against(fmt.Sprintf("proposal p99, %d clients", n), ours.p99s, theirs.p99s, "ms", reported, "etcd: "+why,
 				fmt.Sprintf("against etcd; p50 %.2f against %.2f", median(ours.p50s), median(theirs.p50s))))
 	}
 }
 
-// backends compares what keeps the controllers' log: the three of them by raft, and an etcd with three members beside them.
+// backends compares what keeps the controllers' log: the three of them by raft, and an etcd with three members beside
+// them.
 func backends(ctx context.Context, e *env, _ *harness.Cluster) {
 	const failover = "leader killed to the next proposal on etcd, p50"
 	etcd, why := e.startEtcd(ctx)
@@ -95,12 +100,15 @@ func backends(ctx context.Context, e *env, _ *harness.Cluster) {
 	defer stopEtcd()
 	for _, n := range proposeClients {
 		e.inTurn(ctx, n, raft, on)
-		e.add(compared(fmt.Sprintf("proposals on etcd, %d clients", n), median(on.rates), median(raft.rates), "/s", reported,
+		e.add(compared(fmt.Sprintf("proposals on etcd, %d clients", n), median(on.rates), median(raft.rates),
+			"/s", reported,
 			fmt.Sprintf("against backend raft; p50 %.1f against %.1f ms", median(on.p50s), median(raft.p50s))))
 	}
 	ours, theirs := e.killLeaders(ctx, onRaft), e.killLeaders(ctx, onEtcd)
-	note := fmt.Sprintf("against backend raft; max %.0f against %.0f of %d kills", milli(harness.Quantile(theirs, 1)), milli(harness.Quantile(ours, 1)), leaderKills)
-	e.add(compared(failover, milli(harness.Quantile(theirs, 0.5)), milli(harness.Quantile(ours, 0.5)), "ms", reported, note))
+	note := fmt.Sprintf("against backend raft; max %.0f against %.0f of %d kills",
+		milli(harness.Quantile(theirs, 1)), milli(harness.Quantile(ours, 1)), leaderKills)
+	e.add(compared(failover, milli(harness.Quantile(theirs, 0.5)), milli(harness.Quantile(ours, 0.5)), "ms",
+		reported, note))
 }
 
 // etcdCluster is three members of etcd with their defaults, on the same disk, and its client.
@@ -127,7 +135,8 @@ func (c *etcdCluster) stop() { _ = c.Stop() }
 
 // put puts values from a number of clients to the leader for a while.
 func (c *etcdCluster) put(ctx context.Context, clients int, d time.Duration) workload.Result {
-	return ask(ctx, c.client, "put", "-clients", strconv.Itoa(clients), "-for", d.String(), "-endpoints", strings.Join(c.Endpoints, ","))
+	return ask(ctx, c.client, "put", "-clients", strconv.Itoa(clients), "-for", d.String(),
+		"-endpoints", strings.Join(c.Endpoints, ","))
 }
 
 // ask has a rival's client measure.
@@ -151,7 +160,8 @@ func (e *env) watchEtcd(ctx context.Context, n int) (*fanOut, string) {
 	defer c.stop()
 	putter := startPutter(ctx, c)
 	defer putter.stop()
-	f := e.fan(ctx, n, func(int) uint64 { return putter.put() }, c.Members, c.client, "watch", "-endpoints", strings.Join(c.Endpoints, ","), "-streams")
+	f := e.fan(ctx, n, func(int) uint64 { return putter.put() }, c.Members, c.client, "watch",
+		"-endpoints", strings.Join(c.Endpoints, ","), "-streams")
 	return &f, ""
 }
 

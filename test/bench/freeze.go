@@ -67,7 +67,8 @@ func (e *env) frozen(ctx context.Context, c *harness.Cluster, topic string, k fr
 	}
 	p99, tail := harness.Quantile(frozen, 0.99), float64(harness.Quantile(reads, 0.99))
 	bound := 3*parts.sum() + time.Duration(tail/tailRate*float64(time.Second))
-	note := fmt.Sprintf("p50 %.1f, max %.1f, %d moves, %d converged; against 3 x (2 syncs + commit) + drain of the tail, of %.1f MiB at p99",
+	note := fmt.Sprintf("p50 %.1f, max %.1f, %d moves, %d converged; against 3 x (2 syncs + commit) + drain of the "+
+		"tail, of %.1f MiB at p99",
 		milli(harness.Quantile(frozen, 0.5)), milli(harness.Quantile(frozen, 1)), len(frozen), converged, tail/(1<<20))
 	name := "freeze p99, " + k.size
 	if k.writes > 0 {
@@ -93,12 +94,14 @@ func (e *env) frozenOnce(ctx context.Context, c *harness.Cluster, topic string, 
 	if len(got) != 1 {
 		must.Do(fmt.Errorf("%s: %d moves flipped, want 1", topic, len(got)))
 	}
-	must.Get(harness.Call(ctx, c.API, harness.Clients.DeleteTopic, &planev1.DeleteTopicRequest{Name: topic, RequestId: "bench-delete-" + topic}))
+	must.Get(harness.Call(ctx, c.API, harness.Clients.DeleteTopic, &planev1.DeleteTopicRequest{
+		Name: topic, RequestId: "bench-delete-" + topic,
+	}))
 	return got[0]
 }
 
-// tailRate is the copy rate of a tail inside a freeze, where no limit applies: a low guess in bytes per second, which makes
-// the bound harder the higher it is.
+// tailRate is the copy rate of a tail inside a freeze, where no limit applies: a low guess in bytes per second, which
+// makes the bound harder the higher it is.
 const tailRate = 400e6
 
 // write produces at about a rate in bytes per second until the load's producers are stopped.

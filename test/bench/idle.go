@@ -51,7 +51,8 @@ func idleConsumers(ctx context.Context, e *env, _ *harness.Cluster) {
 	})
 	note := "against no consumers"
 	if len(previous.cpu) > 0 {
-		note += fmt.Sprintf("; the previous release: %.1f against %.1f", median(previous.cpu), median(previous.cpuBefore))
+		note += fmt.Sprintf("; the previous release: %.1f against %.1f",
+			median(previous.cpu), median(previous.cpuBefore))
 	}
 	name := fmt.Sprintf("CPU of %d agents with %d idle consumers", e.idleAgents, idleClients)
 	e.add(
@@ -59,7 +60,8 @@ func idleConsumers(ctx context.Context, e *env, _ *harness.Cluster) {
 		againstPrevious("sockets per agent with idle consumers", ours.sockets, previous.sockets, "sockets", reported),
 		compared("sockets per agent a minute after the consumers exit", socketsAfter, ours.socketsBefore[0], "sockets",
 			ratioAtMost(1.1), "against the time before they started"),
-		againstPrevious("p50 delivery latency to an idle consumer", ours.latency, previous.latency, "ms", ratioAtMost(1)),
+		againstPrevious("p50 delivery latency to an idle consumer", ours.latency, previous.latency, "ms",
+			ratioAtMost(1)),
 	)
 }
 

@@ -26,14 +26,14 @@ const (
 	pacedStep = 256 << 10
 )
 
-// bare copies files as fast as this machine can: each stream reads its files, sends them over one loopback TCP connection, and
-// its other end writes and syncs them. It returns bytes per second, and removes what it wrote.
+// bare copies files as fast as this machine can: each stream reads its files, sends them over one loopback TCP
+// connection, and its other end writes and syncs them. It returns bytes per second, and removes what it wrote.
 func bare(ctx context.Context, dir string, streams [][]string) float64 {
 	return paced(ctx, dir, streams, 0)
 }
 
-// paced is bare with a limit for each stream, in bytes per second, unless that is zero. What is written then goes to the disk evenly,
-// not with the sync at the end.
+// paced is bare with a limit for each stream, in bytes per second, unless that is zero. What is written then goes to
+// the disk evenly, not with the sync at the end.
 func paced(ctx context.Context, dir string, streams [][]string, rate uint64) float64 {
 	dir = must.Get(os.MkdirTemp(dir, "bare-"))
 	defer os.RemoveAll(dir)
@@ -195,7 +195,8 @@ func measureCosts(ctx context.Context, e *env, c *harness.Cluster) costs {
 func parts(ctx context.Context, e *env, c *harness.Cluster) {
 	k := measureCosts(ctx, e, c)
 	e.add(row("synced write of 4 KiB, p50", milli(k.sync), "ms", reported, ""),
-		compared("commit by 3 controllers, p50", milli(k.commit), milli(k.sync), "ms", reported, "against a synced write"))
+		compared("commit by 3 controllers, p50", milli(k.commit), milli(k.sync), "ms", reported,
+			"against a synced write"))
 }
 
 // median is zero of nothing.

@@ -40,7 +40,8 @@ func logRows(d time.Duration) []logRow {
 		producers int
 		goal      float64
 	}{{1, 1}, {16, 1.2}, {128, 2.5}} {
-		rows = append(rows, logRow{name: fmt.Sprintf("produce singles, %d producers", p.producers), goal: ratioAtLeast(p.goal),
+		rows = append(rows, logRow{name: fmt.Sprintf("produce singles, %d producers", p.producers),
+			goal: ratioAtLeast(p.goal),
 			spec: workload.Spec{Kind: "produce", Producers: p.producers, Batch: 1, Size: 100, For: d}})
 	}
 	rows = append(rows,
@@ -53,9 +54,14 @@ func logRows(d time.Duration) []logRow {
 	for _, size := range []int{100, 1024} {
 		rows = append(rows,
 			logRow{name: fmt.Sprintf("produce, consume, acknowledge, singles of %d B", size), goal: ratioAtLeast(1.5),
-				spec: workload.Spec{Kind: "flow", Producers: 128, Batch: 1, Size: size, Consumers: 16, Fetch: 1000, For: d}},
+				spec: workload.Spec{
+					Kind: "flow", Producers: 128, Batch: 1, Size: size, Consumers: 16, Fetch: 1000, For: d,
+				}},
 			logRow{name: fmt.Sprintf("a backlog of %d B records", size), goal: ratioAtLeast(1.5),
-				spec: workload.Spec{Kind: "backlog", Producers: 16, Batch: 100, Size: size, Consumers: 16, Fetch: 1000, Records: 200_000}})
+				spec: workload.Spec{
+					Kind: "backlog", Producers: 16, Batch: 100, Size: size, Consumers: 16, Fetch: 1000,
+					Records: 200_000,
+				}})
 	}
 	return rows
 }
@@ -150,7 +156,8 @@ func (l *benchLog) post(ctx context.Context, records [][]byte) error {
 		return err
 	}
 	to := l.agents[l.turn.Add(1)%uint64(len(l.agents))]
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to+"/v1/topics/"+l.topic+"/produce", bytes.NewReader(b))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to+"/v1/topics/"+l.topic+"/produce",
+		bytes.NewReader(b))
 	if err != nil {
 		return err
 	}
@@ -169,7 +176,9 @@ func (l *benchLog) post(ctx context.Context, records [][]byte) error {
 
 // Consume implements workload.Log.
 func (l *benchLog) Consume(ctx context.Context, _, most int) ([][]byte, func(context.Context) error, error) {
-	res, err := l.Data().Consume(ctx, &nodev1.ConsumeRequest{Topic: l.topic, Group: "g", MaxRecords: uint32(most), Wait: durationpb.New(time.Second)})
+	res, err := l.Data().Consume(ctx, &nodev1.ConsumeRequest{
+		Topic: l.topic, Group: "g", MaxRecords: uint32(most), Wait: durationpb.New(time.Second),
+	})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -213,7 +222,8 @@ func (e *env) startNATS() (*natsServer, string) {
 	address := harness.FreeAddress()
 	config := filepath.Join(e.dir, "nats.conf")
 	must.Do(os.WriteFile(config, fmt.Appendf(nil, natsConfig, address, filepath.Join(e.dir, "nats")), 0o600))
-	p := &harness.Process{Name: "nats", Address: address, Binary: server, Args: []string{"-c", config}, LogPath: filepath.Join(e.dir, "nats.log")}
+	p := &harness.Process{Name: "nats", Address: address, Binary: server, Args: []string{"-c",
+		config}, LogPath: filepath.Join(e.dir, "nats.log")}
 	must.Do(p.Start())
 	e.atEnd = append(e.atEnd, func() { _ = p.Kill() })
 	return &natsServer{server: p, client: e.rivals}, ""

@@ -1,16 +1,17 @@
 // Command bench measures the product on real processes and prints one table. Every row is a ratio against something
-// that was measured in the same run: absolute figures mean little on shared machines. Goals stand beside, and a row whose
-// goal is missed says so. `make bench` runs it, `make bench-json` prints one JSON object for each row.
+// that was measured in the same run: absolute figures mean little on shared machines. Goals stand beside, and a row
+// whose goal is missed says so. `make bench` runs it, `make bench-json` prints one JSON object for each row.
 //
 // The daemons are the release binary with its defaults; what a row changes, and it is never a default that speeds
-// it up, is beside it. The comparisons with etcd and NATS need binaries that come from the module in rivals/, which the product does not depend
-// on; without them, or without rsync, the rows say that they were skipped.
+// it up, is beside it. The comparisons with etcd and NATS need binaries that come from the module in rivals/, which the
+// product does not depend on; without them, or without rsync, the rows say that they were skipped.
 //
-// Groups of rows: copy.go, freeze.go, drain.go, client.go (what clients see of a drain), log.go (against NATS), etcd.go (proposals, against
-// etcd), watch.go, controllers.go (elections, heartbeats, restarts), planner.go (by a model, also for `make scale`).
+// Groups of rows: copy.go, freeze.go, drain.go, client.go (what clients see of a drain), log.go (against NATS), etcd.go
+// (proposals, against etcd), watch.go, controllers.go (elections, heartbeats, restarts), planner.go (by a model, also
+// for `make scale`).
 //
-// Beside them: main.go (flags), row.go (a row, its goal and the table), env.go (clusters), process.go (profiles), nodes.go (agents without data,
-// played by this program), limits.go (what the machine can do).
+// Beside them: main.go (flags), row.go (a row, its goal and the table), env.go (clusters), process.go (profiles),
+// nodes.go (agents without data, played by this program), limits.go (what the machine can do).
 package main
 
 import (
@@ -95,9 +96,11 @@ func run() error {
 	flag.StringVar(&e.release, "release", "bin/naradctl-plane", "the release `binary`")
 	flag.StringVar(&e.previous, "previous", "bin/naradctl-plane-previous", "the previous release's `binary`, if any")
 	flag.StringVar(&e.etcd, "etcd", "bin/etcd", "the etcd `binary`; its rows are skipped when it is not there")
-	flag.StringVar(&e.rivals, "rivals", "bin/rivals", "the `binary` with clients of etcd and NATS, which has NATS's server beside it")
+	flag.StringVar(&e.rivals, "rivals", "bin/rivals",
+		"the `binary` with clients of etcd and NATS, which has NATS's server beside it")
 	flag.StringVar(&e.work, "dir", os.TempDir(), "`directory` to work in; its disk is what is measured")
-	flag.StringVar(&e.profiles, "profiles", "", "`directory` for CPU and allocation profiles of the daemons; none when empty")
+	flag.StringVar(&e.profiles, "profiles", "",
+		"`directory` for CPU and allocation profiles of the daemons; none when empty")
 	flag.IntVar(&e.sizeMiB, "size", 2048, "`MiB` of the copied partitions; freezes of larger ones are left out")
 	flag.IntVar(&e.moves, "moves", 20, "moves of each partition whose freezes are measured")
 	flag.StringVar(&e.redisKeys, "redis-keys", "1000000,10000000", "comma-separated `sizes` of the moved Redis")

@@ -37,8 +37,8 @@ const incarnation = 1
 func registerNodes(ctx context.Context, c *harness.Cluster, prefix string, n int) *nodes {
 	address := must.Get(leaderAddress(ctx, c))
 	t := &http.Transport{DialContext: (&net.Dialer{Timeout: 5 * time.Second}).DialContext, MaxIdleConnsPerHost: 1024}
-	rpc := planev1connect.NewNodeServiceClient(connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: t}, "http://"+address,
-		connecthttp.WithCompressors())))
+	rpc := planev1connect.NewNodeServiceClient(connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: t},
+		"http://"+address, connecthttp.WithCompressors())))
 	ln := must.Get(net.Listen("tcp", "127.0.0.1:0"))
 	out := &nodes{rpc: rpc, http: t, names: make([]string, n), door: &http.Server{
 		ReadHeaderTimeout: 5 * time.Second,
@@ -77,7 +77,8 @@ func leaderAddress(ctx context.Context, c *harness.Cluster) (string, error) {
 // beat sends one heartbeat.
 func (n *nodes) beat(ctx context.Context, i int) error {
 	_, err := n.rpc.Heartbeat(ctx, &planev1.HeartbeatRequest{
-		NodeId: n.names[i], Incarnation: incarnation, SizesComplete: true, DiskTotalBytes: 1 << 40, DiskFreeBytes: 1 << 39,
+		NodeId: n.names[i], Incarnation: incarnation, SizesComplete: true, DiskTotalBytes: 1 << 40,
+		DiskFreeBytes: 1 << 39,
 	})
 	return err
 }
@@ -126,7 +127,10 @@ func newHandoffs(ctx context.Context, c *harness.Cluster, n int) *handoffs {
 	alive := registerNodes(ctx, c, "to", 1).keepAlive(ctx)
 	h := &handoffs{nodes: from, moves: make([]handoffMove, n), stop: func() { alive(); rest() }}
 	for i := range n {
-		h.moves[i] = handoffMove{topic: t.GetTopicId(), index: uint32(i), move: must.Get(c.API.StartMove(ctx, "handoffs", uint32(i), "to-0"))}
+		h.moves[i] = handoffMove{
+			topic: t.GetTopicId(), index: uint32(i),
+			move: must.Get(c.API.StartMove(ctx, "handoffs", uint32(i), "to-0")),
+		}
 	}
 	return h
 }
@@ -145,7 +149,8 @@ func (h *handoffs) propose(ctx context.Context, client int) error {
 	}
 	hash := sha256.Sum256(binary.BigEndian.AppendUint64(nil, m.nonce))
 	r, err := h.nodes.rpc.GrantHandoff(ctx, &planev1.GrantHandoffRequest{
-		TopicId: m.topic, Index: m.index, MoveId: m.move, NodeId: h.nodes.names[0], Incarnation: incarnation, NonceHash: hash[:],
+		TopicId: m.topic, Index: m.index, MoveId: m.move, NodeId: h.nodes.names[0], Incarnation: incarnation,
+		NonceHash: hash[:],
 	})
 	if err == nil {
 		m.handoff, m.nonce = r.GetHandoff(), m.nonce+1

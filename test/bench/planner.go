@@ -49,8 +49,10 @@ func (e *env) whole(s planShape, nodes int) {
 	name := fmt.Sprintf("whole plan, %s, %d assignments on %d nodes", s.Name, e.assignments, nodes)
 	note := fmt.Sprintf("allocates %.0f MB in %d pieces", float64(w.Bytes)/1e6, w.Allocations)
 	e.add(row(name, milli(w.Time), "ms", valueAtMost(1000), note))
-	e.add(compared(name+", growth", milli(w.Time), milli(small.Time), "ms", ratioAtMost(12), "against a tenth of the assignments"))
-	e.add(compared(name+", moves", float64(w.Moves), float64(w.Least), "moves", ratioAtMost(1), "against the fewest that balance"))
+	e.add(compared(name+", growth", milli(w.Time), milli(small.Time), "ms", ratioAtMost(12),
+		"against a tenth of the assignments"))
+	e.add(compared(name+", moves", float64(w.Moves), float64(w.Least), "moves", ratioAtMost(1),
+		"against the fewest that balance"))
 }
 
 // planFigures is what was measured of one size of cluster.
@@ -77,9 +79,10 @@ var limits = planner.LimitsOf(cluster.DefaultSettings())
 
 const runs = 3
 
-// measurePlanner measures the planner and the view that a controller keeps for it, by a model of a cluster without data: it is in balance, and half of its
-// topics are children of the others. parts should be a multiple of nodes. Times are processor time of the calling thread, the least of a few runs, so that other
-// load on the machine matters little. Memory is measured by the whole heap: nothing else may run meanwhile.
+// measurePlanner measures the planner and the view that a controller keeps for it, by a model of a cluster without
+// data: it is in balance, and half of its topics are children of the others. parts should be a multiple of nodes. Times
+// are processor time of the calling thread, the least of a few runs, so that other load on the machine matters little.
+// Memory is measured by the whole heap: nothing else may run meanwhile.
 func measurePlanner(nodes, parts, pools int) (planFigures, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -216,7 +219,9 @@ func refill(b *pooled, moves []planner.Move) (time.Duration, []planner.Move) {
 
 // owned is the partition of m, stable at a node.
 func owned(m planner.Move, at cluster.NodeID) planner.Partition {
-	return planner.Partition{ID: m.Partition, Owner: at, Epoch: m.Epoch, Parent: parent(m.Partition.Topic), Bytes: m.Bytes}
+	return planner.Partition{
+		ID: m.Partition, Owner: at, Epoch: m.Epoch, Parent: parent(m.Partition.Topic), Bytes: m.Bytes,
+	}
 }
 
 const topicSize = 1000
@@ -284,7 +289,8 @@ type planShape struct {
 	where func(n int) func(k int) int
 }
 
-// planShapes are a node that joins, half of the nodes without partitions, and a placement at random, the same in each run.
+// planShapes are a node that joins, half of the nodes without partitions, and a placement at random, the same in each
+// run.
 var planShapes = []planShape{
 	{"one node joins", func(n int) func(int) int { return func(k int) int { return k % (n - 1) } }},
 	{"half the nodes empty", func(n int) func(int) int { return func(k int) int { return k % (n / 2) } }},
@@ -321,7 +327,8 @@ func measureWhole(shape planShape, nodes, parts int) (wholePlan, error) {
 		var before, after runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		w.Time = least(run, w.Time, spent(func() { r = planner.Plan(v, planner.Limits{HighDiskPercent: limits.HighDiskPercent}) }))
+		w.Time = least(run, w.Time,
+			spent(func() { r = planner.Plan(v, planner.Limits{HighDiskPercent: limits.HighDiskPercent}) }))
 		runtime.ReadMemStats(&after)
 		w.Bytes, w.Allocations = after.TotalAlloc-before.TotalAlloc, after.Mallocs-before.Mallocs
 		w.Moves = len(r.Moves)
@@ -348,7 +355,8 @@ func leastMoves(counts []int, parts int) int {
 	return moves
 }
 
-// scale prints what planning costs as a cluster grows, by a model of up to 10,000 nodes and 10 million partitions without data.
+// scale prints what planning costs as a cluster grows, by a model of up to 10,000 nodes and 10 million partitions
+// without data.
 func scale(args []string) error {
 	f := flag.NewFlagSet("scale", flag.ExitOnError)
 	most := f.Int("most", 10_000_000, "the largest number of partitions")
@@ -356,7 +364,9 @@ func scale(args []string) error {
 		return err
 	}
 	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "partitions\tnodes\tpools\tview\tof it each\tnew leader\tdrain\tjoin\trefill\t5 % leave\tmoves\t÷ least\tleft\t")
+	fmt.Fprintln(w,
+		"partitions\tnodes\tpools\tview\tof it each\tnew leader\tdrain\tjoin\trefill\t5 % leave\tmoves\t÷ "+
+			"least\tleft\t")
 	for _, size := range []struct{ nodes, parts, pools int }{
 		{100, 100_000, 1}, {100, 1_000_000, 1}, {100, 1_000_000, 10}, {1000, 1_000_000, 1}, {1000, 1_000_000, 10},
 		{10_000, 1_000_000, 1}, {10_000, 1_000_000, 10}, {10_000, 10_000_000, 1},
@@ -369,9 +379,10 @@ func scale(args []string) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "%d\t%d\t%d\t%.0f MB\t%.0f B\t%s\t%s\t%s\t%s\t%s\t%d\t%.3f\t%d\t\n", f.Partitions, f.Nodes, size.pools,
-			f.BytesEach*float64(f.Partitions)/1e6, f.BytesEach, ms(f.Build), ms(f.Drain), ms(f.Join), ms(f.Refill), ms(f.Leave),
-			f.Moves, float64(f.Moves)/float64(f.Least), f.Left)
+		fmt.Fprintf(w, "%d\t%d\t%d\t%.0f MB\t%.0f B\t%s\t%s\t%s\t%s\t%s\t%d\t%.3f\t%d\t\n",
+			f.Partitions, f.Nodes, size.pools,
+			f.BytesEach*float64(f.Partitions)/1e6, f.BytesEach, ms(f.Build), ms(f.Drain), ms(f.Join), ms(f.Refill),
+			ms(f.Leave), f.Moves, float64(f.Moves)/float64(f.Least), f.Left)
 	}
 	return w.Flush()
 }

@@ -14,7 +14,8 @@ func checkModel(t *testing.T, pools int) {
 		t.Fatal(err)
 	}
 	if f.Moves != 1000 || f.Least != 1000 || f.Left != 0 {
-		t.Fatalf("five of 100 nodes with 200 partitions each leave: %d moves, least %d, %d left", f.Moves, f.Least, f.Left)
+		t.Fatalf("five of 100 nodes with 200 partitions each leave: %d moves, least %d, %d left",
+			f.Moves, f.Least, f.Left)
 	}
 	if f.Build <= 0 || f.Leave <= 0 || f.BytesEach < 20 || f.BytesEach > 1000 {
 		t.Fatalf("%+v", f)

@@ -30,5 +30,6 @@ func (e *env) alternate(ctx context.Context, agents int, measure func(c *harness
 
 // againstPrevious compares medians with those of the previous release.
 func againstPrevious(name string, ours, previous []float64, unit string, g goal) Row {
-	return against(name, ours, previous, unit, g, "the previous release (see -previous)", "against the previous release")
+	return against(name, ours, previous, unit, g, "the previous release (see -previous)",
+		"against the previous release")
 }

@@ -44,8 +44,8 @@ func cpuOf(ps []*harness.Process) time.Duration {
 	return time.Duration(ticks) * time.Second / hz
 }
 
-// profile takes CPU and allocation profiles of daemons until the returned function is called, and a trace of their first second,
-// if profiles are asked for.
+// profile takes CPU and allocation profiles of daemons until the returned function is called, and a trace of their
+// first second, if profiles are asked for.
 func (e *env) profile(ctx context.Context, name string, ps ...*harness.Process) (stop func()) {
 	if e.profiles == "" {
 		return func() {}
@@ -71,7 +71,8 @@ func (e *env) profile(ctx context.Context, name string, ps ...*harness.Process) 
 }
 
 func (e *env) fetchProfile(ctx context.Context, file string, p *harness.Process, what string) {
-	if err := fetch(ctx, filepath.Join(e.profiles, file), "http://"+p.Debug+"/debug/pprof/"+what); err != nil && ctx.Err() == nil {
+	if err := fetch(ctx, filepath.Join(e.profiles, file), "http://"+p.Debug+"/debug/pprof/"+what); err != nil &&
+		ctx.Err() == nil {
 		e.log("profile of %s: %v", p.Name, err)
 		backoff.Sleep(ctx, time.Second)
 	}

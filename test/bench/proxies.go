@@ -79,7 +79,8 @@ func (e *env) throughProxy(ctx context.Context, kind string) (result stores.Prox
 func throughPgBouncer(ctx context.Context, e *env, _ *harness.Cluster) {
 	r := e.throughProxy(ctx, "postgresql")
 	e.add(row("PgBouncer: failed or lost", float64(r.Failed+r.Lost), "transactions", valueAtMost(0),
-		fmt.Sprintf("of %d by pgbench -c 16 in %d moves; balances consistent, pg_amcheck clean", r.Acknowledged, e.moves)))
+		fmt.Sprintf("of %d by pgbench -c 16 in %d moves; balances consistent, pg_amcheck clean",
+			r.Acknowledged, e.moves)))
 }
 
 func throughHAProxy(ctx context.Context, e *env, _ *harness.Cluster) {

@@ -107,8 +107,8 @@ type sink interface {
 	end() error
 }
 
-// table prints each row as it comes, in columns that fit what rows usually have, so that a run that is cut short has shown
-// what it measured.
+// table prints each row as it comes, in columns that fit what rows usually have, so that a run that is cut short has
+// shown what it measured.
 type table struct {
 	w            io.Writer
 	rows, missed int
@@ -118,7 +118,8 @@ const columns = "%-62s %9s %9s  %-8s %7s  %-13s %-7s %5s  %s\n"
 
 func (t *table) add(r Row) error {
 	if t.rows == 0 {
-		if _, err := fmt.Fprintf(t.w, columns, "row", "value", "against", "unit", "ratio", "goal", "", "load", "note"); err != nil {
+		if _, err := fmt.Fprintf(t.w, columns, "row", "value", "against", "unit", "ratio", "goal", "", "load",
+			"note"); err != nil {
 			return err
 		}
 	}
@@ -130,7 +131,8 @@ func (t *table) add(r Row) error {
 	if r.Skipped {
 		value = "-"
 	}
-	_, err := fmt.Fprintf(t.w, columns, r.Name, value, figure(r.Against), r.Unit, figure(r.Ratio), r.Goal, r.verdict(), fmt.Sprintf("%.1f", r.Load), r.Note)
+	_, err := fmt.Fprintf(t.w, columns, r.Name, value, figure(r.Against), r.Unit, figure(r.Ratio), r.Goal, r.verdict(),
+		fmt.Sprintf("%.1f", r.Load), r.Note)
 	return err
 }
 

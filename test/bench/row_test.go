@@ -33,7 +33,8 @@ func TestRowsAreJudged(t *testing.T) {
 // The table counts what was missed, and JSON has the fields that are promised, each row on a line.
 func TestRowsArePrinted(t *testing.T) {
 	rows := []Row{
-		compared("copy", 450.5, 500, "MB/s", ratioAtLeast(0.9), "against a loop"), row("drain", 31.25, "moves/s", valueAtLeast(200), ""),
+		compared("copy", 450.5, 500, "MB/s", ratioAtLeast(0.9), "against a loop"), row("drain", 31.25, "moves/s",
+			valueAtLeast(200), ""),
 		skipped("rsync", "MB/s", ratioAtLeast(1.5), "it is not installed"),
 	}
 	var text strings.Builder
@@ -49,7 +50,8 @@ func TestRowsArePrinted(t *testing.T) {
 	if err := tb.end(); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"450", "0.901", "31.2", "MISSED", "skipped: it is not installed", "3 rows, 1 goals missed"} {
+	for _, want := range []string{"450", "0.901", "31.2", "MISSED", "skipped: it is not installed",
+		"3 rows, 1 goals missed"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, text.String())
 		}
@@ -69,7 +71,8 @@ func TestRowsArePrinted(t *testing.T) {
 	if err := json.Unmarshal([]byte(got[0]), &first); err != nil {
 		t.Fatal(err)
 	}
-	for k, want := range map[string]any{"row": "copy", "value": 450.5, "unit": "MB/s", "against": 500.0, "ratio": 0.901, "goal": "ratio >= 0.9", "ok": true} {
+	for k, want := range map[string]any{"row": "copy", "value": 450.5, "unit": "MB/s", "against": 500.0, "ratio": 0.901,
+		"goal": "ratio >= 0.9", "ok": true} {
 		if first[k] != want {
 			t.Errorf("%s is %v, want %v", k, first[k], want)
 		}

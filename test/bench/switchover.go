@@ -104,8 +104,8 @@ func (p postgresServer) create(ctx context.Context, at dbNode) {
 	at.run(ctx, "initdb", "-A", "trust", "-U", "postgres", "-E", "UTF8", at.data())
 	conn := p.start(ctx, at)
 	defer conn.Close(ctx)
-	at.run(ctx, "pgbench", "-i", "-I", "dtGvp", "-s", fmt.Sprint(p.scale), "-h", at.Host, "-p", stores.Port(dbPartition),
-		"-U", "postgres", "postgres")
+	at.run(ctx, "pgbench", "-i", "-I", "dtGvp", "-s", fmt.Sprint(p.scale), "-h", at.Host,
+		"-p", stores.Port(dbPartition), "-U", "postgres", "postgres")
 	must.Get(conn.Exec(ctx, "checkpoint"))
 }
 
@@ -133,7 +133,8 @@ func (p postgresServer) connect(ctx context.Context, at dbNode) (func() error, f
 	conn, err := at.PostgreSQL(ctx, dbPartition)
 	return func() error {
 		account := 1 + rand.N(p.scale*accountsPerScale)
-		_, err := conn.Exec(ctx, fmt.Sprint("update pgbench_accounts set abalance = abalance + 1 where aid = ", account))
+		_, err := conn.Exec(ctx,
+			fmt.Sprint("update pgbench_accounts set abalance = abalance + 1 where aid = ", account))
 		return err
 	}, func() { _ = conn.Close(ctx) }, err
 }

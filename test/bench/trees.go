@@ -117,7 +117,8 @@ func (e *env) trees(ctx context.Context, files int, estimateGoal goal, rtts ...t
 		if estimate.Value == 0 {
 			estimate = skipped(estimate.Name, "ms", estimateGoal, "the dry run gave no estimate")
 		}
-		e.add(compared("move of "+name, median(s.move), median(s.rsync), "ms", ratioAtMost(1), "against rsync -a and sync"),
+		e.add(compared("move of "+name, median(s.move), median(s.rsync), "ms", ratioAtMost(1),
+			"against rsync -a and sync"),
 			compared("freeze of "+name, freeze, median(s.noopRsync), "ms", ratioAtMost(1), "against a no-op rsync"),
 			estimate,
 			row("agent memory, "+name, slices.Max(s.memory), "MiB", valueAtMost(300), "peak RSS of either agent"))

@@ -33,22 +33,26 @@ const (
 	watchesPerProcess = 5000
 )
 
-// watches measures how long it takes from the request of a commit until the last of many agents has it, and what a stream
-// costs the controllers in memory. Both sides have one stream for each watcher, many of which share a connection, from
-// processes of their own, spread over the members.
+// watches measures how long it takes from the request of a commit until the last of many agents has it, and what a
+// stream costs the controllers in memory. Both sides have one stream for each watcher, many of which share a
+// connection, from processes of their own, spread over the members.
 func watches(ctx context.Context, e *env, _ *harness.Cluster) {
 	for _, n := range []int{e.agents / 10, e.agents} {
 		ours := e.watchOurs(ctx, n)
 		theirs, why := e.watchEtcd(ctx, n)
-		name, memory := fmt.Sprintf("watch fan-out to %d agents, p99", n), fmt.Sprintf("memory of a stream, %d agents", n)
+		name, memory := fmt.Sprintf("watch fan-out to %d agents, p99", n), fmt.Sprintf("memory of a stream, %d agents",
+			n)
 		// Time is better when it is less: the ratio is of speeds.
 		if theirs == nil {
-			e.add(row(name, ours.p99, "ms", reported, "not compared with etcd: "+why), row(memory, ours.perStream/1024, "KiB", valueAtMost(32), ""))
+			e.add(row(name, ours.p99, "ms", reported, "not compared with etcd: "+why),
+				row(memory, ours.perStream/1024, "KiB", valueAtMost(32), ""))
 		} else {
-			r := compared(name, ours.p99, theirs.p99, "ms", reported, fmt.Sprintf("against etcd; p50 %.1f against %.1f; the ratio is of speeds", ours.p50, theirs.p50))
+			r := compared(name, ours.p99, theirs.p99, "ms", reported,
+				fmt.Sprintf("against etcd; p50 %.1f against %.1f; the ratio is of speeds", ours.p50, theirs.p50))
 			speed := theirs.p99 / ours.p99
 			r.Ratio = &speed
-			e.add(r.judged(ratioAtLeast(1)), compared(memory, ours.perStream/1024, theirs.perStream/1024, "KiB", valueAtMost(32), "against etcd"))
+			e.add(r.judged(ratioAtLeast(1)),
+				compared(memory, ours.perStream/1024, theirs.perStream/1024, "KiB", valueAtMost(32), "against etcd"))
 		}
 	}
 }
@@ -63,15 +67,20 @@ func (e *env) watchOurs(ctx context.Context, n int) fanOut {
 	c := e.cluster(ctx, harness.Options{Dir: fmt.Sprintf("%s/watch-%d", e.dir, n)}, 0)
 	defer c.KillAll()
 	commit := func(i int) uint64 {
-		return must.Get(harness.Call(ctx, c.API, harness.Clients.UpdateSettings, &planev1.UpdateSettingsRequest{Settings: &planev1.Settings{MaxPasses: new(uint32(1000 + i))}})).GetRevision()
+		return must.Get(harness.Call(ctx, c.API, harness.Clients.UpdateSettings, &planev1.UpdateSettingsRequest{
+			Settings: &planev1.Settings{MaxPasses: new(uint32(1000 + i))},
+		})).GetRevision()
 	}
 	self := must.Get(os.Executable())
 	return e.fan(ctx, n, commit, c.Controllers, self, "client", strings.Join(c.ControllerAddresses(), ","))
 }
 
-// fan opens n streams to servers by client processes, which are given args and their number of streams, and measures commits. It first
-// commits as often without them: what commits cost is not what streams do. Nor is what the first tenth of the streams brings about once.
-func (e *env) fan(ctx context.Context, n int, commit func(i int) uint64, servers []*harness.Process, client string, args ...string) fanOut {
+// fan opens n streams to servers by client processes, which are given args and their number of streams, and measures
+// commits. It first commits as often without them: what commits cost is not what streams do. Nor is what the first
+// tenth of the streams brings about once.
+func (e *env) fan(
+	ctx context.Context, n int, commit func(i int) uint64, servers []*harness.Process, client string, args ...string,
+) fanOut {
 	for i := range watchCommits {
 		commit(-1 - i)
 	}
@@ -98,8 +107,9 @@ func resident(ps []*harness.Process) (sum float64) {
 	return sum
 }
 
-// watchers are client processes, each with a share of the streams. A process prints "open" when all of its streams are, and
-// then, for each revision that all of them have, "<revision> <Unix nanoseconds of the last>". It ends with its input.
+// watchers are client processes, each with a share of the streams. A process prints "open" when all of its streams are,
+// and then, for each revision that all of them have, "<revision> <Unix nanoseconds of the last>". It ends with its
+// input.
 type watchers struct {
 	cmds   []*exec.Cmd
 	inputs []io.Closer
@@ -217,7 +227,8 @@ func (w *watchers) stop() {
 // streamsPerConnection is below what a server permits on one HTTP/2 connection.
 const streamsPerConnection = 200
 
-// watchClient is the client process of watchers: its arguments are the controllers' addresses and the number of streams.
+// watchClient is the client process of watchers: its arguments are the controllers' addresses and the number of
+// streams.
 func watchClient(args []string) error {
 	if len(args) != 2 {
 		return errors.New("wants addresses and a number")
@@ -250,7 +261,8 @@ func watchClient(args []string) error {
 func h2cClient(address string) planev1connect.NodeServiceClient {
 	p := new(http.Protocols)
 	p.SetUnencryptedHTTP2(true)
-	tr := connecthttp.NewTransport(&http.Client{Transport: &http.Transport{Protocols: p}}, "http://"+address, connecthttp.WithGRPC(), connecthttp.WithCompressors())
+	tr := connecthttp.NewTransport(&http.Client{Transport: &http.Transport{Protocols: p}}, "http://"+address,
+		connecthttp.WithGRPC(), connecthttp.WithCompressors())
 	return planev1connect.NewNodeServiceClient(connect.NewClient(tr))
 }
 

@@ -132,9 +132,11 @@ func (b bearer) Do(r *http.Request) (*http.Response, error) {
 func TestRevocationEndsOpenCalls(t *testing.T) {
 	e := startSecured(t, 1, 1)
 	e.topic("orders", 1)
-	e.access("grant", "other", "--role", "viewer", "--token") // keeps the listeners open to clients without a certificate
+	// keeps the listeners open to clients without a certificate
+	e.access("grant", "other", "--role", "viewer", "--token")
 	token := strings.TrimSpace(e.access("grant", "ci", "--consume", "orders", "--token", "--until", "1h"))
-	if out := e.access("grant", "ci", "--role", "viewer", "--consume", "orders"); !strings.Contains(out, "valid until") {
+	if out := e.access("grant", "ci", "--role", "viewer", "--consume", "orders"); !strings.Contains(out,
+		"valid until") {
 		t.Errorf("the role change does not keep the token and its expiry: %s", out)
 	}
 	ca, err := os.ReadFile(filepath.Join(e.cluster.TLSDir("ctl-1"), "ca.pem"))
@@ -142,7 +144,9 @@ func TestRevocationEndsOpenCalls(t *testing.T) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	transport := func(name string, p *harness.Process) *connect.Client {
-		client := bearer{&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: name == "gRPC"}, token}
+		client := bearer{&http.Transport{
+			TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: name == "gRPC",
+		}, token}
 		t.Cleanup(client.CloseIdleConnections)
 		url := "https://" + p.Address
 		over := &frames.Transport{HTTP: client, URL: url, Next: connecthttp.NewTransport(client, url)}
@@ -158,7 +162,9 @@ func TestRevocationEndsOpenCalls(t *testing.T) {
 	for _, name := range []string{"Connect", "gRPC", "frames"} {
 		data := nodev1connect.NewDataServiceClient(transport(name, e.cluster.Agents[0]))
 		consume := func(wait time.Duration) error {
-			_, err := data.Consume(e.ctx, &nodev1.ConsumeRequest{Topic: "orders", Group: "g", Wait: durationpb.New(wait)})
+			_, err := data.Consume(e.ctx, &nodev1.ConsumeRequest{
+				Topic: "orders", Group: "g", Wait: durationpb.New(wait),
+			})
 			return err
 		}
 		e.until("the agent knows the token", func() error { return consume(0) })

@@ -15,9 +15,9 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestForgetAndAdopt: a node's disk is gone. It is not forgotten while it lives, nor by mistake; then its partitions begin anew, and
-// what an earlier owner still holds is put into the topic. The disk turns up after all: it can't serve, and its records are brought back.
-// In the end nothing is lost.
+// TestForgetAndAdopt: a node's disk is gone. It is not forgotten while it lives, nor by mistake; then its partitions
+// begin anew, and what an earlier owner still holds is put into the topic. The disk turns up after all: it can't serve,
+// and its records are brought back. In the end nothing is lost.
 func TestForgetAndAdopt(t *testing.T) {
 	e := start(t, 1, 3)
 	e.set(&settings{ReclaimAfter: durationpb.New(time.Hour)})
@@ -72,8 +72,8 @@ func TestForgetAndAdopt(t *testing.T) {
 	e.wants(0, victim+" has no quarantined copy", "cluster", "partition", "adopt", "orders/0", "--from", victim)
 }
 
-// TestPromoteRetryAndMaintenance: an operator ends a back-off, promotes a copy by hand with and without a loss, and keeps the planner's
-// hands off a node.
+// TestPromoteRetryAndMaintenance: an operator ends a back-off, promotes a copy by hand with and without a loss, and
+// keeps the planner's hands off a node.
 func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e := start(t, 1, 3)
 	e.set(&settings{ForcePromoteAfter: durationpb.New(0)})
@@ -104,7 +104,8 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.wants(0, "is retrying the move", "cluster", "move", "retry", name)
 	e.until("some of it is copied", func() error {
 		m, err := e.cluster.API.Moves(e.ctx, false)
-		return errors.Join(err, harness.Check(len(m.GetMoves()) != 0 && m.GetMoves()[0].GetProgress().GetDoneBytes() != 0, "%v", m.GetMoves()))
+		return errors.Join(err, harness.Check(len(m.GetMoves()) != 0 &&
+			m.GetMoves()[0].GetProgress().GetDoneBytes() != 0, "%v", m.GetMoves()))
 	})
 	source := e.cluster.Process(from)
 	e.must(source.Kill())
@@ -124,13 +125,15 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.verdict()
 }
 
-// TestControllersByHand: a controller is admitted, promoted and removed by commands; a learner that is behind is refused with the numbers.
+// TestControllersByHand: a controller is admitted, promoted and removed by commands; a learner that is behind is
+// refused with the numbers.
 func TestControllersByHand(t *testing.T) {
 	e := start(t, 3, 0)
 	e.wants(5, "ctl-9", "cluster", "controllers", "promote", "ctl-9")
 	e.wants(0, "already a voter", "cluster", "controllers", "promote", "ctl-2")
 	e.wants(2, "--store-id", "cluster", "controllers", "add", "ctl-4")
-	e.wants(0, "learner", "cluster", "controllers", "add", "ctl-4", "--address", harness.FreeAddress(), "--store-id", "0d2f1f6e-3f0a-4f53-9c38-111111111111")
+	e.wants(0, "learner", "cluster", "controllers", "add", "ctl-4", "--address", harness.FreeAddress(),
+		"--store-id", "0d2f1f6e-3f0a-4f53-9c38-111111111111")
 	e.wants(0, "learner", "cluster", "controllers", "list")
 	e.wants(3, "entries behind", "cluster", "controllers", "promote", "ctl-4")
 	e.wants(3, "learner", "cluster", "controllers", "transfer-leader", "ctl-4")

@@ -37,8 +37,8 @@ type day struct {
 	disk4 *mounts.Small // of agent-4
 }
 
-// TestBadDay: docs/bad-day.md is what the commands print while a node dies in a drain, a disk is full, the quorum is lost, a controller
-// is replaced, and all controllers are made anew from a backup. In the end nothing is lost.
+// TestBadDay: docs/bad-day.md is what the commands print while a node dies in a drain, a disk is full, the quorum is
+// lost, a controller is replaced, and all controllers are made anew from a backup. In the end nothing is lost.
 func TestBadDay(t *testing.T) {
 	small := mounts.NewSmall(t, 96<<20)
 	e := startWith(t, 3, 0, func(o *harness.Options) {
@@ -58,7 +58,8 @@ func TestBadDay(t *testing.T) {
 	e.create("orders", 8)
 	e.create("notes", 1)
 	e.load.SetAgents(e.cluster.AgentAddresses())
-	// What the planner does with the partitions follows from their sizes: they are known, and traffic hardly changes them.
+	// What the planner does with the partitions follows from their sizes: they are known, and traffic hardly changes
+	// them.
 	e.fill("orders", 32<<20)
 	e.until("all sizes are reported", func() error {
 		n := e.status().GetBytes()
@@ -77,7 +78,8 @@ func (d *day) command(line string) (string, int) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", line)
 	cmd.Dir = d.cluster.Dir
-	cmd.Env = append(os.Environ(), "PATH="+d.bin+":"+os.Getenv("PATH"), "NARADPLANE_ADDR="+strings.Join(d.cluster.ControllerAddresses(), ","))
+	cmd.Env = append(os.Environ(), "PATH="+d.bin+":"+os.Getenv("PATH"),
+		"NARADPLANE_ADDR="+strings.Join(d.cluster.ControllerAddresses(), ","))
 	for _, list := range [][]*harness.Process{d.cluster.Controllers, d.cluster.Agents} {
 		for _, p := range list {
 			cmd.Env = append(cmd.Env, strings.ToUpper(strings.ReplaceAll(p.Name, "-", ""))+"="+p.Address)
@@ -116,7 +118,9 @@ func (d *day) event(text string) error {
 		d.without("agent-2")
 		d.must(agent(2).Kill())
 		d.nodeIs("agent-2", planev1.NodeStatus_NODE_STATUS_DEAD)
-		d.moves(func(v *planev1.MoveProgress) bool { return v.GetPhase() == planev1.MovePhase_MOVE_PHASE_WAITING }, true)
+		d.moves(func(v *planev1.MoveProgress) bool {
+			return v.GetPhase() == planev1.MovePhase_MOVE_PHASE_WAITING
+		}, true)
 	case "the host of agent-2 is up again":
 		d.must(agent(2).Start())
 		d.nodeIs("agent-2", planev1.NodeStatus_NODE_STATUS_ALIVE)
@@ -126,13 +130,16 @@ func (d *day) event(text string) error {
 	case "a core dump fills the disk of agent-4":
 		d.disk4.Fill()
 	case "a move is blocked":
-		d.moves(func(v *planev1.MoveProgress) bool { return v.GetPhase() == planev1.MovePhase_MOVE_PHASE_BLOCKED }, false)
+		d.moves(func(v *planev1.MoveProgress) bool {
+			return v.GetPhase() == planev1.MovePhase_MOVE_PHASE_BLOCKED
+		}, false)
 	case "the core dump is removed":
 		d.disk4.Free()
 	case "the hosts of ctl-2 and ctl-3 lose power":
 		d.must(errors.Join(ctl(2).Kill(), ctl(3).Kill()))
 		d.until("ctl-1 knows that nobody leads, and who is away", func() error {
-			return errors.Join(d.ready(ctl(1), http.StatusServiceUnavailable, "ctl-2 ("), d.ready(ctl(1), http.StatusServiceUnavailable, "ctl-3 ("))
+			return errors.Join(d.ready(ctl(1), http.StatusServiceUnavailable, "ctl-2 ("),
+				d.ready(ctl(1), http.StatusServiceUnavailable, "ctl-3 ("))
 		})
 	case "the host of ctl-2 is up again":
 		d.starts(ctl(2))
@@ -176,7 +183,8 @@ func (d *day) moves(is func(*planev1.MoveProgress) bool, all bool) {
 func (d *day) voters(names ...string) {
 	d.Helper()
 	d.until(fmt.Sprintf("%v are the active voters", names), func() error {
-		res, err := harness.Call(d.ctx, d.cluster.API, harness.Clients.ListControllers, &planev1.ListControllersRequest{})
+		res, err := harness.Call(d.ctx, d.cluster.API, harness.Clients.ListControllers,
+			&planev1.ListControllersRequest{})
 		var active []string
 		for _, c := range res.GetControllers() {
 			if c.GetActive() && !c.GetController().GetLearner() {

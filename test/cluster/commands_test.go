@@ -19,7 +19,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestGroupReset: what an operator types sets a group back, and neither a kill of the partitions' owner nor a move undoes it.
+// TestGroupReset: what an operator types sets a group back, and neither a kill of the partitions' owner nor a move
+// undoes it.
 func TestGroupReset(t *testing.T) {
 	e := start(t, 1, 2)
 	e.topic("orders", 2)
@@ -58,7 +59,8 @@ func TestGroupReset(t *testing.T) {
 	if got := take(100); !slices.Equal(got, lines) {
 		t.Fatalf("consumed %q", got)
 	}
-	if out := typed("", "group", "reset", "orders", "billing", "--to", "start", "--dry-run"); strings.Join(strings.Fields(out[len(out)-1]), " ") != "all - - 100 0" {
+	if out := typed("", "group", "reset", "orders", "billing", "--to", "start",
+		"--dry-run"); strings.Join(strings.Fields(out[len(out)-1]), " ") != "all - - 100 0" {
 		t.Errorf("dry run: %s", strings.Join(out, "\n"))
 	}
 	if out := typed("", "group", "list", "orders"); strings.Fields(out[1])[2] != "0" {
@@ -110,14 +112,15 @@ func (s *screen) String() string {
 	return s.text.String()
 }
 
-// TestWaitOnATerminal: who waits for a drain on a terminal sees a bar that moves, what is left and for how long. Ctrl-C ends the watching and
-// not the drain.
+// TestWaitOnATerminal: who waits for a drain on a terminal sees a bar that moves, what is left and for how long. Ctrl-C
+// ends the watching and not the drain.
 func TestWaitOnATerminal(t *testing.T) {
 	e := start(t, 1, 3)
 	e.set(&settings{CopyRatePerNode: new(uint64(256 << 10))})
 	e.create("orders", 3)
 	e.fill("orders", 12<<20)
-	cmd := exec.CommandContext(e.ctx, binaries.release, "cluster", "decommission", "agent-1", "--wait", "--yes", "--addr", e.cluster.ControllerAddresses()[0])
+	cmd := exec.CommandContext(e.ctx, binaries.release, "cluster", "decommission", "agent-1",
+		"--wait", "--yes", "--addr", e.cluster.ControllerAddresses()[0])
 	tty, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: 24, Cols: 120})
 	e.must(err)
 	defer tty.Close()
@@ -142,7 +145,8 @@ func TestWaitOnATerminal(t *testing.T) {
 	_ = cmd.Wait()
 	reading.Wait()
 	t.Log(strings.Join(strings.Split(shown.String(), "\r"), "\n"))
-	if code := cmd.ProcessState.ExitCode(); code != 4 || !strings.Contains(shown.String(), "the drain of agent-1 continues") {
+	if code := cmd.ProcessState.ExitCode(); code != 4 ||
+		!strings.Contains(shown.String(), "the drain of agent-1 continues") {
 		t.Errorf("exit code %d, want 4\n%q", code, shown)
 	}
 	if !e.members()["agent-1"].GetNode().GetDraining() {
@@ -153,13 +157,15 @@ func TestWaitOnATerminal(t *testing.T) {
 	}
 }
 
-// TestRoutesAreKeptInAFile: a program that reads a file finds the owner after a move, and when all controllers were away.
+// TestRoutesAreKeptInAFile: a program that reads a file finds the owner after a move, and when all controllers were
+// away.
 func TestRoutesAreKeptInAFile(t *testing.T) {
 	e := start(t, 1, 2)
 	e.topic("orders", 1)
 	dir := t.TempDir()
 	template, file, runs := filepath.Join(dir, "t"), filepath.Join(dir, "routes"), filepath.Join(dir, "runs")
-	e.must(os.WriteFile(template, []byte("{{range .Partitions}}{{.Topic}}/{{.Index}} {{.Node}} {{.Address}}\n{{end}}"), 0o600))
+	e.must(os.WriteFile(template, []byte("{{range .Partitions}}{{.Topic}}/{{.Index}} {{.Node}} {{.Address}}\n{{end}}"),
+		0o600))
 	cmd := exec.Command(binaries.release, "routes", "orders", "--follow", "--addr", e.cluster.Controllers[0].Address,
 		"--template", template, "--write", file, "--run", "cat "+file+" >> "+runs)
 	var said strings.Builder
@@ -170,7 +176,8 @@ func TestRoutesAreKeptInAFile(t *testing.T) {
 		want := fmt.Sprintf("orders/0 %s %s\n", owner, e.cluster.Process(owner).Address)
 		e.until("the file names "+owner, func() error {
 			text, err := os.ReadFile(runs) // what the command had read
-			return errors.Join(err, harness.Check(strings.HasSuffix(string(text), want), "it got %q, want %q in the end", text, want))
+			return errors.Join(err,
+				harness.Check(strings.HasSuffix(string(text), want), "it got %q, want %q in the end", text, want))
 		})
 	}
 	from, to := e.way("orders", 0)
@@ -203,12 +210,14 @@ func TestBadInput(t *testing.T) {
 		status                  int
 		says                    string
 	}{
-		{"unknown topic", "POST", agent + "/v1/topics/nope/produce", `{"records":[{"value":"eA=="}]}`, 404, "NOT_FOUND"},
+		{"unknown topic", "POST", agent + "/v1/topics/nope/produce", `{"records":[{"value":"eA=="}]}`, 404,
+			"NOT_FOUND"},
 		{"no records", "POST", produce, `{}`, 400, "INVALID"},
 		{"bad JSON", "POST", produce, `{"records":`, 400, ""},
 		{"not base64", "POST", produce, `{"records":[{"value":"hello"}]}`, 400, "base64"},
 		{"unknown field", "POST", produce, `{"recrods":[]}`, 400, "recrods"},
-		{"key over the limit", "POST", produce, `{"records":[{"key":"` + b64(65<<10) + `","value":"eA=="}]}`, 400, "INVALID"},
+		{"key over the limit", "POST", produce, `{"records":[{"key":"` + b64(65<<10) + `","value":"eA=="}]}`,
+			400, "INVALID"},
 		{"record over the limit", "POST", produce, `{"records":[{"value":"` + b64(1<<20+1) + `"}]}`, 400, "INVALID"},
 		{"consume without a group", "POST", agent + "/v1/topics/orders/consume", `{}`, 400, "INVALID"},
 		{"bad receipt", "POST", agent + "/v1/topics/orders/ack", `{"receipts":["zzz"]}`, 200, "INVALID"},
@@ -217,7 +226,8 @@ func TestBadInput(t *testing.T) {
 		{"bad topic name", "POST", createTopic, `{"name":"../a","partitions":1}`, 400, "INVALID"},
 		{"topic exists", "POST", createTopic, `{"name":"orders","partitions":1}`, 409, "ALREADY_EXISTS"},
 		{"unknown parent", "POST", createTopic, `{"name":"a","partitions":1,"parent":"nope"}`, 404, "NOT_FOUND"},
-		{"cancel for an unknown node", "DELETE", ctl + "/v1/cluster/members/agent-9/decommission", ``, 404, "NOT_FOUND"},
+		{"cancel for an unknown node", "DELETE", ctl + "/v1/cluster/members/agent-9/decommission", ``, 404,
+			"NOT_FOUND"},
 	} {
 		status, text, err := rest(e.ctx, c.method, c.url, strings.NewReader(c.body))
 		e.must(err)

@@ -58,7 +58,8 @@ func (e *env) onlyOn(owner, other *stores.Builtin) {
 	e.Helper()
 	e.until("the move has left nothing behind", func() error {
 		servers, err := other.Servers()
-		return errors.Join(err, harness.Check(len(servers) == 0, "running: %v", servers), owner.Leftovers(e.ctx, "db/0"))
+		return errors.Join(err, harness.Check(len(servers) == 0, "running: %v", servers),
+			owner.Leftovers(e.ctx, "db/0"))
 	})
 }
 
@@ -184,7 +185,8 @@ func playGuide(t *testing.T, kind, store, topic, documentedDir, fill string) {
 			return topicID.ReplaceAllString(documented.Replace(out), "active/12-"), code
 		}
 		cmd := exec.CommandContext(e.ctx, "sh", "-c", line)
-		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "PGPASSWORD=" + stores.Password, "REDISCLI_AUTH=" + stores.Password}
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "PGPASSWORD=" + stores.Password,
+			"REDISCLI_AUTH=" + stores.Password}
 		out, _ := cmd.CombinedOutput()
 		return string(out), cmd.ProcessState.ExitCode()
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 )
 
-// A leader and an agent whose disks get full stay and say so. Another controller leads, another agent takes the records, and a start
-// on the full disk waits. All of it ends by itself when there is room.
+// A leader and an agent whose disks get full stay and say so. Another controller leads, another agent takes the
+// records, and a start on the full disk waits. All of it ends by itself when there is room.
 func TestFullDisks(t *testing.T) {
 	small := map[string]*mounts.Small{"ctl-1": mounts.NewSmall(t, 100<<20), "agent-1": mounts.NewSmall(t, 100<<20)}
 	e := startWith(t, 3, 2, func(o *harness.Options) {
@@ -44,7 +44,8 @@ func TestFullDisks(t *testing.T) {
 	full("the agent says that its disk is full", agent)
 	e.until("another controller leads and names the one without room", func() error {
 		st := e.status()
-		return harness.Check(st.GetLeader() != "ctl-1" && strings.Contains(strings.Join(st.GetReasons(), "\n"), "controller ctl-1: the disk of"), "%v", st)
+		return harness.Check(st.GetLeader() != "ctl-1" && strings.Contains(strings.Join(st.GetReasons(), "\n"),
+			"controller ctl-1: the disk of"), "%v", st)
 	})
 	for _, p := range []*harness.Process{ctl, agent} {
 		e.must(p.Kill())
@@ -61,8 +62,8 @@ func TestFullDisks(t *testing.T) {
 	e.verdict()
 }
 
-// TestUnservedPartitionIsNamed: a file of one partition is damaged. Its agent serves the other, and the status names the partition, the
-// owner and the file. With the file as it was, nothing is lost.
+// TestUnservedPartitionIsNamed: a file of one partition is damaged. Its agent serves the other, and the status names
+// the partition, the owner and the file. With the file as it was, nothing is lost.
 func TestUnservedPartitionIsNamed(t *testing.T) {
 	e := start(t, 1, 1)
 	e.topic("orders", 2)
@@ -87,8 +88,9 @@ func TestUnservedPartitionIsNamed(t *testing.T) {
 	e.verdict()
 }
 
-// TestLostDiskComesBackFromItsFollower goes the way that the commands show: a node is gone with its disk, status and describe name the topic that
-// still has the records, and one command brings them back. Everything acknowledged before is consumed in the end.
+// TestLostDiskComesBackFromItsFollower goes the way that the commands show: a node is gone with its disk, status and
+// describe name the topic that still has the records, and one command brings them back. Everything acknowledged before
+// is consumed in the end.
 func TestLostDiskComesBackFromItsFollower(t *testing.T) {
 	e := start(t, 1, 3, patient...)
 	e.says("created", "topic", "create", "orders", "--partitions", "6")

@@ -26,8 +26,8 @@ func startEtcd(t *testing.T) *harness.Etcd {
 	return on
 }
 
-// TestControllersOnEtcd: they lead, hand over, and survive the loss of the leader; who would change voters is told that there are none.
-// Without a quorum of etcd "cluster status" says why nothing goes on.
+// TestControllersOnEtcd: they lead, hand over, and survive the loss of the leader; who would change voters is told that
+// there are none. Without a quorum of etcd "cluster status" says why nothing goes on.
 func TestControllersOnEtcd(t *testing.T) {
 	on := startEtcd(t)
 	e := startWith(t, 3, 2, func(o *harness.Options) { o.Etcd = on.Endpoints })
@@ -90,7 +90,8 @@ func TestMoveFromRaftToEtcd(t *testing.T) {
 	for _, p := range e.cluster.Controllers {
 		e.must(os.Rename(p.DataDir, p.DataDir+".raft"))
 	}
-	e.does("cluster", "snapshot", "restore", file, "--backend", "etcd", "--data-dir", first.DataDir, "--name", first.Name, "--advertise", first.Address)
+	e.does("cluster", "snapshot", "restore", file, "--backend", "etcd", "--data-dir", first.DataDir,
+		"--name", first.Name, "--advertise", first.Address)
 	e.starts(e.cluster.Controllers...)
 	e.confirmed("orders")
 	_, to := e.way("orders", 0)

@@ -229,7 +229,8 @@ func TestCancelInterruptsHungCommands(t *testing.T) {
 		f.servedBy("agent-1")
 		f.until(step.hook+" is interrupted", func() error {
 			log := f.cluster.Process(step.agent).LogTail(1 << 20)
-			return harness.Check(strings.Contains(log, step.command+": the command was interrupted: context canceled"), "it ran into a timeout")
+			return harness.Check(strings.Contains(log, step.command+": the command was interrupted: context canceled"),
+				"it ran into a timeout")
 		})
 	}
 	f.load.kept()
@@ -392,7 +393,8 @@ func TestFailedPromotionReturnsToTheSource(t *testing.T) {
 			e.must(err)
 			defer taken.Close()
 			e.must(harness.DisarmFaults(e.ctx, e.cluster.Process("agent-2")))
-			if out := f.says("move retry db/0", "cluster", "status"); !strings.Contains(out, "was returned to agent-1") {
+			if out := f.says("move retry db/0", "cluster", "status"); !strings.Contains(out,
+				"was returned to agent-1") {
 				t.Fatal(out)
 			}
 			f.servedBy("agent-1")

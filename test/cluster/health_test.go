@@ -42,7 +42,8 @@ func (e *env) awaitOK() {
 	e.Helper()
 	e.until("status is OK", func() error {
 		status := e.status()
-		return harness.Check(status.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_OK, "%q", status.GetReasons())
+		return harness.Check(status.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_OK, "%q",
+			status.GetReasons())
 	})
 }
 
@@ -54,7 +55,9 @@ func (e *env) unhealthyEverywhere(agent *harness.Process, cause string) {
 		e.Errorf("the finding blames another node: %v", f)
 	}
 	e.must(e.ready(agent, http.StatusServiceUnavailable, cause))
-	e.until("the agent logs it", func() error { return harness.Check(strings.Contains(agent.LogTail(1<<20), cause), "no") })
+	e.until("the agent logs it", func() error {
+		return harness.Check(strings.Contains(agent.LogTail(1<<20), cause), "no")
+	})
 	for p, metric := range map[*harness.Process]string{
 		agent: "naradnode_health_problems", e.leader(): "naradplane_nodes_unhealthy",
 	} {

@@ -43,7 +43,8 @@ func (c *clerks) readOne(ctx context.Context, address string, index uint32) bool
 	p := c.register.Call(fmt.Sprint(index), history.Op{}, c.now())
 	attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	got, err := harness.ClientsOf(address).GetAssignment(attempt, &planev1.GetAssignmentRequest{TopicId: c.topic.GetTopicId(), Index: index})
+	got, err := harness.ClientsOf(address).GetAssignment(attempt,
+		&planev1.GetAssignmentRequest{TopicId: c.topic.GetTopicId(), Index: index})
 	if err != nil {
 		p.Drop()
 		return false
@@ -62,7 +63,9 @@ func (c *clerks) move(ctx context.Context, address string, agents []string) {
 		index, to := uint32(i)%c.topic.GetPartitions(), agents[i/int(c.topic.GetPartitions())%len(agents)]
 		p := c.register.Call(fmt.Sprint(index), history.Op{Kind: history.SetTarget, To: to}, c.now())
 		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
-		got, err := harness.ClientsOf(address).StartMove(attempt, &planev1.StartMoveRequest{Topic: c.topic.GetName(), Index: index, To: to})
+		got, err := harness.ClientsOf(address).StartMove(attempt, &planev1.StartMoveRequest{
+			Topic: c.topic.GetName(), Index: index, To: to,
+		})
 		cancel()
 		switch {
 		case err == nil:
@@ -85,7 +88,8 @@ func (c *clerks) more(reads, moves int64) {
 }
 
 // TestI1AssignmentsAreLinearizable has operators set targets and read at every controller while the leader stops for
-// longer than an election and goes on, and while controllers die. What all were told can have happened one after the other.
+// longer than an election and goes on, and while controllers die. What all were told can have happened one after the
+// other.
 func TestI1AssignmentsAreLinearizable(t *testing.T) {
 	e := start(t, 3, 3)
 	c := &clerks{env: e, topic: e.topic("orders", 3), register: history.NewAssignments(false), began: time.Now()}

@@ -17,7 +17,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// over has the daemons reach each other over a network whose links can be worse. host names the one on which a daemon runs.
+// over has the daemons reach each other over a network whose links can be worse. host names the one on which a daemon
+// runs.
 func over(t *testing.T, o *harness.Options, host func(daemon string) string) *fabric.Proxies {
 	net := fabric.NewProxies(1)
 	t.Cleanup(func() { _ = net.Close() })
@@ -28,8 +29,8 @@ func over(t *testing.T, o *harness.Options, host func(daemon string) string) *fa
 	return net
 }
 
-// split is a cluster with a source that is cut off from the controllers, not from clients and not from the destination, in the
-// middle of a move.
+// split is a cluster with a source that is cut off from the controllers, not from clients and not from the destination,
+// in the middle of a move.
 type split struct {
 	*env
 	net   *fabric.Proxies
@@ -38,8 +39,8 @@ type split struct {
 	move  uint64
 }
 
-// startSplit begins a move from agent-2 to agent-1, and then makes the links between agent-2 and the controllers silent. The copy goes on and
-// can't be handed over.
+// startSplit begins a move from agent-2 to agent-1, and then makes the links between agent-2 and the controllers
+// silent. The copy goes on and can't be handed over.
 func startSplit(t *testing.T, controllerArgs ...string) *split {
 	t.Helper()
 	s := &split{}
@@ -84,14 +85,15 @@ func (s *split) salvaged() {
 			return fmt.Errorf("it is %v", m)
 		}
 		got, err := s.cluster.API.Assignment(s.ctx, s.topic.GetTopicId(), s.index, s.move)
-		return errors.Join(err, harness.Check(got.GetOutcome() == nil, "the outcome is not reclaimed: %v", got.GetOutcome()))
+		return errors.Join(err, harness.Check(got.GetOutcome() == nil, "the outcome is not reclaimed: %v",
+			got.GetOutcome()))
 	})
 }
 
-// TestC76KillsAroundAPromotion: the source is cut off from the controllers, not from clients. It stops acknowledging when its lease has run
-// out, is declared dead, and the destination promotes its copy. That one loses the reply, or dies with it. When the link heals, the source
-// salvages what the destination never had. It dies when its copy is set aside, when its records are in the topic again, before it deletes and
-// before it reports.
+// TestC76KillsAroundAPromotion: the source is cut off from the controllers, not from clients. It stops acknowledging
+// when its lease has run out, is declared dead, and the destination promotes its copy. That one loses the reply, or
+// dies with it. When the link heals, the source salvages what the destination never had. It dies when its copy is set
+// aside, when its records are in the topic again, before it deletes and before it reports.
 func TestC76KillsAroundAPromotion(t *testing.T) {
 	for _, action := range []string{"error", "kill"} {
 		t.Run("the reply: "+action, func(t *testing.T) {
@@ -118,8 +120,9 @@ func TestC76KillsAroundAPromotion(t *testing.T) {
 	}
 }
 
-// TestI10SuspendedSourceAppendsNothing: the source's host is suspended with a valid lease, and wakes up when it has been declared dead. Its
-// monotonic clock says that no time has passed, no controller can tell it more, and clients write to it at once.
+// TestI10SuspendedSourceAppendsNothing: the source's host is suspended with a valid lease, and wakes up when it has
+// been declared dead. Its monotonic clock says that no time has passed, no controller can tell it more, and clients
+// write to it at once.
 func TestI10SuspendedSourceAppendsNothing(t *testing.T) {
 	s := startSplit(t, patient...)
 	source := s.cluster.Process("agent-2")
@@ -139,7 +142,9 @@ func TestI10SuspendedSourceAppendsNothing(t *testing.T) {
 	before := stored()
 	direct := harness.NewLoad(s.ledger, []string{source.Address})
 	for range 4 {
-		direct.Produce(s.ctx, harness.Producer{Topic: "orders", Batch: 5, Size: 1000, Pause: time.Millisecond, Keys: 64})
+		direct.Produce(s.ctx, harness.Producer{
+			Topic: "orders", Batch: 5, Size: 1000, Pause: time.Millisecond, Keys: 64,
+		})
 	}
 	s.must(resume())
 	awake, cancel := context.WithTimeout(s.ctx, time.Second)
@@ -159,8 +164,8 @@ func TestI10SuspendedSourceAppendsNothing(t *testing.T) {
 }
 
 // TestC65CopiesSaturateTheLink: three hosts run a controller and an agent each, on links that bulk copies fill. Raft's
-// messages and heartbeats get through: the leader, whose host is the source, stays, and no node loses its lease for so long
-// that it is declared dead.
+// messages and heartbeats get through: the leader, whose host is the source, stays, and no node loses its lease for so
+// long that it is declared dead.
 func TestC65CopiesSaturateTheLink(t *testing.T) {
 	const link = 2 << 20 // bytes per second
 	var net *fabric.Proxies
@@ -172,7 +177,8 @@ func TestC65CopiesSaturateTheLink(t *testing.T) {
 	e.fill("orders", 48<<20)
 	source, to := e.way("orders", 0)
 	leader := "ctl-" + strings.TrimPrefix(source, "agent-")
-	e.must2(harness.Call(e.ctx, e.cluster.API, harness.Clients.TransferLeadership, &planev1.TransferLeadershipRequest{To: leader}))
+	e.must2(harness.Call(e.ctx, e.cluster.API, harness.Clients.TransferLeadership,
+		&planev1.TransferLeadershipRequest{To: leader}))
 	e.until(leader+" leads", func() error {
 		now := e.status().GetLeader()
 		return harness.Check(now == leader, "%s does", now)

@@ -1,9 +1,10 @@
 // Package cluster_test runs whole clusters of real processes on loopback and real disks. Each test ends with the
 // ledger's verdict: what was acknowledged was delivered.
 //
-// Files: main_test.go (a cluster with clients), steps_test.go (what tests do to it, and wait for), moves, links, disks, order, linear, etcd, secure
-// (what goes wrong, or changes, under load), badday, restore (what operators do then), redis (other stores), commands, telemetry (what people and
-// their tools see), pages, baddaypage (docs that are typed into a shell).
+// Files: main_test.go (a cluster with clients), steps_test.go (what tests do to it, and wait for), moves, links, disks,
+// order, linear, etcd, secure (what goes wrong, or changes, under load), badday, restore (what operators do then),
+// redis (other stores), commands, telemetry (what people and their tools see), pages, baddaypage (docs that are typed
+// into a shell).
 package cluster_test
 
 import (
@@ -48,13 +49,17 @@ var fast = struct{ controller, agent []string }{
 	agent:      []string{"--heartbeat-interval", "200ms"},
 }
 
-// patient are controllers' timings, after those of fast, for tests in which no node may be taken for dead because the machine is busy.
+// patient are controllers' timings, after those of fast, for tests in which no node may be taken for dead because the
+// machine is busy.
 var patient = []string{"--lease-ttl", "3s", "--dead-after", "8s", "--tick", "200ms"}
 
-// start runs controllers, with further arguments, and agents, and stops them at the test's end. All run the binary with fault points.
+// start runs controllers, with further arguments, and agents, and stops them at the test's end. All run the binary with
+// fault points.
 func start(t *testing.T, controllers, agents int, controllerArgs ...string) *env {
 	t.Helper()
-	return startWith(t, controllers, agents, func(o *harness.Options) { o.ControllerArgs = slices.Concat(o.ControllerArgs, controllerArgs) })
+	return startWith(t, controllers, agents, func(o *harness.Options) {
+		o.ControllerArgs = slices.Concat(o.ControllerArgs, controllerArgs)
+	})
 }
 
 // startWith is start with other options.
@@ -104,8 +109,8 @@ func (e *env) must2(_ any, err error) {
 	e.must(err)
 }
 
-// topic creates a topic, waits until it is open everywhere, and pauses rebalancing, so that a test's own moves are the only
-// changes.
+// topic creates a topic, waits until it is open everywhere, and pauses rebalancing, so that a test's own moves are the
+// only changes.
 func (e *env) topic(name string, partitions uint32) *planev1.Topic {
 	e.Helper()
 	e.pause()
@@ -172,8 +177,8 @@ func (e *env) verdict() {
 	}
 }
 
-// asRoot runs these tests again as root of a user namespace, where an ordinary user may mount small disks. It says false for root, and where
-// no such namespace can be made.
+// asRoot runs these tests again as root of a user namespace, where an ordinary user may mount small disks. It says
+// false for root, and where no such namespace can be made.
 func asRoot() (code int, ran bool) {
 	if os.Geteuid() == 0 {
 		return 0, false

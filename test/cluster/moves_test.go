@@ -20,9 +20,9 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestC05SilentDestination: the destination is silent between install and flip. The source takes writes again by itself, also when it is
-// killed when the TTL has passed, when its revocation is answered, and when it has thawed. The late flip is refused, and a later attempt
-// completes.
+// TestC05SilentDestination: the destination is silent between install and flip. The source takes writes again by
+// itself, also when it is killed when the TTL has passed, when its revocation is answered, and when it has thawed. The
+// late flip is refused, and a later attempt completes.
 func TestC05SilentDestination(t *testing.T) {
 	e := start(t, 3, 2)
 	topic := e.orders(1, 1<<20)
@@ -38,7 +38,8 @@ func TestC05SilentDestination(t *testing.T) {
 		died()
 		e.until("the source revokes", func() error {
 			a := e.assignment("orders", 0)
-			return harness.Check(a.GetOwner() == from && a.GetMoveId() == move && a.GetHandoff() == 1 && !a.GetGranted(), "it is %v", a)
+			return harness.Check(a.GetOwner() == from && a.GetMoveId() == move && a.GetHandoff() == 1 &&
+				!a.GetGranted(), "it is %v", a)
 		})
 		e.flows(200)
 		e.must(harness.DisarmFaults(e.ctx, e.cluster.Process(to)))
@@ -52,8 +53,9 @@ func TestC05SilentDestination(t *testing.T) {
 	e.verdict()
 }
 
-// TestC11SourceStopsAtTheManifest: the source is frozen, and its whole process is stopped before the final manifest is out: for
-// shorter than dead_after, and for longer. The destination waits or gives up; it never goes on without that manifest.
+// TestC11SourceStopsAtTheManifest: the source is frozen, and its whole process is stopped before the final manifest is
+// out: for shorter than dead_after, and for longer. The destination waits or gives up; it never goes on without that
+// manifest.
 func TestC11SourceStopsAtTheManifest(t *testing.T) {
 	for _, long := range []bool{false, true} {
 		t.Run(fmt.Sprintf("until it is declared dead: %t", long), func(t *testing.T) {
@@ -75,7 +77,8 @@ func TestC11SourceStopsAtTheManifest(t *testing.T) {
 					}
 				}
 				dead := e.members()[from].GetNode().GetStatus() == planev1.NodeStatus_NODE_STATUS_DEAD
-				return harness.Check((dead || !long) && time.Since(stopped) >= time.Second, "stopped for %s", time.Since(stopped))
+				return harness.Check((dead || !long) && time.Since(stopped) >= time.Second, "stopped for %s",
+					time.Since(stopped))
 			})
 			e.must(source.Signal(syscall.SIGCONT))
 			e.must(harness.DisarmFaults(e.ctx, source))
@@ -85,8 +88,8 @@ func TestC11SourceStopsAtTheManifest(t *testing.T) {
 	}
 }
 
-// TestI2KillInsideAnAppend: an agent is killed under load when a batch is written and not synced, synced and not acknowledged, and
-// accepted into the queue and not acknowledged.
+// TestI2KillInsideAnAppend: an agent is killed under load when a batch is written and not synced, synced and not
+// acknowledged, and accepted into the queue and not acknowledged.
 func TestI2KillInsideAnAppend(t *testing.T) {
 	e := start(t, 3, 3)
 	topic := e.orders(4, 0)
@@ -95,7 +98,9 @@ func TestI2KillInsideAnAppend(t *testing.T) {
 			record, other := e.arm(agent.Name, point, "kill", topic.GetTopicId()), e.cluster.Agents[1-i]
 			if point == faults.IngressSynced {
 				// Only what its owner can't take goes into the queue of whom the producer has called.
-				e.load.Produce(e.ctx, harness.Producer{Topic: "orders", Batch: 50, Size: 100, Pause: 5 * time.Millisecond, Start: i})
+				e.load.Produce(e.ctx, harness.Producer{
+					Topic: "orders", Batch: 50, Size: 100, Pause: 5 * time.Millisecond, Start: i,
+				})
 				e.must(other.Kill())
 			}
 			e.diesAt(agent.Name, record)
@@ -108,8 +113,8 @@ func TestI2KillInsideAnAppend(t *testing.T) {
 	e.verdict()
 }
 
-// TestC50KillControllers: controllers are killed again and again while partitions move under load, each in turn and then all at once. At one
-// revision all have the same state.
+// TestC50KillControllers: controllers are killed again and again while partitions move under load, each in turn and
+// then all at once. At one revision all have the same state.
 func TestC50KillControllers(t *testing.T) {
 	e := start(t, 3, 2)
 	e.orders(6, 0)
@@ -130,15 +135,17 @@ func TestC50KillControllers(t *testing.T) {
 	e.verdict()
 }
 
-// TestC10SlowBodyAcrossAMove: a client sends its records slowly, the partition is frozen and moves in the middle of the request, and
-// another client leaves in the middle of its own. The first one's records are all there, of the second's none.
+// TestC10SlowBodyAcrossAMove: a client sends its records slowly, the partition is frozen and moves in the middle of the
+// request, and another client leaves in the middle of its own. The first one's records are all there, of the second's
+// none.
 func TestC10SlowBodyAcrossAMove(t *testing.T) {
 	e := start(t, 1, 2)
 	e.topic("slow", 1)
 	produce := func(body io.Reader) chan error {
 		answered := make(chan error, 1)
 		go func() {
-			status, text, err := rest(e.ctx, http.MethodPost, "http://"+e.cluster.Agents[0].Address+"/v1/topics/slow/produce", body)
+			status, text, err := rest(e.ctx, http.MethodPost,
+				"http://"+e.cluster.Agents[0].Address+"/v1/topics/slow/produce", body)
 			if err == nil && status != http.StatusOK {
 				err = fmt.Errorf("%d: %s", status, text)
 			}
@@ -173,15 +180,18 @@ func TestC10SlowBodyAcrossAMove(t *testing.T) {
 	}
 }
 
-// TestC07KillAtEveryPoint: kill -9 of source, destination or leader after every effect of a move, and of the leader while one of the others
-// stands there. Each time the process is started again, the move ends, and nothing is lost.
+// TestC07KillAtEveryPoint: kill -9 of source, destination or leader after every effect of a move, and of the leader
+// while one of the others stands there. Each time the process is started again, the move ends, and nothing is lost.
 func TestC07KillAtEveryPoint(t *testing.T) {
 	e := start(t, 3, 2)
 	topic := e.orders(4, 4<<20)
-	source := []string{faults.HandoffMarked, faults.HandoffGranted, faults.HandoffFrozen, faults.ReclaimConfirmed, faults.ReclaimDeleted}
+	source := []string{faults.HandoffMarked, faults.HandoffGranted, faults.HandoffFrozen, faults.ReclaimConfirmed,
+		faults.ReclaimDeleted}
 	destination := []string{
-		faults.MoveBegun, faults.MoveFileStaged, faults.MoveSealedSynced, faults.MoveConverged, faults.MoveFrozen, faults.MoveTailStaged,
-		faults.MoveVerified, faults.MoveInstalled, faults.MoveFlipReply, faults.MoveFlipped, faults.MoveOpened, faults.MoveReported,
+		faults.MoveBegun, faults.MoveFileStaged, faults.MoveSealedSynced, faults.MoveConverged, faults.MoveFrozen,
+		faults.MoveTailStaged,
+		faults.MoveVerified, faults.MoveInstalled, faults.MoveFlipReply, faults.MoveFlipped, faults.MoveOpened,
+		faults.MoveReported,
 	}
 	move := func(point, action string, strike func(process, record string)) {
 		t.Helper()
@@ -197,7 +207,8 @@ func TestC07KillAtEveryPoint(t *testing.T) {
 		strike(process, record)
 		e.moved("orders", 0, to)
 		e.reclaimed(topic, 0)
-		e.Logf("%s at %s, %s: %s -> %s, ended after %s", process, point, action, from, to, time.Since(began).Round(time.Millisecond))
+		e.Logf("%s at %s, %s: %s -> %s, ended after %s",
+			process, point, action, from, to, time.Since(began).Round(time.Millisecond))
 	}
 	for _, point := range slices.Concat(source, destination) {
 		move(point, "kill", e.diesAt)
@@ -225,12 +236,14 @@ func (e *env) leaderDiesPlanning(point string) {
 	e.diesAt(leader, record)
 	e.until(name+" has its share", func() error {
 		m := e.members()[name]
-		return harness.Check(m.GetOwned() == 1 && m.GetInbound() == 0, "it owns %d, %d inbound", m.GetOwned(), m.GetInbound())
+		return harness.Check(m.GetOwned() == 1 && m.GetInbound() == 0, "it owns %d, %d inbound",
+			m.GetOwned(), m.GetInbound())
 	})
 }
 
-// TestC43LeaderOffDeparting: four hosts run a controller and an agent each. The host whose controller leads is decommissioned: leadership
-// moves, its voter goes, it is no member. The next such decommission is refused by min_voters with the numbers.
+// TestC43LeaderOffDeparting: four hosts run a controller and an agent each. The host whose controller leads is
+// decommissioned: leadership moves, its voter goes, it is no member. The next such decommission is refused by
+// min_voters with the numbers.
 func TestC43LeaderOffDeparting(t *testing.T) {
 	e := start(t, 3, 0)
 	_, err := e.cluster.AddController("ctl-4")
@@ -285,7 +298,8 @@ func TestC23ThousandEmptyPartitions(t *testing.T) {
 
 // stagedBytes is what a node's staging directories hold.
 func (e *env) stagedBytes(node string) (n int64) {
-	_ = filepath.WalkDir(filepath.Join(e.cluster.Dir, node, "store", "staging"), func(_ string, d fs.DirEntry, err error) error {
+	_ = filepath.WalkDir(filepath.Join(e.cluster.Dir, node, "store",
+		"staging"), func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			if info, err := d.Info(); err == nil {
 				n += info.Size()
@@ -296,8 +310,9 @@ func (e *env) stagedBytes(node string) (n int64) {
 	return n
 }
 
-// TestC27ThrottledCopyGoesOn: a partition is copied at 1 MB/s. Destination, source and leader are killed meanwhile, one after the other. What
-// was staged stays, but for what was not synced and the block that was being written, and what is shown of it never goes back further.
+// TestC27ThrottledCopyGoesOn: a partition is copied at 1 MB/s. Destination, source and leader are killed meanwhile, one
+// after the other. What was staged stays, but for what was not synced and the block that was being written, and what is
+// shown of it never goes back further.
 func TestC27ThrottledCopyGoesOn(t *testing.T) {
 	e := start(t, 3, 2)
 	// A verdict would be another story.
@@ -343,7 +358,8 @@ func TestC27ThrottledCopyGoesOn(t *testing.T) {
 	for _, m := range ended.GetHistory() {
 		copied += m.GetStats().GetBytes()
 	}
-	t.Logf("%d bytes were copied for a partition of %d, %s at 1 MB/s", copied, total, time.Since(begun).Round(time.Second))
+	t.Logf("%d bytes were copied for a partition of %d, %s at 1 MB/s",
+		copied, total, time.Since(begun).Round(time.Second))
 	if copied == 0 || copied > total+3*slack {
 		t.Errorf("%d bytes were copied for a partition of %d", copied, total)
 	}
@@ -351,8 +367,9 @@ func TestC27ThrottledCopyGoesOn(t *testing.T) {
 	e.verdict()
 }
 
-// TestBalanceByBytes: an operator has bytes balanced instead of partitions. Two partitions are large, four are empty: by number each node has
-// two; by bytes the empty ones go to the node without a large one. Back again everything is as it was. Nothing is lost meanwhile.
+// TestBalanceByBytes: an operator has bytes balanced instead of partitions. Two partitions are large, four are empty:
+// by number each node has two; by bytes the empty ones go to the node without a large one. Back again everything is as
+// it was. Nothing is lost meanwhile.
 func TestBalanceByBytes(t *testing.T) {
 	e := start(t, 1, 3)
 	e.topic("large", 2)
@@ -366,7 +383,8 @@ func TestBalanceByBytes(t *testing.T) {
 		t.Helper()
 		e.until(fmt.Sprintf("%d partitions on each node with a large one", n), func() error {
 			members, one, other := e.members(), e.assignment("large", 0).GetOwner(), e.assignment("large", 1).GetOwner()
-			return harness.Check(one != other && members[one].GetOwned() == n && members[other].GetOwned() == n, "they are at %s and %s: %v", one, other, members)
+			return harness.Check(one != other && members[one].GetOwned() == n && members[other].GetOwned() == n,
+				"they are at %s and %s: %v", one, other, members)
 		})
 	}
 	each(2)

@@ -11,8 +11,8 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// TestKeysKeepTheirOrderThroughMoves: while partitions move to and fro, and an agent leaves, the records of each key arrive in the order in
-// which they were acknowledged, by a Producer and by single calls. One may come again later.
+// TestKeysKeepTheirOrderThroughMoves: while partitions move to and fro, and an agent leaves, the records of each key
+// arrive in the order in which they were acknowledged, by a Producer and by single calls. One may come again later.
 func TestKeysKeepTheirOrderThroughMoves(t *testing.T) {
 	e := start(t, 1, 3)
 	e.topic("orders", 3)
@@ -31,7 +31,9 @@ func TestKeysKeepTheirOrderThroughMoves(t *testing.T) {
 		}
 		if key%2 == 1 {
 			send = func(key, value []byte) error {
-				_, err := c.Data().Produce(e.ctx, &nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{{Key: key, Value: value}}})
+				_, err := c.Data().Produce(e.ctx, &nodev1.ProduceRequest{
+					Topic: "orders", Records: []*nodev1.ProduceRecord{{Key: key, Value: value}},
+				})
 				return err
 			}
 		}

@@ -17,9 +17,9 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// Tests type what a page of docs shows. In its blocks of kind "console" a line that begins with "$ " is a command, one that begins with "# "
-// is something that happens, and what follows is what the command prints. A line "…" stands for lines that the page leaves out. The prose
-// around is left alone.
+// Tests type what a page of docs shows. In its blocks of kind "console" a line that begins with "$ " is a command, one
+// that begins with "# " is something that happens, and what follows is what the command prints. A line "…" stands for
+// lines that the page leaves out. The prose around is left alone.
 
 // player performs what a document shows. It is called in the document's order, from one goroutine.
 type player struct {
@@ -27,8 +27,9 @@ type player struct {
 	command func(line string) (out string, code int)
 	// event has something happen and waits for it.
 	event func(text string) error
-	// again says whether a command that printed something else than the document may be run again: it only reads, and what it
-	// shows takes a moment. It waits before it says yes, and says no when that went on for too long. Nil never does.
+	// again says whether a command that printed something else than the document may be run again: it only reads, and
+	// what it shows takes a moment. It waits before it says yes, and says no when that went on for too long. Nil never
+	// does.
 	again func(line string, attempt int) bool
 	// passing are lines that come and go: they are not compared. Nil is none.
 	passing *regexp.Regexp
@@ -46,8 +47,8 @@ func (m mismatch) Error() string {
 	return fmt.Sprintf("line %d: $ %s\nprinted\n%s\nthe document has\n%s", m.line, m.command, m.printed, m.want)
 }
 
-// playText runs a document and returns it with what its commands print now, and where that differs from before in more than what
-// stable takes away. It ends with the first event that fails.
+// playText runs a document and returns it with what its commands print now, and where that differs from before in more
+// than what stable takes away. It ends with the first event that fails.
 func playText(doc string, r player) (now string, differs []mismatch, err error) {
 	lines := strings.Split(doc, "\n")
 	var out []string
@@ -77,7 +78,8 @@ func playText(doc string, r player) (now string, differs []mismatch, err error) 
 			}
 			at := i
 			var want []string
-			for i < len(lines) && lines[i] != "```" && !strings.HasPrefix(lines[i], "$ ") && !strings.HasPrefix(lines[i], "# ") {
+			for i < len(lines) && lines[i] != "```" && !strings.HasPrefix(lines[i], "$ ") &&
+				!strings.HasPrefix(lines[i], "# ") {
 				want = append(want, lines[i])
 				i++
 			}
@@ -116,7 +118,8 @@ func (r player) run(command, want string) string {
 // elided stands for any lines, or none.
 const elided = "…"
 
-// compare says whether a document shows what was printed, and returns that without the lines that the document leaves out.
+// compare says whether a document shows what was printed, and returns that without the lines that the document leaves
+// out.
 func (r player) compare(want, printed string) (shown string, same bool) {
 	lines, same := r.align(linesOf(want), linesOf(printed))
 	return strings.Join(lines, "\n"), same
@@ -140,7 +143,8 @@ func (r player) align(want, printed []string) (shown []string, same bool) {
 			}
 		}
 		return nil, false
-	case len(printed) > 0 && r.passes(printed[0]), len(want) > 0 && len(printed) > 0 && stable(want[0]) == stable(printed[0]):
+	case len(printed) > 0 && r.passes(printed[0]), len(want) > 0 && len(printed) > 0 &&
+		stable(want[0]) == stable(printed[0]):
 		if !r.passes(printed[0]) {
 			want = want[1:]
 		}
@@ -174,8 +178,8 @@ var (
 	}
 )
 
-// stable returns text without what differs from run to run: times, addresses, ids, sizes, shares, durations, terms, numbers of two digits and
-// more, and how wide columns are.
+// stable returns text without what differs from run to run: times, addresses, ids, sizes, shares, durations, terms,
+// numbers of two digits and more, and how wide columns are.
 func stable(text string) string {
 	for _, u := range unstable {
 		text = u.what.ReplaceAllString(text, u.with)
@@ -203,10 +207,12 @@ func play(t *testing.T, file string, r player) {
 	}
 }
 
-// TestPagesArePlayed: what differs from a page in more than what is unstable is told, and the page with what is printed now is returned.
+// TestPagesArePlayed: what differs from a page in more than what is unstable is told, and the page with what is printed
+// now is returned.
 func TestPagesArePlayed(t *testing.T) {
 	const node = "1 node of 12.5 MiB at 10.0.0.1:7400"
-	const page = "Some prose.\n\n```console\n$ count\n" + node + "\n\n# it breaks\n$ count\nnone\n…\nlast 1\n(exit code 3)\n```\n\n```sh\n$ not run\n```\n"
+	const page = "Some prose.\n\n```console\n$ count\n" + node + "\n\n# it breaks\n$ count\nnone\n…\nlast 1\n" +
+		"(exit code 3)\n```\n\n```sh\n$ not run\n```\n"
 	for name, c := range map[string]struct {
 		before  string
 		code    int
@@ -233,7 +239,8 @@ func TestPagesArePlayed(t *testing.T) {
 		if !errors.Is(err, c.event) || len(differs) != c.differs {
 			t.Errorf("%s: error %v, differs %v", name, err, differs)
 		}
-		if want := strings.Replace(page, node, strings.TrimSpace(c.before), 1); err == nil && c.differs == 0 && now != want {
+		if want := strings.Replace(page, node, strings.TrimSpace(c.before), 1); err == nil && c.differs == 0 &&
+			now != want {
 			t.Errorf("%s: the page is now %q, want %q", name, now, want)
 		}
 	}
@@ -250,8 +257,9 @@ func TestTutorial(t *testing.T) {
 		command: s.run, again: again, passing: passing,
 		event: func(text string) error {
 			until, known := map[string]string{
-				"some seconds later":  "naradctl-plane cluster status | grep '3 alive'",
-				"a moment later":      "! naradctl-plane cluster members | grep ' 0 B '", // each node has told how much it holds
+				"some seconds later": "naradctl-plane cluster status | grep '3 alive'",
+				// each node has told how much it holds
+				"a moment later":      "! naradctl-plane cluster members | grep ' 0 B '",
 				"half a minute later": "naradctl-plane cluster status | grep '1 dead'",
 			}[text]
 			if !known {
@@ -287,7 +295,8 @@ func newShell(ctx context.Context, t *testing.T) *shell {
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"),
 		"NARADPLANE_ADDR="+ports[1], "NARADPLANE_CONTROLLER_LISTEN="+ports[1], "NARADPLANE_AGENT_CONTROLLERS="+ports[1],
-		"NARADPLANE_CONTROLLER_LEASE_TTL=3s", "NARADPLANE_CONTROLLER_DEAD_AFTER=8s", "NARADPLANE_AGENT_HEARTBEAT_INTERVAL=500ms")
+		"NARADPLANE_CONTROLLER_LEASE_TTL=3s", "NARADPLANE_CONTROLLER_DEAD_AFTER=8s",
+		"NARADPLANE_AGENT_HEARTBEAT_INTERVAL=500ms")
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -131,7 +131,8 @@ func TestEveryCauseHasATestedRemedy(t *testing.T) {
 	transient := []string{"not_reported", "ingress", "accepts_records", "quarantine"}
 	tested := matchesIn(t, "*_test.go", `\.problem\("(\w+)"`)
 	documented := matchesIn(t, "../../docs/health.md", "`(\\w+)`")
-	for _, pkg := range []string{"internal/health", "internal/controller/report", "internal/controller/drain", "planner"} {
+	for _, pkg := range []string{"internal/health", "internal/controller/report", "internal/controller/drain",
+		"planner"} {
 		for _, cause := range matchesIn(t, "../../"+pkg+"/*.go", `\s(?:Cause|Reason)(?:\s+= |\()"(\w+)"`) {
 			if slices.Contains(transient, cause) {
 				continue

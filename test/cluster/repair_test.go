@@ -40,7 +40,8 @@ func numberedValues(from, to int) (out []string) {
 // wantValues checks the numbered records in a command's output.
 func (e *env) wantValues(output string, want ...[]string) {
 	e.Helper()
-	if got := regexp.MustCompile(`numbered-record-\d+`).FindAllString(output, -1); !slices.Equal(got, slices.Concat(want...)) {
+	if got := regexp.MustCompile(`numbered-record-\d+`).FindAllString(output, -1); !slices.Equal(got,
+		slices.Concat(want...)) {
 		e.Fatalf("want %d records, got %d:\n%s", len(slices.Concat(want...)), len(got), output)
 	}
 }

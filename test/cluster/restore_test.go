@@ -26,7 +26,8 @@ func (e *env) restore(file string) {
 	e.Helper()
 	first := e.cluster.Controllers[0]
 	dir := filepath.Join(e.cluster.Dir, first.Name)
-	e.does("cluster", "snapshot", "restore", file, "--data-dir", dir, "--name", first.Name, "--advertise", first.Address)
+	e.does("cluster", "snapshot", "restore", file, "--data-dir", dir, "--name", first.Name,
+		"--advertise", first.Address)
 	e.starts(first)
 	e.joins(first, e.cluster.Controllers[1:]...)
 }
@@ -44,9 +45,10 @@ func (e *env) joins(first *harness.Process, others ...*harness.Process) {
 	}
 }
 
-// TestRestoreAfterTheLossOfAllControllers: a backup is taken under load. Then partitions move, one with its destination in the middle of
-// the copy, one is promoted away from a node that died, a topic and a node are added. All controllers are lost with their disks. A new
-// cluster is made from the backup, which knows nothing of all this; the agents come by themselves, nothing is lost, and nobody goes back.
+// TestRestoreAfterTheLossOfAllControllers: a backup is taken under load. Then partitions move, one with its destination
+// in the middle of the copy, one is promoted away from a node that died, a topic and a node are added. All controllers
+// are lost with their disks. A new cluster is made from the backup, which knows nothing of all this; the agents come by
+// themselves, nothing is lost, and nobody goes back.
 func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 	e := start(t, 3, 3, patient...)
 	e.orders(6, 2<<20)
@@ -71,7 +73,8 @@ func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 	e.struck(record)
 
 	e.loseControllers()
-	// The one that gave a partition to agent-4 restarts while nobody can tell it anything. The backup does not know agent-4.
+	// The one that gave a partition to agent-4 restarts while nobody can tell it anything. The backup does not know
+	// agent-4.
 	e.restart(e.cluster.Process(given))
 	if to != given {
 		e.must(harness.DisarmFaults(e.ctx, e.cluster.Process(to))) // a process that restarts has none
@@ -89,7 +92,8 @@ func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 			t.Errorf("orders/%d is owned by %s, want %s: that is who has its records", index, a.GetOwner(), want)
 		}
 	}
-	if topics, err := e.cluster.API.Assignments(e.ctx, "later"); err != nil || topics[0].GetPartition().GetTopicId() != later.GetTopicId() {
+	if topics, err := e.cluster.API.Assignments(e.ctx, "later"); err != nil ||
+		topics[0].GetPartition().GetTopicId() != later.GetTopicId() {
 		t.Errorf("the topic made after the backup: %v, %v", topics, err)
 	}
 	// It is a whole cluster again: it moves, and all controllers vote.
@@ -100,8 +104,8 @@ func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 	e.verdict()
 }
 
-// TestTopicComesBackThoughItsNameIsTaken: the backup is older than a topic whose only node is away, and somebody makes the topic again after the restore.
-// When the node returns, its records are there under another name.
+// TestTopicComesBackThoughItsNameIsTaken: the backup is older than a topic whose only node is away, and somebody makes
+// the topic again after the restore. When the node returns, its records are there under another name.
 func TestTopicComesBackThoughItsNameIsTaken(t *testing.T) {
 	e := start(t, 1, 2, patient...)
 	file := filepath.Join(t.TempDir(), "plane.snap")
@@ -115,7 +119,10 @@ func TestTopicComesBackThoughItsNameIsTaken(t *testing.T) {
 	e.says("created", "topic", "create", "orders", "--partitions", "1")
 	e.confirmed("orders")
 	e.must(away.Start())
-	e.until("the old one is back", func() error { _, err := e.cluster.API.Assignments(e.ctx, "orders-recovered"); return err })
+	e.until("the old one is back", func() error {
+		_, err := e.cluster.API.Assignments(e.ctx, "orders-recovered")
+		return err
+	})
 	e.confirmed("orders-recovered")
 	if a := e.assignment("orders-recovered", 0); a.GetOwner() != away.Name {
 		t.Errorf("it is at %s, its records are at %s", a.GetOwner(), away.Name)
@@ -126,8 +133,8 @@ func TestTopicComesBackThoughItsNameIsTaken(t *testing.T) {
 	e.wants(0, "made after the backup", "cluster", "events")
 }
 
-// TestRestoreRefusals: what is no backup, a damaged one, a directory with something in it, and the old controllers, are refused and
-// change nothing.
+// TestRestoreRefusals: what is no backup, a damaged one, a directory with something in it, and the old controllers, are
+// refused and change nothing.
 func TestRestoreRefusals(t *testing.T) {
 	e := start(t, 1, 1)
 	e.topic("orders", 2)
@@ -141,7 +148,8 @@ func TestRestoreRefusals(t *testing.T) {
 		t.Helper()
 		bad := filepath.Join(dir, "bad.snap")
 		e.must(os.WriteFile(bad, content, 0o600))
-		out, code := e.cli("cluster", "snapshot", "restore", bad, "--data-dir", target, "--name", "ctl-1", "--advertise", "127.0.0.1:1")
+		out, code := e.cli("cluster", "snapshot", "restore", bad, "--data-dir", target, "--name", "ctl-1",
+			"--advertise", "127.0.0.1:1")
 		if code == 0 || !strings.Contains(out, want) {
 			t.Errorf("%s: exit code %d, want a refusal that says %q\n%s", what, code, want, out)
 		}
@@ -158,7 +166,8 @@ func TestRestoreRefusals(t *testing.T) {
 
 	// A directory that is in use, or was.
 	for dir, owner := range map[string]string{"ctl-1": "controller ctl-1", "agent-1": "agent agent-1"} {
-		e.wants(3, "not empty (it is the data directory of "+owner, "cluster", "snapshot", "restore", file, "--data-dir", filepath.Join(e.cluster.Dir, dir),
+		e.wants(3, "not empty (it is the data directory of "+owner, "cluster", "snapshot", "restore", file,
+			"--data-dir", filepath.Join(e.cluster.Dir, dir),
 			"--name", "ctl-1", "--advertise", e.cluster.Controllers[0].Address)
 	}
 	// Agents that have gone with the restored cluster refuse the old controllers.
@@ -182,8 +191,9 @@ func TestRestoreRefusals(t *testing.T) {
 	})
 }
 
-// TestControllersPutBackInTime: all controllers' directories are replaced by copies from before a partition moved and a topic was made.
-// The agents know better: nothing is decided on the older state, the status says what to do, and that brings everything back.
+// TestControllersPutBackInTime: all controllers' directories are replaced by copies from before a partition moved and a
+// topic was made. The agents know better: nothing is decided on the older state, the status says what to do, and that
+// brings everything back.
 func TestControllersPutBackInTime(t *testing.T) {
 	e := start(t, 1, 2)
 	e.orders(4, 0)

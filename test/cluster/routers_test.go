@@ -101,7 +101,8 @@ func TestRouterGivesEachTopicItsOwnPortAndEndpoint(t *testing.T) {
 	e.wants(2, "--listen-port two=PORT", routes...)
 	config := e.does(append(routes, "--listen-port", "two=7100")...)
 	for partition, port := range map[string]int{"one/0": 7000, "two/0": 7100} {
-		if want := fmt.Sprintf(":%d\n    server owner %s\n", port, host.Address(partition)); !strings.Contains(config, want) {
+		if want := fmt.Sprintf(":%d\n    server owner %s\n",
+			port, host.Address(partition)); !strings.Contains(config, want) {
 			t.Errorf("%q is missing from:\n%s", want, config)
 		}
 	}

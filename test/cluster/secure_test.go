@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestClusterIsSecuredWhileItServes: a plain cluster goes to TLS, and then to another authority, one daemon after the other. Producers and consumers
-// notice nothing, and in the end nobody gets in without a certificate.
+// TestClusterIsSecuredWhileItServes: a plain cluster goes to TLS, and then to another authority, one daemon after the
+// other. Producers and consumers notice nothing, and in the end nobody gets in without a certificate.
 func TestClusterIsSecuredWhileItServes(t *testing.T) {
 	e := start(t, 3, 3, patient...)
 	t.Cleanup(harness.Plain)
@@ -63,7 +63,9 @@ func TestClusterIsSecuredWhileItServes(t *testing.T) {
 	e.must(err)
 	for _, p := range daemons {
 		e.until(p.Name+" shows its new certificate", func() error {
-			conn, err := tls.Dial("tcp", p.Address, &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: pool, Certificates: []tls.Certificate{cert}})
+			conn, err := tls.Dial("tcp", p.Address, &tls.Config{
+				MinVersion: tls.VersionTLS13, RootCAs: pool, Certificates: []tls.Certificate{cert},
+			})
 			if err != nil {
 				return err
 			}

@@ -22,7 +22,8 @@ import (
 // cli runs the command line tool against the cluster and returns its output and exit code.
 func (e *env) cli(args ...string) (string, int) {
 	e.Helper()
-	cmd := exec.CommandContext(e.ctx, binaries.release, append(args, harness.Reach(e.cluster.ControllerAddresses()...)...)...)
+	cmd := exec.CommandContext(e.ctx, binaries.release,
+		append(args, harness.Reach(e.cluster.ControllerAddresses()...)...)...)
 	out, err := cmd.CombinedOutput()
 	code := cmd.ProcessState.ExitCode()
 	if err != nil && code <= 0 {
@@ -50,7 +51,8 @@ func rest(ctx context.Context, method, url string, body io.Reader) (status int, 
 // ready looks at what a daemon says of its readiness.
 func (e *env) ready(p *harness.Process, status int, want string) error {
 	got, text, err := rest(e.ctx, http.MethodGet, "http://"+p.Address+"/readyz", nil)
-	return errors.Join(err, harness.Check(got == status && strings.Contains(text, want), "%s says %d %s", p.Name, got, text))
+	return errors.Join(err, harness.Check(got == status && strings.Contains(text, want), "%s says %d %s",
+		p.Name, got, text))
 }
 
 // until waits until a condition gives no error any more.
@@ -238,8 +240,8 @@ func (e *env) confirmed(topics ...string) {
 	})
 }
 
-// arm makes a process die, block or see an error at a point, in any partition of a topic (zero: any at all). A process that
-// was just started again may not listen yet.
+// arm makes a process die, block or see an error at a point, in any partition of a topic (zero: any at all). A process
+// that was just started again may not listen yet.
 func (e *env) arm(process, point, action string, topic uint64) (record string) {
 	e.Helper()
 	record = filepath.Join(e.TempDir(), "struck.json")

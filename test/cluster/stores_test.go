@@ -57,7 +57,10 @@ func (r *oldRedis) begin() {
 	if out, err := exec.Command("sh", "-c", r.run+r.dir).CombinedOutput(); err != nil {
 		r.Fatalf("%v: %s", err, out)
 	}
-	err := harness.Poll(r.Context(), "redis-server is up", func() error { _, err := r.call(r.Context(), "ping"); return err })
+	err := harness.Poll(r.Context(), "redis-server is up", func() error {
+		_, err := r.call(r.Context(), "ping")
+		return err
+	})
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -155,7 +158,8 @@ func (e *env) host(agent, kind string, s stores.Store, args ...string) *harness.
 	return p
 }
 
-// shipped adds an agent beside a store with the driver that ships, to which clients write. It returns where that agent has its partitions.
+// shipped adds an agent beside a store with the driver that ships, to which clients write. It returns where that agent
+// has its partitions.
 func (n *notes) shipped(agent, kind string) (dir string) {
 	n.e.Helper()
 	s, err := stores.Kinds[kind]("../../deploy/stores", stores.ShortDir(n.e))
@@ -194,8 +198,8 @@ func TestStoresMoveWhileClientsWrite(t *testing.T) {
 	}
 }
 
-// TestAFileThatIsKeptOpen: no copy leaves while somebody may change it. The move says who it is, clients are served for most of the time, and
-// it continues when the file is closed and the move is retried.
+// TestAFileThatIsKeptOpen: no copy leaves while somebody may change it. The move says who it is, clients are served for
+// most of the time, and it continues when the file is closed and the move is retried.
 func TestAFileThatIsKeptOpen(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	load := e.notes([]string{"redis/0"})
@@ -223,8 +227,8 @@ func TestAFileThatIsKeptOpen(t *testing.T) {
 	load.kept()
 }
 
-// TestAdoptedRedisMoves: a Redis that was there before the cluster becomes a partition, moves to another host while clients write, and is given
-// back there.
+// TestAdoptedRedisMoves: a Redis that was there before the cluster becomes a partition, moves to another host while
+// clients write, and is given back there.
 func TestAdoptedRedisMoves(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	a, b := newRedis(t), newRedis(t)
@@ -234,7 +238,8 @@ func TestAdoptedRedisMoves(t *testing.T) {
 	first := a.pid()
 	e.host("agent-1", "redis", a)
 	adopt := []string{"store", "adopt", "redis-main", "--store", "redis", "--node", "agent-1", "--dir", a.dir + "/"}
-	if out := e.does(append(adopt, "--dry-run")...); !strings.Contains(out, "process "+first) || !strings.Contains(out, "no other node") {
+	if out := e.does(append(adopt, "--dry-run")...); !strings.Contains(out, "process "+first) ||
+		!strings.Contains(out, "no other node") {
 		t.Error("the dry run does not say who uses the directory, and that no other node could")
 	}
 	e.does(adopt...)
@@ -251,7 +256,8 @@ func TestAdoptedRedisMoves(t *testing.T) {
 	e.struck(copied)
 	e.until("people see how long the freeze will last", func() error {
 		out, code := e.cli("cluster", "moves")
-		return harness.Check(code == 0 && regexp.MustCompile(`redis-main/0 .* ~[1-9]\S*s `).MatchString(out), "exit code %d: %s", code, out)
+		return harness.Check(code == 0 && regexp.MustCompile(`redis-main/0 .* ~[1-9]\S*s `).MatchString(out),
+			"exit code %d: %s", code, out)
 	})
 	e.must(harness.DisarmFaults(e.ctx, e.cluster.Process("agent-2")))
 	e.does("cluster", "decommission", "agent-1", "--wait", "--timeout", "2m")
@@ -266,7 +272,8 @@ func TestAdoptedRedisMoves(t *testing.T) {
 	_, where, _ := strings.Cut(out, ": ")
 	where, _, _ = strings.Cut(where, " on agent-2")
 	e.until("the agent forgets it", func() error {
-		return harness.Check(strings.Contains(e.cluster.Process("agent-2").LogTail(1<<20), "is no longer managed"), "it says nothing of it")
+		return harness.Check(strings.Contains(e.cluster.Process("agent-2").LogTail(1<<20), "is no longer managed"),
+			"it says nothing of it")
 	})
 	load.more()
 	if dir, _ := b.call(e.ctx, "config", "get", "dir"); b.pid() != second || !strings.HasSuffix(dir, where) {
@@ -275,12 +282,14 @@ func TestAdoptedRedisMoves(t *testing.T) {
 	e.must(e.cluster.Process("agent-2").Stop(10 * time.Second))
 	load.more()
 	load.kept()
-	if events := e.does("cluster", "events"); !strings.Contains(events, "directory_adopted") && !strings.Contains(events, "directory adopted") {
+	if events := e.does("cluster", "events"); !strings.Contains(events, "directory_adopted") &&
+		!strings.Contains(events, "directory adopted") {
 		t.Error("the events do not tell of the adoption")
 	}
 }
 
-// TestAdoptedRedisOutlivesItsAgent: the agent beside an adopted Redis is killed after the adoption and at each step by which the directory leaves.
+// TestAdoptedRedisOutlivesItsAgent: the agent beside an adopted Redis is killed after the adoption and at each step by
+// which the directory leaves.
 func TestAdoptedRedisOutlivesItsAgent(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	a, b := newRedis(t), newRedis(t)
@@ -291,7 +300,8 @@ func TestAdoptedRedisOutlivesItsAgent(t *testing.T) {
 	e.pause()
 	first := a.pid()
 	request := fmt.Sprintf(`{"topic": "redis-main", "store": "redis", "nodeId": "agent-1", "directory": %q}`, a.dir+"/")
-	status, text, err := rest(e.ctx, http.MethodPost, "http://"+e.cluster.Controllers[0].Address+"/v1/directories/adopt", strings.NewReader(request))
+	status, text, err := rest(e.ctx, http.MethodPost,
+		"http://"+e.cluster.Controllers[0].Address+"/v1/directories/adopt", strings.NewReader(request))
 	if err != nil || status != http.StatusOK || !strings.Contains(text, "process "+first) {
 		t.Fatalf("%d: %s, %v", status, text, err)
 	}
@@ -315,7 +325,8 @@ func TestAdoptedRedisOutlivesItsAgent(t *testing.T) {
 	e.until("the old files are gone", func() error {
 		left, err := filepath.Glob(a.dir + ".*")
 		why, rerr := os.ReadFile(a.dir)
-		return harness.Check(len(left) == 0 && strings.Contains(string(why), "adopted the directory"), "left are %q, %s: %v", left, why, errors.Join(err, rerr))
+		return harness.Check(len(left) == 0 && strings.Contains(string(why), "adopted the directory"),
+			"left are %q, %s: %v", left, why, errors.Join(err, rerr))
 	})
 	if a.pid() != "" {
 		t.Error("the old server serves still")
@@ -323,8 +334,9 @@ func TestAdoptedRedisOutlivesItsAgent(t *testing.T) {
 	load.kept()
 }
 
-// TestALostRedisIsReplacedByItsBackup: a host is lost, and a backup takes the place of its Redis on another one. When the host comes back, its
-// agent starts the old service neither by what it remembers nor later, stops one that somebody else has started, and keeps the files.
+// TestALostRedisIsReplacedByItsBackup: a host is lost, and a backup takes the place of its Redis on another one. When
+// the host comes back, its agent starts the old service neither by what it remembers nor later, stops one that somebody
+// else has started, and keeps the files.
 func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	e := start(t, 1, 0)
 	a, b := newRedis(t), newRedis(t)
@@ -378,7 +390,8 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	e.must(agent.Start())
 	e.until("the agent looks for controllers", func() error {
 		_, alone, _ := strings.Cut(agent.LogTail(1<<20), "serving the partitions that it last owned")
-		return harness.Check(strings.Contains(alone, "no controller answers"), "it may still wait for them before it serves anything")
+		return harness.Check(strings.Contains(alone, "no controller answers"),
+			"it may still wait for them before it serves anything")
 	})
 	if pid := a.pid(); pid != "" {
 		t.Errorf("the agent has started the lost Redis as process %s", pid)
@@ -418,8 +431,8 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	load.kept()
 }
 
-// TestAServiceIsServed: a Redis that was killed is started again with all that it had, unless its node is in maintenance. One whose port another
-// has is named, and leaves that one alone.
+// TestAServiceIsServed: a Redis that was killed is started again with all that it had, unless its node is in
+// maintenance. One whose port another has is named, and leaves that one alone.
 func TestAServiceIsServed(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	r := newRedis(t)

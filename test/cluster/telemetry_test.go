@@ -40,10 +40,12 @@ scrape_configs:
 // mayBeZero are the queries that show nothing but zeros while nothing goes wrong that this test does not do.
 var mayBeZero = regexp.MustCompile(`unreachable|naradplane_disk_full|partition_problems|reason!~|retries|non_converged|missed|ingress_(records|bytes)|rerouted|refused|late|redelivered|topic_behind`)
 
-// TestPrometheusSeesTheCluster: a real Prometheus over a secured cluster with moves, a drain, a full disk, a dead node and no leader in the end. Each graph of
-// deploy/grafana has something to show for it, and the alerts of deploy/prometheus fire.
+// TestPrometheusSeesTheCluster: a real Prometheus over a secured cluster with moves, a drain, a full disk, a dead node
+// and no leader in the end. Each graph of deploy/grafana has something to show for it, and the alerts of
+// deploy/prometheus fire.
 func TestPrometheusSeesTheCluster(t *testing.T) {
-	if out, err := exec.Command("promtool", "test", "rules", "../../deploy/prometheus/alerts_test.yml").CombinedOutput(); err != nil {
+	if out, err := exec.Command("promtool", "test", "rules",
+		"../../deploy/prometheus/alerts_test.yml").CombinedOutput(); err != nil {
 		t.Errorf("the rules' own tests: %v\n%s", err, out)
 	}
 	small := mounts.NewSmall(t, 100<<20)
@@ -134,10 +136,12 @@ func (e *env) graphs(p prometheus) {
 			}
 			for _, target := range panel.Targets {
 				n++
-				query := strings.NewReplacer("$__rate_interval", "10s", "$node", e.cluster.Agents[0].Address).Replace(target.Expr)
+				query := strings.NewReplacer("$__rate_interval", "10s", "$node",
+					e.cluster.Agents[0].Address).Replace(target.Expr)
 				highest, err := p.ask("max_over_time((" + query + ")[10m:1s])")
 				if err != nil || highest == 0 && !mayBeZero.MatchString(query) {
-					e.Errorf("%s, %s: %s: the highest value is %g, %v", filepath.Base(file), panel.Title, query, highest, err)
+					e.Errorf("%s, %s: %s: the highest value is %g, %v", filepath.Base(file), panel.Title, query,
+						highest, err)
 				}
 			}
 		}
@@ -166,11 +170,15 @@ func (e *env) prometheus(certificates string) prometheus {
 		return strings.Join(out, ", ")
 	}
 	config := filepath.Join(dir, "prometheus.yml")
-	e.must(os.WriteFile(config, fmt.Appendf(nil, prometheusConfig, impatient, list(e.cluster.Controllers), filepath.Join(certificates, "ca.pem"),
-		filepath.Join(certificates, "cert.pem"), filepath.Join(certificates, "key.pem"), list(e.cluster.Agents)), 0o600))
+	e.must(os.WriteFile(config, fmt.Appendf(nil, prometheusConfig, impatient, list(e.cluster.Controllers),
+		filepath.Join(certificates, "ca.pem"),
+		filepath.Join(certificates, "cert.pem"), filepath.Join(certificates, "key.pem"),
+		list(e.cluster.Agents)), 0o600))
 	address := harness.FreeAddress()
-	p := &harness.Process{Name: "prometheus", Address: address, Binary: "prometheus", LogPath: filepath.Join(dir, "log"),
-		Args: []string{"--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address}}
+	p := &harness.Process{Name: "prometheus", Address: address, Binary: "prometheus",
+		LogPath: filepath.Join(dir, "log"),
+		Args: []string{"--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"),
+			"--web.listen-address", address}}
 	e.must(p.Start())
 	e.Cleanup(func() { _ = p.Kill() })
 	return prometheus(address)
@@ -178,7 +186,8 @@ func (e *env) prometheus(certificates string) prometheus {
 
 // ask returns the highest value of all series. That none has one is an error.
 func (p prometheus) ask(query string) (highest float64, err error) {
-	_, text, err := rest(context.Background(), http.MethodGet, "http://"+string(p)+"/api/v1/query?query="+url.QueryEscape(query), nil)
+	_, text, err := rest(context.Background(), http.MethodGet,
+		"http://"+string(p)+"/api/v1/query?query="+url.QueryEscape(query), nil)
 	if err != nil {
 		return 0, err
 	}
@@ -253,7 +262,8 @@ func (s *spans) parts() (names []string) {
 	return names
 }
 
-// TestAMoveIsOneTrace: what controller, source and destination do for a move is one tree, from the target to the end of the source's copy.
+// TestAMoveIsOneTrace: what controller, source and destination do for a move is one tree, from the target to the end of
+// the source's copy.
 func TestAMoveIsOneTrace(t *testing.T) {
 	got := &spans{byID: map[string]*tracev1.Span{}}
 	collector := httptest.NewServer(got)
@@ -267,7 +277,8 @@ func TestAMoveIsOneTrace(t *testing.T) {
 	e.move("orders", 0, to)
 	e.until("the trace is whole", func() error {
 		parts := got.parts()
-		for _, part := range []string{"beginning", "copying", "preparing", "source: granting", "source: freezing", "verifying", "flipping", "opening", "source keeps its copy"} {
+		for _, part := range []string{"beginning", "copying", "preparing", "source: granting", "source: freezing",
+			"verifying", "flipping", "opening", "source keeps its copy"} {
 			if !slices.Contains(parts, part) {
 				return fmt.Errorf("no %q in %q", part, parts)
 			}

@@ -64,7 +64,8 @@ func TestDryRunsPredictMoves(t *testing.T) {
 	if a.Busy() || b.Busy() {
 		t.Error("a dry run has started replication")
 	}
-	if out := e.does(move("node-2", "--wait")...); !strings.Contains(out, ": warm move") || !strings.Contains(out, "paused for") {
+	if out := e.does(move("node-2", "--wait")...); !strings.Contains(out, ": warm move") ||
+		!strings.Contains(out, "paused for") {
 		t.Error("the method or the pause is missing")
 	}
 	e.must(b.Read(e.ctx, db, "first"))
@@ -93,7 +94,8 @@ func TestExecStoreMovesOffAMountPoint(t *testing.T) {
 	e.host("node-1", "redis", a)
 	e.host("node-2", "redis", b)
 	e.moveOffMountPoint("redis", a.dir, e.notes([]string{"notes"}, a, b))
-	restart := exec.CommandContext(e.ctx, "redis-server", "--port", a.port, "--bind", "127.0.0.1", "--appendonly", "yes", "--dir", a.dir)
+	restart := exec.CommandContext(e.ctx, "redis-server", "--port", a.port, "--bind", "127.0.0.1",
+		"--appendonly", "yes", "--dir", a.dir)
 	if out, err := restart.CombinedOutput(); err == nil || strings.Contains(string(out), "Ready to accept") {
 		t.Errorf("Redis starts on the fenced directory: %s", out)
 	}

@@ -1,6 +1,7 @@
-// Demo shows the product at work on real parts and judges it: separate processes on loopback, real disks, and kills by SIGKILL at named points
-// inside moves. `make demo` moves topics and keeps a ledger of every record. `make demo-stores` moves Redis, PostgreSQL and tenants in SQLite
-// files while clients write, and judges what those saw. See the usage for the flags.
+// Demo shows the product at work on real parts and judges it: separate processes on loopback, real disks, and kills by
+// SIGKILL at named points inside moves. `make demo` moves topics and keeps a ledger of every record. `make demo-stores`
+// moves Redis, PostgreSQL and tenants in SQLite files while clients write, and judges what those saw. See the usage for
+// the flags.
 //
 // Files: demo.go (flags, stages, kills and the end, of both), records.go, services.go (with the same moves by hand).
 package main
@@ -36,7 +37,8 @@ func main() {
 	os.Exit(playRecords(args))
 }
 
-// demo is what the demos have in common: a cluster in a directory of their own, stages, kills inside moves, and a verdict as the last line.
+// demo is what the demos have in common: a cluster in a directory of their own, stages, kills inside moves, and a
+// verdict as the last line.
 type demo struct {
 	release, faults, dir string
 	keep, secured        bool
@@ -64,13 +66,14 @@ type kill struct {
 	struck *faults.Event
 }
 
-// run understands the command line, plays a demo to its end, or until it is interrupted, and returns the exit code. The files have to be there.
-// play returns the figures of the verdict, end stops what the demo has beside the cluster.
+// run understands the command line, plays a demo to its end, or until it is interrupted, and returns the exit code. The
+// files have to be there. play returns the figures of the verdict, end stops what the demo has beside the cluster.
 func (d *demo) run(args []string, play func(context.Context) (string, error), end func() error, files ...*string) int {
 	flag.StringVar(&d.release, "release", "bin/naradctl-plane", "the release `binary`")
 	flag.StringVar(&d.faults, "faults", "bin/naradctl-plane-faults", "the `binary` with fault points")
 	flag.BoolVar(&d.keep, "keep", false, "keep the directory, with data and logs, for a look")
-	flag.BoolVar(&d.secured, "secured", false, "run with TLS and access control, each daemon on its own loopback address")
+	flag.BoolVar(&d.secured, "secured", false,
+		"run with TLS and access control, each daemon on its own loopback address")
 	flag.StringVar(&d.dir, "dir", "", "work in `directory` instead of a temporary one; it must not exist")
 	_ = flag.CommandLine.Parse(args) // it ends the process when something is wrong
 	err := harness.Binaries(append(files, &d.release, &d.faults)...)
@@ -160,7 +163,9 @@ func (d *demo) start(ctx context.Context, opts harness.Options) {
 	}
 	d.cluster = must.Get(harness.New(opts))
 	must.Do(d.cluster.Start(ctx))
-	must.Do(d.cluster.API.UpdateSettings(ctx, &planev1.Settings{RebalanceDelay: durationpb.New(time.Second), ReclaimAfter: durationpb.New(5 * time.Second)}))
+	must.Do(d.cluster.API.UpdateSettings(ctx, &planev1.Settings{
+		RebalanceDelay: durationpb.New(time.Second), ReclaimAfter: durationpb.New(5 * time.Second),
+	}))
 }
 
 // cli runs a command against the cluster.
@@ -226,7 +231,8 @@ func (d *demo) tend(ctx context.Context) {
 		if a.GetMoveId() != e.MoveID {
 			owner = "owner now " + a.GetOwner()
 		}
-		d.sayf("  killed %s at %s: %s/%d move %d handoff %d, %s, revision %d", k.who, k.point, cmp.Or(k.topic, fmt.Sprint("topic ", e.TopicID)), e.Index, e.MoveID,
+		d.sayf("  killed %s at %s: %s/%d move %d handoff %d, %s, revision %d",
+			k.who, k.point, cmp.Or(k.topic, fmt.Sprint("topic ", e.TopicID)), e.Index, e.MoveID,
 			max(e.Handoff, a.GetHandoff()), owner, now.GetRevision())
 		if k.instead == nil {
 			must.Do(p.Start())
@@ -237,7 +243,8 @@ func (d *demo) tend(ctx context.Context) {
 // followLeader arms a kill on the current leader instead of a deposed one.
 func (d *demo) followLeader(ctx context.Context, k *kill) {
 	leader, err := d.cluster.API.Leader(ctx)
-	if err != nil || leader == "" || leader == k.process || harness.DisarmFaults(ctx, d.cluster.Process(k.process)) != nil {
+	if err != nil || leader == "" || leader == k.process ||
+		harness.DisarmFaults(ctx, d.cluster.Process(k.process)) != nil {
 		return
 	}
 	if _, err := os.Stat(k.record); err == nil {
@@ -271,7 +278,8 @@ func (d *demo) settled(ctx context.Context, rest time.Duration, placed func(map[
 		for _, id := range slices.Sorted(maps.Keys(members)) {
 			owned = append(owned, fmt.Sprintf("%s=%d", id, members[id].GetOwned()))
 		}
-		state := fmt.Sprintf("moves: %d in flight, %d ended; owned: %s", len(moves.GetMoves()), len(moves.GetHistory()), strings.Join(owned, " "))
+		state := fmt.Sprintf("moves: %d in flight, %d ended; owned: %s", len(moves.GetMoves()), len(moves.GetHistory()),
+			strings.Join(owned, " "))
 		done := why == nil && len(moves.GetMoves()) == 0 && time.Since(moved) >= rest
 		if done || time.Since(said) > 5*time.Second {
 			said = time.Now()
@@ -312,11 +320,15 @@ func (d *demo) judgeMoves(ctx context.Context, kills int) []*planev1.MoveRecord 
 	for _, k := range d.armed {
 		if k.struck == nil {
 			d.failf("the kill of %s did not hit %s", k.who, k.point)
-		} else if !slices.ContainsFunc(all.GetHistory(), func(r *planev1.MoveRecord) bool { return r.GetMoveId() == k.struck.MoveID }) {
+		} else if !slices.ContainsFunc(all.GetHistory(), func(r *planev1.MoveRecord) bool {
+			return r.GetMoveId() == k.struck.MoveID
+		}) {
 			d.failf("move %d, in which %s was killed at %s, has not ended", k.struck.MoveID, k.who, k.point)
 		}
 	}
-	return slices.DeleteFunc(all.GetHistory(), func(r *planev1.MoveRecord) bool { return r.GetKind() == planev1.OutcomeKind_OUTCOME_KIND_CANCELLED })
+	return slices.DeleteFunc(all.GetHistory(), func(r *planev1.MoveRecord) bool {
+		return r.GetKind() == planev1.OutcomeKind_OUTCOME_KIND_CANCELLED
+	})
 }
 
 // figure is a part of some times, in milliseconds.

@@ -14,8 +14,8 @@ import (
 var verdictLine = regexp.MustCompile(`(?m)^verdict: (PASS|FAIL) acknowledged=(\d+) delivered=(\d+) lost=(\d+) duplicates=\d+ moves=\d+ ` +
 	`freeze_p50_ms=[\d.]+ freeze_p99_ms=[\d.]+ produce_p99_ms=[\d.]+ produce_max_ms=[\d.]+ consume_gap_max_ms=[\d.]+\n\z`)
 
-// TestVerdict: the demo says PASS when all is well, and FAIL when one acknowledged record is dropped from a log, and when a
-// kill is left out. Its exit code says the same, and its directory is gone.
+// TestVerdict: the demo says PASS when all is well, and FAIL when one acknowledged record is dropped from a log, and
+// when a kill is left out. Its exit code says the same, and its directory is gone.
 func TestVerdict(t *testing.T) {
 	bin := t.TempDir()
 	release, err := harness.Build(bin, "")
@@ -39,8 +39,8 @@ func TestVerdict(t *testing.T) {
 	} {
 		t.Run("sabotage="+c.sabotage, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "demo")
-			cmd := exec.Command(demo, "--release", release, "--faults", faults, "--dir", dir, "--load-mib", "32", "--min-records", "10000",
-				"--sabotage", c.sabotage)
+			cmd := exec.Command(demo, "--release", release, "--faults", faults, "--dir", dir, "--load-mib", "32",
+				"--min-records", "10000", "--sabotage", c.sabotage)
 			if c.want == "PASS" {
 				cmd.Args = append(cmd.Args, "--secured") // the other cases cover plain HTTP
 			}

@@ -27,7 +27,9 @@ type victim struct {
 
 func (d *services) victims() []victim {
 	return []victim{
-		{name: "the source agent", kill: func(ctx context.Context, _, from, _ string) error { return d.crash(ctx, from) }},
+		{name: "the source agent", kill: func(ctx context.Context, _, from, _ string) error {
+			return d.crash(ctx, from)
+		}},
 		{name: "the destination agent"},
 		{name: "the source database", early: true, kill: func(ctx context.Context, topic, from, _ string) error {
 			return d.crashDatabase(ctx, topic, from)
@@ -90,7 +92,8 @@ func (d *services) moveWithKill(ctx context.Context, topic, point string, v vict
 		d.tend(ctx)
 		owner := must.Get(d.cluster.API.Assignments(ctx, topic))[0].GetOwner()
 		moves := must.Get(d.cluster.API.Moves(ctx, false)).GetMoves()
-		return errors.Join(d.missed(), harness.Check(owner == to && len(moves) == 0, "owner %s, moves %v", owner, moves))
+		return errors.Join(d.missed(), harness.Check(owner == to && len(moves) == 0, "owner %s, moves %v",
+			owner, moves))
 	}))
 	must.Do(d.cluster.WaitReady(ctx, d.cluster.Process(to)))
 	must.Do(d.cluster.API.AwaitOpen(ctx, topic))

@@ -53,14 +53,17 @@ type records struct {
 func playRecords(args []string) int {
 	d := &records{demo: demo{kills: true}, ledger: harness.NewLedger()}
 	flag.StringVar(&d.server, "etcd", "", "etcd's server `binary`: three members of it keep the controllers' log")
-	flag.IntVar(&d.loadMiB, "load-mib", 544, "how much is loaded before anything moves; a quarter of it goes to one partition")
+	flag.IntVar(&d.loadMiB, "load-mib", 544,
+		"how much is loaded before anything moves; a quarter of it goes to one partition")
 	flag.IntVar(&d.minRecords, "min-records", 200_000, "how many records must be acknowledged for a PASS")
-	flag.Func("sabotage", "make it fail: drop-record loses one acknowledged record from a log, skip-kill leaves a kill out", func(how string) error {
-		if d.sabotage = how; how != "" && how != sabotageDropRecord && how != sabotageSkipKill {
-			return fmt.Errorf("it is neither %s nor %s", sabotageDropRecord, sabotageSkipKill)
-		}
-		return nil
-	})
+	flag.Func("sabotage",
+		"make it fail: drop-record loses one acknowledged record from a log, skip-kill leaves a kill out",
+		func(how string) error {
+			if d.sabotage = how; how != "" && how != sabotageDropRecord && how != sabotageSkipKill {
+				return fmt.Errorf("it is neither %s nor %s", sabotageDropRecord, sabotageSkipKill)
+			}
+			return nil
+		})
 	return d.run(args, d.play, func() error {
 		if d.etcd != nil {
 			_ = d.etcd.Stop()
@@ -83,7 +86,8 @@ func (d *records) play(ctx context.Context) (string, error) {
 			d.loadTopics(ctx, consumeCtx)
 		}},
 		{"add agent-4: rebalance; kill -9 the source agent-2 while it is frozen", d.rebalance},
-		{"decommission agent-1; kill -9 a destination during catch-up and the leader between freeze and flip", d.decommission},
+		{"decommission agent-1; kill -9 a destination during catch-up and the leader between freeze and flip",
+			d.decommission},
 	})
 	if d.load != nil {
 		if err == nil {
@@ -123,7 +127,9 @@ func (d *records) startCluster(ctx context.Context) {
 
 func (d *records) createTopics(ctx context.Context) {
 	for _, t := range []*planev1.CreateTopicRequest{
-		{Name: topicOrders}, {Name: topicAudit, Parent: topicOrders}, {Name: topicCopy, Parent: topicOrders, Follow: true}, {Name: topicEmpty},
+		{Name: topicOrders}, {Name: topicAudit, Parent: topicOrders}, {
+			Name: topicCopy, Parent: topicOrders, Follow: true,
+		}, {Name: topicEmpty},
 	} {
 		t.Partitions, t.RequestId = topics[t.GetName()], "create-"+t.GetName()
 		d.emptyID = must.Get(harness.Call(ctx, d.cluster.API, harness.Clients.CreateTopic, t)).GetTopic().GetTopicId()
@@ -135,7 +141,9 @@ func (d *records) loadTopics(ctx, consumeCtx context.Context) {
 	for i, topic := range []string{topicOrders, topicAudit} {
 		for n := range 2 {
 			d.load.Consume(consumeCtx, topic, "demo", i+n)
-			d.load.Produce(consumeCtx, harness.Producer{Topic: topic, Batch: 20, Size: 200, Pause: 15 * time.Millisecond, Start: i + n, Keys: 997})
+			d.load.Produce(consumeCtx, harness.Producer{
+				Topic: topic, Batch: 20, Size: 200, Pause: 15 * time.Millisecond, Start: i + n, Keys: 997,
+			})
 		}
 	}
 	bulk := harness.NewLoad(d.ledger, d.cluster.AgentAddresses())
@@ -165,7 +173,9 @@ func (d *records) loadTopics(ctx, consumeCtx context.Context) {
 }
 
 func (d *records) rebalance(ctx context.Context) {
-	d.arm(ctx, &kill{process: "agent-2", point: faults.HandoffFrozen, topic: topicOrders, left: d.sabotage == sabotageSkipKill})
+	d.arm(ctx, &kill{
+		process: "agent-2", point: faults.HandoffFrozen, topic: topicOrders, left: d.sabotage == sabotageSkipKill,
+	})
 	must.Get(d.cluster.AddAgent(ctx, "agent-4"))
 	d.load.SetAgents(d.cluster.AgentAddresses())
 	d.settled(ctx, 0, func(members map[string]*planev1.Member) error { return evenly(members, 4) })
@@ -173,7 +183,8 @@ func (d *records) rebalance(ctx context.Context) {
 
 func (d *records) decommission(ctx context.Context) {
 	d.arm(ctx, &kill{process: "agent-3", point: faults.MoveFileStaged, topic: topicOrders},
-		&kill{process: must.Get(d.cluster.API.Leader(ctx)), leader: true, point: faults.LeaderFlipAsked, topic: topicOrders})
+		&kill{process: must.Get(d.cluster.API.Leader(ctx)), leader: true, point: faults.LeaderFlipAsked,
+			topic: topicOrders})
 	d.drain(ctx, 0, func(members map[string]*planev1.Member) error {
 		if members["agent-1"] != nil {
 			return fmt.Errorf("agent-1 is a member: %s", strings.Join(members["agent-1"].GetBlockers(), "; "))
@@ -208,7 +219,8 @@ func (d *records) settle(ctx, consumeCtx context.Context) {
 	t, err := d.load.AuditCopy(limit, topicOrders, topicCopy)
 	d.sayf("  %s has %d of %d records", topicCopy, t.Delivered, t.Acknowledged)
 	if err != nil {
-		must.Do(fmt.Errorf("%s lacks records that were acknowledged in %s: %s", topicCopy, topicOrders, strings.Join(t.FirstLost, ", ")))
+		must.Do(fmt.Errorf("%s lacks records that were acknowledged in %s: %s",
+			topicCopy, topicOrders, strings.Join(t.FirstLost, ", ")))
 	}
 }
 
@@ -232,7 +244,8 @@ func (d *records) judge(ctx context.Context) string {
 		d.failf("%v", err)
 	}
 	one := func(took time.Duration) string { return figure([]time.Duration{took}, 1) }
-	return fmt.Sprintf("acknowledged=%d delivered=%d lost=%d duplicates=%d moves=%d freeze_p50_ms=%s freeze_p99_ms=%s produce_p99_ms=%s produce_max_ms=%s consume_gap_max_ms=%s",
+	return fmt.Sprintf("acknowledged=%d delivered=%d lost=%d duplicates=%d moves=%d freeze_p50_ms=%s "+
+		"freeze_p99_ms=%s produce_p99_ms=%s produce_max_ms=%s consume_gap_max_ms=%s",
 		t.Acknowledged, t.Delivered, t.Lost, t.Duplicates, len(moves), figure(freezes, 0.5), figure(freezes, 0.99),
 		one(t.ProduceP99), one(t.ProduceMax), one(t.ConsumeGapMax))
 }
@@ -268,8 +281,10 @@ func table(moves []*planev1.MoveRecord) (freezes []time.Duration) {
 		if seconds > 0 {
 			rate = float64(s.GetBytes()) / 1e6 / seconds
 		}
-		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%.2f\t%.1f\t%s\t%t\n", r.GetPartition().GetTopic(), r.GetPartition().GetIndex(), r.GetSource(),
-			r.GetDestination(), humanize.IBytes(s.GetBytes()), seconds, rate, figure([]time.Duration{freeze}, 1), s.GetConverged())
+		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%.2f\t%.1f\t%s\t%t\n",
+			r.GetPartition().GetTopic(), r.GetPartition().GetIndex(), r.GetSource(),
+			r.GetDestination(), humanize.IBytes(s.GetBytes()), seconds, rate, figure([]time.Duration{freeze}, 1),
+			s.GetConverged())
 	}
 	_ = w.Flush()
 	return freezes
@@ -324,7 +339,8 @@ func (d *records) dropRecord(ctx context.Context) {
 		file = files[i]
 		return nil
 	}))
-	// That it is written does not say that the agent which accepted it knows: it would send it again, and nothing would be lost.
+	// That it is written does not say that the agent which accepted it knows: it would send it again, and nothing would
+	// be lost.
 	backoff.Sleep(ctx, answered)
 	must.Do(harness.Poll(ctx, "no agent has it queued", func() error { return d.cluster.API.QueuesEmpty(ctx) }))
 	rel := must.Get(filepath.Rel(d.dir, file))

@@ -62,9 +62,13 @@ type services struct {
 }
 
 func playServices(args []string) int {
-	d := &services{stores: map[string]stores.Store{}, clients: map[string]*stores.Load{}, alone: map[string][]time.Duration{}, hand: map[string][]time.Duration{}}
+	d := &services{
+		stores: map[string]stores.Store{}, clients: map[string]*stores.Load{}, alone: map[string][]time.Duration{},
+		hand: map[string][]time.Duration{},
+	}
 	flag.BoolVar(&d.phasesOnly, "phases-only", false, "run only the kills in each phase, with fewer databases")
-	flag.BoolVar(&d.kills, "kills", true, "kill -9 source, destination, driver and leader inside moves; without, pauses are those of undisturbed moves")
+	flag.BoolVar(&d.kills, "kills", true,
+		"kill -9 source, destination, driver and leader inside moves; without, pauses are those of undisturbed moves")
 	flag.StringVar(&d.examples, "examples", "deploy/stores", "the `directory` with the drivers that ship")
 	flag.IntVar(&d.mib, "load-mib", 32, "how much each Redis and PostgreSQL holds before anything moves")
 	return d.run(args, d.play, func() error { // services go on without their agents
@@ -91,9 +95,10 @@ func (d *services) play(ctx context.Context) (string, error) {
 		d.clients[k.name] = stores.NewLoad(k.pace, names...)
 	}
 	setUp := []stage{
-		{"start 3 controllers and 3 nodes, each with Redis, PostgreSQL and a service with SQLite files", func(ctx context.Context) {
-			d.startCluster(ctx, writing)
-		}},
+		{"start 3 controllers and 3 nodes, each with Redis, PostgreSQL and a service with SQLite files",
+			func(ctx context.Context) {
+				d.startCluster(ctx, writing)
+			}},
 		{"adopt a running Redis and create the other partitions; clients write to all", d.create},
 	}
 	rebalancing := []stage{
@@ -120,7 +125,9 @@ func (d *services) play(ctx context.Context) (string, error) {
 }
 
 func (d *services) startCluster(ctx, writing context.Context) {
-	d.start(ctx, harness.Options{FaultsFor: func(string) bool { return true }, AgentArgs: []string{"--log-level", "debug"}})
+	d.start(ctx, harness.Options{
+		FaultsFor: func(string) bool { return true }, AgentArgs: []string{"--log-level", "debug"},
+	})
 	for _, name := range []string{"agent-1", "agent-2", "agent-3"} {
 		d.addNode(ctx, writing, name)
 	}
@@ -135,7 +142,8 @@ func (d *services) addNode(ctx, writing context.Context, name string) {
 		kept = append(kept, k.name+"="+s.Driver())
 		d.clients[k.name].Add(writing, s)
 	}
-	must.Get(d.cluster.AddAgent(ctx, name, "--stores-dir", filepath.Join(d.dir, name+"-stores"), "--stores", strings.Join(kept, ",")))
+	must.Get(d.cluster.AddAgent(ctx, name, "--stores-dir", filepath.Join(d.dir, name+"-stores"),
+		"--stores", strings.Join(kept, ",")))
 	must.Do(harness.Poll(ctx, name+" has its stores", func() error {
 		n := len(must.Get(d.cluster.API.Members(ctx))[name].GetNode().GetStores())
 		return harness.Check(n == len(d.kinds), "it has %d of %d", n, len(d.kinds))
@@ -168,7 +176,8 @@ func (d *services) adopt(ctx context.Context) {
 func (d *services) create(ctx context.Context) {
 	d.adopt(ctx)
 	for _, k := range d.kinds {
-		d.cli(ctx, "topic", "create", k.name, "--partitions", fmt.Sprint(k.partitions), "--store", k.name, "--balance", "on")
+		d.cli(ctx, "topic", "create", k.name, "--partitions", fmt.Sprint(k.partitions), "--store", k.name,
+			"--balance", "on")
 	}
 	d.written(ctx)
 	d.sayf("  each Redis and PostgreSQL gets %d MiB", d.mib)
@@ -192,19 +201,24 @@ func (d *services) restart(node string) func() error {
 
 func (d *services) join(ctx, writing context.Context) {
 	d.arm(ctx,
-		&kill{who: "the source of a PostgreSQL, frozen", process: "agent-1", point: faults.HandoffFrozen, topic: "postgresql"},
-		&kill{who: "the driver of SQLite files at the source, frozen", process: "agent-2", point: faults.HandoffFrozen, topic: "tenants", instead: d.restart("agent-2")})
+		&kill{who: "the source of a PostgreSQL, frozen", process: "agent-1", point: faults.HandoffFrozen,
+			topic: "postgresql"},
+		&kill{who: "the driver of SQLite files at the source, frozen", process: "agent-2", point: faults.HandoffFrozen,
+			topic: "tenants", instead: d.restart("agent-2")})
 	d.addNode(ctx, writing, "agent-4")
-	d.arm(ctx, &kill{who: "the destination of a Redis, before the flip", process: "agent-4", point: faults.MoveInstalled, topic: "redis"})
+	d.arm(ctx,
+		&kill{who: "the destination of a Redis, before the flip", process: "agent-4", point: faults.MoveInstalled,
+			topic: "redis"})
 	d.settled(ctx, rest, busy(4))
 }
 
 func (d *services) decommission(ctx context.Context) {
 	d.arm(ctx,
-		&kill{who: "the leader, asked for a flip", process: must.Get(d.cluster.API.Leader(ctx)), point: faults.LeaderFlipAsked},
+		&kill{who: "the leader, asked for a flip", process: must.Get(d.cluster.API.Leader(ctx)),
+			point: faults.LeaderFlipAsked},
 		&kill{who: "a destination while it copies", process: "agent-2", point: faults.MoveFileStaged, topic: "tenants"},
-		&kill{who: "the driver of SQLite files at the destination, before the flip", process: "agent-3", point: faults.MoveInstalled, topic: "tenants",
-			instead: d.restart("agent-3")})
+		&kill{who: "the driver of SQLite files at the destination, before the flip", process: "agent-3",
+			point: faults.MoveInstalled, topic: "tenants", instead: d.restart("agent-3")})
 	d.drain(ctx, rest, busy(3))
 	d.written(ctx)
 	must.Do(d.cluster.Process("agent-1").Stop(15 * time.Second))
@@ -228,8 +242,9 @@ func busy(n int) func(map[string]*planev1.Member) error {
 // single is how many partitions of each kind are moved one at a time, by the product and by hand.
 const single = 4
 
-// compare moves partitions one at a time, then others by hand, as one does without the product: stop the service, rsync its files, start it
-// there. Clients, servers, commands and data are alike, and the clients of all other partitions go on meanwhile.
+// compare moves partitions one at a time, then others by hand, as one does without the product: stop the service, rsync
+// its files, start it there. Clients, servers, commands and data are alike, and the clients of all other partitions go
+// on meanwhile.
 func (d *services) compare(ctx context.Context) {
 	// Nothing is moved back.
 	must.Do(d.cluster.API.UpdateSettings(ctx, &planev1.Settings{RebalanceDelay: durationpb.New(time.Hour)}))
@@ -279,7 +294,8 @@ func (d *services) moveByHand(ctx context.Context, k kind, name string) []time.D
 	must.Do(clients.More(ctx, 10))
 	must.Do(clients.Fill(ctx, d.mib))
 	must.Do(drivers[0].Close(ctx, at[0]))
-	if text, err := exec.CommandContext(ctx, "rsync", "-a", at[0].Directory+"/", at[1].Directory).CombinedOutput(); err != nil {
+	if text, err := exec.CommandContext(ctx, "rsync", "-a", at[0].Directory+"/",
+		at[1].Directory).CombinedOutput(); err != nil {
 		must.Do(fmt.Errorf("rsync: %w: %s", err, text))
 	}
 	must.Do(drivers[1].Open(ctx, at[1], false))
@@ -316,7 +332,8 @@ func (d *services) judge(ctx context.Context) string {
 			d.failf("%v", err)
 		}
 		if len(gone) > 0 {
-			d.failf("%d writes were acknowledged and are gone: %s", len(gone), strings.Join(gone[:min(5, len(gone))], ", "))
+			d.failf("%d writes were acknowledged and are gone: %s",
+				len(gone), strings.Join(gone[:min(5, len(gone))], ", "))
 		}
 		if at := c.OwnersAtOnce(); at != 1 {
 			d.failf("%d servers acknowledged writes of one partition of %s at the same time", at, k.name)
@@ -327,10 +344,12 @@ func (d *services) judge(ctx context.Context) string {
 		}
 		acknowledged, lost, ownersAtOnce = acknowledged+n, lost+len(gone), max(ownersAtOnce, c.OwnersAtOnce())
 		p99[k.name] = figure(pauses, 0.99)
-		fmt.Fprintf(table, "%s\t%d\t%d\t%s\t%s\t%s\n", k.name, n, len(pauses), quantiles(pauses), quantiles(d.alone[k.name]), quantiles(d.hand[k.name]))
+		fmt.Fprintf(table, "%s\t%d\t%d\t%s\t%s\t%s\n", k.name, n, len(pauses), quantiles(pauses),
+			quantiles(d.alone[k.name]), quantiles(d.hand[k.name]))
 	}
 	_ = table.Flush()
 	moves := len(d.judgeMoves(ctx, d.plannedKills))
-	return fmt.Sprintf("acknowledged=%d lost=%d owners_at_once=%d moves=%d redis_pause_p99_ms=%s postgres_pause_p99_ms=%s sqlite_pause_p99_ms=%s",
+	return fmt.Sprintf("acknowledged=%d lost=%d owners_at_once=%d moves=%d redis_pause_p99_ms=%s "+
+		"postgres_pause_p99_ms=%s sqlite_pause_p99_ms=%s",
 		acknowledged, lost, ownersAtOnce, moves, p99["redis"], p99["postgresql"], p99["tenants"])
 }

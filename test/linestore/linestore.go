@@ -184,7 +184,8 @@ func (s *Store) Probe(_ context.Context, p driver.Partition) error {
 
 // Offer implements driver.Preflighter.
 func (s *Store) Offer(ctx context.Context, p driver.Partition) (driver.Offer, error) {
-	return driver.Offer{Plan: driver.Plan{Warm: true, Pause: 50 * time.Millisecond}, Spec: []byte(history)}, s.Probe(ctx, p)
+	return driver.Offer{Plan: driver.Plan{Warm: true, Pause: 50 * time.Millisecond}, Spec: []byte(history)},
+		s.Probe(ctx, p)
 }
 
 // Preflight implements driver.Preflighter.

@@ -1,8 +1,8 @@
 // Command model searches every state of the move protocol's model, move.pml, with spin: the protocol has to hold, and
 // without any one of its rules an invariant has to break.
 //
-// cases.txt has what is searched. A search is breadth first, so that a counterexample is a shortest one, and keeps a hash
-// of 64 bits or more of each state; -v shows the counterexamples. Needs spin and gcc.
+// cases.txt has what is searched. A search is breadth first, so that a counterexample is a shortest one, and keeps a
+// hash of 64 bits or more of each state; -v shows the counterexamples. Needs spin and gcc.
 package main
 
 import (
@@ -64,7 +64,8 @@ func run(ctx context.Context, jobs int, only string, short bool, limit time.Dura
 	}
 	defer func() { _ = os.RemoveAll(tmp) }()
 
-	fmt.Printf("%-24s %-9s %-9s %10s %6s %7s  %s\n", "case", "result", "invariant", "states", "depth", "time", "rule removed, or what is searched")
+	fmt.Printf("%-24s %-9s %-9s %10s %6s %7s  %s\n", "case", "result", "invariant", "states", "depth", "time",
+		"rule removed, or what is searched")
 	results := make([]chan result, len(all))
 	for i := range results {
 		results[i] = make(chan result, 1)
@@ -88,7 +89,8 @@ func run(ctx context.Context, jobs int, only string, short bool, limit time.Dura
 			word = "FAILED"
 		}
 		count[word]++
-		fmt.Printf("%-24s %-9s %-9s %10d %6d %7s  %s\n", c.Name, word, r.Invariant, r.States, r.Depth, r.Took.Round(time.Second/10), c.What)
+		fmt.Printf("%-24s %-9s %-9s %10d %6d %7s  %s\n", c.Name, word, r.Invariant, r.States, r.Depth,
+			r.Took.Round(time.Second/10), c.What)
 		if r.Err != nil {
 			fmt.Printf("  %v\n", r.Err)
 		}
@@ -99,7 +101,8 @@ func run(ctx context.Context, jobs int, only string, short bool, limit time.Dura
 			fmt.Printf("  %s\n", strings.ReplaceAll(r.Trace, "\n", "\n  "))
 		}
 	}
-	fmt.Printf("model: configurations=%d ok=%d mutations=%d caught=%d\n", count["any ok"], count["ok"], count["any caught"], count["caught"])
+	fmt.Printf("model: configurations=%d ok=%d mutations=%d caught=%d\n",
+		count["any ok"], count["ok"], count["any caught"], count["caught"])
 	switch {
 	case len(all) == 0:
 		return errors.New("no such case")

@@ -62,9 +62,11 @@ func TestJudge(t *testing.T) {
 		out, invariant string
 		failed         bool
 	}{
-		"complete":   {out: "State-vector 200 byte, depth reached 96, errors: 0\n   360124 states, stored\n"},
-		"broken":     {out: "pan:1: assertion violated ((owner==n)||(0==1)) (at depth 38)\ndepth reached 38, errors: 1\n 58447 states, stored\n", invariant: "I1"},
-		"case":       {out: "pan:1: assertion violated (((forced||x)||(0==21)) (at depth 38)\ndepth reached 38, errors: 1\n", invariant: "C21"},
+		"complete": {out: "State-vector 200 byte, depth reached 96, errors: 0\n   360124 states, stored\n"},
+		"broken": {out: "pan:1: assertion violated ((owner==n)||(0==1)) (at depth 38)\n" +
+			"depth reached 38, errors: 1\n 58447 states, stored\n", invariant: "I1"},
+		"case": {out: "pan:1: assertion violated (((forced||x)||(0==21)) (at depth 38)\n" +
+			"depth reached 38, errors: 1\n", invariant: "C21"},
 		"liveness":   {out: "pan:1: acceptance cycle (at depth 99)\nerrors: 1\n", invariant: "liveness"},
 		"nameless":   {out: "pan:1: assertion violated (x) (at depth 38)\nerrors: 1\n", failed: true},
 		"incomplete": {out: "Warning: Search not completed\nerrors: 0\n", failed: true},

@@ -110,7 +110,8 @@ func judge(out string, err error) result {
 		r.Invariant = "liveness"
 	case err != nil:
 		r.Err = fmt.Errorf("pan: %w\n%s", err, out)
-	case found == nil || strings.Contains(out, "Search not completed") || strings.Contains(out, "max search depth too small"):
+	case found == nil || strings.Contains(out, "Search not completed") ||
+		strings.Contains(out, "max search depth too small"):
 		r.Err = errors.New("the search is not complete:\n" + out)
 	case found[1] != "0":
 		r.Err = errors.New("an error without a name:\n" + out)

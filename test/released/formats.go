@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Formats are the constants that say in which form something is stored, as package.constant. A version that changes one needs
-// a set of its own: `make golden`.
+// Formats are the constants that say in which form something is stored, as package.constant. A version that changes one
+// needs a set of its own: `make golden`.
 var Formats = []string{
 	"fsm.NewestLevel",         // which fields and commands the state has
 	"fsm.formatVersion",       // the state's key space

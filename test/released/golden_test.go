@@ -20,8 +20,8 @@ import (
 
 const sets = "testdata"
 
-// TestEveryFormatHasASet: whoever changes how something is stored makes a set with the new version's binary, so that later
-// ones have to open it.
+// TestEveryFormatHasASet: whoever changes how something is stored makes a set with the new version's binary, so that
+// later ones have to open it.
 func TestEveryFormatHasASet(t *testing.T) {
 	present, err := FormatsOf("../..")
 	if err != nil {
@@ -43,12 +43,14 @@ func TestEveryFormatHasASet(t *testing.T) {
 	}
 	for _, format := range Formats {
 		if present[format] == "" {
-			t.Errorf("the constant %s is gone: it says how something is stored, so formats.go has to know its new name", format)
+			t.Errorf("the constant %s is gone: it says how something is stored, so formats.go has to know its new name",
+				format)
 		}
 	}
 	for _, format := range slices.Sorted(maps.Keys(present)) {
 		if !slices.Contains(written[format], present[format]) {
-			t.Errorf("%s is %s, and no set was written with that, only with %v: run \"make golden\" and commit the new set beside the old ones",
+			t.Errorf("%s is %s, and no set was written with that, only with %v: "+
+				"run \"make golden\" and commit the new set beside the old ones",
 				format, present[format], written[format])
 		}
 	}
@@ -64,9 +66,9 @@ type opened struct {
 	services services
 }
 
-// TestReleasedDataOpensWhole: the present version opens what each released one left when it was killed: the controllers have the
-// same state, every record is where it was, groups go on from their offsets, the moves go on to their end, and a backup
-// becomes a cluster.
+// TestReleasedDataOpensWhole: the present version opens what each released one left when it was killed: the controllers
+// have the same state, every record is where it was, groups go on from their offsets, the moves go on to their end, and
+// a backup becomes a cluster.
 func TestReleasedDataOpensWhole(t *testing.T) {
 	names, err := Names(sets)
 	if err != nil {
@@ -140,13 +142,15 @@ func (o *opened) state() {
 	revision, hash, err := harness.OneState(o.ctx, o.cluster.Controllers)
 	o.must(err)
 	if revision != o.set.Revision || hash != o.set.StateHash {
-		o.Errorf("the controllers have state %s at revision %d, had %s at %d", hash, revision, o.set.StateHash, o.set.Revision)
+		o.Errorf("the controllers have state %s at revision %d, had %s at %d",
+			hash, revision, o.set.StateHash, o.set.Revision)
 	}
 	as, err := o.cluster.API.Assignments(o.ctx, topic)
 	o.must(err)
 	for i, p := range o.set.Partitions {
 		if as[i].GetOwner() != p.Owner || as[i].GetTarget() != p.Target {
-			o.Errorf("partition %d (%s): owner %q, target %q, want %q and %q", i, p.Story, as[i].GetOwner(), as[i].GetTarget(), p.Owner, p.Target)
+			o.Errorf("partition %d (%s): owner %q, target %q, want %q and %q",
+				i, p.Story, as[i].GetOwner(), as[i].GetTarget(), p.Owner, p.Target)
 		}
 	}
 }
@@ -164,13 +168,17 @@ func (o *opened) agents() {
 		_, err = o.cluster.AddAgent(o.ctx, name, args...)
 		o.must(err)
 	}
-	o.must(o.cluster.API.UpdateSettings(o.ctx, &planev1.Settings{HandoffTtl: durationpb.New(5 * time.Second), ReclaimAfter: durationpb.New(0)}))
+	o.must(o.cluster.API.UpdateSettings(o.ctx, &planev1.Settings{
+		HandoffTtl: durationpb.New(5 * time.Second), ReclaimAfter: durationpb.New(0),
+	}))
 }
 
 // audit reads everything as the group of before and as a new one.
 func (o *opened) audit() {
 	o.Helper()
-	fresh := o.consume(topic, "audit", func(seen map[uint64]bool) bool { return uint64(len(seen)) == o.set.Acknowledged })
+	fresh := o.consume(topic, "audit", func(seen map[uint64]bool) bool {
+		return uint64(len(seen)) == o.set.Acknowledged
+	})
 	for i, p := range o.set.Partitions {
 		for offset, want := range p.Records {
 			if got, ok := fresh[spot{uint32(i), uint64(offset)}]; !ok || got != want {
@@ -187,10 +195,13 @@ func (o *opened) audit() {
 			acked[p.Records[len(p.Records)-1]] = true
 		}
 	}
-	rest := o.consume(topic, group, func(seen map[uint64]bool) bool { return uint64(len(seen)+len(acked)) >= o.set.Acknowledged })
+	rest := o.consume(topic, group, func(seen map[uint64]bool) bool {
+		return uint64(len(seen)+len(acked)) >= o.set.Acknowledged
+	})
 	for at, n := range rest {
 		if acked[n] {
-			o.Errorf("partition %d (%s): record %d at offset %d was acknowledged, and came again", at.partition, o.set.Partitions[at.partition].Story, n, at.offset)
+			o.Errorf("partition %d (%s): record %d at offset %d was acknowledged, and came again",
+				at.partition, o.set.Partitions[at.partition].Story, n, at.offset)
 		}
 	}
 }
@@ -207,14 +218,16 @@ func (o *opened) consume(topic, group string, enough func(map[uint64]bool) bool)
 	out, seen := map[spot]uint64{}, map[uint64]bool{}
 	o.must(harness.Poll(o.ctx, "group "+group+" gets every record", func() error {
 		resp, err := harness.Data(o.cluster.Agents[0].Address).Consume(o.ctx, &nodev1.ConsumeRequest{
-			Topic: topic, Group: group, MaxRecords: 1000, MaxBytes: 1 << 20, Wait: durationpb.New(time.Second), VisibilityTimeout: durationpb.New(time.Hour),
+			Topic: topic, Group: group, MaxRecords: 1000, MaxBytes: 1 << 20, Wait: durationpb.New(time.Second),
+			VisibilityTimeout: durationpb.New(time.Hour),
 		})
 		for _, r := range resp.GetRecords() {
 			out[spot{r.GetPartition(), r.GetOffset()}] = number(r.GetValue())
 			seen[number(r.GetValue())] = true
 		}
 		if !enough(seen) {
-			return errors.Join(err, fmt.Errorf("it has %d of %d; not asked: %v", len(seen), o.set.Acknowledged, resp.GetUnavailable()))
+			return errors.Join(err, fmt.Errorf("it has %d of %d; not asked: %v",
+				len(seen), o.set.Acknowledged, resp.GetUnavailable()))
 		}
 		return nil
 	}))
@@ -234,9 +247,12 @@ func (o *opened) movesEnd() {
 			if p.Target != "" {
 				want = p.Target
 			}
-			copies, err := filepath.Glob(filepath.Join(o.dir, "agent-*", "store", "partitions", fmt.Sprint(as[i].GetPartition().GetTopicId()), fmt.Sprint(i)))
-			if err != nil || as[i].GetOwner() != want || as[i].GetTarget() != "" || !as[i].GetOpened() || len(copies) != 1 {
-				return errors.Join(err, fmt.Errorf("partition %d (%s) is to go to %s: %v, copies %v", i, p.Story, want, as[i], copies))
+			copies, err := filepath.Glob(filepath.Join(o.dir, "agent-*", "store", "partitions",
+				fmt.Sprint(as[i].GetPartition().GetTopicId()), fmt.Sprint(i)))
+			if err != nil || as[i].GetOwner() != want || as[i].GetTarget() != "" || !as[i].GetOpened() ||
+				len(copies) != 1 {
+				return errors.Join(err, fmt.Errorf("partition %d (%s) is to go to %s: %v, copies %v",
+					i, p.Story, want, as[i], copies))
 			}
 		}
 		return nil
@@ -260,9 +276,11 @@ func (o *opened) backup() {
 	p.DataDir = filepath.Join(o.dir, "restored")
 	for _, args := range [][]string{
 		{"show", filepath.Join(o.dir, backupFile)},
-		{"restore", filepath.Join(o.dir, backupFile), "--data-dir", p.DataDir, "--name", p.Name, "--advertise", p.Address},
+		{"restore", filepath.Join(o.dir, backupFile), "--data-dir", p.DataDir, "--name", p.Name,
+			"--advertise", p.Address},
 	} {
-		if out, err := exec.CommandContext(o.ctx, p.Binary, append([]string{"cluster", "snapshot"}, args...)...).CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(o.ctx, p.Binary,
+			append([]string{"cluster", "snapshot"}, args...)...).CombinedOutput(); err != nil {
 			o.Fatalf("snapshot %v: %v: %s", args, err, out)
 		}
 	}

@@ -20,7 +20,9 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	program := map[string]func(context.Context, []string) error{"upgrade": upgradeAll, "golden": makeSet}[append(os.Args, "")[1]]
+	program := map[string]func(context.Context, []string) error{
+		"upgrade": upgradeAll, "golden": makeSet,
+	}[append(os.Args, "")[1]]
 	err := fmt.Errorf("usage: released upgrade|golden [flags]")
 	if program != nil {
 		err = program(ctx, os.Args[2:])

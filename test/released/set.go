@@ -115,7 +115,8 @@ func number(value []byte) uint64 {
 // databaseForm reads which form the databases of all daemons have.
 func databaseForm(dir string) (string, error) {
 	form := ""
-	for _, pattern := range []string{"ctl-*/state/*/marker.format-version.*", "agent-*/agentdb/marker.format-version.*"} {
+	for _, pattern := range []string{"ctl-*/state/*/marker.format-version.*",
+		"agent-*/agentdb/marker.format-version.*"} {
 		files, err := filepath.Glob(filepath.Join(dir, pattern))
 		if err != nil || len(files) != 3 {
 			return "", errors.Join(err, fmt.Errorf("%s: want one of each daemon, found %v", pattern, files))

@@ -18,8 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// stories are what happens to the partitions, by index. Where a point is named, the destination of the partition's move stops
-// there; the owner, where there is no move.
+// stories are what happens to the partitions, by index. Where a point is named, the destination of the partition's move
+// stops there; the owner, where there is no move.
 var stories = []struct {
 	text, point string
 	moves       bool
@@ -34,7 +34,8 @@ var stories = []struct {
 }
 
 const (
-	// settled records are in the logs when the stories begin; late ones come after that, and some can't leave the ingress queues.
+	// settled records are in the logs when the stories begin; late ones come after that, and some can't leave the
+	// ingress queues.
 	settled, late = 700, 140
 	recordSize    = 100
 )
@@ -142,7 +143,8 @@ func (s *Stage) start(ctx context.Context) error {
 		return err
 	}
 	err := s.cluster.API.UpdateSettings(ctx, &planev1.Settings{
-		RebalancePaused: new(true), ReclaimAfter: durationpb.New(time.Hour), HandoffTtl: durationpb.New(time.Hour), ForcePromoteAfter: durationpb.New(0),
+		RebalancePaused: new(true), ReclaimAfter: durationpb.New(time.Hour), HandoffTtl: durationpb.New(time.Hour),
+		ForcePromoteAfter: durationpb.New(0),
 	})
 	if err != nil {
 		return err
@@ -153,7 +155,8 @@ func (s *Stage) start(ctx context.Context) error {
 	return s.cluster.API.AwaitOpen(ctx, topic)
 }
 
-// settle produces the first records, notes where they are, and acknowledges the first half and the last one of each partition.
+// settle produces the first records, notes where they are, and acknowledges the first half and the last one of each
+// partition.
 func (s *Stage) settle(ctx context.Context) error {
 	if err := s.produce(ctx, 0, settled); err != nil {
 		return err
@@ -165,7 +168,8 @@ func (s *Stage) settle(ctx context.Context) error {
 	}
 	for seen := 0; seen < settled; {
 		resp, err := data.Consume(ctx, &nodev1.ConsumeRequest{
-			Topic: topic, Group: group, MaxRecords: settled, MaxBytes: 1 << 20, Wait: durationpb.New(time.Second), VisibilityTimeout: durationpb.New(time.Hour),
+			Topic: topic, Group: group, MaxRecords: settled, MaxBytes: 1 << 20, Wait: durationpb.New(time.Second),
+			VisibilityTimeout: durationpb.New(time.Hour),
 		})
 		if err != nil {
 			return err
@@ -173,7 +177,8 @@ func (s *Stage) settle(ctx context.Context) error {
 		for _, r := range resp.GetRecords() {
 			p := &s.set.Partitions[r.GetPartition()]
 			if r.GetOffset() != uint64(len(p.Records)) {
-				return fmt.Errorf("partition %d gave offset %d after %d records", r.GetPartition(), r.GetOffset(), len(p.Records))
+				return fmt.Errorf("partition %d gave offset %d after %d records",
+					r.GetPartition(), r.GetOffset(), len(p.Records))
 			}
 			p.Records = append(p.Records, number(r.GetValue()))
 			receipts[r.GetPartition()] = append(receipts[r.GetPartition()], r.GetReceipt())
@@ -183,7 +188,9 @@ func (s *Stage) settle(ctx context.Context) error {
 	for i := range receipts {
 		half := receipts[i][:len(receipts[i])/2]
 		ahead := receipts[i][len(receipts[i])-1:]
-		if resp, err := data.Ack(ctx, &nodev1.AckRequest{Topic: topic, Receipts: slices.Concat(half, ahead)}); err != nil || len(resp.GetErrors()) > 0 {
+		if resp, err := data.Ack(ctx, &nodev1.AckRequest{
+			Topic: topic, Receipts: slices.Concat(half, ahead),
+		}); err != nil || len(resp.GetErrors()) > 0 {
 			return fmt.Errorf("acknowledge half of partition %d: %w %v", i, err, resp)
 		}
 		s.set.Partitions[i].Committed, s.set.Partitions[i].Ahead = uint64(len(half)), s.set.Formats[aheadFormat] != ""
@@ -205,7 +212,8 @@ func (s *Stage) tell(ctx context.Context) error {
 		index := uint32(i)
 		record := filepath.Join(s.Dir, fmt.Sprintf("struck-%d", i))
 		if story.point != "" {
-			arm := harness.Arm{Point: story.point, Action: "block", TopicID: as[i].GetPartition().GetTopicId(), Index: &index, Record: record}
+			arm := harness.Arm{Point: story.point, Action: "block", TopicID: as[i].GetPartition().GetTopicId(),
+				Index: &index, Record: record}
 			if !story.moves {
 				arm.Action, arm.Times = "error", 1<<30
 			}
@@ -290,7 +298,9 @@ func (s *Stage) produce(ctx context.Context, from, to uint64) error {
 	for ; from < to; from += 10 {
 		req := &nodev1.ProduceRequest{Topic: topic}
 		for i := from; i < from+10; i++ {
-			req.Records = append(req.Records, &nodev1.ProduceRecord{Key: fmt.Appendf(nil, "key-%d", i%97), Value: harness.Value(make([]byte, recordSize), 0, i)})
+			req.Records = append(req.Records, &nodev1.ProduceRecord{
+				Key: fmt.Appendf(nil, "key-%d", i%97), Value: harness.Value(make([]byte, recordSize), 0, i),
+			})
 		}
 		if _, err := harness.Data(s.cluster.Agents[from/10%3].Address).Produce(ctx, req); err != nil {
 			return fmt.Errorf("produce: %w", err)

@@ -145,8 +145,9 @@ func (u *upgrade) start(ctx context.Context) error {
 	}
 	u.cluster, err = harness.New(harness.Options{
 		Dir: u.dir, Release: u.old,
-		ControllerArgs: append([]string{"--lease-ttl", "2s", "--dead-after", "10s", "--tick", "50ms", "--plan-interval", "1s"}, credentials...),
-		AgentArgs:      append([]string{"--heartbeat-interval", "200ms", "--min-disk-free", "0"}, credentials...),
+		ControllerArgs: append([]string{"--lease-ttl", "2s", "--dead-after", "10s", "--tick", "50ms",
+			"--plan-interval", "1s"}, credentials...),
+		AgentArgs: append([]string{"--heartbeat-interval", "200ms", "--min-disk-free", "0"}, credentials...),
 	})
 	if err != nil {
 		return err
@@ -158,7 +159,9 @@ func (u *upgrade) start(ctx context.Context) error {
 		return err
 	}
 	err = u.cluster.API.UpdateSettings(ctx, &planev1.Settings{
-		RebalancePaused: new(true), RebalanceDelay: durationpb.New(100 * time.Millisecond), ReclaimAfter: durationpb.New(200 * time.Millisecond), // the moves are this program's
+		// the moves are this program's
+		RebalancePaused: new(true), RebalanceDelay: durationpb.New(100 * time.Millisecond),
+		ReclaimAfter: durationpb.New(200 * time.Millisecond),
 	})
 	if err != nil {
 		return err
@@ -177,7 +180,9 @@ func (u *upgrade) underLoad(ctx context.Context) error {
 	u.owners = harness.WatchOwners(working, u.cluster.ControllerAddresses())
 	for i := range 2 {
 		u.load.Consume(working, topic, "upgrade", i)
-		u.load.Produce(ctx, harness.Producer{Topic: topic, Batch: 5, Size: 200, Pause: 10 * time.Millisecond, Start: i, Keys: 64})
+		u.load.Produce(ctx, harness.Producer{
+			Topic: topic, Batch: 5, Size: 200, Pause: 10 * time.Millisecond, Start: i, Keys: 64,
+		})
 	}
 	moving, rest := context.WithCancel(ctx)
 	moved := make(chan struct{})
@@ -211,9 +216,12 @@ func (u *upgrade) underLoad(ctx context.Context) error {
 // commands runs what operators use at a cluster whose daemons all have the other version.
 func (u *upgrade) commands(ctx context.Context, binary string) error {
 	for _, line := range []string{
-		"cluster status", "cluster members", "cluster moves --history", "cluster plan", "cluster settings get", "cluster settings set max_passes=21", "cluster events",
-		"cluster controllers list", "cluster maintenance start agent-1", "cluster maintenance stop agent-1", "topic list", "topic describe " + topic,
-		"topic create by-hand-" + filepath.Base(binary), "produce by-hand-" + filepath.Base(binary) + " hello", "consume by-hand-" + filepath.Base(binary) + " --group hand --ack --max 1",
+		"cluster status", "cluster members", "cluster moves --history", "cluster plan", "cluster settings get",
+		"cluster settings set max_passes=21", "cluster events",
+		"cluster controllers list", "cluster maintenance start agent-1", "cluster maintenance stop agent-1",
+		"topic list", "topic describe " + topic,
+		"topic create by-hand-" + filepath.Base(binary), "produce by-hand-" + filepath.Base(binary) + " hello",
+		"consume by-hand-" + filepath.Base(binary) + " --group hand --ack --max 1",
 	} {
 		args := append(strings.Fields(line), harness.Reach(u.cluster.ControllerAddresses()...)...)
 		if out, err := exec.CommandContext(ctx, binary, args...).CombinedOutput(); err != nil {
@@ -223,7 +231,8 @@ func (u *upgrade) commands(ctx context.Context, binary string) error {
 	return nil
 }
 
-// replaceAll replaces every daemon. With the leader last, controllers come before agents; with the leader first, after them.
+// replaceAll replaces every daemon. With the leader last, controllers come before agents; with the leader first, after
+// them.
 func (u *upgrade) replaceAll(ctx context.Context) error {
 	leader, err := u.cluster.API.Leader(ctx)
 	if err != nil {
@@ -311,7 +320,8 @@ func (u *upgrade) versions(ctx context.Context, p *harness.Process) error {
 	if !slices.Contains(u.cluster.Controllers, p) {
 		return nil
 	}
-	out, err := exec.CommandContext(ctx, u.present, append([]string{"cluster", "upgrade"}, harness.Reach(p.Address)...)...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, u.present,
+		append([]string{"cluster", "upgrade"}, harness.Reach(p.Address)...)...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("cluster upgrade at %s: %w: %s", p.Name, err, out)
 	}
@@ -346,7 +356,8 @@ func (u *upgrade) replace(ctx context.Context, p *harness.Process, binary string
 		_, _, differ := harness.OneState(ctx, u.cluster.Controllers)
 		err = errors.Join(differ, u.noAlarm(ctx))
 	}
-	u.sayf("%s runs the %s version after %s; %d moves so far", p.Name, version, time.Since(began).Round(100*time.Millisecond), u.moves.Load())
+	u.sayf("%s runs the %s version after %s; %d moves so far",
+		p.Name, version, time.Since(began).Round(100*time.Millisecond), u.moves.Load())
 	return err
 }
 
@@ -372,7 +383,9 @@ func (u *upgrade) move(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		to := u.cluster.Agents[(slices.IndexFunc(u.cluster.Agents, func(p *harness.Process) bool { return p.Name == as[index].GetOwner() })+1)%3]
+		to := u.cluster.Agents[(slices.IndexFunc(u.cluster.Agents, func(p *harness.Process) bool {
+			return p.Name == as[index].GetOwner()
+		})+1)%3]
 		if _, err := u.cluster.API.StartMove(ctx, topic, index, to.Name); err != nil {
 			continue // its target is being replaced
 		}
@@ -414,7 +427,8 @@ func (v *verdict) tally(t harness.Tally) {
 }
 
 func (v *verdict) add(o verdict) {
-	v.acknowledged, v.lost, v.duplicates, v.moves = v.acknowledged+o.acknowledged, v.lost+o.lost, v.duplicates+o.duplicates, v.moves+o.moves
+	v.acknowledged, v.lost, v.duplicates, v.moves = v.acknowledged+o.acknowledged, v.lost+o.lost,
+		v.duplicates+o.duplicates, v.moves+o.moves
 	v.problems = append(v.problems, o.problems...)
 }
 
@@ -425,5 +439,6 @@ func (v *verdict) String() string {
 	if !v.pass() {
 		word = "FAIL: " + strings.Join(v.problems, "; ")
 	}
-	return fmt.Sprintf("upgrade: %s lost=%d acknowledged=%d duplicates=%d moves=%d", word, v.lost, v.acknowledged, v.duplicates, v.moves)
+	return fmt.Sprintf("upgrade: %s lost=%d acknowledged=%d duplicates=%d moves=%d",
+		word, v.lost, v.acknowledged, v.duplicates, v.moves)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 )
 
-// backend is consensus.Backend over a controller's driver. A call parks the proc that its context carries, so that the real
-// controller's straight-line code runs in a proc.
+// backend is consensus.Backend over a controller's driver. A call parks the proc that its context carries, so that the
+// real controller's straight-line code runs in a proc.
 type backend struct{ c *controller }
 
 var _ consensus.Backend = backend{}
@@ -92,7 +92,9 @@ func (c *controller) readIndex(p *proc, timeout time.Duration) (uint64, bool) {
 	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, c.id<<32|c.runs), c.seq)
 	index, ok := await(p, timeout, func(done func(uint64)) {
 		c.reads[string(key)] = done
-		m := &raftpb.Message{Type: raftpb.MsgReadIndex.Enum(), From: new(c.id), To: new(c.id), Entries: []*raftpb.Entry{{Data: key}}}
+		m := &raftpb.Message{
+			Type: raftpb.MsgReadIndex.Enum(), From: new(c.id), To: new(c.id), Entries: []*raftpb.Entry{{Data: key}},
+		}
 		if err := c.driver.Step(m); err != nil {
 			c.w.violated("I1", "%s: read: %v", c.host, err)
 		}
@@ -117,7 +119,8 @@ func (b backend) Status() consensus.Status {
 	c := b.c
 	st := c.driver.Status()
 	s := consensus.Status{
-		Self: consensus.ID(c.id), Leader: consensus.ID(st.Lead), Term: st.GetTerm(), CommitIndex: st.GetCommit(), AppliedIndex: c.machine.AppliedIndex(),
+		Self: consensus.ID(c.id), Leader: consensus.ID(st.Lead), Term: st.GetTerm(), CommitIndex: st.GetCommit(),
+		AppliedIndex: c.machine.AppliedIndex(),
 	}
 	for _, m := range c.driver.Members() {
 		s.Members = append(s.Members, consensus.MemberStatus{Member: m, Active: c.active(uint64(m.ID))})
@@ -140,7 +143,9 @@ func (b backend) AddLearner(ctx context.Context, m consensus.Member) error {
 
 // Promote implements consensus.Backend.
 func (b backend) Promote(ctx context.Context, id consensus.ID) error {
-	return b.change(ctx, func() (*raftpb.ConfChange, error) { return b.c.driver.VoterChange(id, b.c.active(uint64(id))) })
+	return b.change(ctx, func() (*raftpb.ConfChange, error) {
+		return b.c.driver.VoterChange(id, b.c.active(uint64(id)))
+	})
 }
 
 // Remove implements consensus.Backend.

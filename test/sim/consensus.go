@@ -68,11 +68,15 @@ func (w *World) bootControllers() error {
 	var members []consensus.Member
 	for i := range uint64(3) {
 		s := fmt.Sprintf("c%d", i+1)
-		members = append(members, consensus.Member{ID: consensus.ID(i + 1), Name: s, Address: s, StoreID: s, Role: consensus.Voter})
+		members = append(members, consensus.Member{
+			ID: consensus.ID(i + 1), Name: s, Address: s, StoreID: s, Role: consensus.Voter,
+		})
 	}
 	record := etcdraft.BootstrapMetadata("sim", members)
 	for i := range uint64(3) {
-		c := &controller{w: w, id: i + 1, host: host(fmt.Sprintf("c%d", i+1)), clk: w.newClock(), fs: vfs.NewCrashableMem()}
+		c := &controller{
+			w: w, id: i + 1, host: host(fmt.Sprintf("c%d", i+1)), clk: w.newClock(), fs: vfs.NewCrashableMem(),
+		}
 		w.ctls = append(w.ctls, c)
 		if err := c.open(); err != nil {
 			return err
@@ -112,8 +116,8 @@ func (c *controller) start() (err error) {
 	c.waiting, c.reads = map[etcdraft.ProposalID]func(etcdraft.AppliedEntry){}, map[string]func(uint64){}
 	c.heard, c.leadsSince = map[uint64]time.Duration{}, c.w.now
 	c.driver, err = etcdraft.NewDriver(etcdraft.DriverConfig{
-		ID: consensus.ID(c.id), Log: c.log, StateMachine: leading.StateMachine{Machine: c.machine}, ClusterID: "sim", Incoming: c,
-		ElectionTicks: electionTicks, HeartbeatTicks: 2, MaxMessageBytes: 4 << 10, MaxInflightMessages: 16,
+		ID: consensus.ID(c.id), Log: c.log, StateMachine: leading.StateMachine{Machine: c.machine}, ClusterID: "sim",
+		Incoming: c, ElectionTicks: electionTicks, HeartbeatTicks: 2, MaxMessageBytes: 4 << 10, MaxInflightMessages: 16,
 	})
 	if err != nil {
 		return err
@@ -170,7 +174,9 @@ func (w *World) join(id uint64, name string) {
 	if w.member(id) != nil {
 		return
 	}
-	c := &controller{w: w, id: id, host: host(name), clk: w.newClock(), fs: vfs.NewCrashableMem(), log: etcdraft.NewMemLog(nil)}
+	c := &controller{
+		w: w, id: id, host: host(name), clk: w.newClock(), fs: vfs.NewCrashableMem(), log: etcdraft.NewMemLog(nil),
+	}
 	w.ctls = append(w.ctls, c)
 	w.log("%s joins as member %d", name, id)
 	if err := errors.Join(c.open(), c.start()); err != nil {
@@ -376,7 +382,9 @@ func (c *controller) sendSnapshot(to *controller, m *raftpb.Message) {
 func (c *controller) ask() {
 	known := c.driver.Members()
 	for _, other := range c.w.ctls {
-		if other == c || len(known) > 0 && !slices.ContainsFunc(known, func(m consensus.Member) bool { return uint64(m.ID) == other.id }) {
+		if other == c || len(known) > 0 && !slices.ContainsFunc(known, func(m consensus.Member) bool {
+			return uint64(m.ID) == other.id
+		}) {
 			continue
 		}
 		c.w.net.send(c.host, other.host, func() { other.welcomes(c.id) })

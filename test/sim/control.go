@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
-// control is transfer.ControlPlane of a node: it sends commands to the leader, over the network. A domain error other than
-// NO_LEADER is definite, all else leaves the outcome unknown.
+// control is transfer.ControlPlane of a node: it sends commands to the leader, over the network. A domain error other
+// than NO_LEADER is definite, all else leaves the outcome unknown.
 type control struct{ n *node }
 
 var _ transfer.ControlPlane = control{}
@@ -23,7 +23,9 @@ func (n *node) command(p *proc, what proto.Message) (fsm.Result, error) {
 }
 
 // GrantHandoff implements transfer.ControlPlane.
-func (c control) GrantHandoff(ctx context.Context, p cluster.PartitionID, m cluster.MoveID, inc cluster.Incarnation, hash cluster.NonceHash) (cluster.Handoff, error) {
+func (c control) GrantHandoff(
+	ctx context.Context, p cluster.PartitionID, m cluster.MoveID, inc cluster.Incarnation, hash cluster.NonceHash,
+) (cluster.Handoff, error) {
 	r, err := c.n.command(procOf(ctx), &storagev1.GrantHandoff{
 		Partition: refOf(p), MoveId: uint64(m), NodeId: string(c.n.id), Incarnation: uint64(inc), NonceHash: hash[:],
 	})
@@ -31,7 +33,9 @@ func (c control) GrantHandoff(ctx context.Context, p cluster.PartitionID, m clus
 }
 
 // RevokeHandoff implements transfer.ControlPlane.
-func (c control) RevokeHandoff(ctx context.Context, p cluster.PartitionID, m cluster.MoveID, h cluster.Handoff, _ string) (ended *cluster.Outcome, err error) {
+func (c control) RevokeHandoff(
+	ctx context.Context, p cluster.PartitionID, m cluster.MoveID, h cluster.Handoff, _ string,
+) (ended *cluster.Outcome, err error) {
 	r, err := c.n.command(procOf(ctx), &storagev1.RevokeHandoff{
 		Partition: refOf(p), MoveId: uint64(m), Handoff: uint32(h),
 	})
@@ -39,7 +43,9 @@ func (c control) RevokeHandoff(ctx context.Context, p cluster.PartitionID, m clu
 }
 
 // CompleteMove implements transfer.ControlPlane.
-func (c control) CompleteMove(ctx context.Context, p cluster.PartitionID, m cluster.MoveID, h cluster.Handoff, nonce cluster.Nonce) (cluster.Outcome, error) {
+func (c control) CompleteMove(
+	ctx context.Context, p cluster.PartitionID, m cluster.MoveID, h cluster.Handoff, nonce cluster.Nonce,
+) (cluster.Outcome, error) {
 	c.n.w.checkFlipAsked(c.n, pm{p, m}, flip{h, nonce.Hash()})
 	r, err := c.n.command(procOf(ctx), &storagev1.CompleteMove{
 		Partition: refOf(p), MoveId: uint64(m), Handoff: uint32(h), Nonce: nonce[:],
@@ -65,7 +71,9 @@ func outcomeOf(r fsm.Result, err error) (cluster.Outcome, error) {
 }
 
 // ReportOpened implements transfer.ControlPlane.
-func (c control) ReportOpened(ctx context.Context, p cluster.PartitionID, epoch cluster.Epoch, m cluster.MoveID, _ *cluster.MoveStats) error {
+func (c control) ReportOpened(
+	ctx context.Context, p cluster.PartitionID, epoch cluster.Epoch, m cluster.MoveID, _ *cluster.MoveStats,
+) error {
 	_, err := c.n.command(procOf(ctx), &storagev1.ReportOpened{
 		Partition: refOf(p), MoveId: uint64(m), NodeId: string(c.n.id), Epoch: uint64(epoch),
 	})

@@ -46,7 +46,8 @@ func (l simLog) Append(ctx context.Context, records []store.Record) (cluster.Off
 		return first, err
 	}
 	if frozen != nil {
-		n.w.violated("I6", "%s acknowledges %s of %s, which is frozen for move %d, handoff %d", n.id, records[0].Key, l.p, frozen.MoveID, frozen.Handoff)
+		n.w.violated("I6", "%s acknowledges %s of %s, which is frozen for move %d, handoff %d",
+			n.id, records[0].Key, l.p, frozen.MoveID, frozen.Handoff)
 	}
 	for i, r := range records {
 		n.w.book.appended(n, l.p, first+cluster.Offset(i), r)
@@ -66,8 +67,8 @@ func (n *node) mayFailSyncs() (mend func()) {
 	return func() { n.fs.failSyncs, n.fs.away = 0, false }
 }
 
-// hiddenTail has an append, now and then, that is written and not acknowledged, and stays hidden: its sync fails, or takes so
-// long that the lease, which is renewed afterwards, runs out meanwhile.
+// hiddenTail has an append, now and then, that is written and not acknowledged, and stays hidden: its sync fails, or
+// takes so long that the lease, which is renewed afterwards, runs out meanwhile.
 func (n *node) hiddenTail(p cluster.PartitionID) {
 	t, exists := n.w.truth.view.Topics[p.Topic]
 	l, err := n.store.Log(p)
@@ -105,13 +106,14 @@ func (n *node) deliver(p *proc, q cluster.PartitionID) {
 			return
 		case dataplane.StepAppend:
 			sent, req := n.now(), s.AppendRequest(n.id)
-			resp, ok := call(p, n.host, host(s.Route.Owner), min(callTimeout, leaseTTL), func(reply func(*nodev1.AppendResponse)) {
-				if to := n.w.node(s.Route.Owner); to != nil && to.up() {
-					if resp, err := to.plane.Owner().Append(context.Background(), req); err == nil {
-						reply(resp)
+			resp, ok := call(p, n.host, host(s.Route.Owner),
+				min(callTimeout, leaseTTL), func(reply func(*nodev1.AppendResponse)) {
+					if to := n.w.node(s.Route.Owner); to != nil && to.up() {
+						if resp, err := to.plane.Owner().Append(context.Background(), req); err == nil {
+							reply(resp)
+						}
 					}
-				}
-			})
+				})
 			var err error
 			if !ok {
 				err = errUnknown
@@ -144,7 +146,9 @@ func (w *World) produce(p *proc, from host, topic cluster.Topic) {
 	for range 1 + w.rng.IntN(3) {
 		id, size := w.book.id(topic), 10+w.rng.IntN(300)
 		ids = append(ids, id)
-		req.Records = append(req.Records, &nodev1.ProduceRecord{Key: []byte(id), Value: fmt.Appendf(nil, "%0*d", size, len(id))})
+		req.Records = append(req.Records, &nodev1.ProduceRecord{
+			Key: []byte(id), Value: fmt.Appendf(nil, "%0*d", size, len(id)),
+		})
 	}
 	ok, _ := call(p, from, to.host, callTimeout, func(reply func(bool)) {
 		if !to.up() {
@@ -197,8 +201,8 @@ func (w *World) consume(p *proc, from host, via *node, topic cluster.Topic) {
 			continue
 		}
 		req := &nodev1.ConsumeOwnedRequest{
-			TopicId: uint64(topic.ID), Indexes: byOwner[id], Group: group, MaxRecords: uint32(1 + w.rng.IntN(20)), MaxBytes: 1 << 16,
-			VisibilityTimeout: durationpb.New(w.between(time.Second, 3*time.Second)),
+			TopicId: uint64(topic.ID), Indexes: byOwner[id], Group: group, MaxRecords: uint32(1 + w.rng.IntN(20)),
+			MaxBytes: 1 << 16, VisibilityTimeout: durationpb.New(w.between(time.Second, 3*time.Second)),
 		}
 		got, ok := call(p, from, to.host, callTimeout, func(reply func(handed)) {
 			if to.up() {
@@ -231,13 +235,16 @@ func (w *World) settle(p *proc, from host, to *node, topic cluster.Topic, got ha
 		p.sleep(w.between(0, 4*time.Second))
 	}
 	// One partition a time: an owner settles several in goroutines.
-	slices.SortStableFunc(records, func(a, b *nodev1.ConsumedRecord) int { return cmp.Compare(a.GetPartition(), b.GetPartition()) })
+	slices.SortStableFunc(records, func(a, b *nodev1.ConsumedRecord) int {
+		return cmp.Compare(a.GetPartition(), b.GetPartition())
+	})
 	for len(records) > 0 {
 		n, most := 0, 1+w.rng.IntN(10)
 		var receipts []string
 		for ; n < min(len(records), most) && records[n].GetPartition() == records[0].GetPartition(); n++ {
 			if !w.chance(5) {
-				w.book.places.ack(topic.ID, records[n].GetPartition(), w.lineage.name(topic.ID, string(records[n].GetKey())), got.after)
+				w.book.places.ack(topic.ID, records[n].GetPartition(),
+					w.lineage.name(topic.ID, string(records[n].GetKey())), got.after)
 				receipts = append(receipts, records[n].GetReceipt())
 			}
 		}

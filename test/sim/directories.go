@@ -71,7 +71,8 @@ func (n *node) retryHaltedMoves() {
 	}
 }
 
-// leavesService wants a service that takes writes to go on while the agent fences its partitions: nobody can flip without another freeze.
+// leavesService wants a service that takes writes to go on while the agent fences its partitions: nobody can flip
+// without another freeze.
 func (n *node) leavesService(p cluster.PartitionID, fence func() error) error {
 	at := n.service.of(p)
 	served := at != nil && at.file != nil && !at.ends
@@ -102,7 +103,8 @@ func (w *World) storeClient(p *proc) {
 	}
 }
 
-// checkDirectoryFlipped holds at the revision of a flip: the old owner's service has ended, and the copy has what was acknowledged.
+// checkDirectoryFlipped holds at the revision of a flip: the old owner's service has ended, and the copy has what was
+// acknowledged.
 func (w *World) checkDirectoryFlipped(o cluster.Outcome) {
 	w.carried++
 	w.flippedTo[ownership{o.Partition, o.Destination}] = true
@@ -153,7 +155,9 @@ func (o *operator) createDirectories(p *proc, name string) {
 	o.w.log("operator: topic %s of directories", name)
 	for range 50 {
 		err := o.lead(p, func(ctx context.Context, c *leading.Controller) error {
-			_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{Name: name, Partitions: uint32(1 + o.w.rng.IntN(2)), Store: filesStore})
+			_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{
+				Name: name, Partitions: uint32(1 + o.w.rng.IntN(2)), Store: filesStore,
+			})
 			return err
 		})
 		switch cluster.ReasonOf(err) {

@@ -96,8 +96,8 @@ func emptyDisk() *memdisk.FS {
 	return d
 }
 
-// faultyFS fails the next syncs of data when it is told to, or all syncs while the disk is away, and has no room for anything while it
-// is full. What a failed sync leaves is told by package memdisk.
+// faultyFS fails the next syncs of data when it is told to, or all syncs while the disk is away, and has no room for
+// anything while it is full. What a failed sync leaves is told by package memdisk.
 type faultyFS struct {
 	vfs.FS
 	failSyncs int

@@ -14,8 +14,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// forget gives up a node that is lost with its disk: its partitions begin anew elsewhere. A move that could still save something is given time, and
-// then cancelled.
+// forget gives up a node that is lost with its disk: its partitions begin anew elsewhere. A move that could still save
+// something is given time, and then cancelled.
 func (o *operator) forget(p *proc, id cluster.NodeID) {
 	w := o.w
 	p.sleep(w.between(deadAfter, 3*deadAfter))
@@ -50,7 +50,8 @@ func (w *World) beginsAnew(a cluster.Assignment) {
 	w.book.beginsAnew(a.Partition)
 }
 
-// fillTopic has the owners of a followed topic's partitions begin to get back what they have lost, as "topic fill" does.
+// fillTopic has the owners of a followed topic's partitions begin to get back what they have lost, as "topic fill"
+// does.
 func (o *operator) fillTopic(p *proc, child cluster.Topic) (done bool) {
 	w, done := o.w, true
 	for i := range child.Partitions {
@@ -120,8 +121,12 @@ func (n *node) restore(p *proc) {
 }
 
 // readBack asks the owner of a follower's partition, as this node knows it.
-func (n *node) readBack(p *proc, parent cluster.PartitionID) func(context.Context, cluster.PartitionID, *nodev1.ReadBackRequest) (*nodev1.ReadBackResponse, error) {
-	return func(_ context.Context, child cluster.PartitionID, req *nodev1.ReadBackRequest) (*nodev1.ReadBackResponse, error) {
+func (n *node) readBack(
+	p *proc, parent cluster.PartitionID,
+) func(context.Context, cluster.PartitionID, *nodev1.ReadBackRequest) (*nodev1.ReadBackResponse, error) {
+	return func(
+		_ context.Context, child cluster.PartitionID, req *nodev1.ReadBackRequest,
+	) (*nodev1.ReadBackResponse, error) {
 		r, _ := n.router.Route(child)
 		to := n.w.node(r.Owner)
 		if to == nil {
@@ -170,14 +175,16 @@ func (l simLog) AppendFill(ctx context.Context, records []store.Record) error {
 		return err
 	}
 	first := l.HWM() - cluster.Offset(len(records))
-	l.n.w.log("%s gets %d records of %s back from %d of %s on, as %d", l.n.id, len(records), l.p, from.off, from.child, first)
+	l.n.w.log("%s gets %d records of %s back from %d of %s on, as %d",
+		l.n.id, len(records), l.p, from.off, from.child, first)
 	if last, ok := g.filled[l.p][first-1]; ok && last.child == from.child && last.off >= from.off {
 		g.w.violated("fill", "%s gets %d of %s back after %d", l.n.id, from.off, from.child, last.off)
 	}
 	for i, r := range records {
 		off := cluster.Offset(i)
 		if o := g.origin(from.child, from.off+off, string(r.Key)); g.kept(o) {
-			g.w.violated("fill", "%s gets %s of %s back as %d, which it has at %d", l.n.id, r.Key, l.p, first+off, o.off)
+			g.w.violated("fill", "%s gets %s of %s back as %d, which it has at %d",
+				l.n.id, r.Key, l.p, first+off, o.off)
 		}
 		l.n.w.book.appended(l.n, l.p, first+off, r)
 	}
@@ -195,7 +202,8 @@ func (g *lineage) origin(child cluster.PartitionID, off cluster.Offset, key stri
 	return o
 }
 
-// kept says that a record was not lost by the only promotion, or with the only disk. After a second loss all may come back.
+// kept says that a record was not lost by the only promotion, or with the only disk. After a second loss all may come
+// back.
 func (g *lineage) kept(o origin) bool {
 	all := g.partings[o.p]
 	return len(all) == 1 && all[0].history > o.history && o.off < all[0].at
@@ -243,7 +251,8 @@ func (w *World) unfilled(child cluster.Topic) string {
 	each(child, func(q cluster.PartitionID, l *partitionlog.Log) {
 		for from := l.LogStart(); from < l.HWM() && why == ""; from++ {
 			if r, err := l.Read(from, 1, 1<<20); err == nil && len(r) > 0 && !have[string(r[0].Key)] {
-				why = fmt.Sprintf("%s has %s at %d, which topic %d has lost and not got back", q, r[0].Key, from, parent.ID)
+				why = fmt.Sprintf("%s has %s at %d, which topic %d has lost and not got back",
+					q, r[0].Key, from, parent.ID)
 			}
 		}
 	})

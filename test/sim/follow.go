@@ -21,7 +21,9 @@ func (o *operator) follow(p *proc, name, parent string) {
 		err := o.lead(p, func(ctx context.Context, c *leading.Controller) error {
 			for _, t := range o.w.topics() {
 				if t.Name == parent {
-					_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{Name: name, Partitions: t.Partitions, Parent: parent, Follow: true})
+					_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{
+						Name: name, Partitions: t.Partitions, Parent: parent, Follow: true,
+					})
 					return err
 				}
 			}
@@ -45,7 +47,8 @@ func (n *node) follow(p *proc) {
 		for _, id := range sortedKeys(n.view.Topics, cmp.Compare[cluster.TopicID]) {
 			t := n.view.Topics[id]
 			for i := range t.Partitions {
-				child, parent := cluster.PartitionID{Topic: id, Index: i}, cluster.PartitionID{Topic: t.Parent, Index: i}
+				child, parent := cluster.PartitionID{Topic: id, Index: i},
+					cluster.PartitionID{Topic: t.Parent, Index: i}
 				if r, ok := n.router.Route(child); t.Follows && ok && r.Owner == n.id {
 					_ = n.plane.Take(p.ctx(), child, parent, n.readOn(p, child, parent)) // the next turn tries again
 				}
@@ -55,7 +58,9 @@ func (n *node) follow(p *proc) {
 }
 
 // readOn asks the owner of a followed partition, as this node knows it, and looks at the answer.
-func (n *node) readOn(p *proc, child, parent cluster.PartitionID) func(context.Context, *nodev1.ReadOnRequest) (*nodev1.ReadOnResponse, error) {
+func (n *node) readOn(
+	p *proc, child, parent cluster.PartitionID,
+) func(context.Context, *nodev1.ReadOnRequest) (*nodev1.ReadOnResponse, error) {
 	return func(_ context.Context, req *nodev1.ReadOnRequest) (*nodev1.ReadOnResponse, error) {
 		r, _ := n.router.Route(parent)
 		to := n.w.node(r.Owner)
@@ -125,9 +130,11 @@ type taken struct {
 
 func newLineage(w *World) *lineage {
 	return &lineage{
-		w: w, parent: map[cluster.TopicID]cluster.TopicID{}, partings: map[cluster.PartitionID][]parting{}, seen: map[origin]string{},
+		w: w, parent: map[cluster.TopicID]cluster.TopicID{}, partings: map[cluster.PartitionID][]parting{},
+		seen: map[origin]string{},
 		from: map[cluster.PartitionID]map[cluster.Offset][]taken{}, next: map[cluster.PartitionID]origin{},
-		missed: map[cluster.PartitionID]missed{}, back: map[cluster.PartitionID]returned{}, filled: map[cluster.PartitionID]map[cluster.Offset]returned{},
+		missed: map[cluster.PartitionID]missed{}, back: map[cluster.PartitionID]returned{},
+		filled: map[cluster.PartitionID]map[cluster.Offset]returned{},
 	}
 }
 
@@ -209,9 +216,11 @@ func (g *lineage) after(child cluster.PartitionID, l *partitionlog.Log, history 
 	return at, true
 }
 
-// answered holds whenever a follower gets records: they are its parent's, in order, and begin where it has to go on. Its own, which the parent got
-// back from it, are passed over. Retention may have taken some, which are counted.
-func (g *lineage) answered(n *node, child, parent cluster.PartitionID, a *nodev1.ReadOnResponse, own map[cluster.Offset]bool) {
+// answered holds whenever a follower gets records: they are its parent's, in order, and begin where it has to go on.
+// Its own, which the parent got back from it, are passed over. Retention may have taken some, which are counted.
+func (g *lineage) answered(
+	n *node, child, parent cluster.PartitionID, a *nodev1.ReadOnResponse, own map[cluster.Offset]bool,
+) {
 	l, err := n.store.Log(child)
 	if err != nil || len(a.GetRecords()) == 0 {
 		return
@@ -231,11 +240,13 @@ func (g *lineage) answered(n *node, child, parent cluster.PartitionID, a *nodev1
 			}
 		}
 		if was != string(r.GetKey()) {
-			g.w.violated("follow", "%s gets %s for %s as record %d of %s, which is %s", n.id, r.GetKey(), child, o.off, parent, was)
+			g.w.violated("follow", "%s gets %s for %s as record %d of %s, which is %s",
+				n.id, r.GetKey(), child, o.off, parent, was)
 			return
 		}
 		if back := g.filled[parent][o.off]; own[o.off] && has[back.off] == g.name(child.Topic, back.key) {
-			g.w.violated("follow", "%s gets %s for %s, which %s has got back from there", n.id, r.GetKey(), child, parent)
+			g.w.violated("follow", "%s gets %s for %s, which %s has got back from there",
+				n.id, r.GetKey(), child, parent)
 			return
 		}
 	}
@@ -254,14 +265,16 @@ func (g *lineage) answered(n *node, child, parent cluster.PartitionID, a *nodev1
 			g.w.violated("follow", "%s begins %s at %d of %s, which has all its records", n.id, child, first, parent)
 		}
 	case first < at:
-		g.w.violated("follow", "%s takes %d of %s into %s again, which has all below %d", n.id, first, parent, child, at)
+		g.w.violated("follow", "%s takes %d of %s into %s again, which has all below %d",
+			n.id, first, parent, child, at)
 	case first > at:
 		counted := cluster.Offset(a.GetMissed())
 		if before := g.missed[child]; before.from == at { // what came then was not appended
 			counted += before.count
 		}
 		if counted != first-at-given || keep == 0 && counted > 0 {
-			g.w.violated("follow", "%s passes over %d to %d of %s for %s and counts %d", n.id, at, first, parent, child, counted)
+			g.w.violated("follow", "%s passes over %d to %d of %s for %s and counts %d",
+				n.id, at, first, parent, child, counted)
 		}
 		g.missed[child] = missed{at, counted}
 	}

@@ -62,8 +62,10 @@ type frozenAt struct {
 
 func newLedger(w *World) *ledger {
 	return &ledger{
-		w: w, logs: map[cluster.PartitionID]map[cluster.Offset]entry{}, owed: map[string]cluster.NodeID{}, owedTo: map[string]cluster.NodeID{}, acked: map[string]bool{},
-		queue: map[string]*node{}, topic: map[string]cluster.TopicID{}, inLog: map[string]bool{}, expired: map[string]bool{},
+		w: w, logs: map[cluster.PartitionID]map[cluster.Offset]entry{}, owed: map[string]cluster.NodeID{},
+		owedTo: map[string]cluster.NodeID{}, acked: map[string]bool{},
+		queue: map[string]*node{}, topic: map[string]cluster.TopicID{}, inLog: map[string]bool{},
+		expired:   map[string]bool{},
 		delivered: map[string]int{}, places: newPlaces(), gone: map[string]bool{}, salvaged: map[string]bool{},
 		orphaned: map[cluster.PartitionID]bool{}, deleted: map[cluster.TopicID]bool{},
 		frozen: map[frozenKey]frozenAt{}, arrived: map[pm]bool{}, promotedFrom: map[pm]cluster.Incarnation{},
@@ -109,8 +111,8 @@ func (b *ledger) appended(n *node, p cluster.PartitionID, off cluster.Offset, r 
 	delete(b.owed, id)
 }
 
-// committed holds whenever a committed offset has moved: every record below it was acknowledged by a consumer, or passed over by a reset (I4). A node
-// that was replaced, and has not heard of it, speaks of its own records.
+// committed holds whenever a committed offset has moved: every record below it was acknowledged by a consumer, or
+// passed over by a reset (I4). A node that was replaced, and has not heard of it, speaks of its own records.
 func (b *ledger) committed(l simLog, to cluster.Offset) {
 	n, p := l.n, l.p
 	if b.w.truth.owner(p) != n.id {
@@ -120,7 +122,9 @@ func (b *ledger) committed(l simLog, to cluster.Offset) {
 		}
 		return
 	}
-	if why := b.places.check(p, l.LogStart(), to, nil, func(off cluster.Offset) string { return b.logs[p][off].id }); why != "" {
+	if why := b.places.check(p, l.LogStart(), to, nil, func(off cluster.Offset) string {
+		return b.logs[p][off].id
+	}); why != "" {
 		b.w.violated("I4", "%s commits %d of %s: %s", n.id, to, p, why)
 	}
 }
@@ -172,8 +176,8 @@ func sortedOffsets(m map[cluster.Offset]entry) []cluster.Offset {
 	return sortedKeys(m, func(a, b cluster.Offset) int { return cmp.Compare(a, b) })
 }
 
-// compare wants every acknowledged record in a log that serves, and the group where it may stand. Retention may have removed what is old enough by
-// the records' own times.
+// compare wants every acknowledged record in a log that serves, and the group where it may stand. Retention may have
+// removed what is old enough by the records' own times.
 func (b *ledger) compare(n *node, p cluster.PartitionID, l *partitionlog.Log) {
 	have := b.read(p, l)
 	committed, acked, _ := l.Position(group)
@@ -183,16 +187,20 @@ func (b *ledger) compare(n *node, p cluster.PartitionID, l *partitionlog.Log) {
 		switch {
 		case off < l.LogStart():
 			if !b.expired[e.id] && (keep == 0 || b.w.now-e.at < keep-retentionSlack) {
-				b.w.violated("I2", "%s begins %s at %d; %s at %d is %s old, retention is %s", n.id, p, l.LogStart(), e.id, off, b.w.now-e.at, keep)
+				b.w.violated("I2", "%s begins %s at %d; %s at %d is %s old, retention is %s",
+					n.id, p, l.LogStart(), e.id, off, b.w.now-e.at, keep)
 				return
 			}
 			b.expired[e.id] = true
 		case have[off] != e.id:
-			b.w.violated("I2", "%s has %q at %d of %s; %s was acknowledged there (HWM %d, LEO %d)", n.id, have[off], off, p, e.id, l.HWM(), l.LEO())
+			b.w.violated("I2", "%s has %q at %d of %s; %s was acknowledged there (HWM %d, LEO %d)",
+				n.id, have[off], off, p, e.id, l.HWM(), l.LEO())
 			return
 		}
 	}
-	if why := b.places.check(p, l.LogStart(), committed, acked, func(off cluster.Offset) string { return b.logs[p][off].id }); why != "" {
+	if why := b.places.check(p, l.LogStart(), committed, acked, func(off cluster.Offset) string {
+		return b.logs[p][off].id
+	}); why != "" {
 		b.w.violated("I4", "%s begins %s at %d without %v: %s", n.id, p, committed, acked, why)
 	}
 }
@@ -265,7 +273,8 @@ func (b *ledger) missing() []string {
 		if !b.inLog[id] && (queued.lost || !served[b.topic[id]]) {
 			continue
 		}
-		if b.delivered[id] > 0 || lost[id] || b.gone[id] || b.places.passed[id] || b.expired[id] || b.deleted[b.topic[id]] {
+		if b.delivered[id] > 0 || lost[id] || b.gone[id] || b.places.passed[id] || b.expired[id] ||
+			b.deleted[b.topic[id]] {
 			continue
 		}
 		out = append(out, id)

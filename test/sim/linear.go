@@ -23,7 +23,9 @@ func newRegister(w *World) *register {
 }
 
 func valueOf(a cluster.Assignment) history.Value {
-	return history.Value{Owner: string(a.Owner), Target: string(a.Target), Move: uint64(a.MoveID), Epoch: uint64(a.Epoch)}
+	return history.Value{
+		Owner: string(a.Owner), Target: string(a.Target), Move: uint64(a.MoveID), Epoch: uint64(a.Epoch),
+	}
 }
 
 // asked is a command under way; nil when it is about no assignment.
@@ -53,7 +55,9 @@ func (r *register) proposed(command []byte) *asked {
 	case *storagev1.Command_CompleteMove:
 		ref, o = x.CompleteMove.GetPartition(), history.Op{Kind: history.Flip, Move: x.CompleteMove.GetMoveId()}
 	case *storagev1.Command_ForceCompleteMove:
-		ref, o = x.ForceCompleteMove.GetPartition(), history.Op{Kind: history.Flip, Move: x.ForceCompleteMove.GetMoveId()}
+		ref, o = x.ForceCompleteMove.GetPartition(), history.Op{
+			Kind: history.Flip, Move: x.ForceCompleteMove.GetMoveId(),
+		}
 	case *storagev1.Command_GrantHandoff:
 		ref = x.GrantHandoff.GetPartition()
 	case *storagev1.Command_RevokeHandoff:
@@ -75,7 +79,9 @@ func (r *register) proposed(command []byte) *asked {
 func (r *register) forgotten(c *storagev1.ForgetNode) *asked {
 	to := map[cluster.PartitionID]string{}
 	for _, x := range c.GetReplacements() {
-		to[cluster.PartitionID{Topic: cluster.TopicID(x.GetPartition().GetTopicId()), Index: x.GetPartition().GetIndex()}] = x.GetOwner()
+		to[cluster.PartitionID{
+			Topic: cluster.TopicID(x.GetPartition().GetTopicId()), Index: x.GetPartition().GetIndex(),
+		}] = x.GetOwner()
 	}
 	out := &asked{w: r.w, forgets: true}
 	for _, p := range r.w.partitions() {

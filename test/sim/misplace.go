@@ -13,8 +13,8 @@ import (
 // aside is where the directory of a partition is while nobody finds it.
 const aside = "/aside"
 
-// misplace takes the directory of one opened partition away from a node that is down, as a file system that is not mounted does, and
-// brings it back some time later. Nothing is lost by it, as long as nobody begins anew in its place.
+// misplace takes the directory of one opened partition away from a node that is down, as a file system that is not
+// mounted does, and brings it back some time later. Nothing is lost by it, as long as nobody begins anew in its place.
 func (o *operator) misplace(n *node) {
 	w := o.w
 	for _, p := range w.partitions() {

@@ -19,8 +19,8 @@ import (
 // buildMoves makes both sides of the node's moves over its disks, and what reclaims. They are the real ones.
 func (n *node) buildMoves() (err error) {
 	self := transfer.Node{
-		ID: n.id, Store: checkedStore{n.all, n}, Control: control{n}, Journal: n.db.Journal(), HTTP: &http.Client{Transport: peers{n}},
-		Log: n.logger(), Runtime: runtime{n.life, n.clk},
+		ID: n.id, Store: checkedStore{n.all, n}, Control: control{n}, Journal: n.db.Journal(),
+		HTTP: &http.Client{Transport: peers{n}}, Log: n.logger(), Runtime: runtime{n.life, n.clk},
 	}
 	n.moves.Source, err = transfer.NewSource(transfer.SourceConfig{
 		Node: self, Session: func() (cluster.Incarnation, bool) { return n.inc, n.registered },

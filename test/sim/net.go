@@ -17,7 +17,10 @@ type network struct {
 }
 
 func newNetwork(w *World) *network {
-	return &network{w: w, cut: map[link]bool{}, loss: w.rng.IntN(40), dup: w.rng.IntN(30), slow: w.between(2*time.Millisecond, 30*time.Millisecond)}
+	return &network{
+		w: w, cut: map[link]bool{}, loss: w.rng.IntN(40), dup: w.rng.IntN(30), slow: w.between(2*time.Millisecond,
+			30*time.Millisecond),
+	}
 }
 
 // send delivers fn once, twice or never.

@@ -30,8 +30,8 @@ const (
 	heartbeatEvery = 400 * time.Millisecond
 )
 
-// node is one data node: the real store, database and data plane on file systems that can crash, and deterministic shells
-// around the real step functions and decisions.
+// node is one data node: the real store, database and data plane on file systems that can crash, and deterministic
+// shells around the real step functions and decisions.
 type node struct {
 	w    *World
 	id   cluster.NodeID
@@ -89,7 +89,8 @@ func (n *node) up() bool { return n.life != nil && n.life.alive }
 func (n *node) now() time.Time { return time.Unix(0, int64(n.clk.now()-n.clk.offset)) }
 
 func (w *World) addNode(id cluster.NodeID) *node {
-	n := &node{w: w, id: id, host: host(id), mem: emptyDisk(), dbmem: emptyDisk(), clk: w.newClock(), files: filepath.Join(w.dir, string(id))}
+	n := &node{w: w, id: id, host: host(id), mem: emptyDisk(), dbmem: emptyDisk(), clk: w.newClock(),
+		files: filepath.Join(w.dir, string(id))}
 	n.service = newService(n)
 	w.nodes = append(w.nodes, n)
 	return n
@@ -202,7 +203,8 @@ func (n *node) crash(power bool) {
 	n.registered = false
 }
 
-// startAnew is the process on a disk that was away: another one takes over what the page cache has. Then the power goes.
+// startAnew is the process on a disk that was away: another one takes over what the page cache has. Then the power
+// goes.
 func (n *node) startAnew() {
 	w := n.w
 	if w.calm || !n.up() {
@@ -283,7 +285,8 @@ func (n *node) beat(p *proc) (removed bool) {
 	for {
 		sent := n.clk.now()
 		rep := n.report()
-		rep.NodeId, rep.Incarnation, rep.Address, rep.Stores = string(n.id), uint64(inc), n.address(), wire.StoresToProto(n.all.Keeps())
+		rep.NodeId, rep.Incarnation, rep.Address, rep.Stores = string(n.id), uint64(inc), n.address(),
+			wire.StoresToProto(n.all.Keeps())
 		_, err := ask(p, n, func(p *proc, c *controller) (*planev1.HeartbeatResponse, error) {
 			return c.lead.Heartbeat(p.ctx(), proto.CloneOf(rep)) // which keeps it
 		})
@@ -351,12 +354,16 @@ func (n *node) report() *planev1.HeartbeatRequest {
 		if c.Place == store.Quarantined {
 			r.Quarantined++
 		} else if c.Place == store.Active {
-			r.Sizes = append(r.Sizes, &planev1.PartitionSize{Partition: wire.PartitionToProto(c.Partition), Bytes: uint64(c.Bytes)})
+			r.Sizes = append(r.Sizes, &planev1.PartitionSize{
+				Partition: wire.PartitionToProto(c.Partition), Bytes: uint64(c.Bytes),
+			})
 		}
 	}
 	for _, m := range n.moves.Source.Marked() {
 		if l, err := n.store.Log(m.Partition); err == nil {
-			r.OutboundHwms = append(r.OutboundHwms, &planev1.PartitionOffset{Partition: wire.PartitionToProto(m.Partition), Offset: uint64(l.HWM())})
+			r.OutboundHwms = append(r.OutboundHwms, &planev1.PartitionOffset{
+				Partition: wire.PartitionToProto(m.Partition), Offset: uint64(l.HWM()),
+			})
 		}
 	}
 	for _, m := range n.moves.Mover.Progress() {

@@ -26,7 +26,8 @@ type operator struct {
 	at *node
 	// faults says that hosts crash and links are cut.
 	faults bool
-	// fills says that followed topics get back what they have lost, filled that all is back, forgets that a node is being given up.
+	// fills says that followed topics get back what they have lost, filled that all is back, forgets that a node is
+	// being given up.
 	fills, filled, forgets bool
 }
 
@@ -121,7 +122,9 @@ func (o *operator) create(p *proc, name string) {
 		return
 	}
 	_ = o.insist(p, func(ctx context.Context, c *leading.Controller) error {
-		_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{Name: name, Partitions: n, Retention: durationpb.New(retention)})
+		_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{
+			Name: name, Partitions: n, Retention: durationpb.New(retention),
+		})
 		return err
 	})
 }
@@ -226,7 +229,9 @@ func (o *operator) membership(p *proc) {
 	w.log("operator: add controller %s", name)
 	var id uint64
 	err := o.insist(p, func(ctx context.Context, l *leading.Controller) error {
-		added, err := l.AddController(ctx, &planev1.AddControllerRequest{Name: name, Address: name + ":1", StoreId: name})
+		added, err := l.AddController(ctx, &planev1.AddControllerRequest{
+			Name: name, Address: name + ":1", StoreId: name,
+		})
 		if err == nil { // an earlier attempt may end after the one that is believed
 			id = added.GetController().GetRaftId()
 		}
@@ -249,8 +254,8 @@ func (o *operator) move(p *proc) {
 	}
 	w.log("operator: %s to %s", a.Partition, to.id)
 	_, _ = o.at.command(p, &storagev1.SetTarget{
-		Partition: refOf(a.Partition), ExpectOwner: string(a.Owner), ExpectTarget: string(a.Target), ExpectEpoch: uint64(a.Epoch),
-		Target: string(to.id), Reason: "operator",
+		Partition: refOf(a.Partition), ExpectOwner: string(a.Owner), ExpectTarget: string(a.Target),
+		ExpectEpoch: uint64(a.Epoch), Target: string(to.id), Reason: "operator",
 	})
 }
 
@@ -396,7 +401,8 @@ func (o *operator) pursue(dest, source *node) {
 	})
 }
 
-// mayHold keeps a verdict from being proposed for a while. Meanwhile its node is within sight, and then out of it again.
+// mayHold keeps a verdict from being proposed for a while. Meanwhile its node is within sight, and then out of it
+// again.
 func (o *operator) mayHold(p *proc, command []byte) {
 	w := o.w
 	cmd := &storagev1.Command{}

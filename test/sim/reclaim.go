@@ -13,7 +13,8 @@ import (
 // newPerformer makes the agent's own, which does what was decided.
 func (n *node) newPerformer() *nodeagent.Performer {
 	return &nodeagent.Performer{
-		Self: n.id, Store: checkedStore{n.all, n}, Control: control{n}, Moves: n.moves, Log: zap.NewNop(), Now: n.now, Resync: time.Second,
+		Self: n.id, Store: checkedStore{n.all, n}, Control: control{n}, Moves: n.moves, Log: zap.NewNop(), Now: n.now,
+		Resync:       time.Second,
 		ReclaimAfter: func() time.Duration { return n.view.Settings.ReclaimAfter }, Situation: n.situation,
 		Opened: func(p cluster.PartitionID, epoch cluster.Epoch) {
 			n.epochs[p] = max(n.epochs[p], epoch)
@@ -62,7 +63,8 @@ func (n *node) perform(p *proc, q cluster.PartitionID) {
 		if a.Kind == nodeagent.ActProblem {
 			// The view may be behind; the truth is not.
 			found := n.misplaced == nil || *n.misplaced != q
-			if found && n.w.truth.owner(q) == n.id && len(n.copiesOf(q)) == 0 && n.view.Revision == n.w.truth.view.Revision {
+			if found && n.w.truth.owner(q) == n.id && len(n.copiesOf(q)) == 0 &&
+				n.view.Revision == n.w.truth.view.Revision {
 				n.w.violated("I9", "%s owns %s: %s", n.id, q, a.Problem)
 			}
 			continue

@@ -11,9 +11,11 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// places says where the group may stand on each partition: where it was put last, and on from there over what consumers have got since and acknowledged.
+// places says where the group may stand on each partition: where it was put last, and on from there over what consumers
+// have got since and acknowledged.
 type places struct {
-	// put has where it was put, in order, and first is the oldest of them that may hold: whether a later one took effect is not known.
+	// put has where it was put, in order, and first is the oldest of them that may hold: whether a later one took
+	// effect is not known.
 	at    map[cluster.PartitionID][]cluster.Offset
 	first map[cluster.PartitionID]int
 	// acked says after how many of them a consumer got the record for which it sent an acknowledgement last.
@@ -31,8 +33,8 @@ type handedOut struct {
 
 func newPlaces() *places {
 	return &places{
-		at: map[cluster.PartitionID][]cluster.Offset{}, first: map[cluster.PartitionID]int{}, acked: map[handedOut]int{},
-		checked: map[cluster.PartitionID]cluster.Offset{}, passed: map[string]bool{},
+		at: map[cluster.PartitionID][]cluster.Offset{}, first: map[cluster.PartitionID]int{},
+		acked: map[handedOut]int{}, checked: map[cluster.PartitionID]cluster.Offset{}, passed: map[string]bool{},
 	}
 }
 
@@ -59,7 +61,9 @@ func (s *places) mayPut(p cluster.PartitionID, at cluster.Offset) {
 func (s *places) doubt(p cluster.PartitionID) { s.first[p], s.checked[p] = 0, 0 }
 
 // check says why the group can't stand at committed, with acked beyond; empty when it can.
-func (s *places) check(p cluster.PartitionID, start, committed cluster.Offset, acked cluster.OffsetRanges, id func(cluster.Offset) string) string {
+func (s *places) check(
+	p cluster.PartitionID, start, committed cluster.Offset, acked cluster.OffsetRanges, id func(cluster.Offset) string,
+) string {
 	why := s.since(p, s.first[p], max(start, s.checked[p]), committed, acked, id)
 	if why == "" {
 		s.checked[p] = committed
@@ -72,7 +76,10 @@ func (s *places) any(p cluster.PartitionID, start, committed cluster.Offset, id 
 	return s.since(p, 0, start, committed, nil, id)
 }
 
-func (s *places) since(p cluster.PartitionID, first int, from, committed cluster.Offset, acked cluster.OffsetRanges, id func(cluster.Offset) string) (why string) {
+func (s *places) since(
+	p cluster.PartitionID, first int, from, committed cluster.Offset, acked cluster.OffsetRanges,
+	id func(cluster.Offset) string,
+) (why string) {
 	for i := first; i <= len(s.at[p]); i++ {
 		var put cluster.Offset
 		if i > 0 {
@@ -85,7 +92,10 @@ func (s *places) since(p cluster.PartitionID, first int, from, committed cluster
 	return why
 }
 
-func (s *places) stands(p cluster.PartitionID, i int, put, from, committed cluster.Offset, acked cluster.OffsetRanges, id func(cluster.Offset) string) string {
+func (s *places) stands(
+	p cluster.PartitionID, i int, put, from, committed cluster.Offset, acked cluster.OffsetRanges,
+	id func(cluster.Offset) string,
+) string {
 	if committed < put {
 		return fmt.Sprintf("it was put at %d", put)
 	}
@@ -123,7 +133,8 @@ func (w *World) handsOut(n *node, topic cluster.TopicID, records []*nodev1.Consu
 	for _, r := range records {
 		p := cluster.PartitionID{Topic: topic, Index: r.GetPartition()}
 		resets := s.at[p]
-		if k := len(resets); k > 0 && s.first[p] == k && w.truth.owner(p) == n.id && cluster.Offset(r.GetOffset()) < resets[k-1] {
+		if k := len(resets); k > 0 && s.first[p] == k && w.truth.owner(p) == n.id &&
+			cluster.Offset(r.GetOffset()) < resets[k-1] {
 			w.violated("I4", "%s hands out %d of %s, whose group was put at %d", n.id, r.GetOffset(), p, resets[k-1])
 		}
 		after[r.GetPartition()] = len(resets) + 1
@@ -161,7 +172,8 @@ func (l simLog) ResetGroup(group string, to cluster.Offset, dry bool) (partition
 	return r, err
 }
 
-// reset sets the group back or forward on one partition, by its owner, as "group reset" does. It prefers one that is being moved.
+// reset sets the group back or forward on one partition, by its owner, as "group reset" does. It prefers one that is
+// being moved.
 func (o *operator) reset(p *proc) {
 	w := o.w
 	var some, moving []cluster.PartitionID

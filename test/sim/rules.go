@@ -46,7 +46,9 @@ func (o *operator) changeRule(p *proc, a cluster.Assignment) {
 		case 3:
 			_, err = c.LabelNode(ctx, &planev1.LabelNodeRequest{Id: node, Set: labels})
 		case 4:
-			_, err = c.PinPartition(ctx, &planev1.PinPartitionRequest{Topic: name, Index: a.Partition.Index, Pinned: &on})
+			_, err = c.PinPartition(ctx, &planev1.PinPartitionRequest{
+				Topic: name, Index: a.Partition.Index, Pinned: &on,
+			})
 		default:
 			settings := &planev1.Settings{RebalanceWindow: &window}
 			_, err = c.UpdateSettings(ctx, &planev1.UpdateSettingsRequest{Settings: settings})

@@ -16,8 +16,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// service is a store in a process of its own beside a node's agent: each partition is a file of keys, a line each. It goes on when the
-// agent ends, and ends with its host's power. It implements driver.Driver.
+// service is a store in a process of its own beside a node's agent: each partition is a file of keys, a line each. It
+// goes on when the agent ends, and ends with its host's power. It implements driver.Driver.
 type service struct {
 	n      *node
 	starts int
@@ -173,7 +173,8 @@ func readKeys(dir string) ([]string, error) {
 	return strings.Fields(string(bytes.TrimSpace(text))), err
 }
 
-// end ends all processes of the service, as a crash and a power cut do. What was written is on the disk: unsynced files are the log's matter.
+// end ends all processes of the service, as a crash and a power cut do. What was written is on the disk: unsynced files
+// are the log's matter.
 func (s *service) end() {
 	for _, name := range sortedKeys(s.parts, strings.Compare) {
 		s.parts[name].stop()
@@ -189,7 +190,8 @@ func (s *service) startedByOthers() {
 		if t.Store == "" {
 			continue
 		}
-		at := driver.Partition{Name: cluster.FormatPartition(t.Name, c.Index), Directory: filepath.Join(s.n.files, "active", fmt.Sprintf("%d-%d", c.Topic, c.Index), "data")}
+		at := driver.Partition{Name: cluster.FormatPartition(t.Name, c.Index), Directory: filepath.Join(s.n.files,
+			"active", fmt.Sprintf("%d-%d", c.Topic, c.Index), "data")}
 		if old := s.parts[at.Name]; old != nil && old.state == "open" {
 			continue // perhaps of an earlier topic of that name
 		}

@@ -72,7 +72,8 @@ func Run(seed uint64, opts Options) Result {
 		w.opts.Bound = 3 * time.Minute
 	}
 	w.watches = &history.Watches{}
-	w.net, w.truth, w.book, w.register, w.lineage = newNetwork(w), newTruth(w), newLedger(w), newRegister(w), newLineage(w)
+	w.net, w.truth, w.book, w.register, w.lineage = newNetwork(w), newTruth(w), newLedger(w), newRegister(w),
+		newLineage(w)
 	w.ops = w.newOperator()
 	var err error
 	if w.dir, err = os.MkdirTemp(fastDisk(), "sim"); err != nil {
@@ -100,7 +101,8 @@ func Run(seed uint64, opts Options) Result {
 	return Result{
 		Seed: seed, Hash: hex.EncodeToString(sum[:]), Events: w.count, Virtual: w.now, Acked: len(w.book.acked),
 		RuleChanges: w.truth.ruleChanges,
-		Flips:       w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned, Resets: w.book.places.count(), Carried: w.carried,
+		Flips:       w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned,
+		Resets: w.book.places.count(), Carried: w.carried,
 		Warm: w.warm, Undecided: w.undecided, Violation: w.bad, Tail: w.Tail(),
 	}
 }
@@ -194,13 +196,14 @@ func (w *World) unsettled() string {
 		}
 		for _, m := range n.moves.Source.Marked() {
 			if _, exists := w.truth.view.Assignments[m.Partition]; !exists {
-				return fmt.Sprintf("C38: %s has a marker of move %d of %s, whose topic is deleted", n.id, m.MoveID, m.Partition)
+				return fmt.Sprintf("C38: %s has a marker of move %d of %s, whose topic is deleted",
+					n.id, m.MoveID, m.Partition)
 			}
 		}
 		for _, m := range n.moves.Source.Ended() {
-			// Who promoted a copy and is gone for ever can't say what it was made of: the other one stays until that node is forgotten.
-			// The controllers forget what a node that was removed held. If it restarts before it has heard of that, it joins anew
-			// with its old disk, keeps what it can't ask about, and says so.
+			// Who promoted a copy and is gone for ever can't say what it was made of: the other one stays until that
+			// node is forgotten. The controllers forget what a node that was removed held. If it restarts before it has
+			// heard of that, it joins anew with its old disk, keeps what it can't ask about, and says so.
 			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] {
 				continue
 			}
@@ -223,7 +226,8 @@ func (w *World) unsettled() string {
 		}
 	}
 	if missing := w.book.missing(); len(missing) > 0 {
-		return fmt.Sprintf("I2: %d of %d acknowledged records were not delivered: %v", len(missing), len(w.book.acked), missing[:min(len(missing), 5)])
+		return fmt.Sprintf("I2: %d of %d acknowledged records were not delivered: %v",
+			len(missing), len(w.book.acked), missing[:min(len(missing), 5)])
 	}
 	return ""
 }
@@ -244,7 +248,8 @@ func (w *World) leftovers() string {
 		copies, _ := n.all.Copies()
 		for _, c := range copies {
 			if _, ok := w.truth.view.Topics[c.Partition.Topic]; !ok {
-				return fmt.Sprintf("C38: %s keeps its %s copy %d of %s, whose topic is deleted", n.id, c.Place, c.Identity, c.Partition)
+				return fmt.Sprintf("C38: %s keeps its %s copy %d of %s, whose topic is deleted",
+					n.id, c.Place, c.Identity, c.Partition)
 			}
 		}
 		if records, _ := n.plane.Depth(); records > 0 && !lost {
@@ -274,7 +279,8 @@ func (w *World) describe() {
 			w.log("%s is down, lost %t", n.id, n.lost)
 			continue
 		}
-		w.log("%s: incarnation %d, registered %t, view at revision %d of %d", n.id, n.inc, n.registered, n.view.Revision, w.truth.view.Revision)
+		w.log("%s: incarnation %d, registered %t, view at revision %d of %d",
+			n.id, n.inc, n.registered, n.view.Revision, w.truth.view.Revision)
 		copies, _ := n.all.Copies()
 		for _, c := range copies {
 			w.log("  %+v", c)

@@ -64,7 +64,8 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	for seed := from; seed < from+uint64(n); seed++ {
 		if *nFlag > 0 && time.Since(said) > 15*time.Second {
 			said = time.Now()
-			fmt.Fprintf(os.Stderr, "sim: %d of %d seeds, violations=%d events_per_s=%.0f\n", seed-from, n, violations, float64(events)/time.Since(start).Seconds())
+			fmt.Fprintf(os.Stderr, "sim: %d of %d seeds, violations=%d events_per_s=%.0f\n",
+				seed-from, n, violations, float64(events)/time.Since(start).Seconds())
 		}
 		res := simulate(t, seed)
 		events += res.Events
@@ -75,9 +76,11 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		if res.Violation != nil {
 			violations++
 			if *nFlag > 0 {
-				fmt.Fprintf(os.Stderr, "sim: seed %d: %v (its trace comes at the end; again: make sim SEED=%d)\n", seed, res.Violation, seed)
+				fmt.Fprintf(os.Stderr, "sim: seed %d: %v (its trace comes at the end; again: make sim SEED=%d)\n",
+					seed, res.Violation, seed)
 			}
-			t.Errorf("seed %d at commit %s: %v\n%s\nagain: make sim SEED=%d", seed, *commit, res.Violation, strings.Join(res.Tail, "\n"), seed)
+			t.Errorf("seed %d at commit %s: %v\n%s\nagain: make sim SEED=%d",
+				seed, *commit, res.Violation, strings.Join(res.Tail, "\n"), seed)
 			if *stop {
 				n = int(seed-from) + 1
 				break
@@ -95,14 +98,18 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 				seed, *commit, res.Hash, res.Events, again.Hash, again.Events, seed)
 		}
 	}
-	t.Logf("%d records acknowledged, %d flips, %d of directories, %d promotions, %d records taken by followers and %d given back, %d resets of groups; %d histories of assignments took too long to judge", acked, flips, carried, forced, taken, returned, resets, undecided)
+	t.Logf("%d records acknowledged, %d flips, %d of directories, %d promotions, "+
+		"%d records taken by followers and %d given back, %d resets of groups; %d histories of assignments took too "+
+		"long to judge", acked, flips, carried, forced, taken, returned, resets, undecided)
 	t.Logf("%d moves were warm", warm)
 	if (warm == 0 || warm == carried) && n > 10 {
 		t.Error("the simulation did not cover both warm moves and file moves")
 	}
-	summary = fmt.Sprintf("sim: seeds=%d violations=%d events=%d events_per_s=%.0f", n, violations, events, float64(events)/time.Since(start).Seconds())
+	summary = fmt.Sprintf("sim: seeds=%d violations=%d events=%d events_per_s=%.0f",
+		n, violations, events, float64(events)/time.Since(start).Seconds())
 	if (flips == 0 || taken == 0 || carried == 0 || returned == 0 || resets == 0) && n > 10 {
-		t.Error("nothing was moved, no directory was, nothing followed or was given back, or no group was reset: the simulation shows nothing")
+		t.Error("nothing was moved, no directory was, nothing followed or was given back, or no group was reset: " +
+			"the simulation shows nothing")
 	}
 }
 

@@ -95,7 +95,8 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 			o, ok := outcomeIn(rc, old)
 			if !ok {
 				// Invariant I1: an owner changes by a flip, or is forgotten with its disk.
-				t.w.violated("I1", "revision %d: owner of %s goes from %s to %s without a flip", rc.Revision, old.Partition, old.Owner, c.Assignment.Owner)
+				t.w.violated("I1", "revision %d: owner of %s goes from %s to %s without a flip",
+					rc.Revision, old.Partition, old.Owner, c.Assignment.Owner)
 				break
 			}
 			flips = append(flips, taken{old, o})
@@ -107,7 +108,8 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 			t.w.directories[c.Topic.ID] = c.Topic.Store != ""
 			for _, other := range t.view.Topics {
 				if other.Name == c.Topic.Name && other.ID != c.Topic.ID {
-					t.w.violated("C34", "revision %d makes topic %s again, which is topic %d", rc.Revision, other.Name, other.ID)
+					t.w.violated("C34", "revision %d makes topic %s again, which is topic %d",
+						rc.Revision, other.Name, other.ID)
 				}
 			}
 		case c.NodeRemoved != "":
@@ -128,7 +130,8 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 		t.w.beginsAnew(a)
 	}
 	for _, f := range flips {
-		t.w.log("revision %d: %s flips from %s to %s, move %d %s h=%d", rc.Revision, f.o.Partition, f.o.Source, f.o.Destination, f.o.MoveID, f.o.Kind, f.o.Handoff)
+		t.w.log("revision %d: %s flips from %s to %s, move %d %s h=%d", rc.Revision, f.o.Partition, f.o.Source,
+			f.o.Destination, f.o.MoveID, f.o.Kind, f.o.Handoff)
 		if f.o.Kind == cluster.OutcomeForced {
 			t.forced++
 			t.w.checkForced(f.before, f.o)
@@ -142,7 +145,8 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 // placed holds at the first assignment of a partition: its owner may receive, and its topic is new.
 func (t *truth) placed(rev cluster.Revision, a cluster.Assignment) {
 	if n := t.view.Nodes[a.Owner]; n.Status != cluster.NodeAlive || n.Draining {
-		t.w.violated("C33", "revision %d places %s on %s, which is %s, draining %t", rev, a.Partition, a.Owner, n.Status, n.Draining)
+		t.w.violated("C33", "revision %d places %s on %s, which is %s, draining %t",
+			rev, a.Partition, a.Owner, n.Status, n.Draining)
 	}
 	if cluster.Revision(a.Partition.Topic) != rev {
 		t.w.violated("C34", "revision %d makes %s of topic %d", rev, a.Partition, a.Partition.Topic)
@@ -238,7 +242,8 @@ func (w *World) checkFlipped(o cluster.Outcome) {
 	if s := w.node(o.Source); s.up() {
 		// Invariant I6: at the flip the source accepts nothing.
 		if l, err := s.store.Log(k.p); err == nil && l.Frozen() == nil {
-			w.violated("I6", "move %d of %s flips by handoff %d and %s accepts appends", o.MoveID, o.Partition, o.Handoff, s.id)
+			w.violated("I6", "move %d of %s flips by handoff %d and %s accepts appends",
+				o.MoveID, o.Partition, o.Handoff, s.id)
 			return
 		}
 	}
@@ -260,14 +265,16 @@ func (w *World) checkFlipped(o cluster.Outcome) {
 func (w *World) checkForced(a cluster.Assignment, o cluster.Outcome) {
 	k := pm{o.Partition, o.MoveID}
 	if w.inDirectory(k.p) {
-		w.violated("I10", "%s is promoted by move %d: no copy of it that was made under writes proves anything", k.p, k.m)
+		w.violated("I10", "%s is promoted by move %d: no copy of it that was made under writes proves anything",
+			k.p, k.m)
 		return
 	}
 	source := w.truth.view.Nodes[o.Source]
 	inc := w.book.promotedFrom[k]
 	// Invariant I10: only the dead incarnation that the copy came from is passed over.
 	if source.Status != cluster.NodeDead || source.Incarnation != inc {
-		w.violated("I10", "%s is promoted over %s incarnation %d, which is %s; its copy is of incarnation %d", k.p, o.Source, source.Incarnation, source.Status, inc)
+		w.violated("I10", "%s is promoted over %s incarnation %d, which is %s; its copy is of incarnation %d",
+			k.p, o.Source, source.Incarnation, source.Status, inc)
 		return
 	}
 	s := w.node(o.Source)
@@ -293,10 +300,12 @@ func (w *World) checkForced(a cluster.Assignment, o cluster.Outcome) {
 	})
 }
 
-// checkThaw: Invariant I6: a thaw follows a committed revocation. Invariant I7: it follows the registration, while there is a
-// marker: without one a read has said that the move is over, and other moves' fences have tokens of their own.
+// checkThaw: Invariant I6: a thaw follows a committed revocation. Invariant I7: it follows the registration, while
+// there is a marker: without one a read has said that the move is over, and other moves' fences have tokens of their
+// own.
 func (w *World) checkThaw(n *node, k pm, h cluster.Handoff) {
-	if f := n.all.Frozen(k.p); f != nil && *f == (store.FreezeToken{MoveID: k.m, Handoff: h}) && !n.registered && n.moves.Source.Began(k.p, k.m) {
+	if f := n.all.Frozen(k.p); f != nil && *f == (store.FreezeToken{MoveID: k.m, Handoff: h}) && !n.registered &&
+		n.moves.Source.Began(k.p, k.m) {
 		w.violated("I7", "%s thaws %s for move %d before it has registered", n.id, k.p, k.m)
 	}
 	a := w.truth.view.Assignments[k.p]
@@ -310,7 +319,8 @@ func (w *World) checkFlipAsked(n *node, k pm, f flip) {
 	w.truth.asked[k] = f
 	c, ok := n.activeCopy(k.p)
 	if !ok || c.Identity != store.Identity(k.m) || c.Pending == nil || c.Pending.Handoff != f.handoff {
-		w.violated("I5", "%s asks for the flip of %s by move %d, handoff %d, with %+v in its place", n.id, k.p, k.m, f.handoff, c)
+		w.violated("I5", "%s asks for the flip of %s by move %d, handoff %d, with %+v in its place",
+			n.id, k.p, k.m, f.handoff, c)
 	}
 }
 
@@ -366,8 +376,10 @@ func (w *World) checkDelete(n *node, c store.Copy) {
 		if m.Identity != c.Identity {
 			continue
 		}
-		if x, ok := w.truth.view.Outcomes[c.Partition][m.MoveID]; ok && x.Kind != cluster.OutcomeCancelled && !x.Opened {
-			w.violated("I9", "%s deletes its copy of %s, which %s has not opened after move %d", n.id, c.Partition, x.Destination, m.MoveID)
+		if x, ok := w.truth.view.Outcomes[c.Partition][m.MoveID]; ok && x.Kind != cluster.OutcomeCancelled &&
+			!x.Opened {
+			w.violated("I9", "%s deletes its copy of %s, which %s has not opened after move %d",
+				n.id, c.Partition, x.Destination, m.MoveID)
 		}
 	}
 }
@@ -381,7 +393,8 @@ func (w *World) checkArrived(n *node, p cluster.PartitionID) {
 	c, _ := n.activeCopy(p)
 	k := pm{p, cluster.MoveID(c.Identity)}
 	o, ok := w.truth.view.Outcomes[k.p][k.m]
-	if fz, known := w.book.frozen[frozenKey{k, o.Handoff}]; ok && known && o.Kind == cluster.OutcomeFlipped && !w.book.arrived[k] {
+	if fz, known := w.book.frozen[frozenKey{k, o.Handoff}]; ok && known && o.Kind == cluster.OutcomeFlipped &&
+		!w.book.arrived[k] {
 		// Invariant I3: the new owner exposes the source's HWM. Invariant I4: it begins at the offsets
 		// that were captured, or later, and delivers nothing again that was acknowledged above them.
 		if l.HWM() != fz.hwm {
@@ -389,12 +402,14 @@ func (w *World) checkArrived(n *node, p cluster.PartitionID) {
 		}
 		got, acked, _ := l.Position(group)
 		if got < fz.committed {
-			w.violated("I4", "%s opens %s with committed offset %d; it was frozen with %d", n.id, k.p, got, fz.committed)
+			w.violated("I4", "%s opens %s with committed offset %d; it was frozen with %d",
+				n.id, k.p, got, fz.committed)
 		}
 		for _, r := range fz.acked {
 			for off := max(r.From, got); off < r.To; off++ {
 				if !acked.Has(off) {
-					w.violated("I4", "%s opens %s at %d without %v; it was frozen without %v", n.id, k.p, got, acked, fz.acked)
+					w.violated("I4", "%s opens %s at %d without %v; it was frozen without %v",
+						n.id, k.p, got, acked, fz.acked)
 				}
 			}
 		}

@@ -211,7 +211,8 @@ func digest(rc cluster.RevisionChanges) string {
 		case c.Controller != nil:
 			fmt.Fprintf(&out, "controller %+v;", *c.Controller)
 		default:
-			fmt.Fprintf(&out, "%+v %+v %d %s %s;", c.AssignmentRemoved, c.OutcomeRemoved, c.TopicRemoved, c.NodeRemoved, c.ControllerRemoved)
+			fmt.Fprintf(&out, "%+v %+v %d %s %s;", c.AssignmentRemoved, c.OutcomeRemoved, c.TopicRemoved, c.NodeRemoved,
+				c.ControllerRemoved)
 		}
 	}
 	return fmt.Sprintf("%x", xxh3.HashString128(out.String()).Bytes())

@@ -49,7 +49,8 @@ func (s *side) redis(args ...any) string {
 func (s *side) awaitNoAOF() {
 	s.t.Helper()
 	s.until("the temporary append-only file is gone", func() error {
-		return errors.Join(s.driver.Probe(s.ctx, s.p), harness.Check(!dbhost.Exists(s.path("appendonlydir")), "it exists"))
+		return errors.Join(s.driver.Probe(s.ctx, s.p),
+			harness.Check(!dbhost.Exists(s.path("appendonlydir")), "it exists"))
 	})
 	equal(s.t, "appendonly", s.redis("config", "get", "appendonly"), "[appendonly no]")
 }

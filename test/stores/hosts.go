@@ -1,5 +1,6 @@
-// Package stores has stores as they are on the hosts of a cluster: real servers behind the drivers that ship, and clients that speak the
-// servers' own protocols. Several hosts fit on one machine. Without systemd, the examples' commands start and end servers by pid files.
+// Package stores has stores as they are on the hosts of a cluster: real servers behind the drivers that ship, and
+// clients that speak the servers' own protocols. Several hosts fit on one machine. Without systemd, the examples'
+// commands start and end servers by pid files.
 package stores
 
 import (
@@ -45,7 +46,9 @@ type Filler interface {
 var ErrRefused = errors.New("the server refuses")
 
 // Kinds are the stores whose drivers ship. Each is made in a directory of its own with a short name.
-var Kinds = map[string]func(Examples, string) (Store, error){"redis": NewRedis, "postgresql": NewPostgreSQL, "tenants": NewTenants}
+var Kinds = map[string]func(Examples, string) (Store, error){
+	"redis": NewRedis, "postgresql": NewPostgreSQL, "tenants": NewTenants,
+}
 
 // ShortDir is a test's directory whose sockets have names that are short enough, and that a store's user can reach.
 func ShortDir(t testing.TB) string {
@@ -61,7 +64,8 @@ func ShortDir(t testing.TB) string {
 // Examples is where the drivers that ship are.
 type Examples string
 
-// without writes an example's commands to a file in dir, with others for start and stop, and returns the driver's address.
+// without writes an example's commands to a file in dir, with others for start and stop, and returns the driver's
+// address.
 func (e Examples) without(dir, name, start, stop string) (string, error) {
 	text, err := os.ReadFile(filepath.Join(string(e), name))
 	if err != nil {
@@ -73,9 +77,11 @@ func (e Examples) without(dir, name, start, stop string) (string, error) {
 			return "", err
 		}
 		// Clients here run as somebody else than the database's user. Nobody else can reach the socket.
-		text = []byte(strings.NewReplacer(debianPostgreSQL, installed, "--auth peer", "--auth trust").Replace(string(text)))
+		text = []byte(strings.NewReplacer(debianPostgreSQL, installed,
+			"--auth peer", "--auth trust").Replace(string(text)))
 	}
-	text = []byte(strings.ReplaceAll(string(text), "/run/redis-{topic}-{index}/redis.sock", dir+"/{topic}-{index}.sock"))
+	text = []byte(strings.ReplaceAll(string(text), "/run/redis-{topic}-{index}/redis.sock",
+		dir+"/{topic}-{index}.sock"))
 	var commands map[string]any
 	if err := yaml.Unmarshal(text, &commands); err != nil {
 		return "", err

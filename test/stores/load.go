@@ -15,16 +15,17 @@ import (
 const (
 	// patience ends a call that nobody answers.
 	patience = 15 * time.Second
-	// seek is how often each host is asked while nobody serves a partition, and probe how often the others are while somebody does.
+	// seek is how often each host is asked while nobody serves a partition, and probe how often the others are while
+	// somebody does.
 	seek  = 5 * time.Millisecond
 	probe = 500 * time.Millisecond
 )
 
-// Load writes to partitions while they move, and judges what its clients saw: whether anything that was acknowledged is gone, whether two servers
-// ever acknowledged writes of one partition at the same time, and how long nobody did.
+// Load writes to partitions while they move, and judges what its clients saw: whether anything that was acknowledged is
+// gone, whether two servers ever acknowledged writes of one partition at the same time, and how long nobody did.
 //
-// Its clients are told nothing about moves. For each partition one client for each host writes there, all the time where it is
-// served, and now and then where it is refused.
+// Its clients are told nothing about moves. For each partition one client for each host writes there, all the time
+// where it is served, and now and then where it is refused.
 type Load struct {
 	// pace is how often a client writes.
 	pace       time.Duration
@@ -46,7 +47,8 @@ type partition struct {
 	pauses []time.Duration
 }
 
-// run is a row of writes that one host acknowledged, with no refusal in between. So the host has served from first, or earlier, to last, or later.
+// run is a row of writes that one host acknowledged, with no refusal in between. So the host has served from first, or
+// earlier, to last, or later.
 type run struct {
 	host        int
 	first, last time.Time // when the first was acknowledged, and the last was sent
@@ -174,7 +176,8 @@ func (l *Load) More(ctx context.Context, more int) error {
 	})
 }
 
-// Pauses are the times from the last acknowledgement of one host to the first of the next, of all partitions or of those that are named.
+// Pauses are the times from the last acknowledgement of one host to the first of the next, of all partitions or of
+// those that are named.
 func (l *Load) Pauses(names ...string) []time.Duration {
 	var out []time.Duration
 	for _, p := range l.partitions {
@@ -213,7 +216,8 @@ func together(runs []run) int {
 	return most
 }
 
-// Lost reads every partition where it is served, and names what was acknowledged and is gone. The clients must have ended.
+// Lost reads every partition where it is served, and names what was acknowledged and is gone. The clients must have
+// ended.
 func (l *Load) Lost(ctx context.Context) (lost []string, err error) {
 	for _, p := range l.partitions {
 		have, err := l.read(ctx, p.name)

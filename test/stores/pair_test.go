@@ -33,7 +33,9 @@ func newSide(t *testing.T, kind string) *side {
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	host, err := NewBuiltin(kind, ShortDir(t))
 	must(t, err)
-	s := &side{Builtin: host, t: t, ctx: ctx, p: driver.Partition{Name: db, Directory: filepath.Join(host.Dir, "the data")}}
+	s := &side{
+		Builtin: host, t: t, ctx: ctx, p: driver.Partition{Name: db, Directory: filepath.Join(host.Dir, "the data")},
+	}
 	s.account, err = host.Account()
 	must(t, err)
 	s.restartDriver()

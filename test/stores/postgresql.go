@@ -50,7 +50,8 @@ func NewPostgreSQL(examples Examples, dir string) (Store, error) {
 		return nil, err
 	}
 	name, ctl := dir+"/{topic}-{index}", as("postgres")+installed+`bin/pg_ctl --wait --silent --pgdata "{directory}" `
-	// Each server has a directory for its socket, as in the example. What the file of its process has first is the process's id.
+	// Each server has a directory for its socket, as in the example. What the file of its process has first is the
+	// process's id.
 	driver, err := examples.without(dir, "postgresql.yaml",
 		ctl+"status >/dev/null || {\n  "+as("postgres")+"mkdir -p "+name+"\n  "+
 			ctl+"--log "+name+`/log --options "-c listen_addresses= -c unix_socket_directories=`+name+`" start`+"\n}",
@@ -87,7 +88,8 @@ type postgresConn struct {
 	in *bufio.Reader
 }
 
-// call sends a message, and returns the first column of all rows when the server is ready for the next one. The first message has no kind.
+// call sends a message, and returns the first column of all rows when the server is ready for the next one. The first
+// message has no kind.
 func (c *postgresConn) call(ctx context.Context, kind byte, text string) (rows []string, err error) {
 	if err := limit(ctx, c.Conn); err != nil {
 		return nil, err
@@ -142,6 +144,8 @@ func (c *postgresConn) Read(ctx context.Context) ([]int, error) {
 
 // Fill implements Filler.
 func (c *postgresConn) Fill(ctx context.Context, mib int) error {
-	_, err := c.call(ctx, 'Q', fmt.Sprintf("create table fill as select g, repeat(md5(g::text), 31) from generate_series(1, %d) g; checkpoint\x00", mib<<10))
+	_, err := c.call(ctx, 'Q',
+		fmt.Sprintf("create table fill as select g, repeat(md5(g::text), 31) from generate_series(1, %d) g; "+
+			"checkpoint\x00", mib<<10))
 	return err
 }

@@ -27,12 +27,13 @@ func NewRedis(examples Examples, dir string) (Store, error) {
 			`  `+as("redis")+`redis-server --dir "{directory}" --appendonly yes --appendfsync always --save "" --port 0 --daemonize yes \`+"\n"+
 			"    --unixsocket "+name+".sock --pidfile "+name+".pid --logfile "+name+".log\n"+
 			"}\nuntil redis-cli -e -s "+name+".sock ping 2>/dev/null; do sleep 0.01; done",
-		"! "+runs(name, "redis-server")+" || kill $(cat "+name+".pid)\nwhile "+runs(name, "redis-server")+"; do sleep 0.01; done")
+		"! "+runs(name, "redis-server")+" || kill $(cat "+name+".pid)\nwhile "+runs(name,
+			"redis-server")+"; do sleep 0.01; done")
 	return &Redis{dir, driver}, err
 }
 
-// runs is a test for sh: the pid file's process is there and is the one that was started. After a crash the number may be somebody
-// else's, and the command line of a process that has ended is empty until its parent has heard of it.
+// runs is a test for sh: the pid file's process is there and is the one that was started. After a crash the number may
+// be somebody else's, and the command line of a process that has ended is empty until its parent has heard of it.
 func runs(name, server string) string {
 	return fmt.Sprintf(`grep -qs "%s.*%s" /proc/$(cat %s.pid 2>/dev/null || echo none)/cmdline`, server, name, name)
 }
@@ -123,7 +124,8 @@ func (c *redisConn) Read(ctx context.Context) ([]int, error) {
 // Fill implements Filler.
 func (c *redisConn) Fill(ctx context.Context, mib int) error {
 	for i := range mib {
-		if _, err := c.call(ctx, fmt.Sprintf("*3\r\n$3\r\nset\r\n$%d\r\nfill-%08d\r\n$%d\r\n%s", 13, i, 1<<20, strings.Repeat("naradctl", 1<<17))); err != nil {
+		if _, err := c.call(ctx, fmt.Sprintf("*3\r\n$3\r\nset\r\n$%d\r\nfill-%08d\r\n$%d\r\n%s",
+			13, i, 1<<20, strings.Repeat("naradctl", 1<<17))); err != nil {
 			return err
 		}
 	}

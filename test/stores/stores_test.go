@@ -35,7 +35,8 @@ func TestTenants(t *testing.T) {
 	dir := ShortDir(t)
 	clients := harness.FreeAddress()
 	socket, pidfile := filepath.Join(dir, "driver.sock"), filepath.Join(dir, "pid")
-	run := fmt.Sprintf("python3 ../../deploy/stores/tenants.py --listen %s --driver %s >%s/out 2>&1 & echo $! >%s", clients, socket, dir, pidfile)
+	run := fmt.Sprintf("python3 ../../deploy/stores/tenants.py --listen %s --driver %s >%s/out 2>&1 & echo $! >%s",
+		clients, socket, dir, pidfile)
 	start := exec.Command("sh", "-c", run)
 	must(t, start.Run())
 	t.Cleanup(func() { _ = exec.Command("sh", "-c", "kill $(cat "+pidfile+")").Run() })
@@ -81,7 +82,8 @@ func TestExamples(t *testing.T) {
 			s, err := c.host(examples, dir)
 			must(t, err)
 			client := strings.ReplaceAll(c.client, "DIR", dir)
-			if out, err := storeTest(t, s.Driver(), "--write", client+c.write, "--read", client+c.read); err != nil || strings.Count(out, "ok  ") < 12 {
+			if out, err := storeTest(t, s.Driver(), "--write", client+c.write, "--read", client+c.read); err != nil ||
+				strings.Count(out, "ok  ") < 12 {
 				t.Error(err)
 			}
 		})

@@ -29,9 +29,12 @@ func NewTenants(examples Examples, dir string) (Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	t := &Tenants{socket: filepath.Join(dir, "driver.sock"), client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 1000}}}
-	t.service = &harness.Process{Name: "tenants.py", Address: address, Binary: "python3", LogPath: filepath.Join(dir, "log"),
-		Args: []string{filepath.Join(string(examples), "tenants.py"), "--listen", address, "--driver", t.socket}}
+	t := &Tenants{socket: filepath.Join(dir, "driver.sock"), client: &http.Client{
+		Transport: &http.Transport{MaxIdleConnsPerHost: 1000},
+	}}
+	t.service = &harness.Process{Name: "tenants.py", Address: address, Binary: "python3",
+		LogPath: filepath.Join(dir, "log"),
+		Args:    []string{filepath.Join(string(examples), "tenants.py"), "--listen", address, "--driver", t.socket}}
 	return t, t.Start()
 }
 

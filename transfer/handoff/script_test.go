@@ -84,7 +84,8 @@ func show(s State, e Effect) string {
 
 // events have what no script says.
 var events = []Event{
-	Prepared{TTL: 10 * time.Second}, Granted{}, GrantRefused{Message: "refused"}, Froze{}, Progressed{}, BytesRead{}, Ticked{}, Revoked{},
+	Prepared{TTL: 10 * time.Second}, Granted{}, GrantRefused{Message: "refused"}, Froze{}, Progressed{}, BytesRead{},
+	Ticked{}, Revoked{},
 	Hinted{}, MovedAway{}, Fence{}, Registered{}, MoveRead{}, Succeeded{}, Failed{Message: "no luck"},
 }
 

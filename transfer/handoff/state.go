@@ -15,7 +15,8 @@ type Phase uint8
 
 // The phases, in their usual order, each with the event in which its work ends if it does not fail.
 const (
-	// Marked: the outbound marker is durable; the partition is served. After a hint it reads the move, linearizable: MoveRead.
+	// Marked: the outbound marker is durable; the partition is served. After a hint it reads the move, linearizable:
+	// MoveRead.
 	Marked Phase = iota + 1
 	// Granting asks for the right to freeze; the partition is served: Granted, GrantRefused.
 	Granting
@@ -23,7 +24,8 @@ const (
 	Freezing
 	// Frozen: the final manifest may be out. After a hint it reads the move: MoveRead.
 	Frozen
-	// Revoking makes flips of the handoff impossible; still frozen: Revoked, or MoveRead when the move had ended already.
+	// Revoking makes flips of the handoff impossible; still frozen: Revoked, or MoveRead when the move had ended
+	// already.
 	Revoking
 	// Thawing accepts appends again, which is safe: Succeeded.
 	Thawing
@@ -71,8 +73,8 @@ type State struct {
 	Step         uint64
 	// Aborted expires the current freeze regardless of TTL.
 	Aborted bool
-	// BegunAt is when the present freeze was begun; zero when there is none, and after a restart. Futile counts the freezes that ended
-	// without a flip, and Why is what ended the last one. The next is refused until RestUntil.
+	// BegunAt is when the present freeze was begun; zero when there is none, and after a restart. Futile counts the
+	// freezes that ended without a flip, and Why is what ended the last one. The next is refused until RestUntil.
 	BegunAt   time.Duration
 	Futile    uint32
 	Why       string
@@ -218,7 +220,8 @@ func Name(e Event) string { return e.event() }
 // Effect is a closed set: what the shell has to do. What it needs for it is in the state that Step returned with it.
 type Effect interface{ effect() string }
 
-// Work does what the phase says. It ends in exactly one event, the phase's own or Failed, and never are two in flight together.
+// Work does what the phase says. It ends in exactly one event, the phase's own or Failed, and never are two in flight
+// together.
 type Work struct{}
 
 // Answer sends the final manifest to whoever waits for it.

@@ -85,8 +85,9 @@ func (c *stepper) prepared(e Prepared) {
 	case Marked:
 		if c.in.Now < s.RestUntil {
 			s.Wanted = false
-			c.emit(Refuse{Later: true, Message: fmt.Sprintf("%d freezes failed; the next is in %d s, so that clients are served meanwhile: %s",
-				s.Futile, (s.RestUntil-c.in.Now+time.Second-1)/time.Second, s.Why)})
+			c.emit(Refuse{Later: true,
+				Message: fmt.Sprintf("%d freezes failed; the next is in %d s, so that clients are served meanwhile: %s",
+					s.Futile, (s.RestUntil-c.in.Now+time.Second-1)/time.Second, s.Why)})
 			return
 		}
 		if s.Nonce == (cluster.Nonce{}) || s.Incarnation != e.Incarnation {
@@ -264,8 +265,8 @@ func (c *stepper) thaw() {
 	c.work(Thawing)
 }
 
-// rest lets clients be served after a freeze that led to nothing. The first may have met with a passing failure and is repeated at once; after
-// each further one they are served for longer than they waited.
+// rest lets clients be served after a freeze that led to nothing. The first may have met with a passing failure and is
+// repeated at once; after each further one they are served for longer than they waited.
 func (c *stepper) rest() {
 	s := &c.s
 	if s.BegunAt == 0 {

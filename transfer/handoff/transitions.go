@@ -15,7 +15,8 @@ type Transition struct {
 // Transitions is the table of results. Step ignores a result without a row for its phase, the tests check
 // that no step leaves the table, and testdata/transitions.md is printed from it.
 var Transitions = []Transition{
-	{Marked, "MoveRead", []Phase{Marked, Granting, Revoking, Redirecting, Unmarking}, "a hint; a waiting request goes on"},
+	{Marked, "MoveRead", []Phase{Marked, Granting, Revoking, Redirecting, Unmarking},
+		"a hint; a waiting request goes on"},
 	{Marked, "Failed", []Phase{Marked, Redirecting}, "the read again after a back-off"},
 	{Granting, "Granted", []Phase{Freezing}, "the grant is committed before the lock"},
 	{Granting, "GrantRefused", []Phase{Marked, Redirecting}, "the move may be over: a read follows"},
@@ -33,6 +34,7 @@ var Transitions = []Transition{
 	{Fenced, "Failed", []Phase{Fenced, Redirecting}, "again after a back-off"},
 	{Redirecting, "Succeeded", []Phase{Flipped}, "waits for reclaim or salvage"},
 	{Redirecting, "Failed", []Phase{Redirecting}, "again after a back-off"},
-	{Unmarking, "Succeeded", []Phase{Gone, Thawing, Redirecting}, "the move left nothing, or a fence that came meanwhile"},
+	{Unmarking, "Succeeded", []Phase{Gone, Thawing, Redirecting},
+		"the move left nothing, or a fence that came meanwhile"},
 	{Unmarking, "Failed", []Phase{Unmarking}, "again after a back-off"},
 }

@@ -45,12 +45,13 @@ func (c *stepper) attempt() {
 	}
 }
 
-// shortTail is the predicted time to copy a tail below which another pass does not shorten the freeze: a request and a sync take as long.
+// shortTail is the predicted time to copy a tail below which another pass does not shorten the freeze: a request and a
+// sync take as long.
 const shortTail = time.Millisecond
 
 // measured decides whether another pass is worth it. The freeze must not depend on the partition's size: what
-// is left has to be small, quick to copy, and everything else confirmed. A tail that is small enough is copied once more as long
-// as that at least halves it: the first pass leaves what was written while everything was copied.
+// is left has to be small, quick to copy, and everything else confirmed. A tail that is small enough is copied once
+// more as long as that at least halves it: the first pass leaves what was written while everything was copied.
 func (c *stepper) measured(m Measured, save bool) {
 	s, set := &c.s, c.in.Settings
 	halved := s.Passes == 0 || m.Missing <= s.Missing/2

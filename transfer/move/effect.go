@@ -8,7 +8,8 @@ const (
 	Save Effect = iota + 1
 	// Wait asks for Ticked at RetryAt; it replaces an earlier Wait.
 	Wait
-	// Work does what the phase says. It ends in exactly one event, the phase's own or Failed, and never are two in flight together.
+	// Work does what the phase says. It ends in exactly one event, the phase's own or Failed, and never are two in
+	// flight together.
 	Work
 	// Interrupt ends the work in flight, if it can be ended; its event comes all the same.
 	Interrupt

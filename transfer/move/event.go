@@ -49,8 +49,8 @@ type Retried struct {
 	Automatic bool
 }
 
-// PromoteAsked says that an operator wants the copy promoted now, the source being dead; with AcceptLoss even when it is not
-// complete.
+// PromoteAsked says that an operator wants the copy promoted now, the source being dead; with AcceptLoss even when it
+// is not complete.
 type PromoteAsked struct{ AcceptLoss bool }
 
 // Begun is the source's answer to Begin.
@@ -125,7 +125,8 @@ type MoveRead struct {
 // Succeeded says that the phase's work is done, of which there is nothing else to tell.
 type Succeeded struct{}
 
-// Failed says that the phase's work failed without doing harm, or that its outcome is unknown; it may have been done in part.
+// Failed says that the phase's work failed without doing harm, or that its outcome is unknown; it may have been done in
+// part.
 type Failed struct {
 	Message string
 	// Blocked: trying again is of no use before something else changes, such as room on the disk.

@@ -127,7 +127,8 @@ func (c *stepper) moveRead(e MoveRead) {
 	case e.Mine && s.Placed:
 		c.flipped(e.Epoch, e.Forced)
 	case e.Mine:
-		// Ruled out by I8, unless somebody has taken the directory away; it may come back. What is staged must not be touched.
+		// Ruled out by I8, unless somebody has taken the directory away; it may come back. What is staged must not be
+		// touched.
 		s.Blocked, s.Epoch, s.Forced = true, e.Epoch, e.Forced
 		s.Phase = Confirming
 		c.retryInPlace("the move is recorded as flipped to this node, whose copy is not installed", true)

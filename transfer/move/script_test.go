@@ -145,20 +145,24 @@ func (w *world) given() string {
 	case Promoting:
 		return " meta=" + string(s.Meta)
 	case ForceFlipping:
-		return fmt.Sprintf(" incarnation=%d leo=%d read_hwm=%d accept_loss=%t", s.SourceIncarnation, s.ForcedLEO, s.ReadHWM, s.AcceptLoss)
+		return fmt.Sprintf(" incarnation=%d leo=%d read_hwm=%d accept_loss=%t",
+			s.SourceIncarnation, s.ForcedLEO, s.ReadHWM, s.AcceptLoss)
 	case Opening:
 		return fmt.Sprintf(" epoch=%d", s.Epoch)
 	case Reporting:
-		return fmt.Sprintf(" epoch=%d freeze=%s passes=%d attempts=%d converged=%t", s.Epoch, s.Stats.Freeze, s.Stats.Passes, s.Stats.Attempts, s.Stats.Converged)
+		return fmt.Sprintf(" epoch=%d freeze=%s passes=%d attempts=%d converged=%t",
+			s.Epoch, s.Stats.Freeze, s.Stats.Passes, s.Stats.Attempts, s.Stats.Converged)
 	}
 	return ""
 }
 
 // events have what no script says.
 var events = []Event{
-	Started{}, Ticked{}, PromoteAsked{}, SourceSeen{}, Hinted{}, Retried{}, Begun{Measured: Measured{Meta: []byte("meta")}}, Measured{Meta: []byte("meta")}, Copied{},
-	FreezeGranted{Nonce: cluster.Nonce{0, 1}}, Verified{}, FlipAnswered{}, FlipRefused{Message: "refused"}, Promotable{}, MoveRead{}, Succeeded{},
-	Failed{Message: "no luck"},
+	Started{}, Ticked{}, PromoteAsked{}, SourceSeen{}, Hinted{}, Retried{}, Begun{
+		Measured: Measured{Meta: []byte("meta")},
+	}, Measured{Meta: []byte("meta")}, Copied{},
+	FreezeGranted{Nonce: cluster.Nonce{0, 1}}, Verified{}, FlipAnswered{}, FlipRefused{Message: "refused"},
+	Promotable{}, MoveRead{}, Succeeded{}, Failed{Message: "no luck"},
 }
 
 // TestTransitionsPage keeps testdata/transitions.md, the table as people read it, equal to the code's.

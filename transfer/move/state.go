@@ -11,8 +11,8 @@ import (
 // Phase says what the destination works on, or waits for.
 type Phase uint8
 
-// The phases, in their usual order, each with the event in which its work ends if it does not fail. The values are persisted: only ever add
-// at the end.
+// The phases, in their usual order, each with the event in which its work ends if it does not fail. The values are
+// persisted: only ever add at the end.
 const (
 	// Waiting: nothing is in flight; RetryAt says when the next attempt begins.
 	Waiting Phase = iota + 1
@@ -30,8 +30,8 @@ const (
 	Verifying
 	// Installing renames the staged copy to its place, pending its flip: Succeeded.
 	Installing
-	// Flipping sends CompleteMove, which may have been sent before: FlipAnswered, FlipRefused. Invariant I5: it follows Installing alone, or the
-	// installed copy that a restart finds on disk.
+	// Flipping sends CompleteMove, which may have been sent before: FlipAnswered, FlipRefused. Invariant I5: it follows
+	// Installing alone, or the installed copy that a restart finds on disk.
 	Flipping
 	// Revoking makes the flip of an installed copy impossible whose nonce is lost: FlipAnswered, FlipRefused.
 	Revoking

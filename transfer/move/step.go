@@ -140,8 +140,8 @@ func (c *stepper) ticked() {
 	case c.in.Now < c.s.RetryAt:
 		c.emit(Wait)
 	case c.s.Phase == Waiting:
-		// A move that ended while this node was down is shown by no change, and a source that is gone for ever does not tell: what
-		// waits at a gate is read again after each wait.
+		// A move that ended while this node was down is shown by no change, and a source that is gone for ever does not
+		// tell: what waits at a gate is read again after each wait.
 		c.s.Hinted = c.s.Hinted || c.s.SourceDead && c.s.Blocked || c.s.Outages >= MaxOutages
 		c.start()
 	default:
@@ -190,11 +190,12 @@ func (c *stepper) sourceSeen(e SourceSeen) {
 	}
 }
 
-// promoteAsked takes an operator's word. It opens the gates of time and, with AcceptLoss, of completeness; a request that may
-// have been sent is repeated unchanged first (I8).
+// promoteAsked takes an operator's word. It opens the gates of time and, with AcceptLoss, of completeness; a request
+// that may have been sent is repeated unchanged first (I8).
 func (c *stepper) promoteAsked(e PromoteAsked) {
 	s := &c.s
-	if s.Phase == PromoteInstalling || s.Phase == ForceFlipping || (s.PromoteAsked && s.AcceptLoss == e.AcceptLoss && s.ForceRefused == 0) {
+	if s.Phase == PromoteInstalling || s.Phase == ForceFlipping ||
+		(s.PromoteAsked && s.AcceptLoss == e.AcceptLoss && s.ForceRefused == 0) {
 		return
 	}
 	s.PromoteAsked, s.AcceptLoss, s.ForceRefused = true, e.AcceptLoss, 0

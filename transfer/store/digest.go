@@ -9,7 +9,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Digests are those of a file's blocks, as File.Blocks has them, kept while it grows. A copy of one that only grows stays as it is.
+// Digests are those of a file's blocks, as File.Blocks has them, kept while it grows. A copy of one that only grows
+// stays as it is.
 type Digests struct {
 	whole []uint64
 	last  xxh3.Hasher
@@ -34,7 +35,8 @@ func (d *Digests) Add(b []byte) {
 	}
 }
 
-// Blocks are all of them, the last one as far as it goes, in a slice of the caller's. It is never nil: that means "not known".
+// Blocks are all of them, the last one as far as it goes, in a slice of the caller's. It is never nil: that means "not
+// known".
 func (d *Digests) Blocks() []uint64 {
 	out := make([]uint64, len(d.whole), len(d.whole)+1)
 	copy(out, d.whole)
@@ -120,8 +122,8 @@ func (d *Digests) AddFrom(r io.ReaderAt, at, end int64) error {
 	return nil
 }
 
-// ReadAgain takes the digests anew of the blocks that end with to, or in which the file ends there. A block of which only the beginning was
-// written has a digest that equals none.
+// ReadAgain takes the digests anew of the blocks that end with to, or in which the file ends there. A block of which
+// only the beginning was written has a digest that equals none.
 func (d *Digests) ReadAgain(r io.ReaderAt, from, to, size int64) error {
 	for at := from / BlockSize * BlockSize; at < to; at += BlockSize {
 		i, end := at/BlockSize, min(at+BlockSize, size)

@@ -15,8 +15,8 @@ type Recovery interface {
 	CancelFreeze(move cluster.MoveID)
 	// Interrupt makes a running check or start of the move's copy fail with context.Canceled. It does not block.
 	Interrupt(move cluster.MoveID)
-	// Strand stops and fences a copy that failed to start after its flip. Open fails from then on, also after a restart,
-	// but the copy can be the source of a move. The epoch is the assignment's at the time of the failure.
+	// Strand stops and fences a copy that failed to start after its flip. Open fails from then on, also after a
+	// restart, but the copy can be the source of a move. The epoch is the assignment's at the time of the failure.
 	Strand(epoch cluster.Epoch, cause string) error
 	// Resume allows a stranded copy to be opened again. It fails while a move has frozen the copy.
 	Resume() error

@@ -55,7 +55,8 @@ type GroupOffset struct {
 // GroupProgress is what a consumer group has besides its committed offset.
 type GroupProgress struct {
 	Group string
-	// Acked are the records above the committed offset that the group has acknowledged already. They are not delivered again.
+	// Acked are the records above the committed offset that the group has acknowledged already. They are not delivered
+	// again.
 	Acked cluster.OffsetRanges
 	// Idle is for how long nobody had used the group while the partition was served.
 	Idle time.Duration
@@ -69,10 +70,11 @@ type Manifest struct {
 	LogStart cluster.Offset
 	// Groups may also hold what a store notes for itself, under names that begin with "/", which no client can give.
 	Groups []GroupOffset
-	// Progress has some of the groups, or none: a store need not keep it. Without it a group goes on at its committed offset.
+	// Progress has some of the groups, or none: a store need not keep it. Without it a group goes on at its committed
+	// offset.
 	Progress []GroupProgress
-	// Pause is about how long clients would wait if the partition were frozen now: until its files are read again and it is open elsewhere. Zero is
-	// some milliseconds, or not known.
+	// Pause is about how long clients would wait if the partition were frozen now: until its files are read again and
+	// it is open elsewhere. Zero is some milliseconds, or not known.
 	Pause time.Duration
 	// Tree is set by a source whose partition is a directory tree.
 	Tree *Tree
@@ -143,7 +145,8 @@ type Copy struct {
 	AdoptedAs string
 	// Bytes is what its files hold.
 	Bytes cluster.Bytes
-	// HWM is an open copy's high watermark; a store that does not say it leaves it zero, and is not told when its disk was set back.
+	// HWM is an open copy's high watermark; a store that does not say it leaves it zero, and is not told when its disk
+	// was set back.
 	HWM cluster.Offset
 }
 
@@ -237,8 +240,8 @@ type Staging interface {
 	// Frames are checked as they arrive: CORRUPT names file and offset, and what was bad is not kept.
 	// Not synced.
 	Write(name string, off int64, data []byte) error
-	// Hurry says whether clients wait for what follows, as during a freeze. Otherwise, which it is at first, copying leaves
-	// processors and disk to clients where it can. Finalize and FinalizeForced hurry by themselves.
+	// Hurry says whether clients wait for what follows, as during a freeze. Otherwise, which it is at first, copying
+	// leaves processors and disk to clients where it can. Finalize and FinalizeForced hurry by themselves.
 	Hurry(on bool)
 	// Yields says that copying leaves processors and disk to clients now. It may be called at any time.
 	Yields() bool
@@ -264,12 +267,12 @@ type Staging interface {
 	Close() error
 }
 
-// Patching is what a Staging may be, too, if its files may change anywhere: then only the blocks that differ are copied again, not
-// all from the first of them on.
+// Patching is what a Staging may be, too, if its files may change anywhere: then only the blocks that differ are copied
+// again, not all from the first of them on.
 type Patching interface {
 	Staging
-	// Patch writes data over bytes of a file that are staged already. Those of a block come in their order; the file's digest of it
-	// is right after the last of them. Not synced. It may be called like Write.
+	// Patch writes data over bytes of a file that are staged already. Those of a block come in their order; the file's
+	// digest of it is right after the last of them. Not synced. It may be called like Write.
 	Patch(name string, off int64, data []byte) error
 }
 
@@ -287,8 +290,8 @@ type Located interface {
 	Where(c Copy) string
 }
 
-// Opening is what a Staging may be, too, if Install opens the copy for proof, which takes as long as the store that it is of. Clients wait
-// meanwhile, and the source takes a destination that is silent for stuck.
+// Opening is what a Staging may be, too, if Install opens the copy for proof, which takes as long as the store that it
+// is of. Clients wait meanwhile, and the source takes a destination that is silent for stuck.
 type Opening interface {
 	Staging
 	// Patience is for how long Install is not stuck.

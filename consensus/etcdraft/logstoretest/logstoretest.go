@@ -73,7 +73,8 @@ func Dump(t testing.TB, s etcdraft.LogStore) string {
 	last, err := s.LastIndex()
 	check(t, err)
 	hs := s.HardState()
-	out := fmt.Sprintf("snapshot %d/%d state %d/%d/%d\n", s.SnapshotMeta().GetTerm(), s.SnapshotMeta().GetIndex(), hs.GetTerm(), hs.GetVote(), hs.GetCommit())
+	out := fmt.Sprintf("snapshot %d/%d state %d/%d/%d\n", s.SnapshotMeta().GetTerm(), s.SnapshotMeta().GetIndex(),
+		hs.GetTerm(), hs.GetVote(), hs.GetCommit())
 	if last < first {
 		return out
 	}
@@ -211,7 +212,8 @@ func testOlder(t *testing.T, f *Fixture) {
 	check(t, f.Store.Compact(Meta(4000, 2)))
 	check(t, f.Store.Compact(Meta(7000, 2)))
 	f.reopen(t, 8000)
-	if _, err := f.Crash(1); f.Store.SnapshotMeta().GetIndex() != 7000 || (err != nil && !errors.Is(err, etcdraft.ErrStateMismatch)) {
+	if _, err := f.Crash(1); f.Store.SnapshotMeta().GetIndex() != 7000 ||
+		(err != nil && !errors.Is(err, etcdraft.ErrStateMismatch)) {
 		t.Fatalf("a state older than the log: %v, want ErrStateMismatch or the whole log", err)
 	}
 }

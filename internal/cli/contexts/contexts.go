@@ -63,7 +63,8 @@ func Open() (Store, error) {
 
 func (s Store) path(name string) (string, error) {
 	if !validName.MatchString(name) || name == None {
-		return "", cluster.Invalid("context", "%q must have 1 to 64 letters, digits or _.@- and must not be %q", name, None)
+		return "", cluster.Invalid("context", "%q must have 1 to 64 letters, digits or _.@- and must not be %q",
+			name, None)
 	}
 	return filepath.Join(s.dir, name+extension), nil
 }

@@ -24,8 +24,8 @@ const actorHeader = "Naradplane-Actor"
 // maxUser bounds what a client may call its user.
 const maxUser = 100
 
-// withContext says on whose behalf a request's commands are proposed, and keeps the response's controller, so that watches can set
-// deadlines by message.
+// withContext says on whose behalf a request's commands are proposed, and keeps the response's controller, so that
+// watches can set deadlines by message.
 func withContext(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx := context.WithValue(r.Context(), writerKey{}, http.NewResponseController(w))
@@ -95,5 +95,6 @@ func decodeActor(s string) (cluster.Actor, bool) {
 	if err != nil || k < cluster.ActorOperator || k > cluster.ActorAgent {
 		return cluster.Actor{}, false
 	}
-	return cluster.Actor{Kind: k, Name: printable(v.Get("name")), Verified: v.Get("verified") == "true", Address: printable(v.Get("address"))}, true
+	return cluster.Actor{Kind: k, Name: printable(v.Get("name")), Verified: v.Get("verified") == "true",
+		Address: printable(v.Get("address"))}, true
 }

@@ -39,7 +39,8 @@ func TestEveryControllerAnswers(t *testing.T) {
 			t.Fatalf("members at %d: %v %v", i, members, err)
 		}
 		st, err := l.cluster(i).GetControllerState(l.ctx, &planev1.GetControllerStateRequest{StateHash: true})
-		if err != nil || st.GetName() != []string{"ctl-1", "ctl-2", "ctl-3"}[i-1] || st.GetStateHash() == "" || st.GetLeader() != "ctl-1" {
+		if err != nil || st.GetName() != []string{"ctl-1", "ctl-2", "ctl-3"}[i-1] || st.GetStateHash() == "" ||
+			st.GetLeader() != "ctl-1" {
 			t.Fatalf("state of %d: %v %v", i, st, err)
 		}
 	}
@@ -54,7 +55,8 @@ func TestEveryControllerAnswers(t *testing.T) {
 func TestProtocols(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	for name, opt := range map[string]connecthttp.Option{
-		"connect": connecthttp.WithSendCodec("proto"), "json": connecthttp.WithProtoJSON(), "grpc": connecthttp.WithGRPC(), "grpc-web": connecthttp.WithGRPCWeb(),
+		"connect": connecthttp.WithSendCodec("proto"), "json": connecthttp.WithProtoJSON(),
+		"grpc": connecthttp.WithGRPC(), "grpc-web": connecthttp.WithGRPCWeb(),
 	} {
 		c := planev1connect.NewClusterServiceClient(l.client(2, opt))
 		res, err := c.GetClusterStatus(l.ctx, &planev1.GetClusterStatusRequest{})
@@ -67,7 +69,8 @@ func TestProtocols(t *testing.T) {
 		}
 		l.g.Lead(0)
 		_, err = c.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "nobody"})
-		if e := cluster.AsError(wire.ErrorFromConnect(err)); e == nil || e.Reason != cluster.ReasonNoLeader || e.RetryAfter <= 0 {
+		if e := cluster.AsError(wire.ErrorFromConnect(err)); e == nil || e.Reason != cluster.ReasonNoLeader ||
+			e.RetryAfter <= 0 {
 			t.Errorf("%s without a leader: %v", name, err)
 		}
 		l.g.Lead(1)
@@ -104,7 +107,8 @@ func TestBadInputIsRefusedByField(t *testing.T) {
 		"port 0":              {reg(func(r *planev1.RegisterNodeRequest) { r.Address = "host:0" }), "address"},
 		"unspecified address": {reg(func(r *planev1.RegisterNodeRequest) { r.Address = "0.0.0.0:7000" }), "address"},
 		"unspecified ipv6":    {reg(func(r *planev1.RegisterNodeRequest) { r.Address = "[::]:7000" }), "address"},
-		"long zone":           {reg(func(r *planev1.RegisterNodeRequest) { r.Zone = strings.Repeat("z", 201) }), "zone"},
+		"long zone": {reg(func(r *planev1.RegisterNodeRequest) { r.Zone = strings.Repeat("z", 201) }),
+			"zone"},
 		"bad voter":           {reg(func(r *planev1.RegisterNodeRequest) { r.Voter = "NO" }), "voter"},
 		"heartbeat of nobody": {second(n.Heartbeat(ctx, &planev1.HeartbeatRequest{})), "node_id"},
 		"no topic name":       {create(&planev1.CreateTopicRequest{Partitions: 1}), "topic"},
@@ -113,19 +117,27 @@ func TestBadInputIsRefusedByField(t *testing.T) {
 		"no partitions":       {create(&planev1.CreateTopicRequest{Name: "u"}), "partitions"},
 		"ten million":         {create(&planev1.CreateTopicRequest{Name: "u", Partitions: 10_000_000}), "partitions"},
 		"bad parent":          {create(&planev1.CreateTopicRequest{Name: "u", Partitions: 1, Parent: "a/b"}), "parent"},
-		"negative retention":  {create(&planev1.CreateTopicRequest{Name: "u", Partitions: 1, Retention: durationpb.New(-1)}), "retention"},
-		"long request id":     {create(&planev1.CreateTopicRequest{Name: "u", Partitions: 1, RequestId: strings.Repeat("r", 129)}), "request_id"},
+		"negative retention": {create(&planev1.CreateTopicRequest{
+			Name: "u", Partitions: 1, Retention: durationpb.New(-1),
+		}), "retention"},
+		"long request id": {create(&planev1.CreateTopicRequest{
+			Name: "u", Partitions: 1, RequestId: strings.Repeat("r", 129),
+		}), "request_id"},
 		"decommission nobody": {second(c.Decommission(ctx, &planev1.DecommissionRequest{})), "id"},
-		"second id":           {second(c.Decommission(ctx, &planev1.DecommissionRequest{Id: "a", OtherIds: []string{"B"}})), "other_ids"},
-		"move nowhere":        {second(c.StartMove(ctx, &planev1.StartMoveRequest{Topic: "t"})), "to"},
-		"no settings":         {settings(nil), "settings"},
-		"zero moves":          {settings(&planev1.Settings{MaxInFlightMoves: proto.Uint32(0)}), "max_in_flight_moves"},
-		"broken duration":     {settings(&planev1.Settings{HandoffTtl: &durationpb.Duration{Seconds: 1, Nanos: -1}}), "handoff_ttl"},
-		"disk 101":            {settings(&planev1.Settings{HighDiskPercent: proto.Uint32(101)}), "high_disk_percent"},
-		"no topic id":         {second(n.GetAssignment(ctx, &planev1.GetAssignmentRequest{})), "topic_id"},
-		"no move id":          {second(n.CompleteMove(ctx, &planev1.CompleteMoveRequest{TopicId: 1})), "move_id"},
-		"controller name":     {second(c.AddController(ctx, &planev1.AddControllerRequest{Name: "A"})), "name"},
-		"controller address":  {second(c.AddController(ctx, &planev1.AddControllerRequest{Name: "ctl-9", StoreId: "s", Address: "0.0.0.0:1"})), "address"},
+		"second id": {second(c.Decommission(ctx,
+			&planev1.DecommissionRequest{Id: "a", OtherIds: []string{"B"}})), "other_ids"},
+		"move nowhere": {second(c.StartMove(ctx, &planev1.StartMoveRequest{Topic: "t"})), "to"},
+		"no settings":  {settings(nil), "settings"},
+		"zero moves":   {settings(&planev1.Settings{MaxInFlightMoves: proto.Uint32(0)}), "max_in_flight_moves"},
+		"broken duration": {settings(&planev1.Settings{HandoffTtl: &durationpb.Duration{Seconds: 1, Nanos: -1}}),
+			"handoff_ttl"},
+		"disk 101":        {settings(&planev1.Settings{HighDiskPercent: proto.Uint32(101)}), "high_disk_percent"},
+		"no topic id":     {second(n.GetAssignment(ctx, &planev1.GetAssignmentRequest{})), "topic_id"},
+		"no move id":      {second(n.CompleteMove(ctx, &planev1.CompleteMoveRequest{TopicId: 1})), "move_id"},
+		"controller name": {second(c.AddController(ctx, &planev1.AddControllerRequest{Name: "A"})), "name"},
+		"controller address": {second(c.AddController(ctx, &planev1.AddControllerRequest{
+			Name: "ctl-9", StoreId: "s", Address: "0.0.0.0:1",
+		})), "address"},
 	} {
 		e := cluster.AsError(wire.ErrorFromConnect(k.err))
 		if e == nil || e.Reason != cluster.ReasonInvalid || e.Field != k.field {
@@ -138,14 +150,17 @@ func TestBadInputIsRefusedByField(t *testing.T) {
 	}
 }
 
-// TestI8RepeatedMoveHasItsFirstAnswer: who repeats a request, since no answer came, hears of the move that it began, and not of a later one.
+// TestI8RepeatedMoveHasItsFirstAnswer: who repeats a request, since no answer came, hears of the move that it began,
+// and not of a later one.
 func TestI8RepeatedMoveHasItsFirstAnswer(t *testing.T) {
 	l := newLab(t, 1, fsm.Options{}, nil)
 	l.join(1, "a", "b", "c")
 	topic := l.topic(1, "t", 1)
 	as, err := l.nodes(1).GetAssignment(l.ctx, &planev1.GetAssignmentRequest{TopicId: topic.GetTopicId()})
 	must(t, err)
-	others := slices.DeleteFunc([]string{"a", "b", "c"}, func(id string) bool { return id == as.GetAssignment().GetOwner() })
+	others := slices.DeleteFunc([]string{"a", "b", "c"}, func(id string) bool {
+		return id == as.GetAssignment().GetOwner()
+	})
 	start := func(to, id string) *planev1.Assignment {
 		res, err := l.cluster(1).StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: to, RequestId: id})
 		must(t, err)
@@ -164,7 +179,8 @@ func TestFlipByHandIsRefused(t *testing.T) {
 	l.join(1, "a", "b")
 	topic := l.topic(1, "t", 1)
 	get := func(move uint64) *planev1.GetAssignmentResponse {
-		res, err := l.nodes(2).GetAssignment(l.ctx, &planev1.GetAssignmentRequest{TopicId: topic.GetTopicId(), MoveId: move})
+		res, err := l.nodes(2).GetAssignment(l.ctx,
+			&planev1.GetAssignmentRequest{TopicId: topic.GetTopicId(), MoveId: move})
 		must(t, err)
 		return res
 	}
@@ -174,12 +190,16 @@ func TestFlipByHandIsRefused(t *testing.T) {
 	must(t, err)
 	move := start.GetAssignment().GetMoveId()
 	for _, handoff := range []uint32{0, 1} {
-		_, err = l.nodes(2).CompleteMove(l.ctx, &planev1.CompleteMoveRequest{TopicId: topic.GetTopicId(), MoveId: move, Handoff: handoff, Nonce: make([]byte, 16)})
-		if r := cluster.ReasonOf(wire.ErrorFromConnect(err)); r != cluster.ReasonHandoffRevoked && r != cluster.ReasonInvalid {
+		_, err = l.nodes(2).CompleteMove(l.ctx, &planev1.CompleteMoveRequest{
+			TopicId: topic.GetTopicId(), MoveId: move, Handoff: handoff, Nonce: make([]byte, 16),
+		})
+		if r := cluster.ReasonOf(wire.ErrorFromConnect(err)); r != cluster.ReasonHandoffRevoked &&
+			r != cluster.ReasonInvalid {
 			t.Fatalf("flip by hand with handoff %d: %v", handoff, err)
 		}
 	}
-	if got := get(move); got.GetMoveState() != planev1.MoveState_MOVE_STATE_CURRENT || got.GetAssignment().GetOwner() != owner {
+	if got := get(move); got.GetMoveState() != planev1.MoveState_MOVE_STATE_CURRENT ||
+		got.GetAssignment().GetOwner() != owner {
 		t.Fatalf("after it: %v", got)
 	}
 	if got := get(move + 1000); got.GetMoveState() != planev1.MoveState_MOVE_STATE_FORGOTTEN {
@@ -195,12 +215,16 @@ func TestFlipByHandIsRefused(t *testing.T) {
 		return g.GetHandoff()
 	}
 	h := grant()
-	rev, err := l.nodes(2).RevokeHandoff(l.ctx, &planev1.RevokeHandoffRequest{TopicId: topic.GetTopicId(), MoveId: move, Handoff: h})
+	rev, err := l.nodes(2).RevokeHandoff(l.ctx, &planev1.RevokeHandoffRequest{
+		TopicId: topic.GetTopicId(), MoveId: move, Handoff: h,
+	})
 	if err != nil || !rev.GetRevoked() || rev.GetOutcome() != nil || rev.GetAssignment().GetHandoff() != h {
 		t.Fatalf("revoke: %v %v", rev, err)
 	}
 	flip := func(h uint32) (*planev1.CompleteMoveResponse, error) {
-		return l.nodes(2).CompleteMove(l.ctx, &planev1.CompleteMoveRequest{TopicId: topic.GetTopicId(), MoveId: move, Handoff: h, Nonce: nonce[:]})
+		return l.nodes(2).CompleteMove(l.ctx, &planev1.CompleteMoveRequest{
+			TopicId: topic.GetTopicId(), MoveId: move, Handoff: h, Nonce: nonce[:],
+		})
 	}
 	_, err = flip(h)
 	l.refused(cluster.ReasonHandoffRevoked, err)
@@ -211,20 +235,26 @@ func TestFlipByHandIsRefused(t *testing.T) {
 			t.Fatalf("flip: %v %v", res, err)
 		}
 	}
-	rev, err = l.nodes(2).RevokeHandoff(l.ctx, &planev1.RevokeHandoffRequest{TopicId: topic.GetTopicId(), MoveId: move, Handoff: h})
+	rev, err = l.nodes(2).RevokeHandoff(l.ctx, &planev1.RevokeHandoffRequest{
+		TopicId: topic.GetTopicId(), MoveId: move, Handoff: h,
+	})
 	if err != nil || rev.GetRevoked() || rev.GetOutcome().GetDestination() != to {
 		t.Fatalf("revoke after the flip: %v %v", rev, err)
 	}
 	a := get(move).GetAssignment()
-	l.g.OK(l.nodes(2).ReportOpened(l.ctx, &planev1.ReportOpenedRequest{TopicId: topic.GetTopicId(), NodeId: to, Epoch: a.GetOwnerEpoch(), MoveId: move,
-		Stats: &planev1.MoveStats{Bytes: 5, Freeze: durationpb.New(time.Millisecond)}}))
+	l.g.OK(l.nodes(2).ReportOpened(l.ctx,
+		&planev1.ReportOpenedRequest{TopicId: topic.GetTopicId(), NodeId: to, Epoch: a.GetOwnerEpoch(), MoveId: move,
+			Stats: &planev1.MoveStats{Bytes: 5, Freeze: durationpb.New(time.Millisecond)}}))
 	late, err := l.cluster(2).CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: "t", MoveId: move})
 	if err != nil || late.GetCancelled() || late.GetOutcome() == nil {
 		t.Fatalf("cancel too late: %v %v", late, err)
 	}
-	l.g.OK(l.nodes(2).ReportReclaimed(l.ctx, &planev1.ReportReclaimedRequest{TopicId: topic.GetTopicId(), MoveId: move, NodeId: owner}))
+	l.g.OK(l.nodes(2).ReportReclaimed(l.ctx, &planev1.ReportReclaimedRequest{
+		TopicId: topic.GetTopicId(), MoveId: move, NodeId: owner,
+	}))
 	moves, err := l.cluster(2).ListMoves(l.ctx, &planev1.ListMovesRequest{History: true})
-	if err != nil || len(moves.GetHistory()) == 0 || moves.GetHistory()[0].GetStats().GetBytes() != 5 || moves.GetHistory()[0].GetPartition().GetTopic() != "t" {
+	if err != nil || len(moves.GetHistory()) == 0 || moves.GetHistory()[0].GetStats().GetBytes() != 5 ||
+		moves.GetHistory()[0].GetPartition().GetTopic() != "t" {
 		t.Fatalf("history: %v %v", moves, err)
 	}
 }
@@ -293,8 +323,10 @@ func TestREST(t *testing.T) {
 			{"GET", "/healthz", "", 200, ""},
 			{"GET", "/readyz", "", 200, ""},
 		} {
-			if code, body := l.rest(q.method, base+q.path, q.body); code != q.code || !strings.Contains(strings.ReplaceAll(body, " ", ""), q.want) {
-				t.Errorf("%s %s %s at %d: %d %s; want %d with %s", q.method, q.path, q.body, i, code, body, q.code, q.want)
+			if code, body := l.rest(q.method, base+q.path, q.body); code != q.code ||
+				!strings.Contains(strings.ReplaceAll(body, " ", ""), q.want) {
+				t.Errorf("%s %s %s at %d: %d %s; want %d with %s", q.method, q.path, q.body, i, code, body,
+					q.code, q.want)
 			}
 		}
 	}
@@ -305,10 +337,12 @@ func TestREST(t *testing.T) {
 		Verdict string
 		Reasons []string
 	}
-	if err := json.Unmarshal([]byte(body), &st); err != nil || code != 200 || st.Verdict != "CLUSTER_VERDICT_NO_LEADER" || len(st.Reasons) == 0 {
+	if err := json.Unmarshal([]byte(body), &st); err != nil || code != 200 ||
+		st.Verdict != "CLUSTER_VERDICT_NO_LEADER" || len(st.Reasons) == 0 {
 		t.Errorf("status without a leader: %d %s", code, body)
 	}
-	if code, body := l.rest(http.MethodGet, base+"/v1/cluster/members", ""); code != 503 || !strings.Contains(body, "NO_LEADER") {
+	if code, body := l.rest(http.MethodGet, base+"/v1/cluster/members", ""); code != 503 ||
+		!strings.Contains(body, "NO_LEADER") {
 		t.Errorf("members without a leader: %d %s", code, body)
 	}
 	if code, body := l.rest(http.MethodGet, base+"/readyz", ""); code != 503 || !strings.Contains(body, "no leader") {
@@ -360,14 +394,16 @@ func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f
 // TestForwardsEnd: two controllers that take each other for the leader send nothing round in circles.
 func TestForwardsEnd(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
-	req, err := http.NewRequestWithContext(l.ctx, http.MethodPost, "http://"+l.addr[1]+"/naradplane.v1.ClusterService/ListMembers", strings.NewReader("{}"))
+	req, err := http.NewRequestWithContext(l.ctx, http.MethodPost,
+		"http://"+l.addr[1]+"/naradplane.v1.ClusterService/ListMembers", strings.NewReader("{}"))
 	must(t, err)
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set(hopHeader, "2")
 	res, err := http.DefaultClient.Do(req)
 	must(t, err)
 	defer res.Body.Close()
-	if b, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(b), "unavailable") {
+	if b, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusServiceUnavailable ||
+		!strings.Contains(string(b), "unavailable") {
 		t.Fatalf("%d %s", res.StatusCode, b)
 	}
 }

@@ -15,7 +15,9 @@ import (
 const snapshotPartBytes = 256 << 10
 
 // SaveSnapshot streams a backup of this controller's state, which is current as of the call.
-func (s service) SaveSnapshot(ctx context.Context, _ *planev1.SaveSnapshotRequest, stream planev1connect.ClusterServiceSaveSnapshotServerStream) (err error) {
+func (s service) SaveSnapshot(
+	ctx context.Context, _ *planev1.SaveSnapshotRequest, stream planev1connect.ClusterServiceSaveSnapshotServerStream,
+) (err error) {
 	if err := s.Barrier(ctx); err != nil {
 		return err
 	}

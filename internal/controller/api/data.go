@@ -22,7 +22,8 @@ func (s *Server) data(w http.ResponseWriter, r *http.Request) {
 	}
 	e := cluster.Errorf(cluster.ReasonNotOwner, "controllers serve no records, and all agents are dead or draining")
 	if len(addrs) > 0 {
-		e = cluster.Errorf(cluster.ReasonNotOwner, "controllers serve no records; ask an agent: %s", strings.Join(addrs, ", "))
+		e = cluster.Errorf(cluster.ReasonNotOwner, "controllers serve no records; ask an agent: %s",
+			strings.Join(addrs, ", "))
 		e.OwnerAddress = addrs[0]
 	}
 	rest.WriteError(w, r, e)

@@ -68,7 +68,9 @@ func (s service) ListEvents(ctx context.Context, req *planev1.ListEventsRequest)
 }
 
 // WatchEvents is served by any controller, within the bounds of the other watches.
-func (s service) WatchEvents(ctx context.Context, req *planev1.WatchEventsRequest, stream planev1connect.ClusterServiceWatchEventsServerStream) error {
+func (s service) WatchEvents(
+	ctx context.Context, req *planev1.WatchEventsRequest, stream planev1connect.ClusterServiceWatchEventsServerStream,
+) error {
 	match, err := eventFilter(req.GetNode(), time.Time{})
 	if err != nil {
 		return err
@@ -130,7 +132,8 @@ func (s *Server) eventsAfter(after uint64) (list []cluster.Event, newest uint64,
 	var oldest uint64
 	s.deps.Machine.Read(func(r fsm.Reader) { list, oldest, newest = r.Events(after, watchBatch, nil) })
 	if after > 0 && (after+1 < oldest || after > newest) {
-		return nil, 0, cluster.Errorf(cluster.ReasonRevisionCompacted, "event %d is no longer retained (retained: %d to %d)", after+1, oldest, newest)
+		return nil, 0, cluster.Errorf(cluster.ReasonRevisionCompacted,
+			"event %d is no longer retained (retained: %d to %d)", after+1, oldest, newest)
 	}
 	return list, newest, nil
 }

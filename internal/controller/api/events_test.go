@@ -21,13 +21,14 @@ import (
 func lines(list []*planev1.Event) []string {
 	var out []string
 	for _, e := range list {
-		out = append(out, fmt.Sprintf("%s: %s %s %s", wire.ActorFromProto(e.GetActor()), cluster.EventKind(e.GetKind()), e.GetSubject(), e.GetReason()))
+		out = append(out, fmt.Sprintf("%s: %s %s %s", wire.ActorFromProto(e.GetActor()), cluster.EventKind(e.GetKind()),
+			e.GetSubject(), e.GetReason()))
 	}
 	return out
 }
 
-// TestEventsNameWhoAsked, whichever controller was asked: an operator by its address and what it calls itself, an agent by its
-// node, the leader by its name. What was refused is no event, and a repeated request is one.
+// TestEventsNameWhoAsked, whichever controller was asked: an operator by its address and what it calls itself, an agent
+// by its node, the leader by its name. What was refused is no event, and a repeated request is one.
 func TestEventsNameWhoAsked(t *testing.T) {
 	l := newLab(t, 3, fsm.Options{}, nil)
 	l.join(2, "a", "b", "c")
@@ -45,13 +46,16 @@ func TestEventsNameWhoAsked(t *testing.T) {
 	must(t, err)
 	got := lines(list.GetEvents())
 	for _, want := range []string{
-		"agent a: node_joined a ", "agent c: node_joined c ", "operator 127.0.0.1: drain_begun a disk", "leader ctl-1: controller_added ctl-2 ",
+		"agent a: node_joined a ", "agent c: node_joined c ", "operator 127.0.0.1: drain_begun a disk",
+		"leader ctl-1: controller_added ctl-2 ",
 	} {
 		if !slices.Contains(got, want) {
 			t.Errorf("no event %q among %q", want, got)
 		}
 	}
-	if n := len(slices.DeleteFunc(slices.Clone(got), func(s string) bool { return s != "operator 127.0.0.1: drain_begun a disk" })); n != 1 {
+	if n := len(slices.DeleteFunc(slices.Clone(got), func(s string) bool {
+		return s != "operator 127.0.0.1: drain_begun a disk"
+	})); n != 1 {
 		t.Errorf("a repeated request is %d events", n)
 	}
 	if list.GetOldestId() != 1 || list.GetNewestId() != uint64(len(got)) || list.GetKeptLimit() != fsm.EventLimit {
@@ -62,7 +66,9 @@ func TestEventsNameWhoAsked(t *testing.T) {
 	if err != nil || len(some.GetEvents()) != 2 {
 		t.Errorf("of node a: %q, %v", lines(some.GetEvents()), err)
 	}
-	some, err = l.cluster(1).ListEvents(l.ctx, &planev1.ListEventsRequest{Since: timestamppb.New(time.Now().Add(time.Hour))})
+	some, err = l.cluster(1).ListEvents(l.ctx, &planev1.ListEventsRequest{
+		Since: timestamppb.New(time.Now().Add(time.Hour)),
+	})
 	if err != nil || len(some.GetEvents()) != 0 {
 		t.Errorf("of the future: %q, %v", lines(some.GetEvents()), err)
 	}
@@ -80,7 +86,8 @@ func TestEventsNameWhoAsked(t *testing.T) {
 	l.refused(cluster.ReasonInvalid, err)
 }
 
-// TestWatchEventsMissesNothing: it begins where it is told to, goes on with what comes, and says so when that is not kept.
+// TestWatchEventsMissesNothing: it begins where it is told to, goes on with what comes, and says so when that is not
+// kept.
 func TestWatchEventsMissesNothing(t *testing.T) {
 	l := newLab(t, 1, fsm.Options{}, nil)
 	l.join(1, "a", "b")
@@ -103,7 +110,8 @@ func TestWatchEventsMissesNothing(t *testing.T) {
 		}
 	}
 	joined := event()
-	if joined.GetEvent().GetKind() != planev1.EventKind_EVENT_KIND_NODE_JOINED || joined.GetEvent().GetSubject() != "b" {
+	if joined.GetEvent().GetKind() != planev1.EventKind_EVENT_KIND_NODE_JOINED ||
+		joined.GetEvent().GetSubject() != "b" {
 		t.Fatalf("first: %v", joined)
 	}
 	for next().GetEvent() != nil { // a keep-alive
@@ -123,8 +131,8 @@ func TestWatchEventsMissesNothing(t *testing.T) {
 	l.refused(cluster.ReasonRevisionCompacted, err)
 }
 
-// TestActorOfARequest: a client's claim is a claim; what it forges of a forwarded one is not believed of a direct one; what can't
-// be printed is left out.
+// TestActorOfARequest: a client's claim is a claim; what it forges of a forwarded one is not believed of a direct one;
+// what can't be printed is left out.
 func TestActorOfARequest(t *testing.T) {
 	req := func(path string, header ...string) *http.Request {
 		r := httptest.NewRequest(http.MethodPost, path, nil)
@@ -134,10 +142,13 @@ func TestActorOfARequest(t *testing.T) {
 		}
 		return r
 	}
-	forwarded := encodeActor(cluster.Actor{Kind: cluster.ActorOperator, Name: "bob", Verified: true, Address: "10.0.0.9"})
+	forwarded := encodeActor(cluster.Actor{
+		Kind: cluster.ActorOperator, Name: "bob", Verified: true, Address: "10.0.0.9",
+	})
 	for want, r := range map[string]*http.Request{
-		"operator 10.0.0.7":                    req("/v1/cluster/members/a/decommission"),
-		"operator 10.0.0.7 (says alice)":       req("/naradplane.v1.ClusterService/Decommission", UserHeader, "ali\x1b\nce"),
+		"operator 10.0.0.7": req("/v1/cluster/members/a/decommission"),
+		"operator 10.0.0.7 (says alice)": req("/naradplane.v1.ClusterService/Decommission", UserHeader,
+			"ali\x1b\nce"),
 		"agent":                                req("/naradplane.v1.NodeService/RegisterNode", UserHeader, "alice"),
 		"operator 10.0.0.7 (says carol)":       req("/", UserHeader, "carol", actorHeader, forwarded),
 		"operator bob@10.0.0.9":                req("/", UserHeader, "dave", actorHeader, forwarded, hopHeader, "1"),

@@ -66,8 +66,8 @@ func (s *Server) needsLeader(r *http.Request) bool {
 // forward sends what needs the leader to the leader, when that is another controller and known. Everything
 // else goes to next, which answers NO_LEADER where it needs one.
 //
-// A leader that hangs would never answer. So a forward ends when another one leads, and is repeated there, under the same request
-// id.
+// A leader that hangs would never answer. So a forward ends when another one leads, and is repeated there, under the
+// same request id.
 func (s *Server) forward(next http.Handler) http.Handler {
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -192,7 +192,8 @@ func (s *Server) deposed(ctx context.Context, id consensus.ID) bool {
 	}
 }
 
-// keepBody reads a request's body, so that it can be sent again. One that is too large stays with the request, whose handler refuses it.
+// keepBody reads a request's body, so that it can be sent again. One that is too large stays with the request, whose
+// handler refuses it.
 func keepBody(r *http.Request) (body []byte, whole bool) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxMessageBytes+1))
 	if err == nil && len(body) <= maxMessageBytes {
@@ -270,7 +271,8 @@ func (s *Server) forwardFailed(w http.ResponseWriter, r *http.Request, err error
 	s.log.Debug("forward ended", zap.String("path", r.URL.Path), zap.String("leader", to), zap.Error(err))
 	if errors.Is(err, errOlderLeader) {
 		rest.WriteError(w, r, cluster.Blocked("the leader at "+to+" is not upgraded",
-			"the leader at %s runs an older version, which does not support this request: upgrade it first, or transfer leadership", to))
+			"the leader at %s runs an older version, which does not support this request: upgrade it first, "+
+				"or transfer leadership", to))
 		return
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" || errors.Is(err, errNotMember) {
@@ -280,5 +282,6 @@ func (s *Server) forwardFailed(w http.ResponseWriter, r *http.Request, err error
 		return
 	}
 	// Invariant I8: it may have been applied. No detail.
-	rest.WriteError(w, r, connect.NewError(connect.CodeUnavailable, "the connection to the leader broke: the outcome of the request is unknown"))
+	rest.WriteError(w, r, connect.NewError(connect.CodeUnavailable,
+		"the connection to the leader broke: the outcome of the request is unknown"))
 }

@@ -27,8 +27,8 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// TestForwardIsRepeatedToTheNextLeader: a leader that hangs after it was asked holds up nobody once another one leads. What it may have
-// applied is not done twice, though the request had no id.
+// TestForwardIsRepeatedToTheNextLeader: a leader that hangs after it was asked holds up nobody once another one leads.
+// What it may have applied is not done twice, though the request had no id.
 func TestForwardIsRepeatedToTheNextLeader(t *testing.T) {
 	var hung atomic.Value // the address of who answers nobody
 	hung.Store("")
@@ -87,8 +87,8 @@ func TestForwardIsRepeatedToTheNextLeader(t *testing.T) {
 	}
 }
 
-// TestOlderLeaderIsNamed: a leader whose version lacks a request answers that there is no such page. Who asked another controller
-// learns what to do, and sees the versions all the same.
+// TestOlderLeaderIsNamed: a leader whose version lacks a request answers that there is no such page. Who asked another
+// controller learns what to do, and sees the versions all the same.
 func TestOlderLeaderIsNamed(t *testing.T) {
 	l := newLab(t, 3, fsm.Options{}, func(d *Deps) {
 		d.Forward = roundTrip(func(r *http.Request) (*http.Response, error) {
@@ -100,7 +100,8 @@ func TestOlderLeaderIsNamed(t *testing.T) {
 		})
 	})
 	upgrade := planev1connect.NewUpgradeServiceClient(l.client(2))
-	if res, err := upgrade.GetUpgrade(l.ctx, &planev1.GetUpgradeRequest{}); err != nil || len(res.GetControllers()) != 3 {
+	if res, err := upgrade.GetUpgrade(l.ctx, &planev1.GetUpgradeRequest{}); err != nil ||
+		len(res.GetControllers()) != 3 {
 		t.Errorf("the versions: %v %v", res, err)
 	}
 	_, err := upgrade.FinishUpgrade(l.ctx, &planev1.FinishUpgradeRequest{})
@@ -131,15 +132,17 @@ func TestRefusedForwarderAnswersNoLeader(t *testing.T) {
 	}
 }
 
-// TestEveryCallSaysWhetherItNeedsTheLeader: a follower that may not forward refuses just those calls that are declared to need the leader.
+// TestEveryCallSaysWhetherItNeedsTheLeader: a follower that may not forward refuses just those calls that are declared
+// to need the leader.
 func TestEveryCallSaysWhetherItNeedsTheLeader(t *testing.T) {
 	l := newLab(t, 3, fsm.Options{}, nil)
 	l.join(1, "a")
 	l.topic(1, "a", 2)
-	follower := connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: roundTrip(func(r *http.Request) (*http.Response, error) {
-		r.Header.Set(hopHeader, strconv.Itoa(maxHops))
-		return l.http.Transport.RoundTrip(r)
-	})}, "http://"+l.addr[1]))
+	follower := connect.NewClient(
+		connecthttp.NewTransport(&http.Client{Transport: roundTrip(func(r *http.Request) (*http.Response, error) {
+			r.Header.Set(hopHeader, strconv.Itoa(maxHops))
+			return l.http.Transport.RoundTrip(r)
+		})}, "http://"+l.addr[1]))
 	calls := 0
 	protoregistry.GlobalFiles.RangeFilesByPackage("naradplane.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
@@ -156,7 +159,8 @@ func TestEveryCallSaysWhetherItNeedsTheLeader(t *testing.T) {
 				refused := cluster.ReasonOf(wire.ErrorFromConnect(err)) == cluster.ReasonNoLeader ||
 					strings.Contains(fmt.Sprint(res), planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER.String())
 				if refused != needs.GetLeader() {
-					t.Errorf("%s is declared with leader: %t, a follower answers %v %v", m.FullName(), needs.GetLeader(), res, err)
+					t.Errorf("%s is declared with leader: %t, a follower answers %v %v",
+						m.FullName(), needs.GetLeader(), res, err)
 				}
 			}
 		}

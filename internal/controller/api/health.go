@@ -49,7 +49,9 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	if len(reasons) > 0 {
 		status, code = "not ready", http.StatusServiceUnavailable
 	}
-	writeJSON(w, code, map[string]any{"status": status, "reasons": reasons, "uptime": time.Since(s.started).Round(time.Second).String()})
+	writeJSON(w, code, map[string]any{
+		"status": status, "reasons": reasons, "uptime": time.Since(s.started).Round(time.Second).String(),
+	})
 }
 
 func writeJSON(w http.ResponseWriter, code int, v any) {
@@ -59,7 +61,9 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 }
 
 // GetControllerState answers for this controller alone, whether it leads or not.
-func (s service) GetControllerState(_ context.Context, req *planev1.GetControllerStateRequest) (*planev1.GetControllerStateResponse, error) {
+func (s service) GetControllerState(
+	_ context.Context, req *planev1.GetControllerStateRequest,
+) (*planev1.GetControllerStateResponse, error) {
 	st := s.deps.Backend.Status()
 	res := &planev1.GetControllerStateResponse{
 		Name: string(s.Config().Name), AppliedIndex: s.deps.Machine.AppliedIndex(), Term: st.Term,

@@ -11,8 +11,8 @@ import (
 // hubBatch bounds the revisions that the hub reads from the history at once.
 const hubBatch = 1024
 
-// hub follows the history for all watches of a controller, so that a commit wakes those that it concerns and no others: most
-// commits are about one partition, and there is a watch of each agent. Its goroutine runs while there are watches.
+// hub follows the history for all watches of a controller, so that a commit wakes those that it concerns and no others:
+// most commits are about one partition, and there is a watch of each agent. Its goroutine runs while there are watches.
 type hub struct {
 	machine *fsm.Machine
 	// seen is the revision up to which everybody concerned was called.
@@ -154,8 +154,8 @@ func call(set map[*subscription]struct{}) {
 	}
 }
 
-// concern says whom changes concern: the watches of some nodes or of all, and those of routes. It may name more than the
-// filters let pass, never less.
+// concern says whom changes concern: the watches of some nodes or of all, and those of routes. It may name more than
+// the filters let pass, never less.
 type concern struct {
 	all, routes bool
 	nodes       map[cluster.NodeID]struct{}

@@ -15,7 +15,9 @@ func TestHubCallsWhomItConcerns(t *testing.T) {
 	ids := []cluster.NodeID{"a", "b", "c"}
 	id := func() cluster.NodeID { return ids[rng.IntN(len(ids))] }
 	assignment := func() *cluster.Assignment {
-		a := &cluster.Assignment{Partition: cluster.PartitionID{Topic: 1, Index: rng.Uint32N(4)}, Owner: id(), Unconfirmed: rng.IntN(8) == 0}
+		a := &cluster.Assignment{
+			Partition: cluster.PartitionID{Topic: 1, Index: rng.Uint32N(4)}, Owner: id(), Unconfirmed: rng.IntN(8) == 0,
+		}
 		if rng.IntN(2) == 0 {
 			a.Target = id()
 		}
@@ -94,7 +96,9 @@ func TestHubWakesNobodyElse(t *testing.T) {
 	}
 	passes := uint32(77)
 	n1, n2, n3 = woken(func() (uint64, error) {
-		r, err := l.cluster(1).UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{Settings: &planev1.Settings{MaxPasses: &passes}})
+		r, err := l.cluster(1).UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{
+			Settings: &planev1.Settings{MaxPasses: &passes},
+		})
 		return r.GetRevision(), err
 	})
 	if !n1 || !n2 || !n3 {
@@ -126,7 +130,8 @@ func TestWatchesShareMessages(t *testing.T) {
 	}
 	// One that sees a part gets a message of its own, and only with that part.
 	rc.Revision = 10
-	rc.Changes = append(rc.Changes, cluster.Change{Assignment: &cluster.Assignment{Owner: "b"}}, cluster.Change{NodeRemoved: "z"})
+	rc.Changes = append(rc.Changes, cluster.Change{Assignment: &cluster.Assignment{Owner: "b"}},
+		cluster.Change{NodeRemoved: "z"})
 	x = a.delta(rc)
 	if x == nil || len(x.node.GetDelta().GetChanges()) != 2 {
 		t.Errorf("an agent that sees 2 of 3 changes gets %+v", x)

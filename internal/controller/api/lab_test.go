@@ -129,7 +129,8 @@ func (l *lab) join(i int, ids ...string) {
 func (l *lab) beat(i int, id string) {
 	l.t.Helper()
 	res, err := l.nodes(i).Heartbeat(l.ctx, &planev1.HeartbeatRequest{
-		NodeId: id, Incarnation: 1, Address: id + ".example:7000", DiskTotalBytes: 1 << 40, DiskFreeBytes: 1 << 39, SizesComplete: true,
+		NodeId: id, Incarnation: 1, Address: id + ".example:7000", DiskTotalBytes: 1 << 40, DiskFreeBytes: 1 << 39,
+		SizesComplete: true,
 	})
 	if err != nil || res.GetLeaseTtl().AsDuration() != 10*time.Second {
 		l.t.Fatalf("heartbeat of %s: %v %v", id, res, err)

@@ -30,7 +30,8 @@ func TestMembershipCallsThroughAFollower(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if added.GetController().GetRaftId() != 4 || len(added.GetControllers()) != 4 || added.GetClusterId() != "cluster-1" {
+	if added.GetController().GetRaftId() != 4 || len(added.GetControllers()) != 4 ||
+		added.GetClusterId() != "cluster-1" {
 		t.Fatalf("add: %v", added)
 	}
 	moved, err := follower.TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-3"})

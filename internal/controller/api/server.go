@@ -97,7 +97,8 @@ func New(d Deps) (*Server, error) {
 	s.leaderRoutes = leaderRoutes(rpc)
 	services, err := rest.NewHandler(rest.Options{
 		Server: rpc, MaxBytes: maxMessageBytes, Ready: s.notReady, Admit: s.admitFrame,
-		REST: []string{planev1connect.ClusterServiceName, planev1connect.TopicServiceName, planev1connect.PlacementServiceName,
+		REST: []string{planev1connect.ClusterServiceName, planev1connect.TopicServiceName,
+			planev1connect.PlacementServiceName,
 			planev1connect.UpgradeServiceName, planev1connect.AccessServiceName, planev1connect.DirectoryServiceName,
 			planev1connect.InventoryServiceName},
 	})
@@ -140,7 +141,8 @@ func answers(next connect.ServerFunc) connect.ServerFunc {
 func answer(err error) error {
 	if err != nil && cluster.AsError(err) == nil && errors.Is(err, consensus.ErrOutcomeUnknown) {
 		// Invariant I8: without a detail, so that nobody takes it for an answer.
-		return connect.NewError(connect.CodeDeadlineExceeded, "the outcome of the request is unknown: "+err.Error()).WithCause(err)
+		return connect.NewError(connect.CodeDeadlineExceeded,
+			"the outcome of the request is unknown: "+err.Error()).WithCause(err)
 	}
 	if errors.Is(err, controller.ErrNotTaken) {
 		return connect.NewError(connect.CodeDeadlineExceeded, err.Error()).WithCause(err)

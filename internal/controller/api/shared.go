@@ -21,8 +21,12 @@ type messages struct {
 func snapshotPart(at cluster.Revision, part *planev1.Snapshot) *messages {
 	return &messages{
 		revision: at,
-		node:     &planev1.WatchNodeResponse{Revision: uint64(at), Event: &planev1.WatchNodeResponse_Snapshot{Snapshot: part}},
-		routes:   &planev1.WatchRoutesResponse{Revision: uint64(at), Event: &planev1.WatchRoutesResponse_Snapshot{Snapshot: part}},
+		node: &planev1.WatchNodeResponse{
+			Revision: uint64(at), Event: &planev1.WatchNodeResponse_Snapshot{Snapshot: part},
+		},
+		routes: &planev1.WatchRoutesResponse{
+			Revision: uint64(at), Event: &planev1.WatchRoutesResponse_Snapshot{Snapshot: part},
+		},
 	}
 }
 
@@ -40,15 +44,21 @@ func delta(at cluster.Revision, changes []cluster.Change) *messages {
 	return &messages{
 		revision: at,
 		node:     &planev1.WatchNodeResponse{Revision: uint64(at), Event: &planev1.WatchNodeResponse_Delta{Delta: d}},
-		routes:   &planev1.WatchRoutesResponse{Revision: uint64(at), Event: &planev1.WatchRoutesResponse_Delta{Delta: d}},
+		routes: &planev1.WatchRoutesResponse{
+			Revision: uint64(at), Event: &planev1.WatchRoutesResponse_Delta{Delta: d},
+		},
 	}
 }
 
 func progress(at cluster.Revision) *messages {
 	return &messages{
 		revision: at,
-		node:     &planev1.WatchNodeResponse{Revision: uint64(at), Event: &planev1.WatchNodeResponse_Progress{Progress: &planev1.Progress{}}},
-		routes:   &planev1.WatchRoutesResponse{Revision: uint64(at), Event: &planev1.WatchRoutesResponse_Progress{Progress: &planev1.Progress{}}},
+		node: &planev1.WatchNodeResponse{
+			Revision: uint64(at), Event: &planev1.WatchNodeResponse_Progress{Progress: &planev1.Progress{}},
+		},
+		routes: &planev1.WatchRoutesResponse{
+			Revision: uint64(at), Event: &planev1.WatchRoutesResponse_Progress{Progress: &planev1.Progress{}},
+		},
 	}
 }
 

@@ -20,25 +20,34 @@ const watchBatch = 256
 // election, short enough for a watcher of a controller that is cut off.
 const leaderlessLimit = 10 * time.Second
 
-func (s service) WatchNode(ctx context.Context, req *planev1.WatchNodeRequest, stream planev1connect.NodeServiceWatchNodeServerStream) error {
+func (s service) WatchNode(
+	ctx context.Context, req *planev1.WatchNodeRequest, stream planev1connect.NodeServiceWatchNodeServerStream,
+) error {
 	id := cluster.NodeID(req.GetNodeId())
 	if err := cluster.ValidateNodeID(id); err != nil {
 		return err
 	}
-	return s.watch(ctx, cluster.Revision(req.GetAfterRevision()), id, nodeFilter{id}, func(m *messages) error { return stream.Send(m.node) })
+	return s.watch(ctx, cluster.Revision(req.GetAfterRevision()), id, nodeFilter{id}, func(m *messages) error {
+		return stream.Send(m.node)
+	})
 }
 
-func (s service) WatchRoutes(ctx context.Context, req *planev1.WatchRoutesRequest, stream planev1connect.NodeServiceWatchRoutesServerStream) error {
+func (s service) WatchRoutes(
+	ctx context.Context, req *planev1.WatchRoutesRequest, stream planev1connect.NodeServiceWatchRoutesServerStream,
+) error {
 	for _, name := range req.GetTopics() {
 		if err := cluster.ValidateTopicName(name); err != nil {
 			return cluster.Invalid("topics", "%v", err)
 		}
 	}
-	return s.watch(ctx, cluster.Revision(req.GetAfterRevision()), "", newRoutesFilter(req.GetTopics()), func(m *messages) error { return stream.Send(m.routes) })
+	return s.watch(ctx, cluster.Revision(req.GetAfterRevision()), "", newRoutesFilter(req.GetTopics()),
+		func(m *messages) error { return stream.Send(m.routes) })
 }
 
 // watch serves one stream, of a node or of routes when id is empty, until it ends; the error is the handler's.
-func (s *Server) watch(ctx context.Context, after cluster.Revision, id cluster.NodeID, f filter, send func(*messages) error) error {
+func (s *Server) watch(
+	ctx context.Context, after cluster.Revision, id cluster.NodeID, f filter, send func(*messages) error,
+) error {
 	release, err := s.admitWatch()
 	if err != nil {
 		return err

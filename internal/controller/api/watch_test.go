@@ -186,7 +186,8 @@ func (l *lab) churn(rounds int) {
 	l.t.Helper()
 	for i := range rounds {
 		name := fmt.Sprintf("t%d", i%5)
-		if _, err := l.topics(1).CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: name, Partitions: 3}); err != nil {
+		if _, err := l.topics(1).CreateTopic(l.ctx,
+			&planev1.CreateTopicRequest{Name: name, Partitions: 3}); err != nil {
 			l.refused(cluster.ReasonAlreadyExists, err)
 			l.g.OK(l.topics(1).DeleteTopic(l.ctx, &planev1.DeleteTopicRequest{Name: name}))
 			continue
@@ -195,14 +196,18 @@ func (l *lab) churn(rounds int) {
 		must(l.t, err)
 		a := d.GetAssignments()[i%3]
 		to := map[string]string{"a": "b", "b": "a"}[a.GetOwner()]
-		start, err := l.cluster(1).StartMove(l.ctx, &planev1.StartMoveRequest{Topic: name, Index: a.GetPartition().GetIndex(), To: to})
+		start, err := l.cluster(1).StartMove(l.ctx, &planev1.StartMoveRequest{
+			Topic: name, Index: a.GetPartition().GetIndex(), To: to,
+		})
 		if err != nil {
 			// The planner may have set that target already.
 			continue
 		}
 		if i%2 == 0 {
 			l.carry(start.GetAssignment())
-		} else if _, err := l.cluster(1).CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: name, Index: a.GetPartition().GetIndex()}); err != nil {
+		} else if _, err := l.cluster(1).CancelMove(l.ctx, &planev1.CancelMoveRequest{
+			Topic: name, Index: a.GetPartition().GetIndex(),
+		}); err != nil {
 			l.t.Fatal(err)
 		}
 	}
@@ -214,7 +219,8 @@ func (l *lab) carry(a *planev1.Assignment) {
 	nonce := cluster.Nonce{9}
 	hash := nonce.Hash()
 	g, err := l.nodes(1).GrantHandoff(l.ctx, &planev1.GrantHandoffRequest{
-		TopicId: p.GetTopicId(), Index: p.GetIndex(), MoveId: a.GetMoveId(), NodeId: a.GetOwner(), Incarnation: 1, NonceHash: hash[:]})
+		TopicId: p.GetTopicId(), Index: p.GetIndex(), MoveId: a.GetMoveId(), NodeId: a.GetOwner(), Incarnation: 1,
+		NonceHash: hash[:]})
 	must(l.t, err)
 	l.g.OK(l.nodes(1).CompleteMove(l.ctx, &planev1.CompleteMoveRequest{
 		TopicId: p.GetTopicId(), Index: p.GetIndex(), MoveId: a.GetMoveId(), Handoff: g.GetHandoff(), Nonce: nonce[:]}))
@@ -257,7 +263,8 @@ func (l *lab) equal(f *fold, id cluster.NodeID) {
 		}
 	}
 	for what, d := range map[string]string{
-		"nodes": cmp.Diff(want.nodes, f.nodes), "topics": cmp.Diff(want.topics, f.topics), "assignments": cmp.Diff(wanted, got),
+		"nodes": cmp.Diff(want.nodes, f.nodes), "topics": cmp.Diff(want.topics, f.topics),
+		"assignments": cmp.Diff(wanted, got),
 	} {
 		if d != "" {
 			l.t.Errorf("%s (-state +folded):\n%s", what, d)
@@ -268,7 +275,9 @@ func (l *lab) equal(f *fold, id cluster.NodeID) {
 func (l *lab) pause() {
 	l.t.Helper()
 	paused := true
-	l.g.OK(l.cluster(1).UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{Settings: &planev1.Settings{RebalancePaused: &paused}}))
+	l.g.OK(l.cluster(1).UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{
+		Settings: &planev1.Settings{RebalancePaused: &paused},
+	}))
 }
 
 // TestFoldedStateEqualsTheState: watchers that are cut off and resume, at both controllers, deletions
@@ -288,7 +297,8 @@ func TestFoldedStateEqualsTheState(t *testing.T) {
 		l.churn(7)
 	}
 	if node.snapshots != 1 || routes.snapshots != 1 || node.parts < 2 || node.deltas == 0 {
-		t.Fatalf("resumable: %d and %d snapshots, %d parts, %d deltas", node.snapshots, routes.snapshots, node.parts, node.deltas)
+		t.Fatalf("resumable: %d and %d snapshots, %d parts, %d deltas", node.snapshots, routes.snapshots, node.parts,
+			node.deltas)
 	}
 }
 

@@ -122,7 +122,8 @@ func partitionBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	}
 	for i := range c.Assignments {
 		if a := &c.Assignments[i]; a.Failed() && a.Owner == n.ID && !a.Moving() {
-			out = append(out, Blocker{Reason: MoveBlocked, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
+			out = append(out,
+				Blocker{Reason: MoveBlocked, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
 		}
 	}
 	if n.Status != cluster.NodeDead {

@@ -26,11 +26,14 @@ func TestVoterGuard(t *testing.T) {
 		want   string
 	}{
 		{"four to three", members(true, true, true, true), []consensus.ID{4}, 3, false, ""},
-		{"three to two", members(true, true, true), []consensus.ID{3}, 3, false, "min_voters=3, voters=3, removing c leaves 2"},
+		{"three to two", members(true, true, true), []consensus.ID{3}, 3, false,
+			"min_voters=3, voters=3, removing c leaves 2"},
 		{"three to two by force", members(true, true, true), []consensus.ID{3}, 3, true, ""},
-		{"two at once", members(true, true, true, true), []consensus.ID{3, 4}, 3, false, "min_voters=3, voters=4, removing c, d leaves 2"},
+		{"two at once", members(true, true, true, true), []consensus.ID{3, 4}, 3, false,
+			"min_voters=3, voters=4, removing c, d leaves 2"},
 		{"the last one, by force", members(true), []consensus.ID{1}, 1, true, "leaves none"},
-		{"a living one of five with two away", members(true, true, true, false, false), []consensus.ID{3}, 3, false, "no majority"},
+		{"a living one of five with two away", members(true, true, true, false, false), []consensus.ID{3}, 3, false,
+			"no majority"},
 		{"by force neither", members(true, true, true, false, false), []consensus.ID{3}, 3, true, "no majority"},
 		{"a dead one of five with two away", members(true, true, true, false, false), []consensus.ID{5}, 3, false, ""},
 		{"nobody", members(true), nil, 3, false, ""},

@@ -11,8 +11,8 @@ import (
 
 const mib = 1 << 20
 
-// TestDestinationsRateFollows: two reports show it; what ended in between was copied; an interval in which nothing copied before
-// says nothing.
+// TestDestinationsRateFollows: two reports show it; what ended in between was copied; an interval in which nothing
+// copied before says nothing.
 func TestDestinationsRateFollows(t *testing.T) {
 	m := func(id cluster.MoveID, done cluster.Bytes) cluster.MoveProgress {
 		return cluster.MoveProgress{MoveID: id, Done: done * mib, Total: 100 * mib, Phase: cluster.PhaseCatchingUp}
@@ -49,7 +49,9 @@ func TestDestinationsRateFollows(t *testing.T) {
 // nothing, and a heartbeat without progress keeps the last figure.
 func TestRatesAreKnownDuringTheFirstPass(t *testing.T) {
 	m := func(done, rate cluster.Bytes, attempt uint32, phase cluster.MovePhase) []cluster.MoveProgress {
-		return []cluster.MoveProgress{{MoveID: 7, Done: done, Total: 100, BytesPerSecond: rate, Attempt: attempt, Phase: phase}}
+		return []cluster.MoveProgress{
+			{MoveID: 7, Done: done, Total: 100, BytesPerSecond: rate, Attempt: attempt, Phase: phase},
+		}
 	}
 	for name, tc := range map[string]struct {
 		now, before []cluster.MoveProgress

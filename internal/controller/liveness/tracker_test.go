@@ -11,7 +11,8 @@ import (
 
 const deadAfter = 30 * time.Second
 
-// stepped returns t as it would read if the wall clock had been set meanwhile: another date, the same monotonic reading.
+// stepped returns t as it would read if the wall clock had been set meanwhile: another date, the same monotonic
+// reading.
 func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 	t.Helper()
 	out := at
@@ -23,15 +24,16 @@ func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 	return out
 }
 
-// TestVerdictIgnoresTheWallClock: the leader's clock is set by an hour, either way. Nobody who sends heartbeats is declared
-// dead, and who is silent still is, in time.
+// TestVerdictIgnoresTheWallClock: the leader's clock is set by an hour, either way. Nobody who sends heartbeats is
+// declared dead, and who is silent still is, in time.
 func TestVerdictIgnoresTheWallClock(t *testing.T) {
 	now := time.Now()
 	for _, step := range []time.Duration{-time.Hour, 0, time.Hour} {
 		for _, silence := range []time.Duration{0, deadAfter - time.Millisecond, deadAfter} {
 			c := NewTracker(Config{DeadAfter: deadAfter}, nil)
 			c.Registered(cluster.Node{ID: "a", Incarnation: 3}, now)
-			v := c.Expire([]cluster.Node{{ID: "a", Incarnation: 3, Status: cluster.NodeAlive}}, stepped(t, now.Add(silence), step))
+			v := c.Expire([]cluster.Node{{ID: "a", Incarnation: 3, Status: cluster.NodeAlive}},
+				stepped(t, now.Add(silence), step))
 			if dead := len(v) == 1; dead != (silence >= c.cfg.DeadAfter) {
 				t.Errorf("silent for %s, the clock stepped by %s: verdicts %v", silence, step, v)
 			}

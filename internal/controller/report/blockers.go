@@ -74,8 +74,9 @@ func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
 	case drain.AcceptsRecords:
 		return fmt.Sprintf("node %s still accepts records", b.Node)
 	case drain.Quarantine:
-		return fmt.Sprintf("quarantine holds %s: moved copies are deleted after reclaim_after, force-promoted ones once "+
-			"salvaged, others must be discarded (see: naradctl-plane cluster partition copies --from %s)",
+		return fmt.Sprintf(
+			"quarantine holds %s: moved copies are deleted after reclaim_after, force-promoted ones once "+
+				"salvaged, others must be discarded (see: naradctl-plane cluster partition copies --from %s)",
 			english.Plural(b.Count, "copy", "copies"), b.Node)
 	}
 	return string(b.Reason)

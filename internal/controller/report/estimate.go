@@ -160,7 +160,8 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 		basis = append(basis, fmt.Sprintf("the current rate of %s, %s per node",
 			english.Plural(copying, "destination", ""), perSecond(common)))
 	case p.rate > 0 && (limit == 0 || p.rate < limit):
-		basis = append(basis, fmt.Sprintf("%s, %s per node", english.Plural(p.moves, "recent move", ""), perSecond(common)))
+		basis = append(basis, fmt.Sprintf("%s, %s per node", english.Plural(p.moves, "recent move", ""),
+			perSecond(common)))
 	case limit > 0:
 		common = limit
 		basis = append(basis, "copy_rate_per_node="+perSecond(limit))

@@ -28,7 +28,9 @@ func TestEstimates(t *testing.T) {
 	spread.spread, spread.receivers, spread.waiting = work{400 * mib, 4}, []cluster.NodeID{"b", "c"}, 4
 	// Two moves at once are one destination's rate together: 40 MiB in 4 s.
 	history := []cluster.MoveRecord{ended("b", 20*mib, -10, -6), ended("b", 20*mib, -10, -6)}
-	copying := map[cluster.NodeID]liveness.Session{"b": {Rate: 30 * mib, RateAt: now}, "c": {Rate: 5 * mib, RateAt: now.Add(-time.Minute)}}
+	copying := map[cluster.NodeID]liveness.Session{
+		"b": {Rate: 30 * mib, RateAt: now}, "c": {Rate: 5 * mib, RateAt: now.Add(-time.Minute)},
+	}
 	for name, tc := range map[string]struct {
 		load     workload
 		ended    []cluster.MoveRecord
@@ -44,10 +46,12 @@ func TestEstimates(t *testing.T) {
 		"the past":             {load, history, nil, 0, true, 30 * time.Second, "2 recent moves, 10 MiB/s"},
 		"the past, but slowed": {load, history, nil, 5 * mib, true, 60 * time.Second, "copy_rate_per_node=5.0 MiB"},
 		// c is not copying now: what b does is the best guess for it.
-		"the present":        {load, history, copying, 0, true, 10 * time.Second, "1 destination, 30 MiB/s per node"},
-		"spread":             {spread, history, nil, 0, true, 20 * time.Second, "recent moves"},
-		"only small ones":    {spread, []cluster.MoveRecord{ended("b", 10, -4, -2)}, nil, 100 * mib, true, 3 * time.Second, "2s overhead per move"},
-		"nothing but moves":  {func() workload { l := newWorkload(); l.add("a", "b", 0); return l }(), nil, nil, 0, true, 25 * time.Millisecond, "100ms overhead per move"},
+		"the present": {load, history, copying, 0, true, 10 * time.Second, "1 destination, 30 MiB/s per node"},
+		"spread":      {spread, history, nil, 0, true, 20 * time.Second, "recent moves"},
+		"only small ones": {spread, []cluster.MoveRecord{ended("b", 10, -4, -2)}, nil, 100 * mib, true,
+			3 * time.Second, "2s overhead per move"},
+		"nothing but moves": {func() workload { l := newWorkload(); l.add("a", "b", 0); return l }(), nil, nil, 0,
+			true, 25 * time.Millisecond, "100ms overhead per move"},
 		"the limit bounds b": {load, nil, copying, 10 * mib, true, 30 * time.Second, "current rate"},
 		// Two destinations, but one move at a time.
 		"one at a time": {load, nil, nil, 10 * mib, true, 40 * time.Second, "copy_rate_per_node"},
@@ -63,7 +67,8 @@ func TestEstimates(t *testing.T) {
 				Live:  liveness.Snapshot{Now: now, Sessions: tc.sessions},
 			}, tc.load)
 			// Beside the copy each move costs a little.
-			if (e.Eta != nil) != tc.known || !strings.Contains(e.Basis, tc.basis) || math.Abs((e.Eta.AsDuration()-tc.eta).Seconds()) > 0.1 {
+			if (e.Eta != nil) != tc.known || !strings.Contains(e.Basis, tc.basis) ||
+				math.Abs((e.Eta.AsDuration()-tc.eta).Seconds()) > 0.1 {
 				t.Errorf("got %+v, want %t, %s, %q", e, tc.known, tc.eta, tc.basis)
 			}
 		})

@@ -19,8 +19,9 @@ func FailedMove(name string, a cluster.Assignment) (text, next string) {
 		return fmt.Sprintf("failed to start on %s and is down while it moves back to %s: %s; if that move is blocked, "+
 			"%q returns to the original copy", f.Destination, f.Source, f.Cause, original), nextMoves
 	}
-	return fmt.Sprintf("is down after a failed start on %s that changed its files: %s; %q returns to the original copy "+
-		"on %s, and %q starts the changed one, which may lack data",
+	return fmt.Sprintf(
+		"is down after a failed start on %s that changed its files: %s; %q returns to the original copy "+
+			"on %s, and %q starts the changed one, which may lack data",
 		f.Destination, f.Cause, original, f.Source, retry), original
 }
 

@@ -61,7 +61,8 @@ func (s status) checkFollowers() {
 				"topic %s does not follow %s on %s: %s", f.Topic, f.Parent, partitions(int(f.Stalled)), f.Problem)
 		}
 		if f.Ahead > 0 {
-			s.add(degraded, causeFollowerAhead, fmt.Sprintf("naradctl-plane topic fill %s --from %s", f.Parent, f.Topic),
+			s.add(degraded, causeFollowerAhead, fmt.Sprintf("naradctl-plane topic fill %s --from %s",
+				f.Parent, f.Topic),
 				"topic %s may have lost up to %d records that topic %s still has", f.Parent, f.Ahead, f.Topic)
 		}
 	}

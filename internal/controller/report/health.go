@@ -50,7 +50,8 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 				n.ID, silence.Round(time.Second)),
 		})
 	} else if text := reachability(c, n); text != "" {
-		out = append(out, outage{cause: health.Unreachable, wholeNode: true, affected: owned, text: text, next: nextMembers})
+		out = append(out,
+			outage{cause: health.Unreachable, wholeNode: true, affected: owned, text: text, next: nextMembers})
 	}
 	reported := healthOf(session.Report)
 	for _, p := range reported.GetProblems() {
@@ -62,7 +63,8 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 		out = append(out, outage{
 			cause: health.Unreported, wholeNode: true, affected: session.Unreported, next: nextMembers,
 			text: fmt.Sprintf("node %s has not picked up %s assigned to it: its view is stuck at revision %d; "+
-				"check its log and restart its agent", n.ID, partitions(session.Unreported), session.Report.GetSeenRevision()),
+				"check its log and restart its agent", n.ID, partitions(session.Unreported),
+				session.Report.GetSeenRevision()),
 		})
 	}
 	for _, cause := range slices.Sorted(maps.Keys(reported.GetUnhealthy())) {
@@ -106,8 +108,9 @@ func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 		o.next = fmt.Sprintf("naradctl-plane cluster members forget %s --accept-loss", n.ID)
 		return o
 	}
-	o.text = fmt.Sprintf("node %s is dead and owns %s: restart its agent with its data directory; if the disk is gone, "+
-		"review what would be lost", n.ID, partitions(o.affected))
+	o.text = fmt.Sprintf(
+		"node %s is dead and owns %s: restart its agent with its data directory; if the disk is gone, "+
+			"review what would be lost", n.ID, partitions(o.affected))
 	o.next = reviewLossCommand(n.ID)
 	return o
 }
@@ -135,7 +138,8 @@ func reachability(c *snapshot.Cluster, n cluster.Node) string {
 	}
 	return fmt.Sprintf("%d of %d other agents do not reach node %s at %s (%s: %s); "+
 		"they cannot use the %s that it owns%s: check the network between them",
-		len(failures), c.Live.Reporting-1, n.ID, n.Address, failures[0].From, failures[0].Error, partitions(owned), impact)
+		len(failures), c.Live.Reporting-1, n.ID, n.Address, failures[0].From, failures[0].Error,
+		partitions(owned), impact)
 }
 
 func nodeOutage(n cluster.Node, owned int, p *planev1.HealthProblem) outage {

@@ -20,7 +20,9 @@ func Members(c *snapshot.Cluster) *planev1.ListMembersResponse {
 	at := map[cluster.NodeID]*planev1.Member{}
 	for _, n := range c.Nodes {
 		holding := c.Holdings[n.ID]
-		m := &planev1.Member{Node: wire.NodeToProto(n), Owned: uint32(holding.Owned), Unopened: uint32(holding.Unopened)}
+		m := &planev1.Member{
+			Node: wire.NodeToProto(n), Owned: uint32(holding.Owned), Unopened: uint32(holding.Unopened),
+		}
 		if e := c.Live.Sessions[n.ID]; e.Reported() {
 			m.DiskTotalBytes, m.DiskFreeBytes = e.Report.GetDiskTotalBytes(), e.Report.GetDiskFreeBytes()
 			m.IngressRecords, m.IngressBytes = e.Report.GetIngressRecords(), e.Report.GetIngressBytes()
@@ -66,7 +68,8 @@ func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
 		if a.Failed() && !a.Moving() {
 			text, _ := FailedMove(c.Name(a.Partition), a)
 			res.Blocked = append(res.Blocked, &planev1.BlockedMove{
-				Partition: c.Partition(a.Partition), Owner: string(a.Owner), Bytes: uint64(c.Live.Sizes[a.Partition]), Reason: text,
+				Partition: c.Partition(a.Partition), Owner: string(a.Owner), Bytes: uint64(c.Live.Sizes[a.Partition]),
+				Reason: text,
 			})
 		}
 		if !a.Moving() {
@@ -79,7 +82,8 @@ func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
 		} else if ok && serviceSourceIsDown(c, a) {
 			m.Progress.LastError = serviceSourceText(a)
 		} else if p.BytesPerSecond > 0 && p.Total > p.Done && !unpredictable(c, a) {
-			m.Eta = durationpb.New(time.Duration(float64(p.Total-p.Done) / float64(p.BytesPerSecond) * float64(time.Second)))
+			m.Eta = durationpb.New(
+				time.Duration(float64(p.Total-p.Done) / float64(p.BytesPerSecond) * float64(time.Second)))
 		}
 		res.Moves = append(res.Moves, m)
 	}

@@ -59,7 +59,9 @@ func (s status) checkWindow() {
 }
 
 // explainRules adds the placement rules that apply to a partition, and the command that lifts the decisive one.
-func explainRules(c *snapshot.Cluster, a cluster.Assignment, why planner.Explanation, e *planev1.ExplainPartitionResponse) {
+func explainRules(
+	c *snapshot.Cluster, a cluster.Assignment, why planner.Explanation, e *planev1.ExplainPartitionResponse,
+) {
 	t := c.Topics[a.Partition.Topic]
 	owner, _ := c.Node(a.Owner)
 	exempt := why.Placement == planner.Pinned && e.NextCommand == ""

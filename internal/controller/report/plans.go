@@ -33,7 +33,8 @@ func SimulatedPlan(c *snapshot.Cluster, f planner.Foresight) *planev1.PlanMovesR
 		note("rebalancing is paused: none of these moves will start (resume: naradctl-plane cluster rebalance resume)")
 	}
 	for _, id := range f.Settling {
-		note("node %s receives nothing yet: it is silent, or joined or came back less than rebalance_delay=%s ago", id, c.Settings.RebalanceDelay)
+		note("node %s receives nothing yet: it is silent, or joined or came back less than rebalance_delay=%s ago",
+			id, c.Settings.RebalanceDelay)
 	}
 	return res
 }
@@ -101,8 +102,8 @@ func plannedToProto(c *snapshot.Cluster, f planner.Foresight) (out []*planev1.Pl
 
 func moveToProto(c *snapshot.Cluster, m planner.Move, waits string) *planev1.PlannedMove {
 	return &planev1.PlannedMove{
-		Partition: c.Partition(m.Partition), From: string(m.From), To: string(m.To), OldTarget: string(m.OldTarget), Bytes: uint64(m.Bytes),
-		Reason: m.Reason, Waits: waits,
+		Partition: c.Partition(m.Partition), From: string(m.From), To: string(m.To), OldTarget: string(m.OldTarget),
+		Bytes: uint64(m.Bytes), Reason: m.Reason, Waits: waits,
 	}
 }
 
@@ -120,9 +121,11 @@ func nodesToProto(list []planner.NodeForesight) (out []*planev1.NodeForesight) {
 	for _, n := range list {
 		out = append(out, &planev1.NodeForesight{
 			NodeId: string(n.Node), Added: n.Added, Alive: n.Alive, Draining: n.Draining,
-			OwnedBefore: uint32(n.Before), OwnedAfter: uint32(n.After), BytesBefore: uint64(n.BytesBefore), BytesAfter: uint64(n.BytesAfter),
-			MovesIn: uint32(n.In), MovesOut: uint32(n.Out), Inbound: uint32(n.Inbound), Outbound: uint32(n.Outbound),
-			DiskTotalBytes: uint64(n.DiskTotal), DiskUsedBeforeBytes: uint64(n.DiskBefore), DiskUsedAfterBytes: uint64(n.DiskAfter),
+			OwnedBefore: uint32(n.Before), OwnedAfter: uint32(n.After), BytesBefore: uint64(n.BytesBefore),
+			BytesAfter: uint64(n.BytesAfter),
+			MovesIn:    uint32(n.In), MovesOut: uint32(n.Out), Inbound: uint32(n.Inbound), Outbound: uint32(n.Outbound),
+			DiskTotalBytes: uint64(n.DiskTotal), DiskUsedBeforeBytes: uint64(n.DiskBefore),
+			DiskUsedAfterBytes: uint64(n.DiskAfter),
 		})
 	}
 	return out
@@ -140,8 +143,9 @@ var placements = map[planner.Placement]planev1.PlacementState{
 // Explanation describes why a partition does or does not move.
 func Explanation(c *snapshot.Cluster, a cluster.Assignment, why planner.Explanation) *planev1.ExplainPartitionResponse {
 	res := &planev1.ExplainPartitionResponse{
-		Revision: uint64(c.Revision), Partition: c.Partition(a.Partition), Owner: string(a.Owner), Target: string(a.Target),
-		Bytes: uint64(c.Live.Sizes[a.Partition]), State: placements[why.Placement], Reasons: []string{why.Why},
+		Revision: uint64(c.Revision), Partition: c.Partition(a.Partition), Owner: string(a.Owner),
+		Target: string(a.Target),
+		Bytes:  uint64(c.Live.Sizes[a.Partition]), State: placements[why.Placement], Reasons: []string{why.Why},
 	}
 	if why.Move != nil {
 		waits := ""
@@ -176,7 +180,8 @@ func explainMore(c *snapshot.Cluster, a cluster.Assignment, is planner.Placement
 			add("phase %s, %d of %d bytes are staged", p.Phase, p.Done, p.Total)
 		}
 		if owner.Status == cluster.NodeDead {
-			add("its source %s is dead: the copy is promoted after force_promote_after=%s if it is complete", a.Owner, c.Settings.ForcePromoteAfter)
+			add("its source %s is dead: the copy is promoted after force_promote_after=%s if it is complete",
+				a.Owner, c.Settings.ForcePromoteAfter)
 		}
 	case planner.HeldBack:
 		e.NextCommand = "naradctl-plane cluster moves"

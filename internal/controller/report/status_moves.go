@@ -26,7 +26,8 @@ func (s status) checkPlan() {
 	}
 	if s.Plan.OnHold > 0 {
 		s.add(degraded, causeBalancingSuspended, nextMembers,
-			"rebalancing is suspended: %d of %d nodes are dead or silent (max_away_percent=%d); %d moves are waiting, drains continue",
+			"rebalancing is suspended: %d of %d nodes are dead or silent (max_away_percent=%d); "+
+				"%d moves are waiting, drains continue",
 			s.Plan.Unavailable, len(s.Nodes), s.Settings.MaxAwayPercent, s.Plan.OnHold)
 	}
 	if s.Plan.Cooling > 0 {
@@ -50,7 +51,9 @@ func (s status) checkDrains() {
 			draining.Text += " and waits for its quarantined copies to be deleted"
 			draining.NextCommand = "naradctl-plane cluster partition copies --from " + string(n.ID)
 		}
-		blockers := slices.DeleteFunc(drain.Blockers(s.Cluster, n), func(b drain.Blocker) bool { return !b.NeedsOperator })
+		blockers := slices.DeleteFunc(drain.Blockers(s.Cluster, n), func(b drain.Blocker) bool {
+			return !b.NeedsOperator
+		})
 		s.addBlockers(fmt.Sprintf("node %s can't leave: ", n.ID), nextMembers+" "+string(n.ID), blockers)
 	}
 }

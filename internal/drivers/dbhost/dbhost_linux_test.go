@@ -24,7 +24,8 @@ func must(t *testing.T, err error) {
 
 func TestParse(t *testing.T) {
 	got, err := Parse("bin=/opt/pg+ext/bin&port=5500&host=db1&systemd=false", "node-1", "/state")
-	if want := (Host{Address: "db1", StateDir: "/state", Bin: "/opt/pg+ext/bin", Port: 5500}); err != nil || got != want {
+	if want := (Host{Address: "db1", StateDir: "/state", Bin: "/opt/pg+ext/bin", Port: 5500}); err != nil ||
+		got != want {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	for options, want := range map[string]string{
@@ -41,7 +42,9 @@ func TestParse(t *testing.T) {
 func TestPasswordFile(t *testing.T) {
 	dir := t.TempDir()
 	host := Host{PasswordFile: filepath.Join(dir, "{topic}")}
-	for text, want := range map[string]string{"a b ": "a b ", "\ufeffpw\r\n": "pw", "\n": "", "a\nb": "", "p\x00w\x00": ""} {
+	for text, want := range map[string]string{
+		"a b ": "a b ", "\ufeffpw\r\n": "pw", "\n": "", "a\nb": "", "p\x00w\x00": "",
+	} {
 		must(t, os.WriteFile(filepath.Join(dir, "shop"), []byte(text), 0o600))
 		if got, err := host.Password("shop/3"); got != want || (err != nil) != (want == "") {
 			t.Errorf("%q: got %q, %v", text, got, err)

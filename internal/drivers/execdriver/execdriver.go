@@ -24,7 +24,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// Commands are lines for sh; the first that fails ends them. {partition}, {topic}, {index} and {directory} stand for the partition's.
+// Commands are lines for sh; the first that fails ends them. {partition}, {topic}, {index} and {directory} stand for
+// the partition's.
 type Commands struct {
 	// Version prints something whose first number is the version of the files' format.
 	Version string `yaml:"version"`
@@ -36,8 +37,8 @@ type Commands struct {
 	Start string `yaml:"start"`
 	// Stop returns when the service has ended, and succeeds when it has already.
 	Stop string `yaml:"stop"`
-	// Hold makes the service leave large files alone, for a move that copies them, and Release ends that. Both succeed when it is so
-	// already. Both may be empty.
+	// Hold makes the service leave large files alone, for a move that copies them, and Release ends that. Both succeed
+	// when it is so already. Both may be empty.
 	Hold    string `yaml:"hold"`
 	Release string `yaml:"release"`
 	// Check fails if the store could not be started on a copy; no client may reach what it starts. May be empty.
@@ -102,7 +103,8 @@ func Load(path string) (*Driver, error) {
 
 // New returns the driver of commands.
 func New(c Commands) (*Driver, error) {
-	for _, needed := range []struct{ key, command string }{{"version", c.Version}, {"start", c.Start}, {"stop", c.Stop}} {
+	for _, needed := range []struct{ key, command string }{{"version", c.Version}, {"start", c.Start},
+		{"stop", c.Stop}} {
 		if strings.TrimSpace(needed.command) == "" {
 			return nil, fmt.Errorf("%s: this command is required", needed.key)
 		}
@@ -183,7 +185,8 @@ func served(ctx context.Context, dir string) error {
 			return nil // who can't see the store's processes has the command's word alone
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("start succeeded, but no process uses %s: another service may be answering on its port", dir)
+			return fmt.Errorf("start succeeded, but no process uses %s: another service may be answering on its port",
+				dir)
 		}
 		if !backoff.Sleep(ctx, pollStarted) {
 			return fmt.Errorf("no process uses %s yet: %w", dir, ctx.Err())

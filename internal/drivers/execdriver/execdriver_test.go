@@ -67,14 +67,18 @@ func TestValuesAreNoCommands(t *testing.T) {
 	if want := p.Directory + "|t|7|t/7|k|" + p.Directory; err != nil || got != want {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
-	if got, err := Run(within(t, 10*time.Second), `echo '{key} {directory}'`, driver.Partition{Directory: "/a"}, "k_1"); err != nil || got != "k_1 /a" {
+	if got, err := Run(within(t, 10*time.Second), `echo '{key} {directory}'`, driver.Partition{Directory: "/a"},
+		"k_1"); err != nil || got != "k_1 /a" {
 		t.Errorf("in single quotes: got %q, %v", got, err)
 	}
 }
 
 func TestVersionIsTheFirstNumber(t *testing.T) {
-	d := made(t, Commands{Version: "echo 'postgres (PostgreSQL) 15.9 (Debian 15.9-0+deb12u1)'", Needs: []string{"echo x"}, Start: "true", Stop: "true"})
-	if got, err := d.Describe(within(t, 10*time.Second)); err != nil || got.Version != "15" || got.Needs[0] != "x" || got.Started != "" {
+	d := made(t,
+		Commands{Version: "echo 'postgres (PostgreSQL) 15.9 (Debian 15.9-0+deb12u1)'", Needs: []string{"echo x"},
+			Start: "true", Stop: "true"})
+	if got, err := d.Describe(within(t, 10*time.Second)); err != nil || got.Version != "15" || got.Needs[0] != "x" ||
+		got.Started != "" {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
@@ -86,7 +90,8 @@ func TestAStopThatDidNotStopIsNoFreeze(t *testing.T) {
 	f, err := os.Create(filepath.Join(dir, "data"))
 	must(t, err)
 	p := driver.Partition{Name: "t/0", Directory: dir}
-	if _, err := d.Freeze(within(t, time.Minute), p); err == nil || !strings.Contains(err.Error(), "data open for writing") {
+	if _, err := d.Freeze(within(t, time.Minute), p); err == nil ||
+		!strings.Contains(err.Error(), "data open for writing") {
 		t.Errorf("got %v", err)
 	}
 	must(t, f.Close())
@@ -101,7 +106,8 @@ func TestACommandThatHangsIsEndedAndUnknown(t *testing.T) {
 	f, err := os.Create(filepath.Join(dir, "data"))
 	must(t, err)
 	defer f.Close()
-	if err := d.Close(within(t, 100*time.Millisecond), driver.Partition{Name: "t/0", Directory: dir}); err == nil || !strings.Contains(err.Error(), "in time") {
+	if err := d.Close(within(t, 100*time.Millisecond), driver.Partition{Name: "t/0", Directory: dir}); err == nil ||
+		!strings.Contains(err.Error(), "in time") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -110,7 +116,9 @@ func TestACommandThatHangsIsEndedAndUnknown(t *testing.T) {
 func TestAHoldEnds(t *testing.T) {
 	dir := t.TempDir()
 	log := filepath.Join(t.TempDir(), "log")
-	d := made(t, Commands{Version: "echo 1", Start: "true", Stop: "true", Hold: "echo hold >>" + log, Release: "echo release >>" + log})
+	d := made(t, Commands{
+		Version: "echo 1", Start: "true", Stop: "true", Hold: "echo hold >>" + log, Release: "echo release >>" + log,
+	})
 	f, err := os.Create(filepath.Join(dir, "data")) // so that the directory is served
 	must(t, err)
 	defer f.Close()

@@ -110,7 +110,8 @@ func TestRecipesRejectUnfitDestinations(t *testing.T) {
 		{"postgresql.yaml", "library $libdir/$(exit 0)", "$(exit 0)"},
 	} {
 		d := recipe(t, tc.file, "/etc/redis/redis.conf", conf, "systemctl", "false")
-		plan, err := d.Preflight(within(t, time.Minute), driver.Partition{Name: "db/0"}, driver.Offer{Spec: []byte(tc.offer)})
+		plan, err := d.Preflight(within(t, time.Minute), driver.Partition{Name: "db/0"},
+			driver.Offer{Spec: []byte(tc.offer)})
 		wantBlocker(t, plan, err, tc.want)
 	}
 }

@@ -40,8 +40,8 @@ func redisPage(t *testing.T) (d *Driver, cli func(args ...string) string) {
 	return d, cli
 }
 
-// TestAnotherServiceIsNotThisOne: a Redis has the port that a second one would need. The command that starts finds one that answers, and the
-// one that stops must leave it alone.
+// TestAnotherServiceIsNotThisOne: a Redis has the port that a second one would need. The command that starts finds one
+// that answers, and the one that stops must leave it alone.
 func TestAnotherServiceIsNotThisOne(t *testing.T) {
 	d, cli := redisPage(t)
 	first := driver.Partition{Name: "a/0", Directory: filepath.Join(t.TempDir(), "first")}
@@ -49,7 +49,8 @@ func TestAnotherServiceIsNotThisOne(t *testing.T) {
 	must(t, d.Open(within(t, time.Minute), first, true))
 	cli("set", "a", "1")
 	begun := time.Now()
-	if err := d.Open(within(t, time.Minute), second, true); err == nil || !strings.Contains(err.Error(), "no process uses "+second.Directory) {
+	if err := d.Open(within(t, time.Minute), second, true); err == nil ||
+		!strings.Contains(err.Error(), "no process uses "+second.Directory) {
 		t.Errorf("got %v", err)
 	}
 	if took := time.Since(begun); took > 2*appear {

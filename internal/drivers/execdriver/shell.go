@@ -49,7 +49,9 @@ func Run(ctx context.Context, script string, p driver.Partition, key string) (st
 }
 
 // shell runs a script with additional variables, and returns up to limit bytes of its output.
-func shell(ctx context.Context, script string, p driver.Partition, vars map[string]string, limit int64) (string, error) {
+func shell(
+	ctx context.Context, script string, p driver.Partition, vars map[string]string, limit int64,
+) (string, error) {
 	// A daemon would keep a pipe open, so the output goes to an unlinked file.
 	output, err := os.CreateTemp("", "naradctl-plane-command-")
 	if err != nil {

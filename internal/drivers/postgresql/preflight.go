@@ -63,7 +63,8 @@ func (s *server) checkPaths() (problems []error) {
 	}
 	logs := s.Settings["log_directory"]
 	if s.Settings["logging_collector"] == "on" && filepath.IsAbs(logs) && !s.account.CanWrite(logs) {
-		problems = append(problems, fmt.Errorf("log_directory is not writable: install -d -o %s %s", s.account.Name, logs))
+		problems = append(problems, fmt.Errorf("log_directory is not writable: install -d -o %s %s",
+			s.account.Name, logs))
 	}
 	return problems
 }

@@ -40,14 +40,16 @@ func (s *server) conninfo(name string) string {
 // standbyConfig returns the configuration files of a standby. Only the driver can log in to it.
 func (s *server) standbyConfig() map[string][]byte {
 	values := settings{"primary_conninfo": s.conninfo(standbyName), "hot_standby": "on", "fsync": "on",
-		"wal_retrieve_retry_interval": "500ms", "wal_receiver_status_interval": "1s", "max_standby_streaming_delay": "1s"}
+		"wal_retrieve_retry_interval": "500ms", "wal_receiver_status_interval": "1s",
+		"max_standby_streaming_delay": "1s"}
 	for _, name := range standbyLimits {
 		values[name] = s.Settings[name]
 	}
 	return map[string][]byte{
-		mainFile:  override(s.Files[mainFile], recoverySettings, nil),
-		autoFile:  override(s.Files[autoFile], recoverySettings, values),
-		hbaFile:   []byte("# This is the standby of a move. Promotion restores the source's rules.\n" + driverRule(s.Login)),
+		mainFile: override(s.Files[mainFile], recoverySettings, nil),
+		autoFile: override(s.Files[autoFile], recoverySettings, values),
+		hbaFile: []byte("# This is the standby of a move. Promotion restores the source's rules.\n" +
+			driverRule(s.Login)),
 		identFile: slices.Concat(s.Files[identFile], []byte(driverMap(s.account.Name, s.Login))),
 	}
 }
@@ -140,7 +142,8 @@ func (s *server) baseBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.account.Remove(s.path(dbhost.LogFile)), s.writeConfig(s.Dir, s.standbyConfig())); err != nil {
+	if err := errors.Join(s.account.Remove(s.path(dbhost.LogFile)),
+		s.writeConfig(s.Dir, s.standbyConfig())); err != nil {
 		return err
 	}
 	if s.Settings["data_directory_mode"] == "0750" {
@@ -253,7 +256,8 @@ func (s *server) awaitReplay(ctx context.Context, final driver.Final) error {
 		case err != nil:
 			return false, err
 		case now.history != final.History:
-			return false, fmt.Errorf("the standby has system and timeline %s, the source %s", now.history, final.History)
+			return false, fmt.Errorf("the standby has system and timeline %s, the source %s",
+				now.history, final.History)
 		case now.replayed != last:
 			last, advanced = now.replayed, time.Now()
 		case time.Since(advanced) > replayStallTime:

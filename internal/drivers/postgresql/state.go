@@ -132,7 +132,8 @@ func (s *server) relocate(ctx context.Context) {
 	pinned := settings{}
 	maps.Copy(pinned, s.Options)
 	pinned["port"] = s.Settings["port"]
-	pinned["listen_addresses"] = strings.Join(s.host.Rebind(splitList(s.Settings["listen_addresses"]), s.Addresses), ",")
+	pinned["listen_addresses"] = strings.Join(s.host.Rebind(splitList(s.Settings["listen_addresses"]), s.Addresses),
+		",")
 	for name, value := range s.Settings {
 		if relative, inside := strings.CutPrefix(value+"/", s.Dir+"/"); inside {
 			pinned[name] = filepath.Clean(relative)
@@ -142,8 +143,9 @@ func (s *server) relocate(ctx context.Context) {
 		delete(pinned, name)
 	}
 	s.Files = map[string][]byte{
-		mainFile:  override(s.Files[mainFile], locationSettings, pinned),
-		autoFile:  override(s.Files[autoFile], slices.AppendSeq(slices.Clone(locationSettings), maps.Keys(pinned)), nil),
+		mainFile: override(s.Files[mainFile], locationSettings, pinned),
+		autoFile: override(s.Files[autoFile], slices.AppendSeq(slices.Clone(locationSettings), maps.Keys(pinned)),
+			nil),
 		hbaFile:   s.Files[hbaFile],
 		identFile: s.Files[identFile],
 	}

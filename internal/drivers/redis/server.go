@@ -222,7 +222,8 @@ func (s *server) checkPorts() error {
 
 // standbyOverrides hide a standby from clients and make it keep everything that it receives.
 func (s *server) standbyOverrides() settings {
-	overrides := settings{"port": "0", "tls-port": "0", "tls-replication": "no", "replica-announce-port": "0", "save": "",
+	overrides := settings{"port": "0", "tls-port": "0", "tls-replication": "no",
+		"replica-announce-port": "0", "save": "",
 		"replica-read-only": "yes", "replica-ignore-maxmemory": "yes", "replica-serve-stale-data": "yes",
 		"repl-diskless-load": "disabled", "repl-timeout": replicationTimeout, "dual-channel-replication-enabled": "no",
 		"appendfsync": "everysec", "auto-aof-rewrite-percentage": "0", "propagation-error-behavior": "panic"}

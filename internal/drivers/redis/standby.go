@@ -161,7 +161,8 @@ func holds(info settings, final driver.Final) (bool, error) {
 	offset := info.number("master_repl_offset")
 	switch {
 	case info["master_replid"] != final.History:
-		return false, fmt.Errorf("the standby has replication ID %s, the source %s", info["master_replid"], final.History)
+		return false, fmt.Errorf("the standby has replication ID %s, the source %s",
+			info["master_replid"], final.History)
 	case !aofComplete(info) || info["master_sync_in_progress"] != "0":
 		return false, errors.New("the standby is resynchronizing, or its append-only file is incomplete")
 	case offset < final.Position && info["master_link_status"] != "up":

@@ -46,7 +46,8 @@ func (l *Lock) Close() error { return l.file.Close() }
 
 // Acquire holds an existing directory for a daemon of a kind and a name.
 //
-// The file is locked in two ways, since versions before this package used one of them each: controllers flock, agents fcntl.
+// The file is locked in two ways, since versions before this package used one of them each: controllers flock, agents
+// fcntl.
 func Acquire(dir string, kind Kind, name string) (*Lock, error) {
 	file, err := os.OpenFile(filepath.Join(dir, LockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -54,7 +55,8 @@ func Acquire(dir string, kind Kind, name string) (*Lock, error) {
 	}
 	if err := lock(file); err != nil {
 		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
-			err = fmt.Errorf("%s %w, %s: stop that one, or give this %s another data_dir", dir, ErrInUse, holder(dir), kind)
+			err = fmt.Errorf("%s %w, %s: stop that one, or give this %s another data_dir",
+				dir, ErrInUse, holder(dir), kind)
 		} else {
 			err = fmt.Errorf("lock data directory %s: %w", dir, err)
 		}
@@ -77,20 +79,23 @@ func lock(file *os.File) error {
 	return unix.FcntlFlock(file.Fd(), setLock, &unix.Flock_t{Type: unix.F_WRLCK})
 }
 
-// checkKind refuses a directory of the other kind. One that both have used is the controller's: an agent's part is easily moved.
+// checkKind refuses a directory of the other kind. One that both have used is the controller's: an agent's part is
+// easily moved.
 func checkKind(dir string, kind Kind) error {
 	if kind == Controller {
 		if len(found(dir, Controller)) > 0 || len(found(dir, Agent)) == 0 {
 			return nil
 		}
-		return fmt.Errorf("%s %w: %s has it; give this controller another data_dir", dir, ErrOtherKind, owner(dir, Agent))
+		return fmt.Errorf("%s %w: %s has it; give this controller another data_dir",
+			dir, ErrOtherKind, owner(dir, Agent))
 	}
 	theirs := found(dir, Controller)
 	if len(theirs) == 0 {
 		return nil
 	}
 	if own := found(dir, Agent); len(own) > 0 {
-		return fmt.Errorf("%s %w, too: it holds %s of a controller; stop both, move %s into a directory of their own, and start this agent with that data_dir",
+		return fmt.Errorf("%s %w, too: it holds %s of a controller; stop both, "+
+			"move %s into a directory of their own, and start this agent with that data_dir",
 			dir, ErrOtherKind, strings.Join(theirs, ", "), strings.Join(own, " and "))
 	}
 	return fmt.Errorf("%s %w: %s has it; give this agent another data_dir", dir, ErrOtherKind, owner(dir, Controller))

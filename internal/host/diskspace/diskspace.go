@@ -58,8 +58,8 @@ func (g *Guard) Space() Space {
 	return s
 }
 
-// Check returns nil, or a BLOCKED error that says how little is left when the reserve is touched. A disk that can't be asked is
-// judged by its writes.
+// Check returns nil, or a BLOCKED error that says how little is left when the reserve is touched. A disk that can't be
+// asked is judged by its writes.
 func (g *Guard) Check() error {
 	if s := g.Space(); s.Free < Reserve(s.Total) {
 		return g.short(s, Reserve(s.Total))
@@ -76,7 +76,8 @@ func (g *Guard) CheckStart() error {
 }
 
 func (g *Guard) short(s Space, least cluster.Bytes) error {
-	e := cluster.Errorf(cluster.ReasonBlocked, "the disk of %s is full: %s free, at least %s are needed; the daemon resumes automatically once space is freed",
+	e := cluster.Errorf(cluster.ReasonBlocked,
+		"the disk of %s is full: %s free, at least %s are needed; the daemon resumes automatically once space is freed",
 		g.dir, humanize.IBytes(uint64(s.Free)), humanize.IBytes(uint64(least)))
 	e.RetryAfter = look
 	return e
@@ -85,14 +86,15 @@ func (g *Guard) short(s Space, least cluster.Bytes) error {
 // FS returns fs with writes that wait while the disk is full, until ctx ends. They fail then.
 func (g *Guard) FS(ctx context.Context, fs vfs.FS) vfs.FS {
 	return vfs.OnDiskFull(fs, func() {
-		// A database repeats some writes for ever, at once: the pause keeps that calm where measuring shows nothing, as with a quota.
+		// A database repeats some writes for ever, at once: the pause keeps that calm where measuring shows nothing, as
+		// with a quota.
 		backoff.Sleep(ctx, look)
 		_ = Wait(ctx, g.CheckStart)
 	})
 }
 
-// Watch logs when the reserve is touched and when there is room again, and calls short about once a second while it is touched. It
-// returns when ctx ends.
+// Watch logs when the reserve is touched and when there is room again, and calls short about once a second while it is
+// touched. It returns when ctx ends.
 func (g *Guard) Watch(ctx context.Context, short func()) {
 	full := false
 	for {

@@ -21,17 +21,22 @@ func TestReserve(t *testing.T) {
 			t.Errorf("of %d bytes %d are kept free, want %d", c.total, got, c.want)
 		}
 	}
-	g := &Guard{dir: "d", log: zap.NewNop(), measure: func(string) (Space, error) { return Space{}, errors.New("no idea") }}
+	g := &Guard{dir: "d", log: zap.NewNop(), measure: func(string) (Space, error) {
+		return Space{}, errors.New("no idea")
+	}}
 	if err := g.Check(); err != nil {
 		t.Errorf("a disk that can't be asked is taken for full: %v", err)
 	}
 }
 
-// A database on a disk that another fills neither ends the process nor loses what it was given: its writes wait for room.
+// A database on a disk that another fills neither ends the process nor loses what it was given: its writes wait for
+// room.
 func TestWritesWaitForRoom(t *testing.T) {
 	small := mounts.NewSmall(t, 32<<20)
 	g := New(small.Dir, zap.NewNop())
-	db, err := pebble.Open(small.Dir+"/db", &pebble.Options{FS: g.FS(t.Context(), vfs.Default), Logger: fatal{t}, MemTableSize: 1 << 20})
+	db, err := pebble.Open(small.Dir+"/db", &pebble.Options{
+		FS: g.FS(t.Context(), vfs.Default), Logger: fatal{t}, MemTableSize: 1 << 20,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

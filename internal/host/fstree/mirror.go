@@ -216,7 +216,8 @@ func parentsOf(entries []Entry) ([]int32, error) {
 		if e.HardLink == "" {
 			continue
 		}
-		if j, ok := Order.Find(entries[:i], e.HardLink); !ok || entries[j].Mode.Type() != e.Mode.Type() || e.Mode.IsDir() {
+		if j, ok := Order.Find(entries[:i], e.HardLink); !ok || entries[j].Mode.Type() != e.Mode.Type() ||
+			e.Mode.IsDir() {
 			return nil, fmt.Errorf("%q is a hard link to an unknown file", path)
 		}
 	}

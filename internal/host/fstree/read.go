@@ -75,7 +75,8 @@ func (r *Reader) readLink(path string) (Name, error) {
 			"make it relative: ln -sfnr %s %s", path, shellQuote(target), shellQuote(full))
 	}
 	if !staysInside(path, target) || r.resolvesOutside(full) {
-		return "", unsupported("%s is a link to %s, outside of the partition: its target would not be moved", path, target)
+		return "", unsupported("%s is a link to %s, outside of the partition: its target would not be moved",
+			path, target)
 	}
 	return Name(target), nil
 }

@@ -150,6 +150,8 @@ func encodeACL(acl []ACLEntry, a *accounts) (_ []byte, err error) {
 			}
 		}
 	}
-	slices.SortFunc(raw, func(x, y rawACLEntry) int { return cmp.Or(cmp.Compare(x.Tag, y.Tag), cmp.Compare(x.ID, y.ID)) })
+	slices.SortFunc(raw, func(x, y rawACLEntry) int {
+		return cmp.Or(cmp.Compare(x.Tag, y.Tag), cmp.Compare(x.ID, y.ID))
+	})
 	return binary.Append(binary.LittleEndian.AppendUint32(nil, aclVersion), binary.LittleEndian, raw)
 }

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// jump is from when on a difference between two clocks is one, and not the time between reading them or a clock that is being
-// adjusted.
+// jump is from when on a difference between two clocks is one, and not the time between reading them or a clock that is
+// being adjusted.
 const jump = 10 * time.Millisecond
 
 // Clock tells the time. Its zero value is ready and safe for concurrent use.
@@ -26,8 +26,8 @@ type Clock struct {
 	missed time.Duration
 }
 
-// Now is time.Now, but its monotonic reading counts all the time that has passed. It compares with what Now returned before, and is no
-// date.
+// Now is time.Now, but its monotonic reading counts all the time that has passed. It compares with what Now returned
+// before, and is no date.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -47,8 +47,8 @@ func (u Use) String() string {
 // inode is a file, under whatever name a process knows it: another mount, a container's root, a link.
 type inode struct{ device, number uint64 }
 
-// Writers lists who has a file below dir open for writing or mapped so. Files that omit says are no part of the data don't
-// count; it gets their paths below dir, and may be nil. An error means that nobody knows.
+// Writers lists who has a file below dir open for writing or mapped so. Files that omit says are no part of the data
+// don't count; it gets their paths below dir, and may be nil. An error means that nobody knows.
 func Writers(dir string, omit func(path string, isDir bool) bool) ([]Use, error) {
 	return writers("/proc", dir, omit, leased)
 }
@@ -179,7 +179,9 @@ func search(proc string, files map[inode]string) (out []Use, hidden []error, err
 			out = append(out, u)
 		}
 	}
-	slices.SortFunc(out, func(a, b Use) int { return cmp.Or(cmp.Compare(a.PID, b.PID), strings.Compare(a.File, b.File)) })
+	slices.SortFunc(out, func(a, b Use) int {
+		return cmp.Or(cmp.Compare(a.PID, b.PID), strings.Compare(a.File, b.File))
+	})
 	return slices.Compact(out), hidden, nil
 }
 
@@ -267,8 +269,8 @@ func forWriting(fdinfo string) (bool, error) {
 	return false, fmt.Errorf("%s has no flags", fdinfo)
 }
 
-// mappings reads lines such as "7f1c… rw-s 00000000 fe:00 1234 /var/lib/redis/x". Some file systems show another device there than a
-// file's own, so the name counts as well.
+// mappings reads lines such as "7f1c… rw-s 00000000 fe:00 1234 /var/lib/redis/x". Some file systems show another device
+// there than a file's own, so the name counts as well.
 func mappings(process string, files map[inode]string) ([]Use, error) {
 	text, err := os.ReadFile(filepath.Join(process, "maps"))
 	if err != nil {

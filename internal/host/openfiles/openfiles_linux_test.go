@@ -28,7 +28,8 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	if how == "map" {
-		if _, err := syscall.Mmap(int(f.Fd()), 0, 1, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED); err != nil {
+		if _, err := syscall.Mmap(int(f.Fd()), 0, 1, syscall.PROT_READ|syscall.PROT_WRITE,
+			syscall.MAP_SHARED); err != nil {
 			panic(err)
 		}
 		if err := f.Close(); err != nil {
@@ -83,10 +84,13 @@ func TestWritersNamesWhoCanChangeAFile(t *testing.T) {
 			if tc.counts != (len(uses) == 1) {
 				t.Fatalf("got %v", uses)
 			}
-			if tc.counts && (uses[0].PID != pid || uses[0].File != "base/1" || uses[0].Mapped != tc.mapped || !strings.Contains(uses[0].Process, "openfiles")) {
+			if tc.counts && (uses[0].PID != pid || uses[0].File != "base/1" || uses[0].Mapped != tc.mapped ||
+				!strings.Contains(uses[0].Process, "openfiles")) {
 				t.Errorf("got %v, want process %d", uses, pid)
 			}
-			if uses, err := Writers(dir, func(path string, isDir bool) bool { return isDir && path == "base" }); err != nil || len(uses) > 0 {
+			if uses, err := Writers(dir, func(path string, isDir bool) bool {
+				return isDir && path == "base"
+			}); err != nil || len(uses) > 0 {
 				t.Errorf("what is no part of the data counts: %v, %v", uses, err)
 			}
 			end()

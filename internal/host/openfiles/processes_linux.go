@@ -28,8 +28,8 @@ func (p Process) String() string {
 	return fmt.Sprintf("%s (process %d)", p.Name, p.PID)
 }
 
-// Processes lists who can change a file below dir, and what runs as the directory's owner and works in it: a service that has no file open keeps
-// its data in memory until it ends. An error means that nobody knows.
+// Processes lists who can change a file below dir, and what runs as the directory's owner and works in it: a service
+// that has no file open keeps its data in memory until it ends. An error means that nobody knows.
 func Processes(dir string) ([]Process, error) {
 	uses, err := Writers(dir, nil)
 	if err != nil {
@@ -80,25 +80,27 @@ func (p Process) Names(dir string) bool {
 	process := filepath.Join("/proc", strconv.Itoa(p.PID))
 	line, err1 := os.ReadFile(filepath.Join(process, "cmdline"))
 	cwd, err2 := os.Readlink(filepath.Join(process, "cwd"))
-	return err1 == nil && err2 == nil && slices.ContainsFunc(strings.Split(string(line), "\x00"), func(word string) bool {
-		if _, value, ok := strings.Cut(word, "="); ok {
-			word = value
-		}
-		if !filepath.IsAbs(word) {
-			word = filepath.Join(cwd, word)
-		}
-		return filepath.Clean(word) == dir
-	})
+	return err1 == nil && err2 == nil &&
+		slices.ContainsFunc(strings.Split(string(line), "\x00"), func(word string) bool {
+			if _, value, ok := strings.Cut(word, "="); ok {
+				word = value
+			}
+			if !filepath.IsAbs(word) {
+				word = filepath.Join(cwd, word)
+			}
+			return filepath.Clean(word) == dir
+		})
 }
 
-// worksIn says whether a process has a directory as its own and runs as the directory's owner. One that can't be looked into belongs to somebody
-// else, or there is no right to know.
+// worksIn says whether a process has a directory as its own and runs as the directory's owner. One that can't be looked
+// into belongs to somebody else, or there is no right to know.
 func worksIn(process string, dir os.FileInfo) bool {
 	cwd, err := os.Stat(filepath.Join(process, "cwd"))
 	return err == nil && os.SameFile(cwd, dir) && runsAs(process, dir)
 }
 
-// unit reads lines such as "0::/system.slice/redis-server.service". What somebody started by hand belongs to his session, or to what runs that.
+// unit reads lines such as "0::/system.slice/redis-server.service". What somebody started by hand belongs to his
+// session, or to what runs that.
 func unit(process string) string {
 	text, err := os.ReadFile(filepath.Join(process, "cgroup"))
 	if err != nil {
@@ -106,7 +108,8 @@ func unit(process string) string {
 	}
 	for line := range strings.Lines(string(text)) {
 		_, path, _ := strings.Cut(strings.TrimSpace(line), "::")
-		if name := filepath.Base(path); strings.HasPrefix(path, "/system.slice/") && strings.HasSuffix(name, ".service") {
+		if name := filepath.Base(path); strings.HasPrefix(path, "/system.slice/") &&
+			strings.HasSuffix(name, ".service") {
 			return name
 		}
 	}

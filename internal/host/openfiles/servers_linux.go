@@ -12,8 +12,9 @@ import (
 	"syscall"
 )
 
-// Servers lists who serves a directory: who waits for clients and works in it, or was told it on its command line. If there is nobody, it
-// lists who can change its files. A shell that somebody has left there is none. An error means that nobody knows.
+// Servers lists who serves a directory: who waits for clients and works in it, or was told it on its command line. If
+// there is nobody, it lists who can change its files. A shell that somebody has left there is none. An error means that
+// nobody knows.
 func Servers(dir string) ([]Process, error) {
 	at, err := os.Stat(dir)
 	if err != nil {
@@ -23,7 +24,8 @@ func Servers(dir string) ([]Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
-	// The kernel hides some of a user's processes from him, such as his ssh-agent. What he starts as a service is not among them.
+	// The kernel hides some of a user's processes from him, such as his ssh-agent. What he starts as a service is not
+	// among them.
 	own := isOwner(at, os.Geteuid())
 	var out []Process
 	var hidden error
@@ -62,14 +64,15 @@ func known(pid int) Process {
 	return Process{PID: pid, Name: name(process), Unit: unit(process), begun: begun}
 }
 
-// Runs says whether a process that Servers has found is still there. It costs little. Of one that can't be seen it says no.
+// Runs says whether a process that Servers has found is still there. It costs little. Of one that can't be seen it says
+// no.
 func (p Process) Runs() bool {
 	begun, runs := beginning(filepath.Join("/proc", strconv.Itoa(p.PID)))
 	return runs && begun == p.begun
 }
 
-// beginning returns when a process began, which tells it from later ones with its number. One that has ended may be there until its parent has asked
-// for it.
+// beginning returns when a process began, which tells it from later ones with its number. One that has ended may be
+// there until its parent has asked for it.
 func beginning(process string) (at string, runs bool) {
 	text, err := os.ReadFile(filepath.Join(process, "stat"))
 	if err != nil {

@@ -58,7 +58,8 @@ func TestServersOfADirectory(t *testing.T) {
 	serves(0)
 
 	// One that works elsewhere was told where its files are.
-	other := run(t, away, func() bool { p, _ := Servers(dir); return len(p) > 0 }, "python3", "-m", "http.server", "0", "--bind", "127.0.0.1", "--directory="+dir)
+	other := run(t, away, func() bool { p, _ := Servers(dir); return len(p) > 0 }, "python3", "-m", "http.server", "0",
+		"--bind", "127.0.0.1", "--directory="+dir)
 	serves(other.Process.Pid)
 
 	f, err := os.Create(filepath.Join(dir, "data"))

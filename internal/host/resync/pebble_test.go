@@ -36,7 +36,9 @@ func TestPebbleNeedsNone(t *testing.T) {
 			}
 			open := func(log pebble.Logger) *pebble.DB {
 				t.Helper()
-				db, err := pebble.Open("db", &pebble.Options{FS: disk, FormatMajorVersion: pebble.FormatNewest, Logger: log})
+				db, err := pebble.Open("db", &pebble.Options{
+					FS: disk, FormatMajorVersion: pebble.FormatNewest, Logger: log,
+				})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -18,8 +18,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// step is how much is read and written at once. The kernel caches files in pieces of up to 2 MiB, which begin at multiples of their
-// size and are dropped whole or not at all, so none may lie across two steps.
+// step is how much is read and written at once. The kernel caches files in pieces of up to 2 MiB, which begin at
+// multiples of their size and are dropped whole or not at all, so none may lie across two steps.
 const step = 4 << 20
 
 // File is what Range needs of an open file.
@@ -30,8 +30,8 @@ type File interface {
 	Fd() uintptr
 }
 
-// Range writes the bytes [from, to) of f again, as they are, and syncs f. It needs no room on the disk, and whatever ends it meanwhile,
-// what was durable stays so.
+// Range writes the bytes [from, to) of f again, as they are, and syncs f. It needs no room on the disk, and whatever
+// ends it meanwhile, what was durable stays so.
 func Range(f File, from, to int64) error {
 	buf := make([]byte, max(0, min(step, to-from)))
 	for from < to {
@@ -43,8 +43,8 @@ func Range(f File, from, to int64) error {
 			}
 			return fmt.Errorf("read the data to resync: %w", err)
 		}
-		// ext4 remembers with a cached page that its place on the disk is in use. After a failed write it is not, and without this
-		// the page would be written to a place that reads as zeros.
+		// ext4 remembers with a cached page that its place on the disk is in use. After a failed write it is not, and
+		// without this the page would be written to a place that reads as zeros.
 		dropCached(f, begin, step)
 		if _, err := f.WriteAt(b, from); err != nil {
 			return fmt.Errorf("rewrite the data to resync: %w", err)

@@ -110,7 +110,8 @@ func (g *Guard) authenticate(r *http.Request, list cluster.Access) (credentials,
 		return c, nil
 	}
 	if r.TLS != nil && c.cert == nil {
-		return c, forbidden("a client certificate or a token is required: set --tls-cert and --tls-key, or --token-file")
+		return c,
+			forbidden("a client certificate or a token is required: set --tls-cert and --tls-key, or --token-file")
 	}
 	return c, nil
 }

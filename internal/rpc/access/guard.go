@@ -95,7 +95,8 @@ func (c *Caller) authorize(to route) error {
 	if c.unrestricted() || c.may(to) {
 		return nil
 	}
-	return forbidden("%s requires %s, but %s; an admin can run: %s", to.name, required(to.need), c.describe(), c.remedy(to))
+	return forbidden("%s requires %s, but %s; an admin can run: %s", to.name, required(to.need), c.describe(),
+		c.remedy(to))
 }
 
 // membershipCalls are open to any host certificate here, because actFor decides by the node that they name.

@@ -142,7 +142,8 @@ func TestWildcardMigration(t *testing.T) {
 				t.Errorf("%s: wildcard calls %s: %v", step, path, err)
 			}
 		}
-		if got := strings.Join(Warnings(list, addresses), ""); (got == "") != (warning == "") || !strings.Contains(got, warning) {
+		if got := strings.Join(Warnings(list, addresses), ""); (got == "") != (warning == "") ||
+			!strings.Contains(got, warning) {
 			t.Errorf("%s: warning %q, want %q", step, got, warning)
 		}
 	}

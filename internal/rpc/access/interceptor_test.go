@@ -33,7 +33,9 @@ func TestOpenCallsEndWithinASecond(t *testing.T) {
 		{"promotion", consume, func(g *cluster.Grant) { g.Role = cluster.RoleOperator }, connect.CodeDeadlineExceeded},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			grant := cluster.Grant{Name: "caller", Role: cluster.RoleViewer, Produce: []string{"a"}, Consume: []string{"a"}}
+			grant := cluster.Grant{
+				Name: "caller", Role: cluster.RoleViewer, Produce: []string{"a"}, Consume: []string{"a"},
+			}
 			var list atomic.Value
 			list.Store(cluster.Access{Enforced: true}.With(grant))
 			g := &Guard{Access: func() cluster.Access { return list.Load().(cluster.Access) }}
@@ -56,7 +58,8 @@ func TestOpenCallsEndWithinASecond(t *testing.T) {
 				case <-time.After(time.Minute + time.Second):
 					return connect.NewError(connect.CodeDeadlineExceeded, "still open")
 				}
-			})(context.WithValue(t.Context(), callerKey{}, caller), connect.Spec{StreamType: connect.StreamTypeUnary}, nil)
+			})(context.WithValue(t.Context(), callerKey{}, caller), connect.Spec{StreamType: connect.StreamTypeUnary},
+				nil)
 			if connect.CodeOf(err) != c.want || time.Since(start) < time.Minute {
 				t.Errorf("%s: %v after %s, want %s", c.name, err, time.Since(start), c.want)
 			}

@@ -64,7 +64,9 @@ func Methods() (out []protoreflect.MethodDescriptor) {
 			}
 			return true
 		})
-		slices.SortFunc(services, func(a, b protoreflect.ServiceDescriptor) int { return cmp.Compare(a.Name(), b.Name()) })
+		slices.SortFunc(services, func(a, b protoreflect.ServiceDescriptor) int {
+			return cmp.Compare(a.Name(), b.Name())
+		})
 		for _, service := range services {
 			for i := range service.Methods().Len() {
 				out = append(out, service.Methods().Get(i))

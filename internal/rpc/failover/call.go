@@ -50,8 +50,8 @@ type Party struct {
 	Passing []planev1.ErrorReason
 	// Final, if set, reports whether a reason in Passing nevertheless ends this request.
 	Final func(req proto.Message, reason planev1.ErrorReason) bool
-	// Harmless says that nobody minds whether a call is applied once more. Known says that the cluster knows repetitions even without a
-	// request id. What is neither, and may have been applied, is not repeated.
+	// Harmless says that nobody minds whether a call is applied once more. Known says that the cluster knows
+	// repetitions even without a request id. What is neither, and may have been applied, is not repeated.
 	Harmless, Known bool
 }
 
@@ -89,8 +89,8 @@ func (p *Party) Call(ctx context.Context, spec connect.Spec, req, res proto.Mess
 	}
 }
 
-// round asks each address once. It is final with an answer, good or bad; otherwise passed is a refusal that another time, or
-// another address, may not repeat, and nil when nobody answered.
+// round asks each address once. It is final with an answer, good or bad; otherwise passed is a refusal that another
+// time, or another address, may not repeat, and nil when nobody answered.
 func (c *call) round(addresses []string, res proto.Message) (passed, err error, final bool) {
 	c.tried = nil
 	for i := 0; i < len(addresses); i++ {
@@ -191,8 +191,8 @@ func (c *call) mutates() bool {
 // repeatable says whether a call may be repeated after an unknown outcome.
 func (c *call) repeatable() bool { return c.Known || !c.mutates() || requestIDField(c.req) != nil }
 
-// ended is the error of a call that is given up. passed is the last refusal, or nil when nobody answered. Invariant I8: what may have been applied
-// by an earlier attempt is not reported as refused.
+// ended is the error of a call that is given up. passed is the last refusal, or nil when nobody answered. Invariant I8:
+// what may have been applied by an earlier attempt is not reported as refused.
 func (c *call) ended(passed error) error {
 	switch {
 	case passed != nil && c.unknown != nil:
@@ -207,7 +207,8 @@ func (c *call) ended(passed error) error {
 	return e
 }
 
-// neverApplied says whether a request certainly did nothing: it did not leave, or came to somebody who does not know it.
+// neverApplied says whether a request certainly did nothing: it did not leave, or came to somebody who does not know
+// it.
 func neverApplied(err error) bool {
 	var op *net.OpError
 	var ce *connect.Error

@@ -24,9 +24,12 @@ type Conns struct {
 	to map[string]*frames.Transport
 }
 
-// NewConns returns connections by a transport, which should give each call in flight one of its own: then a stuck one holds up nothing else.
+// NewConns returns connections by a transport, which should give each call in flight one of its own: then a stuck one
+// holds up nothing else.
 func NewConns(by http.RoundTripper, tls bool, options ...connecthttp.Option) *Conns {
-	c := &Conns{http: &http.Client{Transport: by}, scheme: "http://", options: options, to: map[string]*frames.Transport{}}
+	c := &Conns{
+		http: &http.Client{Transport: by}, scheme: "http://", options: options, to: map[string]*frames.Transport{},
+	}
 	if tls {
 		c.scheme = "https://"
 	}
@@ -40,7 +43,9 @@ func (c *Conns) At(address string) *frames.Transport {
 	t := c.to[address]
 	if t == nil {
 		url := c.scheme + address
-		t = &frames.Transport{HTTP: c.http, URL: url, MaxBytes: c.Frames, Next: connecthttp.NewTransport(c.http, url, c.options...)}
+		t = &frames.Transport{
+			HTTP: c.http, URL: url, MaxBytes: c.Frames, Next: connecthttp.NewTransport(c.http, url, c.options...),
+		}
 		c.to[address] = t
 	}
 	return t

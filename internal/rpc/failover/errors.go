@@ -15,7 +15,8 @@ import (
 // ErrOutcomeUnknown marks a mutation that may be applied now, later or never.
 var ErrOutcomeUnknown = errors.New("the outcome is unknown")
 
-// DetailOf returns the cluster's detail of an error; nil when it has none, because nobody answered or the answer was lost.
+// DetailOf returns the cluster's detail of an error; nil when it has none, because nobody answered or the answer was
+// lost.
 func DetailOf(err error) *planev1.ErrorDetail {
 	var ce *connect.Error
 	if !errors.As(err, &ce) {
@@ -69,7 +70,8 @@ func shorten(err error) error {
 	}
 	var ce *connect.Error
 	if errors.As(err, &ce) && ce.Code() == connect.CodeUnimplemented {
-		return errors.New("the server does not implement this request: it runs an older version, or is a different service")
+		return errors.New(
+			"the server does not implement this request: it runs an older version, or is a different service")
 	}
 	if errors.As(err, &ce) && ce.Message() != "" {
 		return errors.New(ce.Message())

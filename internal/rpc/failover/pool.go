@@ -34,8 +34,8 @@ func NewPool(addresses []string) *Pool {
 	return p
 }
 
-// Learn replaces what the cluster said of its controllers' addresses. They are asked besides those that were given, so that controllers are
-// followed when all of them are replaced, one by one.
+// Learn replaces what the cluster said of its controllers' addresses. They are asked besides those that were given, so
+// that controllers are followed when all of them are replaced, one by one.
 func (p *Pool) Learn(addresses []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -50,7 +50,8 @@ func (p *Pool) Learn(addresses []string) {
 // ForCalls lists all addresses: the leader first, since it answers without asking another one, then as ForWatches.
 func (p *Pool) ForCalls() []string { return p.order(true) }
 
-// ForWatches lists all addresses: first where this pool is at, so that those who watch stay spread over the controllers.
+// ForWatches lists all addresses: first where this pool is at, so that those who watch stay spread over the
+// controllers.
 func (p *Pool) ForWatches() []string { return p.order(false) }
 
 func (p *Pool) order(leader bool) []string {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestLearnedControllers: learned addresses come besides those that were given, and go when the cluster does not name them any more; a pool
-// stays where it is.
+// TestLearnedControllers: learned addresses come besides those that were given, and go when the cluster does not name
+// them any more; a pool stays where it is.
 func TestLearnedControllers(t *testing.T) {
 	p := NewPool([]string{"a:1"})
 	check := func(learn []string, want ...string) {

@@ -37,8 +37,9 @@ func StreamOf[M Message](s interface{ Receive() (M, error) }, err error) (Stream
 	return func() (Message, error) { return s.Receive() }, err
 }
 
-// Watch follows the state: first the whole of it, then each revision, whole and in order. It goes on over broken connections, and over
-// controllers that stop; when the history does not reach back to where it was, it goes on with a Reset. Run runs it, once.
+// Watch follows the state: first the whole of it, then each revision, whole and in order. It goes on over broken
+// connections, and over controllers that stop; when the history does not reach back to where it was, it goes on with a
+// Reset. Run runs it, once.
 type Watch[C any] struct {
 	Pool  *Pool
 	Conns *Conns
@@ -50,7 +51,8 @@ type Watch[C any] struct {
 	Revision uint64
 	// Idle is how long a stream may be silent before another one is opened.
 	Idle time.Duration
-	// Failed is told each time that no controller has a stream for it, and when it begins anew since the history is gone.
+	// Failed is told each time that no controller has a stream for it, and when it begins anew since the history is
+	// gone.
 	Failed func(error)
 	// EndOnRevocation makes Run return, instead of retrying, when the caller loses access to an open stream.
 	EndOnRevocation bool
@@ -196,7 +198,8 @@ func (w *Watch[C]) fold(m Message) (*Event[C], error) {
 	case s != nil:
 		return w.snapshot(m.GetRevision(), s, changes)
 	case w.partial != nil:
-		return nil, fmt.Errorf("watch: revision %d inside a snapshot of revision %d", m.GetRevision(), w.partial.Revision)
+		return nil, fmt.Errorf("watch: revision %d inside a snapshot of revision %d",
+			m.GetRevision(), w.partial.Revision)
 	case m.GetRevision() <= w.Revision:
 		// A controller that lags repeats what another one sent.
 		return nil, nil

@@ -35,7 +35,8 @@ type follow struct {
 
 func newWatch(open func(context.Context, *connect.Client, uint64) (Stream, error)) *Watch[*planev1.Change] {
 	return &Watch[*planev1.Change]{
-		Pool: NewPool([]string{"a:1"}), Conns: NewConns(http.DefaultTransport, false), Open: open, Idle: 10 * time.Second,
+		Pool: NewPool([]string{"a:1"}), Conns: NewConns(http.DefaultTransport, false), Open: open,
+		Idle:    10 * time.Second,
 		Convert: func(c []*planev1.Change) ([]*planev1.Change, error) { return c, nil }, Failed: func(error) {},
 	}
 }
@@ -102,7 +103,9 @@ func part(rev uint64, first, last bool) *planev1.WatchRoutesResponse {
 }
 
 func delta(rev uint64) *planev1.WatchRoutesResponse {
-	return &planev1.WatchRoutesResponse{Revision: rev, Event: &planev1.WatchRoutesResponse_Delta{Delta: &planev1.Delta{Changes: one()}}}
+	return &planev1.WatchRoutesResponse{
+		Revision: rev, Event: &planev1.WatchRoutesResponse_Delta{Delta: &planev1.Delta{Changes: one()}},
+	}
 }
 
 func refusal(t *testing.T, r planev1.ErrorReason) error {

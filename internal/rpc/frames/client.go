@@ -27,7 +27,8 @@ const (
 
 // Transport sends calls to one address.
 type Transport struct {
-	// HTTP begins connections; URL is the address with its scheme. MaxBytes bounds an answer; without it nothing goes by frames.
+	// HTTP begins connections; URL is the address with its scheme. MaxBytes bounds an answer; without it nothing goes
+	// by frames.
 	HTTP     connecthttp.HTTPClient
 	URL      string
 	MaxBytes int
@@ -59,7 +60,8 @@ func (t *Transport) NewClientStream(ctx context.Context, spec connect.Spec) (con
 	return Unary(func(req, res proto.Message) error { return t.Call(ctx, noTimeout, spec, req, res) }), nil
 }
 
-// noTimeout leaves it to the context. Where there is a timeout it costs less here than in the context, which starts a timer for each call.
+// noTimeout leaves it to the context. Where there is a timeout it costs less here than in the context, which starts a
+// timer for each call.
 const noTimeout time.Duration = 0
 
 // Call performs a call, for as long as timeout and the context allow.
@@ -76,7 +78,9 @@ func (t *Transport) Call(ctx context.Context, timeout time.Duration, spec connec
 }
 
 // frame is Call by frames. It does nothing and returns false when that has to go by HTTP.
-func (t *Transport) frame(ctx context.Context, timeout time.Duration, spec connect.Spec, req, res proto.Message) (spoken bool, err error) {
+func (t *Transport) frame(
+	ctx context.Context, timeout time.Duration, spec connect.Spec, req, res proto.Message,
+) (spoken bool, err error) {
 	if info, ok := connect.CallInfoForClientContext(ctx); t.MaxBytes == 0 || ok && info.RequestHeader().Len() > 0 {
 		return false, nil
 	}
@@ -196,7 +200,9 @@ func (t *Transport) dial(ctx context.Context, end time.Time) (*conn, error) {
 		defer cancel()
 	}
 	var socket net.Conn
-	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { socket = i.Conn }})
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(i httptrace.GotConnInfo) { socket = i.Conn },
+	})
 	req, err := http.NewRequestWithContext(traced, http.MethodGet, t.URL+Path, nil)
 	if err != nil {
 		return nil, err

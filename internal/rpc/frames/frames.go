@@ -27,8 +27,8 @@ const (
 	protocol = "naradnode-frames"
 )
 
-// A frame is its length, the length of its head, the head, and a message. A request's head is the call's name. An answer's says whether the
-// message is the call's or a google.rpc.Status.
+// A frame is its length, the length of its head, the head, and a message. A request's head is the call's name. An
+// answer's says whether the message is the call's or a google.rpc.Status.
 const (
 	lengthBytes = 4
 	maxHead     = 255
@@ -37,7 +37,8 @@ const (
 )
 
 const (
-	// firstBytes is what a frame gets before it has sent anything; the rest of what its length promises comes as it does.
+	// firstBytes is what a frame gets before it has sent anything; the rest of what its length promises comes as it
+	// does.
 	firstBytes = 64 << 10
 	// maxPooled keeps a rare large frame from pinning its memory.
 	maxPooled = 1 << 20

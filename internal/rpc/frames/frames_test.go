@@ -52,13 +52,17 @@ type site struct {
 
 const limit = 1 << 20
 
-func newSite(t *testing.T, speaksFrames, tls bool, produce func(context.Context, *nodev1.ProduceRequest) (*nodev1.ProduceResponse, error)) *site {
+func newSite(
+	t *testing.T, speaksFrames, tls bool,
+	produce func(context.Context, *nodev1.ProduceRequest) (*nodev1.ProduceResponse, error),
+) *site {
 	t.Helper()
 	calls := connect.NewServer()
 	l := &log{produce: produce}
 	nodev1connect.RegisterDataServiceHandler(calls, l)
-	s := &site{log: l, handler: &Handler{Calls: calls, Codec: connectproto.NewBinaryCodec(), MaxBytes: limit, TooLarge: connect.NewError(connect.CodeResourceExhausted, "too large"),
-		Admit: func(r *http.Request) (context.Context, error) { return r.Context(), nil }}}
+	s := &site{log: l, handler: &Handler{Calls: calls, Codec: connectproto.NewBinaryCodec(), MaxBytes: limit,
+		TooLarge: connect.NewError(connect.CodeResourceExhausted, "too large"),
+		Admit:    func(r *http.Request) (context.Context, error) { return r.Context(), nil }}}
 	http1 := http.NewServeMux()
 	connecthttp.Mount(http1, calls)
 	s.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -80,7 +84,9 @@ func newSite(t *testing.T, speaksFrames, tls bool, produce func(context.Context,
 		s.Start()
 	}
 	t.Cleanup(s.Close)
-	s.transport = &Transport{HTTP: s.Client(), URL: s.URL, MaxBytes: limit, Next: connecthttp.NewTransport(s.Client(), s.URL)}
+	s.transport = &Transport{
+		HTTP: s.Client(), URL: s.URL, MaxBytes: limit, Next: connecthttp.NewTransport(s.Client(), s.URL),
+	}
 	t.Cleanup(s.transport.CloseIdle)
 	s.data = nodev1connect.NewDataServiceClient(connect.NewClient(s.transport))
 	return s
@@ -106,7 +112,8 @@ func TestCalls(t *testing.T) {
 				}
 			}
 			if s.byHTTP.Load() != 0 || s.begun.Load() != 1 {
-				t.Errorf("%d calls came by HTTP, %d connections were begun; want none, and one for all", s.byHTTP.Load(), s.begun.Load())
+				t.Errorf("%d calls came by HTTP, %d connections were begun; want none, and one for all",
+					s.byHTTP.Load(), s.begun.Load())
 			}
 		})
 	}
@@ -118,7 +125,8 @@ func TestCallsAtOnce(t *testing.T) {
 	for i := range 32 {
 		wg.Go(func() {
 			for n := range 50 {
-				if res, err := s.data.Produce(t.Context(), request(strings.Repeat("x", i*50+n))); err != nil || res.GetAccepted() != uint32(i*50+n) {
+				if res, err := s.data.Produce(t.Context(), request(strings.Repeat("x", i*50+n))); err != nil ||
+					res.GetAccepted() != uint32(i*50+n) {
 					t.Errorf("answered %v, %v; want %d", res, err, i*50+n)
 				}
 			}
@@ -132,7 +140,9 @@ func TestCallsAtOnce(t *testing.T) {
 
 // An error is the same by frames and by HTTP.
 func TestErrors(t *testing.T) {
-	detail, err := connectproto.NewErrorDetail(&planev1.ErrorDetail{Reason: planev1.ErrorReason_ERROR_REASON_LIMIT, Field: "x"})
+	detail, err := connectproto.NewErrorDetail(&planev1.ErrorDetail{
+		Reason: planev1.ErrorReason_ERROR_REASON_LIMIT, Field: "x",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +153,8 @@ func TestErrors(t *testing.T) {
 		s := newSite(t, frames, false, fails)
 		_, err := s.data.Produce(t.Context(), request("x"))
 		var ce *connect.Error
-		if !errors.As(err, &ce) || ce.Code() != connect.CodeResourceExhausted || ce.Message() != "no room" || !ce.IsRemote() || len(ce.Details()) != 1 {
+		if !errors.As(err, &ce) || ce.Code() != connect.CodeResourceExhausted || ce.Message() != "no room" ||
+			!ce.IsRemote() || len(ce.Details()) != 1 {
 			t.Fatalf("frames %t: %#v", frames, err)
 		}
 		got, err := connectproto.UnmarshalErrorDetail(ce.Details()[0])
@@ -205,7 +216,8 @@ func TestWaitingCallKeepsItsConnection(t *testing.T) {
 		}
 	}
 	for range 10 {
-		if _, err := s.data.Consume(t.Context(), &nodev1.ConsumeRequest{Wait: durationpb.New(time.Minute)}); err != nil {
+		if _, err := s.data.Consume(t.Context(),
+			&nodev1.ConsumeRequest{Wait: durationpb.New(time.Minute)}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.data.Produce(t.Context(), request("x")); err != nil {
@@ -261,7 +273,8 @@ func TestServerThatStopsIsNoticed(t *testing.T) {
 
 func TestTooLarge(t *testing.T) {
 	s := newSite(t, true, false, count)
-	if _, err := s.data.Produce(t.Context(), request(strings.Repeat("x", 2*limit))); connect.CodeOf(err) != connect.CodeResourceExhausted || !strings.Contains(err.Error(), "too large") {
+	if _, err := s.data.Produce(t.Context(), request(strings.Repeat("x", 2*limit))); connect.CodeOf(
+		err) != connect.CodeResourceExhausted || !strings.Contains(err.Error(), "too large") {
 		t.Errorf("got %v", err)
 	}
 	if _, err := s.data.Produce(t.Context(), request("x")); err != nil || s.begun.Load() != 1 {
@@ -282,7 +295,8 @@ func TestEachCallIsAdmitted(t *testing.T) {
 	s.handler.Admit = func(r *http.Request) (context.Context, error) {
 		return nil, connect.NewError(connect.CodePermissionDenied, r.Method+" "+r.URL.Path)
 	}
-	if _, err := s.data.Produce(t.Context(), request("x")); connect.CodeOf(err) != connect.CodePermissionDenied || !strings.Contains(err.Error(), "POST /naradnode.v1.DataService/Produce") {
+	if _, err := s.data.Produce(t.Context(), request("x")); connect.CodeOf(err) != connect.CodePermissionDenied ||
+		!strings.Contains(err.Error(), "POST /naradnode.v1.DataService/Produce") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -30,7 +30,8 @@ func TestOnlyOneMessageIsReceived(t *testing.T) {
 			return errors.New("the stream does not end")
 		}
 		s.handler.Calls.Register(connect.Method{Spec: spec, Handler: readTwice})
-		if err := s.transport.Call(t.Context(), noTimeout, spec, request("x"), request("")); connect.CodeOf(err) != want {
+		if err := s.transport.Call(t.Context(), noTimeout, spec, request("x"),
+			request("")); connect.CodeOf(err) != want {
 			t.Errorf("%v: got %v, want %s", kind, err, want)
 		}
 	}

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// idleFor bounds the wait for a complete request, like the HTTP server's idle timeout. The deadline is only extended
-	// after half of it has passed, so a connection gets between one half and all of it.
+	// idleFor bounds the wait for a complete request, like the HTTP server's idle timeout. The deadline is only
+	// extended after half of it has passed, so a connection gets between one half and all of it.
 	idleFor = 4 * time.Minute
 	// defaultWriteTimeout bounds writing one response.
 	defaultWriteTimeout = 30 * time.Second
@@ -65,10 +65,12 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !h.enter(conn, r) || !h.limitWrite(conn) {
 		return
 	}
-	if _, err := conn.Write([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + protocol + "\r\n\r\n")); err != nil {
+	if _, err := conn.Write([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + protocol +
+		"\r\n\r\n")); err != nil {
 		return
 	}
-	// The reader of the HTTP server ends the request's context with the first read that fails. It is empty: a client waits for the answer.
+	// The reader of the HTTP server ends the request's context with the first read that fails. It is empty: a client
+	// waits for the answer.
 	s := &served{Handler: h, conn: conn, in: bufio.NewReader(conn), base: r}
 	for s.next() {
 	}
@@ -180,7 +182,9 @@ func (s *served) call(name string, message []byte) (proto.Message, error) {
 	defer cancel()
 	stream := &serverStream{served: s, ctx: ctx, gone: cancel, message: message}
 	defer stream.end()
-	err = s.Calls.Call(ctx, name, &connect.CallInfo{PeerAddr: s.base.RemoteAddr, Protocol: protocol, Codec: s.Codec.Name()}, stream)
+	err = s.Calls.Call(ctx, name, &connect.CallInfo{
+		PeerAddr: s.base.RemoteAddr, Protocol: protocol, Codec: s.Codec.Name(),
+	}, stream)
 	if err == nil && stream.res == nil {
 		err = connect.NewError(connect.CodeInternal, "the handler sent no response")
 	}

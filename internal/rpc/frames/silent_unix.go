@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// silent reports whether a connection without a call is open and has nothing to read, as it should. One whose server has left does.
+// silent reports whether a connection without a call is open and has nothing to read, as it should. One whose server
+// has left does.
 func silent(c net.Conn) bool {
 	if t, ok := c.(*tls.Conn); ok {
 		c = t.NetConn()

@@ -44,7 +44,8 @@ func (s *sorter) sort(secure, plain chan<- net.Conn) {
 		}
 		go func() {
 			c := &peeked{conn, bufio.NewReader(conn)}
-			_ = conn.SetReadDeadline(time.Now().Add(firstByteWithin)) // it fails on a closed connection, as reading does
+			// it fails on a closed connection, as reading does
+			_ = conn.SetReadDeadline(time.Now().Add(firstByteWithin))
 			first, err := c.r.Peek(1)
 			_ = conn.SetReadDeadline(time.Time{})
 			to := plain

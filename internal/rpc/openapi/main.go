@@ -70,7 +70,8 @@ func roles(req *pluginpb.CodeGeneratorRequest) map[string]string {
 	return out
 }
 
-// schemes begins the document's components. Certificates, and roles of what is not OAuth, are known from version 3.1 on.
+// schemes begins the document's components. Certificates, and roles of what is not OAuth, are known from version 3.1
+// on.
 const schemes = `components:
     securitySchemes:
         certificate:
@@ -95,7 +96,8 @@ func complete(document string, roles map[string]string) string {
 		m := operation.FindStringSubmatch(line)
 		words := strings.ToLower(strings.Join(word.FindAllString(m[3], -1), " "))
 		role := roles[m[2]+"_"+m[3]]
-		return fmt.Sprintf("%[1]ssummary: %[2]s\n%[3]s%[1]ssecurity:\n%[1]s    - certificate: [%[4]s]\n%[1]s    - token: [%[4]s]\n",
+		return fmt.Sprintf("%[1]ssummary: %[2]s\n%[3]s%[1]ssecurity:\n%[1]s    - certificate: [%[4]s]\n"+
+			"%[1]s    - token: [%[4]s]\n",
 			m[1], strings.ToUpper(words[:1])+words[1:], line, role)
 	})
 }

@@ -76,7 +76,8 @@ func Issue(dir, name string, hosts []string, validFor time.Duration) (*Pair, err
 		}
 		withoutZone, _, _ := strings.Cut(host, "%")
 		if ip := net.ParseIP(withoutZone); ip.IsUnspecified() {
-			return nil, cluster.Invalid("host", "%s is a listen address: use the address that the daemon advertises", host)
+			return nil, cluster.Invalid("host", "%s is a listen address: use the address that the daemon advertises",
+				host)
 		} else if ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
 		} else if strings.Trim(host, "0123456789.") == "" {
@@ -114,7 +115,8 @@ func Renew(dir, name string, validFor time.Duration) (*Pair, error) {
 // prepare loads the CA and returns the template of a client certificate that does not outlive it.
 func prepare(dir, name string, validFor time.Duration) (*Pair, *x509.Certificate, error) {
 	if !validName.MatchString(name) || strings.EqualFold(name, caName) {
-		return nil, nil, cluster.Invalid("name", "%q must have 1 to 64 letters, digits or _.@:+- and must not be %q", name, caName)
+		return nil, nil, cluster.Invalid("name", "%q must have 1 to 64 letters, digits or _.@:+- and must not be %q",
+			name, caName)
 	}
 	ca := pairAt(dir, caName)
 	switch err := ca.load(); {
@@ -125,7 +127,8 @@ func prepare(dir, name string, validFor time.Duration) (*Pair, *x509.Certificate
 	case !ca.Cert.IsCA:
 		return nil, nil, fmt.Errorf("%s is not a CA certificate", ca.CertFile)
 	case time.Now().After(ca.Cert.NotAfter):
-		return nil, nil, fmt.Errorf("%s expired on %s: create a new CA", ca.CertFile, ca.Cert.NotAfter.Format(time.DateOnly))
+		return nil, nil, fmt.Errorf("%s expired on %s: create a new CA",
+			ca.CertFile, ca.Cert.NotAfter.Format(time.DateOnly))
 	}
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name},

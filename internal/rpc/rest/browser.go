@@ -31,7 +31,8 @@ func (g BrowserGuard) Wrap(next http.Handler) http.Handler {
 				"unknown Host %q: connect by IP address or localhost, or add the name to allowed_hosts", r.Host))
 		case origins.Check(r) != nil && !g.trustsOrigin(r.Header.Get("Origin")):
 			WriteError(w, r, cluster.Errorf(cluster.ReasonForbidden,
-				"cross-origin request from %q: to trust that site, add its host to allowed_hosts", r.Header.Get("Origin")))
+				"cross-origin request from %q: to trust that site, add its host to allowed_hosts",
+				r.Header.Get("Origin")))
 		default:
 			next.ServeHTTP(w, r)
 		}

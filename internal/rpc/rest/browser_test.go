@@ -32,7 +32,8 @@ func TestBrowserGuard(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			guard := BrowserGuard{
-				Own: []string{"node-1.example:7400"}, Allowed: []string{"proxy.example"}, TrustedNetwork: c.trustedNetwork,
+				Own: []string{"node-1.example:7400"}, Allowed: []string{"proxy.example"},
+				TrustedNetwork: c.trustedNetwork,
 			}
 			server := httptest.NewServer(guard.Wrap(http.NotFoundHandler()))
 			defer server.Close()

@@ -47,7 +47,9 @@ func invalidBody(err error) error {
 		text += ", which is not base64"
 	}
 	ce := connectv1.NewError(connectv1.CodeInvalidArgument, fmt.Errorf("request body: %s", text))
-	if d, err := connectv1.NewErrorDetail(&planev1.ErrorDetail{Reason: planev1.ErrorReason_ERROR_REASON_INVALID, Field: "body"}); err == nil {
+	if d, err := connectv1.NewErrorDetail(&planev1.ErrorDetail{
+		Reason: planev1.ErrorReason_ERROR_REASON_INVALID, Field: "body",
+	}); err == nil {
 		ce.AddDetail(d)
 	}
 	return ce

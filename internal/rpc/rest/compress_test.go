@@ -9,7 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// TestWhichAnswersAreCompressed, for a client that accepts it, whatever it speaks: large ones, unless they carry records.
+// TestWhichAnswersAreCompressed, for a client that accepts it, whatever it speaks: large ones, unless they carry
+// records.
 func TestWhichAnswersAreCompressed(t *testing.T) {
 	for _, tc := range []struct {
 		records bool
@@ -35,7 +36,8 @@ func TestWhichAnswersAreCompressed(t *testing.T) {
 				t.Fatalf("%s, %v", res.Status, err)
 			}
 			if got := res.Header.Get("Content-Encoding"); got != tc.want {
-				t.Errorf("%s, records %t: an answer of about %d bytes came as %q, want %q", path, tc.records, tc.length, got, tc.want)
+				t.Errorf("%s, records %t: an answer of about %d bytes came as %q, want %q",
+					path, tc.records, tc.length, got, tc.want)
 			}
 		}
 	}

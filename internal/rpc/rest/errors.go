@@ -22,8 +22,9 @@ import (
 
 var rpcErrors = connecthttp.NewErrorWriter()
 
-// WriteError answers a request with err, in the format of the request's protocol: a google.rpc.Status in JSON for REST, which
-// is everything under /v1/, and that of Connect, gRPC or gRPC-Web otherwise. A *cluster.Error becomes a code and a detail.
+// WriteError answers a request with err, in the format of the request's protocol: a google.rpc.Status in JSON for REST,
+// which is everything under /v1/, and that of Connect, gRPC or gRPC-Web otherwise. A *cluster.Error becomes a code and
+// a detail.
 func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	err = wire.ErrorToConnect(err)
 	if !strings.HasPrefix(r.URL.Path, "/v1/") {
@@ -146,9 +147,10 @@ func (w *errorRewriter) finish(r *http.Request) {
 	}
 	var st spb.Status
 	if protojson.Unmarshal(w.body.Bytes(), &st) == nil && st.GetCode() != 0 {
-		if code := connect.Code(st.GetCode()); len(st.GetDetails()) == 0 && (code == connect.CodeInvalidArgument || code == connect.CodeUnknown) {
-			// The translation's own: a query or a path that does not fit the request. It never reached the service, whose
-			// errors of these codes have a detail.
+		if code := connect.Code(st.GetCode()); len(st.GetDetails()) == 0 &&
+			(code == connect.CodeInvalidArgument || code == connect.CodeUnknown) {
+			// The translation's own: a query or a path that does not fit the request. It never reached the service,
+			// whose errors of these codes have a detail.
 			writeRefusal(w.ResponseWriter, http.StatusBadRequest, cluster.Invalid("request", "%s", st.GetMessage()))
 			return
 		}
@@ -162,7 +164,8 @@ func (w *errorRewriter) finish(r *http.Request) {
 func refusal(w *errorRewriter, r *http.Request) *cluster.Error {
 	switch w.code {
 	case http.StatusMethodNotAllowed:
-		return cluster.Invalid("method", "%s is not served at %s, only %s", r.Method, r.URL.Path, w.Header().Get("Allow"))
+		return cluster.Invalid("method", "%s is not served at %s, only %s",
+			r.Method, r.URL.Path, w.Header().Get("Allow"))
 	case http.StatusUnsupportedMediaType:
 		return cluster.Invalid("Content-Type", "must be application/json, is %q", w.contentType)
 	}
@@ -180,7 +183,8 @@ func writeRefusal(w http.ResponseWriter, code int, e *cluster.Error) {
 
 // tooLarge is the refusal of a body.
 func tooLarge(limit int64) *cluster.Error {
-	e := cluster.Errorf(cluster.ReasonLimit, "the request body is larger than %d bytes; split it into smaller requests", limit)
+	e := cluster.Errorf(cluster.ReasonLimit, "the request body is larger than %d bytes; split it into smaller requests",
+		limit)
 	e.Field = "body"
 	return e
 }

@@ -15,8 +15,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// maxElements bounds the lists of one request. Each element takes memory and time, however small it is, so they are counted before
-// the request is decoded.
+// maxElements bounds the lists of one request. Each element takes memory and time, however small it is, so they are
+// counted before the request is decoded.
 const maxElements = 100_000
 
 // maxFields leaves room for what a request has beside its list.
@@ -26,7 +26,8 @@ const maxFields = maxElements + 100
 const maxCommas = 4 * maxElements
 
 func tooMany() error {
-	return wire.ErrorToConnect(cluster.Invalid("request", "repeated fields have more than %d elements; send several requests", maxElements))
+	return wire.ErrorToConnect(cluster.Invalid("request",
+		"repeated fields have more than %d elements; send several requests", maxElements))
 }
 
 // codecs are the usual ones with these bounds.
@@ -43,7 +44,8 @@ func (c binary) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error
 			switch msg.(type) {
 			case *planev1.HeartbeatRequest, *planev1.ClaimPartitionsRequest:
 				// They are about all partitions of an agent.
-			case *nodev1.ProduceRequest, *nodev1.AckRequest, *nodev1.ExtendRequest, *planev1.PlanMovesRequest, *planev1.DecommissionRequest:
+			case *nodev1.ProduceRequest, *nodev1.AckRequest, *nodev1.ExtendRequest, *planev1.PlanMovesRequest,
+				*planev1.DecommissionRequest:
 				// Their handlers refuse less than this, with a reason that clients understand.
 				src = bytes.NewReader(b[:prefix(b, maxFields)])
 			default:
@@ -54,8 +56,8 @@ func (c binary) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error
 	return c.BinaryCodec.UnmarshalRead(ctx, src, msg)
 }
 
-// prefix is how many bytes of an encoded message its first n fields take. An element of a list is a field. What is damaged is left to
-// the decoder.
+// prefix is how many bytes of an encoded message its first n fields take. An element of a list is a field. What is
+// damaged is left to the decoder.
 func prefix(b []byte, n int) int {
 	at := 0
 	for ; n > 0 && at < len(b); n-- {

@@ -14,7 +14,8 @@ import (
 // A request of a few megabytes with a million elements is not decoded whole: its handler gets as many as it refuses.
 func TestElementsAreCounted(t *testing.T) {
 	const many = 1_000_000
-	receipts, records := &nodev1.AckRequest{Topic: "t", Receipts: make([]string, many)}, &nodev1.ProduceRequest{Topic: "t"}
+	receipts, records := &nodev1.AckRequest{Topic: "t", Receipts: make([]string, many)},
+		&nodev1.ProduceRequest{Topic: "t"}
 	for range many {
 		records.Records = append(records.Records, &nodev1.ProduceRecord{})
 	}
@@ -27,11 +28,13 @@ func TestElementsAreCounted(t *testing.T) {
 		return bytes.NewBuffer(b)
 	}
 	var produce nodev1.ProduceRequest
-	if err := binary.UnmarshalRead(t.Context(), encode(records), &produce); err != nil || len(produce.GetRecords()) <= maxElements || len(produce.GetRecords()) > maxFields {
+	if err := binary.UnmarshalRead(t.Context(), encode(records), &produce); err != nil ||
+		len(produce.GetRecords()) <= maxElements || len(produce.GetRecords()) > maxFields {
 		t.Errorf("%d records were decoded: %v", len(produce.GetRecords()), err)
 	}
 	var ack nodev1.AckRequest
-	if err := binary.UnmarshalRead(t.Context(), encode(receipts), &ack); err != nil || len(ack.GetReceipts()) > maxFields {
+	if err := binary.UnmarshalRead(t.Context(), encode(receipts), &ack); err != nil ||
+		len(ack.GetReceipts()) > maxFields {
 		t.Errorf("%d receipts were decoded: %v", len(ack.GetReceipts()), err)
 	}
 	watch := &planev1.WatchRoutesRequest{Topics: make([]string, many)}

@@ -18,7 +18,8 @@ func requests() []proto.Message {
 	var out []proto.Message
 	for _, file := range []protoreflect.FileDescriptor{
 		planev1.File_naradplane_v1_cluster_service_proto, planev1.File_naradplane_v1_topic_service_proto,
-		planev1.File_naradplane_v1_node_service_proto, nodev1.File_naradnode_v1_data_service_proto, nodev1.File_naradnode_v1_group_service_proto,
+		planev1.File_naradplane_v1_node_service_proto, nodev1.File_naradnode_v1_data_service_proto,
+		nodev1.File_naradnode_v1_group_service_proto,
 	} {
 		for i := range file.Services().Len() {
 			methods := file.Services().Get(i).Methods()
@@ -51,7 +52,8 @@ func FuzzBody(f *testing.F) {
 		all := requests()
 		msg := all[int(which)%len(all)]
 		if err := codec.Unmarshal(body, msg); err != nil {
-			if connectv1.CodeOf(err) != connectv1.CodeInvalidArgument || !strings.Contains(err.Error(), "request body") {
+			if connectv1.CodeOf(err) != connectv1.CodeInvalidArgument ||
+				!strings.Contains(err.Error(), "request body") {
 				t.Fatalf("%q as %T: %v, want INVALID", body, msg, err)
 			}
 			return

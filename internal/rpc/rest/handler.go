@@ -21,8 +21,8 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/openapi"
 )
 
-// compressFrom is from how many bytes on an answer is compressed for clients that accept it. Less than a packet costs more
-// than it saves.
+// compressFrom is from how many bytes on an answer is compressed for clients that accept it. Less than a packet costs
+// more than it saves.
 const compressFrom = 1 << 10
 
 // Options say what is served.
@@ -33,10 +33,11 @@ type Options struct {
 	REST []string
 	// MaxBytes bounds one message, and a REST body.
 	MaxBytes int
-	// Records says that answers carry clients' records. They are sent as they are, whoever would accept them compressed: that takes
-	// several times the processor time of everything else that an answer costs.
+	// Records says that answers carry clients' records. They are sent as they are, whoever would accept them
+	// compressed: that takes several times the processor time of everything else that an answer costs.
 	Records bool
-	// Admit judges a call that comes without an HTTP request of its own, as if it had one, and returns its context. Nil lets none come.
+	// Admit judges a call that comes without an HTTP request of its own, as if it had one, and returns its context. Nil
+	// lets none come.
 	Admit func(*http.Request) (context.Context, error)
 	// Ready returns why the process does not serve as it should; nothing when it does. It must not block.
 	Ready func() []string
@@ -71,7 +72,10 @@ func NewHandler(o Options) (http.Handler, error) {
 	mux.Handle("/", boundRPC(rpc, int64(o.MaxBytes)))
 	mux.Handle("/v1/", routes)
 	if o.Admit != nil {
-		mux.Handle("GET "+frames.Path, &frames.Handler{Calls: o.Server, Codec: binary{connectproto.NewBinaryCodec()}, MaxBytes: o.MaxBytes, TooLarge: wire.ErrorToConnect(tooLarge(int64(o.MaxBytes))), Admit: o.Admit})
+		mux.Handle("GET "+frames.Path, &frames.Handler{
+			Calls: o.Server, Codec: binary{connectproto.NewBinaryCodec()}, MaxBytes: o.MaxBytes,
+			TooLarge: wire.ErrorToConnect(tooLarge(int64(o.MaxBytes))), Admit: o.Admit,
+		})
 	}
 	mux.HandleFunc("GET /openapi.yaml", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/yaml")
@@ -83,7 +87,8 @@ func NewHandler(o Options) (http.Handler, error) {
 // envelope is what a protocol adds to a message at most.
 const envelope = 1 << 10
 
-// boundRPC refuses a request that says itself that it is too large, with the reason that the protocols' own bound lacks.
+// boundRPC refuses a request that says itself that it is too large, with the reason that the protocols' own bound
+// lacks.
 func boundRPC(next http.Handler, limit int64) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength > limit+envelope {

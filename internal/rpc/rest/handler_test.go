@@ -30,7 +30,9 @@ func (topics) CreateTopic(_ context.Context, r *planev1.CreateTopicRequest) (*pl
 		e.RetryAfter = 1500e6
 		return nil, wire.ErrorToConnect(e)
 	}
-	return &planev1.CreateTopicResponse{Revision: 7, Topic: &planev1.Topic{Name: r.GetName(), Partitions: r.GetPartitions()}}, nil
+	return &planev1.CreateTopicResponse{
+		Revision: 7, Topic: &planev1.Topic{Name: r.GetName(), Partitions: r.GetPartitions()},
+	}, nil
 }
 
 const limit = 4 << 10
@@ -44,7 +46,8 @@ func serveWith(t *testing.T, o Options) string {
 	t.Helper()
 	server := connect.NewServer()
 	planev1connect.RegisterTopicServiceHandler(server, topics{})
-	o.Server, o.REST, o.MaxBytes, o.Ready = server, []string{planev1connect.TopicServiceName}, limit, func() []string { return nil }
+	o.Server, o.REST, o.MaxBytes, o.Ready = server, []string{planev1connect.TopicServiceName}, limit,
+		func() []string { return nil }
 	h, err := NewHandler(o)
 	if err != nil {
 		t.Fatal(err)
@@ -64,15 +67,19 @@ func TestRefusals(t *testing.T) {
 		status                   int
 		reason, says             string
 	}{
-		"unknown path":       {"GET", "/v1/nothing", "", "", false, 404, "NOT_FOUND", "/openapi.yaml"},
-		"wrong method":       {"PUT", "/v1/topics", "application/json", "{}", false, 405, "INVALID", "not served at /v1/topics, only"},
-		"no JSON":            {"POST", "/v1/topics", "application/json", "{", false, 400, "INVALID", "request body"},
-		"unknown field":      {"POST", "/v1/topics", "application/json", `{"nmae":"t"}`, false, 400, "INVALID", "nmae"},
-		"a form":             {"POST", "/v1/topics", "text/plain", "name=t", false, 415, "INVALID", "application/json"},
-		"unknown query":      {"GET", "/v1/topics?limit=3", "", "", false, 400, "INVALID", "limit"},
-		"too large":          {"POST", "/v1/topics", "application/json", long, false, 413, "LIMIT", "larger than 4096 bytes"},
-		"too large, chunked": {"POST", "/v1/topics", "application/json", long, true, 413, "LIMIT", "larger than 4096 bytes"},
-		"the service":        {"POST", "/v1/topics", "application/json", `{"name":"busy"}`, false, 503, "NO_LEADER", "no leader"},
+		"unknown path": {"GET", "/v1/nothing", "", "", false, 404, "NOT_FOUND", "/openapi.yaml"},
+		"wrong method": {"PUT", "/v1/topics", "application/json", "{}", false, 405, "INVALID",
+			"not served at /v1/topics, only"},
+		"no JSON":       {"POST", "/v1/topics", "application/json", "{", false, 400, "INVALID", "request body"},
+		"unknown field": {"POST", "/v1/topics", "application/json", `{"nmae":"t"}`, false, 400, "INVALID", "nmae"},
+		"a form":        {"POST", "/v1/topics", "text/plain", "name=t", false, 415, "INVALID", "application/json"},
+		"unknown query": {"GET", "/v1/topics?limit=3", "", "", false, 400, "INVALID", "limit"},
+		"too large": {"POST", "/v1/topics", "application/json", long, false, 413, "LIMIT",
+			"larger than 4096 bytes"},
+		"too large, chunked": {"POST", "/v1/topics", "application/json", long, true, 413, "LIMIT",
+			"larger than 4096 bytes"},
+		"the service": {"POST", "/v1/topics", "application/json", `{"name":"busy"}`, false, 503, "NO_LEADER",
+			"no leader"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var body io.Reader = strings.NewReader(tc.body)
@@ -103,7 +110,8 @@ func TestRefusals(t *testing.T) {
 			if err := json.Unmarshal(raw, &st); err != nil {
 				t.Fatalf("%s: %v\n%s", res.Status, err, raw)
 			}
-			if res.StatusCode != tc.status || st.Code == 0 || len(st.Details) != 1 || st.Details[0]["reason"] != "ERROR_REASON_"+tc.reason ||
+			if res.StatusCode != tc.status || st.Code == 0 || len(st.Details) != 1 ||
+				st.Details[0]["reason"] != "ERROR_REASON_"+tc.reason ||
 				!strings.Contains(st.Message, tc.says) || strings.Contains(string(raw), "null") || strings.Contains(string(raw), `:""`) {
 				t.Errorf("%s, want %d with %s, saying %q\n%s", res.Status, tc.status, tc.reason, tc.says, raw)
 			}
@@ -135,7 +143,8 @@ func TestTooLargeByConnect(t *testing.T) {
 	}
 	defer res.Body.Close()
 	raw, err := io.ReadAll(res.Body)
-	if err != nil || res.StatusCode != http.StatusTooManyRequests || !strings.Contains(string(raw), "naradplane.v1.ErrorDetail") || !strings.Contains(string(raw), "larger than 4096") {
+	if err != nil || res.StatusCode != http.StatusTooManyRequests || !strings.Contains(string(raw),
+		"naradplane.v1.ErrorDetail") || !strings.Contains(string(raw), "larger than 4096") {
 		t.Errorf("%s %v\n%s", res.Status, err, raw)
 	}
 }
@@ -143,7 +152,8 @@ func TestTooLargeByConnect(t *testing.T) {
 // TestOperatorsMethodsHaveRoutes: what the command line can do, HTTP can.
 func TestOperatorsMethodsHaveRoutes(t *testing.T) {
 	for _, f := range []protoreflect.FileDescriptor{
-		planev1.File_naradplane_v1_cluster_service_proto, planev1.File_naradplane_v1_topic_service_proto, planev1.File_naradplane_v1_upgrade_service_proto,
+		planev1.File_naradplane_v1_cluster_service_proto, planev1.File_naradplane_v1_topic_service_proto,
+		planev1.File_naradplane_v1_upgrade_service_proto,
 		nodev1.File_naradnode_v1_data_service_proto, nodev1.File_naradnode_v1_group_service_proto,
 	} {
 		for i := range f.Services().Get(0).Methods().Len() {
@@ -153,7 +163,8 @@ func TestOperatorsMethodsHaveRoutes(t *testing.T) {
 			}
 		}
 	}
-	heartbeat := planev1.File_naradplane_v1_node_service_proto.Services().ByName("NodeService").Methods().ByName("Heartbeat")
+	heartbeat := planev1.File_naradplane_v1_node_service_proto.Services().ByName("NodeService").Methods().ByName(
+		"Heartbeat")
 	if p := Patterns(heartbeat); len(p) != 0 {
 		t.Errorf("what agents ask is no route: %q", p)
 	}

@@ -10,8 +10,8 @@ import (
 	"connectrpc.com/grpchealth"
 )
 
-// NewHealth returns gRPC's health service and its path. The services, and the process as a whole, which has the empty name,
-// serve while ready returns no reason against it, like /readyz.
+// NewHealth returns gRPC's health service and its path. The services, and the process as a whole, which has the empty
+// name, serve while ready returns no reason against it, like /readyz.
 func NewHealth(ready func() []string, services ...string) (string, http.Handler) {
 	return grpchealth.NewHandler(health{ready, services})
 }

@@ -8,16 +8,16 @@ import (
 // GrantToProto leaves out the hash of a token.
 func GrantToProto(g cluster.Grant) *planev1.Grant {
 	return &planev1.Grant{
-		Name: g.Name, Role: planev1.Access(g.Role), Produce: g.Produce, Consume: g.Consume, ExpiresAt: TimeToProto(g.Expires), Token: g.TokenHash != "",
-		Host: g.Host,
+		Name: g.Name, Role: planev1.Access(g.Role), Produce: g.Produce, Consume: g.Consume,
+		ExpiresAt: TimeToProto(g.Expires), Token: g.TokenHash != "", Host: g.Host,
 	}
 }
 
 // GrantFromProto is the way back.
 func GrantFromProto(g *planev1.Grant) cluster.Grant {
 	return cluster.Grant{
-		Name: g.GetName(), Role: cluster.Role(g.GetRole()), Produce: g.GetProduce(), Consume: g.GetConsume(), Expires: TimeFromProto(g.GetExpiresAt()),
-		Host: g.GetHost(),
+		Name: g.GetName(), Role: cluster.Role(g.GetRole()), Produce: g.GetProduce(), Consume: g.GetConsume(),
+		Expires: TimeFromProto(g.GetExpiresAt()), Host: g.GetHost(),
 	}
 }
 

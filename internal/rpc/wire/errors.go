@@ -64,7 +64,8 @@ func ErrorToConnect(err error) error {
 	case errors.Is(err, context.Canceled):
 		return connect.NewError(connect.CodeCanceled, "cancelled: the outcome of the request is unknown").WithCause(err)
 	case errors.Is(err, context.DeadlineExceeded):
-		return connect.NewError(connect.CodeDeadlineExceeded, "timed out: the outcome of the request is unknown").WithCause(err)
+		return connect.NewError(connect.CodeDeadlineExceeded,
+			"timed out: the outcome of the request is unknown").WithCause(err)
 	}
 	return domain(cluster.Errorf(cluster.ReasonBug, "%v", err), err.Error()).WithCause(err)
 }

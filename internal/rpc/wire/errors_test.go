@@ -56,8 +56,10 @@ func TestEveryReasonHasItsRow(t *testing.T) {
 func TestRoundTripKeepsReasonAndFields(t *testing.T) {
 	for _, r := range cluster.Reasons() {
 		want := &cluster.Error{
-			Reason: r, Message: "why it was refused", Field: "field", Kind: cluster.KindNode, Name: "agent-3", RetryAfter: time.Second, Owner: "agent-1",
-			OwnerAddress: "127.0.0.1:7000", Epoch: 2, MoveID: 3, Handoff: 4, Oldest: 5, Blockers: []string{"no receivers"},
+			Reason: r, Message: "why it was refused", Field: "field", Kind: cluster.KindNode, Name: "agent-3",
+			RetryAfter: time.Second, Owner: "agent-1",
+			OwnerAddress: "127.0.0.1:7000", Epoch: 2, MoveID: 3, Handoff: 4, Oldest: 5,
+			Blockers:   []string{"no receivers"},
 			Assignment: &cluster.Assignment{Owner: "agent-1", Target: "agent-2", Epoch: 9},
 			Outcome:    &cluster.Outcome{MoveID: 7, Kind: cluster.OutcomeFlipped},
 		}

@@ -15,13 +15,16 @@ func ActorToProto(a cluster.Actor) *planev1.Actor {
 
 // ActorFromProto returns the zero value for nil.
 func ActorFromProto(a *planev1.Actor) cluster.Actor {
-	return cluster.Actor{Kind: cluster.ActorKind(a.GetKind()), Name: a.GetName(), Verified: a.GetVerified(), Address: a.GetAddress()}
+	return cluster.Actor{
+		Kind: cluster.ActorKind(a.GetKind()), Name: a.GetName(), Verified: a.GetVerified(), Address: a.GetAddress(),
+	}
 }
 
 // EventToProto converts a line of the audit. The numbers of kinds are the same on both sides.
 func EventToProto(e cluster.Event) *planev1.Event {
 	return &planev1.Event{
-		Id: e.ID, Revision: uint64(e.Revision), At: TimeToProto(e.At), Actor: ActorToProto(e.Actor), Kind: planev1.EventKind(e.Kind),
+		Id: e.ID, Revision: uint64(e.Revision), At: TimeToProto(e.At), Actor: ActorToProto(e.Actor),
+		Kind:    planev1.EventKind(e.Kind),
 		Subject: e.Subject, Reason: e.Reason, Result: e.Result, Nodes: cluster.Names[string](e.Nodes),
 	}
 }

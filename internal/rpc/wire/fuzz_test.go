@@ -14,7 +14,9 @@ func FuzzChange(f *testing.F) {
 	s := cluster.DefaultSettings()
 	for _, c := range []cluster.Change{
 		{Node: &cluster.Node{ID: "a", Incarnation: 3, Address: "a:1"}},
-		{Assignment: &cluster.Assignment{Partition: cluster.PartitionID{Topic: 2, Index: 1}, Owner: "a", Target: "b", Epoch: 4, MoveID: 9}},
+		{Assignment: &cluster.Assignment{
+			Partition: cluster.PartitionID{Topic: 2, Index: 1}, Owner: "a", Target: "b", Epoch: 4, MoveID: 9,
+		}},
 		{Topic: &cluster.Topic{ID: 2, Name: "t", Partitions: 3}},
 		{Settings: &s}, {NodeRemoved: "a"}, {TopicRemoved: 2},
 	} {

@@ -189,8 +189,8 @@ func MoveProgressFromProto(p *planev1.MoveProgress) cluster.MoveProgress {
 	}
 }
 
-// movePhases has the numbers of phases. All other enumerations have one number on both sides. What is not in the table is unspecified in
-// messages, and empty in the vocabulary.
+// movePhases has the numbers of phases. All other enumerations have one number on both sides. What is not in the table
+// is unspecified in messages, and empty in the vocabulary.
 var movePhases = map[cluster.MovePhase]planev1.MovePhase{
 	cluster.PhasePending:    planev1.MovePhase_MOVE_PHASE_PENDING,
 	cluster.PhaseCatchingUp: planev1.MovePhase_MOVE_PHASE_CATCHING_UP,
@@ -213,7 +213,7 @@ func phaseFromProto(p planev1.MovePhase) cluster.MovePhase {
 // SetAsideToProto converts a copy that lies aside. topic is its topic's name, which may be empty.
 func SetAsideToProto(c cluster.SetAside, topic string) *planev1.SetAsideCopy {
 	return &planev1.SetAsideCopy{
-		Partition: PartitionWithTopic(c.Partition, topic), NodeId: string(c.Node), Identity: c.Identity, Bytes: uint64(c.Bytes), Directory: c.Directory,
-		Since: TimeToProto(c.Since), Reason: c.Reason, Kept: c.Kept,
+		Partition: PartitionWithTopic(c.Partition, topic), NodeId: string(c.Node), Identity: c.Identity,
+		Bytes: uint64(c.Bytes), Directory: c.Directory, Since: TimeToProto(c.Since), Reason: c.Reason, Kept: c.Kept,
 	}
 }

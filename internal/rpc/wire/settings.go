@@ -60,7 +60,8 @@ func ApplySettings(base cluster.Settings, patch *planev1.Settings) cluster.Setti
 		case *string:
 			*v = m.Get(f).String()
 		case *cluster.BalanceBy:
-			*v = cluster.BalanceBy(min(uint32(patch.GetBalanceBy()), math.MaxUint8)) // what is unknown does not validate
+			// what is unknown does not validate
+			*v = cluster.BalanceBy(min(uint32(patch.GetBalanceBy()), math.MaxUint8))
 		}
 	}
 	return base

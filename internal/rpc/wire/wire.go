@@ -108,8 +108,8 @@ func NodeToProto(n cluster.Node) *planev1.Node {
 		CapacityWeight: n.Weight,
 		Flaps:          n.Flaps,
 		AliveSince:     TimeToProto(n.AliveSince),
-		Unclaimed:      n.Unclaimed, Maintenance: n.Maintenance, MaintenanceReason: n.MaintenanceReason, DeadHwmsUnknown: n.DeadHWMsUnknown,
-		Stores: StoresToProto(n.Stores),
+		Unclaimed:      n.Unclaimed, Maintenance: n.Maintenance, MaintenanceReason: n.MaintenanceReason,
+		DeadHwmsUnknown: n.DeadHWMsUnknown, Stores: StoresToProto(n.Stores),
 		Labels: n.Labels.Map(), AgentLabels: n.AgentLabels.Map(), DrainOverridesPins: n.DrainOverridesPins,
 	}
 }
@@ -195,7 +195,9 @@ func TopicFromProto(t *planev1.Topic) cluster.Topic {
 		CreatedAt:  TimeFromProto(t.GetCreatedAt()),
 		Store:      t.GetStore(),
 		Follows:    t.GetFollows(),
-		Adopted:    cluster.AdoptedDirectory{Node: cluster.NodeID(t.GetAdopted().GetNodeId()), Path: t.GetAdopted().GetDirectory()},
+		Adopted: cluster.AdoptedDirectory{
+			Node: cluster.NodeID(t.GetAdopted().GetNodeId()), Path: t.GetAdopted().GetDirectory(),
+		},
 		Require:    cluster.Constraints(t.GetRequire()),
 		BalanceOff: t.GetBalanceOff(),
 		MaxPause:   t.GetMaxPause().AsDuration(),
@@ -220,13 +222,14 @@ func ControllerFromProto(c *planev1.Controller) cluster.Controller {
 
 // RestoredToProto converts what a restored state was made from.
 func RestoredToProto(r cluster.Restored) *planev1.Restored {
-	return &planev1.Restored{FromRevision: uint64(r.From), BaseRevision: uint64(r.Base), At: TimeToProto(r.At), Predecessors: cluster.Names[string](r.Predecessors)}
+	return &planev1.Restored{FromRevision: uint64(r.From), BaseRevision: uint64(r.Base), At: TimeToProto(r.At),
+		Predecessors: cluster.Names[string](r.Predecessors)}
 }
 
 // RestoredFromProto converts what a restored state was made from.
 func RestoredFromProto(r *planev1.Restored) cluster.Restored {
 	return cluster.Restored{
-		From: cluster.Revision(r.GetFromRevision()), Base: cluster.Revision(r.GetBaseRevision()), At: TimeFromProto(r.GetAt()),
-		Predecessors: cluster.Names[cluster.ClusterID](r.GetPredecessors()),
+		From: cluster.Revision(r.GetFromRevision()), Base: cluster.Revision(r.GetBaseRevision()),
+		At: TimeFromProto(r.GetAt()), Predecessors: cluster.Names[cluster.ClusterID](r.GetPredecessors()),
 	}
 }

@@ -27,19 +27,28 @@ func vocabulary[V any]() *rapid.Generator[V] {
 	})
 	return rapid.MakeCustom[V](rapid.MakeConfig{
 		Types: map[reflect.Type]*rapid.Generator[any]{
-			reflect.TypeFor[time.Time]():           at.AsAny(),
-			reflect.TypeFor[cluster.Labels]():      rapid.SampledFrom([]cluster.Labels{"", "a=b", "a=c,d=e"}).AsAny(),
-			reflect.TypeFor[time.Duration]():       rapid.Map(rapid.Int64Min(0), func(n int64) time.Duration { return time.Duration(n) }).AsAny(),
-			reflect.TypeFor[cluster.NodeStatus]():  rapid.SampledFrom([]cluster.NodeStatus{cluster.NodeAlive, cluster.NodeDead}).AsAny(),
-			reflect.TypeFor[cluster.OutcomeKind](): rapid.SampledFrom([]cluster.OutcomeKind{cluster.OutcomeFlipped, cluster.OutcomeForced, cluster.OutcomeCancelled}).AsAny(),
-			reflect.TypeFor[cluster.MovePhase]():   rapid.SampledFrom(slices.Sorted(maps.Keys(movePhases))).AsAny(),
-			reflect.TypeFor[cluster.BalanceBy]():   rapid.SampledFrom([]cluster.BalanceBy{cluster.BalanceByPartitions, cluster.BalanceByBytes}).AsAny(),
+			reflect.TypeFor[time.Time]():      at.AsAny(),
+			reflect.TypeFor[cluster.Labels](): rapid.SampledFrom([]cluster.Labels{"", "a=b", "a=c,d=e"}).AsAny(),
+			reflect.TypeFor[time.Duration](): rapid.Map(rapid.Int64Min(0), func(n int64) time.Duration {
+				return time.Duration(n)
+			}).AsAny(),
+			reflect.TypeFor[cluster.NodeStatus](): rapid.SampledFrom([]cluster.NodeStatus{cluster.NodeAlive,
+				cluster.NodeDead}).AsAny(),
+			reflect.TypeFor[cluster.OutcomeKind](): rapid.SampledFrom([]cluster.OutcomeKind{cluster.OutcomeFlipped,
+				cluster.OutcomeForced, cluster.OutcomeCancelled}).AsAny(),
+			reflect.TypeFor[cluster.MovePhase](): rapid.SampledFrom(slices.Sorted(maps.Keys(movePhases))).AsAny(),
+			reflect.TypeFor[cluster.BalanceBy](): rapid.SampledFrom([]cluster.BalanceBy{cluster.BalanceByPartitions,
+				cluster.BalanceByBytes}).AsAny(),
 		},
 		Fields: map[reflect.Type]map[string]*rapid.Generator[any]{
-			reflect.TypeFor[cluster.Assignment](): {"NonceHash": zero[cluster.NonceHash](), "GrantIncarnation": zero[cluster.Incarnation]()},
-			reflect.TypeFor[cluster.Change]():     {"Before": zero[*cluster.Assignment]()},
-			reflect.TypeFor[cluster.Outcome]():    {"KeepOriginal": zero[bool]()},
-			reflect.TypeFor[cluster.OutcomeKey](): {"Source": zero[cluster.NodeID](), "Destination": zero[cluster.NodeID]()},
+			reflect.TypeFor[cluster.Assignment](): {
+				"NonceHash": zero[cluster.NonceHash](), "GrantIncarnation": zero[cluster.Incarnation](),
+			},
+			reflect.TypeFor[cluster.Change]():  {"Before": zero[*cluster.Assignment]()},
+			reflect.TypeFor[cluster.Outcome](): {"KeepOriginal": zero[bool]()},
+			reflect.TypeFor[cluster.OutcomeKey](): {
+				"Source": zero[cluster.NodeID](), "Destination": zero[cluster.NodeID](),
+			},
 		},
 	})
 }
@@ -107,10 +116,10 @@ func TestChangesRoundTrip(t *testing.T) {
 // TestMoveRecordIsWhole: nobody reads a move's record back, so each field of the message has to be set.
 func TestMoveRecordIsWhole(t *testing.T) {
 	whole := MoveRecordToProto(cluster.MoveRecord{
-		Partition: cluster.PartitionID{Topic: 1, Index: 1}, MoveID: 1, Kind: cluster.OutcomeForced, Source: "a", Destination: "b", Reason: "r",
-		StartedAt: time.Unix(1, 0), EndedAt: time.Unix(2, 0),
-		Stats: cluster.MoveStats{Bytes: 1, Duration: 1, Freeze: 1, Passes: 1, Attempts: 1, Converged: true, FrozenReadBytes: 1,
-			Downtime: 1, Warm: true},
+		Partition: cluster.PartitionID{Topic: 1, Index: 1}, MoveID: 1, Kind: cluster.OutcomeForced, Source: "a",
+		Destination: "b", Reason: "r", StartedAt: time.Unix(1, 0), EndedAt: time.Unix(2, 0),
+		Stats: cluster.MoveStats{Bytes: 1, Duration: 1, Freeze: 1, Passes: 1, Attempts: 1, Converged: true,
+			FrozenReadBytes: 1, Downtime: 1, Warm: true},
 	})
 	for _, m := range []proto.Message{whole, whole.GetStats()} {
 		for i := range m.ProtoReflect().Descriptor().Fields().Len() {

@@ -26,7 +26,8 @@ import (
 func Move(cluster string, move uint64) trace.SpanContext {
 	sum := sha256.Sum256([]byte("move " + cluster + " " + strconv.FormatUint(move, 10)))
 	return trace.NewSpanContext(trace.SpanContextConfig{
-		TraceID: trace.TraceID(sum[:16]), SpanID: trace.SpanID(sum[16:24]), TraceFlags: trace.FlagsSampled, Remote: true,
+		TraceID: trace.TraceID(sum[:16]), SpanID: trace.SpanID(sum[16:24]), TraceFlags: trace.FlagsSampled,
+		Remote: true,
 	})
 }
 
@@ -53,12 +54,13 @@ func Phase(cluster string, move uint64, name string, from, to time.Time, attribu
 	if !On() {
 		return
 	}
-	_, span := tracer().Start(WithMove(context.Background(), cluster, move), name, trace.WithTimestamp(from), trace.WithAttributes(attributes...))
+	_, span := tracer().Start(WithMove(context.Background(), cluster, move), name, trace.WithTimestamp(from),
+		trace.WithAttributes(attributes...))
 	span.End(trace.WithTimestamp(to))
 }
 
-// Step begins a part of the move that the context is of, on a node. What is done with the context it returns belongs to the part; end has the
-// reason when it failed.
+// Step begins a part of the move that the context is of, on a node. What is done with the context it returns belongs to
+// the part; end has the reason when it failed.
 func Step(ctx context.Context, name, node string) (_ context.Context, end func(failure string)) {
 	if !On() {
 		return ctx, func(string) {}
@@ -78,7 +80,8 @@ func Whole(cluster string, move uint64, from, to time.Time, failure string, attr
 		return
 	}
 	ctx := context.WithValue(context.Background(), wholeMove{}, Move(cluster, move))
-	_, span := tracer().Start(ctx, "move", trace.WithTimestamp(from), trace.WithAttributes(attributes...), trace.WithNewRoot())
+	_, span := tracer().Start(ctx, "move", trace.WithTimestamp(from), trace.WithAttributes(attributes...),
+		trace.WithNewRoot())
 	if failure != "" {
 		span.SetStatus(codes.Error, failure)
 	}

@@ -13,7 +13,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 )
 
-// TestAMoveHasOneTrace: what processes that know nothing of each other say of a move is one tree, and requests for it carry its id.
+// TestAMoveHasOneTrace: what processes that know nothing of each other say of a move is one tree, and requests for it
+// carry its id.
 func TestAMoveHasOneTrace(t *testing.T) {
 	spans := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(spans), sdktrace.WithIDGenerator(IDs{}))
@@ -29,7 +30,8 @@ func TestAMoveHasOneTrace(t *testing.T) {
 		t.Fatalf("%d spans", len(got))
 	}
 	part, other, whole := got[0], got[1], got[2]
-	if part.SpanContext.TraceID() != whole.SpanContext.TraceID() || part.Parent.SpanID() != whole.SpanContext.SpanID() || whole.Parent.IsValid() {
+	if part.SpanContext.TraceID() != whole.SpanContext.TraceID() ||
+		part.Parent.SpanID() != whole.SpanContext.SpanID() || whole.Parent.IsValid() {
 		t.Errorf("a part %+v is not below its move %+v", part, whole)
 	}
 	if other.SpanContext.TraceID() == whole.SpanContext.TraceID() {
@@ -40,7 +42,9 @@ func TestAMoveHasOneTrace(t *testing.T) {
 	}
 
 	var header string
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { header = r.Header.Get("Traceparent") }))
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		header = r.Header.Get("Traceparent")
+	}))
 	defer server.Close()
 	req, err := http.NewRequestWithContext(WithMove(t.Context(), "c", 7), http.MethodGet, server.URL, nil)
 	if err != nil {

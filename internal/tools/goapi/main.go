@@ -133,8 +133,8 @@ func load(dir string) (module string, out []*types.Package, err error) {
 	return module, out, err
 }
 
-// save writes each package as its path, its length and its export data, all of it compressed. What the packages share is
-// in each of them; the compressor finds it.
+// save writes each package as its path, its length and its export data, all of it compressed. What the packages share
+// is in each of them; the compressor finds it.
 func save(file string, list []*types.Package) error {
 	f, err := os.Create(file)
 	if err != nil {

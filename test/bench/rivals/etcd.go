@@ -29,7 +29,9 @@ const (
 )
 
 func dial(endpoints ...string) *clientv3.Client {
-	return must.Get(clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 30 * time.Second, Logger: zap.NewNop()}))
+	return must.Get(clientv3.New(clientv3.Config{
+		Endpoints: endpoints, DialTimeout: 30 * time.Second, Logger: zap.NewNop(),
+	}))
 }
 
 // leader waits for one and returns its endpoint.

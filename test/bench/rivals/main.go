@@ -1,5 +1,5 @@
-// Command rivals has the bench's clients for etcd and NATS JetStream. It lives in a module of its own, with the servers of both, so that the
-// product does not depend on them.
+// Command rivals has the bench's clients for etcd and NATS JetStream. It lives in a module of its own, with the servers
+// of both, so that the product does not depend on them.
 package main
 
 import (
@@ -27,7 +27,8 @@ func run(ctx context.Context, args []string) {
 		return
 	}
 	if len(args) == 0 {
-		must.Do(errors.New("wants put, watch or trigger, for etcd, or log with NATS's address and a workload.Spec in JSON"))
+		must.Do(
+			errors.New("wants put, watch or trigger, for etcd, or log with NATS's address and a workload.Spec in JSON"))
 	}
 	fs := flag.NewFlagSet(args[0], flag.ExitOnError)
 	list := fs.String("endpoints", "", "comma-separated `urls`")

@@ -51,12 +51,17 @@ func measureLog(ctx context.Context, address, measurement string) {
 
 func open(ctx context.Context, address, name string) stream {
 	k := stream{name: name}
-	k.conn = must.Get(nats.Connect(address, nats.RetryOnFailedConnect(true), nats.MaxReconnects(100), nats.ReconnectWait(50*time.Millisecond)))
+	k.conn = must.Get(nats.Connect(address, nats.RetryOnFailedConnect(true), nats.MaxReconnects(100),
+		nats.ReconnectWait(50*time.Millisecond)))
 	k.js = must.Get(jetstream.New(k.conn))
 	for attempt := 0; ; attempt++ { // the server may still be starting
-		js, err := k.js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{name}, Storage: jetstream.FileStorage, AllowAtomicPublish: true})
+		js, err := k.js.CreateStream(ctx, jetstream.StreamConfig{
+			Name: name, Subjects: []string{name}, Storage: jetstream.FileStorage, AllowAtomicPublish: true,
+		})
 		if err == nil {
-			k.consumer = must.Get(js.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "g", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: 50_000}))
+			k.consumer = must.Get(js.CreateConsumer(ctx, jetstream.ConsumerConfig{
+				Durable: "g", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: 50_000,
+			}))
 			return k
 		}
 		if attempt == 100 {
@@ -75,7 +80,9 @@ func (s *server) Produce(ctx context.Context, worker int, records [][]byte) erro
 	}
 	id := strconv.FormatInt(s.batches.Add(1), 10)
 	for i, r := range records {
-		m := &nats.Msg{Subject: k.name, Data: r, Header: nats.Header{"Nats-Batch-Id": {id}, "Nats-Batch-Sequence": {strconv.Itoa(i + 1)}}}
+		m := &nats.Msg{Subject: k.name, Data: r, Header: nats.Header{
+			"Nats-Batch-Id": {id}, "Nats-Batch-Sequence": {strconv.Itoa(i + 1)},
+		}}
 		if i < len(records)-1 {
 			if err := k.conn.PublishMsg(m); err != nil {
 				return err

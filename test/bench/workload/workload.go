@@ -1,5 +1,5 @@
-// Package workload produces to and consumes from a log, whichever, and counts. The bench and its clients for other systems share it, so that all
-// are measured by the same loops.
+// Package workload produces to and consumes from a log, whichever, and counts. The bench and its clients for other
+// systems share it, so that all are measured by the same loops.
 package workload
 
 import (
@@ -65,7 +65,9 @@ func Run(ctx context.Context, s Spec, l Log) (Result, error) {
 		return r.result(within(ctx, s.For, func(ctx context.Context) { r.produce(ctx, 0, true) }))
 	case "flow":
 		r.tokens = make(chan struct{}, window)
-		return r.result(within(ctx, s.For, func(ctx context.Context) { r.both(ctx, func(ctx context.Context) { r.produce(ctx, 0, false) }) }))
+		return r.result(within(ctx, s.For, func(ctx context.Context) {
+			r.both(ctx, func(ctx context.Context) { r.produce(ctx, 0, false) })
+		}))
 	case "delay":
 		return r.result(within(ctx, s.For, func(ctx context.Context) { r.both(ctx, r.trickle) }))
 	case "backlog":
@@ -127,7 +129,8 @@ func age(record []byte) time.Duration {
 	return time.Since(time.Unix(0, n))
 }
 
-// produce runs the producers until ctx ends or total records were sent; zero is no bound. counts says that they are what is measured.
+// produce runs the producers until ctx ends or total records were sent; zero is no bound. counts says that they are
+// what is measured.
 func (r *run) produce(ctx context.Context, total int, counts bool) {
 	var claimed atomic.Int64
 	var wg sync.WaitGroup
@@ -216,8 +219,8 @@ func (r *run) consume(ctx context.Context, total int) {
 	wg.Wait()
 }
 
-// Result counts calls, or records: produced ones, or consumed and acknowledged ones where there are consumers. Latencies are in milliseconds: of
-// a call, or from the request to produce a record to its consumer.
+// Result counts calls, or records: produced ones, or consumed and acknowledged ones where there are consumers.
+// Latencies are in milliseconds: of a call, or from the request to produce a record to its consumer.
 type Result struct {
 	Count     int     `json:"count"`
 	PerSecond float64 `json:"per_second"`
@@ -232,7 +235,9 @@ func resultOf(count int, elapsed time.Duration, took []time.Duration) Result {
 }
 
 // Hammer calls fn from a number of clients for a while. fn gets the client's number.
-func Hammer(ctx context.Context, clients int, d time.Duration, fn func(ctx context.Context, client int) error) (Result, error) {
+func Hammer(
+	ctx context.Context, clients int, d time.Duration, fn func(ctx context.Context, client int) error,
+) (Result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	took := make([][]time.Duration, clients)
@@ -263,8 +268,8 @@ func Hammer(ctx context.Context, clients int, d time.Duration, fn func(ctx conte
 	return resultOf(len(all), elapsed, all), nil
 }
 
-// Streams counts the watches of one process that are open, and those that have each revision. It prints "open" when all are, and then, for each
-// revision that all of them have, "<revision> <Unix nanoseconds of the last>".
+// Streams counts the watches of one process that are open, and those that have each revision. It prints "open" when all
+// are, and then, for each revision that all of them have, "<revision> <Unix nanoseconds of the last>".
 type Streams struct {
 	n  int
 	mu sync.Mutex

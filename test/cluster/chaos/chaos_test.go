@@ -109,7 +109,8 @@ func quietRun() *run {
 	return r
 }
 
-// TestVerdictFails: a record that was acknowledged and not delivered, one that nobody produced, or nothing at all, is no pass.
+// TestVerdictFails: a record that was acknowledged and not delivered, one that nobody produced, or nothing at all, is
+// no pass.
 func TestVerdictFails(t *testing.T) {
 	r := quietRun()
 	if r.judge().Pass() {
@@ -123,7 +124,8 @@ func TestVerdictFails(t *testing.T) {
 		t.Errorf("a lost record: %s", v)
 	}
 	r.ledger.Delivered(harness.Value(make([]byte, 12), id, 1))
-	if v := r.judge(); !v.Pass() || !strings.Contains(v.String(), "chaos: PASS") || !strings.Contains(v.String(), "faults=2 (kill:2)") {
+	if v := r.judge(); !v.Pass() || !strings.Contains(v.String(), "chaos: PASS") ||
+		!strings.Contains(v.String(), "faults=2 (kill:2)") {
 		t.Errorf("all delivered: %s, %v", v, v.Violations)
 	}
 	r.ledger.Delivered(harness.Value(make([]byte, 12), id+7, 0))
@@ -132,7 +134,8 @@ func TestVerdictFails(t *testing.T) {
 	}
 }
 
-// TestOnlyWhatWasTakenAwayIsExcused: of two records that are missing after a disk went back in time, the one that was on another disk is lost.
+// TestOnlyWhatWasTakenAwayIsExcused: of two records that are missing after a disk went back in time, the one that was
+// on another disk is lost.
 func TestOnlyWhatWasTakenAwayIsExcused(t *testing.T) {
 	r := quietRun()
 	id := r.ledger.Open("orders")
@@ -154,7 +157,8 @@ func TestOnlyWhatWasTakenAwayIsExcused(t *testing.T) {
 	}
 }
 
-// TestEndsAreJudged: a daemon that ends by itself is a violation, unless an operator has sent it away or its disk fails.
+// TestEndsAreJudged: a daemon that ends by itself is a violation, unless an operator has sent it away or its disk
+// fails.
 func TestEndsAreJudged(t *testing.T) {
 	for name, tc := range map[string]struct {
 		command string
@@ -169,7 +173,9 @@ func TestEndsAreJudged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := quietRun()
-			p := &harness.Process{Name: "x", Binary: "/bin/sh", Args: []string{"-c", tc.command}, LogPath: t.TempDir() + "/log"}
+			p := &harness.Process{
+				Name: "x", Binary: "/bin/sh", Args: []string{"-c", tc.command}, LogPath: t.TempDir() + "/log",
+			}
 			if err := p.Start(); err != nil {
 				t.Fatal(err)
 			}

@@ -37,7 +37,8 @@ type Options struct {
 	Network fabric.Network
 	// Disks puts file systems with faults below the daemons.
 	Disks bool
-	// Outages adds faults that outlast the status deadline: hung disks, damaged files and a failing store. It needs Redis.
+	// Outages adds faults that outlast the status deadline: hung disks, damaged files and a failing store. It needs
+	// Redis.
 	Outages bool
 	// NoServiceProbe omits the store's health command, for binaries that do not know it.
 	NoServiceProbe bool
@@ -53,8 +54,8 @@ type Options struct {
 	Say func(format string, args ...any)
 }
 
-// Load and timings. The lease is short, so that verdicts, promotions and fences happen; it is not as short as a test's on
-// a quiet machine, so that not every slow moment is one.
+// Load and timings. The lease is short, so that verdicts, promotions and fences happen; it is not as short as a test's
+// on a quiet machine, so that not every slow moment is one.
 const (
 	controllers = 3
 	orders      = 12
@@ -66,7 +67,8 @@ const (
 
 var (
 	controllerArgs = []string{"--lease-ttl", "2s", "--dead-after", "5s", "--tick", "100ms", "--plan-interval", "1s"}
-	agentArgs      = []string{"--heartbeat-interval", "400ms", "--min-disk-free", "1048576", "--segment-bytes", "262144"}
+	agentArgs      = []string{"--heartbeat-interval", "400ms", "--min-disk-free", "1048576",
+		"--segment-bytes", "262144"}
 )
 
 // daemon is a process and what the run does to it.
@@ -142,7 +144,9 @@ func (r *run) place(name string) (harness.Placement, error) {
 	if err != nil {
 		return harness.Placement{}, err
 	}
-	p := harness.Placement{Listen: at.Listen, Advertise: at.Advertise, Start: at.Start, DataDir: filepath.Join(r.Dir, "data", name)}
+	p := harness.Placement{
+		Listen: at.Listen, Advertise: at.Advertise, Start: at.Start, DataDir: filepath.Join(r.Dir, "data", name),
+	}
 	if err := os.MkdirAll(p.DataDir, 0o755); err != nil {
 		return p, err
 	}
@@ -278,7 +282,8 @@ func (r *run) start(ctx, life context.Context) error {
 	if r.Outages {
 		r.fillFragile(ctx)
 		err := harness.Poll(ctx, "the service is created", func() error {
-			_, err := call(ctx, r, harness.Clients.CreateTopic, &planev1.CreateTopicRequest{Name: service, Partitions: 1, Store: "redis"})
+			_, err := call(ctx, r, harness.Clients.CreateTopic,
+				&planev1.CreateTopicRequest{Name: service, Partitions: 1, Store: "redis"})
 			return err
 		})
 		if err != nil {
@@ -290,7 +295,9 @@ func (r *run) start(ctx, life context.Context) error {
 	}
 	return harness.Poll(ctx, "a topic follows another", func() error {
 		_, err := harness.Call(ctx, r.cluster.API, harness.Clients.CreateTopic,
-			&planev1.CreateTopicRequest{Name: copyOfOrders, Partitions: orders, Parent: "orders", Follow: true, RequestId: "follow"})
+			&planev1.CreateTopicRequest{
+				Name: copyOfOrders, Partitions: orders, Parent: "orders", Follow: true, RequestId: "follow",
+			})
 		return err
 	})
 }
@@ -306,7 +313,8 @@ func (r *run) lasting() []string {
 // usual are the settings of a run, and those that it ends with.
 func usual() *planev1.Settings {
 	return &planev1.Settings{
-		RebalancePaused: new(false), MaxInFlightMoves: new(uint32(8)), MaxMovesPerNode: new(uint32(4)), LagBytes: new(uint64(4 << 20)), CopyRatePerNode: new(uint64(0)),
+		RebalancePaused: new(false), MaxInFlightMoves: new(uint32(8)), MaxMovesPerNode: new(uint32(4)),
+		LagBytes: new(uint64(4 << 20)), CopyRatePerNode: new(uint64(0)),
 		RebalanceDelay: durationpb.New(500 * time.Millisecond), ReclaimAfter: durationpb.New(500 * time.Millisecond),
 		HandoffTtl: durationpb.New(3 * time.Second), ForcePromoteAfter: durationpb.New(2 * time.Second),
 		FreezeBudget: durationpb.New(50 * time.Millisecond),
@@ -317,7 +325,9 @@ func usual() *planev1.Settings {
 func (r *run) traffic(life context.Context) {
 	for i, topic := range []string{"orders", "orders", "single"} {
 		r.load.Consume(life, topic, "chaos", i)
-		r.load.Produce(life, harness.Producer{Topic: topic, Batch: 8, Size: recordSize, Pause: 15 * time.Millisecond, Start: i, Keys: 257})
+		r.load.Produce(life, harness.Producer{
+			Topic: topic, Batch: 8, Size: recordSize, Pause: 15 * time.Millisecond, Start: i, Keys: 257,
+		})
 	}
 }
 

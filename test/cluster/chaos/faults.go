@@ -152,12 +152,12 @@ func clockOff(d *daemon) (time.Duration, error) {
 	return time.Until(at), err
 }
 
-// renumber kills a daemon and gives it another address. The configuration of all follows, as an operator has it; that of who runs counts
-// from its next start.
+// renumber kills a daemon and gives it another address. The configuration of all follows, as an operator has it; that
+// of who runs counts from its next start.
 func (r *run) renumber(d *daemon, _ Step) (string, func()) {
 	if !d.agent {
-		// Released controllers look for each other where they were admitted. Of the others one moves in a run: an agent that registers at
-		// a new address while all controllers move is known to nobody, and knows nobody.
+		// Released controllers look for each other where they were admitted. Of the others one moves in a run: an agent
+		// that registers at a new address while all controllers move is known to nobody, and knows nobody.
 		if r.Released != "" || r.mover != "" && r.mover != d.Name {
 			return "", nil
 		}
@@ -214,7 +214,8 @@ func loss(s Step) (fabric.Rule, string) {
 func delay(s Step) (fabric.Rule, string) {
 	const most = float64(150 * time.Millisecond)
 	rule := fabric.Rule{Delay: time.Duration(s.Amount * most), Jitter: time.Duration((1 - s.Amount) * most)}
-	return rule, fmt.Sprintf("%s and up to %s more at ", rule.Delay.Round(time.Millisecond), rule.Jitter.Round(time.Millisecond))
+	return rule, fmt.Sprintf("%s and up to %s more at ",
+		rule.Delay.Round(time.Millisecond), rule.Jitter.Round(time.Millisecond))
 }
 
 // split lets nothing through from one host to another, or to the clients.
@@ -271,8 +272,8 @@ func slow(s Step) (mounts.Faults, string) {
 	return mounts.Faults{SyncDelay: by}, " by " + by.Round(time.Millisecond).String()
 }
 
-// powerCut takes away what no sync has brought to a host's disk. In every second case some syncs have failed before: what they were for could
-// be read all the while, and later ones succeeded without it.
+// powerCut takes away what no sync has brought to a host's disk. In every second case some syncs have failed before:
+// what they were for could be read all the while, and later ones succeeded without it.
 func (r *run) powerCut(s Step) (string, func()) {
 	d := r.pick(s.Target, hasDisk)
 	if d == nil {

@@ -92,7 +92,8 @@ func (v *statusInvariant) observe(s sample) (violations []string) {
 		stale[key] = v.stale[key] + step
 		v.LongestStale = max(v.LongestStale, stale[key])
 		if crossed(stale[key]) {
-			violations = append(violations, fmt.Sprintf("%s after recovery, status still says %q", statusDeadline, f.GetText()))
+			violations = append(violations, fmt.Sprintf("%s after recovery, status still says %q",
+				statusDeadline, f.GetText()))
 		}
 	}
 	v.Samples++

@@ -11,7 +11,8 @@ import (
 func TestStatusInvariant(t *testing.T) {
 	degraded := func(cause, node, partition, text string) *planev1.StatusFinding {
 		return &planev1.StatusFinding{
-			Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Cause: cause, Node: node, Partition: partition, Text: text,
+			Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Cause: cause, Node: node,
+			Partition: partition, Text: text,
 		}
 	}
 	dead := degraded("owner_dead", "agent-1", "", "node agent-1 is dead")

@@ -46,17 +46,20 @@ func command() int {
 	flag.Uint64Var(&o.Seed, "seed", 0, "makes the schedule; 0 draws one")
 	flag.DurationVar(&o.Duration, "d", 10*time.Minute, "how long faults go on")
 	flag.StringVar(&o.Binary, "binary", "bin/naradctl-plane-faults", "the `binary`, built with fault points")
-	flag.StringVar(&o.Released, "released", "", "another version's `binary` with fault points: the cluster begins with it, and daemons change between the two")
+	flag.StringVar(&o.Released, "released", "",
+		"another version's `binary` with fault points: the cluster begins with it, and daemons change between the two")
 	flag.BoolVar(&o.Clock, "clock", false, "the binary has a clock that jumps")
 	flag.IntVar(&o.Agents, "agents", 4, "agents at first")
 	flag.StringVar(&o.Dir, "dir", "", "work `directory`, kept; empty makes one that is removed after a pass")
 	flag.StringVar(&network, "network", "auto", "namespaces, proxies, or auto: the former where they can be made")
 	flag.StringVar(&only, "only", "", "kinds of faults, separated by commas; all when empty")
 	flag.BoolVar(&planOnly, "plan", false, "only print the schedule")
-	flag.BoolVar(&o.Outages, "outages", true, "add hung disks, damaged files and a failing Redis store; off with -released")
+	flag.BoolVar(&o.Outages, "outages", true,
+		"add hung disks, damaged files and a failing Redis store; off with -released")
 	flag.BoolVar(&o.NoServiceProbe, "no-service-probe", false, "omit the store's health command, for older binaries")
 	flag.BoolVar(&o.Secured, "secured", false, "use TLS and enforce access control")
-	flag.StringVar(&o.Etcd, "etcd", "", "keep the log in this etcd `binary` and finally restore it; implies -network proxies")
+	flag.StringVar(&o.Etcd, "etcd", "",
+		"keep the log in this etcd `binary` and finally restore it; implies -network proxies")
 	flag.BoolVar(&o.FailFast, "fail-fast", false, "stop at the first violation")
 	flag.BoolVar(&o.Disks, "disks", true, "inject disk faults through FUSE where possible; it costs much CPU")
 	flag.Parse()

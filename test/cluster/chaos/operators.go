@@ -22,8 +22,8 @@ const (
 	maxAgents = 5
 )
 
-// operator hands an action to the one office that performs them, one after the other. A busy office drops it. The action says what came of it;
-// nothing when there was nothing to do.
+// operator hands an action to the one office that performs them, one after the other. A busy office drops it. The
+// action says what came of it; nothing when there was nothing to do.
 func operator(action func(*run, context.Context, Step) string) func(*run, Step) (string, func()) {
 	return func(r *run, s Step) (string, func()) {
 		select {
@@ -40,7 +40,9 @@ func operator(action func(*run, context.Context, Step) string) func(*run, Step) 
 }
 
 // call calls the controllers with an operator's patience.
-func call[Q, R any](ctx context.Context, r *run, method func(harness.Clients, context.Context, *Q) (*R, error), req *Q) (*R, error) {
+func call[Q, R any](
+	ctx context.Context, r *run, method func(harness.Clients, context.Context, *Q) (*R, error), req *Q,
+) (*R, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return harness.Call(ctx, r.cluster.API, method, req)
@@ -66,7 +68,9 @@ func (r *run) moves(ctx context.Context, s Step) string {
 		if (s.Target+i)%7 == 0 {
 			topic, index = "single", 0
 		}
-		_, err := call(ctx, r, harness.Clients.StartMove, &planev1.StartMoveRequest{Topic: topic, Index: index, To: agents[(s.Other+i)%len(agents)].Name})
+		_, err := call(ctx, r, harness.Clients.StartMove, &planev1.StartMoveRequest{
+			Topic: topic, Index: index, To: agents[(s.Other+i)%len(agents)].Name,
+		})
 		if err == nil {
 			done++
 		}
@@ -83,7 +87,9 @@ func (r *run) cancel(ctx context.Context, _ Step) string {
 	done := 0
 	for _, m := range list.GetMoves() {
 		p := m.GetAssignment().GetPartition()
-		_, err := call(ctx, r, harness.Clients.CancelMove, &planev1.CancelMoveRequest{Topic: p.GetTopic(), Index: p.GetIndex(), MoveId: m.GetAssignment().GetMoveId()})
+		_, err := call(ctx, r, harness.Clients.CancelMove, &planev1.CancelMoveRequest{
+			Topic: p.GetTopic(), Index: p.GetIndex(), MoveId: m.GetAssignment().GetMoveId(),
+		})
 		if err == nil {
 			done++
 		}
@@ -164,14 +170,18 @@ func (r *run) settings(ctx context.Context, s Step) string {
 // topics makes a topic, writes into it and deletes it; its records are nobody's.
 func (r *run) topics(ctx context.Context, s Step) string {
 	name := r.name("scratch")
-	_, err := call(ctx, r, harness.Clients.CreateTopic, &planev1.CreateTopicRequest{Name: name, Partitions: uint32(1 + s.Choice%6)})
+	_, err := call(ctx, r, harness.Clients.CreateTopic, &planev1.CreateTopicRequest{
+		Name: name, Partitions: uint32(1 + s.Choice%6),
+	})
 	if err != nil {
 		return said("make "+name, err)
 	}
 	written := harness.NewLedger()
 	load := harness.NewLoad(written, addressesOf(r.daemons(isAgent)))
 	wait, cancel := context.WithTimeout(ctx, min(s.For, 3*time.Second))
-	load.Produce(wait, harness.Producer{Topic: name, Batch: 20, Size: recordSize, Records: 400, Pause: 5 * time.Millisecond})
+	load.Produce(wait, harness.Producer{
+		Topic: name, Batch: 20, Size: recordSize, Records: 400, Pause: 5 * time.Millisecond,
+	})
 	load.WaitProducers()
 	cancel()
 	_, err = call(ctx, r, harness.Clients.DeleteTopic, &planev1.DeleteTopicRequest{Name: name})
@@ -221,7 +231,8 @@ func (r *run) replace(ctx context.Context, s Step) string {
 	defer cancel()
 	err := harness.Poll(wait, "the new controller votes", func() error {
 		st, err := r.cluster.API.Status(wait)
-		return errors.Join(err, harness.Check(st.GetVoters() > controllers && st.GetLearners() == 0, "%d voters, %d learners", st.GetVoters(), st.GetLearners()))
+		return errors.Join(err, harness.Check(st.GetVoters() > controllers && st.GetLearners() == 0,
+			"%d voters, %d learners", st.GetVoters(), st.GetLearners()))
 	})
 	if err != nil {
 		return text + said("and waits", err)

@@ -106,7 +106,9 @@ func (r *run) damage(ctx context.Context, s Step) error {
 	replay, cancel := context.WithTimeout(ctx, patience)
 	for range 3 {
 		_, _ = harness.Data(d.Address).Consume(replay, // it is meant to fail
-			&nodev1.ConsumeRequest{Topic: fragile, Group: fmt.Sprint("replay-", s.Choice), MaxRecords: 10000, MaxBytes: 4 << 20})
+			&nodev1.ConsumeRequest{
+				Topic: fragile, Group: fmt.Sprint("replay-", s.Choice), MaxRecords: 10000, MaxBytes: 4 << 20,
+			})
 	}
 	cancel()
 	r.hold(ctx, s, "of "+partition)

@@ -14,30 +14,34 @@ type kind struct {
 	weight int
 	// can says whether a run is able to perform it; nil is always.
 	can func(Options) bool
-	// act begins a step and returns what is done and how it ends: nil when nothing is left to end. An empty text says that it found nothing to do.
+	// act begins a step and returns what is done and how it ends: nil when nothing is left to end. An empty text says
+	// that it found nothing to do.
 	act func(*run, Step) (what string, undo func())
 }
 
 // kinds are all there are. A seed's schedule depends on their order.
 var kinds = []kind{
-	{"kill", 14, nil, daemonFault((*run).killOne)},            // SIGKILL; started again after a while
-	{"kill-all", 1, nil, (*run).killAll},                      // all controllers, or all agents, at once
-	{"pause", 5, nil, daemonFault((*run).pause)},              // SIGSTOP, then SIGCONT
-	{"suspend", 4, nil, daemonFault((*run).suspend)},          // the same, and its monotonic clock has not counted the time
-	{"point", 8, nil, daemonFault((*run).point)},              // dies at a named point of a move
-	{"split", 6, nil, (*run).split},                           // one host can't send to another
-	{"isolate", 5, nil, linkFault(true, true, cut)},           // a host and all others can't reach each other
-	{"deaf", 3, nil, linkFault(true, false, cut)},             // nothing reaches a host; what it sends arrives
-	{"mute", 3, nil, linkFault(false, true, cut)},             // nothing that a host sends arrives; it hears the others
-	{"loss", 5, nil, linkFault(true, true, loss)},             // packets from and to a host get lost and repeated
-	{"delay", 5, nil, linkFault(true, true, delay)},           // packets from and to a host are late and out of order
-	{"throttle", 4, nil, daemonFault((*run).throttle)},        // a host's link is slow
-	{"disk-full", 3, hasDisks, diskFault(true, full)},         // no space is left
-	{"disk-slow", 5, hasDisks, diskFault(false, slow)},        // syncs take their time
-	{"sync-fails", 3, hasDisks, diskFault(true, syncFails)},   // syncs end with an error
-	{"power-cut", 5, hasDisks, (*run).powerCut},               // what no sync has brought to the disk is gone, and syncs may have failed before
-	{"clock", 4, hasClock, daemonFault((*run).clock)},         // the wall clock jumps
-	{"set-back", 3, oneVersion, operator((*run).setBack)},     // an agent's directory is replaced by an earlier copy of it
+	{"kill", 14, nil, daemonFault((*run).killOne)}, // SIGKILL; started again after a while
+	{"kill-all", 1, nil, (*run).killAll},           // all controllers, or all agents, at once
+	{"pause", 5, nil, daemonFault((*run).pause)},   // SIGSTOP, then SIGCONT
+	// the same, and its monotonic clock has not counted the time
+	{"suspend", 4, nil, daemonFault((*run).suspend)},
+	{"point", 8, nil, daemonFault((*run).point)},            // dies at a named point of a move
+	{"split", 6, nil, (*run).split},                         // one host can't send to another
+	{"isolate", 5, nil, linkFault(true, true, cut)},         // a host and all others can't reach each other
+	{"deaf", 3, nil, linkFault(true, false, cut)},           // nothing reaches a host; what it sends arrives
+	{"mute", 3, nil, linkFault(false, true, cut)},           // nothing that a host sends arrives; it hears the others
+	{"loss", 5, nil, linkFault(true, true, loss)},           // packets from and to a host get lost and repeated
+	{"delay", 5, nil, linkFault(true, true, delay)},         // packets from and to a host are late and out of order
+	{"throttle", 4, nil, daemonFault((*run).throttle)},      // a host's link is slow
+	{"disk-full", 3, hasDisks, diskFault(true, full)},       // no space is left
+	{"disk-slow", 5, hasDisks, diskFault(false, slow)},      // syncs take their time
+	{"sync-fails", 3, hasDisks, diskFault(true, syncFails)}, // syncs end with an error
+	// what no sync has brought to the disk is gone, and syncs may have failed before
+	{"power-cut", 5, hasDisks, (*run).powerCut},
+	{"clock", 4, hasClock, daemonFault((*run).clock)}, // the wall clock jumps
+	// an agent's directory is replaced by an earlier copy of it
+	{"set-back", 3, oneVersion, operator((*run).setBack)},
 	{"moves", 14, nil, operator((*run).moves)},                // partitions are moved by hand
 	{"cancel", 5, nil, operator((*run).cancel)},               // what moves is cancelled
 	{"drain", 3, nil, operator((*run).drain)},                 // a node is decommissioned, and another one added
@@ -77,10 +81,12 @@ type Step struct {
 }
 
 func (s Step) String() string {
-	return fmt.Sprintf("%8.1fs %-10s for %4.1fs target=%d other=%d choice=%d amount=%.2f", s.At.Seconds(), s.Kind, s.For.Seconds(), s.Target, s.Other, s.Choice, s.Amount)
+	return fmt.Sprintf("%8.1fs %-10s for %4.1fs target=%d other=%d choice=%d amount=%.2f",
+		s.At.Seconds(), s.Kind, s.For.Seconds(), s.Target, s.Other, s.Choice, s.Amount)
 }
 
-// Plan returns the steps of a run, ordered by when they begin. Each ends within the duration. Only kinds that are given come.
+// Plan returns the steps of a run, ordered by when they begin. Each ends within the duration. Only kinds that are given
+// come.
 func Plan(seed uint64, d time.Duration, possible []*kind) []Step {
 	rng := rand.New(rand.NewPCG(seed, 0x6368616f73))
 	var each []*kind // as often as its weight
@@ -89,7 +95,8 @@ func Plan(seed uint64, d time.Duration, possible []*kind) []Step {
 	}
 	var steps []Step
 	for at := time.Second; at < d && len(each) > 0; at += time.Duration(200+rng.IntN(2600)) * time.Millisecond {
-		s := Step{At: at, Target: rng.IntN(1 << 20), Other: rng.IntN(1 << 20), Choice: rng.IntN(1 << 20), Amount: rng.Float64()}
+		s := Step{At: at, Target: rng.IntN(1 << 20), Other: rng.IntN(1 << 20), Choice: rng.IntN(1 << 20),
+			Amount: rng.Float64()}
 		// Most faults are short. Some last longer than it takes to declare a node dead and to promote its copies.
 		s.For = time.Duration(200+rng.IntN(3800)) * time.Millisecond
 		if rng.IntN(5) == 0 {

@@ -149,7 +149,8 @@ func (r *run) probeReader(topic string) probeFunc {
 		for _, record := range res.GetRecords() {
 			ack.Receipts = append(ack.Receipts, record.GetReceipt())
 			// A probe that was rerouted to another partition proves nothing about its own.
-			if v := record.GetValue(); len(v) == probeSize && binary.BigEndian.Uint32(v[headSize:]) == record.GetPartition() {
+			if v := record.GetValue(); len(v) == probeSize &&
+				binary.BigEndian.Uint32(v[headSize:]) == record.GetPartition() {
 				r.prober.succeeded(cluster.FormatPartition(topic, record.GetPartition()))
 			}
 		}

@@ -19,8 +19,8 @@ import (
 
 // Run performs a run. The verdict is whole even when the run fails; the error says that it could not be carried out.
 func Run(ctx context.Context, o Options) (v *Verdict, err error) {
-	r := &run{Options: o, ledger: harness.NewLedger(), began: time.Now(), operators: make(chan func(context.Context), 4),
-		topicNames: map[cluster.TopicID]string{}}
+	r := &run{Options: o, ledger: harness.NewLedger(), began: time.Now(),
+		operators: make(chan func(context.Context), 4), topicNames: map[cluster.TopicID]string{}}
 	r.mu.disks, r.mu.performed = map[string]*mounts.FS{}, map[string]int{}
 	can, err := possible(o)
 	if err != nil {
@@ -44,7 +44,8 @@ func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 	consuming, stopConsumers := context.WithCancel(life)
 	defer stopConsumers()
 	r.traffic(consuming)
-	r.sayf("cluster of %d controllers and %d agents over %s, %d steps", controllers, o.Agents, o.Network.Kind(), len(steps))
+	r.sayf("cluster of %d controllers and %d agents over %s, %d steps",
+		controllers, o.Agents, o.Network.Kind(), len(steps))
 	tending, enough := context.WithCancel(life)
 	var tender sync.WaitGroup
 	tender.Go(func() {
@@ -82,7 +83,8 @@ type due struct {
 	undo func()
 }
 
-// perform begins each step at its time, and ends it at its time. When it returns, all faults have ended and the operators have gone.
+// perform begins each step at its time, and ends it at its time. When it returns, all faults have ended and the
+// operators have gone.
 func (r *run) perform(ctx context.Context, steps []Step) {
 	var office sync.WaitGroup
 	office.Go(func() {
@@ -161,9 +163,9 @@ const afterTrouble = 10 * time.Second
 // restartAfter is how long a daemon that has ended stays down, as a service manager does it.
 const restartAfter = 300 * time.Millisecond
 
-// tend starts daemons that have ended, as a service manager does, and judges why they ended. Whoever was killed, here or
-// at a fault point, is started again. Whoever an operator has sent away is let go. Whoever's disk fails may end. All else
-// is a violation.
+// tend starts daemons that have ended, as a service manager does, and judges why they ended. Whoever was killed, here
+// or at a fault point, is started again. Whoever an operator has sent away is let go. Whoever's disk fails may end. All
+// else is a violation.
 func (r *run) tend() {
 	for _, d := range r.daemons(func(d *daemon) bool { return d.held == 0 }) {
 		if !d.Running() {
@@ -196,7 +198,8 @@ func (r *run) ended(d *daemon) {
 	}
 }
 
-// startsAgain starts a daemon whose end is known when it is time to, unless a fault keeps it down since. An end that is not known is from now on.
+// startsAgain starts a daemon whose end is known when it is time to, unless a fault keeps it down since. An end that is
+// not known is from now on.
 func (r *run) startsAgain(d *daemon) (known bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -262,6 +265,8 @@ func (v *Verdict) String() string {
 		}
 	}
 	t := v.Tally
-	return fmt.Sprintf("chaos: %s seed=%d faults=%d (%s) acknowledged=%d delivered=%d lost=%d taken=%d duplicates=%d refused=%d %s violations=%d",
-		word, v.Seed, total, strings.Join(each, " "), t.Acknowledged, t.Delivered, t.Lost, t.Taken, t.Duplicates, len(t.ProduceFailed), v.Status, len(v.Violations))
+	return fmt.Sprintf("chaos: %s seed=%d faults=%d (%s) acknowledged=%d delivered=%d lost=%d taken=%d duplicates=%d "+
+		"refused=%d %s violations=%d",
+		word, v.Seed, total, strings.Join(each, " "), t.Acknowledged, t.Delivered, t.Lost, t.Taken, t.Duplicates,
+		len(t.ProduceFailed), v.Status, len(v.Violations))
 }

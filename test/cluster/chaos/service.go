@@ -130,7 +130,8 @@ func (r *run) retryService(ctx context.Context) {
 	status, _ := call(ctx, r, harness.Clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
 	for _, f := range status.GetFindings() {
 		if strings.Contains(f.GetText()+f.GetNextCommand(), "move retry "+servicePartition) {
-			_, _ = call(ctx, r, harness.Clients.RetryMove, &planev1.RetryMoveRequest{Topic: service}) // settle repeats it
+			// settle repeats it
+			_, _ = call(ctx, r, harness.Clients.RetryMove, &planev1.RetryMoveRequest{Topic: service})
 			return
 		}
 	}

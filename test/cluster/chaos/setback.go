@@ -21,9 +21,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// setBack replaces an agent's directory by a copy from some seconds before, as when the snapshot of a virtual machine is restored. The
-// node is in maintenance meanwhile, so that no partition comes or goes. What only the newer directory had is gone, and nothing else; the
-// agent has to say that it was set back, and begin an incarnation that nobody had.
+// setBack replaces an agent's directory by a copy from some seconds before, as when the snapshot of a virtual machine
+// is restored. The node is in maintenance meanwhile, so that no partition comes or goes. What only the newer directory
+// had is gone, and nothing else; the agent has to say that it was set back, and begin an incarnation that nobody had.
 func (r *run) setBack(ctx context.Context, s Step) (what string) {
 	d := r.pick(s.Target, isStaying)
 	if d == nil {
@@ -86,12 +86,14 @@ func (r *run) setBackOne(ctx context.Context, d *daemon, s Step) string {
 	} else if err != nil {
 		r.violate("%s runs on an older copy of its directory: %v", d.Name, err)
 	}
-	return fmt.Sprintf("%s has its directory of %s before; %d records were only in the newer one", d.Name, seconds(s.For), taken)
+	return fmt.Sprintf("%s has its directory of %s before; %d records were only in the newer one",
+		d.Name, seconds(s.For), taken)
 }
 
 // maintain begins or ends a node's maintenance.
 func (r *run) maintain(ctx context.Context, id string, on bool) error {
-	_, err := call(ctx, r, harness.Clients.SetMaintenance, &planev1.SetMaintenanceRequest{Id: id, Maintenance: on, Reason: "chaos"})
+	_, err := call(ctx, r, harness.Clients.SetMaintenance,
+		&planev1.SetMaintenanceRequest{Id: id, Maintenance: on, Reason: "chaos"})
 	return err
 }
 
@@ -125,7 +127,9 @@ var errArriving = errors.New("a move is still completing on it")
 var errEnded = errors.New("it has ended")
 
 // registered waits until the cluster has an incarnation of a node on record, or a later one, which it returns.
-func (r *run) registered(ctx context.Context, id string, least cluster.Incarnation) (now cluster.Incarnation, err error) {
+func (r *run) registered(
+	ctx context.Context, id string, least cluster.Incarnation,
+) (now cluster.Incarnation, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joining)
 	defer cancel()
 	err = harness.Poll(ctx, id+" has registered", func() error {
@@ -146,7 +150,8 @@ func (r *run) noticed(ctx context.Context, d *daemon, last cluster.Incarnation) 
 		if !d.Running() {
 			return harness.Fatal(errEnded)
 		}
-		list, err := harness.Call(ctx, r.cluster.API, harness.Clients.ListEvents, &planev1.ListEventsRequest{Node: d.Name, Limit: 1000})
+		list, err := harness.Call(ctx, r.cluster.API, harness.Clients.ListEvents,
+			&planev1.ListEventsRequest{Node: d.Name, Limit: 1000})
 		for _, e := range list.GetEvents() {
 			var now cluster.Incarnation
 			if e.GetKind() != planev1.EventKind_EVENT_KIND_OLDER_COPY {

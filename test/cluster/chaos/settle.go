@@ -67,7 +67,8 @@ func (r *run) settle(ctx context.Context, stopProber func()) {
 		limit, cancel := context.WithTimeout(ctx, settling)
 		t, err := r.load.AuditCopy(limit, "orders", copyOfOrders)
 		cancel()
-		if r.sayf("the copy has %d of %d records, %d of them twice", t.Delivered, t.Acknowledged, t.Duplicates); err != nil {
+		if r.sayf("the copy has %d of %d records, %d of them twice",
+			t.Delivered, t.Acknowledged, t.Duplicates); err != nil {
 			r.violate("topic %s lacks %d records of orders: %s", copyOfOrders, t.Lost, strings.Join(t.FirstLost, ", "))
 		}
 	}
@@ -127,9 +128,11 @@ func (r *run) atRest(ctx context.Context) error {
 	for id, m := range members {
 		switch {
 		case m.GetNode().GetStatus() != planev1.NodeStatus_NODE_STATUS_ALIVE || m.GetNode().GetDraining():
-			return fmt.Errorf("%s is %v, draining: %t; %s", id, m.GetNode().GetStatus(), m.GetNode().GetDraining(), blockers(members))
+			return fmt.Errorf("%s is %v, draining: %t; %s", id, m.GetNode().GetStatus(), m.GetNode().GetDraining(),
+				blockers(members))
 		case m.GetQuarantined() > 0 || m.GetUnopened() > 0:
-			return fmt.Errorf("%s holds %d quarantined copies, %d copies that are not opened elsewhere", id, m.GetQuarantined(), m.GetUnopened())
+			return fmt.Errorf("%s holds %d quarantined copies, %d copies that are not opened elsewhere",
+				id, m.GetQuarantined(), m.GetUnopened())
 		}
 		total, least, most = total+m.GetOwned(), min(least, m.GetOwned()), max(most, m.GetOwned())
 	}

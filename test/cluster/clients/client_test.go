@@ -13,8 +13,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestLostReplyIsAppliedOnce: a mutation whose answer was lost is repeated under its request id and answered like the first
-// time. One that has no request id is not repeated.
+// TestLostReplyIsAppliedOnce: a mutation whose answer was lost is repeated under its request id and answered like the
+// first time. One that has no request id is not repeated.
 func TestLostReplyIsAppliedOnce(t *testing.T) {
 	ctx := within(t, 3*time.Minute)
 	to := live.cluster.Controllers[0].Address
@@ -52,7 +52,8 @@ func TestNobodyAnswers(t *testing.T) {
 			return err
 		},
 	} {
-		if err := call(within(t, 20*time.Second)); !errors.As(err, &nobody) || nobody.Attempts[0].Address != "127.0.0.1:1" {
+		if err := call(within(t, 20*time.Second)); !errors.As(err, &nobody) ||
+			nobody.Attempts[0].Address != "127.0.0.1:1" {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

@@ -21,17 +21,19 @@ func TestGuide(t *testing.T) {
 	must(t, os.Symlink(live.binary, filepath.Join(bin, "naradctl-plane")))
 	for i, b := range blocks {
 		kind := b[1]
-		code := strings.NewReplacer("localhost:7400", live.cluster.Controllers[0].Address, "localhost:7500", live.cluster.Agents[0].Address,
-			"/tmp/naradplane-python", generated).Replace(b[2])
+		code := strings.NewReplacer("localhost:7400", live.cluster.Controllers[0].Address, "localhost:7500",
+			live.cluster.Agents[0].Address, "/tmp/naradplane-python", generated).Replace(b[2])
 		dir, want := t.TempDir(), ""
 		var cmd *exec.Cmd
 		switch kind {
 		case "sh":
 			cmd = exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", code)
 			cmd.Dir = "../../.."
-			cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "NARADPLANE_ADDR="+live.cluster.Controllers[0].Address)
+			cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"),
+				"NARADPLANE_ADDR="+live.cluster.Controllers[0].Address)
 		case "python":
-			cmd, want = exec.CommandContext(ctx, "/usr/bin/python3", "-c", code), "hello" // the one that has Debian's packages
+			// the one that has Debian's packages
+			cmd, want = exec.CommandContext(ctx, "/usr/bin/python3", "-c", code), "hello"
 			cmd.Env = append(os.Environ(), "PYTHONPATH="+generated)
 		case "go":
 			file := filepath.Join(dir, "main.go")
@@ -41,7 +43,8 @@ func TestGuide(t *testing.T) {
 			if text, err := built(); err != nil {
 				t.Fatalf("%v\n%s", err, text)
 			}
-			// The snippets have no types of their own, so that Node.js runs them as they are; beside the package, they find it.
+			// The snippets have no types of their own, so that Node.js runs them as they are; beside the package, they
+			// find it.
 			file := filepath.Join(typescript, "dist", fmt.Sprintf("guide-%d.mjs", i))
 			must(t, os.WriteFile(file, []byte(code), 0o644))
 			cmd, want = exec.CommandContext(ctx, "node", file), "guide-ts/2 is at"
@@ -49,7 +52,8 @@ func TestGuide(t *testing.T) {
 			t.Fatalf("snippet %d is %s: no test runs it", i, kind)
 		}
 		out, err := cmd.CombinedOutput()
-		if err != nil || !strings.Contains(string(out), want) || (want != "" && !strings.Contains(string(out), "hello")) {
+		if err != nil || !strings.Contains(string(out), want) ||
+			(want != "" && !strings.Contains(string(out), "hello")) {
 			t.Errorf("snippet %d (%s): %v\n%s\n--- printed, want %q\n%s", i, kind, err, code, want, out)
 		}
 		ran[kind]++

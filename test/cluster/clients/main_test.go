@@ -1,5 +1,5 @@
-// Package clients_test runs clients against one cluster of real processes: the Go client, real gRPC, the OpenAPI document,
-// the TypeScript client, and what docs/clients.md shows.
+// Package clients_test runs clients against one cluster of real processes: the Go client, real gRPC, the OpenAPI
+// document, the TypeScript client, and what docs/clients.md shows.
 package clients_test
 
 import (

@@ -56,12 +56,14 @@ func TestOpenAPI(t *testing.T) {
 			}
 		}
 	}
-	if role := (*doc.Paths.Value("/v1/topics/{name}").Delete.Security)[0]["certificate"]; !slices.Equal(role, []string{"admin"}) {
+	if role := (*doc.Paths.Value("/v1/topics/{name}").Delete.Security)[0]["certificate"]; !slices.Equal(role,
+		[]string{"admin"}) {
 		t.Errorf("a topic is deleted by %v", role)
 	}
 	for name, s := range doc.Components.Schemas {
 		if s.Value.Type.Is("object") && name != "google.protobuf.Any" {
-			s.Value.AdditionalProperties = openapi3.AdditionalProperties{Has: new(false)} // a field that is not described is a fault
+			// a field that is not described is a fault
+			s.Value.AdditionalProperties = openapi3.AdditionalProperties{Has: new(false)}
 		}
 	}
 	router, err := legacy.NewRouter(doc)
@@ -81,7 +83,8 @@ func TestOpenAPI(t *testing.T) {
 		}
 		called[method+" "+route.Path] = true
 		input := &openapi3filter.RequestValidationInput{Request: req, PathParams: vars, Route: route,
-			Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc}} // the cluster is open
+			// the cluster is open
+			Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc}}
 		if err := openapi3filter.ValidateRequest(ctx, input); err != nil {
 			t.Errorf("%s %s: the request: %v", method, path, err)
 		}
@@ -94,8 +97,9 @@ func TestOpenAPI(t *testing.T) {
 		if res.StatusCode != want {
 			t.Errorf("%s %s: %s, want %d\n%s", method, path, res.Status, want, raw)
 		}
-		err = openapi3filter.ValidateResponse(ctx, &openapi3filter.ResponseValidationInput{RequestValidationInput: input, Status: res.StatusCode,
-			Header: res.Header, Body: io.NopCloser(bytes.NewReader(raw))})
+		err = openapi3filter.ValidateResponse(ctx,
+			&openapi3filter.ResponseValidationInput{RequestValidationInput: input, Status: res.StatusCode,
+				Header: res.Header, Body: io.NopCloser(bytes.NewReader(raw))})
 		if err != nil {
 			t.Errorf("%s %s: the answer: %v", method, path, err)
 		}
@@ -108,7 +112,8 @@ func TestOpenAPI(t *testing.T) {
 	call("GET", ctl, "/v1/topics/described", "", 200)
 	call("GET", ctl, "/v1/topics/nothing", "", 404)
 	call("POST", agent, "/v1/topics/described/produce", `{"records":[{"key":"aw==","value":"aGVsbG8="}]}`, 200)
-	for _, r := range call("POST", agent, "/v1/topics/described/consume", `{"group":"g","wait":"10s"}`, 200)["records"].([]any) {
+	for _, r := range call("POST", agent, "/v1/topics/described/consume", `{"group":"g","wait":"10s"}`,
+		200)["records"].([]any) {
 		receipt = r.(map[string]any)["receipt"].(string)
 	}
 	call("POST", agent, "/v1/topics/described/extend", `{"receipts":["`+receipt+`"]}`, 200)
@@ -121,7 +126,8 @@ func TestOpenAPI(t *testing.T) {
 	call("POST", ctl, "/v1/cluster/members/agent-1/decommission", `{"dryRun":true}`, 200)
 	call("DELETE", ctl, "/v1/cluster/members/nobody/decommission", "", 404)
 	settings := call("GET", ctl, "/v1/cluster/settings", "", 200)["settings"].(map[string]any)
-	if v := call("PATCH", ctl, "/v1/cluster/settings", `{"maxInFlightMoves":9}`, 200); v["settings"].(map[string]any)["maxInFlightMoves"] != 9.0 || settings["maxInFlightMoves"] != 8.0 {
+	if v := call("PATCH", ctl, "/v1/cluster/settings", `{"maxInFlightMoves":9}`,
+		200); v["settings"].(map[string]any)["maxInFlightMoves"] != 9.0 || settings["maxInFlightMoves"] != 8.0 {
 		t.Errorf("settings before %v, after %v", settings, v)
 	}
 	call("GET", ctl, "/v1/cluster/controllers", "", 200)
@@ -145,8 +151,9 @@ func TestOpenAPI(t *testing.T) {
 func TestGRPC(t *testing.T) {
 	ctx := within(t, 3*time.Minute)
 	for address, services := range map[string][]string{
-		live.cluster.Controllers[0].Address: {"naradplane.v1.ClusterService", "naradplane.v1.NodeService", "naradplane.v1.TopicService"},
-		live.cluster.Agents[0].Address:      {"naradnode.v1.DataService"},
+		live.cluster.Controllers[0].Address: {"naradplane.v1.ClusterService", "naradplane.v1.NodeService",
+			"naradplane.v1.TopicService"},
+		live.cluster.Agents[0].Address: {"naradnode.v1.DataService"},
 	} {
 		conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		must(t, err)
@@ -158,13 +165,16 @@ func TestGRPC(t *testing.T) {
 				t.Errorf("health of %q at %s: %v %v", name, address, res, err)
 			}
 		}
-		if _, err := health.Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: "no.such.Service"}); status.Code(err) != codes.NotFound {
+		if _, err := health.Check(ctx,
+			&grpc_health_v1.HealthCheckRequest{Service: "no.such.Service"}); status.Code(err) != codes.NotFound {
 			t.Errorf("health of an unknown service: %v", err)
 		}
 
 		stream, err := grpc_reflection_v1.NewServerReflectionClient(conn).ServerReflectionInfo(ctx)
 		must(t, err)
-		must(t, stream.Send(&grpc_reflection_v1.ServerReflectionRequest{MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_ListServices{}}))
+		must(t, stream.Send(&grpc_reflection_v1.ServerReflectionRequest{
+			MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_ListServices{},
+		}))
 		res, err := stream.Recv()
 		must(t, err)
 		var names []string
@@ -172,7 +182,11 @@ func TestGRPC(t *testing.T) {
 			names = append(names, s.GetName())
 		}
 		for _, name := range services {
-			must(t, stream.Send(&grpc_reflection_v1.ServerReflectionRequest{MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: name}}))
+			must(t, stream.Send(&grpc_reflection_v1.ServerReflectionRequest{
+				MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_FileContainingSymbol{
+					FileContainingSymbol: name,
+				},
+			}))
 			file, err := stream.Recv()
 			must(t, err)
 			if !slices.Contains(names, name) || len(file.GetFileDescriptorResponse().GetFileDescriptorProto()) == 0 {
@@ -181,15 +195,19 @@ func TestGRPC(t *testing.T) {
 		}
 		must(t, stream.CloseSend())
 	}
-	conn, err := grpc.NewClient(live.cluster.Controllers[0].Address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(live.cluster.Controllers[0].Address,
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(t, err)
 	defer conn.Close()
 	var members planev1.ListMembersResponse
-	if err := conn.Invoke(ctx, "/naradplane.v1.ClusterService/ListMembers", &planev1.ListMembersRequest{}, &members); err != nil || len(members.GetMembers()) < 3 {
+	if err := conn.Invoke(ctx, "/naradplane.v1.ClusterService/ListMembers", &planev1.ListMembersRequest{},
+		&members); err != nil || len(members.GetMembers()) < 3 {
 		t.Errorf("members by gRPC: %v %v", err, &members)
 	}
-	err = conn.Invoke(ctx, "/naradplane.v1.TopicService/DescribeTopic", &planev1.DescribeTopicRequest{Name: "nothing"}, &planev1.DescribeTopicResponse{})
-	if d := status.Convert(err).Details(); status.Code(err) != codes.NotFound || len(d) != 1 || d[0].(*planev1.ErrorDetail).GetReason() != planev1.ErrorReason_ERROR_REASON_NOT_FOUND {
+	err = conn.Invoke(ctx, "/naradplane.v1.TopicService/DescribeTopic", &planev1.DescribeTopicRequest{Name: "nothing"},
+		&planev1.DescribeTopicResponse{})
+	if d := status.Convert(err).Details(); status.Code(err) != codes.NotFound || len(d) != 1 ||
+		d[0].(*planev1.ErrorDetail).GetReason() != planev1.ErrorReason_ERROR_REASON_NOT_FOUND {
 		t.Errorf("a refusal by gRPC: %v %v", err, d)
 	}
 }

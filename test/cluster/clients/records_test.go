@@ -22,7 +22,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestProducerAndConsumer: every record gets its fate, a refused one alone; keys keep their order; what was acknowledged does not come again.
+// TestProducerAndConsumer: every record gets its fate, a refused one alone; keys keep their order; what was
+// acknowledged does not come again.
 func TestProducerAndConsumer(t *testing.T) {
 	for i := range 5 { // a new topic's partitions are opened while the first records come
 		produceAndConsume(t, fmt.Sprintf("flow-%d", i))
@@ -72,7 +73,9 @@ func produceAndConsume(t *testing.T, flow string) {
 		m.Ack()
 	}
 	must(t, k.Close(ctx))
-	res, err := c.Data().Consume(ctx, &nodev1.ConsumeRequest{Topic: flow, Group: "g", Wait: durationpb.New(1500 * time.Millisecond)})
+	res, err := c.Data().Consume(ctx, &nodev1.ConsumeRequest{
+		Topic: flow, Group: "g", Wait: durationpb.New(1500 * time.Millisecond),
+	})
 	must(t, err)
 	if n := len(res.GetRecords()); n > 0 {
 		t.Errorf("%d records came again", n)
@@ -84,7 +87,9 @@ func TestConsumerKeepsWhatIsWorkedOn(t *testing.T) {
 	ctx := within(t, time.Minute)
 	c := dial(t, client.Options{})
 	create(t, c, "slow", 1)
-	_, err := c.Data().Produce(ctx, &nodev1.ProduceRequest{Topic: "slow", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}}})
+	_, err := c.Data().Produce(ctx, &nodev1.ProduceRequest{
+		Topic: "slow", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}},
+	})
 	must(t, err)
 	k := c.Consumer("slow", client.ConsumerOptions{Group: "g", Visibility: 2 * time.Second})
 	_, err = k.Next(ctx)
@@ -116,7 +121,8 @@ func TestConsumerOfNoTopic(t *testing.T) {
 	must(t, k.Close(context.WithoutCancel(ctx)))
 }
 
-// TestProducedTogether: calls that come while one is under way share a request. A record that is refused fails its own call alone.
+// TestProducedTogether: calls that come while one is under way share a request. A record that is refused fails its own
+// call alone.
 func TestProducedTogether(t *testing.T) {
 	ctx := within(t, time.Minute)
 	c := dial(t, client.Options{})
@@ -138,7 +144,9 @@ func TestProducedTogether(t *testing.T) {
 	defer slow.Close()
 	k := dial(t, client.Options{Agents: []string{strings.TrimPrefix(slow.URL, "http://")}})
 	produce := func(key []byte, value string) error {
-		res, err := k.Data().Produce(ctx, &nodev1.ProduceRequest{Topic: "together", Records: []*nodev1.ProduceRecord{{Key: key, Value: []byte(value)}}})
+		res, err := k.Data().Produce(ctx, &nodev1.ProduceRequest{
+			Topic: "together", Records: []*nodev1.ProduceRecord{{Key: key, Value: []byte(value)}},
+		})
 		if err == nil && res.GetAccepted() != 1 {
 			return fmt.Errorf("%d accepted, want 1", res.GetAccepted())
 		}
@@ -174,7 +182,9 @@ func TestProducedTogether(t *testing.T) {
 
 	got := map[string]bool{}
 	for len(got) < 2*calls-1 {
-		res, err := c.Data().Consume(ctx, &nodev1.ConsumeRequest{Topic: "together", Group: "g", MaxRecords: 1000, Wait: durationpb.New(time.Second)})
+		res, err := c.Data().Consume(ctx, &nodev1.ConsumeRequest{
+			Topic: "together", Group: "g", MaxRecords: 1000, Wait: durationpb.New(time.Second),
+		})
 		must(t, err)
 		for _, r := range res.GetRecords() {
 			got[string(r.GetValue())] = true

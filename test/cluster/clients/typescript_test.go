@@ -53,7 +53,8 @@ func TestTypeScript(t *testing.T) {
 	}
 }
 
-// TestPackage: what would be published is the client alone, with its licence and a README whose program runs, in the daemons' version.
+// TestPackage: what would be published is the client alone, with its licence and a README whose program runs, in the
+// daemons' version.
 func TestPackage(t *testing.T) {
 	ctx := within(t, 3*time.Minute)
 	if text, err := built(); err != nil {
@@ -68,8 +69,8 @@ func TestPackage(t *testing.T) {
 		Files   []struct{ Path string }
 	}
 	must(t, json.Unmarshal(text, &packages))
-	missing := map[string]bool{"LICENSE": true, "README.md": true, "package.json": true, "dist/src/index.js": true, "dist/src/index.d.ts": true,
-		"dist/src/gen/naradplane/v1/types_pb.js": true}
+	missing := map[string]bool{"LICENSE": true, "README.md": true, "package.json": true, "dist/src/index.js": true,
+		"dist/src/index.d.ts": true, "dist/src/gen/naradplane/v1/types_pb.js": true}
 	for _, f := range packages[0].Files {
 		if !missing[f.Path] && !strings.HasPrefix(f.Path, "dist/src/") {
 			t.Errorf("%s would be published", f.Path)
@@ -97,7 +98,8 @@ func TestPackage(t *testing.T) {
 		t.Fatal("the README has no program")
 	}
 	file := filepath.Join(typescript, "dist", "readme.mjs")
-	must(t, os.WriteFile(file, []byte(strings.ReplaceAll(string(program[1]), "localhost:7400", live.cluster.Controllers[0].Address)), 0o644))
+	must(t, os.WriteFile(file,
+		[]byte(strings.ReplaceAll(string(program[1]), "localhost:7400", live.cluster.Controllers[0].Address)), 0o644))
 	if out, err := exec.CommandContext(ctx, "node", file).CombinedOutput(); err != nil || string(out) != "hello\n" {
 		t.Errorf("the README's program: %v\n%s", err, out)
 	}

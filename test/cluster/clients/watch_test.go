@@ -58,8 +58,8 @@ func startNginx(t *testing.T, target string) string {
 	return address
 }
 
-// TestC61WatchThroughNginx: over HTTP/1.1 and through nginx with its defaults every change arrives while the stream is open, and a stream on
-// which nothing happens outlives the idle time-out.
+// TestC61WatchThroughNginx: over HTTP/1.1 and through nginx with its defaults every change arrives while the stream is
+// open, and a stream on which nothing happens outlives the idle time-out.
 func TestC61WatchThroughNginx(t *testing.T) {
 	ctx := within(t, 3*time.Minute)
 	address := startNginx(t, live.cluster.Controllers[1].Address)

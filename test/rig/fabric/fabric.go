@@ -1,10 +1,10 @@
 // Package fabric is the network between the daemons of a test: hosts that reach each other over links which can be cut
 // one way or both, lose, repeat, delay and reorder packets, and be slow.
 //
-// There are two kinds. Namespaces gives each host a network namespace of the kernel, with packets that pass through this
-// process; what TCP makes of lost and late packets is the kernel's real work. Proxies needs no privileges: hosts are
-// loopback addresses, and connections pass through a TCP proxy that knows by its socket which host has dialled. A proxy can't
-// lose or reorder what TCP carries; there, a lost packet is a pause as long as its repetition takes.
+// There are two kinds. Namespaces gives each host a network namespace of the kernel, with packets that pass through
+// this process; what TCP makes of lost and late packets is the kernel's real work. Proxies needs no privileges: hosts
+// are loopback addresses, and connections pass through a TCP proxy that knows by its socket which host has dialled. A
+// proxy can't lose or reorder what TCP carries; there, a lost packet is a pause as long as its repetition takes.
 //
 // It knows nothing of the product.
 //

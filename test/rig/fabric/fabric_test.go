@@ -209,7 +209,8 @@ func TestFaultsBiteInNamespaces(t *testing.T) {
 	newLab(t, n).faultsBite()
 }
 
-// TestPacketsAreReordered: with jitter, the fates of packets are not in the order of their sending; and duplicates come.
+// TestPacketsAreReordered: with jitter, the fates of packets are not in the order of their sending; and duplicates
+// come.
 func TestPacketsAreReordered(t *testing.T) {
 	r := newRules(1)
 	r.set("a", "b", Rule{Delay: time.Millisecond, Jitter: 50 * time.Millisecond, Duplicate: 0.5})

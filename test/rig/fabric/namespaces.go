@@ -163,7 +163,8 @@ func configure(ip netip.Addr) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(netlink.LinkSetUp(lo), netlink.LinkSetMTU(link, deviceMTU), netlink.AddrAdd(link, addr), netlink.LinkSetUp(link))
+	return errors.Join(netlink.LinkSetUp(lo), netlink.LinkSetMTU(link, deviceMTU), netlink.AddrAdd(link, addr),
+		netlink.LinkSetUp(link))
 }
 
 // start runs a command in the host.
@@ -352,7 +353,9 @@ func Isolate(args ...string) (int, error) {
 	cmd := exec.Command("/proc/self/exe", args...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), isolatedEnv+"=1")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGTERM}
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGTERM,
+	}
 	if err := cmd.Start(); err != nil {
 		return 0, fmt.Errorf("start in namespaces of its own: %w", err)
 	}

@@ -289,7 +289,8 @@ func (n *Proxies) deliver(from, to string, in, out net.Conn, late <-chan piece) 
 	}
 }
 
-// holder returns which of the processes has the socket with a local and a remote address on loopback; zero when none has.
+// holder returns which of the processes has the socket with a local and a remote address on loopback; zero when none
+// has.
 func holder(local, remote netip.AddrPort, pids []int) int {
 	inode := inodeOf(local, remote)
 	if inode == "" {

@@ -47,7 +47,8 @@ var present atomic.Pointer[wire]
 
 func init() { Plain() }
 
-// Plain makes the harness talk plain HTTP, as it does from the start. Secure makes it use TLS. Both are for the whole process.
+// Plain makes the harness talk plain HTTP, as it does from the start. Secure makes it use TLS. Both are for the whole
+// process.
 func Plain() { present.Store(newWire("http", nil)) }
 
 // Secure makes the harness talk TLS with these credentials; see Plain.
@@ -78,7 +79,8 @@ type Clients struct {
 // ClientsOf returns the services of one controller.
 func ClientsOf(address string) Clients {
 	c := connectTo(address)
-	return Clients{planev1connect.NewClusterServiceClient(c), planev1connect.NewTopicServiceClient(c), planev1connect.NewNodeServiceClient(c)}
+	return Clients{planev1connect.NewClusterServiceClient(c), planev1connect.NewTopicServiceClient(c),
+		planev1connect.NewNodeServiceClient(c)}
 }
 
 // API calls the controllers, whichever answers.
@@ -96,7 +98,9 @@ func (a *API) SetAddresses(addresses []string) { a.addresses.Store(&addresses) }
 
 // Call asks one controller after the other until one answers: with a result, or with a domain
 // error other than NO_LEADER. It gives up when ctx ends.
-func Call[Q, R any](ctx context.Context, a *API, method func(Clients, context.Context, *Q) (*R, error), req *Q) (*R, error) {
+func Call[Q, R any](
+	ctx context.Context, a *API, method func(Clients, context.Context, *Q) (*R, error), req *Q,
+) (*R, error) {
 	var last error
 	for {
 		for _, address := range *a.addresses.Load() {
@@ -139,7 +143,9 @@ func (a *API) Moves(ctx context.Context, history bool) (*planev1.ListMovesRespon
 
 // CreateTopic creates a topic.
 func (a *API) CreateTopic(ctx context.Context, name string, partitions uint32) (*planev1.Topic, error) {
-	resp, err := Call(ctx, a, Clients.CreateTopic, &planev1.CreateTopicRequest{Name: name, Partitions: partitions, RequestId: "create-" + name})
+	resp, err := Call(ctx, a, Clients.CreateTopic, &planev1.CreateTopicRequest{
+		Name: name, Partitions: partitions, RequestId: "create-" + name,
+	})
 	return resp.GetTopic(), err
 }
 
@@ -166,8 +172,11 @@ func (a *API) AwaitOpen(ctx context.Context, topic string) error {
 }
 
 // Assignment is a linearizable read of a partition and of one move of it.
-func (a *API) Assignment(ctx context.Context, topicID uint64, index uint32, move uint64) (*planev1.GetAssignmentResponse, error) {
-	return Call(ctx, a, Clients.GetAssignment, &planev1.GetAssignmentRequest{TopicId: topicID, Index: index, MoveId: move})
+func (a *API) Assignment(
+	ctx context.Context, topicID uint64, index uint32, move uint64,
+) (*planev1.GetAssignmentResponse, error) {
+	return Call(ctx, a, Clients.GetAssignment,
+		&planev1.GetAssignmentRequest{TopicId: topicID, Index: index, MoveId: move})
 }
 
 // StartMove sets the target of a partition and returns the move's id.
@@ -211,7 +220,8 @@ func (a *API) QueuesEmpty(ctx context.Context) error {
 func (a *API) AwaitVoters(ctx context.Context, n uint32) error {
 	return Poll(ctx, fmt.Sprintf("%d voters", n), func() error {
 		s, err := a.Status(ctx)
-		return errors.Join(err, Check(s.GetVoters() == n && s.GetLearners() == 0, "%d voters, %d learners", s.GetVoters(), s.GetLearners()))
+		return errors.Join(err, Check(s.GetVoters() == n && s.GetLearners() == 0, "%d voters, %d learners",
+			s.GetVoters(), s.GetLearners()))
 	})
 }
 

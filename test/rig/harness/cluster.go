@@ -3,9 +3,9 @@
 //
 // It knows the product by its binaries and its API only; it calls nothing of the daemons' insides.
 //
-// Files: process.go (one daemon), cluster.go (controllers and agents, and their binaries), client.go (API calls over all addresses), fault.go
-// (fault points), ledger.go (what was acknowledged and delivered), load.go (producers and consumers), owners.go (two-owner check), tls.go
-// (certificates), etcd.go (an etcd for what stands on one).
+// Files: process.go (one daemon), cluster.go (controllers and agents, and their binaries), client.go (API calls over
+// all addresses), fault.go (fault points), ledger.go (what was acknowledged and delivered), load.go (producers and
+// consumers), owners.go (two-owner check), tls.go (certificates), etcd.go (an etcd for what stands on one).
 package harness
 
 import (
@@ -98,8 +98,8 @@ func (c *Cluster) process(name string) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Process{Name: name, Address: place.Advertise, Listen: place.Listen, DataDir: place.DataDir, Spawn: place.Start,
-		Binary: c.Release, LogPath: filepath.Join(c.Dir, "logs", name+".log")}
+	p := &Process{Name: name, Address: place.Advertise, Listen: place.Listen, DataDir: place.DataDir,
+		Spawn: place.Start, Binary: c.Release, LogPath: filepath.Join(c.Dir, "logs", name+".log")}
 	if c.FaultsFor != nil && c.FaultsFor(name) {
 		p.Binary = c.Faults
 	}
@@ -245,14 +245,16 @@ func (c *Cluster) AddAgents(ctx context.Context, n int) error {
 
 // CLI runs a command of the release binary against the cluster, and returns what it printed.
 func (c *Cluster) CLI(ctx context.Context, args ...string) (string, error) {
-	text, err := exec.CommandContext(ctx, c.Release, append(args, Reach(c.ControllerAddresses()...)...)...).CombinedOutput()
+	text, err := exec.CommandContext(ctx, c.Release,
+		append(args, Reach(c.ControllerAddresses()...)...)...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s", strings.Join(args, " "), err, text)
 	}
 	return string(text), err
 }
 
-// OneState waits until some controllers are at one revision, and returns the state that all of them have there. That they differ is an error.
+// OneState waits until some controllers are at one revision, and returns the state that all of them have there. That
+// they differ is an error.
 func OneState(ctx context.Context, controllers []*Process) (revision uint64, hash string, err error) {
 	err = Poll(ctx, "the controllers have one state", func() (err error) {
 		revision, hash, err = stateOf(ctx, controllers)
@@ -266,7 +268,8 @@ func stateOf(ctx context.Context, controllers []*Process) (revision uint64, hash
 	g, gctx := errgroup.WithContext(ctx) // at once: the state may be changing
 	for i, p := range controllers {
 		g.Go(func() (err error) {
-			answers[i], err = ClientsOf(p.Address).GetControllerState(gctx, &planev1.GetControllerStateRequest{StateHash: true})
+			answers[i], err = ClientsOf(p.Address).GetControllerState(gctx,
+				&planev1.GetControllerStateRequest{StateHash: true})
 			return err
 		})
 	}
@@ -277,9 +280,11 @@ func stateOf(ctx context.Context, controllers []*Process) (revision uint64, hash
 	for i, a := range answers {
 		switch {
 		case a.GetRevision() != first.GetRevision():
-			err = errors.Join(err, fmt.Errorf("%s is at revision %d, %s at %d", controllers[0].Name, first.GetRevision(), controllers[i].Name, a.GetRevision()))
+			err = errors.Join(err, fmt.Errorf("%s is at revision %d, %s at %d",
+				controllers[0].Name, first.GetRevision(), controllers[i].Name, a.GetRevision()))
 		case a.GetStateHash() != first.GetStateHash():
-			return 0, "", Fatal(fmt.Errorf("%s and %s have different states at revision %d", controllers[0].Name, controllers[i].Name, a.GetRevision()))
+			return 0, "", Fatal(fmt.Errorf("%s and %s have different states at revision %d",
+				controllers[0].Name, controllers[i].Name, a.GetRevision()))
 		}
 	}
 	return first.GetRevision(), first.GetStateHash(), err
@@ -372,8 +377,8 @@ func Poll(ctx context.Context, what string, fn func() error) error {
 	}
 }
 
-// Main runs a package's tests with binaries that are built once for all: release, and faults, which has fault points, unless it is nil.
-// The environment may name them (make cluster does).
+// Main runs a package's tests with binaries that are built once for all: release, and faults, which has fault points,
+// unless it is nil. The environment may name them (make cluster does).
 func Main(m interface{ Run() int }, release, faults *string) int {
 	dir, err := os.MkdirTemp("", "naradctl-plane-test-")
 	if err == nil {
@@ -397,7 +402,8 @@ func Build(dir, tag string) (string, error) {
 		return binary, nil
 	}
 	binary := filepath.Join(dir, "naradctl-plane"+tag)
-	cmd := exec.Command("go", "build", "-tags", tag, "-o", binary, "github.com/naradctl/naradctl-plane/cmd/naradctl-plane")
+	cmd := exec.Command("go", "build", "-tags", tag, "-o", binary,
+		"github.com/naradctl/naradctl-plane/cmd/naradctl-plane")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build: %w\n%s", err, text)

@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// Etcd is an etcd cluster on loopback, for what stands on one. Each member is a process that can be killed and started again, or held by a signal.
+// Etcd is an etcd cluster on loopback, for what stands on one. Each member is a process that can be killed and started
+// again, or held by a signal.
 type Etcd struct {
 	Members []*Process
 	// Endpoints are the members' URLs for clients.
@@ -28,8 +29,8 @@ type Etcd struct {
 // AutoTLS among the arguments has each member serve TLS with a certificate that it makes itself.
 const AutoTLS = "--auto-tls"
 
-// BuildEtcd makes the server, unless it is there, and returns its path. It comes from a module of its own, test/bench/rivals.
-// CLUSTER_TEST_ETCD names a server to use instead.
+// BuildEtcd makes the server, unless it is there, and returns its path. It comes from a module of its own,
+// test/bench/rivals. CLUSTER_TEST_ETCD names a server to use instead.
 func BuildEtcd() (string, error) {
 	if binary := os.Getenv("CLUSTER_TEST_ETCD"); binary != "" {
 		return binary, nil
@@ -63,7 +64,9 @@ func BuildEtcd() (string, error) {
 // StartEtcd runs n members in dir, and waits until all of them have a leader. args are added to every command line.
 func StartEtcd(ctx context.Context, binary, dir string, n int, args ...string) (*Etcd, error) {
 	// Whether a member is well is not worth a check of who it is.
-	c := &Etcd{health: &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}
+	c := &Etcd{health: &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
+		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
+	}}}
 	scheme := "http://"
 	if slices.Contains(args, AutoTLS) {
 		scheme = "https://"
@@ -71,7 +74,8 @@ func StartEtcd(ctx context.Context, binary, dir string, n int, args ...string) (
 	var initial, peers []string
 	for i := range n {
 		client, name := FreeAddress(), fmt.Sprintf("etcd-%d", i+1)
-		c.Members = append(c.Members, &Process{Name: name, Address: client, Binary: binary, LogPath: filepath.Join(dir, name+".log")})
+		c.Members = append(c.Members,
+			&Process{Name: name, Address: client, Binary: binary, LogPath: filepath.Join(dir, name+".log")})
 		c.Endpoints, peers = append(c.Endpoints, scheme+client), append(peers, "http://"+FreeAddress())
 		c.Certificates = append(c.Certificates, filepath.Join(dir, name, "fixtures", "client", "cert.pem"))
 		initial = append(initial, name+"="+peers[i])
@@ -79,9 +83,10 @@ func StartEtcd(ctx context.Context, binary, dir string, n int, args ...string) (
 	for i, m := range c.Members {
 		m.DataDir = filepath.Join(dir, m.Name)
 		m.Args = append([]string{
-			"--name", m.Name, "--data-dir", m.DataDir, "--listen-client-urls", c.Endpoints[i], "--advertise-client-urls", c.Endpoints[i],
-			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i], "--initial-cluster", strings.Join(initial, ","),
-			"--log-level", "error",
+			"--name", m.Name, "--data-dir", m.DataDir, "--listen-client-urls", c.Endpoints[i],
+			"--advertise-client-urls", c.Endpoints[i],
+			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i],
+			"--initial-cluster", strings.Join(initial, ","), "--log-level", "error",
 		}, args...)
 		if err := m.Start(); err != nil {
 			return nil, errors.Join(err, c.Stop())

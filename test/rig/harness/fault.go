@@ -41,7 +41,8 @@ func SetClock(ctx context.Context, p *Process, by time.Duration) error {
 }
 
 func debugFaults(ctx context.Context, p *Process, method string, body []byte) error {
-	req, err := http.NewRequestWithContext(ctx, method, present.Load().scheme+"://"+p.Address+"/debug/faults", bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, present.Load().scheme+"://"+p.Address+"/debug/faults",
+		bytes.NewReader(body))
 	if err != nil {
 		return err
 	}

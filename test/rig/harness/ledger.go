@@ -103,7 +103,8 @@ func (l *Ledger) ProduceFailed(why string) {
 	l.mu.failed = append(l.mu.failed, why)
 }
 
-// TakenAway notes that the only disk with a topic's record was taken away, by the head of the record's value: it need not be delivered any more.
+// TakenAway notes that the only disk with a topic's record was taken away, by the head of the record's value: it need
+// not be delivered any more.
 func (l *Ledger) TakenAway(topic string, value []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -163,8 +164,8 @@ type Measured struct {
 	ConsumeGap time.Duration
 }
 
-// Measure returns what was measured since it was called last, and begins anew: latencies and gaps from before are forgotten, records
-// are not.
+// Measure returns what was measured since it was called last, and begins anew: latencies and gaps from before are
+// forgotten, records are not.
 func (l *Ledger) Measure() Measured {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -212,8 +213,8 @@ func (l *Ledger) of(topic string) *Ledger {
 	return out
 }
 
-// AuditCopy reads a topic that follows another, once the producers of that one have ended, until it has found every record that was
-// acknowledged there.
+// AuditCopy reads a topic that follows another, once the producers of that one have ended, until it has found every
+// record that was acknowledged there.
 func (l *Load) AuditCopy(ctx context.Context, topic, follower string) (Tally, error) {
 	audit := NewLoad(l.Ledger.of(topic), *l.agents.Load())
 	reading, stop := context.WithCancel(ctx)
@@ -247,7 +248,8 @@ func (t Tally) Faults() (out []string) {
 		out = append(out, "nothing was acknowledged: this has shown nothing")
 	}
 	if t.Lost > 0 {
-		out = append(out, fmt.Sprintf("%d acknowledged records were not delivered: %s", t.Lost, strings.Join(t.FirstLost, ", ")))
+		out = append(out, fmt.Sprintf("%d acknowledged records were not delivered: %s",
+			t.Lost, strings.Join(t.FirstLost, ", ")))
 	}
 	if t.Unknown > 0 {
 		out = append(out, fmt.Sprintf("%d records were delivered that nobody produced", t.Unknown))
@@ -260,7 +262,8 @@ func (t Tally) Refused() []string {
 	if len(t.ProduceFailed) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%d produce requests failed after every agent was tried; first: %s", len(t.ProduceFailed), t.ProduceFailed[0])}
+	return []string{fmt.Sprintf("%d produce requests failed after every agent was tried; first: %s",
+		len(t.ProduceFailed), t.ProduceFailed[0])}
 }
 
 // Tally sums up.

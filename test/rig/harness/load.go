@@ -45,8 +45,8 @@ type Producer struct {
 	Topic string
 	// Batch is the number of records of a request; Size that of a value, at least 12 bytes.
 	Batch, Size int
-	// Pause is the wait between requests; Every instead is the time from the begin of one to that of the next, when they are
-	// faster than that.
+	// Pause is the wait between requests; Every instead is the time from the begin of one to that of the next, when
+	// they are faster than that.
 	Pause, Every time.Duration
 	// Keys is how many keys there are, in turn; zero sends none.
 	Keys uint64

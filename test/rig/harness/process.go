@@ -210,8 +210,9 @@ func (p *Process) LogTail(n int64) string {
 	return string(b)
 }
 
-// Suspend stops a process as if its whole host were suspended: when the returned function has it go on, its monotonic clock has not counted
-// the time, and its wall clock has. Only time.Time sees that; timers and the kernel's own clocks count on.
+// Suspend stops a process as if its whole host were suspended: when the returned function has it go on, its monotonic
+// clock has not counted the time, and its wall clock has. Only time.Time sees that; timers and the kernel's own clocks
+// count on.
 func (p *Process) Suspend() (resume func() error, err error) {
 	at, err := epochOf(p.Binary)
 	if err != nil {

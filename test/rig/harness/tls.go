@@ -24,17 +24,20 @@ type Authority struct {
 // NewAuthority makes an authority.
 func NewAuthority(name string) (*Authority, error) {
 	cert, key, err := sign(&x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-		NotAfter: time.Now().Add(30 * 24 * time.Hour),
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
+		KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(30 * 24 * time.Hour),
 	}, nil)
 	return &Authority{cert, key}, err
 }
 
-// Issue makes a certificate for clients and for servers on loopback, writes it to cert.pem and key.pem in a directory, and returns it.
+// Issue makes a certificate for clients and for servers on loopback, writes it to cert.pem and key.pem in a directory,
+// and returns it.
 func (a *Authority) Issue(dir, name string, changes ...func(*x509.Certificate)) (tls.Certificate, error) {
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name},
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		KeyUsage:    x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth,
+			x509.ExtKeyUsageClientAuth},
 		NotAfter: time.Now().Add(30 * 24 * time.Hour), // below seven days the status warns
 	}
 	for _, change := range changes {
@@ -66,11 +69,12 @@ func Trust(dir string, authorities ...*Authority) (*x509.CertPool, error) {
 
 // TLSArgs are the arguments of a daemon that uses the files of a directory.
 func TLSArgs(dir string) []string {
-	return []string{"--tls-cert", filepath.Join(dir, "cert.pem"), "--tls-key", filepath.Join(dir, "key.pem"), "--tls-ca", filepath.Join(dir, "ca.pem")}
+	return []string{"--tls-cert", filepath.Join(dir, "cert.pem"), "--tls-key", filepath.Join(dir, "key.pem"),
+		"--tls-ca", filepath.Join(dir, "ca.pem")}
 }
 
-// SecureWith makes an authority and one certificate that all parts share, turns the harness to TLS with it, as Secure does, Reach included, and
-// returns the arguments of daemons.
+// SecureWith makes an authority and one certificate that all parts share, turns the harness to TLS with it, as Secure
+// does, Reach included, and returns the arguments of daemons.
 func SecureWith(dir string, changes ...func(*x509.Certificate)) ([]string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
@@ -88,7 +92,9 @@ func SecureWith(dir string, changes ...func(*x509.Certificate)) ([]string, error
 		return nil, err
 	}
 	flags := TLSArgs(dir)
-	present.Store(newWire("https", &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: pool, Certificates: []tls.Certificate{cert}}, flags...))
+	present.Store(newWire("https", &tls.Config{
+		MinVersion: tls.VersionTLS13, RootCAs: pool, Certificates: []tls.Certificate{cert},
+	}, flags...))
 	return flags, nil
 }
 

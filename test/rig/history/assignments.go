@@ -1,13 +1,15 @@
-// Package history records what callers were told, of a simulated cluster or a real one, and judges whether it can be true.
+// Package history records what callers were told, of a simulated cluster or a real one, and judges whether it can be
+// true.
 //
 // Watches hold each stream of changes against what a watch promises, and the streams against each other.
 //
-// Assignments are what callers did with the assignments of partitions. Porcupine says whether all of it can have happened one after the other,
-// each operation at some instant between its call and its return. An assignment is a register: owner, target, move, and an epoch that each
-// change raises. It is read, and changed by compare-and-swap: a target is set where owner, target and epoch are as expected, a move is cancelled or
-// flipped where it is current. An operation whose outcome is unknown may take effect at any later instant, or never. A refusal that names the
-// assignment is a read. It does not know who may write: refusals without an assignment are not judged, and the rules of a flip (grants, nonces)
-// are the business of others.
+// Assignments are what callers did with the assignments of partitions. Porcupine says whether all of it can have
+// happened one after the other, each operation at some instant between its call and its return. An assignment is a
+// register: owner, target, move, and an epoch that each change raises. It is read, and changed by compare-and-swap: a
+// target is set where owner, target and epoch are as expected, a move is cancelled or flipped where it is current. An
+// operation whose outcome is unknown may take effect at any later instant, or never. A refusal that names the
+// assignment is a read. It does not know who may write: refusals without an assignment are not judged, and the rules of
+// a flip (grants, nonces) are the business of others.
 //
 // Times come from the caller, virtual or real.
 package history
@@ -37,15 +39,17 @@ type Pending struct {
 	dropped bool
 }
 
-// NewAssignments returns an empty recorder. Closed says that everything that changes owner, target or move is recorded; otherwise others may
-// change them at any time, and only epochs tell what is newer.
+// NewAssignments returns an empty recorder. Closed says that everything that changes owner, target or move is recorded;
+// otherwise others may change them at any time, and only epochs tell what is newer.
 func NewAssignments(closed bool) *Assignments {
 	return &Assignments{closed: closed, ops: map[string][]*Pending{}}
 }
 
 // Call records that o was called on a partition. Of times, only the order matters.
 func (r *Assignments) Call(partition string, o Op, at time.Duration) *Pending {
-	p := &Pending{r: r, op: porcupine.Operation{Input: o, Output: answer{unknown: true}, Call: int64(at), Return: math.MaxInt64}}
+	p := &Pending{
+		r: r, op: porcupine.Operation{Input: o, Output: answer{unknown: true}, Call: int64(at), Return: math.MaxInt64},
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ops[partition] = append(r.ops[partition], p)
@@ -89,8 +93,8 @@ func (r *Assignments) Len() (all, unknown int) {
 	return all, unknown
 }
 
-// Check says of each partition whose history is not linearizable which; and how many of them could not be decided within limit,
-// which is zero for as long as it takes.
+// Check says of each partition whose history is not linearizable which; and how many of them could not be decided
+// within limit, which is zero for as long as it takes.
 func (r *Assignments) Check(limit time.Duration) (faults []string, undecided int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -174,7 +178,8 @@ func shortest(m porcupine.Model, ops []porcupine.Operation) string {
 	}
 	var out []string
 	for _, o := range part[max(0, done-4):done] {
-		out = append(out, fmt.Sprintf("[%s..%s] %s", time.Duration(o.Call), time.Duration(o.Return), m.DescribeOperation(o.Input, o.Output)))
+		out = append(out, fmt.Sprintf("[%s..%s] %s", time.Duration(o.Call), time.Duration(o.Return),
+			m.DescribeOperation(o.Input, o.Output)))
 	}
 	return fmt.Sprintf("not linearizable, of %d operations the last are %s", len(part), strings.Join(out, "; "))
 }
@@ -191,9 +196,11 @@ type Kind uint8
 
 // The kinds.
 const (
-	// Read changes nothing. Everything that is answered with the assignment and leaves owner, target and move alone is one.
+	// Read changes nothing. Everything that is answered with the assignment and leaves owner, target and move alone is
+	// one.
 	Read Kind = iota
-	// SetTarget makes To the target where owner, target and epoch are those of Expect; of whatever is there if that is zero.
+	// SetTarget makes To the target where owner, target and epoch are those of Expect; of whatever is there if that is
+	// zero.
 	SetTarget
 	// Cancel takes the target away where the move is Move, or any for zero.
 	Cancel
@@ -292,14 +299,15 @@ func (r register) apply(o Op) (register, bool) {
 	return next, true
 }
 
-// sees returns the register after somebody was shown v; false if it can't have been v. Unless closed, writers that are not
-// recorded may have changed it since.
+// sees returns the register after somebody was shown v; false if it can't have been v. Unless closed, writers that are
+// not recorded may have changed it since.
 func (r register) sees(v Value, closed bool) (register, bool) {
 	switch {
 	case !r.known:
 	case v.Epoch < r.Epoch:
 		return r, false
-	case (closed || v.Epoch == r.Epoch) && (v.Owner != r.Owner || v.Target != r.Target || v.Move != r.Move && r.Move != anyMove):
+	case (closed || v.Epoch == r.Epoch) && (v.Owner != r.Owner || v.Target != r.Target ||
+		v.Move != r.Move && r.Move != anyMove):
 		return r, false
 	}
 	return register{Value: v, known: true}, true

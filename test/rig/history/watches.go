@@ -28,8 +28,9 @@ func (v Violation) String() string {
 	return fmt.Sprintf("watch is not %s: %s: %s", v.Promise, v.Stream, v.Text)
 }
 
-// Watches collects streams that show the same changes, those with the same filter. It is safe for concurrent use; each Stream belongs to one
-// goroutine. Revisions that were missed show when the streams are compared: Check does that. Call it at the end. The zero value is ready.
+// Watches collects streams that show the same changes, those with the same filter. It is safe for concurrent use; each
+// Stream belongs to one goroutine. Revisions that were missed show when the streams are compared: Check does that. Call
+// it at the end. The zero value is ready.
 type Watches struct {
 	mu struct {
 		sync.Mutex
@@ -68,8 +69,8 @@ func (l *Watches) Stream(name string) *Stream {
 	return s
 }
 
-// Commit tells the content of a revision from elsewhere than a stream, such as the state machine. A revision without content
-// for the watchers is not to be told.
+// Commit tells the content of a revision from elsewhere than a stream, such as the state machine. A revision without
+// content for the watchers is not to be told.
 func (l *Watches) Commit(rev uint64, content string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -210,7 +211,8 @@ func (s *Stream) missed(x span, all []uint64) (out []Violation) {
 		case rev < x.seen[0]:
 			promise = x.begun
 		}
-		out = append(out, Violation{promise, s.name, fmt.Sprintf("revision %d is left out between %d and %d", rev, x.after, x.upTo)})
+		out = append(out,
+			Violation{promise, s.name, fmt.Sprintf("revision %d is left out between %d and %d", rev, x.after, x.upTo)})
 	}
 	return out
 }

@@ -1,11 +1,12 @@
-// Package memdisk is a disk in memory, for code that takes a vfs.FS and tests within one process. For processes there is package mounts.
+// Package memdisk is a disk in memory, for code that takes a vfs.FS and tests within one process. For processes there
+// is package mounts.
 //
-// Above it is a page cache as Linux has one. A sync that fails says so once: the pages stay readable, count as written, and are not, so that
-// later syncs succeed without them and a power cut takes them away. What was not synced when a process died is readable for the next one, and
-// as lost after a power cut.
+// Above it is a page cache as Linux has one. A sync that fails says so once: the pages stay readable, count as written,
+// and are not, so that later syncs succeed without them and a power cut takes them away. What was not synced when a
+// process died is readable for the next one, and as lost after a power cut.
 //
-// Directories are those of a file system with a journal: their entries are durable after the next sync that succeeds. After the
-// restart of a process they count as durable.
+// Directories are those of a file system with a journal: their entries are durable after the next sync that succeeds.
+// After the restart of a process they count as durable.
 //
 // It is safe for concurrent use, and replays: nothing in it is left to chance or to the order of maps.
 package memdisk
@@ -28,7 +29,8 @@ type FS struct {
 	vfs.FS
 	// Fail is asked at each sync of a file, and says why it fails; nil is a good disk. Set it before the first use.
 	Fail func(path string) error
-	// Page is how many bytes are written together; 4 KiB unless it is set before the first use. Small ones suit small files.
+	// Page is how many bytes are written together; 4 KiB unless it is set before the first use. Small ones suit small
+	// files.
 	Page int64
 
 	mem *vfs.MemFS
@@ -109,8 +111,8 @@ func (in *inode) revert(mem *vfs.MemFS, path string, pageSize int64) error {
 	return errors.Join(err, w.Close())
 }
 
-// Restart returns what a new process finds when the one before was killed: everything that was written. What was not synced
-// still is not.
+// Restart returns what a new process finds when the one before was killed: everything that was written. What was not
+// synced still is not.
 func (f *FS) Restart() *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()

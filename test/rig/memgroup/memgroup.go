@@ -68,7 +68,8 @@ func New(tb testing.TB, n int, address func(i int) string, opts fsm.Options) *Gr
 		m := &Member{g: g, id: consensus.ID(i), Machine: machine, done: make(chan struct{})}
 		g.members = append(g.members, m)
 		g.mu.config = append(g.mu.config, consensus.MemberStatus{Active: true, Member: consensus.Member{
-			ID: consensus.ID(i), Name: fmt.Sprintf("ctl-%d", i), Address: address(i), StoreID: fmt.Sprintf("store-ctl-%d", i), Role: consensus.Voter,
+			ID: consensus.ID(i), Name: fmt.Sprintf("ctl-%d",
+				i), Address: address(i), StoreID: fmt.Sprintf("store-ctl-%d", i), Role: consensus.Voter,
 		}})
 	}
 	tb.Cleanup(func() {
@@ -136,7 +137,9 @@ func (g *Group) Held() int {
 func (g *Group) Holds(text string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return slices.ContainsFunc(g.mu.log[g.mu.committed:], func(e *entry) bool { return bytes.Contains(e.command, []byte(text)) })
+	return slices.ContainsFunc(g.mu.log[g.mu.committed:], func(e *entry) bool {
+		return bytes.Contains(e.command, []byte(text))
+	})
 }
 
 // SetActive says whether the leader hears of a member.
@@ -322,8 +325,8 @@ func (m *Member) Status() consensus.Status {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return consensus.Status{
-		Self: m.id, Leader: g.mu.leader, Term: g.mu.term, CommitIndex: uint64(g.mu.committed), AppliedIndex: uint64(m.applied),
-		Members: append([]consensus.MemberStatus(nil), g.mu.config...),
+		Self: m.id, Leader: g.mu.leader, Term: g.mu.term, CommitIndex: uint64(g.mu.committed),
+		AppliedIndex: uint64(m.applied), Members: append([]consensus.MemberStatus(nil), g.mu.config...),
 	}
 }
 

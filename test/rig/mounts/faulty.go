@@ -1,9 +1,11 @@
-// Package mounts has disks that get worse below whatever uses files: daemons, databases, the operating system's own calls. They are mounted,
-// which needs the rights to do so. Code that takes a vfs.FS is tried on package memdisk, which needs none and can be replayed.
+// Package mounts has disks that get worse below whatever uses files: daemons, databases, the operating system's own
+// calls. They are mounted, which needs the rights to do so. Code that takes a vfs.FS is tried on package memdisk, which
+// needs none and can be replayed.
 //
-// Mount shows a directory a second time through a disk that is full, slow or unable to sync when it is told to, or loses its power: a FUSE file
-// system in the test's process (faulty.go). NewSmall is one that gets full (small.go). NewThin loses what is written while it is full,
-// and the page cache above it is the kernel's (thin.go): it shows that the two others, and memdisk, are like the real thing.
+// Mount shows a directory a second time through a disk that is full, slow or unable to sync when it is told to, or
+// loses its power: a FUSE file system in the test's process (faulty.go). NewSmall is one that gets full (small.go).
+// NewThin loses what is written while it is full, and the page cache above it is the kernel's (thin.go): it shows that
+// the two others, and memdisk, are like the real thing.
 //
 // It knows nothing of the product.
 package mounts
@@ -64,7 +66,9 @@ func Mount(dir, mountpoint string) (*FS, error) {
 	data.RootNode = root
 	var err error
 	f.server, err = fs.Mount(mountpoint, root, &fs.Options{
-		MountOptions: fuse.MountOptions{FsName: "faultfs", DirectMount: true, DisableXAttrs: true, Logger: log.New(io.Discard, "", 0)},
+		MountOptions: fuse.MountOptions{
+			FsName: "faultfs", DirectMount: true, DisableXAttrs: true, Logger: log.New(io.Discard, "", 0),
+		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("mount %s at %s (it needs /dev/fuse and CAP_SYS_ADMIN): %w", dir, mountpoint, err)
@@ -132,7 +136,9 @@ func (n *node) WrapChild(_ context.Context, ops fs.InodeEmbedder) fs.InodeEmbedd
 	return ops
 }
 
-func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
+func (n *node) Create(
+	ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut,
+) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
 	if errno := n.fs.room(); errno != 0 {
 		return nil, nil, 0, errno
 	}
@@ -263,8 +269,8 @@ func (d *dir) Fsyncdir(ctx context.Context, flags uint32) syscall.Errno {
 // pageSize is how many bytes are written to the disk together.
 const pageSize = 4096
 
-// cache is one file's part of the page cache: what the disk has where something else can be read. As on Linux, pages whose sync failed stay
-// readable and count as written, so that later syncs succeed without them.
+// cache is one file's part of the page cache: what the disk has where something else can be read. As on Linux, pages
+// whose sync failed stay readable and count as written, so that later syncs succeed without them.
 type cache struct {
 	ino   uint64
 	users int // open handles; guarded by the file system's mutex

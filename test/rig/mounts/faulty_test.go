@@ -91,7 +91,8 @@ func TestFaultsBite(t *testing.T) {
 	}
 }
 
-// TestPowerCut: what a sync failed to write can be read until the power is cut, and later syncs do not bring it back unless it is written again.
+// TestPowerCut: what a sync failed to write can be read until the power is cut, and later syncs do not bring it back
+// unless it is written again.
 func TestPowerCut(t *testing.T) {
 	f, at := mount(t)
 	if f == nil {

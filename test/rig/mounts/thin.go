@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// Thin is a real file system, with the kernel's own page cache, on a disk that promises more room than it has. While it is full,
-// what is written to new places of it is lost, as on a disk that fails.
+// Thin is a real file system, with the kernel's own page cache, on a disk that promises more room than it has. While it
+// is full, what is written to new places of it is lost, as on a disk that fails.
 type Thin struct {
 	// Dir is where it is mounted.
 	Dir string
@@ -26,8 +26,8 @@ const (
 	thinSize = 1 << 30
 )
 
-// NewThin makes and mounts one until the test ends; nothing may be open in it then. It needs root, loop devices and mkfs.ext4. Where one of
-// them is missing the test's log says so, and the result is nil: nothing can be shown here.
+// NewThin makes and mounts one until the test ends; nothing may be open in it then. It needs root, loop devices and
+// mkfs.ext4. Where one of them is missing the test's log says so, and the result is nil: nothing can be shown here.
 func NewThin(t testing.TB) *Thin {
 	t.Helper()
 	pool, err := newSmall(t, thinRoom)

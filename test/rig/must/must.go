@@ -1,5 +1,6 @@
-// Package must is for programs that are a story, such as demos and measurements: each step has to succeed, and the first that does not ends the
-// story. Do and Get say so beside the step, and Catch is where the story ends. It works within one goroutine.
+// Package must is for programs that are a story, such as demos and measurements: each step has to succeed, and the
+// first that does not ends the story. Do and Get say so beside the step, and Catch is where the story ends. It works
+// within one goroutine.
 package must
 
 // failure is what a step ends the story with.

@@ -1,4 +1,5 @@
-// Package steps is what the tests of a step function share: events that are written as text, and the table of transitions as people read it.
+// Package steps is what the tests of a step function share: events that are written as text, and the table of
+// transitions as people read it.
 package steps
 
 import (
@@ -11,8 +12,9 @@ import (
 	"time"
 )
 
-// Event reads a line such as "Begun inc=3 missing=100 at=5s": the name of one of events, and keys with which names of its fields begin. A flag has
-// no value, a field without a key is as in events, and at, of which every event may have one, is when it happens.
+// Event reads a line such as "Begun inc=3 missing=100 at=5s": the name of one of events, and keys with which names of
+// its fields begin. A flag has no value, a field without a key is as in events, and at, of which every event may have
+// one, is when it happens.
 func Event[E any](t *testing.T, line string, name func(E) string, events ...E) (e E, at time.Duration) {
 	t.Helper()
 	words := strings.Fields(line)
@@ -24,7 +26,9 @@ func Event[E any](t *testing.T, line string, name func(E) string, events ...E) (
 	v.Set(reflect.ValueOf(events[i]))
 	for _, word := range words[1:] {
 		key, value, _ := strings.Cut(word, "=")
-		field := v.FieldByNameFunc(func(n string) bool { return strings.HasPrefix(strings.ToLower(n), strings.ReplaceAll(key, "_", "")) })
+		field := v.FieldByNameFunc(func(n string) bool {
+			return strings.HasPrefix(strings.ToLower(n), strings.ReplaceAll(key, "_", ""))
+		})
 		var err error
 		switch {
 		case key == "at":

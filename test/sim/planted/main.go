@@ -41,7 +41,9 @@ func run(seeds int, only string) error {
 	}
 	slices.Sort(patches)
 	if only != "" {
-		patches = slices.DeleteFunc(patches, func(p string) bool { return !slices.Contains(strings.Split(only, ","), name(p)) })
+		patches = slices.DeleteFunc(patches, func(p string) bool {
+			return !slices.Contains(strings.Split(only, ","), name(p))
+		})
 	}
 	tmp, err := os.MkdirTemp("", "planted")
 	if err != nil {
@@ -61,7 +63,8 @@ func run(seeds int, only string) error {
 			caught++
 			after = "seed " + strconv.Itoa(seed)
 		}
-		fmt.Printf("%-30s %-10s %-12s %-8s %s\n", name(p), after, invariant, time.Since(start).Round(time.Second/10), what)
+		fmt.Printf("%-30s %-10s %-12s %-8s %s\n",
+			name(p), after, invariant, time.Since(start).Round(time.Second/10), what)
 	}
 	fmt.Printf("planted: caught=%d of=%d\n", caught, len(patches))
 	if caught < len(patches) || len(patches) == 0 {
@@ -111,7 +114,8 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 	if out, err := build.CombinedOutput(); err != nil {
 		return what, 0, "", fmt.Errorf("build: %w\n%s", err, out)
 	}
-	test := exec.Command(binary, "-test.run", "HoldInSimulation", "-sim.n", strconv.Itoa(seeds), "-sim.once", "-sim.stop")
+	test := exec.Command(binary, "-test.run", "HoldInSimulation", "-sim.n", strconv.Itoa(seeds),
+		"-sim.once", "-sim.stop")
 	test.Dir = filepath.Join(root, "test/sim")
 	out, err := test.CombinedOutput()
 	m := verdict.FindSubmatch(out)
@@ -120,7 +124,8 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 		seed, _ = strconv.Atoi(string(m[1]))
 		return what, seed, string(m[2]), nil
 	case err != nil:
-		return what, 0, "", fmt.Errorf("the simulation ended without a verdict: %w\n%s", err, bytes.TrimSpace(out[max(0, len(out)-2000):]))
+		return what, 0, "", fmt.Errorf("the simulation ended without a verdict: %w\n%s",
+			err, bytes.TrimSpace(out[max(0, len(out)-2000):]))
 	}
 	return what, 0, "", nil
 }

@@ -17,7 +17,8 @@ func testInstall(t *testing.T, f Factory) {
 	m := move(t, src, dst, 5)
 	for range 2 {
 		c := find(t, dst, part, store.Active)
-		if c == nil || c.Pending == nil || *c.Pending != (store.Pending{MoveID: 5, Handoff: 1}) || c.Identity != 5 || c.Open {
+		if c == nil || c.Pending == nil || *c.Pending != (store.Pending{MoveID: 5, Handoff: 1}) ||
+			c.Identity != 5 || c.Open {
 			t.Fatalf("got copy %+v, want the pending one of move 5", c)
 		}
 		refused(t, "opening a pending copy", dst.Store.Open(part, 2))
@@ -91,7 +92,8 @@ func testQuarantine(t *testing.T, f Factory) {
 	q, err := in.Store.QuarantinedManifest(part, topicID)
 	must(t, err)
 	equal(t, "manifest", q, m)
-	refused(t, "reading another identity", in.Store.ReadQuarantined(part, 99, 0, func(store.Record) error { return nil }))
+	refused(t, "reading another identity",
+		in.Store.ReadQuarantined(part, 99, 0, func(store.Record) error { return nil }))
 	// Its place is free.
 	must(t, in.Store.Create(part, 44))
 	must(t, in.Store.Open(part, 3))
@@ -143,7 +145,8 @@ func testPowerCut(t *testing.T, f Factory) {
 	must(t, st.Install(store.Pending{MoveID: 5, Handoff: 1}))
 	dst = powerCut(t, dst)
 	equal(t, "copies after an install and a power cut", copies(t, dst), []store.Copy{{
-		Partition: part, Place: store.Active, Identity: 5, Pending: &store.Pending{MoveID: 5, Handoff: 1}, Bytes: m.Bytes(),
+		Partition: part, Place: store.Active, Identity: 5, Pending: &store.Pending{MoveID: 5, Handoff: 1},
+		Bytes: m.Bytes(),
 	}})
 	must(t, dst.Store.Rollback(part, 5))
 	dst = powerCut(t, dst)

@@ -175,7 +175,8 @@ func testFreezeUnderLoad(t *testing.T, f Factory) {
 		m := manifest(t, in, part)
 		wg.Wait()
 		if uint64(m.HWM) != acked.Load() || m.LEO != m.HWM {
-			t.Fatalf("round %d: the manifest ends at %d (LEO %d), acknowledged is up to %d", round, m.HWM, m.LEO, acked.Load())
+			t.Fatalf("round %d: the manifest ends at %d (LEO %d), acknowledged is up to %d",
+				round, m.HWM, m.LEO, acked.Load())
 		}
 		equal(t, "manifest after all appends returned", manifest(t, in, part), m)
 		must(t, in.Store.Thaw(part, token))

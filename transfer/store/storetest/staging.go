@@ -184,7 +184,9 @@ func testOtherBytes(t *testing.T, f Factory) {
 	b, _ := served(t, f, small(), 0)
 	for i, in := range []*Instance{a, b} {
 		for k := range 30 {
-			_, err := in.Append(ctx, part, []store.Record{{Time: int64(k), Value: bytes.Repeat([]byte{byte('a' + i)}, 200)}})
+			_, err := in.Append(ctx, part, []store.Record{
+				{Time: int64(k), Value: bytes.Repeat([]byte{byte('a' + i)}, 200)},
+			})
 			must(t, err)
 		}
 	}
@@ -222,7 +224,9 @@ func testFinalizeRefuses(t *testing.T, f Factory) {
 	refuse("an HWM below the log start", func(m *store.Manifest) { m.LogStart = m.LEO; m.HWM-- })
 	refuse("a staged file that is not listed", func(m *store.Manifest) { m.Files = m.Files[:last] })
 	refuse("a listed file that is not staged", func(m *store.Manifest) {
-		m.Files = append(m.Files, store.File{Name: "00000000000000000200.log", Size: 1, BaseOffset: 200, Blocks: []uint64{1}})
+		m.Files = append(m.Files, store.File{
+			Name: "00000000000000000200.log", Size: 1, BaseOffset: 200, Blocks: []uint64{1},
+		})
 	})
 	refuse("a file of another size", func(m *store.Manifest) { m.Files[1].Size++ })
 	refuse("a digest that differs", func(m *store.Manifest) { m.Files[1].Blocks = []uint64{m.Files[1].Blocks[0] + 1} })
@@ -284,7 +288,8 @@ func testFinalizeForced(t *testing.T, f Factory) {
 	leo, err := st.FinalizeForced(ctx, m)
 	must(t, err)
 	if leo <= m.Files[1].BaseOffset || leo >= m.Files[2].BaseOffset {
-		t.Fatalf("LEO %d, want the last complete frame between %d and %d", leo, m.Files[1].BaseOffset, m.Files[2].BaseOffset)
+		t.Fatalf("LEO %d, want the last complete frame between %d and %d",
+			leo, m.Files[1].BaseOffset, m.Files[2].BaseOffset)
 	}
 	must(t, st.Install(store.Pending{MoveID: 5}))
 	must(t, dst.Store.ConfirmFlip(part, 5))
@@ -293,7 +298,8 @@ func testFinalizeForced(t *testing.T, f Factory) {
 	equal(t, "records", readAll(t, dst, part, 0), all[:leo])
 	got := manifest(t, dst, part)
 	equal(t, "HWM and LEO", []cluster.Offset{got.HWM, got.LEO}, []cluster.Offset{leo, leo})
-	equal(t, "groups", clients(got.Groups), []store.GroupOffset{{Group: "high", Offset: leo}, {Group: "low", Offset: 3}})
+	equal(t, "groups", clients(got.Groups),
+		[]store.GroupOffset{{Group: "high", Offset: leo}, {Group: "low", Offset: 3}})
 	fill(t, dst, part, int(leo), 5)
 
 	// A hidden tail that was copied becomes visible: the source may have acknowledged it.
