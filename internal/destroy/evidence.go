@@ -1,0 +1,80 @@
+// Package destroy is the only code in the agent and the drivers that deletes or truncates files; test/arch enforces
+// that. Every call states its [Evidence], and is refused without it.
+//
+// [Copy] deletes a whole copy of a partition through its store. The other functions act on files. They never enter a
+// mount, follow a symbolic link at or below the path that they are given, or shorten a file that has another name.
+//
+// The package does not gather evidence: the caller decides, and names the fact that it relies on.
+package destroy
+
+import (
+	"errors"
+	"fmt"
+)
+
+// kind classifies evidence.
+type kind string
+
+const (
+	audited      kind = "audited move"
+	notAudited   kind = "move without an audit"
+	salvaged     kind = "salvaged"
+	topicDeleted kind = "topic deleted"
+	expired      kind = "retention"
+	operator     kind = "operator's command"
+	redundant    kind = "redundant"
+	uncommitted  kind = "never acknowledged"
+	scratch      kind = "scratch data"
+	decided      kind = "decided earlier"
+)
+
+// Evidence is the fact that justifies a deletion. The zero value is refused. Each constructor takes a short phrase
+// that identifies the fact for an operator, such as "move 12 to node-2".
+type Evidence struct {
+	kind   kind
+	detail string
+}
+
+// Audited is for a source's copy whose move passed its audit.
+func Audited(move string) Evidence { return Evidence{audited, move} }
+
+// NotAudited is for a source's copy whose move cannot be audited, and whose new owner serves the partition.
+func NotAudited(move string) Evidence { return Evidence{notAudited, move} }
+
+// Salvaged is for a copy whose records were produced again.
+func Salvaged(move string) Evidence { return Evidence{salvaged, move} }
+
+// TopicDeleted is for the data of a topic that the controllers confirm as deleted.
+func TopicDeleted(record string) Evidence { return Evidence{topicDeleted, record} }
+
+// Expired is for records older than a confirmed retention.
+func Expired(retention string) Evidence { return Evidence{expired, retention} }
+
+// Operator is for data that an operator's command names.
+func Operator(command string) Evidence { return Evidence{operator, command} }
+
+// Redundant is for data that is known to exist intact in another place.
+func Redundant(where string) Evidence { return Evidence{redundant, where} }
+
+// Uncommitted is for bytes that no client was told are stored, such as a torn write.
+func Uncommitted(what string) Evidence { return Evidence{uncommitted, what} }
+
+// Scratch is for files that this program created and that hold no partition's only data: staged copies, markers,
+// sockets and temporary files.
+func Scratch(what string) Evidence { return Evidence{scratch, what} }
+
+// Decided is for finishing a deletion that has passed this package before: a store's side of [Copy], or the trash.
+func Decided(what string) Evidence { return Evidence{decided, what} }
+
+func (e Evidence) String() string { return string(e.kind) + ": " + e.detail }
+
+// ErrNoEvidence is returned when a deletion is refused for missing or unsuitable evidence.
+var ErrNoEvidence = errors.New("no evidence that the data may be deleted")
+
+// Check refuses incomplete evidence. Callers need it only for data that is not a file, such as queued records.
+func (e Evidence) Check(what string) error {
+	if e.kind == "" || e.detail == "" {
+		return fmt.Errorf("%s is kept: %w", what, ErrNoEvidence)
+	}
+	return nil
+}

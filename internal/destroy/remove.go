@@ -1,0 +1,178 @@
+package destroy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/host/mounts"
+)
+
+// MountError reports a mount point at which a deletion stopped.
+type MountError struct{ Path string }
+
+func (e *MountError) Error() string {
+	return fmt.Sprintf("%s is a mount point, and deletion stops at mounts: unmount it", e.Path)
+}
+
+// Remove removes a file, a symbolic link or an empty directory, like os.Remove.
+func Remove(path string, why Evidence) error {
+	if err := why.Check(path); err != nil {
+		return err
+	}
+	return os.Remove(path)
+}
+
+// RemoveAll removes a tree, and succeeds if it does not exist. It removes as much as it can, and returns a *MountError
+// if it had to leave a mount.
+func RemoveAll(path string, why Evidence) error {
+	if err := why.Check(path); err != nil {
+		return err
+	}
+	// Cleaning drops a trailing slash, which would make the kernel follow a link.
+	clean := filepath.Clean(path)
+	if base := filepath.Base(clean); base == "." || base == ".." || base == "/" {
+		return &fs.PathError{Op: "remove", Path: path, Err: unix.EINVAL}
+	}
+	return remover{ctx: context.Background()}.remove(unix.AT_FDCWD, clean, clean)
+}
+
+// Freeing a large file at once delays every fsync on the file system: by 12 ms for 64 MiB if it discards blocks.
+// Sweep therefore frees files from the end, at up to 800 MB/s, as RocksDB's SstFileManager does.
+const (
+	sweepStep  = 4 << 20
+	sweepPause = 5 * time.Millisecond
+)
+
+// Sweep empties a directory like RemoveAll, but frees large files gradually. It returns nil early if ctx ends.
+func Sweep(ctx context.Context, dir string, why Evidence) error {
+	if err := why.Check(dir); err != nil {
+		return err
+	}
+	d, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	if err := (remover{ctx: ctx, gradual: true}).empty(d, dir); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// remover works relative to open directories, so that replacing a directory with a link cannot redirect it.
+type remover struct {
+	ctx     context.Context
+	gradual bool
+}
+
+// remove removes the entry name of the directory parent. path is its full name, for errors.
+func (r remover) remove(parent int, name, path string) error {
+	if r.gradual {
+		r.shrink(parent, name)
+	}
+	if err := r.ctx.Err(); err != nil {
+		return err
+	}
+	err := unlink(parent, name, 0)
+	if err == unix.EISDIR || err == unix.EPERM { // macOS reports a directory as EPERM
+		// rmdir reports a mount point as EBUSY before it looks at the contents, for bind mounts too.
+		if dirErr := unlink(parent, name, unix.AT_REMOVEDIR); dirErr != unix.ENOTDIR {
+			err = dirErr
+		}
+	}
+	if err == unix.ENOTEMPTY || err == unix.EEXIST {
+		if err := r.descend(parent, name, path); err != nil {
+			return err
+		}
+		err = unlink(parent, name, unix.AT_REMOVEDIR)
+	}
+	switch err {
+	case nil, unix.ENOENT:
+		return nil
+	case unix.EBUSY:
+		if mounts.IsMountPoint(path) {
+			return &MountError{path}
+		}
+	}
+	return &fs.PathError{Op: "remove", Path: path, Err: err}
+}
+
+func (r remover) descend(parent int, name, path string) error {
+	d, err := openAt(parent, name, unix.O_RDONLY|unix.O_DIRECTORY)
+	if err == unix.ENOENT {
+		return nil
+	}
+	if err != nil {
+		return &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	defer d.Close()
+	// This catches a btrfs subvolume, and a mount that appeared after rmdir.
+	if mounts.IsRoot(d) {
+		return &MountError{path}
+	}
+	return r.empty(d, path)
+}
+
+// empty removes the entries of a directory, and returns the first error.
+func (r remover) empty(d *os.File, path string) error {
+	names, err := d.Readdirnames(-1)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, name := range names {
+		err = cmp.Or(err, r.remove(int(d.Fd()), name, filepath.Join(path, name)))
+	}
+	return err
+}
+
+// shrink shortens a large file in steps. It is an optimization, so it ignores errors.
+func (r remover) shrink(parent int, name string) {
+	var st unix.Stat_t
+	err := unix.Fstatat(parent, name, &st, unix.AT_SYMLINK_NOFOLLOW)
+	if err != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Size <= sweepStep {
+		return
+	}
+	f, err := openAt(parent, name, unix.O_WRONLY|unix.O_NONBLOCK)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	// The name goes first: once a file has no name, it cannot get one, so no backup can link it between two steps.
+	if unlink(parent, name, 0) != nil || unix.Fstat(int(f.Fd()), &st) != nil || st.Nlink > 0 {
+		return
+	}
+	for size := st.Size - sweepStep; size > 0; size -= sweepStep {
+		if f.Truncate(size) != nil || !backoff.Sleep(r.ctx, sweepPause) {
+			return
+		}
+	}
+}
+
+func unlink(parent int, name string, flags int) error {
+	for {
+		if err := unix.Unlinkat(parent, name, flags); err != unix.EINTR {
+			return err
+		}
+	}
+}
+
+func openAt(parent int, name string, flags int) (*os.File, error) {
+	for {
+		fd, err := unix.Openat(parent, name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		if err == nil {
+			return os.NewFile(uintptr(fd), name), nil
+		}
+		if err != unix.EINTR {
+			return nil, err
+		}
+	}
+}
