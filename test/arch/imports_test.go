@@ -57,6 +57,10 @@ var allowed = map[string][]string{
 	"consensus/memory":                {"consensus"},
 	"consensus/etcdraft/logstoretest": {"consensus/etcdraft"},
 
+	// The gate for deletions. Every package of the agent and the drivers may import it; see permitsGate.
+	"internal/destroy":     {"internal/backoff", "internal/cluster", "internal/host/mounts", "transfer/store"},
+	"internal/host/mounts": {},
+
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
@@ -175,12 +179,21 @@ func TestImportsFollowTheTable(t *testing.T) {
 			continue
 		}
 		for _, imp := range p.Imports {
-			if name, ok := strings.CutPrefix(imp, module+"/"); ok && !permits(row, name) {
+			if name, ok := strings.CutPrefix(imp, module+"/"); ok && !permits(row, name) && !permitsGate(p, name) {
 				t.Errorf("%s must not import %s", p.name(), name)
 			}
 		}
 	}
 }
+
+// gated lists the packages, with those below them, that delete only through internal/destroy.
+var gated = []string{"nodeagent", "transfer", "internal/drivers", "internal/host/fstree"}
+
+func isGated(name string) bool {
+	return slices.ContainsFunc(gated, func(dir string) bool { return strings.HasPrefix(name+"/", dir+"/") })
+}
+
+func permitsGate(p pkg, name string) bool { return name == "internal/destroy" && isGated(p.name()) }
 
 func permits(row []string, name string) bool {
 	if strings.HasPrefix(name, "cmd/") {
@@ -210,8 +223,8 @@ var owners = map[string][]string{
 	"go.etcd.io/raft/v3":        {"consensus/etcdraft", "consensus/etcdraft/logstoretest"},
 	"go.etcd.io/etcd/server/v3": {"consensus/etcdraft"},
 	"go.etcd.io/etcd/client/v3": {"consensus/etcd"},
-	"github.com/cockroachdb/pebble": {"fsm", "internal/host/resync", "internal/host/diskspace", "nodeagent",
-		"nodeagent/partitionlog", "nodeagent/dataplane", "internal/daemon"},
+	"github.com/cockroachdb/pebble": {"fsm", "internal/destroy", "internal/host/resync", "internal/host/diskspace",
+		"nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", "internal/daemon"},
 }
 
 // TestLibrariesHaveOneHome: a library that shapes a package does not leak out of it.
