@@ -1,0 +1,44 @@
+// Package need declares what a test requires beyond Go. A test whose requirement is not met is skipped with the
+// reason, except in the full suite, where it fails. The package installs nothing; `make need` does.
+package need
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"testing"
+)
+
+// FullSuiteVariable is the environment variable that selects the full suite. The Makefile sets it.
+const FullSuiteVariable = "NARADCTL_TEST_ALL"
+
+func fullSuite() bool { return os.Getenv(FullSuiteVariable) != "" }
+
+// Slow marks a test that takes too long for `make test`. It runs in the full suite, and when -run selects it.
+func Slow(t testing.TB) {
+	t.Helper()
+	if run := flag.Lookup("test.run"); !fullSuite() && (run == nil || run.Value.String() == "") {
+		t.Skip("slow: select it with -run, or run `make test-all`")
+	}
+}
+
+// Programs requires programs on PATH.
+func Programs(t testing.TB, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		_, err := exec.LookPath(name)
+		Available(t, name+" (`make need` installs it)", err)
+	}
+}
+
+// Available requires something that the test has tried to get, such as a mount. err is the result of that attempt.
+func Available(t testing.TB, what string, err error) {
+	t.Helper()
+	switch {
+	case err == nil:
+	case fullSuite():
+		t.Fatalf("the full suite needs %s: %v", what, err)
+	default:
+		t.Skipf("needs %s: %v", what, err)
+	}
+}
