@@ -187,7 +187,8 @@ func (s *side) copyFrom(source *side) {
 	must(s.t, err)
 	files, err := source.driver.Files(s.ctx, source.p, 0)
 	must(s.t, err)
-	args := []string{"-a", "--delete", "--delete-excluded", source.p.Directory + "/", s.p.Directory}
+	// Without --checksum, rsync skips a file of unchanged size that was rewritten within the same second.
+	args := []string{"-a", "--checksum", "--delete", "--delete-excluded", source.p.Directory + "/", s.p.Directory}
 	for _, pattern := range files.Omitted {
 		args = append(args, "--exclude", pattern)
 	}
