@@ -22,7 +22,7 @@ const (
 	// FirstLevel is that of a state which says nothing of its level.
 	FirstLevel Level = 1
 	// NewestLevel is what this program knows.
-	NewestLevel Level = 3
+	NewestLevel Level = 4
 )
 
 // LevelOf returns the level that a command needs: the highest of the fields that it sets.
