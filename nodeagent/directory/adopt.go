@@ -19,24 +19,25 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// An adopted directory stays where it is, so that the service runs on with the settings that it has. Its partition's
-// record refers to it; when the partition is frozen or moves away, the directory is renamed beside itself, as others
-// are.
+// whyMoved is the notice left in place of an adopted directory once its files are deleted.
+//
+// An adopted directory keeps its path, so that the service keeps running with its existing settings. The partition's
+// record refers to that path. When the partition is frozen or moves away, the directory is fenced like any other copy.
 
 const whyMoved = "naradctl-plane adopted the directory that was here. It is on another host by now, or was deleted; " +
 	"see `naradctl-plane topic list` and `cluster events`. This file prevents the service from starting empty. " +
 	"Remove it once nothing starts the service on this host."
 
-// removeAdopted removes the files of a copy that lies where it was adopted, whole or not at all, and leaves the plain
-// file there. Its path alone does not make a directory the copy's: people bring files back, start services on them, and
-// have them adopted again.
+// removeAdopted atomically removes the fenced files of an adopted copy and leaves a notice at the original path. The
+// path alone does not prove that the files still belong to the copy: an operator may have restored them, started a
+// service on them, or adopted them again.
 func (s *Store) removeAdopted(r record) error {
 	if r.Adopted == "" || s.adoptedAgain(r.Identity, r.files("")) {
 		return nil
 	}
 	at := r.files("")
 	if at.inPlace() {
-		return nil // somebody has brought them back
+		return nil // an operator has restored the files
 	}
 	users, err := openfiles.Processes(at.away)
 	if err == nil && len(users) > 0 {
@@ -52,7 +53,7 @@ func (s *Store) removeAdopted(r record) error {
 	return errors.Join(at.explain(whyMoved), os.RemoveAll(old))
 }
 
-// adoptedAgain says whether the files of a copy belong to a later one by now.
+// adoptedAgain reports whether a newer copy has since adopted the files of the copy with this identity.
 func (s *Store) adoptedAgain(id store.Identity, own files) bool {
 	for _, sl := range s.allSlots() {
 		sl.view.Lock()
@@ -70,8 +71,8 @@ func (s *Store) adoptedAgain(id store.Identity, own files) bool {
 
 const endPoll = 100 * time.Millisecond
 
-// runsAlready says whether the service of an adopted directory runs. The driver may know it by another name than it
-// has, and would start a second one on the same files.
+// alreadyRunning reports whether a service is running on an adopted directory. The driver may know the service under a
+// different name, and would then start a second instance on the same files.
 func (s *Store) runsAlready(ctx context.Context, r record) (bool, error) {
 	// A replicating driver finds the running server itself, and may have to lift the pause of a failed cutover.
 	if r.Adopted == "" || !s.opts.Starts || s.replicates() {
@@ -85,15 +86,15 @@ func (s *Store) runsAlready(ctx context.Context, r record) (bool, error) {
 		if !r.Frozen || time.Now().After(end) {
 			return true, nil
 		}
-		// The freeze that failed may have told it to stop.
+		// The failed freeze may have signalled the service, so wait for it to exit.
 		if !backoff.Sleep(ctx, endPoll) {
 			return false, ctx.Err()
 		}
 	}
 }
 
-// ended refuses a freeze of an adopted directory while its service runs, which may have no file open and all data in
-// memory.
+// checkStopped returns an error while a service is running on an adopted directory. Checking for open files is not
+// enough, because the service may keep all its data in memory.
 func (s *Store) ended(r record) error {
 	if r.Adopted == "" || !s.opts.Starts {
 		return nil
@@ -106,8 +107,8 @@ func (s *Store) ended(r record) error {
 	return err
 }
 
-// Release has a partition that is served left alone from now on: it is neither frozen nor closed, and forgotten when
-// its topic is gone. It returns where the files are, and may be repeated.
+// Release stops managing a served partition: it is no longer frozen or closed, and its record is removed once its topic
+// is deleted. Release returns the partition's directory and is idempotent.
 func (s *Store) Release(p cluster.PartitionID) (string, error) {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
@@ -133,7 +134,7 @@ func released(r record) error {
 		`%s was released: run "naradctl-plane store release %s" again to finish`, r.Name, topic)
 }
 
-// forget removes the record of a released copy, and nothing else.
+// forget removes the record of a released copy and leaves its files in place.
 func (s *Store) forget(sl *slot, r record) error {
 	dir := s.activeDir(sl.p)
 	if err := errors.Join(os.Remove(filepath.Join(dir, recordName)), syncDir(dir)); err != nil {
@@ -149,9 +150,9 @@ func (s *Store) forget(sl *slot, r record) error {
 	return nil
 }
 
-// Released lists the directories of this store in which a service has its files that was given back.
+// Released returns the data directories inside this store that belong to released partitions.
 func (s *Store) Released() (dirs []string) {
-	found, _ := filepath.Glob(filepath.Join(s.opts.Dir, "active", "*", dataName)) // the pattern is right
+	found, _ := filepath.Glob(filepath.Join(s.opts.Dir, "active", "*", dataName)) // Glob fails only on a bad pattern
 	for _, dir := range found {
 		if _, err := os.Stat(filepath.Join(filepath.Dir(dir), standbyName)); err == nil {
 			continue

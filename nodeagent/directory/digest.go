@@ -14,13 +14,13 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// syncFSFrom is the number of files from which one sync of the file system replaces an fsync of each.
+// syncFSFrom is the number of files at which one sync of the whole file system replaces an fsync per file.
 const syncFSFrom = 256
 
 // settled is how old a file's last change must be when it is synced, so that its times reveal any later change.
 const settled = time.Second
 
-// stamp changes whenever a settled file does. Its times are in Unix nanoseconds.
+// stamp is the metadata that changes whenever a settled file changes. Its times are in Unix nanoseconds.
 type stamp struct{ inode, size, modified, changed int64 }
 
 func stampOf(info fstree.Info) stamp {
@@ -34,7 +34,7 @@ func (s stamp) settledAt(now time.Time) bool {
 // knownFile is the result of reading a file.
 type knownFile struct {
 	stamp stamp
-	// holds means that the digests are valid for as long as the stamp is unchanged.
+	// valid means that the digests can be reused for as long as the stamp is unchanged.
 	holds  bool
 	blocks []uint64
 	holes  []store.Hole
@@ -46,7 +46,7 @@ type unreadFile struct {
 	old *knownFile
 }
 
-// read computes the digests of several files at a time.
+// read computes the digests of the files concurrently.
 func (l *listing) read(files []unreadFile) error {
 	dir, err := fstree.Open(l.dir)
 	if err != nil {
@@ -126,7 +126,7 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	return k, nil
 }
 
-// readFlags open a file that the service may have replaced with a link or a pipe.
+// readFlags make it safe to open a file that the service may have replaced with a symlink or a pipe.
 const readFlags = os.O_RDONLY | syscall.O_NOFOLLOW | syscall.O_NONBLOCK
 
 // regular checks the result of an open. Anything but a regular file counts as vanished.

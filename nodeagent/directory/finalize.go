@@ -56,8 +56,8 @@ func (st *staging) Prepare(ctx context.Context, m store.Manifest) error {
 	if err := st.flushFor(m); err != nil {
 		return err
 	}
-	// Files that clients are writing to have no digests yet. Reading them back now leaves the freeze only the blocks
-	// that it changes.
+	// Files that clients are writing to have no digests yet. Read them back now, so that the freeze has to read only
+	// the blocks that change later.
 	var unproven []store.File
 	for _, want := range m.Files {
 		isTree := want.Name == treeName || want.Name == changesName
@@ -115,7 +115,7 @@ func (st *staging) flushFor(m store.Manifest) error {
 	return cmp.Or(st.modify(nil), st.Flush())
 }
 
-// prove verifies several files at a time, and returns how many bytes it read.
+// prove verifies the files concurrently and returns the number of bytes read.
 func (st *staging) prove(ctx context.Context, files []store.File) (cluster.Bytes, error) {
 	var total atomic.Int64
 	var unproven []*store.File

@@ -17,11 +17,12 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// maxHindrances bounds those that are named of one kind.
+// maxBlockers limits how many unmovable entries are reported.
 const maxHindrances = 5
 
-// Inspect says who uses a directory that is to be a topic's partition, or is it already, and what would keep it from
-// moving. It is an error if it can't be one. Nothing changes.
+// Inspect examines a directory that a topic is about to adopt, or has adopted. It returns the processes that use the
+// directory and the problems that would block a move, or an error if the directory cannot be adopted. It modifies
+// nothing.
 func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindrances []string, err error) {
 	return s.inspect(ctx, cluster.FormatPartition(topic, 0), dir, "use topic create for a new partition")
 }
@@ -50,13 +51,13 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 	if _, err = s.opts.Driver.Check(ctx, p); err != nil {
 		err = cluster.Errorf(cluster.ReasonBlocked, "the store cannot open %s: %v", dir, err)
 	}
-	if !s.opts.Starts { // else there is no process to unload it, and a stop might end another service
+	if !s.opts.Starts { // Check loaded the copy in an external driver; a stop command might hit another service
 		err = cmp.Or(err, s.opts.Driver.Close(ctx, p))
 	}
 	return nil, hindrances, err
 }
 
-// inspect looks at a directory that is to be a partition. ifEmpty says what to do about one that is empty.
+// inspect implements Inspect for a partition name. ifEmpty is the advice to give if the directory is empty.
 func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (users, hindrances []string, err error) {
 	adopted, err := s.adoptable(partition, dir)
 	if err != nil {
@@ -73,7 +74,7 @@ func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (us
 	if err != nil {
 		return nil, nil, err
 	}
-	// A service may have all its data in memory until it ends.
+	// An empty directory is acceptable if a service uses it: the service may write its data only when it exits.
 	entries, err := os.ReadDir(dir)
 	if err == nil && len(entries)+len(processes) == 0 {
 		err = cluster.Invalid("directory", "%s is empty: %s", dir, ifEmpty)
@@ -82,8 +83,8 @@ func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (us
 		return nil, nil, err
 	}
 	for _, p := range processes {
-		// Its other files prove nothing: logs of many services lie together. Nor does where it was started, when it was
-		// told the directory.
+		// Only the working directory shows that dir is part of a larger data directory. Other open files do not,
+		// because many services share a log directory. A process that names dir explicitly is exempt.
 		if parent := filepath.Dir(dir); !adopted && p.WorksIn(parent) && !p.Names(dir) {
 			return nil, nil, cluster.Invalid("directory",
 				"%s seems to be only a part of the data of %s, which runs in %s: adopt that directory, or start the "+
@@ -134,7 +135,8 @@ func (s *Store) unitProblems(partition string, processes []openfiles.Process) (p
 	return problems
 }
 
-// adoptable refuses what is no directory of a service. It says whether the partition of that name has it already.
+// checkAdoptable returns an error if dir cannot be a service's data directory. It also reports whether the named
+// partition has already adopted dir.
 func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 	if err := cluster.ValidateDirectory(dir); err != nil {
 		return false, err
@@ -175,8 +177,8 @@ func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 	return false, nil
 }
 
-// ownWords repeats what takeAway or removeAdopted wrote into the file that is in a directory's place. Of any other file
-// nothing is told.
+// quoteNotice returns the text of the file at path, as a message suffix, if the file is a notice written by fence or
+// removeAdopted. It never reveals the contents of any other file.
 func ownWords(path string, info fs.FileInfo) string {
 	away := record{Adopted: path}.files("").away
 	for _, why := range []string{whyMoved, fmt.Sprintf(whyFrozen, away), fmt.Sprintf(whyPending, away),
@@ -191,7 +193,7 @@ func ownWords(path string, info fs.FileInfo) string {
 	return ""
 }
 
-// within says whether path is dir or below it.
+// within reports whether path is dir or below it.
 func within(path, dir string) bool {
 	rel, err := filepath.Rel(dir, path)
 	return err == nil && filepath.IsLocal(rel)
@@ -199,7 +201,7 @@ func within(path, dir string) bool {
 
 func overlap(a, b string) bool { return within(a, b) || within(b, a) }
 
-// renamable says why a directory can't be taken from under its service, which a move has to do.
+// checkRenamable returns an error if the agent cannot fence the directory, which every move requires.
 func renamable(dir string) error {
 	if isMountPoint(dir) {
 		return checkMountFence(dir)
@@ -212,7 +214,7 @@ func renamable(dir string) error {
 	return nil
 }
 
-// carried names what lies in a directory and can't be moved.
+// unmovableEntries describes the entries of a directory that cannot be copied to another host.
 func carried(dir string, use driver.Files) ([]string, error) {
 	var out []string
 	reader := fstree.NewReader(dir)
@@ -239,7 +241,7 @@ func carried(dir string, use driver.Files) ([]string, error) {
 	return out, err
 }
 
-// atBoot says whether systemd starts a unit by itself.
+// enabledAtBoot reports whether systemd starts the unit at boot.
 func atBoot(unit string) bool {
 	for _, kind := range []string{"wants", "requires"} {
 		if found, err := filepath.Glob("/etc/systemd/system/*." + kind + "/" + unit); err == nil && len(found) > 0 {

@@ -30,7 +30,7 @@ type node struct {
 	fstree.Entry
 	// quiet means that the entry had settled when it was read, so it is valid for as long as the stamp is unchanged.
 	quiet bool
-	// The other fields are set for files with content.
+	// The remaining fields are set only for files with content.
 	name, identity string
 	knownFile
 }
@@ -99,7 +99,8 @@ func (l *listing) manifest(r record, confirmed map[string]store.File, incrementa
 	for i, n := range l.nodes {
 		t.Entries[i] = n.Entry
 		if !l.frozen && !(incremental && n.quiet) {
-			// The time would change the listing with every write, and the copy would never converge.
+			// Omit the modification time. It would change the listing with every write, so the copy would never
+			// converge.
 			t.Entries[i].ModTime = fstree.Time{}
 		}
 		if !incremental {

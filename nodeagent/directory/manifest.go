@@ -18,16 +18,16 @@ import (
 const (
 	// filePrefix starts the manifest name of each of the partition's files.
 	filePrefix = "="
-	// unfinished is how much a start after a crash may cut from an appended file.
+	// maxTornTail is how many bytes a service's crash recovery may cut from the end of an append-only file.
 	unfinished = 16 << 20
 	// entryCost is the time that a freeze spends on an unchanged file.
 	entryCost = 4 * time.Microsecond
 )
 
-// encodeName makes a plain name of a path.
+// encodeName converts a path to a manifest file name, which contains no slashes.
 func encodeName(path string) string { return filePrefix + url.PathEscape(path) }
 
-// decodeName returns the path below the copy's directory, which it can't leave.
+// decodeName is the inverse of encodeName. It rejects paths that would escape the copy's directory.
 func decodeName(name string) (string, error) {
 	escaped, ok := strings.CutPrefix(name, filePrefix)
 	path, err := url.PathUnescape(escaped)
@@ -40,8 +40,8 @@ func decodeName(name string) (string, error) {
 
 // Manifest implements store.PartitionStore.
 //
-// Without a freeze a file that clients write to is listed without digests: it is copied as it is, and compared when it
-// is frozen.
+// Before the freeze, files that clients are writing to are listed without digests. They are copied unverified, and
+// compared during the freeze.
 func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manifest, error) {
 	return s.manifest(p, known, false)
 }
@@ -93,11 +93,13 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	return m, nil
 }
 
-// diskRate is how many bytes of a file two hosts read in a second, one after the other, to compare it: of a plain disk.
+// diskRate is the assumed speed of comparing a file on ordinary disks, in bytes per second. The source and the
+// destination read it one after the other.
 const diskRate = 100 << 20
 
-// pause estimates how long clients wait if a freeze checks so many entries and compares so many bytes. The copy is
-// opened twice, to check it and to serve it, each time in about as long as the source took.
+// pause estimates how long clients wait for a freeze that checks the given number of entries and compares the given
+// number of bytes. The destination opens the copy twice, to check it and to serve it, and each open takes about as long
+// as it did on the source.
 func (r record) pause(entries int, bytes int64) time.Duration {
 	compare := time.Duration(float64(bytes) / diskRate * float64(time.Second))
 	return time.Second + 2*r.Opening + time.Duration(entries)*entryCost + compare
@@ -114,7 +116,7 @@ func rereadBytes(use driver.Files, path string, size int64) int64 {
 	return size
 }
 
-// walk calls fn for everything that belongs to a copy, by path below dir; "." is dir itself.
+// walk calls fn for every entry of a copy that the driver does not omit. Paths are relative to dir; "." is dir itself.
 func walk(dir string, use driver.Files, fn func(path string, info fstree.Info) error) error {
 	return fstree.Walk(dir, omitted(use), fn)
 }
@@ -139,7 +141,7 @@ func blocked(format string, args ...any) error {
 	return e
 }
 
-// readFile is an open file.
+// readFile implements store.ReadFile.
 type readFile struct {
 	*os.File
 	size int64
@@ -184,7 +186,7 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 	return readFile{f, info.Size}, nil
 }
 
-// sizeOf adds up the files of a directory; what is missing has none.
+// sizeOf returns the disk space allocated to the files below dir, or zero if dir does not exist.
 func sizeOf(dir string) (n cluster.Bytes, err error) {
 	err = walk(dir, driver.Files{}, func(_ string, info fstree.Info) error {
 		if info.Mode.IsRegular() {

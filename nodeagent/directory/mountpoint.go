@@ -32,7 +32,7 @@ const (
 	placeholder = mountNoticeName + "/fenced"
 )
 
-// adoptedFiles returns where the files of an adopted directory are.
+// adoptedFiles returns the unfenced and fenced paths of an adopted directory.
 func adoptedFiles(dir string) files {
 	inside := files{dir, filepath.Join(dir, mountAwayName)}
 	if fenced, _ := inside.mountAwayExists(); fenced || isMountPoint(dir) {
@@ -74,8 +74,8 @@ func allowTraversal(adopted string) error {
 	return os.Chmod(filepath.Dir(adopted), dirMode)
 }
 
-// forListing is the partition of which the driver reports the file patterns. A driver may derive them from the
-// directory, and must not mistake the placeholders in a fenced mount point for the store's own symlinks.
+// forListing returns the partition to pass to Driver.Files. A driver may derive its patterns from the directory, and
+// must not mistake the placeholders in a fenced mount point for the service's own symlinks.
 func (s *Store) forListing(sl *slot, r record) driver.Partition {
 	p := s.partition(sl, r)
 	if at := s.files(sl, r); at.mounted() {

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// slower is how many times longer than at its source a copy may take to open.
+	// openSlowdown is how many times longer a copy may take to open on the destination than on its source.
 	slower = 4
-	// readRate is how many bytes of a copy a store reads in a second, at the least, to see that it is whole.
+	// readRate is the lowest rate, in bytes per second, at which a service is assumed to load or check its files.
 	readRate = 16 << 20
 )
 
-// Patience implements store.Opening. A driver that hangs would keep clients waiting for as long as it may take for the
-// largest partition.
+// Patience implements store.Opening. It scales with the copy, because DriverTimeout must suit the largest partition,
+// and a hung driver would otherwise keep clients waiting that long.
 func (st *staging) Patience() time.Duration {
 	st.mu.Lock()
 	final := st.mu.final
@@ -30,7 +30,8 @@ func (st *staging) Patience() time.Duration {
 	return min(slower*final.Opening+time.Duration(st.size()/readRate)*time.Second, st.s.opts.DriverTimeout)
 }
 
-// Install implements store.Staging. The copy has to open, where no client reaches it, before it may become the owner's.
+// Install implements store.Staging. Before the flip, the driver must prove that the copy opens, without exposing it to
+// clients.
 func (st *staging) Install(pending store.Pending) error {
 	s, sl, p := st.s, st.sl, st.sl.p
 	sl.structure.Lock()
@@ -56,7 +57,7 @@ func (st *staging) Install(pending store.Pending) error {
 		if err := next.write(st.dir); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
-		// What is there without a record is what a Create left that was not completed.
+		// An active directory without a record is left over from an interrupted Create.
 		if err := s.discard(s.activeDir(p)); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
@@ -87,7 +88,7 @@ func (st *staging) Install(pending store.Pending) error {
 		return cluster.Errorf(cluster.ReasonCorrupt,
 			"the copy of partition %s ends at position %d, but its source at %d", p, position, r.Position)
 	}
-	// The source owns it until the flip.
+	// Fence the copy: the source owns the partition until the flip.
 	if err := at.takeAway(fmt.Sprintf(whyPending, at.away)); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
@@ -111,7 +112,7 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the copy of move %d is not awaiting a flip",
 			p, move)
 	}
-	// The check may have left it loaded.
+	// The copy must be closed as well as renamed, because Driver.Check may have left it loaded.
 	if err := s.vacate(sl, staged(move), record{Identity: r.Identity}); err != nil {
 		return fmt.Errorf("roll back partition %s: %w", p, err)
 	}
@@ -121,7 +122,7 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 	return nil
 }
 
-// vacate closes the active copy and takes it somewhere else, where r is known of it.
+// vacate closes the active copy and moves it to another spot, where it is listed with the record r.
 func (s *Store) vacate(sl *slot, to spot, r record) error {
 	if err := s.closeLocked(sl); err != nil {
 		return err
@@ -157,7 +158,7 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	return nil
 }
 
-// DropStaging implements store.PartitionStore. Invariant I9: the caller has confirmed.
+// DropStaging implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy may be deleted.
 func (s *Store) DropStaging(p cluster.PartitionID, move cluster.MoveID) error {
 	return s.Delete(p, store.Staged, store.Identity(move))
 }
@@ -207,7 +208,8 @@ func (s *Store) noRecords(p cluster.PartitionID, id store.Identity) error {
 		p, s.dir(p, spot{store.Quarantined, id}))
 }
 
-// Delete implements store.PartitionStore. Invariant I9: the caller has confirmed, for this identity.
+// Delete implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy with this identity may
+// be deleted.
 func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identity) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
@@ -248,7 +250,7 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 	return nil
 }
 
-// discard removes a directory, whole or not at all.
+// discard removes a directory atomically, by first renaming it into the trash.
 func (s *Store) discard(dir string) error {
 	trash, err := os.MkdirTemp(filepath.Join(s.opts.Dir, "trash"), "")
 	if err != nil {

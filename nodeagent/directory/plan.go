@@ -139,7 +139,7 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 	return plan, cluster.Bytes(size), err
 }
 
-// heldFiles is the driver's answer to the latest request to leave large files alone.
+// heldFiles caches the result of the Driver.Files call that last started or ended a hold (see holdTime).
 type heldFiles struct {
 	patterns driver.Files
 	until    time.Time

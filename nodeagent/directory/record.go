@@ -18,32 +18,32 @@ const (
 	recordName = "copy.json"
 	dataName   = "data"
 	awayName   = "away"
-	dirMode    = 0o711 // a service that runs as somebody else must get through to its files
+	dirMode    = 0o711 // a service that runs as another user must be able to reach its files
 )
 
-// record is what is kept of a copy beside its files.
+// record is a copy's durable metadata, stored in the file recordName.
 type record struct {
 	Identity store.Identity `json:"identity"`
-	// Name is topic and number, as the driver hears it.
+	// Name is the partition's name as passed to the driver: "topic/index".
 	Name string `json:"name,omitempty"`
 	// Pending is set while the copy waits for its flip.
 	Pending *store.Pending `json:"pending,omitempty"`
-	// Fresh copies were never opened: their directory may be empty.
+	// Fresh is set until the copy is first opened. Only then may its directory be empty.
 	Fresh bool `json:"fresh,omitempty"`
-	// Frozen is set before the driver is asked for a freeze, and removed when the partition is served again.
+	// Frozen is set before the driver is asked to freeze, and cleared when the partition is served again.
 	Frozen bool `json:"frozen,omitempty"`
-	// Position is what the driver said of the freeze.
+	// Position is the position that the driver returned from the freeze.
 	Position uint64 `json:"position,omitempty"`
-	// Adopted is the directory in which the files were before they were a partition's, and stay; empty when they are
-	// beside the record.
+	// Adopted is the path of an adopted directory, which holds the files. It is empty if the files are next to the
+	// record.
 	Adopted string `json:"adopted,omitempty"`
 	// TopicAdopted marks a copy that descends from an adopted directory. Deleting the topic does not delete it.
 	TopicAdopted bool `json:"topic_adopted,omitempty"`
 	// Stranded is set while the service is kept stopped after a failed start. Such a copy is also Frozen.
 	Stranded *store.Stranding `json:"stranded,omitempty"`
-	// Released copies are nobody's business any more: they are forgotten when their topic is gone.
+	// Released is set once the store no longer manages the copy. The record is removed when the topic is deleted.
 	Released bool `json:"released,omitempty"`
-	// Opening is how long the driver took to open it last, roughly and in whole seconds.
+	// Opening is roughly how long the driver took to open the copy, in whole seconds.
 	Opening time.Duration `json:"opening,omitempty"`
 	// Replicating is the warm move for which the driver may have changed the source. It is zero once that is undone.
 	Replicating cluster.MoveID `json:"replicating,omitempty"`
@@ -51,7 +51,7 @@ type record struct {
 	Fallback *fallback `json:"fallback,omitempty"`
 }
 
-// makeDir makes a directory through which services get, whatever the agent's mask is.
+// makeDir creates a directory that services can traverse, regardless of the agent's umask.
 func makeDir(dir string) error {
 	if err := os.MkdirAll(dir, dirMode); err != nil {
 		return err
@@ -71,7 +71,7 @@ func readRecord(dir string) (record, error) {
 	return r, nil
 }
 
-// write replaces the record of a directory, whole or not at all.
+// write atomically replaces the record in dir.
 func (r record) write(dir string) error {
 	text, err := json.Marshal(r)
 	if err != nil {
@@ -104,7 +104,7 @@ func syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// rename moves a directory and syncs both parents. It succeeds when that was done already.
+// rename moves a directory and syncs both parents. It is idempotent.
 func rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		if _, there := os.Lstat(to); !errors.Is(err, fs.ErrNotExist) || there != nil {
@@ -114,15 +114,16 @@ func rename(from, to string) error {
 	return errors.Join(syncDir(filepath.Dir(from)), syncDir(filepath.Dir(to)))
 }
 
-// files says where the files of a copy are: in place, or away while nothing may start on them.
+// files holds the two possible paths of a copy's files: data while a service may use them, and away while they are
+// fenced.
 type files struct{ data, away string }
 
 func filesIn(dir string) files {
 	return files{filepath.Join(dir, dataName), filepath.Join(dir, awayName)}
 }
 
-// files returns where those of a copy are whose record is in dir. An adopted directory is renamed where it lies, on its
-// own file system.
+// files returns the paths for the copy whose record is in dir. An adopted directory is fenced at its own location, so
+// that the rename stays within its file system.
 func (r record) files(dir string) files {
 	if r.Adopted != "" {
 		return adoptedFiles(r.Adopted)
@@ -130,7 +131,7 @@ func (r record) files(dir string) files {
 	return filesIn(dir)
 }
 
-// now returns where the files are at this moment.
+// current returns the path that holds the files now.
 func (f files) now() string {
 	if _, err := os.Lstat(f.away); err == nil {
 		return f.away
@@ -138,7 +139,8 @@ func (f files) now() string {
 	return f.data
 }
 
-// takeAway puts a plain file that says why in the place of a copy's files, so that nothing can start on them.
+// fence renames the copy's directory and puts a plain file with the text why in its place, so that no service can start
+// on it.
 func (f files) takeAway(why string) error {
 	if f.mounted() {
 		return f.fenceMount(why)
@@ -155,7 +157,7 @@ func (f files) takeAway(why string) error {
 	return f.explain(why)
 }
 
-// explain writes the plain file.
+// writeNotice durably writes the file that explains the fence.
 func (f files) explain(why string) error {
 	out, err := os.OpenFile(f.notice(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -165,13 +167,13 @@ func (f files) explain(why string) error {
 	return errors.Join(err, out.Sync(), out.Close(), syncDir(filepath.Dir(f.notice())))
 }
 
-// bringBack undoes takeAway.
+// unfence undoes fence.
 func (f files) bringBack() error {
 	if f.mounted() {
 		return f.unfenceMount()
 	}
 	if _, err := os.Lstat(f.away); errors.Is(err, fs.ErrNotExist) {
-		// The plain file may be there alone, when the directory never was.
+		// If the directory never existed, fence wrote only the notice.
 		if info, err := os.Lstat(f.data); err == nil && info.Mode().IsRegular() {
 			return errors.Join(os.Remove(f.data), syncDir(filepath.Dir(f.data)))
 		}
@@ -190,7 +192,7 @@ func (f files) bringBack() error {
 	return syncDir(filepath.Dir(f.data))
 }
 
-// Started counts the starts of a store, this one included.
+// Started increments the durable start counter in dir and returns its new value.
 func Started(dir string) (uint64, error) {
 	if err := makeDir(dir); err != nil {
 		return 0, err

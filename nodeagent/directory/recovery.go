@@ -28,9 +28,9 @@ type recovery struct {
 // interrupter cancels the driver call that holds a slot's structure lock.
 type interrupter struct {
 	mu        sync.Mutex
-	move      cluster.MoveID // that the running call belongs to
+	move      cluster.MoveID // the move that the running call belongs to
 	cancel    context.CancelFunc
-	cancelled cluster.MoveID // whose calls fail from now on
+	cancelled cluster.MoveID // the move whose future calls are cancelled immediately
 }
 
 // during returns the context for a driver call that belongs to a move.
@@ -62,7 +62,8 @@ func (c recovery) Interrupt(move cluster.MoveID) {
 	}
 }
 
-// recordBaseline runs before a copy's flip is confirmed. A failure only rules out the automatic return.
+// recordBaseline saves the state of a copy's files before its flip is confirmed. A failure is only logged: it just
+// prevents the partition from returning to its source automatically after a failed start.
 func (s *Store) recordBaseline(sl *slot, r record) {
 	ctx, cancel := s.callTime()
 	defer cancel()
@@ -103,8 +104,8 @@ func (s *Store) start(sl *slot, r record) error {
 	return nil
 }
 
-// exposeIfServed undoes the fence if a service started just before it was set. A driver only stops what serves the
-// partition's directory.
+// exposeIfServed removes the fence if a service started just before it was set. A driver stops only a service that runs
+// on the unfenced path.
 func (s *Store) exposeIfServed(at files) error {
 	if !s.opts.Starts {
 		return nil
@@ -127,7 +128,7 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	defer sl.structure.Unlock()
 	r, open, err := s.servable(sl)
 	if err != nil || open {
-		return err // stranded already, or it did start
+		return err // already stranded, or the service did start
 	}
 	// A failed start has an unknown outcome: the service may be running and accepting writes.
 	if err := s.closeLocked(sl); err != nil {

@@ -28,7 +28,7 @@ func fenced(t store.FreezeToken) bool { return t.Handoff == cluster.FenceHandoff
 func (s *Store) Open(p cluster.PartitionID, _ cluster.Epoch) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
-	sl.finish(&sl.view.closing, nil) // it may run again
+	sl.finish(&sl.view.closing, nil) // opening supersedes a failed close
 	r, open, err := s.servable(sl)
 	if err == nil && r.Stranded != nil {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is stopped after a failed start: %s", r.Name, r.Stranded.Cause)
@@ -62,7 +62,7 @@ func (s *Store) servable(sl *slot) (*record, bool, error) {
 	return r, open, nil
 }
 
-// serve has the driver open the copy, and writes down what that ends. It may be repeated.
+// serve has the driver open the copy, then clears Fresh and Frozen in its record. It is idempotent.
 func (s *Store) serve(sl *slot, r record) error {
 	s.mu.Lock()
 	other, taken := s.mu.served[r.Name]
@@ -92,7 +92,7 @@ func (s *Store) serve(sl *slot, r record) error {
 	}
 	sl.service = service{driver: driver, opened: time.Now(), endings: sl.service.endings}
 	s.mu.Lock()
-	s.mu.heard = time.Now() // an opening is an answer
+	s.mu.heard = time.Now() // a successful open shows that the driver is alive
 	s.mu.Unlock()
 	took := time.Since(begun) / time.Second * time.Second
 	if runs {
@@ -107,8 +107,8 @@ func (s *Store) serve(sl *slot, r record) error {
 	return s.set(sl, r)
 }
 
-// OpenFrozen implements store.PartitionStore. Invariant I7: what was frozen stays so. A service that was not is left
-// alone: the handoffs before this start are revoked, and nobody can flip without a later freeze.
+// OpenFrozen implements store.PartitionStore. Invariant I7: a frozen copy stays frozen. A service that was not frozen
+// keeps running, because handoffs from before the agent's restart are revoked and a flip needs a new freeze.
 func (s *Store) OpenFrozen(p cluster.PartitionID, _ cluster.Epoch, token store.FreezeToken) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
@@ -162,11 +162,11 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 	}
 	s.freeName(sl, *r)
 	sl.setOpen(false, nil)
-	sl.listing = listing{} // it grows with the number of files
+	sl.listing = listing{} // free the listing, which grows with the number of files
 	return nil
 }
 
-// freeName lets another copy be served under a name.
+// freeName releases the copy's name, so that another partition can be served under it.
 func (s *Store) freeName(sl *slot, r record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,7 +175,7 @@ func (s *Store) freeName(sl *slot, r record) {
 	}
 }
 
-// away takes the files from under whatever could start on them, and proves that nobody can change them.
+// fenceAndVerify fences the copy's files and verifies that no process can still write to them.
 func (s *Store) away(ctx context.Context, sl *slot, r record, why string) error {
 	files, err := s.opts.Driver.Files(ctx, s.forListing(sl, r), 0)
 	if err != nil {
@@ -188,7 +188,7 @@ func (s *Store) away(ctx context.Context, sl *slot, r record, why string) error 
 	if err := at.takeAway(fmt.Sprintf(why, at.away)); err != nil {
 		return err
 	}
-	// Who came in between has found the files under their old name for the last time.
+	// Check again: a process may have opened a file between the first check and the rename.
 	return unused(at.now(), files)
 }
 
@@ -223,8 +223,8 @@ func blockIfUsed(uses []openfiles.Use, err error) error {
 	return nil
 }
 
-// SetOutbound implements store.PartitionStore. No lease is looked at: such a partition is never promoted without its
-// source but by an operator, who confirms that the source is off.
+// SetOutbound implements store.PartitionStore. This store needs no lease: a copy is promoted without its source only by
+// an operator, who confirms that the source is powered off.
 func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -245,8 +245,8 @@ func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.F
 	if r == nil || !open {
 		return notOpen(p)
 	}
-	// A service may need longer to end than a log does, so the deadline is the driver's. If the caller goes, so does
-	// the call.
+	// Stopping a service can take longer than freezing a log, so use DriverTimeout instead of the caller's deadline.
+	// Cancellation by the caller still applies.
 	call, cancel := s.callTime()
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
@@ -272,7 +272,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		e.MoveID, e.Handoff = held.MoveID, held.Handoff
 		return e
 	case fenced(token) && !r.Frozen:
-		return nil // it serves: see OpenFrozen
+		return nil // the service keeps running; see OpenFrozen
 	case r.Stranded != nil && !r.Stranded.Complete && !fenced(token):
 		// Invariant I2: opening this copy on another node would release the intact original.
 		return cluster.Errorf(cluster.ReasonBlocked, "%s cannot move, because a failed start changed its files: %s",
@@ -291,10 +291,10 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	if err := s.set(sl, r); err != nil {
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
 	}
-	// If the service had ended by itself: nobody starts it now.
+	// A frozen service must not be restarted, even if it had exited before the freeze.
 	sl.setEnded(false)
 	if err := s.stopWrites(ctx, sl, r, token); err != nil {
-		// Whatever it is now, it counts as frozen until it is thawed.
+		// The service's state is unknown, so the copy counts as frozen until it is thawed.
 		s.log.Warn("cannot freeze partition", zap.String("partition", r.Name), zap.Error(err))
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
 	}
@@ -318,7 +318,7 @@ func (s *Store) stopWrites(ctx context.Context, sl *slot, r record, token store.
 	return err
 }
 
-// later says that a token is held that takes precedence over t.
+// supersedes reports whether held belongs to a later move or handoff than t.
 func later(held *store.FreezeToken, t store.FreezeToken) bool {
 	return held != nil && (held.MoveID > t.MoveID || held.MoveID == t.MoveID && held.Handoff > t.Handoff)
 }
@@ -328,17 +328,16 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	r, open := sl.active()
-	// Invariant I1: a thaw may come late, when a later move has taken the partition away. What is closed is for Open
-	// alone.
+	// Invariant I1: a delayed thaw may arrive after a later move has taken the partition away. Only Open may start a
+	// closed copy.
 	if !open || !r.Frozen {
 		return nil
 	}
-	// A freeze that failed halfway has no token, and is over as well.
+	// A freeze that failed halfway holds no token, so any thaw ends it.
 	if held := sl.view.token; held != nil && *held != token {
 		return nil
 	}
-	// If this fails, the service may have been opened all the same: without a token the next freeze asks the driver
-	// anew.
+	// Drop the token first. The service may start even if serve fails, so the next freeze must call the driver again.
 	sl.setOpen(true, nil)
 	sl.begin(&sl.view.thaw)
 	err := s.serve(sl, *r)

@@ -61,7 +61,7 @@ func (f *stagedFile) describe() store.File {
 
 var runningHashes = sync.Pool{New: func() any { return new(store.Digests) }}
 
-// with opens the file and makes f.digests available for the duration of fn.
+// with opens the file and calls fn. f.digests is non-nil during the call.
 func (f *stagedFile) with(flag int, fn func(*os.File) error) error {
 	file, err := f.dir.OpenFile(f.path, flag)
 	if err != nil {
@@ -177,7 +177,7 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 			at := int64(i) * store.BlockSize
 			end := min(at+store.BlockSize, f.size)
 			err := ctx.Err()
-			if err == nil && !small { // with has just read a small file
+			if err == nil && !small { // for a small file, f.with has just read the contents
 				err = f.digests.ReadAgain(file, at, end, f.size)
 			}
 			if err != nil {
@@ -205,7 +205,7 @@ func (f *stagedFile) proveHoles(file *os.File, want store.File) {
 
 var zeros [64 << 10]byte
 
-// writeSparse leaves holes where there are only zeros, so that a sparse file stays one.
+// writeSparse appends data at off, leaving holes for runs of zeros so that sparse files stay sparse.
 func writeSparse(f *os.File, off int64, data []byte) error {
 	for len(data) > 0 {
 		n := min(len(data), len(zeros))

@@ -18,7 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// staging implements store.Staging. Files lie below data as they will be; the tree lies beside it.
+// staging implements store.Staging. Files are staged in their final layout under the data directory. The files that
+// describe the tree (treeName and changesName) are next to that directory.
 type staging struct {
 	s    *Store
 	sl   *slot
@@ -34,7 +35,7 @@ type staging struct {
 	mu struct {
 		sync.Mutex
 		files map[string]*stagedFile
-		final *tree // what Finalize has proven
+		final *tree // the tree that Finalize verified, or nil
 		// mirror is nil if the copy must be stripped of links and permissions before its next change.
 		mirror *fstree.Mirror
 	}
@@ -70,7 +71,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	return st, nil
 }
 
-// load measures what is there from disk.
+// load creates or reopens the staging directory, and hashes the files that it already holds.
 func (st *staging) load(ctx context.Context) (err error) {
 	if err := filesIn(st.dir).bringBack(); err != nil {
 		return err
@@ -109,8 +110,8 @@ func (st *staging) load(ctx context.Context) (err error) {
 
 func (st *staging) data() string { return filepath.Join(st.dir, dataName) }
 
-// modify precedes every change, with the file that it affects if there is one. It invalidates Finalize, and removes
-// the links and permissions that Finalize applied.
+// modify must be called before every change, with the affected file if there is one. It invalidates Finalize, and
+// removes the links and permissions that Finalize applied.
 func (st *staging) modify(f *stagedFile) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()

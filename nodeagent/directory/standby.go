@@ -69,7 +69,7 @@ func (s *Store) Standby(
 	return store.StandbyStatus{Ready: status.Ready, Position: status.Position}, nil
 }
 
-// createStandby replaces whatever the move has staged with an empty standby directory.
+// createStandby replaces the move's staged copy, if any, with an empty standby directory.
 func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 	name, err := s.name(sl.p)
 	if err != nil {

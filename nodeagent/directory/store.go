@@ -21,46 +21,48 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Options of Open.
+// Options configures a Store.
 type Options struct {
-	// Dir holds everything of the store. It is made when it does not exist.
+	// Dir is the store's root directory. It is created if it does not exist.
 	Dir string
 	// Driver serves the partitions.
 	Driver driver.Driver
-	// Name returns topic and number of a partition as people know it; false while it is not known.
+	// Name returns a partition's name, "topic/index", or false if its topic is not known yet.
 	Name func(cluster.PartitionID) (string, bool)
-	// Adopted returns the directory here that a partition was adopted in; empty for those that begin with nothing. May
-	// be nil.
+	// Adopted returns the directory on this node that a partition adopts, or "" if the partition starts empty. May be
+	// nil.
 	Adopted func(cluster.PartitionID) (string, error)
 	// TopicAdopted reports whether the partition's topic was created by adopting a directory on any node. May be nil.
 	TopicAdopted func(cluster.PartitionID) bool
-	// Starts says that the driver starts a process on the files. One that runs on an adopted directory already serves
-	// it.
+	// Starts means that the driver starts a process for each partition. A process that is already running on an adopted
+	// directory is taken to be that partition's service.
 	Starts bool
-	// Stops says whether the driver's command that stops a partition is about a unit of systemd. May be nil.
+	// Stops reports whether the driver's stop command for a partition names the given systemd unit. May be nil.
 	Stops func(partition, unit string) bool
-	// EndTime is how long such a process gets to end that was told to, before it counts as one that the driver does not
-	// know; zero is 30 seconds.
+	// EndTime is how long to wait for a process to exit after a failed freeze. A process that outlives it is treated as
+	// the running service. Zero means 30 seconds.
 	EndTime time.Duration
 	// Log may be nil.
 	Log *zap.Logger
-	// DriverTimeout bounds a call to the driver for which nobody gives another time; zero is five minutes.
+	// DriverTimeout bounds driver calls that have no deadline of their own. Zero means five minutes.
 	DriverTimeout time.Duration
-	// Ended is told of a partition whose service has ended by itself: Open starts it again. It is told once more, with
-	// known, when that has become possible. May be nil.
+	// Ended is called when a partition's service has exited unexpectedly. The caller restarts it with Store.Open. If
+	// the driver restarts while the service is still down, Ended is called again with known set. May be nil.
 	Ended func(p cluster.PartitionID, known bool)
-	// Maintenance says that somebody works on the host: no service is started again that has ended. May be nil.
+	// Maintenance reports whether the node is in maintenance, during which exited services are not restarted. May be
+	// nil.
 	Maintenance func() bool
 	// BeforeFreeze is called before a move stops a running service. It must return within seconds. May be nil.
 	BeforeFreeze func(context.Context, cluster.PartitionID, store.FreezeToken)
-	// Unwatched leaves it to the caller to call Look.
+	// Unwatched disables background monitoring. The caller must then call Look.
 	Unwatched bool
 }
 
-// hold is for how long a driver is asked to leave large files alone, each time that a move lists them.
+// holdTime is how long the driver is asked not to rewrite large files. Each manifest renews the hold.
 const hold = 10 * time.Minute
 
-// Store keeps the copies of a node. It implements store.PartitionStore and is safe for concurrent use. Shut it down.
+// Store keeps a node's copies. It implements store.PartitionStore and is safe for concurrent use. Call Shutdown when
+// done.
 type Store struct {
 	opts Options
 	log  *zap.Logger
@@ -68,11 +70,11 @@ type Store struct {
 	mu struct {
 		sync.Mutex
 		slots map[cluster.PartitionID]*slot
-		fits  string // empty while the driver does not answer
-		// served says whose copy the driver may have open under a name: a topic that was deleted and made again has the
-		// same names.
+		fits  string // see Fits; empty while the driver does not answer
+		// served maps each name that the driver may have open to its partition. A topic that is deleted and created
+		// again reuses the names, but not the partition IDs.
 		served map[string]cluster.PartitionID
-		// started is the driver's last start, and heard is when it said so.
+		// started identifies the driver's latest start, and heard is when the driver last answered.
 		started string
 		heard   time.Time
 	}
@@ -89,17 +91,17 @@ var (
 	_ store.Opening   = (*staging)(nil)
 )
 
-// slot is everything about one partition.
+// slot holds the state of one partition.
 type slot struct {
 	p cluster.PartitionID
 
-	// structure is held while a copy changes its state or its place, which may take as long as the driver does.
+	// structure is held while a copy changes state or place, including during slow driver calls.
 	structure sync.Mutex
-	// listing is empty unless a move has listed the active copy. Under structure.
+	// listing is empty unless a move has listed the active copy. Guarded by structure.
 	listing listing
-	// service is under structure.
+	// service is guarded by structure.
 	service service
-	// startError is the result of the last start of the active copy. Under structure.
+	// startError is the result of the last start of the active copy. Guarded by structure.
 	startError error
 	calls      interrupter
 
@@ -107,24 +109,25 @@ type slot struct {
 	listeners   atomic.Pointer[listeners]
 	heldFiles   atomic.Pointer[heldFiles]
 	replication replicationState
-	// standby is nil unless the active directory holds a standby. It changes under structure.
+	// standby is nil unless the active directory holds a standby. Writers hold structure.
 	standby atomic.Pointer[standby]
 
-	// view is what Copies shows. open, ended and token change under structure, too: who holds that reads them without
-	// this lock.
+	// view is the state that Copies reports. Writers of open, ended and token hold both structure and this lock, so
+	// either is enough to read them.
 	view struct {
 		sync.Mutex
 		copies map[spot]*shown
 		open   bool
-		ended  bool // open, not frozen, and nobody serves it
+		ended  bool // open and not frozen, but the service has exited
 		token  *store.FreezeToken
-		held   map[cluster.MoveID]bool // a Staging is out
+		held   map[cluster.MoveID]bool // moves that have an open Staging
 
 		thaw, closing attempt
 	}
 }
 
-// spot is where a copy lies. There is one active copy at most, whose identity is in its record alone.
+// spot is the location of one of a partition's copies. There is at most one active copy, so its spot has no id; its
+// identity is in its record.
 type spot struct {
 	place store.Place
 	id    store.Identity
@@ -139,20 +142,20 @@ func spotOf(place store.Place, id store.Identity) spot {
 	return spot{place, id}
 }
 
-// at returns the copy that lies somewhere; nil without one.
+// at returns the copy at a spot, or nil.
 func (sl *slot) at(where spot) *shown {
 	sl.view.Lock()
 	defer sl.view.Unlock()
 	return sl.view.copies[where]
 }
 
-// shown is a copy. Its record is replaced, never changed.
+// copyInfo is a copy's record and size. It is immutable: updates replace it.
 type shown struct {
 	record
 	bytes cluster.Bytes
 }
 
-// Open opens the store in opts.Dir and lists its copies. It opens none, and neither starts nor ends a service.
+// Open opens the store in opts.Dir and lists its copies. It does not open any copy, or start or stop any service.
 func Open(opts Options) (*Store, error) {
 	if !filepath.IsAbs(opts.Dir) {
 		return nil, cluster.Invalid("dir", "%q is not an absolute path", opts.Dir)
@@ -187,21 +190,22 @@ func Open(opts Options) (*Store, error) {
 	return s, nil
 }
 
-// Shutdown ends the store. Services go on: only Close ends one.
+// Shutdown stops the store's background work. Services keep running; Close stops a service.
 func (s *Store) Shutdown() error {
 	s.end()
 	s.done.Wait()
 	return nil
 }
 
-// Fits says what data of this store needs on another host; false while the driver does not answer.
+// Fits returns the driver's version and requirements, which another host must match to serve this store's data. It
+// returns false while the driver does not answer.
 func (s *Store) Fits() (string, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.fits, s.mu.fits != ""
 }
 
-// measure takes the sizes of what is open; others don't change.
+// measure refreshes the sizes of open copies. Closed copies do not change.
 func (s *Store) measure() {
 	for _, sl := range s.allSlots() {
 		r, open := sl.active()
@@ -247,7 +251,7 @@ func (s *Store) allSlots() []*slot {
 	return slices.SortedFunc(maps.Values(s.mu.slots), func(a, b *slot) int { return a.p.Compare(b.p) })
 }
 
-// active returns the active copy's record, nil without one, and whether it is open.
+// active returns the active copy's record, or nil if there is none, and whether the copy is open.
 func (sl *slot) active() (*record, bool) {
 	sl.view.Lock()
 	defer sl.view.Unlock()
@@ -334,7 +338,7 @@ func (sl *slot) copies() []store.Copy {
 func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
 	return s.create(p, id, func() (string, error) {
 		if id != store.Identity(p.Topic) {
-			return "", nil // it begins anew in place of a lost one
+			return "", nil // an empty replacement for a lost partition
 		}
 		return s.opts.Adopted(p)
 	})
@@ -345,7 +349,7 @@ func (s *Store) CreateAt(p cluster.PartitionID, id store.Identity, directory str
 	return s.create(p, id, func() (string, error) { return directory, nil })
 }
 
-// create makes a copy whose files are in a directory already; in an empty one of its own if that has no name.
+// create creates an active copy. The function in returns an existing directory to adopt, or "" for an empty copy.
 func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (string, error)) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
@@ -375,7 +379,7 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	if err := makeDir(dir); err != nil {
 		return fmt.Errorf("create partition %s: %w", p, err)
 	}
-	// The record makes it a copy; the driver makes what is in it.
+	// Writing the record creates the copy. The driver initializes its files on the first open.
 	err = s.set(sl, next)
 	if err == nil {
 		err = syncDir(filepath.Dir(dir))
@@ -406,19 +410,19 @@ func (s *Store) dir(p cluster.PartitionID, where spot) string {
 
 func (s *Store) activeDir(p cluster.PartitionID) string { return s.dir(p, activeSpot) }
 
-// partition is what the driver hears.
+// partition returns the argument that identifies the active copy in driver calls.
 func (s *Store) partition(sl *slot, r record) driver.Partition {
 	return driver.Partition{Name: r.Name, Directory: s.files(sl, r).data}
 }
 
-// files returns where those of an active copy are.
+// files returns the paths of the active copy's files.
 func (s *Store) files(sl *slot, r record) files { return r.files(s.activeDir(sl.p)) }
 
 func (s *Store) callTime() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(s.life, s.opts.DriverTimeout)
 }
 
-// load lists what is on disk, and removes what a removal left behind.
+// load registers the copies on disk, and empties the trash left by interrupted deletions.
 func (s *Store) load() error {
 	places := []store.Place{store.Active, store.Staged, store.Quarantined}
 	for _, place := range places {
@@ -469,7 +473,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	r, err := readRecord(dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist) && where == activeSpot:
-		return s.loadStandby(p) // or Create was not completed
+		return s.loadStandby(p) // a standby, or left over from an interrupted Create
 	case errors.Is(err, os.ErrNotExist):
 		r = record{Identity: where.id}
 	case err != nil:
@@ -488,7 +492,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 		s.slot(p).view.open = true // readable for a move, but not served
 	}
 	if where == activeSpot && !r.Fresh {
-		s.mu.served[r.Name] = p // services go on without the agent
+		s.mu.served[r.Name] = p // services keep running while the agent is down
 	}
 	return nil
 }

@@ -11,11 +11,11 @@ import (
 
 // attempt is a start or stop of a service that has not succeeded yet. The zero value means that there is none.
 type attempt struct {
-	since time.Time // of the first try
-	err   error     // of the latest try that has returned
+	since time.Time // when the first try began
+	err   error     // the result of the latest finished try
 }
 
-// begin records a try of one of the slot's attempts.
+// begin marks the start of a try. a must be a field of sl.view.
 func (sl *slot) begin(a *attempt) {
 	sl.view.Lock()
 	defer sl.view.Unlock()

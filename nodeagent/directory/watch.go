@@ -13,37 +13,38 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// A service may end by itself: it crashes, or somebody stops it. Its partition is open all the same, and nobody but the
-// agent may start it. So the store looks, and has Open called again. It looks at what is open and not frozen alone, and
-// opens nothing itself.
+// This file detects services that crash or are stopped outside the agent. Only the agent may start a service, so the
+// store polls the partitions that are open and not frozen, and reports exits through Options.Ended. It never restarts a
+// service itself: the agent does that by calling Open.
 
 const (
 	watchInterval = 2 * time.Second
-	// measureEvery is after how many of them the copies' sizes are measured again.
+	// measureEvery is the number of watch intervals between measurements of the copies' sizes.
 	measureEvery = 15
-	// silence is for how long a driver may not answer before its partitions count as not served.
+	// driverSilenceLimit is how long a driver may fail to answer before its partitions count as not served.
 	silence = 10 * time.Second
-	// searchTime bounds what one look spends on finding processes. Those that are known cost next to nothing.
+	// searchTime bounds the time that one Look spends searching for processes. Checking known processes is cheap.
 	searchTime = 200 * time.Millisecond
-	// searchAgain is when to search again for processes that can't be seen.
+	// searchAgain is the delay before searching again for processes that the agent cannot see.
 	searchAgain = time.Minute
-	// pauseMin and pauseMax are how long a service stays down that ends again and again. The first time it is started
-	// at once, and so is one that has run for as long as steady.
+	// pauseMin and pauseMax bound the restart backoff of a service that keeps exiting. The first restart is immediate.
+	// The backoff resets once the service has run for stableUptime.
 	pauseMin = 5 * time.Second
 	pauseMax = 5 * time.Minute
 	steady   = 10 * time.Minute
 )
 
-// service is what is known of the service of an open partition.
+// service is the monitoring state of an open partition's service.
 type service struct {
-	// driver is the driver's start by which it was opened; empty if drivers come and go while partitions stay open.
+	// driver identifies the start of the driver that opened the partition. It is empty if partitions stay open across
+	// driver restarts.
 	driver string
 	opened time.Time
-	// servers are the processes that served it when somebody looked last, and search is when to look for others at the
-	// earliest.
+	// servers are the processes that served the partition at the last search. search is the earliest time for the next
+	// search.
 	servers []openfiles.Process
 	search  time.Time
-	// endings counts how often it has ended by itself soon after it was opened. It is not started before due.
+	// exits counts consecutive unexpected exits soon after a start. The service is not restarted before due.
 	endings int
 	due     time.Time
 }
@@ -61,13 +62,14 @@ func (s *Store) watch() {
 	}
 }
 
-// Look sees whether the driver answers, and whether what is open is served. It is not for several goroutines at once.
+// Look checks once that the driver answers and that every open partition is being served. It must not be called
+// concurrently.
 func (s *Store) Look() {
 	d, err := s.describe()
 	back := err == nil && s.answered(d)
 	until := time.Now().Add(searchTime)
 	for _, sl := range s.allSlots() {
-		// One that is being opened, frozen or closed is looked at next time.
+		// Skip a partition that is being opened, frozen or closed. The next call checks it.
 		if !sl.structure.TryLock() {
 			continue
 		}
@@ -84,7 +86,7 @@ func (s *Store) Look() {
 	}
 }
 
-// describe asks the driver and keeps what Fits says.
+// describe calls Driver.Describe and caches the result for Fits.
 func (s *Store) describe() (driver.Description, error) {
 	ctx, cancel := context.WithTimeout(s.life, watchInterval)
 	defer cancel()
@@ -102,7 +104,7 @@ func (s *Store) describe() (driver.Description, error) {
 	return d, err
 }
 
-// answered says whether the driver was started again since it was heard last.
+// noteAnswer records an answer from the driver, and reports whether the driver has restarted since the previous one.
 func (s *Store) answered(d driver.Description) (again bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,15 +115,15 @@ func (s *Store) answered(d driver.Description) (again bool) {
 	return again
 }
 
-// driverNow returns the driver's last start, and for how long it has not answered.
+// driverStatus returns the identifier of the driver's latest start, and the time since it last answered.
 func (s *Store) driverNow() (started string, silent time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.started, time.Since(s.mu.heard)
 }
 
-// hasEnded says whether the service of an open partition was found to have ended by this look. The slot's structure is
-// held.
+// hasEnded reports whether the service of an open partition has exited since the last check, and marks it if so. The
+// caller holds sl.structure.
 func (s *Store) hasEnded(sl *slot, until time.Time) bool {
 	r, open := sl.active()
 	if r == nil || !open || r.Frozen || r.Released || sl.view.ended {
@@ -132,7 +134,7 @@ func (s *Store) hasEnded(sl *slot, until time.Time) bool {
 	}
 	if started, silent := s.driverNow(); !s.opts.Starts {
 		if sl.service.driver == "" {
-			sl.service.driver = started // it was opened before the driver was asked what it is
+			sl.service.driver = started // the partition was opened before the first Describe
 		}
 		if started == "" || started == sl.service.driver && silent < silence {
 			return false
@@ -148,7 +150,8 @@ func (sl *slot) setEnded(ended bool) {
 	sl.view.ended = ended
 }
 
-// unserved says whether no process serves a partition any more.
+// serviceExited reports whether all of a partition's processes have exited, and schedules the restart if so. It
+// searches for new processes only before the deadline until.
 func (s *Store) unserved(sl *slot, r record, until time.Time) bool {
 	for _, p := range sl.service.servers {
 		if p.Runs() {
@@ -187,7 +190,7 @@ func (s *Store) unserved(sl *slot, r record, until time.Time) bool {
 	return true
 }
 
-// pause is how long a service stays down that has ended so many times.
+// restartDelay returns the backoff after the given number of consecutive exits.
 func pause(endings int) time.Duration {
 	if endings < 2 {
 		return 0
@@ -195,13 +198,13 @@ func pause(endings int) time.Duration {
 	return min(pauseMin<<min(endings-2, 10), pauseMax)
 }
 
-// mayStart says why a service that has ended by itself is not started at this moment.
+// checkRestart returns an error if an exited service must not be restarted yet.
 func (s *Store) mayStart(sl *slot, r record) error {
 	if !s.opts.Starts {
 		return nil
 	}
 	if found, err := openfiles.Servers(s.files(sl, r).data); err == nil && len(found) > 0 {
-		return nil // somebody has
+		return nil // an operator has already restarted it
 	}
 	if s.opts.Maintenance() {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
