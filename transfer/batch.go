@@ -19,7 +19,7 @@ const (
 	maxBatchedFile = 128 << 10
 	maxBatchFiles  = 512
 	maxBatchBytes  = 2 << 20
-	// batchBytes is what a destination asks for. With its framing, the response fits a buffer of 1 MiB.
+	// batchBytes is the batch size that a destination requests. With its framing, the response fits a 1 MiB buffer.
 	batchBytes = 1000 << 10
 	// maxKnownBytes keeps the list of confirmed files below the request size limit of the source.
 	maxKnownBytes = 2 << 20
@@ -91,7 +91,7 @@ func (o *outbound) readWhole(want *nodev1.ManifestFile) ([]byte, error) {
 	return content, err
 }
 
-// pullTree works off the jobs of a directory tree. Small files are fetched in batches, and verified after one flush.
+// pullTree runs the jobs of a directory tree. Small files are fetched in batches, and verified after one flush.
 func (r *round) pullTree(ctx context.Context, st store.TreeStaging, jobs []job) error {
 	var large []job
 	small := jobs[:0]
@@ -135,8 +135,8 @@ func (r *round) pullTree(ctx context.Context, st store.TreeStaging, jobs []job) 
 // throttled reports whether the copy rate is so low that requests must be small, to avoid bursts.
 func (r *round) throttled() bool { return r.m.portion() < bufferSize && !r.frozen }
 
-// requests is how many batches or page ranges are in flight. It exceeds the number of streams, because each of them is
-// idle on the network while it is read and written.
+// requests returns how many batches or page ranges may be in flight. It exceeds the number of streams, because a
+// request leaves the network idle while its data is read from and written to disk.
 func (r *round) requests() int { return 2*r.m.cfg.Streams - 1 }
 
 // batchesOf groups the files that have bytes to fetch.
@@ -210,7 +210,7 @@ func (r *round) fetchBatch(ctx context.Context, batch []job) ([][]byte, error) {
 func (r *round) verifyBatch(ctx context.Context, batch []job) error {
 	for _, j := range batch {
 		if staged, _ := r.copy.staging.File(j.file.Name); staged.Size != j.file.Size {
-			continue // it vanished at the source
+			continue // the file was removed at the source
 		}
 		if err := r.pullJob(ctx, job{file: j.file, have: int64(j.file.Size)}); err != nil {
 			return err

@@ -10,7 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Headers of a bulk read beside Range.
+// Headers that a bulk read carries in addition to Range.
 const (
 	HeaderMoveID       = "Narad-Move-Id"
 	HeaderIncarnation  = "Narad-Incarnation"
@@ -25,23 +25,22 @@ const (
 	defaultProgressTimeout = 10 * time.Second
 	defaultFreezeTimeout   = 10 * time.Second
 	defaultStreams         = 4
-	// bufferSize is what a pull reads and stages at once, and what a serve reads and sends at once. It stays in a
-	// processor's cache on its way. Steps of 1 MiB take longer for the same bytes, and clients wait for those that are
-	// under way.
+	// bufferSize is the unit in which bulk data is read, sent and staged. It fits the CPU cache. Buffers of 1 MiB have
+	// lower throughput and delay client requests for longer.
 	bufferSize = 256 << 10
-	// paceBurst is what a limited node may copy at once after it was late.
+	// paceBurst is the burst size of the copy rate limiter.
 	paceBurst = 1 << 20
-	// minPortion is the least that a limited pull reads at once, unless less is left.
+	// minPortion is the smallest read of a rate-limited pull, except at the end of a range.
 	minPortion = 32 << 10
-	// maxMessageBytes bounds an answer of a source. The largest is a manifest with the digests of all blocks, 8 bytes
-	// per MiB, and the offsets of all groups: this is enough for a partition of 7 TiB with a million files.
+	// maxMessageBytes limits the size of a source's response. The largest is a manifest with all block digests (8 bytes
+	// per MiB) and all group offsets. The limit allows a partition of 7 TiB with a million files.
 	maxMessageBytes = 512 << 20
 	// maxNameBytes bounds a name in a manifest, which may be a whole percent-encoded path.
 	maxNameBytes = 12 << 10
 )
 
-// Definite reports whether err is an answer of the state machine, which will not change: the command had no
-// effect and will have none. All else leaves the outcome unknown (I8).
+// Definite reports whether err is a final refusal by the state machine: the command had no effect and never will. Any
+// other error leaves the outcome unknown (I8).
 func Definite(err error) bool {
 	switch cluster.ReasonOf(err) {
 	case 0, cluster.ReasonNoLeader, cluster.ReasonLimit, cluster.ReasonBug:
@@ -50,7 +49,8 @@ func Definite(err error) bool {
 	return true
 }
 
-// jitter comes from crypto/rand, as nonces do, so that a simulation can repeat it.
+// jitter returns a random number below 1024. Like nonces it comes from crypto/rand, which the simulation makes
+// deterministic.
 func jitter() uint32 {
 	var b [2]byte
 	_, _ = rand.Read(b[:]) // never fails
@@ -66,8 +66,7 @@ func hit(point string, p cluster.PartitionID, move cluster.MoveID, h cluster.Han
 	})
 }
 
-// copyFinder is what a store may offer beside PartitionStore to find the copies of one partition without
-// listing all.
+// copyFinder is an optional interface of a PartitionStore. It finds one partition's copies without listing all of them.
 type copyFinder interface {
 	CopiesOf(p cluster.PartitionID) ([]store.Copy, error)
 }
@@ -90,7 +89,7 @@ func CopiesOf(st store.PartitionStore, p cluster.PartitionID) ([]store.Copy, err
 	return out, nil
 }
 
-// activeCopy returns the copy in p's real place.
+// activeCopy returns p's active copy, as opposed to a staged or quarantined one.
 func activeCopy(st store.PartitionStore, p cluster.PartitionID) (store.Copy, bool, error) {
 	copies, err := CopiesOf(st, p)
 	for _, c := range copies {

@@ -82,7 +82,8 @@ func manifestToProto(m store.Manifest) *nodev1.PartitionManifest {
 	return out
 }
 
-// manifestFromProto checks what later code relies on: names that are no paths, plausible offsets.
+// manifestFromProto decodes a manifest and validates what later code relies on, such as plain file names and consistent
+// offsets.
 func manifestFromProto(m *nodev1.PartitionManifest) (store.Manifest, error) {
 	out := store.Manifest{
 		Files: filesFromProto(m.GetFiles()), LEO: cluster.Offset(m.GetLogEndOffset()),
@@ -143,7 +144,7 @@ func validHoles(f store.File) bool {
 	return end <= int64(f.Size)
 }
 
-// plainName reports whether a file name can't leave its directory.
+// plainName reports whether name is a file name that cannot escape its directory.
 func plainName(name string) bool {
 	if name == "" || len(name) > maxNameBytes || name[0] == '.' {
 		return false
@@ -156,8 +157,8 @@ func plainName(name string) bool {
 	return true
 }
 
-// journaled is a manifest as the journal has it: metaVersion, then this as JSON. A field that the manifest gets has to
-// be decided on here, too.
+// journaled is the journal's form of a manifest, stored as metaVersion followed by JSON. It is converted from
+// store.Manifest, so a new field there must be added here, and either stored or omitted.
 type journaled struct {
 	Files    []store.File          `json:"files,omitempty"` // without their digests
 	LEO      cluster.Offset        `json:"leo"`

@@ -57,8 +57,8 @@ type fileList struct {
 	checksum uint64
 }
 
-// publish makes m the manifest that reads are checked against, and encodes it for a destination that has the manifest
-// with the checksum base.
+// publish makes m the manifest that reads are checked against, and encodes it. If base is the checksum of the
+// previously published manifest, only the difference is encoded.
 func (o *outbound) publish(m store.Manifest, base uint64) *nodev1.PartitionManifest {
 	next := &fileList{files: m.Files}
 	if !slices.IsSortedFunc(m.Files, compareNames) {
@@ -87,7 +87,7 @@ func (o *outbound) file(name string) (store.File, bool) {
 	return store.File{}, false
 }
 
-// update is a manifest as the destination has received it.
+// update is a manifest that the destination has received.
 type update struct {
 	store.Manifest
 	checksum uint64
@@ -100,7 +100,7 @@ type update struct {
 // receive decodes a manifest, and completes it if it is a difference from the adopted one.
 func (c *stagedCopy) receive(message *nodev1.PartitionManifest) (u update, err error) {
 	base := c.checksum
-	c.checksum = 0 // until the update is adopted, so that any failure leads to a complete manifest
+	c.checksum = 0 // stays zero until the update is adopted, so that any failure leads to a complete manifest
 	if u.Manifest, err = manifestFromProto(message); err != nil {
 		return u, err
 	}

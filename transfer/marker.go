@@ -8,25 +8,26 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Marker is an outbound marker: from when it is durable, the node knows that its copy may be taken over by
-// the move. It belongs to one copy.
+// Marker is the source's durable record that a move may take over one specific copy. It lets the node fence that copy
+// after a restart.
 type Marker struct {
 	Partition   cluster.PartitionID `json:"partition"`
 	MoveID      cluster.MoveID      `json:"move_id"`
 	Destination cluster.NodeID      `json:"destination"`
-	// Identity is the copy's.
+	// Identity identifies the copy.
 	Identity store.Identity `json:"identity"`
-	// SalvageAt is how far the copy was salvaged; zero before. Salvaged says that all of it was.
+	// SalvageAt is the offset at which salvage resumes, or zero if it has not started. Salvaged means that it has
+	// finished.
 	SalvageAt cluster.Offset `json:"salvage_at,omitempty"`
 	Salvaged  bool           `json:"salvaged,omitempty"`
-	// Damage says what could not be read for it; such a copy is never removed without people.
+	// Damage describes data that salvage could not read. Only an operator can remove such a copy.
 	Damage string `json:"damage,omitempty"`
 }
 
 const (
 	outboundPrefix = "outbound/"
 	movePrefix     = "move/"
-	// markerVersion is the first byte of an encoded marker. Version 1: JSON follows.
+	// markerVersion is the first byte of an encoded marker. In version 1, JSON follows.
 	markerVersion = 1
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Mover is the destination's side of every move to this node. The controller bounds how many there are.
-// Make it with NewMover; it is safe for concurrent use; Close it.
+// Mover runs the destination's side of every move to this node. The controller limits their number. Create it with
+// NewMover and stop it with Close. It is safe for concurrent use.
 type Mover struct {
 	cfg     MoverConfig
 	limiter *pace
@@ -29,10 +29,10 @@ type Mover struct {
 
 	mu struct {
 		sync.Mutex
-		// runs has one move of a partition at a time; next is what waits for it to end.
+		// runs holds the one running move of each partition. next holds the move that starts when that one ends.
 		runs map[cluster.PartitionID]*run
 		next map[cluster.PartitionID]cluster.Assignment
-		// journaled are states that were loaded and are not yet taken up, the oldest move first.
+		// journaled holds the moves that were loaded from the journal and have not been resumed yet, oldest first.
 		journaled map[cluster.PartitionID][]move.State
 		nodes     map[cluster.NodeID]cluster.Node
 		settings  cluster.Settings
@@ -40,33 +40,34 @@ type Mover struct {
 	}
 }
 
-// MoverConfig is what a Mover needs. Only Node is required.
+// MoverConfig configures a Mover. Only Node is required.
 type MoverConfig struct {
 	Node
-	// Settings to begin with; see SetSettings.
+	// Settings are the initial settings. See SetSettings.
 	Settings cluster.Settings
-	// Open serves a copy that has arrived; nil is the store's own. A node that is a source too sets it to
-	// Source.Owned: a copy that a later move has taken hold of is not opened again by an earlier one.
+	// Open starts serving a copy that has arrived. The default is Store.Open. A node that is also a source sets it to
+	// Source.Owned, so that an earlier move cannot reopen a copy that a later move has frozen.
 	Open func(p cluster.PartitionID, epoch cluster.Epoch) error
 	// OnOpened, when set, is called after a moved partition was opened here. It must not block.
 	OnOpened func(p cluster.PartitionID, epoch cluster.Epoch)
-	// OnClosedStale, when set, is called after a stale copy was set aside for an arriving one.
+	// OnClosedStale, when set, is called after a stale copy was quarantined to make way for an arriving one.
 	OnClosedStale func(p cluster.PartitionID)
-	// OnFinished, when set, is called when a move has come to its end here. It must not block.
+	// OnFinished, when set, is called when a move has finished on this node. It must not block.
 	OnFinished func(p cluster.PartitionID, move cluster.MoveID, stats cluster.MoveStats)
-	// FreeDisk, when set, returns the free bytes of the store's disk: a copy that does not fit is
-	// reported as blocked before bytes are pulled.
+	// FreeDisk, when set, returns the free bytes on the store's disk. A move whose copy does not fit is blocked before
+	// any data is pulled.
 	FreeDisk func() (cluster.Bytes, error)
 	// Topic, when set, looks up a topic. A move whose expected pause exceeds the topic's MaxPause is blocked.
 	Topic func(cluster.TopicID) (cluster.Topic, bool)
 	// LogTransport, when set along with Topic, replaces HTTP for the calls to the source of a log partition.
 	LogTransport func(address string) connect.Transport
-	// Streams bounds the files in flight of one move; zero is 4. With one, its bytes are read and written in turn.
+	// Streams limits how many files one move copies concurrently. The default is 4. With 1, reads and writes do not
+	// overlap either.
 	Streams int
-	// ProgressTimeout ends a pull or a call that makes no progress; zero is 10 s.
+	// ProgressTimeout aborts a pull or a call that makes no progress. The default is 10 s.
 	ProgressTimeout time.Duration
-	// Observe, when set, is called before something is done, with the name of the phase or of the effect; an error
-	// stops the move's goroutine as a crash would. For tests.
+	// Observe is a test hook. It is called before each effect with the name of the effect or, for work, of the phase.
+	// An error stops the move's goroutine as a crash would.
 	Observe func(p cluster.PartitionID, what string) error
 }
 
@@ -105,8 +106,8 @@ func NewMover(cfg MoverConfig) (*Mover, error) {
 	return m, nil
 }
 
-// Resume takes up what the journal and the disk hold: copies that wait for their flip, staged bytes, moves
-// that had flipped and were not yet reported (I7).
+// Resume restarts the unfinished moves found in the journal and on disk: staged data, installed copies that await their
+// flip, and flips that have not been reported yet (I7).
 func (m *Mover) Resume(context.Context) error {
 	copies, err := m.cfg.Store.Copies()
 	if err != nil {
@@ -120,7 +121,7 @@ func (m *Mover) Resume(context.Context) error {
 		}
 		if r := m.mu.runs[c.Partition]; (r == nil || r.move != c.Pending.MoveID) &&
 			!m.isJournaled(c.Partition, c.Pending.MoveID) {
-			// Without its journal entry the token's nonce is lost; the revocation will say what became of it.
+			// The nonce was lost with the journal entry. Revoking the handoff reveals whether the move flipped.
 			st := move.New(c.Partition, c.Pending.MoveID, "")
 			m.mu.journaled[c.Partition] = append([]move.State{st}, m.mu.journaled[c.Partition]...)
 		}
@@ -131,12 +132,12 @@ func (m *Mover) Resume(context.Context) error {
 	return nil
 }
 
-// isJournaled says whether a move is yet to be taken up. The lock is held.
+// isJournaled reports whether a move is waiting to be resumed. m.mu must be held.
 func (m *Mover) isJournaled(p cluster.PartitionID, id cluster.MoveID) bool {
 	return slices.ContainsFunc(m.mu.journaled[p], func(st move.State) bool { return st.MoveID == id })
 }
 
-// startNext begins what waits for p, if nothing runs. The lock is held.
+// startNext starts p's next queued move unless one is running. m.mu must be held.
 func (m *Mover) startNext(p cluster.PartitionID) {
 	if m.mu.closed || m.mu.runs[p] != nil {
 		return
@@ -168,7 +169,7 @@ func (m *Mover) startNext(p cluster.PartitionID) {
 
 func (m *Mover) finished(r *run) {
 	m.mu.Lock()
-	// A move that ended otherwise keeps its place until the next start: nobody else may touch its copies.
+	// A run that stopped early stays registered until the next restart, so that nothing else touches its copies.
 	if r.st.Phase == move.Done && r.crashed == nil {
 		delete(m.mu.runs, r.p)
 		m.startNext(r.p)
@@ -179,7 +180,7 @@ func (m *Mover) finished(r *run) {
 	}
 }
 
-// Observe is told of an assignment when the watch shows it.
+// Observe handles an assignment from the watch.
 func (m *Mover) Observe(a cluster.Assignment) {
 	mine := a.Moving() && a.Target == m.cfg.ID && a.Owner != m.cfg.ID
 	m.mu.Lock()
@@ -205,7 +206,7 @@ func (m *Mover) Observe(a cluster.Assignment) {
 	}
 }
 
-// ObserveRemoved is told that a partition does not concern this node any more, or is gone.
+// ObserveRemoved handles a partition that was deleted or no longer involves this node.
 func (m *Mover) ObserveRemoved(p cluster.PartitionID) {
 	m.mu.Lock()
 	delete(m.mu.next, p)
@@ -213,7 +214,7 @@ func (m *Mover) ObserveRemoved(p cluster.PartitionID) {
 	m.tell(p, move.Hinted{})
 }
 
-// tell sends an event to p's move, if there is one.
+// tell sends an event to p's running move, if any.
 func (m *Mover) tell(p cluster.PartitionID, e move.Event) {
 	m.mu.Lock()
 	r := m.mu.runs[p]
@@ -223,7 +224,7 @@ func (m *Mover) tell(p cluster.PartitionID, e move.Event) {
 	}
 }
 
-// ObserveNode is told of a node's record when the watch shows it.
+// ObserveNode handles a node record from the watch.
 func (m *Mover) ObserveNode(n cluster.Node) {
 	m.mu.Lock()
 	m.mu.nodes[n.ID] = n
@@ -248,20 +249,20 @@ func (m *Mover) SetSettings(s cluster.Settings) {
 	m.limiter.set(limit)
 	if promote {
 		for _, r := range m.running() {
-			r.send(move.Retried{Automatic: true}) // it may wait for a promotion by the old setting
+			r.send(move.Retried{Automatic: true}) // the move may be waiting for the old promotion delay
 		}
 	}
 }
 
-// running returns what works on moves, by partition.
+// running returns the running moves, sorted by partition.
 func (m *Mover) running() []*run {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.SortedFunc(maps.Values(m.mu.runs), func(a, b *run) int { return a.p.Compare(b.p) })
 }
 
-// portion is how much a pull asks the limiter for at once: an eighth of a second's worth within bounds, so that a low
-// limit is no stutter of whole buffers.
+// portion returns how many bytes a pull requests from the rate limiter at a time: about 125 ms of traffic, so that a
+// low limit does not cause bursts of whole buffers.
 func (m *Mover) portion() int {
 	return int(min(bufferSize, max(minPortion, m.limiter.limit()/8)))
 }
@@ -272,11 +273,11 @@ func (m *Mover) settings() cluster.Settings {
 	return m.mu.settings
 }
 
-// Retry ends the back-off of p's move, if one waits.
+// Retry ends the backoff of p's move, if it is in one.
 func (m *Mover) Retry(p cluster.PartitionID) { m.tell(p, move.Retried{}) }
 
-// Promote has p's move promote its copy now, the source being dead: without waiting for force_promote_after, and with
-// acceptLoss even when the copy is not complete. It is ignored when the move is not p's present one.
+// Promote forces the promotion of p's copy without waiting for force_promote_after. The source must be dead. With
+// acceptLoss, an incomplete copy is promoted too. The call is ignored unless id is p's running move.
 func (m *Mover) Promote(p cluster.PartitionID, id cluster.MoveID, acceptLoss bool) {
 	m.mu.Lock()
 	r := m.mu.runs[p]
@@ -286,7 +287,7 @@ func (m *Mover) Promote(p cluster.PartitionID, id cluster.MoveID, acceptLoss boo
 	}
 }
 
-// Progress describes every move, by partition.
+// Progress returns the progress of every move, sorted by partition.
 func (m *Mover) Progress() []cluster.MoveProgress {
 	runs := m.running()
 	out := make([]cluster.MoveProgress, 0, len(runs))
@@ -296,8 +297,8 @@ func (m *Mover) Progress() []cluster.MoveProgress {
 	return out
 }
 
-// promised is what the copies of other partitions that are being made still need. One that waits or is blocked
-// needs nothing for now: it looks again when it begins anew.
+// promised returns the disk space that the running copies of other partitions still need. Waiting and blocked moves do
+// not count, because they check the free space again on their next attempt.
 func (m *Mover) promised(except cluster.PartitionID) (n cluster.Bytes) {
 	for _, p := range m.Progress() {
 		if p.Partition != except && (p.Phase == cluster.PhaseCatchingUp || p.Phase == cluster.PhaseFrozen) {
@@ -307,15 +308,15 @@ func (m *Mover) promised(except cluster.PartitionID) (n cluster.Bytes) {
 	return n
 }
 
-// Busy reports whether a move works on p, or is journaled: nobody else may then open, set aside or remove
-// its copies here.
+// Busy reports whether a move of p is running or waiting to be resumed. If so, only the Mover may open, quarantine or
+// delete p's copies on this node.
 func (m *Mover) Busy(p cluster.PartitionID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.runs[p] != nil || len(m.mu.journaled[p]) > 0
 }
 
-// Close stops every move and waits. All go on from the journal with a new Mover.
+// Close stops all moves and waits for them. A new Mover resumes them from the journal.
 func (m *Mover) Close() {
 	m.mu.Lock()
 	m.mu.closed = true
@@ -327,5 +328,5 @@ func (m *Mover) Close() {
 	}
 }
 
-// longCall bounds calls for which the source may have to read a whole partition.
+// longCall is the timeout of calls for which the source may have to read a whole partition.
 func (m *Mover) longCall() time.Duration { return 6 * m.cfg.ProgressTimeout }

@@ -18,28 +18,29 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Node is what all that works on a node's moves has in common. Fields without a remark are required.
+// Node holds the dependencies that the Mover, Source and Reclaimer share. ID, Store, Control, Journal and HTTP are
+// required.
 type Node struct {
 	ID      cluster.NodeID
 	Store   store.PartitionStore
 	Control ControlPlane
 	Journal Journal
-	// HTTP dials other nodes for RPCs and bulk reads. It must have no overall time-out: time-outs are on
-	// no progress.
+	// HTTP is the client for RPCs and bulk reads to other nodes. It must have no overall timeout, because a transfer
+	// times out only when it stalls.
 	HTTP *http.Client
-	// BaseURL makes a URL from a node's address; nil is "http://" + address.
+	// BaseURL turns a node's address into a URL. The default is "http://" + address.
 	BaseURL func(address string) string
 	// Log may be nil.
 	Log *zap.Logger
-	// Cluster, when set, returns the id of the cluster that the node is in, from which traces take theirs.
+	// Cluster, when set, returns the id of the node's cluster, from which trace ids are derived.
 	Cluster func() cluster.ClusterID
-	// Runtime is what moves run on; nil is Goroutines().
+	// Runtime provides goroutines and time. The default is Goroutines().
 	Runtime Runtime
-	// CallTimeout bounds a call to the control plane; zero is 5 s.
+	// CallTimeout is the timeout of a call to the control plane. The default is 5 s.
 	CallTimeout time.Duration
 }
 
-// complete checks a node, and sets what may be left out.
+// complete validates the required fields and sets defaults for the others.
 func (n *Node) complete() error {
 	if n.Store == nil || n.Control == nil || n.Journal == nil || n.HTTP == nil {
 		return cluster.Invalid("node", "store, control, journal and http are required")
@@ -53,12 +54,12 @@ func (n *Node) complete() error {
 	return nil
 }
 
-// call bounds a call to the control plane.
+// call returns the context for one call to the control plane.
 func (n *Node) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	return n.Runtime.Timeout(ctx, n.CallTimeout)
 }
 
-// readMove is ReadMove within the time of a call.
+// readMove calls Control.ReadMove with the call timeout.
 func (n *Node) readMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (MoveView, error) {
 	ctx, cancel := n.call(ctx)
 	defer cancel()
@@ -69,7 +70,7 @@ func (n *Node) readMove(ctx context.Context, p cluster.PartitionID, move cluster
 	return v, nil
 }
 
-// traced makes what is done with the context a part of the move's trace.
+// traced returns a context whose spans belong to the move's trace.
 func (n *Node) traced(ctx context.Context, move cluster.MoveID) context.Context {
 	if n.Cluster == nil || !tracing.On() {
 		return ctx
@@ -77,18 +78,18 @@ func (n *Node) traced(ctx context.Context, move cluster.MoveID) context.Context 
 	return tracing.WithMove(ctx, string(n.Cluster()), uint64(move))
 }
 
-// logOf returns a log whose lines name a move.
+// logOf returns a logger with the partition and move id as fields.
 func (n *Node) logOf(p cluster.PartitionID, move cluster.MoveID) *zap.Logger {
 	return n.Log.WithLazy(zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)))
 }
 
-// peer is the source's side of a move on another node.
+// peer is a client of another node's transfer services.
 type peer struct {
 	nodev1connect.TransferServiceClient
 	nodev1connect.FileBatchServiceClient
 }
 
-// ask makes one call to another node.
+// ask makes one RPC to another node.
 func ask[Q, A any](
 	ctx context.Context, n *Node, c *connect.Client, timeout time.Duration,
 	call func(peer, context.Context, *Q) (*A, error), req *Q,

@@ -18,7 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// outbound is one marker's goroutine. loop owns step, waiters and manifest.
+// outbound runs the source's side of one move, in one goroutine per marker. That goroutine (loop) owns step, waiters
+// and manifest.
 type outbound struct {
 	src      *Source
 	part     *part
@@ -27,16 +28,16 @@ type outbound struct {
 	identity store.Identity
 	log      *zap.Logger
 
-	inbox *inbox // of message, and of the handoff.Event in which work has ended
+	inbox *inbox // receives messages, and the handoff.Event that results from finished work
 	stop  context.CancelFunc
 
 	step     handoff.State
-	waiters  []*inbox // each gets a PrepareHandoffResponse or an error
+	waiters  []*inbox // pending PrepareHandoff calls; each gets a PrepareHandoffResponse or an error
 	manifest store.Manifest
-	base     uint64 // of the latest waiter
+	base     uint64 // checksum of the manifest that the latest waiter has
 	wakeAt   time.Duration
 	busy     bool
-	// doing names the work in flight; crashed is what Observe said.
+	// doing names the work in flight. crashed is the error that the Observe hook returned.
 	doing   string
 	crashed error
 
@@ -44,9 +45,9 @@ type outbound struct {
 	lastRead atomic.Int64
 	// legacy is set while the destination lacks full metadata support.
 	legacy atomic.Pointer[legacyCheck]
-	// fences counts the fences that are set and that loop has not seen yet.
+	// fences counts the Fence events that were sent but that loop has not applied yet.
 	fences atomic.Int32
-	// epoch is of the assignment at which the node was last known as the owner; zero is unknown.
+	// epoch is the latest assignment epoch at which this node was known to be the owner, or zero if unknown.
 	epoch atomic.Uint64
 
 	// Cancelling streams closes the replication connections of a warm move.
@@ -57,7 +58,7 @@ type outbound struct {
 	// published holds the files of the latest manifest that was sent.
 	published atomic.Pointer[fileList]
 
-	// shown is step, for others.
+	// shown is a snapshot of step for other goroutines.
 	shown atomic.Pointer[handoff.State]
 
 	shared struct {
@@ -67,7 +68,8 @@ type outbound struct {
 	}
 }
 
-// message is an event with, for a PrepareHandoff, who waits and what it has.
+// message is an event for loop. For PrepareHandoff it also carries the reply inbox, and the files and manifest that the
+// caller already has.
 type message struct {
 	event handoff.Event
 	reply *inbox
@@ -99,7 +101,8 @@ func (o *outbound) state() handoff.State { return *o.shown.Load() }
 
 func (o *outbound) phase() handoff.Phase { return o.state().Phase }
 
-// fence sets a fence. The part's lock is held, so that nobody opens the copy before the state says that it holds.
+// fence fences the copy. The partition's lock must be held, so that the copy cannot be opened before holds reports
+// true.
 func (o *outbound) fence() {
 	o.fences.Add(1)
 	if !o.send(handoff.Fence{}) {
@@ -107,14 +110,14 @@ func (o *outbound) fence() {
 	}
 }
 
-// holds says whether the copy must not accept appends. Invariant I7: a fence counts from when it was set, not from
-// when loop comes to it.
+// holds reports whether the copy must refuse appends. Invariant I7: a fence takes effect when it is sent, not when loop
+// applies it.
 func (o *outbound) holds() bool { return o.fences.Load() > 0 || o.state().Holds() }
 
-// touch says that the destination has read bytes.
+// touch records that the destination has just read data.
 func (o *outbound) touch() { o.lastRead.Store(int64(o.src.cfg.Runtime.Now())) }
 
-// send hands an event over. false says that the move has ended here.
+// send queues an event for loop. It returns false if loop has exited.
 func (o *outbound) send(e handoff.Event) bool { return o.inbox.post(message{event: e}) }
 
 func (o *outbound) loop(ctx context.Context) {
@@ -147,7 +150,7 @@ func (o *outbound) loop(ctx context.Context) {
 	}
 }
 
-// take notes who waits for an answer, and that work has ended.
+// take does the bookkeeping for a received event: it registers a waiter, or records that the work in flight has ended.
 func (o *outbound) take(e any) {
 	switch e := e.(type) {
 	case message:
@@ -170,7 +173,7 @@ func (o *outbound) observe(what string, after bool) error {
 	return nil
 }
 
-// end waits for the work in flight, and refuses who waits for an answer.
+// end waits for the work in flight and fails all waiters.
 func (o *outbound) end(ctx context.Context) {
 	o.refuse()
 	for o.busy {
@@ -271,7 +274,7 @@ func (o *outbound) perform(ctx context.Context, e handoff.Effect) {
 	}
 }
 
-// nameOf is what Observe calls an effect.
+// nameOf returns the name of an effect for the Observe hook.
 func (o *outbound) nameOf(e handoff.Effect) string {
 	if e == (handoff.Work{}) {
 		return o.step.Phase.String()
@@ -279,8 +282,8 @@ func (o *outbound) nameOf(e handoff.Effect) string {
 	return handoff.EffectName(e)
 }
 
-// work does what the phase says; an error is that it failed, or that its outcome is unknown. It touches nothing that
-// loop owns, but for the manifest, which loop reads after the result alone.
+// work performs the I/O of the current phase. An error means that it failed or that its outcome is unknown. Of loop's
+// fields it writes only manifest, which loop reads only after receiving the result.
 func (o *outbound) work(ctx context.Context, st handoff.State) (handoff.Event, error) {
 	switch st.Phase {
 	case handoff.Granting:
@@ -347,7 +350,7 @@ func (o *outbound) revoke(ctx context.Context, h cluster.Handoff) (handoff.Event
 		err = o.hit(faults.HandoffRevoked, h)
 	}
 	if Definite(err) {
-		// The move is not current and has no outcome: the read decides.
+		// The move is not current and has no outcome. A linearizable read determines where the partition is.
 		if read, _ := o.readMove(ctx); read.View == handoff.ViewAway || read.View == handoff.ViewCancelled {
 			return read, nil
 		}
@@ -359,11 +362,11 @@ func (o *outbound) revoke(ctx context.Context, h cluster.Handoff) (handoff.Event
 	default:
 		return handoff.MoveRead{View: handoff.ViewAway}, nil
 	}
-	// Also when a later number was granted since: no flip of this one can come.
+	// This handoff can no longer flip, even if a later one has been granted since.
 	return handoff.Revoked{Handoff: h}, err
 }
 
-// redirect closes the copy that has moved; one that took its place since is none of this move's business.
+// redirect closes the copy that has moved away. It leaves alone a newer copy that has replaced it.
 func (o *outbound) redirect() error {
 	o.part.gate.Lock()
 	c, ok, err := activeCopy(o.src.cfg.Store, o.p)
@@ -390,7 +393,7 @@ func (o *outbound) readMove(ctx context.Context) (handoff.MoveRead, error) {
 	taken := v.Outcome != nil && (v.Outcome.Kind != cluster.OutcomeCancelled || v.Outcome.Reverted())
 	switch {
 	case a == nil || taken || a.Owner != o.src.cfg.ID:
-		// Without an assignment the topic is gone, and whoever set it aside has closed it.
+		// No assignment means that the topic was deleted, and the deletion closes the copy.
 		return handoff.MoveRead{View: handoff.ViewAway}, nil
 	case !v.Current:
 		return handoff.MoveRead{View: handoff.ViewCancelled}, nil
@@ -402,7 +405,7 @@ func (o *outbound) readMove(ctx context.Context) (handoff.MoveRead, error) {
 	return handoff.MoveRead{View: handoff.ViewCurrent, Handoff: a.Handoff}, nil
 }
 
-// unmark reports that nothing is left of a cancelled move, and removes its marker.
+// unmark reports a cancelled move as reclaimed, and removes its marker.
 func (o *outbound) unmark(ctx context.Context) error {
 	o.endReplication()
 	call, cancel := o.src.cfg.call(ctx)

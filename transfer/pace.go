@@ -8,8 +8,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// pace limits what copies take. Who waits for his turn hears of a new limit at once: at a low one a turn may be minutes
-// away.
+// pace limits the node's copy rate. Unlike rate.Limiter, it applies a new limit to callers that are already waiting,
+// because at a low limit a wait can last minutes.
 type pace struct {
 	limiter *rate.Limiter
 	mu      sync.Mutex
@@ -30,7 +30,7 @@ func (p *pace) set(l rate.Limit) {
 	}
 	p.limiter.SetLimit(l)
 	if old == rate.Inf {
-		// A limit counts from now: what had gathered without one may be many seconds' worth.
+		// Drain the tokens that accumulated while there was no limit. They may be worth many seconds at the new rate.
 		p.limiter.AllowN(time.Now(), p.limiter.Burst())
 	}
 	p.mu.Lock()
@@ -39,7 +39,7 @@ func (p *pace) set(l rate.Limit) {
 	p.changed = make(chan struct{})
 }
 
-// wait returns when n bytes may be taken, at most bufferSize, or when ctx ends.
+// wait blocks until n bytes may be copied or ctx ends. n must not exceed bufferSize.
 func (p *pace) wait(ctx context.Context, n int) error {
 	for {
 		p.mu.Lock()

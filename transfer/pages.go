@@ -21,9 +21,9 @@ import (
 
 const (
 	pageSize = 8 << 10
-	// maxPageRange is the most that one request compares.
+	// maxPageRange is the largest range that one request compares.
 	maxPageRange = 4 * store.BlockSize
-	// pageWindow is how much the source reads at a time, so that it hashes from the processor's cache.
+	// pageWindow is how much the source reads at a time, so that it hashes from the CPU cache.
 	pageWindow = 256 << 10
 )
 
@@ -71,13 +71,13 @@ func (b fileBatchService) ReadChangedPages(
 	return res, nil
 }
 
-// pageRange is whole blocks of a staged file that one request compares.
+// pageRange is a run of whole blocks in a staged file that one request compares.
 type pageRange struct {
 	file *store.File
 	span
 }
 
-// pageRanges splits the whole blocks of s into requests. s must start at a block.
+// pageRanges splits the whole blocks of s into requests. s must start at a block boundary.
 func (r *round) pageRanges(f *store.File, s span) (ranges []pageRange) {
 	step := int64(maxPageRange)
 	if r.throttled() {

@@ -7,10 +7,11 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// span is a part of a file, to an exclusive end.
+// span is the byte range [from, to) of a file.
 type span struct{ from, to int64 }
 
-// differing lists the blocks of a staged file that are not as at the source. It is at most as long as the source's.
+// differing returns the ranges of a staged file whose block digests differ from the source's. have must not be longer
+// than want.
 func differing(want, have store.File) []span {
 	var out []span
 	for i, digest := range have.Blocks {
@@ -27,7 +28,7 @@ func differing(want, have store.File) []span {
 	return out
 }
 
-// patches reports whether what differs in the middle of a file can be copied by itself.
+// patches reports whether f can be patched in place, rather than truncated at its first difference.
 func (r *run) patches(f store.File) bool {
 	_, ok := r.copy.staging.(store.Patching)
 	return ok && !f.Sealed
@@ -42,11 +43,11 @@ func (r *run) adoptChanged(want, have store.File) (cluster.Bytes, error) {
 		delete(r.copy.confirmed, want.Name)
 		have, _ = r.copy.staging.File(want.Name)
 	}
-	delete(r.copy.identities, want.Name) // a patched file is no prefix of any version
+	delete(r.copy.identities, want.Name) // a patched file is not a prefix of any version of the source's file
 	size := have.Size
 	if want.Blocks == nil {
 		delete(r.copy.confirmed, want.Name)
-		return size, nil // clients write to it: it is compared when they don't
+		return size, nil // clients are writing to the file; it is compared once they stop
 	}
 	if spans := differing(want, have); spans != nil {
 		r.copy.differing[want.Name] = spans

@@ -15,10 +15,10 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// notifyTimeout bounds the notice to the source, which learns the same from its watch.
+// notifyTimeout is the timeout of NotifyOpened. It is short because the source also learns of the flip from its watch.
 const notifyTimeout = time.Second
 
-// promote finalizes the staged copy without its source, and records what it is made of.
+// promote finalizes the staged copy without its source, and records which of the source's files it contains.
 func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 	if len(meta) == 0 {
 		// Only a warm move has no manifest. Its source does not check the lease, and may still be accepting writes.
@@ -57,8 +57,8 @@ func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 	return move.Promotable{LEO: leo}, nil
 }
 
-// report tells the control plane, then the source. A refusal means that the ownership has changed again,
-// and that nobody waits for the report.
+// report reports the opened partition to the control plane and then notifies the source. A refusal means that the owner
+// has changed again, so the report is no longer needed.
 func (r *run) report(ctx context.Context, st move.State) (move.Event, error) {
 	call, cancel := r.m.cfg.call(ctx)
 	defer cancel()

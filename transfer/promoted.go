@@ -9,18 +9,18 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// promotedPrefix keys the record of a promotion without the source: a manifest with those of the source's files of
-// which the promoted copy is made. The same identity never names other bytes, so the source finds with it the first
-// offset from which its own copy may differ. It stays until that source has salvaged.
+// promotedPrefix is the journal prefix of forced promotions. Each record is a manifest of the source's files that the
+// promoted copy contains. A file identity never refers to different bytes, so the source can use the record to find the
+// first offset at which its own copy may differ. The record is kept until the source has salvaged its copy.
 const promotedPrefix = "promoted/"
 
-// Promoted reports whether this node's copy of a partition came by a promotion whose source has not salvaged yet.
+// Promoted reports whether this node's copy of p comes from a forced promotion whose source has not salvaged yet.
 func Promoted(j Journal, p cluster.PartitionID, move cluster.MoveID) (bool, error) {
 	b, err := promotion(j, p, move)
 	return b != nil, err
 }
 
-// promotion returns the record of a promotion; nil without one.
+// promotion returns the record of a promotion, or nil if there is none.
 func promotion(j Journal, p cluster.PartitionID, move cluster.MoveID) ([]byte, error) {
 	key := journalKey(promotedPrefix, p, move)
 	records, err := j.Load(key)
@@ -30,8 +30,8 @@ func promotion(j Journal, p cluster.PartitionID, move cluster.MoveID) ([]byte, e
 	return records[key], nil
 }
 
-// PrunePromotions removes the records of promotions that nobody will ask about any more: their outcome is gone, since
-// the source has salvaged, or the topic is. Safe for concurrent use.
+// PrunePromotions removes promotion records that are no longer needed, because the source has salvaged its copy or the
+// topic was deleted. It is safe for concurrent use.
 func (m *Mover) PrunePromotions(ctx context.Context) error {
 	records, err := m.cfg.Journal.Load(promotedPrefix)
 	if err != nil {
@@ -57,7 +57,7 @@ func (m *Mover) PrunePromotions(ctx context.Context) error {
 	return nil
 }
 
-// promoted answers a Manifest request about a move that this node was promoted by; nil for any other.
+// promoted answers a Manifest request about a move that force-promoted this node. It returns nil for any other move.
 func (s *Source) promoted(ref *nodev1.MoveRef) (*nodev1.ManifestResponse, error) {
 	p, move, err := refOf(ref)
 	if err != nil || s.outbound(p, move) != nil {
@@ -74,8 +74,8 @@ func (s *Source) promoted(ref *nodev1.MoveRef) (*nodev1.ManifestResponse, error)
 	return &nodev1.ManifestResponse{Manifest: manifestToProto(m)}, nil
 }
 
-// firstDifference returns the first offset from which the source's copy may hold other records than the
-// promoted one: where that ends, or where the first file begins that is not the same.
+// firstDifference returns the first offset at which the source's copy may differ from the promoted one: the promoted
+// copy's log end, or the base offset of the first file that differs.
 func firstDifference(mine, promoted store.Manifest) cluster.Offset {
 	from := promoted.LEO
 	have := make(map[string]store.File, len(mine.Files))

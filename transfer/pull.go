@@ -23,15 +23,15 @@ const (
 	queuedBuffers = 8
 	// pullRounds bounds how often damaged ranges are fetched again in one pass.
 	pullRounds = 4
-	// fetchAttempts bounds the requests of one range without progress.
+	// fetchAttempts limits the consecutive requests for one range that make no progress.
 	fetchAttempts = 4
 	fetchBackoff  = 50 * time.Millisecond
-	// compareFrom is from how many missing bytes on a file is compared as soon as it is complete even
-	// inside a freeze, so that the step is seen.
+	// compareFrom is the number of missing bytes from which a file is compared as soon as it is complete, even during a
+	// freeze. The comparison then counts as progress and renews the freeze.
 	compareFrom = 8 << 20
 )
 
-// piece is one buffer on its way to the staged copy.
+// piece is a buffer of fetched data that is waiting to be written to the staged copy.
 type piece struct {
 	at  int64
 	buf *[bufferSize]byte
@@ -40,12 +40,12 @@ type piece struct {
 
 var errGone = errors.New("the file no longer exists on the source")
 
-// pull stages every byte of the adopted manifest that is missing. Several files are under way at once, in the
-// manifest's order; each is read, written, synced and compared by itself, so that the syncs of some overlap the copying
-// of others. Damage found on the way or by comparing is fetched again.
+// pull stages all missing bytes of the adopted manifest. It copies several files concurrently, in manifest order. Each
+// file is fetched, written, synced and compared independently, so that fsyncs overlap with copying. Corrupt ranges are
+// fetched again.
 //
-// While the partition is not frozen, the node's copy rate applies, and what is complete is compared: sealed files, and
-// the active one as far as it is listed.
+// Outside a freeze, the node's copy rate applies and every file is compared once it is staged: a sealed file in full,
+// and the active file up to its listed size.
 func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
 	if r.standby != nil {
 		return r.standby.catchUp(ctx, frozen)
@@ -62,7 +62,7 @@ func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
 		err := rd.do(ctx, todo)
 		if errors.Is(err, errGone) {
 			if !frozen {
-				err = nil // retention at the source: the next manifest says what is left
+				err = nil // retention removed the file at the source; the next manifest omits it
 			}
 			return cluster.Bytes(r.passBytes.Load()), err
 		}
@@ -76,7 +76,7 @@ func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
 	return 0, fmt.Errorf("repeatedly corrupted in transfer: %w", damage)
 }
 
-// job is a file with what is staged of it, and what of that is to be copied again.
+// job is one file to pull, with its staged size and the staged ranges that must be copied again.
 type job struct {
 	file      *store.File
 	have      int64
@@ -98,7 +98,7 @@ func (r *run) todo(frozen bool) []job {
 	return out
 }
 
-// round works off each job once.
+// round runs each job once.
 type round struct {
 	*run
 	frozen bool
@@ -106,7 +106,7 @@ type round struct {
 	staging sync.Mutex
 
 	sync.Mutex
-	// damaged is a CORRUPT of the staged copy: what was bad was cut off.
+	// damaged is the latest CORRUPT error of the staged copy. The next round fetches the bad ranges again.
 	damaged error
 	// gone holds files whose pages could not be fetched, because they have changed since the manifest.
 	gone []*store.File
@@ -159,7 +159,8 @@ func inParallel[T any](ctx context.Context, limit int, items []T, fn func(contex
 	return g.Wait()
 }
 
-// pullFile stages what is missing of a file, and compares it if it is due. CORRUPT is of the staged copy.
+// pullFile stages the missing parts of a file and, if due, compares it with the source's digests. A CORRUPT error
+// refers to the staged copy.
 func (r *round) pullFile(ctx context.Context, j job) error {
 	missing := int64(j.file.Size) - j.have + lengthOf(j.differing)
 	if missing > 0 {
@@ -246,7 +247,7 @@ func (r *round) stageRest(ctx context.Context, f store.File, at int64, write wri
 	return r.stageSpan(ctx, f, span{at, int64(f.Size)}, write)
 }
 
-// stageSpan reads a part of a file and writes it, at the same time if there is more than one stream.
+// stageSpan fetches a range of a file and writes it. Fetching and writing overlap if there is more than one stream.
 func (r *round) stageSpan(ctx context.Context, f store.File, s span, stage writeFunc) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -305,10 +306,10 @@ func (r *round) cutDifferent(want store.File, cause error) error {
 	return cause
 }
 
-// take takes over a piece that was read, with its buffer.
+// take consumes a fetched piece and takes ownership of its buffer.
 type take func(context.Context, piece) error
 
-// fetch reads a part of a file, going on where it was when a request fails, as long as there is
+// fetch reads a range of a file. After a failed request it resumes at the same position, for as long as it makes
 // progress.
 func (r *round) fetch(ctx context.Context, f store.File, s span, out take) error {
 	at, end := s.from, s.to
@@ -332,7 +333,7 @@ func (r *round) fetch(ctx context.Context, f store.File, s span, out take) error
 	return nil
 }
 
-// statusError is an answer other than 206.
+// statusError is an unexpected HTTP status.
 type statusError struct {
 	code int
 	text string
@@ -340,13 +341,13 @@ type statusError struct {
 
 func (e *statusError) Error() string { return fmt.Sprintf("HTTP %d: %s", e.code, e.text) }
 
-// permanent answers do not change by asking again with the same manifest.
+// permanent reports whether retrying with the same manifest would fail in the same way.
 func permanent(err error) bool {
 	var s *statusError
 	return errors.Is(err, errGone) || (errors.As(err, &s) && s.code >= 400 && s.code < 500)
 }
 
-// queue hands a piece to the one who writes it.
+// queue passes a piece to the writing goroutine.
 func queue(ctx context.Context, out chan<- piece, p piece) error {
 	select {
 	case out <- p:
@@ -357,8 +358,8 @@ func queue(ctx context.Context, out chan<- piece, p piece) error {
 	}
 }
 
-// fetchRange reads [*at, end) and advances *at. It ends when no byte arrives for the progress time-out; the
-// time that the disk takes does not count.
+// fetchRange reads [*at, end) and advances *at. It fails if no data arrives for ProgressTimeout. Time spent on the disk
+// or the rate limiter does not count.
 func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int64, out take) error {
 	address, err := r.sourceAddress()
 	if err != nil {
@@ -420,7 +421,7 @@ func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int
 	return nil
 }
 
-// readSome fills buf as far as the stream goes, and rewinds the quiet timer with every read.
+// readSome fills buf until it is full or the stream ends. Every successful read resets the quiet timer.
 func readSome(r io.Reader, buf []byte, quiet *time.Timer, d time.Duration) (n int, err error) {
 	for n < len(buf) && err == nil {
 		var k int

@@ -16,13 +16,13 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Reclaimer removes the copies that moves took away, and salvages those that a promotion left behind. Make it with
-// Source.Reclaimer; Step is safe for concurrent use, one call per marker at a time.
+// Reclaimer deletes the source's copies after their moves have flipped, and salvages them first after a forced
+// promotion. Create it with Source.Reclaimer. Step is safe for concurrent use on different markers.
 type Reclaimer struct {
 	Node
 	source   *Source
 	producer Producer
-	// After is for how long a copy is kept when all other conditions hold.
+	// After returns the grace period: how long a copy is kept once all other conditions for deleting it hold.
 	After func() time.Duration
 	// Busy, if set, reports whether a move to this node is working on the partition.
 	Busy func(cluster.PartitionID) bool
@@ -32,14 +32,14 @@ type Reclaimer struct {
 
 	mu struct {
 		sync.Mutex
-		// confirmed says since when the conditions have held for a copy.
+		// confirmed holds, by marker key, the time since which the conditions for deletion have held.
 		confirmed map[string]time.Duration
 	}
 }
 
-// Reclaimer works on the copies of which Ended has the markers. What it salvages it gives to producer; after is for how
-// long a copy is kept when all other conditions hold. address finds the promoted owner, to learn where the copies
-// differ: when it does not, everything is salvaged.
+// Reclaimer returns a Reclaimer for the markers that Ended lists. producer receives salvaged records, and after returns
+// the grace period. address resolves the promoted owner, which is asked where the copies differ. If the owner has no
+// address, all records are salvaged.
 func (s *Source) Reclaimer(
 	producer Producer, after func() time.Duration, address func(cluster.NodeID) (string, bool),
 ) *Reclaimer {
@@ -47,30 +47,30 @@ func (s *Source) Reclaimer(
 }
 
 const (
-	// pollAfter is when a marker is looked at again whose conditions do not hold yet.
+	// pollAfter is the retry interval for a marker whose conditions do not hold yet.
 	pollAfter = time.Second
-	// salvageBatch bounds one Produce, in records and in bytes of keys and values.
+	// salvageBatch and salvageBatchBytes limit one Produce call, in records and in bytes of keys and values.
 	salvageBatch      = 500
 	salvageBatchBytes = 1 << 20
 )
 
-// Step does what can be done for one marker of Source.Ended. done says that nothing is left of it;
-// otherwise retryAfter says when to come again.
+// Step advances the reclaim of one marker of Source.Ended. done means that the marker is gone. Otherwise the caller
+// should call again after retryAfter.
 //
-// Invariant I9: everything that is destroyed was named by a linearizable read of this very call, by its
-// identity.
+// Invariant I9: a copy is deleted only by its identity, and only after a linearizable read within the same call.
 func (r *Reclaimer) Step(ctx context.Context, m Marker) (done bool, retryAfter time.Duration, err error) {
 	if wait := r.postpone(m); wait > 0 {
 		return false, wait, nil
 	}
-	wait, err := r.step(ctx, r.source.Latest(m)) // how far it was salvaged
+	wait, err := r.step(ctx, r.source.Latest(m)) // the latest version has the salvage position
 	if err != nil {
 		return false, pollAfter, err
 	}
 	return wait == 0, wait, nil
 }
 
-// postpone returns how long an ordinary flip is known to leave nothing to do, which saves linearizable reads.
+// postpone returns how long the reclaim of an ordinary flip can wait according to the watch. This saves linearizable
+// reads.
 func (r *Reclaimer) postpone(m Marker) time.Duration {
 	if r.Observed == nil {
 		return 0
@@ -87,7 +87,7 @@ func (r *Reclaimer) postpone(m Marker) time.Duration {
 	return r.confirm(m)
 }
 
-// step returns when to come again; zero when nothing is left of the marker.
+// step returns the delay before the next call, or zero once the marker is gone.
 func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 	v, err := r.Control.ReadMove(ctx, m.Partition, m.MoveID)
 	if err != nil {
@@ -95,7 +95,7 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 	}
 	switch {
 	case v.Assignment == nil:
-		// The topic is gone; who deletes topics takes the copy. Its id never comes again.
+		// The topic was deleted, and its deletion removes the copy. Topic ids are never reused.
 		return 0, r.source.Forget(m)
 	case v.Outcome != nil && v.Outcome.Kind == cluster.OutcomeForced:
 		return r.forced(ctx, m, v)
@@ -106,10 +106,10 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 	case v.Forgotten() && m.Salvaged:
 		return r.finish(ctx, m, false)
 	case !v.Current && !r.holds(m):
-		// Cancelled, or reported before a crash: without the copy the marker has no meaning.
+		// The move was cancelled, or was reclaimed just before a crash. The marker is useless without its copy.
 		return 0, r.source.Forget(m)
 	case v.Forgotten() && !r.claimed(m):
-		// Doubtful: a copy goes before its outcome does. So the data is kept, and somebody is told.
+		// This is unexpected, because a copy is deleted before its outcome is. Keep the data and alert the operator.
 		return 0, cluster.Errorf(cluster.ReasonBlocked,
 			"the controllers have no record of move %d, which replaced this copy (identity %d); "+
 				"it is kept: when owner %s serves the whole partition, "+
@@ -119,15 +119,15 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 	return pollAfter, nil
 }
 
-// claimed reports whether another marker names the same copy: of several moves one took the copy away, and its
-// marker speaks for all.
+// claimed reports whether a later move has a marker for the same copy. That marker then decides what happens to the
+// copy.
 func (r *Reclaimer) claimed(m Marker) bool {
 	return slices.ContainsFunc(r.source.MarkersOf(m.Partition), func(o Marker) bool {
 		return o.Identity == m.Identity && o.MoveID > m.MoveID
 	})
 }
 
-// copyOf finds the marker's copy by its identity, wherever it lies.
+// copyOf finds the marker's copy, active or quarantined, by its identity.
 func (r *Reclaimer) copyOf(m Marker) (store.Copy, bool, error) {
 	copies, err := CopiesOf(r.Store, m.Partition)
 	for _, c := range copies {
@@ -143,8 +143,8 @@ func (r *Reclaimer) holds(m Marker) bool {
 	return ok || err != nil
 }
 
-// flipped reclaims: the owner has opened the partition, this node is neither owner nor target, and the grace is
-// over.
+// flipped reclaims the copy of a flipped move, once the new owner has opened the partition and the grace period has
+// passed.
 func (r *Reclaimer) flipped(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
 	c, ok, err := r.copyOf(m)
 	if err != nil {
@@ -152,14 +152,14 @@ func (r *Reclaimer) flipped(ctx context.Context, m Marker, v MoveView) (time.Dur
 	}
 	a := v.Assignment
 	home := a.Owner == r.ID || a.Target == r.ID
-	// When the partition has come home, the copy lies in quarantine, where no later one can be hit, and
-	// the newer one must be open.
+	// If the partition has moved back to this node, the old copy must be quarantined, so that the deletion cannot hit
+	// the newer copy, and the newer copy must be open.
 	if ok && (!v.Outcome.Opened || (home && (c.Place == store.Active || a.Owner != r.ID || !a.Opened))) {
 		r.unconfirm(m)
 		return pollAfter, nil
 	}
-	// Invariant I9: while the present owner is dead its disk may be gone, and this the best copy that is left.
-	// The same holds until a damaged copy is repaired.
+	// Invariant I9: while the current owner is dead its disk may be lost, and this may be the best remaining copy. The
+	// same holds until a damaged copy is repaired.
 	if ok && (v.OwnerDamaged || v.Owner != nil && v.Owner.Status == cluster.NodeDead) {
 		r.unconfirm(m)
 		return pollAfter, nil
@@ -170,7 +170,7 @@ func (r *Reclaimer) flipped(ctx context.Context, m Marker, v MoveView) (time.Dur
 	return r.finish(ctx, m, true)
 }
 
-// confirm notes that the conditions hold, and returns how much of the grace is left.
+// confirm records that the conditions for deletion hold, and returns the rest of the grace period.
 func (r *Reclaimer) confirm(m Marker) time.Duration {
 	now := r.Runtime.Now()
 	r.mu.Lock()
@@ -192,8 +192,8 @@ func (r *Reclaimer) unconfirm(m Marker) {
 	delete(r.mu.confirmed, m.key())
 }
 
-// finish deletes the copy, reports and forgets, in this order: what is repeated after a crash finds less to
-// do.
+// finish deletes the copy, reports the reclaim and removes the marker. The marker goes last, so that a crash repeats
+// the remaining steps.
 func (r *Reclaimer) finish(ctx context.Context, m Marker, report bool) (time.Duration, error) {
 	if err := hit(faults.ReclaimConfirmed, m.Partition, m.MoveID, 0); err != nil {
 		return 0, err
@@ -205,7 +205,7 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, report bool) (time.Dur
 	if err != nil {
 		return 0, fmt.Errorf("delete the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
 	}
-	// It may have been set aside since it was looked for, because the partition comes home: then nothing was deleted.
+	// A move back to this node may have quarantined the copy since the lookup, in which case nothing was deleted.
 	if r.holds(m) {
 		return pollAfter, nil
 	}
@@ -214,7 +214,8 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, report bool) (time.Dur
 	}
 	if report {
 		err := r.Control.ReportReclaimed(ctx, m.Partition, m.MoveID)
-		// BLOCKED: the owner has not opened the partition. The record goes with the marker, later.
+		// BLOCKED means that the owner has not opened the partition yet. Keep the marker, so that the report is
+		// retried.
 		if err != nil && (!Definite(err) || cluster.ReasonOf(err) == cluster.ReasonBlocked) {
 			return 0, fmt.Errorf("report reclaimed: %w", err)
 		}
@@ -224,7 +225,7 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, report bool) (time.Dur
 	if err := r.source.Forget(m); err != nil {
 		return 0, err
 	}
-	// Earlier moves of the same copy were cancelled; their markers go with it.
+	// Other markers of the same copy belong to earlier, cancelled moves. Remove them too.
 	for _, o := range r.source.MarkersOf(m.Partition) {
 		if o.Identity == m.Identity {
 			if err := r.source.Forget(o); err != nil {
@@ -235,7 +236,7 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, report bool) (time.Dur
 	return 0, nil
 }
 
-// forced sets the copy aside, puts its records into the topic as new ones, and then lets it go.
+// forced handles the copy after a forced promotion: it quarantines it, salvages its records and then deletes it.
 func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
 	c, ok, err := r.copyOf(m)
 	if err != nil {
@@ -266,8 +267,8 @@ func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Dura
 				"repair its disk, or remove it with "+
 				"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\"", m.Damage)
 	}
-	// Invariant I9: salvage took what the promoted copy never had. The rest is in that copy alone, so it must have
-	// been opened before this one goes.
+	// Invariant I9: salvage covers only the records that the promoted copy lacks. The others would exist only in that
+	// copy, so it must have been opened before this one is deleted.
 	if !v.Outcome.Opened {
 		r.unconfirm(m)
 		return pollAfter, nil
@@ -278,8 +279,8 @@ func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Dura
 	return r.finish(ctx, m, true)
 }
 
-// salvage produces every durable record from the first offset where the copies may differ. It goes on where
-// it was; a batch that was produced and not noted comes twice.
+// salvage produces every durable record from the first offset at which the copies may differ. It resumes at
+// m.SalvageAt. A batch that was produced but not yet journaled is produced twice.
 func (r *Reclaimer) salvage(ctx context.Context, m Marker, o cluster.Outcome) (Marker, error) {
 	from := m.SalvageAt
 	if from == 0 {
@@ -316,7 +317,7 @@ func (r *Reclaimer) salvage(ctx context.Context, m Marker, o cluster.Outcome) (M
 		return ctx.Err()
 	})
 	if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
-		// Damage hides what lies in it and nothing around it.
+		// ReadQuarantined skips corrupt data, so all readable records have been delivered.
 		m.Damage, err = err.Error(), nil
 	}
 	if err == nil {
@@ -331,9 +332,8 @@ func (r *Reclaimer) salvage(ctx context.Context, m Marker, o cluster.Outcome) (M
 	return m, r.source.Update(m)
 }
 
-// noteDamage reads what is to be salvaged and notes, durably, whether some of it can't be read. It does so before
-// anything counts as salvaged: an attempt that is cut off is continued behind what it produced, and would not see
-// damage before that.
+// noteDamage scans the records to be salvaged, and journals in the marker whether any are unreadable. It runs before
+// salvage starts, because an interrupted salvage resumes after its last batch and would miss earlier damage.
 func (r *Reclaimer) noteDamage(ctx context.Context, m Marker, from cluster.Offset) (Marker, error) {
 	err := r.Store.ReadQuarantined(m.Partition, m.Identity, from, func(store.Record) error { return ctx.Err() })
 	if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
@@ -371,11 +371,11 @@ func (r *Reclaimer) salvageFrom(ctx context.Context, m Marker, o cluster.Outcome
 
 var errUnknownPromotion = errors.New("the owner has no record of the promotion")
 
-// askPromoted returns what the promoted copy was made of.
+// askPromoted fetches the promoted owner's record of the files in its copy.
 func (r *Reclaimer) askPromoted(ctx context.Context, m Marker, owner cluster.NodeID) (store.Manifest, error) {
 	address, ok := r.address(owner)
 	if !ok {
-		// The node was removed, and with it its record.
+		// The node was removed from the cluster, so its record is unavailable.
 		return store.Manifest{}, errUnknownPromotion
 	}
 	res, err := ask(ctx, &r.Node, r.connect(address), defaultCallTimeout, peer.Manifest,

@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// adopt makes m the manifest that the next pull works on: staged bytes that can't be a prefix of what m lists
-// are cut off, and the rest is measured.
+// adopt makes u the manifest of the next pull. It discards staged bytes that cannot match the listed files, and
+// measures what remains to be copied.
 func (r *run) adopt(u update, inc cluster.Incarnation) (move.Measured, error) {
 	m := u.Manifest
 	if m.Replication != nil {
@@ -50,7 +50,8 @@ func (r *run) adopt(u update, inc cluster.Incarnation) (move.Measured, error) {
 	r.copy.manifest, r.copy.incarnation = m, inc
 	r.copy.pending, r.copy.checksum, r.copy.batches = pending, u.checksum, u.checksum != 0
 	if _, tree := r.copy.staging.(store.TreeStaging); tree {
-		m.Files = nil // only a forced promotion reads them from the journal, and trees have none
+		// only a forced promotion reads the file list from the journal, and trees are never force-promoted
+		m.Files = nil
 	}
 	var err error
 	out.Meta, err = encodeMeta(m)
@@ -74,7 +75,7 @@ func (r *run) unfinished() (files []store.File) {
 	return files
 }
 
-// staged has the staged files by name.
+// staged returns the staged files by name.
 func (r *run) staged() map[string]store.File {
 	out := map[string]store.File{}
 	for _, f := range r.copy.staging.Files() {
@@ -83,10 +84,11 @@ func (r *run) staged() map[string]store.File {
 	return out
 }
 
-// adoptFile returns how many staged bytes of a file count.
+// adoptFile discards the staged bytes of a file that may differ from the source's, and returns how many are kept.
 //
-// Bytes from this incarnation and this very file are a prefix: what was once synced does not change. All others
-// count up to the last whole block whose digest equals the source's, or whole when the lengths agree too.
+// Bytes copied from the same file identity and source incarnation are a valid prefix, because synced data never
+// changes. Other bytes are kept up to the last whole block whose digest matches, or entirely if the size and all
+// digests match.
 func (r *run) adoptFile(want, have store.File, inc cluster.Incarnation) (cluster.Bytes, error) {
 	if r.patches(want) && have.Size > 0 {
 		return r.adoptChanged(want, have)
@@ -96,7 +98,8 @@ func (r *run) adoptFile(want, have store.File, inc cluster.Incarnation) (cluster
 	if want.Blocks != nil {
 		keep = min(keep, samePrefix(want, have, own))
 	} else if !own {
-		// The source left digests out for a file that it was told is here; then it is not this one.
+		// The source omitted the digests of a file that was reported as known, but the staged bytes are of another
+		// file.
 		keep = 0
 	}
 	if keep < have.Size {
@@ -111,8 +114,8 @@ func (r *run) adoptFile(want, have store.File, inc cluster.Incarnation) (cluster
 	return keep, nil
 }
 
-// samePrefix returns the length of the prefix that equals the source's by digests. The last block is part
-// of it when it can be compared, or when own says that it needn't be.
+// samePrefix returns the length of the staged prefix that matches the source's digests. A partial last block is
+// included if its digest matches, or if own is set: the bytes then come from this very file and need no comparison.
 func samePrefix(want, have store.File, own bool) cluster.Bytes {
 	whole := min(have.Size, want.Size) / store.BlockSize
 	for i := range whole {
@@ -146,8 +149,8 @@ func (r *run) known() []store.File {
 	return out
 }
 
-// finalManifest is the adopted manifest with the digests that the source left out: of files that were
-// compared with the source's digests before.
+// finalManifest returns the adopted manifest with the omitted digests filled in. The source omits them for files that
+// have already been verified.
 func (r *run) finalManifest() store.Manifest {
 	m := r.copy.manifest
 	if r.copy.batches {

@@ -132,9 +132,9 @@ func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) er
 	return errors.Join(errors.New(report.Cause), err)
 }
 
-// mayResume reports whether a stranded copy may start again, given that the controllers do not have it as stranded.
+// mayResume reports whether a stranded copy may start again, given that the controllers do not list it as stranded.
 //
-// Invariant I1: no report that is still in flight can be applied any more.
+// Invariant I1: it may start only when no report in flight can still be applied.
 func (r *run) mayResume(v MoveView, s store.Stranding) bool {
 	a := v.Assignment
 	if a.Opened || v.Outcome == nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// What the control plane's answers about a move mean for its destination. Invariant I8: an error of these methods says
-// that the outcome is unknown; only an answer of the state machine is final.
+// This file interprets the control plane's responses about a move for its destination. Invariant I8: an error from
+// these methods means that the outcome is unknown. Only a response of the state machine is final.
 
 // mine reports whether an outcome made this node the owner.
 func (r *run) mine(o *cluster.Outcome) bool {
@@ -21,7 +21,7 @@ func flipped(o *cluster.Outcome) move.FlipAnswered {
 	return move.FlipAnswered{Epoch: o.Epoch, Forced: o.Kind == cluster.OutcomeForced}
 }
 
-// complete asks for the flip of an installed copy.
+// complete requests the flip of an installed copy.
 func (r *run) complete(ctx context.Context, st move.State) (move.Event, error) {
 	call, cancel := r.m.cfg.call(ctx)
 	defer cancel()
@@ -32,7 +32,7 @@ func (r *run) complete(ctx context.Context, st move.State) (move.Event, error) {
 	return r.flipResult(ctx, o, err)
 }
 
-// force asks for the promotion of an installed copy.
+// force requests the forced promotion of an installed copy.
 func (r *run) force(ctx context.Context, st move.State) (move.Event, error) {
 	call, cancel := r.m.cfg.call(ctx)
 	defer cancel()
@@ -46,7 +46,7 @@ func (r *run) force(ctx context.Context, st move.State) (move.Event, error) {
 	return r.flipResult(ctx, o, err)
 }
 
-// flipResult says what an answer to CompleteMove or ForceCompleteMove means.
+// flipResult converts a response to CompleteMove or ForceCompleteMove into an event.
 func (r *run) flipResult(ctx context.Context, o cluster.Outcome, err error) (move.Event, error) {
 	switch {
 	case err == nil && r.mine(&o):
@@ -66,7 +66,7 @@ func (r *run) flipResult(ctx context.Context, o cluster.Outcome, err error) (mov
 	return move.FlipRefused{Message: err.Error(), Outage: r.overdue}, nil
 }
 
-// revoke makes a flip impossible, or says that it took place.
+// revoke revokes the handoff so that it cannot flip, or finds that it has already flipped.
 func (r *run) revoke(ctx context.Context, h cluster.Handoff) (move.Event, error) {
 	const revoked = "the handoff was revoked"
 	call, cancel := r.m.cfg.call(ctx)
@@ -83,8 +83,8 @@ func (r *run) revoke(ctx context.Context, h cluster.Handoff) (move.Event, error)
 	return move.FlipRefused{Message: revoked, Ended: ended != nil}, nil
 }
 
-// notCurrent is about a request that was refused because the move is not current. Whether it had flipped decides what
-// becomes of the copy.
+// notCurrent handles a request that was refused because the move is not current. It reads whether the move flipped,
+// which decides whether the copy is kept.
 func (r *run) notCurrent(ctx context.Context, message string) (move.Event, error) {
 	v, err := r.read(ctx)
 	switch {
@@ -96,7 +96,7 @@ func (r *run) notCurrent(ctx context.Context, message string) (move.Event, error
 	return move.FlipRefused{Message: message, Ended: !v.Current}, nil
 }
 
-// read says what became of the move.
+// read returns the state of the move from a linearizable read.
 func (r *run) read(ctx context.Context) (e move.MoveRead, err error) {
 	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
 	if err != nil {
@@ -113,10 +113,10 @@ func (r *run) read(ctx context.Context) (e move.MoveRead, err error) {
 			return e, err
 		}
 		if ok && c.Identity > store.Identity(r.move) {
-			// The partition came by a later move, which began after this one was over.
+			// The partition arrived by a later move, which began after this one had ended.
 			break
 		}
-		// A flip is forgotten only after this node had reported the partition open.
+		// The controllers forget a flip only after this node has reported the partition as open.
 		e.Mine, e.Epoch, e.Opened = true, v.Assignment.OwnerEpoch, true
 	}
 	return e, nil

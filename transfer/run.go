@@ -16,10 +16,11 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// moveResult is the event in which the work in flight has ended.
+// moveResult wraps the event that results from finished work.
 type moveResult struct{ move.Event }
 
-// run is one move's goroutine. loop owns the fields without a remark; the work in flight owns those of copy.
+// run executes the destination's side of one move in one goroutine (loop). loop owns the non-atomic fields unless noted
+// otherwise. The work in flight owns copy.
 type run struct {
 	m        *Mover
 	p        cluster.PartitionID
@@ -27,7 +28,7 @@ type run struct {
 	sourceID cluster.NodeID
 	log      *zap.Logger
 
-	inbox *inbox // of move.Event and moveResult
+	inbox *inbox // receives move.Event and moveResult
 
 	st       move.State
 	wakeAt   time.Duration
@@ -37,29 +38,29 @@ type run struct {
 	injected error
 
 	address atomic.Pointer[string]
-	// passBytes counts what the pass in flight has staged, steps what the destination has got done.
+	// passBytes counts the bytes staged by the current pass. steps counts units of progress, which renew the freeze.
 	passBytes atomic.Uint64
 	steps     atomic.Uint64
-	// patientUntil is until when the step under way counts as progress by itself.
+	// patientUntil is the time until which the freeze is renewed even without progress.
 	patientUntil atomic.Int64
 	// overdue means that the last check of the copy outlasted the freeze. It is owned by the work in flight.
 	overdue bool
 	// strandingRecorded means that the controllers have applied the latest report of a failed start. It is owned by the
 	// work in flight.
 	strandingRecorded bool
-	// pause is the latest manifest's.
+	// pause is the expected pause from the latest manifest.
 	pause atomic.Int64
 	// plan is the result of the latest preflight.
 	plan atomic.Pointer[movePlan]
 
-	// shown is st, for others.
+	// shown is a snapshot of st for other goroutines.
 	shown atomic.Pointer[move.State]
 	copy  stagedCopy
 	// standby takes the place of copy.staging in a warm move.
 	standby *standby
 }
 
-// stagedCopy is what an attempt knows of the source and of the staged copy.
+// stagedCopy is an attempt's view of the source's files and of the staged copy.
 type stagedCopy struct {
 	staging     store.Staging
 	incarnation cluster.Incarnation
@@ -68,11 +69,11 @@ type stagedCopy struct {
 	checksum uint64
 	// pending holds the files of manifest that may need to be fetched or verified.
 	pending []store.File
-	// identities says of which of the source's files the staged bytes are; confirmed which were synced
-	// and compared, at which size.
+	// identities maps each staged file to the identity of the source file that it was copied from. confirmed maps each
+	// file that was synced and verified to its size at that time.
 	identities map[string]string
 	confirmed  map[string]cluster.Bytes
-	// differing are parts of staged files that are to be copied again.
+	// differing holds the ranges of staged files that must be copied again.
 	differing map[string][]span
 	// batches is set if the source implements FileBatchService.
 	batches bool
@@ -88,7 +89,7 @@ func newRun(m *Mover, st move.State) *run {
 	return r
 }
 
-// forgetStaged makes the next attempt measure everything anew.
+// forgetStaged discards all knowledge of the staged copy, so that the next attempt verifies it again.
 func (r *run) forgetStaged() {
 	r.copy = stagedCopy{
 		identities: map[string]string{}, confirmed: map[string]cluster.Bytes{}, differing: map[string][]span{},
@@ -136,7 +137,7 @@ func (r *run) loop(ctx context.Context) {
 	}
 }
 
-// close waits for the work in flight and releases the staging.
+// close waits for the work in flight and closes the staging directory.
 func (r *run) close(ctx context.Context) {
 	if r.busy {
 		r.endTask()
@@ -161,7 +162,7 @@ func (r *run) release() error {
 	return err
 }
 
-// onDisk says what the active place holds of this move.
+// onDisk reports whether this move's copy is installed, and whether its flip has been confirmed.
 func (r *run) onDisk() (move.Started, error) {
 	c, ok, err := activeCopy(r.m.cfg.Store, r.p)
 	if err != nil || !ok || c.Identity != store.Identity(r.move) {
@@ -173,7 +174,7 @@ func (r *run) onDisk() (move.Started, error) {
 	return move.Started{Confirmed: true}, nil
 }
 
-// observe is told of the source's record, when the move begins and when it changes.
+// observe handles the source's node record, when the move starts and whenever the record changes.
 func (r *run) observe(n cluster.Node) {
 	r.address.Store(&n.Address)
 	e := move.SourceSeen{Dead: n.Status == cluster.NodeDead, Incarnation: n.Incarnation}
@@ -217,7 +218,7 @@ func (r *run) logStep(ctx context.Context, before move.State, e move.Event) {
 	}
 }
 
-// savedPoint is the fault point that follows the journal entry after an event.
+// savedPoint returns the fault injection point that follows the journal write for an event.
 func savedPoint(e move.Event) string {
 	switch e.(type) {
 	case move.Begun:
@@ -230,8 +231,8 @@ func savedPoint(e move.Event) string {
 	return ""
 }
 
-// perform does what a step has led to. An error ends the goroutine: the journal can't be written, or a test
-// said so.
+// perform executes an effect. An error ends the goroutine. It means that the journal cannot be written or that the
+// Observe hook injected a crash.
 func (r *run) perform(ctx context.Context, eff move.Effect, cause move.Event) error {
 	if o := r.m.cfg.Observe; o != nil {
 		what := eff.String()
@@ -280,8 +281,8 @@ func (r *run) perform(ctx context.Context, eff move.Effect, cause move.Event) er
 	return nil
 }
 
-// save journals the state. Invariant I7: nothing goes on without it, so a failing journal is tried again
-// until it works or the node stops.
+// save journals the state. Invariant I7: the move must not continue before that, so a failed write is retried until it
+// succeeds or the node stops.
 func (r *run) save(ctx context.Context, cause move.Event) error {
 	b, err := r.st.Encode()
 	if err != nil {
@@ -304,14 +305,14 @@ func (r *run) save(ctx context.Context, cause move.Event) error {
 
 func (r *run) progress() cluster.MoveProgress {
 	st := *r.shown.Load()
-	// What a pass has staged stays when it fails; the next measurement counts it.
+	// Bytes staged by a pass are kept even if it fails. Subtract them until the next measurement includes them.
 	missing := st.Missing - min(st.Missing, cluster.Bytes(r.passBytes.Load()))
 	if st.Phase >= move.Installing {
 		missing = 0
 	}
 	text := st.LastError
 	if st.Phase == move.Copying && r.passBytes.Load() > 0 {
-		text = "" // it was about an attempt before this one, which runs well
+		text = "" // the error is from an earlier attempt, and the current one is making progress
 	}
 	var frozen time.Duration
 	switch shown := st.Shown(); {

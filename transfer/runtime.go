@@ -7,31 +7,31 @@ import (
 	"time"
 )
 
-// Runtime has moves run side by side, wait, and know the time. Goroutines does it in a process. A simulation brings its
-// own, in which one thing happens at a time, in an order that repeats.
+// Runtime provides the goroutines, timers and clock that moves use. Goroutines returns the real one. The simulation
+// supplies its own, which runs one task at a time in a deterministic order.
 type Runtime interface {
-	// Now is the monotonic time since some start. It is above zero, so that zero stays "never".
+	// Now returns the monotonic time since an arbitrary start. It is always positive, so that zero can mean "unset".
 	Now() time.Duration
-	// Go runs fn beside the caller. fn's context ends with ctx, or when stop is called.
+	// Go runs fn concurrently. fn's context is cancelled when ctx is, or when stop is called.
 	Go(ctx context.Context, fn func(context.Context)) (stop context.CancelFunc)
-	// Timeout is context.WithTimeout by this time.
+	// Timeout is context.WithTimeout on this Runtime's clock.
 	Timeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
-	// Signal makes a signal that is not set.
+	// Signal returns a new signal that is not set.
 	Signal() Signal
 }
 
-// Signal wakes the one who waits for it.
+// Signal wakes a single waiting goroutine.
 type Signal interface {
-	// Set ends the wait in progress, or else the next one.
+	// Set ends the current Wait or, if there is none, the next one.
 	Set()
-	// Wait returns when the signal is set, at a time, or when ctx ends.
+	// Wait blocks until the signal is set, the clock reaches until, or ctx ends.
 	Wait(ctx context.Context, until time.Duration)
 }
 
-// never is a time to wait until.
+// never is a deadline that is never reached.
 const never = time.Duration(math.MaxInt64)
 
-// Goroutines returns the Runtime of a process, whose time begins now.
+// Goroutines returns a Runtime that uses real goroutines and the real clock.
 func Goroutines() Runtime { return goroutines{time.Now()} }
 
 type goroutines struct{ start time.Time }
@@ -81,8 +81,8 @@ func sleep(ctx context.Context, r Runtime, d time.Duration) error {
 	return ctx.Err()
 }
 
-// inbox has events wait, in order, for the goroutine that owns a move. There are as many as an assignment changes and a
-// peer has calls under way: it needs no bound.
+// inbox is a FIFO queue of events for the goroutine that owns a move. It is unbounded, because events come only from
+// assignment changes and from a peer's calls in flight.
 type inbox struct {
 	news Signal
 	mu   struct {
@@ -94,7 +94,7 @@ type inbox struct {
 
 func newInbox(r Runtime) *inbox { return &inbox{news: r.Signal()} }
 
-// post hands e over. false says that nobody will take it.
+// post queues e. It returns false if the inbox is closed.
 func (b *inbox) post(e any) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -106,7 +106,7 @@ func (b *inbox) post(e any) bool {
 	return true
 }
 
-// next returns the next event; nil when there was none until a time, or until ctx ended.
+// next returns the next event, or nil if none arrives before until or before ctx ends.
 func (b *inbox) next(ctx context.Context, r Runtime, until time.Duration) any {
 	for {
 		if e := b.take(); e != nil {
@@ -130,7 +130,7 @@ func (b *inbox) take() any {
 	return e
 }
 
-// close returns the events that nobody will take.
+// close closes the inbox and returns the events that were still queued.
 func (b *inbox) close() []any {
 	b.mu.Lock()
 	defer b.mu.Unlock()

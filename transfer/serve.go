@@ -42,7 +42,7 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	if err != nil {
 		return nil, fmt.Errorf("manifest of %s: %w", id, err)
 	}
-	// The manifest and the incarnation belong together: a new session in between makes another one.
+	// The manifest is valid only for this incarnation, and the node may have registered again in the meantime.
 	if now, err := s.registered(); err != nil || now != inc {
 		return nil, errors.Join(err, cluster.Unavailable(cluster.CauseStarting,
 			"node %s is registering again", s.cfg.ID))
@@ -50,7 +50,7 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	return &nodev1.BeginResponse{Incarnation: uint64(inc), Manifest: o.publish(m, 0)}, nil
 }
 
-// mark makes the outbound marker durable, once, and returns the move's goroutine.
+// mark returns the move's outbound. On the first call it makes the marker durable and starts the outbound.
 func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cluster.NodeID) (*outbound, error) {
 	p.mu.Lock()
 	o, a, removals := p.mu.moves[move], p.mu.assignment, p.mu.removals
@@ -58,8 +58,8 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 	if o != nil {
 		return o, o.usable()
 	}
-	// The watch may be behind. A marker of a move that is over would cost a read later, and one of a
-	// move that has ended long ago must not touch a copy that came home since.
+	// The watch may lag, so confirm the move with a linearizable read. A marker for an ended move would cost another
+	// read later, and must not affect a copy that has since moved back to this node.
 	if a == nil || a.MoveID != move || a.Owner != s.cfg.ID || a.Target != dest {
 		v, err := s.cfg.readMove(ctx, p.id, move)
 		if err != nil {
@@ -80,7 +80,7 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 		return o, o.usable()
 	}
 	if now := p.mu.assignment; p.mu.removals > removals || now != nil && now.Epoch > a.Epoch && now.MoveID != move {
-		// The move ended since the read, or its topic was deleted. Nobody would tell a marker that is made now.
+		// The move ended after the read, or its topic was deleted. A marker created now would miss that notification.
 		e := cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is not current", move, p.id)
 		e.Assignment = now
 		return nil, e
@@ -95,7 +95,7 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is older than its copy", move, p.id)
 	}
 	m := Marker{Partition: p.id, MoveID: move, Destination: dest, Identity: c.Identity}
-	// The lease check comes first: from when the marker may be durable, an acknowledgement needs a lease.
+	// Enable the lease check first: as soon as the marker may be durable, every acknowledgement requires a lease.
 	s.cfg.Store.SetOutbound(p.id, true)
 	if err := s.saveMarker(m); err != nil {
 		if len(p.mu.moves) == 0 {
@@ -109,7 +109,7 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 	return s.run(p, m, handoff.New(), a.Epoch), nil
 }
 
-// usable says whether the move can go on here.
+// usable returns an error if the move has ended or is fenced.
 func (o *outbound) usable() error {
 	switch o.phase() {
 	case handoff.Redirecting, handoff.Flipped, handoff.Unmarking, handoff.Gone:
@@ -122,7 +122,8 @@ func (o *outbound) usable() error {
 	}
 }
 
-// begun returns the incarnation and the move's goroutine when both may be used.
+// begun returns the node's incarnation and the move's outbound. It fails unless the node is registered and the move is
+// usable.
 func (s *Source) begun(ref *nodev1.MoveRef) (cluster.Incarnation, *outbound, error) {
 	p, move, err := refOf(ref)
 	if err != nil {
@@ -205,7 +206,7 @@ func (s *Source) KeepFrozen(ctx context.Context, req *nodev1.KeepFrozenRequest) 
 	return &nodev1.KeepFrozenResponse{}, nil
 }
 
-// NotifyOpened implements the TransferService. It is a hint: what follows is a linearizable read.
+// NotifyOpened implements the TransferService. The call is only a hint that triggers a linearizable read.
 func (s *Source) NotifyOpened(
 	ctx context.Context, req *nodev1.NotifyOpenedRequest,
 ) (*nodev1.NotifyOpenedResponse, error) {
@@ -253,7 +254,7 @@ func (s *Source) serveBulk(w http.ResponseWriter, r *http.Request) {
 			b.o.log.Warn("close after a bulk read", zap.Error(err))
 		}
 	}()
-	// Only what is synced now is sent; the rest of the range is for a later request.
+	// Only synced data is served. A range that extends beyond it must be requested again later.
 	end := b.start + b.size
 	if end > f.Size() {
 		http.Error(w, fmt.Sprintf("range ends at %d, but only %d bytes are synced", end, f.Size()),
@@ -265,7 +266,7 @@ func (s *Source) serveBulk(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", b.start, end-1, f.Size()))
 	w.WriteHeader(http.StatusPartialContent)
 	if err := b.send(w, f); err != nil {
-		// The status is out; an aborted body tells the reader.
+		// The status line has been sent, so the only way to signal the error is to abort the body.
 		b.o.log.Warn("bulk read ended early", zap.String("file", b.file.Name), zap.Error(err))
 		panic(http.ErrAbortHandler)
 	}
@@ -273,10 +274,10 @@ func (s *Source) serveBulk(w http.ResponseWriter, r *http.Request) {
 
 var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
-// touchEvery is after how many bytes a read counts as progress of the destination.
+// touchEvery is how many bytes are sent between two recordings of the destination's progress.
 const touchEvery = 64 << 10
 
-// send writes the range; what went out is progress of the destination.
+// send writes the range to w. Sent bytes count as progress of the destination.
 func (b bulk) send(w io.Writer, f io.ReaderAt) error {
 	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)

@@ -19,8 +19,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Source is the source's side of every move away from this node. Make it with NewSource; it is safe for
-// concurrent use; Close it.
+// Source runs the source's side of every move away from this node. Create it with NewSource and stop it with Close. It
+// is safe for concurrent use.
 type Source struct {
 	nodev1connect.UnimplementedTransferServiceHandler
 
@@ -36,48 +36,49 @@ type Source struct {
 	}
 }
 
-// SourceConfig is what a Source needs. Node and Session are required.
+// SourceConfig configures a Source. Node and Session are required.
 type SourceConfig struct {
 	Node
-	// Session says in which incarnation the node is and whether the control plane has accepted it. While
-	// it has not, the node answers neither Begin nor PrepareHandoff (I7).
+	// Session returns the node's incarnation and whether the control plane has registered it. Until it has, the node
+	// refuses Begin and PrepareHandoff (I7).
 	Session func() (incarnation cluster.Incarnation, registered bool)
 	// OnRedirected, when set, is called after a partition was closed because it has moved away. It must
 	// not block.
 	OnRedirected func(p cluster.PartitionID)
-	// OnEnded, when set, is called when Ended has another marker. It must not block.
+	// OnEnded, when set, is called when a marker joins the list of Ended, or leaves it because its move was reverted.
+	// It must not block.
 	OnEnded func(p cluster.PartitionID)
 	// Authorize, when set, returns an error unless the caller of a request is the given node. It restricts offers and
 	// replication to the destination of the move.
 	Authorize func(ctx context.Context, node cluster.NodeID) error
-	// FreezeTimeout bounds the wait for the append in progress; zero is 10 s.
+	// FreezeTimeout limits how long a freeze waits for the append in progress. The default is 10 s.
 	FreezeTimeout time.Duration
-	// Observe, when set, is called before and after something is done, with the name of the phase or of the effect; an
-	// error stops the move's goroutine as a crash would. For tests.
+	// Observe is a test hook. It is called before and after an effect with the name of the effect or, for work, of the
+	// phase. An error stops the move's goroutine as a crash would.
 	Observe func(p cluster.PartitionID, what string, after bool) error
 }
 
-// part is what the source knows of one partition.
+// part is the source's state for one partition.
 type part struct {
 	id cluster.PartitionID
-	// marked is the length of moves, for who looks at all parts.
+	// marked mirrors len(mu.moves), so that a scan of all partitions need not lock each one.
 	marked atomic.Int32
-	// gate makes marking, opening, closing and fencing exclude each other. It is taken before mu. Starting a service
-	// can take minutes, and holding mu for that long would stall the node's watch and health report.
+	// gate serializes marking, opening, closing and fencing. It is acquired before mu. Starting a service can take
+	// minutes, and holding mu for that long would stall the node's watch and health report.
 	gate sync.Mutex
 
 	mu struct {
 		sync.Mutex
 		moves map[cluster.MoveID]*outbound
-		// assignment is the latest that was observed; nil before, and after the partition was gone. removals counts how
-		// often that was told.
+		// assignment is the latest one observed. It is nil before the first, and after the partition was removed.
+		// removals counts the calls of ObserveRemoved.
 		assignment *cluster.Assignment
 		removals   int
 	}
 }
 
-// NewSource loads the outbound markers; every marked copy begins fenced (I7). Call Fence before the node
-// serves anything, and Registered when its session is accepted.
+// NewSource loads the outbound markers. Every marked copy starts out fenced (I7). Call Fence before the node serves
+// anything, and Registered once its session is accepted.
 func NewSource(cfg SourceConfig) (*Source, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
@@ -113,7 +114,7 @@ func NewSource(cfg SourceConfig) (*Source, error) {
 	return s, nil
 }
 
-// Close stops every goroutine and waits for it. Freezes stay as they are.
+// Close stops all goroutines and waits for them. Frozen partitions stay frozen.
 func (s *Source) Close() {
 	s.mu.Lock()
 	s.mu.closed = true
@@ -122,7 +123,7 @@ func (s *Source) Close() {
 	s.wg.Wait()
 }
 
-// RegisterConnect registers the TransferService on server, whose errors wire.Errors makes.
+// RegisterConnect registers the source's RPC services on server, which must convert errors with wire.Errors.
 func (s *Source) RegisterConnect(server *connect.Server) {
 	nodev1connect.RegisterTransferServiceHandler(server, s)
 	nodev1connect.RegisterFileBatchServiceHandler(server, fileBatchService{s})
@@ -141,7 +142,7 @@ func (s *Source) part(id cluster.PartitionID) *part {
 	return p
 }
 
-// known returns the part of a partition; nil when there is none yet.
+// known returns the state of a partition, or nil if there is none yet.
 func (s *Source) known(id cluster.PartitionID) *part {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,7 +155,7 @@ func (s *Source) allParts() []*part {
 	return slices.SortedFunc(maps.Values(s.mu.parts), func(a, b *part) int { return a.id.Compare(b.id) })
 }
 
-// movingParts returns the parts that have, or a moment ago had, a marker.
+// movingParts returns the partitions that have a marker. The result may be slightly stale.
 func (s *Source) movingParts() []*part {
 	s.mu.Lock()
 	var out []*part
@@ -168,7 +169,7 @@ func (s *Source) movingParts() []*part {
 	return out
 }
 
-// outbounds returns the moves of p, oldest first; none of a part that is not known.
+// outbounds returns the moves of p, oldest first. p may be nil.
 func (p *part) outbounds() []*outbound {
 	if p == nil {
 		return nil
@@ -182,7 +183,7 @@ func (p *part) outboundsLocked() []*outbound {
 	return slices.SortedFunc(maps.Values(p.mu.moves), func(a, b *outbound) int { return cmp.Compare(a.move, b.move) })
 }
 
-// outbound returns a move that was begun; nil when it was not.
+// outbound returns the outbound of a move, or nil if the move has no marker.
 func (s *Source) outbound(p cluster.PartitionID, move cluster.MoveID) *outbound {
 	pt := s.known(p)
 	if pt == nil {
@@ -193,7 +194,7 @@ func (s *Source) outbound(p cluster.PartitionID, move cluster.MoveID) *outbound 
 	return pt.mu.moves[move]
 }
 
-// run starts the goroutine of a marker. p's lock is held.
+// run starts the goroutine of a marker. p.mu must be held.
 func (s *Source) run(p *part, m Marker, st handoff.State, epoch cluster.Epoch) *outbound {
 	o := newOutbound(s, p, m, st, epoch)
 	p.mu.moves[m.MoveID] = o
@@ -213,7 +214,8 @@ func (s *Source) run(p *part, m Marker, st handoff.State, epoch cluster.Epoch) *
 	return o
 }
 
-// markers returns those of parts, by partition and move; with ended those alone whose moves have taken the copy away.
+// markers returns the markers of parts, ordered by partition and move. If ended is set, it returns only those of moves
+// that have flipped.
 func markers(ended bool, parts ...*part) []Marker {
 	var out []Marker
 	for _, p := range parts {
@@ -226,7 +228,7 @@ func markers(ended bool, parts ...*part) []Marker {
 	return out
 }
 
-// Marked returns every marker, by partition and move.
+// Marked returns all markers, ordered by partition and move.
 func (s *Source) Marked() []Marker { return markers(false, s.movingParts()...) }
 
 // MarkersOf returns the markers of one partition, the oldest move first.
@@ -237,12 +239,12 @@ func (s *Source) Began(p cluster.PartitionID, move cluster.MoveID) bool {
 	return s.outbound(p, move) != nil
 }
 
-// HasMarker reports whether p has an outbound marker, so that only the source side may open or close it.
+// HasMarker reports whether a partition has an outbound marker. If so, only the Source may open or close it.
 func (s *Source) HasMarker(id cluster.PartitionID) bool {
 	return len(s.known(id).outbounds()) > 0
 }
 
-// Latest returns a marker as it was updated last; as it is when the move is not known.
+// Latest returns the current version of a marker, or m itself if the move is unknown.
 func (s *Source) Latest(m Marker) Marker {
 	if o := s.outbound(m.Partition, m.MoveID); o != nil {
 		return o.markerNow()
@@ -250,15 +252,15 @@ func (s *Source) Latest(m Marker) Marker {
 	return m
 }
 
-// Ended returns the markers whose moves have taken the copy away: what Reclaimer works on.
+// Ended returns the markers of moves that have transferred ownership. They are the Reclaimer's input.
 func (s *Source) Ended() []Marker { return markers(true, s.movingParts()...) }
 
-// EndedOf is Ended of one partition.
+// EndedOf is like Ended, for one partition.
 func (s *Source) EndedOf(id cluster.PartitionID) []Marker { return markers(true, s.known(id)) }
 
-// Fence freezes every marked copy (I7): at start, and when the node was declared dead, before it takes a new
-// incarnation. epoch returns what is known of a partition that may be opened for reading; false when it
-// must stay closed. It returns when nothing marked accepts appends.
+// Fence freezes every marked copy (I7). Call it at startup, and before taking a new incarnation after the node was
+// declared dead. epoch returns the epoch at which a closed partition may be opened read-only, or false if it must stay
+// closed. When Fence returns nil, no marked copy accepts appends.
 func (s *Source) Fence(ctx context.Context, epoch func(cluster.PartitionID) (cluster.Epoch, bool)) error {
 	var errs []error
 	for _, p := range s.allParts() {
@@ -277,7 +279,7 @@ func (s *Source) Fence(ctx context.Context, epoch func(cluster.PartitionID) (clu
 	return errors.Join(errs...)
 }
 
-// fencePart freezes the active copy if one of the markers is its own. p's lock is held.
+// fencePart freezes the active copy if a marker refers to it. p.gate and p.mu must be held.
 func (s *Source) fencePart(ctx context.Context, p *part, epoch func(cluster.PartitionID) (cluster.Epoch, bool)) error {
 	c, ok, err := activeCopy(s.cfg.Store, p.id)
 	if err != nil || !ok || c.Pending != nil {
@@ -306,8 +308,8 @@ func fenceToken(move cluster.MoveID) store.FreezeToken {
 	return store.FreezeToken{MoveID: move, Handoff: handoff.FenceHandoff}
 }
 
-// Registered says that the session of the present incarnation is accepted: every fenced move is read and
-// resolved.
+// Registered announces that the current incarnation's session was accepted. Each fenced move then reads its state from
+// the controllers and resolves it.
 func (s *Source) Registered() {
 	for _, p := range s.allParts() {
 		for _, o := range p.outbounds() {
@@ -316,7 +318,7 @@ func (s *Source) Registered() {
 	}
 }
 
-// Observe is told of an assignment when the watch shows it.
+// Observe handles an assignment from the watch.
 func (s *Source) Observe(a cluster.Assignment) {
 	p := s.known(a.Partition)
 	if p == nil {
@@ -346,7 +348,8 @@ func (s *Source) Observe(a cluster.Assignment) {
 	}
 }
 
-// ObserveRemoved is told that a partition is gone with its topic: its moves are over, and nobody else says so.
+// ObserveRemoved handles a partition whose topic was deleted. It is the only notification that the partition's moves
+// have ended.
 func (s *Source) ObserveRemoved(id cluster.PartitionID) {
 	p := s.known(id)
 	if p == nil {
@@ -362,8 +365,8 @@ func (s *Source) ObserveRemoved(id cluster.PartitionID) {
 	}
 }
 
-// Owned opens an owned partition without an outbound marker, or tells an open one its new epoch. With a
-// marker it does the latter alone: when it may be opened is for the handoff to say.
+// Owned opens an owned partition, or updates the epoch of an open one. It returns FROZEN for a closed copy that a move
+// has frozen or fenced, because only the handoff may reopen that.
 func (s *Source) Owned(id cluster.PartitionID, epoch cluster.Epoch) error {
 	p := s.part(id)
 	p.gate.Lock()
@@ -387,8 +390,8 @@ func (s *Source) Owned(id cluster.PartitionID, epoch cluster.Epoch) error {
 	return s.cfg.Store.Open(id, epoch)
 }
 
-// Adopt makes a marker for a copy that no move of this node took away, so that it is salvaged as after a promotion by
-// move. It asks nobody: the caller has read that outcome.
+// Adopt creates a marker for a copy that was not the source of move, so that the copy is salvaged as if move had been
+// force-promoted from it. The caller must have read that outcome: Adopt does not consult the controllers.
 func (s *Source) Adopt(
 	id cluster.PartitionID, move cluster.MoveID, identity store.Identity, dest cluster.NodeID,
 ) error {
@@ -423,8 +426,8 @@ func (s *Source) Forget(m Marker) error {
 	return nil
 }
 
-// removeMarker removes a marker, with the last one of a partition the store's knowledge too. The journal comes first: a
-// marker that comes back is resolved again.
+// removeMarker removes a marker. With the partition's last marker it also turns off the store's lease check. The
+// journal entry is deleted first. If that deletion is lost in a crash, the marker is resolved again.
 func (s *Source) removeMarker(m Marker) error {
 	if err := s.cfg.Journal.Delete(m.key()); err != nil {
 		return fmt.Errorf("remove marker of move %d of %s: %w", m.MoveID, m.Partition, err)
@@ -443,7 +446,7 @@ func (s *Source) removeMarker(m Marker) error {
 	return nil
 }
 
-// saveMarker journals a marker, synced.
+// saveMarker writes a marker durably to the journal.
 func (s *Source) saveMarker(m Marker) error {
 	b, err := m.encode()
 	if err == nil {
@@ -455,11 +458,11 @@ func (s *Source) saveMarker(m Marker) error {
 	return nil
 }
 
-// registered returns the present incarnation, or an error that asks to come back.
+// registered returns the current incarnation, or a retryable error if the node is not registered yet.
 func (s *Source) registered() (cluster.Incarnation, error) {
 	inc, ok := s.cfg.Session()
 	if !ok {
-		// Invariant I7: before its registration the node neither begins nor freezes.
+		// Invariant I7: an unregistered node neither begins a move nor freezes.
 		e := cluster.Unavailable(cluster.CauseStarting, "node %s is not registered yet", s.cfg.ID)
 		e.RetryAfter = 100 * time.Millisecond
 		return 0, e

@@ -7,40 +7,40 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// ControlPlane is what a move asks of the controllers.
+// ControlPlane is the part of the controllers' API that moves use.
 //
-// An error that holds a *cluster.Error of a reason other than NO_LEADER, LIMIT and BUG is a definite
-// refusal: the command was applied and changed nothing. Every other error means that the outcome is
-// unknown: the command may be applied later (I8).
+// An error that wraps a *cluster.Error with a reason other than NO_LEADER, LIMIT or BUG is a definite refusal: the
+// command was applied and changed nothing. Any other error means that the outcome is unknown, and the command may still
+// be applied later (I8).
 type ControlPlane interface {
-	// GrantHandoff asks for the right to freeze, as the source of the move in its incarnation. The
-	// same hash in the same incarnation is answered like the first time.
+	// GrantHandoff requests permission for the move's source, in the given incarnation, to freeze. It is idempotent for
+	// the same hash and incarnation.
 	GrantHandoff(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
 		incarnation cluster.Incarnation, hash cluster.NonceHash) (cluster.Handoff, error)
-	// RevokeHandoff makes flips of a handoff impossible. A move that had ended already is left as it is: ended says
-	// how.
+	// RevokeHandoff permanently prevents a handoff from flipping. If the move has already ended, it changes nothing and
+	// returns the outcome.
 	RevokeHandoff(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
 		handoff cluster.Handoff, reason string) (ended *cluster.Outcome, err error)
-	// CompleteMove flips. Repeating it after success succeeds.
+	// CompleteMove flips ownership to the target. It is idempotent.
 	CompleteMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
 		handoff cluster.Handoff, nonce cluster.Nonce) (cluster.Outcome, error)
-	// ForceCompleteMove flips away from a dead source. Repeating it after success succeeds.
+	// ForceCompleteMove flips ownership away from a dead source. It is idempotent.
 	ForceCompleteMove(ctx context.Context, req ForceRequest) (cluster.Outcome, error)
-	// ReadMove is a linearizable read of a partition and of one move of it; move may be zero.
+	// ReadMove is a linearizable read of a partition and one of its moves. move may be zero.
 	ReadMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (MoveView, error)
-	// ReportOpened says that this node owns and serves the partition. move and stats are zero and nil
-	// without a move.
+	// ReportOpened reports that this node owns and serves the partition. If the partition did not arrive by a move,
+	// move is zero and stats is nil.
 	ReportOpened(ctx context.Context, p cluster.PartitionID, epoch cluster.Epoch,
 		move cluster.MoveID, stats *cluster.MoveStats) error
-	// ReportReclaimed says that this node, the source, has nothing left of an ended move.
+	// ReportReclaimed reports that this node, the source of an ended move, has finished cleaning up after it.
 	ReportReclaimed(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) error
 }
 
-// ForceRequest asks for a promotion without a freeze.
+// ForceRequest requests a forced promotion: a flip without a freeze.
 type ForceRequest struct {
 	Partition cluster.PartitionID
 	MoveID    cluster.MoveID
-	// SourceIncarnation is the one that the copy came from.
+	// SourceIncarnation is the incarnation of the source from which the copy was made.
 	SourceIncarnation cluster.Incarnation
 	// StagedLEO is the exclusive end of the verified copy.
 	StagedLEO cluster.Offset
@@ -49,15 +49,15 @@ type ForceRequest struct {
 	AcceptLoss bool
 }
 
-// MoveView is a linearizable read of a partition and of one move of it.
+// MoveView is the state of a partition and one of its moves, as ReadMove returns it.
 type MoveView struct {
 	// Assignment is nil when the topic does not exist.
 	Assignment *cluster.Assignment
-	// Owner is the owner's record; nil with the assignment.
+	// Owner is the owner's node record. It is nil if Assignment is.
 	Owner *cluster.Node
-	// Current says that the move is the partition's present one.
+	// Current means that the move is in progress.
 	Current bool
-	// Outcome is how the move ended; nil while it is current, and when it is forgotten.
+	// Outcome is how the move ended. It is nil while the move is current, and once it is forgotten.
 	Outcome *cluster.Outcome
 	// Revertible means that the move can be rolled back if the destination fails to start the service.
 	Revertible bool
@@ -65,21 +65,22 @@ type MoveView struct {
 	OwnerDamaged bool
 }
 
-// Forgotten says that the move is neither current nor recorded. It was cancelled, or was reclaimed, long ago.
+// Forgotten reports whether the move is neither current nor recorded, because it was cancelled or reclaimed long ago.
 func (v MoveView) Forgotten() bool { return !v.Current && v.Outcome == nil }
 
-// Journal keeps small values under string keys, durably. The keys of this package begin with "move/"
-// and "outbound/"; values are opaque. Safe for concurrent use.
+// Journal is a durable key-value store for small, opaque values. This package uses the prefixes "move/", "outbound/"
+// and "promoted/". It must be safe for concurrent use.
 type Journal interface {
-	// Save sets a value; it is synced when Save returns nil.
+	// Save sets a value. The value is durable when Save returns nil.
 	Save(key string, value []byte) error
-	// Delete removes a key, if it is there. It need not be synced: what comes back is dealt with again.
+	// Delete removes a key if it exists. It need not sync, because an entry that reappears after a crash is handled
+	// again.
 	Delete(key string) error
-	// Load returns every key with the prefix.
+	// Load returns all entries whose keys have the prefix.
 	Load(prefix string) (map[string][]byte, error)
 }
 
-// Producer puts salvaged records into a topic as new ones. They are durable when it returns nil.
+// Producer appends salvaged records to a topic as new records. They are durable when Produce returns nil.
 type Producer interface {
 	Produce(ctx context.Context, topic cluster.TopicID, records []store.Record) error
 }

@@ -102,7 +102,7 @@ func (t *tunnel) upgrade(ctx context.Context) (net.Conn, error) {
 		return nil, err
 	}
 	if res.StatusCode != http.StatusSwitchingProtocols || s.Conn == nil {
-		text, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10)) // the status alone will do
+		text, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10)) // best effort: the status code is enough
 		return nil, errors.Join(&statusError{res.StatusCode, string(bytes.TrimSpace(text))}, res.Body.Close())
 	}
 	s.body = res.Body

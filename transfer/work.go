@@ -18,7 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// work does what the phase says; an error is that it failed, or that its outcome is unknown. It owns r.copy.
+// work performs the I/O of the current phase. An error means that it failed or that its outcome is unknown. It owns
+// r.copy while it runs.
 func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 	switch st.Phase {
 	case move.Beginning:
@@ -64,7 +65,7 @@ func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 	return nil, fmt.Errorf("nothing to do while %s", st.Phase)
 }
 
-// failure says what the error of a phase's work means for the move.
+// failure classifies the error of a phase's work for the state machine.
 func (r *run) failure(phase move.Phase, err error) move.Failed {
 	f := move.Failed{Message: err.Error(), Abandoned: errors.Is(err, errAbandoned)}
 	switch {
@@ -77,7 +78,7 @@ func (r *run) failure(phase move.Phase, err error) move.Failed {
 	}
 	switch phase {
 	case move.Beginning, move.Measuring, move.Preparing:
-		// The source keeps serving its clients.
+		// These phases precede the freeze, so the source keeps serving while the move is blocked.
 		f.Blocked = f.Blocked || cluster.ReasonOf(err) == cluster.ReasonBlocked
 	case move.Confirming, move.Opening:
 		found, err := r.onDisk()
@@ -90,7 +91,7 @@ var errNoRoom = errors.New("not enough free space")
 
 func (r *run) hit(point string, h cluster.Handoff) error { return hit(point, r.p, r.move, h) }
 
-// askSource makes one call to the source.
+// askSource makes one RPC to the move's source.
 func askSource[Q, A any](
 	ctx context.Context, r *run, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q,
 ) (*A, error) {
@@ -140,7 +141,7 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 	return move.Begun{Incarnation: inc, Measured: e}, nil
 }
 
-// stage opens the staging directory, unless it is open, and clears the place that the copy will take.
+// stage opens the staging directory if necessary, after quarantining any stale active copy.
 func (r *run) stage(ctx context.Context) error {
 	if r.copy.staging != nil {
 		return nil
@@ -158,9 +159,8 @@ func (r *run) stage(ctx context.Context) error {
 	return nil
 }
 
-// clearPlace sets a stale copy of an earlier ownership aside: this node gave it away, and the partition
-// comes home before it was reclaimed. It is neither served nor mixed in, and what becomes of it is for
-// reclaim or salvage to say.
+// clearPlace quarantines a stale active copy. One exists if the partition moves back to this node before its earlier
+// copy was reclaimed. That copy is neither served nor reused. The Reclaimer deletes or salvages it.
 func (r *run) clearPlace(ctx context.Context) error {
 	c, ok, err := activeCopy(r.m.cfg.Store, r.p)
 	if err != nil || !ok || c.Identity == store.Identity(r.move) {
@@ -173,7 +173,7 @@ func (r *run) clearPlace(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Invariant I9: nothing is set aside on the local view.
+	// Invariant I9: quarantine requires a linearizable read, not just the local view.
 	if !v.Current || v.Assignment == nil || v.Assignment.Owner == r.m.cfg.ID {
 		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is not current", r.move, r.p)
 	}
@@ -187,7 +187,7 @@ func (r *run) clearPlace(ctx context.Context) error {
 	return nil
 }
 
-// checkRoom refuses a copy that does not fit beside those that are being made.
+// checkRoom returns an error if the missing bytes do not fit on the disk, allowing for other copies in progress.
 func (m *Mover) checkRoom(p cluster.PartitionID, missing cluster.Bytes) error {
 	if m.cfg.FreeDisk == nil || missing == 0 {
 		return nil
@@ -207,7 +207,7 @@ func (m *Mover) checkRoom(p cluster.PartitionID, missing cluster.Bytes) error {
 	return err
 }
 
-// fullDisk says what a copy needs that ran into a full disk.
+// fullDisk returns the message for an ENOSPC error, with the required and the available space.
 func (r *run) fullDisk(err error) string {
 	if r.m.cfg.FreeDisk == nil {
 		return err.Error()
@@ -221,8 +221,8 @@ func (r *run) fullDisk(err error) string {
 		humanize.IBytes(uint64(free)))
 }
 
-// measure goes on with the copy of an incarnation of the source. The staging directory may be closed, after a restart
-// or when a copy did not verify: what is staged counts by its digests then.
+// measure fetches a new manifest from the same source incarnation and measures what is left to copy. After a restart or
+// a failed verification it reopens the staging directory, and keeps the staged data whose digests match.
 func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 	if st.Reaching && len(st.Meta) == 0 {
 		// A standby is never promoted without its source, so catching up with a dead one gains nothing.
@@ -303,7 +303,7 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 			e.Handoff, len(res.GetNonce()))
 	}
 	if e.Incarnation != r.copy.incarnation {
-		// The digests that were left out belong to another session. The freeze stays for the next attempt.
+		// The omitted digests refer to files of the previous incarnation. The next attempt reuses the freeze.
 		return nil, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, e.Incarnation)
 	}
 	copy(e.Nonce[:], res.GetNonce())
@@ -318,7 +318,7 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 	return e, nil
 }
 
-// keepFrozen tells the source of every later step until it is stopped, so that a long tail keeps its freeze and a stuck
+// keepFrozen reports progress to the source until stop is called, so that a long tail copy keeps its freeze and a stuck
 // one loses it.
 func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
 	r.steps.Add(1)
@@ -337,7 +337,7 @@ func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
 			}
 			req := &nodev1.KeepFrozenRequest{Move: moveRef(r.p, r.move), Handoff: uint32(h), Step: step}
 			if _, err := askSource(ctx, r, every, peer.KeepFrozen, req); err != nil {
-				// The source lets go if this goes on; the flip will then be refused.
+				// If this keeps failing, the freeze expires and the flip is refused.
 				r.log.Debug("keep frozen", zap.Error(err))
 				continue
 			}
@@ -358,7 +358,7 @@ func (r *run) copyTail(ctx context.Context, h cluster.Handoff) (move.Event, erro
 func (r *run) verify(ctx context.Context, h cluster.Handoff) (move.Event, error) {
 	n, err := r.finalize(ctx)
 	if err != nil {
-		// What differs was cut off or will be by the next comparison; nothing that was believed of it counts.
+		// Close the staging directory, so that the next attempt compares everything again and discards what differs.
 		return nil, errors.Join(fmt.Errorf("verify: %w", err), r.release())
 	}
 	return move.Verified{Read: n}, r.hit(faults.MoveVerified, h)
@@ -408,8 +408,8 @@ func (r *run) rollback() (move.Event, error) {
 func (r *run) open(epoch cluster.Epoch) (move.Event, error) {
 	err := r.m.cfg.Open(r.p, epoch)
 	if cluster.ReasonOf(err) == cluster.ReasonFrozen {
-		// Invariant I1: a later move has a hold on this copy, which therefore was open before: this is a
-		// repetition, after a restart or by a watch that is behind. Whether it is served is that move's.
+		// Invariant I1: a later move has frozen this copy, so it was opened before. This call is a repeat after a
+		// restart or from a lagging watch, and the later move decides whether the copy is served.
 		return move.Succeeded{}, nil
 	}
 	if err != nil {
