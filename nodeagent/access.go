@@ -43,7 +43,7 @@ func (l *accessList) load(db *DB) error {
 	return nil
 }
 
-// heard is called with the version that the leader has, which comes with each heartbeat's answer.
+// heard schedules a sync if the leader's version, sent in each heartbeat response, differs from the local one.
 func (l *accessList) heard(version uint64) {
 	if version != uint64(l.present.Load().Version) {
 		l.refresh()
@@ -109,5 +109,5 @@ func unimplemented(err error) bool {
 // Access returns the current access list. The caller must not modify it.
 func (a *Agent) Access() cluster.Access { return *a.access.present.Load() }
 
-// Controllers are the addresses at which controllers are asked.
+// Controllers returns the controller addresses that calls are sent to.
 func (a *Agent) Controllers() []string { return a.client.pool.ForCalls() }

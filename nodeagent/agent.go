@@ -31,10 +31,10 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Routes follows the watch of all routes.
+// Routes consumes the watch of all partition routes.
 type Routes interface {
-	// Apply folds a whole snapshot (reset) or one whole revision. Revision zero is the cached view of a
-	// start without a control plane.
+	// Apply applies a full snapshot (reset) or one complete revision. Revision zero is the cached view, which is
+	// applied at startup before any controller responds.
 	Apply(reset bool, rev cluster.Revision, changes []cluster.Change)
 }
 
@@ -43,40 +43,40 @@ type Ingress interface {
 	Depth() (records uint64, bytes cluster.Bytes)
 }
 
-// Plane is what the agent needs of a data plane. Nil fields are left out: no routes are watched, the
+// Plane is the agent's interface to the data plane. All fields are optional: without them no routes are watched, the
 // queue counts as empty, and salvage waits.
 type Plane struct {
 	Routes   Routes
 	Ingress  Ingress
 	Producer transfer.Producer
-	// LostPeers are the addresses of other agents that do not answer, and why.
+	// LostPeers returns the errors of unreachable agents, by address.
 	LostPeers func() map[string]string
-	// Following sums up the partitions here that take the records of others, by topic.
+	// Following summarizes, by topic, the local partitions that replicate another topic.
 	Following func() []*planev1.FollowReport
 }
 
-// Deps are what an agent is given.
+// Deps holds an agent's dependencies.
 type Deps struct {
-	// OpenStore opens the stores of partitions, which the agent shuts down. The log asks lease before it acknowledges
-	// an append to a partition with an outbound marker. Required.
+	// OpenStore opens the partition stores; the agent shuts them down. The log calls lease before it acknowledges an
+	// append to a partition with an outbound marker. Required.
 	OpenStore func(lease store.LeaseCheck) (*stores.Stores, error)
 	// FS holds the agent's database; nil is the real disk.
 	FS vfs.FS
-	// Room says why the disk has no room for anything new; nil when it has. May be nil.
+	// Room returns an error if the disk is too full for new data. May be nil.
 	Room func() error
 	// TLS secures calls to controllers and peers; nil is plain HTTP.
 	TLS *tls.Config
 	// Log may be nil.
 	Log *zap.Logger
-	// OnMoveFinished, when set, is called when a move has come to its end here. It must not block.
+	// OnMoveFinished, if set, is called when a move to this node has finished. It must not block.
 	OnMoveFinished func(p cluster.PartitionID, move cluster.MoveID, stats cluster.MoveStats)
-	// OnOpened, when set, is called for every open partition with its topic's record: soon after it was
-	// opened or the topic changed, and now and then. It must not block.
+	// OnOpened, if set, is called with the topic of each open partition: soon after the partition opens or the topic
+	// changes, and periodically. It must not block.
 	OnOpened func(p cluster.PartitionID, topic cluster.Topic)
 }
 
-// Agent is a node's life. New makes it, Attach gives it a data plane, Run runs it once, Close releases
-// its files. All other methods are safe for concurrent use.
+// Agent runs one node. Call New, Attach, Run (once) and Close, in that order. All other methods are safe for concurrent
+// use.
 type Agent struct {
 	cfg       Config
 	deps      Deps
@@ -107,7 +107,7 @@ type Agent struct {
 
 	registeredOnce  sync.Once
 	registeredFirst chan struct{}
-	firstView       chan struct{} // closed when the control plane has sent one
+	firstView       chan struct{} // closed when the first view arrives from the controllers
 
 	// orderIDs identifies the orders of the previous heartbeat response. It is owned by the session's goroutine.
 	orderIDs []uint64
@@ -115,24 +115,24 @@ type Agent struct {
 	mu struct {
 		sync.Mutex
 		view *View
-		// synced: the view came from the control plane in this process. resumed: journaled moves were
-		// taken up, so that what no move claims really is an orphan.
+		// synced is set once this process has received a view from the controllers. resumed is set once journaled moves
+		// were resumed; only then is a copy without a move known to be an orphan.
 		synced, resumed bool
-		// reclaimAfter is the setting that was applied last.
+		// reclaimAfter is the last applied value of that setting.
 		reclaimAfter time.Duration
 		cacheDirty   bool
-		// self is this node's latest record. It outlives the node's removal, which the watch may show
-		// before a heartbeat is refused.
+		// self is this node's latest record. It is kept after the node's removal, because the watch may report the
+		// removal before a heartbeat is refused.
 		self         cluster.Node
-		refusedSince time.Time        // since when produce is refused; zero when it is not
-		refusedBy    cluster.Revision // by which drain
+		refusedSince time.Time        // when the node began refusing produce requests; zero while it accepts them
+		refusedBy    cluster.Revision // the drain that caused the refusal
 		// drainRecorded is set once the current refusal is durable; see recordDrain.
 		drainRecorded bool
 	}
 }
 
-// New opens the data directory, takes the next incarnation, and opens the store. No partition is served
-// yet and nothing is dialled.
+// New opens the data directory and the stores, and increments the incarnation. It serves no partition and makes no
+// connection.
 func New(cfg Config, deps Deps) (*Agent, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -189,7 +189,7 @@ func (a *Agent) build() error {
 		return fmt.Errorf("open the partition store: %w", err)
 	}
 	a.rec = newReconciler(a)
-	// There is no overall time-out: copies take as long as they progress.
+	// No overall timeout: a copy may run for as long as it makes progress.
 	peers := dial.HTTP1(a.deps.TLS, a.cfg.DialTimeout, 16)
 	peers.ReadBufferSize = 256 << 10
 	a.peers = &http.Client{Transport: tracing.Carry(peers)}
@@ -231,7 +231,7 @@ func (a *Agent) buildTransfer() (err error) {
 	return nil
 }
 
-// clusterID is the id of the cluster that the directory belongs to; empty when that can't be read.
+// clusterID returns the ID of the data directory's cluster, or "" if it cannot be read.
 func (a *Agent) clusterID() cluster.ClusterID {
 	id, err := a.db.ClusterID()
 	if err != nil {
@@ -240,7 +240,7 @@ func (a *Agent) clusterID() cluster.ClusterID {
 	return id
 }
 
-// newReclaimer makes what works on copies that moves took away.
+// newReclaimer returns the reclaimer, which salvages and deletes the copies that outbound moves leave behind.
 func (a *Agent) newReclaimer() *transfer.Reclaimer {
 	producer := a.plane.Producer
 	if producer == nil {
@@ -252,7 +252,7 @@ func (a *Agent) newReclaimer() *transfer.Reclaimer {
 	return r
 }
 
-// observedMove returns what the view has of a move that has ended.
+// observedMove returns the local view of a finished move, or a zero MoveView if the view is incomplete.
 func (a *Agent) observedMove(p cluster.PartitionID, move cluster.MoveID) transfer.MoveView {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -265,7 +265,6 @@ func (a *Agent) observedMove(p cluster.PartitionID, move cluster.MoveID) transfe
 	return transfer.MoveView{Assignment: &assignment, Owner: &owner, Outcome: &outcome}
 }
 
-// newPerformer makes what does the reconciler's decisions.
 func (a *Agent) newPerformer() *Performer {
 	return &Performer{
 		Self: a.cfg.NodeID, Store: a.store, Control: a.control, Moves: a.moves(), Log: a.log, Now: time.Now,
@@ -274,10 +273,10 @@ func (a *Agent) newPerformer() *Performer {
 	}
 }
 
-// noProducer keeps salvage waiting.
+// noProducer rejects all records, so salvage waits on an agent without a data plane.
 type noProducer struct{}
 
-// Produce refuses.
+// Produce always fails.
 func (noProducer) Produce(context.Context, cluster.TopicID, []store.Record) error {
 	return errors.New("this agent has no data plane to produce salvaged records with")
 }
@@ -289,7 +288,7 @@ func (a *Agent) addressOf(id cluster.NodeID) (string, bool) {
 	return n.Address, ok
 }
 
-// callTimeout lets one call of a move try every controller.
+// callTimeout is long enough for a move's call to try every controller.
 func (a *Agent) callTimeout() time.Duration {
 	return a.cfg.CallTimeout * time.Duration(len(a.cfg.Controllers)+1)
 }
@@ -304,14 +303,14 @@ func (a *Agent) baseURL(address string) string {
 // Attach gives the agent its data plane. Call it before Run.
 func (a *Agent) Attach(p Plane) { a.plane = p }
 
-// Pebble is the agent's database, for the ingress queue under IngressPrefix. It is open until Close.
+// Pebble returns the agent's database, which the ingress queue uses under IngressPrefix. It is open until Close.
 func (a *Agent) Pebble() *pebble.DB { return a.db.Pebble() }
 
-// Want has a partition that a client asks for, and that is not open, opened before others. It is cheap.
+// Want prioritizes opening a closed partition that a client has requested. It is cheap.
 func (a *Agent) Want(p cluster.PartitionID) { a.rec.want(p) }
 
-// Ended has a partition opened again whose service has ended by itself. Those that were known to have are not counted
-// anew.
+// Ended schedules a restart of a partition whose service exited unexpectedly. If known is set, the exit was already
+// reported and is not counted again.
 func (a *Agent) Ended(p cluster.PartitionID, known bool) {
 	if !known {
 		a.endings.Add(1)
@@ -319,30 +318,30 @@ func (a *Agent) Ended(p cluster.PartitionID, known bool) {
 	a.rec.touch(p)
 }
 
-// Endings counts the services that have ended by themselves since the agent's start.
+// Endings returns the number of unexpected service exits since the agent started.
 func (a *Agent) Endings() uint64 { return a.endings.Load() }
 
-// InMaintenance says whether somebody works on this node's host.
+// InMaintenance reports whether the node is in maintenance mode.
 func (a *Agent) InMaintenance() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.self.Maintenance
 }
 
-// LeaseValid says whether the node's lease is valid now.
+// LeaseValid reports whether the node currently holds a lease.
 func (a *Agent) LeaseValid() bool { return a.session.LeaseValid() }
 
-// LeaseTTL is how long a lease lasts, as the leader said last; the usual value before it has.
+// LeaseTTL returns the lease duration from the leader's latest response, or the default before the first one.
 func (a *Agent) LeaseTTL() time.Duration { return a.session.leaseTTL() }
 
-// Incarnation returns the present incarnation and whether the cluster has registered it.
+// Incarnation returns the current incarnation and whether it is registered.
 func (a *Agent) Incarnation() (cluster.Incarnation, bool) { return a.session.Incarnation() }
 
 // StoreID is the data directory's identity.
 func (a *Agent) StoreID() cluster.StoreID { return a.db.StoreID() }
 
-// Handlers registers the services for other agents and the leader on a Connect server, whose errors wire.Errors makes,
-// and mounts the bulk reads on mux. The caller mounts the server.
+// Handlers registers the RPC services for peers and the leader on server, and the bulk read endpoint on mux. The caller
+// mounts server and must convert its errors with wire.Errors.
 func (a *Agent) Handlers(mux *http.ServeMux, server *connect.Server) {
 	a.source.RegisterConnect(server)
 	a.mover.RegisterConnect(server)
@@ -350,8 +349,8 @@ func (a *Agent) Handlers(mux *http.ServeMux, server *connect.Server) {
 	mux.Handle("GET /transfer/v1/", a.source.Handler())
 }
 
-// Run runs the agent until ctx ends (nil), or until the cluster refuses the node for good, which the
-// error says with its remedy; ErrRemoved after a decommission. It waits for all that it started.
+// Run runs the agent and waits for all its goroutines. It returns nil when ctx ends, ErrRemoved after a decommission,
+// or an error with a remedy if the cluster permanently refuses the node.
 func (a *Agent) Run(ctx context.Context) error {
 	a.reclaimer = a.newReclaimer()
 	a.rec.performer = a.newPerformer()
@@ -384,8 +383,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	return err
 }
 
-// Close releases the store, the database and the directory's lock. Run must have ended, and whoever uses
-// Pebble.
+// Close closes the stores and the database, and unlocks the directory. Run must have returned, and all users of Pebble
+// must have stopped.
 func (a *Agent) Close() error {
 	var errs []error
 	if a.client != nil {
@@ -401,12 +400,12 @@ func (a *Agent) Close() error {
 	return errors.Join(errs...)
 }
 
-// boot serves what can be served without a control plane: owned partitions without an outbound marker, by
-// the cached view. Invariant I7: marked ones are fenced first.
+// boot loads the cached view, so that owned partitions without an outbound marker can be served without controllers.
+// Invariant I7: marked partitions are fenced first.
 func (a *Agent) boot(ctx context.Context) error {
 	cached, seen, err := a.db.LoadView()
 	if err != nil {
-		// A cache that can't be read is no reason not to start: the watch brings it anew.
+		// An unreadable cache is not fatal: the watch rebuilds it.
 		a.log.Warn("cached view unreadable, waiting for the controllers", zap.Error(err))
 	}
 	topics, records, err := a.db.loadTopics()
@@ -416,11 +415,11 @@ func (a *Agent) boot(ctx context.Context) error {
 	a.topics = records
 	a.mu.Lock()
 	a.mu.view.Fold(true, 0, cached)
-	for _, t := range topics { // their records are never older than the cache
+	for _, t := range topics { // topic records are at least as recent as the cache
 		a.mu.view.Topics[t.ID] = t
 	}
 	a.mu.self = a.mu.view.Nodes[a.cfg.NodeID]
-	a.mu.view.Revision = seen // controllers that are behind it were put back to an earlier time
+	a.mu.view.Revision = seen // controllers behind this revision were rolled back
 	a.controllerMembers.Store(new(a.mu.view.ControllerAddresses()))
 	if a.cfg.FollowControllers {
 		a.client.Learn(a.mu.view.ControllerAddresses())
@@ -430,7 +429,7 @@ func (a *Agent) boot(ctx context.Context) error {
 		a.plane.Routes.Apply(true, 0, cached)
 	}
 	if err := a.fence(ctx); err != nil {
-		// Nothing is open yet, and what could not be opened frozen stays closed.
+		// Continuing is safe: nothing is open yet, and a partition that could not be opened frozen stays closed.
 		a.log.Error("cannot open partitions with outbound markers; they stay closed", zap.Error(err))
 	}
 	a.rec.touchAll()
@@ -447,14 +446,14 @@ func (a *Agent) fence(ctx context.Context) error {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		as, ok := a.mu.view.Assignments[p]
-		// By the cached view no service is started: see decideOwned.
+		// Never start a service based on the cached view; see decideOwned.
 		return as, ok && (a.mu.synced || a.mu.view.Topics[p.Topic].Store == "")
 	})
 }
 
 func (a *Agent) moves() Moves { return Moves{a.source, a.mover} }
 
-// registered lets the source side resolve what it fenced, and, the first time, moves go on.
+// registered lets the source resolve its fenced partitions. The first call also allows journaled moves to resume.
 func (a *Agent) registered() {
 	a.joined.Store(true)
 	a.unadmitted.Store(false)
@@ -462,8 +461,8 @@ func (a *Agent) registered() {
 	a.registeredOnce.Do(func() { close(a.registeredFirst) })
 }
 
-// unknownNode is asked when the cluster does not know this node. A decommissioned node with nothing left stops for
-// good; any other (a control plane restored from an older copy) registers again, since it has data.
+// unknownNode handles the cluster not knowing this node. A drained, empty node was decommissioned and stops
+// permanently. Any other node still has data, for example after the controllers were restored, and registers again.
 func (a *Agent) unknownNode() error {
 	if !a.drained() || !a.empty() {
 		a.log.Warn("the cluster does not know this node, registering again")
@@ -475,7 +474,7 @@ func (a *Agent) unknownNode() error {
 	return ErrRemoved
 }
 
-// empty reports whether nothing on this disk is needed: no record waits, no copy lies aside, no copy is marked.
+// empty reports whether the node has no queued records and no quarantined copies.
 func (a *Agent) empty() bool {
 	if a.queued() > 0 {
 		return false
@@ -492,7 +491,7 @@ func (a *Agent) empty() bool {
 	return true
 }
 
-// orders passes on what operators ask of moves towards this node.
+// orders forwards operators' orders (promote, interrupt, retry) to inbound moves, skipping repeated ones.
 func (a *Agent) orders(list []*planev1.MoveOrder) {
 	repeated := a.orderIDs
 	a.orderIDs = nil
@@ -511,18 +510,18 @@ func (a *Agent) orders(list []*planev1.MoveOrder) {
 	}
 }
 
-// maxControllers bounds the addresses that one message tells.
+// maxControllers limits the number of addresses that ControllersAt accepts.
 const maxControllers = 100
 
-// ControllersAt tells where the controllers are, as the leader says when it dials this node. It counts while none
-// answers where they were known to be. The caller must have verified that a controller sent the list.
+// ControllersAt learns the controller addresses that the leader sends when it dials this node. They are used only while
+// the node has no lease. The caller must have verified that a controller sent the list.
 func (a *Agent) ControllersAt(addresses []string) {
 	if a.cfg.FollowControllers && !a.session.LeaseValid() && len(addresses) <= maxControllers {
 		a.client.Learn(addresses)
 	}
 }
 
-// suspect leaves watch streams that may lead nowhere.
+// suspect makes the watches reconnect if their streams have gone silent.
 func (a *Agent) suspect() {
 	for _, w := range a.watches {
 		w.Suspect(a.cfg.HeartbeatInterval)

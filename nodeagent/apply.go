@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// applyNode takes over what the node watch brings: it folds the view, tells the two sides of moves, and
-// has what changed looked at. It is called from one goroutine, so that all see revisions in order.
+// applyNode applies an event of the node watch: it updates the view, notifies the source and the mover, and marks
+// changed partitions for reconciliation. Only one goroutine calls it, so all consumers see revisions in order.
 func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Change) {
 	a.describe(reset, rev, changes)
 	a.mu.Lock()
@@ -20,7 +20,7 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 			a.mu.Unlock()
 			return
 		}
-		// controllers that were put back in time have answered, and nothing is learned of them
+		// The controllers were rolled back. Count their response as the first view, but ignore its content.
 		reset, changes = false, nil
 	}
 	if !a.mu.synced {
@@ -41,8 +41,8 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 
 	a.controllerMembers.Store(&controllers)
 	a.moves().Tell(news)
-	// Copies that lie aside wait by the grace that there was, and services that have ended for the end of the
-	// maintenance.
+	// Reconcile every partition if the grace period changed, which reschedules deletions, or if maintenance ended,
+	// which allows exited services to restart.
 	all, moved := reset || grace || worked, reset
 	for _, c := range changes {
 		all = all || c.Topic != nil || c.TopicRemoved != 0
@@ -62,7 +62,7 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 	}
 }
 
-// opened is called by the destination side when a moved partition is served here.
+// opened is called by the mover once it has opened a moved partition.
 func (a *Agent) opened(p cluster.PartitionID, epoch cluster.Epoch) {
 	a.rec.setEpoch(p, epoch)
 	a.configure(p)
@@ -85,7 +85,7 @@ func (a *Agent) moveFinished(p cluster.PartitionID) {
 	a.rec.touch(p)
 }
 
-// configure tells the data plane of an open partition's topic.
+// configure passes an open partition's topic to the data plane.
 func (a *Agent) configure(p cluster.PartitionID) {
 	if a.deps.OnOpened == nil {
 		return
@@ -98,7 +98,7 @@ func (a *Agent) configure(p cluster.PartitionID) {
 	}
 }
 
-// situation describes a partition as the view and its moves have it now.
+// situation returns a partition's current state from the view and the local moves.
 func (a *Agent) situation(p cluster.PartitionID) Situation {
 	a.mu.Lock()
 	s := a.mu.view.Situation(a.cfg.NodeID, p)
@@ -107,18 +107,18 @@ func (a *Agent) situation(p cluster.PartitionID) Situation {
 	return a.moves().Situation(s)
 }
 
-// reclaimAfter is the grace before anything is removed.
+// reclaimAfter returns the grace period before a copy is deleted.
 func (a *Agent) reclaimAfter() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.view.Settings.ReclaimAfter
 }
 
-// pruneInterval is how often records that nobody needs any more are looked for.
+// pruneInterval is how often obsolete promotion records are deleted.
 const pruneInterval = 10 * time.Minute
 
-// resume takes up journaled moves once the node is registered, and retries until that succeeded. Then it prunes now
-// and then.
+// resume resumes journaled moves once the node is registered, retrying until it succeeds. It then prunes promotion
+// records periodically.
 func (a *Agent) resume(ctx context.Context) {
 	select {
 	case <-ctx.Done():

@@ -17,14 +17,13 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Copies lie aside after moves, promotions and lost hosts. Most go by themselves. The others are kept until somebody
-// removes them, since no rule can tell whether they have something that nobody else has.
+// Moves, forced promotions and lost hosts leave retained copies behind. Most are deleted automatically. The rest wait
+// for an operator, because they may hold records that exist nowhere else.
 
-// WhyAside says how a copy that lies aside came to that, and whether it is kept until somebody removes it; an empty
-// reason for one that does not lie aside. move is the latest that took the copy away and has an outcome, which may be
-// nil, with its marker. Pure.
+// WhyAside returns why a copy is retained, or "" if it is not, and whether it is kept until an operator discards it.
+// move is the outcome of the copy's latest outbound move and m its marker; both may be nil. It is a pure function.
 func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outcome) (why string, kept bool) {
-	a := s.Assignment // nil also for a partition that has nothing to do with this node any more
+	a := s.Assignment // also nil if this node no longer has a role in the partition
 	switch {
 	case c.Place == store.Staged, c.Pending != nil, s.Unknown, a != nil && a.Unconfirmed, c.Place == store.Active &&
 		(!s.Topic || s.Busy || a != nil && a.Owner == s.Self):
@@ -44,7 +43,7 @@ func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outco
 	return "the owner's copy did not come from this one", true
 }
 
-// setAside lists the copies on this node that lie aside.
+// setAside lists this node's retained copies.
 func (a *Agent) setAside() ([]*planev1.SetAsideCopy, error) {
 	copies, err := a.store.Copies()
 	var out []*planev1.SetAsideCopy
@@ -57,7 +56,7 @@ func (a *Agent) setAside() ([]*planev1.SetAsideCopy, error) {
 		}
 		dir := a.store.Where(c)
 		var since time.Time
-		if c.Place == store.Quarantined { // any other copy has not been renamed, so its time is that of a write
+		if c.Place == store.Quarantined { // other copies were not renamed, so their ctime is that of a write
 			since = renamedAt(dir)
 		}
 		topic, _, _ := strings.Cut(c.AdoptedAs, "/")
@@ -69,7 +68,7 @@ func (a *Agent) setAside() ([]*planev1.SetAsideCopy, error) {
 	return out, err
 }
 
-// tookAway returns the latest move of a copy that the view has an outcome of, other than a cancelled one.
+// tookAway returns the marker and outcome of a copy's latest outbound move that ended without being cancelled.
 func (a *Agent) tookAway(c store.Copy) (*transfer.Marker, *cluster.Outcome) {
 	for _, m := range slices.Backward(a.source.MarkersOf(c.Partition)) {
 		a.mu.Lock()
@@ -82,8 +81,8 @@ func (a *Agent) tookAway(c store.Copy) (*transfer.Marker, *cluster.Outcome) {
 	return nil, nil
 }
 
-// MayDiscard says whether a copy that lies aside may be removed by an operator's word, by a linearizable read; why not,
-// otherwise.
+// MayDiscard reports whether an operator may delete a retained copy, and if not, why. v must come from a linearizable
+// read.
 func MayDiscard(v transfer.MoveView, self cluster.NodeID, c store.Copy) (ok bool, why string) {
 	a := v.Assignment
 	switch {
@@ -99,7 +98,7 @@ func MayDiscard(v transfer.MoveView, self cluster.NodeID, c store.Copy) (ok bool
 	case a.Target == self:
 		return false, "the partition is moving to this node"
 	case v.Owner == nil || v.Owner.Status != cluster.NodeAlive:
-		// Invariant I9: it may be the best copy that is left.
+		// Invariant I9: this may be the best remaining copy.
 		return false, fmt.Sprintf("owner %s is dead, and this may be the best copy that is left", a.Owner)
 	case !a.Opened:
 		return false, fmt.Sprintf("owner %s does not serve the partition yet", a.Owner)
@@ -107,7 +106,7 @@ func MayDiscard(v transfer.MoveView, self cluster.NodeID, c store.Copy) (ok bool
 	return true, ""
 }
 
-// discard removes a copy that lies aside. What is left of its moves goes by itself.
+// discard deletes a retained copy. Its markers and outcomes are then cleaned up automatically.
 func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Identity) error {
 	copies, err := a.store.CopiesOf(p)
 	if err != nil {
@@ -139,7 +138,7 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 	return nil
 }
 
-// copyService answers the leader. It implements nodev1connect.CopyServiceHandler.
+// copyService implements nodev1connect.CopyServiceHandler, which the leader calls.
 type copyService struct{ a *Agent }
 
 func (s copyService) ListCopies(context.Context, *nodev1.ListCopiesRequest) (*nodev1.ListCopiesResponse, error) {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// renamedAt is when a directory got its name, or its files changed last; zero when that is not known.
+// renamedAt returns a directory's ctime, which a rename updates, or the zero time if it is unknown.
 func renamedAt(dir string) time.Time {
 	info, err := os.Stat(dir)
 	if err != nil {
@@ -16,5 +16,5 @@ func renamedAt(dir string) time.Time {
 	if !ok {
 		return time.Time{}
 	}
-	return time.Unix(int64(st.Ctim.Sec), int64(st.Ctim.Nsec)) // their sizes differ by processor
+	return time.Unix(int64(st.Ctim.Sec), int64(st.Ctim.Nsec)) // the field types depend on the architecture
 }

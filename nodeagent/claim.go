@@ -10,12 +10,11 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// claimPart bounds one part of the claims.
+// claimPart is the maximum number of claims or topics per request.
 const claimPart = 1000
 
-// claim tells controllers that were restored from a backup what lies on this node's disk, which is newer than what they
-// know: each copy that is served or was set aside, and the moves that may have taken it over. Invariant I7: marked
-// partitions are fenced by then, so that what is claimed stays true until the answer.
+// claim reports this node's active and quarantined copies, with their outbound moves, to controllers that were restored
+// from a backup. Invariant I7: marked partitions are already fenced, so the claims stay true until the response.
 func (a *Agent) claim(ctx context.Context, inc cluster.Incarnation) error {
 	claims, topics, err := a.claims()
 	if err != nil {
@@ -23,7 +22,7 @@ func (a *Agent) claim(ctx context.Context, inc cluster.Incarnation) error {
 	}
 	for last := false; !last; {
 		part := &planev1.ClaimPartitionsRequest{NodeId: string(a.cfg.NodeID), Incarnation: uint64(inc)}
-		// Topics first: a claim of a topic that the backup does not have counts only when it is known.
+		// Send topics first: the controllers ignore claims for a topic that they do not know.
 		if n := min(len(topics), claimPart); n > 0 {
 			part.Topics, topics = topics[:n], topics[n:]
 		} else {
@@ -47,7 +46,7 @@ func (a *Agent) claims() (claims []*planev1.CopyClaim, topics []*planev1.Topic, 
 	seen := map[cluster.TopicID]bool{}
 	for _, c := range copies {
 		if c.Place == store.Staged {
-			continue // of a move that has not flipped
+			continue // its move has not flipped
 		}
 		forced, err := transfer.Promoted(a.db.Journal(), c.Partition, cluster.MoveID(c.Identity))
 		if err != nil {

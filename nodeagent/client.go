@@ -24,7 +24,7 @@ import (
 
 // ClientOptions are NewClient's arguments.
 type ClientOptions struct {
-	// Controllers are host:port addresses to begin with; at least one. They are kept whatever Learn says.
+	// Controllers are the initial host:port addresses; at least one is required. Learn never removes them.
 	Controllers []string
 	// CallTimeout bounds one attempt at one address.
 	CallTimeout time.Duration
@@ -37,17 +37,17 @@ type ClientOptions struct {
 	Log *zap.Logger
 }
 
-// rounds is how often all controllers are asked before a call fails.
+// rounds is the default for ClientOptions.Rounds.
 const rounds = 3
 
-// Client calls the controllers, whichever answers. Safe for concurrent use.
+// Client calls the controllers, failing over between them. It is safe for concurrent use.
 type Client struct {
 	pool  *failover.Pool
 	conns *failover.Conns
 	// framed carries the steps of moves. Other calls are rare enough for HTTP.
 	framed *failover.Conns
 	steps  planev1connect.NodeServiceClient
-	// all asks one controller after the other; one makes a single attempt at the best one.
+	// all tries each controller in turn; one makes a single attempt at the preferred controller.
 	all, one planev1connect.NodeServiceClient
 	access   planev1connect.AccessServiceClient
 }
@@ -67,7 +67,7 @@ func NewClient(o ClientOptions) *Client {
 	c := &Client{
 		framed: framedConns(transport, o.TLS != nil),
 		pool:   failover.NewPool(o.Controllers),
-		// Most messages are small, and the leader's processor is the scarcest of all: nothing is compressed.
+		// Compression is off: most messages are small, and the leader's CPU is the bottleneck.
 		conns: failover.NewConns(transport, o.TLS != nil,
 			connecthttp.WithCompressors(), connecthttp.WithReadMaxBytes(wire.MaxMessageBytes)),
 	}
@@ -76,7 +76,7 @@ func NewClient(o ClientOptions) *Client {
 			Name: "controller", Conns: conns, Pool: c.pool, Rounds: rounds, Patience: time.Hour,
 			Pick:    func(context.Context, proto.Message) ([]string, error) { return pick(), nil },
 			Timeout: func(proto.Message) time.Duration { return o.CallTimeout },
-			// All that agents ask for is a read, or carries what makes a repetition harmless.
+			// Every agent request is a read or is idempotent, so it is safe to retry.
 			Known:   true,
 			Passing: []planev1.ErrorReason{planev1.ErrorReason_ERROR_REASON_BUG},
 		}})
@@ -104,7 +104,7 @@ func (c *Client) Close() {
 	c.framed.CloseIdle()
 }
 
-// Learn replaces what the cluster said of its controllers' addresses.
+// Learn replaces the controller addresses learned from the cluster.
 func (c *Client) Learn(addresses []string) { c.pool.Learn(addresses) }
 
 // call asks the controllers in turn until one gives a definite answer. Its error is a *cluster.Error only when it is
@@ -124,7 +124,7 @@ func step[Q, A any](
 	return res, answer(what, err)
 }
 
-// once is call with a single attempt. A heartbeat must not be repeated late: the lease counts from when it was sent.
+// once is like call but makes a single attempt. Heartbeats use it, because a lease starts when its request was sent.
 func once[Q, A any](
 	ctx context.Context, c *Client, timeout time.Duration, fn func(nodeClient, context.Context, Q) (A, error), req Q,
 ) (A, error) {
@@ -134,14 +134,14 @@ func once[Q, A any](
 	return res, answer("ask the leader", err)
 }
 
-// answer returns the domain error that err carries, if it is definite.
+// answer wraps err for the caller. The result contains a domain error only if the outcome is definite.
 func answer(what string, err error) error {
 	if err == nil {
 		return nil
 	}
 	refusal := wire.ErrorFromConnect(err)
 	if errors.Is(err, failover.ErrOutcomeUnknown) || cluster.ReasonOf(refusal) == cluster.ReasonBug {
-		// %v on purpose: a domain error in the chain would read as a definite answer.
+		// Use %v, not %w: callers would take a wrapped domain error for a definite answer.
 		return fmt.Errorf("%s: %w: %v", what, failover.ErrOutcomeUnknown, err)
 	}
 	return fmt.Errorf("%s: %w", what, refusal)

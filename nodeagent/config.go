@@ -11,8 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Config holds an agent's start-up settings. What operators change while the cluster runs is in
-// cluster.Settings and arrives on the watch stream; lease durations come with each heartbeat's answer.
+// Config holds an agent's startup settings. Runtime settings are in cluster.Settings and arrive on the watch; the lease
+// duration arrives in each heartbeat response.
 type Config struct {
 	// NodeID names the node in the cluster; the operator chooses it once.
 	NodeID cluster.NodeID
@@ -20,18 +20,17 @@ type Config struct {
 	DataDir string
 	// Listen is the host:port that this agent's server is bound to.
 	Listen string
-	// Advertise is the host:port that others dial; empty means Listen. It must not be unspecified,
-	// since peers would then dial themselves.
+	// Advertise is the host:port that peers dial; empty means Listen. A wildcard address such as 0.0.0.0 is invalid,
+	// because peers would dial themselves.
 	Advertise string
-	// Controllers are host:port addresses; all are tried in turn, so that one is enough to start
-	// and all should be listed.
+	// Controllers are host:port addresses, tried in turn. One is enough to start, but all should be listed.
 	Controllers []string
-	// FollowControllers has those tried, too, that the cluster names. Without it an agent whose listed
-	// controllers were all replaced has to be configured anew.
+	// FollowControllers also uses controller addresses learned from the cluster. Without it, the agent must be
+	// reconfigured if all listed controllers are replaced.
 	FollowControllers bool
-	// Zone is a label that the planner spreads partitions by; may be empty.
+	// Zone is the failure domain across which the planner spreads partitions. It may be empty.
 	Zone string
-	// CapacityWeight is how much the node should hold beside the others, 1 to cluster.MaxWeight; zero means 1.
+	// CapacityWeight is the node's relative capacity, from 1 to cluster.MaxWeight. Zero means 1.
 	CapacityWeight uint32
 	// Labels are comma-separated KEY=VALUE pairs that topics can require.
 	Labels cluster.Labels
@@ -41,16 +40,15 @@ type Config struct {
 	// HeartbeatInterval is how often the lease is renewed. Rule of thumb: a fifth of the controllers'
 	// lease_ttl; beyond a third, one lost heartbeat can end a lease.
 	HeartbeatInterval time.Duration
-	// WatchIdle ends a watch stream on which nothing arrived for so long. It must be longer than the
-	// controllers' progress interval.
+	// WatchIdle is the idle timeout of a watch stream. It must exceed the controllers' progress interval.
 	WatchIdle time.Duration
 	// CallTimeout bounds one attempt of one call to one controller.
 	CallTimeout time.Duration
-	// DialTimeout bounds the making of a connection to a controller.
+	// DialTimeout is the timeout for connecting to a controller.
 	DialTimeout time.Duration
-	// Workers bounds how many partitions are opened, closed or reclaimed at once.
+	// Workers limits how many partitions are reconciled concurrently.
 	Workers int
-	// ResyncInterval is how often every partition is looked at again although nothing changed.
+	// ResyncInterval is how often all partitions are reconciled, even if nothing changed.
 	ResyncInterval time.Duration
 }
 
@@ -73,7 +71,7 @@ func DefaultConfig() Config {
 // AdvertiseAddress is Advertise, or Listen when that is empty.
 func (c Config) AdvertiseAddress() string { return cmp.Or(c.Advertise, c.Listen) }
 
-// Validate returns all faults at once, each a ReasonInvalid error naming its key.
+// Validate returns all problems joined, each as a ReasonInvalid error that names its key.
 func (c Config) Validate() error {
 	var errs []error
 	add := func(field, format string, args ...any) {
@@ -132,8 +130,8 @@ func (c Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// CheckAdvertise refuses an address that others can't dial: an unspecified host, no host, no port. A
-// host name is accepted as it is.
+// CheckAdvertise rejects an address that peers cannot dial: a wildcard address, or one without a host or port. Host
+// names are not resolved.
 func CheckAdvertise(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {

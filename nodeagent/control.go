@@ -17,17 +17,17 @@ import (
 // nodeClient shortens the calls below.
 type nodeClient = planev1connect.NodeServiceClient
 
-// control is the control plane as one node uses it. It implements transfer.ControlPlane.
+// control is one node's client of the control plane. It implements transfer.ControlPlane.
 type control struct {
 	client *Client
 	node   cluster.NodeID
-	seen   func() cluster.Revision // the latest that is known of the cluster
+	seen   func() cluster.Revision // returns the latest revision that this node has seen
 }
 
 var _ transfer.ControlPlane = control{}
 
-// register begins a session. The request id is the same in all attempts. have is the cluster that the directory belongs
-// to, and seen its latest revision that this node knows of.
+// register starts a session, using the same request ID for all attempts. have is the data directory's cluster, and seen
+// is the latest revision that this node has seen.
 func (c control) register(
 	ctx context.Context, cfg Config, store cluster.StoreID, have cluster.ClusterID, seen cluster.Revision,
 	inc cluster.Incarnation,
@@ -53,14 +53,14 @@ func (c control) register(
 	return e, err
 }
 
-// claim sends one part of what this node holds.
+// claim sends one batch of this node's claims.
 func (c control) claim(ctx context.Context, req *planev1.ClaimPartitionsRequest) error {
 	_, err := call(ctx, c.client, "claim partitions", nodeClient.ClaimPartitions, req)
 	return err
 }
 
-// heartbeat makes one attempt: the lease counts from when the request was sent, so that a late repetition
-// would be worth less than a new one.
+// heartbeat makes a single attempt. The lease starts when the request was first sent, so a new heartbeat is better than
+// a late retry.
 func (c control) heartbeat(
 	ctx context.Context, timeout time.Duration, req *planev1.HeartbeatRequest,
 ) (*planev1.HeartbeatResponse, error) {
@@ -118,9 +118,8 @@ func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, move clust
 	if err != nil {
 		return transfer.MoveView{}, err
 	}
-	// Invariant I9: after a restore the state is older than what was decided since. It proves nothing about a partition
-	// that it does not know, or that is not confirmed yet. Nor does that of controllers that were put back to an
-	// earlier time.
+	// Invariant I9: restored or rolled-back controllers may lack later decisions. Do not trust a response that is older
+	// than this node's view, or that concerns an unknown topic or an unconfirmed partition.
 	switch {
 	case cluster.Revision(res.GetRevision()) < seen:
 		return transfer.MoveView{}, unsettled("the controllers are at revision %d, and this node has seen %d",
@@ -175,12 +174,12 @@ func (c control) ReportReclaimed(ctx context.Context, p cluster.PartitionID, mov
 	return err
 }
 
-// unsettled is no answer: what it is about is asked for again.
+// unsettled returns a retryable error for a read that gave no reliable answer.
 func unsettled(format string, args ...any) error {
 	return cluster.Unavailable(cluster.CauseMetadataPending, format, args...).RetryIn(time.Second)
 }
 
-// given converts a part of an answer that may be missing.
+// given converts an optional message field, preserving nil.
 func given[M, T any](m *M, convert func(*M) T) *T {
 	if m == nil {
 		return nil

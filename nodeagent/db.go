@@ -24,7 +24,7 @@ import (
 
 // FormatVersion is the version of the database's keyspace.
 //
-//	1: meta, journal (with the outbound markers), cached view, ingress queue; topics, which older programs pass over.
+//	1: meta, journal (with the outbound markers), cached view, ingress queue, topics (ignored by older releases).
 const FormatVersion = 1
 
 // dbDir is the database's name inside the data directory.
@@ -51,13 +51,12 @@ const (
 	accessKey      = metaPrefix + "access"
 )
 
-// pebbleFormat is the form of the database's files. It is a fixed one: with the newest a new version of the library
-// would raise the files on opening, and the version before could not go back.
+// pebbleFormat is pinned. With FormatNewest, a library update would upgrade the files on open and prevent a downgrade.
 const pebbleFormat = pebble.FormatValueSeparation
 
-// DB is the agent's one database: identity, incarnation, move journal, outbound markers, topics, cached view; the
-// ingress queue lives beside them under its own prefix. Methods are safe for concurrent use. What they write is synced
-// when they return nil, except the cached view and the journal's deletions.
+// DB is the agent's database. It holds the node's identity, incarnation, move journal, outbound markers, topics and
+// cached view, and the ingress queue under a separate prefix. Methods are safe for concurrent use. Writes are synced
+// before they return, except for the cached view and journal deletions.
 type DB struct {
 	pebble *pebble.DB
 	lock   io.Closer
@@ -72,7 +71,7 @@ type DB struct {
 type DBOptions struct {
 	// Dir is the data directory. It is created when absent.
 	Dir string
-	// NodeID is recorded at the first use, and must be the same later.
+	// NodeID is recorded on first use and must match afterwards.
 	NodeID cluster.NodeID
 	// FS defaults to the real disk.
 	FS vfs.FS
@@ -80,16 +79,15 @@ type DBOptions struct {
 	Log *zap.Logger
 }
 
-// OpenDB locks the data directory and opens its database, making both at the first use. A directory
-// that another process uses, that belongs to another node id, or whose format is newer than this
-// version's is refused with the remedy.
+// OpenDB locks the data directory and opens its database, creating both if needed. It returns an error with a remedy if
+// the directory is in use, belongs to another node ID, or has a newer format.
 func OpenDB(o DBOptions) (*DB, error) {
 	o.FS = cmp.Or(o.FS, vfs.Default)
 	o.Log = cmp.Or(o.Log, zap.NewNop())
 	if err := mkdirSynced(o.FS, o.Dir); err != nil {
 		return nil, fmt.Errorf("make data directory: %w", err)
 	}
-	// The lock comes first: nothing is read or written beside a running daemon.
+	// Lock first, so that the files of a running agent are never touched.
 	lock, err := lockDir(o)
 	if err != nil {
 		return nil, err
@@ -104,7 +102,7 @@ func OpenDB(o DBOptions) (*DB, error) {
 
 func lockDir(o DBOptions) (io.Closer, error) {
 	if vfs.Root(o.FS) != vfs.Default {
-		return o.FS.Lock(o.FS.PathJoin(o.Dir, datadir.LockFile)) // in memory, where nobody else is
+		return o.FS.Lock(o.FS.PathJoin(o.Dir, datadir.LockFile)) // an in-memory file system has no other users
 	}
 	lock, err := datadir.Acquire(o.Dir, datadir.Agent, string(o.NodeID))
 	if errors.Is(err, datadir.ErrInUse) || errors.Is(err, datadir.ErrOtherKind) {
@@ -116,8 +114,7 @@ func lockDir(o DBOptions) (io.Closer, error) {
 	return lock, nil
 }
 
-// mkdirSynced makes a directory and syncs every directory that got a new entry, so that a crash can't take
-// the whole of it.
+// mkdirSynced creates a directory and syncs each parent that gained an entry, so that it survives a crash.
 func mkdirSynced(fs vfs.FS, dir string) error {
 	var parents []string
 	for d := dir; ; {
@@ -165,7 +162,7 @@ func openLocked(o DBOptions) (*DB, error) {
 	return db, nil
 }
 
-// load checks the format and the owner, or writes them at the first use.
+// load checks the format and the node ID, or writes them on first use.
 func (db *DB) load(o DBOptions) error {
 	meta := map[string][]byte{}
 	err := db.scan(metaPrefix, func(key string, value []byte) error {
@@ -202,7 +199,7 @@ func (db *DB) initialise(o DBOptions) error {
 	db.store = cluster.StoreID(id.String())
 	b := db.pebble.NewBatch()
 	defer b.Close()
-	// One batch, so that a crash leaves either nothing or all of it.
+	// Use one batch, so that initialization is atomic.
 	for _, kv := range []struct {
 		key   string
 		value []byte
@@ -227,30 +224,30 @@ func (db *DB) Close() error {
 	return errors.Join(db.pebble.Close(), db.lock.Close())
 }
 
-// Pebble is the database itself, for the ingress queue under IngressPrefix.
+// Pebble returns the underlying database, which the ingress queue uses under IngressPrefix.
 func (db *DB) Pebble() *pebble.DB { return db.pebble }
 
 // StoreID is the data directory's identity.
 func (db *DB) StoreID() cluster.StoreID { return db.store }
 
-// Incarnation is the present one; zero before the first NextIncarnation of a new directory.
+// Incarnation returns the current incarnation. It is zero in a new directory until NextIncarnation is called.
 func (db *DB) Incarnation() cluster.Incarnation {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	return db.mu.incarnation
 }
 
-// NextIncarnation raises the incarnation, durably, and returns it.
+// NextIncarnation durably increments the incarnation and returns it.
 func (db *DB) NextIncarnation() (cluster.Incarnation, error) {
 	return db.raiseIncarnation(0)
 }
 
-// raiseIncarnation raises the incarnation above the present one and above min.
+// raiseIncarnation durably sets the incarnation above both its current value and min.
 func (db *DB) raiseIncarnation(min cluster.Incarnation) (cluster.Incarnation, error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	next := max(db.mu.incarnation, min) + 1
-	// Invariant I7: synced before it is used, so that no later start can use it again.
+	// Invariant I7: sync before use, so that a later start cannot reuse the number.
 	if err := db.put(incarnationKey, be64(uint64(next))); err != nil {
 		return 0, err
 	}
@@ -258,7 +255,7 @@ func (db *DB) raiseIncarnation(min cluster.Incarnation) (cluster.Incarnation, er
 	return next, nil
 }
 
-// ClusterID is the cluster that this directory registered with; empty before the first time.
+// ClusterID returns the cluster that this directory is registered with, or "" before the first registration.
 func (db *DB) ClusterID() (cluster.ClusterID, error) {
 	v, err := db.get(clusterKey)
 	return cluster.ClusterID(v), err
@@ -270,8 +267,8 @@ func (db *DB) SetClusterID(id cluster.ClusterID) error { return db.put(clusterKe
 // SetRemoved records that the cluster removed this node, so that a restart does not join it again.
 func (db *DB) SetRemoved() error { return db.put(removedKey, []byte{1}) }
 
-// SetOlder records that the directory is an older copy, of which not all partitions were compared with what the cluster
-// knows.
+// SetOlder sets or clears the mark of a rolled-back data directory. The mark stays until all its partitions have been
+// compared with the cluster's state.
 func (db *DB) SetOlder(older bool) error {
 	if older {
 		return db.put(olderKey, []byte{1})
@@ -282,7 +279,7 @@ func (db *DB) SetOlder(older bool) error {
 	return nil
 }
 
-// Older reports whether SetOlder was called with true last.
+// Older reports whether the directory is marked as rolled back.
 func (db *DB) Older() (bool, error) {
 	v, err := db.get(olderKey)
 	return v != nil, err
@@ -316,8 +313,7 @@ func (db *DB) put(key string, value []byte) error {
 	return nil
 }
 
-// scan calls fn with every key below prefix, in order; key comes without the prefix. Both slices are
-// copies.
+// scan calls fn in order for every key with the prefix, which it strips. The key and the value are copies.
 func (db *DB) scan(prefix string, fn func(key string, value []byte) error) error {
 	it, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: []byte(prefix), UpperBound: prefixEnd(prefix)})
 	if err != nil {
@@ -343,8 +339,7 @@ func prefixEnd(prefix string) []byte {
 
 func be64(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }
 
-// pad8 makes a short value decodable as zero-extended, so that a foreign value is an unknown version and
-// not a panic.
+// pad8 zero-extends b to 8 bytes, so that a malformed value decodes as an unknown version instead of panicking.
 func pad8(b []byte) []byte {
 	out := make([]byte, 8)
 	if len(b) >= 8 {
@@ -355,17 +350,17 @@ func pad8(b []byte) []byte {
 	return out
 }
 
-// pebbleLog passes on Pebble's messages; its chatter is debug.
+// pebbleLog adapts Pebble's logging, demoting its info messages to debug.
 type pebbleLog struct{ log *zap.SugaredLogger }
 
 func (l pebbleLog) Infof(format string, args ...any)  { l.log.Debugf(format, args...) }
 func (l pebbleLog) Errorf(format string, args ...any) { l.log.Errorf(format, args...) }
 
-// Fatalf is called on damage that Pebble can't go on with. The process must stop: data that can't be
-// made durable must not be acknowledged.
+// Fatalf is called on errors that Pebble cannot recover from. The process must exit, so that it never acknowledges data
+// that is not durable.
 func (l pebbleLog) Fatalf(format string, args ...any) { l.log.Fatalf(format, args...) }
 
-// Journal is the part of the database that moves, markers and salvage keep their records in.
+// Journal is the part of the database that holds the records of moves, markers and salvage.
 type Journal struct{ db *DB }
 
 func (db *DB) Journal() Journal { return Journal{db} }
@@ -373,8 +368,8 @@ func (db *DB) Journal() Journal { return Journal{db} }
 // Save sets a value; it is synced when Save returns nil.
 func (j Journal) Save(key string, value []byte) error { return j.db.put(journalPrefix+key, value) }
 
-// Delete removes a key, if it is there. It becomes durable with the next synced write: what comes back after a crash
-// is resolved again.
+// Delete removes a key if it exists. The deletion becomes durable with the next synced write; an entry that reappears
+// after a crash is resolved again.
 func (j Journal) Delete(key string) error {
 	if err := j.db.pebble.Delete([]byte(journalPrefix+key), pebble.NoSync); err != nil {
 		return fmt.Errorf("delete %s: %w", key, err)
@@ -392,10 +387,10 @@ func (j Journal) Load(prefix string) (map[string][]byte, error) {
 	return out, err
 }
 
-// PartitionsDir is where the partition store of a data directory lives.
+// PartitionsDir returns the path of the partition store inside a data directory.
 func PartitionsDir(dataDir string) string { return filepath.Join(dataDir, "store") }
 
-// cachedView is a View as it is kept for a start without a control plane.
+// cachedView is the stored form of a View, which lets the agent start without controllers.
 type cachedView struct {
 	Revision    cluster.Revision
 	Nodes       []cluster.Node
@@ -408,8 +403,7 @@ type cachedView struct {
 
 const cacheKey = cachePrefix + "view"
 
-// SaveView replaces the cached view. It is not synced: it is a cache, and what safety needs is in the
-// markers.
+// SaveView replaces the cached view. The write is not synced, because safety depends only on the markers.
 func (db *DB) SaveView(v *View, self cluster.NodeID) error {
 	return db.saveCachedView(newCachedView(v, self), pebble.NoSync)
 }
@@ -433,7 +427,7 @@ func (db *DB) saveCachedView(c cachedView, opts *pebble.WriteOptions) error {
 	return nil
 }
 
-// LoadView returns the cached view as changes, or nil when there is none, and the revision that it had.
+// LoadView returns the cached view as a list of changes, and its revision. The list is nil if there is no cache.
 func (db *DB) LoadView() ([]cluster.Change, cluster.Revision, error) {
 	data, err := db.get(cacheKey)
 	if err != nil || data == nil {

@@ -9,68 +9,67 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Situation is everything that a decision about one partition looks at.
+// Situation is the complete input to Decide for one partition.
 type Situation struct {
 	Self      cluster.NodeID
 	Partition cluster.PartitionID
-	// Synced says that the view came from the control plane in this process, not from the cache.
+	// Synced is true if this process received the view from the controllers, rather than from the cache.
 	Synced bool
 	// Assignment is nil when the view has none.
 	Assignment *cluster.Assignment
-	// Topic says that the view has the partition's topic.
+	// Topic is true if the view contains the partition's topic.
 	Topic bool
-	// Service says that a service serves the partition, not the log.
+	// Service is true if the partition belongs to a service such as a database, rather than to the log.
 	Service bool
-	// Unknown says that the controllers were restored from a backup that is older than the topic.
+	// Unknown is true if the controllers were restored from a backup that predates the topic.
 	Unknown bool
-	// Nameless is the name of such a topic that belongs to another topic since.
+	// Nameless is the name of an Unknown topic, if another topic has since taken that name.
 	Nameless string
-	// Adopted is the move by which an operator, or a restore, asks for the records of a copy that has no marker here;
-	// zero for none.
+	// Adopted is the move through which an operator or a restore requests the salvage of a copy that has no marker
+	// here, or zero.
 	Adopted cluster.MoveID
-	// Arrived says that the view has an outcome by which this node became the owner.
+	// Arrived is true if the view contains an outcome that made this node the owner.
 	Arrived bool
-	// Cancelled are moves away that the view has as cancelled, and that have no marker here.
+	// Cancelled lists the cancelled outbound moves that have no marker here.
 	Cancelled []cluster.MoveID
-	// Marked are the identities of copies with an outbound marker: the source side owns them.
+	// Marked lists the copies with an outbound marker. The source side manages those.
 	Marked []store.Identity
-	// Busy says that the destination side owns the active place.
+	// Busy is true while an inbound move controls the active copy.
 	Busy bool
-	// OpenEpoch is the epoch at which the active copy was opened last in this process; zero when never.
-	// A view whose assignment has a lower one is behind.
+	// OpenEpoch is the epoch at which this process last opened the active copy, or zero. An assignment with a lower
+	// epoch is stale.
 	OpenEpoch cluster.Epoch
 	// Copies are the partition's directories.
 	Copies []store.Copy
 }
 
-// ActionKind says what to do.
+// ActionKind is the type of an Action.
 type ActionKind uint8
 
 const (
 	// ActCreate makes an initial, empty copy.
 	ActCreate ActionKind = iota + 1
-	// ActOpen serves the active copy at an epoch, or re-stamps an open one.
+	// ActOpen opens the active copy at an epoch, or updates the epoch of an open copy.
 	ActOpen
-	// ActReopen asks (linearizable) whether this node still owns a partition whose service has ended by itself, and has
-	// it started again.
+	// ActReopen restarts a service that exited, once a linearizable read confirms that this node still owns it.
 	ActReopen
 	// ActReport tells the cluster that the partition is open.
 	ActReport
 	// ActClose stops serving and keeps the data.
 	ActClose
-	// ActRetire asks (linearizable) whether the topic is gone, and then sets the copy aside.
+	// ActRetire quarantines a copy, once a linearizable read confirms that its topic was deleted.
 	ActRetire
-	// ActRemove asks whether a copy that lies aside may go, and removes it after the grace.
+	// ActRemove deletes a quarantined copy after the grace period, if a linearizable read allows it.
 	ActRemove
-	// ActStaging asks whether staging that no move claims may go.
+	// ActStaging deletes orphaned staging data, if a linearizable read allows it.
 	ActStaging
-	// ActUnbegun reports that nothing is left of a cancelled move: it never began here.
+	// ActUnbegun reports a move as reclaimed if it was cancelled before it began on this node.
 	ActUnbegun
-	// ActAside sets a copy aside that lies where another one has to begin, or that another node's has replaced.
+	// ActAside quarantines a copy because its partition was recreated, here or on another node.
 	ActAside
-	// ActAdopt has the records of a copy put into the topic again.
+	// ActAdopt starts salvaging a copy's records into its topic.
 	ActAdopt
-	// ActProblem reports what nobody here can resolve.
+	// ActProblem reports a problem that the agent cannot resolve.
 	ActProblem
 )
 
@@ -79,7 +78,7 @@ func (k ActionKind) String() string {
 		"aside", "adopt", "problem"}[k]
 }
 
-// Action is one thing to do about a partition. They are idempotent.
+// Action is one idempotent reconciliation step for a partition.
 type Action struct {
 	Kind     ActionKind
 	Epoch    cluster.Epoch
@@ -108,12 +107,12 @@ func (a Action) String() string {
 	return s
 }
 
-// Decide says what this agent does about a partition that is in a situation. Pure. What belongs to a move
-// is left to the move's two sides: a marked copy to the source, a busy partition to the destination.
+// Decide returns the actions to take for a partition. It is a pure function. It leaves marked copies to the source side
+// of a move, and busy partitions to the destination side.
 func Decide(s Situation) []Action {
 	if s.Unknown || (s.Assignment != nil && s.Assignment.Unconfirmed) {
-		// Restored controllers don't know who owns it. What is open was never given away and stays so; nothing else
-		// happens.
+		// The restored controllers do not know the owner yet. An open copy was never handed off and stays open; take no
+		// other action.
 		if s.Nameless != "" && len(s.Copies) > 0 {
 			return []Action{{Kind: ActProblem,
 				Problem: fmt.Sprintf(
@@ -145,7 +144,7 @@ func Decide(s Situation) []Action {
 			aside = append(aside, Action{Kind: ActUnbegun, Move: m})
 		}
 	}
-	// Serving comes first: what lies aside, and can't be removed, must not be in its way.
+	// Serving actions come first, so that a failing cleanup cannot block them.
 	switch {
 	case s.Busy || (s.Assignment != nil && s.Assignment.Epoch < s.OpenEpoch):
 		return aside
@@ -153,12 +152,12 @@ func Decide(s Situation) []Action {
 		return append(decideOwned(s, active), aside...)
 	}
 	if s.Adopted != 0 && active != nil && !slices.Contains(s.Marked, active.Identity) {
-		return aside // its copy is about to be salvaged
+		return aside // the active copy is about to be salvaged
 	}
 	return append(decideForeign(s, active), aside...)
 }
 
-// decideAdopted begins what an outcome asks for that no marker of this node is of. Pure.
+// decideAdopted starts the salvage that a forced outcome requests when this node has no marker for that move.
 func decideAdopted(s Situation) []Action {
 	if s.Adopted == 0 || !s.Synced || s.Busy {
 		return nil
@@ -171,11 +170,11 @@ func decideAdopted(s Situation) []Action {
 		}
 		return []Action{{Kind: ActAdopt, Move: s.Adopted, Identity: c.Identity}}
 	}
-	// Nothing is here that another move does not speak for.
+	// There is no copy to salvage: all are in use or belong to other moves.
 	return []Action{{Kind: ActAdopt, Move: s.Adopted}}
 }
 
-// decideOwned is decide for a partition that the view says is this node's.
+// decideOwned handles a partition that the view assigns to this node.
 func decideOwned(s Situation, active *store.Copy) []Action {
 	a := s.Assignment
 	identity := store.Identity(s.Partition.Topic)
@@ -190,9 +189,9 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 		case !s.Synced:
 			return nil
 		case a.Fresh != 0 && !a.Opened:
-			// What was there is given up for lost, by an operator's word or since no node has it.
+			// The old copy was declared lost, by an operator or because no node has it. Start empty.
 		case a.Opened || s.Arrived || len(s.Marked) > 0 || a.OwnerEpoch > 1:
-			// Invariant I9: an empty log in place of a lost copy would hide the loss.
+			// Invariant I9: replacing a lost copy with an empty log would hide the loss.
 			return []Action{{Kind: ActProblem, Problem: missingCopy(s.Service)}}
 		}
 		return []Action{
@@ -211,8 +210,8 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 		}
 	}
 	if s.Service && !s.Synced && !active.Open {
-		// Another node may have the partition by an operator's word, who has restored it there while this host was
-		// away.
+		// Do not start a service from the cached view: an operator may have restored the partition on another node
+		// while this host was down.
 		return nil
 	}
 	var out []Action
@@ -237,10 +236,9 @@ func missingCopy(service bool) string {
 	return problem + "run \"naradctl-plane cluster partition repair TOPIC/INDEX\""
 }
 
-// decideMarked is decideOwned for a copy with an outbound marker. Invariant I7: the source side alone knows
-// when it may accept writes. It is asked to open one that it could not open when it fenced, and refuses
-// for as long as it must. One that was open, and whose service has ended, is opened again whatever the move does:
-// unless it is frozen.
+// decideMarked handles an owned copy with an outbound marker. Invariant I7: only the source side knows when the copy
+// may accept writes, so opening goes through it and is refused until that is safe. A service that exited is restarted
+// regardless of the move, unless it is frozen.
 func decideMarked(s Situation, active *store.Copy) []Action {
 	switch {
 	case active.Ended:
@@ -255,7 +253,7 @@ func decideMarked(s Situation, active *store.Copy) []Action {
 	return nil
 }
 
-// decideForeign is decide for a partition that the view does not say is this node's.
+// decideForeign handles a partition that the view does not assign to this node.
 func decideForeign(s Situation, active *store.Copy) []Action {
 	if active == nil || !s.Synced {
 		return nil
@@ -272,7 +270,7 @@ func decideForeign(s Situation, active *store.Copy) []Action {
 				active.Pending.MoveID)},
 		}
 	case s.Service:
-		// Its service may run still, although this process has not opened it.
+		// The service may still be running, even if this process did not start it.
 		return []Action{{Kind: ActAside, Identity: active.Identity}}
 	case active.Open:
 		return []Action{{Kind: ActClose, Identity: active.Identity}}
@@ -282,8 +280,8 @@ func decideForeign(s Situation, active *store.Copy) []Action {
 			"it is kept until \"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it"}}
 }
 
-// MayDropStaging says whether the staging of a move that no one here works on may go, after a
-// linearizable read of that move; why not, otherwise.
+// MayDropStaging reports whether orphaned staging data may be deleted, and if not, why. v must come from a linearizable
+// read of its move.
 func MayDropStaging(v transfer.MoveView) (ok bool, why string) {
 	switch {
 	case v.Assignment == nil:
@@ -299,7 +297,7 @@ func MayDropStaging(v transfer.MoveView) (ok bool, why string) {
 	return true, ""
 }
 
-// MayRemove says the same of a copy that was set aside because its topic was deleted.
+// MayRemove reports whether a quarantined copy may be deleted because its topic is gone, and if not, why.
 func MayRemove(v transfer.MoveView) (ok bool, why string) {
 	if v.Assignment != nil {
 		return false, fmt.Sprintf("its topic exists, owner is %s, and its copy did not come from this one; "+
@@ -308,9 +306,9 @@ func MayRemove(v transfer.MoveView) (ok bool, why string) {
 	return true, ""
 }
 
-// MayCreate says whether an empty copy of a partition may be made, by a linearizable read and the owner's epoch for
-// which it was decided. A view that is behind may show a partition as new to this node which was written, moved on and
-// reclaimed since: an empty log in its place would acknowledge records beside the owner (invariant I1).
+// MayCreate reports whether an empty copy may be created for the given owner epoch. v must come from a linearizable
+// read: a stale view can show a partition as new although it has since been written, moved away and reclaimed. An empty
+// log would then acknowledge records alongside the real owner (invariant I1).
 func MayCreate(v transfer.MoveView, self cluster.NodeID, epoch cluster.Epoch) (ok bool, why string) {
 	a := v.Assignment
 	switch {

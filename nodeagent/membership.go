@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 )
 
-// refusedKey is set while the last answer to a registration was that the directory is not this node's.
+// refusedKey is set if the latest registration was refused because the directory is not this node's.
 const refusedKey = metaPrefix + "refused"
 
 func (db *DB) setRefused(refused bool) error {

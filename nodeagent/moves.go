@@ -8,20 +8,20 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
-// Moves are the two sides of a node's moves, and what the node tells them.
+// Moves forwards view changes to the source and destination sides of a node's moves.
 type Moves struct {
 	Source *transfer.Source
 	Mover  *transfer.Mover
 }
 
-// News picks what a fold of the view has brought for moves to and from a node with a data directory. It reads the view
-// alone.
+// News selects the changes that concern moves, given the view after they were applied. id identifies this node's data
+// directory. News only reads the view.
 func (m Moves) News(
 	v *View, reset bool, changes []cluster.Change, self cluster.NodeID, id cluster.StoreID,
 ) []cluster.Change {
 	me, known := v.Nodes[self]
-	foreign := known && me.StoreID != id // another host has this node's id, as which this one is refused
-	var first, then []cluster.Change     // nodes first: a move that an assignment begins needs its source's address
+	foreign := known && me.StoreID != id // the node ID is registered to another data directory
+	var first, then []cluster.Change     // nodes go first: a new move needs its source's address
 	if reset {
 		set := v.Settings
 		first, then = append(first, cluster.Change{Settings: &set}), m.Absent(v)
@@ -30,7 +30,7 @@ func (m Moves) News(
 		switch {
 		case c.Settings != nil, c.Node != nil:
 			first = append(first, c)
-		// else what it says of owner and move is a backup's
+		// Skip unconfirmed assignments: their owner and move come from a backup.
 		case c.AssignmentRemoved != nil, c.Assignment != nil && !foreign && !c.Assignment.Unconfirmed:
 			then = append(then, c)
 		}
@@ -38,8 +38,8 @@ func (m Moves) News(
 	return append(first, then...)
 }
 
-// Absent removes the partitions that a side of a move works on and the view does not have: after a snapshot, and when
-// journaled moves are taken up, since a watch that goes on from the cached view tells of no earlier deletion.
+// Absent returns a removal for each partition that has a local move or marker but is missing from the view. It is
+// needed after a snapshot and after resuming journaled moves, because the watch does not replay earlier deletions.
 func (m Moves) Absent(v *View) (out []cluster.Change) {
 	add := func(p cluster.PartitionID) {
 		if _, there := v.Assignments[p]; !there {
@@ -55,7 +55,7 @@ func (m Moves) Absent(v *View) (out []cluster.Change) {
 	return out
 }
 
-// Tell passes news on. Both sides ask the cluster before they act on a partition that is gone.
+// Tell delivers changes to both sides. Each checks with the controllers before acting on a removed partition.
 func (m Moves) Tell(news []cluster.Change) {
 	for _, c := range news {
 		switch {
@@ -73,7 +73,7 @@ func (m Moves) Tell(news []cluster.Change) {
 	}
 }
 
-// Fence freezes every marked partition. Those that self owns, by a view that is confirmed, are opened for reading.
+// Fence freezes every marked partition, and opens for reading those with a confirmed assignment to self.
 func (m Moves) Fence(
 	ctx context.Context, self cluster.NodeID, assignment func(cluster.PartitionID) (cluster.Assignment, bool),
 ) error {
@@ -83,12 +83,12 @@ func (m Moves) Fence(
 	})
 }
 
-// Situation completes what the view says of a partition by what moves have to do with it.
+// Situation adds the state of local moves to s.
 func (m Moves) Situation(s Situation) Situation {
 	for _, x := range m.Source.MarkersOf(s.Partition) {
 		s.Marked = append(s.Marked, x.Identity)
 	}
-	// A marker's own side reports its move.
+	// The source side reports the moves that have a marker.
 	s.Cancelled = slices.DeleteFunc(s.Cancelled, func(id cluster.MoveID) bool {
 		return m.Source.Began(s.Partition, id)
 	})

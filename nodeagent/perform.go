@@ -13,7 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// perform does what was decided about one partition, in order, up to the first error.
+// perform executes a partition's actions in order, stopping at the first error.
 func (r *reconciler) perform(ctx context.Context, k taskKey, actions []Action, confirmed Confirmed) taskResult {
 	res := taskResult{key: k}
 	for _, act := range actions {
@@ -37,7 +37,7 @@ func (r *reconciler) perform(ctx context.Context, k taskKey, actions []Action, c
 	return res
 }
 
-// Performer does what was decided about a partition. It keeps nothing; it is safe for concurrent use. All fields are
+// Performer executes the actions that Decide returns. It is stateless and safe for concurrent use. All fields are
 // required.
 type Performer struct {
 	Self    cluster.NodeID
@@ -45,22 +45,22 @@ type Performer struct {
 	Control transfer.ControlPlane
 	Moves   Moves
 	Log     *zap.Logger
-	// Now is the clock for the grace that ReclaimAfter returns.
+	// Now is the clock that times the ReclaimAfter grace period.
 	Now          func() time.Time
 	ReclaimAfter func() time.Duration
-	// Resync is when to look again at what is kept for now.
+	// Resync is the delay before rechecking data that cannot be deleted yet.
 	Resync time.Duration
-	// Situation describes a partition as it is now, with the copies given.
+	// Situation returns a partition's current state, using the given copies.
 	Situation func(cluster.PartitionID, []store.Copy) Situation
-	// Opened is told of what was opened, or has a new epoch; Changed of what is to be looked at again.
+	// Opened is called when a partition was opened or its epoch changed. Changed requests another reconciliation.
 	Opened  func(cluster.PartitionID, cluster.Epoch)
 	Changed func(cluster.PartitionID)
 }
 
-// Confirmed says since when the copies of a partition may be removed.
+// Confirmed records when the controllers first confirmed that each copy of a partition may be deleted.
 type Confirmed map[store.Identity]time.Time
 
-// Act performs one action. It returns when to look again, and what is in the way.
+// Act performs one action. It returns the delay before a retry, or zero, and a description of any problem.
 func (f *Performer) Act(
 	ctx context.Context, p cluster.PartitionID, act Action, confirmed Confirmed,
 ) (time.Duration, string, error) {
@@ -68,7 +68,7 @@ func (f *Performer) Act(
 	case ActOpen:
 		err := f.open(p, act.Epoch)
 		if cluster.ReasonOf(err) == cluster.ReasonFrozen {
-			// A move is being resolved; that is no problem of anybody's.
+			// A move is being resolved. That is normal, so retry without reporting a problem.
 			return time.Second, "", nil
 		}
 		return 0, "", err
@@ -77,7 +77,7 @@ func (f *Performer) Act(
 	case ActClose:
 		return 0, "", f.close(p, act.Identity)
 	}
-	// Invariants I1, I9: whatever else is made, started again, set aside or removed follows a linearizable read.
+	// Invariants I1, I9: creating, restarting, quarantining and deleting all require a linearizable read.
 	move := act.Move
 	if act.Kind == ActStaging {
 		move = cluster.MoveID(act.Identity)
@@ -111,7 +111,7 @@ func (f *Performer) Act(
 	return 0, "", cluster.Errorf(cluster.ReasonBug, "no such action: %s", act)
 }
 
-// create makes an empty copy.
+// create creates a partition's first copy, either empty or from the directory in its assignment.
 func (f *Performer) create(p cluster.PartitionID, act Action, v transfer.MoveView) error {
 	if ok, why := MayCreate(v, f.Self, act.Epoch); !ok {
 		return cluster.Errorf(cluster.ReasonStaleEpoch, "not creating a copy of %s: %s; the local view is stale",
@@ -123,8 +123,7 @@ func (f *Performer) create(p cluster.PartitionID, act Action, v transfer.MoveVie
 	return f.Store.Create(p, act.Identity)
 }
 
-// open serves an unmarked, owned partition. It goes through the source side, whose lock excludes a move
-// that begins at this moment.
+// open opens an owned partition through the source side, whose lock prevents a race with a starting move.
 func (f *Performer) open(p cluster.PartitionID, epoch cluster.Epoch) error {
 	if err := f.Moves.Source.Owned(p, epoch); err != nil {
 		return err
@@ -133,8 +132,8 @@ func (f *Performer) open(p cluster.PartitionID, epoch cluster.Epoch) error {
 	return nil
 }
 
-// reopen has a service started again, if this node still owns it: an operator may have stopped it and restored the
-// partition elsewhere, while this node was cut off and its view stood still.
+// reopen restarts a service if this node still owns it. While the node was partitioned and its view was stale, an
+// operator may have stopped the service and restored it elsewhere.
 func (f *Performer) reopen(p cluster.PartitionID, epoch cluster.Epoch, v transfer.MoveView) error {
 	if a := v.Assignment; a == nil || a.Owner != f.Self || a.Unconfirmed {
 		return cluster.Errorf(cluster.ReasonStaleEpoch,
@@ -144,8 +143,8 @@ func (f *Performer) reopen(p cluster.PartitionID, epoch cluster.Epoch, v transfe
 	return f.open(p, epoch)
 }
 
-// close stops serving what the view says is another node's. It is decided anew, since the decision may have
-// waited for a slot.
+// close stops serving a partition that another node owns. It decides again first, because the situation may have
+// changed since the action was scheduled.
 func (f *Performer) close(p cluster.PartitionID, id store.Identity) error {
 	open := store.Copy{Partition: p, Place: store.Active, Identity: id, Open: true}
 	still := slices.ContainsFunc(Decide(f.Situation(p, []store.Copy{open})), func(a Action) bool {
@@ -157,7 +156,7 @@ func (f *Performer) close(p cluster.PartitionID, id store.Identity) error {
 	return f.Store.Close(p)
 }
 
-// retire sets the copy of a deleted topic aside, unless the view is behind a topic that was just created.
+// retire quarantines the copy of a deleted topic, unless the topic is merely too new to be in the view.
 func (f *Performer) retire(
 	p cluster.PartitionID, id store.Identity, v transfer.MoveView,
 ) (time.Duration, string, error) {
@@ -172,8 +171,7 @@ func (f *Performer) retire(
 	return 0, "", nil
 }
 
-// remove deletes a copy that lies aside, after a confirmation that is as old as the grace and another one
-// now (I9).
+// remove deletes a quarantined copy. It requires two confirmations, one now and one at least a grace period ago (I9).
 func (f *Performer) remove(
 	p cluster.PartitionID, act Action, v transfer.MoveView, confirmed Confirmed,
 ) (time.Duration, string, error) {
@@ -197,14 +195,14 @@ func (f *Performer) remove(
 	return 0, "", nil
 }
 
-// dropStaging removes the staging of a move that has ended and that no one here works on.
+// dropStaging deletes the staging data of a finished move, unless the mover is using the partition.
 func (f *Performer) dropStaging(
 	p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView,
 ) (time.Duration, string, error) {
 	if ok, why := MayDropStaging(v); !ok {
 		f.Log.Debug("staging kept", zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)),
 			zap.String("why", why))
-		return f.Resync, "", nil // that is no problem of anybody's
+		return f.Resync, "", nil // normal, so not reported as a problem
 	}
 	if f.Moves.Mover.Busy(p) {
 		return f.Resync, "", nil
@@ -216,26 +214,26 @@ func (f *Performer) dropStaging(
 	return 0, "", nil
 }
 
-// unbegun reports a move that was cancelled before it reached this node, its source: nobody else would, and the record
-// would stay.
+// unbegun reports a move as reclaimed if it was cancelled before it reached its source, this node. Without a marker
+// nothing else would report it, and its outcome would never be deleted.
 func (f *Performer) unbegun(
 	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView,
 ) error {
 	if v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeCancelled || f.Moves.Source.Began(p, move) {
-		return nil // the view is behind, or a marker is: whoever holds it reports
+		return nil // the view is stale, or a marker exists and the source side reports the move
 	}
 	return f.Control.ReportReclaimed(ctx, p, move)
 }
 
-// aside makes room for a copy that begins anew here, or stops a service whose partition began anew elsewhere. It
-// destroys nothing.
+// aside quarantines an old copy, stopping its service, because the partition was recreated here or elsewhere. It
+// deletes nothing.
 func (f *Performer) aside(
 	p cluster.PartitionID, id store.Identity, v transfer.MoveView,
 ) (time.Duration, string, error) {
 	a := v.Assignment
 	switch {
 	case a == nil, a.Target == f.Self, a.Owner == f.Self && (a.Opened || a.Fresh == 0 || store.Identity(a.Fresh) == id):
-		return time.Second, "", nil // the view is behind
+		return time.Second, "", nil // the view is stale
 	}
 	if err := f.Store.Quarantine(p, id); err != nil {
 		return 0, "", err
@@ -246,13 +244,12 @@ func (f *Performer) aside(
 	return 0, "", nil
 }
 
-// adopt gives a copy the marker of the move that asks for its records; the salvage that follows is like that after a
-// promotion.
+// adopt writes a marker for the move that requests a copy's records. Salvage then proceeds as after a forced promotion.
 func (f *Performer) adopt(
 	ctx context.Context, p cluster.PartitionID, act Action, v transfer.MoveView,
 ) (time.Duration, string, error) {
 	if v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeForced || v.Outcome.Source != f.Self {
-		return time.Second, "", nil // the view is behind
+		return time.Second, "", nil // the view is stale
 	}
 	if act.Identity == 0 {
 		f.Log.Warn("no copy here to salvage", zap.Stringer("partition", p), zap.Uint64("move_id", uint64(act.Move)))

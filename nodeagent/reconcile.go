@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	// taskTimeout ends a partition's task that makes no end; it is tried again.
+	// taskTimeout cancels a stuck task, which is then retried.
 	taskTimeout = time.Minute
-	// maxCleanups bounds reclaims and salvages in progress. They are long and never urgent, so that they
-	// have slots of their own.
+	// maxCleanups limits concurrent reclaims and salvages. They are slow and never urgent, so they run in their own
+	// lane.
 	maxCleanups = 4
 	retryMin    = 200 * time.Millisecond
 	retryMax    = 30 * time.Second
 )
 
-// reconciler brings every partition of this node to what the view asks for. It is level-triggered: each
-// look decides from the whole situation, so that a missed or doubled event changes nothing. A partition
-// that fails is retried with a back-off of its own and holds up no other.
+// reconciler drives each local partition to the state in the view. It is level-triggered: every run decides from the
+// full situation, so missed or duplicate events are harmless. A failing partition is retried with its own backoff and
+// does not block others.
 type reconciler struct {
 	a    *Agent
 	wake chan struct{}
@@ -42,7 +42,7 @@ type reconciler struct {
 		all      bool
 		epochs   map[cluster.PartitionID]cluster.Epoch
 		problems map[taskKey]Problem
-		// wanted are partitions that a client has asked for and that are not open.
+		// wanted holds closed partitions that clients have requested.
 		wanted map[cluster.PartitionID]bool
 	}
 
@@ -50,7 +50,7 @@ type reconciler struct {
 	tasks    map[taskKey]*task
 	retries  retries
 	queue    [2][]taskKey // by lane
-	first    []taskKey    // of laneServe: what clients wait for. They are in the queue, too
+	first    []taskKey    // laneServe tasks that clients are waiting for; also in queue
 	running  [2]int
 	nextPass time.Time
 }
@@ -75,10 +75,10 @@ func (k taskKey) lane() int {
 
 // task is the state of one key between its runs.
 type task struct {
-	marker    transfer.Marker // of a reclaim
+	marker    transfer.Marker // set for a reclaim
 	queued    bool
 	running   bool
-	again     bool // looked at once more when the run in progress ends
+	again     bool // run again after the current run finishes
 	retryAt   time.Time
 	backoff   time.Duration
 	copies    []store.Copy
@@ -87,7 +87,7 @@ type task struct {
 
 type taskResult struct {
 	key taskKey
-	// retryAfter asks for another look; zero for none.
+	// retryAfter, if not zero, schedules another run.
 	retryAfter time.Duration
 	problem    string
 	err        error
@@ -107,7 +107,7 @@ func newReconciler(a *Agent) *reconciler {
 	return r
 }
 
-// touch has a partition looked at. Safe for concurrent use, like touchAll.
+// touch marks a partition for reconciliation. It and touchAll are safe for concurrent use.
 func (r *reconciler) touch(p cluster.PartitionID) {
 	r.mu.Lock()
 	r.mu.dirty[p] = true
@@ -129,7 +129,7 @@ func (r *reconciler) signal() {
 	}
 }
 
-// want has a partition opened before those that nobody asks for.
+// want moves a partition ahead of those that no client has requested.
 func (r *reconciler) want(p cluster.PartitionID) {
 	r.mu.Lock()
 	known := r.mu.wanted[p]
@@ -191,7 +191,7 @@ func (r *reconciler) run(ctx context.Context) {
 	}
 }
 
-// until is how long nothing needs to be done.
+// until returns how long the run loop may sleep.
 func (r *reconciler) until(now time.Time) time.Duration {
 	next := now.Add(r.a.cfg.ResyncInterval)
 	r.mu.Lock()
@@ -205,12 +205,11 @@ func (r *reconciler) until(now time.Time) time.Duration {
 	return max(0, next.Sub(now), r.nextPass.Sub(now))
 }
 
-// pass queues every partition that is dirty or due, and looks at no other unless all are to be looked at: a source
-// keeps the markers of thousands of moves until their copies may go. It lists the copies first, and leaves four times
-// as long as that took for other work.
+// pass queues the partitions that are dirty or due for a retry. It scans all partitions only after touchAll, because a
+// source may hold thousands of markers. The next pass is delayed by four times the duration of listing the copies.
 func (r *reconciler) pass(now time.Time) {
 	r.mu.Lock()
-	look, all := r.mu.dirty, r.mu.all // what to look at, and whether it has changed
+	look, all := r.mu.dirty, r.mu.all // partitions to examine; true if changed, false if only due
 	r.mu.dirty, r.mu.all = map[cluster.PartitionID]bool{}, false
 	r.mu.Unlock()
 	due := r.takeDue(now)
@@ -248,7 +247,7 @@ func (r *reconciler) pass(now time.Time) {
 	r.passReclaims(all, look, due, now)
 }
 
-// passReclaims queues the reclaims of moves that have ended, and forgets those whose marker has gone.
+// passReclaims queues the reclaims of finished moves, and drops the tasks whose marker was deleted.
 func (r *reconciler) passReclaims(all bool, look map[cluster.PartitionID]bool, due []taskKey, now time.Time) {
 	var markers []transfer.Marker
 	if all {
@@ -275,7 +274,7 @@ func (r *reconciler) passReclaims(all bool, look map[cluster.PartitionID]bool, d
 	}
 }
 
-// copies lists the copies of what is to be looked at.
+// copies lists the copies of all partitions, or only of those in look.
 func (r *reconciler) copies(all bool, look map[cluster.PartitionID]bool) (map[cluster.PartitionID][]store.Copy, error) {
 	out := map[cluster.PartitionID][]store.Copy{}
 	if all {
@@ -304,8 +303,7 @@ func (r *reconciler) task(k taskKey) *task {
 	return t
 }
 
-// enqueue queues a task that is not in its back-off, or whose situation has changed. A task whose key is
-// new has never been looked at.
+// enqueue queues a task, unless it is backing off and its situation has not changed.
 func (r *reconciler) enqueue(k taskKey, copies []store.Copy, changed bool, now time.Time) {
 	t := r.task(k)
 	t.copies = copies
@@ -323,7 +321,7 @@ func (r *reconciler) enqueue(k taskKey, copies []store.Copy, changed bool, now t
 	r.queue[k.lane()] = append(r.queue[k.lane()], k)
 }
 
-// start begins queued tasks while there are slots.
+// start launches queued tasks up to each lane's limit.
 func (r *reconciler) start(ctx context.Context) {
 	limit := [2]int{r.a.cfg.Workers, maxCleanups}
 	r.takeWanted()
@@ -342,7 +340,7 @@ func (r *reconciler) start(ctx context.Context) {
 	}
 }
 
-// takeWanted puts what clients have asked for since in front.
+// takeWanted moves newly requested partitions to the priority queue.
 func (r *reconciler) takeWanted() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -352,7 +350,7 @@ func (r *reconciler) takeWanted() {
 	clear(r.mu.wanted)
 }
 
-// next takes the next task that is queued; nil when there is none.
+// next dequeues a lane's next task, or returns nil.
 func (r *reconciler) next(lane int) (taskKey, *task) {
 	queues := []*[]taskKey{&r.queue[lane]}
 	if lane == laneServe {
@@ -362,7 +360,7 @@ func (r *reconciler) next(lane int) (taskKey, *task) {
 		for len(*q) > 0 {
 			k := (*q)[0]
 			*q = (*q)[1:]
-			if t := r.tasks[k]; t != nil && t.queued { // else it was wanted, and has been begun
+			if t := r.tasks[k]; t != nil && t.queued { // skip a task that was already started from the other queue
 				return k, t
 			}
 		}
@@ -399,7 +397,7 @@ func (r *reconciler) situation(p cluster.PartitionID, copies []store.Copy) Situa
 	return s
 }
 
-// settle forgets a task that has come to rest.
+// settle clears the problem of a task with nothing to do, and drops the task unless a grace period is running.
 func (r *reconciler) settle(k taskKey, t *task) {
 	r.setProblem(k, "")
 	if len(t.confirmed) == 0 {
@@ -431,7 +429,7 @@ func (r *reconciler) setProblem(k taskKey, text string) {
 	}
 }
 
-// finish takes over a task's result.
+// finish records a task's result and schedules any retry.
 func (r *reconciler) finish(res taskResult) {
 	t := r.tasks[res.key]
 	t.running = false
@@ -458,7 +456,7 @@ func (r *reconciler) finish(res taskResult) {
 	}
 }
 
-// reclaim works on a copy that a move took away.
+// reclaim runs one step of reclaiming the copy that an outbound move left behind.
 func (r *reconciler) reclaim(ctx context.Context, k taskKey, m transfer.Marker) taskResult {
 	done, after, err := r.a.reclaimer.Step(ctx, m)
 	res := taskResult{key: k, err: err}

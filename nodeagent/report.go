@@ -12,8 +12,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// measured is what was found on disk. It is gathered beside the heartbeats, so that a slow disk delays
-// none of them.
+// measured is a snapshot of the disk's state. It is collected separately from heartbeats, so a slow disk never delays
+// them.
 type measured struct {
 	at          time.Time
 	diskTotal   cluster.Bytes
@@ -26,20 +26,20 @@ type measured struct {
 	down        []health.Problem // owned and not served
 }
 
-// extent is how much a partition's copy holds, and how far it goes while it is served.
+// extent is a copy's size and, while it is open, its high watermark.
 type extent struct {
 	bytes cluster.Bytes
 	hwm   cluster.Offset
 }
 
-// reporter makes heartbeats' soft state. Safe for concurrent use.
+// reporter builds the soft state that heartbeats carry. It is safe for concurrent use.
 type reporter struct {
 	health health.Monitor
 
 	mu struct {
 		sync.Mutex
 		now measured
-		// sent are the sizes that the leader has.
+		// sent holds the sizes that the leader has accepted.
 		sent map[cluster.PartitionID]extent
 		// sending is the check in the latest heartbeat, and delivered the latest one that the leader accepted.
 		sending, delivered partitionCheck
@@ -69,8 +69,7 @@ func (r *reporter) set(m measured) {
 	r.mu.now = m
 }
 
-// fill puts what was measured last into a request. Before the first measurement the sizes are not
-// called complete.
+// fill adds the latest measurement to a request. Sizes are never marked complete before the first measurement.
 func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -90,7 +89,7 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	req.SizesComplete = all && !m.at.IsZero()
 }
 
-// accepted takes note of what the leader has now.
+// accepted records that the leader has accepted req.
 func (r *reporter) accepted(req *planev1.HeartbeatRequest) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -108,8 +107,8 @@ func (r *reporter) accepted(req *planev1.HeartbeatRequest) {
 	}
 }
 
-// sizeChanges lists what differs from sent, in order; what is gone has size zero. With a nil sent it
-// lists all.
+// sizeChanges returns the sizes that differ from sent, in partition order. A removed partition has size zero. If sent
+// is nil, it returns all sizes.
 func sizeChanges(sent, now map[cluster.PartitionID]extent) (out []*planev1.PartitionSize) {
 	changed := map[cluster.PartitionID]extent{}
 	for p, n := range now {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// retries orders tasks by when they are due. An entry counts only while its task has that very time: a task that was
-// queued or forgotten since leaves its entry behind.
+// retries is a min-heap of tasks by due time. Deletion is lazy: an entry is valid only while its time equals the task's
+// retryAt.
 type retries []retry
 
 type retry struct {
@@ -28,13 +28,13 @@ func (q *retries) Pop() any {
 	return last
 }
 
-// retryAt has a task looked at again at a time.
+// retryAt schedules a task's next run.
 func (r *reconciler) retryAt(k taskKey, t *task, at time.Time) {
 	t.retryAt = at
 	heap.Push(&r.retries, retry{at, k})
 }
 
-// nextRetry is when the first task is due.
+// nextRetry returns the earliest due time, discarding stale entries.
 func (r *reconciler) nextRetry() (time.Time, bool) {
 	for len(r.retries) > 0 {
 		first := r.retries[0]
@@ -46,7 +46,7 @@ func (r *reconciler) nextRetry() (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// takeDue returns the tasks that are due, and takes them out.
+// takeDue removes and returns the tasks that are due.
 func (r *reconciler) takeDue(now time.Time) []taskKey {
 	var out []taskKey
 	for {

@@ -16,12 +16,12 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// lease is the promise that the leader won't declare this node dead before until. The zero value has
-// ended. Times are those of a hostclock: a host that was suspended finds that its lease has ended.
+// lease is the leader's promise not to declare this node dead before until. The zero value is expired. Times come from
+// a hostclock, so a lease also expires while the host is suspended.
 type lease struct{ until time.Time }
 
-// renew takes over an answer to a heartbeat that was sent at sent. Invariant I10: it counts from then,
-// not from the answer's arrival, since the leader counts its silence from no earlier.
+// renew extends the lease after a heartbeat response. Invariant I10: the lease starts when the request was sent,
+// because the leader cannot have started its timeout any earlier.
 func (l *lease) renew(sent time.Time, ttl time.Duration) {
 	if until := sent.Add(ttl); until.After(l.until) {
 		l.until = until
@@ -32,57 +32,55 @@ func (l *lease) end() { l.until = time.Time{} }
 
 func (l lease) valid(now time.Time) bool { return now.Before(l.until) }
 
-// ErrRemoved says that the node was decommissioned: the agent has stopped and its data directory may be
-// deleted.
+// ErrRemoved means that the node was decommissioned. The agent has stopped, and its data directory may be deleted.
 var ErrRemoved = errors.New(
 	"this node was removed from the cluster; to let it join again, start it with an empty data_dir")
 
 // errSuperseded ends a session: the node was declared dead, or another incarnation registered.
 var errSuperseded = errors.New("the incarnation was superseded")
 
-// maxStaleRegistrations bounds how often a registration may be refused as stale in a row. One is
-// ordinary: the node was declared dead between a registration and its repetition.
+// maxStaleRegistrations limits consecutive registrations that are refused as stale. A single one is normal: the node
+// may be declared dead between a registration and its retry.
 const maxStaleRegistrations = 5
 
-// enrolment is the answer to a registration.
+// enrolment is the response to a registration.
 type enrolment struct {
 	cluster cluster.ClusterID
 	// predecessors are the clusters that this one was restored from.
 	predecessors []cluster.ClusterID
-	// claim says that the cluster asks which copies this node holds.
+	// claim is set if the controllers want the list of this node's copies.
 	claim bool
-	// reached are high watermarks that this node has reported.
+	// reached holds the high watermarks that this node reported earlier.
 	reached []cluster.PartitionOffset
 }
 
-// sessionHooks are what a session needs of the agent. All are required. They are called from the
-// session's goroutine.
+// sessionHooks are the session's callbacks into the agent. All are required, and run on the session's goroutine.
 type sessionHooks struct {
-	// report makes a heartbeat's soft state; all asks for every size.
+	// report builds a heartbeat's soft state. If all is set, it includes every size, not only changed ones.
 	report func(all bool) *planev1.HeartbeatRequest
-	// seen is the latest revision that is known of the cluster.
+	// seen returns the latest revision that this node has seen.
 	seen func() cluster.Revision
-	// accepted is called when the leader has taken that report.
+	// accepted is called when the leader has accepted a report.
 	accepted func(*planev1.HeartbeatRequest)
-	// superseded is called when a session has ended and before the next incarnation registers: after
-	// it, no marked partition accepts writes (I7).
+	// superseded is called after a session ends and before the next incarnation registers. Once it returns, no marked
+	// partition accepts writes (I7).
 	superseded func(ctx context.Context) error
-	// claim tells a restored cluster what this node holds. Nothing acts on the cluster's word before it.
+	// claim reports this node's copies to restored controllers. Registration completes only after it succeeds.
 	claim func(ctx context.Context, inc cluster.Incarnation) error
-	// orders is called with what operators ask of moves towards this node.
+	// orders receives operators' orders for inbound moves.
 	orders func([]*planev1.MoveOrder)
-	// access is called with the version of who may do what. It must not block.
+	// access receives the leader's version of the access list. It must not block.
 	access func(version uint64)
-	// recorded waits for what the cluster has on record of this data directory before the process registers for the
-	// first time, and returns its incarnation; zero for none.
+	// recorded is called before the first registration. It waits for the cluster's record of this data directory and
+	// returns its incarnation, or zero if there is none.
 	recorded func(ctx context.Context) (cluster.Incarnation, error)
-	// reached is called before registered, with what the leader knows of this node's partitions.
+	// reached is called before registered, with the leader's high watermarks for this node's partitions.
 	reached func([]cluster.PartitionOffset)
 	// registered is called after a registration.
 	registered func()
-	// unknown is called when the cluster has no such node. An error ends the session for good.
+	// unknown is called when the cluster does not know this node. Returning an error ends the session permanently.
 	unknown func() error
-	// suspect is called when the leader gave no sign of life over a connection.
+	// suspect is called when a heartbeat gets no response.
 	suspect func()
 }
 
@@ -92,9 +90,9 @@ type session struct {
 	db    *DB
 	hooks sessionHooks
 	log   *zap.Logger
-	// now is the clock that the lease runs by.
+	// now is the lease's clock.
 	now func() time.Time
-	// enroll registers an incarnation; send makes one attempt at one heartbeat.
+	// enroll registers an incarnation. send sends a heartbeat without retrying.
 	enroll func(context.Context, cluster.Incarnation) (enrolment, error)
 	send   func(context.Context, time.Duration, *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error)
 
@@ -103,10 +101,10 @@ type session struct {
 		incarnation cluster.Incarnation
 		registered  bool
 		lease       lease
-		ttl         time.Duration // of the last answer; zero before
-		problem     string        // why there is no lease; empty when there is
+		ttl         time.Duration // from the latest response; zero before the first
+		problem     string        // why there is no lease; empty if there is one
 		wantSizes   bool
-		// unreachable is why others can't connect to this node, as the leader says; empty when they can.
+		// unreachable is the leader's report of why peers cannot connect to this node; empty if they can.
 		unreachable string
 	}
 }
@@ -126,22 +124,21 @@ func newSession(cfg Config, db *DB, c control, hooks sessionHooks, log *zap.Logg
 	return s
 }
 
-// Incarnation returns the present incarnation and whether it is registered.
+// Incarnation returns the current incarnation and whether it is registered.
 func (s *session) Incarnation() (cluster.Incarnation, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.incarnation, s.mu.registered
 }
 
-// LeaseValid says whether the lease is valid now. It is called for every append to a partition that is
-// being moved away.
+// LeaseValid reports whether the lease is valid. It is called for every append to a partition with an outbound move.
 func (s *session) LeaseValid() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.registered && s.mu.lease.valid(s.now())
 }
 
-// Problem says why the session has no lease; empty when it has one.
+// Problem returns why the session has no lease, or "" if it has one.
 func (s *session) Problem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,14 +151,14 @@ func (s *session) Problem() string {
 	return s.mu.problem
 }
 
-// Unreachable says why others can't connect to this node, as the leader found; empty when they can.
+// Unreachable returns the leader's report of why peers cannot connect to this node, or "" if they can.
 func (s *session) Unreachable() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.unreachable
 }
 
-// usualLeaseTTL is assumed until a leader has said otherwise.
+// usualLeaseTTL applies until the first heartbeat response.
 const usualLeaseTTL = 10 * time.Second
 
 func (s *session) leaseTTL() time.Duration {
@@ -179,7 +176,7 @@ func (s *session) setProblem(format string, args ...any) {
 	s.mu.problem = fmt.Sprintf(format, args...)
 }
 
-// run keeps a session until ctx ends, or until the cluster refuses this node for good.
+// run maintains a session until ctx ends or the cluster permanently refuses this node.
 func (s *session) run(ctx context.Context) error {
 	if err := s.catchUp(ctx); err != nil {
 		if ctx.Err() != nil {
@@ -220,10 +217,10 @@ func (s *session) run(ctx context.Context) error {
 	return nil
 }
 
-// catchUp passes over the incarnations that this directory had and does not know of, as on a disk that was set back.
+// catchUp skips incarnations that the cluster has recorded but the data directory has lost, as after a disk rollback.
 //
-// Invariant I7: an incarnation is of one process. One that is on record before this process has registered was
-// another's.
+// Invariant I7: each incarnation belongs to one process. One that was recorded before this process registered belongs
+// to an earlier process.
 func (s *session) catchUp(ctx context.Context) error {
 	recorded, err := s.hooks.recorded(ctx)
 	if inc, _ := s.Incarnation(); err != nil || recorded < inc {
@@ -239,7 +236,7 @@ func (s *session) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// register repeats the registration until it is accepted, superseded, refused for good, or ctx ends.
+// register retries until the registration is accepted, superseded or permanently refused, or ctx ends.
 func (s *session) register(ctx context.Context) error {
 	inc, _ := s.Incarnation()
 	b := backoff.New(100*time.Millisecond, 3*time.Second)
@@ -268,7 +265,7 @@ func (s *session) register(ctx context.Context) error {
 	}
 }
 
-// accept begins a session that the cluster has registered.
+// accept starts the session after a successful registration.
 func (s *session) accept(ctx context.Context, e enrolment, inc cluster.Incarnation) error {
 	have, err := s.db.ClusterID()
 	if err != nil {
@@ -277,8 +274,7 @@ func (s *session) accept(ctx context.Context, e enrolment, inc cluster.Incarnati
 	switch {
 	case have == e.cluster:
 	case have == "", slices.Contains(e.predecessors, have):
-		// The directory goes with the restored cluster and never back: who is left of the old one can't use it any
-		// more.
+		// Bind the directory to this cluster permanently, so that surviving controllers of a predecessor cannot use it.
 		if err := s.db.SetClusterID(e.cluster); err != nil {
 			return err
 		}
@@ -311,7 +307,7 @@ func (s *session) accept(ctx context.Context, e enrolment, inc cluster.Incarnati
 	return nil
 }
 
-// claim repeats the claims until the cluster has them.
+// claim retries sending the claims until the controllers accept them.
 func (s *session) claim(ctx context.Context, inc cluster.Incarnation) error {
 	b := backoff.New(100*time.Millisecond, 3*time.Second)
 	for {
@@ -331,7 +327,7 @@ func (s *session) claim(ctx context.Context, inc cluster.Incarnation) error {
 	}
 }
 
-// reincarnate ends the session and takes the next incarnation.
+// reincarnate ends the session and increments the incarnation.
 func (s *session) reincarnate(ctx context.Context) error {
 	s.mu.Lock()
 	s.mu.registered = false
@@ -339,8 +335,8 @@ func (s *session) reincarnate(ctx context.Context) error {
 	s.mu.problem = "declared dead or superseded: registering again"
 	old := s.mu.incarnation
 	s.mu.Unlock()
-	// Invariant I7: closed to handoffs since registered is false, and marked partitions are frozen,
-	// before the new incarnation can get a lease.
+	// Invariant I7: before the new incarnation can get a lease, handoffs are refused (registered is false) and marked
+	// partitions are frozen.
 	b := backoff.New(100*time.Millisecond, 3*time.Second)
 	for {
 		err := s.hooks.superseded(ctx)
@@ -400,7 +396,7 @@ func (s *session) beat(ctx context.Context) error {
 	}
 }
 
-// heartbeatTimeout leaves time for another controller within half a lease.
+// heartbeatTimeout is short enough to try a second controller within half a lease.
 func (s *session) heartbeatTimeout() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

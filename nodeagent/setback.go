@@ -18,15 +18,16 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// serveAlone is how long after its start an agent waits for the controllers before it serves what its cached view says.
-// They know whether its disk is the one that it had.
+// serveAlone is how long a starting agent waits for the controllers before it serves from its cached view. Only the
+// controllers can tell whether its disk was rolled back.
 const serveAlone = 3 * time.Second
 
-// setBack is what was found of a disk that is older than what the cluster knows. Safe for concurrent use.
+// setBack tracks the recovery of a data directory that was rolled back to an older state. It is safe for concurrent
+// use.
 type setBack struct {
 	mu    sync.Mutex
 	found bool
-	// verdict has the high watermarks that were recorded when the node was declared dead. They outlive the leader.
+	// verdict holds the high watermarks recorded when the node was declared dead. They survive a change of leader.
 	verdict []cluster.PartitionOffset
 	missing map[cluster.PartitionID]uint64
 	// pending holds the logs of an older directory that are yet to be renumbered. It is nil until they were listed.
@@ -46,7 +47,7 @@ func (b *setBack) note(p cluster.PartitionID, missing uint64) {
 	delete(b.pending, p)
 }
 
-// missingNamed bounds the partitions that a heartbeat names.
+// missingNamed limits how many partitions with missing records a heartbeat lists.
 const missingNamed = 3
 
 func (b *setBack) report() *planev1.SetBack {
@@ -69,21 +70,21 @@ func (b *setBack) report() *planev1.SetBack {
 	return out
 }
 
-// SetBack returns how many partitions began anew since the agent's start because their disk was set back, and how many
-// of their records are known to be missing.
+// SetBack returns how many partitions were renumbered after a disk rollback since the agent started, and how many of
+// their records are known to be missing.
 func (a *Agent) SetBack() (partitions int, records uint64) {
 	r := a.setBack.report()
 	return int(r.GetPartitions()), r.GetRecords()
 }
 
-// Renumbered takes note of a partition whose log was set back; the partition store calls it.
+// Renumbered records that a rolled-back log continues at new offsets. The partition store calls it.
 func (a *Agent) Renumbered(p cluster.PartitionID, missing uint64) {
 	a.setBack.note(p, missing)
 	a.log.Error("the partition's log was rolled back: continuing at new offsets", zap.Stringer("partition", p),
 		zap.Uint64("records_missing", missing))
 }
 
-// awaitRegistration keeps partitions closed until it is known whether they were set back.
+// awaitRegistration delays opening partitions until registration has checked for a rollback, or serveAlone has passed.
 func (a *Agent) awaitRegistration(ctx context.Context) {
 	t := time.NewTimer(serveAlone)
 	defer t.Stop()
@@ -98,13 +99,14 @@ func (a *Agent) awaitRegistration(ctx context.Context) {
 	}
 }
 
-// recorded returns the incarnation that the cluster has on record of this data directory.
+// recorded returns the incarnation that the cluster has recorded for this data directory, and marks the directory if
+// that reveals a rollback.
 func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 	complain := time.NewTimer(2 * time.Second)
 	defer complain.Stop()
 	for viewed := false; !viewed; {
 		select {
-		case <-a.firstView: // it is linearizable
+		case <-a.firstView: // the first view is linearizable
 			viewed = true
 		case <-complain.C:
 			err := a.watches[0].failure()
@@ -126,7 +128,7 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 	self, ok := a.mu.view.Nodes[a.cfg.NodeID]
 	a.mu.Unlock()
 	if !ok && a.drained() {
-		return 0, a.unknownNode() // it has left, and was killed before it knew
+		return 0, a.unknownNode() // the node was removed, but crashed before recording that
 	}
 	if !ok || self.StoreID != a.db.StoreID() {
 		return 0, nil
@@ -135,7 +137,7 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 	a.setBack.verdict = self.DeadHWMs
 	a.setBack.mu.Unlock()
 	if inc, _ := a.session.Incarnation(); self.Incarnation >= inc {
-		// Durable before the incarnation is raised, which is what shows it.
+		// Persist the mark first: raising the incarnation erases the evidence of the rollback.
 		if err := a.db.SetOlder(true); err != nil {
 			return 0, err
 		}
@@ -151,13 +153,13 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 // renumberConcurrency overlaps the fsyncs of several logs. The node sends no heartbeat until all are renumbered.
 const renumberConcurrency = 8
 
-// reached compares what is on disk with what the cluster knows of it. On a directory that is known to be an older copy,
-// a partition of which nothing is known counts as set back, too.
+// reached compares the local logs with the high watermarks that the cluster knows, and renumbers those that are behind.
+// In a directory marked as rolled back, it also renumbers logs without a known high watermark.
 func (a *Agent) reached(known []cluster.PartitionOffset) {
 	owned, hwms := a.ownedSet(), map[cluster.PartitionID]cluster.Offset{}
 	a.setBack.mu.Lock()
 	for _, k := range slices.Concat(a.setBack.verdict, known) {
-		if owned[k.Partition] { // who was promoted away is salvaged as it is
+		if owned[k.Partition] { // a copy that lost ownership is salvaged unchanged
 			hwms[k.Partition] = max(hwms[k.Partition], k.Offset)
 		}
 	}

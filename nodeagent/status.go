@@ -39,8 +39,8 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	if a.plane.Following != nil {
 		req.Following = a.plane.Following()
 	}
-	// The refusal is looked at before the depth, and must have stood for a while: a produce that was let
-	// in just before it is in the queue by then.
+	// Read the refusal before the queue depth. It counts only after a grace period, by which time any request admitted
+	// just before it is in the queue.
 	closed, drain := a.ingressClosed()
 	if a.plane.Ingress != nil {
 		n, b := a.plane.Ingress.Depth()
@@ -50,7 +50,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	return req
 }
 
-// seen is the latest revision that this node knows of.
+// seen returns the latest revision that this node has seen.
 func (a *Agent) seen() cluster.Revision {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -87,14 +87,14 @@ func (a *Agent) housekeep(ctx context.Context) {
 	}
 }
 
-// ProblemAfter is how long a partition's problem lasts before operators hear of it: most of them pass.
+// ProblemAfter is how long a partition's problem must last before it is reported. Most problems are transient.
 const ProblemAfter = 10 * time.Second
 
-// measure gathers from the store and the disk. Marked partitions' high watermarks are those of their
-// synced manifests; known leaves out digests that nobody needs here.
+// measure collects disk usage, partition sizes and health. The high watermark of a marked partition comes from its
+// manifest, which covers only synced data.
 func (a *Agent) measure() (measured, error) {
 	m := measured{at: time.Now(), sizes: map[cluster.PartitionID]extent{}}
-	// A file system that can't tell (one in memory) reports nothing.
+	// In-memory file systems report no usage.
 	if du, err := a.deps.FS.GetDiskUsage(a.cfg.DataDir); err == nil {
 		m.diskTotal, m.diskFree = cluster.Bytes(du.TotalBytes), cluster.Bytes(du.AvailBytes)
 	}
@@ -152,7 +152,7 @@ func (a *Agent) saveCache() {
 }
 
 func (a *Agent) freeDisk() (cluster.Bytes, error) {
-	// What is kept free is not for copies.
+	// The reserved free space is not available to moves.
 	if a.deps.Room() != nil {
 		return 0, nil
 	}
@@ -172,8 +172,8 @@ func (a *Agent) ownedSet() map[cluster.PartitionID]bool {
 	return out
 }
 
-// AcceptsProduce returns nil, or a ReasonBlocked error that names other agents when this one is being
-// decommissioned and owns nothing any more.
+// AcceptsProduce returns nil if the node accepts produce requests. A draining node that owns nothing returns a
+// ReasonBlocked error that lists other agents.
 func (a *Agent) AcceptsProduce() error {
 	if err := a.canDeliver(); err != nil {
 		return err
@@ -189,7 +189,7 @@ func (a *Agent) AcceptsProduce() error {
 	return err
 }
 
-// otherAgents returns addresses of living agents that are not draining.
+// otherAgents returns the addresses of up to n other live agents that are not draining.
 func (a *Agent) otherAgents(n int) []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -203,7 +203,7 @@ func (a *Agent) otherAgents(n int) []string {
 	return out[:min(n, len(out))]
 }
 
-// Ready returns why this agent is not ready to serve; nothing when it is.
+// Ready returns the reasons why the agent is not ready, or nil if it is.
 func (a *Agent) Ready() []string {
 	var out []string
 	if p := a.session.Problem(); p != "" {
@@ -227,20 +227,20 @@ func (a *Agent) Ready() []string {
 	return out
 }
 
-// Problem is something about one partition that keeps this agent from doing what is asked of it.
+// Problem describes why the agent cannot reconcile a partition.
 type Problem struct {
 	Partition cluster.PartitionID
 	// Name is "topic/index", or the ids when the topic is not known.
 	Name string
 	Text string
-	// Since is when it began, whatever was said of it first.
+	// Since is when the problem first appeared, even if its text has changed.
 	Since time.Time
-	// reclaim says that it is about a copy that a move took away; told is what was logged of it last.
+	// reclaim is set if the problem concerns reclaiming a copy. told is the text that was last logged.
 	reclaim bool
 	told    string
 }
 
-// Problems returns the partitions' problems, in order. Others are served meanwhile.
+// Problems returns the current problems in partition order.
 func (a *Agent) Problems() []Problem {
 	out := a.rec.problemList()
 	a.mu.Lock()

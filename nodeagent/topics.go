@@ -11,14 +11,13 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// topicRecords are what the disk says of the topics that have partitions here, by id and as they are written. After a
-// restore from an older backup nobody else may know the name of what a copy belongs to, and the cached view may be
-// older than the copy. They are read at the start, and belong to the goroutine that applies the node's watch from then
-// on.
+// topicRecords mirrors the stored records of topics with local partitions, as encoded JSON by ID. After the controllers
+// are restored from an older backup, these may be the only records that identify a copy's topic, since the cached view
+// can be older than the copy. The map is loaded at startup and then owned by the node watch's goroutine.
 type topicRecords map[cluster.TopicID]string
 
-// describe writes what a revision says of topics that have, or are about to get, partitions here. It comes before the
-// view shows the revision, so that the disk can name what a copy belongs to before the copy is there.
+// describe persists a revision's changes to topics that have, or are about to have, local partitions. It runs before
+// the view is updated, so a topic is on disk before any of its copies.
 func (a *Agent) describe(reset bool, rev cluster.Revision, changes []cluster.Change) {
 	a.mu.Lock()
 	var put []cluster.Topic
@@ -33,7 +32,7 @@ func (a *Agent) describe(reset bool, rev cluster.Revision, changes []cluster.Cha
 	}
 }
 
-// news returns the topics whose records a revision changes, and those that it deletes. Pure.
+// news returns the topic records that a revision writes and deletes. It has no side effects.
 func (r topicRecords) news(
 	v *View, self cluster.NodeID, reset bool, changes []cluster.Change,
 ) (put []cluster.Topic, gone []cluster.TopicID) {
@@ -76,12 +75,12 @@ func (r topicRecords) news(
 func encodeTopic(t cluster.Topic) string {
 	b, err := json.Marshal(t)
 	if err != nil {
-		panic(err) // it has nothing that JSON does not have
+		panic(err) // a Topic always encodes
 	}
 	return string(b)
 }
 
-// saveTopics writes and removes records of topics, synced, and has r say the same.
+// saveTopics durably writes and deletes topic records, and updates r to match.
 func (db *DB) saveTopics(r topicRecords, put []cluster.Topic, gone []cluster.TopicID) error {
 	if len(put)+len(gone) == 0 {
 		return nil
@@ -114,7 +113,7 @@ func topicKey(id cluster.TopicID) []byte {
 	return []byte(topicPrefix + strconv.FormatUint(uint64(id), 10))
 }
 
-// loadTopics returns the topics that are on record, and their records.
+// loadTopics returns the stored topics, both decoded and encoded.
 func (db *DB) loadTopics() (topics []cluster.Topic, r topicRecords, err error) {
 	r = topicRecords{}
 	err = db.scan(topicPrefix, func(key string, value []byte) error {

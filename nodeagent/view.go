@@ -6,11 +6,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// View is the folded watch stream of one node: what it must act on. It is never ahead of the
-// replicated state and may be behind, so nothing is destroyed on its word (I9). The zero value is an
-// empty view at revision zero. Not safe for concurrent use.
+// View is one node's copy of the cluster state, built from its watch. It may lag the replicated state, so it never
+// justifies deleting data (I9). The zero value is an empty view at revision zero. It is not safe for concurrent use.
 type View struct {
-	// Revision is the last one folded, in an earlier process when this one has heard of none yet.
+	// Revision is the last applied revision. At startup it comes from the cached view.
 	Revision    cluster.Revision
 	Nodes       map[cluster.NodeID]cluster.Node
 	Topics      map[cluster.TopicID]cluster.Topic
@@ -18,7 +17,7 @@ type View struct {
 	Outcomes    map[cluster.PartitionID]map[cluster.MoveID]cluster.Outcome
 	Controllers map[cluster.ControllerName]cluster.Controller
 	Settings    cluster.Settings
-	// Restored says from what the controllers' state was restored, if it was.
+	// Restored describes the backup that the controllers were restored from, if any.
 	Restored cluster.Restored
 }
 
@@ -34,8 +33,8 @@ func NewView() *View {
 	}
 }
 
-// Fold applies one whole revision, or a whole snapshot when reset is set. What is older than the view
-// changes nothing, and is answered with false: a controller that lags must not take it back in time.
+// Fold applies one complete revision, or a full snapshot if reset is set. It ignores input older than the view and
+// returns false, so a lagging controller cannot roll the view back.
 func (v *View) Fold(reset bool, rev cluster.Revision, changes []cluster.Change) bool {
 	switch {
 	case reset && rev < v.Revision, !reset && rev <= v.Revision:
@@ -52,8 +51,8 @@ func (v *View) Fold(reset bool, rev cluster.Revision, changes []cluster.Change) 
 	return true
 }
 
-// keepUnknown keeps the topics that the controllers, restored from an older backup, can't know: this node may hold all
-// that is left of them.
+// keepUnknown retains topics that are newer than the backup the controllers were restored from. This node may hold the
+// only record of them.
 func (v *View) keepUnknown(topics map[cluster.TopicID]cluster.Topic) {
 	for id, topic := range topics {
 		if _, ok := v.Topics[id]; !ok && v.Restored.Unknown(cluster.Revision(id)) {
@@ -99,7 +98,7 @@ func (v *View) fold(c cluster.Change) {
 	}
 }
 
-// ControllerAddresses returns where the controllers listen, in order.
+// ControllerAddresses returns the controllers' addresses, sorted.
 func (v *View) ControllerAddresses() []string {
 	var out []string
 	for _, c := range v.Controllers {
@@ -111,7 +110,7 @@ func (v *View) ControllerAddresses() []string {
 	return out
 }
 
-// Arrived reports whether an outcome is recorded by which node became the owner of p.
+// Arrived reports whether the view contains an outcome that made node the owner of p.
 func (v *View) Arrived(p cluster.PartitionID, node cluster.NodeID) bool {
 	for _, o := range v.Outcomes[p] {
 		if o.Destination == node && o.Kind != cluster.OutcomeCancelled {
@@ -121,8 +120,8 @@ func (v *View) Arrived(p cluster.PartitionID, node cluster.NodeID) bool {
 	return false
 }
 
-// Adopted returns the latest forced outcome of p with node as source; zero when there is none. Without a marker here it
-// is an operator's: the node is to put the records of its copy into the topic again.
+// Adopted returns the latest forced move of p away from node, or zero. If node has no marker for that move, it is an
+// operator's request to salvage the node's copy into the topic.
 func (v *View) Adopted(p cluster.PartitionID, node cluster.NodeID) cluster.MoveID {
 	var latest cluster.MoveID
 	for _, o := range v.Outcomes[p] {
@@ -133,7 +132,7 @@ func (v *View) Adopted(p cluster.PartitionID, node cluster.NodeID) cluster.MoveI
 	return latest
 }
 
-// Cancelled returns the moves of p away from node that are recorded as cancelled, in order.
+// Cancelled returns the cancelled moves of p away from node, sorted.
 func (v *View) Cancelled(p cluster.PartitionID, node cluster.NodeID) []cluster.MoveID {
 	var out []cluster.MoveID
 	for _, o := range v.Outcomes[p] {
@@ -145,7 +144,7 @@ func (v *View) Cancelled(p cluster.PartitionID, node cluster.NodeID) []cluster.M
 	return out
 }
 
-// Situation is what the view says of a partition to a node.
+// Situation returns the part of a partition's Situation that comes from the view.
 func (v *View) Situation(self cluster.NodeID, p cluster.PartitionID) Situation {
 	s := Situation{
 		Self: self, Partition: p, Adopted: v.Adopted(p, self), Arrived: v.Arrived(p, self),
@@ -179,7 +178,7 @@ func (v *View) Owned(node cluster.NodeID) []cluster.Assignment {
 	return out
 }
 
-// PartitionName returns what operators call a partition: by its topic's name when that is known.
+// PartitionName returns "topic/index", or the numeric ID if the topic is unknown.
 func (v *View) PartitionName(p cluster.PartitionID) string {
 	if t, ok := v.Topics[p.Topic]; ok {
 		return cluster.FormatPartition(t.Name, p.Index)

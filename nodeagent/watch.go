@@ -16,13 +16,13 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// folder takes over what a watch brings: a whole snapshot (reset) or one whole revision.
+// folder applies one watch event: a full snapshot (reset) or one complete revision.
 type folder func(reset bool, rev cluster.Revision, changes []cluster.Change)
 
-// opener opens a stream at one controller that goes on after a revision.
+// opener opens a watch stream at one controller, starting after a revision.
 type opener func(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error)
 
-// nodeWatch is about what concerns one node.
+// nodeWatch watches the state that concerns one node.
 func nodeWatch(id cluster.NodeID) opener {
 	return func(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error) {
 		return failover.StreamOf(planev1connect.NewNodeServiceClient(at).WatchNode(ctx,
@@ -30,13 +30,13 @@ func nodeWatch(id cluster.NodeID) opener {
 	}
 }
 
-// routesWatch is about where all partitions are.
+// routesWatch watches the owners of all partitions.
 func routesWatch(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error) {
 	return failover.StreamOf(planev1connect.NewNodeServiceClient(at).WatchRoutes(ctx,
 		&planev1.WatchRoutesRequest{AfterRevision: after}))
 }
 
-// watcher tells a folder what a watch brings.
+// watcher runs a watch and passes its events to apply.
 type watcher struct {
 	failover.Watch[cluster.Change]
 	apply  folder
@@ -59,7 +59,7 @@ func (c *Client) watch(open opener, apply folder, idle time.Duration, log *zap.L
 	return w
 }
 
-// failure is why no controller had a stream the last time; nil when one has had from the start.
+// failure returns the watch's most recent error, or nil if it has never failed.
 func (w *watcher) failure() error {
 	if err := w.failed.Load(); err != nil {
 		return *err

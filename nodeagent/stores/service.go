@@ -13,7 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 )
 
-// Register serves what the leader asks about directories.
+// Register registers the directory service, which the leader calls.
 func (s *Stores) Register(server *connect.Server) {
 	nodev1connect.RegisterDirectoryServiceHandler(server, service{s})
 }
@@ -63,7 +63,7 @@ func (h service) ReleasePartition(
 	return &nodev1.ReleasePartitionResponse{Directory: dir}, err
 }
 
-// Released lists the directories of the node's stores in which services have their files that were given back.
+// Released lists the directories, in all stores, that hold the files of released partitions.
 func (s *Stores) Released() (dirs []string) {
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
 		dirs = append(dirs, s.others[name].Released()...)
@@ -71,7 +71,7 @@ func (s *Stores) Released() (dirs []string) {
 	return dirs
 }
 
-// other returns a store beside the log.
+// other returns the non-log store with the given name.
 func (s *Stores) other(name string) (Other, error) {
 	if o, ok := s.others[name]; ok {
 		return o, nil

@@ -16,35 +16,36 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Log is the log's store.
+// Log is the store of the built-in log.
 type Log interface {
 	store.PartitionStore
 	// Shutdown closes every partition and releases the store's files.
 	Shutdown() error
-	// Reached says which high watermark a partition had on this node, as far as the cluster knows; with anew, that its
-	// log was set back wherever it ends. What was set back gives out no offset again that it may have given out before.
+	// Reached passes the high watermark that the cluster last knew for a partition on this node. A log that ends before
+	// it was rolled back; if anew is set, the log counts as rolled back wherever it ends. A rolled-back log never
+	// reuses an offset that it may already have assigned.
 	Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error
 }
 
-// Other is a store beside the log.
+// Other is a store other than the log.
 type Other interface {
 	store.PartitionStore
 	Shutdown() error
-	// Fits says what data of this store needs on another host; false while the store does not work.
+	// Fits returns the compatibility tag that another host must match to use this store's data. It returns false while
+	// the store is not working.
 	Fits() (string, bool)
-	// Inspect says who uses a directory that is to be a partition, and what would keep it from moving; an error why it
-	// can't be one.
+	// Inspect checks a directory before it is adopted as a partition. It returns the processes that use it and anything
+	// that would block a move, or an error if it cannot be adopted.
 	Inspect(ctx context.Context, topic, dir string) (users, hindrances []string, err error)
-	// InspectRestored says the same of a restored copy that is to be a partition, by the partition's name. The store
-	// has to open it.
+	// InspectRestored is Inspect for a restored copy of the named partition. The store must be able to open the copy.
 	InspectRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
-	// Release has a partition left alone from now on, and returns where its files are.
+	// Release stops managing a partition and returns the directory that holds its files.
 	Release(p cluster.PartitionID) (string, error)
-	// Released lists the directories of this store in which services have their files that were given back.
+	// Released lists the directories that hold the files of released partitions.
 	Released() []string
 }
 
-// Stores is all stores of a node. It implements store.PartitionStore, and is safe for concurrent use.
+// Stores combines all stores of a node. It implements store.PartitionStore and is safe for concurrent use.
 type Stores struct {
 	log    Log
 	others map[string]Other
@@ -55,7 +56,7 @@ type Stores struct {
 
 var _ store.Restoring = (*Stores)(nil)
 
-// New returns the stores of a node: the log, and others by name. topic looks up what is known of a topic.
+// New combines the log with the other stores, given by name. topic looks up a topic in the node's view.
 func New(log Log, others map[string]Other, topic func(cluster.TopicID) (cluster.Topic, bool)) *Stores {
 	return &Stores{log: log, others: others, topic: topic}
 }
@@ -63,7 +64,7 @@ func New(log Log, others map[string]Other, topic func(cluster.TopicID) (cluster.
 // DisableBalancing makes new topics of a store default to balancing off. Call it before s is used concurrently.
 func (s *Stores) DisableBalancing(name string) { s.balanceOff = append(s.balanceOff, name) }
 
-// Keeps lists what the node can keep beside the log, by name.
+// Keeps lists the node's working stores other than the log, sorted by name.
 func (s *Stores) Keeps() []cluster.NodeStore {
 	var out []cluster.NodeStore
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
@@ -102,7 +103,7 @@ func (s *Stores) of(p cluster.PartitionID) (store.PartitionStore, error) {
 	return nothing{s.log}, nil
 }
 
-// nothing stands for the store of a partition of which there is no copy here, while its topic is not known.
+// nothing is the placeholder store for a partition that has no local copy and whose topic is not known yet.
 type nothing struct{ store.PartitionStore }
 
 func (nothing) Create(p cluster.PartitionID, _ store.Identity) error { return unknown(p) }
@@ -115,7 +116,7 @@ func unknown(p cluster.PartitionID) error {
 	return cluster.Unavailable(cluster.CauseMetadataPending, "which store keeps partition %s is not known yet", p)
 }
 
-// Shutdown ends all stores.
+// Shutdown shuts down all stores.
 func (s *Stores) Shutdown() error {
 	errs := []error{s.log.Shutdown()}
 	for _, o := range s.others {
@@ -124,7 +125,7 @@ func (s *Stores) Shutdown() error {
 	return errors.Join(errs...)
 }
 
-// Reached tells the log, which alone gives out offsets.
+// Reached calls Log.Reached for a log partition. Other stores have no offsets, so it ignores their partitions.
 func (s *Stores) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error {
 	if st, err := s.of(p); err != nil || st != store.PartitionStore(s.log) {
 		return err
@@ -132,8 +133,8 @@ func (s *Stores) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) e
 	return s.log.Reached(p, hwm, anew)
 }
 
-// HasOffsets says whether a partition is the log's, which alone gives them out. Elsewhere a manifest costs as much as
-// reading what has changed in a whole directory.
+// HasOffsets reports whether p is in the log, the only store with offsets. Callers use it to avoid the manifests of
+// other stores, which require reading every changed file.
 func (s *Stores) HasOffsets(p cluster.PartitionID) bool {
 	st, err := s.of(p)
 	return err == nil && st == store.PartitionStore(s.log)
@@ -158,7 +159,7 @@ func (s *Stores) Copies() ([]store.Copy, error) {
 	return out, nil
 }
 
-// CopiesOf is Copies of one partition.
+// CopiesOf returns the copies of one partition.
 func (s *Stores) CopiesOf(p cluster.PartitionID) ([]store.Copy, error) {
 	out, err := transfer.CopiesOf(s.log, p)
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
@@ -177,7 +178,7 @@ func (s *Stores) Where(c store.Copy) string {
 	return ""
 }
 
-// The methods of store.PartitionStore go to the store that keeps the partition, but for those that say otherwise.
+// Unless noted otherwise, the methods below implement store.PartitionStore by delegating to the partition's store.
 
 // do calls fn with the store that keeps p.
 func (s *Stores) do(p cluster.PartitionID, fn func(store.PartitionStore) error) error {
@@ -215,7 +216,7 @@ func (s *Stores) Close(p cluster.PartitionID) error {
 	return s.do(p, func(st store.PartitionStore) error { return st.Close(p) })
 }
 
-// SetOutbound implements store.PartitionStore. The log is told in any case: it may hear of the marker before the topic
+// SetOutbound implements store.PartitionStore. It notifies every store, because a marker may be loaded before its topic
 // is known.
 func (s *Stores) SetOutbound(p cluster.PartitionID, outbound bool) {
 	s.log.SetOutbound(p, outbound)
