@@ -9,7 +9,7 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// AccessRecord returns the record of a list, for SetAccess and for agents. AccessOf is the way back.
+// AccessRecord encodes an access list, for SetAccess and for agents.
 func AccessRecord(a cluster.Access) *storagev1.AccessRecord {
 	r := &storagev1.AccessRecord{Enforced: a.Enforced, Version: uint64(a.Version)}
 	r.ExactHosts, r.WildcardHosts = a.ExactHosts, a.WildcardHosts
@@ -22,7 +22,7 @@ func AccessRecord(a cluster.Access) *storagev1.AccessRecord {
 	return r
 }
 
-// AccessOf is documented at AccessRecord.
+// AccessOf decodes an access list. It is the inverse of AccessRecord.
 func AccessOf(r *storagev1.AccessRecord) cluster.Access {
 	a := cluster.Access{Enforced: r.GetEnforced(), Version: cluster.Revision(r.GetVersion())}
 	a.ExactHosts, a.WildcardHosts = r.GetExactHosts(), r.GetWildcardHosts()
@@ -35,8 +35,8 @@ func AccessOf(r *storagev1.AccessRecord) cluster.Access {
 	return a
 }
 
-// setAccess replaces who may do what: a compare-and-swap, so that of two administrators none undoes what the other one
-// did.
+// setAccess replaces the access list. It is a compare-and-swap, so that concurrent administrators cannot overwrite each
+// other's changes.
 func (st *state) setAccess(c *storagev1.SetAccess) Result {
 	if v := cluster.Revision(c.GetExpectVersion()); v != st.access.Version {
 		return refused(cluster.Errorf(cluster.ReasonStaleEpoch,

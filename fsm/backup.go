@@ -15,26 +15,30 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// A backup file is: backupMagic; the length of the head as 4 bytes big-endian, and the head, a BackupHeader; a stream
-// of Snapshot.WriteTo; the XXH3-64 of everything before, 8 bytes big-endian; and nothing after it.
+// A backup file consists of:
+//
+//   - backupMagic
+//   - the length of the header (4 bytes, big-endian) and the header, a BackupHeader message
+//   - the output of Snapshot.WriteTo
+//   - the XXH3-64 of all preceding bytes (8 bytes, big-endian), which must end the file
 const (
 	backupMagic = "NPBACKUP"
-	// backupFormat is the version of the file. Version 1: as above.
+	// backupFormat is the version of the file format. Version 1 is described above.
 	backupFormat    = 1
 	maxBackupHeader = 1 << 20
 )
 
-// BackupHeader says what a backup is of.
+// BackupHeader describes a backup.
 type BackupHeader struct {
 	ClusterID cluster.ClusterID
 	Revision  cluster.Revision
 	CreatedAt time.Time
-	// Controller wrote it, with a program of Version.
+	// Controller is the controller that wrote the backup, and Version is its release.
 	Controller cluster.ControllerName
 	Version    string
 }
 
-// WriteBackup writes the pinned state as a backup file. Its revision goes into the head.
+// WriteBackup writes the snapshot as a backup file. The header gets the snapshot's revision instead of h.Revision.
 func (s *Snapshot) WriteBackup(w io.Writer, h BackupHeader) error {
 	head, err := proto.Marshal(&storagev1.BackupHeader{
 		FormatVersion: backupFormat, ClusterId: string(h.ClusterID), Revision: uint64(s.revision),
@@ -56,13 +60,13 @@ func (s *Snapshot) WriteBackup(w io.Writer, h BackupHeader) error {
 	return err
 }
 
-// VerifyBackup reads a backup file to its end and says what it is of, or what is wrong with it.
+// VerifyBackup reads a whole backup file, verifies it and returns its header.
 func VerifyBackup(r io.Reader) (BackupHeader, error) {
 	return readBackup(r, func(_, _ []byte) error { return nil })
 }
 
-// readBackup calls pair with everything of the state. What it was called with counts only when readBackup returns no
-// error.
+// readBackup calls pair for every key and value in a backup. The checksum comes last, so the caller must discard the
+// pairs if readBackup returns an error.
 func readBackup(r io.Reader, pair func(key, value []byte) error) (BackupHeader, error) {
 	sum := xxh3.New()
 	br := &hashingReader{r: bufio.NewReaderSize(r, 1<<16), h: sum}

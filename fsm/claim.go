@@ -10,10 +10,11 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// After a restore the nodes' disks know more than the state does. Each node says once which copies it holds, and a
-// partition is confirmed by that: identities of copies only grow, and a copy that was given away has a marker.
+// After a restore, the nodes' disks are newer than the restored state. Each node therefore sends one list of claims:
+// the copies that it holds. Two facts let the state machine confirm each partition's owner from them: a newer copy has
+// a higher identity, and a copy that may have been handed off has an outbound marker.
 
-// claimKey names a claim on a partition.
+// claimKey identifies one of the claims on a partition.
 type claimKey struct {
 	node     cluster.NodeID
 	identity uint64
@@ -92,7 +93,7 @@ func (st *state) checkTopicIdentities(c *storagev1.ClaimPartitions) *cluster.Err
 	return nil
 }
 
-// revive takes over a topic that was created after the backup.
+// revive recreates a topic that a node reports and that was created after the backup.
 func (st *state) revive(from cluster.NodeID, t cluster.Topic) {
 	if _, known := st.topics[t.ID]; known || !st.restored.Unknown(cluster.Revision(t.ID)) ||
 		t.Partitions < 1 || t.Partitions > cluster.MaxPartitions || cluster.ValidateTopicName(t.Name) != nil {
@@ -101,7 +102,7 @@ func (st *state) revive(from cluster.NodeID, t cluster.Topic) {
 	of := t.Name
 	if _, taken := st.topicNames[of]; taken {
 		if st.level < 2 || t.Store != "" {
-			return // a service is found by its topic's name: its agent says where the files are
+			return // a service is located by its topic's name, so it cannot be renamed; its agent reports the files
 		}
 		t.Name = st.freeName(of)
 	}
@@ -123,9 +124,9 @@ func (st *state) revive(from cluster.NodeID, t cluster.Topic) {
 	}
 }
 
-// freeName returns a name for what was called name, that no topic has.
+// freeName returns an unused topic name that is derived from name.
 func (st *state) freeName(name string) string {
-	name = name[:min(len(name), 180)] + "-recovered" // a topic's name has 200 bytes at most
+	name = name[:min(len(name), 180)] + "-recovered" // topic names are limited to 200 bytes
 	for free, i := name, 2; ; i++ {
 		if _, taken := st.topicNames[free]; !taken {
 			return free
@@ -134,7 +135,7 @@ func (st *state) freeName(name string) string {
 	}
 }
 
-// claim takes note of one copy, and confirms its partition when that follows.
+// claim records one reported copy, and confirms its partition if the owner is now proven.
 func (st *state) claim(r *storagev1.ClaimRecord) {
 	p := claimedPartition(r)
 	a, ok := st.assignment(p)
@@ -159,7 +160,8 @@ func (st *state) putClaim(r *storagev1.ClaimRecord) {
 	st.set(keyClaim(claimedPartition(r), k.node, k.identity), marshal(r))
 }
 
-// settleAll confirms what can be when every node has said what it holds.
+// settleAll tries to confirm all unconfirmed partitions once every node has sent its claims. Until then it handles only
+// those of settleReplaceable.
 func (st *state) settleAll() {
 	for _, n := range st.nodes {
 		if n.Unclaimed {
@@ -176,9 +178,9 @@ func (st *state) settleAll() {
 	}
 }
 
-// settle confirms the owner of a partition, if it is proven. The latest copy that is in its place is the owner's.
-// Without an outbound marker it was never given away, whatever else there is; with one, another node may hold a later
-// copy, so that all of them have to have spoken, also those to which it was to go and which the backup does not know.
+// settle confirms a partition's owner if the claims prove it. The owner is the node with the newest active copy. A copy
+// without an outbound marker was never handed off, so it is proof by itself. If it has a marker, another node may hold
+// a newer copy. Then all nodes must have sent their claims (all), including destinations that the backup does not know.
 func (st *state) settle(a cluster.Assignment, all bool) {
 	top := st.topClaim(a.Partition)
 	switch {
@@ -186,14 +188,14 @@ func (st *state) settle(a cluster.Assignment, all bool) {
 	case top != nil && (len(top.GetMarkers()) == 0 || all && st.knowsDestinations(top)):
 		st.confirm(a, cluster.NodeID(top.GetNodeId()), top)
 	case top == nil && all && !a.Opened:
-		// Its owner had not made it yet, or nobody would be without a copy.
+		// No node has a copy and the partition was never opened, so its owner had not created it yet.
 		if _, ok := st.nodes[a.Owner]; ok {
 			st.confirm(a, a.Owner, nil)
 		}
 	}
 }
 
-// knowsDestinations says whether every node to which a copy was to go is a member.
+// knowsDestinations reports whether the destinations of all of a copy's markers are members of the cluster.
 func (st *state) knowsDestinations(c *storagev1.ClaimRecord) bool {
 	return !slices.ContainsFunc(c.GetMarkers(), func(m *storagev1.ClaimMarker) bool {
 		_, ok := st.nodes[cluster.NodeID(m.GetDestination())]
@@ -201,7 +203,7 @@ func (st *state) knowsDestinations(c *storagev1.ClaimRecord) bool {
 	})
 }
 
-// claimsOf returns the claims on a partition by node and identity.
+// claimsOf returns the claims on a partition, sorted by node and identity.
 func (st *state) claimsOf(p cluster.PartitionID) []*storagev1.ClaimRecord {
 	return slices.SortedFunc(maps.Values(st.claims[p]), func(a, b *storagev1.ClaimRecord) int {
 		return cmp.Or(cmp.Compare(a.GetNodeId(), b.GetNodeId()), cmp.Compare(a.GetIdentity(), b.GetIdentity()))
@@ -223,16 +225,16 @@ func (st *state) topClaim(p cluster.PartitionID) *storagev1.ClaimRecord {
 	return top
 }
 
-// confirm settles who owns a partition. top is the owner's copy; nil when it has to make one.
+// confirm sets the owner of an unconfirmed partition. top is the owner's copy, or nil if the owner must create one.
 //
-// Invariant I1: besides flip and revert, this and beginAnew are the only places where an owner changes. Nobody serves a
-// partition that is not confirmed but a node whose copy was never given away, and that is who is confirmed.
+// Invariant I1: an owner changes only here and in flip, revert and beginAnew. An unconfirmed partition is served only
+// by a node whose copy was never handed off, and that is the node that is confirmed.
 func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storagev1.ClaimRecord) {
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.Unconfirmed = owner, after.Epoch, false, false
 	after.Failure = cluster.MoveFailure{}
 	if top != nil {
-		after.Fresh = 0 // there is a copy; none must be made in its place
+		after.Fresh = 0 // a copy exists, so the owner must not create an empty one
 	} else if after.Fresh == 0 {
 		after.Fresh = uint64(a.Partition.Topic)
 	}
@@ -242,7 +244,7 @@ func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storag
 			kind := cluster.OutcomeForced
 			if m := newestMarker(c); m != nil && top != nil && !top.GetForced() &&
 				m.GetMoveId() == top.GetIdentity() && m.GetDestination() == top.GetNodeId() {
-				// The owner's copy came by this very move and with its freeze: it has all that the source had.
+				// The owner's copy came from this one by a regular flip, so it has all of its records.
 				kind = cluster.OutcomeFlipped
 			}
 			st.supersede(c, after, kind)
@@ -264,13 +266,12 @@ func newestMarker(c *storagev1.ClaimRecord) *storagev1.ClaimMarker {
 	return newest
 }
 
-// supersede gives a copy that another owner's replaced an outcome, so that its node knows what to do with it. Where the
-// present owner's copy is not known to have all of it, it ends as after a promotion: what it holds is put into the
-// topic again.
+// supersede records an outcome for a copy that the owner's copy has replaced, so that its node reclaims it. Unless the
+// owner's copy is known to contain all of its records, kind is OutcomeForced, and the node salvages it first.
 func (st *state) supersede(c *storagev1.ClaimRecord, a cluster.Assignment, kind cluster.OutcomeKind) {
 	m := newestMarker(c)
 	if m == nil {
-		return // no move is known by which it went; it is kept until an operator has it adopted
+		return // no move explains the copy, so it is kept until an operator adopts it
 	}
 	move := cluster.MoveID(m.GetMoveId())
 	if o, ok := st.outcomes[outcomeKey{a.Partition, move}]; ok && o.Kind != cluster.OutcomeCancelled {
@@ -282,7 +283,7 @@ func (st *state) supersede(c *storagev1.ClaimRecord, a cluster.Assignment, kind 
 	})
 }
 
-// settlePartition confirms a partition by an operator's word.
+// settlePartition confirms the owner that an operator has chosen.
 func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignment) Result {
 	p, id := a.Partition, cluster.NodeID(c.GetNodeId())
 	if !a.Unconfirmed {

@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// handle is a database that is closed when its last user releases it: a restore replaces the machine's
-// database while snapshots of the old one may still be streamed.
+// handle is a reference-counted database. A restore replaces the machine's database while snapshots of the old one may
+// still be streaming, so the last release closes it.
 type handle struct {
 	*pebble.DB
 	refs   atomic.Int64
@@ -33,8 +33,8 @@ func (h *handle) release() error {
 	return err
 }
 
-// The directory holds one database directory and a file that names it. A restore builds a second one and
-// switches the name, so that there is a whole state at any moment.
+// The state directory holds a database directory, and the file ACTIVE with its name. A restore builds a second database
+// and then replaces ACTIVE atomically, so that a complete state exists at all times.
 const (
 	activeFile = "ACTIVE"
 	dbPrefix   = "state-"
@@ -42,7 +42,7 @@ const (
 
 func (m *Machine) path(name string) string { return m.fs.PathJoin(m.dir, name) }
 
-// activeName returns the name of the present database and removes what an interrupted restore left.
+// activeName returns the name of the current database, and removes leftovers of an interrupted restore.
 func (m *Machine) activeName() (string, error) {
 	if err := m.makeDir(m.dir); err != nil {
 		return "", fmt.Errorf("open state in %s: %w", m.dir, err)
@@ -75,7 +75,7 @@ func (m *Machine) activeName() (string, error) {
 	return name, nil
 }
 
-// setActive switches to a database that is whole and durable.
+// setActive durably switches to the named database, which must be complete and flushed.
 func (m *Machine) setActive(name string) error {
 	tmp := m.path(activeFile + ".tmp")
 	f, err := m.fs.Create(tmp, vfs.WriteCategoryUnspecified)
@@ -95,7 +95,7 @@ func (m *Machine) setActive(name string) error {
 	return m.syncDir(m.dir)
 }
 
-// makeDir makes a directory and its parents so that they survive a crash.
+// makeDir creates a directory and its parents durably.
 func (m *Machine) makeDir(dir string) error {
 	if _, err := m.fs.Stat(dir); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -120,23 +120,23 @@ func (m *Machine) syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// memTableBytes bounds what a database holds in memory before it writes by itself.
+// memTableBytes is the memtable size at which Pebble flushes automatically.
 const memTableBytes = 64 << 20
 
-// pebbleFormat is the form of the database's files. It is a fixed one: with the newest a new version of the library
-// would raise the files on opening, and the version before could not go back.
+// pebbleFormat pins Pebble's on-disk format. With FormatNewest, a library upgrade would convert the files when it opens
+// them, and the previous release could no longer read them.
 const pebbleFormat = pebble.FormatValueSeparation
 
-// openDB opens one database. Its write-ahead log is off: the consensus log is the write-ahead log, and a
-// crash keeps a prefix of batches.
+// openDB opens a database. Its write-ahead log is disabled, because a crash preserves a prefix of the batches and the
+// consensus log replays the rest.
 func (m *Machine) openDB(name string) (*handle, error) {
 	o := &pebble.Options{
 		FS: m.fs, DisableWAL: true, FormatMajorVersion: pebbleFormat, Logger: m.opts.Logger,
-		// Reads are of memory, but for old history and at start: many tables at the top cost little, and each
-		// compaction of them rewrites what is below. What is flushed is bounded by the entries between two flushes.
+		// The database is read only at startup and for old history, so many L0 tables cost little, whereas each L0
+		// compaction rewrites the level below. A flush is limited to the entries applied since the previous one.
 		MemTableSize: memTableBytes, L0CompactionThreshold: 8, L0StopWritesThreshold: 32,
 	}
-	// Most of what comes here is history, which the next compaction rewrites or drops.
+	// L0 is not compressed: it holds mostly history, which the next compaction rewrites or drops.
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings {
 		s := pebble.DBCompressionFastest
 		s.Levels[0] = pebble.DBCompressionNone.Levels[0]

@@ -16,10 +16,10 @@ import (
 // EventLimit is how many events are kept. All replicas must agree on it.
 const EventLimit = 10_000
 
-// event notes one for the command under way. It is written when the command has changed something.
+// event records an event for the current command. It is written only if the command changes the state.
 //
-// A command without an actor leaves none: versions before the audit proposed it, and replicas that applied it
-// then must not differ from those that apply it now.
+// A command without an actor records no event. It was proposed by a release without events, and replaying it must
+// produce the same state as it did then.
 func (st *state) event(kind cluster.EventKind, subject, reason, result string, nodes ...cluster.NodeID) {
 	if st.actor.Kind == 0 {
 		return
@@ -32,7 +32,8 @@ func (st *state) event(kind cluster.EventKind, subject, reason, result string, n
 	})
 }
 
-// reworded selects an event text that changed at level 3. Until then, older replicas write the original.
+// reworded selects an event text that changed at level 3. Below that level it returns the original, which older
+// replicas write.
 func (st *state) reworded(original, current string) string {
 	if st.level < 3 {
 		return original
@@ -40,7 +41,7 @@ func (st *state) reworded(original, current string) string {
 	return current
 }
 
-// writeEvents numbers and writes what the command noted, and forgets what is beyond the limit.
+// writeEvents assigns ids to the current command's events, writes them, and trims the oldest beyond EventLimit.
 func (st *state) writeEvents() {
 	for _, e := range st.noted {
 		e.ID = 1
@@ -57,11 +58,11 @@ func (st *state) writeEvents() {
 	st.noted = nil
 }
 
-// byOperator says whether an operator asked for the command under way.
+// byOperator reports whether an operator issued the current command.
 func (st *state) byOperator() bool { return st.actor.Kind == cluster.ActorOperator }
 
-// Events returns events with an id above after, oldest first, at most limit of them (zero: all), and the
-// oldest and the newest id that are kept; both are zero when there is none.
+// Events returns up to limit matching events with ids above after, oldest first. A zero limit means no limit, and a nil
+// match accepts all. It also returns the oldest and newest retained ids, which are zero if there are no events.
 func (r Reader) Events(
 	after uint64, limit int, match func(cluster.Event) bool,
 ) (out []cluster.Event, oldest, newest uint64) {
@@ -83,13 +84,13 @@ func (r Reader) Events(
 	return out, all[0].ID, all[len(all)-1].ID
 }
 
-// actorRecord returns the record of an event's actor. It is there for nobody, too: controllers of all versions keep the
+// actorRecord encodes an event's actor. It returns a record even for the zero actor, so that all releases store the
 // same bytes.
 func actorRecord(a cluster.Actor) *storagev1.ActorRecord {
 	return &storagev1.ActorRecord{Kind: uint32(a.Kind), Name: a.Name, Verified: a.Verified, Address: a.Address}
 }
 
-// ActorRecord returns the record of a command's actor; nil for nobody.
+// ActorRecord encodes a command's actor. It returns nil for the zero actor.
 func ActorRecord(a cluster.Actor) *storagev1.ActorRecord {
 	if a.Kind == 0 {
 		return nil
@@ -119,7 +120,7 @@ func event(r *storagev1.EventRecord) cluster.Event {
 	}
 }
 
-// settingsChanges lists what differs, as "key: old → new", in the order of the record's fields, so that a new
+// settingsChanges lists the changed settings as "key: old → new". It iterates over the record's fields, so that a new
 // setting needs no code here.
 func settingsChanges(before, after cluster.Settings) string {
 	a, b := SettingsRecord(before).ProtoReflect(), SettingsRecord(after).ProtoReflect()
@@ -134,7 +135,7 @@ func settingsChanges(before, after cluster.Settings) string {
 	return strings.Join(out, ", ")
 }
 
-// settingText is one value for people: signed numbers are nanoseconds.
+// settingText formats a setting's value. Signed integers are durations.
 func settingText(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 	if f.Kind() == protoreflect.Int64Kind {
 		return time.Duration(v.Int()).String()

@@ -10,12 +10,11 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// forgetNode removes a dead node whose disk is gone, and gives what it owned a new, empty beginning on the nodes that
-// the command names. It is all or nothing: a partition that the command does not name, or that changed since, refuses
-// it.
+// forgetNode removes a dead node whose disk is lost, and recreates its partitions empty on the nodes that the command
+// names. The whole command is refused if it omits one of those partitions, or if one has changed since it was proposed.
 //
-// The new ownership has an epoch and a copy of its own, so that a disk that comes back all the same can't serve. Copies
-// that earlier owners still hold are salvaged into the new partition.
+// Each recreated partition gets a new epoch and copy identity, so that the old disk cannot serve it if it does come
+// back. Copies that earlier owners still hold are salvaged into the new partition.
 func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	id := cluster.NodeID(c.GetNodeId())
 	n, ok := st.nodes[id]
@@ -58,7 +57,7 @@ func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	}
 	st.dropNode(id)
 	if st.restored.Base != 0 {
-		st.settleAll() // it may have been the last one that was waited for
+		st.settleAll() // it may have been the last node whose claims were missing
 	}
 	return Result{}
 }
@@ -87,7 +86,7 @@ func (st *state) replacements(
 	return owners, nil
 }
 
-// beginAnew gives a lost partition another beginning at a node: an empty one, or what lies in a directory there.
+// beginAnew recreates a lost partition on owner, either empty or from a directory on that node.
 func (st *state) beginAnew(a cluster.Assignment, owner cluster.NodeID, directory string) cluster.Assignment {
 	if a.Moving() {
 		st.endMove(a, cluster.OutcomeCancelled, cluster.Outcome{Epoch: a.Epoch + 1})
@@ -106,11 +105,11 @@ func (st *state) beginAnew(a cluster.Assignment, owner cluster.NodeID, directory
 	return after
 }
 
-// replacePartition gives a store's partition another beginning, when the copy of its owner is lost: that is dead, or it
-// is the node that begins anew, which sets aside what it has before.
+// replacePartition recreates a store's partition whose copy is lost. Either the current owner is dead, or it is also
+// the new owner and quarantines its old copy first.
 //
-// Invariant I1: nobody knows whether a dead owner's service still runs. The operator has confirmed that it does not,
-// and its agent sets the copy aside before it serves anything else.
+// Invariant I1: the controllers cannot know whether a dead owner's service is still running. The operator has confirmed
+// that it is not, and that node's agent quarantines the copy before it serves anything again.
 func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assignment) Result {
 	p, to := a.Partition, cluster.NodeID(c.GetOwner())
 	name, store, owner := st.partitionName(p), st.topics[p.Topic].Store, st.nodes[a.Owner]
@@ -148,8 +147,8 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 	return Result{Assignment: &after}
 }
 
-// adoptCopy has a node put what it holds of a partition, beside the owner's copy, into the topic as new records. It
-// makes an outcome as of a forced promotion: the copy is salvaged like one that came back after it, and goes only then.
+// adoptCopy makes a node salvage its extra copy of a partition into the topic. It records the outcome of a forced
+// promotion, so the node deletes the copy only after it has been salvaged.
 func (st *state) adoptCopy(c *storagev1.AdoptCopy, a cluster.Assignment) Result {
 	p, id := a.Partition, cluster.NodeID(c.GetNodeId())
 	n, known := st.nodes[id]
@@ -165,7 +164,7 @@ func (st *state) adoptCopy(c *storagev1.AdoptCopy, a cluster.Assignment) Result 
 	for _, o := range st.outcomesWhere(func(o cluster.Outcome) bool {
 		return o.Partition == p && o.Source == id && o.Kind == cluster.OutcomeForced
 	}) {
-		return Result{Value: uint64(o.MoveID), Assignment: &a, Outcome: &o} // it does so already
+		return Result{Value: uint64(o.MoveID), Assignment: &a, Outcome: &o} // the node is already salvaging it
 	}
 	o := cluster.Outcome{
 		Partition: p, MoveID: cluster.MoveID(st.next), Kind: cluster.OutcomeForced, Source: id, Destination: a.Owner,

@@ -6,13 +6,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// formatVersion gates the key space. Version 1: the prefixes below, values as naradplane.storage.v1.
+// formatVersion is the version of the key space. Version 1 has the prefixes below, and values from
+// naradplane.storage.v1.
 const formatVersion = 1
 
-// The key space: one byte of prefix, then the key. Integers are big-endian, so that order is numeric.
+// Each key starts with a one-byte prefix. Integers are big-endian, so that keys sort numerically.
 const (
-	prefixLocal      = 'l' // applied index, metadata: outside the state hash
-	prefixMeta       = 'm' // format, level, revision, next raft id, what it was restored from
+	prefixLocal      = 'l' // applied index and consensus metadata; excluded from the state hash
+	prefixMeta       = 'm' // format, level, revision, next raft id, restore record
 	prefixNode       = 'n'
 	prefixTopic      = 't'
 	prefixAssignment = 'a'
@@ -25,7 +26,7 @@ const (
 	prefixClaim      = 'k' // partition, node, identity → ClaimRecord, until the partition is confirmed
 	prefixEvent      = 'e' // id → EventRecord
 	prefixAccess     = 'x'
-	prefixRemoved    = 'r' // store id of a node that was removed → its last incarnation
+	prefixRemoved    = 'r' // store id of a removed node → its last incarnation
 )
 
 var (

@@ -13,15 +13,15 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// Level numbers what commands and records may say. Replicas of different versions stay equal because nothing of a level
-// is proposed before all of them know it, and RaiseLevel is the entry that says so. A command that does something new
-// with old fields asks the state's level, too.
+// Level is a feature level: the set of commands and fields that replicas may use. Replicas of different releases stay
+// identical because nothing of a level is proposed until all of them support it, which a RaiseLevel entry records. A
+// command that gives existing fields new behavior must check the state's level too.
 type Level uint32
 
 const (
-	// FirstLevel is that of a state which says nothing of its level.
+	// FirstLevel is the level of a state that has no recorded level.
 	FirstLevel Level = 1
-	// NewestLevel is what this program knows.
+	// NewestLevel is the highest level that this binary supports.
 	NewestLevel Level = 4
 )
 
@@ -46,7 +46,7 @@ func levelOf(m protoreflect.Message) Level {
 	return need
 }
 
-// sinceOf has the level of every field that is not of the first one.
+// sinceOf returns the level of every field that was added after FirstLevel.
 var sinceOf = sync.OnceValue(func() map[protoreflect.FullName]Level {
 	out := map[protoreflect.FullName]Level{}
 	for _, m := range messages() {
@@ -61,7 +61,7 @@ var sinceOf = sync.OnceValue(func() map[protoreflect.FullName]Level {
 	return out
 })
 
-// messages are all that commands and records are made of.
+// messages returns the descriptors of all command and record messages.
 func messages() []protoreflect.MessageDescriptor {
 	var out []protoreflect.MessageDescriptor
 	for _, file := range []protoreflect.FileDescriptor{storagev1.File_naradplane_storage_v1_command_proto,
@@ -88,7 +88,7 @@ func (st *state) raiseLevel(c *storagev1.RaiseLevel) Result {
 				name))
 		}
 	}
-	// A cluster without nodes has nobody who could have used an older version.
+	// A cluster without nodes is new, so raising its level is not an upgrade worth an event.
 	if len(st.nodes) > 0 {
 		st.event(cluster.EventLevelRaised, "", "", fmt.Sprintf("level %d → %d", st.level, l))
 	}
@@ -98,13 +98,13 @@ func (st *state) raiseLevel(c *storagev1.RaiseLevel) Result {
 	return Result{Value: uint64(l)}
 }
 
-// tooNew is why a program does not go on with a state that it can't read.
+// tooNew returns the error for a level that this binary does not support.
 func tooNew(l Level) error {
 	return fmt.Errorf("the state uses level %d, but this binary supports only %d: "+
 		"run the version that the cluster was upgraded to, or a newer one", l, NewestLevel)
 }
 
-// revise makes a revision of a command that changes no record that is watched: it tells the settings once more.
+// revise forces a new revision for a command that changes no watched record, by emitting the unchanged settings.
 func (st *state) revise() {
 	s := st.settings
 	st.change(cluster.Change{Settings: &s})

@@ -13,26 +13,27 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// The bounds of what is remembered. All replicas must agree on them: changing one is a format change.
+// Limits on retained history. All replicas must agree on them, so changing one is a format change.
 const (
-	// DefaultHistoryLimit is how many revisions watches can resume over; a watcher that is further
-	// behind starts from a snapshot.
+	// DefaultHistoryLimit is how many revisions are kept for watches to resume from. A watcher that is further behind
+	// starts from a snapshot.
 	DefaultHistoryLimit = 50_000
-	// requestLimit is how many revisions a request id is remembered; a later retry is applied again.
+	// requestLimit is for how many revisions a request id is deduplicated. A later retry is applied again.
 	requestLimit = 10_000
-	// EndedLimit is how many ended moves are listed; older ones are forgotten.
+	// EndedLimit is how many ended moves the move history keeps.
 	EndedLimit = 10_000
 )
 
-// Options configure a Machine. The zero value is a machine on the real disk with default bounds.
+// Options configure a Machine. The zero value uses the real file system and the default limits.
 type Options struct {
-	// FS is where the database lives; nil is the real file system.
+	// FS is the database's file system. The default is the real one.
 	FS vfs.FS
-	// HistoryLimit overrides DefaultHistoryLimit, for tests. It must be alike on all replicas.
+	// HistoryLimit overrides DefaultHistoryLimit, for tests. It must be the same on all replicas.
 	HistoryLimit int
 	// Logger receives Pebble's messages; nil discards them.
 	Logger pebble.Logger
-	// Abandon, when closed, ends the waiting for a flush that can't be completed, such as on a full disk. May be nil.
+	// Abandon, when closed, makes Flush stop waiting for a flush that cannot finish, such as on a full disk. It may be
+	// nil.
 	Abandon <-chan struct{}
 }
 
@@ -43,16 +44,16 @@ type Entry struct {
 	Metadata []byte
 }
 
-// Result is what a command did. It is equal on all replicas.
+// Result is the result of a command. It is the same on all replicas.
 type Result struct {
-	// Revision is the one that the command made, or the present one when it changed nothing.
+	// Revision is the revision that the command created, or the current one if it changed nothing.
 	Revision cluster.Revision
 	Changed  bool
 	// Value is the topic id, move id, handoff or raft id that the command is about.
 	Value uint64
-	// Assignment is the partition's record after the command, for commands about one.
+	// Assignment is the partition's assignment after the command, if the command is about a partition.
 	Assignment *cluster.Assignment
-	// Outcome says how the move ended, for commands about a move that has.
+	// Outcome is set if the command is about a move that has ended.
 	Outcome *cluster.Outcome
 	// Err is the refusal; nil when the command was accepted.
 	Err *cluster.Error
@@ -77,8 +78,8 @@ type Machine struct {
 	}
 }
 
-// Open opens or creates the state in dir. The caller closes the machine. A machine that was killed opens
-// with a prefix of what it had applied; AppliedIndex tells up to where.
+// Open opens or creates the state in dir. The caller must close the machine. After a crash the state contains a prefix
+// of the applied entries, which ends at AppliedIndex.
 func Open(dir string, opts Options) (*Machine, error) {
 	if opts.FS == nil {
 		opts.FS = vfs.Default
@@ -105,7 +106,7 @@ func Open(dir string, opts Options) (*Machine, error) {
 	return m, nil
 }
 
-// adopt loads the state of db and makes it the machine's.
+// adopt loads the state from db and makes db the machine's database.
 func (m *Machine) adopt(db *handle) error {
 	st, applied, err := load(db.DB, m.limit)
 	if err != nil {
@@ -154,7 +155,7 @@ func (m *Machine) Flush() error {
 	}
 }
 
-// Metadata returns the consensus record of the last applied entry that had one; nil before the first.
+// Metadata returns the most recently applied consensus metadata, or nil if there is none.
 func (m *Machine) Metadata() []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -7,7 +7,7 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// refused is the result of a command that changed nothing because of err.
+// refused returns the result of a command that was refused with err.
 func refused(err error) Result {
 	if e := cluster.AsError(err); e != nil {
 		return Result{Err: e}
@@ -37,8 +37,8 @@ func (st *state) putController(c *storagev1.PutController) Result {
 	})
 }
 
-// controllerPut records a consensus member. A raft id of zero gets a new one, or the recorded one when
-// the same store asks again.
+// controllerPut records a consensus member. If its raft id is zero, a new member gets the next id and a known member
+// keeps its own.
 func (st *state) controllerPut(c cluster.Controller) Result {
 	if err := cluster.ValidateControllerName(c.Name); err != nil {
 		return refused(err)

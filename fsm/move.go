@@ -13,7 +13,7 @@ func partitionOf(r *storagev1.PartitionRef) cluster.PartitionID {
 	return cluster.PartitionID{Topic: cluster.TopicID(r.GetTopicId()), Index: r.GetIndex()}
 }
 
-// mismatch refuses a command about a move that is not the present one.
+// mismatch refuses a command about a move that is not current.
 func (st *state) mismatch(a cluster.Assignment, move cluster.MoveID) Result {
 	err := cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is not current (current: %d)",
 		move, st.partitionName(a.Partition), a.MoveID)
@@ -56,8 +56,8 @@ func (st *state) setTarget(c *storagev1.SetTarget, a cluster.Assignment) Result 
 	}
 	st.putAssignment(a)
 	if st.byOperator() {
-		// What the planner does with single partitions is in the history of moves: it would push
-		// everything else out of the events.
+		// Only an operator's moves get an event. The planner's are in the move history, and would push all other events
+		// out.
 		st.event(cluster.EventMoveStarted, st.partitionName(p), c.GetReason(),
 			fmt.Sprintf("move %d from %s to %s", a.MoveID, a.Owner, a.Target), a.Owner, a.Target)
 	}
@@ -90,8 +90,8 @@ func (st *state) checkTarget(a cluster.Assignment, target cluster.NodeID) *clust
 	return nil
 }
 
-// checkSource refuses a move whose source is dead. A move that runs is not retargeted then while its
-// target lives: the target may hold the last copy.
+// checkSource refuses a move whose source is dead or in maintenance. With a dead source, a running move may be
+// retargeted only if its target is dead too, because a live target may hold the last copy.
 func (st *state) checkSource(a cluster.Assignment) *cluster.Error {
 	if st.nodes[a.Owner].Maintenance {
 		return cluster.Blocked(string(a.Owner)+" is in maintenance",
@@ -107,7 +107,7 @@ func (st *state) checkSource(a cluster.Assignment) *cluster.Error {
 	return cluster.Blocked("owner dead", "partition %s: owner %s is dead", st.partitionName(a.Partition), a.Owner)
 }
 
-// unconfirmed refuses what needs an owner.
+// unconfirmed returns the refusal of a command that requires a confirmed owner.
 func (st *state) unconfirmed(a cluster.Assignment) *cluster.Error {
 	return cluster.Blocked("not confirmed since the restore",
 		"partition %s has no confirmed owner: the controllers were restored from a backup, and not all "+
@@ -124,13 +124,13 @@ func stable(a cluster.Assignment) cluster.Assignment {
 	}
 }
 
-// endMove records how a's move ended. Only the fields of o that differ by kind need to be set.
+// endMove records the outcome of a's move. The caller sets only the fields of o that depend on kind.
 func (st *state) endMove(a cluster.Assignment, kind cluster.OutcomeKind, o cluster.Outcome) cluster.Outcome {
 	o.Partition, o.MoveID, o.Kind = a.Partition, a.MoveID, kind
 	o.Source, o.Destination = a.Owner, a.Target
-	// To have been cancelled is what a forgotten move amounts to for both of its sides: the owner goes on, the
-	// target lets go. So one such record of a partition is kept, for who asks soon; a source that never learned of
-	// its move would report none of them.
+	// Both sides treat a forgotten move like a cancelled one: the owner keeps serving and the target drops its copy. So
+	// only a partition's latest cancellation is kept. Otherwise they would accumulate, because a source that never
+	// heard of a move does not report it as reclaimed.
 	for _, old := range st.outcomesOf(a.Partition, func(x cluster.Outcome) bool {
 		return x.Kind == cluster.OutcomeCancelled && !x.Reverted() // the source still needs a reverted one
 	}) {
@@ -212,7 +212,7 @@ func (st *state) notOwner(a cluster.Assignment) *cluster.Error {
 	return err
 }
 
-// revokeHandoff makes every later flip of a handoff impossible. Each of its answers is final.
+// revokeHandoff permanently prevents a handoff from flipping. Every result is final.
 func (st *state) revokeHandoff(c *storagev1.RevokeHandoff, a cluster.Assignment) Result {
 	p, move, h := a.Partition, cluster.MoveID(c.GetMoveId()), cluster.Handoff(c.GetHandoff())
 	if !a.Moving() || a.MoveID != move {
@@ -243,8 +243,7 @@ func (st *state) completeMove(c *storagev1.CompleteMove, a cluster.Assignment) R
 	var nonce cluster.Nonce
 	copy(nonce[:], c.GetNonce())
 	hash := nonce.Hash()
-	// Invariant I5, I6: without a live grant, and the nonce that only the frozen source's manifest holds,
-	// nobody flips.
+	// Invariant I5, I6: a flip requires the live grant, and the nonce that only the frozen source's manifest contains.
 	if !a.Granted || a.Handoff != h || len(c.GetNonce()) != len(nonce) ||
 		subtle.ConstantTimeCompare(hash[:], a.NonceHash[:]) != 1 {
 		err := cluster.Errorf(cluster.ReasonHandoffRevoked,
@@ -274,8 +273,8 @@ func (st *state) flip(a cluster.Assignment) cluster.Assignment {
 	return after
 }
 
-// forceCompleteMove flips away from a dead source. Its gates are looked at here, when the entry is
-// applied, not when it was proposed.
+// forceCompleteMove flips away from a dead source. Its conditions are checked when the entry is applied, because they
+// may have changed since it was proposed.
 func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Assignment) Result {
 	p, move := a.Partition, cluster.MoveID(c.GetMoveId())
 	if !a.Moving() || a.MoveID != move {
@@ -285,7 +284,7 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 		return st.mismatch(a, move)
 	}
 	source := st.nodes[a.Owner]
-	// Invariant I10: only a source that is out of the game, in that very incarnation, is passed over.
+	// Invariant I10: the source must be dead, in the same incarnation that the copy was made from.
 	if source.Status != cluster.NodeDead {
 		return st.gate(a, "source_dead", "its owner %s is alive with incarnation %d", source.ID, source.Incarnation)
 	}
@@ -296,7 +295,7 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 	if source.Maintenance {
 		return st.gate(a, "maintenance", "its owner %s is in maintenance", source.ID)
 	}
-	// A new leader that never heard the node knows nothing of what it acknowledged.
+	// A new leader that never heard from the node does not know what it acknowledged.
 	if source.DeadHWMsUnknown && !c.GetAcceptLoss() {
 		return st.gate(a, "completeness",
 			"the copy ends at offset %d, and the high watermark of owner %s was unknown to the controller that "+
@@ -325,9 +324,10 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 	return Result{Assignment: &after, Outcome: &o}
 }
 
-// keepEarlier is for an owner that may not have all that earlier owners had. Their copies are salvaged before they go.
+// keepEarlier makes earlier owners salvage their copies before deleting them, because the current owner may lack some
+// of their records. It skips the move but.
 //
-// Invariant I9: without it they would be reclaimed as if the present copy descended from theirs.
+// Invariant I9: otherwise those copies would be reclaimed as if the current copy descended from them.
 func (st *state) keepEarlier(a cluster.Assignment, but cluster.MoveID) {
 	for _, o := range st.outcomesWhere(func(o cluster.Outcome) bool {
 		return o.Partition == a.Partition && o.MoveID != but && o.Kind == cluster.OutcomeFlipped
@@ -361,8 +361,8 @@ func (st *state) reportOpened(c *storagev1.ReportOpened, a cluster.Assignment) R
 	if current && a.Failure.Stranded {
 		return refused(st.failedMove(a)) // a delayed report must not release the original copy
 	}
-	// Only a report about this very ownership lets the source delete its copy. An owner that was
-	// opened vouches for all ownerships before it, since its copy descends from theirs.
+	// A source may delete its copy only after a report about the ownership that its move began. A report by the current
+	// owner also covers all earlier ownerships, because its copy descends from theirs.
 	for _, o := range st.outcomesOf(p, func(o cluster.Outcome) bool {
 		return o.Kind != cluster.OutcomeCancelled && !o.Opened &&
 			(o.Destination == id && o.Epoch == epoch || current && o.Epoch <= epoch)
@@ -397,7 +397,7 @@ func (st *state) reportReclaimed(c *storagev1.ReportReclaimed) Result {
 		return refused(cluster.Invalid("node_id", "%s is not the source of move %d of %s (%s is)",
 			c.GetNodeId(), move, st.partitionName(p), o.Source))
 	}
-	// Invariant I9: nothing may be gone before the new owner has opened its copy.
+	// Invariant I9: the source's copy must not be reclaimed before the new owner has opened its own.
 	if o.Kind != cluster.OutcomeCancelled && !o.Opened {
 		return refused(cluster.Blocked("not opened", "move %d of %s: %s has not opened its copy",
 			move, st.partitionName(p), o.Destination))

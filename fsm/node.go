@@ -40,7 +40,7 @@ func (st *state) registerNode(c *storagev1.RegisterNode) Result {
 			id, old.Incarnation, old.Status, incarnation))
 	}
 	if last, gone := st.removed[store]; gone {
-		// Nor does one bring back a node that was removed: another host may have its id by now.
+		// A delayed registration must not bring back a removed node either: another host may have its id by now.
 		if incarnation <= last {
 			return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
 				"data directory %s left the cluster with incarnation %d; incarnation %d is not higher",
@@ -49,11 +49,11 @@ func (st *state) registerNode(c *storagev1.RegisterNode) Result {
 		delete(st.removed, store)
 		st.delete(keyString(prefixRemoved, string(store)))
 	}
-	n := old // what operators have set stays, such as the draining mark
+	n := old // keep what operators have set, such as the draining flag
 	register(&n, c)
 	n.Status, n.DeadAt, n.DeadHWMs, n.DeadHWMsUnknown = cluster.NodeAlive, time.Time{}, nil, false
 	if !known {
-		// The backup may be older than the node.
+		// After a restore, an unknown node may have joined after the backup and hold copies.
 		n.JoinedAt, n.Unclaimed = st.now, st.restored.Base != 0
 	}
 	if !known || old.Status == cluster.NodeDead {
@@ -96,10 +96,10 @@ func (st *state) checkStore(id cluster.NodeID, store cluster.StoreID, old cluste
 	return nil
 }
 
-// revokeGrantsOf ends the live grants that a node holds as source.
+// revokeGrantsOf revokes the live grants that a node holds as a source.
 //
-// Invariant I7: it is part of the entry that registers a new incarnation, so that no flip can follow the
-// freeze of an earlier one.
+// Invariant I7: this is part of the entry that registers a new incarnation, so that the freeze of an earlier
+// incarnation cannot end in a flip.
 func (st *state) revokeGrantsOf(id cluster.NodeID) {
 	var ps []cluster.PartitionID
 	for p := range st.granted {
@@ -121,7 +121,7 @@ func (st *state) markDead(c *storagev1.MarkDead) Result {
 	if !ok {
 		return refused(cluster.NoNode(cluster.NodeID(c.GetNodeId())))
 	}
-	// Invariant I10: a verdict is about one incarnation; a node that came back meanwhile is not hit.
+	// Invariant I10: the declaration applies to one incarnation, so it cannot hit a node that has restarted since.
 	if n.Status != cluster.NodeAlive || n.Incarnation != cluster.Incarnation(c.GetIncarnation()) {
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
 			"node %s is %s with incarnation %d; the missed heartbeats were those of incarnation %d",
@@ -137,14 +137,15 @@ func (st *state) markDead(c *storagev1.MarkDead) Result {
 	return Result{}
 }
 
-// flaps counts a verdict now among those that came soon after the return from the one before.
+// flaps returns the flap count of a node that is declared dead at now: how many times in a row it has died within
+// FlapWindow of returning.
 func flaps(n cluster.Node, now time.Time) uint32 {
 	const most = 100
 	switch {
 	case n.AliveSince.IsZero() || now.Sub(n.AliveSince) > cluster.FlapWindow:
-		return 0 // it was well for long
+		return 0 // the node was stable for long enough
 	case n.AliveSince.Equal(n.JoinedAt):
-		return 0 // its first one
+		return 0 // its first death
 	}
 	return min(n.Flaps+1, most)
 }
@@ -190,7 +191,7 @@ func (st *state) setDraining(c *storagev1.SetDraining) Result {
 	return Result{}
 }
 
-// DrainRefusals says why the state machine would refuse to have nodes drain.
+// DrainRefusals returns the reasons why the state machine would refuse to drain the nodes.
 func (r Reader) DrainRefusals(ids []cluster.NodeID) (out []*cluster.Error) {
 	drain := map[cluster.NodeID]bool{}
 	for _, id := range ids {
@@ -207,7 +208,7 @@ func (r Reader) DrainRefusals(ids []cluster.NodeID) (out []*cluster.Error) {
 	return out
 }
 
-// checkReceivers refuses a drain that leaves no living node to receive partitions.
+// checkReceivers refuses a drain that would leave no live node to receive partitions.
 func (st *state) checkReceivers(drain map[cluster.NodeID]bool) *cluster.Error {
 	left, dead := 0, 0
 	for _, n := range st.nodes {
@@ -227,8 +228,8 @@ func (st *state) checkReceivers(drain map[cluster.NodeID]bool) *cluster.Error {
 			"or cancel another drain", len(st.nodes), dead)
 }
 
-// removeNode forgets a node that drained. Its conditions are those of the protocol's removal that the state
-// machine can see; the controller adds the node's own report (ingress queue, quarantine).
+// removeNode removes a drained node. It checks the conditions that are visible in the replicated state. The controller
+// also checks the node's own report, such as its ingress queue and quarantined copies.
 func (st *state) removeNode(c *storagev1.RemoveNode) Result {
 	id := cluster.NodeID(c.GetNodeId())
 	n, ok := st.nodes[id]
@@ -254,8 +255,8 @@ func (st *state) removeNode(c *storagev1.RemoveNode) Result {
 	return Result{}
 }
 
-// removalBlockers says for what the state machine refuses to remove a node. It is asked for after each change while a
-// node drains: it does not look at the outcomes of all that the node gave away, but at those that hold it.
+// removalBlockers returns the reasons why a node cannot be removed. It runs after every change during a drain, so it
+// uses the index of blocking outcomes instead of scanning all of the node's outcomes.
 func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
 	var blockers []cluster.Blocker
 	add := func(reason string, p *cluster.PartitionID, count int, format string, args ...any) {
@@ -278,7 +279,7 @@ func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
 			add("not_salvaged", &o.Partition, 1, "its copy of %s is not salvaged", st.partitionName(o.Partition))
 			continue
 		}
-		// Until the new owner opened it, this node's copy may be the only good one.
+		// Until the new owner has opened the partition, this node's copy may be the only good one.
 		add("unopened", &o.Partition, 1, "its copy of %s is not opened by %s",
 			st.partitionName(o.Partition), o.Destination)
 	}
@@ -292,7 +293,7 @@ func (st *state) partitionName(p cluster.PartitionID) string {
 	return p.String()
 }
 
-// inMaintenance refuses a drain that could not begin.
+// inMaintenance returns the refusal to drain a node that is in maintenance.
 func inMaintenance(n cluster.Node) *cluster.Error {
 	return cluster.Blocked("node "+string(n.ID)+" is in maintenance",
 		"node %s is in maintenance: nothing moves off it (override: cluster maintenance stop %s)", n.ID, n.ID)
@@ -322,7 +323,7 @@ func (st *state) setMaintenance(c *storagev1.SetMaintenance) Result {
 
 func partitions(n int) string { return english.Plural(n, "partition", "") }
 
-// setNodeStores records which stores a node has, as its present incarnation says.
+// setNodeStores records the stores that a node's current incarnation reports.
 func (st *state) setNodeStores(c *storagev1.SetNodeStores) Result {
 	n, ok := st.nodes[cluster.NodeID(c.GetNodeId())]
 	switch {
@@ -344,8 +345,8 @@ func (st *state) setNodeStores(c *storagev1.SetNodeStores) Result {
 	return Result{}
 }
 
-// checkKeeper says why a node can't keep a partition of a store that comes from another node; from is empty for a new
-// one. It asks nothing for the log, as earlier versions did.
+// checkKeeper refuses a node that lacks the store, or whose version of it is incompatible with that of the node from.
+// from is empty for a new partition. Every node has the log, whose store name is empty.
 func (st *state) checkKeeper(id cluster.NodeID, store string, from cluster.NodeID) *cluster.Error {
 	if store == "" {
 		return nil

@@ -9,18 +9,17 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Reader reads one consistent state, inside Machine.Read only. What it returns is a copy unless stated.
+// Reader is a consistent view of the state. It is valid only inside Machine.Read. Its results are copies unless noted.
 type Reader struct{ st *state }
 
-// Read calls fn with the present state. Nothing is applied meanwhile: fn should be short and must not
-// call the machine.
+// Read calls fn with the current state. It blocks Apply, so fn should be short and must not call the machine.
 func (m *Machine) Read(fn func(r Reader)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	fn(Reader{m.mu.state})
 }
 
-// Get returns what get finds in the present state.
+// Get calls get with the current state and returns its result. See Machine.Read.
 func Get[T any](m *Machine, get func(Reader) T) (out T) {
 	m.Read(func(r Reader) { out = get(r) })
 	return out
@@ -29,10 +28,10 @@ func Get[T any](m *Machine, get func(Reader) T) (out T) {
 // Revision is the state's revision.
 func (r Reader) Revision() cluster.Revision { return r.st.revision }
 
-// Level says which commands and records the controllers may use.
+// Level returns the feature level that the controllers may use.
 func (r Reader) Level() Level { return r.st.level }
 
-// Nodes returns all nodes by id.
+// Nodes returns all nodes, sorted by id.
 func (r Reader) Nodes() []cluster.Node {
 	out := make([]cluster.Node, len(r.st.order))
 	for i, n := range r.st.order {
@@ -50,7 +49,7 @@ func (r Reader) Node(id cluster.NodeID) (cluster.Node, bool) {
 // Owned counts the partitions that a node owns.
 func (r Reader) Owned(id cluster.NodeID) int { return r.st.owned[id] }
 
-// Outbound returns the moves with a node as source, by partition. It looks at every assignment.
+// Outbound returns the moves whose source is the node, sorted by partition. It scans all assignments.
 func (r Reader) Outbound(id cluster.NodeID) []cluster.Assignment {
 	var out []cluster.Assignment
 	for a := range r.Assignments() {
@@ -61,7 +60,7 @@ func (r Reader) Outbound(id cluster.NodeID) []cluster.Assignment {
 	return out
 }
 
-// Topics returns all topics by name.
+// Topics returns all topics, sorted by name.
 func (r Reader) Topics() []cluster.Topic {
 	return slices.SortedFunc(maps.Values(r.st.topics), func(a, b cluster.Topic) int {
 		return cmp.Compare(a.Name, b.Name)
@@ -83,8 +82,7 @@ func (r Reader) TopicByName(name string) (cluster.Topic, bool) {
 // PartitionName returns "topic/index", or the topic's id when the topic is gone.
 func (r Reader) PartitionName(p cluster.PartitionID) string { return r.st.partitionName(p) }
 
-// Assignments returns all assignments by partition, of which there may be millions: nothing is copied but what the
-// caller keeps.
+// Assignments iterates over all assignments in partition order. There may be millions, so it does not build a slice.
 func (r Reader) Assignments() iter.Seq[cluster.Assignment] {
 	return func(yield func(cluster.Assignment) bool) {
 		for _, id := range slices.Sorted(maps.Keys(r.st.assignments)) {
@@ -97,7 +95,7 @@ func (r Reader) Assignments() iter.Seq[cluster.Assignment] {
 	}
 }
 
-// TopicAssignments returns a topic's assignments by index.
+// TopicAssignments returns a topic's assignments, sorted by index.
 func (r Reader) TopicAssignments(id cluster.TopicID) []cluster.Assignment {
 	return slices.Clone(r.st.assignments[id])
 }
@@ -107,18 +105,18 @@ func (r Reader) Assignment(p cluster.PartitionID) (cluster.Assignment, bool) {
 	return r.st.assignment(p)
 }
 
-// Outcome returns how a move ended, while that is remembered.
+// Outcome returns how a move ended, if that is still recorded.
 func (r Reader) Outcome(p cluster.PartitionID, move cluster.MoveID) (cluster.Outcome, bool) {
 	o, ok := r.st.outcomes[outcomeKey{p, move}]
 	return o, ok
 }
 
-// Outcomes returns all outcomes by partition and move.
+// Outcomes returns all outcomes, sorted by partition and move.
 func (r Reader) Outcomes() []cluster.Outcome {
 	return r.st.outcomesWhere(func(cluster.Outcome) bool { return true })
 }
 
-// RemovalBlockers says why the state machine would refuse to remove a node.
+// RemovalBlockers returns the reasons why the state machine would refuse to remove a node.
 func (r Reader) RemovalBlockers(id cluster.NodeID) []cluster.Blocker {
 	n, ok := r.st.nodes[id]
 	if !ok {
@@ -127,8 +125,8 @@ func (r Reader) RemovalBlockers(id cluster.NodeID) []cluster.Blocker {
 	return r.st.removalBlockers(n)
 }
 
-// Held counts a node's copies that nobody has yet: those that were taken over by a promotion and are not salvaged, and
-// all whose new owner has not opened the partition.
+// Held counts the copies that a node must keep because they may hold the only version of some records: those not yet
+// salvaged after a forced promotion, and those whose new owner has not opened the partition.
 func (r Reader) Held(id cluster.NodeID) (unsalvaged, unopened int) {
 	for k := range r.st.holding[id] {
 		o := r.st.outcomes[k]
@@ -142,27 +140,27 @@ func (r Reader) Held(id cluster.NodeID) (unsalvaged, unopened int) {
 	return unsalvaged, unopened
 }
 
-// Restored says whether, and from what, the state was made from a backup.
+// Restored describes the backup that the state was restored from. It is zero if there was no restore.
 func (r Reader) Restored() cluster.Restored { return r.st.restored }
 
 // Settings returns the live settings.
 func (r Reader) Settings() cluster.Settings { return r.st.settings }
 
-// Controllers returns all consensus members by raft id.
+// Controllers returns all consensus members, sorted by raft id.
 func (r Reader) Controllers() []cluster.Controller {
 	return slices.SortedFunc(maps.Values(r.st.controllers), func(a, b cluster.Controller) int {
 		return cmp.Compare(a.RaftID, b.RaftID)
 	})
 }
 
-// MoveHistory returns the ended moves that are remembered, oldest first.
+// MoveHistory returns the retained ended moves, oldest first.
 func (r Reader) MoveHistory() []cluster.MoveRecord {
 	all, _ := r.NewestMoves(0)
 	return all
 }
 
-// NewestMoves returns the newest ended moves, at most limit of them (zero: all), oldest first, and how many are
-// remembered.
+// NewestMoves returns the last limit ended moves, oldest first, and how many are retained in total. A zero limit
+// returns all.
 func (r Reader) NewestMoves(limit int) (out []cluster.MoveRecord, kept int) {
 	kept = len(r.st.ended)
 	from := 0
@@ -175,5 +173,5 @@ func (r Reader) NewestMoves(limit int) (out []cluster.MoveRecord, kept int) {
 	return out, kept
 }
 
-// Access says who may do what. The list is not to be changed.
+// Access returns the access list. The caller must not modify it.
 func (r Reader) Access() cluster.Access { return r.st.access }

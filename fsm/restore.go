@@ -16,24 +16,25 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// rebaseStep is how far a restored state begins above the backup: at the next multiple. Every identifier is a revision,
-// and what the lost controllers numbered after the backup must never be numbered again. At ten thousand revisions a
-// second it takes three years to use a step up.
+// rebaseStep sets the first revision of a restored state: the next multiple above the backup's. All ids are revisions,
+// and those that the lost controllers issued after the backup must never be reused. At 10,000 revisions per second, one
+// step lasts three years.
 const rebaseStep = 1_000_000_000_000
 
-// Rebirth is what a restored state becomes the state of.
+// Rebirth describes the new cluster that Import creates from a backup.
 type Rebirth struct {
-	// Metadata is the consensus record that the new cluster begins with; it stands for FirstIndex.
+	// Metadata is the new cluster's initial consensus metadata, as of FirstIndex.
 	Metadata   []byte
 	FirstIndex uint64
-	// Controller is the only first member. A raft id of zero gets the next one; Metadata must name it.
+	// Controller is the only initial member. A raft id of zero is replaced by the next free one, which Metadata must
+	// contain (see NextRaftID).
 	Controller cluster.Controller
 	Now        time.Time
-	// Actor is who restores.
+	// Actor is the caller that is recorded in the restore event.
 	Actor cluster.Actor
 }
 
-// NextRaftID reads a backup's head and pairs for the raft id that a new member gets. r is read to its end.
+// NextRaftID reads a whole backup and returns the raft id that a new member would get.
 func NextRaftID(r io.Reader) (cluster.RaftID, error) {
 	next := uint64(1)
 	if _, err := readBackup(r, func(key, value []byte) error {
@@ -47,12 +48,11 @@ func NextRaftID(r io.Reader) (cluster.RaftID, error) {
 	return cluster.RaftID(next), nil
 }
 
-// Import makes a backup the state of a new cluster, durably, on a machine that has applied nothing. The state of the
-// machine stays as it is when it fails.
+// Import durably loads a backup as the state of a new cluster. The machine must not have applied any entry. If Import
+// fails, the machine's state is unchanged.
 //
-// Nothing that the lost cluster decided after the backup is known, so nothing is taken for granted: every node is dead
-// until it registers, moves that were in flight are over, and no partition has an owner until the nodes have said what
-// they hold.
+// The lost cluster's decisions after the backup are unknown. Therefore every node counts as dead until it registers,
+// moves in flight are dropped, and every partition is unconfirmed until the nodes have sent their claims.
 func (m *Machine) Import(r io.Reader, b Rebirth) (BackupHeader, cluster.Restored, error) {
 	var h BackupHeader
 	var restored cluster.Restored
@@ -73,7 +73,7 @@ func (m *Machine) Import(r io.Reader, b Rebirth) (BackupHeader, cluster.Restored
 	return h, restored, err
 }
 
-// rebirth turns the state in db into the first one of a new cluster.
+// rebirth converts the backed-up state in db into the initial state of a new cluster.
 func rebirth(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluster.Restored, error) {
 	st, _, err := load(db, limit)
 	if err != nil {
@@ -90,7 +90,7 @@ func rebirth(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluster.Re
 	}
 	batch := db.NewBatch()
 	defer func() { _ = batch.Close() }()
-	// What was for the members and the watchers of the lost cluster.
+	// Drop what belonged to the lost cluster's members, watchers and requests.
 	for _, prefix := range []byte{prefixLocal, prefixController, prefixHistory, prefixRequest, prefixClaim} {
 		if err := batch.DeleteRange([]byte{prefix}, []byte{prefix + 1}, nil); err != nil {
 			return restored, err
@@ -105,7 +105,7 @@ func rebirth(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluster.Re
 	}
 	for _, id := range slices.Sorted(maps.Keys(st.assignments)) {
 		for _, a := range st.assignments[id] {
-			// Epochs go up like revisions: an agent takes a lower one for a view that is behind.
+			// Rebase epochs like revisions, because an agent ignores an epoch below one that it has seen.
 			a.Epoch += cluster.Epoch(base)
 			after := stable(a)
 			after.OwnerEpoch, after.Unconfirmed = after.Epoch, true
@@ -130,7 +130,7 @@ func rebirth(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluster.Re
 	return restored, batch.Commit(pebble.NoSync)
 }
 
-// replace fills a fresh database by fill and switches to it, durably. The old state stays whole until then.
+// replace populates a new database with fill and durably switches to it. The old state stays intact until the switch.
 func (m *Machine) replace(fill func(db *pebble.DB) error) error {
 	m.mu.RLock()
 	old := m.mu.db

@@ -15,8 +15,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// snapshotMagic begins every stream. After it: for each key its length and the value's length as uvarints and
-// both; a key length of zero ends them; then the XXH3-64 of everything before, 8 bytes big-endian.
+// snapshotMagic starts a snapshot stream. Each pair follows as the key length and value length (uvarints), the key and
+// the value. A key length of zero ends the pairs. The stream ends with the XXH3-64 of all preceding bytes (8 bytes,
+// big-endian).
 const snapshotMagic = "NPFSM001"
 
 const (
@@ -25,7 +26,7 @@ const (
 	restoreBatch     = 4 << 20
 )
 
-// Snapshot is a pinned state. It is streamed from the database; memory does not grow with it.
+// Snapshot is a point-in-time view of the state. It is streamed from the database, in constant memory.
 type Snapshot struct {
 	snap     *pebble.Snapshot
 	db       *handle
@@ -34,7 +35,7 @@ type Snapshot struct {
 	metadata []byte
 }
 
-// Snapshot pins the present state. The caller closes it.
+// Snapshot pins the current state. The caller must close the result.
 func (m *Machine) Snapshot() (*Snapshot, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -54,7 +55,7 @@ func (s *Snapshot) Index() uint64 { return s.index }
 // Revision is the revision of the pinned state.
 func (s *Snapshot) Revision() cluster.Revision { return s.revision }
 
-// Metadata is the consensus record of the pinned state.
+// Metadata is the consensus metadata of the pinned state.
 func (s *Snapshot) Metadata() []byte { return s.metadata }
 
 // Close unpins the state.
@@ -109,8 +110,8 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Restore replaces the whole state by a stream of Snapshot.WriteTo, durably. The old state stays whole until
-// the new one is complete, verified and on disk.
+// Restore durably replaces the whole state with a stream from Snapshot.WriteTo. The old state stays intact until the
+// new one is complete, verified and on disk.
 func (m *Machine) Restore(r io.Reader) error {
 	return m.replace(func(db *pebble.DB) error {
 		return fill(db, func(set func(key, value []byte) error) error {
@@ -119,7 +120,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	})
 }
 
-// fill writes what read sets, a batch at a time.
+// fill writes the pairs that read produces to db, in batches.
 func fill(db *pebble.DB, read func(set func(key, value []byte) error) error) error {
 	batch := db.NewBatch()
 	defer func() { _ = batch.Close() }()
@@ -139,13 +140,12 @@ func fill(db *pebble.DB, read func(set func(key, value []byte) error) error) err
 	return batch.Commit(pebble.NoSync)
 }
 
-// byteReader is what a stream is read from.
 type byteReader interface {
 	io.Reader
 	io.ByteReader
 }
 
-// readStream calls pair with all pairs of a stream and checks its sum.
+// readStream calls pair for every pair of a snapshot stream, and then verifies the checksum.
 func readStream(r byteReader, pair func(key, value []byte) error) error {
 	h := xxh3.New()
 	br := &hashingReader{r: r, h: h}
@@ -199,7 +199,7 @@ func readPair(br *hashingReader) (key, value []byte, err error) {
 	if _, err := io.ReadFull(br, key); err != nil {
 		return nil, nil, noEOF(err)
 	}
-	// Read in pieces, so that a damaged length can't claim memory that the stream does not fill.
+	// Read incrementally, so that a corrupt length cannot cause a huge allocation.
 	var buf strings.Builder
 	if _, err := io.CopyN(&buf, br, int64(vn)); err != nil {
 		return nil, nil, noEOF(err)
@@ -233,8 +233,8 @@ func (r *hashingReader) ReadByte() (byte, error) {
 	return b, err
 }
 
-// StateHash returns a hash over all keys but those that are local to the replica (applied index and
-// consensus record): replicas at the same revision have the same hash.
+// StateHash hashes all keys except the replica-local ones (applied index and consensus metadata). Replicas at the same
+// revision have the same hash.
 func (m *Machine) StateHash() (string, cluster.Revision, error) {
 	s, err := m.Snapshot()
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// recentLimit is how many revisions are kept decoded for watches, and recentChanges how many changes there may be in
-// those before the newest; what is older is read from the database.
+// recentLimit is how many revisions are cached in memory for watches. recentChanges limits the number of changes in
+// that cache, excluding the newest revision. Older history is read from the database.
 const (
 	recentLimit   = 4096
 	recentChanges = 100_000
@@ -25,8 +25,8 @@ type outcomeKey struct {
 	move      cluster.MoveID
 }
 
-// state holds all records in memory, mirrored by the database. The put and remove methods are the only
-// writers: each updates memory, the batch and the changes of the revision under way.
+// state holds all records in memory and mirrors them to the database. Its put and drop methods each update the memory,
+// the batch and the current revision's changes.
 type state struct {
 	limit    uint64 // revisions of history
 	metadata []byte
@@ -42,18 +42,18 @@ type state struct {
 	settings    cluster.Settings
 	controllers map[cluster.ControllerName]cluster.Controller
 	nextRaftID  uint64
-	// removed has the last incarnation of every data directory whose node was removed and did not join again.
+	// removed holds the last incarnation of every data directory whose node was removed and has not rejoined.
 	removed map[cluster.StoreID]cluster.Incarnation
-	// restored is zero unless the state was made from a backup.
+	// restored is zero unless the state was restored from a backup.
 	restored cluster.Restored
 	claims   map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord
 
 	// Derived from the above.
-	order      []*cluster.Node // by id; what they point to does not change
+	order      []*cluster.Node // sorted by id; the nodes pointed to are immutable
 	stores     map[cluster.StoreID]cluster.NodeID
 	outcomesAt map[cluster.PartitionID][]cluster.MoveID   // looked up, never iterated
 	outcomesBy map[cluster.NodeID]map[outcomeKey]struct{} // by source
-	holding    map[cluster.NodeID]map[outcomeKey]struct{} // by source, those that keep it from being removed
+	holding    map[cluster.NodeID]map[outcomeKey]struct{} // by source, the outcomes that block its removal
 	owned      map[cluster.NodeID]int
 	inbound    map[cluster.NodeID]int
 	granted    map[cluster.PartitionID]struct{}
@@ -63,7 +63,7 @@ type state struct {
 	ended      []endedMove               // oldest first
 	events     []cluster.Event           // oldest first, ids without a gap
 
-	// The command under way.
+	// The command that is being applied.
 	batch   *pebble.Batch
 	err     error // first error of the batch
 	now     time.Time
@@ -94,7 +94,7 @@ func newState(limit uint64) *state {
 	}
 }
 
-// begin starts a command: what it writes belongs to revision next.
+// begin starts a command. Its writes belong to revision st.next.
 func (st *state) begin(cmd *storagev1.Command) {
 	st.now = fromNanos(cmd.GetNowUnixNano())
 	st.actor = actor(cmd.GetActor())
@@ -102,7 +102,7 @@ func (st *state) begin(cmd *storagev1.Command) {
 	st.changes, st.noted = nil, nil
 }
 
-// end finishes a command: when it changed something, its revision, history and request id are written.
+// end finishes a command. If it changed anything, end writes its revision, request id, events and history.
 func (st *state) end(cmd *storagev1.Command, r Result) Result {
 	if len(st.changes) == 0 {
 		r.Revision = st.revision
@@ -118,8 +118,8 @@ func (st *state) end(cmd *storagev1.Command, r Result) Result {
 	return r
 }
 
-// remember keeps the result of a request for requestLimit revisions. Only commands that changed something
-// are remembered: repeating any other is harmless.
+// remember stores a request's result for requestLimit revisions, to deduplicate retries. It is called only for commands
+// that changed something, because repeating any other is harmless.
 func (st *state) remember(id string, r Result) {
 	if id != "" {
 		rec := &storagev1.ResultRecord{Revision: uint64(r.Revision), Value: r.Value, RequestId: id}
@@ -139,7 +139,7 @@ func (st *state) remember(id string, r Result) {
 	}
 }
 
-// remembered answers a request that was applied before.
+// remembered returns the result of a request that was already applied.
 func (st *state) remembered(id string) (Result, bool) {
 	rec, ok := st.requests[id]
 	if id == "" || !ok || rec.GetRevision()+requestLimit <= uint64(st.revision) {
@@ -165,7 +165,7 @@ func (st *state) writeHistory(rc cluster.RevisionChanges) {
 		drop = max(drop, i+1)
 	}
 	if drop > 0 {
-		// Watches may hold parts of the slice.
+		// Copy the slice, because watches may still hold parts of it.
 		st.recent = slices.Clone(st.recent[drop:])
 	}
 	st.recent = append(st.recent, rc)
@@ -217,14 +217,14 @@ func (st *state) releaseStore(id cluster.NodeID) {
 	}
 }
 
-// place is where a node is, or belongs, in order.
+// place returns a node's index in st.order, or its insertion point, and whether it is present.
 func (st *state) place(id cluster.NodeID) (int, bool) {
 	return slices.BinarySearchFunc(st.order, id, func(n *cluster.Node, id cluster.NodeID) int {
 		return cmp.Compare(n.ID, id)
 	})
 }
 
-// dropNode removes a node and remembers up to which incarnation it was one.
+// dropNode removes a node and records its last incarnation.
 func (st *state) dropNode(id cluster.NodeID) {
 	n := st.nodes[id]
 	st.removed[n.StoreID] = n.Incarnation
@@ -287,7 +287,7 @@ func (st *state) dropAssignments(id cluster.TopicID) {
 	delete(st.assignments, id)
 }
 
-// count keeps the derived numbers.
+// count updates the derived indexes for an assignment that is added (by = 1) or removed (by = -1).
 func (st *state) count(a cluster.Assignment, by int) {
 	if st.owned[a.Owner] += by; st.owned[a.Owner] == 0 {
 		delete(st.owned, a.Owner)
@@ -339,7 +339,7 @@ func (st *state) releaseOutcome(o cluster.Outcome) {
 	index(st.holding, o.Source, k, false)
 }
 
-// index puts a key into a node's set, or takes it out.
+// index adds k to a node's set if in is true, and removes it otherwise.
 func index(sets map[cluster.NodeID]map[outcomeKey]struct{}, id cluster.NodeID, k outcomeKey, in bool) {
 	set := sets[id]
 	switch {
@@ -354,13 +354,13 @@ func index(sets map[cluster.NodeID]map[outcomeKey]struct{}, id cluster.NodeID, k
 	}
 }
 
-// holdsSource says whether a node can't be removed while o, of which it is the source, is not settled.
+// holdsSource reports whether o blocks the removal of its source node.
 func holdsSource(o cluster.Outcome) bool {
 	return o.Kind == cluster.OutcomeForced || (o.Kind == cluster.OutcomeFlipped && !o.Opened)
 }
 
-// outcomesOf returns the outcomes of one partition that match, by move. Moves end all the time: it must not look at
-// those of all partitions.
+// outcomesOf returns a partition's matching outcomes, sorted by move. It runs whenever a move ends, so it uses an index
+// instead of scanning all outcomes.
 func (st *state) outcomesOf(p cluster.PartitionID, match func(cluster.Outcome) bool) []cluster.Outcome {
 	var out []cluster.Outcome
 	for _, m := range st.outcomesAt[p] {
@@ -398,7 +398,7 @@ func compareOutcomes(a, b cluster.Outcome) int {
 	return cmp.Or(a.Partition.Compare(b.Partition), cmp.Compare(a.MoveID, b.MoveID))
 }
 
-// putEnded lists a move that ends in this revision.
+// putEnded appends a move that ends in this revision to the move history.
 func (st *state) putEnded(r cluster.MoveRecord) {
 	e := endedMove{st.next, r}
 	st.ended = append(st.ended, e)
@@ -409,7 +409,7 @@ func (st *state) putEnded(r cluster.MoveRecord) {
 	}
 }
 
-// measured adds what the destination measured to the list of ended moves.
+// measured adds the destination's statistics to a move in the move history.
 func (st *state) measured(p cluster.PartitionID, move cluster.MoveID, s cluster.MoveStats) {
 	for i := len(st.ended) - 1; i >= 0; i-- {
 		e := &st.ended[i]
@@ -421,7 +421,7 @@ func (st *state) measured(p cluster.PartitionID, move cluster.MoveID, s cluster.
 	}
 }
 
-// loadKey takes one key of the database into memory.
+// loadKey loads one database entry into memory.
 func (st *state) loadKey(key, value []byte) error {
 	if len(key) == 0 {
 		return fmt.Errorf("is empty")
@@ -504,7 +504,7 @@ func (st *state) loadMeta(key, value []byte) error {
 	return nil
 }
 
-// loadRecord reads a record, and hands over what it stands for.
+// loadRecord unmarshals a record, converts it with of and passes the result to use.
 func loadRecord[R proto.Message, V any](value []byte, of func(R) V, use func(V)) error {
 	var r R
 	r = r.ProtoReflect().New().Interface().(R)
@@ -515,5 +515,5 @@ func loadRecord[R proto.Message, V any](value []byte, of func(R) V, use func(V))
 	return nil
 }
 
-// asStored is for records that are used as they are.
+// asStored is the identity conversion for loadRecord.
 func asStored[R proto.Message](r R) R { return r }

@@ -10,7 +10,7 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// createTopic creates a topic and its assignments: a compare-and-swap on the name's absence.
+// createTopic creates a topic and its assignments, unless the name is taken.
 func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 	if err := cluster.ValidateTopicName(c.GetName()); err != nil {
 		return refused(err)
@@ -48,7 +48,7 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 	}
 	as := make([]cluster.Assignment, len(c.GetOwners()))
 	for i, owner := range c.GetOwners() {
-		// The placement may be older than a drain or a verdict.
+		// The node may have been drained or declared dead since the placement was computed.
 		if err := cmp.Or(st.checkReceiver(cluster.NodeID(owner)),
 			st.checkEligible(cluster.NodeID(owner), t, "")); err != nil {
 			return refused(err)
@@ -69,7 +69,7 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 	return Result{Value: uint64(t.ID)}
 }
 
-// checkAdopted says why a new topic can't have the directory that is named.
+// checkAdopted validates the directory that a new topic adopts, if any.
 func checkAdopted(c *storagev1.CreateTopic) *cluster.Error {
 	at := adopted(c.GetAdopted())
 	switch {
@@ -83,7 +83,7 @@ func checkAdopted(c *storagev1.CreateTopic) *cluster.Error {
 	return cluster.AsError(cluster.ValidateDirectory(at.Path))
 }
 
-// checkReceiver says why a node may not receive partitions.
+// checkReceiver refuses a node that may not receive partitions.
 func (st *state) checkReceiver(id cluster.NodeID) *cluster.Error {
 	n, ok := st.nodes[id]
 	why := ""
@@ -102,7 +102,7 @@ func (st *state) checkReceiver(id cluster.NodeID) *cluster.Error {
 	return cluster.Blocked(string(id)+" "+why, "node %s can't receive partitions: it %s", id, why)
 }
 
-// checkFollower says why a new topic can't take its parent's records.
+// checkFollower validates a new follower topic against its parent.
 func (st *state) checkFollower(c *storagev1.CreateTopic, id cluster.TopicID) *cluster.Error {
 	parent, ok := st.topics[id]
 	switch n := len(c.GetOwners()); {
@@ -119,7 +119,7 @@ func (st *state) checkFollower(c *storagev1.CreateTopic, id cluster.TopicID) *cl
 	return nil
 }
 
-// followers are the topics that follow another, by id.
+// followers returns the topics that follow a topic, sorted by id.
 func (st *state) followers(id cluster.TopicID) []cluster.Topic {
 	var out []cluster.Topic
 	for _, t := range st.topics {
@@ -131,8 +131,8 @@ func (st *state) followers(id cluster.TopicID) []cluster.Topic {
 	return out
 }
 
-// deleteTopic removes a topic, its assignments, and the outcomes of its moves: copies of a topic that does
-// not exist are set aside and removed by the nodes that hold them, whatever became of their moves.
+// deleteTopic removes a topic, its assignments and the outcomes of its moves. The outcomes are no longer needed,
+// because nodes quarantine and delete all copies of a deleted topic regardless of how their moves ended.
 func (st *state) deleteTopic(c *storagev1.DeleteTopic) Result {
 	t, ok := st.topics[cluster.TopicID(c.GetTopicId())]
 	if !ok {

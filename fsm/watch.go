@@ -12,17 +12,17 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// Updated returns a channel that is closed when the revision next advances, or the state is restored, or
-// the machine is closed. Take it before reading, so that nothing is missed.
+// Updated returns a channel that is closed when the revision advances, the state is restored or the machine is closed.
+// Call it before reading, so that no update is missed.
 func (m *Machine) Updated() <-chan struct{} {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.mu.updated
 }
 
-// Changes returns whole revisions after a revision, at most limit of them, in order and without a gap; none
-// when after is the present one. ReasonRevisionCompacted: the next revision is no longer kept, or after is
-// ahead of this replica's history; start from a snapshot of the state. The result is not to be modified.
+// Changes returns up to limit consecutive revisions that follow after, or none if after is the current revision. It
+// fails with ReasonRevisionCompacted if the next revision was trimmed or after is ahead of this replica. The caller
+// must then start from a snapshot of the state. The result must not be modified.
 func (m *Machine) Changes(after cluster.Revision, limit int) ([]cluster.RevisionChanges, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -47,7 +47,7 @@ func (m *Machine) Changes(after cluster.Revision, limit int) ([]cluster.Revision
 	return readHistory(m.mu.db.DB, after+1, after+cluster.Revision(n))
 }
 
-// oldest is the first revision that is kept. A restored state has none of its predecessor's.
+// oldest returns the oldest retained revision. A restored state has no history from before the restore.
 func (st *state) oldest() cluster.Revision {
 	first := st.restored.Base + 1
 	if uint64(st.revision) > st.limit {
