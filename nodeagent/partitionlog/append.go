@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	// MaxAppendBytes bounds the frames of one Append.
+	// MaxAppendBytes is the maximum encoded size of the records in one Append.
 	MaxAppendBytes = 32 << 20
-	// maxBatchBytes bounds what is written with one sync, unless a single Append is larger.
+	// maxBatchBytes limits the bytes written per sync. A larger Append is written as a batch of its own.
 	maxBatchBytes = 8 << 20
-	// maxQueueBytes bounds what waits for the write lock. More is refused with LIMIT.
+	// maxQueueBytes limits the bytes queued for the write lock. Further appends fail with LIMIT.
 	maxQueueBytes = 64 << 20
 	queueRetry    = 10 * time.Millisecond
 	// maxPooledBuffer keeps a rare large batch from pinning its memory.
 	maxPooledBuffer = 2 << 20
 )
 
-// appendReq is an Append that waits. Who takes it out of the queue finishes it, once.
+// appendReq is a queued Append. The goroutine that removes it from the queue must complete it exactly once.
 type appendReq struct {
 	recs  []store.Record
 	bytes int
 	first cluster.Offset
 	err   error
-	done  chan struct{} // gets one value when first and err are set
+	done  chan struct{} // signalled once first and err are set
 }
 
 var bufPool = sync.Pool{New: func() any { b := make([]byte, 0, 64<<10); return &b }}
@@ -41,12 +41,11 @@ func (s *Store) newAppendReq() *appendReq {
 	return &appendReq{done: make(chan struct{}, 1)}
 }
 
-// Append adds records behind the log's end and returns the first one's offset after they are synced.
-// Offset fields are ignored. The records may be used again when it returns. Concurrent appends share
-// one write and one sync.
+// Append adds records at the end of the log, syncs them, and returns the offset of the first. The records' Offset
+// fields are ignored, and the caller may reuse the records afterwards. Concurrent appends share one write and one sync.
 //
-// NOT_OWNER, FROZEN, LIMIT and BLOCKED (the disk is full) say that nothing was written, as does ctx's error. After all
-// other errors, NO_LEADER (the lease has run out) and CORRUPT included, the outcome is unknown.
+// NOT_OWNER, FROZEN, LIMIT, BLOCKED (the disk is full) and ctx's error mean that nothing was written. After any other
+// error, including NO_LEADER (the lease expired) and CORRUPT, the outcome is unknown.
 func (l *Log) Append(ctx context.Context, recs []store.Record) (first cluster.Offset, err error) {
 	return l.append(ctx, recs, false)
 }
@@ -110,7 +109,8 @@ func frozenError(p cluster.PartitionID, t store.FreezeToken) error {
 	return e
 }
 
-// await returns req's outcome. Whoever gets the write lock first writes for all that wait.
+// await returns req's outcome. This is a group commit: the first waiter to get the write lock writes the queued
+// requests of the others too.
 func (l *Log) await(ctx context.Context, req *appendReq) (cluster.Offset, error) {
 	for {
 		select {
@@ -130,7 +130,7 @@ func (l *Log) await(ctx context.Context, req *appendReq) (cluster.Offset, error)
 				l.store.appendReqs.Put(req)
 				return 0, ctx.Err()
 			}
-			<-req.done // it is being written
+			<-req.done // too late to cancel: another goroutine has taken the request
 			return l.release(req)
 		}
 	}
@@ -143,7 +143,7 @@ func (l *Log) release(req *appendReq) (cluster.Offset, error) {
 	return first, err
 }
 
-// finish gives all requests an error, or offsets from first on.
+// finish completes the requests with err, assigning them consecutive offsets starting at first.
 func finish(reqs []*appendReq, first cluster.Offset, err error) {
 	for _, r := range reqs {
 		r.first, r.err = first, err
@@ -152,7 +152,7 @@ func finish(reqs []*appendReq, first cluster.Offset, err error) {
 	}
 }
 
-// withdraw takes req out of the queue; false when somebody else has.
+// withdraw removes req from the queue. It returns false if another goroutine has already taken it.
 func (l *Log) withdraw(req *appendReq) bool {
 	l.queue.Lock()
 	defer l.queue.Unlock()
@@ -166,7 +166,8 @@ func (l *Log) withdraw(req *appendReq) bool {
 	return false
 }
 
-// take takes the next batch out of the queue. An empty one comes of a freeze or a close in between.
+// take removes the next batch from the queue. The batch is empty if a freeze, a close or another writer emptied the
+// queue first.
 func (l *Log) take() (batch []*appendReq, bytes int) {
 	l.queue.Lock()
 	defer l.queue.Unlock()
@@ -184,23 +185,24 @@ func (l *Log) take() (batch []*appendReq, bytes int) {
 	return batch, bytes
 }
 
-// refuseLocked empties the queue; the caller finishes what it returns.
+// drainQueueLocked empties the queue. The caller must finish the returned requests.
 func (l *Log) refuseLocked() []*appendReq {
 	reqs := l.queue.reqs
 	l.queue.reqs, l.queue.bytes = nil, 0
 	return reqs
 }
 
-// flush writes, syncs and acknowledges what waits. The write lock is held. The freeze check is in
-// enqueue and freeze, which empties the queue: what is taken here was accepted before the freeze, and the
-// freeze waits for this lock.
+// flush writes, syncs and acknowledges the next batch. The caller holds the write lock.
+//
+// flush need not check for a freeze. A freeze empties the queue and makes enqueue fail, so any batch taken here was
+// accepted before it, and the freeze waits for the write lock.
 func (l *Log) flush() {
 	batch, bytes := l.take()
 	if len(batch) == 0 {
 		return
 	}
-	// Invariant I10: a lease that has run out already is seen before anything is written, so that a
-	// fenced owner does not write, hide and cut over and over.
+	// Invariant I10: also check the lease before writing. Otherwise a fenced owner would repeatedly write, hide and
+	// truncate records.
 	if !l.leased() {
 		finish(batch, 0, l.fenced())
 		return
@@ -238,10 +240,9 @@ func (l *Log) fenced() error {
 	return cluster.Unavailable(cluster.CauseLeaseExpired, "partition %s: the lease expired during a move", l.p)
 }
 
-// commit writes a batch at the end of the active segment. The write lock is held and prepare has
-// succeeded.
+// commit writes a batch at the end of the active segment. The caller holds the write lock, and prepare has succeeded.
 func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
-	// The view's segment, leo and run change under the write lock only, which is held.
+	// The view lock is not needed here: the segments, leo and running digests change only under the write lock.
 	g := l.view.segs[len(l.view.segs)-1]
 	first := l.view.leo
 	off, last, idx := first, g.last, g.idx
@@ -255,7 +256,7 @@ func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 		}
 	}
 	run := *g.run
-	run.Add(buf) // before the file may change buf
+	run.Add(buf) // hash first, because vfs.File may modify buf
 	ev := faults.Event{TopicID: uint64(l.p.Topic), Index: l.p.Index}
 	l.tailLeft = true
 	if _, err := l.file.WriteAt(buf, g.size); err != nil {
@@ -280,8 +281,8 @@ func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 		return 0, l.failed(err)
 	}
 	l.tailLeft = false
-	// Invariant I10: the lease is checked after the sync. A source that was suspended during the sync
-	// must not acknowledge what a promoted destination can't have.
+	// Invariant I10: check the lease after the sync. A source that was suspended during the sync must not acknowledge
+	// records that a promoted destination cannot have.
 	leased := l.leased()
 	l.view.Lock()
 	g.size += int64(len(buf))
@@ -299,13 +300,14 @@ func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 	if leased {
 		return first, nil
 	}
-	// Invariant I3: the HWM below the tail is durable before anything else. When even that fails, a restart
-	// shows records that were not acknowledged, which is a duplicate at most.
+	// Invariant I3: persist the HWM below the hidden tail before returning. If that fails too, a restart exposes the
+	// unacknowledged records, which at worst duplicates them.
 	_ = l.save(seq)
 	return 0, l.fenced()
 }
 
-// failed hides what may have reached the disk and returns err. The write lock is held.
+// failed hides any bytes of a failed append that may have reached the disk, and returns err. The caller holds the write
+// lock.
 func (l *Log) failed(err error) error {
 	l.reportIO(err)
 	// Invariant I3: see commit.

@@ -2,7 +2,7 @@ package partitionlog
 
 import "github.com/naradctl/naradctl-plane/internal/cluster"
 
-// Released API that only other modules use.
+// This file keeps released API that this module no longer uses itself.
 
 // Partition returns the partition that the log stores.
 func (l *Log) Partition() cluster.PartitionID { return l.p }

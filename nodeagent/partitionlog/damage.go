@@ -110,7 +110,7 @@ func suggestsDamage(err error) bool {
 	return bad || notExist(err) || errors.Is(err, syscall.EIO)
 }
 
-// extentLocked returns what g should contain; false if g is no longer part of the log.
+// extentLocked returns what g should contain, or false if g is no longer part of the log.
 func (l *Log) extentLocked(g *segment) (extent, bool) {
 	x := extent{path: l.path(g.name), base: g.base, end: l.view.leo, size: g.size, sealed: g.sealed}
 	x.newest, x.hasNewest = g.last, g.known || g.lastListed
@@ -135,7 +135,7 @@ func (l *Log) inspect(ctx context.Context, g *segment, pace func(context.Context
 	}
 	s, err := surveyor{fs: l.store.fs, pace: pace}.run(ctx, x)
 	if closed := l.checkOpen(); closed != nil {
-		return nil, closed // its files may be gone for a good reason
+		return nil, closed // a closed log's files may have been moved or deleted, which is not damage
 	}
 	if err != nil {
 		return nil, err
@@ -155,7 +155,7 @@ func (l *Log) inspect(ctx context.Context, g *segment, pace func(context.Context
 	}
 	g.survey = s
 	l.view.Unlock()
-	_ = l.damage(s.damage[0].corrupt()) // the survey is the result
+	_ = l.damage(s.damage[0].corrupt()) // the returned survey reports the damage
 	return s, nil
 }
 
@@ -172,9 +172,9 @@ type Verification struct {
 	// Bytes is the size of the part, TotalBytes that of the partition.
 	Bytes, TotalBytes cluster.Bytes
 	Damage            []Damage
-	// Lost holds the offsets that earlier repairs gave up.
+	// Lost holds the offsets that earlier repairs replaced with placeholders.
 	Lost cluster.OffsetRanges
-	// Next is where to continue; zero at the end of the log.
+	// Next is the offset at which to continue verifying, or zero at the end of the log.
 	Next cluster.Offset
 }
 

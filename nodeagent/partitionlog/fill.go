@@ -10,12 +10,12 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Fill is how a log gets back from a follower what it has lost: the follower's records [From, Until), as its own from
-// At on. Meanwhile nobody else appends, so that its own length says how far it is, and the follower knows which records
-// not to take again.
+// Fill describes how a log restores lost records from a follower: the follower's records [From, Until) are appended to
+// the log starting at offset At. Other appends are refused meanwhile, so the log's length shows the fill's progress,
+// and the follower knows which records not to copy back.
 type Fill struct {
 	Child cluster.TopicID
-	// History is the one that lacks them.
+	// History is the history that lacks the records.
 	History     uint64
 	At          cluster.Offset
 	From, Until cluster.Offset
@@ -32,7 +32,7 @@ func parseFill(group string) (f Fill, ok bool) {
 
 func (f Fill) end() cluster.Offset { return f.At + f.Until - f.From }
 
-// fillsLocked returns the fills by At.
+// fillsLocked returns the fills, sorted by At.
 func (l *Log) fillsLocked() []Fill {
 	var out []Fill
 	for name := range l.view.groups {
@@ -44,7 +44,8 @@ func (l *Log) fillsLocked() []Fill {
 	return out
 }
 
-// Filling returns the newest fill, and how many records of it are there; false when there never was one.
+// Filling returns the newest fill and how many of its records have been restored, or false if there has never been a
+// fill.
 func (l *Log) Filling() (f Fill, restored uint64, ok bool) {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -56,7 +57,7 @@ func (l *Log) Filling() (f Fill, restored uint64, ok bool) {
 	return f, uint64(min(l.view.hwm-min(f.At, l.view.hwm), f.Until-f.From)), true
 }
 
-// resumeFill keeps others from appending to a log that was opened in the middle of a fill.
+// resumeFill refuses ordinary appends if the newest fill is incomplete, and allows them otherwise.
 func (l *Log) resumeFill() {
 	f, restored, ok := l.Filling()
 	l.queue.Lock()
@@ -64,8 +65,8 @@ func (l *Log) resumeFill() {
 	l.queue.filling = ok && restored < uint64(f.Until-f.From)
 }
 
-// BeginFill notes durably what is to come back, and refuses the appends of all others until it is there. It changes
-// nothing while another fill is incomplete, or if the range was already restored in this history.
+// BeginFill durably records a fill, and refuses ordinary appends until the fill is complete. It changes nothing while
+// another fill is incomplete, or if the range was already restored in this history.
 func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 	l.queue.Lock()
 	if err := l.usableLocked(); err != nil {
@@ -80,14 +81,14 @@ func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 	reqs := l.refuseLocked()
 	l.queue.Unlock()
 	finish(reqs, 0, l.fillingError())
-	defer l.resumeFill() // also when it did not begin
+	defer l.resumeFill() // allows appends again if the fill was not recorded
 	select {
 	case l.write <- struct{}{}:
 		defer func() { <-l.write }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	// Nothing is written now, and what is hidden is cut before the next append.
+	// No append is in progress and any hidden tail is cut before the next one, so the fill starts at the HWM.
 	if l.fillConflicts(f) {
 		return l.noted()
 	}
@@ -106,7 +107,7 @@ func (l *Log) fillConflicts(f Fill) bool {
 	})
 }
 
-// AppendFill appends what comes back. Others append when all of it is there.
+// AppendFill appends records of the current fill. Ordinary appends resume once the fill is complete.
 func (l *Log) AppendFill(ctx context.Context, recs []store.Record) error {
 	if err := l.noted(); err != nil {
 		return err
@@ -116,8 +117,8 @@ func (l *Log) AppendFill(ctx context.Context, recs []store.Record) error {
 	return err
 }
 
-// noted makes the fill durable as it is now, if a full disk refused that before: a restart tells by it which records
-// came back.
+// saveStructural persists structural changes that an earlier save failed to write, for example on a full disk. A fill
+// must be durable before its records are, because recovery uses it to tell which records were restored.
 func (l *Log) noted() error {
 	l.view.RLock()
 	seq := l.view.shape
@@ -125,7 +126,7 @@ func (l *Log) noted() error {
 	return l.save(seq)
 }
 
-// SkipFill leaves out the next n records of the newest fill: the follower does not have them any more.
+// SkipFill drops the next n records from the newest fill, because the follower no longer has them.
 func (l *Log) SkipFill(n uint64) error {
 	defer l.resumeFill()
 	f, restored, ok := l.Filling()
@@ -146,8 +147,9 @@ func (l *Log) fillingError() error {
 	return e
 }
 
-// Beyond returns which of a following log's own records its parent lacks, when that one began a history that gives
-// offsets out again from parted on. It is an estimate for parents that do not report their Losses; see Missing.
+// Beyond returns the range of this follower's offsets whose records its parent has lost, given that the parent began a
+// new history that reuses the offsets starting at parted. It is an estimate for parents that do not report their
+// Losses; see Missing.
 func (l *Log) Beyond(history uint64, parted cluster.Offset) (from, until cluster.Offset) {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -161,8 +163,8 @@ func (l *Log) Beyond(history uint64, parted cluster.Offset) (from, until cluster
 		case m.From >= parted:
 			from = m.At
 		case m.History > marks[0].History:
-			// What was lost before this history may have come back in it, and be lost again. Rather all of it comes
-			// twice.
+			// Records lost earlier may have been restored in this history and then lost again. Return everything,
+			// because duplicates are better than a loss.
 			return max(marks[0].At, l.view.logStart), until
 		default:
 			return max(min(from, m.At+parted-m.From), l.view.logStart), until

@@ -26,7 +26,7 @@ func (st *staging) SyncAndCompare(ctx context.Context, want store.File) error {
 	if _, err := st.prove(ctx, f, want); err != nil {
 		return err
 	}
-	// A copy resumes from what was compared, also after a power cut.
+	// Sync the directory too, so that a move can resume from the verified files after a power failure.
 	if err := st.syncEntries(); err != nil {
 		return fmt.Errorf("sync staged file %s: %w", f.name, err)
 	}
@@ -34,20 +34,20 @@ func (st *staging) SyncAndCompare(ctx context.Context, want store.File) error {
 	return nil
 }
 
-// entries says that the directory is durable with all that it lists.
+// entriesDurable reports whether the staging directory and all its entries are durable.
 func (st *staging) entries() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return st.mu.durable == st.mu.made
 }
 
-// syncEntries makes the directory durable with all that it lists, unless it is.
+// syncEntries makes the staging directory and all its entries durable, if they are not already.
 func (st *staging) syncEntries() error {
 	if st.entries() {
 		return nil
 	}
 	st.mu.Lock()
-	made := st.mu.made // a file that is created meanwhile may or may not be in
+	made := st.mu.made // the sync may miss files created after this point
 	st.mu.Unlock()
 	err := syncDir(st.s.fs, st.dir)
 	if err == nil {
@@ -64,8 +64,8 @@ func (st *staging) syncEntries() error {
 	return err
 }
 
-// prove syncs f, re-reads what was not compared since it was written, and compares all digests with
-// want's. It returns how many bytes it read.
+// prove syncs f, reads back the bytes that have not been verified since they were written, and compares all digests
+// with those of want. It returns the number of bytes read.
 func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (cluster.Bytes, error) {
 	if int64(want.Size) != f.size {
 		return 0, corrupt(st.sl.p, f.name, min(f.size, int64(want.Size)), "%d bytes are staged, want %d",
@@ -87,7 +87,7 @@ func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (c
 		return read, fmt.Errorf("compare staged file %s: %w", f.name, err)
 	}
 	if bad >= 0 {
-		// What the disk gives back is not what was written. Only what it gives counts from now on.
+		// The bytes on disk differ from those written. Discard the bad block and the rest, and rebuild f from the disk.
 		err := error(corrupt(st.sl.p, f.name, bad, "the bytes read back differ from those written"))
 		f.compared = 0
 		if rerr := st.reload(f, bad); rerr != nil {
@@ -97,7 +97,8 @@ func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (c
 	}
 	f.compared = f.size
 	if files := st.sorted(); f.file != nil && !st.hurried.Load() && f != files[len(files)-1] {
-		// Consumers begin where they are, near the end. What is copied has no need of the pages that others use.
+		// Consumers usually read near the end of the log, so keep only the last segment in the page cache. The others
+		// would evict the pages of served partitions.
 		dropCached(f.file)
 	}
 	return read, f.close()
@@ -113,10 +114,11 @@ func firstDifference(a, b []uint64) int {
 	return -1
 }
 
-// rehashStep is what is read back at once.
+// rehashStep is the size of each read during verification.
 const rehashStep = 256 << 10
 
-// rehash reads [from, size) and compares its blocks; bad is where the first different one begins, or -1.
+// rehash reads [from, size) of a file and compares its block digests with want. bad is the position of the first block
+// that differs, or -1.
 func (st *staging) rehash(
 	ctx context.Context, path string, from, size int64, want []uint64,
 ) (read cluster.Bytes, bad int64, err error) {
@@ -176,7 +178,7 @@ func (st *staging) sync(f *stagedFile) error {
 	return nil
 }
 
-// Finalize implements store.Staging. Invariant I5: it succeeds only for what is durable and proven.
+// Finalize implements store.Staging. Invariant I5: it succeeds only if the whole copy is durable and verified.
 func (st *staging) Finalize(ctx context.Context, m store.Manifest) (read cluster.Bytes, err error) {
 	if err := st.usable(); err != nil {
 		return 0, err
@@ -209,7 +211,7 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (read cluster
 	return read, st.seal(m)
 }
 
-// matchNames wants exactly m's files. Empty ones don't matter: they hold nothing.
+// matchNames checks that exactly the files of m are staged. Empty files are ignored, and extra ones are removed.
 func (st *staging) matchNames(m store.Manifest) error {
 	wanted := map[string]bool{}
 	for _, f := range m.Files {
@@ -235,7 +237,7 @@ func (st *staging) matchNames(m store.Manifest) error {
 	return nil
 }
 
-// covers checks that the frames are one log without a gap that holds [start, leo) and ends at leo.
+// covers checks that the staged files form a gapless log that contains [start, leo) and ends at leo.
 func (st *staging) covers(start, leo cluster.Offset) error {
 	files := st.sorted()
 	if len(files) == 0 {
@@ -264,7 +266,7 @@ func (st *staging) covers(start, leo cluster.Offset) error {
 	return nil
 }
 
-// seal makes what Install writes down, and sees to it that the rest is durable.
+// seal builds the state that Install writes, and makes the staged files and their directory durable.
 func (st *staging) seal(m store.Manifest) error {
 	s := &state{
 		Identity: store.Identity(st.move), LogStart: m.LogStart, Hidden: m.HWM < m.LEO, HWM: m.HWM,
@@ -273,7 +275,7 @@ func (st *staging) seal(m store.Manifest) error {
 	final := &carried{state: s, files: map[string]*scanned{}}
 	files := st.sorted()
 	for i, f := range files {
-		if err := st.sync(f); err != nil { // an empty one was not proven
+		if err := st.sync(f); err != nil { // empty files have not been synced by prove
 			return err
 		}
 		s.Segments = append(s.Segments, segmentState{
@@ -308,7 +310,7 @@ func (st *staging) FinalizeForced(ctx context.Context, m store.Manifest) (cluste
 		return 0, corrupt(st.sl.p, files[0].name, 0, "the staged log begins at record %d, the source's at %d",
 			files[0].chk.base, m.LogStart)
 	}
-	// All is verified before anything is cut.
+	// Verify every file before truncating any.
 	for _, f := range files {
 		if err := st.proveForced(ctx, f, listed[f.name]); err != nil {
 			return 0, err
@@ -344,7 +346,7 @@ func (st *staging) FinalizeForced(ctx context.Context, m store.Manifest) (cluste
 		})
 	}
 	forced.Groups = parted(forced.Groups, parting{uint64(st.move), leo})
-	// Invariant I4: what was acknowledged beyond the promoted end is another record from now on.
+	// Invariant I4: offsets beyond the promoted end will be reused for other records, so drop their acknowledgements.
 	for _, g := range m.Progress {
 		g.Acked = g.Acked.Within(m.LogStart, leo)
 		forced.Progress = append(forced.Progress, g)

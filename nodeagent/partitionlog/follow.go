@@ -10,15 +10,16 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A log that follows another one holds that one's records, in order, and nothing else. So how far it is follows from
-// its own length: a mark says which record of which history the record at an offset of its own was, and appending more
-// writes no mark. A crash or a promotion that takes records away takes the position back with them.
+// A follower log holds exactly the records of its parent, in order, so its position in the parent can be derived from
+// its own length. A mark maps one of the follower's offsets to an offset in one of the parent's histories; contiguous
+// appends need no new mark. If a crash or a promotion removes records, the position moves back with them.
 //
-// A history is the move of the last forced promotion, or the identity of the copy that began anew, or zero: from then
-// on offsets are given out a second time. A parting says from which.
+// A log begins a new history when it starts to reuse offsets. The history's number is the move ID of the forced
+// promotion, or the identity of the copy that replaced a lost one; the first history is zero. A divergence records the
+// first reused offset.
 //
-// Marks, partings and holds are kept as groups whose names no client can give. So the files and manifests of every
-// version carry them, and they go along with each move.
+// Marks, divergences, holds and fills are called notes. They are stored as consumer groups with names that clients
+// cannot use, so the state files and manifests of every release carry them, and they move with the partition.
 const (
 	markPrefix    = "/mark/"
 	partingPrefix = "/parted/"
@@ -26,20 +27,20 @@ const (
 	fillPrefix    = "/fill/"
 )
 
-// isNote says that a group is none, but something that the log remembers for itself.
+// isNote reports whether a group name is an internal note, not a consumer group.
 func isNote(group string) bool { return strings.HasPrefix(group, "/") }
 
-// maxMarks bounds what is remembered of earlier marks. They matter when a promotion takes the log back behind the
-// newest.
+// maxMarks limits how many earlier marks are kept. They are needed when a promotion truncates the log to before the
+// newest mark.
 const maxMarks = 32
 
-// Mark says where a following log has its records from.
+// Mark maps a follower's offsets to those of its parent.
 type Mark struct {
-	// At is the log's own offset from which on its records are those of History from From on.
+	// The follower's records starting at At are the parent's records starting at From in History.
 	At      cluster.Offset
 	History uint64
 	From    cluster.Offset
-	// Missed counts records that were gone from the followed log before they were taken, up to At.
+	// Missed counts the records before At that the parent deleted before they were copied.
 	Missed uint64
 }
 
@@ -64,7 +65,7 @@ func parseParting(group string) (p parting, ok bool) {
 	return p, err == nil
 }
 
-// marksLocked returns the marks by At.
+// marksLocked returns the marks, sorted by At.
 func (l *Log) marksLocked() []Mark {
 	var out []Mark
 	for name := range l.view.groups {
@@ -76,13 +77,13 @@ func (l *Log) marksLocked() []Mark {
 	return out
 }
 
-// Followed says how far a following log is: its next record is the one of History at From. At is its own end. False
-// when it has taken nothing yet.
+// Followed returns a follower's position: the next record to copy is at From in History, and At is the follower's own
+// end. It returns false if the log has not started following.
 func (l *Log) Followed() (Mark, bool) {
 	l.view.RLock()
 	defer l.view.RUnlock()
 	for _, m := range slices.Backward(l.marksLocked()) {
-		// Invariant I2: what lies beyond the high watermark is cut before the next append, and has to be taken again.
+		// Invariant I2: records beyond the high watermark are cut before the next append, so they must be copied again.
 		if m.At <= l.view.hwm {
 			m.From, m.At = m.From+l.view.hwm-m.At, l.view.hwm
 			return m, true
@@ -91,7 +92,8 @@ func (l *Log) Followed() (Mark, bool) {
 	return Mark{At: l.view.hwm}, false
 }
 
-// Follow notes durably, before anything is appended, that the next records are others than the ones after the last.
+// Follow durably records a mark. Call it before appending records that do not directly follow the previous ones in the
+// parent.
 func (l *Log) Follow(m Mark) error {
 	if err := l.usable(); err != nil {
 		return err
@@ -106,7 +108,7 @@ func (l *Log) Follow(m Mark) error {
 		}
 		l.setGroupLocked(m.String(), position{used: l.view.written})
 	}))
-	if err != nil { // the next attempt must note it again, and not append without it
+	if err != nil { // roll back, so that a retry saves the mark again before appending
 		l.changedState(func() {
 			l.forgetLocked(m.String())
 			for _, old := range marks {
@@ -117,21 +119,21 @@ func (l *Log) Follow(m Mark) error {
 	return err
 }
 
-// Reading is where a follower reads on.
+// Reading is the range of a parent log that a follower should read next.
 type Reading struct {
-	// History is the present one, which gives offsets out again from Parted on.
+	// History is the parent's current history, which reuses the offsets starting at Parted.
 	History uint64
 	Parted  cluster.Offset
-	// The follower may read from Next on, up to End. Missed counts the records before Next that are gone.
+	// The follower may read [Next, End). Missed counts the unread records before Next that have been deleted.
 	Next, End cluster.Offset
 	Missed    uint64
-	// Filled says that what was lost at Parted has come back from this follower.
+	// Filled means that the records lost at Parted have been restored from this follower.
 	Filled bool
 }
 
-// GoOn says where to read on for a topic that has read a history up to an offset: in the present one, from where the
-// two part. What was read of the old one beyond that is another record now. What the log has got back from that topic
-// is passed over.
+// GoOn returns the range to read next for a follower that has read the given history up to the offset from. If the log
+// has diverged since, reading resumes at the divergence, because later offsets now hold different records. Records that
+// were restored from this follower are skipped.
 func (l *Log) GoOn(follower cluster.TopicID, history uint64, from cluster.Offset) Reading {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -157,7 +159,7 @@ func (l *Log) GoOn(follower cluster.TopicID, history uint64, from cluster.Offset
 		}
 		done := f.end() <= l.view.hwm
 		own := min(until, f.end())
-		gone -= own - min(own, max(from, f.At)) // what came from that topic is not missing there
+		gone -= own - min(own, max(from, f.At)) // the follower already has the records that came from it
 		r.Filled = r.Filled || done && f.History == r.History
 		switch {
 		case r.Next < f.At:
@@ -168,13 +170,13 @@ func (l *Log) GoOn(follower cluster.TopicID, history uint64, from cluster.Offset
 			r.Next, r.End = f.At, f.At
 		}
 	}
-	if gone < renumberStride/4 { // otherwise the records have other offsets now, and all come again
+	if gone < renumberStride/4 { // a larger gap means that the log was renumbered, and the follower reads it all again
 		r.Missed = uint64(gone)
 	}
 	return r
 }
 
-// Hold keeps records from an offset on beyond their retention, for a topic that follows; see Options.FollowHold.
+// Hold keeps the records starting at from beyond their retention, for a follower topic; see Options.FollowHold.
 func (l *Log) Hold(follower cluster.TopicID, from cluster.Offset) error {
 	if err := l.checkOpen(); err != nil {
 		return err
@@ -193,7 +195,8 @@ func (l *Log) Hold(follower cluster.TopicID, from cluster.Offset) error {
 	return l.save(seq)
 }
 
-// held drops the holds of topics that don't follow any more, and returns from where on the others want the records.
+// lowestHold returns the lowest offset held for any follower. It drops the holds of topics that no longer follow this
+// one.
 func (l *Log) held() (from cluster.Offset, any bool) {
 	l.view.Lock()
 	defer l.view.Unlock()
@@ -204,7 +207,7 @@ func (l *Log) held() (from cluster.Offset, any bool) {
 		}
 		if !l.store.opts.Follows(id, l.p.Topic) {
 			l.forgetLocked(name)
-			l.view.seq++ // written with the next change
+			l.view.seq++ // persisted by the next save
 			continue
 		}
 		if !any || g.offset < from {
@@ -214,7 +217,7 @@ func (l *Log) held() (from cluster.Offset, any bool) {
 	return from, any
 }
 
-// keepable returns how many of the first n segments retention may drop, with regard to those who follow.
+// droppable returns how many of the first n segments retention may delete, given the followers' holds.
 func (l *Log) keepable(segs []*segment, n int) int {
 	from, any := l.held()
 	if !any {
@@ -230,7 +233,8 @@ func (l *Log) keepable(segs []*segment, n int) int {
 	return n
 }
 
-// shifted is a group's name in a log whose records get other offsets: marks and fills speak of them.
+// shiftNote returns a group's name after renumbering. The names of marks and fills contain offsets, which must shift
+// too.
 func shifted(group string, by cluster.Offset) string {
 	if f, ok := parseFill(group); ok {
 		f.At += by
@@ -243,11 +247,11 @@ func shifted(group string, by cluster.Offset) string {
 	return group
 }
 
-// maxPartings bounds what is remembered of earlier histories.
+// maxDivergences limits how many divergences a log remembers.
 const maxPartings = 32
 
-// parted adds a parting to the groups of a copy that begins another history. Beyond maxPartings the two oldest become
-// one, which parts where the first of them did: who followed one of them may read something twice.
+// addDivergence adds a divergence to the groups of a copy that begins a new history. Beyond maxDivergences, the two
+// oldest are merged at the lower offset, so a follower of either may read some records twice.
 func parted(groups []store.GroupOffset, now parting) []store.GroupOffset {
 	all := []parting{now}
 	out := slices.DeleteFunc(slices.Clone(groups), func(g store.GroupOffset) bool {

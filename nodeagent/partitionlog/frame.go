@@ -9,28 +9,28 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A frame, all little endian:
+// A frame encodes one record. All integers are little endian:
 //
 //	crc     uint32  CRC32C over everything that follows
-//	word    uint32  version in the upper 8 bits, length of what follows in the lower 24
+//	word    uint32  version in the upper 8 bits, length of the rest of the frame in the lower 24
 //	offset  uint64
 //	time    int64   Unix milliseconds
 //	key len uint32
 //	key, value
 //
-// Version 1 is the only one. Version 0 never exists, so zeroes are not a frame.
+// The only version is 1. Version 0 is never used, so zero bytes are not a valid frame.
 const (
 	frameVersion = 1
 	frameHeader  = 8  // crc, word
 	frameFixed   = 20 // offset, time, key length
-	// FrameOverhead is what a record takes on disk beyond its key and value, in bytes.
+	// FrameOverhead is the number of bytes that a record takes on disk in addition to its key and value.
 	FrameOverhead = frameHeader + frameFixed
 	maxFrame      = FrameOverhead + cluster.MaxRecordBytes
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errBadFrame says that bytes can't be the beginning of a frame, whatever follows them.
+// errBadFrame means that the bytes are invalid, not just incomplete.
 var errBadFrame = errors.New("not a frame")
 
 func frameSize(r *store.Record) int { return FrameOverhead + len(r.Key) + len(r.Value) }
@@ -50,7 +50,7 @@ func appendFrame(dst []byte, off cluster.Offset, r *store.Record) []byte {
 	return dst
 }
 
-// frameLen returns the whole length of the frame that b begins with; zero when b is too short to tell.
+// frameLen returns the total length of the frame at the start of b, or zero if b is shorter than a frame header.
 func frameLen(b []byte) (int, error) {
 	if len(b) < frameHeader {
 		return 0, nil
@@ -63,8 +63,7 @@ func frameLen(b []byte) (int, error) {
 	return n, nil
 }
 
-// decodeFrame decodes the frame that b begins with. n is zero when b does not hold all of it. Key and
-// value alias b.
+// decodeFrame decodes the frame at the start of b. n is zero if the frame is incomplete. The key and value alias b.
 func decodeFrame(b []byte) (r store.Record, n int, err error) {
 	n, err = frameLen(b)
 	if err != nil || n == 0 || len(b) < n {

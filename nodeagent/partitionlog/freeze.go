@@ -11,7 +11,7 @@ import (
 // SetOutbound implements store.PartitionStore.
 func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) { s.slot(p).outbound.Store(outbound) }
 
-// Freeze implements store.PartitionStore. When ctx ends first, the freeze that was before is back.
+// Freeze implements store.PartitionStore. If ctx ends first, the previous freeze state is restored.
 func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
 	l, err := s.Log(p)
 	if err != nil {
@@ -20,7 +20,7 @@ func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.F
 	return l.freeze(ctx, token)
 }
 
-// Thaw implements store.PartitionStore. What is not open is not frozen.
+// Thaw implements store.PartitionStore. It does nothing for a partition that is not open.
 func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	l := s.slot(p).open()
 	if l == nil {
@@ -43,7 +43,7 @@ func (s *Store) Frozen(p cluster.PartitionID) *store.FreezeToken {
 	return l.Frozen()
 }
 
-// earlier says that a freeze named t is over when one named u has begun.
+// earlier reports whether t belongs to an earlier move or handoff than u.
 func earlier(t, u store.FreezeToken) bool {
 	return t.MoveID < u.MoveID || t.MoveID == u.MoveID && t.Handoff < u.Handoff
 }
@@ -68,8 +68,8 @@ func (l *Log) freeze(ctx context.Context, token store.FreezeToken) error {
 	l.queue.Unlock()
 	finish(reqs, 0, frozenError(l.p, token))
 
-	// The queue is empty and stays so. What holds the write lock was accepted before, and its offsets are in
-	// the manifest, because it is waited for. It syncs before it lets go.
+	// The queue is now empty and stays empty. Wait for the append in progress, if any: it was accepted before the
+	// freeze, and syncs before it releases the write lock, so the final manifest includes it.
 	select {
 	case l.write <- struct{}{}:
 		<-l.write
@@ -84,7 +84,8 @@ func (l *Log) freeze(ctx context.Context, token store.FreezeToken) error {
 	return ctx.Err()
 }
 
-// Manifest implements store.PartitionStore. Segments without a byte are not listed: LEO and log start say all.
+// Manifest implements store.PartitionStore. Empty segments are omitted, because the LEO and log start already describe
+// them.
 func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manifest, error) {
 	l, err := s.Log(p)
 	if err == nil {
@@ -97,8 +98,8 @@ func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manif
 	for _, f := range known {
 		have[f.Name] = f
 	}
-	// Segments that were not read yet are read before anything is looked at: inside a freeze the destination
-	// knows them, and nothing is left to read.
+	// First scan the sealed segments whose digests are needed but not yet known. During a freeze the destination
+	// already has them, so no scan delays the freeze.
 	type unread struct {
 		g   *segment
 		end cluster.Offset
@@ -147,8 +148,8 @@ func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manif
 	return m, nil
 }
 
-// SetRetention sets how old records may get; zero keeps them for ever. Whole sealed segments go when their
-// newest record is older.
+// SetRetention sets the maximum age of records; zero keeps them forever. A sealed segment is deleted once its newest
+// record is older than d.
 func (l *Log) SetRetention(d time.Duration) {
 	l.view.Lock()
 	defer l.view.Unlock()

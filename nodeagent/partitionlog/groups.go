@@ -11,27 +11,27 @@ import (
 )
 
 const (
-	// MaxGroups bounds the consumer groups of one partition. More are refused with LIMIT.
+	// MaxGroups limits the consumer groups of one partition. Creating more fails with LIMIT.
 	MaxGroups = 10_000
-	// MaxAckedRanges bounds the ranges that are kept of what one group has acknowledged out of order,
-	// maxPartitionRanges those of all groups together: each commit writes them. The lowest are kept, since the newest
-	// gaps are mostly records in work.
+	// MaxAckedRanges limits the ranges of out-of-order acknowledgements kept per group, and maxPartitionRanges those
+	// kept per partition, because every commit writes them all. The lowest ranges are kept: the newest gaps are mostly
+	// records that are still being processed.
 	MaxAckedRanges     = 1_000
 	maxPartitionRanges = 10_000
 )
 
-// position is where a consumer group stands.
+// position is a consumer group's progress.
 type position struct {
 	// offset is the committed offset.
 	offset cluster.Offset
-	// acked was acknowledged out of order, above offset. It is replaced, and never changed.
+	// acked holds the offsets above offset that were acknowledged out of order. The slice is immutable.
 	acked cluster.OffsetRanges
-	// used is when the group was used last, or its copy opened, as Options.Uptime. idle is how long it had been idle by
-	// then.
+	// used is the Options.Uptime at which the group was last used or its log was opened. idle is the idle time that the
+	// group had accumulated by then.
 	used, idle time.Duration
 }
 
-// idleAt returns for how long nobody had used the group at a time, in whole minutes.
+// idleAt returns how long the group has been unused at the given uptime, in whole minutes.
 func (g position) idleAt(at time.Duration) time.Duration {
 	return (g.idle + max(at-g.used, 0)) / time.Minute * time.Minute
 }
@@ -41,7 +41,7 @@ func (l *Log) setGroupLocked(name string, g position) {
 	l.view.groups[name] = g
 }
 
-// restoreGroups takes the groups from a state file. They are clamped when the log's ends are known.
+// restoreGroups loads the groups from a state file. recoverEnds clamps them once the log's bounds are known.
 func (l *Log) restoreGroups(st *state) {
 	for _, g := range st.Groups {
 		l.setGroupLocked(g.Group, position{offset: g.Offset, used: l.view.written})
@@ -54,8 +54,8 @@ func (l *Log) restoreGroups(st *state) {
 	}
 }
 
-// clampLocked returns g as far as the log reaches. Invariant I4: what is acknowledged lies below the HWM, so that no
-// record that is yet to be written is passed over.
+// clampLocked limits g to the log's bounds. Invariant I4: acknowledgements stay below the HWM, so that the group cannot
+// skip records that are appended later.
 func (l *Log) clampLocked(g position) position {
 	g.offset = min(max(g.offset, l.view.logStart), l.view.hwm)
 	g.acked = g.acked.Within(g.offset, l.view.hwm)
@@ -65,7 +65,8 @@ func (l *Log) clampLocked(g position) position {
 	return g
 }
 
-// groupsLocked returns all groups by name, and of those that have more than a committed offset the rest.
+// groupsLocked returns the committed offsets of all groups, and the progress of those that have out-of-order
+// acknowledgements or idle time. Both are sorted by name.
 func (l *Log) groupsLocked(at time.Duration) ([]store.GroupOffset, []store.GroupProgress) {
 	offsets := make([]store.GroupOffset, 0, len(l.view.groups))
 	var more []store.GroupProgress
@@ -81,8 +82,8 @@ func (l *Log) groupsLocked(at time.Duration) ([]store.GroupOffset, []store.Group
 	return offsets, more
 }
 
-// Position returns the group's committed offset, between log start and HWM, and what it has acknowledged above that;
-// false without the group. The ranges are not to be changed.
+// Position returns a group's committed offset, between the log start and the HWM, and the ranges that it has
+// acknowledged above that. It returns false if the group does not exist. The caller must not modify the ranges.
 func (l *Log) Position(group string) (cluster.Offset, cluster.OffsetRanges, bool) {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -91,10 +92,11 @@ func (l *Log) Position(group string) (cluster.Offset, cluster.OffsetRanges, bool
 	return g.offset, g.acked, ok
 }
 
-// Commit makes a group, if there is none, sets its committed offset and what it has acknowledged above that, clamped to
-// [log start, HWM], and makes both durable; concurrent calls share a sync. The committed offset never goes back: a
-// lower one changes nothing. acked has all that the group has acknowledged, now and before; the log keeps the slice,
-// and remembers its lowest MaxAckedRanges ranges. Commits go on during a freeze.
+// Commit durably sets a group's committed offset and the ranges acknowledged above it, creating the group if necessary.
+// Both are clamped to [log start, HWM]. An offset below the committed one changes nothing.
+//
+// acked must include the group's earlier acknowledgements. The log retains the slice, and keeps only its lowest
+// MaxAckedRanges ranges. Concurrent calls share a sync. Commits are accepted during a freeze.
 func (l *Log) Commit(group string, off cluster.Offset, acked cluster.OffsetRanges) error {
 	if err := cluster.ValidateGroupName(group); err != nil {
 		return err
@@ -115,7 +117,7 @@ func (l *Log) Commit(group string, off cluster.Offset, acked cluster.OffsetRange
 	room := min(MaxAckedRanges, max(maxPartitionRanges-l.view.ranges+len(old.acked), 0))
 	g.acked = g.acked[:min(len(g.acked), room)]
 	old = l.clampLocked(old)
-	// An equal position may still be on its way to the disk: save waits for it.
+	// Call save even if the position is unchanged, because an earlier commit of it may not be durable yet.
 	seq := l.view.seq
 	if !ok || g.offset > old.offset || g.offset == old.offset && !slices.Equal(g.acked, old.acked) {
 		l.setGroupLocked(group, g)
@@ -126,8 +128,7 @@ func (l *Log) Commit(group string, off cluster.Offset, acked cluster.OffsetRange
 	return l.save(seq)
 }
 
-// Use says that somebody uses a group, and reports whether it exists. Who has used a group may go on with it for a
-// while: it does not expire.
+// Use resets a group's idle time, which postpones its expiry, and reports whether the group exists.
 func (l *Log) Use(group string) bool {
 	l.view.Lock()
 	g, ok := l.view.groups[group]
@@ -135,7 +136,7 @@ func (l *Log) Use(group string) bool {
 		l.view.Unlock()
 		return false
 	}
-	// What the state file has of an earlier idleness would count after a crash.
+	// If the state file records idle time for the group, rewrite it. Otherwise a crash would restore that idle time.
 	stored := g.idleAt(l.view.written) > 0
 	g.used, g.idle = l.store.opts.Uptime(), 0
 	l.view.groups[group] = g
@@ -145,12 +146,12 @@ func (l *Log) Use(group string) bool {
 	seq := l.view.seq
 	l.view.Unlock()
 	if stored {
-		_ = l.save(seq) // whoever can't write this can't acknowledge either, and hears of it then
+		_ = l.save(seq) // if the disk is failing, the caller's next commit reports it
 	}
 	return true
 }
 
-// DeleteGroup forgets a group durably, and reports whether there was one. Under its name a new one may begin.
+// DeleteGroup durably deletes a group and reports whether it existed. Its name can be reused.
 func (l *Log) DeleteGroup(group string) (bool, error) {
 	if err := l.checkOpen(); err != nil {
 		return false, err
@@ -199,7 +200,7 @@ type GroupOf struct {
 	Group string
 }
 
-// Left adds up what the consumer groups have not acknowledged of the partitions that are open here.
+// Left returns each consumer group's unacknowledged records, summed over the partitions that are open in this store.
 func (s *Store) Left() map[GroupOf]uint64 {
 	left := map[GroupOf]uint64{}
 	for _, sl := range s.allSlots() {
@@ -212,8 +213,8 @@ func (s *Store) Left() map[GroupOf]uint64 {
 	return left
 }
 
-// expireGroups forgets the groups that nobody has used for so long. Now and then it writes down how long the others are
-// idle, so that restarts do not keep them for ever.
+// expireGroups deletes the groups that have been idle for at least after. It also saves the idle times of the others
+// periodically, so that frequent restarts do not prevent expiry.
 func (l *Log) expireGroups(after time.Duration) error {
 	if after <= 0 || l.usable() != nil || l.Frozen() != nil {
 		return nil

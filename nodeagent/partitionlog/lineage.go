@@ -55,7 +55,7 @@ func SharedRuns(parent, child []string, childTopic cluster.TopicID) []SharedRun 
 
 // validFor returns how many offsets, starting at from, still hold the records that they held in a history.
 func validFor(lineage []string, history uint64, from cluster.Offset) cluster.Offset {
-	count := cluster.Offset(renumberStride / 4) // a renumbered log starts further away than this
+	count := cluster.Offset(renumberStride / 4) // renumbering shifts offsets by more than this
 	for _, note := range lineage {
 		if p, ok := parseParting(note); ok && p.history > history {
 			count = min(count, distance(from, p.at))

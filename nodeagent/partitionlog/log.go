@@ -11,8 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Log is an open partition. It is safe for concurrent use and ends with Store.Close or whatever takes the
-// copy away; then its methods that can fail say NOT_OWNER. Opening the copy again makes another Log.
+// Log is an open partition. It is safe for concurrent use. Store.Close closes it, as does any operation that moves or
+// deletes the copy; its methods then fail with NOT_OWNER. Reopening the copy creates a new Log.
 type Log struct {
 	store    *Store
 	p        cluster.PartitionID
@@ -20,12 +20,12 @@ type Log struct {
 	copyID   store.Identity
 	outbound *atomic.Bool
 
-	// write is the write lock: who has put a value in may change files. When the log has ended nobody gets it any more,
-	// and ended is closed.
+	// write is the write lock, a one-slot semaphore that guards changes to the segment files. Closing the log takes it
+	// permanently and closes ended.
 	write, ended chan struct{}
-	// Under the write lock: the active segment's file (nil until it is needed), whether its directory
-	// entry is durable yet, whether bytes beyond its size may be on disk, and the state change that must
-	// be durable before they are cut off.
+	// These fields are guarded by the write lock. file is the active segment's file, or nil until it is needed. newFile
+	// means that its directory entry is not durable yet. tailLeft means that the file may hold bytes beyond the
+	// segment's size, and cutSeq is the state change that must be durable before they are cut off.
 	file     vfs.File
 	newFile  bool
 	tailLeft bool
@@ -39,7 +39,7 @@ type Log struct {
 
 	// failing means that an I/O error is reported for the log.
 	failing atomic.Bool
-	// monitored belongs to the monitor's goroutine.
+	// monitored is accessed only by the monitor's goroutine.
 	monitored struct {
 		movingSince time.Time
 		verified    bool
@@ -52,38 +52,38 @@ type Log struct {
 		frozen *store.FreezeToken
 		closed bool
 		damage *cluster.Error
-		// filling refuses what does not come from the follower that fills the log.
+		// filling means that a fill is incomplete, so only AppendFill may append.
 		filling bool
 	}
 
 	view struct {
 		sync.RWMutex
-		segs     []*segment // by base; the last is active
+		segs     []*segment // sorted by base offset; the last is active
 		logStart cluster.Offset
 		hwm, leo cluster.Offset
-		// hidden says that the state file is to hold the HWM.
+		// hidden means that there may be a hidden tail, so the state file must record the HWM.
 		hidden bool
 		epoch  cluster.Epoch
 		groups map[string]position
-		// ranges counts the groups' ranges of what was acknowledged out of order.
+		// ranges is the total number of out-of-order acknowledged ranges in all groups.
 		ranges int
-		// written is when the newest state that was written was made, as Options.Uptime.
+		// written is the Options.Uptime at which the latest save began.
 		written   time.Duration
 		retention time.Duration
-		changed   chan struct{} // nil when nobody waits
+		changed   chan struct{} // nil if there are no waiters
 		ended     bool
-		seq       uint64 // counts changes of what the state file holds
-		// shape is the newest change of something that a restart can't do without, which is all but the groups'
-		// positions and the active segment's size.
+		seq       uint64 // counts changes to the state that the state file stores
+		// structuralSeq is the latest change that recovery depends on. That is every change except those to group
+		// positions and to the active segment's size.
 		shape uint64
 	}
 
 	saver struct {
 		sync.Mutex
 		file  stateFile
-		seq   uint64 // the newest change that is durable
-		floor floor  // what the durable state says of the end
-		ended bool   // the directory may belong to another copy
+		seq   uint64 // the latest durable change
+		floor floor  // the floor recorded in the durable state
+		ended bool   // the log is closed, and its directory may now belong to another copy
 	}
 }
 
@@ -94,14 +94,14 @@ func (l *Log) HWM() cluster.Offset {
 	return l.view.hwm
 }
 
-// LEO returns the log end offset: what is synced ends below it.
+// LEO returns the log end offset: the offset after the last synced record.
 func (l *Log) LEO() cluster.Offset {
 	l.view.RLock()
 	defer l.view.RUnlock()
 	return l.view.leo
 }
 
-// LogStart returns the first offset that retention has left.
+// LogStart returns the first offset that retention has not deleted.
 func (l *Log) LogStart() cluster.Offset {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -118,7 +118,7 @@ func (l *Log) Epoch() cluster.Epoch {
 func (l *Log) setEpoch(e cluster.Epoch) {
 	l.view.Lock()
 	defer l.view.Unlock()
-	l.view.epoch = max(l.view.epoch, e) // an opening that is repeated late is of an older one
+	l.view.epoch = max(l.view.epoch, e) // a delayed Open may carry an older epoch
 }
 
 // Size returns the synced bytes of all segments.
@@ -132,8 +132,8 @@ func (l *Log) Size() cluster.Bytes {
 	return cluster.Bytes(n)
 }
 
-// Changed returns a channel that is closed when the HWM next advances or the log closes. Take it before
-// looking at the HWM.
+// Changed returns a channel that is closed when the HWM next advances or the log closes. Call it before reading the
+// HWM, so that no change is missed.
 func (l *Log) Changed() <-chan struct{} {
 	l.view.Lock()
 	defer l.view.Unlock()
@@ -146,7 +146,7 @@ func (l *Log) Changed() <-chan struct{} {
 	return l.view.changed
 }
 
-// wake tells those who wait for a change. The view lock is held for writing.
+// wake notifies the callers of Changed. The caller holds the view lock for writing.
 func (l *Log) wake() {
 	if l.view.changed != nil && !l.view.ended {
 		close(l.view.changed)
@@ -154,7 +154,7 @@ func (l *Log) wake() {
 	}
 }
 
-// Frozen returns the present freeze token; nil when appends are accepted.
+// Frozen returns the current freeze token, or nil if the log is not frozen.
 func (l *Log) Frozen() *store.FreezeToken {
 	l.queue.Lock()
 	defer l.queue.Unlock()
@@ -165,7 +165,7 @@ func (l *Log) Frozen() *store.FreezeToken {
 	return &t
 }
 
-// usable returns why the log can't be used: closed or damaged.
+// usable returns an error if the log is closed or damaged.
 func (l *Log) usable() error {
 	l.queue.Lock()
 	defer l.queue.Unlock()
@@ -192,7 +192,8 @@ func (l *Log) checkOpen() error {
 	return nil
 }
 
-// lock takes the write lock, which the caller gives back; NOT_OWNER when the log has ended.
+// lock acquires the write lock, or returns NOT_OWNER if the log is closed. The caller releases it by receiving from
+// l.write.
 func (l *Log) lock() error {
 	select {
 	case l.write <- struct{}{}:
@@ -202,7 +203,7 @@ func (l *Log) lock() error {
 	}
 }
 
-// close ends service and waits for the append in progress.
+// close fails queued appends, waits for the append in progress and saves the final state.
 func (l *Log) close() error {
 	l.queue.Lock()
 	l.queue.closed = true
@@ -210,7 +211,7 @@ func (l *Log) close() error {
 	l.store.problems.Clear(l.p)
 	l.queue.Unlock()
 	finish(reqs, 0, notOwner(l.p))
-	l.write <- struct{}{} // never given back: nothing is written after this
+	l.write <- struct{}{} // never released, so nothing is written after this
 	close(l.ended)
 	var err error
 	if l.file != nil {
@@ -224,8 +225,8 @@ func (l *Log) close() error {
 	l.wake()
 	l.view.ended = true
 	l.view.Unlock()
-	// A floor at the end, and a state that is known to be durable, spare the next opening its syncs. Without them the
-	// log is recovered all the same, so a failure is not the caller's business.
+	// Raise the floor to the end of the log and mark the state as durable, so that the next open needs no syncs.
+	// Recovery works without either, so errors are ignored.
 	if !l.tailLeft && !l.saved() {
 		_ = l.save(l.changedSize())
 	}
@@ -240,7 +241,7 @@ func (l *Log) close() error {
 	return err
 }
 
-// changedState runs fn under the view lock and returns the number of that change, for save.
+// changedState runs fn under the view lock as a structural change, and returns the sequence number to pass to save.
 func (l *Log) changedState(fn func()) uint64 {
 	l.view.Lock()
 	defer l.view.Unlock()
@@ -250,7 +251,8 @@ func (l *Log) changedState(fn func()) uint64 {
 	return l.view.seq
 }
 
-// changedSize is changedState for what a restart finds out by itself.
+// changedSize is like changedState for a change that recovery can derive from the files, such as the active segment's
+// size.
 func (l *Log) changedSize() uint64 {
 	l.view.Lock()
 	defer l.view.Unlock()
@@ -258,8 +260,8 @@ func (l *Log) changedSize() uint64 {
 	return l.view.seq
 }
 
-// save makes a change durable, together with all others up to now: who waits for the saver while it
-// writes finds its change written, or writes all that came since.
+// save makes the change seq durable, along with all other changes so far. Concurrent callers share writes: a caller
+// that waited for the saver lock either finds its change saved, or saves everything that has changed since.
 func (l *Log) save(seq uint64) error {
 	l.saver.Lock()
 	defer l.saver.Unlock()
@@ -285,7 +287,7 @@ func (l *Log) save(seq uint64) error {
 	return nil
 }
 
-// floor is the last segment that a state lists, and how much of it is durable.
+// floor identifies the last segment that a state lists, and the length up to which it is known to be durable.
 type floor struct {
 	base cluster.Offset
 	size int64
@@ -298,7 +300,7 @@ func floorOf(st *state) floor {
 	return floor{}
 }
 
-// saved says that the durable state has everything already.
+// saved reports whether the durable state is up to date.
 func (l *Log) saved() bool {
 	l.saver.Lock()
 	defer l.saver.Unlock()

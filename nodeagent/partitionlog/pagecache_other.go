@@ -4,11 +4,11 @@ package partitionlog
 
 import "github.com/cockroachdb/pebble/v2/vfs"
 
-// startWriteback is a hint that this platform does not take.
+// startWriteback does nothing on this platform.
 func startWriteback(vfs.File, int64, int64) {}
 
-// awaitWriteback has nothing to wait for.
+// awaitWriteback does nothing on this platform.
 func awaitWriteback(vfs.File, int64, int64) error { return nil }
 
-// dropCached is a hint that this platform does not take.
+// dropCached does nothing on this platform.
 func dropCached(vfs.File) {}

@@ -6,7 +6,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// RetentionPreview is what a retention would delete from a log.
+// RetentionPreview describes the records that a retention period would delete from a log.
 type RetentionPreview struct {
 	Records uint64
 	Bytes   cluster.Bytes

@@ -10,16 +10,21 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// progressHeader is a checksum and a length.
+// progressHeader is the size of the checksum and length that precede the encoded progress.
 const progressHeader = 8
 
-// appendProgress adds s.Progress to a slot that has all the rest. It lies behind the slot's length, where programs that
-// do not know it read nothing, so that they open the file, too: to them a group is where its committed offset is.
+// appendProgress appends s.Progress to an otherwise complete slot. It lies beyond the length in the slot's header, so
+// older releases ignore it and see only the groups' committed offsets.
 //
-// It is: CRC32C over the slot's own checksum and all that follows, the length of what follows after it (both four
-// bytes, little endian), then unsigned varints: number of groups, for each {its place among the slot's groups, idle
-// minutes, number of ranges, for each {distance from the end of the one before, or from the committed offset; length}}.
-// More may be added behind.
+// The encoding is:
+//
+//	crc     uint32  CRC32C over the slot's checksum and the rest of the progress, little endian
+//	length  uint32  of the rest, little endian
+//	number of groups; for each:
+//		index among the slot's groups, idle minutes, number of ranges; for each range:
+//			gap after the previous range or the committed offset, length
+//
+// All numbers after the length are unsigned varints. Later releases may append more fields.
 func (s *state) appendProgress(b []byte) []byte {
 	more := make(map[string]store.GroupProgress, len(s.Progress))
 	for _, g := range s.Progress {
@@ -56,13 +61,14 @@ func (s *state) appendProgress(b []byte) []byte {
 	return b
 }
 
-// progressSum binds progress to its slot: what an earlier and longer state left behind a shorter one is not taken for
-// its own.
+// progressSum binds the progress to its slot, so that bytes left over from an earlier, longer state are not mistaken
+// for the progress of the current one.
 func progressSum(slot, b []byte) uint32 {
 	return crc32.Update(crc32.Checksum(slot[stateHeader-4:stateHeader], castagnoli), castagnoli, b)
 }
 
-// decodeProgress reads what follows a slot; nil when it has none, or a power cut has left it half written.
+// decodeProgress decodes the progress b that follows a slot. It returns nil if there is none, or if a power failure
+// tore it.
 func (s *state) decodeProgress(slot, b []byte) []store.GroupProgress {
 	if len(b) < progressHeader {
 		return nil
@@ -96,8 +102,8 @@ func (s *state) decodeProgress(slot, b []byte) []store.GroupProgress {
 	return out
 }
 
-// withAcked returns s, and when it has no progress what the state before it had acknowledged: that stays true, and it
-// is what counts when a power cut left s without the end of its slot.
+// withAcked returns s. If s has no progress, for example because a power failure tore the end of its slot, it inherits
+// the acknowledgements of the previous state, which remain valid.
 func (s *state) withAcked(before *state) *state {
 	if s.Progress != nil {
 		return s

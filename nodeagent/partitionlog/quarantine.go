@@ -23,8 +23,8 @@ func (s *Store) quarantined(p cluster.PartitionID, id store.Identity) (dir strin
 	return dir, files, err
 }
 
-// ReadQuarantined implements store.PartitionStore. Damage does not end it: all that can be read is, and then
-// CORRUPT names the first damage.
+// ReadQuarantined implements store.PartitionStore. It skips damaged regions and delivers every readable record, then
+// returns CORRUPT for the first damage.
 func (s *Store) ReadQuarantined(
 	p cluster.PartitionID, id store.Identity, from cluster.Offset, fn func(store.Record) error,
 ) error {

@@ -15,7 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// badFrame says where bytes were no frame.
+// badFrame is the error for an invalid frame at a position in a file.
 type badFrame struct{ pos int64 }
 
 func (e *badFrame) Error() string { return fmt.Sprintf("invalid record at byte %d", e.pos) }
@@ -25,8 +25,8 @@ const (
 	firstReadChunk = 128 << 10
 )
 
-// readFrames calls fn with the frames in [pos, limit) of a file until it returns false. chunk is a guess of
-// how much will be wanted. Keys and values stay valid. *badFrame says where frames end before limit.
+// readFrames calls fn for each frame in [pos, limit) of a file, until fn returns false. chunk is the size of the first
+// read. Keys and values remain valid after fn returns. The error is a *badFrame if the valid frames end before limit.
 func readFrames(
 	fs vfs.FS, path string, pos, limit int64, chunk int, fn func(r store.Record, start, end int64) bool,
 ) (err error) {
@@ -72,12 +72,12 @@ func readFrames(
 	return nil
 }
 
-// Read returns up to maxRecords records (at least one, if there is one) from an offset on, below the HWM
-// only, whose keys and values together take up to maxBytes, or one larger record. From below the log start it begins at
-// the log start; from the HWM on there is nothing. The records are the caller's.
+// Read returns records below the HWM, starting at from or at the log start if that is higher. It returns at most
+// maxRecords records with at most maxBytes of keys and values in total, but always at least one record if there is any.
+// The caller owns the records.
 //
-// The records are consecutive and include placeholders. They end before any damage; if the first one is unreadable,
-// the error is a Damage.
+// The records are consecutive and include placeholders. They end before any damage; if the first one is unreadable, the
+// error is a Damage.
 func (l *Log) Read(from cluster.Offset, maxRecords int, maxBytes cluster.Bytes) ([]store.Record, error) {
 	maxRecords = max(maxRecords, 1)
 	var out []store.Record
@@ -109,10 +109,10 @@ func (l *Log) Read(from cluster.Offset, maxRecords int, maxBytes cluster.Bytes) 
 		recs, full, err := l.readSegment(g, from, min(end, hwm), end, size, maxRecords-len(out), maxBytes, &bytes,
 			len(out) == 0)
 		if err != nil && len(out) > 0 {
-			return out, nil // the next call meets the error
+			return out, nil // the next call returns the error
 		}
 		if err != nil && l.LogStart() > from {
-			continue // retention was faster
+			continue // retention deleted the segment meanwhile
 		}
 		if suggestsDamage(err) && g != inspected {
 			inspected, bytes = g, 0
@@ -162,7 +162,7 @@ func (l *Log) readSegment(
 			size = max(size, found.size)
 		}
 	}
-	// What is asked for is a bound and seldom what there is: begin with little, and read more as needed.
+	// maxBytes is only an upper bound and rarely reached, so start with a small read and grow it as needed.
 	chunk := int(min(max(int64(maxBytes-min(*bytes, maxBytes)), minReadChunk), firstReadChunk))
 	next, began := cluster.Offset(0), false
 	gap := int64(-1)
@@ -189,7 +189,7 @@ func (l *Log) readSegment(
 	})
 	switch {
 	case err != nil && !slices.Contains(l.segments(), g):
-		// Retention removed the file, and the sweeper shortens it under its readers.
+		// Retention removed the segment, and the sweeper may have truncated it during the read.
 		return nil, false, fmt.Errorf("read segment %s: %w", g.name, os.ErrNotExist)
 	case gap >= 0:
 		return nil, false, &badFrame{gap}
@@ -216,7 +216,7 @@ func (f *readFile) Close() error { return f.file.Close() }
 // Size implements store.ReadFile.
 func (f *readFile) Size() int64 { return f.size }
 
-// ReadAt implements io.ReaderAt up to the size.
+// ReadAt implements io.ReaderAt. It does not read beyond Size.
 func (f *readFile) ReadAt(b []byte, off int64) (int, error) {
 	if off >= f.size {
 		return 0, io.EOF
@@ -237,8 +237,8 @@ type osReadFile struct {
 	os *os.File
 }
 
-// OSFile gives the file itself to those who can send it without copying. Its position is theirs to use;
-// they keep to Size.
+// OSFile returns the underlying file, for zero-copy sends. The caller may change its position, but must not read beyond
+// Size.
 func (f *osReadFile) OSFile() *os.File { return f.os }
 
 // OpenFile implements store.PartitionStore. On the real disk the result also has OSFile() *os.File.

@@ -92,7 +92,7 @@ func (s *Store) missingEnd(sl *slot) (Damage, bool) {
 	x := extent{path: s.fs.PathJoin(dir, last.name), base: last.base, end: unknownEnd, size: last.size}
 	found, err := surveyor{fs: s.fs}.run(context.Background(), x)
 	if err != nil || len(found.damage) > 0 {
-		return Damage{}, false // opening the log reports that
+		return Damage{}, false // opening the log reports this error or damage
 	}
 	d := Damage{File: dir, Cause: "the end of the log is missing", From: found.next, To: sl.reached.hwm}
 	return d, d.From < d.To

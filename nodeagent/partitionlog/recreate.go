@@ -30,7 +30,7 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 	if err != nil {
 		return Repaired{}, err
 	}
-	// Nothing records where the old log ended. The time in microseconds is beyond it, also after an earlier Recreate.
+	// The old log's end is unknown. The current time in microseconds is higher, even if the log was recreated before.
 	start := cluster.Offset(s.opts.Clock().UnixMicro())
 	result := Repaired{Damage: []Damage{d}, Lost: cluster.OffsetRanges{{To: start}}, Estimated: true, StateLost: true}
 	if o.DryRun {

@@ -7,21 +7,21 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Reset is what setting a group back or forward does on one partition.
+// Reset describes the effect of moving a consumer group's offset on one partition.
 type Reset struct {
 	// From and To are the committed offsets before and after.
 	From, To cluster.Offset
-	// Again counts the records that the group had acknowledged and gets again, Skipped those that it had not and is
-	// passed over.
+	// Again counts the acknowledged records that will be delivered again. Skipped counts the unacknowledged records
+	// that will not be delivered.
 	Again, Skipped uint64
-	// Created says that there was no such group.
+	// Created means that the group did not exist before.
 	Created bool
 }
 
-// ResetGroup puts a group's committed offset at to, durably, and forgets what it has acknowledged from there on. What
-// lies before the log start is the log start. A group that there is not begins there. With dry nothing changes.
+// ResetGroup durably sets a group's committed offset to the offset to, or to the log start if that is higher, and drops
+// the group's acknowledgements above it. It creates the group if necessary. If dry is set, it only reports the effect.
 //
-// FROZEN, LIMIT and INVALID (to is beyond the HWM) say that nothing has changed. After other errors the outcome is
+// FROZEN, LIMIT and INVALID (to is beyond the HWM) mean that nothing changed. After any other error, the outcome is
 // unknown.
 func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, err error) {
 	if err := cluster.ValidateGroupName(group); err != nil {
@@ -32,8 +32,8 @@ func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, er
 		defer l.view.RUnlock()
 		return l.resetLocked(group, to)
 	}
-	// A freeze waits for the write lock before its manifest is made. So a move brings along each position that was set,
-	// and none is set that it would leave behind.
+	// Take the write lock, which a freeze waits for before the final manifest. A reset is then either included in the
+	// move or refused.
 	if err := l.lock(); err != nil {
 		return Reset{}, err
 	}
@@ -44,8 +44,8 @@ func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, er
 	if t := l.Frozen(); t != nil {
 		return Reset{}, frozenError(l.p, *t)
 	}
-	// It counts as a change of shape, which makes a new file: a power cut must not bring back what the state before had
-	// as acknowledged.
+	// A structural change replaces both slots of the state file. Otherwise a power failure could restore the previous
+	// state's acknowledgements; see withAcked.
 	seq := l.changedState(func() {
 		if r, err = l.resetLocked(group, to); err == nil {
 			l.setGroupLocked(group, position{offset: r.To, used: l.store.opts.Uptime()})
@@ -57,14 +57,14 @@ func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, er
 	if err := l.save(seq); err != nil {
 		return Reset{}, fmt.Errorf("set group %s of partition %s: %w", group, l.p, err)
 	}
-	// Invariant I10: a source that was suspended must not confirm what a promoted destination can't have.
+	// Invariant I10: a source that was suspended must not confirm a reset that a promoted destination cannot have.
 	if !l.leased() {
 		return Reset{}, l.fenced()
 	}
 	return r, nil
 }
 
-// resetLocked says what a reset would do.
+// resetLocked validates a reset and returns its effect, without applying it.
 func (l *Log) resetLocked(group string, to cluster.Offset) (Reset, error) {
 	g, ok := l.view.groups[group]
 	switch {
@@ -78,7 +78,7 @@ func (l *Log) resetLocked(group string, to cluster.Offset) (Reset, error) {
 	return r, nil
 }
 
-// resetOf says what becomes of a group's records when it is put from old to an offset.
+// resetOf returns the effect of moving a group from the position old to the offset to.
 func resetOf(old position, to cluster.Offset) Reset {
 	r := Reset{From: old.offset, To: to}
 	if to < old.offset {
@@ -94,8 +94,8 @@ func resetOf(old position, to cluster.Offset) Reset {
 	return r
 }
 
-// OffsetAt returns the first record that is not older than a time in milliseconds; the HWM without one. Records' times
-// need not ascend.
+// OffsetAt returns the offset of the first record whose time is at or after ms, in Unix milliseconds, or the HWM if
+// there is none. Record times need not be ascending.
 func (l *Log) OffsetAt(ms int64) (cluster.Offset, error) {
 	from := cluster.Offset(0)
 	// Unreadable records directly before the match may match too.

@@ -16,13 +16,13 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// indexStep is the distance of index entries in bytes: 8 bytes of memory for 64 KiB of log.
+// indexStep is the number of bytes between index entries. The index takes 8 bytes of memory per 64 KiB of log.
 const indexStep = 64 << 10
 
-// indexEntry says that the frame of base+rel begins at pos.
+// indexEntry records that the frame with offset base+rel begins at byte pos.
 type indexEntry struct{ rel, pos uint32 }
 
-// index locates offsets in a segment. The beginning of the file is an entry that it does not hold.
+// index is a sparse map from offsets to positions in a segment. The entry for the start of the file is implicit.
 type index []indexEntry
 
 func (x index) add(base, off cluster.Offset, pos int64) index {
@@ -42,7 +42,7 @@ func (x index) locate(base, off cluster.Offset) int64 {
 		return cmp.Compare(base+cluster.Offset(e.rel), o)
 	})
 	if !found {
-		i-- // the one before
+		i-- // use the preceding entry
 	}
 	if i < 0 {
 		return 0
@@ -50,8 +50,8 @@ func (x index) locate(base, off cluster.Offset) int64 {
 	return int64(x[i].pos)
 }
 
-// checker follows a segment's bytes as they come, in pieces of any length: frames must be whole, have good
-// checksums and contiguous offsets from base on. Its zero value is not usable; see newChecker.
+// checker validates a segment's bytes as a stream, in pieces of any length. Frames must have valid checksums and
+// consecutive offsets starting at base. Create one with newChecker.
 type checker struct {
 	base cluster.Offset
 	next cluster.Offset // the offset that the next frame must have
@@ -59,8 +59,8 @@ type checker struct {
 	last int64          // newest record time
 	idx  index
 
-	// Of a frame that has begun after good: how many bytes there were, the first of them, its whole length
-	// (zero while that is not known), and the checksum so far. Its key and value are not kept.
+	// These fields describe the partial frame after good: the number of bytes seen, its header, its total length (zero
+	// until known) and its running checksum. Its key and value are not buffered.
 	begun int
 	head  [FrameOverhead]byte
 	want  int
@@ -69,8 +69,8 @@ type checker struct {
 
 func newChecker(base cluster.Offset) *checker { return &checker{base: base, next: base} }
 
-// write takes the next bytes. After errBadFrame, good is where the bad frame begins, and the checker must
-// not be used on before restart.
+// write checks the next bytes. After errBadFrame, good is the position of the bad frame, and the caller must call
+// restart before writing again.
 func (c *checker) write(b []byte) error {
 	for len(b) > 0 {
 		if c.begun == 0 {
@@ -92,10 +92,10 @@ func (c *checker) write(b []byte) error {
 	return nil
 }
 
-// restart forgets the frame that has begun: the bytes after good are to come again.
+// restart discards the partial frame. The next write continues at position good.
 func (c *checker) restart() { c.begun, c.want = 0, 0 }
 
-// piece takes some of b as the next bytes of a frame that does not come at once.
+// piece consumes bytes of a frame that spans several writes, and returns how many it consumed.
 func (c *checker) piece(b []byte) (int, error) {
 	if c.begun < FrameOverhead {
 		n := copy(c.head[c.begun:], b)
@@ -132,7 +132,7 @@ func (c *checker) headRecord() store.Record {
 	}
 }
 
-// finish ends the begun frame when all of it was there.
+// finish verifies and accepts the partial frame once it is complete.
 func (c *checker) finish() error {
 	if c.want == 0 || c.begun < c.want {
 		return nil
@@ -165,17 +165,17 @@ func (c *checker) frame(b []byte) (int, error) {
 	return n, nil
 }
 
-// scanned is what one reading of a segment tells.
+// scanned is the result of scan.
 type scanned struct {
 	size int64 // bytes read
 	chk  *checker
 	hash store.Digests
-	bad  bool // frames end at chk.good with bytes that are no frame
+	bad  bool // the bytes at chk.good are an invalid frame
 }
 
 const scanChunk = store.BlockSize
 
-// scan reads [0, size) of a segment. It ends at a frame that is bad.
+// scan reads and checks [0, size) of a segment. It stops at the first invalid frame.
 func scan(ctx context.Context, fs vfs.FS, path string, base cluster.Offset, size int64) (s *scanned, err error) {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
@@ -205,7 +205,7 @@ func scan(ctx context.Context, fs vfs.FS, path string, base cluster.Offset, size
 	return s, nil
 }
 
-// corrupt names the file and the position in it.
+// corrupt returns a CORRUPT error for a position in a file.
 func corrupt(p cluster.PartitionID, name string, pos int64, format string, args ...any) *cluster.Error {
 	e := cluster.Errorf(cluster.ReasonCorrupt, "partition %s: file %s, byte %d: %s",
 		p, name, pos, fmt.Sprintf(format, args...))

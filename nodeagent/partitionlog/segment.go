@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// segment is one file of an open log. Fields are under the log's view lock, but for what a sealed segment
-// holds once it was read.
+// segment is one file of an open log. Its fields are guarded by the log's view lock. The index and digests of a sealed
+// segment do not change once they are known.
 type segment struct {
 	base   cluster.Offset
 	name   string
@@ -22,28 +22,28 @@ type segment struct {
 	size   int64 // synced bytes of complete frames
 	last   int64 // newest record time
 	idx    index
-	run    *store.Digests // digests of [0, size); the active segment has it
-	blocks []uint64       // the same, of a sealed segment
+	run    *store.Digests // running digests of [0, size), for the active segment
+	blocks []uint64       // digests of [0, size), for a sealed segment
 
 	reading sync.Mutex // held while a sealed segment is being read
-	known   bool       // idx and digests are right
+	known   bool       // idx and the digests are valid
 
-	// lastListed means that the state file recorded last when the segment was already sealed.
+	// lastListed means that the field last comes from a state file that listed the segment as sealed.
 	lastListed bool
 	// survey is set while the segment is damaged, and then replaces idx.
 	survey *survey
 	// endUnknown marks an active segment that was already damaged when the log was opened.
 	endUnknown bool
-	// stamp belongs to the monitor's goroutine.
+	// stamp is accessed only by the monitor's goroutine.
 	stamp fileStamp
 }
 
-// identity names the file's content: a cut makes it another file.
+// identity identifies the file's contents. It changes whenever the segment is cut or repaired.
 func (g *segment) identity(copy store.Identity) string {
 	return fmt.Sprintf("%d.%d", uint64(copy), g.cut)
 }
 
-// learn takes over what a scan told.
+// learn stores the results of a scan in g.
 func (g *segment) learn(s *scanned) {
 	g.idx, g.last, g.known = s.chk.idx, s.chk.last, true
 	if g.sealed {
@@ -53,7 +53,7 @@ func (g *segment) learn(s *scanned) {
 	}
 }
 
-// digests returns the digests of [0, size) in a slice of the caller's.
+// digests returns a copy of the digests of [0, size).
 func (g *segment) digests() []uint64 {
 	if g.sealed {
 		return slices.Clone(g.blocks)
@@ -61,14 +61,14 @@ func (g *segment) digests() []uint64 {
 	return g.run.Blocks()
 }
 
-// seal ends the segment: it never changes again.
+// seal marks the segment as complete. No more records are appended to it.
 func (g *segment) seal() {
 	g.blocks, g.run, g.sealed = g.run.Blocks(), nil, true
 }
 
-// ensureKnown reads a sealed segment that nobody has read since the log was opened: its frames, digests
-// and index. end is the offset that it must end at. The active one is known from the start. Damage is recorded, not
-// returned.
+// ensureKnown scans a sealed segment on its first use after the log was opened, to verify its frames and compute its
+// digests and index. end is the offset at which the segment must end. The active segment is always known. Damage is
+// recorded, not returned.
 func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 	look := func() (known bool, size int64) {
 		l.view.RLock()
@@ -76,7 +76,7 @@ func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 		return g.known || g.survey != nil, g.size
 	}
 	if known, _ := look(); known {
-		return nil // as mostly: nobody waits for another one's reading
+		return nil // fast path, which avoids g.reading
 	}
 	g.reading.Lock()
 	defer g.reading.Unlock()
@@ -114,7 +114,7 @@ func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 
 func (l *Log) path(name string) string { return l.store.fs.PathJoin(l.dir, name) }
 
-// carried is what Finalize proved of a copy: the next opening need not read it again.
+// finalized holds the results of Finalize, so that the next open need not scan the files again.
 type carried struct {
 	state *state
 	files map[string]*scanned

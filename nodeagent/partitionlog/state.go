@@ -13,37 +13,45 @@ import (
 
 // state is the content of a copy's state file.
 //
-// The file has two slots of equal length, a multiple of 4 KiB, and the valid one with the higher number counts.
-// A slot: "NPLS", version byte 2, CRC32C (little endian) over what follows, the length of what follows after
-// it (four bytes, little endian), then unsigned varints: number, identity, log start, 1 or 0, HWM (only after 1),
-// number of segments, for each {base, cut, 1 or 0 for sealed, size, time as zigzag}, number of groups, for each
-// {length, name, offset}. What appendProgress makes may follow. Zeros fill the slot.
+// The file has two slots of equal length, a multiple of 4 KiB. The valid slot with the higher state number is current.
+// A slot holds:
 //
-// A state may be there twice, under two numbers: then whoever reads it knows that it is durable. In a staging directory
-// the file names the segments that are synced so far, and how much of them, and nothing else in it counts.
+//	magic    "NPLS"
+//	version  byte    2
+//	crc      uint32  CRC32C over the length and the fields, little endian
+//	length   uint32  of the fields, little endian
+//	state number, identity, log start, hidden (0 or 1), HWM (only if hidden)
+//	number of segments; for each: base, cut, sealed (0 or 1), size, time (zigzag)
+//	number of groups; for each: name length, name, offset
 //
-// Version 1 is a single state that fills the file, without length and number. It is read, and not written.
+// All numbers after the length are varints. The groups' progress may follow (see appendProgress), and zeros pad the
+// slot.
+//
+// If both slots hold the same state with consecutive numbers, that state is known to be durable. In a staging
+// directory, the file only records how much of each segment is synced, and its other fields are ignored.
+//
+// Version 1 is a single state that fills the file, without length and number. It is still read, but no longer written.
 type state struct {
 	Identity store.Identity
 	LogStart cluster.Offset
-	// Hidden says that records from HWM on must stay hidden; without it the HWM is the end of the log.
+	// Hidden means that the records starting at HWM must stay hidden. Otherwise the HWM is the end of the log.
 	Hidden bool
 	HWM    cluster.Offset
-	// Segments are what is known of them, by base. A file may exist that is not listed yet.
+	// Segments is sorted by base offset. Newer files may exist that are not listed yet.
 	Segments []segmentState
-	Groups   []store.GroupOffset // by name
-	// Progress has the groups with more than a committed offset, by name.
+	Groups   []store.GroupOffset // sorted by name
+	// Progress holds the groups that have out-of-order acknowledgements or idle time, sorted by name.
 	Progress []store.GroupProgress
 }
 
-// segmentState is what the state file keeps of one segment.
+// segmentState is the state file's entry for one segment.
 type segmentState struct {
 	Base cluster.Offset
-	// Cut is how often the segment was cut; it is part of the file's identity.
+	// Cut counts how often the segment was cut. It is part of the file's identity.
 	Cut    uint32
 	Sealed bool
-	// Size is the length of a sealed segment. Of the active one it is the floor, a length known to be
-	// synced: frames that end below it are damage, not a torn tail.
+	// Size is the length of a sealed segment. For the active segment it is the floor, a length known to be synced: an
+	// invalid frame below it is damage, not a torn append.
 	Size     int64
 	LastTime int64
 }
@@ -55,7 +63,8 @@ const (
 	stateVersion = 2
 	stateHeader  = len(stateMagic) + 1 + 4
 	slotHeader   = stateHeader + 4
-	// slotUnit is what a disk may write in part when the power goes: no two slots share one.
+	// slotUnit is the largest block that a power failure may tear. Slots are aligned to it, so a torn write damages at
+	// most one.
 	slotUnit     = 4 << 10
 	maxStateSize = 64 << 20
 )
@@ -68,7 +77,7 @@ func (s *state) encode() []byte {
 	return append(b, make([]byte, len(b))...)
 }
 
-// encodeSlot returns a slot with s as state number n, no longer than needed.
+// encodeSlot encodes s as state number n, padded to the next multiple of slotUnit.
 func (s *state) encodeSlot(n uint64) []byte {
 	b := make([]byte, slotHeader, slotUnit)
 	copy(b, stateMagic)
@@ -106,7 +115,7 @@ func (s *state) encodeSlot(n uint64) []byte {
 	return append(b, make([]byte, -len(b)&(slotUnit-1))...)
 }
 
-// stateReader reads varints and remembers whether one was missing.
+// stateReader decodes varints, and sets bad if the input is truncated or invalid.
 type stateReader struct {
 	b   []byte
 	bad bool
@@ -138,7 +147,7 @@ func (r *stateReader) flag() bool {
 	return v == 1
 }
 
-// count reads the number of elements to come, each at least one byte long.
+// count reads the length of a list. Each element takes at least one byte, which bounds the length.
 func (r *stateReader) count() int {
 	n := r.uvarint()
 	if n > uint64(len(r.b)) {
@@ -155,12 +164,12 @@ func (r *stateReader) string() string {
 	return s
 }
 
-// slots is what a state file's slots tell besides the state.
+// slots describes the layout of a decoded state file.
 type slots struct {
-	room   int    // the length of one; 0 for version 1, which has none
-	number uint64 // of the state that counts
-	// repeated says that the state is there twice. The second writing comes after the sync of the first, so that one is
-	// durable, whatever became of the second.
+	room   int    // 0 for version 1, which has no slots
+	number uint64 // the number of the current state
+	// repeated means that both slots hold the same state. The second is written only after the first is synced, so the
+	// state is durable.
 	repeated bool
 }
 

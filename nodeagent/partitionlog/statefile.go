@@ -15,14 +15,15 @@ import (
 type stateFile struct {
 	fs  vfs.FS
 	dir string
-	// room is the length of a slot; 0 while it is not certain that the newest state is durable in the file as it is.
+	// slotSize is the length of a slot. It is 0 while the newest state may not be durable, which makes the next write
+	// replace the file.
 	room   int
 	number uint64 // of the newest state
-	// repeated says that whoever opens the file can see that the newest state is durable.
+	// repeated means that both slots hold the newest state, which tells the next open that it is durable.
 	repeated bool
 }
 
-// openStateFile reads a copy's state file, which is to be settled before anything depends on it.
+// openStateFile reads a copy's state file. Call settle before relying on the state being durable.
 func openStateFile(fs vfs.FS, dir string) (stateFile, *state, error) {
 	in, err := fs.Open(fs.PathJoin(dir, stateName))
 	if err != nil {
@@ -41,8 +42,8 @@ func readState(fs vfs.FS, dir string) (*state, error) {
 	return s, err
 }
 
-// settle makes a file durable that was opened: whoever wrote it may have been told that a sync failed, or may have died
-// before it. A state that was repeated is durable.
+// settle makes a newly opened state file durable, because its writer may have crashed before the sync, or the sync may
+// have failed. A repeated state is already durable.
 func (f *stateFile) settle() error {
 	if f.repeated {
 		return nil
@@ -53,8 +54,8 @@ func (f *stateFile) settle() error {
 	return syncDir(f.fs, f.dir)
 }
 
-// repeat writes the newest state, which is durable, a second time. This need not be synced: if it is lost, the next
-// opening syncs what it could have left alone.
+// repeat copies the newest state, which must be durable, into the other slot. It does not sync: losing the copy only
+// costs the next open an unnecessary sync.
 func (f *stateFile) repeat(s *state) {
 	b := s.encodeSlot(f.number + 1)
 	if f.repeated || f.room == 0 || len(b) > f.room {
@@ -63,16 +64,16 @@ func (f *stateFile) repeat(s *state) {
 	f.repeated = writeSlot(f.fs, f.fs.PathJoin(f.dir, stateName), b, f.after(), false) == nil
 }
 
-// after is where the state after the newest is written.
+// nextSlotOffset returns the file position of the slot for the next state.
 func (f *stateFile) after() int64 { return int64(f.room) * int64((f.number+1)%2) }
 
-// repeatState is repeat for a file that was written whole and is durable since.
+// repeatState is repeat for a newly created state file that is already durable.
 func repeatState(fs vfs.FS, dir string, s *state) {
 	f := stateFile{fs: fs, dir: dir, room: len(s.encodeSlot(0))}
 	f.repeat(s)
 }
 
-// replace puts a new file in the place of the old one, durably. It has s and nothing else.
+// replace durably replaces the file with a new one that holds only s.
 func (f *stateFile) replace(s *state) error {
 	b := s.encode()
 	if err := stageState(f.fs, f.dir, b); err != nil {
@@ -96,9 +97,9 @@ func (f *stateFile) replace(s *state) error {
 	return nil
 }
 
-// update writes s over the older of the file's two states, durably: one sync, where replace has two, a file made and
-// one renamed. A newest state that gets damaged on the disk is not noticed then, since the one before it counts. So it
-// is for changes that may be lost in that case.
+// update durably overwrites the older slot with s. It needs one sync, whereas replace needs two and a rename. However,
+// if the new slot is later damaged, the previous state silently takes effect, so update is only for changes whose loss
+// is tolerable.
 func (f *stateFile) update(s *state) error {
 	b := s.encodeSlot(f.number + 1)
 	if len(b) > f.room {
@@ -124,8 +125,7 @@ func writeSlot(fs vfs.FS, path string, b []byte, at int64, sync bool) error {
 	return errors.Join(err, f.Close())
 }
 
-// writeState replaces dir's state file durably with one that has the content b. The directory itself must be durable in
-// its parent.
+// writeState durably replaces dir's state file with the contents b. The directory's own entry must already be durable.
 func writeState(fs vfs.FS, dir string, b []byte) error {
 	if err := stageState(fs, dir, b); err != nil {
 		return err

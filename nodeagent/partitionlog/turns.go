@@ -8,27 +8,27 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// servingFor is how long after an append a store counts as one that serves clients.
+// servingFor is how long after an append the store counts as serving clients.
 const servingFor = time.Second
 
-// served notes that a client's records are appended.
+// served records the time of an append.
 func (s *Store) served() { s.lastServed.Store(int64(time.Since(s.opened))) }
 
-// serving says that clients use the store now, on a real disk.
+// serving reports whether clients have appended recently. It is always false on a simulated file system.
 func (s *Store) serving() bool {
 	last := s.lastServed.Load()
 	return s.fs == vfs.Default && last > 0 && time.Since(s.opened)-time.Duration(last) < servingFor
 }
 
-// Yields implements store.Staging: when there are clients, and none of them waits for this copy.
+// Yields implements store.Staging. A copy yields while the store serves clients, unless clients are waiting for the
+// copy itself.
 func (st *staging) Yields() bool { return !st.hurried.Load() && st.s.serving() }
 
 // Hurry implements store.Staging.
 func (st *staging) Hurry(on bool) { st.hurried.Store(on) }
 
-// inTurn does a step of copying. All that are made way for clients do theirs one at a time, because clients wait for
-// those that are under way: on two processors with three copies at once, half of the producers' requests took 10 ms
-// instead of 3.
+// serialized runs one step of a copy. Copies that yield run their steps one at a time, because concurrent steps delay
+// clients: with three copies on two CPUs, the median produce latency rose from 3 ms to 10 ms.
 func (st *staging) inTurn(step func()) {
 	if st.Yields() {
 		st.s.copying.Lock()
@@ -37,7 +37,8 @@ func (st *staging) inTurn(step func()) {
 	step()
 }
 
-// restfully does a step that no rate limits. While the copy yields, it rests as long as such steps take.
+// throttled runs a step that the transfer's rate limit does not cover. While the copy yields, it sleeps for as long as
+// such steps take, which halves their CPU and disk load.
 func (st *staging) restfully(step func()) {
 	if !st.Yields() {
 		step()
