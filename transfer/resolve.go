@@ -107,6 +107,9 @@ func (r *run) read(ctx context.Context) (e move.MoveRead, err error) {
 	case r.mine(v.Outcome):
 		e.Mine, e.Epoch, e.Forced = true, v.Outcome.Epoch, v.Outcome.Kind == cluster.OutcomeForced
 		e.Opened = v.Outcome.Opened
+	case v.Assignment != nil && v.Assignment.Fresh > uint64(r.move):
+		// Invariant I5: the partition was recreated, which cancels the move and may drop its outcome. Even if this node
+		// is the new owner, it does not own the partition through this move.
 	case v.Forgotten() && v.Assignment != nil && v.Assignment.Owner == r.m.cfg.ID:
 		c, ok, err := activeCopy(r.m.cfg.Store, r.p)
 		if err != nil {
