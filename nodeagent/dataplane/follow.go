@@ -90,6 +90,12 @@ func (f *followers) run(ctx context.Context) {
 
 // begin starts what has to follow and does not.
 func (f *followers) begin(ctx context.Context) {
+	if logs := f.s.deps.Store; logs != nil {
+		// A fill blocks its partition, so it must be ended even if the topic has no follower any more.
+		for _, topic := range logs.FillingTopics() {
+			f.fill(ctx, topic)
+		}
+	}
 	for _, t := range f.s.router.following() {
 		f.fill(ctx, t.Parent)
 		for _, r := range f.s.router.Routes(t.ID) {

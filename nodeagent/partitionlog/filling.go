@@ -1,0 +1,23 @@
+package partitionlog
+
+import (
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// FillingTopics returns the topics that have an open log with an incomplete Fill.
+func (s *Store) FillingTopics() (topics []cluster.TopicID) {
+	for _, sl := range s.allSlots() {
+		if l := sl.open(); l != nil && l.isFilling() && !slices.Contains(topics, l.p.Topic) {
+			topics = append(topics, l.p.Topic)
+		}
+	}
+	return topics
+}
+
+func (l *Log) isFilling() bool {
+	l.queue.Lock()
+	defer l.queue.Unlock()
+	return l.queue.filling
+}
