@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -91,15 +92,16 @@ func (o *operator) fillAny(p *proc) {
 	}
 }
 
-// fillAll has every followed topic get back what it has lost, once faults have ended.
+// fillAll fills every followed topic once the faults have ended. A deletion that was requested earlier may still take
+// effect, so each attempt lists the topics again.
 func (o *operator) fillAll(p *proc) {
 	for o.forgets {
 		p.sleep(time.Second)
 	}
-	for _, t := range o.w.topics() {
-		for t.Follows && o.fills && !o.fillTopic(p, t) {
-			p.sleep(500 * time.Millisecond)
-		}
+	for o.fills && slices.ContainsFunc(o.w.topics(), func(t cluster.Topic) bool {
+		return t.Follows && !o.fillTopic(p, t)
+	}) {
+		p.sleep(500 * time.Millisecond)
 	}
 	o.filled = true
 }

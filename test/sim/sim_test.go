@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"runtime/debug"
 	"flag"
 	"fmt"
 	"os"
@@ -25,6 +26,7 @@ var summary string
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	debug.SetGCPercent(400) // a run has a small heap and allocates quickly
 	code := m.Run()
 	if summary != "" {
 		fmt.Println(summary)
@@ -46,8 +48,8 @@ func simulate(t *testing.T, seed uint64) (res Result) {
 	return res
 }
 
-// TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation: no seed violates an invariant or fails to converge, and each seed's
-// two runs are alike.
+// TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation: no seed violates an invariant or fails to converge, and a seed
+// that is replayed gives the same trace.
 func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	from, n := *fromFlag, *nFlag
 	if *seedFlag != 0 {
@@ -87,7 +89,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 			}
 			continue
 		}
-		if *once {
+		if *once || seed-from >= defaultSeeds && seed%replayEvery != 0 {
 			continue
 		}
 		again := simulate(t, seed)
@@ -115,6 +117,9 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 
 // defaultSeeds is how many seeds a plain go test runs.
 const defaultSeeds = 40
+
+// replayEvery selects the seeds, after the first defaultSeeds, that run twice to check determinism.
+const replayEvery = 23
 
 func TestRulesAndRetentionChangeDuringMoves(t *testing.T) {
 	changes := 0

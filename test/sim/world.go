@@ -2,7 +2,6 @@ package sim
 
 import (
 	"cmp"
-	"container/heap"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -73,26 +72,43 @@ type event struct {
 	fn    func()
 }
 
+func (e event) before(other event) bool {
+	return e.at < other.at || e.at == other.at && e.order < other.order
+}
+
+// eventHeap is a binary min-heap. It avoids container/heap, which would allocate for every event.
 type eventHeap []event
 
-func (h eventHeap) Len() int { return len(h) }
-func (h eventHeap) Less(i, j int) bool {
-	return h[i].at < h[j].at || h[i].at == h[j].at && h[i].order < h[j].order
+func (h *eventHeap) push(e event) {
+	*h = append(*h, e)
+	s, i := *h, len(*h)-1
+	for ; i > 0 && e.before(s[(i-1)/2]); i = (i - 1) / 2 {
+		s[i] = s[(i-1)/2]
+	}
+	s[i] = e
 }
-func (h eventHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *eventHeap) Push(x any)   { *h = append(*h, x.(event)) }
-func (h *eventHeap) Pop() any {
-	old := *h
-	e := old[len(old)-1]
-	old[len(old)-1] = event{}
-	*h = old[:len(old)-1]
-	return e
+
+func (h *eventHeap) pop() event {
+	s, n := *h, len(*h)-1
+	first, last, i := s[0], s[n], 0
+	for child := 1; child < n; i, child = child, 2*child+1 {
+		if child+1 < n && s[child+1].before(s[child]) {
+			child++
+		}
+		if last.before(s[child]) {
+			break
+		}
+		s[i] = s[child]
+	}
+	s[i], s[n] = last, event{}
+	*h = s[:n]
+	return first
 }
 
 // after runs fn once d has passed on the world's clock.
 func (w *World) after(d time.Duration, fn func()) {
 	w.order++
-	heap.Push(&w.events, event{w.now + max(d, 0), w.order, fn})
+	w.events.push(event{w.now + max(d, 0), w.order, fn})
 }
 
 // step runs the next event and the checks that hold after every one.
@@ -100,7 +116,7 @@ func (w *World) step() bool {
 	if len(w.events) == 0 || w.bad != nil {
 		return false
 	}
-	e := heap.Pop(&w.events).(event)
+	e := w.events.pop()
 	w.now = e.at
 	w.count++
 	e.fn()
