@@ -10,34 +10,36 @@ import (
 // FenceHandoff is the handoff number of the token with which a fenced copy is frozen.
 const FenceHandoff = cluster.FenceHandoff
 
-// Phase says what the source does for a move.
+// Phase is the source's current step in a move.
 type Phase uint8
 
-// The phases, in their usual order, each with the event in which its work ends if it does not fail.
+// The phases, in their usual order. Each comment ends with the events that the phase's work can result in, besides
+// Failed.
 const (
-	// Marked: the outbound marker is durable; the partition is served. After a hint it reads the move, linearizable:
-	// MoveRead.
+	// Marked serves the partition with a durable outbound marker. After a hint it does a linearizable read of the move.
+	// Result: MoveRead.
 	Marked Phase = iota + 1
-	// Granting asks for the right to freeze; the partition is served: Granted, GrantRefused.
+	// Granting requests permission to freeze, while still serving. Result: Granted or GrantRefused.
 	Granting
-	// Freezing freezes, with the grant, and makes the final manifest: Froze.
+	// Freezing freezes the copy under the grant and builds the final manifest. Result: Froze.
 	Freezing
-	// Frozen: the final manifest may be out. After a hint it reads the move: MoveRead.
+	// Frozen waits for the flip. The final manifest may have been sent. After a hint it reads the move. Result:
+	// MoveRead.
 	Frozen
-	// Revoking makes flips of the handoff impossible; still frozen: Revoked, or MoveRead when the move had ended
-	// already.
+	// Revoking revokes the handoff, while still frozen. Result: Revoked, or MoveRead if the move has already ended.
 	Revoking
-	// Thawing accepts appends again, which is safe: Succeeded.
+	// Thawing accepts appends again, once no flip is possible. Result: Succeeded.
 	Thawing
-	// Fenced: frozen after a restart or a verdict. Once registered it reads the move: MoveRead.
+	// Fenced keeps the copy frozen after the node has restarted or was declared dead. Once registered, it reads the
+	// move. Result: MoveRead.
 	Fenced
-	// Redirecting closes the partition, whose move has flipped: Succeeded.
+	// Redirecting closes the partition after its move has flipped. Result: Succeeded.
 	Redirecting
-	// Flipped: the copy is stale and waits for reclaim or salvage.
+	// Flipped keeps the stale copy until it is reclaimed or salvaged.
 	Flipped
-	// Unmarking removes the marker of a cancelled move: Succeeded.
+	// Unmarking removes the marker of a cancelled move. Result: Succeeded.
 	Unmarking
-	// Gone: nothing is left to do.
+	// Gone is the final phase.
 	Gone
 )
 
@@ -53,42 +55,43 @@ func (p Phase) String() string {
 	return fmt.Sprintf("phase_%d", uint8(p))
 }
 
-// State is everything that decides what the source does next. None of it needs to be durable but that the
-// marker exists: after a restart a state begins as Fenced.
+// State is the source's complete state for one move. Only the marker's existence is durable: after a restart the state
+// begins as Fenced.
 type State struct {
 	Phase Phase
-	// InFlight says that the phase's work is being done; Stale that its result has become meaningless.
+	// InFlight means that the phase's work is running. Stale means that its result must be ignored.
 	InFlight bool
 	Stale    bool
-	// Wanted says that somebody waits for the answer to PrepareHandoff.
+	// Wanted means that a PrepareHandoff call is waiting for its response.
 	Wanted bool
-	// Nonce and Incarnation belong to the grant that was asked for, Handoff to the one that was given.
+	// Nonce and Incarnation identify the requested grant. Handoff is the number of the committed one.
 	Nonce       cluster.Nonce
 	Incarnation cluster.Incarnation
 	Handoff     cluster.Handoff
-	// TTL is how long the freeze outlives LastProgress; Step is the destination's latest.
+	// The freeze expires TTL after LastProgress. Step is the destination's latest progress counter.
 	TTL          time.Duration
 	LastProgress time.Duration
 	FrozenAt     time.Duration
 	Step         uint64
 	// Aborted expires the current freeze regardless of TTL.
 	Aborted bool
-	// BegunAt is when the present freeze was begun; zero when there is none, and after a restart. Futile counts the
-	// freezes that ended without a flip, and Why is what ended the last one. The next is refused until RestUntil.
+	// BegunAt is when the current freeze began. It is zero without a freeze, and after a restart. Futile counts the
+	// freezes that ended without a flip, and Why is the reason for the last one. New freezes are refused until
+	// RestUntil.
 	BegunAt   time.Duration
 	Futile    uint32
 	Why       string
 	RestUntil time.Duration
-	// Registered says that the session that Fenced waits for is accepted.
+	// Registered means that the node has registered since it was fenced.
 	Registered bool
-	// Hinted says that a linearizable read is due; Over that one said that the move was cancelled; Away
-	// that the partition has moved.
+	// Hinted means that a linearizable read is due. Over means that a read showed the move as cancelled. Away means
+	// that another node owns the partition.
 	Hinted bool
 	Over   bool
 	Away   bool
-	// Refenced says that a fence came while the marker of a cancelled move was being removed.
+	// Refenced means that a Fence arrived during Unmarking.
 	Refenced bool
-	// RetryAt is when the phase's work is repeated after a failure; Failures counts them in a row.
+	// RetryAt is when failed work is retried. Failures counts consecutive failures.
 	RetryAt   time.Duration
 	Failures  uint32
 	LastError string
@@ -100,7 +103,7 @@ func New() State { return State{Phase: Marked} }
 // Restored returns the state of a marker that was found after a restart. Invariant I7.
 func Restored() State { return State{Phase: Fenced} }
 
-// Holds says whether appends must be refused.
+// Holds reports whether appends must be refused.
 func (s State) Holds() bool {
 	switch s.Phase {
 	case Freezing, Frozen, Revoking, Thawing, Fenced, Redirecting, Flipped:
@@ -110,35 +113,35 @@ func (s State) Holds() bool {
 	return false
 }
 
-// Input is one call's worth of the outside world.
+// Input is an event, with the time and randomness that Step needs.
 type Input struct {
-	// Now is monotonic time since some start of the process.
+	// Now is the monotonic time since an arbitrary start.
 	Now time.Duration
-	// Jitter is a random number of 0 to 1023; it spreads retries.
+	// Jitter is a random number from 0 to 1023 that spreads retries.
 	Jitter uint32
 	Event  Event
 }
 
-// Event is a closed set: what happened.
+// Event is something that happened. Only this package implements it.
 type Event interface{ event() string }
 
-// Prepared is a PrepareHandoff of the destination. Nonce is random and used if a grant is asked for.
+// Prepared is a PrepareHandoff call from the destination. Nonce is random, and is used if a new grant is requested.
 type Prepared struct {
 	Nonce       cluster.Nonce
 	Incarnation cluster.Incarnation
 	TTL         time.Duration
 }
 
-// Granted is the committed grant.
+// Granted reports that the grant is committed.
 type Granted struct{ Handoff cluster.Handoff }
 
-// GrantRefused is a definite refusal.
+// GrantRefused reports that the grant was definitely refused.
 type GrantRefused struct{ Message string }
 
-// Froze says that the copy is frozen and the final manifest is made. Appends have been refused since Since.
+// Froze reports that the copy is frozen and the final manifest is ready. Since is when the freeze began.
 type Froze struct{ Since time.Duration }
 
-// Progressed is a KeepFrozen: the destination has reached a step.
+// Progressed is a KeepFrozen call: the destination's progress counter has reached Step.
 type Progressed struct {
 	Handoff cluster.Handoff
 	Step    uint64
@@ -150,29 +153,29 @@ type Aborted struct {
 	Cause   string
 }
 
-// BytesRead says that the destination has read bytes.
+// BytesRead reports that the destination has read data.
 type BytesRead struct{}
 
-// Ticked says that time passed.
+// Ticked reports that time has passed.
 type Ticked struct{}
 
-// Revoked says that no flip of the handoff can happen any more and that none has.
+// Revoked reports that the handoff has not flipped and never will.
 type Revoked struct{ Handoff cluster.Handoff }
 
-// Hinted says that the move may be over: a notice of the destination, or the watch.
+// Hinted reports that the move may have ended, according to the destination or the watch.
 type Hinted struct{}
 
-// MovedAway says that a committed assignment names another owner.
+// MovedAway reports that a committed assignment names another owner.
 type MovedAway struct{}
 
-// Fence freezes: the node was declared dead and is registering again. The shell has frozen the copy with
-// FenceHandoff already.
+// Fence reports that the node was declared dead and is registering again. The shell has already frozen the copy with
+// FenceHandoff.
 type Fence struct{}
 
-// Registered says that the session of the present incarnation is accepted.
+// Registered reports that the current incarnation's session was accepted.
 type Registered struct{}
 
-// View is what a linearizable read says.
+// View summarizes a linearizable read of the move.
 type View uint8
 
 const (
@@ -186,16 +189,16 @@ const (
 	ViewAway
 )
 
-// MoveRead is a linearizable read. Handoff is the latest number.
+// MoveRead is the result of a linearizable read. Handoff is the move's latest handoff number.
 type MoveRead struct {
 	View    View
 	Handoff cluster.Handoff
 }
 
-// Succeeded says that the phase's work is done, of which there is nothing else to tell.
+// Succeeded reports that the phase's work finished and has no other result.
 type Succeeded struct{}
 
-// Failed says that the phase's work failed, or that its outcome is unknown.
+// Failed reports that the phase's work failed, or that its outcome is unknown.
 type Failed struct{ Message string }
 
 func (Prepared) event() string     { return "Prepared" }
@@ -217,17 +220,18 @@ func (Failed) event() string       { return "Failed" }
 
 func Name(e Event) string { return e.event() }
 
-// Effect is a closed set: what the shell has to do. What it needs for it is in the state that Step returned with it.
+// Effect is an action for the shell to perform, using the state that Step returned with it. Only this package
+// implements it.
 type Effect interface{ effect() string }
 
-// Work does what the phase says. It ends in exactly one event, the phase's own or Failed, and never are two in flight
-// together.
+// Work starts the current phase's work. It results in exactly one event: the phase's result or Failed. At most one Work
+// is in flight.
 type Work struct{}
 
-// Answer sends the final manifest to whoever waits for it.
+// Answer sends the final manifest to the waiting PrepareHandoff calls.
 type Answer struct{}
 
-// Refuse tells whoever waits that there is no handoff now; Later, that there is none for some time.
+// Refuse fails the waiting PrepareHandoff calls. Later means that retries will be refused for a while too.
 type Refuse struct {
 	Message string
 	Later   bool
@@ -235,7 +239,7 @@ type Refuse struct {
 	FreezeFailed bool
 }
 
-// Wait asks for Ticked at a time; it replaces an earlier Wait.
+// Wait schedules a Ticked event. It replaces any earlier Wait.
 type Wait struct{ Until time.Duration }
 
 func (Work) effect() string   { return "work" }

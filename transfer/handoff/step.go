@@ -7,23 +7,24 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Back-off between failures: doubled from MinBackoff to MaxBackoff, then spread over its upper half.
+// The backoff doubles with each failure from MinBackoff to MaxBackoff. Jitter shortens it by up to half.
 const (
 	MinBackoff = 20 * time.Millisecond
 	MaxBackoff = 2 * time.Second
 )
 
-// MaxRest is how long clients are served at most between two freezes.
+// MaxRest caps the backoff between two freezes, during which clients are served.
 const MaxRest = 10 * time.Minute
 
-// stepper is one call of Step.
+// stepper holds the state, input and effects of one call of Step.
 type stepper struct {
 	s   State
 	in  Input
 	out []Effect
 }
 
-// Step returns what follows from an input. Events that do not belong to the work in flight change nothing.
+// Step applies an input to a state, and returns the new state and the effects to perform. It ignores results that do
+// not belong to the work in flight.
 func Step(s State, in Input) (State, []Effect) {
 	c := &stepper{s: s, in: in}
 	switch e := in.Event.(type) {
@@ -64,7 +65,7 @@ func Step(s State, in Input) (State, []Effect) {
 
 func (c *stepper) emit(e Effect) { c.out = append(c.out, e) }
 
-// work goes to a phase and has its work done.
+// work enters a phase and starts its work.
 func (c *stepper) work(p Phase) {
 	c.s.Phase, c.s.InFlight = p, true
 	c.emit(Work{})
@@ -77,7 +78,7 @@ func (c *stepper) refuse(message string) {
 	}
 }
 
-// prepared handles a PrepareHandoff; one that comes while another is dealt with shares its answer.
+// prepared handles a PrepareHandoff call. Concurrent calls share one response.
 func (c *stepper) prepared(e Prepared) {
 	s := &c.s
 	s.Wanted, s.TTL = true, e.TTL
@@ -91,8 +92,7 @@ func (c *stepper) prepared(e Prepared) {
 			return
 		}
 		if s.Nonce == (cluster.Nonce{}) || s.Incarnation != e.Incarnation {
-			// An earlier nonce is kept while its grant's outcome is unknown, so that the repetition is
-			// answered like the first request.
+			// An earlier nonce is kept while the outcome of its grant is unknown, so that the retry is idempotent.
 			s.Nonce, s.Incarnation = e.Nonce, e.Incarnation
 		}
 		c.idle()
@@ -103,7 +103,7 @@ func (c *stepper) prepared(e Prepared) {
 			c.idle()
 			return
 		}
-		// The answer was lost, or the destination restarted: the same freeze serves it.
+		// The response was lost, or the destination restarted. Reuse the current freeze.
 		s.LastProgress, s.Step, s.Wanted = c.in.Now, 0, false
 		c.emit(Answer{})
 		c.idle()
@@ -114,15 +114,14 @@ func (c *stepper) prepared(e Prepared) {
 
 func (c *stepper) expired() bool { return c.s.Aborted || c.in.Now >= c.s.LastProgress+c.s.TTL }
 
-// fence forgets what the last incarnation was about. Its grants are revoked by the registration to come.
+// fence discards the previous incarnation's handoff. The coming registration revokes its grants.
 func (c *stepper) fence() {
 	s := &c.s
 	switch s.Phase {
 	case Redirecting, Flipped, Gone:
 		return
 	case Unmarking:
-		// The move is over and its marker may be gone already, so nothing would end this fence but the
-		// unmarking itself.
+		// The move has ended and its marker may already be gone, so the end of Unmarking must lift this fence.
 		s.Refenced = true
 		return
 	case Marked, Granting, Freezing, Frozen, Revoking, Thawing, Fenced:
@@ -133,7 +132,7 @@ func (c *stepper) fence() {
 	c.refuse("the node is registering again")
 }
 
-// idle does what is due when no work is in flight.
+// idle starts the next work or timer, unless work is in flight.
 func (c *stepper) idle() {
 	s := &c.s
 	if s.InFlight {
@@ -179,7 +178,7 @@ func (c *stepper) frozenIdle() {
 	s := &c.s
 	switch {
 	case c.expired():
-		// Invariant I6: the timer asks for a revocation; it does not thaw.
+		// Invariant I6: expiry only starts a revocation. It does not thaw.
 		c.work(Revoking)
 	case s.Hinted:
 		c.work(Frozen)
@@ -188,14 +187,14 @@ func (c *stepper) frozenIdle() {
 	}
 }
 
-// result handles what ends a phase's work.
+// result handles the result of a phase's work.
 func (c *stepper) result(e Event) {
 	s := &c.s
 	if !s.InFlight {
 		return
 	}
 	if s.Stale {
-		// It belongs to what was before a fence.
+		// The work was started before a fence.
 		s.InFlight, s.Stale = false, false
 		c.idle()
 		return
@@ -204,7 +203,7 @@ func (c *stepper) result(e Event) {
 		return
 	}
 	if r, ok := e.(Revoked); ok && r.Handoff != s.Handoff {
-		// Invariant I6: only the latest grant's revocation counts; the answer to that one is to come.
+		// Invariant I6: only the revocation of the latest grant counts. Keep waiting for it.
 		return
 	}
 	s.InFlight = false
@@ -238,7 +237,7 @@ func (c *stepper) result(e Event) {
 	}
 }
 
-// succeeded goes on from a phase whose work has nothing to tell.
+// succeeded handles a Succeeded event.
 func (c *stepper) succeeded() {
 	s := &c.s
 	switch s.Phase {
@@ -255,7 +254,7 @@ func (c *stepper) succeeded() {
 	}
 }
 
-// thaw accepts appends again, unless another node owns the partition meanwhile.
+// thaw accepts appends again, unless the partition has moved in the meantime.
 func (c *stepper) thaw() {
 	if c.s.Away {
 		c.refuse("the partition has moved")
@@ -265,8 +264,8 @@ func (c *stepper) thaw() {
 	c.work(Thawing)
 }
 
-// rest lets clients be served after a freeze that led to nothing. The first may have met with a passing failure and is
-// repeated at once; after each further one they are served for longer than they waited.
+// rest backs off after a freeze that did not flip, so that clients are served. The first failure may be transient and
+// is retried immediately. After the next, the backoff is 1, 3, 7, ... times the length of the freeze.
 func (c *stepper) rest() {
 	s := &c.s
 	if s.BegunAt == 0 {
@@ -310,8 +309,8 @@ func (c *stepper) moveRead(e MoveRead) {
 		}
 	case ViewGranted:
 		if s.Phase != Frozen {
-			// Nothing is frozen for this grant: it is a delayed request of this node. No flip can come of
-			// it, since its nonce is not out, but it stands in the way of the next one.
+			// The grant comes from a delayed request of this node and has no freeze. It cannot flip, because its nonce
+			// was never sent, but it blocks the next grant.
 			s.Handoff = e.Handoff
 			c.work(Revoking)
 			return
@@ -327,7 +326,8 @@ func (c *stepper) moveRead(e MoveRead) {
 	}
 }
 
-// failed retries. What can be given up without harm is given up; what ends a freeze never is.
+// failed handles failed work. Granting and Freezing are abandoned, which is safe. All other work is retried, so that a
+// freeze always ends.
 func (c *stepper) failed(message string) {
 	s := &c.s
 	s.Failures++
@@ -335,8 +335,8 @@ func (c *stepper) failed(message string) {
 	s.RetryAt = c.in.Now + c.backoff()
 	switch s.Phase {
 	case Granting:
-		// The grant may be committed later. Nobody but this node knows the nonce, so nothing can come
-		// of it; the nonce is kept for the repetition.
+		// The grant may still commit, but it cannot flip, because only this node knows the nonce. The nonce is kept for
+		// the retry.
 		s.Phase = Marked
 		c.refuse(message)
 		s.RetryAt = 0
@@ -362,7 +362,7 @@ func (c *stepper) backoff() time.Duration {
 	return d/2 + d/2*time.Duration(c.in.Jitter%1024)/1023
 }
 
-// expected says whether the phase's work can end in e.
+// expected reports whether e is a possible result of the phase's work.
 func expected(p Phase, e Event) bool {
 	for _, t := range Transitions {
 		if t.From == p && t.Event == Name(e) {

@@ -1,19 +1,19 @@
 package handoff
 
-// Transition says where a result leads from a phase. Requests and time (Prepared, Progressed, BytesRead,
-// Ticked, Hinted, MovedAway, Fence, Registered) are not listed: they start a phase's work, and MovedAway and
-// Fence lead to Redirecting and Fenced from everywhere.
+// Transition lists the phases that a result can lead to from a phase. Requests and timers (Prepared, Progressed,
+// Aborted, BytesRead, Ticked, Hinted, MovedAway, Fence, Registered) have no rows. They may start a phase's work, and
+// MovedAway and Fence lead to Redirecting and Fenced from any earlier phase.
 type Transition struct {
 	From  Phase
 	Event string
 	// To lists every phase that may follow.
 	To []Phase
-	// Why says what decides.
+	// Why is a short explanation for the generated table.
 	Why string
 }
 
-// Transitions is the table of results. Step ignores a result without a row for its phase, the tests check
-// that no step leaves the table, and testdata/transitions.md is printed from it.
+// Transitions is the table of results. Step ignores a result that has no row for the current phase. Tests check that
+// every step follows the table, and generate testdata/transitions.md from it.
 var Transitions = []Transition{
 	{Marked, "MoveRead", []Phase{Marked, Granting, Revoking, Redirecting, Unmarking},
 		"a hint; a waiting request goes on"},

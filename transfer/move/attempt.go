@@ -6,7 +6,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// attempt handles the results of the phases from Begin to Install.
+// attempt handles the results of the phases from Beginning to Installing.
 func (c *stepper) attempt() {
 	s := &c.s
 	if f, ok := c.in.Event.(Failed); ok {
@@ -15,8 +15,8 @@ func (c *stepper) attempt() {
 			c.countOutage(f.Message)
 		}
 		if s.Phase == Installing {
-			// The rename may have happened and its sync not. CompleteMove was not sent, so this is
-			// no guess (I8).
+			// The rename may have happened without its sync. Rolling back is safe, because CompleteMove was not sent
+			// (I8).
 			s.LastError = f.Message
 			c.enter(RollingBack)
 			return
@@ -45,13 +45,13 @@ func (c *stepper) attempt() {
 	}
 }
 
-// shortTail is the predicted time to copy a tail below which another pass does not shorten the freeze: a request and a
-// sync take as long.
+// shortTail is the predicted tail copy time below which another pass cannot shorten the freeze, because a request and a
+// sync take that long anyway.
 const shortTail = time.Millisecond
 
-// measured decides whether another pass is worth it. The freeze must not depend on the partition's size: what
-// is left has to be small, quick to copy, and everything else confirmed. A tail that is small enough is copied once
-// more as long as that at least halves it: the first pass leaves what was written while everything was copied.
+// measured decides between another pass and the freeze. The freeze must not depend on the partition's size, so the tail
+// must be small and quick to copy, and everything else must be verified. Even a small tail gets another pass as long as
+// each pass halves it, because the long first pass leaves behind everything that was written during it.
 func (c *stepper) measured(m Measured, save bool) {
 	s, set := &c.s, c.in.Settings
 	halved := s.Passes == 0 || m.Missing <= s.Missing/2
@@ -113,7 +113,7 @@ func (c *stepper) copied(e Copied) {
 			}
 			s.Bandwidth = max(bw, 1)
 		}
-		// What a promotion needs must survive a restart while the source is dead.
+		// Journal the manifest: a forced promotion needs it even if this node restarts while the source is dead.
 		c.emit(Save)
 	}
 	c.next(Measuring)
@@ -127,7 +127,7 @@ func (c *stepper) frozen(e FreezeGranted) {
 	s.FrozenAt, s.FrozenFor = c.in.Now, e.FrozenFor
 	s.Revertible = e.Revertible
 	s.Stats.FrozenReadBytes = 0
-	// Invariant I7: the token is durable before the copy that waits for it can be installed.
+	// Invariant I7: the handoff token must be durable before the copy is installed.
 	c.emit(Save)
 	c.next(CopyingTail)
 }

@@ -1,19 +1,19 @@
 package move
 
-// Effect is what the shell has to do. What it needs for it is in the state that Step returned with it.
+// Effect is an action for the shell to perform, using the state that Step returned with it.
 type Effect uint8
 
 const (
-	// Save journals the state, synced, before the effects after it.
+	// Save writes the state durably to the journal before the following effects run.
 	Save Effect = iota + 1
-	// Wait asks for Ticked at RetryAt; it replaces an earlier Wait.
+	// Wait schedules a Ticked event at RetryAt. It replaces any earlier Wait.
 	Wait
-	// Work does what the phase says. It ends in exactly one event, the phase's own or Failed, and never are two in
-	// flight together.
+	// Work starts the current phase's work. It results in exactly one event: the phase's result or Failed. At most one
+	// Work is in flight.
 	Work
-	// Interrupt ends the work in flight, if it can be ended; its event comes all the same.
+	// Interrupt cancels the work in flight. Its result is still delivered.
 	Interrupt
-	// Forget removes the state from the journal; the move is done.
+	// Forget removes the finished move from the journal.
 	Forget
 )
 

@@ -6,54 +6,53 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Input is one call's worth of the outside world.
+// Input is an event, with the time, randomness and settings that Step needs.
 type Input struct {
-	// Now is monotonic time since some start of the process.
+	// Now is the monotonic time since an arbitrary start.
 	Now time.Duration
-	// Jitter is a random number of 0 to 1023; it spreads retries.
+	// Jitter is a random number from 0 to 1023 that spreads retries.
 	Jitter uint32
-	// Settings are the live ones.
+	// Settings are the cluster's current settings.
 	Settings cluster.Settings
 	Event    Event
 }
 
-// Event is a closed set: what happened.
+// Event is something that happened. Only this package implements it.
 type Event interface{ event() string }
 
-// Started is the first event of a state, new or decoded. Installed says that the active place holds this
-// move's copy with a pending marker, and Handoff is the marker's; Confirmed says that it is there
-// without one.
+// Started is the first event of a new or decoded state, and describes the disk. Installed means that this move's copy
+// is active with a pending marker, whose handoff is Handoff. Confirmed means that it is active without one.
 type Started struct {
 	Installed bool
 	Confirmed bool
 	Handoff   cluster.Handoff
 }
 
-// Ticked says that time passed.
+// Ticked reports that time has passed.
 type Ticked struct{}
 
-// SourceSeen repeats the source's record: when it changes, and after Started.
+// SourceSeen carries the source's node record. It is sent after Started and whenever the record changes.
 type SourceSeen struct {
 	Dead        bool
 	Incarnation cluster.Incarnation
-	// HWM is the last high watermark that the verdict recorded for the partition; zero when none.
+	// HWM is the partition's last known high watermark when the source was declared dead, or zero.
 	HWM cluster.Offset
 }
 
-// Hinted says that the watch no longer has the move as current.
+// Hinted reports that the watch no longer shows the move as current.
 type Hinted struct{}
 
-// Retried says that an operator, or a change of the source, asks not to wait for the back-off.
+// Retried ends the backoff, at an operator's request or after a change that may unblock the move.
 type Retried struct {
 	// Automatic means that no operator asked, so a halted move stays halted.
 	Automatic bool
 }
 
-// PromoteAsked says that an operator wants the copy promoted now, the source being dead; with AcceptLoss even when it
-// is not complete.
+// PromoteAsked is an operator's request to promote the copy now, because the source is dead. With AcceptLoss, an
+// incomplete copy is promoted too.
 type PromoteAsked struct{ AcceptLoss bool }
 
-// Begun is the source's answer to Begin.
+// Begun is the source's response to Begin.
 type Begun struct {
 	Incarnation cluster.Incarnation
 	Measured
@@ -61,7 +60,7 @@ type Begun struct {
 	Warm bool
 }
 
-// Measured compares the source's manifest with what is staged.
+// Measured is the result of comparing the source's manifest with the staged copy.
 type Measured struct {
 	Total   cluster.Bytes
 	Missing cluster.Bytes
@@ -71,13 +70,13 @@ type Measured struct {
 	Meta        []byte
 }
 
-// Copied says that what the manifest lists is staged: Bytes were read from the source for it, in Elapsed.
+// Copied reports that everything in the manifest is staged. The pass read Bytes from the source in Elapsed.
 type Copied struct {
 	Bytes   cluster.Bytes
 	Elapsed time.Duration
 }
 
-// FreezeGranted is the final manifest.
+// FreezeGranted reports that the source is frozen and has sent the final manifest.
 type FreezeGranted struct {
 	Incarnation cluster.Incarnation
 	Handoff     cluster.Handoff
@@ -88,16 +87,17 @@ type FreezeGranted struct {
 	Meta        []byte
 }
 
-// Verified says that the copy is synced and equals the manifest; Read were re-read for it.
+// Verified reports that the copy is synced and matches the manifest. Read is how many bytes had to be re-read.
 type Verified struct{ Read cluster.Bytes }
 
-// FlipAnswered says that the move is flipped, forced or not, to this node.
+// FlipAnswered reports that the move has flipped to this node, possibly by a forced promotion.
 type FlipAnswered struct {
 	Epoch  cluster.Epoch
 	Forced bool
 }
 
-// FlipRefused says definitely that no flip of the token can happen. Ended says that the move is over without this node.
+// FlipRefused reports that this handoff can never flip. Ended means that the whole move has ended without flipping to
+// this node.
 type FlipRefused struct {
 	Message string
 	Ended   bool
@@ -105,39 +105,38 @@ type FlipRefused struct {
 	Outage bool
 }
 
-// Promotable says that the staged copy is finalized without its source and ends at LEO.
+// Promotable reports that the staged copy was finalized without its source, and ends at LEO.
 type Promotable struct{ LEO cluster.Offset }
 
-// MoveRead is a linearizable read of the move.
+// MoveRead is the result of a linearizable read of the move.
 type MoveRead struct {
-	// Current: the move is the present one.
+	// Current means that the move is still in progress.
 	Current bool
-	// Mine: it ended with this node as the owner, with Epoch and Forced as in FlipAnswered.
+	// Mine means that the move made this node the owner. Epoch and Forced are then as in FlipAnswered.
 	Mine   bool
 	Epoch  cluster.Epoch
 	Forced bool
-	// Opened: it is known that the partition was opened after that.
+	// Opened means that the partition is known to have been opened after the flip.
 	Opened bool
-	// OwnerDead: the owner is declared dead, so that the staged bytes may be the last copy.
+	// OwnerDead means that the owner was declared dead, so the staged data may be the last copy.
 	OwnerDead bool
 }
 
-// Succeeded says that the phase's work is done, of which there is nothing else to tell.
+// Succeeded reports that the phase's work finished and has no other result.
 type Succeeded struct{}
 
-// Failed says that the phase's work failed without doing harm, or that its outcome is unknown; it may have been done in
-// part.
+// Failed reports that the phase's work failed, or that its outcome is unknown. The work may be partly done.
 type Failed struct {
 	Message string
-	// Blocked: trying again is of no use before something else changes, such as room on the disk.
+	// Blocked means that retrying is useless until something else changes, such as the free disk space.
 	Blocked bool
-	// Hint: the failure suggests that the move is over, so it is read again.
+	// Hint means that the move may have ended, so it must be read again.
 	Hint bool
-	// Gone: the active place does not hold this move's copy.
+	// Gone means that this move's copy is no longer the active one.
 	Gone bool
-	// Outage: a service was stopped for this attempt, and the failure is likely to recur.
+	// Outage means that a service was stopped for this attempt, and that the failure is likely to recur.
 	Outage bool
-	// Abandoned: the flip was rolled back or superseded, so the copy must not be opened.
+	// Abandoned means that the flip was rolled back or superseded, so the copy must not be opened.
 	Abandoned bool
 }
 

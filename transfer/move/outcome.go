@@ -6,7 +6,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// outcome handles the results of the phases from CompleteMove on.
+// outcome handles the results of the phases from Flipping on.
 func (c *stepper) outcome() {
 	s := &c.s
 	switch e := c.in.Event.(type) {
@@ -22,7 +22,7 @@ func (c *stepper) outcome() {
 		if s.Phase == ForceFlipping {
 			s.ForceRefused = s.SourceIncarnation
 		}
-		// Invariant I8: a refusal of this very token is final.
+		// Invariant I8: a definite refusal of this handoff is final.
 		c.enter(RollingBack)
 	case Promotable:
 		c.promotable(e)
@@ -39,7 +39,7 @@ func (c *stepper) outcomeFailed(f Failed) {
 	case f.Abandoned:
 		c.enter(Done)
 	case f.Gone:
-		// A copy that was installed is not in its place any more: the partition may have moved on.
+		// The installed copy is gone. The partition may have moved to another node since.
 		s.Placed, s.Confirmed, s.LastError = false, false, f.Message
 		c.enter(Querying)
 	case s.Phase == Promoting:
@@ -54,7 +54,7 @@ func (c *stepper) outcomeFailed(f Failed) {
 	}
 }
 
-// succeeded goes on from a phase whose work has nothing to tell.
+// succeeded handles a Succeeded event.
 func (c *stepper) succeeded() {
 	s := &c.s
 	switch s.Phase {
@@ -98,8 +98,8 @@ func (c *stepper) rolledBack() {
 	c.retryAttempt(s.LastError, s.SourceDead)
 }
 
-// promotable evaluates the gate that needs the copy. The state machine evaluates all of them again when it
-// applies the request.
+// promotable checks the completeness gate, which needs the finalized copy. The controllers check all gates again when
+// they apply the request.
 func (c *stepper) promotable(e Promotable) {
 	s := &c.s
 	known := max(s.ReadHWM, s.DeadHWM)
@@ -121,14 +121,14 @@ func (c *stepper) moveRead(e MoveRead) {
 	switch {
 	case e.Mine && e.Opened && (s.Confirmed || !s.Placed):
 		s.Blocked = false
-		// A watch that was behind has shown a move again that this node had finished. What became of the copy since is
-		// for others to deal with; there is nothing to take back.
+		// A lagging watch replayed a move that this node has already finished. There is nothing to roll back, and the
+		// copy is no longer this move's concern.
 		c.enter(Done)
 	case e.Mine && s.Placed:
 		c.flipped(e.Epoch, e.Forced)
 	case e.Mine:
-		// Ruled out by I8, unless somebody has taken the directory away; it may come back. What is staged must not be
-		// touched.
+		// I8 rules this out unless the directory was removed externally. It may come back, so leave the staged data
+		// alone.
 		s.Blocked, s.Epoch, s.Forced = true, e.Epoch, e.Forced
 		s.Phase = Confirming
 		c.retryInPlace("the move is recorded as flipped to this node, whose copy is not installed", true)
@@ -139,8 +139,8 @@ func (c *stepper) moveRead(e MoveRead) {
 		s.Hinted, s.Ended, s.Blocked = false, false, false
 		c.again()
 	case s.Confirmed:
-		// This is a repetition, and another node owns the partition by now. The copy is for the source's side
-		// to reclaim; there is nothing to take back.
+		// This is a replay of a finished move, and another node owns the partition by now. The Reclaimer deletes the
+		// copy, so there is nothing to roll back.
 		c.enter(Done)
 	case s.Placed:
 		s.Ended = true
@@ -154,7 +154,7 @@ func (c *stepper) moveRead(e MoveRead) {
 	}
 }
 
-// again begins another attempt of a move that is current, not faster than its back-off.
+// again starts another attempt of a current move, after the backoff if the last attempt failed.
 func (c *stepper) again() {
 	if c.s.Failures == 0 || c.s.SourceDead || c.s.Outages >= MaxOutages {
 		c.start()

@@ -8,52 +8,52 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Phase says what the destination works on, or waits for.
+// Phase is the destination's current step in a move.
 type Phase uint8
 
-// The phases, in their usual order, each with the event in which its work ends if it does not fail. The values are
-// persisted: only ever add at the end.
+// The phases, in their usual order. Each comment ends with the events that the phase's work can result in, besides
+// Failed. The values are persisted, so add new ones only at the end.
 const (
-	// Waiting: nothing is in flight; RetryAt says when the next attempt begins.
+	// Waiting has no work in flight. The next attempt begins at RetryAt.
 	Waiting Phase = iota + 1
-	// Beginning opens the move at the source, and measures what is missing: Begun.
+	// Beginning starts the move at the source and measures what is missing. Result: Begun.
 	Beginning
-	// Measuring asks for the source's manifest: Measured.
+	// Measuring fetches the source's manifest. Result: Measured.
 	Measuring
-	// Copying copies what the manifest lists, and compares sealed files: Copied.
+	// Copying copies the manifest's files and verifies the sealed ones. Result: Copied.
 	Copying
-	// Preparing asks the source for the freeze: FreezeGranted.
+	// Preparing requests the freeze from the source. Result: FreezeGranted.
 	Preparing
-	// CopyingTail copies what the final manifest lists: Copied.
+	// CopyingTail copies the rest of the final manifest. Result: Copied.
 	CopyingTail
-	// Verifying finalizes the staged copy, and proves it: Verified.
+	// Verifying finalizes and verifies the staged copy. Result: Verified.
 	Verifying
-	// Installing renames the staged copy to its place, pending its flip: Succeeded.
+	// Installing makes the staged copy the active one, pending its flip. Result: Succeeded.
 	Installing
-	// Flipping sends CompleteMove, which may have been sent before: FlipAnswered, FlipRefused. Invariant I5: it follows
-	// Installing alone, or the installed copy that a restart finds on disk.
+	// Flipping sends CompleteMove, possibly again. Invariant I5: it follows only Installing, or a restart that finds
+	// the installed copy on disk. Result: FlipAnswered or FlipRefused.
 	Flipping
-	// Revoking makes the flip of an installed copy impossible whose nonce is lost: FlipAnswered, FlipRefused.
+	// Revoking revokes the handoff of an installed copy whose nonce was lost. Result: FlipAnswered or FlipRefused.
 	Revoking
-	// RollingBack takes a copy back to staging whose flip is definitely refused: Succeeded.
+	// RollingBack returns a copy to staging once it definitely cannot flip. Result: Succeeded.
 	RollingBack
-	// Promoting finalizes the staged copy without its source, which is dead: Promotable.
+	// Promoting finalizes the staged copy without its dead source. Result: Promotable.
 	Promoting
-	// PromoteInstalling installs the promoted copy: Succeeded.
+	// PromoteInstalling installs the copy for a forced promotion. Result: Succeeded.
 	PromoteInstalling
-	// ForceFlipping sends ForceCompleteMove, which may have been sent before: FlipAnswered, FlipRefused.
+	// ForceFlipping sends ForceCompleteMove, possibly again. Result: FlipAnswered or FlipRefused.
 	ForceFlipping
-	// Confirming removes the pending marker of a copy that has flipped: Succeeded.
+	// Confirming removes the copy's pending marker after the flip. Result: Succeeded.
 	Confirming
-	// Opening serves the partition: Succeeded.
+	// Opening starts serving the partition. Result: Succeeded.
 	Opening
-	// Reporting tells the control plane and the source: Succeeded.
+	// Reporting reports the opened partition to the control plane and the source. Result: Succeeded.
 	Reporting
-	// Querying reads the move, linearizable: MoveRead.
+	// Querying does a linearizable read of the move. Result: MoveRead.
 	Querying
-	// Dropping removes the staging of a move that is over without this node: Succeeded.
+	// Dropping deletes the staged copy of a move that ended without flipping to this node. Result: Succeeded.
 	Dropping
-	// Done: nothing is left to do.
+	// Done is the final phase.
 	Done
 )
 
@@ -95,7 +95,7 @@ func (s State) Shown() cluster.MovePhase {
 	return cluster.PhaseWaiting
 }
 
-// Gate is what keeps the copy from being promoted, the source being dead; empty when nothing does.
+// Gate returns the unmet condition that prevents a forced promotion after the source has died, or "" if there is none.
 func (s State) Gate() cluster.Gate {
 	switch {
 	case !s.SourceDead || !s.Blocked:
@@ -109,31 +109,32 @@ func (s State) Gate() cluster.Gate {
 	return ""
 }
 
-// State is everything that decides what a move does next. Fields with a json name are journaled.
+// State is the destination's complete state for one move. Fields with a JSON name are journaled.
 type State struct {
 	Partition cluster.PartitionID `json:"partition"`
 	MoveID    cluster.MoveID      `json:"move_id"`
 	Source    cluster.NodeID      `json:"source"`
 	Phase     Phase               `json:"phase"`
 
-	// Reached says that the source answered Begin in this move; SourceIncarnation is the latest that did.
+	// Reached means that the source has responded to Begin in this move. SourceIncarnation is the latest incarnation
+	// that responded.
 	Reached           bool                `json:"reached,omitempty"`
 	SourceIncarnation cluster.Incarnation `json:"source_incarnation,omitempty"`
 	// ReadHWM is the highest high watermark that was read from the source.
 	ReadHWM cluster.Offset `json:"read_hwm,omitempty"`
-	// Meta is what the shell needs of the latest manifest for a promotion without the source. Opaque.
+	// Meta is the shell's opaque encoding of the latest manifest, which a forced promotion needs.
 	Meta []byte `json:"meta,omitempty"`
 	// Handoff and Nonce are the token of the latest final manifest.
 	Handoff cluster.Handoff `json:"handoff,omitempty"`
 	Nonce   cluster.Nonce   `json:"nonce,omitempty"`
-	// ForcedLEO is what ForceCompleteMove names; the request is repeated unchanged.
+	// ForcedLEO is the log end that ForceCompleteMove sends. It is journaled so that a retry sends the same request.
 	ForcedLEO cluster.Offset `json:"forced_leo,omitempty"`
-	// ForceRefused is the incarnation for which a promotion was refused for good.
+	// ForceRefused is the source incarnation for which a forced promotion was definitely refused.
 	ForceRefused cluster.Incarnation `json:"force_refused,omitempty"`
-	// PromoteAsked says that an operator asked for the promotion; AcceptLoss that it may lose records.
+	// PromoteAsked means that an operator has requested a forced promotion. AcceptLoss means that it may lose records.
 	PromoteAsked bool `json:"promote_asked,omitempty"`
 	AcceptLoss   bool `json:"accept_loss,omitempty"`
-	// Forced says that the outcome was a forced one; Epoch is the assignment's after it.
+	// Forced means that the move ended in a forced promotion. Epoch is the assignment's epoch after the flip.
 	Forced bool          `json:"forced,omitempty"`
 	Epoch  cluster.Epoch `json:"epoch,omitempty"`
 	// Revertible means that the source can take the partition back after the flip.
@@ -141,44 +142,45 @@ type State struct {
 	// Outages counts the failed attempts that stopped a service, and OutageCause is the latest error. See MaxOutages.
 	Outages     uint32 `json:"outages,omitempty"`
 	OutageCause string `json:"outage_cause,omitempty"`
-	// Stats are summed up over attempts and restarts.
+	// Stats accumulate across attempts and restarts.
 	Stats cluster.MoveStats `json:"stats"`
 
-	// InFlight says that the phase's work is being done. RetryAt is when the next is due if none is.
+	// InFlight means that the phase's work is running. Otherwise the next work is due at RetryAt.
 	InFlight bool          `json:"-"`
 	RetryAt  time.Duration `json:"-"`
-	// Failures counts failures in a row, for the back-off.
+	// Failures counts consecutive failures, for the backoff.
 	Failures uint32 `json:"-"`
-	// Hinted says that the watch no longer has the move as current: a linearizable read is due.
+	// Hinted means that the move may have ended, so a linearizable read is due.
 	Hinted bool `json:"-"`
-	// Placed says that the active place holds this move's copy, pending or not.
+	// Placed means that this move's copy is the active one, pending or not.
 	Placed bool `json:"-"`
-	// Confirmed says that the copy in the place was found without its pending marker: the move had flipped
-	// to this node before.
+	// Confirmed means that the active copy was found without its pending marker, so the move had already flipped to
+	// this node.
 	Confirmed bool `json:"-"`
-	// Ended says that an answer said definitely that the move is over without this node.
+	// Ended means that the move has definitely ended without flipping to this node.
 	Ended bool `json:"-"`
-	// StartedAt and FrozenAt are monotonic; FrozenFor is what the source had been frozen at FrozenAt.
+	// StartedAt and FrozenAt are monotonic times. FrozenFor is how long the source had already been frozen at FrozenAt.
 	StartedAt time.Duration `json:"-"`
 	FrozenAt  time.Duration `json:"-"`
 	FrozenFor time.Duration `json:"-"`
 	// PreparingAt is when the freeze was requested.
 	PreparingAt time.Duration `json:"-"`
-	// Passes, Stalls, Missing and Bandwidth (bytes per second) belong to the present catch-up.
+	// Passes, Stalls, Missing, Total and Bandwidth (bytes per second) describe the current catch-up.
 	Passes    uint32        `json:"-"`
 	Stalls    uint32        `json:"-"`
 	Missing   cluster.Bytes `json:"-"`
 	Total     cluster.Bytes `json:"-"`
 	Bandwidth cluster.Bytes `json:"-"`
-	// NonConverged says that the freeze was asked for without a small tail.
+	// NonConverged means that the freeze was requested although the tail was not small.
 	NonConverged bool `json:"-"`
-	// SourceDead, DeadIncarnation, DeadHWM and DeadSince repeat the verdict on the source.
+	// SourceDead means that the source was declared dead. DeadIncarnation and DeadHWM come from that declaration, and
+	// DeadSince is when this node saw it.
 	SourceDead      bool                `json:"-"`
 	DeadIncarnation cluster.Incarnation `json:"-"`
 	DeadHWM         cluster.Offset      `json:"-"`
 	DeadSince       time.Duration       `json:"-"`
-	// Reaching says that the present passes ask a source that was declared dead for what it still
-	// serves; ReachTried that this was done since the verdict.
+	// Reaching means that the current passes are copying from a source that was declared dead but may still be
+	// reachable. ReachTried means that this has been tried since the declaration.
 	Reaching   bool `json:"-"`
 	ReachTried bool `json:"-"`
 	// Blocked and LastError are shown to operators.
@@ -186,7 +188,7 @@ type State struct {
 	LastError string `json:"-"`
 }
 
-// New returns the state of a move that has just been seen. Its first input is Started.
+// New returns the initial state of a move. Its first input must be Started.
 func New(p cluster.PartitionID, id cluster.MoveID, source cluster.NodeID) State {
 	return State{Partition: p, MoveID: id, Source: source, Phase: Waiting}
 }
@@ -203,7 +205,7 @@ func (s State) Encode() ([]byte, error) {
 	return append([]byte{FormatVersion}, b...), nil
 }
 
-// Decode reads what Encode wrote. Its first input is Started.
+// Decode decodes the output of Encode. The state's first input must be Started.
 func Decode(b []byte) (State, error) {
 	if len(b) == 0 || b[0] != FormatVersion {
 		return State{}, cluster.Errorf(cluster.ReasonCorrupt, "move journal: unknown format")

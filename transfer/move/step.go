@@ -7,29 +7,29 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Back-off between failures: doubled from MinBackoff to MaxBackoff, then spread over its upper half.
-// What waits for something else to change (room, a dead owner) waits MaxBackoff.
+// The backoff doubles with each failure from MinBackoff to MaxBackoff. Jitter shortens it by up to half. A blocked
+// move, such as one that waits for disk space or a dead owner, always uses MaxBackoff.
 const (
 	MinBackoff = 100 * time.Millisecond
 	MaxBackoff = 10 * time.Second
 )
 
-// MaxOutages is how often a move may stop a service in vain before it halts until an operator retries it.
+// MaxOutages is how many failed attempts may stop a service before the move halts until an operator retries it.
 const MaxOutages = 2
 
-// queryEvery is after how many failed attempts in a row the move is read again: a lost hint must not
-// keep a move going that is over.
+// queryEvery is the number of consecutive failed attempts after which the move is read again, so that a lost hint
+// cannot keep an ended move running.
 const queryEvery = 4
 
-// stepper is one call of Step.
+// stepper holds the state, input and effects of one call of Step.
 type stepper struct {
 	s   State
 	in  Input
 	out []Effect
 }
 
-// Step returns what follows from an input. Events that do not belong to the work in flight change
-// nothing.
+// Step applies an input to a state, and returns the new state and the effects to perform. It ignores results that do
+// not belong to the work in flight.
 func Step(s State, in Input) (State, []Effect) {
 	c := &stepper{s: s, in: in}
 	if s.Phase == Done {
@@ -64,7 +64,7 @@ func Step(s State, in Input) (State, []Effect) {
 	return c.s, c.out
 }
 
-// expected says whether the phase's work can end in e.
+// expected reports whether e is a possible result of the phase's work.
 func expected(p Phase, e Event) bool {
 	for _, t := range Transitions {
 		if t.From == p && t.Event == Name(e) {
@@ -85,7 +85,7 @@ func (c *stepper) result() {
 
 func (c *stepper) emit(e Effect) { c.out = append(c.out, e) }
 
-// enter goes to a phase and has its work done.
+// enter enters a phase and starts its work.
 func (c *stepper) enter(p Phase) {
 	c.s.Phase = p
 	if p == Preparing {
@@ -94,7 +94,7 @@ func (c *stepper) enter(p Phase) {
 	c.perform()
 }
 
-// perform has the phase's work done.
+// perform emits the effect of the current phase.
 func (c *stepper) perform() {
 	c.s.InFlight = c.s.Phase != Waiting && c.s.Phase != Done
 	switch c.s.Phase {
@@ -107,7 +107,7 @@ func (c *stepper) perform() {
 	}
 }
 
-// started takes up a new or decoded state; e says what the disk holds.
+// started picks the first phase of a new or decoded state, given what e found on disk.
 func (c *stepper) started(e Started) {
 	s := &c.s
 	s.InFlight, s.StartedAt, s.Placed = false, c.in.Now, e.Installed || e.Confirmed
@@ -128,7 +128,7 @@ func (c *stepper) started(e Started) {
 	case s.Placed || flipped:
 		c.enter(Querying)
 	default:
-		// A token without an installed copy was never sent: the install comes first.
+		// The copy is not installed, so the token was never sent and can be dropped.
 		s.Handoff, s.Nonce = 0, cluster.Nonce{}
 		c.start()
 	}
@@ -140,8 +140,8 @@ func (c *stepper) ticked() {
 	case c.in.Now < c.s.RetryAt:
 		c.emit(Wait)
 	case c.s.Phase == Waiting:
-		// A move that ended while this node was down is shown by no change, and a source that is gone for ever does not
-		// tell: what waits at a gate is read again after each wait.
+		// The watch never reports a move that ended while this node was down, and neither does a dead source. So a move
+		// that is held at a gate or halted is read again after each wait.
 		c.s.Hinted = c.s.Hinted || c.s.SourceDead && c.s.Blocked || c.s.Outages >= MaxOutages
 		c.start()
 	default:
@@ -149,7 +149,7 @@ func (c *stepper) ticked() {
 	}
 }
 
-// interruptible phases wait for the network or copy; nothing is lost by ending them early.
+// interruptible reports whether a phase only waits for the network or copies, so that cancelling it loses nothing.
 func interruptible(p Phase) bool { return p >= Beginning && p <= CopyingTail }
 
 func (c *stepper) hinted() {
@@ -175,7 +175,7 @@ func (c *stepper) sourceSeen(e SourceSeen) {
 		}
 	}
 	if !e.Dead && s.PromoteAsked && s.Phase != PromoteInstalling && s.Phase != ForceFlipping {
-		// The word was about the death that it knew.
+		// Drop the promote request: the source has recovered.
 		s.PromoteAsked, s.AcceptLoss = false, false
 		c.emit(Save)
 	}
@@ -190,8 +190,9 @@ func (c *stepper) sourceSeen(e SourceSeen) {
 	}
 }
 
-// promoteAsked takes an operator's word. It opens the gates of time and, with AcceptLoss, of completeness; a request
-// that may have been sent is repeated unchanged first (I8).
+// promoteAsked handles an operator's promote request. It skips the force_promote_after delay and, with AcceptLoss, the
+// completeness gate. It is ignored while a ForceCompleteMove may have been sent, because that must be repeated
+// unchanged (I8).
 func (c *stepper) promoteAsked(e PromoteAsked) {
 	s := &c.s
 	if s.Phase == PromoteInstalling || s.Phase == ForceFlipping ||
@@ -205,7 +206,7 @@ func (c *stepper) promoteAsked(e PromoteAsked) {
 	}
 }
 
-// start begins an attempt, or what stands in for one.
+// start begins a new attempt, unless the move must be read first, its source is dead or it is halted.
 func (c *stepper) start() {
 	s := &c.s
 	s.Reaching = false
@@ -226,7 +227,7 @@ func (c *stepper) start() {
 	}
 }
 
-// next goes on inside an attempt, unless the move may be over or the source has died.
+// next continues the attempt with phase p, unless the move may have ended or the source has died.
 func (c *stepper) next(p Phase) {
 	reaching := c.s.Reaching && (p == Measuring || p == Copying)
 	if c.s.Hinted || (c.s.SourceDead && interruptible(p) && !reaching) {
@@ -236,7 +237,7 @@ func (c *stepper) next(p Phase) {
 	c.enter(p)
 }
 
-// sourceIsDead waits for the source, or promotes when every gate that is known here is open.
+// sourceIsDead starts a forced promotion if every gate that can be checked locally is open, and waits otherwise.
 func (c *stepper) sourceIsDead() {
 	s, after := &c.s, c.in.Settings.ForcePromoteAfter
 	gate := ""
@@ -256,8 +257,8 @@ func (c *stepper) sourceIsDead() {
 		s.Blocked, s.LastError = true, gate
 		c.waitUntil(c.in.Now + MaxBackoff)
 	case !s.ReachTried:
-		// A source that is only cut off from the controllers may still serve its bytes. Its lease has run
-		// out, so that it acknowledges nothing more: what is copied now is complete.
+		// A source that is only cut off from the controllers may still serve data. Its lease has expired, so it
+		// acknowledges no more writes and a copy made now is complete.
 		s.Reaching, s.ReachTried = true, true
 		s.Passes, s.Stalls = 0, 0
 		c.enter(Measuring)
@@ -282,7 +283,7 @@ func (c *stepper) countOutage(cause string) {
 	c.emit(Save)
 }
 
-// retryAttempt gives the attempt up and begins another one later.
+// retryAttempt abandons the attempt and starts another after the backoff.
 func (c *stepper) retryAttempt(message string, blocked bool) {
 	s := &c.s
 	s.Failures++
@@ -297,7 +298,7 @@ func (c *stepper) retryAttempt(message string, blocked bool) {
 	c.waitUntil(c.in.Now + c.backoff(blocked))
 }
 
-// retryInPlace does the phase's work again later.
+// retryInPlace retries the phase's work after the backoff.
 func (c *stepper) retryInPlace(message string, slow bool) {
 	c.s.Failures++
 	c.s.LastError = message

@@ -1,18 +1,18 @@
 package move
 
-// Transition says where an event leads from a phase. The shell's own events (Started, Ticked, SourceSeen,
-// Hinted, Retried) are not listed: they start or repeat a phase, or interrupt it.
+// Transition lists the phases that a result can lead to from a phase. The other events (Started, Ticked, SourceSeen,
+// Hinted, Retried, PromoteAsked) have no rows. They only start, repeat or interrupt a phase.
 type Transition struct {
 	From  Phase
 	Event string
 	// To lists every phase that may follow.
 	To []Phase
-	// Why says what decides.
+	// Why is a short explanation for the generated table.
 	Why string
 }
 
-// Transitions is the table of results. Step ignores an event without a row for its phase, the tests
-// check that no step leaves the table, and testdata/transitions.md is printed from it.
+// Transitions is the table of results. Step ignores a result that has no row for the current phase. Tests check that
+// every step follows the table, and generate testdata/transitions.md from it.
 var Transitions = []Transition{
 	{Beginning, "Begun", []Phase{Copying, Preparing, Querying, Waiting, Promoting, Measuring},
 		"what is missing; a hint or a verdict in between"},

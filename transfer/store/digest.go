@@ -9,18 +9,18 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Digests are those of a file's blocks, as File.Blocks has them, kept while it grows. A copy of one that only grows
-// stays as it is.
+// Digests computes a growing file's block digests incrementally, in the form of File.Blocks. A copy of the value stays
+// valid as long as the original is only appended to.
 type Digests struct {
 	whole []uint64
 	last  xxh3.Hasher
-	part  int64 // how much of the last block there is
+	part  int64 // length of the partial last block
 }
 
-// DigestsAfter are those of a file that begins with whole blocks of these digests.
+// DigestsAfter returns the Digests of a file that starts with whole blocks that have the given digests.
 func DigestsAfter(whole []uint64) Digests { return Digests{whole: slices.Clone(whole)} }
 
-// Add takes what comes next.
+// Add appends the file's next bytes.
 func (d *Digests) Add(b []byte) {
 	for len(b) > 0 {
 		n := min(int64(len(b)), BlockSize-d.part)
@@ -35,8 +35,8 @@ func (d *Digests) Add(b []byte) {
 	}
 }
 
-// Blocks are all of them, the last one as far as it goes, in a slice of the caller's. It is never nil: that means "not
-// known".
+// Blocks returns a new slice with all digests, including that of a partial last block. It is never nil, because a nil
+// File.Blocks means "unknown".
 func (d *Digests) Blocks() []uint64 {
 	out := make([]uint64, len(d.whole), len(d.whole)+1)
 	copy(out, d.whole)
@@ -46,7 +46,7 @@ func (d *Digests) Blocks() []uint64 {
 	return out
 }
 
-// Block is one of Blocks.
+// Block returns the digest of block i.
 func (d *Digests) Block(i int) uint64 {
 	if i < len(d.whole) {
 		return d.whole[i]
@@ -104,7 +104,7 @@ func (d *Digests) AddSparse(r io.ReaderAt, at, end int64, holes []Hole) error {
 	return d.AddFrom(r, at, end)
 }
 
-// AddFrom adds what r has from at to end.
+// AddFrom appends the range [at, end) of r.
 func (d *Digests) AddFrom(r io.ReaderAt, at, end int64) error {
 	buf := blockBuffers.Get().(*[BlockSize]byte)
 	defer blockBuffers.Put(buf)
@@ -122,8 +122,8 @@ func (d *Digests) AddFrom(r io.ReaderAt, at, end int64) error {
 	return nil
 }
 
-// ReadAgain takes the digests anew of the blocks that end with to, or in which the file ends there. A block of which
-// only the beginning was written has a digest that equals none.
+// ReadAgain recomputes the digests of the blocks that overlap the rewritten range [from, to), in a file of the given
+// size. If the range ends before its last block does, that block gets a placeholder digest that matches nothing.
 func (d *Digests) ReadAgain(r io.ReaderAt, from, to, size int64) error {
 	for at := from / BlockSize * BlockSize; at < to; at += BlockSize {
 		i, end := at/BlockSize, min(at+BlockSize, size)

@@ -26,11 +26,11 @@ import (
 // BlockSize is the length of a digest block in bytes.
 const BlockSize = 1 << 20
 
-// File is one file of a copy as a manifest lists it.
+// File is a manifest's entry for one file.
 type File struct {
 	// Name is a plain name without separators.
 	Name string
-	// Identity differs when a file of the same name was made anew.
+	// Identity changes when the file is replaced by a new one with the same name.
 	Identity string
 	// Size is the synced length.
 	Size cluster.Bytes
@@ -52,13 +52,13 @@ type GroupOffset struct {
 	Offset cluster.Offset
 }
 
-// GroupProgress is what a consumer group has besides its committed offset.
+// GroupProgress is a consumer group's state in addition to its committed offset.
 type GroupProgress struct {
 	Group string
-	// Acked are the records above the committed offset that the group has acknowledged already. They are not delivered
-	// again.
+	// Acked holds the records above the committed offset that the group has already acknowledged. They are not
+	// delivered again.
 	Acked cluster.OffsetRanges
-	// Idle is for how long nobody had used the group while the partition was served.
+	// Idle is how long the group has been unused, counting only the time in which the partition was served.
 	Idle time.Duration
 }
 
@@ -68,13 +68,13 @@ type Manifest struct {
 	LEO      cluster.Offset // exclusive
 	HWM      cluster.Offset // exclusive, at most LEO
 	LogStart cluster.Offset
-	// Groups may also hold what a store notes for itself, under names that begin with "/", which no client can give.
+	// Groups may also hold the store's internal entries. Their names start with "/", which clients cannot use.
 	Groups []GroupOffset
-	// Progress has some of the groups, or none: a store need not keep it. Without it a group goes on at its committed
+	// Progress is optional for each group, and a store need not keep it. A group without it resumes at its committed
 	// offset.
 	Progress []GroupProgress
-	// Pause is about how long clients would wait if the partition were frozen now: until its files are read again and
-	// it is open elsewhere. Zero is some milliseconds, or not known.
+	// Pause estimates how long clients would wait if the partition were frozen now, including the time to re-read its
+	// files and open it on another node. Zero means a few milliseconds, or unknown.
 	Pause time.Duration
 	// Tree is set by a source whose partition is a directory tree.
 	Tree *Tree
@@ -91,17 +91,17 @@ func (m Manifest) Bytes() cluster.Bytes {
 	return n
 }
 
-// FreezeToken names the freeze.
+// FreezeToken identifies a freeze.
 type FreezeToken struct {
 	MoveID  cluster.MoveID
 	Handoff cluster.Handoff
 }
 
-// Identity names a copy: the MoveID that brought it, or the TopicID after an initial placement. Both are
-// revisions, so they never collide for one partition.
+// Identity identifies a copy of a partition. It is the MoveID that brought the copy, or the TopicID after the initial
+// placement. Both are revisions, so they never collide for one partition.
 type Identity uint64
 
-// Place says where a copy is.
+// Place is the location of a copy: active, staged or quarantined.
 type Place uint8
 
 const (
@@ -122,31 +122,31 @@ func (p Place) String() string {
 	return "unknown"
 }
 
-// Pending is the pending-flip marker of an installed copy whose flip is not known to be committed.
+// Pending marks an installed copy whose flip is not yet known to be committed.
 type Pending struct {
 	MoveID  cluster.MoveID
 	Handoff cluster.Handoff
 }
 
-// Copy describes one directory.
+// Copy describes one copy of a partition.
 type Copy struct {
 	Partition cluster.PartitionID
 	Place     Place
 	Identity  Identity
 	// Pending is set while the copy waits for its flip.
 	Pending *Pending
-	// Open says that the copy is being served.
+	// Open means that the copy is being served.
 	Open bool
-	// Ended says that what served an open copy has ended by itself. Open has it started again.
+	// Ended means that the service of an open copy has exited unexpectedly. PartitionStore.Open restarts it.
 	Ended bool
 	// Stranded is set on an active copy that was stopped after a failed start. See Recovery.
 	Stranded *Stranding
 	// AdoptedAs is the partition's name if its data was adopted. Deleting the topic only quarantines such a copy.
 	AdoptedAs string
-	// Bytes is what its files hold.
+	// Bytes is the total size of the copy's files.
 	Bytes cluster.Bytes
-	// HWM is an open copy's high watermark; a store that does not say it leaves it zero, and is not told when its disk
-	// was set back.
+	// HWM is an open copy's high watermark. A store may leave it zero, but the agent then cannot detect that its disk
+	// was rolled back.
 	HWM cluster.Offset
 }
 
@@ -159,7 +159,7 @@ type ReadFile interface {
 	Size() int64
 }
 
-// Record is a record of a log.
+// Record is one record of a log.
 type Record struct {
 	Offset cluster.Offset
 	// Time in Unix milliseconds.
@@ -168,139 +168,135 @@ type Record struct {
 	Value []byte
 }
 
-// PartitionStore is what a data plane must offer to be moved.
+// PartitionStore is the interface that a data plane implements to make its partitions movable.
 type PartitionStore interface {
-	// Copies lists every directory, ordered by partition, place, identity.
+	// Copies lists all copies, sorted by partition, place and identity.
 	Copies() ([]Copy, error)
-	// Create makes an empty active copy with an identity, not open. It succeeds when that very copy is
-	// there; a copy of another identity in the place is an error.
+	// Create creates an empty active copy without opening it. It succeeds if that copy already exists, and fails if the
+	// active copy has another identity.
 	Create(p cluster.PartitionID, id Identity) error
-	// Open recovers the active copy and serves it: appends are accepted and reads allowed. epoch is
-	// the assignment's. A copy with a pending marker, or none at all, is an error. Opening an open
-	// copy updates its epoch.
+	// Open recovers the active copy and serves appends and reads at the assignment's epoch. It fails if there is no
+	// active copy or if it is pending. On an open copy it only updates the epoch.
 	Open(p cluster.PartitionID, epoch cluster.Epoch) error
-	// OpenFrozen is Open with appends refused from the start with token, so that no record slips in
-	// between. It is for a restart during a freeze (I7).
+	// OpenFrozen is like Open, but the copy starts out frozen with token, so that no append can slip in. It is used
+	// after a restart during a freeze (I7).
 	OpenFrozen(p cluster.PartitionID, epoch cluster.Epoch, token FreezeToken) error
-	// Close stops serving: waiting appends are refused with NOT_OWNER, readers end, files close.
-	// Closing what is not open succeeds.
+	// Close stops serving: waiting appends fail with NOT_OWNER, and readers and files are closed. Closing a copy that
+	// is not open succeeds.
 	Close(p cluster.PartitionID) error
 
-	// SetOutbound says whether an outbound marker exists for the copy. While it does, an append is
-	// acknowledged only if the lease is valid after the sync (I10); the store gets the lease check when
-	// it is made.
+	// SetOutbound sets whether the copy has an outbound marker. While it has one, an append is acknowledged only if the
+	// lease is still valid after the sync (I10). The store receives the LeaseCheck when it is constructed.
 	SetOutbound(p cluster.PartitionID, outbound bool)
-	// Manifest describes the active copy up to what is synced. Digests of files in known with the same
-	// identity and size may be left out (nil Blocks).
+	// Manifest describes the synced part of the active copy. It may omit the digests (nil Blocks) of files that known
+	// lists with the same identity and size.
 	Manifest(p cluster.PartitionID, known []File) (Manifest, error)
 	// OpenFile opens a file of the active copy for reading.
 	OpenFile(p cluster.PartitionID, name string) (ReadFile, error)
-	// Freeze makes appends fail with FROZEN, waits under the write lock for the one in progress, and
-	// syncs. After it the manifest does not change, but for committed offsets. Freezing with the same
-	// token succeeds; a later token replaces an earlier one.
+	// Freeze makes appends fail with FROZEN, waits under the write lock for the one in progress, and syncs. From then
+	// on only the manifest's committed offsets may change. Freezing again with the same token succeeds, and a later
+	// token replaces an earlier one.
 	Freeze(ctx context.Context, p cluster.PartitionID, token FreezeToken) error
-	// Thaw accepts appends again. A token that is not the present one changes nothing and succeeds.
+	// Thaw accepts appends again. With any token other than the current one it does nothing and succeeds.
 	Thaw(p cluster.PartitionID, token FreezeToken) error
-	// Frozen returns the present token; nil when not frozen.
+	// Frozen returns the current token, or nil if the copy is not frozen.
 	Frozen(p cluster.PartitionID) *FreezeToken
 
-	// Stage opens the staging directory of a move, or makes it, and measures what is there from disk:
-	// bytes after the last complete frame are cut off, digests are computed from the files.
+	// Stage opens or creates a move's staging directory and recovers its contents from disk: it truncates bytes after
+	// the last complete frame and recomputes the digests.
 	Stage(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (Staging, error)
-	// Rollback takes an installed pending copy back to its staging directory, so that its bytes can be
-	// used again. It succeeds when the copy is staged already, and refuses a copy of another move or
-	// without a pending marker.
+	// Rollback moves an installed, pending copy back to its staging directory, so that its data can be reused. It
+	// succeeds if the copy is already staged. It refuses a copy that belongs to another move or is not pending.
 	Rollback(p cluster.PartitionID, move cluster.MoveID) error
-	// ConfirmFlip removes the pending marker. It succeeds when the copy of that move has none.
+	// ConfirmFlip removes the pending marker of the move's copy. It succeeds if the marker is already gone.
 	ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error
-	// DropStaging removes a move's staging directory. The caller has confirmed (I9).
+	// DropStaging removes a move's staging directory. The caller must have confirmed by a linearizable read that it is
+	// no longer needed (I9).
 	DropStaging(p cluster.PartitionID, move cluster.MoveID) error
 
-	// Quarantine closes the active copy with the identity and moves it aside. It succeeds when that copy is in
-	// quarantine, and refuses another identity.
+	// Quarantine closes the active copy with the given identity and quarantines it. It succeeds if that copy is already
+	// quarantined, and refuses an active copy with another identity.
 	Quarantine(p cluster.PartitionID, id Identity) error
-	// ReadQuarantined calls fn with every record of complete frames from an offset on, hidden tail included,
-	// and stops at fn's first error.
+	// ReadQuarantined calls fn for every record in a complete frame, starting at from and including the hidden tail. It
+	// stops at fn's first error.
 	ReadQuarantined(p cluster.PartitionID, id Identity, from cluster.Offset, fn func(Record) error) error
-	// QuarantinedManifest describes a quarantined copy, so that the first difference can be found.
+	// QuarantinedManifest describes a quarantined copy, so that salvage can find where it differs from the owner's.
 	QuarantinedManifest(p cluster.PartitionID, id Identity) (Manifest, error)
-	// Delete removes a copy. The caller has confirmed (I9). It succeeds when there is none, and refuses one of
-	// another identity in the active place.
+	// Delete removes a copy. The caller must have confirmed by a linearizable read that it is no longer needed (I9).
+	// Delete succeeds if the copy does not exist, and refuses an active copy with another identity.
 	Delete(p cluster.PartitionID, place Place, id Identity) error
 }
 
-// Staging is one move's staging directory, held by one move at a time. Close releases it. Write, Truncate,
-// SyncAndCompare, Yields and File may be called for different files at once; while they are, no other method is.
+// Staging is an exclusive handle on a move's staging directory, until Close. Write, Truncate, SyncAndCompare, Yields
+// and File may run concurrently for different files, but not concurrently with other methods.
 type Staging interface {
-	// Files lists what is staged: names, lengths and digests measured from disk or kept while writing.
+	// Files lists the staged files with their sizes and digests, which are computed from disk or while writing.
 	Files() []File
-	// File is one of Files; false when it is not staged.
+	// File returns one entry of Files, or false if the file is not staged.
 	File(name string) (File, bool)
-	// Write appends data to a file at its present end, which off must equal, creating it if need be.
-	// Frames are checked as they arrive: CORRUPT names file and offset, and what was bad is not kept.
-	// Not synced.
+	// Write appends data to a file, creating it if necessary. off must equal the file's size. Frames are checked as
+	// they arrive: a bad one is discarded, and the CORRUPT error names its file and offset. Write does not sync.
 	Write(name string, off int64, data []byte) error
-	// Hurry says whether clients wait for what follows, as during a freeze. Otherwise, which it is at first, copying
-	// leaves processors and disk to clients where it can. Finalize and FinalizeForced hurry by themselves.
+	// Hurry sets whether clients are waiting for the copy, as during a freeze. It is initially off, and copying then
+	// yields CPU and disk to clients where possible. Finalize and FinalizeForced always hurry.
 	Hurry(on bool)
-	// Yields says that copying leaves processors and disk to clients now. It may be called at any time.
+	// Yields reports whether copying currently yields CPU and disk to clients. It may be called at any time.
 	Yields() bool
-	// Truncate cuts a file to a length; zero removes its bytes.
+	// Truncate shortens a file to size, which may be zero.
 	Truncate(name string, size int64) error
 	// Remove removes a file that the source no longer lists.
 	Remove(name string) error
-	// SyncAndCompare syncs a file, re-reads it and compares its digests with want's; CORRUPT when they
-	// differ.
+	// SyncAndCompare syncs a file, re-reads it and compares its digests with want's. It returns CORRUPT if they differ.
 	SyncAndCompare(ctx context.Context, want File) error
-	// Finalize writes HWM, log start and committed offsets exactly as m has them, syncs files and
-	// directories, and verifies: exactly m's files, every digest, and a log that covers [LogStart, LEO)
-	// and ends at LEO. What SyncAndCompare confirmed and was not written since is not read again.
-	// It returns how many bytes were read for it. CORRUPT names what differs.
+	// Finalize writes m's HWM, log start and committed offsets, and syncs all files and directories. It then verifies
+	// that the copy has exactly m's files and digests, and a log that covers [LogStart, LEO) and ends at LEO. Data that
+	// SyncAndCompare verified and that has not changed since is not read again. Finalize returns the number of bytes
+	// read, or a CORRUPT error that names the difference.
 	Finalize(ctx context.Context, m Manifest) (read cluster.Bytes, err error)
-	// FinalizeForced is Finalize without a source: it cuts the copy to its last complete contiguous
-	// frame, verifies it, makes HWM equal LEO, clamps committed offsets, and returns the LEO.
+	// FinalizeForced is Finalize for a forced promotion. It truncates the copy after its last complete contiguous
+	// frame, verifies it, sets the HWM to the LEO, clamps the committed offsets and returns the LEO.
 	FinalizeForced(ctx context.Context, m Manifest) (leo cluster.Offset, err error)
-	// Install renames the directory to the active place with a pending-flip marker inside, and syncs the
-	// parent. An active copy of another identity there is an error naming it. The staging is closed.
+	// Install makes the staged copy the active one, with a pending marker, by renaming its directory and syncing the
+	// parent. It also closes the Staging. If an active copy with another identity exists, the error names it.
 	Install(pending Pending) error
-	// Close releases the directory and keeps it.
+	// Close releases the directory without deleting it.
 	Close() error
 }
 
-// Patching is what a Staging may be, too, if its files may change anywhere: then only the blocks that differ are copied
-// again, not all from the first of them on.
+// Patching is an optional interface of a Staging whose files may change at any offset. It lets a move copy only the
+// blocks that differ, instead of everything from the first difference on.
 type Patching interface {
 	Staging
-	// Patch writes data over bytes of a file that are staged already. Those of a block come in their order; the file's
-	// digest of it is right after the last of them. Not synced. It may be called like Write.
+	// Patch overwrites staged bytes of a file. The patches of one block arrive in order, and the block's digest must be
+	// correct after the last of them. Patch does not sync, and has the same concurrency rules as Write.
 	Patch(name string, off int64, data []byte) error
 }
 
-// Restoring is what a PartitionStore may be, too, if the files of a new copy can be on the host already.
+// Restoring is an optional interface of a PartitionStore that can create a copy from existing files on the host.
 type Restoring interface {
 	PartitionStore
-	// CreateAt is Create of a copy whose files are in a directory, where they stay.
+	// CreateAt is like Create, but uses the files in directory in place.
 	CreateAt(p cluster.PartitionID, id Identity, directory string) error
 }
 
-// Located is what a PartitionStore may be, too, if people can look at its copies.
+// Located is an optional interface of a PartitionStore that can tell operators where its copies are.
 type Located interface {
 	PartitionStore
-	// Where returns the directory that has the files of one of Copies.
+	// Where returns the directory that holds the files of a copy listed by Copies.
 	Where(c Copy) string
 }
 
-// Opening is what a Staging may be, too, if Install opens the copy for proof, which takes as long as the store that it
-// is of. Clients wait meanwhile, and the source takes a destination that is silent for stuck.
+// Opening is an optional interface of a Staging whose Install checks the copy by opening it, which can be slow. Without
+// it, the source would consider the destination stuck and end the freeze.
 type Opening interface {
 	Staging
-	// Patience is for how long Install is not stuck.
+	// Patience returns how long Install may take before it counts as stuck.
 	Patience() time.Duration
 }
 
-// LeaseCheck says whether the node's lease is valid now, by a clock that counts suspensions. It is called after the
-// sync of an append and before its acknowledgement.
+// LeaseCheck reports whether the node's lease is valid now, by a clock that keeps running during a suspend. It is
+// called between an append's sync and its acknowledgement.
 type LeaseCheck func() bool
 
-// Clock gives the time for record ages and nothing else.
+// Clock returns the current time. It is used only for the age of records.
 type Clock func() time.Time
