@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
@@ -96,7 +97,7 @@ func (d *dataDir) load() error {
 
 // save replaces the identity; it is durable on return.
 func (d *dataDir) save(id identity) error {
-	if err := datadir.Replace(filepath.Join(d.path, IdentityFile), []byte(marshal(id)+"\n")); err != nil {
+	if err := atomicfile.ReplaceState(filepath.Join(d.path, IdentityFile), []byte(marshal(id)+"\n")); err != nil {
 		return fmt.Errorf("write the controller identity: %w", err)
 	}
 	d.identity = id

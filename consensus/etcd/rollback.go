@@ -14,7 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 )
 
 // checkpointFile holds a recent checkpoint, so that a rollback is also detected across a restart.
@@ -49,7 +49,7 @@ func (b *Backend) saveCheckpoint() {
 	if latest == b.dir.checkpoint {
 		return
 	}
-	if err := datadir.Replace(filepath.Join(b.dir.path, checkpointFile), []byte(marshal(latest))); err != nil {
+	if err := atomicfile.ReplaceState(filepath.Join(b.dir.path, checkpointFile), []byte(marshal(latest))); err != nil {
 		b.log.Warn("cannot save the etcd log checkpoint", zap.Error(err))
 		return
 	}

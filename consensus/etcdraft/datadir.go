@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
@@ -41,7 +42,7 @@ func openDataDir(dir, name string) (*dataDir, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
-	if err := datadir.Sync(filepath.Dir(filepath.Clean(dir))); err != nil {
+	if err := atomicfile.SyncDir(filepath.Dir(filepath.Clean(dir))); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
 	lock, err := datadir.Acquire(dir, datadir.Controller, name)
@@ -57,7 +58,7 @@ func openDataDir(dir, name string) (*dataDir, error) {
 
 func (d *dataDir) load() error {
 	// Whoever gave the files their names may have died before that was durable.
-	if err := datadir.Sync(d.dir); err != nil {
+	if err := atomicfile.SyncDir(d.dir); err != nil {
 		return fmt.Errorf("sync the data directory: %w", err)
 	}
 	if err := d.loadStoreID(); err != nil {
@@ -105,7 +106,7 @@ func (d *dataDir) loadStoreID() error {
 	if err != nil {
 		return fmt.Errorf("generate a store id: %w", err)
 	}
-	if err := datadir.Replace(d.path(storeIDFile), []byte(id.String()+"\n")); err != nil {
+	if err := atomicfile.ReplaceState(d.path(storeIDFile), []byte(id.String()+"\n")); err != nil {
 		return fmt.Errorf("write the store id: %w", err)
 	}
 	d.storeID = id.String()
@@ -125,7 +126,7 @@ func (d *dataDir) markLog() error {
 	if _, err := os.Stat(d.path(logMarkFile)); err == nil {
 		return nil
 	}
-	if err := datadir.Replace(d.path(logMarkFile), []byte(d.storeID+"\n")); err != nil {
+	if err := atomicfile.ReplaceState(d.path(logMarkFile), []byte(d.storeID+"\n")); err != nil {
 		return fmt.Errorf("mark the log as created: %w", err)
 	}
 	return nil
@@ -154,7 +155,7 @@ func (d *dataDir) saveBootstrap(boot *raftv1.Bootstrap) error {
 	if err != nil {
 		return fmt.Errorf("encode the bootstrap record: %w", err)
 	}
-	if err := datadir.Replace(d.path(bootstrapFile), raw); err != nil {
+	if err := atomicfile.ReplaceState(d.path(bootstrapFile), raw); err != nil {
 		return fmt.Errorf("write the bootstrap record: %w", err)
 	}
 	d.mu.Lock()

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 )
 
 // ErrOlderCopy: the data directory was set back to an earlier time. Who goes on with it votes twice, and lacks what it
@@ -41,7 +41,7 @@ func (b *Backend) older(m *raftpb.Message) bool {
 		ErrOlderCopy, b.cfg.Name, m.GetCommit(), b.driver.lastIndex, b.node.rejoin())
 	b.loop.olderUntil = b.loop.ticks + lingerOlder*uint64(b.cfg.ElectionTicks)
 	b.log.Error("stopping: this controller must not vote", zap.Error(b.loop.older))
-	if err := datadir.Replace(b.node.dir.path(olderFile), []byte(b.loop.older.Error()+"\n")); err != nil {
+	if err := atomicfile.ReplaceState(b.node.dir.path(olderFile), []byte(b.loop.older.Error()+"\n")); err != nil {
 		b.log.Error("the directory could not be marked as outdated: do not restart this controller", zap.Error(err))
 	}
 	b.transport.endInbound()

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/resync"
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
@@ -60,7 +60,7 @@ func createWALLog(dir string, head *raftv1.WALMetadata, conf *raftpb.ConfState, 
 	if err := os.Rename(tmp, dir); err != nil {
 		return fmt.Errorf("publish the new log: %w", err)
 	}
-	if err := datadir.Sync(filepath.Dir(dir)); err != nil {
+	if err := atomicfile.SyncDir(filepath.Dir(dir)); err != nil {
 		return fmt.Errorf("publish the new log: %w", err)
 	}
 	return nil
@@ -195,7 +195,7 @@ func (l *walLog) purge(index uint64) error {
 		return nil
 	}
 	l.log.Info("old log files deleted", zap.Int("files", keep), zap.Uint64("compacted_to", index))
-	if err := datadir.Sync(l.dir); err != nil {
+	if err := atomicfile.SyncDir(l.dir); err != nil {
 		return fmt.Errorf("sync the log directory: %w", err)
 	}
 	return nil

@@ -19,7 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/daemon"
-	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
@@ -102,7 +102,7 @@ func (a *app) saveSnapshot(ctx context.Context, file, dir string) (h fsm.BackupH
 	if err := os.Rename(part.Name(), file); err != nil {
 		return h, 0, fmt.Errorf("rename the backup file: %w", err)
 	}
-	return h, size, datadir.Sync(filepath.Dir(file))
+	return h, size, atomicfile.SyncDir(filepath.Dir(file))
 }
 
 func receiveSnapshot(ctx context.Context, c planev1connect.ClusterServiceClient, f *os.File) error {

@@ -19,6 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
@@ -77,7 +78,7 @@ func Restore(file, dir, name, advertise, backend, operator string) (
 	if err := os.Rename(building, filepath.Join(dir, "state")); err != nil {
 		return h, "", restored, fmt.Errorf("install the restored state: %w", err)
 	}
-	return h, id, restored, datadir.Sync(dir)
+	return h, id, restored, atomicfile.SyncDir(dir)
 }
 
 // firstMember is the backend's bootstrap state for a restored controller. The directory stays locked until

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +14,8 @@ import (
 	"syscall"
 	"text/template"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 )
 
 // File renders routes with a template.
@@ -150,27 +151,5 @@ func replace(path string, text []byte) (bool, error) {
 	if err == nil && bytes.Equal(old, text) {
 		return false, nil
 	}
-	mode, uid, gid := fs.FileMode(0o644), -1, -1
-	if info, err := os.Stat(path); err == nil {
-		mode = info.Mode().Perm()
-		if s, ok := info.Sys().(*syscall.Stat_t); ok {
-			uid, gid = int(s.Uid), int(s.Gid)
-		}
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return false, err
-	}
-	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
-	if err != nil {
-		return false, err
-	}
-	defer os.Remove(tmp.Name())
-	_, err = tmp.Write(text)
-	err = errors.Join(err, tmp.Chmod(mode), tmp.Sync())
-	if uid >= 0 {
-		err = errors.Join(err, tmp.Chown(uid, gid))
-	}
-	if err = errors.Join(err, tmp.Close()); err != nil {
-		return false, err
-	}
-	return true, os.Rename(tmp.Name(), path)
+	return true, atomicfile.Rewrite(path, text, 0o644)
 }

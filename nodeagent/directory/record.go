@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -77,32 +78,10 @@ func (r record) write(dir string) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(filepath.Join(dir, recordName), text)
+	return atomicfile.ReplaceState(filepath.Join(dir, recordName), text)
 }
 
-func replaceFile(path string, text []byte) error {
-	tmp := path + ".new"
-	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
-	}
-	return syncDir(filepath.Dir(path))
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
+func syncDir(dir string) error { return atomicfile.SyncDir(dir) }
 
 // rename moves a directory and syncs both parents. It is idempotent.
 func rename(from, to string) error {
@@ -208,5 +187,5 @@ func Started(dir string) (uint64, error) {
 			return 0, fmt.Errorf("%s: %w", path, err)
 		}
 	}
-	return n + 1, replaceFile(path, []byte(strconv.FormatUint(n+1, 10)))
+	return n + 1, atomicfile.ReplaceState(path, []byte(strconv.FormatUint(n+1, 10)))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -94,7 +95,8 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 		return nil, err
 	}
 	// The marker is durable before the driver starts a process that a restarted agent would have to stop.
-	if err := errors.Join(replaceFile(filepath.Join(dir, standbyName), text), syncDir(filepath.Dir(dir))); err != nil {
+	if err := errors.Join(atomicfile.ReplaceState(filepath.Join(dir, standbyName), text),
+		syncDir(filepath.Dir(dir))); err != nil {
 		return nil, err
 	}
 	s.addStandby(sl, sb, 0)

@@ -47,10 +47,10 @@ var allowed = map[string][]string{
 	// State and consensus do not know each other; cmd wires them.
 	"fsm":               {"internal/cluster", "internal/faults", storagev1},
 	"consensus/backend": {"consensus"},
-	"consensus/etcdraft": {"consensus", "consensus/backend", "internal/backoff", "internal/host/datadir",
-		"internal/host/resync", raftv1},
-	"consensus/etcd": {"consensus", "consensus/backend", "internal/backoff", "internal/host/datadir",
-		"internal/host/hostclock"},
+	"consensus/etcdraft": {"internal/host/atomicfile", "consensus", "consensus/backend", "internal/backoff",
+		"internal/host/datadir", "internal/host/resync", raftv1},
+	"consensus/etcd": {"internal/host/atomicfile", "consensus", "consensus/backend", "internal/backoff",
+		"internal/host/datadir", "internal/host/hostclock"},
 	"consensus/consensustest": {"consensus"},
 
 	// Test support for other modules.
@@ -71,7 +71,8 @@ var allowed = map[string][]string{
 		"internal/host/resync", "transfer/store"},
 	"internal/delta":       {},
 	"internal/host/fstree": {"internal/delta"},
-	"nodeagent/directory": {"internal/delta", "internal/host/fstree", "internal/health", "driver",
+	"nodeagent/directory": {"internal/host/atomicfile", "internal/delta", "internal/host/fstree",
+		"internal/health", "driver",
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
 	"nodeagent/stores": {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer",
 		"transfer/store", nodev1, nodeRPC},
@@ -146,7 +147,7 @@ var allowed = map[string][]string{
 	"internal/cli":    {"*"},
 	"internal/daemon": {"*"},
 
-	"internal/router":           {"client", "internal/cluster", planev1, nodev1},
+	"internal/router":           {"internal/host/atomicfile", "client", "internal/cluster", planev1, nodev1},
 	"internal/router/endpoints": {"internal/cluster", "transfer/store", nodev1},
 
 	"internal/buildinfo": {},
