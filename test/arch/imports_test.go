@@ -37,6 +37,7 @@ var allowed = map[string][]string{
 	"internal/host/hostclock":  {},
 	"internal/host/resync":     {},
 	"internal/host/subprocess": {},
+	"internal/host/users":      {},
 	"internal/host/diskspace":  {"internal/health", "internal/backoff", "internal/cluster"},
 
 	// Pure decisions.
@@ -70,7 +71,7 @@ var allowed = map[string][]string{
 	"nodeagent/partitionlog": {"internal/health", "internal/backoff", "internal/cluster", "internal/faults",
 		"internal/host/resync", "transfer/store"},
 	"internal/delta":       {},
-	"internal/host/fstree": {"internal/delta"},
+	"internal/host/fstree": {"internal/host/users", "internal/delta"},
 	"nodeagent/directory": {"internal/host/atomicfile", "internal/delta", "internal/host/fstree",
 		"internal/health", "driver",
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
@@ -122,7 +123,7 @@ var allowed = map[string][]string{
 	"internal/drivers/builtin": {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql",
 		"internal/drivers/redis"},
 	"internal/drivers/dbhost": {"driver", "internal/backoff", "internal/host/atomicfile",
-		"internal/host/subprocess"},
+		"internal/host/subprocess", "internal/host/users"},
 	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace"},
 	"internal/drivers/redis":      {"driver", "internal/drivers/dbhost"},
 	// Files that the CLI writes.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
+	"github.com/naradctl/naradctl-plane/internal/host/users"
 )
 
 // Account is an operating system user.
@@ -30,7 +31,7 @@ func Self() Account { return Account{uid: os.Geteuid(), gid: os.Getegid()} }
 
 // Lookup returns the named account, if the agent can act as that user.
 func Lookup(name string) (Account, error) {
-	u, err := user.Lookup(name)
+	u, err := users.ByName(name)
 	if err != nil {
 		return Account{}, fmt.Errorf("user %s does not exist on this host: install the database's package, "+
 			"or run useradd --system %s", name, name)
@@ -39,9 +40,10 @@ func Lookup(name string) (Account, error) {
 }
 
 func lookupID(uid string) (Account, error) {
-	u, err := user.LookupId(uid)
+	u, err := users.ByID(uid)
 	if err != nil {
-		return Account{}, fmt.Errorf("the database's user needs an entry in /etc/passwd: %w", err)
+		return Account{}, fmt.Errorf("the database's user %s needs an entry in /etc/passwd or a name service: %w", uid,
+			err)
 	}
 	return accountOf(u)
 }
@@ -54,7 +56,7 @@ func accountOf(u *user.User) (Account, error) {
 	if !a.isSelf() && os.Geteuid() != 0 {
 		return a, fmt.Errorf("the database belongs to user %s: run the agent as root or as that user", a.Name)
 	}
-	groups, err := u.GroupIds()
+	groups, err := users.GroupIDs(u)
 	for _, group := range groups {
 		if gid, err := strconv.ParseUint(group, 10, 32); err == nil {
 			a.groups = append(a.groups, uint32(gid))

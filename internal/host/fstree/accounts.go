@@ -1,9 +1,12 @@
 package fstree
 
 import (
-	"os/user"
+	"errors"
+	"fmt"
 	"strconv"
 	"sync"
+
+	"github.com/naradctl/naradctl-plane/internal/host/users"
 )
 
 // accounts translates between the IDs and names of users and groups, caching each lookup.
@@ -36,22 +39,18 @@ func newAccounts() *accounts {
 }
 
 // name returns the account's name, or its ID in decimal if it has none.
-func (a *accounts) name(kind accountKind, id uint32) string {
+func (a *accounts) name(kind accountKind, id uint32) (string, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if name, ok := a.names[accountID{kind, id}]; ok {
-		return name
+		return name, nil
 	}
-	name := strconv.FormatUint(uint64(id), 10)
-	if kind == userAccount {
-		if u, err := user.LookupId(name); err == nil {
-			name = u.Username
-		}
-	} else if g, err := user.LookupGroupId(name); err == nil {
-		name = g.Name
+	name, err := lookUpName(kind, strconv.FormatUint(uint64(id), 10))
+	if err != nil && !errors.Is(err, users.ErrUnknown) {
+		return "", fmt.Errorf("look up %s %d: %w", kind, id, err)
 	}
 	a.names[accountID{kind, id}] = name
-	return name
+	return name, nil
 }
 
 // id is the inverse of name on this host.
@@ -61,13 +60,9 @@ func (a *accounts) id(kind accountKind, name string) (uint32, error) {
 	if id, ok := a.ids[accountName{kind, name}]; ok {
 		return id, nil
 	}
-	decimal := name
-	if kind == userAccount {
-		if u, err := user.Lookup(name); err == nil {
-			decimal = u.Uid
-		}
-	} else if g, err := user.LookupGroup(name); err == nil {
-		decimal = g.Gid
+	decimal, err := lookUpID(kind, name)
+	if err != nil && !errors.Is(err, users.ErrUnknown) {
+		return 0, fmt.Errorf("look up %s %s: %w", kind, name, err)
 	}
 	id, err := strconv.ParseUint(decimal, 10, 32)
 	if err != nil {
@@ -75,4 +70,36 @@ func (a *accounts) id(kind accountKind, name string) (uint32, error) {
 	}
 	a.ids[accountName{kind, name}] = uint32(id)
 	return uint32(id), nil
+}
+
+// lookUpName returns the name of a decimal ID. On failure it returns the ID with the error.
+func lookUpName(kind accountKind, id string) (string, error) {
+	if kind == groupAccount {
+		g, err := users.GroupByID(id)
+		if err != nil {
+			return id, err
+		}
+		return g.Name, nil
+	}
+	u, err := users.ByID(id)
+	if err != nil {
+		return id, err
+	}
+	return u.Username, nil
+}
+
+// lookUpID returns the decimal ID of a name. On failure it returns the name with the error.
+func lookUpID(kind accountKind, name string) (string, error) {
+	if kind == groupAccount {
+		g, err := users.GroupByName(name)
+		if err != nil {
+			return name, err
+		}
+		return g.Gid, nil
+	}
+	u, err := users.ByName(name)
+	if err != nil {
+		return name, err
+	}
+	return u.Uid, nil
 }

@@ -1,6 +1,7 @@
 package fstree
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,10 +16,16 @@ type Reader struct {
 	attrs    Interner
 	device   uint64
 	// linked maps inodes with several names to the first name seen.
-	linked map[inode]Name
+	linked map[typedInode]Name
 }
 
 type inode struct{ device, number uint64 }
+
+// typedInode includes the type, because an inode number may be reused for another kind of entry during a walk.
+type typedInode struct {
+	inode
+	kind fs.FileMode
+}
 
 func stat(info fs.FileInfo) *syscall.Stat_t { return info.Sys().(*syscall.Stat_t) }
 
@@ -26,7 +33,7 @@ func inodeOf(info fs.FileInfo) inode { return inode{uint64(stat(info).Dev), stat
 
 // NewReader returns a Reader for the tree at root.
 func NewReader(root string) *Reader {
-	return &Reader{root: root, accounts: newAccounts(), attrs: Interner{}, linked: map[inode]Name{}}
+	return &Reader{root: root, accounts: newAccounts(), attrs: Interner{}, linked: map[typedInode]Name{}}
 }
 
 // Describe returns the entry for a relative path and its lstat result. The root must be described first. The error
@@ -44,8 +51,12 @@ func (r *Reader) Describe(path string, info Info) (e Entry, err error) {
 	case info.Mode.IsDir() && id.device != r.device:
 		return e, unsupported("%s is a mount point: only the partition's own file system is moved", path)
 	}
-	a := Attrs{
-		Mode: info.Mode, User: r.accounts.name(userAccount, info.UID), Group: r.accounts.name(groupAccount, info.GID),
+	a := Attrs{Mode: info.Mode}
+	if a.User, err = r.accounts.name(userAccount, info.UID); err != nil {
+		return e, err
+	}
+	if a.Group, err = r.accounts.name(groupAccount, info.GID); err != nil {
+		return e, err
 	}
 	if a.Mode&fs.ModeSymlink != 0 {
 		if a.Link, err = r.readLink(path); err != nil {
@@ -56,8 +67,9 @@ func (r *Reader) Describe(path string, info Info) (e Entry, err error) {
 		return e, err
 	}
 	if info.HardLinked {
-		if a.HardLink = r.linked[id]; a.HardLink == "" {
-			r.linked[id] = Name(path)
+		key := typedInode{id, info.Mode.Type()}
+		if a.HardLink = r.linked[key]; a.HardLink == "" {
+			r.linked[key] = Name(path)
 		}
 	}
 	return Entry{Path: Name(path), ModTime: info.ModTime, Attrs: r.attrs.Intern(a)}, nil
@@ -67,6 +79,9 @@ func (r *Reader) Describe(path string, info Info) (e Entry, err error) {
 func (r *Reader) readLink(path string) (Name, error) {
 	full := filepath.Join(r.root, path)
 	target, err := os.Readlink(full)
+	if errors.Is(err, syscall.EINVAL) {
+		return "", &fs.PathError{Op: "readlink", Path: full, Err: fs.ErrNotExist} // it is no longer a link
+	}
 	if err != nil {
 		return "", err
 	}

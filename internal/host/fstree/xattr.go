@@ -134,7 +134,11 @@ func decodeACL(value []byte, a *accounts) ([]ACLEntry, error) {
 	for i, e := range raw {
 		acl[i] = ACLEntry{Tag: e.Tag, Perm: e.Perm}
 		if kind, named := namedTags[e.Tag]; named {
-			acl[i].Account = a.name(kind, e.ID)
+			name, err := a.name(kind, e.ID)
+			if err != nil {
+				return nil, err
+			}
+			acl[i].Account = name
 		}
 	}
 	return acl, nil
