@@ -28,7 +28,10 @@ import (
 )
 
 // plainFiles is a driver without a service: the test itself changes the files.
-type plainFiles struct{ freezes atomic.Int32 }
+type plainFiles struct {
+	freezes  atomic.Int32
+	onFreeze func() // may be nil
+}
 
 func (*plainFiles) Describe(context.Context) (driver.Description, error) {
 	return driver.Description{Version: "1"}, nil
@@ -43,6 +46,9 @@ func (*plainFiles) Check(context.Context, driver.Partition) (uint64, error) { re
 
 func (d *plainFiles) Freeze(context.Context, driver.Partition) (uint64, error) {
 	d.freezes.Add(1)
+	if d.onFreeze != nil {
+		d.onFreeze()
+	}
 	return 0, nil
 }
 

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/zeebo/xxh3"
 
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -35,7 +38,9 @@ func (s stamp) settledAt(now time.Time) bool {
 type knownFile struct {
 	stamp stamp
 	// valid means that the digests can be reused for as long as the stamp is unchanged.
-	holds  bool
+	valid bool
+	// born tells a sealed or appended file from a later one with the same inode number. It is zero if it cannot.
+	born   fstree.Time
 	blocks []uint64
 	holes  []store.Hole
 }
@@ -67,9 +72,62 @@ func (l *listing) read(files []unreadFile) error {
 			return l.unlessVanished(err)
 		}
 		f.quiet = f.quiet && k.stamp == f.stamp
-		f.name, f.identity, f.knownFile = encodeName(string(f.Path)), strconv.FormatInt(k.stamp.inode, 10), k
+		f.name, f.identity, f.knownFile = encodeName(string(f.Path)), k.identity(l.use.IsSealed(string(f.Path))), k
 		return nil
 	})
+}
+
+// outdatedBy reports whether the digests are known not to describe the open file f.
+func (k *knownFile) outdatedBy(f *os.File, info fstree.Info) bool {
+	switch {
+	case k.blocks == nil:
+		return false
+	case k.valid:
+		return k.stamp != stampOf(info)
+	}
+	return k.stamp.inode != int64(info.Inode) || !k.born.IsZero() && k.born != fstree.BirthTime(f)
+}
+
+// identity returns the file's store.File.Identity. Destinations keep what they have of a sealed file for as long as its
+// identity stays the same, so that of a sealed file covers its contents.
+func (k knownFile) identity(sealed bool) string {
+	id := strconv.FormatInt(k.stamp.inode, 10)
+	if !sealed {
+		return id
+	}
+	return id + "-" + strconv.FormatUint(xxh3.Hash(appendDigests(nil, k.blocks)), 36)
+}
+
+func appendDigests(b []byte, digests []uint64) []byte {
+	for _, digest := range digests {
+		b = binary.LittleEndian.AppendUint64(b, digest)
+	}
+	return b
+}
+
+// birthOf returns a file's birth time, or zero if a successor could still be born within the same clock tick.
+func birthOf(f *os.File) fstree.Time {
+	born := fstree.BirthTime(f)
+	if born.IsZero() || time.Since(born.Time()) < settled {
+		return fstree.Time{}
+	}
+	return born
+}
+
+// appendedPrefix returns the digests of the leading blocks of an appended file that need not be read again. It checks
+// the first and the last of them, because a service may have truncated the file and filled it again.
+func appendedPrefix(f *os.File, old knownFile, size int64) []uint64 {
+	n := max(0, min(old.stamp.size, size)-maxTornTail) / store.BlockSize
+	if n == 0 {
+		return nil
+	}
+	for _, i := range []int64{0, n - 1} {
+		var d store.Digests
+		if d.AddFrom(f, i*store.BlockSize, (i+1)*store.BlockSize) != nil || d.Block(0) != old.blocks[i] {
+			return nil
+		}
+	}
+	return old.blocks[:n]
 }
 
 // digest reads one file. The result has no digests if clients are still writing to it. syncedAt is when the sync of
@@ -82,8 +140,12 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	defer f.Close()
 	before := stampOf(info)
 	sealed, appended := l.use.IsSealed(path), l.use.IsAppended(path)
-	sameFile := old.stamp.inode == before.inode && old.blocks != nil
-	if sameFile && sealed && old.stamp.size == before.size {
+	var born fstree.Time
+	if sealed || appended {
+		born = birthOf(f)
+	}
+	sameFile := !born.IsZero() && born == old.born && old.stamp.inode == before.inode && old.blocks != nil
+	if sameFile && sealed && old.stamp.size == before.size && old.stamp.modified == before.modified {
 		old.stamp = before
 		return old, nil
 	}
@@ -95,18 +157,18 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 			return knownFile{}, err
 		}
 	}
-	k := knownFile{stamp: before, holes: holesOf(f, before.size)}
+	k := knownFile{stamp: before, born: born, holes: holesOf(f, before.size)}
 	settled := before.settledAt(syncedAt)
-	if !l.frozen && !settled && !sealed && !appended {
+	// Without reliable times, any file may be written to at this moment.
+	if !l.frozen && (!settled || l.untimed) && !sealed && !appended {
 		return k, nil
 	}
-	var d store.Digests
-	from := int64(0)
+	var prefix []uint64
 	if sameFile && appended {
-		from = max(0, min(old.stamp.size, before.size)-unfinished) / store.BlockSize * store.BlockSize
-		d = store.DigestsAfter(old.blocks[:from/store.BlockSize])
+		prefix = appendedPrefix(f, old, before.size)
 	}
-	err = d.AddSparse(f, from, before.size, k.holes)
+	d := store.DigestsAfter(prefix)
+	err = d.AddSparse(f, int64(len(prefix))*store.BlockSize, before.size, k.holes)
 	if errors.Is(err, io.ErrUnexpectedEOF) && !l.frozen {
 		return k, nil // truncated while it was read
 	}
@@ -117,7 +179,7 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	case err != nil:
 		return knownFile{}, err
 	case stampOf(info) == before:
-		k.holds, k.blocks = settled, d.Blocks()
+		k.valid, k.blocks = settled, d.Blocks()
 	case l.frozen:
 		return knownFile{}, fmt.Errorf("%q has changed during the freeze", path)
 	case sealed || appended:

@@ -80,7 +80,7 @@ func (st *staging) Prepare(ctx context.Context, m store.Manifest) error {
 		return err
 	}
 	if err := fstree.Rehearse(ctx, filepath.Join(st.dir, "rehearsal"), t.Entries); err != nil {
-		return blockIfUnsupported(err)
+		return blockIfPermanent(err)
 	}
 	mirror := st.swapMirror(nil)
 	unsynced, err := mirror.Prepare(ctx, t.Entries)

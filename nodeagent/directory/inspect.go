@@ -3,7 +3,6 @@ package directory
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -226,18 +225,21 @@ func carried(dir string, use driver.Files) ([]string, error) {
 			return fs.SkipAll
 		}
 		_, err := reader.Describe(path, info)
-		if _, ok := errors.AsType[*fstree.UnsupportedError](err); ok {
-			out = append(out, err.Error())
+		if isPermanent(err) {
+			out = append(out, validText(err))
 			if len(out) == maxHindrances {
 				return fs.SkipAll
 			}
 			return nil
 		}
-		if errors.Is(err, fs.ErrNotExist) {
+		if fstree.Vanished(err) {
 			return nil
 		}
 		return err
 	})
+	if isPermanent(err) {
+		return append(out, validText(err)), nil
+	}
 	return out, err
 }
 

@@ -3,8 +3,10 @@ package directory
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -19,7 +21,9 @@ type listing struct {
 	dir    string
 	use    driver.Files
 	frozen bool
-	taken  time.Time
+	// untimed means that a file may change while its times do not.
+	untimed bool
+	taken   time.Time
 	// nodes are in walk order. Those that have not changed are shared with the previous listing.
 	nodes []*node
 	tree  treeFiles
@@ -39,12 +43,24 @@ var nodeOrder = delta.Order[*node, fstree.Name]{
 	Key: func(n **node) fstree.Name { return (*n).Path }, Compare: fstree.ComparePaths,
 }
 
-// scan lists the directory. An unchanged file costs one lstat.
+// scan lists the directory. An unchanged file costs one lstat, except in a freeze without reliable times.
 func (l *listing) scan(previous []*node) error {
+	untimed, err := fstree.UntimedFileSystem(l.dir)
+	if err != nil {
+		return err
+	}
+	if l.untimed = untimed != ""; l.untimed && l.frozen {
+		previous = nil
+	}
 	l.taken, l.nodes = time.Now(), make([]*node, 0, len(previous))
 	reader := fstree.NewReader(l.dir)
 	var unread []unreadFile
-	err := walk(l.dir, l.use, func(path string, info fstree.Info) error {
+	var parents ancestry
+	err = walk(l.dir, l.use, func(path string, info fstree.Info) error {
+		if !parents.includeParentOf(path) {
+			// The parent was removed or replaced after its entries had been read.
+			return l.unlessVanished(&fs.PathError{Op: "list", Path: path, Err: fs.ErrNotExist})
+		}
 		if err := fstree.CheckCount(len(l.nodes) + 1); err != nil {
 			return err
 		}
@@ -56,7 +72,7 @@ func (l *listing) scan(previous []*node) error {
 			old = previous[0]
 		}
 		now := stampOf(info)
-		sameContent := old.holds && old.stamp == now
+		sameContent := old.valid && old.stamp == now
 		if sameContent && old.quiet && !info.HardLinked {
 			l.nodes = append(l.nodes, old)
 			return nil
@@ -67,6 +83,9 @@ func (l *listing) scan(previous []*node) error {
 		}
 		n := &node{Entry: e, quiet: now.settledAt(l.taken), knownFile: knownFile{stamp: now}}
 		l.nodes = append(l.nodes, n)
+		if e.Mode.IsDir() {
+			parents = append(parents, path)
+		}
 		if e.HasContent() && sameContent {
 			n.name, n.identity, n.knownFile = old.name, old.identity, old.knownFile
 		} else if e.HasContent() {
@@ -75,9 +94,27 @@ func (l *listing) scan(previous []*node) error {
 		return nil
 	})
 	if err != nil {
-		return blockIfUnsupported(err)
+		return err
 	}
 	return l.read(unread)
+}
+
+// ancestry holds the listed directories that lead to the current entry of a walk, starting with the root.
+type ancestry []string
+
+// includeParentOf reports whether the parent of the walk's next entry is listed, and forgets finished directories.
+func (a *ancestry) includeParentOf(path string) bool {
+	parent := "."
+	if i := strings.LastIndexByte(path, '/'); i >= 0 {
+		parent = path[:i]
+	}
+	for i, dir := range slices.Backward(*a) {
+		if dir == parent {
+			*a = (*a)[:i+1]
+			return true
+		}
+	}
+	return path == "."
 }
 
 // noNode stands for a path that the previous listing does not have.
@@ -120,7 +157,10 @@ func (l *listing) manifest(r record, confirmed map[string]store.File, incrementa
 		if h, ok := confirmed[f.Name]; ok && f.Sealed && h.Identity == f.Identity && h.Size == f.Size {
 			f.Blocks = nil
 		}
-		if !n.holds {
+		switch {
+		case l.untimed || !n.valid && n.born.IsZero():
+			reread += int64(f.DataFrom(0))
+		case !n.valid:
 			reread += rereadBytes(l.use, string(n.Path), int64(f.DataFrom(0)))
 		}
 		m.Files = append(m.Files, f)

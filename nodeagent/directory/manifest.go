@@ -6,7 +6,9 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -19,7 +21,7 @@ const (
 	// filePrefix starts the manifest name of each of the partition's files.
 	filePrefix = "="
 	// maxTornTail is how many bytes a service's crash recovery may cut from the end of an append-only file.
-	unfinished = 16 << 20
+	maxTornTail = 16 << 20
 	// entryCost is the time that a freeze spends on an unchanged file.
 	entryCost = 4 * time.Microsecond
 )
@@ -84,7 +86,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 		m, err = l.manifest(*r, have, incremental)
 	}
 	if err != nil {
-		return store.Manifest{}, fmt.Errorf("manifest of partition %s: %w", p, err)
+		return store.Manifest{}, fmt.Errorf("manifest of partition %s: %w", p, blockIfPermanent(err))
 	}
 	sl.listing = l
 	sl.view.Lock()
@@ -111,7 +113,7 @@ func rereadBytes(use driver.Files, path string, size int64) int64 {
 	case use.IsSealed(path):
 		return 0
 	case use.IsAppended(path):
-		return min(size, unfinished)
+		return min(size, maxTornTail)
 	}
 	return size
 }
@@ -128,12 +130,27 @@ func omitted(use driver.Files) fstree.Omit {
 	return func(path string, _ bool) bool { return use.IsOmitted(path) }
 }
 
-func blockIfUnsupported(err error) error {
-	if _, ok := errors.AsType[*fstree.UnsupportedError](err); ok {
-		return blocked("%v", err)
+// permanentErrors are those of a path that a retry does not fix.
+var permanentErrors = []syscall.Errno{
+	syscall.EACCES, syscall.EPERM, syscall.ENAMETOOLONG, syscall.EOVERFLOW, syscall.EIO, syscall.EBADMSG,
+}
+
+// isPermanent reports whether an operator has to act before the entry that err names can be copied.
+func isPermanent(err error) bool {
+	_, unsupported := errors.AsType[*fstree.UnsupportedError](err)
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return unsupported || slices.Contains(permanentErrors, errno)
+}
+
+func blockIfPermanent(err error) error {
+	if isPermanent(err) {
+		return blocked("%s", validText(err))
 	}
 	return err
 }
+
+// validText returns the message of an error that may name any path as UTF-8, which protobuf requires.
+func validText(err error) string { return strings.ToValidUTF8(err.Error(), "?") }
 
 func blocked(format string, args ...any) error {
 	e := cluster.Errorf(cluster.ReasonBlocked, format, args...)
@@ -177,9 +194,7 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 	if err != nil {
 		return nil, err
 	}
-	if i, ok := nodeOrder.Find(l.nodes, fstree.Name(path)); ok && l.nodes[i].holds &&
-		l.nodes[i].stamp != stampOf(info) {
-		// The manifest's digests are outdated.
+	if i, ok := nodeOrder.Find(l.nodes, fstree.Name(path)); ok && l.nodes[i].outdatedBy(f, info) {
 		return nil, errors.Join(cluster.NotFound("file %s of partition %s has changed since it was listed", path, p),
 			f.Close())
 	}

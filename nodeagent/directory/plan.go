@@ -64,15 +64,22 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	out := &store.Offer{Plan: files, Fallback: files, Bytes: size, Spec: offer.Spec}
 	switch {
 	case !offer.Warm:
-		out.Reason = offer.Reason
+		out.Reason = joinReasons(offer.Reason, files.Reason)
 		out.Pause = cmp.Or(offer.Pause, files.Pause)
 	case r.Fallback != nil && r.Fallback.Move == move:
-		out.Reason = r.Fallback.Reason
+		out.Reason = joinReasons(r.Fallback.Reason, files.Reason)
 	default:
 		out.Plan = store.Plan{Warm: true, Pause: cmp.Or(offer.Pause, defaultWarmPause), Blockers: offer.Blockers}
 		out.Bytes = cmp.Or(cluster.Bytes(offer.Bytes), size)
 	}
 	return out, nil
+}
+
+func joinReasons(a, b string) string {
+	if a == "" || b == "" {
+		return a + b
+	}
+	return a + "; " + b
 }
 
 // frozenFor reports whether a handoff of the move holds the current freeze.
@@ -114,6 +121,10 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 		return store.Plan{}, 0, err
 	}
 	dir := s.files(sl, r).now()
+	untimed, err := fstree.UntimedFileSystem(dir)
+	if err != nil {
+		return store.Plan{}, 0, err
+	}
 	var plan store.Plan
 	var size, reread int64
 	entries, now := 0, time.Now()
@@ -132,6 +143,14 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 		}
 		return ctx.Err()
 	})
+	if isPermanent(err) {
+		plan.Blockers, err = []string{validText(err)}, nil
+	}
+	if untimed != "" {
+		reread = size
+		plan.Reason = fmt.Sprintf("a file move reads all data during the pause, "+
+			"because file times on %s may miss writes", untimed)
+	}
 	plan.Pause = r.pause(entries, reread)
 	if err == nil && dryRun && plan.Blockers == nil {
 		plan.Blockers, err = carried(dir, use)
@@ -183,7 +202,8 @@ func combine(offer store.Offer, local driver.Plan) store.Plan {
 	plan := offer.Plan
 	if offer.Warm && !local.Warm {
 		plan = offer.Fallback
-		plan.Reason = cmp.Or(local.Reason, "the destination's driver does not support warm moves")
+		reason := cmp.Or(local.Reason, "the destination's driver does not support warm moves")
+		plan.Reason = joinReasons(reason, plan.Reason)
 	}
 	plan.Pause = max(plan.Pause, local.Pause)
 	plan.Blockers = slices.Concat(plan.Blockers, local.Blockers)

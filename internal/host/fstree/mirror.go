@@ -19,6 +19,9 @@ import (
 // The copy must start in the state that Strip leaves. After Finish or an error, strip it and use a new Mirror.
 type Mirror struct {
 	writer
+	// Around, if set, wraps each change that the mirror makes to the metadata of a file with content. It must call
+	// change and return its error. Calls for different files are concurrent.
+	Around func(path string, change func() error) error
 	// prepared is the listing of the last Prepare.
 	prepared []Entry
 
@@ -105,7 +108,13 @@ func (m *Mirror) apply(ctx context.Context, entries []Entry, final bool) (unsync
 		}
 		return nil
 	}
-	if err := Each(others, set); err != nil {
+	err = Each(others, func(e *Entry) error {
+		if m.Around == nil || !e.HasContent() {
+			return set(e)
+		}
+		return m.Around(string(e.Path), func() error { return set(e) })
+	})
+	if err != nil {
 		return nil, err
 	}
 	// Children come first, because a directory's mode may deny access to them.

@@ -54,7 +54,8 @@ func Walk(root string, omit Omit, visit func(path string, info Info) error) erro
 }
 
 // Scan calls probe concurrently with the path and type of each entry of a tree, and passes the results to visit one at
-// a time, in the order of ComparePaths. It skips entries that vanish. To stop early, visit returns fs.SkipAll.
+// a time, in the order of ComparePaths. It skips entries that vanish, and does not enter a directory whose path is
+// longer than MaxPath, which Reader rejects. To stop early, visit returns fs.SkipAll.
 func Scan[T any](
 	root string, omit Omit, probe func(*Dir, string, fs.FileMode) (T, error), visit func(string, T) error,
 ) error {
@@ -109,7 +110,7 @@ func (s *scanner[T]) add(path string, kind fs.FileMode) error {
 			return err
 		}
 	}
-	if !kind.IsDir() {
+	if !kind.IsDir() || len(path) > MaxPath {
 		return nil
 	}
 	children, err := s.dir.children(path)
@@ -173,10 +174,11 @@ type child struct {
 
 // children returns the sorted entries of a directory.
 func (d *Dir) children(path string) ([]child, error) {
-	f, err := os.OpenFile(d.path+"/"+path, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	fd, err := d.OpenFD(path, os.O_RDONLY|unix.O_DIRECTORY)
 	if err != nil {
 		return nil, err
 	}
+	f := os.NewFile(uintptr(fd), d.path+"/"+path)
 	defer f.Close()
 	entries, err := f.ReadDir(-1)
 	prefix := path + "/"

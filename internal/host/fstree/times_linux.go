@@ -1,0 +1,48 @@
+package fstree
+
+import (
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+const zfsMagic = 0x2fc12fc1
+
+// UntimedFileSystem returns the name of the file system at path if a file's contents can change there while its times
+// do not, and "" otherwise.
+//
+// Times are reliable where an fsync write-protects mapped pages and the next write fault updates the times. tmpfs never
+// writes pages back, network and FUSE file systems cache attributes, and an overlay may be backed by any of them.
+func UntimedFileSystem(path string) (string, error) {
+	var st unix.Statfs_t
+	if err := new(Dir).do("statfs", path, func() error { return unix.Statfs(path, &st) }); err != nil {
+		return "", err
+	}
+	switch uint32(st.Type) {
+	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, zfsMagic:
+		return "", nil
+	case unix.TMPFS_MAGIC:
+		return "tmpfs", nil
+	case unix.OVERLAYFS_SUPER_MAGIC:
+		return "overlayfs", nil
+	case unix.NFS_SUPER_MAGIC:
+		return "NFS", nil
+	case unix.FUSE_SUPER_MAGIC:
+		return "FUSE", nil
+	}
+	return fmt.Sprintf("file system type %#x", uint32(st.Type)), nil
+}
+
+// BirthTime returns when an open file's inode was allocated, or the zero Time if the file system does not record that.
+func BirthTime(f *os.File) Time {
+	var st unix.Statx_t
+	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st)
+	if err != nil || st.Mask&unix.STATX_BTIME == 0 || st.Btime.Sec == 0 {
+		return Time{}
+	}
+	return timeOf(st.Btime.Sec, int64(st.Btime.Nsec))
+}
+
+// DropCache evicts a file's clean pages, so that the next read comes from the disk. It is best effort.
+func DropCache(f *os.File) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
