@@ -23,13 +23,13 @@ import (
 // accessList is the agent's copy of the grants. It is stored, so that it also applies after a start without
 // controllers.
 type accessList struct {
-	present atomic.Pointer[cluster.Access]
-	news    chan struct{}
+	current atomic.Pointer[cluster.Access]
+	wake    chan struct{}
 	syncing sync.Mutex
 }
 
 func (l *accessList) load(db *DB) error {
-	l.news = make(chan struct{}, 1)
+	l.wake = make(chan struct{}, 1)
 	b, err := db.get(accessKey)
 	if err != nil {
 		return err
@@ -39,13 +39,13 @@ func (l *accessList) load(db *DB) error {
 		return fmt.Errorf("read the access list: %w", err)
 	}
 	a := wire.AccessFromProto(m)
-	l.present.Store(&a)
+	l.current.Store(&a)
 	return nil
 }
 
-// heard schedules a sync if the leader's version, sent in each heartbeat response, differs from the local one.
-func (l *accessList) heard(version uint64) {
-	if version != uint64(l.present.Load().Version) {
+// observeVersion schedules a sync if the leader's version, sent in each heartbeat response, differs from the local one.
+func (l *accessList) observeVersion(version uint64) {
+	if version != uint64(l.current.Load().Version) {
 		l.refresh()
 	}
 }
@@ -53,7 +53,7 @@ func (l *accessList) heard(version uint64) {
 // refresh schedules a sync. It does not block.
 func (l *accessList) refresh() {
 	select {
-	case l.news <- struct{}{}:
+	case l.wake <- struct{}{}:
 	default:
 	}
 }
@@ -63,7 +63,7 @@ func (l *accessList) follow(ctx context.Context, c *Client, db *DB, log *zap.Log
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.news:
+		case <-l.wake:
 		}
 		if err := l.sync(ctx, c, db); err != nil && ctx.Err() == nil {
 			log.Warn("cannot update the access list; the previous one stays in effect", zap.Error(err))
@@ -75,7 +75,7 @@ func (l *accessList) follow(ctx context.Context, c *Client, db *DB, log *zap.Log
 func (l *accessList) sync(ctx context.Context, c *Client, db *DB) error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
-	have := uint64(l.present.Load().Version)
+	have := uint64(l.current.Load().Version)
 	m, err := c.access.SyncAccess(ctx, &planev1.SyncAccessRequest{Version: have})
 	if unimplemented(err) {
 		return nil
@@ -94,7 +94,7 @@ func (l *accessList) sync(ctx context.Context, c *Client, db *DB) error {
 		return err
 	}
 	a := wire.AccessFromProto(m)
-	l.present.Store(&a)
+	l.current.Store(&a)
 	return nil
 }
 
@@ -107,7 +107,7 @@ func unimplemented(err error) bool {
 }
 
 // Access returns the current access list. The caller must not modify it.
-func (a *Agent) Access() cluster.Access { return *a.access.present.Load() }
+func (a *Agent) Access() cluster.Access { return *a.access.current.Load() }
 
 // Controllers returns the controller addresses that calls are sent to.
 func (a *Agent) Controllers() []string { return a.client.pool.ForCalls() }

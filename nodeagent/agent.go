@@ -96,10 +96,10 @@ type Agent struct {
 	reporter  reporter
 	watches   []*watcher
 
-	setBack setBack
-	access  accessList
-	topics  topicRecords
-	endings atomic.Uint64
+	rollback     rollbackState
+	access       accessList
+	topics       topicRecords
+	serviceExits atomic.Uint64
 
 	joined            atomic.Bool // see Joined
 	unadmitted        atomic.Bool // see trackAdmission
@@ -179,11 +179,11 @@ func (a *Agent) build() error {
 		Controllers: a.cfg.Controllers, CallTimeout: a.cfg.CallTimeout, DialTimeout: a.cfg.DialTimeout,
 		TLS: a.deps.TLS,
 	})
-	a.control = control{client: a.client, node: a.cfg.NodeID, seen: a.seen}
+	a.control = control{client: a.client, node: a.cfg.NodeID, seen: a.seenRevision}
 	a.session = newSession(a.cfg, a.db, a.control, sessionHooks{
-		report: a.report, seen: a.seen, accepted: a.reporter.accepted, superseded: a.fence,
+		report: a.report, seen: a.seenRevision, accepted: a.reporter.accepted, superseded: a.fence,
 		registered: a.registered, unknown: a.unknownNode, suspect: a.suspect, claim: a.claim, orders: a.orders,
-		recorded: a.recorded, reached: a.reached, access: a.access.heard,
+		recordedIncarnation: a.recordedIncarnation, checkRollback: a.checkRollback, access: a.access.observeVersion,
 	}, a.log)
 	if a.store, err = a.deps.OpenStore(a.session.LeaseValid); err != nil {
 		return fmt.Errorf("open the partition store: %w", err)
@@ -313,13 +313,13 @@ func (a *Agent) Want(p cluster.PartitionID) { a.rec.want(p) }
 // reported and is not counted again.
 func (a *Agent) Ended(p cluster.PartitionID, known bool) {
 	if !known {
-		a.endings.Add(1)
+		a.serviceExits.Add(1)
 	}
 	a.rec.touch(p)
 }
 
 // Endings returns the number of unexpected service exits since the agent started.
-func (a *Agent) Endings() uint64 { return a.endings.Load() }
+func (a *Agent) Endings() uint64 { return a.serviceExits.Load() }
 
 // InMaintenance reports whether the node is in maintenance mode.
 func (a *Agent) InMaintenance() bool {
@@ -436,7 +436,7 @@ func (a *Agent) boot(ctx context.Context) error {
 	return nil
 }
 
-func (a *Agent) newWatcher(name string, open opener, apply folder) *watcher {
+func (a *Agent) newWatcher(name string, open openFunc, apply applyFunc) *watcher {
 	return a.client.watch(open, apply, a.cfg.WatchIdle, a.log.With(zap.String("watch", name)))
 }
 

@@ -13,7 +13,7 @@ import (
 // applyNode applies an event of the node watch: it updates the view, notifies the source and the mover, and marks
 // changed partitions for reconciliation. Only one goroutine calls it, so all consumers see revisions in order.
 func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Change) {
-	a.describe(reset, rev, changes)
+	a.persistTopics(reset, rev, changes)
 	a.mu.Lock()
 	if !a.mu.view.Fold(reset, rev, changes) {
 		if a.mu.synced {

@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// claimPart is the maximum number of claims or topics per request.
-const claimPart = 1000
+// claimBatchSize is the maximum number of claims or topics per request.
+const claimBatchSize = 1000
 
 // claim reports this node's active and quarantined copies, with their outbound moves, to controllers that were restored
 // from a backup. Invariant I7: marked partitions are already fenced, so the claims stay true until the response.
@@ -23,10 +23,10 @@ func (a *Agent) claim(ctx context.Context, inc cluster.Incarnation) error {
 	for last := false; !last; {
 		part := &planev1.ClaimPartitionsRequest{NodeId: string(a.cfg.NodeID), Incarnation: uint64(inc)}
 		// Send topics first: the controllers ignore claims for a topic that they do not know.
-		if n := min(len(topics), claimPart); n > 0 {
+		if n := min(len(topics), claimBatchSize); n > 0 {
 			part.Topics, topics = topics[:n], topics[n:]
 		} else {
-			n := min(len(claims), claimPart)
+			n := min(len(claims), claimBatchSize)
 			part.Claims, claims = claims[:n], claims[n:]
 			last = len(claims) == 0
 			part.Last = last

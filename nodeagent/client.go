@@ -113,7 +113,7 @@ func call[Q, A any](
 	ctx context.Context, c *Client, what string, fn func(nodeClient, context.Context, Q) (A, error), req Q,
 ) (A, error) {
 	res, err := fn(c.all, ctx, req)
-	return res, answer(what, err)
+	return res, wrapCallError(what, err)
 }
 
 // step is call for the procedures that the leader also serves over frames.
@@ -121,21 +121,22 @@ func step[Q, A any](
 	ctx context.Context, c *Client, what string, fn func(nodeClient, context.Context, Q) (A, error), req Q,
 ) (A, error) {
 	res, err := fn(c.steps, ctx, req)
-	return res, answer(what, err)
+	return res, wrapCallError(what, err)
 }
 
-// once is like call but makes a single attempt. Heartbeats use it, because a lease starts when its request was sent.
-func once[Q, A any](
+// callOnce is like call but makes a single attempt. Heartbeats use it, because a lease starts when its request was
+// sent.
+func callOnce[Q, A any](
 	ctx context.Context, c *Client, timeout time.Duration, fn func(nodeClient, context.Context, Q) (A, error), req Q,
 ) (A, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	res, err := fn(c.one, ctx, req)
-	return res, answer("ask the leader", err)
+	return res, wrapCallError("ask the leader", err)
 }
 
-// answer wraps err for the caller. The result contains a domain error only if the outcome is definite.
-func answer(what string, err error) error {
+// wrapCallError wraps err for the caller. The result contains a domain error only if the outcome is definite.
+func wrapCallError(what string, err error) error {
 	if err == nil {
 		return nil
 	}

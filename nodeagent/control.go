@@ -31,7 +31,7 @@ var _ transfer.ControlPlane = control{}
 func (c control) register(
 	ctx context.Context, cfg Config, store cluster.StoreID, have cluster.ClusterID, seen cluster.Revision,
 	inc cluster.Incarnation,
-) (enrolment, error) {
+) (registration, error) {
 	req := &planev1.RegisterNodeRequest{
 		NodeId:         string(c.node),
 		StoreId:        string(store),
@@ -45,8 +45,8 @@ func (c control) register(
 		SeenRevision:   uint64(seen),
 	}
 	res, err := call(ctx, c.client, "register", nodeClient.RegisterNode, req)
-	e := enrolment{cluster: cluster.ClusterID(res.GetClusterId()), claim: res.GetNode().GetUnclaimed()}
-	e.reached = wire.PartitionOffsetsFromProto(res.GetKnownHwms())
+	e := registration{cluster: cluster.ClusterID(res.GetClusterId()), claim: res.GetNode().GetUnclaimed()}
+	e.knownHWMs = wire.PartitionOffsetsFromProto(res.GetKnownHwms())
 	for _, id := range res.GetPredecessors() {
 		e.predecessors = append(e.predecessors, cluster.ClusterID(id))
 	}
@@ -64,7 +64,7 @@ func (c control) claim(ctx context.Context, req *planev1.ClaimPartitionsRequest)
 func (c control) heartbeat(
 	ctx context.Context, timeout time.Duration, req *planev1.HeartbeatRequest,
 ) (*planev1.HeartbeatResponse, error) {
-	return once(ctx, c.client, timeout, nodeClient.Heartbeat, req)
+	return callOnce(ctx, c.client, timeout, nodeClient.Heartbeat, req)
 }
 
 func (c control) GrantHandoff(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
@@ -88,7 +88,7 @@ func (c control) RevokeHandoff(ctx context.Context, p cluster.PartitionID, move 
 	if err != nil {
 		return nil, err
 	}
-	return given(res.Outcome, wire.OutcomeFromProto), nil
+	return convertOptional(res.Outcome, wire.OutcomeFromProto), nil
 }
 
 func (c control) CompleteMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
@@ -122,18 +122,19 @@ func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, move clust
 	// than this node's view, or that concerns an unknown topic or an unconfirmed partition.
 	switch {
 	case cluster.Revision(res.GetRevision()) < seen:
-		return transfer.MoveView{}, unsettled("the controllers are at revision %d, and this node has seen %d",
+		return transfer.MoveView{}, errUnconfirmed("the controllers are at revision %d, and this node has seen %d",
 			res.GetRevision(), seen)
 	case res.GetUnknownTopic():
 		return transfer.MoveView{},
-			unsettled("topic %d is newer than the backup that the controllers were restored from", p.Topic)
+			errUnconfirmed("topic %d is newer than the backup that the controllers were restored from", p.Topic)
 	case res.GetAssignment().GetUnconfirmed():
 		return transfer.MoveView{},
-			unsettled("partition %s waits for its confirmation: the controllers were restored from a backup", p)
+			errUnconfirmed("partition %s waits for its confirmation: the controllers were restored from a backup", p)
 	}
 	return transfer.MoveView{
-		Assignment: given(res.Assignment, wire.AssignmentFromProto), Owner: given(res.Owner, wire.NodeFromProto),
-		Current: res.GetMoveState() == planev1.MoveState_MOVE_STATE_CURRENT, Outcome: given(res.Outcome,
+		Assignment: convertOptional(res.Assignment, wire.AssignmentFromProto), Owner: convertOptional(res.Owner,
+			wire.NodeFromProto),
+		Current: res.GetMoveState() == planev1.MoveState_MOVE_STATE_CURRENT, Outcome: convertOptional(res.Outcome,
 			wire.OutcomeFromProto),
 		Revertible: res.GetRevertible(), OwnerDamaged: res.GetOwnerDamaged(),
 	}, nil
@@ -174,13 +175,13 @@ func (c control) ReportReclaimed(ctx context.Context, p cluster.PartitionID, mov
 	return err
 }
 
-// unsettled returns a retryable error for a read that gave no reliable answer.
-func unsettled(format string, args ...any) error {
+// errUnconfirmed returns a retryable error for a read that gave no reliable answer.
+func errUnconfirmed(format string, args ...any) error {
 	return cluster.Unavailable(cluster.CauseMetadataPending, format, args...).RetryIn(time.Second)
 }
 
-// given converts an optional message field, preserving nil.
-func given[M, T any](m *M, convert func(*M) T) *T {
+// convertOptional converts an optional message field, preserving nil.
+func convertOptional[M, T any](m *M, convert func(*M) T) *T {
 	if m == nil {
 		return nil
 	}

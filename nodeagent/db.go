@@ -47,7 +47,7 @@ const (
 	clusterKey     = metaPrefix + "cluster_id"
 	incarnationKey = metaPrefix + "incarnation"
 	removedKey     = metaPrefix + "removed"
-	olderKey       = metaPrefix + "older"
+	rolledBackKey  = metaPrefix + "older"
 	accessKey      = metaPrefix + "access"
 )
 
@@ -271,17 +271,17 @@ func (db *DB) SetRemoved() error { return db.put(removedKey, []byte{1}) }
 // compared with the cluster's state.
 func (db *DB) SetOlder(older bool) error {
 	if older {
-		return db.put(olderKey, []byte{1})
+		return db.put(rolledBackKey, []byte{1})
 	}
-	if err := db.pebble.Delete([]byte(olderKey), pebble.Sync); err != nil {
-		return fmt.Errorf("delete %s: %w", olderKey, err)
+	if err := db.pebble.Delete([]byte(rolledBackKey), pebble.Sync); err != nil {
+		return fmt.Errorf("delete %s: %w", rolledBackKey, err)
 	}
 	return nil
 }
 
 // Older reports whether the directory is marked as rolled back.
 func (db *DB) Older() (bool, error) {
-	v, err := db.get(olderKey)
+	v, err := db.get(rolledBackKey)
 	return v != nil, err
 }
 

@@ -64,7 +64,7 @@ func (g *historyGuard) run(ctx context.Context) error {
 }
 
 // guard passes on revisions as long as they agree with the known topics.
-func (g *historyGuard) guard(apply folder) folder {
+func (g *historyGuard) guard(apply applyFunc) applyFunc {
 	return func(reset bool, rev cluster.Revision, changes []cluster.Change) {
 		select {
 		case <-g.resolved:
@@ -85,7 +85,7 @@ func (g *historyGuard) guard(apply folder) folder {
 }
 
 // guardNode is guard for the node watch, whose first snapshot shows whether an earlier divergence was repaired.
-func (g *historyGuard) guardNode(apply folder) folder {
+func (g *historyGuard) guardNode(apply applyFunc) applyFunc {
 	apply = g.guard(apply)
 	return func(reset bool, rev cluster.Revision, changes []cluster.Change) {
 		if g.disputed != nil {

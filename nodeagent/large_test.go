@@ -49,7 +49,7 @@ func TestLargestTopicReachesAgents(t *testing.T) {
 		return err
 	})
 
-	for name, open := range map[string]opener{"routes": routesWatch, "node": nodeWatch("n1")} {
+	for name, open := range map[string]openFunc{"routes": routesWatch, "node": nodeWatch("n1")} {
 		for _, after := range []cluster.Revision{before, 0} {
 			t.Run(fmt.Sprintf("%s after %d", name, after), func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), testPatience)

@@ -73,7 +73,7 @@ func TestUnreachableLeaderIsNotTriedEachTime(t *testing.T) {
 	t.Cleanup(c.Close)
 	failed := 0
 	for range 10 {
-		_, err := once(t.Context(), c, time.Second, nodeClient.CompleteMove, &planev1.CompleteMoveRequest{})
+		_, err := callOnce(t.Context(), c, time.Second, nodeClient.CompleteMove, &planev1.CompleteMoveRequest{})
 		if err != nil {
 			failed++
 		}

@@ -102,9 +102,9 @@ func (f *Performer) Act(
 	case ActStaging:
 		return f.dropStaging(p, move, v)
 	case ActUnbegun:
-		return 0, "", f.unbegun(ctx, p, move, v)
+		return 0, "", f.reportCancelled(ctx, p, move, v)
 	case ActAside:
-		return f.aside(p, act.Identity, v)
+		return f.quarantineReplaced(p, act.Identity, v)
 	case ActAdopt:
 		return f.adopt(ctx, p, act, v)
 	}
@@ -214,9 +214,9 @@ func (f *Performer) dropStaging(
 	return 0, "", nil
 }
 
-// unbegun reports a move as reclaimed if it was cancelled before it reached its source, this node. Without a marker
-// nothing else would report it, and its outcome would never be deleted.
-func (f *Performer) unbegun(
+// reportCancelled reports a move as reclaimed if it was cancelled before it reached its source, this node. Without a
+// marker nothing else would report it, and its outcome would never be deleted.
+func (f *Performer) reportCancelled(
 	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView,
 ) error {
 	if v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeCancelled || f.Moves.Source.Began(p, move) {
@@ -225,9 +225,9 @@ func (f *Performer) unbegun(
 	return f.Control.ReportReclaimed(ctx, p, move)
 }
 
-// aside quarantines an old copy, stopping its service, because the partition was recreated here or elsewhere. It
-// deletes nothing.
-func (f *Performer) aside(
+// quarantineReplaced quarantines an old copy, stopping its service, because the partition was recreated here or
+// elsewhere. It deletes nothing.
+func (f *Performer) quarantineReplaced(
 	p cluster.PartitionID, id store.Identity, v transfer.MoveView,
 ) (time.Duration, string, error) {
 	a := v.Assignment

@@ -50,7 +50,7 @@ type reconciler struct {
 	tasks    map[taskKey]*task
 	retries  retries
 	queue    [2][]taskKey // by lane
-	first    []taskKey    // laneServe tasks that clients are waiting for; also in queue
+	priority []taskKey    // laneServe tasks that clients are waiting for; also in queue
 	running  [2]int
 	nextPass time.Time
 }
@@ -345,7 +345,7 @@ func (r *reconciler) takeWanted() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for p := range r.mu.wanted {
-		r.first = append(r.first, taskKey{p: p})
+		r.priority = append(r.priority, taskKey{p: p})
 	}
 	clear(r.mu.wanted)
 }
@@ -354,7 +354,7 @@ func (r *reconciler) takeWanted() {
 func (r *reconciler) next(lane int) (taskKey, *task) {
 	queues := []*[]taskKey{&r.queue[lane]}
 	if lane == laneServe {
-		queues = []*[]taskKey{&r.first, &r.queue[lane]}
+		queues = []*[]taskKey{&r.priority, &r.queue[lane]}
 	}
 	for _, q := range queues {
 		for len(*q) > 0 {
@@ -413,9 +413,9 @@ func (r *reconciler) setProblem(k taskKey, text string) {
 		now = Problem{Partition: k.p, Since: time.Now(), reclaim: k.move != 0}
 	}
 	now.Text = text
-	tell := text != "" && text != now.told && time.Since(now.Since) >= ProblemAfter
+	tell := text != "" && text != now.logged && time.Since(now.Since) >= ProblemAfter
 	if tell {
-		now.told = text
+		now.logged = text
 	}
 	if text == "" {
 		delete(r.mu.problems, k)

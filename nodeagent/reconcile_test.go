@@ -75,7 +75,7 @@ func TestUnopenedPartitionsAreTold(t *testing.T) {
 		at := began.Add(c.after)
 		// another one each time, as in a drain
 		arrived := cluster.PartitionID{Topic: 4, Index: uint32(c.after / time.Second)}
-		m := measured{at: at}
+		m := measurement{at: at}
 		for _, p := range []cluster.PartitionID{{Topic: 3, Index: 1}, {Topic: 3, Index: 2}, arrived} {
 			m.down = append(m.down, health.Problem{Partition: p, Cause: health.Opening})
 		}

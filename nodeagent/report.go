@@ -12,9 +12,9 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// measured is a snapshot of the disk's state. It is collected separately from heartbeats, so a slow disk never delays
-// them.
-type measured struct {
+// measurement is a snapshot of the disk's state. It is collected separately from heartbeats, so a slow disk never
+// delays them.
+type measurement struct {
 	at          time.Time
 	diskTotal   cluster.Bytes
 	diskFree    cluster.Bytes
@@ -38,7 +38,7 @@ type reporter struct {
 
 	mu struct {
 		sync.Mutex
-		now measured
+		now measurement
 		// sent holds the sizes that the leader has accepted.
 		sent map[cluster.PartitionID]extent
 		// sending is the check in the latest heartbeat, and delivered the latest one that the leader accepted.
@@ -62,7 +62,7 @@ func (r *reporter) reportedHealthy(p cluster.PartitionID, since time.Time) bool 
 		})
 }
 
-func (r *reporter) set(m measured) {
+func (r *reporter) set(m measurement) {
 	r.health.SetPartitions(m.at, m.owned, m.faults, m.down)
 	r.mu.Lock()
 	defer r.mu.Unlock()

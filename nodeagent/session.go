@@ -43,15 +43,15 @@ var errSuperseded = errors.New("the incarnation was superseded")
 // may be declared dead between a registration and its retry.
 const maxStaleRegistrations = 5
 
-// enrolment is the response to a registration.
-type enrolment struct {
+// registration is the response to a registration.
+type registration struct {
 	cluster cluster.ClusterID
 	// predecessors are the clusters that this one was restored from.
 	predecessors []cluster.ClusterID
 	// claim is set if the controllers want the list of this node's copies.
 	claim bool
-	// reached holds the high watermarks that this node reported earlier.
-	reached []cluster.PartitionOffset
+	// knownHWMs holds the high watermarks that this node reported earlier.
+	knownHWMs []cluster.PartitionOffset
 }
 
 // sessionHooks are the session's callbacks into the agent. All are required, and run on the session's goroutine.
@@ -71,11 +71,11 @@ type sessionHooks struct {
 	orders func([]*planev1.MoveOrder)
 	// access receives the leader's version of the access list. It must not block.
 	access func(version uint64)
-	// recorded is called before the first registration. It waits for the cluster's record of this data directory and
-	// returns its incarnation, or zero if there is none.
-	recorded func(ctx context.Context) (cluster.Incarnation, error)
-	// reached is called before registered, with the leader's high watermarks for this node's partitions.
-	reached func([]cluster.PartitionOffset)
+	// recordedIncarnation is called before the first registration. It waits for the cluster's record of this data
+	// directory and returns its incarnation, or zero if there is none.
+	recordedIncarnation func(ctx context.Context) (cluster.Incarnation, error)
+	// checkRollback is called before registered, with the leader's high watermarks for this node's partitions.
+	checkRollback func([]cluster.PartitionOffset)
 	// registered is called after a registration.
 	registered func()
 	// unknown is called when the cluster does not know this node. Returning an error ends the session permanently.
@@ -93,7 +93,7 @@ type session struct {
 	// now is the lease's clock.
 	now func() time.Time
 	// enroll registers an incarnation. send sends a heartbeat without retrying.
-	enroll func(context.Context, cluster.Incarnation) (enrolment, error)
+	enroll func(context.Context, cluster.Incarnation) (registration, error)
 	send   func(context.Context, time.Duration, *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error)
 
 	mu struct {
@@ -111,10 +111,10 @@ type session struct {
 
 func newSession(cfg Config, db *DB, c control, hooks sessionHooks, log *zap.Logger) *session {
 	s := &session{cfg: cfg, db: db, hooks: hooks, log: log, now: new(hostclock.Clock).Now, send: c.heartbeat}
-	s.enroll = func(ctx context.Context, inc cluster.Incarnation) (enrolment, error) {
+	s.enroll = func(ctx context.Context, inc cluster.Incarnation) (registration, error) {
 		have, err := db.ClusterID()
 		if err != nil {
-			return enrolment{}, err
+			return registration{}, err
 		}
 		return c.register(ctx, cfg, db.StoreID(), have, hooks.seen(), inc)
 	}
@@ -158,14 +158,14 @@ func (s *session) Unreachable() string {
 	return s.mu.unreachable
 }
 
-// usualLeaseTTL applies until the first heartbeat response.
-const usualLeaseTTL = 10 * time.Second
+// defaultLeaseTTL applies until the first heartbeat response.
+const defaultLeaseTTL = 10 * time.Second
 
 func (s *session) leaseTTL() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.ttl <= 0 {
-		return usualLeaseTTL
+		return defaultLeaseTTL
 	}
 	return s.mu.ttl
 }
@@ -178,7 +178,7 @@ func (s *session) setProblem(format string, args ...any) {
 
 // run maintains a session until ctx ends or the cluster permanently refuses this node.
 func (s *session) run(ctx context.Context) error {
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.skipRecordedIncarnations(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -217,12 +217,13 @@ func (s *session) run(ctx context.Context) error {
 	return nil
 }
 
-// catchUp skips incarnations that the cluster has recorded but the data directory has lost, as after a disk rollback.
+// skipRecordedIncarnations skips incarnations that the cluster has recorded but the data directory has lost, as after a
+// disk rollback.
 //
 // Invariant I7: each incarnation belongs to one process. One that was recorded before this process registered belongs
 // to an earlier process.
-func (s *session) catchUp(ctx context.Context) error {
-	recorded, err := s.hooks.recorded(ctx)
+func (s *session) skipRecordedIncarnations(ctx context.Context) error {
+	recorded, err := s.hooks.recordedIncarnation(ctx)
 	if inc, _ := s.Incarnation(); err != nil || recorded < inc {
 		return err
 	}
@@ -266,7 +267,7 @@ func (s *session) register(ctx context.Context) error {
 }
 
 // accept starts the session after a successful registration.
-func (s *session) accept(ctx context.Context, e enrolment, inc cluster.Incarnation) error {
+func (s *session) accept(ctx context.Context, e registration, inc cluster.Incarnation) error {
 	have, err := s.db.ClusterID()
 	if err != nil {
 		return err
@@ -296,7 +297,7 @@ func (s *session) accept(ctx context.Context, e enrolment, inc cluster.Incarnati
 			return err
 		}
 	}
-	s.hooks.reached(e.reached)
+	s.hooks.checkRollback(e.knownHWMs)
 	s.mu.Lock()
 	s.mu.registered = true
 	s.mu.wantSizes = true

@@ -48,10 +48,12 @@ func newSessionRig(t *testing.T) *sessionRig {
 			return nil
 		},
 		orders: func([]*planev1.MoveOrder) {}, access: func(uint64) {},
-		recorded: func(context.Context) (cluster.Incarnation, error) { return r.recorded, nil },
-		reached:  func([]cluster.PartitionOffset) {},
+		recordedIncarnation: func(context.Context) (cluster.Incarnation, error) { return r.recorded, nil },
+		checkRollback:       func([]cluster.PartitionOffset) {},
 	}, zap.NewNop())
-	r.enroll = func(context.Context, cluster.Incarnation) (enrolment, error) { return enrolment{cluster: "c"}, nil }
+	r.enroll = func(context.Context, cluster.Incarnation) (registration, error) {
+		return registration{cluster: "c"}, nil
+	}
 	r.send = granted(10 * time.Second)
 	return r
 }
@@ -189,12 +191,12 @@ func TestC74SupersededSessionFencesBeforeItRegisters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		dead := true
-		r.enroll = func(_ context.Context, inc cluster.Incarnation) (enrolment, error) {
+		r.enroll = func(_ context.Context, inc cluster.Incarnation) (registration, error) {
 			if r.LeaseValid() {
 				t.Error("a lease while registering")
 			}
 			r.events = append(r.events, "register "+string('0'+rune(inc)))
-			return enrolment{cluster: "c"}, nil
+			return registration{cluster: "c"}, nil
 		}
 		r.send = func(
 			_ context.Context, _ time.Duration, req *planev1.HeartbeatRequest,
@@ -231,11 +233,11 @@ func TestC73NotRegisteredUntilTheClusterSaidSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		var up atomic.Bool
-		r.enroll = func(context.Context, cluster.Incarnation) (enrolment, error) {
+		r.enroll = func(context.Context, cluster.Incarnation) (registration, error) {
 			if !up.Load() {
-				return enrolment{}, cluster.Errorf(cluster.ReasonNoLeader, "no leader")
+				return registration{}, cluster.Errorf(cluster.ReasonNoLeader, "no leader")
 			}
-			return enrolment{cluster: "c"}, nil
+			return registration{cluster: "c"}, nil
 		}
 		r.start(t)
 		pass(time.Minute)
@@ -253,8 +255,8 @@ func TestC73NotRegisteredUntilTheClusterSaidSo(t *testing.T) {
 func TestC37ForeignStoreStopsTheAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
-		r.enroll = func(context.Context, cluster.Incarnation) (enrolment, error) {
-			return enrolment{}, cluster.Errorf(cluster.ReasonForeignStore,
+		r.enroll = func(context.Context, cluster.Incarnation) (registration, error) {
+			return registration{}, cluster.Errorf(cluster.ReasonForeignStore,
 				"known with another store: decommission it first")
 		}
 		err := r.run(t.Context())
@@ -266,8 +268,8 @@ func TestC37ForeignStoreStopsTheAgent(t *testing.T) {
 func TestC79OlderIncarnationStopsTheAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
-		r.enroll = func(context.Context, cluster.Incarnation) (enrolment, error) {
-			return enrolment{}, cluster.Errorf(cluster.ReasonStaleIncarnation, "a later one is known")
+		r.enroll = func(context.Context, cluster.Incarnation) (registration, error) {
+			return registration{}, cluster.Errorf(cluster.ReasonStaleIncarnation, "a later one is known")
 		}
 		err := r.run(t.Context())
 		wantRefusal(t, err, cluster.ReasonStaleIncarnation, "clone")

@@ -20,9 +20,9 @@ import (
 )
 
 func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
-	req := &planev1.HeartbeatRequest{SeenRevision: uint64(a.seen())}
+	req := &planev1.HeartbeatRequest{SeenRevision: uint64(a.seenRevision())}
 	a.reporter.fill(req, all)
-	req.SetBack, req.Level = a.setBack.report(), cluster.AgentLevel
+	req.SetBack, req.Level = a.rollback.report(), cluster.AgentLevel
 	for _, m := range a.mover.Progress() {
 		m.LastError = strings.ToValidUTF8(m.LastError, "?") // it may quote a command's output
 		m.LastError = a.completeAdvice(m.Partition, m.LastError)
@@ -50,8 +50,8 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	return req
 }
 
-// seen returns the latest revision that this node has seen.
-func (a *Agent) seen() cluster.Revision {
+// seenRevision returns the latest revision that this node has seen.
+func (a *Agent) seenRevision() cluster.Revision {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.view.Revision
@@ -92,8 +92,8 @@ const ProblemAfter = 10 * time.Second
 
 // measure collects disk usage, partition sizes and health. The high watermark of a marked partition comes from its
 // manifest, which covers only synced data.
-func (a *Agent) measure() (measured, error) {
-	m := measured{at: time.Now(), sizes: map[cluster.PartitionID]extent{}}
+func (a *Agent) measure() (measurement, error) {
+	m := measurement{at: time.Now(), sizes: map[cluster.PartitionID]extent{}}
 	// In-memory file systems report no usage.
 	if du, err := a.deps.FS.GetDiskUsage(a.cfg.DataDir); err == nil {
 		m.diskTotal, m.diskFree = cluster.Bytes(du.TotalBytes), cluster.Bytes(du.AvailBytes)
@@ -237,7 +237,7 @@ type Problem struct {
 	Since time.Time
 	// reclaim is set if the problem concerns reclaiming a copy. told is the text that was last logged.
 	reclaim bool
-	told    string
+	logged  string
 }
 
 // Problems returns the current problems in partition order.

@@ -16,14 +16,14 @@ import (
 // can be older than the copy. The map is loaded at startup and then owned by the node watch's goroutine.
 type topicRecords map[cluster.TopicID]string
 
-// describe persists a revision's changes to topics that have, or are about to have, local partitions. It runs before
-// the view is updated, so a topic is on disk before any of its copies.
-func (a *Agent) describe(reset bool, rev cluster.Revision, changes []cluster.Change) {
+// persistTopics persists a revision's changes to topics that have, or are about to have, local partitions. It runs
+// before the view is updated, so a topic is on disk before any of its copies.
+func (a *Agent) persistTopics(reset bool, rev cluster.Revision, changes []cluster.Change) {
 	a.mu.Lock()
 	var put []cluster.Topic
 	var gone []cluster.TopicID
 	if rev >= a.mu.view.Revision {
-		put, gone = a.topics.news(a.mu.view, a.cfg.NodeID, reset, changes)
+		put, gone = a.topics.diff(a.mu.view, a.cfg.NodeID, reset, changes)
 	}
 	a.mu.Unlock()
 	if err := a.db.saveTopics(a.topics, put, gone); err != nil {
@@ -32,8 +32,8 @@ func (a *Agent) describe(reset bool, rev cluster.Revision, changes []cluster.Cha
 	}
 }
 
-// news returns the topic records that a revision writes and deletes. It has no side effects.
-func (r topicRecords) news(
+// diff returns the topic records that a revision writes and deletes. It has no side effects.
+func (r topicRecords) diff(
 	v *View, self cluster.NodeID, reset bool, changes []cluster.Change,
 ) (put []cluster.Topic, gone []cluster.TopicID) {
 	restored := v.Restored

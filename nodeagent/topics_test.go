@@ -101,7 +101,7 @@ func TestTopicRecords(t *testing.T) {
 		}, "late"},
 	} {
 		rev := cluster.Revision(i + 1)
-		a.describe(step.reset, rev, step.changes)
+		a.persistTopics(step.reset, rev, step.changes)
 		a.mu.view.Fold(step.reset, rev, step.changes)
 		topics, _, err := db.loadTopics()
 		must(t, err)

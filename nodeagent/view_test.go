@@ -141,7 +141,7 @@ func TestReportedSizesConverge(t *testing.T) {
 					cluster.Offset(rapid.Uint64Range(0, 2).Draw(t, "hwm")),
 				}
 			}
-			r.set(measured{at: time.Unix(1, 0), sizes: now})
+			r.set(measurement{at: time.Unix(1, 0), sizes: now})
 			req := &planev1.HeartbeatRequest{}
 			all := rapid.Bool().Draw(t, "all")
 			r.fill(req, all)

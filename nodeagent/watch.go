@@ -16,14 +16,14 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// folder applies one watch event: a full snapshot (reset) or one complete revision.
-type folder func(reset bool, rev cluster.Revision, changes []cluster.Change)
+// applyFunc applies one watch event: a full snapshot (reset) or one complete revision.
+type applyFunc func(reset bool, rev cluster.Revision, changes []cluster.Change)
 
-// opener opens a watch stream at one controller, starting after a revision.
-type opener func(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error)
+// openFunc opens a watch stream at one controller, starting after a revision.
+type openFunc func(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error)
 
 // nodeWatch watches the state that concerns one node.
-func nodeWatch(id cluster.NodeID) opener {
+func nodeWatch(id cluster.NodeID) openFunc {
 	return func(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error) {
 		return failover.StreamOf(planev1connect.NewNodeServiceClient(at).WatchNode(ctx,
 			&planev1.WatchNodeRequest{NodeId: string(id), AfterRevision: after}))
@@ -39,11 +39,11 @@ func routesWatch(ctx context.Context, at *connect.Client, after uint64) (failove
 // watcher runs a watch and passes its events to apply.
 type watcher struct {
 	failover.Watch[cluster.Change]
-	apply  folder
+	apply  applyFunc
 	failed atomic.Pointer[error]
 }
 
-func (c *Client) watch(open opener, apply folder, idle time.Duration, log *zap.Logger) *watcher {
+func (c *Client) watch(open openFunc, apply applyFunc, idle time.Duration, log *zap.Logger) *watcher {
 	w := &watcher{apply: apply}
 	w.Watch = failover.Watch[cluster.Change]{
 		Pool: c.pool, Conns: c.conns, Open: open, Convert: wire.ChangesFromProto, Idle: idle,

@@ -30,7 +30,7 @@ var wallUses = map[string][]string{
 	"nodeagent/partitionlog/preview.go": {"UnixMilli"}, // compared with record times
 	"internal/rpc/wire/wire.go":         {"AsTime"},    // what records show
 	// how old a copy is, as it is shown
-	"nodeagent/changed_linux.go":   {"Unix"},
+	"nodeagent/ctime_linux.go":     {"Unix"},
 	"nodeagent/dataplane/owned.go": {"UnixMilli"},           // a record's time
 	"nodeagent/dataplane/peek.go":  {"AsTime", "UnixMilli"}, // compared with record times
 	// an offset beyond all earlier ones

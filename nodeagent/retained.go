@@ -43,13 +43,13 @@ func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outco
 	return "the owner's copy did not come from this one", true
 }
 
-// setAside lists this node's retained copies.
-func (a *Agent) setAside() ([]*planev1.SetAsideCopy, error) {
+// retainedCopies lists this node's retained copies.
+func (a *Agent) retainedCopies() ([]*planev1.SetAsideCopy, error) {
 	copies, err := a.store.Copies()
 	var out []*planev1.SetAsideCopy
 	for _, c := range copies {
 		s := a.situation(c.Partition)
-		marker, move := a.tookAway(c)
+		marker, move := a.lastOutboundMove(c)
 		why, kept := WhyAside(s, c, marker, move)
 		if why == "" {
 			continue
@@ -68,8 +68,8 @@ func (a *Agent) setAside() ([]*planev1.SetAsideCopy, error) {
 	return out, err
 }
 
-// tookAway returns the marker and outcome of a copy's latest outbound move that ended without being cancelled.
-func (a *Agent) tookAway(c store.Copy) (*transfer.Marker, *cluster.Outcome) {
+// lastOutboundMove returns the marker and outcome of a copy's latest outbound move that ended without being cancelled.
+func (a *Agent) lastOutboundMove(c store.Copy) (*transfer.Marker, *cluster.Outcome) {
 	for _, m := range slices.Backward(a.source.MarkersOf(c.Partition)) {
 		a.mu.Lock()
 		o, ok := a.mu.view.Outcomes[c.Partition][m.MoveID]
@@ -121,7 +121,7 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 		return err
 	}
 	ok, why := MayDiscard(v, a.cfg.NodeID, copies[i])
-	if marker, move := a.tookAway(copies[i]); ok && move != nil {
+	if marker, move := a.lastOutboundMove(copies[i]); ok && move != nil {
 		if reason, kept := WhyAside(a.situation(p), copies[i], marker, move); !kept {
 			ok, why = false, reason+", and is then removed automatically"
 		}
@@ -142,7 +142,7 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 type copyService struct{ a *Agent }
 
 func (s copyService) ListCopies(context.Context, *nodev1.ListCopiesRequest) (*nodev1.ListCopiesResponse, error) {
-	list, err := s.a.setAside()
+	list, err := s.a.retainedCopies()
 	return &nodev1.ListCopiesResponse{Copies: list}, err
 }
 

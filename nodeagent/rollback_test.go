@@ -122,8 +122,8 @@ func TestVerdictOutlivesItsLeader(t *testing.T) {
 	a := c.agent(t, "n1")
 	p := pid(c.createTopic(t, "orders", 1).ID, 0)
 	a.append(t, p, "x")
-	a.setBack.verdict = []cluster.PartitionOffset{{Partition: p, Offset: 5}}
-	a.reached(nil)
+	a.rollback.deadHWMs = []cluster.PartitionOffset{{Partition: p, Offset: 5}}
+	a.checkRollback(nil)
 	if partitions, records := a.SetBack(); partitions != 1 || records != 4 {
 		t.Errorf("%d partitions miss %d records, want 1 and 4", partitions, records)
 	}
@@ -140,7 +140,7 @@ func TestRolledBackLogIsRenumberedOnce(t *testing.T) {
 	must(t, a.logs.Create(closed, store.Identity(p.Topic)))
 	must(t, a.db.SetOlder(true))
 	register := func() cluster.Offset {
-		a.reached(nil)
+		a.checkRollback(nil)
 		l, err := a.logs.Log(p)
 		must(t, err)
 		return l.LogStart()

@@ -18,25 +18,25 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// serveAlone is how long a starting agent waits for the controllers before it serves from its cached view. Only the
-// controllers can tell whether its disk was rolled back.
-const serveAlone = 3 * time.Second
+// registrationWait is how long a starting agent waits for the controllers before it serves from its cached view. Only
+// the controllers can tell whether its disk was rolled back.
+const registrationWait = 3 * time.Second
 
-// setBack tracks the recovery of a data directory that was rolled back to an older state. It is safe for concurrent
-// use.
-type setBack struct {
+// rollbackState tracks the recovery of a data directory that was rolled back to an older state. It is safe for
+// concurrent use.
+type rollbackState struct {
 	mu    sync.Mutex
 	found bool
-	// verdict holds the high watermarks recorded when the node was declared dead. They survive a change of leader.
-	verdict []cluster.PartitionOffset
-	missing map[cluster.PartitionID]uint64
+	// deadHWMs holds the high watermarks recorded when the node was declared dead. They survive a change of leader.
+	deadHWMs []cluster.PartitionOffset
+	missing  map[cluster.PartitionID]uint64
 	// pending holds the logs of an older directory that are yet to be renumbered. It is nil until they were listed.
 	pending map[cluster.PartitionID]store.Identity
 	// finished is set once the directory is no longer marked as older.
 	finished bool
 }
 
-func (b *setBack) note(p cluster.PartitionID, missing uint64) {
+func (b *rollbackState) note(p cluster.PartitionID, missing uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.missing == nil {
@@ -47,10 +47,10 @@ func (b *setBack) note(p cluster.PartitionID, missing uint64) {
 	delete(b.pending, p)
 }
 
-// missingNamed limits how many partitions with missing records a heartbeat lists.
-const missingNamed = 3
+// maxMissingListed limits how many partitions with missing records a heartbeat lists.
+const maxMissingListed = 3
 
-func (b *setBack) report() *planev1.SetBack {
+func (b *rollbackState) report() *planev1.SetBack {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.found {
@@ -66,27 +66,28 @@ func (b *setBack) report() *planev1.SetBack {
 	slices.SortFunc(missing, func(a, b cluster.PartitionOffset) int {
 		return cmp.Or(cmp.Compare(b.Offset, a.Offset), a.Partition.Compare(b.Partition))
 	})
-	out.Missing = wire.PartitionOffsetsToProto(missing[:min(len(missing), missingNamed)])
+	out.Missing = wire.PartitionOffsetsToProto(missing[:min(len(missing), maxMissingListed)])
 	return out
 }
 
 // SetBack returns how many partitions were renumbered after a disk rollback since the agent started, and how many of
 // their records are known to be missing.
 func (a *Agent) SetBack() (partitions int, records uint64) {
-	r := a.setBack.report()
+	r := a.rollback.report()
 	return int(r.GetPartitions()), r.GetRecords()
 }
 
 // Renumbered records that a rolled-back log continues at new offsets. The partition store calls it.
 func (a *Agent) Renumbered(p cluster.PartitionID, missing uint64) {
-	a.setBack.note(p, missing)
+	a.rollback.note(p, missing)
 	a.log.Error("the partition's log was rolled back: continuing at new offsets", zap.Stringer("partition", p),
 		zap.Uint64("records_missing", missing))
 }
 
-// awaitRegistration delays opening partitions until registration has checked for a rollback, or serveAlone has passed.
+// awaitRegistration delays opening partitions until registration has checked for a rollback, or registrationWait has
+// passed.
 func (a *Agent) awaitRegistration(ctx context.Context) {
-	t := time.NewTimer(serveAlone)
+	t := time.NewTimer(registrationWait)
 	defer t.Stop()
 	if a.Joined() != nil {
 		t.Stop() // nothing in this directory may be served without the controllers
@@ -99,9 +100,9 @@ func (a *Agent) awaitRegistration(ctx context.Context) {
 	}
 }
 
-// recorded returns the incarnation that the cluster has recorded for this data directory, and marks the directory if
-// that reveals a rollback.
-func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
+// recordedIncarnation returns the incarnation that the cluster has recorded for this data directory, and marks the
+// directory if that reveals a rollback.
+func (a *Agent) recordedIncarnation(ctx context.Context) (cluster.Incarnation, error) {
 	complain := time.NewTimer(2 * time.Second)
 	defer complain.Stop()
 	for viewed := false; !viewed; {
@@ -133,17 +134,17 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 	if !ok || self.StoreID != a.db.StoreID() {
 		return 0, nil
 	}
-	a.setBack.mu.Lock()
-	a.setBack.verdict = self.DeadHWMs
-	a.setBack.mu.Unlock()
+	a.rollback.mu.Lock()
+	a.rollback.deadHWMs = self.DeadHWMs
+	a.rollback.mu.Unlock()
 	if inc, _ := a.session.Incarnation(); self.Incarnation >= inc {
 		// Persist the mark first: raising the incarnation erases the evidence of the rollback.
 		if err := a.db.SetOlder(true); err != nil {
 			return 0, err
 		}
-		a.setBack.mu.Lock()
-		a.setBack.found = true
-		a.setBack.mu.Unlock()
+		a.rollback.mu.Lock()
+		a.rollback.found = true
+		a.rollback.mu.Unlock()
 		a.log.Error("the data directory is an older copy: the cluster has seen later incarnations of this agent",
 			zap.Uint64("incarnation", uint64(inc)), zap.Uint64("known", uint64(self.Incarnation)))
 	}
@@ -153,18 +154,18 @@ func (a *Agent) recorded(ctx context.Context) (cluster.Incarnation, error) {
 // renumberConcurrency overlaps the fsyncs of several logs. The node sends no heartbeat until all are renumbered.
 const renumberConcurrency = 8
 
-// reached compares the local logs with the high watermarks that the cluster knows, and renumbers those that are behind.
-// In a directory marked as rolled back, it also renumbers logs without a known high watermark.
-func (a *Agent) reached(known []cluster.PartitionOffset) {
+// checkRollback compares the local logs with the high watermarks that the cluster knows, and renumbers those that are
+// behind. In a directory marked as rolled back, it also renumbers logs without a known high watermark.
+func (a *Agent) checkRollback(known []cluster.PartitionOffset) {
 	owned, hwms := a.ownedSet(), map[cluster.PartitionID]cluster.Offset{}
-	a.setBack.mu.Lock()
-	for _, k := range slices.Concat(a.setBack.verdict, known) {
+	a.rollback.mu.Lock()
+	for _, k := range slices.Concat(a.rollback.deadHWMs, known) {
 		if owned[k.Partition] { // a copy that lost ownership is salvaged unchanged
 			hwms[k.Partition] = max(hwms[k.Partition], k.Offset)
 		}
 	}
-	a.setBack.verdict = nil
-	a.setBack.mu.Unlock()
+	a.rollback.deadHWMs = nil
+	a.rollback.mu.Unlock()
 	older, err := a.db.Older()
 	copies, cerr := a.store.Copies()
 	if err = errors.Join(err, cerr); err != nil {
@@ -178,7 +179,7 @@ func (a *Agent) reached(known []cluster.PartitionOffset) {
 		}
 	}
 	// Only the first registration renumbers them. That can take longer than dead_after, which causes another one.
-	first := older && a.setBack.expect(unknown)
+	first := older && a.rollback.expect(unknown)
 	var g errgroup.Group
 	g.SetLimit(renumberConcurrency)
 	for _, c := range copies {
@@ -199,7 +200,7 @@ func (a *Agent) reached(known []cluster.PartitionOffset) {
 }
 
 // expect records the logs that have to be renumbered. It returns false if they were recorded before.
-func (b *setBack) expect(logs map[cluster.PartitionID]store.Identity) bool {
+func (b *rollbackState) expect(logs map[cluster.PartitionID]store.Identity) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.pending != nil {
@@ -212,7 +213,7 @@ func (b *setBack) expect(logs map[cluster.PartitionID]store.Identity) bool {
 // finishRollback removes the mark of an older directory once each pending log was renumbered or is gone. A closed log
 // is renumbered only when it is opened, so until then the mark has to survive a restart.
 func (a *Agent) finishRollback() {
-	b := &a.setBack
+	b := &a.rollback
 	b.mu.Lock()
 	pending, finished := maps.Clone(b.pending), b.finished
 	b.mu.Unlock()
