@@ -14,15 +14,15 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 )
 
-// backend is consensus.Backend over a controller's driver. A call parks the proc that its context carries, so that the
-// real controller's straight-line code runs in a proc.
+// backend implements consensus.Backend on a controller's raft driver. Each call parks the proc in its context, so the
+// real controller's blocking code can run on virtual time.
 type backend struct{ c *controller }
 
 var _ consensus.Backend = backend{}
 
 type procKey struct{}
 
-// ctx is a context for code that is driven by p.
+// ctx returns a context that carries p.
 func (p *proc) ctx() context.Context { return context.WithValue(context.Background(), procKey{}, p) }
 
 func procOf(ctx context.Context) *proc { return ctx.Value(procKey{}).(*proc) }
@@ -46,7 +46,7 @@ func (b backend) Propose(ctx context.Context, command []byte) (any, uint64, erro
 	return e.Result, e.Index, nil
 }
 
-// applied waits for an entry.
+// applied waits until a proposal is applied, or times out.
 func (c *controller) applied(p *proc, id etcdraft.ProposalID) (etcdraft.AppliedEntry, bool) {
 	e, ok := await(p, proposeTimeout, func(done func(etcdraft.AppliedEntry)) {
 		c.waiting[id] = done
@@ -56,7 +56,7 @@ func (c *controller) applied(p *proc, id etcdraft.ProposalID) (etcdraft.AppliedE
 	return e, ok
 }
 
-// Barrier implements consensus.Backend. A question that got no answer is asked again: messages get lost.
+// Barrier implements consensus.Backend. It retries, because messages may be lost.
 func (b backend) Barrier(ctx context.Context) error {
 	p, c := procOf(ctx), b.c
 	for range 3 {
@@ -128,12 +128,12 @@ func (b backend) Status() consensus.Status {
 	return s
 }
 
-// active says that a member was heard of within an election time-out, or that this one has not led for so long.
+// active reports whether a member was heard from within an election timeout. A new leader counts all as active.
 func (c *controller) active(id uint64) bool {
 	return id == c.id || c.w.now-max(c.heard[id], c.leadsSince) < electionTicks*tickEvery
 }
 
-// Changed implements consensus.Backend; nobody waits for it here.
+// Changed implements consensus.Backend. The simulation polls instead.
 func (backend) Changed() <-chan struct{} { return nil }
 
 // AddLearner implements consensus.Backend.
@@ -153,7 +153,7 @@ func (b backend) Remove(ctx context.Context, id consensus.ID) error {
 	return b.change(ctx, func() (*raftpb.ConfChange, error) { return b.c.driver.RemoveChange(id), nil })
 }
 
-// change proposes what decide returns, once no other change is pending.
+// change proposes the configuration change that decide returns, once no other change is pending.
 func (b backend) change(ctx context.Context, decide func() (*raftpb.ConfChange, error)) error {
 	c, p := b.c, procOf(ctx)
 	if _, err := b.LeaderBarrier(ctx); err != nil {
@@ -218,5 +218,5 @@ func (backend) Done() <-chan struct{} { return nil }
 // Err implements consensus.Backend.
 func (backend) Err() error { return nil }
 
-// Stop implements consensus.Backend; a controller's life ends by crash.
+// Stop implements consensus.Backend. Simulated controllers stop only by crashing or being removed.
 func (backend) Stop() error { return nil }

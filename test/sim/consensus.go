@@ -25,15 +25,15 @@ const (
 	proposeTimeout = 3 * time.Second
 	barrierTimeout = time.Second
 	historyLimit   = 60
-	// lingering is how long a removed member still votes.
+	// lingering is how long a removed member keeps voting.
 	lingering = 5 * electionTicks * tickEvery
 )
 
-// errUnknown: the command may be applied now, later or never.
+// errUnknown means that a command may be applied now, later or never.
 var errUnknown = errors.New("outcome unknown")
 
-// controller is one member: the real driver over a log in memory that can crash, and the real state machine on
-// a file system that can crash.
+// controller is one raft member. It runs the real driver and state machine on a crashable in-memory log and file
+// system.
 type controller struct {
 	w       *World
 	id      uint64
@@ -52,18 +52,18 @@ type controller struct {
 	reads     map[string]func(uint64)
 	scheduled bool
 	heard     map[uint64]time.Duration
-	// leadsSince is when this run began to lead last.
+	// leadsSince is when this process last became leader.
 	leadsSince time.Duration
-	// lead is the real controller over this member; turn is the proc that holds it.
+	// lead is this member's real Controller. turn is the proc that holds its lock.
 	lead *leading.Controller
 	turn *proc
-	// gone says that the member was removed and has ended.
+	// gone is set once the member was removed and has stopped.
 	gone bool
 }
 
 func (c *controller) up() bool { return c.life != nil && c.life.alive }
 
-// bootControllers makes three members that begin at the bootstrap record.
+// bootControllers bootstraps a cluster of three controllers.
 func (w *World) bootControllers() error {
 	var members []consensus.Member
 	for i := range uint64(3) {
@@ -109,7 +109,7 @@ func (c *controller) Open(meta *raftpb.SnapshotMetadata) (io.ReadCloser, error) 
 	return io.NopCloser(bytes.NewReader(raw)), nil
 }
 
-// start begins a life over what log and state machine hold.
+// start starts the controller's process on its existing log and state machine.
 func (c *controller) start() (err error) {
 	c.runs++
 	c.snapshots, c.scheduled, c.turn = map[uint64][]byte{}, false, nil
@@ -142,7 +142,7 @@ func (c *controller) start() (err error) {
 	return nil
 }
 
-// crash ends the life; what was not synced is lost, but for some records of the log.
+// crash kills the process. Unsynced data is lost, except for a few log records.
 func (c *controller) crash() {
 	c.w.log("%s crashes at index %d", c.host, c.machine.AppliedIndex())
 	c.life.end()
@@ -153,7 +153,7 @@ func (c *controller) crash() {
 	c.fs = clone
 }
 
-// retire ends a member that was removed, for good.
+// retire permanently stops a removed member.
 func (c *controller) retire() {
 	if c.gone {
 		return
@@ -169,7 +169,7 @@ func (c *controller) retire() {
 	}
 }
 
-// join starts a member that was admitted: it has neither log nor state, and is sent a snapshot.
+// join starts a newly added member. It has no log or state, so it receives a snapshot.
 func (w *World) join(id uint64, name string) {
 	if w.member(id) != nil {
 		return
@@ -193,12 +193,12 @@ func (w *World) member(id uint64) *controller {
 	return nil
 }
 
-// members are the controllers that were not removed.
+// members returns the controllers that were not removed.
 func (w *World) members() []*controller {
 	return slices.DeleteFunc(slices.Clone(w.ctls), func(c *controller) bool { return c.gone })
 }
 
-// restart brings a crashed member back.
+// restart starts a crashed member again.
 func (c *controller) restart() {
 	if c.up() || c.gone {
 		return
@@ -219,7 +219,7 @@ func (c *controller) restart() {
 	}
 }
 
-// keep flushes the state machine and compacts the log behind it.
+// keep periodically flushes the state machine and compacts the log.
 func (c *controller) keep(p *proc) {
 	for {
 		p.sleep(p.w.between(2*time.Second, 12*time.Second))
@@ -243,7 +243,7 @@ func (c *controller) keep(p *proc) {
 	}
 }
 
-// schedule has the driver's work done after the event in progress.
+// schedule arranges for ready to run after the current event.
 func (c *controller) schedule() {
 	if c.scheduled {
 		return
@@ -258,7 +258,7 @@ func (c *controller) schedule() {
 	})
 }
 
-// ready does all due work, and sometimes crashes between two steps of it.
+// ready processes the driver's pending work, occasionally crashing between two steps.
 func (c *controller) ready() {
 	for {
 		work, ok := c.driver.Ready()
@@ -311,7 +311,7 @@ func (c *controller) apply(m *raftpb.Message) bool {
 	}
 	c.driver.Applied(a)
 	if c.driver.Removed(consensus.ID(c.id)) {
-		// The others may need its vote until they know.
+		// The other members may need its vote until they learn of the removal.
 		l := c.life
 		c.w.after(lingering, func() {
 			if c.life == l {
@@ -336,7 +336,7 @@ func (c *controller) send(ms []*raftpb.Message) {
 		m := proto.Clone(m).(*raftpb.Message)
 		to := c.w.member(m.GetTo())
 		if to == nil {
-			continue // admitted, and not started yet
+			continue // added, but not started yet
 		}
 		if m.GetType() == raftpb.MsgSnap {
 			c.sendSnapshot(to, m)
@@ -346,8 +346,8 @@ func (c *controller) send(ms []*raftpb.Message) {
 	}
 }
 
-// sendSnapshot streams the state along with the message. The stream is not lost by chance, nor is the word on how it
-// ended: a connection that breaks would tell as much.
+// sendSnapshot sends the state together with the message. Random loss affects neither the snapshot nor the report of
+// its result, because a real stream reports a broken connection.
 func (c *controller) sendSnapshot(to *controller, m *raftpb.Message) {
 	snap, err := c.machine.Snapshot()
 	if err != nil {
@@ -378,7 +378,7 @@ func (c *controller) sendSnapshot(to *controller, m *raftpb.Message) {
 	})
 }
 
-// ask has those that this member knows say whether it was removed. Who has no state yet knows whom it was to join.
+// ask asks the known members whether this member was removed. A member without state asks all controllers.
 func (c *controller) ask() {
 	known := c.driver.Members()
 	for _, other := range c.w.ctls {
@@ -391,7 +391,7 @@ func (c *controller) ask() {
 	}
 }
 
-// welcomes is false, and tells the sender, when that was removed.
+// welcomes reports whether this controller accepts messages from member id. It tells a removed member to stop.
 func (c *controller) welcomes(id uint64) bool {
 	if !c.up() {
 		return false

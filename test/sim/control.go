@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
-// control is transfer.ControlPlane of a node: it sends commands to the leader, over the network. A domain error other
-// than NO_LEADER is definite, all else leaves the outcome unknown.
+// control implements transfer.ControlPlane for a node by sending commands to the leader over the simulated network. A
+// domain error other than NO_LEADER is definite; any other error leaves the outcome unknown.
 type control struct{ n *node }
 
 var _ transfer.ControlPlane = control{}

@@ -16,7 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// simLogs gives the data plane the open logs, with the checks that hold whenever one acknowledges.
+// simLogs gives the data plane the node's open logs, wrapped so that every acknowledgement is checked.
 type simLogs struct{ n *node }
 
 // Log implements dataplane.Logs.
@@ -28,14 +28,14 @@ func (s simLogs) Log(p cluster.PartitionID) (dataplane.Log, error) {
 	return simLog{l, s.n, p}, nil
 }
 
-// simLog is an open log of a node. Two of one opening are equal.
+// simLog is a node's open log. Two values for the same open log compare equal.
 type simLog struct {
 	*partitionlog.Log
 	n *node
 	p cluster.PartitionID
 }
 
-// Append implements dataplane.Log. Sometimes a sync fails, or each one while it lasts.
+// Append implements dataplane.Log. It occasionally injects sync failures.
 func (l simLog) Append(ctx context.Context, records []store.Record) (cluster.Offset, error) {
 	n, frozen := l.n, l.Frozen()
 	n.w.lineage.taking(l, records)
@@ -55,7 +55,7 @@ func (l simLog) Append(ctx context.Context, records []store.Record) (cluster.Off
 	return first, nil
 }
 
-// mayFailSyncs has the next sync fail, now and then, or each one until mend.
+// mayFailSyncs occasionally fails the next sync, or every sync until the returned function is called.
 func (n *node) mayFailSyncs() (mend func()) {
 	if n.w.permille(8) {
 		n.fs.failSyncs = 1
@@ -67,12 +67,12 @@ func (n *node) mayFailSyncs() (mend func()) {
 	return func() { n.fs.failSyncs, n.fs.away = 0, false }
 }
 
-// hiddenTail has an append, now and then, that is written and not acknowledged, and stays hidden: its sync fails, or
-// takes so long that the lease, which is renewed afterwards, runs out meanwhile.
+// hiddenTail occasionally leaves a hidden tail: a record that is written but not acknowledged, either because its sync
+// fails or because the lease expires during the sync. The lease is restored afterwards.
 func (n *node) hiddenTail(p cluster.PartitionID) {
 	t, exists := n.w.truth.view.Topics[p.Topic]
 	l, err := n.store.Log(p)
-	if err != nil || !exists || t.Follows || !n.w.permille(100) { // followers' own appends leave theirs
+	if err != nil || !exists || t.Follows || !n.w.permille(100) { // a follower gets hidden tails from its own appends
 		return
 	}
 	if lease := n.lease; n.w.rng.IntN(2) == 0 {
@@ -97,7 +97,7 @@ func (l simLog) Commit(group string, off cluster.Offset, acked cluster.OffsetRan
 	return nil
 }
 
-// deliver brings one partition's queue to its owner: the dispatcher's worker, on virtual time.
+// deliver drains one partition's ingress queue to its owner. It is the dispatcher's worker, on virtual time.
 func (n *node) deliver(p *proc, q cluster.PartitionID) {
 	v := n.plane.Delivery(q)
 	for {
@@ -120,7 +120,7 @@ func (n *node) deliver(p *proc, q cluster.PartitionID) {
 			}
 			v.Ended(s, dataplane.AnswerOf(resp, err), sent)
 		case dataplane.StepWait:
-			// A change of the routes ends the wait; it is looked for a few times in a second.
+			// A route change ends the wait, so poll for one.
 			p.sleep(min(s.Until.Sub(n.now()), 30*time.Millisecond))
 		case dataplane.StepPause:
 			p.sleep(s.Until.Sub(n.now()))
@@ -128,7 +128,7 @@ func (n *node) deliver(p *proc, q cluster.PartitionID) {
 	}
 }
 
-// producer hands records to any node for as long as faults go on. It keeps to topics that it knows.
+// producer produces records to random nodes until the fault phase ends.
 func (w *World) producer(from host) func(p *proc) {
 	return func(p *proc) {
 		for !w.calm {
@@ -154,7 +154,7 @@ func (w *World) produce(p *proc, from host, topic cluster.Topic) {
 		if !to.up() {
 			return
 		}
-		// A topic that is not known yet would be waited for.
+		// Produce would block on a topic that the node does not know yet.
 		if t, known := to.router.Topic(topic.Name); !known || t.ID != topic.ID {
 			return
 		}
@@ -173,7 +173,7 @@ func (w *World) produce(p *proc, from host, topic cluster.Topic) {
 	}
 }
 
-// consumer reserves records by way of some node's routes, and acknowledges most of them: in any order, late, or never.
+// consumer reserves records using a random node's routes. It acknowledges them out of order, some late or never.
 func (w *World) consumer(from host) func(p *proc) {
 	return func(p *proc) {
 		for {
@@ -189,7 +189,7 @@ func (w *World) consumer(from host) func(p *proc) {
 	}
 }
 
-// consume asks each owner of a topic's partitions, as via has them.
+// consume fetches from each owner of a topic's partitions, according to via's routes.
 func (w *World) consume(p *proc, from host, via *node, topic cluster.Topic) {
 	byOwner := map[cluster.NodeID][]uint32{}
 	for _, r := range via.router.Routes(topic.ID) {
@@ -217,7 +217,7 @@ func (w *World) consume(p *proc, from host, via *node, topic cluster.Topic) {
 	}
 }
 
-// settle acknowledges what was handed out.
+// settle records a delivery and acknowledges most of its records.
 func (w *World) settle(p *proc, from host, to *node, topic cluster.Topic, got handed) {
 	for _, r := range got.records {
 		id := w.lineage.name(topic.ID, string(r.GetKey()))
@@ -234,7 +234,7 @@ func (w *World) settle(p *proc, from host, to *node, topic cluster.Topic, got ha
 	if w.chance(10) {
 		p.sleep(w.between(0, 4*time.Second))
 	}
-	// One partition a time: an owner settles several in goroutines.
+	// Acknowledge one partition per request, because an owner handles several partitions in real goroutines.
 	slices.SortStableFunc(records, func(a, b *nodev1.ConsumedRecord) int {
 		return cmp.Compare(a.GetPartition(), b.GetPartition())
 	})

@@ -16,7 +16,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// fastDisk is where the real files of a run lie: in memory if there is room for that.
+// fastDisk returns the parent directory for a run's real files: /dev/shm if it exists, or "" for the default.
 func fastDisk() string {
 	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() {
 		return "/dev/shm"
@@ -24,7 +24,7 @@ func fastDisk() string {
 	return ""
 }
 
-// openDirectories opens the store whose partitions are directories, beside the log's.
+// openDirectories opens the directory store and combines it with the log store.
 func (n *node) openDirectories() (err error) {
 	n.directories, err = directory.Open(directory.Options{
 		Dir: n.files, Driver: n.service, Log: n.logger(), Unwatched: true,
@@ -41,7 +41,7 @@ func (n *node) openDirectories() (err error) {
 	return nil
 }
 
-// emptyFiles gives the node an empty disk for directories.
+// emptyFiles stops the node's service and wipes its directories.
 func (n *node) emptyFiles() {
 	n.service.end()
 	if err := os.RemoveAll(n.files); err != nil {
@@ -71,8 +71,8 @@ func (n *node) retryHaltedMoves() {
 	}
 }
 
-// leavesService wants a service that takes writes to go on while the agent fences its partitions: nobody can flip
-// without another freeze.
+// leavesService runs fence and checks that it does not stop a writable service. Stopping it is unnecessary, because any
+// flip requires a new freeze.
 func (n *node) leavesService(p cluster.PartitionID, fence func() error) error {
 	at := n.service.of(p)
 	served := at != nil && at.file != nil && !at.ends
@@ -83,10 +83,10 @@ func (n *node) leavesService(p cluster.PartitionID, fence func() error) error {
 	return err
 }
 
-// inDirectory says that a partition is a directory which a service keeps, or was one.
+// inDirectory reports whether a partition belongs, or belonged, to the directory store.
 func (w *World) inDirectory(p cluster.PartitionID) bool { return w.directories[p.Topic] }
 
-// storeClient writes keys where it takes a partition to be: mostly at its owner.
+// storeClient writes keys to the service, usually on the partition's owner and sometimes on a random node.
 func (w *World) storeClient(p *proc) {
 	for i := 0; !w.calm; i++ {
 		p.sleep(w.between(10*time.Millisecond, w.opts.pace))
@@ -103,8 +103,8 @@ func (w *World) storeClient(p *proc) {
 	}
 }
 
-// checkDirectoryFlipped holds at the revision of a flip: the old owner's service has ended, and the copy has what was
-// acknowledged.
+// checkDirectoryFlipped checks, at the revision of a flip, that the old owner's service has stopped and that the new
+// copy has every acknowledged key.
 func (w *World) checkDirectoryFlipped(o cluster.Outcome) {
 	w.carried++
 	w.flippedTo[ownership{o.Partition, o.Destination}] = true
@@ -139,7 +139,7 @@ func (w *World) missingAt(n *node, p cluster.PartitionID) (missing []string) {
 	return missing
 }
 
-// unstored says what keeps a partition's owner from having settled.
+// unstored returns why a directory partition has not converged on its owner, or "".
 func (w *World) unstored(n *node, p cluster.PartitionID) string {
 	if at := n.service.of(p); at == nil || at.file == nil {
 		return fmt.Sprintf("%s: the service of %s does not serve it", p, n.id)
@@ -150,7 +150,7 @@ func (w *World) unstored(n *node, p cluster.PartitionID) string {
 	return w.replicationLeft(n, p)
 }
 
-// createDirectories makes a topic whose partitions are directories, once the nodes have said that they keep such.
+// createDirectories creates a topic in the directory store, retrying until the nodes have reported that store.
 func (o *operator) createDirectories(p *proc, name string) {
 	o.w.log("operator: topic %s of directories", name)
 	for range 50 {

@@ -13,9 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/memdisk"
 )
 
-// powerCut returns what a power cut leaves: everything synced, and by chance a part of the rest. Pebble's own
-// partial clone draws by the order of maps, so that it does not replay; this one walks sorted names from the
-// two extremes, which do.
+// powerCut returns the file system after a power failure: all synced data and a random part of the rest. Pebble's
+// partial clone depends on map order and is not reproducible, so this merges the all-or-nothing clones in name order.
 func (w *World) powerCut(fs *vfs.MemFS) *vfs.MemFS {
 	out := fs.CrashClone(vfs.CrashCloneCfg{})
 	if w.rng.IntN(2) == 0 {
@@ -57,7 +56,7 @@ func (w *World) keepSome(out, all *vfs.MemFS, dir string) error {
 	return nil
 }
 
-// keepFile keeps a file as it was, as it was synced, or, when it was appended to, cut within what was not synced.
+// keepFile keeps a file's latest or synced content. An appended file may be cut anywhere in its unsynced tail.
 func (w *World) keepFile(out, all *vfs.MemFS, path string) error {
 	now, err := content(all, path)
 	if err != nil {
@@ -89,21 +88,21 @@ func content(fs *vfs.MemFS, path string) ([]byte, error) {
 	return b, errors.Join(err, f.Close())
 }
 
-// emptyDisk has pages as small as the records are here.
+// emptyDisk returns a new disk whose page size matches the simulation's small records.
 func emptyDisk() *memdisk.FS {
 	d := memdisk.New(vfs.NewCrashableMem())
 	d.Page = 64
 	return d
 }
 
-// faultyFS fails the next syncs of data when it is told to, or all syncs while the disk is away, and has no room for
-// anything while it is full. What a failed sync leaves is told by package memdisk.
+// faultyFS injects disk faults. It fails the next failSyncs data syncs, every sync while away is set, and every write
+// while full is set. Package memdisk determines what survives a failed sync.
 type faultyFS struct {
 	vfs.FS
 	failSyncs int
 	away      bool
 	full      bool
-	// stall is what happens during the next sync of data, which takes long.
+	// stall, if set, runs during the next data sync to simulate a slow disk.
 	stall func()
 }
 
@@ -134,7 +133,7 @@ func (f *faultyFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...v
 	return f.wrap(f.FS.OpenReadWrite(name, c, opts...))
 }
 
-// MkdirAll implements vfs.FS. A directory that exists takes no room.
+// MkdirAll implements vfs.FS. It succeeds on a full disk if the directory exists.
 func (f *faultyFS) MkdirAll(dir string, perm os.FileMode) error {
 	if _, err := f.FS.Stat(dir); err != nil && f.full {
 		return syscall.ENOSPC
@@ -149,7 +148,7 @@ func (f *faultyFS) wrap(file vfs.File, err error) (vfs.File, error) {
 	return &faultyFile{file, f}, nil
 }
 
-// Write implements vfs.File. A full disk may take a part.
+// Write implements vfs.File. On a full disk it writes half of the data.
 func (f *faultyFile) Write(b []byte) (int, error) {
 	if f.fs.full {
 		n, err := f.File.Write(b[:len(b)/2])

@@ -1,65 +1,64 @@
-// Package sim runs a whole cluster in one goroutine, from a seed: three controllers, three or four data nodes,
-// producers and consumers with a ledger, operators, and faults. The same seed gives the same run.
+// Package sim is a deterministic simulation of a whole cluster in one goroutine: three controllers, three or four data
+// nodes, producers, consumers, an operator and injected faults. The same seed gives the same run.
 //
 // # Model
 //
-// World is a heap of events on virtual time. Straight-line code that waits (a call, a timer) is a proc: a
-// coroutine that runs only while an event resumes it, so that two never run at once. A crash ends the life of
-// a host, and with it every proc of it, wherever it waits. Hosts have clocks of their own, with an offset and a
-// drift. The network loses, delays, repeats and reorders, and is split one way or both.
+// World is a queue of events in virtual time. Blocking code runs in a proc, a coroutine that runs only while an event
+// resumes it, so no two procs run concurrently. A life is one run of a host's process; a crash ends the life and kills
+// its procs wherever they are blocked. Each host's clock has its own offset and drift. The network drops, delays,
+// duplicates and reorders messages, and can be partitioned in one or both directions.
 //
-// # What is real
+// # Production code
 //
-//   - consensus/etcdraft: the Driver over a MemLog that crashes, configuration changes and snapshots included;
-//     elections draw from crypto/rand, which the caller has made deterministic (testing/cryptotest).
-//   - fsm: the Machine on Pebble on a file system that loses what was not synced; snapshots included.
-//   - internal/controller: the Controller, driven round by round, with its planner, verdicts, leases, placement, drains
-//     and membership. Its calls of the backend park the proc that runs it (backend.go).
-//   - transfer: both sides of moves, with their loops, their journal and the HTTP between them; Reclaimer, salvage
-//     included. They run on a transfer.Runtime whose goroutines are procs (runtime.go), and one stream a move.
-//   - nodeagent: the View, folded from Machine.Changes, and what moves are told of it; the database (identity,
-//     incarnation, journal, markers, cached view, ingress queue) on a file system that crashes; Decide, and the
-//     Performer that does what was decided.
-//   - nodeagent/dataplane: the Service over that database: ingress queue, Router, the deliveries of the dispatcher one
-//     step at a time, what a following topic takes and is given, reservations, receipts. nodeagent/partitionlog on a
-//     file system that crashes, fills up and forgets (test/rig/memdisk).
-//   - nodeagent/stores and nodeagent/directory, on real files: in half of the runs a topic is kept by a service in a
-//     process of its own (service.go), which outlives its agent, crashes by itself, loses answers, leaves processes
-//     behind and is started by others after a reboot.
+//   - consensus/etcdraft: the Driver on a crashable MemLog, including configuration changes and snapshots. Elections
+//     use crypto/rand, which the caller must make deterministic (testing/cryptotest).
+//   - fsm: the Machine and its snapshots, on Pebble on a file system that loses unsynced data.
+//   - internal/controller: the Controller, driven one round at a time, including planning, failure detection, leases,
+//     placement, drains and membership. Its backend calls park the calling proc (backend.go).
+//   - transfer: both sides of a move with their journal and HTTP traffic, and the Reclaimer with salvage. They run on a
+//     transfer.Runtime that uses procs for goroutines (runtime.go), with one stream per move.
+//   - nodeagent: View, Moves, Decide, Performer, and the database on a crashable file system.
+//   - nodeagent/dataplane: the ingress queue, Router, the dispatcher's delivery steps, following topics, reservations
+//     and receipts.
+//   - nodeagent/partitionlog, on a file system that can crash, fill up and fail syncs (test/rig/memdisk).
+//   - nodeagent/stores and nodeagent/directory, on real files. In half of the runs, one topic belongs to a simulated
+//     service (service.go). The service outlives its agent, crashes, loses responses, leaves stray processes and is
+//     started externally after a reboot.
 //
-// # What is re-implemented, thin
+// # Reimplemented code
 //
-// The shells that spread the same steps over goroutines, with the same rules and orders: the shell around the driver
-// (consensus.go, backend.go; etcdraft.Backend is the real one), the agent's session and watch (node.go), and what
-// chooses the partitions to look at (reclaim.go). Connections, their circuit breakers and the clients' side of
-// consuming are not here: a consumer asks the owners that some node's routes name.
+// The simulation replaces the thin layers that run goroutines, keeping their rules and ordering: etcdraft.Backend
+// (consensus.go, backend.go), the agent's session and watch (node.go), and the reconciler's scheduling (reclaim.go).
+// Connections, circuit breakers and the consuming client are not simulated: a consumer calls the owners that a random
+// node's routes name.
 //
-// # What is checked
+// # Checks
 //
-// truth.go folds every revision when the first controller applies it, and checks owners, epochs, incarnations, first
-// placements, draining marks and removals there; at a flip it opens what a power cut would leave at the destination at
-// that very instant. ledger.go has every record that an owner acknowledged with its offset, and compares whenever a log
-// is opened; retention may take what is old enough by the records' own times. The consumer group stands where it was
-// set back or forward last (reset.go), and on from there over what consumers have got since and acknowledged. A topic
-// that follows another gets that one's records in their order (follow.go): none is passed over that is not counted as
-// missed, and none comes twice but after a promotion. A disk that is lost is given up, and the followed topic gets back
-// what its follower has (fill.go): all of it, in order, and nothing that it still had, but after a second loss. Two
-// hosts never serve one directory, and its new owner has every key that was acknowledged. Acknowledgements, thaws,
-// rollbacks, confirmations and deletions are checked at the instant at which they happen, and a node that leaves has
-// nothing in its queue. Every watch is recorded, and has to be ordered, unique, atomic, reliable, resumable and
-// bookmarkable. Commands about assignments and reads of them at any controller have to be linearizable. Package
-// test/rig/history says so. At the end faults stop, and within a bound every partition serves, no move is left, nothing
-// of a deleted topic is, queues are empty, everything that was acknowledged was delivered, but for what a disk took
-// along that was lost for ever, and the states are alike.
+//   - Each revision, when the first controller applies it: owners, epochs, incarnations, initial placements, drain
+//     marks and removals. At a flip, the destination's copy must survive a power failure at that instant (truth.go).
+//   - Each log, when it is opened, must contain every acknowledged record at its offset, except for those old enough
+//     for retention (ledger.go).
+//   - The consumer group advances from its last reset only over records that were delivered and acknowledged since
+//     (reset.go).
+//   - A following topic receives its parent's records in order. It skips only records that it counts as missed, and
+//     repeats records only after a forced promotion (follow.go).
+//   - After a disk is lost, a parent topic gets all its follower's records back, in order. Only a second loss may cause
+//     duplicates (fill.go).
+//   - Two hosts never serve one directory, and its new owner has every acknowledged key.
+//   - Acknowledgements, thaws, rollbacks, confirmations and deletions are checked as they happen. A node that leaves
+//     has an empty queue.
+//   - Watches are ordered, unique, atomic, reliable, resumable and bookmarkable, and operations on assignments are
+//     linearizable (test/rig/history).
+//   - After the faults stop, the cluster converges within a bound: every partition is served, no moves or copies of
+//     deleted topics remain, queues are empty, and the controllers' states are equal. Every acknowledged record was
+//     delivered, unless it was on a permanently lost disk.
 //
-// That these checks can fail is shown by planted/: patches of known bugs, built with go test -overlay, each of
-// which some seed has to catch (make planted).
+// The patches in planted/ show that these checks can fail. Each adds a known bug, which some seed must catch (make
+// planted).
 //
 // # Files
 //
-// sim.go (Run), world.go (events, clocks, trace), proc.go, net.go, disk.go (power cuts, full disks); the hosts as
-// above; moves.go and peers.go (what a node's moves stand on); data.go (records); follow.go (topics that follow
-// others); fill.go (lost disks, and what comes back); reset.go (where the consumer group stands); service.go and
-// directories.go (stores beside the log); operators.go (commands and faults); truth.go, ledger.go and linear.go
-// (checks).
+// Run is in sim.go. The infrastructure is in world.go (events, clocks, trace), proc.go, net.go and disk.go. moves.go
+// and peers.go connect a node to package transfer, data.go has the producers and consumers, and operators.go issues
+// commands and injects faults.
 package sim

@@ -15,8 +15,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// forget gives up a node that is lost with its disk: its partitions begin anew elsewhere. A move that could still save
-// something is given time, and then cancelled.
+// forget removes a node that was lost with its disk, so that its partitions are recreated elsewhere. Moves that might
+// still save data are given some time and then cancelled.
 func (o *operator) forget(p *proc, id cluster.NodeID) {
 	w := o.w
 	p.sleep(w.between(deadAfter, 3*deadAfter))
@@ -43,7 +43,7 @@ func (o *operator) forget(p *proc, id cluster.NodeID) {
 	}
 }
 
-// beginsAnew holds at the revision by which a partition of a forgotten node has another owner.
+// beginsAnew updates the oracles when a forgotten node's partition is recreated on another owner.
 func (w *World) beginsAnew(a cluster.Assignment) {
 	w.log("%s begins anew on %s", a.Partition, a.Owner)
 	delete(w.stored, a.Partition)
@@ -51,8 +51,8 @@ func (w *World) beginsAnew(a cluster.Assignment) {
 	w.book.beginsAnew(a.Partition)
 }
 
-// fillTopic has the owners of a followed topic's partitions begin to get back what they have lost, as "topic fill"
-// does.
+// fillTopic starts restoring the lost records of child's parent, as "topic fill" does. It reports whether all
+// partitions are complete.
 func (o *operator) fillTopic(p *proc, child cluster.Topic) (done bool) {
 	w, done := o.w, true
 	for i := range child.Partitions {
@@ -83,7 +83,7 @@ func (o *operator) fillTopic(p *proc, child cluster.Topic) (done bool) {
 	return done
 }
 
-// fillAny fills a topic that is followed.
+// fillAny makes one attempt to fill every topic that has a follower.
 func (o *operator) fillAny(p *proc) {
 	for _, t := range o.w.topics() {
 		if t.Follows && o.fills {
@@ -106,7 +106,7 @@ func (o *operator) fillAll(p *proc) {
 	o.filled = true
 }
 
-// restore goes on with the partitions here that get back what they have lost.
+// restore continues the unfinished fills of this node's partitions.
 func (n *node) restore(p *proc) {
 	for {
 		p.sleep(p.w.between(50*time.Millisecond, 500*time.Millisecond))
@@ -122,7 +122,7 @@ func (n *node) restore(p *proc) {
 	}
 }
 
-// readBack asks the owner of a follower's partition, as this node knows it.
+// readBack returns a function that reads from a follower partition's owner, according to this node's routes.
 func (n *node) readBack(
 	p *proc, parent cluster.PartitionID,
 ) func(context.Context, cluster.PartitionID, *nodev1.ReadBackRequest) (*nodev1.ReadBackResponse, error) {
@@ -144,7 +144,7 @@ func (n *node) readBack(
 		if !ok {
 			return nil, errUnknown
 		}
-		if len(a.GetRecords()) > 0 { // a few at a time, so that much happens in between
+		if len(a.GetRecords()) > 0 { // small batches let more events interleave
 			a.Records = a.GetRecords()[:1+n.w.rng.IntN(min(len(a.GetRecords()), 4))]
 		}
 		n.w.lineage.back[parent] = returned{child: child, off: cluster.Offset(a.GetFrom())}
@@ -152,7 +152,7 @@ func (n *node) readBack(
 	}
 }
 
-// returned is a record that a partition got back: where a follower has it.
+// returned identifies a restored record by its position in the follower.
 type returned struct {
 	child cluster.PartitionID
 	off   cluster.Offset
@@ -194,7 +194,7 @@ func (l simLog) AppendFill(ctx context.Context, records []store.Record) error {
 	return nil
 }
 
-// origin says where a follower's record is from.
+// origin returns the position in the parent that a follower's record was copied from.
 func (g *lineage) origin(child cluster.PartitionID, off cluster.Offset, key string) (o origin) {
 	for _, t := range g.from[child][off] {
 		if t.key == key {
@@ -204,14 +204,14 @@ func (g *lineage) origin(child cluster.PartitionID, off cluster.Offset, key stri
 	return o
 }
 
-// kept says that a record was not lost by the only promotion, or with the only disk. After a second loss all may come
-// back.
+// kept reports whether a record survived its partition's only loss, a forced promotion or a lost disk. After a second
+// loss it returns false, because any record may then be restored.
 func (g *lineage) kept(o origin) bool {
 	all := g.partings[o.p]
 	return len(all) == 1 && all[0].history > o.history && o.off < all[0].at
 }
 
-// givenBy returns where the records are in a followed log that came from a follower.
+// givenBy returns the offsets in the parent's log whose records were restored from child.
 func (g *lineage) givenBy(child cluster.PartitionID, n *node, parent cluster.PartitionID) map[cluster.Offset]bool {
 	l, err := n.store.Log(parent)
 	if g.filled[parent] == nil || err != nil {
@@ -225,7 +225,7 @@ func (g *lineage) givenBy(child cluster.PartitionID, n *node, parent cluster.Par
 	return out
 }
 
-// unfilled says what a followed topic lacks that its follower has.
+// unfilled describes a record that child has and its parent lacks, or returns "".
 func (w *World) unfilled(child cluster.Topic) string {
 	parent, have := w.truth.view.Topics[child.Parent], map[string]bool{}
 	each := func(t cluster.Topic, fn func(p cluster.PartitionID, l *partitionlog.Log)) bool {

@@ -14,10 +14,10 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// follow makes a topic that follows another one.
+// follow creates a topic that follows parent.
 func (o *operator) follow(p *proc, name, parent string) {
 	o.w.log("operator: topic %s follows %s", name, parent)
-	for range 20 { // not while a node is away
+	for range 20 { // creation can fail while a node is down
 		err := o.lead(p, func(ctx context.Context, c *leading.Controller) error {
 			for _, t := range o.w.topics() {
 				if t.Name == parent {
@@ -40,7 +40,7 @@ func (o *operator) follow(p *proc, name, parent string) {
 	}
 }
 
-// follow has the partitions here that follow others take what comes next, in turn.
+// follow replicates new records into each local follower partition in turn.
 func (n *node) follow(p *proc) {
 	for {
 		p.sleep(p.w.between(10*time.Millisecond, 200*time.Millisecond))
@@ -50,14 +50,15 @@ func (n *node) follow(p *proc) {
 				child, parent := cluster.PartitionID{Topic: id, Index: i},
 					cluster.PartitionID{Topic: t.Parent, Index: i}
 				if r, ok := n.router.Route(child); t.Follows && ok && r.Owner == n.id {
-					_ = n.plane.Take(p.ctx(), child, parent, n.readOn(p, child, parent)) // the next turn tries again
+					_ = n.plane.Take(p.ctx(), child, parent, n.readOn(p, child, parent)) // retried in the next round
 				}
 			}
 		}
 	}
 }
 
-// readOn asks the owner of a followed partition, as this node knows it, and looks at the answer.
+// readOn returns a function that reads from the parent's owner, according to this node's routes, and checks the
+// response.
 func (n *node) readOn(
 	p *proc, child, parent cluster.PartitionID,
 ) func(context.Context, *nodev1.ReadOnRequest) (*nodev1.ReadOnResponse, error) {
@@ -85,36 +86,37 @@ func (n *node) readOn(
 	}
 }
 
-// lineage knows where each record of a following topic is from, without what the product notes of that.
+// lineage is an oracle that tracks the origin of each record in a following topic, independently of the product.
 type lineage struct {
 	w *World
-	// parent has all topics that ever followed another one.
+	// parent maps every topic that was ever a follower to its parent.
 	parent map[cluster.TopicID]cluster.TopicID
-	// partings are the promotions of each partition, oldest first.
+	// partings lists each partition's divergences, oldest first.
 	partings map[cluster.PartitionID][]parting
-	// seen are records that a follower has read and that no owner had acknowledged then.
+	// seen holds records that a follower read before any owner acknowledged them.
 	seen map[origin]string
-	// from has what was ever written at an offset of a follower, newest last.
+	// from holds every record ever written at each offset of a follower, newest last.
 	from map[cluster.PartitionID]map[cluster.Offset][]taken
-	// next is where the records are from that a follower is about to append.
+	// next is the origin of the records that a follower is about to append.
 	next map[cluster.PartitionID]origin
-	// back is what a partition was given last of what it had lost, and filled has by offset what it may have got back.
+	// back is the start of the last batch read from a follower for a fill. filled holds, by offset, the records that
+	// may have been restored.
 	back   map[cluster.PartitionID]returned
 	filled map[cluster.PartitionID]map[cluster.Offset]returned
-	// missed has what a follower was told last to be gone.
+	// missed is the last gap that was reported to each follower.
 	missed map[cluster.PartitionID]missed
-	// count is how many records were taken, returned how many a followed topic got back.
+	// count is the number of records copied to followers, and returned the number restored to parents.
 	count, returned int
 }
 
-// parting is a promotion: from an offset on, the partition has other records than before.
+// parting is a divergence of a partition's history at an offset, caused by a forced promotion or a lost disk.
 type parting struct {
 	history uint64
 	at      cluster.Offset
 	before  map[cluster.Offset]entry
 }
 
-// origin is a record's place in a followed partition.
+// origin is a record's position in a parent partition.
 type origin struct {
 	p       cluster.PartitionID
 	history uint64
@@ -146,7 +148,7 @@ func (g *lineage) made(t cluster.Topic) {
 
 func (g *lineage) follows(t cluster.TopicID) bool { return g.parent[t] != 0 }
 
-// name is what the ledger calls a record: a follower's are not those of its parent.
+// name returns a record's ledger ID, which distinguishes a follower's records from its parent's.
 func (g *lineage) name(t cluster.TopicID, key string) string {
 	if g.follows(t) {
 		return fmt.Sprintf("%s of %d", key, t)
@@ -154,7 +156,7 @@ func (g *lineage) name(t cluster.TopicID, key string) string {
 	return key
 }
 
-// parted notes a promotion, before the ledger forgets what it leaves behind.
+// parted records a divergence. It must run before the ledger drops the records that were left behind.
 func (g *lineage) parted(k pm, at cluster.Offset) {
 	before := map[cluster.Offset]entry{}
 	for off, e := range g.w.book.logs[k.p] {
@@ -168,7 +170,7 @@ func (g *lineage) parted(k pm, at cluster.Offset) {
 	g.partings[k.p] = append(g.partings[k.p], parting{uint64(k.m), at, before})
 }
 
-// record says what was acknowledged at a place.
+// record returns the ID of the record that was acknowledged at o.
 func (g *lineage) record(o origin) (string, bool) {
 	log := g.w.book.logs[o.p]
 	for _, p := range g.partings[o.p] {
@@ -181,7 +183,7 @@ func (g *lineage) record(o origin) (string, bool) {
 	return e.id, ok
 }
 
-// appended holds when an owner acknowledges: no follower has read another record there.
+// appended checks that no follower has read a different record at the offset that an owner acknowledges.
 func (g *lineage) appended(p cluster.PartitionID, off cluster.Offset, id string) {
 	o := origin{p: p, off: off}
 	if ps := g.partings[p]; len(ps) > 0 {
@@ -192,7 +194,8 @@ func (g *lineage) appended(p cluster.PartitionID, off cluster.Offset, id string)
 	}
 }
 
-// after is where a follower has to go on in a history of its parent; false when it has nothing yet.
+// after returns the offset at which a follower must resume in one of its parent's histories, or false if the follower
+// is empty.
 func (g *lineage) after(child cluster.PartitionID, l *partitionlog.Log, history uint64) (cluster.Offset, bool) {
 	end := l.HWM()
 	if end == 0 || len(g.from[child][end-1]) == 0 {
@@ -201,7 +204,7 @@ func (g *lineage) after(child cluster.PartitionID, l *partitionlog.Log, history 
 	all := g.from[child][end-1]
 	last := all[len(all)-1]
 	if recs, err := l.Read(end-1, 1, 1<<20); err == nil && len(recs) > 0 {
-		for _, t := range all { // a part of what was written may have been lost
+		for _, t := range all { // some writes may have been lost
 			if t.key == string(recs[0].Key) {
 				last = t
 			}
@@ -216,8 +219,8 @@ func (g *lineage) after(child cluster.PartitionID, l *partitionlog.Log, history 
 	return at, true
 }
 
-// answered holds whenever a follower gets records: they are its parent's, in order, and begin where it has to go on.
-// Its own, which the parent got back from it, are passed over. Retention may have taken some, which are counted.
+// answered checks each batch that a follower receives: it must hold the parent's records, in order, from the resume
+// offset. Records that were restored from this follower (own) must be skipped, and gaps from retention counted.
 func (g *lineage) answered(
 	n *node, child, parent cluster.PartitionID, a *nodev1.ReadOnResponse, own map[cluster.Offset]bool,
 ) {
@@ -269,7 +272,7 @@ func (g *lineage) answered(
 			n.id, first, parent, child, at)
 	case first > at:
 		counted := cluster.Offset(a.GetMissed())
-		if before := g.missed[child]; before.from == at { // what came then was not appended
+		if before := g.missed[child]; before.from == at { // the previous batch was not appended
 			counted += before.count
 		}
 		if counted != first-at-given || keep == 0 && counted > 0 {
@@ -280,7 +283,7 @@ func (g *lineage) answered(
 	}
 }
 
-// taking notes what a follower writes, whether or not that is acknowledged.
+// taking records what a follower writes, whether or not the write is acknowledged.
 func (g *lineage) taking(l simLog, records []store.Record) {
 	if !g.follows(l.p.Topic) {
 		return
@@ -298,7 +301,7 @@ func (g *lineage) taking(l simLog, records []store.Record) {
 	}
 }
 
-// behind says what a follower lacks once faults have ended.
+// behind describes how far a follower lags its parent, or returns "" if it has caught up.
 func (g *lineage) behind(n *node, child cluster.PartitionID, l *partitionlog.Log) string {
 	if !g.follows(child.Topic) {
 		return ""

@@ -17,7 +17,8 @@ const (
 	deadAfter = 5 * time.Second
 )
 
-// config is the real controller's. Its time-outs are the backend's here, which counts virtual time.
+// config returns the real controller's configuration. Its wall-clock timeouts are effectively disabled, because the
+// backend times out in virtual time.
 func (c *controller) config() leading.Config {
 	cfg := leading.DefaultConfig()
 	cfg.Name, cfg.ClusterID = cluster.ControllerName(c.host), "sim"
@@ -28,18 +29,19 @@ func (c *controller) config() leading.Config {
 	return cfg
 }
 
-// rounds is the real leader's loop but for what wakes it: a round comes a few times in a second.
+// rounds is the leader's loop. Unlike the real one, it polls instead of waiting for changes.
 func (c *controller) rounds(p *proc) {
 	for {
 		p.sleep(p.w.between(150*time.Millisecond, 350*time.Millisecond))
 		if c.leads() {
-			// An error ends the round; the next one begins from the state.
+			// An error ends the round; the next round starts again from the replicated state.
 			_ = c.exclusive(p, func(ctx context.Context) error { _, err := c.lead.Round(ctx); return err })
 		}
 	}
 }
 
-// exclusive runs what takes the controller's own lock. Procs share one goroutine, so they have to wait outside.
+// exclusive serializes calls that take the controller's mutex. Procs share one goroutine, so blocking on the mutex
+// itself would deadlock.
 func (c *controller) exclusive(p *proc, fn func(context.Context) error) error {
 	for c.turn != nil {
 		p.sleep(10 * time.Millisecond)
@@ -49,7 +51,7 @@ func (c *controller) exclusive(p *proc, fn func(context.Context) error) error {
 	return fn(p.ctx())
 }
 
-// do is Propose with refusals as errors.
+// do proposes a command and returns a refusal as an error.
 func (c *controller) do(p *proc, what proto.Message) (fsm.Result, error) {
 	r, err := c.lead.Propose(p.ctx(), fsm.Command(what))
 	if err == nil && r.Err != nil {

@@ -14,27 +14,27 @@ import (
 
 const group = "g"
 
-// ledger keeps what was acknowledged, where, and what was delivered. A record is known by its key.
+// ledger is the oracle for records: which were acknowledged, where, and which were delivered. A record's key is its ID.
 type ledger struct {
 	w *World
-	// logs has the records that an owner acknowledged, of each partition by offset.
+	// logs holds the records that an owner acknowledged, by partition and offset.
 	logs map[cluster.PartitionID]map[cluster.Offset]entry
-	// owed are records that a promotion left behind at a node, which salvages them when it is back.
+	// owed maps each record that a forced promotion left behind to the node that must salvage it.
 	owed map[string]cluster.NodeID
-	// owedTo is the promoted owner, who alone can say what its copy was made of.
+	// owedTo maps those records to the promoted owner, which alone knows where its copy diverges.
 	owedTo map[string]cluster.NodeID
-	// acked are the records that a producer has an acknowledgement for; queue says at which node each was queued last.
+	// acked holds the records acknowledged to a producer. queue has the node that last queued each record.
 	acked map[string]bool
 	queue map[string]*node
 	topic map[string]cluster.TopicID
-	// inLog are the records that an owner acknowledged ever, expired those that retention removed since.
+	// inLog holds the records that an owner ever acknowledged, and expired those that retention has removed.
 	inLog, expired map[string]bool
 	delivered      map[string]int
-	// places says where the group may stand.
+	// places tracks the consumer group's valid positions.
 	places *places
-	// gone are records that a lost disk has taken along, salvaged those that an earlier owner has produced anew.
+	// gone holds the records lost with a disk, and salvaged those that a former owner produced again.
 	gone, salvaged map[string]bool
-	// orphaned are partitions whose owner was lost with its disk.
+	// orphaned holds the partitions whose owner was lost with its disk.
 	orphaned map[cluster.PartitionID]bool
 	deleted  map[cluster.TopicID]bool
 
@@ -72,7 +72,7 @@ func newLedger(w *World) *ledger {
 	}
 }
 
-// id makes a new record of a topic.
+// id allocates the ID of a new record in a topic.
 func (b *ledger) id(t cluster.Topic) string {
 	b.seq++
 	id := fmt.Sprintf("r%d", b.seq)
@@ -80,17 +80,17 @@ func (b *ledger) id(t cluster.Topic) string {
 	return id
 }
 
-// queued notes that a node has a record in its queue, acknowledged that a producer was told so.
+// queued records that a record is in n's ingress queue.
 func (b *ledger) queued(n *node, id string) { b.queue[id] = n }
 
 func (b *ledger) acknowledged(id string) { b.acked[id] = true }
 
-// appended notes an acknowledgement at the instant at which the owner's log gives it.
+// appended checks and records an append at the moment that the owner's log acknowledges it.
 func (b *ledger) appended(n *node, p cluster.PartitionID, off cluster.Offset, r store.Record) {
 	w, id := b.w, b.w.lineage.name(p.Topic, string(r.Key))
 	switch a, known := w.truth.view.Assignments[p]; {
 	case !known:
-		return // deleted meanwhile: nobody is owed anything
+		return // the topic was deleted, so there is nothing to guarantee
 	case a.Owner != n.id:
 		w.violated("I1", "%s acknowledges %s at %d of %s, whose owner is %s", n.id, id, off, p, a.Owner)
 	case !n.moves.Source.HasMarker(p):
@@ -111,8 +111,8 @@ func (b *ledger) appended(n *node, p cluster.PartitionID, off cluster.Offset, r 
 	delete(b.owed, id)
 }
 
-// committed holds whenever a committed offset has moved: every record below it was acknowledged by a consumer, or
-// passed over by a reset (I4). A node that was replaced, and has not heard of it, speaks of its own records.
+// committed checks a new committed offset: every record below it must have been acknowledged by a consumer or skipped
+// by a reset (I4). A former owner that has not learned of its replacement is checked against its own log.
 func (b *ledger) committed(l simLog, to cluster.Offset) {
 	n, p := l.n, l.p
 	if b.w.truth.owner(p) != n.id {
@@ -129,7 +129,7 @@ func (b *ledger) committed(l simLog, to cluster.Offset) {
 	}
 }
 
-// froze notes what a handoff froze.
+// froze records a log's positions at the moment that a handoff freezes it.
 func (b *ledger) froze(n *node, k pm, h cluster.Handoff) {
 	if b.w.inDirectory(k.p) {
 		b.frozen[frozenKey{k, h}] = frozenAt{}
@@ -176,8 +176,8 @@ func sortedOffsets(m map[cluster.Offset]entry) []cluster.Offset {
 	return sortedKeys(m, func(a, b cluster.Offset) int { return cmp.Compare(a, b) })
 }
 
-// compare wants every acknowledged record in a log that serves, and the group where it may stand. Retention may have
-// removed what is old enough by the records' own times.
+// compare checks that an open log has every acknowledged record and a valid group position. Records may be missing only
+// if their timestamps are old enough for retention.
 func (b *ledger) compare(n *node, p cluster.PartitionID, l *partitionlog.Log) {
 	have := b.read(p, l)
 	committed, acked, _ := l.Position(group)
@@ -205,17 +205,17 @@ func (b *ledger) compare(n *node, p cluster.PartitionID, l *partitionlog.Log) {
 	}
 }
 
-// retentionSlack is for the drift of clocks.
+// retentionSlack allows for clock drift.
 const retentionSlack = time.Second
 
-// expire notes what retention has removed from a node's open log.
+// expire checks and records what retention has removed from a node's open log.
 func (b *ledger) expire(n *node, p cluster.PartitionID) {
 	if l, err := n.store.Log(p); err == nil && b.w.truth.owner(p) == n.id && l.LogStart() > 0 {
 		b.compare(n, p, l)
 	}
 }
 
-// owe notes what a promotion leaves behind: it is for the source to salvage.
+// owe records the acknowledged records that a promoted copy lacks. The source must salvage them.
 func (b *ledger) owe(source, promoted cluster.NodeID, p cluster.PartitionID, l *partitionlog.Log) {
 	have := b.read(p, l)
 	b.places.doubt(p)
@@ -226,14 +226,14 @@ func (b *ledger) owe(source, promoted cluster.NodeID, p cluster.PartitionID, l *
 		}
 		delete(b.logs[p], off)
 		if b.w.lineage.follows(p.Topic) {
-			continue // it is taken again
+			continue // a follower copies it from its parent again
 		}
 		b.owed[e.id], b.owedTo[e.id] = source, promoted
 		b.w.log("promotion of %s: %s at %d is for %s to salvage", p, e.id, off, source)
 	}
 }
 
-// beginsAnew notes that a lost disk has taken a partition along.
+// beginsAnew records that a partition's records were lost with a disk.
 func (b *ledger) beginsAnew(p cluster.PartitionID) {
 	for _, e := range b.logs[p] {
 		b.gone[e.id] = true
@@ -245,8 +245,8 @@ func (b *ledger) beginsAnew(p cluster.PartitionID) {
 
 func (b *ledger) lostOwner(p cluster.PartitionID) { b.orphaned[p] = true }
 
-// missing lists the acknowledged records that nobody delivered and that neither a lost disk, nor retention, nor the
-// deletion of their topic excuses.
+// missing lists acknowledged records that were never delivered, unless a lost disk, retention, a group reset or the
+// deletion of their topic explains that.
 func (b *ledger) missing() []string {
 	lost := map[string]bool{}
 	for p, log := range b.logs {
@@ -257,12 +257,12 @@ func (b *ledger) missing() []string {
 		}
 	}
 	for id, source := range b.owed {
-		// The source keeps its copy until the promoted owner's node is back or forgotten.
+		// Salvage needs both nodes: the source waits until the promoted owner returns or is forgotten.
 		if b.w.lost(source) || b.w.lost(b.owedTo[id]) {
 			lost[id] = true
 		}
 	}
-	// A queued record of a topic that has no other partition waits for its owner.
+	// Queued records cannot be delivered if all of their topic's owners are lost.
 	served := map[cluster.TopicID]bool{}
 	for p, a := range b.w.truth.view.Assignments {
 		served[p.Topic] = served[p.Topic] || !b.w.lost(a.Owner)
@@ -283,7 +283,7 @@ func (b *ledger) missing() []string {
 	return out
 }
 
-// whereabouts says what is known of a record.
+// whereabouts describes a record for failure messages.
 func (b *ledger) whereabouts(id string) string {
 	s := fmt.Sprintf("%s of topic %d, queued at %s, owed by %q", id, b.topic[id], b.queue[id].id, b.owed[id])
 	for _, p := range sortedKeys(b.logs, cluster.PartitionID.Compare) {
@@ -296,8 +296,7 @@ func (b *ledger) whereabouts(id string) string {
 	return s
 }
 
-// checkLeft holds when a node was decommissioned and its disks may be wiped: its queue has nothing that is owed to
-// anybody, and no copy of it is needed.
+// checkLeft checks that a decommissioned node's disks can be wiped: its queue is empty and it has nothing to salvage.
 func (w *World) checkLeft(n *node) {
 	if records, _ := n.plane.Depth(); records > 0 {
 		w.violated("I2", "%s has left with %d records in its queue", n.id, records)

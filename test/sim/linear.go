@@ -11,8 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/history"
 )
 
-// register has what was done with the assignments, and read of them, by whom it was done or read. Every proposal
-// passes proposed, so that nobody writes unseen.
+// register records the history of reads and writes of assignments for the linearizability check. Every proposal goes
+// through proposed, so no write is missed.
 type register struct {
 	w *World
 	*history.Assignments
@@ -28,11 +28,11 @@ func valueOf(a cluster.Assignment) history.Value {
 	}
 }
 
-// asked is a command under way; nil when it is about no assignment.
+// asked is a command in flight. It is nil for a command that affects no assignment.
 type asked struct {
 	w   *World
 	all []*history.Pending
-	// forgets says that it is about every partition, and is answered with none.
+	// forgets marks a ForgetNode command, which may affect every partition and returns no assignment.
 	forgets bool
 }
 
@@ -75,7 +75,7 @@ func (r *register) proposed(command []byte) *asked {
 	return &asked{w: r.w, all: []*history.Pending{r.Call(p.String(), o, r.w.now)}}
 }
 
-// forgotten records that a node is given up, which ends moves to it, too.
+// forgotten records a ForgetNode command, which also ends moves to that node.
 func (r *register) forgotten(c *storagev1.ForgetNode) *asked {
 	to := map[cluster.PartitionID]string{}
 	for _, x := range c.GetReplacements() {
@@ -91,7 +91,7 @@ func (r *register) forgotten(c *storagev1.ForgetNode) *asked {
 	return out
 }
 
-// dropped says that the command is never applied.
+// dropped records that the command will never be applied.
 func (a *asked) dropped() {
 	if a != nil {
 		for _, one := range a.all {
@@ -100,14 +100,14 @@ func (a *asked) dropped() {
 	}
 }
 
-// answered says what the state machine answered.
+// answered records the state machine's result.
 func (a *asked) answered(result any) {
 	r, ok := result.(fsm.Result)
 	switch {
 	case a == nil || !ok:
 	case r.Assignment == nil && (r.Err != nil || !a.forgets):
 		a.dropped()
-	case r.Assignment == nil: // forgotten: what the partitions are now is for reads to say
+	case r.Assignment == nil: // ForgetNode: later reads reveal the new assignments
 	case r.Err != nil:
 		a.all[0].Refused(valueOf(*r.Assignment), a.w.now)
 	default:
@@ -115,7 +115,7 @@ func (a *asked) answered(result any) {
 	}
 }
 
-// reader reads all assignments at one controller after the other, the way the API does.
+// reader repeatedly reads all assignments from a random controller, as the API does.
 func (o *operator) reader(p *proc) {
 	w := o.w
 	for {
@@ -152,7 +152,7 @@ func (o *operator) reader(p *proc) {
 	}
 }
 
-// checkLinear judges all histories.
+// checkLinear checks that all recorded histories are linearizable.
 func (w *World) checkLinear() {
 	faults, undecided := w.register.Check(5 * time.Second)
 	for _, f := range faults {

@@ -10,11 +10,11 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// aside is where the directory of a partition is while nobody finds it.
+// aside is where a misplaced partition's directory is hidden.
 const aside = "/aside"
 
-// misplace takes the directory of one opened partition away from a node that is down, as a file system that is not
-// mounted does, and brings it back some time later. Nothing is lost by it, as long as nobody begins anew in its place.
+// misplace temporarily hides one opened partition's directory on a node that is down, like a missing mount. No data is
+// lost unless the node creates an empty copy in its place.
 func (o *operator) misplace(n *node) {
 	w := o.w
 	for _, p := range w.partitions() {
@@ -36,7 +36,7 @@ func (o *operator) misplace(n *node) {
 	}
 }
 
-// found brings a misplaced directory back, while the node is down for a moment.
+// found puts a misplaced directory back, restarting the node if it is running.
 func (o *operator) found(n *node) {
 	w, p := o.w, n.misplaced
 	if p == nil || n.lost {

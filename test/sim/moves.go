@@ -16,7 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// buildMoves makes both sides of the node's moves over its disks, and what reclaims. They are the real ones.
+// buildMoves creates the node's real Source, Mover and Reclaimer.
 func (n *node) buildMoves() (err error) {
 	self := transfer.Node{
 		ID: n.id, Store: checkedStore{n.all, n}, Control: control{n}, Journal: n.db.Journal(),
@@ -30,7 +30,7 @@ func (n *node) buildMoves() (err error) {
 	}
 	n.handler = serve(n.moves.Source)
 	n.moves.Mover, err = transfer.NewMover(transfer.MoverConfig{
-		Node: self, Settings: n.view.Settings, Streams: 1, ProgressTimeout: time.Hour, // on the real clock
+		Node: self, Settings: n.view.Settings, Streams: 1, ProgressTimeout: time.Hour, // wall-clock time
 		Open: n.moves.Source.Owned,
 		OnOpened: func(p cluster.PartitionID, epoch cluster.Epoch) {
 			n.epochs[p] = max(n.epochs[p], epoch)
@@ -46,18 +46,18 @@ func (n *node) buildMoves() (err error) {
 	return err
 }
 
-// fence freezes every marked copy: at the start, and before the next incarnation is taken.
+// fence freezes every marked copy. It runs at startup and before each new incarnation.
 func (n *node) fence() {
 	err := n.moves.Fence(context.Background(), n.id, func(p cluster.PartitionID) (cluster.Assignment, bool) {
 		a, ok := n.view.Assignments[p]
 		return a, ok && (n.synced || n.view.Topics[p.Topic].Store == "") // as the agent does
 	})
-	if err != nil && !n.fs.full && !errors.Is(err, errDriver) { // what can't be opened stays closed
+	if err != nil && !n.fs.full && !errors.Is(err, errDriver) { // a copy that cannot be opened stays closed
 		n.w.violated("I7", "%s: fence: %v", n.id, err)
 	}
 }
 
-// resumeMoves takes up what journal and disk hold, once the node is registered (I7).
+// resumeMoves resumes journaled moves once the node is registered (I7).
 func (n *node) resumeMoves(p *proc) {
 	if n.resumed {
 		return
@@ -69,13 +69,13 @@ func (n *node) resumeMoves(p *proc) {
 	n.moves.Tell(n.moves.Absent(n.view))
 	n.life.spawn(func(p *proc) {
 		for {
-			_ = n.moves.Mover.PrunePromotions(p.ctx()) // the next time finds what this one has left
+			_ = n.moves.Mover.PrunePromotions(p.ctx()) // retried in the next round
 			p.sleep(10 * time.Second)
 		}
 	})
 }
 
-// logger writes into the trace.
+// logger returns a logger that writes to the trace.
 func (n *node) logger() *zap.Logger {
 	enc := zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message", SkipLineEnding: true})
 	return zap.New(zapcore.NewCore(enc, zapcore.AddSync(tracer{n}), zap.InfoLevel))
@@ -89,7 +89,7 @@ func (t tracer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// checkedStore looks at what moves do to copies at the instant at which they do it.
+// checkedStore checks the invariants at the moment that a move operates on a copy.
 type checkedStore struct {
 	*stores.Stores
 	n *node
@@ -157,7 +157,7 @@ func (s checkedStore) Delete(p cluster.PartitionID, place store.Place, id store.
 	return s.Stores.Delete(p, place, id)
 }
 
-// salvager is transfer.Producer of a node: salvaged records go through its own queue.
+// salvager implements transfer.Producer by sending salvaged records through the node's own ingress queue.
 type salvager struct{ n *node }
 
 // Produce implements transfer.Producer.

@@ -2,16 +2,17 @@ package sim
 
 import "time"
 
-// host names an end of a link.
+// host identifies a network endpoint.
 type host string
 
 type link struct{ from, to host }
 
-// network delivers closures with delay, loss, repetition and reordering, and not at all over links that are cut.
+// network delivers messages, which are closures, with delay, loss, duplication and reordering. Cut links drop
+// everything.
 type network struct {
 	w   *World
 	cut map[link]bool
-	// loss and dup are in thousandths.
+	// loss and dup are probabilities in thousandths.
 	loss, dup int
 	slow      time.Duration
 }
@@ -38,14 +39,14 @@ func (n *network) send(from, to host, fn func()) {
 	}
 }
 
-// deliver is send without loss by chance.
+// deliver is send without random loss or duplication.
 func (n *network) deliver(from, to host, fn func()) {
 	d := n.w.between(time.Millisecond/2, n.slow)
 	if n.w.permille(10) {
-		d += n.w.between(0, 4*time.Second) // a request that is still on its way when all have given it up
+		d += n.w.between(0, 4*time.Second) // long enough to arrive after the sender has timed out
 	}
 	n.w.after(d, func() {
-		// A cut takes what is on the link, too.
+		// A cut also drops messages that are in flight.
 		if !n.cut[link{from, to}] {
 			fn()
 		}
@@ -60,7 +61,7 @@ func (n *network) split(a, b host, oneWay bool) {
 	}
 }
 
-// mend ends what split did.
+// mend restores the links between two hosts.
 func (n *network) mend(a, b host) {
 	delete(n.cut, link{a, b})
 	delete(n.cut, link{b, a})
@@ -68,7 +69,7 @@ func (n *network) mend(a, b host) {
 
 func (n *network) heal() { clear(n.cut) }
 
-// call sends a request to a handler that lives as long as alive says, and its answer back.
+// call sends a request, which runs handle at the receiver, and waits for the reply. ok is false on a timeout.
 func call[T any](p *proc, from, to host, timeout time.Duration, handle func(reply func(T))) (none T, ok bool) {
 	n := p.w.net
 	if p.interrupted {

@@ -30,8 +30,8 @@ const (
 	heartbeatEvery = 400 * time.Millisecond
 )
 
-// node is one data node: the real store, database and data plane on file systems that can crash, and deterministic
-// shells around the real step functions and decisions.
+// node is a data node. It runs the real store, database and data plane on crashable file systems, and drives their step
+// functions deterministically.
 type node struct {
 	w    *World
 	id   cluster.NodeID
@@ -43,17 +43,18 @@ type node struct {
 	dbmem *memdisk.FS
 	db    *nodeagent.DB
 	store *partitionlog.Store
-	// all is store and directories, whose files are real ones below files. Their service outlives the process.
+	// all combines store and directories. The directories are real files under files, and their service outlives the
+	// agent's process.
 	all         *stores.Stores
 	directories *directory.Store
 	files       string
 	service     *service
-	// staged have real files open, which end with the process.
+	// staged holds stagings with open files, which must be closed when the process ends.
 	staged []store.Staging
 	life   *life
-	// lost says that host and disk are gone for ever.
+	// lost is set once the host and its disk are permanently gone.
 	lost bool
-	// misplaced is the partition whose directory is not where it belongs.
+	// misplaced is the partition whose directory is currently hidden, if any.
 	misplaced *cluster.PartitionID
 	leader    int
 
@@ -63,7 +64,7 @@ type node struct {
 	inc        cluster.Incarnation
 	registered bool
 	lease      time.Duration
-	// refusedSince is since when produce is refused; zero when it is not.
+	// refusedSince is when the node began refusing produce requests; zero while it accepts them.
 	refusedSince time.Duration
 	refusedBy    cluster.Revision
 
@@ -73,7 +74,7 @@ type node struct {
 	resumed bool
 	dirty   bool
 
-	// moves are both sides of this node's moves; handler answers its peers.
+	// moves holds both sides of this node's moves. handler serves requests from peers.
 	moves     nodeagent.Moves
 	handler   http.Handler
 	performer *nodeagent.Performer
@@ -85,7 +86,7 @@ type node struct {
 
 func (n *node) up() bool { return n.life != nil && n.life.alive }
 
-// now is the time of day here: it drifts and is never set.
+// now returns the node's wall-clock time, which drifts but never jumps.
 func (n *node) now() time.Time { return time.Unix(0, int64(n.clk.now()-n.clk.offset)) }
 
 func (w *World) addNode(id cluster.NodeID) *node {
@@ -96,7 +97,7 @@ func (w *World) addNode(id cluster.NodeID) *node {
 	return n
 }
 
-// boot starts the process over what the disks hold.
+// boot starts the agent's process on its existing disks.
 func (n *node) boot() {
 	if n.up() || n.lost {
 		return
@@ -139,7 +140,7 @@ func (n *node) boot() {
 	n.plane.Drive(func(p cluster.PartitionID) { n.life.spawn(func(q *proc) { n.deliver(q, p) }) })
 }
 
-// open opens the database, takes the next incarnation, and opens store and data plane.
+// open opens the database, increments the incarnation, and opens the stores and the data plane.
 func (n *node) open() (err error) {
 	if n.db, err = nodeagent.OpenDB(nodeagent.DBOptions{Dir: "/agent", NodeID: n.id, FS: n.dbmem}); err != nil {
 		return err
@@ -169,10 +170,10 @@ func (n *node) open() (err error) {
 	return err
 }
 
-// shut gives back what the process held, once its life has ended.
+// shut releases the resources of a process that has ended.
 func (n *node) shut() {
 	for _, st := range n.staged {
-		_ = st.Close() // mostly it was closed before
+		_ = st.Close() // usually already closed
 	}
 	n.staged = nil
 	if err := errors.Join(n.all.Shutdown(), n.db.Close()); err != nil {
@@ -180,8 +181,8 @@ func (n *node) shut() {
 	}
 }
 
-// crash ends the process. With power, the operating system lives and all writes survive; else a part of the
-// unsynced ones is lost.
+// crash kills the process. If power is set, the host stays up and all writes survive; otherwise some unsynced writes
+// are lost.
 func (n *node) crash(power bool) {
 	if !n.up() {
 		return
@@ -189,7 +190,7 @@ func (n *node) crash(power bool) {
 	n.w.log("%s crashes, power %t", n.id, power)
 	n.life.end()
 	var mem *memdisk.FS
-	// With power the database ends in order: what its goroutines have written by now differs from run to run.
+	// If the host stays up, close the database cleanly: the progress of its background goroutines is not deterministic.
 	dbmem := n.dbmem
 	if power {
 		mem = n.mem.Restart()
@@ -203,8 +204,8 @@ func (n *node) crash(power bool) {
 	n.registered = false
 }
 
-// startAnew is the process on a disk that was away: another one takes over what the page cache has. Then the power
-// goes.
+// startAnew restarts the process after failed syncs, so that it sees data that exists only in the page cache. A power
+// failure follows later.
 func (n *node) startAnew() {
 	w := n.w
 	if w.calm || !n.up() {
@@ -221,7 +222,7 @@ func (n *node) startAnew() {
 	})
 }
 
-// die ends the process and its disk for ever.
+// die permanently destroys the node and its disk.
 func (n *node) die() {
 	n.w.log("%s dies for ever", n.id)
 	if n.up() {
@@ -233,7 +234,7 @@ func (n *node) die() {
 	n.lost, n.registered = true, false
 }
 
-// leave ends a node that was decommissioned. It comes back as a new one, with empty disks.
+// leave stops a decommissioned node. It later rejoins as a new node with empty disks.
 func (n *node) leave() {
 	n.w.log("%s has left", n.id)
 	n.w.checkLeft(n)
@@ -245,7 +246,7 @@ func (n *node) leave() {
 	n.w.after(n.w.between(time.Second, 5*time.Second), n.boot)
 }
 
-// session keeps a registration and its lease.
+// session registers the node and renews its lease.
 func (n *node) session(p *proc) {
 	for {
 		reg := &planev1.RegisterNodeRequest{
@@ -268,7 +269,7 @@ func (n *node) session(p *proc) {
 			p.sleep(p.w.between(100*time.Millisecond, 600*time.Millisecond))
 			continue
 		}
-		// Invariant I7: closed to handoffs and frozen before the next incarnation is taken.
+		// Invariant I7: refuse handoffs and freeze marked partitions before incrementing the incarnation.
 		n.registered, n.lease = false, 0
 		n.fence()
 		if n.inc, err = n.db.NextIncarnation(); err != nil {
@@ -279,7 +280,7 @@ func (n *node) session(p *proc) {
 	}
 }
 
-// beat sends heartbeats until the session is superseded, or, true, the node was removed.
+// beat sends heartbeats until the session is superseded or the node is removed.
 func (n *node) beat(p *proc) (removed bool) {
 	inc := n.inc
 	for {
@@ -288,7 +289,7 @@ func (n *node) beat(p *proc) (removed bool) {
 		rep.NodeId, rep.Incarnation, rep.Address, rep.Stores = string(n.id), uint64(inc), n.address(),
 			wire.StoresToProto(n.all.Keeps())
 		_, err := ask(p, n, func(p *proc, c *controller) (*planev1.HeartbeatResponse, error) {
-			return c.lead.Heartbeat(p.ctx(), proto.CloneOf(rep)) // which keeps it
+			return c.lead.Heartbeat(p.ctx(), proto.CloneOf(rep)) // Heartbeat retains the request
 		})
 		switch reason := cluster.ReasonOf(err); {
 		case reason == cluster.ReasonNotFound && n.drained():
@@ -309,12 +310,12 @@ func (n *node) beat(p *proc) (removed bool) {
 	}
 }
 
-// drained says that the node drains and owns nothing.
+// drained reports whether the node is draining and owns nothing, or has already been removed.
 func (n *node) drained() bool {
 	return n.synced && n.view.Nodes[n.id].Draining && len(n.view.Owned(n.id)) == 0 || n.leftBehind()
 }
 
-// leftBehind says that the watch has shown the removal before a heartbeat was refused.
+// leftBehind reports whether the watch showed the node's removal before a heartbeat was refused.
 func (n *node) leftBehind() bool {
 	_, member := n.view.Nodes[n.id]
 	return n.synced && !member && n.refusedSince != 0
@@ -330,7 +331,7 @@ func (n *node) acceptsProduce() error {
 // ingressGrace is how long produce must have been refused before the queue counts as closed.
 const ingressGrace = 500 * time.Millisecond
 
-// address is what others dial; the simulated network goes by the host alone.
+// address returns the node's advertised address. The simulated network ignores the port.
 func (n *node) address() string { return string(n.id) + ":1" }
 
 func (n *node) report() *planev1.HeartbeatRequest {
@@ -372,7 +373,7 @@ func (n *node) report() *planev1.HeartbeatRequest {
 	return r
 }
 
-// watchAnswer is a part of a watch stream.
+// watchAnswer is one batch of a watch stream.
 type watchAnswer struct {
 	reset     bool
 	revision  cluster.Revision
@@ -381,7 +382,7 @@ type watchAnswer struct {
 	compacted bool
 }
 
-// watch follows the state at any controller, which may lag.
+// watch polls random controllers, which may lag, for changes.
 func (n *node) watch(p *proc) {
 	reset := true
 	for {
@@ -416,7 +417,7 @@ func (n *node) watch(p *proc) {
 	}
 }
 
-// watched is a controller's side of a watch.
+// watched serves one watch request.
 func (c *controller) watched(after cluster.Revision, whole bool) watchAnswer {
 	if !whole {
 		rs, err := c.machine.Changes(after, 100)
@@ -446,7 +447,7 @@ func (c *controller) watched(after cluster.Revision, whole bool) watchAnswer {
 	return a
 }
 
-// applyView folds a revision and tells both sides of moves.
+// applyView applies a revision to the view and the router, and notifies both sides of moves.
 func (n *node) applyView(reset bool, rev cluster.Revision, changes []cluster.Change) {
 	n.view.Fold(reset, rev, changes)
 	n.router.Apply(reset, rev, changes)
@@ -454,13 +455,13 @@ func (n *node) applyView(reset bool, rev cluster.Revision, changes []cluster.Cha
 	n.moves.Tell(n.moves.News(n.view, reset, changes, n.id, n.db.StoreID()))
 }
 
-// answer is what a handler at a controller returns.
+// answer is the result of a controller's handler.
 type answer[T any] struct {
 	v   T
 	err error
 }
 
-// ask has fn run at the controller that leads; NO_LEADER is asked elsewhere, everything else is the answer.
+// ask runs fn on the leader. It tries another controller after NO_LEADER, and returns any other result.
 func ask[T any](p *proc, n *node, fn func(p *proc, c *controller) (T, error)) (T, error) {
 	var last answer[T]
 	for range 3 {
@@ -487,7 +488,7 @@ func ask[T any](p *proc, n *node, fn func(p *proc, c *controller) (T, error)) (T
 	return last.v, last.err
 }
 
-// copiesOf lists p's directories; activeCopy returns the one in the real place.
+// copiesOf lists the node's copies of p.
 func (n *node) copiesOf(p cluster.PartitionID) []store.Copy {
 	all, err := n.all.CopiesOf(p)
 	if err != nil {
@@ -505,7 +506,7 @@ func (n *node) activeCopy(p cluster.PartitionID) (store.Copy, bool) {
 	return store.Copy{}, false
 }
 
-// retention enforces it now and then, with the topics' own settings.
+// retention periodically enforces each topic's retention.
 func (n *node) retention(p *proc) {
 	for {
 		p.sleep(p.w.between(500*time.Millisecond, 3*time.Second))
@@ -517,7 +518,7 @@ func (n *node) retention(p *proc) {
 				}
 			}
 		}
-		_ = n.store.EnforceRetention() // what a full disk leaves is for the next time
+		_ = n.store.EnforceRetention() // may fail on a full disk; retried in the next round
 		for _, c := range copies {
 			n.w.book.expire(n, c.Partition)
 		}

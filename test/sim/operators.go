@@ -19,15 +19,15 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
 
-// operator is whoever gives commands, and whoever breaks things.
+// operator issues administrative commands and injects faults.
 type operator struct {
 	w *World
-	// at is the host from which commands come.
+	// at is the host that sends the commands.
 	at *node
-	// faults says that hosts crash and links are cut.
+	// faults is set while faults are being injected.
 	faults bool
-	// fills says that followed topics get back what they have lost, filled that all is back, forgets that a node is
-	// being given up.
+	// fills is set if this run restores lost records from followers, and filled once that is complete. forgets is set
+	// while a lost node is being removed.
 	fills, filled, forgets bool
 }
 
@@ -36,7 +36,7 @@ func (w *World) newOperator() *operator {
 	return &operator{w: w, at: at}
 }
 
-// lead has fn run by the controller that leads, holding its lock.
+// lead runs fn on the leader, holding the controller's lock.
 func (o *operator) lead(p *proc, fn func(ctx context.Context, c *leading.Controller) error) error {
 	_, err := ask(p, o.at, func(p *proc, c *controller) (struct{}, error) {
 		return struct{}{}, c.exclusive(p, func(ctx context.Context) error { return fn(ctx, c.lead) })
@@ -44,7 +44,7 @@ func (o *operator) lead(p *proc, fn func(ctx context.Context, c *leading.Control
 	return err
 }
 
-// insist repeats what must come about, until it is refused for good.
+// insist retries fn on the leader until it succeeds or is definitely refused.
 func (o *operator) insist(p *proc, fn func(ctx context.Context, c *leading.Controller) error) error {
 	for {
 		err := o.lead(p, fn)
@@ -67,7 +67,7 @@ func simSettings(w *World) cluster.Settings {
 	return s
 }
 
-// begin sets the cluster up: settings, then topics.
+// begin applies the settings, creates the topics and starts the fault phase.
 func (o *operator) begin(p *proc) {
 	w := o.w
 	for len(w.truth.view.Nodes) < len(w.nodes) {
@@ -90,7 +90,7 @@ func (o *operator) begin(p *proc) {
 	if o.fills {
 		w.after(w.between(3*time.Second, 20*time.Second), func() {
 			if ps := w.partitions(); len(ps) > 0 {
-				o.kill(w.node(w.truth.owner(ps[0]))) // it is followed
+				o.kill(w.node(w.truth.owner(ps[0]))) // the first topic has a follower
 			}
 		})
 	}
@@ -110,7 +110,7 @@ func (o *operator) settings() func(context.Context, *leading.Controller) error {
 	}
 }
 
-// create makes a topic, which the leader places. A name that exists is fine: an answer may be lost.
+// create creates a topic. An existing name is not an error, because an earlier response may have been lost.
 func (o *operator) create(p *proc, name string) {
 	w := o.w
 	n, retention := uint32(1+w.rng.IntN(3)), time.Duration(0)
@@ -129,7 +129,7 @@ func (o *operator) create(p *proc, name string) {
 	})
 }
 
-// createLate proposes a placement that was made a while ago, as a leader does whose command waited.
+// createLate proposes a topic with a stale placement, like a leader whose command was delayed.
 func (o *operator) createLate(p *proc, name string, partitions uint32, retention time.Duration) error {
 	w := o.w
 	var fit, owners []string
@@ -151,7 +151,7 @@ func (o *operator) createLate(p *proc, name string, partitions uint32, retention
 	return err
 }
 
-// operate gives commands at random.
+// operate issues random commands.
 func (o *operator) operate(p *proc) {
 	w := o.w
 	for !w.calm {
@@ -180,7 +180,7 @@ func (o *operator) operate(p *proc) {
 	}
 }
 
-// recreate deletes a topic, and mostly makes it again under its name.
+// recreate deletes a topic, and usually creates it again with the same name.
 func (o *operator) recreate(p *proc) {
 	w := o.w
 	topics := w.topics()
@@ -206,10 +206,10 @@ func (o *operator) recreate(p *proc) {
 	}
 }
 
-// maxControllers bounds how many controllers there ever are.
+// maxControllers limits the number of controllers created in a run.
 const maxControllers = 6
 
-// membership adds a controller, or removes one of more than three.
+// membership removes a controller if there are more than three, and otherwise adds one.
 func (o *operator) membership(p *proc) {
 	w := o.w
 	members := w.members()
@@ -232,7 +232,7 @@ func (o *operator) membership(p *proc) {
 		added, err := l.AddController(ctx, &planev1.AddControllerRequest{
 			Name: name, Address: name + ":1", StoreId: name,
 		})
-		if err == nil { // an earlier attempt may end after the one that is believed
+		if err == nil { // an earlier attempt may fail after the successful one
 			id = added.GetController().GetRaftId()
 		}
 		return err
@@ -275,7 +275,7 @@ func (o *operator) cancel(p *proc) {
 	}
 }
 
-// toDrain often names a node that a partition is on its way to.
+// toDrain picks a node to drain, preferring the target of a move.
 func (o *operator) toDrain() cluster.NodeID {
 	w := o.w
 	for _, p := range w.partitions() {
@@ -298,7 +298,7 @@ func (o *operator) drain(p *proc, id cluster.NodeID, on bool) {
 	})
 }
 
-// disturb breaks things at random, and mends what it broke after a while.
+// disturb injects random faults, most of which heal after a while.
 func (o *operator) disturb(p *proc) {
 	w := o.w
 	for !w.calm {
@@ -325,7 +325,7 @@ func (o *operator) disturb(p *proc) {
 	}
 }
 
-// crashNode prefers a node from which a partition is being moved.
+// crashNode crashes a node, preferring the source of a move.
 func (o *operator) crashNode() {
 	w := o.w
 	n := pick(w, w.nodes)
@@ -353,7 +353,7 @@ func (o *operator) strike(n *node) {
 	w.after(down, n.boot)
 }
 
-// mayStrike crashes one side of a move, now and then, as it does something.
+// mayStrike occasionally crashes the source or the destination when a move takes a step.
 func (o *operator) mayStrike(dest *node, q cluster.PartitionID, what string) {
 	w, source := o.w, dest.view.Assignments[q].Owner
 	odds := 20
@@ -361,7 +361,7 @@ func (o *operator) mayStrike(dest *node, q cluster.PartitionID, what string) {
 	case move.Save.String(), move.Wait.String(), move.Interrupt.String(), move.Forget.String():
 		return
 	case move.Copying.String():
-		odds = 90 // what may end in a promotion
+		odds = 90 // a crash during the copy can lead to a forced promotion
 	}
 	if !o.faults || !w.permille(odds) {
 		return
@@ -382,7 +382,8 @@ func (o *operator) mayStrike(dest *node, q cluster.PartitionID, what string) {
 	})
 }
 
-// pursue has a source begin another life, which its destination does not hear of, and die in it.
+// pursue cuts a source off from its destination, restarts it and crashes it again. The source thus dies in an
+// incarnation that the destination has never seen.
 func (o *operator) pursue(dest, source *node) {
 	w := o.w
 	if source == nil || !source.up() {
@@ -401,8 +402,8 @@ func (o *operator) pursue(dest, source *node) {
 	})
 }
 
-// mayHold keeps a verdict from being proposed for a while. Meanwhile its node is within sight, and then out of it
-// again.
+// mayHold occasionally delays a MarkDead proposal. The node can reach the controllers during the delay, and is then cut
+// off again.
 func (o *operator) mayHold(p *proc, command []byte) {
 	w := o.w
 	cmd := &storagev1.Command{}
@@ -421,7 +422,7 @@ func (o *operator) mayHold(p *proc, command []byte) {
 	}
 }
 
-// split cuts a host off from some others, one way or both.
+// split cuts a host off from some or all others, in one or both directions.
 func (o *operator) split() {
 	w := o.w
 	var hosts []host
@@ -443,7 +444,7 @@ func (o *operator) split() {
 	}
 }
 
-// fill has a disk full for a while.
+// fill makes a node's disk full for a while.
 func (o *operator) fill() {
 	w := o.w
 	n := pick(w, w.nodes)
@@ -456,7 +457,7 @@ func (o *operator) fill() {
 	w.after(w.between(time.Second, 12*time.Second), func() { fs.full = false })
 }
 
-// kill takes one host with its disk, once in a run, if others remain.
+// kill destroys a host and its disk, at most once per run and only if three nodes remain.
 func (o *operator) kill(n *node) {
 	w := o.w
 	if w.calm || len(w.nodes) <= 3 || slices.ContainsFunc(w.nodes, func(n *node) bool { return n.lost }) {

@@ -16,7 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
-// peers takes a node's requests to other nodes, whose addresses are their ids, over the simulated network.
+// peers carries a node's HTTP requests over the simulated network. A peer's host name is its node ID.
 type peers struct{ n *node }
 
 // RoundTrip implements http.RoundTripper.
@@ -56,7 +56,7 @@ func (t peers) RoundTrip(req *http.Request) (*http.Response, error) {
 	return res.Result(), nil
 }
 
-// serve makes the handler of a source's requests.
+// serve returns the HTTP handler of a Source.
 func serve(s *transfer.Source) http.Handler {
 	server, mux := connect.NewServer(wire.Errors), http.NewServeMux()
 	s.RegisterConnect(server)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// life is one run of a host's process. When it ends, so does every proc of it, wherever that waits.
+// life is one run of a host's process. Ending it kills all its procs, wherever they are blocked.
 type life struct {
 	w     *World
 	name  string
@@ -20,7 +20,7 @@ func (w *World) newLife(name string) *life {
 	return &life{w: w, name: name, alive: true, procs: map[*proc]uint64{}}
 }
 
-// end kills the procs in the order in which they were begun.
+// end kills the procs in the order in which they were spawned.
 func (l *life) end() {
 	l.alive = false
 	for len(l.procs) > 0 {
@@ -34,25 +34,25 @@ func (l *life) end() {
 	}
 }
 
-// proc is straight-line code that waits on virtual time: a coroutine that runs only while an event resumes it,
-// so that two never run at once.
+// proc is a coroutine that blocks in virtual time. It runs only while an event resumes it, so no two procs run
+// concurrently.
 type proc struct {
 	w    *World
 	life *life
 	next func() (struct{}, bool)
 	stop func()
 	out  func(struct{}) bool
-	// wait numbers what is waited for; a wake-up for an earlier number does nothing.
+	// wait is the sequence number of the current wait. Wake-ups for earlier waits are ignored.
 	wait uint64
 	done bool
 	dead bool
-	// interrupted says that nobody wants its result any more.
+	// interrupted is set once the proc's context is cancelled.
 	interrupted bool
 }
 
 type killed struct{}
 
-// spawn begins a proc at this instant of virtual time, after the event in progress.
+// spawn starts a proc at the current virtual time, after the current event.
 func (l *life) spawn(fn func(p *proc)) *proc {
 	p := &proc{w: l.w, life: l}
 	l.seq++
@@ -81,7 +81,7 @@ func (p *proc) resume(id uint64) {
 	p.next()
 }
 
-// kill ends a proc that waits. One that has not begun never will.
+// kill terminates a blocked proc, or prevents a new one from starting.
 func (p *proc) kill() {
 	delete(p.life.procs, p)
 	if p.done || p.dead {
@@ -91,7 +91,7 @@ func (p *proc) kill() {
 	p.stop()
 }
 
-// interrupt ends what the proc waits for. Calls that it makes from now on have no answer.
+// interrupt wakes the proc and makes its later network calls fail.
 func (p *proc) interrupt() {
 	p.interrupted = true
 	id := p.wait
@@ -111,7 +111,7 @@ func (p *proc) sleep(d time.Duration) {
 	p.park()
 }
 
-// await starts something that calls done later, and waits for it, for timeout at most.
+// await calls start, and blocks until done is called or the timeout expires.
 func await[T any](p *proc, timeout time.Duration, start func(done func(T))) (res T, ok bool) {
 	p.wait++
 	id := p.wait

@@ -10,7 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// newPerformer makes the agent's own, which does what was decided.
+// newPerformer returns the agent's real Performer, connected to this node.
 func (n *node) newPerformer() *nodeagent.Performer {
 	return &nodeagent.Performer{
 		Self: n.id, Store: checkedStore{n.all, n}, Control: control{n}, Moves: n.moves, Log: zap.NewNop(), Now: n.now,
@@ -20,7 +20,7 @@ func (n *node) newPerformer() *nodeagent.Performer {
 			n.epochs[p] = max(n.epochs[p], epoch)
 			n.w.checkOpened(n, p)
 		},
-		Changed: func(cluster.PartitionID) {}, // all are looked at soon
+		Changed: func(cluster.PartitionID) {}, // reconcile polls every partition
 	}
 }
 
@@ -30,7 +30,7 @@ func (n *node) situation(q cluster.PartitionID, copies []store.Copy) nodeagent.S
 	return n.moves.Situation(s)
 }
 
-// reconcile brings partitions to what the view asks for, by the agent's decisions.
+// reconcile periodically runs Decide and the Performer on every partition of the node.
 func (n *node) reconcile(p *proc) {
 	for {
 		p.sleep(p.w.between(100*time.Millisecond, 500*time.Millisecond))
@@ -61,7 +61,7 @@ func (n *node) perform(p *proc, q cluster.PartitionID) {
 	}
 	for _, a := range nodeagent.Decide(n.situation(q, n.copiesOf(q))) {
 		if a.Kind == nodeagent.ActProblem {
-			// The view may be behind; the truth is not.
+			// The node's view may be stale, so check the problem against the true state.
 			found := n.misplaced == nil || *n.misplaced != q
 			if found && n.w.truth.owner(q) == n.id && len(n.copiesOf(q)) == 0 &&
 				n.view.Revision == n.w.truth.view.Revision {
@@ -78,7 +78,7 @@ func (n *node) perform(p *proc, q cluster.PartitionID) {
 	}
 }
 
-// reclaimAll has the reclaimer look at the markers whose moves have taken the copy away.
+// reclaimAll periodically runs the reclaimer on the markers of finished moves.
 func (n *node) reclaimAll(p *proc) {
 	for {
 		p.sleep(p.w.between(300*time.Millisecond, time.Second))

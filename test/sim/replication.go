@@ -20,7 +20,7 @@ const roleFile = "standby"
 
 var _ driver.Replicator = (*service)(nil)
 
-// replica is the memory of a running standby.
+// replica is the in-memory state of a running standby.
 type replica struct {
 	source   *node
 	received []byte
@@ -163,7 +163,7 @@ type ownership struct {
 	node cluster.NodeID
 }
 
-// replicationLeft names what warm moves have left behind of a partition that has settled on its owner.
+// replicationLeft describes any replication state that warm moves left behind for a settled partition, or returns "".
 func (w *World) replicationLeft(owner *node, p cluster.PartitionID) string {
 	for _, n := range w.nodes {
 		switch at := n.service.of(p); {

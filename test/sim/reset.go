@@ -11,18 +11,18 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// places says where the group may stand on each partition: where it was put last, and on from there over what consumers
-// have got since and acknowledged.
+// places is the oracle for the consumer group's position. On each partition, the group may advance from its last reset
+// only over records that were delivered and acknowledged after that reset.
 type places struct {
-	// put has where it was put, in order, and first is the oldest of them that may hold: whether a later one took
-	// effect is not known.
+	// at lists the target offsets of all resets, in order. first is the number of resets up to the last one that is
+	// known to have taken effect.
 	at    map[cluster.PartitionID][]cluster.Offset
 	first map[cluster.PartitionID]int
-	// acked says after how many of them a consumer got the record for which it sent an acknowledgement last.
+	// acked holds, for each acknowledged record, one plus the number of resets that preceded its delivery.
 	acked map[handedOut]int
-	// checked is up to where that was looked at.
+	// checked is the offset up to which the position has been verified.
 	checked map[cluster.PartitionID]cluster.Offset
-	// passed are records that a reset has passed over.
+	// passed holds the records that a reset skipped.
 	passed map[string]bool
 }
 
@@ -45,22 +45,22 @@ func (s *places) count() (n int) {
 	return n
 }
 
-// put notes that the group stands at an offset, and that no earlier acknowledgement counts.
+// put records a successful reset, which invalidates all earlier acknowledgements.
 func (s *places) put(p cluster.PartitionID, at cluster.Offset) {
 	s.mayPut(p, at)
 	s.first[p] = len(s.at[p])
 }
 
-// mayPut is put when nobody knows whether it took effect.
+// mayPut records a reset whose outcome is unknown.
 func (s *places) mayPut(p cluster.PartitionID, at cluster.Offset) {
 	s.at[p] = append(s.at[p], at)
 	s.checked[p] = 0
 }
 
-// doubt is for a promoted copy, which stands where the source stood when it was last asked.
+// doubt makes every earlier reset valid again, because a force-promoted copy may have a stale position.
 func (s *places) doubt(p cluster.PartitionID) { s.first[p], s.checked[p] = 0, 0 }
 
-// check says why the group can't stand at committed, with acked beyond; empty when it can.
+// check returns why the position (committed, plus the acked ranges above it) is invalid, or "" if it is valid.
 func (s *places) check(
 	p cluster.PartitionID, start, committed cluster.Offset, acked cluster.OffsetRanges, id func(cluster.Offset) string,
 ) string {
@@ -71,7 +71,7 @@ func (s *places) check(
 	return why
 }
 
-// any is check for a node that does not own the partition: what it knows of is not known.
+// any is check for a former owner, which may have missed any number of resets.
 func (s *places) any(p cluster.PartitionID, start, committed cluster.Offset, id func(cluster.Offset) string) string {
 	return s.since(p, 0, start, committed, nil, id)
 }
@@ -115,19 +115,19 @@ func (s *places) stands(
 	return ""
 }
 
-// ack notes that a consumer sends an acknowledgement for a record which it got after some resets.
+// ack records that a consumer is acknowledging a record. after comes from the record's delivery.
 func (s *places) ack(topic cluster.TopicID, index uint32, id string, after map[uint32]int) {
 	k := handedOut{cluster.PartitionID{Topic: topic, Index: index}, id}
 	s.acked[k] = max(s.acked[k], after[index])
 }
 
-// handed is what a consumer got, and of each partition after how many resets, from one on.
+// handed is a delivery to a consumer. after holds, per partition, one plus the number of resets so far.
 type handed struct {
 	records []*nodev1.ConsumedRecord
 	after   map[uint32]int
 }
 
-// handsOut looks at what an owner hands out.
+// handsOut checks that a delivery has no record below the last reset, and returns its handed.after.
 func (w *World) handsOut(n *node, topic cluster.TopicID, records []*nodev1.ConsumedRecord) map[uint32]int {
 	s, after := w.book.places, map[uint32]int{}
 	for _, r := range records {
@@ -166,14 +166,13 @@ func (l simLog) ResetGroup(group string, to cluster.Offset, dry bool) (partition
 			b.places.passed[id] = true
 		}
 	}
-	if c, ok := l.n.activeCopy(l.p); ok { // it does not stand any more where a move has brought it
+	if c, ok := l.n.activeCopy(l.p); ok { // the reset invalidates the position that the move transferred
 		b.arrived[pm{l.p, cluster.MoveID(c.Identity)}] = true
 	}
 	return r, err
 }
 
-// reset sets the group back or forward on one partition, by its owner, as "group reset" does. It prefers one that is
-// being moved.
+// reset moves the group's position on one partition, as "group reset" does. It prefers a moving partition.
 func (o *operator) reset(p *proc) {
 	w := o.w
 	var some, moving []cluster.PartitionID

@@ -7,7 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
-// runtime is transfer.Runtime of one life of a host: what would be goroutines are procs.
+// runtime implements transfer.Runtime for one life of a host, using procs instead of goroutines.
 type runtime struct {
 	life *life
 	clk  clock
@@ -16,7 +16,7 @@ type runtime struct {
 // Now implements transfer.Runtime.
 func (r runtime) Now() time.Duration { return r.clk.now() }
 
-// Go implements transfer.Runtime. Sometimes a process or its disk stalls.
+// Go implements transfer.Runtime. It occasionally delays fn, to simulate a stalled process or disk.
 func (r runtime) Go(ctx context.Context, fn func(context.Context)) context.CancelFunc {
 	ctx, cancel := context.WithCancel(ctx)
 	p := r.life.spawn(func(p *proc) {
@@ -34,7 +34,7 @@ func (r runtime) Go(ctx context.Context, fn func(context.Context)) context.Cance
 	}
 }
 
-// Timeout implements transfer.Runtime. How long a call waits is the network's to say.
+// Timeout implements transfer.Runtime. It ignores the duration, because the simulated network times calls out.
 func (r runtime) Timeout(ctx context.Context, _ time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithCancel(ctx)
 }
@@ -59,7 +59,7 @@ func (s *signal) Set() {
 // Wait implements transfer.Signal.
 func (s *signal) Wait(ctx context.Context, until time.Duration) {
 	if !s.set && ctx.Err() == nil {
-		// Whoever waits for longer looks again.
+		// Cap the wait; the caller rechecks after an early wake-up.
 		await(procOf(ctx), s.clk.until(min(until, s.clk.now()+time.Hour)), func(wake func(struct{})) { s.wake = wake })
 		s.wake = nil
 	}

@@ -16,23 +16,24 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// service is a store in a process of its own beside a node's agent: each partition is a file of keys, a line each. It
-// goes on when the agent ends, and ends with its host's power. It implements driver.Driver.
+// service simulates a database that runs as a separate process next to a node's agent, and implements driver.Driver.
+// Each partition is a file with one key per line. The service survives an agent crash, but not a power failure.
 type service struct {
 	n      *node
 	starts int
 	parts  map[string]*served
 }
 
-// served is a partition as its service knows it.
+// served is the service's state for one partition.
 type served struct {
 	p     cluster.PartitionID
 	state string    // "", "open" or "frozen"
-	file  *os.File  // while a process has it open for writing
-	wait  []*string // writes that came during a freeze; nil once they were told to go elsewhere
-	// ends says that a freeze was asked for since it was opened. What came of that or not: it counts as frozen.
+	file  *os.File  // set while a process has the file open for writing
+	wait  []*string // writes buffered during a freeze; Close discards them
+	// ends is set if a freeze was requested since the last Open. The partition then counts as frozen, even if it
+	// failed.
 	ends bool
-	// prepared is the durable effect of StartReplication, and sent is what has left for the standby.
+	// prepared is the durable effect of StartReplication, and sent is the data sent to the standby.
 	prepared bool
 	sent     []byte
 	// replica is set while a standby runs.
@@ -48,7 +49,7 @@ func newService(n *node) *service { return &service{n: n, parts: map[string]*ser
 
 var errDriver = errors.New("injected: the driver's answer is lost")
 
-// fails is an answer that gets lost, by chance, also after the work was done.
+// fails occasionally returns an error to simulate a lost response, including after the work was done.
 func (s *service) fails() error {
 	if s.n.w.permille(40) {
 		return errDriver
@@ -62,7 +63,7 @@ func (s *service) part(p driver.Partition) *served {
 		at = &served{}
 		s.parts[p.Name] = at
 	}
-	// The agent's directories are named after topic and number.
+	// The agent names directories by topic ID and partition index.
 	_, _ = fmt.Sscanf(filepath.Base(filepath.Dir(p.Directory)), "%d-%d", &at.p.Topic, &at.p.Index)
 	return at
 }
@@ -92,7 +93,7 @@ func (s *service) Open(_ context.Context, p driver.Partition, fresh bool) error 
 	return s.fails()
 }
 
-// start opens the files. An empty directory is a lost disk, unless it is fresh.
+// start opens the partition's file. A missing file is an error, as on a lost disk, unless fresh is set.
 func (at *served) start(dir string, fresh bool) error {
 	if at.state == "open" {
 		return nil
@@ -123,7 +124,7 @@ func (at *served) stop() {
 	at.file, at.state, at.replica = nil, "", nil
 }
 
-// Freeze implements driver.Driver. Sometimes a process stays behind that can still write, though all seems well.
+// Freeze implements driver.Driver. It occasionally reports success while leaving a process that can still write.
 func (s *service) Freeze(_ context.Context, p driver.Partition) (uint64, error) {
 	at := s.part(p)
 	at.ends = true
@@ -173,8 +174,8 @@ func readKeys(dir string) ([]string, error) {
 	return strings.Fields(string(bytes.TrimSpace(text))), err
 }
 
-// end ends all processes of the service, as a crash and a power cut do. What was written is on the disk: unsynced files
-// are the log's matter.
+// end stops all of the service's processes, as a crash or a power failure does. No data is lost: the loss of unsynced
+// data is simulated only for the log.
 func (s *service) end() {
 	for _, name := range sortedKeys(s.parts, strings.Compare) {
 		s.parts[name].stop()
@@ -183,7 +184,7 @@ func (s *service) end() {
 	s.starts++
 }
 
-// startedByOthers is a reboot or an operator who starts what lies where the service finds its files.
+// startedByOthers simulates a supervisor or an operator starting the service on any directory at its usual path.
 func (s *service) startedByOthers() {
 	for _, c := range s.n.w.partitions() {
 		t := s.n.w.truth.view.Topics[c.Topic]
@@ -193,7 +194,7 @@ func (s *service) startedByOthers() {
 		at := driver.Partition{Name: cluster.FormatPartition(t.Name, c.Index), Directory: filepath.Join(s.n.files,
 			"active", fmt.Sprintf("%d-%d", c.Topic, c.Index), "data")}
 		if old := s.parts[at.Name]; old != nil && old.state == "open" {
-			continue // perhaps of an earlier topic of that name
+			continue // possibly for an earlier topic with the same name
 		}
 		if _, err := os.Stat(at.Directory); err == nil && s.part(at).start(at.Directory, false) == nil {
 			s.n.w.log("%s: somebody has started %s", s.n.id, c)
@@ -201,7 +202,7 @@ func (s *service) startedByOthers() {
 	}
 }
 
-// put is a client's write. It says whether it was acknowledged at once; a frozen partition may do so later.
+// put is a client's write. A frozen partition buffers it until the next Open.
 func (s *service) put(name, key string) {
 	switch at := s.parts[name]; {
 	case at == nil:
@@ -212,7 +213,7 @@ func (s *service) put(name, key string) {
 	}
 }
 
-// write puts a key into the files and acknowledges it.
+// write appends a key to the file and acknowledges it.
 func (s *service) write(at *served, key string) {
 	w := s.n.w
 	if _, err := at.file.WriteString(key + "\n"); err != nil {
@@ -227,7 +228,7 @@ func (s *service) write(at *served, key string) {
 	w.stored[at.p] = append(w.stored[at.p], key)
 }
 
-// of returns what the service knows of a partition, nil when that is nothing.
+// of returns the service's state for a partition, or nil.
 func (s *service) of(p cluster.PartitionID) *served {
 	for _, at := range s.parts {
 		if at.p == p {

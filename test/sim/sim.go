@@ -14,13 +14,13 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/history"
 )
 
-// Options of a run. The zero value is usable.
+// Options configures a run. The zero value is usable.
 type Options struct {
-	// Faults is how long faults go on; zero draws it from the seed.
+	// Faults is the length of the fault phase. If zero, it is derived from the seed.
 	Faults time.Duration
-	// Bound is how long convergence may take after them; zero is three minutes.
+	// Bound is the time allowed for convergence after the fault phase. The default is three minutes.
 	Bound time.Duration
-	// Trace receives every line of the trace; nil keeps the last ones alone.
+	// Trace receives every trace line. If nil, only the last lines are kept.
 	Trace io.Writer
 
 	segment cluster.Bytes
@@ -29,7 +29,7 @@ type Options struct {
 	hold    cluster.Bytes
 }
 
-// Result is what a run did.
+// Result summarizes a run.
 type Result struct {
 	Seed    uint64
 	Hash    string
@@ -38,24 +38,24 @@ type Result struct {
 	Acked   int
 	Flips   int
 	Forced  int
-	// Taken counts the records that following topics took.
+	// Taken counts the records copied to following topics.
 	Taken int
-	// Returned counts the records that followed topics got back, Resets how often a group was set back or forward.
+	// Returned counts the records restored to parent topics, and Resets the consumer group resets.
 	Returned, Resets int
 	// Warm counts the standbys that were promoted.
 	Warm int
-	// Carried counts the flips of partitions that are directories.
+	// Carried counts the flips of directory partitions.
 	Carried int
 	// RuleChanges counts the accepted changes of retention and placement rules that were requested during a move.
 	RuleChanges int
-	// Undecided counts the histories of assignments that took too long to judge.
+	// Undecided counts the assignment histories whose linearizability check timed out.
 	Undecided int
 	Violation *Violation
 	Tail      []string
 }
 
-// Run simulates one cluster from a seed. The caller has made crypto/rand deterministic with the same seed:
-// raft draws its election time-outs from it.
+// Run simulates one cluster from a seed. The caller must seed crypto/rand with the same value, because raft uses it for
+// election timeouts.
 func Run(seed uint64, opts Options) Result {
 	w := &World{Seed: seed, opts: opts, rng: rand.New(rand.NewPCG(seed, 0x6e61726164))}
 	w.trace.hash.Reset()
@@ -145,7 +145,7 @@ func (w *World) run() {
 
 func (w *World) converged() bool { return w.count%64 == 0 && w.unsettled() == "" }
 
-// unsettled says what has not come to rest; empty when all has.
+// unsettled returns why the cluster has not converged, or "" if it has.
 func (w *World) unsettled() string {
 	var index uint64
 	for _, c := range w.members() {
@@ -201,9 +201,9 @@ func (w *World) unsettled() string {
 			}
 		}
 		for _, m := range n.moves.Source.Ended() {
-			// Who promoted a copy and is gone for ever can't say what it was made of: the other one stays until that
-			// node is forgotten. The controllers forget what a node that was removed held. If it restarts before it has
-			// heard of that, it joins anew with its old disk, keeps what it can't ask about, and says so.
+			// Two kinds of copy may legitimately remain. If the promoted owner is lost, the old copy stays until that
+			// node is forgotten. And a removed node that restarts before learning of its removal rejoins with its old
+			// disk; it keeps and reports the copies whose moves the controllers have forgotten.
 			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] {
 				continue
 			}
@@ -232,13 +232,13 @@ func (w *World) unsettled() string {
 	return ""
 }
 
-// lost says that a node is gone with its disk.
+// lost reports whether a node was destroyed with its disk.
 func (w *World) lost(id cluster.NodeID) bool {
 	n := w.node(id)
 	return n != nil && n.lost
 }
 
-// leftovers names what should have gone: copies of deleted topics, records in queues that can be delivered.
+// leftovers describes a remaining copy of a deleted topic or a non-empty ingress queue, or returns "".
 func (w *World) leftovers() string {
 	lost := slices.ContainsFunc(w.nodes, func(n *node) bool { return n.lost })
 	for _, n := range w.nodes {
@@ -259,7 +259,7 @@ func (w *World) leftovers() string {
 	return ""
 }
 
-// describe puts into the trace where everything stands.
+// describe dumps the cluster's state to the trace.
 func (w *World) describe() {
 	for _, id := range w.book.missing() {
 		w.log("missing: %s", w.book.whereabouts(id))
@@ -294,7 +294,7 @@ func (w *World) describe() {
 	}
 }
 
-// alike wants equal states at equal revisions.
+// alike checks that controllers at the same revision have the same state.
 func (w *World) alike() {
 	hashes := map[cluster.Revision]string{}
 	for _, c := range w.members() {

@@ -1,10 +1,10 @@
 package sim
 
 import (
-	"runtime/debug"
 	"flag"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"testing/cryptotest"
@@ -21,7 +21,7 @@ var (
 	commit    = flag.String("sim.commit", "unknown", "the commit, for failure messages")
 )
 
-// summary is the last line of a run of many seeds.
+// summary is printed as the last line of a multi-seed run.
 var summary string
 
 func TestMain(m *testing.M) {
@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// simulate runs a seed with chance that replays.
+// simulate runs one seed with deterministic crypto/rand.
 func simulate(t *testing.T, seed uint64) (res Result) {
 	t.Helper()
 	t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {

@@ -11,15 +11,15 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// truth folds every revision at the instant at which the first controller has applied it, and checks it.
+// truth is the authoritative cluster state. It applies and checks each revision when the first controller applies it.
 type truth struct {
 	w    *World
 	view *nodeagent.View
-	// deadSince says since when a verdict stands.
+	// deadSince is when each currently dead node was declared dead.
 	deadSince map[cluster.NodeID]time.Duration
-	// asked is the flip of a move that was asked for last: it may be applied at any time.
+	// asked holds the last flip requested for each move, which may still be applied at any time.
 	asked map[pm]flip
-	// left is the last revision that removed a node of this name.
+	// left is the latest revision that removed a node with each ID.
 	left   map[cluster.NodeID]cluster.Revision
 	flips  int
 	forced int
@@ -28,7 +28,7 @@ type truth struct {
 	ruleChanges int
 }
 
-// flip is what a granted handoff flips by.
+// flip identifies a flip request by its handoff and nonce.
 type flip struct {
 	handoff cluster.Handoff
 	nonce   cluster.NonceHash
@@ -94,7 +94,7 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 			}
 			o, ok := outcomeIn(rc, old)
 			if !ok {
-				// Invariant I1: an owner changes by a flip, or is forgotten with its disk.
+				// Invariant I1: the owner changes only by a flip, or when a lost node is forgotten.
 				t.w.violated("I1", "revision %d: owner of %s goes from %s to %s without a flip",
 					rc.Revision, old.Partition, old.Owner, c.Assignment.Owner)
 				break
@@ -142,7 +142,7 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 	}
 }
 
-// placed holds at the first assignment of a partition: its owner may receive, and its topic is new.
+// placed checks a partition's first assignment: the owner must be alive and not draining, and the topic new.
 func (t *truth) placed(rev cluster.Revision, a cluster.Assignment) {
 	if n := t.view.Nodes[a.Owner]; n.Status != cluster.NodeAlive || n.Draining {
 		t.w.violated("C33", "revision %d places %s on %s, which is %s, draining %t",
@@ -201,7 +201,7 @@ func (w *World) node(id cluster.NodeID) *node {
 	return nil
 }
 
-// durable opens what a power cut at this instant would leave of n's active copy of p, and hands its log over.
+// durable calls fn with n's copy for move k, as it would be after a power failure at this instant.
 func (w *World) durable(n *node, k pm, invariant string, fn func(l *partitionlog.Log)) {
 	s, err := partitionlog.Open(partitionlog.Options{
 		Dir: "/data", FS: n.mem.PowerCut(nil), SegmentBytes: w.opts.segment, RetentionInterval: -1,
@@ -227,7 +227,7 @@ func (w *World) durable(n *node, k pm, invariant string, fn func(l *partitionlog
 	fn(l)
 }
 
-// checkFlipped holds at the revision of a flip.
+// checkFlipped runs at the revision of a flip.
 func (w *World) checkFlipped(o cluster.Outcome) {
 	k := pm{o.Partition, o.MoveID}
 	fz, ok := w.book.frozen[frozenKey{k, o.Handoff}]
@@ -240,7 +240,7 @@ func (w *World) checkFlipped(o cluster.Outcome) {
 		return
 	}
 	if s := w.node(o.Source); s.up() {
-		// Invariant I6: at the flip the source accepts nothing.
+		// Invariant I6: the source accepts no writes at the flip.
 		if l, err := s.store.Log(k.p); err == nil && l.Frozen() == nil {
 			w.violated("I6", "move %d of %s flips by handoff %d and %s accepts appends",
 				o.MoveID, o.Partition, o.Handoff, s.id)
@@ -251,7 +251,7 @@ func (w *World) checkFlipped(o cluster.Outcome) {
 	if d.lost {
 		return
 	}
-	// Invariant I5: what was flipped to is durable and whole.
+	// Invariant I5: the new owner's copy is durable and complete.
 	w.durable(d, k, "I5", func(l *partitionlog.Log) {
 		if l.LEO() != fz.leo || l.HWM() != fz.hwm || l.LogStart() != fz.start {
 			w.violated("I3", "%s by move %d: %s frozen with log start %d, HWM %d, LEO %d; the copy has %d, %d, %d",
@@ -261,7 +261,7 @@ func (w *World) checkFlipped(o cluster.Outcome) {
 	})
 }
 
-// checkForced holds at the revision of a promotion.
+// checkForced runs at the revision of a forced promotion.
 func (w *World) checkForced(a cluster.Assignment, o cluster.Outcome) {
 	k := pm{o.Partition, o.MoveID}
 	if w.inDirectory(k.p) {
@@ -271,7 +271,7 @@ func (w *World) checkForced(a cluster.Assignment, o cluster.Outcome) {
 	}
 	source := w.truth.view.Nodes[o.Source]
 	inc := w.book.promotedFrom[k]
-	// Invariant I10: only the dead incarnation that the copy came from is passed over.
+	// Invariant I10: the source must be dead, in the same incarnation that the copy came from.
 	if source.Status != cluster.NodeDead || source.Incarnation != inc {
 		w.violated("I10", "%s is promoted over %s incarnation %d, which is %s; its copy is of incarnation %d",
 			k.p, o.Source, source.Incarnation, source.Status, inc)
@@ -300,9 +300,9 @@ func (w *World) checkForced(a cluster.Assignment, o cluster.Outcome) {
 	})
 }
 
-// checkThaw: Invariant I6: a thaw follows a committed revocation. Invariant I7: it follows the registration, while
-// there is a marker: without one a read has said that the move is over, and other moves' fences have tokens of their
-// own.
+// checkThaw checks invariant I6: a thaw requires a committed revocation. It also checks invariant I7: a marked
+// partition thaws only after registration. Without a marker, a read has already shown that the move is over, and the
+// fences of other moves use their own tokens.
 func (w *World) checkThaw(n *node, k pm, h cluster.Handoff) {
 	if f := n.all.Frozen(k.p); f != nil && *f == (store.FreezeToken{MoveID: k.m, Handoff: h}) && !n.registered &&
 		n.moves.Source.Began(k.p, k.m) {
@@ -314,7 +314,7 @@ func (w *World) checkThaw(n *node, k pm, h cluster.Handoff) {
 	}
 }
 
-// checkFlipAsked: Invariant I5: a flip is proposed for an installed copy alone.
+// checkFlipAsked checks invariant I5: a flip is proposed only for an installed copy.
 func (w *World) checkFlipAsked(n *node, k pm, f flip) {
 	w.truth.asked[k] = f
 	c, ok := n.activeCopy(k.p)
@@ -329,7 +329,7 @@ func (w *World) mineByTruth(n *node, k pm) bool {
 	return ok && o.Destination == n.id && o.Kind != cluster.OutcomeCancelled
 }
 
-// checkRollback: Invariant I8: a copy that owns is not rolled back.
+// checkRollback checks invariant I8: a copy is not rolled back if its flip has committed or still may.
 func (w *World) checkRollback(n *node, k pm) {
 	a := w.truth.view.Assignments[k.p]
 	switch {
@@ -340,20 +340,20 @@ func (w *World) checkRollback(n *node, k pm) {
 	}
 }
 
-// checkConfirm: Invariant I8: only a committed flip is confirmed.
+// checkConfirm checks invariant I8: only a committed flip is confirmed.
 func (w *World) checkConfirm(n *node, k pm) {
 	if c, _ := n.activeCopy(k.p); c.Pending == nil {
-		return // a repetition
+		return // already confirmed
 	}
 	if w.book.deleted[k.p.Topic] {
-		return // the flip was forgotten with its topic
+		return // the outcome was deleted with its topic
 	}
 	if a := w.truth.view.Assignments[k.p]; !w.mineByTruth(n, k) && (a.Owner != n.id || a.MoveID == k.m) {
 		w.violated("I8", "%s confirms the flip of %s by move %d, which is not committed", n.id, k.p, k.m)
 	}
 }
 
-// checkDrop: Invariant I9: staging goes when its move is over and the owner lives.
+// checkDrop checks invariant I9: staging data is deleted only if its move is over and the owner is alive.
 func (w *World) checkDrop(n *node, k pm) {
 	a := w.truth.view.Assignments[k.p]
 	since, dead := w.truth.deadSince[a.Owner]
@@ -366,7 +366,7 @@ func (w *World) checkDrop(n *node, k pm) {
 	}
 }
 
-// checkDelete: Invariant I9: a copy goes when the owner by its move has opened its own, or with its topic.
+// checkDelete checks invariant I9: a copy is deleted only after the new owner has opened its own, or with its topic.
 func (w *World) checkDelete(n *node, c store.Copy) {
 	a, exists := w.truth.view.Assignments[c.Partition]
 	if exists && a.Owner == n.id && c.Place == store.Active {
@@ -384,7 +384,7 @@ func (w *World) checkDelete(n *node, c store.Copy) {
 	}
 }
 
-// checkArrived holds when a moved copy is opened by its destination.
+// checkArrived runs when a destination opens a moved copy.
 func (w *World) checkArrived(n *node, p cluster.PartitionID) {
 	l, err := n.store.Log(p)
 	if err != nil {
@@ -395,8 +395,8 @@ func (w *World) checkArrived(n *node, p cluster.PartitionID) {
 	o, ok := w.truth.view.Outcomes[k.p][k.m]
 	if fz, known := w.book.frozen[frozenKey{k, o.Handoff}]; ok && known && o.Kind == cluster.OutcomeFlipped &&
 		!w.book.arrived[k] {
-		// Invariant I3: the new owner exposes the source's HWM. Invariant I4: it begins at the offsets
-		// that were captured, or later, and delivers nothing again that was acknowledged above them.
+		// Invariant I3: the new owner exposes the source's HWM. Invariant I4: it resumes at or after the frozen
+		// committed offset, and does not redeliver records that were acknowledged above it.
 		if l.HWM() != fz.hwm {
 			w.violated("I3", "%s opens %s with HWM %d; it was frozen with %d", n.id, k.p, l.HWM(), fz.hwm)
 		}
@@ -418,8 +418,8 @@ func (w *World) checkArrived(n *node, p cluster.PartitionID) {
 	w.checkOpened(n, k.p)
 }
 
-// checkOpened holds whenever an owner opens its log: all that was acknowledged is there (I2, I3), and nothing
-// that was not delivered is skipped (I4).
+// checkOpened runs whenever an owner opens its log. The log must have every acknowledged record (I2, I3), and the group
+// must skip no undelivered record (I4).
 func (w *World) checkOpened(n *node, p cluster.PartitionID) {
 	l, err := n.store.Log(p)
 	if err != nil || w.truth.owner(p) != n.id {

@@ -14,8 +14,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/history"
 )
 
-// World is one simulated cluster: the heap of events, the clock that all clocks derive from, chance, and the
-// hosts. Everything runs in the goroutine that calls Run, one event at a time.
+// World is one simulated cluster: the event queue, the virtual clock, the random source and the hosts. Events run one
+// at a time on the goroutine that calls Run.
 type World struct {
 	Seed   uint64
 	opts   Options
@@ -31,30 +31,30 @@ type World struct {
 	ops   *operator
 	truth *truth
 	book  *ledger
-	// stored are the keys that a service has acknowledged. Files of services are below dir.
+	// stored holds the keys that services have acknowledged. Their files are under dir.
 	stored map[cluster.PartitionID][]string
 	dir    string
 	// flippedTo has the flips that allow a standby's promotion, and warm counts those promotions.
 	flippedTo map[ownership]bool
 	warm      int
-	// directories are the topics whose partitions such services keep, carried counts their flips.
+	// directories marks the topics in the directory store, and carried counts their flips.
 	directories map[cluster.TopicID]bool
 	carried     int
-	// lineage says where the records of following topics are from.
+	// lineage tracks the origin of the records in following topics.
 	lineage *lineage
-	// watches has what every node's watch showed.
+	// watches records every node's watch events.
 	watches *history.Watches
-	// register has what was done with assignments; undecided counts the histories of it that took too long to judge.
+	// register records the operations on assignments. undecided counts the histories whose check timed out.
 	register  *register
 	undecided int
-	// calm says that the faults have ended.
+	// calm is set once the fault phase has ended.
 	calm bool
 
 	trace traceRing
 	bad   *Violation
 }
 
-// Violation is the first thing that went wrong.
+// Violation is the first failed check of a run.
 type Violation struct {
 	Invariant string
 	Text      string
@@ -111,7 +111,7 @@ func (w *World) after(d time.Duration, fn func()) {
 	w.events.push(event{w.now + max(d, 0), w.order, fn})
 }
 
-// step runs the next event and the checks that hold after every one.
+// step runs the next event. It returns false if there is none, or after a violation.
 func (w *World) step() bool {
 	if len(w.events) == 0 || w.bad != nil {
 		return false
@@ -146,10 +146,10 @@ func (w *World) violated(invariant, format string, args ...any) {
 	}
 }
 
-// chance is true in n of 100 cases, and never once the faults have ended.
+// chance returns true with a probability of n percent, and never after the fault phase.
 func (w *World) chance(n int) bool { return !w.calm && w.rng.IntN(100) < n }
 
-// permille is chance in 1000 cases.
+// permille is like chance, with n in thousandths.
 func (w *World) permille(n int) bool { return !w.calm && w.rng.IntN(1000) < n }
 
 func (w *World) between(lo, hi time.Duration) time.Duration {
@@ -158,7 +158,7 @@ func (w *World) between(lo, hi time.Duration) time.Duration {
 
 func pick[T any](w *World, list []T) T { return list[w.rng.IntN(len(list))] }
 
-// traceRing keeps the last lines and a hash of all.
+// traceRing keeps the most recent trace lines and a hash of the whole trace.
 type traceRing struct {
 	lines []string
 	at    int
@@ -187,11 +187,11 @@ func (w *World) Tail() []string {
 	return append(slices.Clone(w.trace.lines[w.trace.at:]), w.trace.lines[:w.trace.at]...)
 }
 
-// clock is a host's monotonic clock: it has an offset of its own and drifts.
+// clock is a host's monotonic clock, with its own offset and drift.
 type clock struct {
 	w      *World
 	offset time.Duration
-	// drift is in millionths.
+	// drift is in parts per million.
 	drift int64
 }
 
@@ -199,7 +199,7 @@ func (c clock) now() time.Duration {
 	return c.offset + c.w.now + time.Duration(int64(c.w.now)/1_000_000*c.drift)
 }
 
-// until is how long on the world's clock the host's clock takes to reach at.
+// until returns the world time that must pass for this clock to reach at.
 func (c clock) until(at time.Duration) time.Duration {
 	d := at - c.now()
 	return d - time.Duration(int64(d)/1_000_000*c.drift)
@@ -209,7 +209,7 @@ func (w *World) newClock() clock {
 	return clock{w, w.between(time.Second, time.Hour), w.rng.Int64N(2001) - 1000}
 }
 
-// digest is a revision's content, as text.
+// digest returns a hash of a revision's changes.
 func digest(rc cluster.RevisionChanges) string {
 	var out strings.Builder
 	for _, c := range rc.Changes {
@@ -243,7 +243,7 @@ func (w *World) topics() []cluster.Topic {
 	return out
 }
 
-// logs lists the topics that keep records.
+// logs lists the topics in the log store.
 func (w *World) logs() []cluster.Topic {
 	return slices.DeleteFunc(w.topics(), func(t cluster.Topic) bool { return t.Store != "" })
 }
@@ -261,7 +261,7 @@ func sortedKeys[K interface{ comparable }, V any](m map[K]V, cmp func(a, b K) in
 	return keys
 }
 
-// pm names a move of a partition.
+// pm identifies a move of a partition.
 type pm struct {
 	p cluster.PartitionID
 	m cluster.MoveID

@@ -1,7 +1,7 @@
-// Command planted shows that the simulator can fail: it builds the simulation with one known bug at a time, from
-// the patches beside it by way of go test -overlay, and counts how many seeds it takes to be caught.
+// Command planted shows that the simulation detects bugs. It builds the simulation with each patch in this directory,
+// using go test -overlay, and reports the first seed that catches it.
 //
-// A patch is a unified diff under a line that says what is wrong. It is applied to copies; the sources stay clean.
+// A patch is a one-line description of the bug followed by a unified diff. It is applied to copies of the sources.
 package main
 
 import (
@@ -130,7 +130,7 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 	return what, 0, "", nil
 }
 
-// apply replaces each hunk's old lines by its new ones; the old ones must be there exactly once.
+// apply replaces each hunk's old lines with its new ones. The old lines must occur exactly once.
 func apply(text, hunks string) (string, error) {
 	for _, h := range strings.Split("\n"+hunks, "\n@@ ")[1:] {
 		_, body, _ := strings.Cut(h, "\n")
