@@ -23,8 +23,9 @@ const (
 	batchBytes = 1000 << 10
 	// maxKnownBytes keeps the list of confirmed files below the request size limit of the source.
 	maxKnownBytes = 2 << 20
-	// patiencePerFile is how long applying the metadata of one file may take before the destination counts as stuck.
-	patiencePerFile = time.Millisecond
+	// metadataTimePerFile is how long applying the metadata of one file may take before the destination counts as
+	// stuck.
+	metadataTimePerFile = time.Millisecond
 )
 
 // fileBatchService implements the source's side of FileBatchService.

@@ -73,7 +73,7 @@ type MoverConfig struct {
 
 // NewMover loads the journal. Nothing runs before Resume or Observe.
 func NewMover(cfg MoverConfig) (*Mover, error) {
-	if err := cfg.complete(); err != nil {
+	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
 	if cfg.Open == nil {
@@ -211,11 +211,11 @@ func (m *Mover) ObserveRemoved(p cluster.PartitionID) {
 	m.mu.Lock()
 	delete(m.mu.next, p)
 	m.mu.Unlock()
-	m.tell(p, move.Hinted{})
+	m.sendEvent(p, move.Hinted{})
 }
 
-// tell sends an event to p's running move, if any.
-func (m *Mover) tell(p cluster.PartitionID, e move.Event) {
+// sendEvent sends an event to p's running move, if any.
+func (m *Mover) sendEvent(p cluster.PartitionID, e move.Event) {
 	m.mu.Lock()
 	r := m.mu.runs[p]
 	m.mu.Unlock()
@@ -274,7 +274,7 @@ func (m *Mover) settings() cluster.Settings {
 }
 
 // Retry ends the backoff of p's move, if it is in one.
-func (m *Mover) Retry(p cluster.PartitionID) { m.tell(p, move.Retried{}) }
+func (m *Mover) Retry(p cluster.PartitionID) { m.sendEvent(p, move.Retried{}) }
 
 // Promote forces the promotion of p's copy without waiting for force_promote_after. The source must be dead. With
 // acceptLoss, an incomplete copy is promoted too. The call is ignored unless id is p's running move.
@@ -297,9 +297,9 @@ func (m *Mover) Progress() []cluster.MoveProgress {
 	return out
 }
 
-// promised returns the disk space that the running copies of other partitions still need. Waiting and blocked moves do
-// not count, because they check the free space again on their next attempt.
-func (m *Mover) promised(except cluster.PartitionID) (n cluster.Bytes) {
+// reservedBytes returns the disk space that the running copies of other partitions still need. Waiting and blocked
+// moves do not count, because they check the free space again on their next attempt.
+func (m *Mover) reservedBytes(except cluster.PartitionID) (n cluster.Bytes) {
 	for _, p := range m.Progress() {
 		if p.Partition != except && (p.Phase == cluster.PhaseCatchingUp || p.Phase == cluster.PhaseFrozen) {
 			n += p.Lag

@@ -40,8 +40,8 @@ type Node struct {
 	CallTimeout time.Duration
 }
 
-// complete validates the required fields and sets defaults for the others.
-func (n *Node) complete() error {
+// applyDefaults validates the required fields and sets defaults for the others.
+func (n *Node) applyDefaults() error {
 	if n.Store == nil || n.Control == nil || n.Journal == nil || n.HTTP == nil {
 		return cluster.Invalid("node", "store, control, journal and http are required")
 	}

@@ -37,9 +37,9 @@ type outbound struct {
 	base     uint64 // checksum of the manifest that the latest waiter has
 	wakeAt   time.Duration
 	busy     bool
-	// doing names the work in flight. crashed is the error that the Observe hook returned.
-	doing   string
-	crashed error
+	// workName names the work in flight. crashed is the error that the Observe hook returned.
+	workName string
+	crashed  error
 
 	// lastRead is when the destination last read bytes, on the source's clock.
 	lastRead atomic.Int64
@@ -58,8 +58,8 @@ type outbound struct {
 	// published holds the files of the latest manifest that was sent.
 	published atomic.Pointer[fileList]
 
-	// shown is a snapshot of step for other goroutines.
-	shown atomic.Pointer[handoff.State]
+	// snapshot is a snapshot of step for other goroutines.
+	snapshot atomic.Pointer[handoff.State]
 
 	shared struct {
 		sync.Mutex
@@ -83,7 +83,7 @@ func newOutbound(s *Source, p *part, m Marker, st handoff.State, epoch cluster.E
 		inbox: newInbox(s.cfg.Runtime), wakeAt: never, step: st, log: s.cfg.logOf(m.Partition, m.MoveID),
 	}
 	o.streams, o.closeStreams = context.WithCancel(context.Background())
-	o.shown.Store(&st)
+	o.snapshot.Store(&st)
 	o.shared.marker = m
 	o.epoch.Store(uint64(epoch))
 	return o
@@ -97,7 +97,7 @@ func (o *outbound) markerNow() Marker {
 	return o.shared.marker
 }
 
-func (o *outbound) state() handoff.State { return *o.shown.Load() }
+func (o *outbound) state() handoff.State { return *o.snapshot.Load() }
 
 func (o *outbound) phase() handoff.Phase { return o.state().Phase }
 
@@ -143,7 +143,7 @@ func (o *outbound) loop(ctx context.Context) {
 			o.input(ctx, e.event)
 		case handoff.Event:
 			o.take(e)
-			if o.crashed = o.observe(o.doing, true); o.crashed == nil {
+			if o.crashed = o.observe(o.workName, true); o.crashed == nil {
 				o.input(ctx, e)
 			}
 		}
@@ -208,7 +208,7 @@ func (o *outbound) apply(ctx context.Context, in handoff.Input) {
 	var effects []handoff.Effect
 	o.step, effects = handoff.Step(o.step, in)
 	now := o.step
-	o.shown.Store(&now)
+	o.snapshot.Store(&now)
 	if _, ok := in.Event.(handoff.Fence); ok {
 		o.fences.Add(-1)
 	}
@@ -259,7 +259,7 @@ func (o *outbound) perform(ctx context.Context, e handoff.Effect) {
 		o.wakeAt = max(e.Until, o.src.cfg.Runtime.Now()+time.Millisecond)
 	case handoff.Work:
 		st := o.step
-		o.busy, o.doing = true, o.nameOf(e)
+		o.busy, o.workName = true, o.nameOf(e)
 		o.src.cfg.Runtime.Go(ctx, func(ctx context.Context) {
 			ctx, end := tracing.Step(ctx, "source: "+st.Phase.String(), string(o.src.cfg.ID))
 			result, err := o.work(ctx, st)

@@ -9,7 +9,7 @@ import (
 // What went wrong in an earlier attempt is shown until the present one copies.
 func TestOldErrorGoesWhenBytesCome(t *testing.T) {
 	r := &run{m: &Mover{}}
-	r.shown.Store(&move.State{Phase: move.Copying, LastError: "connection refused"})
+	r.snapshot.Store(&move.State{Phase: move.Copying, LastError: "connection refused"})
 	if p := r.progress(); p.LastError == "" {
 		t.Error("an attempt that has copied nothing hides what went wrong before")
 	}

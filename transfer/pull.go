@@ -306,12 +306,12 @@ func (r *round) cutDifferent(want store.File, cause error) error {
 	return cause
 }
 
-// take consumes a fetched piece and takes ownership of its buffer.
-type take func(context.Context, piece) error
+// pieceSink consumes a fetched piece and takes ownership of its buffer.
+type pieceSink func(context.Context, piece) error
 
 // fetch reads a range of a file. After a failed request it resumes at the same position, for as long as it makes
 // progress.
-func (r *round) fetch(ctx context.Context, f store.File, s span, out take) error {
+func (r *round) fetch(ctx context.Context, f store.File, s span, out pieceSink) error {
 	at, end := s.from, s.to
 	for tries := 0; at < end; {
 		before := at
@@ -360,7 +360,7 @@ func queue(ctx context.Context, out chan<- piece, p piece) error {
 
 // fetchRange reads [*at, end) and advances *at. It fails if no data arrives for ProgressTimeout. Time spent on the disk
 // or the rate limiter does not count.
-func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int64, out take) error {
+func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int64, out pieceSink) error {
 	address, err := r.sourceAddress()
 	if err != nil {
 		return err

@@ -288,7 +288,7 @@ func (r *Reclaimer) salvage(ctx context.Context, m Marker, o cluster.Outcome) (M
 		if from, err = r.salvageFrom(ctx, m, o); err != nil {
 			return m, err
 		}
-		if m, err = r.noteDamage(ctx, m, from); err != nil {
+		if m, err = r.recordDamage(ctx, m, from); err != nil {
 			return m, err
 		}
 	}
@@ -332,9 +332,9 @@ func (r *Reclaimer) salvage(ctx context.Context, m Marker, o cluster.Outcome) (M
 	return m, r.source.Update(m)
 }
 
-// noteDamage scans the records to be salvaged, and journals in the marker whether any are unreadable. It runs before
+// recordDamage scans the records to be salvaged, and journals in the marker whether any are unreadable. It runs before
 // salvage starts, because an interrupted salvage resumes after its last batch and would miss earlier damage.
-func (r *Reclaimer) noteDamage(ctx context.Context, m Marker, from cluster.Offset) (Marker, error) {
+func (r *Reclaimer) recordDamage(ctx context.Context, m Marker, from cluster.Offset) (Marker, error) {
 	err := r.Store.ReadQuarantined(m.Partition, m.Identity, from, func(store.Record) error { return ctx.Err() })
 	if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
 		m.Damage = err.Error()
@@ -357,7 +357,7 @@ func (r *Reclaimer) salvageFrom(ctx context.Context, m Marker, o cluster.Outcome
 	if err != nil {
 		return 0, fmt.Errorf("describe the copy in quarantine: %w", err)
 	}
-	promoted, err := r.askPromoted(ctx, m, o.Destination)
+	promoted, err := r.fetchPromotion(ctx, m, o.Destination)
 	switch {
 	case errors.Is(err, errUnknownPromotion):
 		r.logOf(m.Partition, m.MoveID).Warn("the promoted owner cannot describe its copy; salvaging all records")
@@ -371,8 +371,8 @@ func (r *Reclaimer) salvageFrom(ctx context.Context, m Marker, o cluster.Outcome
 
 var errUnknownPromotion = errors.New("the owner has no record of the promotion")
 
-// askPromoted fetches the promoted owner's record of the files in its copy.
-func (r *Reclaimer) askPromoted(ctx context.Context, m Marker, owner cluster.NodeID) (store.Manifest, error) {
+// fetchPromotion fetches the promoted owner's record of the files in its copy.
+func (r *Reclaimer) fetchPromotion(ctx context.Context, m Marker, owner cluster.NodeID) (store.Manifest, error) {
 	address, ok := r.address(owner)
 	if !ok {
 		// The node was removed from the cluster, so its record is unavailable.

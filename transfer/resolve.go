@@ -12,8 +12,8 @@ import (
 // This file interprets the control plane's responses about a move for its destination. Invariant I8: an error from
 // these methods means that the outcome is unknown. Only a response of the state machine is final.
 
-// mine reports whether an outcome made this node the owner.
-func (r *run) mine(o *cluster.Outcome) bool {
+// flippedHere reports whether an outcome made this node the owner.
+func (r *run) flippedHere(o *cluster.Outcome) bool {
 	return o != nil && o.Destination == r.m.cfg.ID && o.Kind != cluster.OutcomeCancelled
 }
 
@@ -49,14 +49,14 @@ func (r *run) force(ctx context.Context, st move.State) (move.Event, error) {
 // flipResult converts a response to CompleteMove or ForceCompleteMove into an event.
 func (r *run) flipResult(ctx context.Context, o cluster.Outcome, err error) (move.Event, error) {
 	switch {
-	case err == nil && r.mine(&o):
+	case err == nil && r.flippedHere(&o):
 		return flipped(&o), nil
 	case err == nil:
 		return move.FlipRefused{Message: "the move ended " + o.Kind.String(), Ended: true}, nil
 	case !Definite(err):
 		return nil, err
 	}
-	if e := cluster.AsError(err); r.mine(e.Outcome) && e.Outcome.MoveID == r.move {
+	if e := cluster.AsError(err); r.flippedHere(e.Outcome) && e.Outcome.MoveID == r.move {
 		return flipped(e.Outcome), nil
 	}
 	switch cluster.ReasonOf(err) {
@@ -77,7 +77,7 @@ func (r *run) revoke(ctx context.Context, h cluster.Handoff) (move.Event, error)
 		return r.notCurrent(ctx, revoked)
 	case err != nil:
 		return nil, err
-	case r.mine(ended):
+	case r.flippedHere(ended):
 		return flipped(ended), nil
 	}
 	return move.FlipRefused{Message: revoked, Ended: ended != nil}, nil
@@ -104,7 +104,7 @@ func (r *run) read(ctx context.Context) (e move.MoveRead, err error) {
 	}
 	e = move.MoveRead{Current: v.Current, OwnerDead: v.Owner != nil && v.Owner.Status == cluster.NodeDead}
 	switch {
-	case r.mine(v.Outcome):
+	case r.flippedHere(v.Outcome):
 		e.Mine, e.Epoch, e.Forced = true, v.Outcome.Epoch, v.Outcome.Kind == cluster.OutcomeForced
 		e.Opened = v.Outcome.Opened
 	case v.Assignment != nil && v.Assignment.Fresh > uint64(r.move):

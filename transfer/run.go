@@ -41,8 +41,8 @@ type run struct {
 	// passBytes counts the bytes staged by the current pass. steps counts units of progress, which renew the freeze.
 	passBytes atomic.Uint64
 	steps     atomic.Uint64
-	// patientUntil is the time until which the freeze is renewed even without progress.
-	patientUntil atomic.Int64
+	// keepaliveDeadline is the time until which the freeze is renewed even without progress.
+	keepaliveDeadline atomic.Int64
 	// overdue means that the last check of the copy outlasted the freeze. It is owned by the work in flight.
 	overdue bool
 	// strandingRecorded means that the controllers have applied the latest report of a failed start. It is owned by the
@@ -53,9 +53,9 @@ type run struct {
 	// plan is the result of the latest preflight.
 	plan atomic.Pointer[movePlan]
 
-	// shown is a snapshot of st for other goroutines.
-	shown atomic.Pointer[move.State]
-	copy  stagedCopy
+	// snapshot is a snapshot of st for other goroutines.
+	snapshot atomic.Pointer[move.State]
+	copy     stagedCopy
 	// standby takes the place of copy.staging in a warm move.
 	standby *standby
 }
@@ -84,7 +84,7 @@ func newRun(m *Mover, st move.State) *run {
 		m: m, p: st.Partition, move: st.MoveID, sourceID: st.Source, st: st,
 		inbox: newInbox(m.cfg.Runtime), wakeAt: never, log: m.cfg.logOf(st.Partition, st.MoveID),
 	}
-	r.shown.Store(&st)
+	r.snapshot.Store(&st)
 	r.forgetStaged()
 	return r
 }
@@ -193,7 +193,7 @@ func (r *run) input(ctx context.Context, e move.Event) {
 		Now: r.m.cfg.Runtime.Now(), Jitter: jitter(), Settings: r.m.settings(), Event: e,
 	})
 	now := r.st
-	r.shown.Store(&now)
+	r.snapshot.Store(&now)
 	if before.Phase != r.st.Phase || before.LastError != r.st.LastError {
 		r.logStep(ctx, before, e)
 	}
@@ -304,7 +304,7 @@ func (r *run) save(ctx context.Context, cause move.Event) error {
 }
 
 func (r *run) progress() cluster.MoveProgress {
-	st := *r.shown.Load()
+	st := *r.snapshot.Load()
 	// Bytes staged by a pass are kept even if it fails. Subtract them until the next measurement includes them.
 	missing := st.Missing - min(st.Missing, cluster.Bytes(r.passBytes.Load()))
 	if st.Phase >= move.Installing {

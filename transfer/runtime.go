@@ -84,15 +84,15 @@ func sleep(ctx context.Context, r Runtime, d time.Duration) error {
 // inbox is a FIFO queue of events for the goroutine that owns a move. It is unbounded, because events come only from
 // assignment changes and from a peer's calls in flight.
 type inbox struct {
-	news Signal
-	mu   struct {
+	posted Signal
+	mu     struct {
 		sync.Mutex
 		waiting []any
 		closed  bool
 	}
 }
 
-func newInbox(r Runtime) *inbox { return &inbox{news: r.Signal()} }
+func newInbox(r Runtime) *inbox { return &inbox{posted: r.Signal()} }
 
 // post queues e. It returns false if the inbox is closed.
 func (b *inbox) post(e any) bool {
@@ -102,7 +102,7 @@ func (b *inbox) post(e any) bool {
 		return false
 	}
 	b.mu.waiting = append(b.mu.waiting, e)
-	b.news.Set()
+	b.posted.Set()
 	return true
 }
 
@@ -115,7 +115,7 @@ func (b *inbox) next(ctx context.Context, r Runtime, until time.Duration) any {
 		if ctx.Err() != nil || r.Now() >= until {
 			return nil
 		}
-		b.news.Wait(ctx, until)
+		b.posted.Wait(ctx, until)
 	}
 }
 

@@ -80,7 +80,7 @@ type part struct {
 // NewSource loads the outbound markers. Every marked copy starts out fenced (I7). Call Fence before the node serves
 // anything, and Registered once its session is accepted.
 func NewSource(cfg SourceConfig) (*Source, error) {
-	if err := cfg.complete(); err != nil {
+	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
 	cfg.FreezeTimeout = cmp.Or(cfg.FreezeTimeout, defaultFreezeTimeout)

@@ -70,7 +70,7 @@ func (r *run) attachStandby(ctx context.Context, m store.Manifest, size cluster.
 		if err = errors.Join(err, r.release()); err != nil {
 			return err
 		}
-		if err := errors.Join(r.clearPlace(ctx), r.checkRoomForStandby(size)); err != nil {
+		if err := errors.Join(r.quarantineStaleCopy(ctx), r.checkSpaceForStandby(size)); err != nil {
 			return err
 		}
 		r.forgetStaged()
@@ -83,8 +83,8 @@ func (r *run) attachStandby(ctx context.Context, m store.Manifest, size cluster.
 	return nil
 }
 
-// checkRoomForStandby checks the free space for the part of a standby that earlier attempts have not written.
-func (r *run) checkRoomForStandby(size cluster.Bytes) error {
+// checkSpaceForStandby checks the free space for the part of a standby that earlier attempts have not written.
+func (r *run) checkSpaceForStandby(size cluster.Bytes) error {
 	copies, err := CopiesOf(r.m.cfg.Store, r.p)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (r *run) checkRoomForStandby(size cluster.Bytes) error {
 			size -= min(size, c.Bytes)
 		}
 	}
-	return r.m.checkRoom(r.p, size)
+	return r.m.checkFreeSpace(r.p, size)
 }
 
 // closeTunnel ends replication. The standby itself keeps running until the store promotes or stops it.
@@ -238,8 +238,8 @@ func (s *standby) beforeFreeze(ctx context.Context, pause time.Duration) error {
 func (s *standby) prove(ctx context.Context) error {
 	clock := s.r.m.cfg.Runtime
 	limit := s.r.m.settings().HandoffTTL + 2*s.pause
-	s.r.patientUntil.Store(int64(clock.Now() + limit))
-	defer s.r.patientUntil.Store(0)
+	s.r.keepaliveDeadline.Store(int64(clock.Now() + limit))
+	defer s.r.keepaliveDeadline.Store(0)
 	ctx, cancel := clock.Timeout(ctx, limit)
 	defer cancel()
 	return s.store.ProveStandby(ctx, s.r.p, s.r.move, s.source)

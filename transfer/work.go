@@ -70,8 +70,8 @@ func (r *run) failure(phase move.Phase, err error) move.Failed {
 	f := move.Failed{Message: err.Error(), Abandoned: errors.Is(err, errAbandoned)}
 	switch {
 	case errors.Is(err, syscall.ENOSPC):
-		f.Blocked, f.Message = true, r.fullDisk(err)
-	case errors.Is(err, errNoRoom), errors.Is(err, errPreflight):
+		f.Blocked, f.Message = true, r.diskFullMessage(err)
+	case errors.Is(err, errNoSpace), errors.Is(err, errPreflight):
 		f.Blocked = true
 	case cluster.ReasonOf(err) == cluster.ReasonMoveMismatch:
 		f.Hint = true
@@ -87,7 +87,7 @@ func (r *run) failure(phase move.Phase, err error) move.Failed {
 	return f
 }
 
-var errNoRoom = errors.New("not enough free space")
+var errNoSpace = errors.New("not enough free space")
 
 func (r *run) hit(point string, h cluster.Handoff) error { return hit(point, r.p, r.move, h) }
 
@@ -135,7 +135,7 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.m.checkRoom(r.p, e.Missing); err != nil {
+	if err := r.m.checkFreeSpace(r.p, e.Missing); err != nil {
 		return nil, err
 	}
 	return move.Begun{Incarnation: inc, Measured: e}, nil
@@ -147,7 +147,7 @@ func (r *run) stage(ctx context.Context) error {
 		return nil
 	}
 	r.closeTunnel()
-	if err := r.clearPlace(ctx); err != nil {
+	if err := r.quarantineStaleCopy(ctx); err != nil {
 		return err
 	}
 	s, err := r.m.cfg.Store.Stage(ctx, r.p, r.move)
@@ -159,9 +159,9 @@ func (r *run) stage(ctx context.Context) error {
 	return nil
 }
 
-// clearPlace quarantines a stale active copy. One exists if the partition moves back to this node before its earlier
-// copy was reclaimed. That copy is neither served nor reused. The Reclaimer deletes or salvages it.
-func (r *run) clearPlace(ctx context.Context) error {
+// quarantineStaleCopy quarantines a stale active copy. One exists if the partition moves back to this node before its
+// earlier copy was reclaimed. That copy is neither served nor reused. The Reclaimer deletes or salvages it.
+func (r *run) quarantineStaleCopy(ctx context.Context) error {
 	c, ok, err := activeCopy(r.m.cfg.Store, r.p)
 	if err != nil || !ok || c.Identity == store.Identity(r.move) {
 		return err
@@ -187,8 +187,8 @@ func (r *run) clearPlace(ctx context.Context) error {
 	return nil
 }
 
-// checkRoom returns an error if the missing bytes do not fit on the disk, allowing for other copies in progress.
-func (m *Mover) checkRoom(p cluster.PartitionID, missing cluster.Bytes) error {
+// checkFreeSpace returns an error if the missing bytes do not fit on the disk, allowing for other copies in progress.
+func (m *Mover) checkFreeSpace(p cluster.PartitionID, missing cluster.Bytes) error {
 	if m.cfg.FreeDisk == nil || missing == 0 {
 		return nil
 	}
@@ -196,19 +196,20 @@ func (m *Mover) checkRoom(p cluster.PartitionID, missing cluster.Bytes) error {
 	if err != nil {
 		return fmt.Errorf("measure free disk: %w", err)
 	}
-	others := m.promised(p)
+	others := m.reservedBytes(p)
 	if missing <= free-min(others, free) {
 		return nil
 	}
-	err = fmt.Errorf("%w: needs %s, has %s", errNoRoom, humanize.IBytes(uint64(missing)), humanize.IBytes(uint64(free)))
+	err = fmt.Errorf("%w: needs %s, has %s", errNoSpace, humanize.IBytes(uint64(missing)),
+		humanize.IBytes(uint64(free)))
 	if others > 0 {
 		err = fmt.Errorf("%w, of which other copies need %s", err, humanize.IBytes(uint64(others)))
 	}
 	return err
 }
 
-// fullDisk returns the message for an ENOSPC error, with the required and the available space.
-func (r *run) fullDisk(err error) string {
+// diskFullMessage returns the message for an ENOSPC error, with the required and the available space.
+func (r *run) diskFullMessage(err error) string {
 	if r.m.cfg.FreeDisk == nil {
 		return err.Error()
 	}
@@ -217,7 +218,7 @@ func (r *run) fullDisk(err error) string {
 		return errors.Join(err, ferr).Error()
 	}
 	r.log.Warn("the disk is full", zap.Error(err))
-	return fmt.Sprintf("%v: needs %s, has %s", errNoRoom, humanize.IBytes(uint64(r.progress().Lag)),
+	return fmt.Sprintf("%v: needs %s, has %s", errNoSpace, humanize.IBytes(uint64(r.progress().Lag)),
 		humanize.IBytes(uint64(free)))
 }
 
@@ -329,7 +330,7 @@ func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
 		var sent uint64
 		for sleep(ctx, r.m.cfg.Runtime, every) == nil {
 			step := r.steps.Load()
-			if step == sent && r.m.cfg.Runtime.Now() < time.Duration(r.patientUntil.Load()) {
+			if step == sent && r.m.cfg.Runtime.Now() < time.Duration(r.keepaliveDeadline.Load()) {
 				step = r.steps.Add(1)
 			}
 			if step == sent {
@@ -369,9 +370,9 @@ func (r *run) finalize(ctx context.Context) (read cluster.Bytes, err error) {
 		return 0, r.standby.prove(ctx)
 	}
 	if _, tree := r.copy.staging.(store.TreeStaging); tree {
-		patience := time.Duration(len(r.copy.manifest.Files)) * patiencePerFile
-		r.patientUntil.Store(int64(r.m.cfg.Runtime.Now() + patience))
-		defer r.patientUntil.Store(0)
+		patience := time.Duration(len(r.copy.manifest.Files)) * metadataTimePerFile
+		r.keepaliveDeadline.Store(int64(r.m.cfg.Runtime.Now() + patience))
+		defer r.keepaliveDeadline.Store(0)
 	}
 	return r.copy.staging.Finalize(ctx, r.finalManifest())
 }
@@ -381,9 +382,9 @@ func (r *run) install(h cluster.Handoff) (move.Event, error) {
 		return r.standby.install(h)
 	}
 	if s, ok := r.copy.staging.(store.Opening); ok {
-		r.patientUntil.Store(int64(r.m.cfg.Runtime.Now() + s.Patience()))
+		r.keepaliveDeadline.Store(int64(r.m.cfg.Runtime.Now() + s.Patience()))
 		defer func() {
-			deadline := time.Duration(r.patientUntil.Swap(0)) + r.m.settings().HandoffTTL
+			deadline := time.Duration(r.keepaliveDeadline.Swap(0)) + r.m.settings().HandoffTTL
 			r.overdue = r.m.cfg.Runtime.Now() > deadline
 		}()
 	}
