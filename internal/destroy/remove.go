@@ -45,6 +45,24 @@ func RemoveAll(path string, why Evidence) error {
 	return remover{ctx: context.Background()}.remove(unix.AT_FDCWD, clean, clean)
 }
 
+// Trash renames a file or directory to a path that is removed afterwards, so that a crash leaves it whole or gone. It
+// does not sync. It returns a *MountError for a directory that contains a mount, which the rename would take along.
+func Trash(path, trash string, why Evidence) error {
+	if err := why.Check(path); err != nil {
+		return err
+	}
+	if info, err := os.Lstat(path); err == nil && info.IsDir() {
+		found, err := mounts.Below(path)
+		if err != nil {
+			return err
+		}
+		if len(found) > 0 {
+			return &MountError{filepath.Join(path, found[0])}
+		}
+	}
+	return os.Rename(path, trash)
+}
+
 // Freeing a large file at once delays every fsync on the file system: by 12 ms for 64 MiB if it discards blocks.
 // Sweep therefore frees files from the end, at up to 800 MB/s, as RocksDB's SstFileManager does.
 const (
@@ -146,12 +164,9 @@ func (r remover) shrink(parent int, name string) {
 		return
 	}
 	defer f.Close()
-	// The name goes first: once a file has no name, it cannot get one, so no backup can link it between two steps.
-	if unlink(parent, name, 0) != nil || unix.Fstat(int(f.Fd()), &st) != nil || st.Nlink > 0 {
-		return
-	}
 	for size := st.Size - sweepStep; size > 0; size -= sweepStep {
-		if f.Truncate(size) != nil || !backoff.Sleep(r.ctx, sweepPause) {
+		// Each step checks again, because a backup may link the file meanwhile.
+		if truncate(f, size) != nil || !backoff.Sleep(r.ctx, sweepPause) {
 			return
 		}
 	}

@@ -14,34 +14,43 @@ import (
 // ErrShared is returned by Truncate for a file that is reachable under another name.
 var ErrShared = errors.New("the file has another name")
 
-// Create creates an empty file for writing. It unlinks an existing file instead of truncating it, so that a link's
-// target and the file's other names keep their contents.
+// Create opens an empty file for writing, like O_CREATE|O_TRUNC. If the path is a symbolic link or has another name, a
+// new file replaces it.
 func Create(path string, perm fs.FileMode, why Evidence) (*os.File, error) {
 	if err := why.Check(path); err != nil {
 		return nil, err
 	}
-	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
-	f, err := os.OpenFile(path, flags, perm)
-	if !errors.Is(err, fs.ErrExist) {
-		return f, err
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|unix.O_NOFOLLOW|unix.O_NONBLOCK, perm)
+	if err == nil {
+		if err = truncate(f, 0); err == nil {
+			return f, nil
+		}
+		err = errors.Join(err, f.Close())
 	}
-	if err := unlink(unix.AT_FDCWD, path, 0); err != nil && err != unix.ENOENT {
-		return nil, &fs.PathError{Op: "replace", Path: path, Err: err}
+	if !errors.Is(err, ErrShared) && !errors.Is(err, unix.ELOOP) {
+		return nil, err
 	}
-	return os.OpenFile(path, flags, perm)
+	if err := os.Remove(path); err != nil {
+		return nil, err
+	}
+	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
 }
 
-// Truncate sets the length of a file that was opened with O_NOFOLLOW. It refuses to shorten a hard-linked or
-// bind-mounted file.
+// Truncate sets the length of a file that was opened with O_NOFOLLOW. Unless that extends the file, it returns
+// ErrShared for one that is hard-linked or bind-mounted.
 func Truncate(f *os.File, size int64, why Evidence) error {
 	if err := why.Check(f.Name()); err != nil {
 		return err
 	}
+	return truncate(f, size)
+}
+
+func truncate(f *os.File, size int64) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return &fs.PathError{Op: "stat", Path: f.Name(), Err: err}
 	}
-	if size < st.Size && (st.Nlink > 1 || mounts.IsRoot(f)) {
+	if size <= st.Size && (st.Nlink > 1 || mounts.IsRoot(f)) {
 		return fmt.Errorf("truncate %s: %w", f.Name(), ErrShared)
 	}
 	return f.Truncate(size)

@@ -38,12 +38,16 @@ func (g FS) RemoveAll(path string, why Evidence) error {
 	return nil
 }
 
-// Rename is for a rename that destroys data: one into the trash, or one that replaces a file. It does not sync.
-func (g FS) Rename(from, to string, why Evidence) error {
-	if err := why.Check(from); err != nil {
+// Trash renames a file or directory to a path that will be swept. It does not sync. It refuses a directory that
+// contains a mount.
+func (g FS) Trash(path, trash string, why Evidence) error {
+	if g.fs == vfs.Default {
+		return Trash(path, trash, why)
+	}
+	if err := why.Check(path); err != nil {
 		return err
 	}
-	return g.fs.Rename(from, to)
+	return g.fs.Rename(path, trash)
 }
 
 // Create creates an empty file. Pebble unlinks an existing file instead of truncating it.
@@ -61,7 +65,7 @@ func (g FS) Truncate(path string, size int64, why Evidence) error {
 		return err
 	}
 	if g.fs == vfs.Default {
-		err := truncateInPlace(path, size, why)
+		err := truncateInPlace(path, size)
 		if !errors.Is(err, ErrShared) && !errors.Is(err, unix.ELOOP) {
 			return err
 		}
@@ -72,12 +76,12 @@ func (g FS) Truncate(path string, size int64, why Evidence) error {
 	return nil
 }
 
-func truncateInPlace(path string, size int64, why Evidence) error {
+func truncateInPlace(path string, size int64) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return err
 	}
-	if err = Truncate(f, size, why); err == nil {
+	if err = truncate(f, size); err == nil {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())

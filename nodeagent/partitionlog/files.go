@@ -3,7 +3,6 @@ package partitionlog
 import (
 	"errors"
 	"fmt"
-	"io"
 	iofs "io/fs"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -91,7 +91,7 @@ func syncDir(fs vfs.FS, dir string) error {
 func writeSynced(fs vfs.FS, path string, b []byte) error { return writeFile(fs, path, b, true) }
 
 func writeFile(fs vfs.FS, path string, b []byte, sync bool) error {
-	f, err := fs.Create(path, writeCategory)
+	f, err := destroy.On(fs).Create(path, stateOutput)
 	if err != nil {
 		return err
 	}
@@ -104,36 +104,18 @@ func writeFile(fs vfs.FS, path string, b []byte, sync bool) error {
 	return errors.Join(err, f.Close())
 }
 
-// truncateFile cuts a file that nobody has open for writing, durably. Where files can't be cut in place, a
-// shorter copy takes its place.
-func truncateFile(fs vfs.FS, path string, size int64) (err error) {
-	f, err := fs.OpenReadWrite(path, writeCategory)
+// removeIncomplete removes what an interrupted Create left in the active place. Segments there came from somewhere
+// else, for example from an operator's restore, and are kept.
+func removeIncomplete(fs vfs.FS, dir string) error {
+	segments, _, err := readDir(fs, dir)
 	if err != nil {
-		return fmt.Errorf("truncate: %w", err)
+		return err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	if t, ok := f.(interface{ Truncate(size int64) error }); ok {
-		if err := t.Truncate(size); err != nil {
-			return fmt.Errorf("truncate: %w", err)
-		}
-		return f.Sync()
+	if len(segments) > 0 {
+		return cluster.Errorf(cluster.ReasonBlocked,
+			"%s holds segments that appeared after the agent started: restart the agent, or move them away", dir)
 	}
-	tmp := path + ".tmp"
-	c, err := fs.Create(tmp, writeCategory)
-	if err != nil {
-		return fmt.Errorf("truncate: %w", err)
-	}
-	_, err = io.Copy(c, io.NewSectionReader(f, 0, size))
-	if err == nil {
-		err = c.Sync()
-	}
-	if err = errors.Join(err, c.Close()); err != nil {
-		return errors.Join(fmt.Errorf("truncate: %w", err), fs.Remove(tmp))
-	}
-	if err := fs.Rename(tmp, path); err != nil {
-		return fmt.Errorf("truncate: %w", err)
-	}
-	return syncDir(fs, fs.PathDir(path))
+	return destroy.On(fs).RemoveAll(dir, destroy.Scratch("a partition directory without segments"))
 }
 
 // dirFile is a file of a copy's directory.
@@ -169,7 +151,7 @@ func readDir(fs vfs.FS, dir string) (segs []dirFile, pending *store.Pending, err
 
 // removePending removes a marker durably; it may be gone already.
 func removePending(fs vfs.FS, dir string, p store.Pending) error {
-	if err := fs.Remove(fs.PathJoin(dir, pendingName(p))); err != nil && !notExist(err) {
+	if err := destroy.On(fs).Remove(fs.PathJoin(dir, pendingName(p)), pendingMarker); err != nil && !notExist(err) {
 		return fmt.Errorf("remove pending marker: %w", err)
 	}
 	return syncDir(fs, dir)

@@ -73,8 +73,7 @@ func (st *staging) mark(pending store.Pending, final *state, to string) error {
 	if err := st.closeFiles(); err != nil {
 		return err
 	}
-	// What is there without being a copy is what a Create left that was not completed.
-	if err := fs.RemoveAll(to); err != nil && !notExist(err) {
+	if err := removeIncomplete(fs, to); err != nil {
 		return err
 	}
 	// What was there before was removed when it was measured; only an earlier attempt can have left a marker.
@@ -84,7 +83,7 @@ func (st *staging) mark(pending store.Pending, final *state, to string) error {
 		}
 	}
 	st.marked = &pending
-	f, err := fs.Create(fs.PathJoin(st.dir, pendingName(pending)), writeCategory)
+	f, err := st.s.gate().Create(fs.PathJoin(st.dir, pendingName(pending)), pendingMarker)
 	if err != nil {
 		return err
 	}

@@ -144,6 +144,6 @@ func (s *Store) removeTwin(sl *slot, path string, id store.Identity) (bool, erro
 	if m == nil || m.damaged != nil || m.identity != id {
 		return false, nil
 	}
-	_, err := s.remove(path)
+	_, err := s.remove(path, renameTwin)
 	return true, err
 }

@@ -137,7 +137,7 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		}
 		sl.carry = nil
 	}
-	removed, err := s.remove(dir)
+	removed, err := s.remove(dir, deletedCopy)
 	if removed {
 		sl.view.Lock()
 		forget()

@@ -70,7 +70,7 @@ func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.
 // was interrupted.
 func (l *Log) dropExpired(files []dirFile, start cluster.Offset) ([]dirFile, error) {
 	for len(files) > 1 && files[1].base <= start {
-		if _, err := l.store.discard(l.path(files[0].name)); err != nil && !notExist(err) {
+		if _, err := l.store.discard(l.path(files[0].name), belowLogStart); err != nil && !notExist(err) {
 			return nil, fmt.Errorf("remove expired segment: %w", err)
 		}
 		files = files[1:]
@@ -204,7 +204,7 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanned, reached clust
 	if err := l.save(l.changedState(func() { g.cut++ })); err != nil {
 		return err
 	}
-	return truncateFile(l.store.fs, l.path(g.name), good)
+	return l.store.gate().Truncate(l.path(g.name), good, tornTail)
 }
 
 func (s *Store) tornAt(path string, size, pos int64, next cluster.Offset) (bool, error) {

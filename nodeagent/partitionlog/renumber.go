@@ -149,7 +149,7 @@ func (l *Log) rewrite(begin cluster.Offset) error {
 
 // rewriteSegment writes the segment's records below hwm to a new file and returns its length.
 func (l *Log) rewriteSegment(g *segment, hwm, shift cluster.Offset) (n int64, err error) {
-	f, err := l.store.fs.Create(l.path(segmentName(g.base+shift)+renumberedSuffix), writeCategory)
+	f, err := l.store.gate().Create(l.path(segmentName(g.base+shift)+renumberedSuffix), rewriteOutput)
 	if err != nil {
 		return 0, err
 	}
@@ -195,7 +195,7 @@ func (s *Store) finishRenumbering(dir string, st *state) error {
 		if slices.ContainsFunc(st.Segments, func(g segmentState) bool { return g.Base == base }) {
 			err = s.fs.Rename(s.fs.PathJoin(dir, name), s.fs.PathJoin(dir, final))
 		} else {
-			err = s.fs.Remove(s.fs.PathJoin(dir, name))
+			err = s.gate().Remove(s.fs.PathJoin(dir, name), rewriteOutput)
 		}
 		if err != nil {
 			return fmt.Errorf("finish renumbering: %w", err)

@@ -160,7 +160,7 @@ func (r *repair) create(path string) (vfs.File, error) {
 	if err := s.remakeDir(r.log.dir); err != nil {
 		return nil, err
 	}
-	return s.fs.Create(path, writeCategory)
+	return s.gate().Create(path, rewriteOutput)
 }
 
 // remakeDir durably creates a partition's directory, <place>/<topic>/<index>, which an operator may have deleted.
@@ -234,7 +234,8 @@ func (r *repair) giveUp(w *segmentWriter, from, to cluster.Offset) error {
 
 func (r *repair) removeTemporaryFiles() {
 	for _, w := range r.rewritten {
-		_ = r.log.store.fs.Remove(r.log.path(w.segment.name + repairSuffix)) // gone after a successful repair
+		// After a successful repair the file is already gone.
+		_ = r.log.store.gate().Remove(r.log.path(w.segment.name+repairSuffix), rewriteOutput)
 	}
 }
 

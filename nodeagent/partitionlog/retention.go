@@ -89,7 +89,7 @@ func (l *Log) deleteExpired(oldest int64) error {
 		return fmt.Errorf("retention of partition %s: %w", l.p, err)
 	}
 	for _, g := range l.expired {
-		if _, err := l.store.discard(l.path(g.name)); err != nil && !notExist(err) {
+		if _, err := l.store.discard(l.path(g.name), belowLogStart); err != nil && !notExist(err) {
 			return fmt.Errorf("retention of partition %s: %w", l.p, err)
 		}
 	}

@@ -136,7 +136,7 @@ func (st *staging) measure(ctx context.Context) error {
 		path := st.s.fs.PathJoin(st.dir, n)
 		if _, ok := parseSegmentName(n); !ok {
 			// State, marker or temporary file of an earlier attempt.
-			if err := st.s.fs.Remove(path); err != nil {
+			if err := st.s.gate().Remove(path, stagedData); err != nil {
 				return err
 			}
 			continue
@@ -182,7 +182,7 @@ func (st *staging) unsynced(name string, size int64) error {
 		return nil
 	}
 	st.mu.synced[name] = size
-	if err := st.s.fs.Remove(st.statePath()); err != nil && !notExist(err) {
+	if err := st.s.gate().Remove(st.statePath(), stagedData); err != nil && !notExist(err) {
 		return fmt.Errorf("stage file %s: %w", name, err)
 	}
 	return nil
@@ -217,7 +217,7 @@ func (st *staging) load(ctx context.Context, name string, size int64) (*stagedFi
 		}
 	}
 	if keep < onDisk {
-		if err := truncateFile(st.s.fs, path, keep); err != nil {
+		if err := st.s.gate().Truncate(path, keep, stagedData); err != nil {
 			return nil, err
 		}
 	}
@@ -459,7 +459,7 @@ func (st *staging) Remove(name string) error {
 	if err := st.unsynced(name, 0); err != nil {
 		return err
 	}
-	if gone, err := st.s.discard(f.path); !gone && !notExist(err) {
+	if gone, err := st.s.discard(f.path, stagedData); !gone && !notExist(err) {
 		return fmt.Errorf("remove staged file %s: %w", name, err)
 	}
 	st.meta.bytes.Add(-f.size)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -349,8 +350,7 @@ func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
 		return occupied(p, m)
 	}
 	dir := s.activeDir(p)
-	// What is there was not completed: it has no state file and no segments.
-	if err := s.fs.RemoveAll(dir); err != nil && !notExist(err) {
+	if err := removeIncomplete(s.fs, dir); err != nil {
 		return fmt.Errorf("create partition %s: %w", p, err)
 	}
 	if err := s.makeDir(s.fs.PathDir(dir)); err != nil {
@@ -552,11 +552,16 @@ func (s *Store) syncParents(paths ...string) error {
 
 // remove takes a directory away whole: after the synced rename it is gone, whatever happens. Its space is freed after
 // that.
-func (s *Store) remove(dir string) (removed bool, err error) {
+func (s *Store) remove(dir string, why destroy.Evidence) (removed bool, err error) {
 	trash := s.newTrash()
-	removed, err = s.move(dir, trash)
-	if err != nil {
-		return removed, err
+	if err := s.makeDir(s.fs.PathDir(trash)); err != nil {
+		return false, err
+	}
+	if err := s.gate().Trash(dir, trash, why); err != nil {
+		return false, err
+	}
+	if err := s.syncParents(trash, dir); err != nil {
+		return true, err
 	}
 	return true, s.sweepSoon(trash)
 }

@@ -26,6 +26,9 @@ func awaitEmpty(t *testing.T, dir string) {
 	})
 }
 
+// sweepStep is the size above which a file is freed gradually.
+const sweepStep = 4 << 20
+
 // openDisk opens a store on the real disk.
 func openDisk(t *testing.T, dir string, failed func(error)) *Store {
 	t.Helper()

@@ -35,7 +35,7 @@ func (l *Log) prepare() error {
 // roll seals the active segment, if there is one, and begins the next. The write lock is held.
 func (l *Log) roll() error {
 	g := &segment{base: l.view.leo, name: segmentName(l.view.leo), run: &store.Digests{}, known: true}
-	f, err := l.store.fs.Create(l.path(g.name), writeCategory)
+	f, err := l.store.gate().Create(l.path(g.name), newSegment)
 	if err != nil {
 		return fmt.Errorf("begin segment: %w", err)
 	}
@@ -98,7 +98,7 @@ func (l *Log) cutTail() error {
 	}
 	if n := len(l.view.segs); n > 0 {
 		g := l.view.segs[n-1]
-		if err := truncateFile(l.store.fs, l.path(g.name), g.size); err != nil {
+		if err := l.store.gate().Truncate(l.path(g.name), g.size, hiddenTail); err != nil {
 			return fmt.Errorf("cut hidden tail: %w", err)
 		}
 	}
@@ -133,7 +133,7 @@ func (l *Log) cutSegment() error {
 		if err := l.save(l.cutSeq); err != nil {
 			return err
 		}
-		if err := l.store.fs.Remove(l.path(g.name)); err != nil && !notExist(err) {
+		if err := l.store.gate().Remove(l.path(g.name), hiddenTail); err != nil && !notExist(err) {
 			return err
 		}
 		return syncDir(l.store.fs, l.dir)

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 )
 
@@ -74,9 +75,14 @@ func (a Account) WriteFile(path string, data []byte) error {
 	})
 }
 
+// RemoveRunDir deletes a directory that MakeRunDir returned.
+func RemoveRunDir(run string) error {
+	return destroy.RemoveAll(run, destroy.Scratch("a server's run directory"))
+}
+
 // Remove deletes a file or tree as the account. A missing path is not an error.
-func (a Account) Remove(path string) error {
-	return a.Do(func() error { return os.RemoveAll(path) })
+func (a Account) Remove(path string, why destroy.Evidence) error {
+	return a.Do(func() error { return destroy.RemoveAll(path, why) })
 }
 
 // Sync flushes a file or directory to disk.
@@ -183,7 +189,7 @@ func (h Host) Note(dir, name string) string {
 // SetNote durably records a fact for Note. An empty value removes it.
 func (h Host) SetNote(dir, name, value string) error {
 	if value == "" {
-		return os.RemoveAll(h.notePath(dir, name))
+		return destroy.RemoveAll(h.notePath(dir, name), destroy.Scratch("a driver's note"))
 	}
 	if err := os.MkdirAll(h.StateDir, 0o700); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
@@ -58,7 +59,7 @@ func shell(
 		return "", err
 	}
 	defer output.Close()
-	if err := os.Remove(output.Name()); err != nil {
+	if err := destroy.Remove(output.Name(), destroy.Scratch("a command's output")); err != nil {
 		return "", err
 	}
 	vars["partition"], vars["directory"] = p.Name, p.Directory

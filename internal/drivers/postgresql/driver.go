@@ -12,7 +12,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -151,7 +150,7 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 	if s.Phase == proven {
 		return s.promote(ctx)
 	}
-	return errors.Join(s.record(ctx), s.account.Remove(s.path(carriedWAL)))
+	return errors.Join(s.record(ctx), s.account.Remove(s.path(carriedWAL), walArchive))
 }
 
 // Freeze implements driver.Driver.
@@ -190,7 +189,7 @@ func (d *Driver) stop(ctx context.Context, p driver.Partition) (*server, error) 
 	if err := errors.Join(m.stopped.Wait(ctx), Program.Kill(ctx, p.Directory)); err != nil {
 		return nil, err
 	}
-	return s, os.RemoveAll(dbhost.RunDir(p.Directory))
+	return s, dbhost.RemoveRunDir(dbhost.RunDir(p.Directory))
 }
 
 // Check implements driver.Driver. It opens the copy in single-user mode, which also runs crash recovery.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -33,10 +33,11 @@ func (s *server) create(ctx context.Context) error {
 	port, portErr := s.host.PortFor(s.partition.Name)
 	password, passwordErr := s.host.Password(s.partition.Name)
 	temp := dir + ".initdb"
-	if err := errors.Join(portErr, passwordErr, s.usePrograms(ctx, 0), os.RemoveAll(temp)); err != nil {
+	err = errors.Join(portErr, passwordErr, s.usePrograms(ctx, 0), destroy.RemoveAll(temp, initdbOutput))
+	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(temp)
+	defer destroy.RemoveAll(temp, initdbOutput)
 	if err := errors.Join(dbhost.CheckPort(s.host.Address, port), s.account.MakeDir(temp)); err != nil {
 		return err
 	}
@@ -48,7 +49,7 @@ func (s *server) create(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		defer os.RemoveAll(run)
+		defer dbhost.RemoveRunDir(run)
 		file := filepath.Join(run, "password")
 		if err := s.account.WriteFile(file, []byte(password)); err != nil {
 			return err

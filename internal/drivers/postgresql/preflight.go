@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -104,7 +103,7 @@ func (s *server) checkConfig(ctx context.Context, locales []string) (problems []
 	if err != nil {
 		return []error{err}
 	}
-	defer os.RemoveAll(scratch)
+	defer dbhost.RemoveRunDir(scratch)
 	if err := s.account.WriteFile(filepath.Join(scratch, mainFile), nil); err != nil {
 		return []error{err}
 	}

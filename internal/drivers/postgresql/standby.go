@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -108,7 +109,7 @@ func (s *server) openRelay(from driver.Upstream, source spec) error {
 	}
 	var listener net.Listener
 	err = s.account.Do(func() (err error) {
-		if err = os.RemoveAll(socketPath(run, relayPort)); err == nil {
+		if err = destroy.RemoveAll(socketPath(run, relayPort), standbyHelper); err == nil {
 			listener, err = net.Listen("unix", socketPath(run, relayPort))
 		}
 		return err
@@ -142,7 +143,7 @@ func (s *server) baseBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.account.Remove(s.path(dbhost.LogFile)),
+	if err := errors.Join(s.account.Remove(s.path(dbhost.LogFile), copiedLog),
 		s.writeConfig(s.Dir, s.standbyConfig())); err != nil {
 		return err
 	}
@@ -295,5 +296,6 @@ func (s *server) promote(ctx context.Context) error {
 		return err
 	}
 	s.Phase, s.Proof = serving, ""
-	return errors.Join(s.account.Remove(s.path("promote")), s.account.Remove(s.passFile()), s.save())
+	return errors.Join(s.account.Remove(s.path("promote"), standbyHelper),
+		s.account.Remove(s.passFile(), standbyHelper), s.save())
 }

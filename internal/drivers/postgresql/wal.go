@@ -84,7 +84,7 @@ func (s *server) packWAL(ctx context.Context) error {
 			args = append(args, filepath.Join(s.path(walDir), name))
 		}
 	}
-	if err := s.account.Remove(s.path(carriedWAL)); err != nil {
+	if err := s.account.Remove(s.path(carriedWAL), walArchive); err != nil {
 		return err
 	}
 	if err := s.account.Do(func() error { return os.Mkdir(s.path(carriedWAL), 0o700) }); err != nil {

@@ -12,7 +12,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -198,7 +197,7 @@ func (d *Driver) Close(ctx context.Context, p driver.Partition) error {
 	if err != nil {
 		return err
 	}
-	return os.RemoveAll(dbhost.RunDir(p.Directory))
+	return dbhost.RemoveRunDir(dbhost.RunDir(p.Directory))
 }
 
 // Check implements driver.Driver. It does not modify the copy.

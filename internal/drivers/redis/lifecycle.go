@@ -12,6 +12,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -100,7 +101,7 @@ func (s *server) serve(ctx context.Context) error {
 	if err := s.maintain(ctx); err != nil || !tempDump {
 		return err
 	}
-	return s.account.Remove(s.dump())
+	return s.account.Remove(s.dump(), moveSnapshot)
 }
 
 // resume handles a server that survived an interrupted freeze. It lifts the pause if the server still has its ports.
@@ -295,10 +296,10 @@ func (s *server) dropAOF(ctx context.Context, info settings) (done bool, err err
 		entries, _ := os.ReadDir(s.aofDir()) // it may never have been created
 		for _, entry := range entries {
 			if strings.HasPrefix(entry.Name(), s.aofName()+".") {
-				err = errors.Join(err, os.RemoveAll(filepath.Join(s.aofDir(), entry.Name())))
+				err = errors.Join(err, destroy.RemoveAll(filepath.Join(s.aofDir(), entry.Name()), moveAOF))
 			}
 		}
-		_ = os.Remove(s.aofDir()) // it stays if it holds other files
+		_ = destroy.Remove(s.aofDir(), moveAOF) // it stays if it holds other files
 		return err
 	})
 }

@@ -169,7 +169,7 @@ func (s *server) rehearse(ctx context.Context, from spec) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(scratch)
+	defer dbhost.RemoveRunDir(scratch)
 	trial := &server{host: s.host, account: s.account}
 	trial.partition = driver.Partition{Name: s.partition.Name, Directory: scratch}
 	binary, _, err := findBinary(ctx, s.account, s.Version, s.host.Bin, s.Bin)

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -333,7 +334,7 @@ func removeSocket(path string) error {
 	if info, err := os.Lstat(path); err != nil || info.Mode()&(os.ModeSocket|os.ModeSymlink) == 0 {
 		return nil
 	}
-	return os.Remove(path)
+	return destroy.Remove(path, staleSocket)
 }
 
 // unpublishSocket undoes publishSocket.
@@ -341,7 +342,7 @@ func (s *server) unpublishSocket() error {
 	if target, _ := os.Readlink(s.path("unixsocket")); target != s.privateSocket() {
 		return nil
 	}
-	return s.account.Remove(s.path("unixsocket"))
+	return s.account.Remove(s.path("unixsocket"), staleSocket)
 }
 
 // syncAOF flushes the append-only files to disk, regardless of appendfsync.

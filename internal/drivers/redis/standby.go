@@ -61,7 +61,7 @@ func (d *Driver) Standby(ctx context.Context, p driver.Partition, from driver.Up
 	}
 	// The snapshot from the initial copy would only grow stale on a server that writes none.
 	if !source.HasDump {
-		err = s.account.Remove(s.dump())
+		err = s.account.Remove(s.dump(), moveSnapshot)
 	}
 	// A standby does not hold its ports, so one may have been taken since the preflight. Finding that only in Prove
 	// would cost the source a restart.

@@ -1,0 +1,11 @@
+package postgresql
+
+import "github.com/naradctl/naradctl-plane/internal/destroy"
+
+// The evidence on which the driver deletes files.
+var (
+	walArchive    = destroy.Scratch("the driver's packed copy of the WAL directory")
+	initdbOutput  = destroy.Scratch("an initdb that was never served")
+	copiedLog     = destroy.Scratch("the source's server log in a new standby")
+	standbyHelper = destroy.Scratch("a standby's socket, password file or promotion trigger")
+)
