@@ -8,29 +8,30 @@ import (
 	"time"
 )
 
-// Role is what somebody may do with the cluster. Each may what those before it may.
+// Role is a level of access to the cluster. Each role includes the permissions of the lower ones.
 type Role uint8
 
-// The roles. They are persisted.
+// The roles. Their values are persisted.
 const (
-	RoleNone Role = iota // of a client of topics alone
+	RoleNone Role = iota // topic access only
 	RoleViewer
 	RoleOperator
 	RoleAdmin
 )
 
-// String returns the role's name; empty for none.
+// String returns the role's name, or "" for RoleNone.
 func (r Role) String() string {
 	return [...]string{"", "viewer", "operator", "admin"}[min(r, RoleAdmin)]
 }
 
-// Grant is what a name may do. The name stands in a client's certificate, unless there is a token.
+// Grant holds the permissions of one name. The caller proves the name with a token if the grant has one, and with its
+// client certificate otherwise.
 type Grant struct {
 	Name string
 	Role Role
-	// Produce and Consume are topics; "*" at the end of one stands for any.
+	// Produce and Consume list topic names. A trailing "*" makes a name a prefix pattern.
 	Produce, Consume []string
-	// Expires is zero for never.
+	// Expires is zero if the grant never expires.
 	Expires time.Time
 	// TokenHash is the SHA-256 of a token.
 	TokenHash string
@@ -38,18 +39,18 @@ type Grant struct {
 	Host string
 }
 
-// Access is who may do what.
+// Access is the cluster's access control list.
 type Access struct {
-	// Enforced is false as long as whoever has a certificate may do everything.
+	// Enforced enables access control. Without it, any caller with a valid certificate may do everything.
 	Enforced bool
 	Version  Revision
-	Grants   []Grant // by name
+	Grants   []Grant // sorted by name
 	// ExactHosts requires a daemon's certificate to name its host without a wildcard, except at WildcardHosts (sorted).
 	ExactHosts    bool
 	WildcardHosts []string
 }
 
-// MaxGrants bounds the grants of a cluster, MaxGrantTopics the topics of each.
+// MaxGrants limits the grants of a cluster. MaxGrantTopics limits each topic list of a grant.
 const (
 	MaxGrants      = 1000
 	MaxGrantTopics = 100
@@ -72,7 +73,7 @@ func (g Grant) Validate() error {
 		return Invalid("role", "the grant for %s is empty: set a role or topics", g.Name)
 	}
 	for i, topics := range [][]string{g.Produce, g.Consume} {
-		field := []string{"produce", "consume"}[i] // in order: the same words on all replicas
+		field := []string{"produce", "consume"}[i] // fixed order, so that all replicas return the same error
 		if len(topics) > MaxGrantTopics {
 			return Invalid(field, "%d topics; at most %d, and one may end with *", len(topics), MaxGrantTopics)
 		}
@@ -117,13 +118,13 @@ func (g Grant) validateAdmission() error {
 	return Invalid("name", "must be node:ID or controller:NAME when host is set")
 }
 
-// Lives says whether the grant has not ended.
+// Lives reports whether the grant has not expired at now.
 func (g Grant) Lives(now time.Time) bool { return g.Expires.IsZero() || now.Before(g.Expires) }
 
-// Reads and Writes say whether the grant is for a topic. An administrator's is for all.
+// Reads reports whether the grant allows consuming from a topic. Administrators may consume from all.
 func (g Grant) Reads(topic string) bool { return g.Role == RoleAdmin || covers(g.Consume, topic) }
 
-// Writes is documented at Reads.
+// Writes reports whether the grant allows producing to a topic. Administrators may produce to all.
 func (g Grant) Writes(topic string) bool { return g.Role == RoleAdmin || covers(g.Produce, topic) }
 
 func covers(patterns []string, topic string) bool {
@@ -133,7 +134,7 @@ func covers(patterns []string, topic string) bool {
 	})
 }
 
-// Grant returns what a name may do; false when nothing is said of it.
+// Grant returns the grant of a name, or false if there is none.
 func (a Access) Grant(name string) (Grant, bool) {
 	i, ok := slices.BinarySearchFunc(a.Grants, name, func(g Grant, name string) int {
 		return strings.Compare(g.Name, name)
@@ -144,7 +145,7 @@ func (a Access) Grant(name string) (Grant, bool) {
 	return a.Grants[i], true
 }
 
-// With returns the list with another grant for a name, Without with none.
+// With returns a copy of the list in which g replaces any grant of the same name.
 func (a Access) With(g Grant) Access {
 	a = a.Without(g.Name)
 	i, _ := slices.BinarySearchFunc(a.Grants, g.Name, func(x Grant, name string) int {
@@ -154,7 +155,7 @@ func (a Access) With(g Grant) Access {
 	return a
 }
 
-// Without is documented at With.
+// Without returns a copy of the list without the named grant.
 func (a Access) Without(name string) Access {
 	a.Grants = slices.DeleteFunc(slices.Clone(a.Grants), func(g Grant) bool { return g.Name == name })
 	return a

@@ -2,10 +2,10 @@ package cluster
 
 import "time"
 
-// Change is one effect of a command on one record. Exactly one of the pointer fields, or one of the
-// removals, is set. A revision carries all changes of its command.
+// Change is one effect of a command on one record. Apart from Before, exactly one field is set. A revision carries all
+// changes of its command.
 //
-// Folding: a present record replaces the one with the same key; a removal deletes it.
+// To apply a change, replace the record that has the same key, or delete it for a removal.
 type Change struct {
 	Node        *Node
 	NodeRemoved NodeID
@@ -27,11 +27,11 @@ type Change struct {
 	Controller        *Controller
 	ControllerRemoved ControllerName
 
-	// Restored is part of snapshots only: it never changes.
+	// Restored appears only in snapshots, because it never changes.
 	Restored *Restored
 }
 
-// Of returns the partition of whose assignment or moves a change is; false for any other.
+// Of returns the partition whose assignment or outcome changed, or false for any other change.
 func (c Change) Of() (PartitionID, bool) {
 	switch {
 	case c.Assignment != nil:
@@ -46,17 +46,17 @@ func (c Change) Of() (PartitionID, bool) {
 	return PartitionID{}, false
 }
 
-// Restored says that the cluster's state was made from a backup. The zero value says that it was not.
+// Restored describes the restore of the cluster's state from a backup. The zero value means that there was none.
 type Restored struct {
-	// From is the backup's revision; Base is the one that this cluster began with.
+	// From is the backup's revision. Base is this cluster's first revision.
 	From, Base Revision
-	// Predecessors are the clusters that this one goes on for, oldest first.
+	// Predecessors are the clusters that this one was restored from, oldest first.
 	Predecessors []ClusterID
 	At           time.Time
 }
 
-// Unknown reports whether an identifier was given between the backup and its restore: that it is not known
-// says nothing.
+// Unknown reports whether an id may have been issued between the backup and the restore. The absence of such an id from
+// the state proves nothing.
 func (r Restored) Unknown(id Revision) bool { return id > r.From && id < r.Base }
 
 // OutcomeKey names an outcome record. Source and Destination repeat the record's, so that watches
@@ -68,7 +68,7 @@ type OutcomeKey struct {
 	Destination NodeID
 }
 
-// RevisionChanges is everything that one revision did, in a stable order.
+// RevisionChanges holds all changes of one revision, in a deterministic order.
 type RevisionChanges struct {
 	Revision Revision
 	Changes  []Change

@@ -22,15 +22,15 @@ const (
 	ReasonNotOwner                            // Owner, Epoch
 	ReasonFrozen                              // MoveID, Handoff
 	ReasonRevisionCompacted                   // Oldest
-	ReasonBlocked                             // a guard refuses; Blockers
-	ReasonLimit                               // a bound is reached; Field, RetryAfter
+	ReasonBlocked                             // a safety check refuses the request; Blockers
+	ReasonLimit                               // a limit is reached; Field, RetryAfter
 	ReasonCorrupt                             // a checksum differs
 	ReasonStaleReceipt                        // a receipt of an earlier epoch
-	ReasonStaleIncarnation                    // the node's incarnation is not the registered, living one
-	ReasonForeignStore                        // a known id with another store id
-	ReasonGate                                // a gate of a forced promotion is shut; Field names it
-	ReasonBug                                 // report it
-	ReasonForbidden                           // the caller may not do it, or is not known
+	ReasonStaleIncarnation                    // not the node's current, live incarnation
+	ReasonForeignStore                        // a known node or controller with a different store id
+	ReasonGate                                // a condition of a forced promotion is not met; Field names it
+	ReasonBug                                 // an internal error
+	ReasonForbidden                           // the caller is unauthorized or unauthenticated
 )
 
 var reasonNames = map[Reason]string{
@@ -69,12 +69,12 @@ type Error struct {
 	Cause Cause
 	// Field names the request field, limit or gate.
 	Field string
-	// Kind and Name are what does not exist, or can't, where it has a name.
+	// Kind and Name identify the object that does not exist, or whose name is invalid.
 	Kind       Kind
 	Name       string
 	RetryAfter time.Duration
 	Owner      NodeID
-	// OwnerAddress helps the caller to go there; may be empty.
+	// OwnerAddress lets the caller redirect its request to Owner. It may be empty.
 	OwnerAddress string
 	Epoch        Epoch
 	MoveID       MoveID
@@ -108,33 +108,33 @@ func Invalid(field, format string, args ...any) *Error {
 // NotFound returns a ReasonNotFound error.
 func NotFound(format string, args ...any) *Error { return Errorf(ReasonNotFound, format, args...) }
 
-// Blocked returns a ReasonBlocked error. blocker says in a phrase what is in the way; empty when the message does.
+// Blocked returns a ReasonBlocked error. blocker is a short description of the obstacle, and defaults to the message.
 func Blocked(blocker, format string, args ...any) *Error {
 	e := Errorf(ReasonBlocked, format, args...)
 	return e.By(cmp.Or(blocker, e.Message))
 }
 
-// By sets what is in the way.
+// By sets Blockers and returns e.
 func (e *Error) By(blockers ...string) *Error {
 	e.Blockers = blockers
 	return e
 }
 
-// NoLeader returns a ReasonNoLeader error: the request was not and will not be carried out, and may be asked again
-// after a while.
+// NoLeader returns a ReasonNoLeader error: the request was not and will not be executed, and may be retried after the
+// given delay.
 func NoLeader(after time.Duration, format string, args ...any) *Error {
 	return &Error{Reason: ReasonNoLeader, Message: fmt.Sprintf(format, args...), RetryAfter: after}
 }
 
-// Limit returns a ReasonLimit error: the bound that field names is reached, and may not be after a while.
+// Limit returns a ReasonLimit error for the limit that field names. The request may be retried after the given delay.
 func Limit(field string, after time.Duration, format string, args ...any) *Error {
 	return &Error{Reason: ReasonLimit, Field: field, Message: fmt.Sprintf(format, args...), RetryAfter: after}
 }
 
-// Kind is a kind of things that people name.
+// Kind is the type of a named object.
 type Kind string
 
-// The kinds that can be unknown.
+// The kinds of objects that an error can name.
 const (
 	KindTopic      Kind = "topic"
 	KindNode       Kind = "node"
@@ -149,23 +149,23 @@ func unknown(k Kind, name, format string, args ...any) *Error {
 	return e
 }
 
-// NoTopic says that there is no topic of that name.
+// NoTopic returns the error for an unknown topic.
 func NoTopic(name string) *Error { return unknown(KindTopic, name, "topic %s does not exist", name) }
 
-// NoNode says that no member is called so.
+// NoNode returns the error for an unknown node.
 func NoNode(id NodeID) *Error { return unknown(KindNode, string(id), "node %s is not a member", id) }
 
-// NoController says that no controller is called so.
+// NoController returns the error for an unknown controller.
 func NoController(name ControllerName) *Error {
 	return unknown(KindController, string(name), "controller %s is not a member", name)
 }
 
-// NoGroup says that no partition of a topic knows the consumer group.
+// NoGroup returns the error for a consumer group that no partition of the topic knows.
 func NoGroup(topic, group string) *Error {
 	return unknown(KindGroup, group, "topic %s has no consumer group %s", topic, group)
 }
 
-// NoMove says that a partition is not under way.
+// NoMove returns the error for a partition that is not moving.
 func NoMove(partition string) *Error {
 	return unknown(KindMove, partition, "partition %s has no move", partition)
 }

@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// ActorKind says what kind of party asked for a command.
+// ActorKind is the kind of party that issued a command.
 type ActorKind uint8
 
 // The values of ActorKind. They are persisted.
 const (
-	// ActorOperator is a client of the cluster's or the topics' service.
+	// ActorOperator is a client of the cluster or topic API.
 	ActorOperator ActorKind = iota + 1
-	// ActorLeader is the leading controller itself: planner, verdicts, departures.
+	// ActorLeader is the leading controller itself, when it plans moves, declares nodes dead or removes them.
 	ActorLeader
 	// ActorAgent is a node's agent.
 	ActorAgent
@@ -33,20 +33,19 @@ func (k ActorKind) String() string {
 	return "unknown"
 }
 
-// Actor is who asked for a command, as far as it is known. The zero value is nobody: commands of earlier
-// versions have none.
+// Actor identifies the issuer of a command, as far as it is known. Commands of older releases have the zero value.
 type Actor struct {
 	Kind ActorKind
-	// Name is the controller's or the node's, or what an operator is called; it may be empty.
+	// Name is the name of the controller, node or operator. It may be empty.
 	Name string
-	// Verified says that Name stands in the client certificate; otherwise a client only says so.
+	// Verified means that Name was authenticated. Otherwise it is only the client's claim.
 	Verified bool
 	// Address is where the request came from, without the port; it may be empty.
 	Address string
 }
 
-// String is for people: "leader ctl-1", "agent node-2", "operator alice@10.0.0.7", or "operator 10.0.0.7
-// (says alice)" when nothing proves the name.
+// String formats the actor for display: "leader ctl-1", "agent node-2", "operator alice@10.0.0.7", or "operator
+// 10.0.0.7 (says alice)" if the name is unverified.
 func (a Actor) String() string {
 	if a.Kind == 0 {
 		return "unknown"
@@ -69,10 +68,10 @@ func (a Actor) String() string {
 	return out
 }
 
-// EventKind says what happened.
+// EventKind is the type of an event.
 type EventKind uint8
 
-// The kinds of events. They are persisted, and are the numbers of the API: only ever add at the end.
+// The kinds of events. Their values are persisted and appear in the API, so add new ones only at the end.
 const (
 	EventNodeJoined EventKind = iota + 1
 	EventNodeRestarted
@@ -136,25 +135,25 @@ func (k EventKind) String() string {
 	return fmt.Sprintf("event_%d", uint8(k))
 }
 
-// Event is one line of the audit: who did what to what, why, and what came of it. Events are written in
-// the batch of their effect, and exist only for commands that changed something.
+// Event is an entry in the audit log. Only commands that change the state have events, which are written in the same
+// batch as the change.
 type Event struct {
-	// ID counts events from 1 without a gap; it is what a reader resumes from.
+	// ID numbers events consecutively from 1. Readers resume from it.
 	ID       uint64
 	Revision Revision
-	// At is the proposer's clock, for people.
+	// At is the time by the proposer's clock. It is informational.
 	At    time.Time
 	Actor Actor
 	Kind  EventKind
-	// Subject names what it is about: a node, a topic, "topic/index", a controller; empty for settings.
+	// Subject is the affected node, topic, partition ("topic/index") or controller. It is empty for settings.
 	Subject string
-	// Nodes are all nodes that it concerns, in order.
+	// Nodes lists the affected nodes, sorted.
 	Nodes []NodeID
-	// Reason is why, as the actor gave it; it may be empty.
+	// Reason is the reason that the actor gave. It may be empty.
 	Reason string
-	// Result is what came of it, in a phrase.
+	// Result briefly describes the effect.
 	Result string
 }
 
-// Concerns says whether the event is about a node.
+// Concerns reports whether the event affects a node.
 func (e Event) Concerns(id NodeID) bool { return slices.Contains(e.Nodes, id) }

@@ -20,7 +20,7 @@ type RaftID uint64
 // StoreID is the UUID that a daemon gives its data directory when it first uses it.
 type StoreID string
 
-// ClusterID identifies one cluster for ever; it is fixed by the bootstrap record.
+// ClusterID permanently identifies a cluster. The bootstrap record sets it.
 type ClusterID string
 
 // TopicID is the revision that created a topic. It is never reused, so a topic that is created
@@ -31,17 +31,17 @@ type TopicID uint64
 // changes something. Zero precedes the first change.
 type Revision uint64
 
-// MoveID is the revision of the SetTarget that created a move; unique for ever. Zero means "no move".
+// MoveID is the revision that created a move. It is never reused. Zero means "no move".
 type MoveID uint64
 
 // Handoff numbers the freeze attempts of one move: 1, 2, 3 … Zero means "none yet".
 type Handoff uint32
 
-// FenceHandoff stands for none: with it a node freezes what it has begun to give away, when it starts or was taken for
-// dead. It is later than every granted one, so that a thaw that is still under way does not open a fenced copy.
+// FenceHandoff is the handoff number with which a node freezes its marked copies after it starts or was declared dead.
+// It is higher than every granted number, so that a thaw still in flight cannot open a fenced copy.
 const FenceHandoff Handoff = 1<<32 - 1
 
-// Epoch counts every change of one assignment.
+// Epoch is the version of an assignment. It grows with each change.
 type Epoch uint64
 
 // Incarnation is a node's durable start counter. It never comes from a clock.
@@ -56,10 +56,10 @@ type Bytes uint64
 // Nonce is the random secret of one handoff. Only the frozen source's manifest holds it.
 type Nonce [16]byte
 
-// NonceHash is what the state machine keeps of a Nonce.
+// NonceHash is the hash of a Nonce. The state machine stores only the hash.
 type NonceHash [sha256.Size]byte
 
-// Hash returns what the state machine keeps of n.
+// Hash returns the SHA-256 of n.
 func (n Nonce) Hash() NonceHash { return sha256.Sum256(n[:]) }
 
 // PartitionID names one shard of a topic.
@@ -83,7 +83,7 @@ func (p PartitionID) Compare(q PartitionID) int {
 
 // Limits of names and counts. Requests beyond them are refused with ReasonInvalid.
 const (
-	// MaxPartitions bounds the partitions of one topic: creation is one log entry.
+	// MaxPartitions limits the partitions of one topic, because a single log entry creates them all.
 	MaxPartitions = 100_000
 	// MaxRecordBytes bounds key plus value of one record.
 	MaxRecordBytes = 1 << 20
@@ -138,7 +138,7 @@ func FormatPartition(topic string, index uint32) string {
 	return fmt.Sprintf("%s/%d", topic, index)
 }
 
-// Names returns ids as texts, or texts as ids.
+// Names converts a slice between string types, such as from NodeID to string.
 func Names[To, From ~string](from []From) (to []To) {
 	for _, id := range from {
 		to = append(to, To(id))

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// NodeStatus is the replicated verdict on a node, not its soft liveness.
+// NodeStatus is the replicated record of whether a node was declared dead. It does not reflect recent heartbeats.
 type NodeStatus uint8
 
 // The values of NodeStatus.
@@ -28,43 +28,43 @@ type Node struct {
 	ID          NodeID
 	StoreID     StoreID
 	Incarnation Incarnation
-	// Address is what others dial: host:port.
+	// Address is the host:port that other daemons dial.
 	Address  string
 	Zone     string
 	Status   NodeStatus
 	Draining bool
 	// DrainReason is the operator's note.
 	DrainReason string
-	// DrainRevision is the revision by which the present drain began; zero when the node is not draining.
+	// DrainRevision is the revision at which the current drain began, or zero if the node is not draining.
 	DrainRevision Revision
 	// Voter names the controller on the same host; empty when there is none. Decommissioning the
 	// node then removes that controller too.
 	Voter ControllerName
-	// DeadAt is when the verdict was proposed (leader's clock, for people and for
-	// force_promote_after only); zero when alive.
+	// DeadAt is when the node was declared dead, by the leader's clock. No safety rule depends on it. It is zero while
+	// the node is alive.
 	DeadAt time.Time
-	// DeadHWMs are the last high watermarks that the node reported before the verdict, for
-	// partitions with an outbound marker. Empty when alive.
+	// DeadHWMs are the last high watermarks that the node reported before it was declared dead, for partitions with an
+	// outbound marker. It is empty while the node is alive.
 	DeadHWMs []PartitionOffset
-	// DeadHWMsUnknown says that who pronounced the verdict had never heard them: DeadHWMs says nothing.
+	// DeadHWMsUnknown means that the leader that declared the node dead had no report from it, so DeadHWMs is
+	// meaningless.
 	DeadHWMsUnknown bool
-	// Unclaimed says that the cluster was restored from a backup and the node has not said yet which
-	// copies it holds.
+	// Unclaimed means that the node has not reported its copies since the controllers were restored from a backup.
 	Unclaimed bool
-	// Maintenance says that no move to or from the node is begun, and that what it owns is not promoted
-	// elsewhere. Only the operator sets and clears it.
+	// Maintenance prevents new moves to or from the node, and forced promotions away from it. Only an operator sets and
+	// clears it.
 	Maintenance       bool
 	MaintenanceReason string
-	// JoinedAt is when the node registered first.
+	// JoinedAt is when the node first registered.
 	JoinedAt time.Time
-	// Weight is how much the node should hold beside the others, 1 to MaxWeight. A node of weight 3 gets three
-	// times the partitions of a node of weight 1. Zero means 1.
+	// Weight is the node's capacity relative to the others, from 1 to MaxWeight. A node of weight 3 gets three times
+	// the partitions of a node of weight 1. Zero means 1.
 	Weight uint32
-	// AliveSince is when the node joined or came back from its last verdict, by the proposer's clock.
+	// AliveSince is when the node joined or last returned from being dead, by the proposer's clock.
 	AliveSince time.Time
-	// Flaps counts verdicts in a row that each came within FlapWindow after AliveSince.
+	// Flaps counts how many times in a row the node was declared dead within FlapWindow of returning.
 	Flaps uint32
-	// Stores are what the node can keep beside the log, by name.
+	// Stores lists the node's stores other than the log, sorted by name.
 	Stores []NodeStore
 	// Labels are set by operators; AgentLabels come from the agent's configuration. See EffectiveLabels.
 	Labels, AgentLabels Labels
@@ -72,7 +72,8 @@ type Node struct {
 	DrainOverridesPins bool
 }
 
-// Keeps returns the node's store of a name. Every node keeps the log, whose name is empty.
+// Keeps returns the node's store with the given name, or false if it has none. Every node has the log, whose name is
+// empty.
 func (n Node) Keeps(store string) (NodeStore, bool) {
 	if store == "" {
 		return NodeStore{}, true
@@ -87,19 +88,19 @@ func (n Node) Keeps(store string) (NodeStore, bool) {
 // MaxWeight bounds a node's weight.
 const MaxWeight = 1000
 
-// FlapWindow is how long a node must have been alive for its next verdict not to count as a flap. All replicas must
-// agree on it: changing it is a format change.
+// FlapWindow is how long a node must stay alive for its next death not to count as a flap. All replicas must agree on
+// it, so changing it is a format change.
 const FlapWindow = time.Hour
 
-// Blocker is one thing that keeps a node from leaving.
+// Blocker is one reason why a node cannot be removed.
 type Blocker struct {
 	// Reason is the label of naradplane_drain_blocked.
 	Reason string
-	// Partition is what it is about; nil when it is not about one. Count is of partitions, records or copies.
+	// Partition is the affected partition, if there is exactly one. Count is a number of partitions, records or copies.
 	Partition *PartitionID
 	Count     int
 	Text      string
-	// Act says that waiting alone does not help: somebody must act.
+	// Act means that the blocker does not clear without an operator's action.
 	Act bool
 }
 
@@ -119,19 +120,20 @@ type Controller struct {
 	Learner bool
 }
 
-// NodeStore is a store that a node has.
+// NodeStore describes a store that is configured on a node.
 type NodeStore struct {
 	Name string
-	// Fits is equal where data can move: version, architecture and what else it needs.
+	// Fits is the store's compatibility string, such as its version and architecture. Data moves only between nodes
+	// with equal values.
 	Fits string
 	// BalanceOff is the default of Topic.BalanceOff for new topics of this store.
 	BalanceOff bool
 }
 
-// LogStore is the name that people give the log, which every node has. Records leave it empty.
+// LogStore is the user-facing name of the built-in log, which every node has. Records use the empty string instead.
 const LogStore = "log"
 
-// MaxStores bounds the stores of a node, MaxFitsLen what it says of each.
+// MaxStores limits the stores of a node. MaxFitsLen limits the length of NodeStore.Fits.
 const (
 	MaxStores  = 64
 	MaxFitsLen = 500
@@ -139,7 +141,7 @@ const (
 
 var storePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-// ValidateStoreName returns a ReasonInvalid error when name is not the legal name of a store beside the log.
+// ValidateStoreName returns a ReasonInvalid error unless name is valid for a store other than the log.
 func ValidateStoreName(name string) error {
 	if !storePattern.MatchString(name) {
 		return Invalid("store",
@@ -151,7 +153,7 @@ func ValidateStoreName(name string) error {
 	return nil
 }
 
-// ValidateStores returns a ReasonInvalid error unless stores are legal, and in the order of their names.
+// ValidateStores returns a ReasonInvalid error unless the stores are valid and sorted by name.
 func ValidateStores(stores []NodeStore) error {
 	if len(stores) > MaxStores {
 		return Invalid("stores", "a node can have at most %d, got %d", MaxStores, len(stores))

@@ -5,13 +5,14 @@ import (
 	"sort"
 )
 
-// OffsetRange is the offsets from From on, up to and without To.
+// OffsetRange is the half-open range [From, To).
 type OffsetRange struct{ From, To Offset }
 
-// OffsetRanges is a set of offsets: ranges that are not empty, ascend, and do not touch. The zero value is empty.
+// OffsetRanges is a set of offsets, stored as sorted, non-empty ranges that neither overlap nor touch. The zero value
+// is empty.
 type OffsetRanges []OffsetRange
 
-// Valid reports whether r is what its type promises and lies within [from, to).
+// Valid reports whether r is well formed and lies within [from, to).
 func (r OffsetRanges) Valid(from, to Offset) bool {
 	for i, x := range r {
 		if x.From < from || x.From >= x.To || x.To > to || i > 0 && x.From == from {
@@ -22,7 +23,7 @@ func (r OffsetRanges) Valid(from, to Offset) bool {
 	return true
 }
 
-// after returns the first range that ends behind o.
+// after returns the index of the first range whose To is greater than o.
 func (r OffsetRanges) after(o Offset) int {
 	return sort.Search(len(r), func(i int) bool { return r[i].To > o })
 }
@@ -33,8 +34,8 @@ func (r OffsetRanges) Has(o Offset) bool {
 	return i < len(r) && r[i].From <= o
 }
 
-// Next returns the first offset from o on that is not in the set, and where the set goes on behind it; end without
-// that.
+// Next returns the first gap at or after o: free is the first offset that is not in the set, and until is the start of
+// the next range, or end if that is lower.
 func (r OffsetRanges) Next(o, end Offset) (free, until Offset) {
 	i := r.after(o)
 	if i < len(r) && r[i].From <= o {
@@ -47,7 +48,7 @@ func (r OffsetRanges) Next(o, end Offset) (free, until Offset) {
 	return o, end
 }
 
-// Add returns the set with o in it. It may change r.
+// Add returns the set with o added. It may modify r.
 func (r OffsetRanges) Add(o Offset) OffsetRanges {
 	i := r.after(o)
 	if i < len(r) && r[i].From <= o {
@@ -68,7 +69,7 @@ func (r OffsetRanges) Add(o Offset) OffsetRanges {
 	return slices.Insert(r, i, OffsetRange{o, o + 1})
 }
 
-// Within returns the part of the set in [from, to). It does not change r, and may share it.
+// Within returns the part of the set in [from, to). It does not modify r, but may share its memory.
 func (r OffsetRanges) Within(from, to Offset) OffsetRanges {
 	if to <= from {
 		return nil

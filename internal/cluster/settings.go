@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Settings are the limits that operators change while the cluster runs. They live in the state
-// machine and reach agents on their watch streams. Their names are those of the API's fields. The tags have all that
-// the API, the command line and the manual know of them.
+// Settings are the cluster settings that operators change at runtime. The state machine stores them, and agents receive
+// them through their watch. The struct tags are the single source of each setting's name, default, range and help text
+// for the API, the command line and the manual.
 type Settings struct {
 	MaxInFlightMoves  uint32        `name:"max_in_flight_moves" default:"8" min:"1" max:"10000" help:"maximum concurrent moves in the cluster. Higher values shorten drains but take bandwidth from clients"`
 	MaxMovesPerNode   uint32        `name:"max_moves_per_node" default:"4" min:"1" max:"10000" help:"maximum concurrent moves to one node and, separately, from one node"`
@@ -32,7 +32,7 @@ type Settings struct {
 	RebalanceWindow   string        `name:"rebalance_window" help:"when balancing moves may start, such as Mon-Fri 22:00-06:00 Europe/Berlin. Drains and manual moves start at any time"`
 }
 
-// BalanceBy says what is balanced between nodes.
+// BalanceBy selects the quantity that is balanced across nodes.
 type BalanceBy uint8
 
 // The values of BalanceBy.
@@ -44,18 +44,18 @@ const (
 // Setting describes one of the settings.
 type Setting struct {
 	Name, Help string
-	// The bounds; a Max of zero is none.
+	// The default and the valid range. A max of zero means no upper limit.
 	def, min, max int64
 	field         int
 }
 
-// AllSettings describes them, in the order of the API's fields.
+// AllSettings describes all settings, in the order of the API's fields.
 var AllSettings = func() (out []Setting) {
 	number := func(text string) int64 {
 		if d, err := time.ParseDuration(text); err == nil {
 			return int64(d)
 		}
-		n, _ := strconv.ParseInt(text, 10, 64) // without the tag it is zero
+		n, _ := strconv.ParseInt(text, 10, 64) // a missing tag yields zero
 		return n
 	}
 	for f := range reflect.TypeFor[Settings]().Fields() {
@@ -66,7 +66,7 @@ var AllSettings = func() (out []Setting) {
 	return out
 }()
 
-// Of returns where the setting is in s: a *uint32, *Bytes, *time.Duration, *bool, *string or *BalanceBy.
+// Of returns a pointer to the setting's field in s: a *uint32, *Bytes, *time.Duration, *bool, *string or *BalanceBy.
 func (x Setting) Of(s *Settings) any { return x.value(s).Addr().Interface() }
 
 func (x Setting) value(s *Settings) reflect.Value { return reflect.ValueOf(s).Elem().Field(x.field) }
@@ -94,7 +94,7 @@ func (s Settings) Validate() error {
 	return err
 }
 
-// wrong says how a value is out of its range; nothing when it is not.
+// wrong returns an error message if v is out of range, and "" otherwise.
 func (x Setting) wrong(v reflect.Value) string {
 	var n int64
 	if v.CanUint() {

@@ -19,18 +19,18 @@ type Topic struct {
 	ID         TopicID
 	Name       string
 	Partitions uint32
-	// Parent is a placement hint: each partition is kept off the node that holds the parent's
-	// partition of the same index, where that costs nothing. Zero when there is none.
+	// Parent is a placement hint: where possible, each partition avoids the node that owns the parent's partition with
+	// the same index. It is zero if there is no parent.
 	Parent TopicID
-	// Retention is how long records are kept, by record time. Zero keeps them for ever.
+	// Retention is how long records are kept, by record time. Zero means forever.
 	Retention time.Duration
-	// CreatedAt is the proposer's clock, for people.
+	// CreatedAt is the creation time by the proposer's clock.
 	CreatedAt time.Time
-	// Store is what keeps the partitions; empty for the log.
+	// Store is the name of the store that holds the partitions. It is empty for the log.
 	Store string
-	// Follows says that each partition takes the records of the parent's partition of the same index.
+	// Follows means that each partition copies the records of the parent's partition with the same index.
 	Follows bool
-	// Adopted is where the files of its one partition were before it; zero for others.
+	// Adopted is the existing directory that became the topic's only partition. It is zero for other topics.
 	Adopted AdoptedDirectory
 	// Require restricts the nodes on which partitions are placed.
 	Require Constraints
@@ -40,13 +40,13 @@ type Topic struct {
 	MaxPause time.Duration
 }
 
-// AdoptedDirectory is one that was there before its partition.
+// AdoptedDirectory is an existing directory on a node that was adopted as a partition.
 type AdoptedDirectory struct {
 	Node NodeID
 	Path string
 }
 
-// ValidateDirectory returns a ReasonInvalid error when path can't be adopted on any host.
+// ValidateDirectory returns a ReasonInvalid error unless path is a clean, absolute path that a topic could adopt.
 func ValidateDirectory(path string) error {
 	if !filepath.IsAbs(path) || filepath.Clean(path) != path || len(path) > MaxDirectoryLen ||
 		strings.ContainsFunc(path, unicode.IsControl) {
@@ -55,8 +55,8 @@ func ValidateDirectory(path string) error {
 	return nil
 }
 
-// CleanDirectory takes out of a path what means nothing, such as the slash that a shell's completion adds. One with
-// ".." stays as it is: behind a link that leads elsewhere.
+// CleanDirectory normalizes an absolute path, for example by removing the trailing slash that shell completion adds. A
+// path with ".." is left unchanged, because cleaning it could change its meaning after a symlink.
 func CleanDirectory(dir string) string {
 	if !path.IsAbs(dir) || slices.Contains(strings.Split(dir, "/"), "..") {
 		return dir

@@ -27,7 +27,7 @@ func testInstall(t *testing.T, f Factory) {
 		refused(t, "confirming another move", dst.Store.ConfirmFlip(part, 6))
 		dst = dst.Restart(t)
 	}
-	// Back to staging: the bytes are there, and can be used again.
+	// A rollback returns the data to staging, where it can be reused.
 	must(t, dst.Store.Rollback(part, 5))
 	must(t, dst.Store.Rollback(part, 5))
 	if find(t, dst, part, store.Active) != nil || find(t, dst, part, store.Staged) == nil {
@@ -46,7 +46,7 @@ func testInstall(t *testing.T, f Factory) {
 	must(t, dst.Store.Open(part, 2))
 	equal(t, "records", readAll(t, dst, part, 0), all)
 
-	// An active copy of another identity is in the way.
+	// Install fails while an active copy with another identity exists.
 	st = staged(t, src, dst, 8, m)
 	finalize(t, st, m)
 	refused(t, "installing over another copy", st.Install(store.Pending{MoveID: 8, Handoff: 1}))
@@ -94,7 +94,7 @@ func testQuarantine(t *testing.T, f Factory) {
 	equal(t, "manifest", q, m)
 	refused(t, "reading another identity",
 		in.Store.ReadQuarantined(part, 99, 0, func(store.Record) error { return nil }))
-	// Its place is free.
+	// A new active copy can be created while the old one is quarantined.
 	must(t, in.Store.Create(part, 44))
 	must(t, in.Store.Open(part, 3))
 	fill(t, in, part, 0, 3)
@@ -106,7 +106,7 @@ func testQuarantine(t *testing.T, f Factory) {
 	equal(t, "records of the new copy", readAll(t, in, part, 0), records(0, 3))
 }
 
-// testDelete, I9: a late deletion of an old copy does not hit the one that took its place.
+// testDelete checks that a late deletion of an old copy does not hit its replacement (I9).
 func testDelete(t *testing.T, f Factory) {
 	src, _ := served(t, f, small(), 50)
 	dst, _ := served(t, f, small(), 50)
@@ -127,7 +127,7 @@ func testDelete(t *testing.T, f Factory) {
 	equal(t, "records of a new copy", readAll(t, dst, part, 0), nil)
 }
 
-// testPowerCut: the power goes after each step that is durable.
+// testPowerCut cuts the power after each step that must be durable.
 func testPowerCut(t *testing.T, f Factory) {
 	ctx := context.Background()
 	src, all := served(t, f, small(), 120)

@@ -15,7 +15,7 @@ import (
 func testCreate(t *testing.T, f Factory) {
 	in := f(t, small())
 	must(t, in.Store.Create(part, topicID))
-	must(t, in.Store.Create(part, topicID)) // the same again
+	must(t, in.Store.Create(part, topicID)) // idempotent
 	refused(t, "a copy of another identity in the place", in.Store.Create(part, 99))
 	c := find(t, in, part, store.Active)
 	equal(t, "the copy", *c, store.Copy{Partition: part, Place: store.Active, Identity: topicID})
@@ -26,10 +26,10 @@ func testOpen(t *testing.T, f Factory) {
 	_, err := in.Append(context.Background(), part, records(0, 1))
 	wantReason(t, err, cluster.ReasonNotOwner)
 	refused(t, "opening what is not there", in.Store.Open(part, 1))
-	must(t, in.Store.Close(part)) // what is not open
+	must(t, in.Store.Close(part)) // not open: succeeds
 	must(t, in.Store.Create(part, topicID))
 	must(t, in.Store.Open(part, 1))
-	must(t, in.Store.Open(part, 2)) // again
+	must(t, in.Store.Open(part, 2)) // already open: succeeds
 	all := fill(t, in, part, 0, 25)
 	equal(t, "records", readAll(t, in, part, 0), all)
 	if c := find(t, in, part, store.Active); !c.Open || c.Bytes == 0 {
@@ -44,7 +44,7 @@ func testOpen(t *testing.T, f Factory) {
 	fill(t, in, part, 25, 10)
 }
 
-// testRestart: I2, I3: what was acknowledged is visible after a restart and after a power cut.
+// testRestart checks that acknowledged records survive a restart and a power cut (I2, I3).
 func testRestart(t *testing.T, f Factory) {
 	in, all := served(t, f, small(), 200)
 	must(t, in.Commit(part, "g", 17))
@@ -87,7 +87,7 @@ func testManifest(t *testing.T, f Factory) {
 	}
 	end := all[len(all)-1].Time
 	equal(t, "newest record time", m.Files[len(m.Files)-1].LastRecordTime, end)
-	// Digests and identities of sealed files outlive a restart.
+	// The digests and identities of sealed files survive a restart.
 	in = in.Restart(t)
 	must(t, in.Store.Open(part, 1))
 	again := manifest(t, in, part)
@@ -107,7 +107,7 @@ func testManifestKnown(t *testing.T, f Factory) {
 		if i < len(m.Files) && file.Size != m.Files[i].Size && file.Blocks == nil {
 			t.Fatalf("file %s has another size, and no digests", file.Name)
 		}
-		// The same name and size under another identity is another file.
+		// A file with the same name and size but another identity is not known.
 		changed := file
 		changed.Identity += "x"
 		n, err := in.Store.Manifest(part, []store.File{changed})
@@ -130,7 +130,7 @@ func testFreeze(t *testing.T, f Factory) {
 	}
 	before := manifest(t, in, part)
 	equal(t, "records during a freeze", readAll(t, in, part, 0), all)
-	must(t, in.Commit(part, "g", 20)) // goes on
+	must(t, in.Commit(part, "g", 20)) // commits continue during a freeze
 	after := manifest(t, in, part)
 	equal(t, "groups", after.Groups, []store.GroupOffset{{Group: "g", Offset: 20}})
 	before.Groups, after.Groups = nil, nil
@@ -139,7 +139,7 @@ func testFreeze(t *testing.T, f Factory) {
 	fill(t, in, part, 50, 5)
 }
 
-// testFreezeUnderLoad: an append that is under way at the freeze is in the manifest, or refused.
+// testFreezeUnderLoad checks that an append that races with a freeze is either in the manifest or refused.
 func testFreezeUnderLoad(t *testing.T, f Factory) {
 	in, _ := served(t, f, small(), 10)
 	ctx := context.Background()
@@ -192,8 +192,8 @@ func testFreezeTokens(t *testing.T, f Factory) {
 	}
 	must(t, in.Store.Freeze(ctx, part, first))
 	must(t, in.Store.Freeze(ctx, part, first))
-	must(t, in.Store.Freeze(ctx, part, second)) // replaces
-	must(t, in.Store.Thaw(part, first))         // Invariant I6: not the present one: changes nothing
+	must(t, in.Store.Freeze(ctx, part, second)) // replaces the first token
+	must(t, in.Store.Thaw(part, first))         // Invariant I6: a stale token changes nothing
 	equal(t, "token", in.Store.Frozen(part), &second)
 	_, err := in.Append(ctx, part, records(5, 1))
 	wantReason(t, err, cluster.ReasonFrozen)
@@ -223,20 +223,20 @@ func testOpenFrozen(t *testing.T, f Factory) {
 	fill(t, in, part, 20, 1)
 }
 
-// testLease: I10: with an outbound marker nothing is acknowledged without a lease; what was written stays hidden.
+// testLease checks that with an outbound marker, an append without a lease is not acknowledged and stays hidden (I10).
 func testLease(t *testing.T, f Factory) {
 	var lease atomic.Int64 // how many more checks succeed
 	o := small()
 	o.Lease = func() bool { return lease.Add(-1) >= 0 }
-	in, all := served(t, f, o, 20) // no marker: the lease is not asked for
+	in, all := served(t, f, o, 20) // without a marker the lease is not checked
 	ctx := context.Background()
 	in.Store.SetOutbound(part, true)
 	_, err := in.Append(ctx, part, records(20, 1))
 	wantReason(t, err, cluster.ReasonNoLeader)
 	lease.Store(1 << 40)
 	all = append(all, fill(t, in, part, 20, 1)...)
-	// However the store asks: with k successes before the lease runs out, an append is acknowledged and
-	// visible, or neither.
+	// A store may check the lease several times per append. Whichever check is the first to fail, the append must be
+	// both acknowledged and visible, or neither.
 	for k := range int64(4) {
 		lease.Store(k)
 		_, err = in.Append(ctx, part, records(len(all), 1))
@@ -253,7 +253,7 @@ func testLease(t *testing.T, f Factory) {
 	equal(t, "visible records", readAll(t, in, part, 0), all)
 }
 
-// hideTail leaves one synced record above the HWM, by a lease that runs out during the append.
+// hideTail leaves one synced record above the HWM, by letting the lease expire during its append.
 func hideTail(t *testing.T, f Factory, n int) (*Instance, []store.Record) {
 	t.Helper()
 	var checks, valid atomic.Int64
@@ -277,7 +277,8 @@ func hideTail(t *testing.T, f Factory, n int) (*Instance, []store.Record) {
 	return nil, nil
 }
 
-// testHiddenTail: I3: a hidden tail stays hidden through restarts and moves, and its offsets are given anew.
+// testHiddenTail checks that a hidden tail stays hidden across restarts and moves, and that its offsets are reused
+// (I3).
 func testHiddenTail(t *testing.T, f Factory) {
 	src, all := hideTail(t, f, 60)
 	n := cluster.Offset(len(all))
@@ -302,7 +303,7 @@ func testHiddenTail(t *testing.T, f Factory) {
 	must(t, dst.Store.Open(part, 3))
 	equal(t, "visible after the tail was cut", readAll(t, dst, part, 0), all)
 
-	// At the source, too; and the file is another one then.
+	// The source reuses the offset too, which must change the file's identity.
 	must(t, src.Store.Thaw(part, store.FreezeToken{MoveID: 21, Handoff: 1}))
 	_, err = src.Append(context.Background(), part, []store.Record{next})
 	must(t, err)
@@ -312,7 +313,7 @@ func testHiddenTail(t *testing.T, f Factory) {
 	}
 }
 
-// testRetention: what retention removes is gone from the manifest, and a reader that has it open goes on.
+// testRetention checks that expired files leave the manifest, but stay readable through handles that are already open.
 func testRetention(t *testing.T, f Factory) {
 	now := int64(1000)
 	o := small()
@@ -340,7 +341,7 @@ func testRetention(t *testing.T, f Factory) {
 	must(t, open.Close())
 	_, err = in.Store.OpenFile(part, first.Name)
 	wantReason(t, err, cluster.ReasonNotFound)
-	// The final manifest does not change.
+	// Retention must not change the manifest during a freeze.
 	must(t, in.Store.Freeze(context.Background(), part, store.FreezeToken{MoveID: 5, Handoff: 1}))
 	now += 1 << 30
 	must(t, in.Expire(part, time.Millisecond))
@@ -355,7 +356,7 @@ func testRetention(t *testing.T, f Factory) {
 	equal(t, "log start after a restart", manifest(t, in, part).LogStart, m.LogStart)
 }
 
-// testRetentionClock: records that are moved don't get younger.
+// testRetentionClock checks that a move does not reset the age of records.
 func testRetentionClock(t *testing.T, f Factory) {
 	src, all := served(t, f, small(), 200)
 	o := small()
@@ -390,7 +391,7 @@ func testGroupsTravel(t *testing.T, f Factory) {
 	equal(t, "groups at the destination", manifest(t, dst, part).Groups, want)
 }
 
-// testCloseUnderLoad is part of testCopies: waiting appends end when the copy is closed.
+// closeUnderLoad checks that waiting appends end when the copy is closed. It is part of testCopies.
 func closeUnderLoad(t *testing.T, in *Instance) {
 	t.Helper()
 	var wg sync.WaitGroup

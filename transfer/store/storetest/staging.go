@@ -31,7 +31,7 @@ func testMove(t *testing.T, f Factory) {
 	got := manifest(t, dst, part)
 	for i := range got.Files {
 		equal(t, "file "+got.Files[i].Name, content(t, dst, part, got.Files[i]), content(t, src, part, m.Files[i]))
-		got.Files[i].Identity = m.Files[i].Identity // each copy names its own
+		got.Files[i].Identity = m.Files[i].Identity // file identities are local to a copy
 	}
 	equal(t, "manifest", got, m)
 	fill(t, dst, part, 200, 100)
@@ -40,7 +40,7 @@ func testMove(t *testing.T, f Factory) {
 	equal(t, "records", readAll(t, dst, part, 0), records(0, 300))
 }
 
-// testSmallPartitions: without a record, and with one.
+// testSmallPartitions moves an empty partition, and one with a single record.
 func testSmallPartitions(t *testing.T, f Factory) {
 	for n := range 2 {
 		src, all := served(t, f, small(), n)
@@ -71,7 +71,7 @@ func testStagingWrites(t *testing.T, f Factory) {
 	refused(t, "a write before the end", st.Write(file.Name, 1000, b[1000:]))
 	must(t, st.Write(file.Name, 1001, b[1001:1003]))
 	equal(t, "digests within a frame", st.Files()[0].Blocks, digests(b[:1003]))
-	// A byte of the frame that is half written is bad: it goes, with its first half.
+	// A corrupt byte in a half-written frame discards the whole frame, including the part already staged.
 	bad := bytes.Clone(b[1003:])
 	bad[0] ^= 1
 	err = st.Write(file.Name, 1003, bad)
@@ -99,7 +99,7 @@ func testStagingWrites(t *testing.T, f Factory) {
 	equal(t, "digests after truncation", st.Files()[0].Blocks, digests(b[:777]))
 	must(t, st.Write(file.Name, 777, b[777:]))
 	must(t, st.SyncAndCompare(context.Background(), file))
-	// Records of another position are not this file's.
+	// Valid frames with the wrong offsets for the file are refused.
 	second := m.Files[1]
 	wantReason(t, st.Write(second.Name, 0, b), cluster.ReasonCorrupt)
 	must(t, st.Remove(second.Name))
@@ -111,7 +111,7 @@ func testStagingWrites(t *testing.T, f Factory) {
 	equal(t, "copies", copies(t, dst), nil)
 }
 
-// testStageMeasures: what is staged is what is on disk, whatever happened to it.
+// testStageMeasures checks that Stage derives the staged files from the disk, and drops an incomplete frame.
 func testStageMeasures(t *testing.T, f Factory) {
 	src, _ := served(t, f, small(), 100)
 	m := manifest(t, src, part)
@@ -136,7 +136,7 @@ func testStageMeasures(t *testing.T, f Factory) {
 	must(t, st.Close())
 }
 
-// testDamage: a bit that flips in what is staged is found, and that part fetched again.
+// testDamage checks that corruption in a staged file is detected, and that the range can be fetched again.
 func testDamage(t *testing.T, f Factory) {
 	ctx := context.Background()
 	src, all := served(t, f, small(), 100)
@@ -158,7 +158,7 @@ func testDamage(t *testing.T, f Factory) {
 	finalize(t, st, m)
 	must(t, st.Close())
 
-	// At the owner: named, not served, kept.
+	// Corruption in the active copy: the error names the file, and the copy is kept but not served.
 	must(t, src.Store.Close(part))
 	src.Damage(t, part, store.Active, topicID, m.Files[1].Name, 900)
 	src = src.Restart(t)
@@ -177,7 +177,7 @@ func testDamage(t *testing.T, f Factory) {
 	}
 }
 
-// testOtherBytes: the right length with other records does not pass.
+// testOtherBytes checks that a copy with the right sizes but different records fails verification.
 func testOtherBytes(t *testing.T, f Factory) {
 	ctx := context.Background()
 	a, _ := served(t, f, small(), 0)
@@ -201,7 +201,7 @@ func testOtherBytes(t *testing.T, f Factory) {
 	must(t, st.Close())
 }
 
-// testFinalizeRefuses, I5: names, coverage and the end must be the manifest's.
+// testFinalizeRefuses checks that the files, the covered offsets and the log end must all match the manifest (I5).
 func testFinalizeRefuses(t *testing.T, f Factory) {
 	ctx := context.Background()
 	src, _ := served(t, f, small(), 200)
@@ -246,7 +246,7 @@ func testFinalizeRefuses(t *testing.T, f Factory) {
 	must(t, st.Install(store.Pending{MoveID: 5, Handoff: 1}))
 }
 
-// testFinalizeReads: the work inside a freeze is that of the tail.
+// testFinalizeReads checks that Finalize reads only the tail, and not data that was already verified.
 func testFinalizeReads(t *testing.T, f Factory) {
 	ctx := context.Background()
 	src, _ := served(t, f, small(), 200)
@@ -315,7 +315,7 @@ func testFinalizeForced(t *testing.T, f Factory) {
 	equal(t, "visible records", len(readAll(t, dst, part, 0)), int(leo))
 }
 
-// clients leaves out what a store notes for itself among the groups.
+// clients filters out the store's internal entries, leaving the clients' groups.
 func clients(groups []store.GroupOffset) []store.GroupOffset {
 	return slices.DeleteFunc(groups, func(g store.GroupOffset) bool { return strings.HasPrefix(g.Group, "/") })
 }

@@ -1,9 +1,7 @@
-// Package storetest is the conformance suite of store.PartitionStore: each implementation runs it
-// from its own tests. It checks each rule that transfer/store states, with a restart and a power cut
-// where the rule is about durability.
+// Package storetest is the conformance suite of store.PartitionStore. Each implementation runs it from its own tests.
+// It checks every rule that package store documents, with a restart and a power cut where the rule is about durability.
 //
-// The suite appends and reads through functions that the factory gives, since how records get in
-// and out is the data plane's own affair.
+// PartitionStore has no methods to append or read records, so the factory provides those in an Instance.
 package storetest
 
 import (
@@ -21,36 +19,35 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Options are how a factory must set up its store.
+// Options configure the store that a Factory creates.
 type Options struct {
-	// SegmentBytes is the length at which a file is sealed; small, so that there are several.
+	// SegmentBytes is the size at which a file is sealed. It is small, so that a partition has several files.
 	SegmentBytes cluster.Bytes
 	Lease        store.LeaseCheck
 	Clock        store.Clock
 }
 
-// Instance is a store under test with the data plane's own operations. All fields must be set, but for
-// Crash.
+// Instance is a store under test, with its data plane's operations. All fields except Crash are required.
 type Instance struct {
 	Store store.PartitionStore
 	// Append adds records and returns the first one's offset when they are durable.
 	Append func(ctx context.Context, p cluster.PartitionID, recs []store.Record) (cluster.Offset, error)
-	// Read returns records from an offset on, below the HWM.
+	// Read returns visible records (below the HWM), starting at from.
 	Read func(p cluster.PartitionID, from cluster.Offset) ([]store.Record, error)
 	// Commit and Committed set and get a group's committed offset.
 	Commit    func(p cluster.PartitionID, group string, off cluster.Offset) error
 	Committed func(p cluster.PartitionID, group string) (cluster.Offset, bool)
 	// Expire sets the retention and applies it now.
 	Expire func(p cluster.PartitionID, retention time.Duration) error
-	// Restart ends the process and starts another on the same files; the old instance is not used again.
+	// Restart simulates a process restart on the same files. The old instance is not used again.
 	Restart func(t *testing.T) *Instance
-	// Crash cuts the power and starts again with what was synced; nil when that can't be tried.
+	// Crash simulates a power cut and restarts with only the synced data. It is nil if the store cannot simulate one.
 	Crash func(t *testing.T) *Instance
-	// Damage inverts one byte of a file of a copy, behind the store's back.
+	// Damage inverts one byte of a copy's file directly on disk.
 	Damage func(t *testing.T, p cluster.PartitionID, place store.Place, id store.Identity, name string, off int64)
 }
 
-// Factory makes an empty store that ends with the test.
+// Factory creates an empty store that is cleaned up when the test ends.
 type Factory func(t *testing.T, o Options) *Instance
 
 // Run runs the suite.
@@ -117,7 +114,7 @@ func wantReason(t *testing.T, err error, r cluster.Reason) {
 	}
 }
 
-// refused wants an error of whatever reason.
+// refused fails the test unless err is an error, of any reason.
 func refused(t *testing.T, what string, err error) {
 	t.Helper()
 	if err == nil {
@@ -125,7 +122,7 @@ func refused(t *testing.T, what string, err error) {
 	}
 }
 
-// equal reports what differs from want.
+// equal fails the test with a diff unless got equals want.
 func equal[T any](t *testing.T, what string, got, want T) {
 	t.Helper()
 	if d := cmp.Diff(want, got, cmpopts.EquateEmpty()); d != "" {
@@ -133,7 +130,7 @@ func equal[T any](t *testing.T, what string, got, want T) {
 	}
 }
 
-// records makes n records with contents that tell their offsets.
+// records returns n records whose contents are derived from their offsets.
 func records(first, n int) []store.Record {
 	out := make([]store.Record, n)
 	for i := range out {
@@ -146,7 +143,7 @@ func records(first, n int) []store.Record {
 	return out
 }
 
-// fill appends records(first, n) in appends of 10 and checks the offsets.
+// fill appends records(first, n) in batches of 10 and checks the offsets.
 func fill(t *testing.T, in *Instance, p cluster.PartitionID, first, n int) []store.Record {
 	t.Helper()
 	all := records(first, n)
@@ -189,7 +186,7 @@ func manifest(t *testing.T, in *Instance, p cluster.PartitionID) store.Manifest 
 	return m
 }
 
-// content reads a file of the source as far as the manifest lists it.
+// content reads a file of the active copy, up to the size in its manifest entry.
 func content(t *testing.T, in *Instance, p cluster.PartitionID, f store.File) []byte {
 	t.Helper()
 	r, err := in.Store.OpenFile(p, f.Name)
@@ -205,7 +202,7 @@ func content(t *testing.T, in *Instance, p cluster.PartitionID, f store.File) []
 	return b
 }
 
-// pull writes what st does not have of m's files, in pieces of an odd length, so that frames straddle them.
+// pull stages the missing bytes of m's files. It writes pieces of an odd length, so that frames straddle them.
 func pull(t *testing.T, src *Instance, st store.Staging, m store.Manifest) {
 	t.Helper()
 	have := map[string]int64{}
@@ -222,7 +219,7 @@ func pull(t *testing.T, src *Instance, st store.Staging, m store.Manifest) {
 	}
 }
 
-// move freezes the partition at src, copies it to dst and installs it there, not confirmed.
+// move freezes the partition at src, copies it to dst and installs it there, pending its flip.
 func move(t *testing.T, src, dst *Instance, id cluster.MoveID) store.Manifest {
 	t.Helper()
 	ctx := context.Background()
@@ -234,7 +231,7 @@ func move(t *testing.T, src, dst *Instance, id cluster.MoveID) store.Manifest {
 	return m
 }
 
-// stage opens the staging of a move to in.
+// stage opens a move's staging directory on in.
 func stage(t *testing.T, in *Instance, id cluster.MoveID) store.Staging {
 	t.Helper()
 	st, err := in.Store.Stage(context.Background(), part, id)
@@ -242,7 +239,7 @@ func stage(t *testing.T, in *Instance, id cluster.MoveID) store.Staging {
 	return st
 }
 
-// staged is stage with all that m lists.
+// staged opens the staging directory and copies all of m's files into it.
 func staged(t *testing.T, src, dst *Instance, id cluster.MoveID, m store.Manifest) store.Staging {
 	t.Helper()
 	st := stage(t, dst, id)
@@ -256,14 +253,14 @@ func finalize(t *testing.T, st store.Staging, m store.Manifest) {
 	must(t, err)
 }
 
-// confirmed serves a copy whose move has flipped.
+// confirmed confirms a move's flip and opens the copy.
 func confirmed(t *testing.T, in *Instance, id cluster.MoveID, epoch cluster.Epoch) {
 	t.Helper()
 	must(t, in.Store.ConfirmFlip(part, id))
 	must(t, in.Store.Open(part, epoch))
 }
 
-// powerCut starts again with what was synced, or with everything where power can't be cut.
+// powerCut restarts the instance with only its synced data. Without Crash it does a plain restart.
 func powerCut(t *testing.T, in *Instance) *Instance {
 	t.Helper()
 	if in.Crash == nil {
@@ -282,7 +279,7 @@ func copies(t *testing.T, in *Instance) []store.Copy {
 	if !ok {
 		return cs
 	}
-	// A store may offer the copies of one partition. They are the same.
+	// If the store implements CopiesOf, its results must agree with Copies.
 	byPartition := map[cluster.PartitionID][]store.Copy{}
 	for _, c := range cs {
 		byPartition[c.Partition] = append(byPartition[c.Partition], c)
@@ -297,7 +294,7 @@ func copies(t *testing.T, in *Instance) []store.Copy {
 	return cs
 }
 
-// find returns the one copy in a place, or nil.
+// find returns the partition's first copy in a place, or nil.
 func find(t *testing.T, in *Instance, p cluster.PartitionID, place store.Place) *store.Copy {
 	t.Helper()
 	for _, c := range copies(t, in) {
