@@ -36,6 +36,7 @@ var handlers = []handler{
 	onPartition((*state).reportOpenFailed),
 	onPartition((*state).resolveFailedMove),
 	on((*state).reportReclaimed),
+	on((*state).reportAudit),
 	onPartition((*state).replacePartition),
 	onPartition((*state).adoptCopy),
 	on((*state).claimPartitions),

@@ -22,6 +22,14 @@ type Marker struct {
 	Salvaged  bool           `json:"salvaged,omitempty"`
 	// Damage describes data that salvage could not read. Only an operator can remove such a copy.
 	Damage string `json:"damage,omitempty"`
+	// Audit is AuditNone if an older release made the marker. AuditDetail is the result so far; see cluster.Audit.
+	Audit       cluster.AuditState `json:"audit,omitempty"`
+	AuditDetail string             `json:"audit_detail,omitempty"`
+	// AuditAt is the offset at which the audit of a log resumes.
+	AuditAt cluster.Offset `json:"audit_at,omitempty"`
+	// FrozenHWM is the high watermark of the final manifest, if KnowsHWM is set. A restart before the audit loses it.
+	FrozenHWM cluster.Offset `json:"frozen_hwm,omitempty"`
+	KnowsHWM  bool           `json:"knows_hwm,omitempty"`
 }
 
 const (

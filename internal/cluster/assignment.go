@@ -141,6 +141,8 @@ type MoveRecord struct {
 	EndedAt     time.Time
 	// Stats is zero until the destination reports it.
 	Stats MoveStats
+	// Audit is zero until the source reports it.
+	Audit Audit
 }
 
 // MovePhase is where a running move stands. It is soft state, reported by the destination.

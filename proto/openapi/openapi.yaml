@@ -3549,6 +3549,23 @@ components:
                     type: string
                     description: Absent when it can't be predicted.
             description: Move is a move in flight.
+        naradplane.v1.MoveAudit:
+            type: object
+            properties:
+                state:
+                    enum:
+                        - AUDIT_STATE_UNSPECIFIED
+                        - AUDIT_STATE_NOT_AUDITED
+                        - AUDIT_STATE_PENDING
+                        - AUDIT_STATE_PASSED
+                        - AUDIT_STATE_REPAIRED
+                        - AUDIT_STATE_FAILED
+                    type: string
+                    format: enum
+                detail:
+                    type: string
+                    description: The files that differ or were repaired, or why the move is not audited. At most 1 KiB.
+            description: MoveAudit is the result of a move's audit.
         naradplane.v1.MoveFailure:
             type: object
             properties:
@@ -3681,6 +3698,10 @@ components:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.MoveStats'
                     description: Absent until the destination reports it.
+                audit:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.MoveAudit'
+                    description: Absent if the move was cancelled.
             description: MoveRecord is one ended move of the bounded history.
         naradplane.v1.MoveStats:
             type: object

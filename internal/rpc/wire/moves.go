@@ -135,6 +135,7 @@ func MoveRecordToProto(r cluster.MoveRecord) *planev1.MoveRecord {
 		StartedAt:   TimeToProto(r.StartedAt),
 		EndedAt:     TimeToProto(r.EndedAt),
 		Stats:       MoveStatsToProto(r.Stats),
+		Audit:       AuditToProto(r.Audit),
 	}
 }
 

@@ -206,6 +206,68 @@ func (MovePhase) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{2}
 }
 
+// AuditState is the progress of the comparison between a move's source copy and what arrived.
+type AuditState int32
+
+const (
+	AuditState_AUDIT_STATE_UNSPECIFIED AuditState = 0
+	// The source's copy is reclaimed without an audit, for example after a forced promotion or with an older agent.
+	AuditState_AUDIT_STATE_NOT_AUDITED AuditState = 1
+	AuditState_AUDIT_STATE_PENDING     AuditState = 2
+	AuditState_AUDIT_STATE_PASSED      AuditState = 3
+	// Passed after damage was repaired from the source's copy.
+	AuditState_AUDIT_STATE_REPAIRED AuditState = 4
+	// The source's copy is kept until an operator salvages or discards it.
+	AuditState_AUDIT_STATE_FAILED AuditState = 5
+)
+
+// Enum value maps for AuditState.
+var (
+	AuditState_name = map[int32]string{
+		0: "AUDIT_STATE_UNSPECIFIED",
+		1: "AUDIT_STATE_NOT_AUDITED",
+		2: "AUDIT_STATE_PENDING",
+		3: "AUDIT_STATE_PASSED",
+		4: "AUDIT_STATE_REPAIRED",
+		5: "AUDIT_STATE_FAILED",
+	}
+	AuditState_value = map[string]int32{
+		"AUDIT_STATE_UNSPECIFIED": 0,
+		"AUDIT_STATE_NOT_AUDITED": 1,
+		"AUDIT_STATE_PENDING":     2,
+		"AUDIT_STATE_PASSED":      3,
+		"AUDIT_STATE_REPAIRED":    4,
+		"AUDIT_STATE_FAILED":      5,
+	}
+)
+
+func (x AuditState) Enum() *AuditState {
+	p := new(AuditState)
+	*p = x
+	return p
+}
+
+func (x AuditState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AuditState) Descriptor() protoreflect.EnumDescriptor {
+	return file_naradplane_v1_types_proto_enumTypes[3].Descriptor()
+}
+
+func (AuditState) Type() protoreflect.EnumType {
+	return &file_naradplane_v1_types_proto_enumTypes[3]
+}
+
+func (x AuditState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AuditState.Descriptor instead.
+func (AuditState) EnumDescriptor() ([]byte, []int) {
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{3}
+}
+
 // BalanceBy says what is balanced between nodes.
 type BalanceBy int32
 
@@ -243,11 +305,11 @@ func (x BalanceBy) String() string {
 }
 
 func (BalanceBy) Descriptor() protoreflect.EnumDescriptor {
-	return file_naradplane_v1_types_proto_enumTypes[3].Descriptor()
+	return file_naradplane_v1_types_proto_enumTypes[4].Descriptor()
 }
 
 func (BalanceBy) Type() protoreflect.EnumType {
-	return &file_naradplane_v1_types_proto_enumTypes[3]
+	return &file_naradplane_v1_types_proto_enumTypes[4]
 }
 
 func (x BalanceBy) Number() protoreflect.EnumNumber {
@@ -256,7 +318,7 @@ func (x BalanceBy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use BalanceBy.Descriptor instead.
 func (BalanceBy) EnumDescriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{3}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{4}
 }
 
 // Partition names one shard of a topic.
@@ -1514,7 +1576,9 @@ type MoveRecord struct {
 	StartedAt   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
 	EndedAt     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
 	// Absent until the destination reports it.
-	Stats         *MoveStats `protobuf:"bytes,9,opt,name=stats,proto3" json:"stats,omitempty"`
+	Stats *MoveStats `protobuf:"bytes,9,opt,name=stats,proto3" json:"stats,omitempty"`
+	// Absent if the move was cancelled.
+	Audit         *MoveAudit `protobuf:"bytes,10,opt,name=audit,proto3" json:"audit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1612,6 +1676,67 @@ func (x *MoveRecord) GetStats() *MoveStats {
 	return nil
 }
 
+func (x *MoveRecord) GetAudit() *MoveAudit {
+	if x != nil {
+		return x.Audit
+	}
+	return nil
+}
+
+// MoveAudit is the result of a move's audit.
+type MoveAudit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	State AuditState             `protobuf:"varint,1,opt,name=state,proto3,enum=naradplane.v1.AuditState" json:"state,omitempty"`
+	// The files that differ or were repaired, or why the move is not audited. At most 1 KiB.
+	Detail        string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveAudit) Reset() {
+	*x = MoveAudit{}
+	mi := &file_naradplane_v1_types_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveAudit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveAudit) ProtoMessage() {}
+
+func (x *MoveAudit) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_types_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveAudit.ProtoReflect.Descriptor instead.
+func (*MoveAudit) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *MoveAudit) GetState() AuditState {
+	if x != nil {
+		return x.State
+	}
+	return AuditState_AUDIT_STATE_UNSPECIFIED
+}
+
+func (x *MoveAudit) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // MoveForecast is the result of a move's preflight checks.
 type MoveForecast struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1631,7 +1756,7 @@ type MoveForecast struct {
 
 func (x *MoveForecast) Reset() {
 	*x = MoveForecast{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[12]
+	mi := &file_naradplane_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1643,7 +1768,7 @@ func (x *MoveForecast) String() string {
 func (*MoveForecast) ProtoMessage() {}
 
 func (x *MoveForecast) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[12]
+	mi := &file_naradplane_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1656,7 +1781,7 @@ func (x *MoveForecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveForecast.ProtoReflect.Descriptor instead.
 func (*MoveForecast) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MoveForecast) GetWarm() bool {
@@ -1729,7 +1854,7 @@ type MoveProgress struct {
 
 func (x *MoveProgress) Reset() {
 	*x = MoveProgress{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[13]
+	mi := &file_naradplane_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +1866,7 @@ func (x *MoveProgress) String() string {
 func (*MoveProgress) ProtoMessage() {}
 
 func (x *MoveProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[13]
+	mi := &file_naradplane_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +1879,7 @@ func (x *MoveProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveProgress.ProtoReflect.Descriptor instead.
 func (*MoveProgress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MoveProgress) GetPartition() *Partition {
@@ -1911,7 +2036,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[14]
+	mi := &file_naradplane_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1923,7 +2048,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[14]
+	mi := &file_naradplane_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1936,7 +2061,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Settings) GetMaxInFlightMoves() uint32 {
@@ -2081,7 +2206,7 @@ type Controller struct {
 
 func (x *Controller) Reset() {
 	*x = Controller{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[15]
+	mi := &file_naradplane_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2218,7 @@ func (x *Controller) String() string {
 func (*Controller) ProtoMessage() {}
 
 func (x *Controller) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[15]
+	mi := &file_naradplane_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2231,7 @@ func (x *Controller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Controller.ProtoReflect.Descriptor instead.
 func (*Controller) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Controller) GetName() string {
@@ -2171,7 +2296,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[16]
+	mi := &file_naradplane_v1_types_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2308,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[16]
+	mi := &file_naradplane_v1_types_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2321,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Change) GetChange() isChange_Change {
@@ -2408,7 +2533,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[17]
+	mi := &file_naradplane_v1_types_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2420,7 +2545,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[17]
+	mi := &file_naradplane_v1_types_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2433,7 +2558,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Restored) GetFromRevision() uint64 {
@@ -2593,7 +2718,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tconverged\x18\x06 \x01(\bR\tconverged\x12*\n" +
 	"\x11frozen_read_bytes\x18\a \x01(\x04R\x0ffrozenReadBytes\x125\n" +
 	"\bdowntime\x18\x1e \x01(\v2\x19.google.protobuf.DurationR\bdowntime\x12\x12\n" +
-	"\x04warm\x18\x1f \x01(\bR\x04warm\"\x81\x03\n" +
+	"\x04warm\x18\x1f \x01(\bR\x04warm\"\xb1\x03\n" +
 	"\n" +
 	"MoveRecord\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
@@ -2605,7 +2730,12 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"started_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x125\n" +
 	"\bended_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12.\n" +
-	"\x05stats\x18\t \x01(\v2\x18.naradplane.v1.MoveStatsR\x05stats\"\xb6\x01\n" +
+	"\x05stats\x18\t \x01(\v2\x18.naradplane.v1.MoveStatsR\x05stats\x12.\n" +
+	"\x05audit\x18\n" +
+	" \x01(\v2\x18.naradplane.v1.MoveAuditR\x05audit\"T\n" +
+	"\tMoveAudit\x12/\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x19.naradplane.v1.AuditStateR\x05state\x12\x16\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\"\xb6\x01\n" +
 	"\fMoveForecast\x12\x12\n" +
 	"\x04warm\x18\x01 \x01(\bR\x04warm\x12'\n" +
 	"\x0ffallback_reason\x18\x02 \x01(\tR\x0efallbackReason\x12/\n" +
@@ -2721,7 +2851,15 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x13MOVE_PHASE_FLIPPING\x10\x04\x12\x16\n" +
 	"\x12MOVE_PHASE_OPENING\x10\x05\x12\x16\n" +
 	"\x12MOVE_PHASE_WAITING\x10\x06\x12\x16\n" +
-	"\x12MOVE_PHASE_BLOCKED\x10\a*X\n" +
+	"\x12MOVE_PHASE_BLOCKED\x10\a*\xa9\x01\n" +
+	"\n" +
+	"AuditState\x12\x1b\n" +
+	"\x17AUDIT_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17AUDIT_STATE_NOT_AUDITED\x10\x01\x12\x17\n" +
+	"\x13AUDIT_STATE_PENDING\x10\x02\x12\x16\n" +
+	"\x12AUDIT_STATE_PASSED\x10\x03\x12\x18\n" +
+	"\x14AUDIT_STATE_REPAIRED\x10\x04\x12\x16\n" +
+	"\x12AUDIT_STATE_FAILED\x10\x05*X\n" +
 	"\tBalanceBy\x12\x1a\n" +
 	"\x16BALANCE_BY_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15BALANCE_BY_PARTITIONS\x10\x01\x12\x14\n" +
@@ -2739,93 +2877,97 @@ func file_naradplane_v1_types_proto_rawDescGZIP() []byte {
 	return file_naradplane_v1_types_proto_rawDescData
 }
 
-var file_naradplane_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_naradplane_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_naradplane_v1_types_proto_goTypes = []any{
 	(NodeStatus)(0),               // 0: naradplane.v1.NodeStatus
 	(OutcomeKind)(0),              // 1: naradplane.v1.OutcomeKind
 	(MovePhase)(0),                // 2: naradplane.v1.MovePhase
-	(BalanceBy)(0),                // 3: naradplane.v1.BalanceBy
-	(*Partition)(nil),             // 4: naradplane.v1.Partition
-	(*SetAsideCopy)(nil),          // 5: naradplane.v1.SetAsideCopy
-	(*Node)(nil),                  // 6: naradplane.v1.Node
-	(*NodeStore)(nil),             // 7: naradplane.v1.NodeStore
-	(*PartitionOffset)(nil),       // 8: naradplane.v1.PartitionOffset
-	(*Topic)(nil),                 // 9: naradplane.v1.Topic
-	(*AdoptedDirectory)(nil),      // 10: naradplane.v1.AdoptedDirectory
-	(*Assignment)(nil),            // 11: naradplane.v1.Assignment
-	(*MoveFailure)(nil),           // 12: naradplane.v1.MoveFailure
-	(*Outcome)(nil),               // 13: naradplane.v1.Outcome
-	(*MoveStats)(nil),             // 14: naradplane.v1.MoveStats
-	(*MoveRecord)(nil),            // 15: naradplane.v1.MoveRecord
-	(*MoveForecast)(nil),          // 16: naradplane.v1.MoveForecast
-	(*MoveProgress)(nil),          // 17: naradplane.v1.MoveProgress
-	(*Settings)(nil),              // 18: naradplane.v1.Settings
-	(*Controller)(nil),            // 19: naradplane.v1.Controller
-	(*Change)(nil),                // 20: naradplane.v1.Change
-	(*Restored)(nil),              // 21: naradplane.v1.Restored
-	nil,                           // 22: naradplane.v1.Node.LabelsEntry
-	nil,                           // 23: naradplane.v1.Node.AgentLabelsEntry
-	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
+	(AuditState)(0),               // 3: naradplane.v1.AuditState
+	(BalanceBy)(0),                // 4: naradplane.v1.BalanceBy
+	(*Partition)(nil),             // 5: naradplane.v1.Partition
+	(*SetAsideCopy)(nil),          // 6: naradplane.v1.SetAsideCopy
+	(*Node)(nil),                  // 7: naradplane.v1.Node
+	(*NodeStore)(nil),             // 8: naradplane.v1.NodeStore
+	(*PartitionOffset)(nil),       // 9: naradplane.v1.PartitionOffset
+	(*Topic)(nil),                 // 10: naradplane.v1.Topic
+	(*AdoptedDirectory)(nil),      // 11: naradplane.v1.AdoptedDirectory
+	(*Assignment)(nil),            // 12: naradplane.v1.Assignment
+	(*MoveFailure)(nil),           // 13: naradplane.v1.MoveFailure
+	(*Outcome)(nil),               // 14: naradplane.v1.Outcome
+	(*MoveStats)(nil),             // 15: naradplane.v1.MoveStats
+	(*MoveRecord)(nil),            // 16: naradplane.v1.MoveRecord
+	(*MoveAudit)(nil),             // 17: naradplane.v1.MoveAudit
+	(*MoveForecast)(nil),          // 18: naradplane.v1.MoveForecast
+	(*MoveProgress)(nil),          // 19: naradplane.v1.MoveProgress
+	(*Settings)(nil),              // 20: naradplane.v1.Settings
+	(*Controller)(nil),            // 21: naradplane.v1.Controller
+	(*Change)(nil),                // 22: naradplane.v1.Change
+	(*Restored)(nil),              // 23: naradplane.v1.Restored
+	nil,                           // 24: naradplane.v1.Node.LabelsEntry
+	nil,                           // 25: naradplane.v1.Node.AgentLabelsEntry
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 27: google.protobuf.Duration
 }
 var file_naradplane_v1_types_proto_depIdxs = []int32{
-	4,  // 0: naradplane.v1.SetAsideCopy.partition:type_name -> naradplane.v1.Partition
-	24, // 1: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
+	5,  // 0: naradplane.v1.SetAsideCopy.partition:type_name -> naradplane.v1.Partition
+	26, // 1: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
 	0,  // 2: naradplane.v1.Node.status:type_name -> naradplane.v1.NodeStatus
-	24, // 3: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
-	24, // 4: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	8,  // 5: naradplane.v1.Node.dead_hwms:type_name -> naradplane.v1.PartitionOffset
-	24, // 6: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
-	7,  // 7: naradplane.v1.Node.stores:type_name -> naradplane.v1.NodeStore
-	22, // 8: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
-	23, // 9: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
-	4,  // 10: naradplane.v1.PartitionOffset.partition:type_name -> naradplane.v1.Partition
-	25, // 11: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
-	24, // 12: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
-	10, // 13: naradplane.v1.Topic.adopted:type_name -> naradplane.v1.AdoptedDirectory
-	25, // 14: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
-	4,  // 15: naradplane.v1.Assignment.partition:type_name -> naradplane.v1.Partition
-	24, // 16: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
-	24, // 17: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
-	12, // 18: naradplane.v1.Assignment.failure:type_name -> naradplane.v1.MoveFailure
-	4,  // 19: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
+	26, // 3: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
+	26, // 4: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	9,  // 5: naradplane.v1.Node.dead_hwms:type_name -> naradplane.v1.PartitionOffset
+	26, // 6: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
+	8,  // 7: naradplane.v1.Node.stores:type_name -> naradplane.v1.NodeStore
+	24, // 8: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
+	25, // 9: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
+	5,  // 10: naradplane.v1.PartitionOffset.partition:type_name -> naradplane.v1.Partition
+	27, // 11: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
+	26, // 12: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
+	11, // 13: naradplane.v1.Topic.adopted:type_name -> naradplane.v1.AdoptedDirectory
+	27, // 14: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
+	5,  // 15: naradplane.v1.Assignment.partition:type_name -> naradplane.v1.Partition
+	26, // 16: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
+	26, // 17: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
+	13, // 18: naradplane.v1.Assignment.failure:type_name -> naradplane.v1.MoveFailure
+	5,  // 19: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
 	1,  // 20: naradplane.v1.Outcome.kind:type_name -> naradplane.v1.OutcomeKind
-	25, // 21: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
-	25, // 22: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
-	25, // 23: naradplane.v1.MoveStats.downtime:type_name -> google.protobuf.Duration
-	4,  // 24: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
+	27, // 21: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
+	27, // 22: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
+	27, // 23: naradplane.v1.MoveStats.downtime:type_name -> google.protobuf.Duration
+	5,  // 24: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
 	1,  // 25: naradplane.v1.MoveRecord.kind:type_name -> naradplane.v1.OutcomeKind
-	24, // 26: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
-	24, // 27: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
-	14, // 28: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
-	25, // 29: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
-	4,  // 30: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
-	2,  // 31: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
-	25, // 32: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
-	25, // 33: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
-	25, // 34: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
-	25, // 35: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
-	25, // 36: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
-	25, // 37: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
-	25, // 38: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
-	25, // 39: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
-	3,  // 40: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
-	6,  // 41: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
-	9,  // 42: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
-	11, // 43: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
-	4,  // 44: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
-	13, // 45: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
-	13, // 46: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
-	18, // 47: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
-	19, // 48: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
-	21, // 49: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
-	24, // 50: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	26, // 26: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
+	26, // 27: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
+	15, // 28: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
+	17, // 29: naradplane.v1.MoveRecord.audit:type_name -> naradplane.v1.MoveAudit
+	3,  // 30: naradplane.v1.MoveAudit.state:type_name -> naradplane.v1.AuditState
+	27, // 31: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
+	5,  // 32: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
+	2,  // 33: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
+	27, // 34: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
+	27, // 35: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
+	27, // 36: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
+	27, // 37: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
+	27, // 38: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
+	27, // 39: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
+	27, // 40: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
+	27, // 41: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
+	4,  // 42: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
+	7,  // 43: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
+	10, // 44: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
+	12, // 45: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
+	5,  // 46: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
+	14, // 47: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
+	14, // 48: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
+	20, // 49: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
+	21, // 50: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
+	23, // 51: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
+	26, // 52: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_types_proto_init() }
@@ -2833,8 +2975,8 @@ func file_naradplane_v1_types_proto_init() {
 	if File_naradplane_v1_types_proto != nil {
 		return
 	}
-	file_naradplane_v1_types_proto_msgTypes[14].OneofWrappers = []any{}
-	file_naradplane_v1_types_proto_msgTypes[16].OneofWrappers = []any{
+	file_naradplane_v1_types_proto_msgTypes[15].OneofWrappers = []any{}
+	file_naradplane_v1_types_proto_msgTypes[17].OneofWrappers = []any{
 		(*Change_Node)(nil),
 		(*Change_NodeRemoved)(nil),
 		(*Change_Topic)(nil),
@@ -2853,8 +2995,8 @@ func file_naradplane_v1_types_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_types_proto_rawDesc), len(file_naradplane_v1_types_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   20,
+			NumEnums:      5,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -51,6 +51,7 @@ type Command struct {
 	//	*Command_ReportReclaimed
 	//	*Command_ReportOpenFailed
 	//	*Command_ResolveFailedMove
+	//	*Command_ReportAudit
 	//	*Command_SetSettings
 	//	*Command_PutController
 	//	*Command_RemoveController
@@ -270,6 +271,15 @@ func (x *Command) GetResolveFailedMove() *ResolveFailedMove {
 	if x != nil {
 		if x, ok := x.Command.(*Command_ResolveFailedMove); ok {
 			return x.ResolveFailedMove
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReportAudit() *ReportAudit {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ReportAudit); ok {
+			return x.ReportAudit
 		}
 	}
 	return nil
@@ -496,6 +506,10 @@ type Command_ResolveFailedMove struct {
 	ResolveFailedMove *ResolveFailedMove `protobuf:"bytes,51,opt,name=resolve_failed_move,json=resolveFailedMove,proto3,oneof"`
 }
 
+type Command_ReportAudit struct {
+	ReportAudit *ReportAudit `protobuf:"bytes,70,opt,name=report_audit,json=reportAudit,proto3,oneof"`
+}
+
 type Command_SetSettings struct {
 	SetSettings *SetSettings `protobuf:"bytes,24,opt,name=set_settings,json=setSettings,proto3,oneof"`
 }
@@ -596,6 +610,8 @@ func (*Command_ReportReclaimed) isCommand_Command() {}
 func (*Command_ReportOpenFailed) isCommand_Command() {}
 
 func (*Command_ResolveFailedMove) isCommand_Command() {}
+
+func (*Command_ReportAudit) isCommand_Command() {}
 
 func (*Command_SetSettings) isCommand_Command() {}
 
@@ -2251,6 +2267,83 @@ func (x *ReportReclaimed) GetNodeId() string {
 	return ""
 }
 
+// ReportAudit adds the result of an audit to the history of moves. It comes from the source.
+type ReportAudit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	MoveId        uint64                 `protobuf:"varint,2,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
+	NodeId        string                 `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	State         uint32                 `protobuf:"varint,4,opt,name=state,proto3" json:"state,omitempty"`
+	Detail        string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportAudit) Reset() {
+	*x = ReportAudit{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportAudit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportAudit) ProtoMessage() {}
+
+func (x *ReportAudit) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportAudit.ProtoReflect.Descriptor instead.
+func (*ReportAudit) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ReportAudit) GetPartition() *PartitionRef {
+	if x != nil {
+		return x.Partition
+	}
+	return nil
+}
+
+func (x *ReportAudit) GetMoveId() uint64 {
+	if x != nil {
+		return x.MoveId
+	}
+	return 0
+}
+
+func (x *ReportAudit) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ReportAudit) GetState() uint32 {
+	if x != nil {
+		return x.State
+	}
+	return 0
+}
+
+func (x *ReportAudit) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // SetSettings replaces the settings.
 type SetSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2261,7 +2354,7 @@ type SetSettings struct {
 
 func (x *SetSettings) Reset() {
 	*x = SetSettings{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2366,7 @@ func (x *SetSettings) String() string {
 func (*SetSettings) ProtoMessage() {}
 
 func (x *SetSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2379,7 @@ func (x *SetSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettings.ProtoReflect.Descriptor instead.
 func (*SetSettings) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetSettings) GetSettings() *SettingsRecord {
@@ -2310,7 +2403,7 @@ type PutController struct {
 
 func (x *PutController) Reset() {
 	*x = PutController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +2415,7 @@ func (x *PutController) String() string {
 func (*PutController) ProtoMessage() {}
 
 func (x *PutController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +2428,7 @@ func (x *PutController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutController.ProtoReflect.Descriptor instead.
 func (*PutController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PutController) GetName() string {
@@ -2383,7 +2476,7 @@ type RemoveController struct {
 
 func (x *RemoveController) Reset() {
 	*x = RemoveController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2488,7 @@ func (x *RemoveController) String() string {
 func (*RemoveController) ProtoMessage() {}
 
 func (x *RemoveController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2501,7 @@ func (x *RemoveController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveController.ProtoReflect.Descriptor instead.
 func (*RemoveController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RemoveController) GetName() string {
@@ -2433,7 +2526,7 @@ type ClaimPartitions struct {
 
 func (x *ClaimPartitions) Reset() {
 	*x = ClaimPartitions{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2445,7 +2538,7 @@ func (x *ClaimPartitions) String() string {
 func (*ClaimPartitions) ProtoMessage() {}
 
 func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2458,7 +2551,7 @@ func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimPartitions.ProtoReflect.Descriptor instead.
 func (*ClaimPartitions) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClaimPartitions) GetNodeId() string {
@@ -2507,7 +2600,7 @@ type SettlePartition struct {
 
 func (x *SettlePartition) Reset() {
 	*x = SettlePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2519,7 +2612,7 @@ func (x *SettlePartition) String() string {
 func (*SettlePartition) ProtoMessage() {}
 
 func (x *SettlePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2532,7 +2625,7 @@ func (x *SettlePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePartition.ProtoReflect.Descriptor instead.
 func (*SettlePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SettlePartition) GetPartition() *PartitionRef {
@@ -2561,7 +2654,7 @@ type Replacement struct {
 
 func (x *Replacement) Reset() {
 	*x = Replacement{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2666,7 @@ func (x *Replacement) String() string {
 func (*Replacement) ProtoMessage() {}
 
 func (x *Replacement) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2679,7 @@ func (x *Replacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
 func (*Replacement) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Replacement) GetPartition() *PartitionRef {
@@ -2623,7 +2716,7 @@ type ForgetNode struct {
 
 func (x *ForgetNode) Reset() {
 	*x = ForgetNode{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2728,7 @@ func (x *ForgetNode) String() string {
 func (*ForgetNode) ProtoMessage() {}
 
 func (x *ForgetNode) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2741,7 @@ func (x *ForgetNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetNode.ProtoReflect.Descriptor instead.
 func (*ForgetNode) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ForgetNode) GetNodeId() string {
@@ -2688,7 +2781,7 @@ type ReplacePartition struct {
 
 func (x *ReplacePartition) Reset() {
 	*x = ReplacePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2793,7 @@ func (x *ReplacePartition) String() string {
 func (*ReplacePartition) ProtoMessage() {}
 
 func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2806,7 @@ func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacePartition.ProtoReflect.Descriptor instead.
 func (*ReplacePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReplacePartition) GetPartition() *PartitionRef {
@@ -2762,7 +2855,7 @@ type AdoptCopy struct {
 
 func (x *AdoptCopy) Reset() {
 	*x = AdoptCopy{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2774,7 +2867,7 @@ func (x *AdoptCopy) String() string {
 func (*AdoptCopy) ProtoMessage() {}
 
 func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2787,7 +2880,7 @@ func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptCopy.ProtoReflect.Descriptor instead.
 func (*AdoptCopy) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AdoptCopy) GetPartition() *PartitionRef {
@@ -2816,7 +2909,7 @@ type SetMaintenance struct {
 
 func (x *SetMaintenance) Reset() {
 	*x = SetMaintenance{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +2921,7 @@ func (x *SetMaintenance) String() string {
 func (*SetMaintenance) ProtoMessage() {}
 
 func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +2934,7 @@ func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaintenance.ProtoReflect.Descriptor instead.
 func (*SetMaintenance) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetMaintenance) GetNodeId() string {
@@ -2877,7 +2970,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +2982,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2902,7 +2995,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -2933,7 +3026,7 @@ type NoteEvent struct {
 
 func (x *NoteEvent) Reset() {
 	*x = NoteEvent{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2945,7 +3038,7 @@ func (x *NoteEvent) String() string {
 func (*NoteEvent) ProtoMessage() {}
 
 func (x *NoteEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2958,7 +3051,7 @@ func (x *NoteEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteEvent.ProtoReflect.Descriptor instead.
 func (*NoteEvent) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *NoteEvent) GetKind() uint32 {
@@ -3000,7 +3093,7 @@ var File_naradplane_storage_v1_command_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\x94\x15\n" +
+	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xe3\x15\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\"\n" +
@@ -3025,7 +3118,8 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\rreport_opened\x18\x16 \x01(\v2#.naradplane.storage.v1.ReportOpenedH\x00R\freportOpened\x12S\n" +
 	"\x10report_reclaimed\x18\x17 \x01(\v2&.naradplane.storage.v1.ReportReclaimedH\x00R\x0freportReclaimed\x12]\n" +
 	"\x12report_open_failed\x182 \x01(\v2'.naradplane.storage.v1.ReportOpenFailedB\x04\x80\xb5\x18\x03H\x00R\x10reportOpenFailed\x12`\n" +
-	"\x13resolve_failed_move\x183 \x01(\v2(.naradplane.storage.v1.ResolveFailedMoveB\x04\x80\xb5\x18\x03H\x00R\x11resolveFailedMove\x12G\n" +
+	"\x13resolve_failed_move\x183 \x01(\v2(.naradplane.storage.v1.ResolveFailedMoveB\x04\x80\xb5\x18\x03H\x00R\x11resolveFailedMove\x12M\n" +
+	"\freport_audit\x18F \x01(\v2\".naradplane.storage.v1.ReportAuditB\x04\x80\xb5\x18\x04H\x00R\vreportAudit\x12G\n" +
 	"\fset_settings\x18\x18 \x01(\v2\".naradplane.storage.v1.SetSettingsH\x00R\vsetSettings\x12M\n" +
 	"\x0eput_controller\x18\x19 \x01(\v2$.naradplane.storage.v1.PutControllerH\x00R\rputController\x12V\n" +
 	"\x11remove_controller\x18\x1a \x01(\v2'.naradplane.storage.v1.RemoveControllerH\x00R\x10removeController\x121\n" +
@@ -3179,7 +3273,13 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\x0fReportReclaimed\x12A\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12\x17\n" +
-	"\anode_id\x18\x03 \x01(\tR\x06nodeId\"P\n" +
+	"\anode_id\x18\x03 \x01(\tR\x06nodeId\"\xce\x01\n" +
+	"\vReportAudit\x12G\n" +
+	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefB\x04\x80\xb5\x18\x04R\tpartition\x12\x1d\n" +
+	"\amove_id\x18\x02 \x01(\x04B\x04\x80\xb5\x18\x04R\x06moveId\x12\x1d\n" +
+	"\anode_id\x18\x03 \x01(\tB\x04\x80\xb5\x18\x04R\x06nodeId\x12\x1a\n" +
+	"\x05state\x18\x04 \x01(\rB\x04\x80\xb5\x18\x04R\x05state\x12\x1c\n" +
+	"\x06detail\x18\x05 \x01(\tB\x04\x80\xb5\x18\x04R\x06detail\"P\n" +
 	"\vSetSettings\x12A\n" +
 	"\bsettings\x18\x01 \x01(\v2%.naradplane.storage.v1.SettingsRecordR\bsettings\"\x8b\x01\n" +
 	"\rPutController\x12\x12\n" +
@@ -3244,7 +3344,7 @@ func file_naradplane_storage_v1_command_proto_rawDescGZIP() []byte {
 	return file_naradplane_storage_v1_command_proto_rawDescData
 }
 
-var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*Command)(nil),               // 0: naradplane.storage.v1.Command
 	(*Noop)(nil),                  // 1: naradplane.storage.v1.Noop
@@ -3270,30 +3370,31 @@ var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*ReportOpenFailed)(nil),      // 21: naradplane.storage.v1.ReportOpenFailed
 	(*ResolveFailedMove)(nil),     // 22: naradplane.storage.v1.ResolveFailedMove
 	(*ReportReclaimed)(nil),       // 23: naradplane.storage.v1.ReportReclaimed
-	(*SetSettings)(nil),           // 24: naradplane.storage.v1.SetSettings
-	(*PutController)(nil),         // 25: naradplane.storage.v1.PutController
-	(*RemoveController)(nil),      // 26: naradplane.storage.v1.RemoveController
-	(*ClaimPartitions)(nil),       // 27: naradplane.storage.v1.ClaimPartitions
-	(*SettlePartition)(nil),       // 28: naradplane.storage.v1.SettlePartition
-	(*Replacement)(nil),           // 29: naradplane.storage.v1.Replacement
-	(*ForgetNode)(nil),            // 30: naradplane.storage.v1.ForgetNode
-	(*ReplacePartition)(nil),      // 31: naradplane.storage.v1.ReplacePartition
-	(*AdoptCopy)(nil),             // 32: naradplane.storage.v1.AdoptCopy
-	(*SetMaintenance)(nil),        // 33: naradplane.storage.v1.SetMaintenance
-	(*RaiseLevel)(nil),            // 34: naradplane.storage.v1.RaiseLevel
-	(*NoteEvent)(nil),             // 35: naradplane.storage.v1.NoteEvent
-	(*ActorRecord)(nil),           // 36: naradplane.storage.v1.ActorRecord
-	(*AccessRecord)(nil),          // 37: naradplane.storage.v1.AccessRecord
-	(*NodeStoreRecord)(nil),       // 38: naradplane.storage.v1.NodeStoreRecord
-	(*PartitionOffsetRecord)(nil), // 39: naradplane.storage.v1.PartitionOffsetRecord
-	(*AdoptedRecord)(nil),         // 40: naradplane.storage.v1.AdoptedRecord
-	(*MoveStatsRecord)(nil),       // 41: naradplane.storage.v1.MoveStatsRecord
-	(*SettingsRecord)(nil),        // 42: naradplane.storage.v1.SettingsRecord
-	(*ClaimRecord)(nil),           // 43: naradplane.storage.v1.ClaimRecord
-	(*TopicRecord)(nil),           // 44: naradplane.storage.v1.TopicRecord
+	(*ReportAudit)(nil),           // 24: naradplane.storage.v1.ReportAudit
+	(*SetSettings)(nil),           // 25: naradplane.storage.v1.SetSettings
+	(*PutController)(nil),         // 26: naradplane.storage.v1.PutController
+	(*RemoveController)(nil),      // 27: naradplane.storage.v1.RemoveController
+	(*ClaimPartitions)(nil),       // 28: naradplane.storage.v1.ClaimPartitions
+	(*SettlePartition)(nil),       // 29: naradplane.storage.v1.SettlePartition
+	(*Replacement)(nil),           // 30: naradplane.storage.v1.Replacement
+	(*ForgetNode)(nil),            // 31: naradplane.storage.v1.ForgetNode
+	(*ReplacePartition)(nil),      // 32: naradplane.storage.v1.ReplacePartition
+	(*AdoptCopy)(nil),             // 33: naradplane.storage.v1.AdoptCopy
+	(*SetMaintenance)(nil),        // 34: naradplane.storage.v1.SetMaintenance
+	(*RaiseLevel)(nil),            // 35: naradplane.storage.v1.RaiseLevel
+	(*NoteEvent)(nil),             // 36: naradplane.storage.v1.NoteEvent
+	(*ActorRecord)(nil),           // 37: naradplane.storage.v1.ActorRecord
+	(*AccessRecord)(nil),          // 38: naradplane.storage.v1.AccessRecord
+	(*NodeStoreRecord)(nil),       // 39: naradplane.storage.v1.NodeStoreRecord
+	(*PartitionOffsetRecord)(nil), // 40: naradplane.storage.v1.PartitionOffsetRecord
+	(*AdoptedRecord)(nil),         // 41: naradplane.storage.v1.AdoptedRecord
+	(*MoveStatsRecord)(nil),       // 42: naradplane.storage.v1.MoveStatsRecord
+	(*SettingsRecord)(nil),        // 43: naradplane.storage.v1.SettingsRecord
+	(*ClaimRecord)(nil),           // 44: naradplane.storage.v1.ClaimRecord
+	(*TopicRecord)(nil),           // 45: naradplane.storage.v1.TopicRecord
 }
 var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
-	36, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
+	37, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
 	3,  // 1: naradplane.storage.v1.Command.register_node:type_name -> naradplane.storage.v1.RegisterNode
 	6,  // 2: naradplane.storage.v1.Command.mark_dead:type_name -> naradplane.storage.v1.MarkDead
 	7,  // 3: naradplane.storage.v1.Command.set_draining:type_name -> naradplane.storage.v1.SetDraining
@@ -3310,52 +3411,54 @@ var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
 	23, // 14: naradplane.storage.v1.Command.report_reclaimed:type_name -> naradplane.storage.v1.ReportReclaimed
 	21, // 15: naradplane.storage.v1.Command.report_open_failed:type_name -> naradplane.storage.v1.ReportOpenFailed
 	22, // 16: naradplane.storage.v1.Command.resolve_failed_move:type_name -> naradplane.storage.v1.ResolveFailedMove
-	24, // 17: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
-	25, // 18: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
-	26, // 19: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
-	1,  // 20: naradplane.storage.v1.Command.noop:type_name -> naradplane.storage.v1.Noop
-	27, // 21: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
-	28, // 22: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
-	30, // 23: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
-	32, // 24: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
-	33, // 25: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
-	34, // 26: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
-	35, // 27: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
-	5,  // 28: naradplane.storage.v1.Command.set_node_stores:type_name -> naradplane.storage.v1.SetNodeStores
-	4,  // 29: naradplane.storage.v1.Command.set_access:type_name -> naradplane.storage.v1.SetAccess
-	31, // 30: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
-	10, // 31: naradplane.storage.v1.Command.update_topic:type_name -> naradplane.storage.v1.UpdateTopic
-	11, // 32: naradplane.storage.v1.Command.set_node_labels:type_name -> naradplane.storage.v1.SetNodeLabels
-	12, // 33: naradplane.storage.v1.Command.set_pinned:type_name -> naradplane.storage.v1.SetPinned
-	37, // 34: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
-	38, // 35: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
-	39, // 36: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
-	40, // 37: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
-	2,  // 38: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 39: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 40: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 41: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 42: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 43: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 44: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 45: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
-	41, // 46: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	2,  // 47: naradplane.storage.v1.ReportOpenFailed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 48: naradplane.storage.v1.ResolveFailedMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 49: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	42, // 50: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
-	43, // 51: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
-	44, // 52: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
-	2,  // 53: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 54: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
-	29, // 55: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
-	2,  // 56: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 57: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	24, // 17: naradplane.storage.v1.Command.report_audit:type_name -> naradplane.storage.v1.ReportAudit
+	25, // 18: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
+	26, // 19: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
+	27, // 20: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
+	1,  // 21: naradplane.storage.v1.Command.noop:type_name -> naradplane.storage.v1.Noop
+	28, // 22: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
+	29, // 23: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
+	31, // 24: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
+	33, // 25: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
+	34, // 26: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
+	35, // 27: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
+	36, // 28: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
+	5,  // 29: naradplane.storage.v1.Command.set_node_stores:type_name -> naradplane.storage.v1.SetNodeStores
+	4,  // 30: naradplane.storage.v1.Command.set_access:type_name -> naradplane.storage.v1.SetAccess
+	32, // 31: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
+	10, // 32: naradplane.storage.v1.Command.update_topic:type_name -> naradplane.storage.v1.UpdateTopic
+	11, // 33: naradplane.storage.v1.Command.set_node_labels:type_name -> naradplane.storage.v1.SetNodeLabels
+	12, // 34: naradplane.storage.v1.Command.set_pinned:type_name -> naradplane.storage.v1.SetPinned
+	38, // 35: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
+	39, // 36: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
+	40, // 37: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
+	41, // 38: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
+	2,  // 39: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 40: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 41: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 42: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 43: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 44: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 45: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 46: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
+	42, // 47: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
+	2,  // 48: naradplane.storage.v1.ReportOpenFailed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 49: naradplane.storage.v1.ResolveFailedMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 50: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 51: naradplane.storage.v1.ReportAudit.partition:type_name -> naradplane.storage.v1.PartitionRef
+	43, // 52: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
+	44, // 53: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
+	45, // 54: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
+	2,  // 55: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 56: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
+	30, // 57: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
+	2,  // 58: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 59: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_storage_v1_command_proto_init() }
@@ -3382,6 +3485,7 @@ func file_naradplane_storage_v1_command_proto_init() {
 		(*Command_ReportReclaimed)(nil),
 		(*Command_ReportOpenFailed)(nil),
 		(*Command_ResolveFailedMove)(nil),
+		(*Command_ReportAudit)(nil),
 		(*Command_SetSettings)(nil),
 		(*Command_PutController)(nil),
 		(*Command_RemoveController)(nil),
@@ -3407,7 +3511,7 @@ func file_naradplane_storage_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_storage_v1_command_proto_rawDesc), len(file_naradplane_storage_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1281,6 +1281,8 @@ type MoveHistoryRecord struct {
 	StartedAt     int64                  `protobuf:"varint,8,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
 	EndedAt       int64                  `protobuf:"varint,9,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
 	Stats         *MoveStatsRecord       `protobuf:"bytes,10,opt,name=stats,proto3" json:"stats,omitempty"`
+	AuditState    uint32                 `protobuf:"varint,11,opt,name=audit_state,json=auditState,proto3" json:"audit_state,omitempty"`
+	AuditDetail   string                 `protobuf:"bytes,12,opt,name=audit_detail,json=auditDetail,proto3" json:"audit_detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1383,6 +1385,20 @@ func (x *MoveHistoryRecord) GetStats() *MoveStatsRecord {
 		return x.Stats
 	}
 	return nil
+}
+
+func (x *MoveHistoryRecord) GetAuditState() uint32 {
+	if x != nil {
+		return x.AuditState
+	}
+	return 0
+}
+
+func (x *MoveHistoryRecord) GetAuditDetail() string {
+	if x != nil {
+		return x.AuditDetail
+	}
+	return ""
 }
 
 // SettingsRecord holds the live settings. Durations are nanoseconds.
@@ -2730,7 +2746,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\tconverged\x18\x06 \x01(\bR\tconverged\x12*\n" +
 	"\x11frozen_read_bytes\x18\a \x01(\x04R\x0ffrozenReadBytes\x12 \n" +
 	"\bdowntime\x18\x1e \x01(\x03B\x04\x80\xb5\x18\x03R\bdowntime\x12\x18\n" +
-	"\x04warm\x18\x1f \x01(\bB\x04\x80\xb5\x18\x03R\x04warm\"\xbb\x02\n" +
+	"\x04warm\x18\x1f \x01(\bB\x04\x80\xb5\x18\x03R\x04warm\"\x8b\x03\n" +
 	"\x11MoveHistoryRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -2743,7 +2759,10 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"started_at\x18\b \x01(\x03R\tstartedAt\x12\x19\n" +
 	"\bended_at\x18\t \x01(\x03R\aendedAt\x12<\n" +
 	"\x05stats\x18\n" +
-	" \x01(\v2&.naradplane.storage.v1.MoveStatsRecordR\x05stats\"\xd1\x05\n" +
+	" \x01(\v2&.naradplane.storage.v1.MoveStatsRecordR\x05stats\x12%\n" +
+	"\vaudit_state\x18\v \x01(\rB\x04\x80\xb5\x18\x04R\n" +
+	"auditState\x12'\n" +
+	"\faudit_detail\x18\f \x01(\tB\x04\x80\xb5\x18\x04R\vauditDetail\"\xd1\x05\n" +
 	"\x0eSettingsRecord\x12-\n" +
 	"\x13max_in_flight_moves\x18\x01 \x01(\rR\x10maxInFlightMoves\x12+\n" +
 	"\x12max_moves_per_node\x18\x02 \x01(\rR\x0fmaxMovesPerNode\x12+\n" +
