@@ -107,7 +107,7 @@ func frozenAway(t *trial, ctx context.Context) error {
 	return t.whileAway(func() error { return inOrder(ctx, t.halt, t.refusesWrites("frozen")) })
 }
 
-// whileAway calls fn while a plain file is in the directory's place, as the agent has it.
+// whileFenced calls fn while the directory is replaced with a plain file, which is how the agent fences it.
 func (t *trial) whileAway(fn func() error) error {
 	away := t.p.Directory + ".away"
 	if err := os.Rename(t.p.Directory, away); err != nil {
@@ -212,13 +212,13 @@ func thaws(t *trial, ctx context.Context) error {
 	return inOrder(ctx, t.halt, t.reopen, t.write, t.hasAll)
 }
 
-// repeats gives up calls at several moments and asks again.
+// repeats abandons calls after various delays, and checks that retrying them works.
 func repeats(t *trial, ctx context.Context) error {
 	for _, after := range []time.Duration{0, time.Millisecond, 10 * time.Millisecond} {
 		giveUp := func(fn func(context.Context) error) {
 			brief, cancel := context.WithTimeout(ctx, after)
 			defer cancel()
-			_ = fn(brief) // nobody knows how it ended
+			_ = fn(brief) // the outcome of an abandoned call is unknown
 		}
 		giveUp(func(ctx context.Context) error { _, err := t.Driver.Freeze(ctx, t.p); return err })
 		if err := t.halt(ctx); err != nil {
@@ -364,7 +364,7 @@ func killed(t *trial, ctx context.Context) error {
 				return err
 			}
 		}
-		// The agent asks again as well: what the service left may need a moment to end.
+		// Retry, as the agent does: the killed service's children may take a moment to exit.
 		for {
 			err := t.Driver.Open(ctx, t.p, false)
 			if err == nil {

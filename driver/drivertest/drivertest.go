@@ -53,19 +53,19 @@ type Result struct {
 // Failed reports whether the check ran and failed.
 func (r Result) Failed() bool { return r.Problem != "" && !r.LeftOut }
 
-// check is one thing that must hold. After an error of a check that others need, these are left out.
+// check is one conformance check. If it returns a fatal error, the remaining checks are skipped.
 type check struct {
 	name string
 	why  string
 	run  func(*trial, context.Context) error
 }
 
-// leftOut is the reason for which a check can't be tried.
+// skipped is the error of a check that cannot run. Its text is the reason.
 type leftOut string
 
 func (l leftOut) Error() string { return string(l) }
 
-// blocked is a problem after which nothing else can be tried.
+// fatal is a failure that prevents all later checks.
 type blocked struct{ error }
 
 var checks = []check{

@@ -14,7 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 )
 
-// walk calls fn for all that a copy has, by path below dir; "." is dir itself.
+// walk calls fn for every entry of a copy that is not omitted. Paths are relative to dir; "." is dir itself.
 func walk(dir string, files driver.Files, fn func(rel string, info fs.FileInfo) error) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) && path != dir {
@@ -44,7 +44,7 @@ func walk(dir string, files driver.Files, fn func(rel string, info fs.FileInfo) 
 	})
 }
 
-// digests tells contents apart.
+// digests returns a hash of each file's contents, by relative path. Other entries are represented by their mode.
 func digests(dir string, files driver.Files) (map[string]uint64, error) {
 	out := map[string]uint64{}
 	err := walk(dir, files, func(rel string, info fs.FileInfo) error {
@@ -65,7 +65,7 @@ func digests(dir string, files driver.Files) (map[string]uint64, error) {
 	return out, err
 }
 
-// different returns the first name that is not the same in both; empty if there is none.
+// different returns the first name whose digest differs between a and b, or "" if they are equal.
 func different(a, b map[string]uint64) string {
 	for _, m := range []map[string]uint64{a, b} {
 		for _, name := range slices.Sorted(maps.Keys(m)) {
@@ -79,7 +79,7 @@ func different(a, b map[string]uint64) string {
 	return ""
 }
 
-// copyFiles copies what belongs to a copy, with owners and modes.
+// copyFiles copies the entries that are not omitted, preserving owners and modes.
 func copyFiles(from, to string, files driver.Files) error {
 	return walk(from, files, func(rel string, info fs.FileInfo) error {
 		target := filepath.Join(to, rel)
@@ -99,7 +99,7 @@ func copyFiles(from, to string, files driver.Files) error {
 					"or keep the files in the directory"),
 			}
 		default:
-			return nil // sockets and the like are of a running process
+			return nil // sockets and pipes belong to a running process
 		}
 		if st, ok := info.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 {
 			return os.Lchown(target, int(st.Uid), int(st.Gid))

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// frozenFor is for how long writers try during a freeze.
+	// frozenFor is how long clients keep trying to write during a freeze.
 	frozenFor = 300 * time.Millisecond
 	// refusalWait is the minimum of writeWait.
 	refusalWait = 200 * time.Millisecond
 	writers     = 4
 	// pace is how long a client waits before its next write.
 	pace = 5 * time.Millisecond
-	// remembered is how many keys at either end are looked for again after all of them were found.
+	// recheckedKeys is how many of the oldest and of the newest keys verifyAcked keeps for later checks.
 	remembered = 5
 	// A freeze that does not flush loses data only if a buffer happens to be non-empty. The copy is therefore checked
 	// at least minCopies times, and up to maxCopies times within copyBudget.
@@ -42,7 +42,7 @@ type trial struct {
 	acked []string
 }
 
-// inOrder carries steps out up to the first that fails.
+// inOrder runs the steps until one fails.
 func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -52,7 +52,7 @@ func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
 	return nil
 }
 
-// do calls fn with the patience that one call gets.
+// do calls fn with the timeout for one call.
 func (t *trial) do(ctx context.Context, fn func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, t.Patience)
 	defer cancel()
@@ -63,7 +63,7 @@ func (t *trial) open(ctx context.Context, fresh bool) error {
 	return t.do(ctx, func(ctx context.Context) error { return t.Driver.Open(ctx, t.p, fresh) })
 }
 
-// create opens what may be new, and reopen what is there.
+// create opens the partition with fresh set, and reopen without it.
 func (t *trial) create(ctx context.Context) error { return t.open(ctx, true) }
 
 func (t *trial) reopen(ctx context.Context) error { return t.open(ctx, false) }
@@ -80,13 +80,13 @@ func (t *trial) freeze(ctx context.Context) (position uint64, err error) {
 	return position, err
 }
 
-// halt is freeze for those who need no position.
+// halt is freeze without the position, for use with inOrder.
 func (t *trial) halt(ctx context.Context) error {
 	_, err := t.freeze(ctx)
 	return err
 }
 
-// end closes the partition wherever it is.
+// end closes the partition in its current directory.
 func (t *trial) end(ctx context.Context) error {
 	if err := t.close(ctx); err != nil {
 		return fmt.Errorf("partition %s in %s could not be closed: %w", t.p.Name, t.p.Directory, err)
@@ -107,7 +107,7 @@ func (t *trial) writeKey(ctx context.Context, key string) error {
 // where a fixed limit would make every write look refused.
 func (t *trial) writeWait() time.Duration { return max(refusalWait, 3*t.latency) }
 
-// write writes under a new key.
+// write writes a new key and records it as acknowledged.
 func (t *trial) write(ctx context.Context) error {
 	if t.Write == nil {
 		return nil
@@ -121,7 +121,7 @@ func (t *trial) write(ctx context.Context) error {
 	return nil
 }
 
-// refusesWrites returns what fails if a write that begins then is acknowledged.
+// refusesWrites returns a step that attempts a write, and fails if it is acknowledged.
 func (t *trial) refusesWrites(state string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if t.Write == nil {
@@ -136,7 +136,7 @@ func (t *trial) refusesWrites(state string) func(context.Context) error {
 	}
 }
 
-// hasAll looks for everything that was acknowledged.
+// verifyAcked checks that every acknowledged key can be read.
 func (t *trial) hasAll(ctx context.Context) error {
 	if t.Read == nil {
 		return nil
@@ -158,7 +158,7 @@ func (t *trial) hasAll(ctx context.Context) error {
 	return nil
 }
 
-// load has clients write until stop is called, which returns what was acknowledged.
+// load starts concurrent writers. stop ends them and returns the acknowledged keys.
 func (t *trial) load(ctx context.Context) (stop func() []string) {
 	if t.Write == nil {
 		return func() []string { return nil }
@@ -198,7 +198,7 @@ func (t *trial) load(ctx context.Context) (stop func() []string) {
 	}
 }
 
-// still returns an error if something can change the files, or does while writers try.
+// checkUnchanged returns an error if a process has a file open for writing, or if any file changes within frozenFor.
 func (t *trial) still(ctx context.Context) error {
 	if err := t.unused(ctx); err != nil {
 		return err

@@ -26,7 +26,7 @@ func segmentName(base cluster.Offset) string {
 	return fmt.Sprintf("%020d%s", uint64(base), segmentSuffix)
 }
 
-// parseSegmentName returns the base offset; ok is false for every name that segmentName does not make.
+// parseSegmentName is the inverse of segmentName. It accepts only names in exactly that format.
 func parseSegmentName(name string) (base cluster.Offset, ok bool) {
 	digits, ok := strings.CutSuffix(name, segmentSuffix)
 	if !ok || len(digits) != 20 {
@@ -39,12 +39,13 @@ func parseSegmentName(name string) (base cluster.Offset, ok bool) {
 	return cluster.Offset(n), true
 }
 
-// The marker's content is its name: making and removing it is one synced change of the directory.
+// pendingName returns the name of the pending-flip marker. The file is empty, so creating or removing it takes a single
+// directory sync.
 func pendingName(p store.Pending) string {
 	return fmt.Sprintf("%s%d-%d", pendingPrefix, uint64(p.MoveID), uint32(p.Handoff))
 }
 
-// parsePendingName reads a marker; ok is false for every name that pendingName does not make.
+// parsePendingName is the inverse of pendingName. It accepts only names in exactly that format.
 func parsePendingName(name string) (*store.Pending, bool) {
 	rest, ok := strings.CutPrefix(name, pendingPrefix)
 	if !ok {
@@ -65,7 +66,7 @@ func parsePendingName(name string) (*store.Pending, bool) {
 
 func notExist(err error) bool { return errors.Is(err, iofs.ErrNotExist) }
 
-// list returns the sorted names in dir; none when it does not exist.
+// list returns the sorted names in dir. A missing directory counts as empty.
 func list(fs vfs.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if notExist(err) {
@@ -87,7 +88,7 @@ func syncDir(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// writeSynced makes a file with a content that is durable; its entry in the directory is not yet.
+// writeSynced creates a file and syncs its contents. The caller must sync the directory.
 func writeSynced(fs vfs.FS, path string, b []byte) error { return writeFile(fs, path, b, true) }
 
 func writeFile(fs vfs.FS, path string, b []byte, sync bool) error {
@@ -118,14 +119,14 @@ func removeIncomplete(fs vfs.FS, dir string) error {
 	return destroy.On(fs).RemoveAll(dir, destroy.Scratch("a partition directory without segments"))
 }
 
-// dirFile is a file of a copy's directory.
+// dirFile is a segment file found in a copy's directory.
 type dirFile struct {
 	name string
 	base cluster.Offset
 	size int64
 }
 
-// readDir lists a copy's segments by base, and its pending marker.
+// readDir returns a copy's segments, sorted by base offset, and its pending marker, if any.
 func readDir(fs vfs.FS, dir string) (segs []dirFile, pending *store.Pending, err error) {
 	names, err := list(fs, dir)
 	if err != nil {
@@ -149,7 +150,7 @@ func readDir(fs vfs.FS, dir string) (segs []dirFile, pending *store.Pending, err
 	return segs, pending, nil
 }
 
-// removePending removes a marker durably; it may be gone already.
+// removePending durably removes a pending marker. It is idempotent.
 func removePending(fs vfs.FS, dir string, p store.Pending) error {
 	if err := destroy.On(fs).Remove(fs.PathJoin(dir, pendingName(p)), pendingMarker); err != nil && !notExist(err) {
 		return fmt.Errorf("remove pending marker: %w", err)
@@ -157,7 +158,7 @@ func removePending(fs vfs.FS, dir string, p store.Pending) error {
 	return syncDir(fs, dir)
 }
 
-// parseDirNumber reads a directory's name as its number; ok is false for names that numbers don't make.
+// parseDirNumber parses a directory name that is a decimal number without leading zeros.
 func parseDirNumber(name string) (uint64, bool) {
 	n, err := strconv.ParseUint(name, 10, 64)
 	return n, err == nil && strconv.FormatUint(n, 10) == name

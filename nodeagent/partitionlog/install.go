@@ -8,7 +8,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Install implements store.Staging. After an error it may be called again; so may Store.Rollback.
+// Install implements store.Staging. After an error, the caller may retry it or call Store.Rollback.
 func (st *staging) Install(pending store.Pending) error {
 	s, sl, p := st.s, st.sl, st.sl.p
 	sl.structure.Lock()
@@ -45,7 +45,8 @@ func (st *staging) Install(pending store.Pending) error {
 	}
 	moved, err := s.rename(st.dir, to)
 	if err == nil && st.entries() {
-		// What was never durable where it was can't come back there.
+		// The old parent needs a sync only if the staging directory was ever durable there. Otherwise a power failure
+		// cannot bring it back.
 		err = s.syncParents(st.dir)
 	}
 	if moved {
@@ -54,7 +55,7 @@ func (st *staging) Install(pending store.Pending) error {
 		sl.carry = final
 		sl.view.Lock()
 		sl.view.active = m
-		sl.reached.anew = false // that was about an earlier copy
+		sl.reached.anew = false // the rollback applied to an earlier copy
 		delete(sl.view.staged, st.move)
 		delete(sl.view.held, st.move)
 		sl.view.Unlock()
@@ -67,7 +68,8 @@ func (st *staging) Install(pending store.Pending) error {
 	return nil
 }
 
-// mark makes everything ready for the rename.
+// prepareInstall clears the active directory to, and durably writes the pending marker and the state file into the
+// staging directory.
 func (st *staging) mark(pending store.Pending, final *state, to string) error {
 	fs := st.s.fs
 	if err := st.closeFiles(); err != nil {
@@ -76,7 +78,7 @@ func (st *staging) mark(pending store.Pending, final *state, to string) error {
 	if err := removeIncomplete(fs, to); err != nil {
 		return err
 	}
-	// What was there before was removed when it was measured; only an earlier attempt can have left a marker.
+	// Stage removed older markers, so only an earlier call of Install can have left one.
 	if st.marked != nil {
 		if err := removePending(fs, st.dir, *st.marked); err != nil {
 			return err
@@ -87,10 +89,9 @@ func (st *staging) mark(pending store.Pending, final *state, to string) error {
 	if err != nil {
 		return err
 	}
-	// State and marker are durable before the directory is in the active place, where a copy without a marker is
-	// served. The file comes first: what it makes the file system write has the directory's entries in it, so that
-	// most often the second sync finds nothing to do. It is written each time, since a sync that is tried again writes
-	// nothing.
+	// The state file and marker must be durable before the rename, because an active copy without a marker is served.
+	// Syncing the file first usually commits the directory entries too, which makes the second sync cheap. Every
+	// attempt rewrites the file, because retrying a failed fsync writes nothing.
 	if err := errors.Join(f.Close(), writeSynced(fs, st.statePath(), final.encode())); err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ const (
 	trashName      = "trash"
 )
 
-// load makes the directories, empties the trash and fills the registry.
+// load creates the store's directories, starts emptying the trash and registers the copies on disk.
 func (s *Store) load() error {
 	for _, place := range []string{activeName, stagingName, quarantineName, trashName} {
 		if err := s.makeDir(s.fs.PathJoin(s.opts.Dir, place)); err != nil {
@@ -64,7 +64,7 @@ func (s *Store) walk(place string, fn func(sl *slot, dir string) error) error {
 	return nil
 }
 
-// meta describes the copy in dir. Without a state file that can be read, damaged is set.
+// meta describes the copy in dir. It sets damaged if the state file is unreadable.
 func (s *Store) meta(dir string) (*copyMeta, []dirFile, error) {
 	segs, pending, err := readDir(s.fs, dir)
 	if err != nil {
@@ -91,7 +91,7 @@ func (s *Store) loadActive(sl *slot, dir string) error {
 		return nil
 	}
 	if m.damaged != nil && len(segs) == 0 && m.pending == nil {
-		return nil // a Create that was not completed
+		return nil // left over from an interrupted Create
 	}
 	sl.view.active = m
 	return nil
@@ -135,10 +135,10 @@ func (s *Store) eachCopy(sl *slot, dir string, fn func(id uint64, m *copyMeta)) 
 	return nil
 }
 
-// removeTwin ends a rename of which a power cut left both ends: the same directory is in the active
-// place and here. The active one stays, so the rename out of it, or into it, is done again or is done.
-// A staging directory that has nothing in common with the active copy but its number is no twin: one made
-// for a move that is installed already is empty, and nothing is lost with it.
+// removeTwin cleans up after a power failure during a rename, which can leave the same copy both in the active place
+// and at path. The active one is kept: a rename into that place is then complete, and a rename out of it is repeated. A
+// staging directory that was created for an already installed move also matches, but it is empty, so removing it loses
+// nothing.
 func (s *Store) removeTwin(sl *slot, path string, id store.Identity) (bool, error) {
 	m := sl.view.active
 	if m == nil || m.damaged != nil || m.identity != id {

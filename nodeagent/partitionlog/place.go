@@ -36,7 +36,8 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 	return nil
 }
 
-// depart moves the active copy, which is closed, to another place; arrived notes it there. The structure lock is held.
+// moveActive renames the closed active copy to the path to, and calls arrived under the view lock to register it there.
+// The caller holds the structure lock.
 func (s *Store) depart(sl *slot, to string, arrived func()) error {
 	sl.carry = nil
 	moved, err := s.move(s.activeDir(sl.p), to)
@@ -72,7 +73,7 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	return nil
 }
 
-// DropStaging implements store.PartitionStore. Invariant I9: the caller has confirmed.
+// DropStaging implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy may be deleted.
 func (s *Store) DropStaging(p cluster.PartitionID, move cluster.MoveID) error {
 	return s.Delete(p, store.Staged, store.Identity(move))
 }
@@ -106,7 +107,8 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 	return nil
 }
 
-// Delete implements store.PartitionStore. Invariant I9: the caller has confirmed, for this identity.
+// Delete implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy with this identity may
+// be deleted.
 func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identity) error {
 	sl := s.slot(p)
 	sl.structure.Lock()

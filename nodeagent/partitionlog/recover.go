@@ -12,12 +12,11 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// verifyOnOpen is the length of sealed segments up to which all of them are read before the log is served.
-// Longer logs are read when a segment is first needed, so that a restart of a node with terabytes is
-// no matter of hours; every record that is read is checked anyhow.
+// verifyOnOpen is how many bytes of sealed segments are verified before a log is served. The rest are verified on first
+// use, so that a node with terabytes of data restarts quickly. Every read checks its records' checksums in any case.
 const verifyOnOpen = 4 << 20
 
-// openLog recovers the copy and returns its log. What it changes on disk it may change again after a crash.
+// openLog recovers the copy and returns its log. Recovery is idempotent, so it can be repeated after a crash.
 func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
 	dir := s.activeDir(sl.p)
 	l := &Log{store: s, p: sl.p, dir: dir, copyID: m.identity, outbound: &sl.outbound, write: make(chan struct{},
@@ -66,8 +65,8 @@ func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.
 	return l, nil
 }
 
-// dropExpired removes segments that end at or below the log start: retention made the log start durable and
-// was interrupted.
+// dropExpired removes the segments that end at or below the log start. They exist if retention was interrupted after it
+// saved the new log start.
 func (l *Log) dropExpired(files []dirFile, start cluster.Offset) ([]dirFile, error) {
 	for len(files) > 1 && files[1].base <= start {
 		if _, err := l.store.discard(l.path(files[0].name), belowLogStart); err != nil && !notExist(err) {
@@ -78,7 +77,7 @@ func (l *Log) dropExpired(files []dirFile, start cluster.Offset) ([]dirFile, err
 	return files, nil
 }
 
-// recoverSegments builds the list of segments from what the state file says and what is on disk.
+// recoverSegments builds the segment list from the state file and the files on disk.
 func (l *Log) recoverSegments(st *state, files []dirFile, proven map[string]*scanned) error {
 	listed := make(map[cluster.Offset]segmentState, len(st.Segments))
 	for _, g := range st.Segments {
@@ -105,7 +104,7 @@ func (l *Log) recoverSegments(st *state, files []dirFile, proven map[string]*sca
 		}
 		ls := listed[g.base]
 		if !ls.Sealed && g.size > 0 {
-			// The state file does not know that it was sealed, so its last sync may have failed too.
+			// The state file does not list the segment as sealed, so its last sync may have failed too.
 			if err := l.resync(g, min(ls.Size, g.size), g.size); err != nil {
 				return err
 			}
@@ -119,7 +118,7 @@ func (l *Log) recoverSegments(st *state, files []dirFile, proven map[string]*sca
 	return nil
 }
 
-// withMissing adds an empty entry for each segment that must exist and does not.
+// withMissing adds an empty entry for each segment that the state requires but the directory lacks.
 func withMissing(files []dirFile, st *state) []dirFile {
 	add := func(base cluster.Offset) {
 		i, found := slices.BinarySearchFunc(files, base, func(f dirFile, b cluster.Offset) int {
@@ -141,9 +140,9 @@ func withMissing(files []dirFile, st *state) []dirFile {
 	return files
 }
 
-// recoverActive finds the end of the last complete frame, which is the HWM unless the state file says
-// that it is lower. It cuts what is after it, and makes durable what is before: after a mere restart it may be in
-// memory only, and it will be shown to readers, copied, and appended to.
+// recoverActive finds the end of the last complete frame, which becomes the HWM unless the state file records a lower
+// one. It cuts off the bytes after that frame, and syncs those before it: after a process restart they may exist only
+// in the page cache, yet they are about to be read, copied and appended to.
 func (l *Log) recoverActive(st *state, proven map[string]*scanned, reached cluster.Offset) error {
 	if len(l.view.segs) == 0 {
 		return l.recoverEnds(st, st.LogStart)
@@ -181,7 +180,7 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanned, reached clust
 		}
 	}
 	if good < s.size {
-		// The digests are to be those of what stays.
+		// Scan again, so that the digests cover only the bytes that are kept.
 		if s, err = scan(context.Background(), l.store.fs, l.path(g.name), g.base, good); err != nil {
 			return err
 		}
@@ -200,7 +199,7 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanned, reached clust
 		l.raiseFloor()
 		return nil
 	}
-	// Another identity before other bytes: see cutTail.
+	// Save the segment's new identity before changing its bytes; see cutTail.
 	if err := l.save(l.changedState(func() { g.cut++ })); err != nil {
 		return err
 	}
@@ -235,8 +234,8 @@ func (l *Log) recoverDamaged(st *state, g *segment, floor int64) error {
 	return l.recoverEnds(st, found.next)
 }
 
-// recoverEnds sets LEO and HWM. Invariant I3: without an HWM in the state file everything that is
-// complete is visible; it may have been acknowledged.
+// recoverEnds sets the LEO and HWM. Invariant I3: unless the state file records an HWM, every complete record is
+// visible, because it may have been acknowledged.
 func (l *Log) recoverEnds(st *state, leo cluster.Offset) error {
 	if leo < st.LogStart || st.Hidden && st.HWM > leo {
 		name := segmentName(st.LogStart)
@@ -249,14 +248,16 @@ func (l *Log) recoverEnds(st *state, leo cluster.Offset) error {
 	if st.Hidden {
 		l.view.hwm = max(st.HWM, st.LogStart)
 	}
-	// Invariant I4: a position beyond the end would outlive lower commits, and pass over what is appended there.
+	// Invariant I4: clamp the positions. One beyond the end would override lower commits and skip newly appended
+	// records.
 	for name, g := range l.view.groups {
 		l.setGroupLocked(name, l.clampLocked(g))
 	}
 	return nil
 }
 
-// resync makes [from, to) of a segment durable, which is not known to be, and the segment's entry in the directory.
+// resync makes the bytes [from, to) of a segment and its directory entry durable, even if an earlier sync of them
+// failed.
 func (l *Log) resync(g *segment, from, to int64) error {
 	if err := resync.Path(l.store.fs, l.path(g.name), from, to); err != nil {
 		return fmt.Errorf("sync segment: %w", err)
@@ -264,11 +265,12 @@ func (l *Log) resync(g *segment, from, to int64) error {
 	return syncDir(l.store.fs, l.dir)
 }
 
-// floorStep bounds what an opening after a crash has to write again, for a sync of the state file each time.
+// floorStep is how many bytes are appended between updates of the floor. It bounds what recovery must rewrite after a
+// crash, at the cost of one state file sync per step.
 const floorStep = 16 << 20
 
-// raiseFloor makes it durable up to where the active segment is synced, when much was since the last time. The write
-// lock is held, or the log is being opened. It may fail: then there is more to write again.
+// raiseFloor saves the active segment's synced size if it has grown by floorStep since the last save. A failure is
+// ignored, because it only makes recovery rewrite more. The caller holds the write lock, or is opening the log.
 func (l *Log) raiseFloor() {
 	l.view.RLock()
 	g := l.view.segs[len(l.view.segs)-1]

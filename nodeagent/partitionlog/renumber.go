@@ -11,29 +11,29 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A log that was set back to an earlier time, with its disk, has given out offsets that it does not know of. Its
-// records get new ones, above all of those: as long a log as before, further on, so that who reads or copies it needs
-// to know nothing of it.
+// A log whose disk was rolled back, for example to a snapshot, has assigned offsets that it no longer knows of. To
+// avoid reusing them, all its records are renumbered to much higher offsets. The log stays contiguous, so readers and
+// moves need no special handling.
 //
-// The new segments are written beside the old ones, under names that don't count. The state file that begins at the
-// first of them is the commit. Opening gives them their names, and removes what is below the log start, as after
-// retention.
+// The new segments are written next to the old ones under temporary names. Writing a state file whose log start lies in
+// the first new segment commits the change. The next open gives the segments their final names and removes the old
+// ones, which are now below the log start, as it does after retention.
 
-// renumberStride is the distance of new beginnings: far more than a log can have given out since its last high
-// watermark was heard of.
+// renumberStride is the spacing of the offsets at which renumbered logs start. It is far more than a log can have
+// assigned since it last reported its high watermark.
 const renumberStride = 1 << 40
 
 const renumberedSuffix = ".new"
 
-// beginningAfter returns where a log begins anew that had reached end, and went on for an unknown time.
+// renumberBase returns the new first offset for a log that is known to have reached end, and may have grown further.
 func beginningAfter(end cluster.Offset) cluster.Offset {
 	return (end + renumberStride + renumberStride/2) / renumberStride * renumberStride
 }
 
-// reached is what others know of a log.
+// reached is what the controllers know about a log's past, used to detect a rollback.
 type reached struct {
 	hwm cluster.Offset
-	// anew says that the log was set back, wherever it ends.
+	// rolledBack means that the log is known to have been rolled back, regardless of its length.
 	anew bool
 }
 
@@ -52,9 +52,9 @@ func (sl *slot) needsRenumbering(l *Log) bool {
 	return !l.isDamaged()
 }
 
-// Reached says which high watermark the active copy of a partition is known to have had on this node. A log that ends
-// below it was set back: its records are renumbered, now or when it is opened, before anything is appended. With anew
-// it was set back in any case. Options.Renumbered hears of it.
+// Reached tells the store a high watermark that the partition's active copy is known to have had on this node. A log
+// that ends below it was rolled back, and is renumbered before any further append: now if it is open, or else when it
+// is opened. If anew is set, the log is renumbered regardless of its length. Renumbering calls Options.Renumbered.
 func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error {
 	sl := s.slot(p)
 	sl.structure.Lock()
@@ -71,7 +71,7 @@ func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) er
 	if !sl.needsRenumbering(l) {
 		return nil
 	}
-	// Who has the log open finds it closed, and gets the new one.
+	// Callers that hold the old Log get NOT_OWNER, and then look up the new one.
 	sl.view.Lock()
 	sl.view.log = nil
 	sl.view.Unlock()
@@ -85,7 +85,7 @@ func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) er
 	return nil
 }
 
-// renumber closes a log that was set back and returns it with new offsets. The slot's structure lock is held.
+// renumber closes a rolled-back log, rewrites it with new offsets and reopens it. The caller holds the structure lock.
 func (s *Store) renumber(sl *slot, m *copyMeta, l *Log) (*Log, error) {
 	epoch, token, end := l.Epoch(), l.Frozen(), l.LEO()
 	if err := l.close(); err != nil {
@@ -100,8 +100,8 @@ func (s *Store) renumber(sl *slot, m *copyMeta, l *Log) (*Log, error) {
 	return openLog(s, sl, m, epoch, token)
 }
 
-// rewrite gives the records of a closed log the offsets from begin on. What is hidden above the HWM was never
-// acknowledged and stays behind.
+// rewrite gives the records of a closed log new offsets, starting at begin. It drops the hidden tail, which was never
+// acknowledged.
 func (l *Log) rewrite(begin cluster.Offset) error {
 	l.view.RLock()
 	old, segs, hwm := l.stateLocked(), l.view.segs, l.view.hwm
@@ -125,7 +125,7 @@ func (l *Log) rewrite(begin cluster.Offset) error {
 	if n := len(st.Segments); n > 0 {
 		st.Segments[n-1].Sealed = false
 	} else {
-		// Nothing but the name of a file says where an empty log ends.
+		// An empty log needs an empty segment, because only the file's name records its end offset.
 		if err := writeSynced(l.store.fs, l.path(segmentName(st.LogStart)+renumberedSuffix), nil); err != nil {
 			return err
 		}
@@ -178,7 +178,8 @@ func (l *Log) rewriteSegment(g *segment, hwm, shift cluster.Offset) (n int64, er
 	return n, errors.Join(rerr, err, f.Sync())
 }
 
-// finishRenumbering names the segments of a renumbering that was committed, and removes those of one that was not.
+// finishRenumbering gives the segments of a committed renumbering their final names, and removes those of an
+// uncommitted one.
 func (s *Store) finishRenumbering(dir string, st *state) error {
 	names, err := list(s.fs, dir)
 	if err != nil {

@@ -25,8 +25,7 @@ func (s *Store) retentionLoop() {
 	}
 }
 
-// EnforceRetention removes, from every open log, the sealed segments whose records are all too old, and the consumer
-// groups that nobody uses.
+// EnforceRetention deletes the expired segments and the expired consumer groups of every open log.
 func (s *Store) EnforceRetention() error {
 	var errs []error
 	for _, sl := range s.allSlots() {
@@ -37,8 +36,8 @@ func (s *Store) EnforceRetention() error {
 	return errors.Join(errs...)
 }
 
-// enforceRetention goes by the records' own times, so a move makes nothing younger. It does nothing during a
-// freeze: the final manifest must not change.
+// enforceRetention uses record times, not file times, so a move does not extend the retention. It does nothing during a
+// freeze, because the final manifest must not change.
 func (l *Log) enforceRetention() error {
 	l.view.RLock()
 	keep := l.view.retention
@@ -55,7 +54,7 @@ func (l *Log) enforceRetention() error {
 	if l.usable() != nil || l.Frozen() != nil {
 		return nil
 	}
-	// Sealed segments go first, because sealing the active one can fail on a full disk.
+	// Delete sealed segments first, because sealing the active one can fail on a full disk.
 	if err := l.deleteExpired(oldest); err != nil || len(l.view.segs) == 0 {
 		return err
 	}
@@ -83,8 +82,8 @@ func (l *Log) deleteExpired(oldest int64) error {
 	if len(l.expired) == 0 {
 		return nil
 	}
-	// The log start is durable before files go: a crash in between finishes the removal, while the other
-	// order would leave a log with a missing beginning.
+	// Save the log start before deleting files. After a crash in between, recovery finishes the deletion; the opposite
+	// order would leave a log whose beginning is missing.
 	if err := l.save(l.expiredSeq); err != nil {
 		return fmt.Errorf("retention of partition %s: %w", l.p, err)
 	}

@@ -17,9 +17,10 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// What is written to a staged file is handed to the disk in steps, and what is further ahead than this is waited for.
-// The small syncs that clients wait for have no longer a queue before them than that: without the wait it grows as fast
-// as the network brings bytes, to 40 ms on a disk that syncs in 0.3 ms. While clients are served, it is one step.
+// Staged writes are flushed to disk in steps of writebackStep, and the copy waits once more than writebackAhead bytes
+// are in flight. This bounds the disk queue ahead of the clients' small syncs. Without the wait, the queue grows as
+// fast as the network delivers, and syncs take 40 ms instead of 0.3 ms. While clients are appending, the limit is one
+// step.
 const (
 	writebackStep  = 256 << 10
 	writebackAhead = 2 << 20
@@ -32,30 +33,29 @@ type staging struct {
 	meta *copyMeta
 	move cluster.MoveID
 	dir  string
-	// mu guards what calls for different files share. A file itself belongs to one call at a time.
+	// mu guards the state that concurrent calls for different files share. Calls for one file are sequential.
 	mu struct {
 		sync.Mutex
 		files map[string]*stagedFile
-		// made counts the files that were created; up to which of them the directory's entries are durable, and the
-		// directory itself, is in durable, which begins below all.
+		// made counts the files created. durable is the value of made at the last syncEntries, or -1 before the first.
 		made, durable int
-		// synced is up to where files are known to be durable, by name. The state file repeats it for the next attempt,
-		// which else would have to write everything again: see package resync.
+		// synced maps file names to the length known to be durable. It is saved in the state file, so that the next
+		// attempt need not rewrite every byte; see package resync.
 		synced map[string]int64
-		// final is what the last Finalize proved; nil after every change.
+		// final is the result of the last Finalize. Every change resets it to nil.
 		final *carried
 	}
-	// installed says that Install has renamed the directory, and is to be called again because a
-	// sync did not succeed.
+	// installed means that Install has renamed the directory. If the sync after the rename failed, Install must be
+	// called again.
 	installed bool
-	// marked is the marker that Install has begun to make.
+	// marked is the pending marker that Install may have created.
 	marked *store.Pending
 	closed bool
-	// hurried says that copying does not make way for clients.
+	// hurried means that the copy does not yield to clients.
 	hurried atomic.Bool
 }
 
-// stagedFile is a file that grows at its end.
+// stagedFile is a segment that is being copied. It is only appended to or truncated.
 type stagedFile struct {
 	name  string
 	path  string
@@ -63,15 +63,14 @@ type stagedFile struct {
 	hash  store.Digests
 	file  vfs.File // open for writing, or nil
 	size  int64
-	begun int64 // up to here writing to disk was begun
-	// awaited is up to where that was waited for.
+	begun int64 // writeback has been started up to this position
+	// awaited is the position up to which writeback has completed.
 	awaited int64
-	// synced says that all bytes are durable, compared up to where they were re-read and equal what was
-	// written.
+	// synced means that all bytes are durable. compared is the position up to which they were read back and verified.
 	synced   bool
 	compared int64
-	// doubtful says that the file could not be measured after a failure, and that what is known of it does not hold.
-	// Before anything else it is cut to redo and measured.
+	// stale means that a reload failed, so the other fields cannot be trusted. Before its next use, the file is
+	// truncated to reloadSize and scanned again.
 	doubtful bool
 	redo     int64
 }
@@ -84,17 +83,17 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	dir := s.stagingDir(p, move)
 	meta, active := sl.view.staged[move], sl.view.active
 	if active != nil && active.identity == store.Identity(move) {
-		return nil, occupied(p, active) // it is installed: roll back first
+		return nil, occupied(p, active) // already installed; the caller must roll back first
 	}
 	if sl.held(move) {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
 	if meta == nil {
-		// Install is to find its place, since it is done during a freeze.
+		// Create the active copy's parent directory now, so that Install need not do it during the freeze.
 		if err := s.makeDir(s.fs.PathDir(s.activeDir(p))); err != nil {
 			return nil, fmt.Errorf("stage partition %s: %w", p, err)
 		}
-		// Not synced: an empty directory is worth nothing, and syncEntries comes before what is staged counts.
+		// No sync is needed yet: syncEntries runs before any staged file is reported as durable.
 		if err := s.fs.MkdirAll(dir, dirMode); err != nil {
 			return nil, fmt.Errorf("stage partition %s: %w", p, err)
 		}
@@ -102,7 +101,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	}
 	st := &staging{s: s, sl: sl, meta: meta, move: move, dir: dir}
 	st.mu.files, st.mu.durable, st.mu.synced = map[string]*stagedFile{}, -1, map[string]int64{}
-	// Invariant I8: nothing that was remembered counts; what is staged is measured from disk.
+	// Invariant I8: determine what is staged from the disk, never from memory.
 	if err := st.measure(ctx); err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, errors.Join(err, st.closeFiles()))
 	}
@@ -113,7 +112,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	return st, nil
 }
 
-// held says that a Staging is out.
+// held reports whether the move has an open Staging.
 func (sl *slot) held(move cluster.MoveID) bool {
 	sl.view.Lock()
 	defer sl.view.Unlock()
@@ -135,7 +134,7 @@ func (st *staging) measure(ctx context.Context) error {
 	for _, n := range names {
 		path := st.s.fs.PathJoin(st.dir, n)
 		if _, ok := parseSegmentName(n); !ok {
-			// State, marker or temporary file of an earlier attempt.
+			// Remove the state file, marker or temporary file of an earlier attempt.
 			if err := st.s.gate().Remove(path, stagedData); err != nil {
 				return err
 			}
@@ -158,8 +157,8 @@ func (st *staging) measure(ctx context.Context) error {
 	return nil
 }
 
-// note writes down what is durable. Neither that nor the note's own sync matters if it is lost: what it says is true
-// once it can be read.
+// saveSynced records the files' durable lengths in the state file. It does not sync and ignores errors: any version of
+// the file is accurate, and losing it only makes the next attempt rewrite more.
 func (st *staging) note() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -174,7 +173,7 @@ func (st *staging) note() {
 	_ = writeFile(st.s.fs, st.statePath(), s.encode(), false)
 }
 
-// unsynced takes back that a file is durable beyond size, before it gets other bytes.
+// lowerSynced lowers a file's recorded durable length to size. It must be called before the bytes beyond size change.
 func (st *staging) unsynced(name string, size int64) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -190,7 +189,7 @@ func (st *staging) unsynced(name string, size int64) error {
 
 func (st *staging) statePath() string { return st.s.fs.PathJoin(st.dir, stateName) }
 
-// load measures a file from disk and cuts it: to size, or with -1 after its last complete frame.
+// load scans a staged file and truncates it to size, or to its last complete frame if size is -1.
 func (st *staging) load(ctx context.Context, name string, size int64) (*stagedFile, error) {
 	base, _ := parseSegmentName(name)
 	path := st.s.fs.PathJoin(st.dir, name)
@@ -209,7 +208,7 @@ func (st *staging) load(ctx context.Context, name string, size int64) (*stagedFi
 	}
 	keep := s.size
 	if size < 0 || s.bad {
-		keep = s.chk.good // a damaged prefix is never kept
+		keep = s.chk.good // never keep an incomplete or invalid frame
 	}
 	if keep < s.size {
 		if s, err = scan(ctx, st.s.fs, path, base, keep); err != nil {
@@ -228,7 +227,7 @@ func (st *staging) load(ctx context.Context, name string, size int64) (*stagedFi
 	return f, nil
 }
 
-// open says why the staging can't be worked on.
+// checkOpen returns an error if the staging is closed or installed.
 func (st *staging) open() error {
 	if st.closed || st.installed {
 		return cluster.Errorf(cluster.ReasonBug, "partition %s: the staging of move %d is closed", st.sl.p, st.move)
@@ -236,7 +235,7 @@ func (st *staging) open() error {
 	return nil
 }
 
-// usable is open for calls that work on all files: those in doubt are measured first.
+// usable is checkOpen for calls that work on all files. It first reloads the stale ones.
 func (st *staging) usable() error {
 	for _, f := range st.sorted() {
 		if _, err := st.usableFile(f.name); err != nil {
@@ -246,8 +245,8 @@ func (st *staging) usable() error {
 	return st.open()
 }
 
-// usableFile is usable for calls that work on one file, which others may do for other files meanwhile. nil when it is
-// not staged.
+// usableFile is like usable for one file, and may run concurrently with calls for other files. It returns nil if the
+// file is not staged.
 func (st *staging) usableFile(name string) (*stagedFile, error) {
 	if err := st.open(); err != nil {
 		return nil, err
@@ -269,7 +268,7 @@ func (st *staging) file(name string) *stagedFile {
 	return st.mu.files[name]
 }
 
-// changed takes back what was proven.
+// invalidateFinal discards the result of Finalize.
 func (st *staging) changed() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -350,12 +349,12 @@ func (st *staging) Write(name string, off int64, data []byte) error {
 	return err
 }
 
-// add writes bytes that the checker has passed.
+// add writes bytes that the checker has accepted.
 func (st *staging) add(f *stagedFile, data []byte) error {
 	f.synced = false
 	f.hash.Add(data)
 	if _, err := f.file.WriteAt(data, f.size); err != nil {
-		// What the file has now is known only to the disk.
+		// The write may have been partial, so reload the file from disk.
 		return errors.Join(fmt.Errorf("stage file %s: %w", f.name, err), st.reload(f, f.size))
 	}
 	f.size += int64(len(data))
@@ -377,19 +376,19 @@ func (st *staging) add(f *stagedFile, data []byte) error {
 	return nil
 }
 
-// lost is for a disk that could not take all of f. Which part it has is not known, and a second sync would succeed
-// without the rest being there, so all of it is copied again.
+// discardUnsynced empties f after a failed writeback or sync, so that it is copied again. It is unknown which bytes
+// reached the disk, and a second sync would succeed without writing the rest.
 func (st *staging) lost(f *stagedFile, err error) error {
 	f.compared = 0
 	return errors.Join(fmt.Errorf("sync staged file %s: %w", f.name, err), st.reload(f, 0))
 }
 
-// reject keeps what is good of the file and of data, and returns CORRUPT.
+// reject handles data that contains an invalid frame. It keeps the valid frames before that one, and returns CORRUPT.
 func (st *staging) reject(f *stagedFile, data []byte) error {
 	good := f.chk.good
 	err := error(corrupt(st.sl.p, f.name, good, "record %d is invalid", f.chk.next))
 	if good > f.size {
-		// The checker has gone ahead of the file; its state is that of the good part but for the rest.
+		// The checker has accepted complete frames of data. Write those, and discard its partial frame.
 		if werr := st.add(f, data[:good-f.size]); werr != nil {
 			return errors.Join(err, werr)
 		}
@@ -402,10 +401,10 @@ func (st *staging) reject(f *stagedFile, data []byte) error {
 	return err
 }
 
-// reload cuts a file to a length and measures it from disk.
+// reload truncates a file to size and rebuilds its state from the disk.
 func (st *staging) reload(f *stagedFile, size int64) error {
 	if f.file != nil {
-		// Nothing that was written counts before it is measured, so a failing close says nothing more.
+		// Ignore a failed close: the file's contents are about to be read from disk again.
 		_ = f.file.Close()
 		f.file = nil
 	}

@@ -20,40 +20,41 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Options of Open. The zero value of all but Dir is usable.
+// Options configures a Store. Only Dir is required.
 type Options struct {
-	// Dir holds everything of the store. It is made when it does not exist.
+	// Dir is the store's root directory. It is created if it does not exist.
 	Dir string
-	// FS is the file system; nil is the real one.
+	// FS is the file system. Nil means the real one.
 	FS vfs.FS
-	// Lease is asked after the sync of an append to a copy with an outbound marker; nil is always valid.
+	// Lease is checked before and after each append to a partition that is moving away. Nil means always valid.
 	Lease store.LeaseCheck
-	// Clock gives the time for retention; nil is time.Now.
+	// Clock provides the time for retention. Nil means time.Now.
 	Clock store.Clock
-	// SegmentBytes is the length from which on a new segment is begun; zero is 64 MiB, at most 1 GiB. A
-	// segment is at most one group of appends longer.
+	// SegmentBytes is the size at which a new segment is started. A segment can exceed it by one batch of appends. Zero
+	// means 64 MiB; the maximum is 1 GiB.
 	SegmentBytes cluster.Bytes
-	// Room says why the disk has no room for new records; nil when it has, and nil for no look at it.
+	// Room returns an error if the disk has no space for new records. Nil disables the check.
 	Room func() error
-	// RetentionInterval is how often segments are looked through for old ones; zero is 30 s, negative is
-	// never (EnforceRetention does it by hand).
+	// RetentionInterval is how often retention is enforced. Zero means 30 seconds. If it is negative, the caller must
+	// call EnforceRetention.
 	RetentionInterval time.Duration
-	// ExpireGroups is how long nobody may use a consumer group before it is forgotten; zero is for ever. Only time
-	// counts in which the partition was open, here or at the owners before. It is looked at every RetentionInterval.
+	// ExpireGroups is how long a consumer group may stay unused before it is deleted; zero disables expiry. Only time
+	// during which the partition was open counts, on this node or on earlier owners. It is checked every
+	// RetentionInterval.
 	ExpireGroups time.Duration
-	// Uptime measures it; nil is the time since Open, whatever becomes of the wall clock.
+	// Uptime is the clock that measures idle time. Nil means the monotonic time since Open.
 	Uptime func() time.Duration
-	// GroupsExpired hears of it; may be nil.
+	// GroupsExpired is called with the names of expired groups. It may be nil.
 	GroupsExpired func(p cluster.PartitionID, groups []string)
-	// Follows says whether a topic takes the records of another one; nil is never. FollowHold is how much of a
-	// partition is kept for it beyond the retention; zero is 1 GiB.
+	// Follows reports whether the topic child follows the topic parent; nil means that no topic does. FollowHold is how
+	// many bytes per partition are kept beyond the retention for followers; zero means 1 GiB.
 	Follows    func(child, parent cluster.TopicID) bool
 	FollowHold cluster.Bytes
-	// SweepFailed gets the errors of freeing what was removed, which is tried again; nil ignores them. It is called by
-	// one goroutine at a time.
+	// SweepFailed is called when emptying the trash fails; the store retries later. Calls are sequential. It may be
+	// nil.
 	SweepFailed func(error)
-	// Renumbered is told of a log that was set back and got new offsets, and how many records are known to be missing;
-	// see Reached. It must not block. Nil ignores it.
+	// Renumbered is called when a rolled-back log is renumbered, with the number of records known to be missing; see
+	// Store.Reached. It must not block, and may be nil.
 	Renumbered func(p cluster.PartitionID, missing uint64)
 	// Damaged is called when damage is first found in a partition. It must not block, and may be nil.
 	Damaged func(p cluster.PartitionID, err error)
@@ -71,8 +72,8 @@ const (
 	closeParallelism         = 16
 )
 
-// Store keeps the copies of a node. It implements store.PartitionStore and is safe for concurrent use.
-// Shut it down.
+// Store keeps a node's copies. It implements store.PartitionStore and is safe for concurrent use. Call Shutdown when
+// done.
 type Store struct {
 	opts Options
 	fs   vfs.FS
@@ -80,12 +81,12 @@ type Store struct {
 	mu struct {
 		sync.Mutex
 		slots map[cluster.PartitionID]*slot
-		// durable are directories known to exist and to be synced in their parents.
+		// durable holds the directories whose entries in their parents are known to be synced.
 		durable map[string]bool
 		closed  bool
 	}
-	trash atomic.Uint64 // numbers what is being removed
-	dirty chan struct{} // the trash has something new
+	trash atomic.Uint64 // the last number used to name an entry in the trash
+	dirty chan struct{} // wakes the sweeper
 
 	// appendReqs is not global because requests hold channels, which must not outlive a testing/synctest bubble.
 	appendReqs sync.Pool
@@ -95,8 +96,8 @@ type Store struct {
 	scrubbed atomic.Uint64
 
 	opened     time.Time
-	lastServed atomic.Int64 // when clients' records were appended last, since opened; zero is never
-	copying    sync.Mutex   // held for each step of copying that makes way for clients
+	lastServed atomic.Int64 // time of the last append, as a duration since opened; zero if there was none
+	copying    sync.Mutex   // serializes the copy steps that yield to clients
 	rested     restCredit   // guarded by copying
 
 	life context.Context
@@ -108,49 +109,50 @@ type Store struct {
 
 var _ store.PartitionStore = (*Store)(nil)
 
-// slot is everything about one partition.
+// slot holds the state of one partition.
 type slot struct {
 	p        cluster.PartitionID
 	outbound atomic.Bool
 
 	// repairing serializes repairs. It is taken before structure.
 	repairing sync.Mutex
-	// structure is held while copies are made, opened, closed, renamed or removed.
+	// structure is held while copies are created, opened, closed, renamed or removed.
 	structure sync.Mutex
-	// carry is what Finalize proved of the files that the next opening will find. Under structure.
+	// finalized describes the installed copy until it is first opened. Guarded by structure.
 	carry *carried
-	// reached is what the next opening is compared with. Under structure.
+	// reached is compared with the log when it is next opened. Guarded by structure.
 	reached reached
 
-	// view is changed under structure too, but for held. So who holds that reads the rest without this lock.
+	// Writers of view hold both structure and this lock, so either is enough to read it. The exception is held, which
+	// needs this lock.
 	view struct {
 		sync.Mutex
 		log         *Log // nil unless open
 		active      *copyMeta
 		staged      map[cluster.MoveID]*copyMeta
 		quarantined map[store.Identity]*copyMeta
-		held        map[cluster.MoveID]bool // a Staging is out
+		held        map[cluster.MoveID]bool // moves that have an open Staging
 	}
 }
 
-// copyMeta describes a directory. Its fields do not change, but for bytes.
+// copyMeta describes a copy's directory. All fields except bytes are immutable.
 type copyMeta struct {
 	identity store.Identity
 	pending  *store.Pending
 	bytes    atomic.Int64
-	damaged  error // the state file can't be read
-	unlisted bool  // neither can the directory, so the damage may not be the state file's
+	damaged  error // set if the state file is unreadable
+	unlisted bool  // the directory could not be listed, so the state file may be intact
 }
 
-// unmarked describes the same copy without a marker.
+// unmarked returns a clone of m without the pending marker.
 func (m *copyMeta) unmarked() *copyMeta {
 	c := &copyMeta{identity: m.identity, damaged: m.damaged, unlisted: m.unlisted}
 	c.bytes.Store(m.bytes.Load())
 	return c
 }
 
-// Open opens the store in opts.Dir and lists its copies; it opens no copy. It removes what a removal left
-// behind, and completes renames that a power cut left half durable.
+// Open opens the store in opts.Dir and lists its copies, without opening any. It resumes interrupted deletions, and
+// completes renames that a power failure left half durable.
 func Open(opts Options) (*Store, error) {
 	if opts.Dir == "" {
 		return nil, cluster.Invalid("dir", "is empty")
@@ -214,7 +216,7 @@ func Open(opts Options) (*Store, error) {
 	return s, nil
 }
 
-// Shutdown closes every open copy and ends the store. (Close closes one copy.)
+// Shutdown closes every open copy and stops the store's background work. Use Close to close a single copy.
 func (s *Store) Shutdown() error {
 	s.mu.Lock()
 	if s.mu.closed {
@@ -233,7 +235,7 @@ func (s *Store) Shutdown() error {
 	return g.Wait()
 }
 
-// slot returns p's slot, and makes it.
+// slot returns p's slot, creating it if necessary.
 func (s *Store) slot(p cluster.PartitionID) *slot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,7 +250,7 @@ func (s *Store) slot(p cluster.PartitionID) *slot {
 	return sl
 }
 
-// known returns p's slot, or nil: anybody may ask for any partition, which must not make anything.
+// known returns p's slot, or nil. Use it for client requests, which may name any partition and must not allocate slots.
 func (s *Store) known(p cluster.PartitionID) *slot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -290,7 +292,7 @@ func (s *Store) Copies() ([]store.Copy, error) {
 	return out, nil
 }
 
-// CopiesOf is Copies of one partition, without a look at the others.
+// CopiesOf is like Copies for one partition.
 func (s *Store) CopiesOf(p cluster.PartitionID) ([]store.Copy, error) {
 	if sl := s.known(p); sl != nil {
 		return sl.appendCopies(nil), nil
@@ -309,7 +311,7 @@ func (s *Store) Where(c store.Copy) string {
 	return s.activeDir(c.Partition)
 }
 
-// appendCopies appends the slot's copies by place and identity.
+// appendCopies appends the slot's copies, sorted by place and identity.
 func (sl *slot) appendCopies(out []store.Copy) []store.Copy {
 	at := len(out)
 	sl.view.Lock()
@@ -359,10 +361,11 @@ func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
 	if err := s.fs.MkdirAll(dir, dirMode); err != nil {
 		return fmt.Errorf("create partition %s: %w", p, err)
 	}
-	// The state file is written in place: until the parent is synced the copy does not count.
+	// The state file needs no temporary name: load ignores a directory that has neither a valid state file nor
+	// segments.
 	st := &state{Identity: id}
 	if uint64(id) != uint64(p.Topic) {
-		st.Groups = parted(nil, parting{history: uint64(id)}) // in place of a copy that was lost
+		st.Groups = parted(nil, parting{history: uint64(id)}) // replacing a lost copy starts a new history
 	}
 	err := writeSynced(s.fs, s.fs.PathJoin(dir, stateName), st.encode())
 	if err == nil {
@@ -474,8 +477,6 @@ func (s *Store) closeLocked(sl *slot) error {
 	return l.close()
 }
 
-// The directories.
-
 func (s *Store) placeDir(place string, p cluster.PartitionID) string {
 	return s.fs.PathJoin(s.opts.Dir, place, strconv.FormatUint(uint64(p.Topic), 10),
 		strconv.FormatUint(uint64(p.Index), 10))
@@ -491,7 +492,7 @@ func (s *Store) quarantineDir(p cluster.PartitionID, id store.Identity) string {
 	return s.fs.PathJoin(s.placeDir(quarantineName, p), strconv.FormatUint(uint64(id), 10))
 }
 
-// makeDir makes a directory and its parents, durable in their parents.
+// makeDir durably creates a directory and its parents.
 func (s *Store) makeDir(dir string) error {
 	s.mu.Lock()
 	known := s.mu.durable[dir]
@@ -519,9 +520,9 @@ func (s *Store) makeDir(dir string) error {
 	return nil
 }
 
-// move renames a copy's directory and syncs both parents, the new one first: if only that was durable,
-// there are two of them after a power cut, and load removes one; the other order could leave none. With
-// an error, moved says whether the rename took place all the same.
+// move renames a copy's directory and syncs both parents, the new one first. A power failure between the syncs can then
+// leave two copies, of which load removes one; the opposite order could leave none. moved reports whether the rename
+// happened, even if there is an error.
 func (s *Store) move(from, to string) (moved bool, err error) {
 	if moved, err = s.rename(from, to); err == nil {
 		err = s.syncParents(from)
@@ -540,7 +541,7 @@ func (s *Store) rename(from, to string) (moved bool, err error) {
 	return true, s.syncParents(to)
 }
 
-// syncParents syncs the parents of paths, in order; one that does not exist has nothing to sync.
+// syncParents syncs the parent directories of paths, in order. It skips those that do not exist.
 func (s *Store) syncParents(paths ...string) error {
 	for _, p := range paths {
 		if err := syncDir(s.fs, s.fs.PathDir(p)); err != nil && !notExist(err) {
@@ -550,8 +551,7 @@ func (s *Store) syncParents(paths ...string) error {
 	return nil
 }
 
-// remove takes a directory away whole: after the synced rename it is gone, whatever happens. Its space is freed after
-// that.
+// remove atomically and durably removes a directory by renaming it into the trash. The sweeper frees its space later.
 func (s *Store) remove(dir string, why destroy.Evidence) (removed bool, err error) {
 	trash := s.newTrash()
 	if err := s.makeDir(s.fs.PathDir(trash)); err != nil {

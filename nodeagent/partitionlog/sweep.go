@@ -14,8 +14,8 @@ import (
 // sweepRetry is the delay before the trash is swept again after a failure.
 const sweepRetry = 30 * time.Second
 
-// discard takes a file or directory out of its place, at once but not durably, and leaves it to the sweeper. With an
-// error, gone says whether it is out of its place all the same.
+// discard renames a file or directory into the trash, without syncing, and leaves it to the sweeper. gone reports
+// whether the rename happened, even if there is an error.
 func (s *Store) discard(path string, why destroy.Evidence) (gone bool, err error) {
 	to := s.newTrash()
 	if err := s.gate().Trash(path, to, why); err != nil {
@@ -28,7 +28,7 @@ func (s *Store) newTrash() string {
 	return s.fs.PathJoin(s.opts.Dir, trashName, strconv.FormatUint(s.trash.Add(1), 10))
 }
 
-// sweepSoon wakes the sweeper. A file system that is not the real one gets its trash removed at once.
+// sweepSoon wakes the sweeper. On a simulated file system there is no sweeper, so path is removed immediately.
 func (s *Store) sweepSoon(path string) error {
 	if s.fs != vfs.Default {
 		if err := s.gate().RemoveAll(path, inTrash); err != nil {
@@ -43,7 +43,7 @@ func (s *Store) sweepSoon(path string) error {
 	return nil
 }
 
-// loadTrash numbers what is to come after what a removal left behind, which is swept.
+// loadTrash schedules leftover trash for removal, and makes new trash names start after the existing ones.
 func (s *Store) loadTrash() error {
 	trash := s.fs.PathJoin(s.opts.Dir, trashName)
 	names, err := list(s.fs, trash)
@@ -61,7 +61,7 @@ func (s *Store) loadTrash() error {
 	return nil
 }
 
-// sweepLoop frees what is in the trash until the store is shut down; the next store goes on with it.
+// sweepLoop empties the trash until the store shuts down. The next Open continues with whatever is left.
 func (s *Store) sweepLoop() {
 	trash := filepath.Join(s.opts.Dir, trashName)
 	for {

@@ -9,8 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// prepare makes the active segment ready for an append: no hidden tail, not full, its file open. The
-// write lock is held. With an error nothing of the append was written.
+// prepare readies the active segment for an append: it cuts any hidden tail, rolls a full segment and opens the file.
+// The caller holds the write lock. If it fails, none of the append has been written.
 func (l *Log) prepare() error {
 	if l.tailLeft || l.view.hidden {
 		if err := l.cutTail(); err != nil {
@@ -32,14 +32,14 @@ func (l *Log) prepare() error {
 	return nil
 }
 
-// roll seals the active segment, if there is one, and begins the next. The write lock is held.
+// roll seals the active segment, if there is one, and starts the next. The caller holds the write lock.
 func (l *Log) roll() error {
 	g := &segment{base: l.view.leo, name: segmentName(l.view.leo), run: &store.Digests{}, known: true}
 	f, err := l.store.gate().Create(l.path(g.name), newSegment)
 	if err != nil {
 		return fmt.Errorf("begin segment: %w", err)
 	}
-	// Create may not be written at positions on every file system; OpenReadWrite may.
+	// Reopen the file, because not every vfs.FS supports WriteAt on a file returned by Create.
 	if err := f.Close(); err != nil {
 		return fmt.Errorf("begin segment: %w", err)
 	}
@@ -51,8 +51,8 @@ func (l *Log) roll() error {
 	sealed := false
 	seq := l.changedState(func() {
 		if n := len(l.view.segs); n > 0 {
-			// A segment takes over its predecessor's cut number, so that one that was removed with a
-			// hidden tail and is begun again has another identity.
+			// Inherit the predecessor's cut count. A segment that was removed as part of a hidden tail then gets a
+			// different identity when it is created again.
 			g.cut = l.view.segs[n-1].cut
 			l.view.segs[n-1].seal()
 			sealed = true
@@ -67,7 +67,8 @@ func (l *Log) roll() error {
 	if !sealed {
 		return nil
 	}
-	// The list of sealed segments spares the next opening a reading; it may be missing.
+	// Record the sealed segment in the state file, so that the next open need not scan it. Recovery works without this
+	// entry too.
 	if err := syncDir(l.store.fs, l.dir); err != nil {
 		return err
 	}
@@ -75,8 +76,8 @@ func (l *Log) roll() error {
 	return l.save(seq)
 }
 
-// cutTail removes what is beyond the HWM, which nobody was acknowledged. The write lock is held, and the
-// log is not frozen: its caller has an append that was accepted.
+// cutTail removes the unacknowledged records beyond the HWM. The caller holds the write lock for an append that was
+// accepted before any freeze, so no final manifest exists yet.
 func (l *Log) cutTail() error {
 	if l.file != nil {
 		err := l.file.Close()
@@ -90,9 +91,9 @@ func (l *Log) cutTail() error {
 			return fmt.Errorf("cut hidden tail: %w", err)
 		}
 	}
-	// Cut numbers are durable before the cut: the same identity never names other bytes. The floor went
-	// down with it, so that the shorter file is not taken for damage. A tail that was never synced was
-	// never shown and needs no number, so a full disk does not stand in the way of cutting it.
+	// Save the new cut count before truncating, so that one identity never refers to different bytes. The same save
+	// lowers the floor, so that recovery does not mistake the shorter file for damage. A tail that was never synced was
+	// never exposed and needs no save, so it can be cut even on a full disk.
 	if err := l.save(l.cutSeq); err != nil {
 		return fmt.Errorf("cut hidden tail: %w", err)
 	}
@@ -103,8 +104,8 @@ func (l *Log) cutTail() error {
 		}
 	}
 	l.tailLeft = false
-	// The HWM in the state file goes when nothing is above it, and before anything is: an acknowledged
-	// record above it would be hidden by a restart.
+	// Remove the HWM from the state file now, after the cut and before the next append. Otherwise a restart would hide
+	// acknowledged records.
 	if err := l.save(l.changedState(func() { l.view.hidden = false })); err != nil {
 		l.changedState(func() { l.view.hidden = true })
 		return fmt.Errorf("cut hidden tail: %w", err)
@@ -112,8 +113,8 @@ func (l *Log) cutTail() error {
 	return nil
 }
 
-// cutSegment makes the last segment end at the HWM in memory, or removes it when it begins above. Its
-// bytes on disk are the caller's.
+// cutSegment removes the last segment if it begins above the HWM. Otherwise it shortens the segment to the HWM in
+// memory only, and the caller truncates the file.
 func (l *Log) cutSegment() error {
 	n := len(l.view.segs)
 	g, hwm := l.view.segs[n-1], l.view.hwm
@@ -160,7 +161,7 @@ func (l *Log) cutSegment() error {
 	return nil
 }
 
-// position returns where the frame of off begins in g; off may be the end of g.
+// position returns the position in g of the frame with offset off, or g's size if off is its end.
 func (l *Log) position(g *segment, off cluster.Offset) (int64, error) {
 	pos := g.idx.locate(g.base, off)
 	err := readFrames(l.store.fs, l.path(g.name), pos, g.size, scanChunk, func(r store.Record, start, end int64) bool {

@@ -43,7 +43,7 @@ func CheckPort(host string, port int) error {
 	return listener.Close()
 }
 
-// CheckMemory verifies that the host has that many bytes of memory available.
+// CheckMemory verifies that the host has at least needed bytes of memory available.
 func CheckMemory(needed uint64) error {
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {

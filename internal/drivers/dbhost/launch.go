@@ -37,8 +37,8 @@ func (s Server) unit() string {
 	return fmt.Sprintf("%s%.100s-%s-%s.service", unitPrefix, topic, index, key(s.Dir))
 }
 
-// Launch starts a server that outlives the agent, and that nothing restarts after a crash or a reboot. It does not
-// wait for the server to become ready. The caller has verified that none runs in the directory.
+// Launch starts a server that outlives the agent and is not restarted after a crash or a reboot. It does not wait for
+// the server to become ready. The caller has verified that no server runs in the directory.
 func (h Host) Launch(ctx context.Context, s Server) (Process, error) {
 	if err := ctx.Err(); err != nil {
 		return Process{}, err

@@ -22,7 +22,7 @@ type Process struct {
 	started uint64
 }
 
-// Program tells the processes of one kind of server from others.
+// Program identifies the processes of one kind of server.
 type Program struct {
 	// Names are the possible names of the executable.
 	Names []string

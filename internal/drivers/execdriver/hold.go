@@ -8,11 +8,11 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 )
 
-// holdState tracks whether one service has been told to leave large files alone.
+// holdState tracks whether a service has been told not to rewrite large files.
 type holdState struct {
 	// command serializes this partition's hold and release commands. A freeze never waits for it.
 	command sync.Mutex
-	// since and end are under Driver.holds. end is nil without a hold.
+	// since and end are guarded by Driver.holds. end is nil without a hold.
 	since time.Time
 	end   *time.Timer
 }

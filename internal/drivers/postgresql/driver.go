@@ -44,7 +44,7 @@ type instance struct {
 
 	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
 	mu       sync.Mutex
-	recorded dbhost.Process // whose systemd unit has been looked up
+	recorded dbhost.Process // the process whose systemd unit has been looked up
 	stopped  dbhost.Process // shut down, and possibly still exiting
 	final    *driver.Final
 	slot     *task
@@ -52,7 +52,7 @@ type instance struct {
 	relay    *dbhost.Relay
 	// session stays connected to a standby, so that clients do not wait for the logins of Prove and Open.
 	session *pgx.Conn
-	starts  int // of the current standby
+	starts  int // how often the current standby was started
 	// replayed is a standby's position, and active is when it last advanced or was streaming.
 	replayed uint64
 	active   time.Time
@@ -133,7 +133,7 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 	if s.Phase == syncing || m.backup != nil {
 		return fmt.Errorf("%s holds a standby that was never proven complete", p.Directory)
 	}
-	// A shutdown cannot be taken back.
+	// A shutdown in progress cannot be cancelled, so finish it before restarting.
 	if status, _ := s.postmaster(); status == "stopping" || s.running() && s.process == m.stopped {
 		if err := s.shutDown(ctx); err != nil {
 			return err

@@ -20,7 +20,8 @@ import (
 // lingerTime is how long the archiver and WAL senders may delay a shutdown.
 const lingerTime = 5 * time.Second
 
-// create initializes an empty directory. It works beside it, so that a crash leaves no partial instance.
+// create initializes an empty directory. It builds the instance in a sibling directory and renames that, so a crash
+// leaves no partial instance.
 func (s *server) create(ctx context.Context) error {
 	dir := s.partition.Directory
 	empty, err := dbhost.Empty(dir)

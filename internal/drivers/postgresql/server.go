@@ -41,7 +41,7 @@ type server struct {
 	account   dbhost.Account
 	process   dbhost.Process // zero if the server is not running
 	conn      *pgx.Conn      // nil until connected
-	route     route          // of conn
+	route     route          // how conn logged in
 	// sawCheckpoint is set once a slow shutdown has written its final checkpoint.
 	sawCheckpoint bool
 }
@@ -204,7 +204,8 @@ func (s *server) connect(ctx context.Context) error {
 	return cmp.Or(first, fmt.Errorf("no PostgreSQL server is running in %s", s.partition.Directory))
 }
 
-// resumeSession is connect, but reuses what keepSession has left. Both need the instance's lock.
+// resumeSession is like connect, but reuses the connection saved by keepSession. The caller of either holds the
+// instance's lock.
 func (s *server) resumeSession(ctx context.Context) error {
 	s.disconnect()
 	s.conn, s.memory.session = s.memory.session, nil

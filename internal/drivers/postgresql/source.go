@@ -168,8 +168,8 @@ func (d *Driver) Cutover(ctx context.Context, p driver.Partition) (final driver.
 	if err := s.readConfig(); err != nil {
 		return final, err
 	}
-	// A standby reports the end of the last record that it has replayed. Only the shutdown checkpoint, which is the
-	// last record of all, ends after its own first byte.
+	// A standby reports the end of the last record that it has replayed. The shutdown checkpoint is the last record, so
+	// any position beyond its start proves that the standby has replayed everything.
 	final = driver.Final{Position: control.checkpoint + 1, History: control.history, Fallback: s.unreplicated()}
 	if final.Spec, err = s.encodeSpec(spec{}); err == nil {
 		m.final = &final

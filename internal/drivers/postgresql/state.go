@@ -106,7 +106,7 @@ func (s *server) readConfig() error {
 	return nil
 }
 
-// record saves what discover finds, so that the server can be restarted here or from a copy of its files.
+// record saves the state that discover finds, so that the server can be restarted here or from a copy of its files.
 func (s *server) record(ctx context.Context) error {
 	if err := s.discover(ctx); err != nil {
 		return err

@@ -54,7 +54,8 @@ type state struct {
 	Bin       string   `json:"bin,omitempty"`
 	// Version is the product and release series, such as "redis 7.0".
 	Version string `json:"version,omitempty"`
-	// Settings are in effect, including what a move has changed. Undo has the previous values of those changes.
+	// Settings are the current values, including temporary changes for a move. Undo holds the values to restore
+	// afterwards.
 	Settings settings `json:"settings"`
 	Undo     settings `json:"undo,omitempty"`
 	// Users are the lines of ACL LIST.

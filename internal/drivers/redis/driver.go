@@ -60,10 +60,11 @@ type instance struct {
 
 	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
 	mu       sync.Mutex
-	recorded dbhost.Process // whose systemd unit has been looked up
-	killed   dbhost.Process // by Cutover, and possibly still exiting
+	recorded dbhost.Process // the process whose systemd unit has been looked up
+	killed   dbhost.Process // killed by Cutover, and possibly still exiting
 	final    *driver.Final
-	// replicating and holdUntil keep the settings for a warm move and for a file move from being undone.
+	// replicating and holdUntil postpone undoing the temporary settings of a warm move and of a file move,
+	// respectively.
 	replicating bool
 	holdUntil   time.Time
 	// savesBefore is the rdb_saves counter before the snapshot that replaces a temporary append-only file.

@@ -156,7 +156,7 @@ func (s *server) discover(ctx context.Context) (settings, error) {
 	return info, err
 }
 
-// record saves what discover finds, so that the server can be restarted as it runs now.
+// record saves the state that discover finds, so that the server can be restarted with its current configuration.
 func (s *server) record(ctx context.Context) (settings, error) {
 	info, err := s.discover(ctx)
 	if err != nil {
@@ -193,7 +193,7 @@ func (s *server) relocate(ctx context.Context) {
 	s.Dir, s.Addresses = s.partition.Directory, s.host.Addresses(ctx)
 }
 
-// useDefaults configures a directory of which nothing is known: a new one, or restored data files.
+// useDefaults configures a directory without a state file: a new one, or one with restored data files.
 func (s *server) useDefaults(ctx context.Context) error {
 	port, err := s.host.PortFor(s.partition.Name)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Kind is what a directory belongs to.
+// Kind is the kind of daemon that owns a directory.
 type Kind string
 
 // The values of Kind.
@@ -22,32 +22,32 @@ const (
 	Agent      Kind = "agent"
 )
 
-// LockFile is the file that is locked. It says who locked it last, which only helps people.
+// LockFile is the name of the lock file. It names its last holder, which is used only in messages.
 const LockFile = "LOCK"
 
-// contents are the names by which a directory of either kind is known. One that has neither is new.
+// contents lists the entries that identify a directory of each kind. A directory with none of them is new.
 var contents = map[Kind][]string{
 	Controller: {"store-id", "bootstrap", "log-created", "wal", "etcd-member", "state", "state.restoring"},
 	Agent:      {"agentdb", "store"},
 }
 
 var (
-	// ErrInUse: another process has the directory.
+	// ErrInUse means that another process holds the directory's lock.
 	ErrInUse = errors.New("is in use by another process")
-	// ErrOtherKind: the directory belongs to the other kind of daemon.
+	// ErrOtherKind means that the directory belongs to the other kind of daemon.
 	ErrOtherKind = errors.New("is another daemon's")
 )
 
-// Lock is a directory that is held. Close gives it back.
+// Lock is a held lock on a data directory.
 type Lock struct{ file *os.File }
 
-// Close gives the directory back.
+// Close releases the lock.
 func (l *Lock) Close() error { return l.file.Close() }
 
-// Acquire holds an existing directory for a daemon of a kind and a name.
+// Acquire locks an existing directory for the daemon with the given kind and name.
 //
-// The file is locked in two ways, since versions before this package used one of them each: controllers flock, agents
-// fcntl.
+// It takes both an flock and an fcntl lock, because older releases use only one: flock in controllers and fcntl in
+// agents.
 func Acquire(dir string, kind Kind, name string) (*Lock, error) {
 	file, err := os.OpenFile(filepath.Join(dir, LockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -65,7 +65,8 @@ func Acquire(dir string, kind Kind, name string) (*Lock, error) {
 	if err := checkKind(dir, kind); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	// The lock counts, not the text. Versions before this package print it as "pid …".
+	// The text is only informational, so errors are ignored. It starts with the PID, which older releases print as "pid
+	// …".
 	if err := file.Truncate(0); err == nil {
 		_, _ = file.WriteAt(fmt.Appendf(nil, "%d %s %s\n", os.Getpid(), kind, name), 0)
 	}
@@ -79,8 +80,8 @@ func lock(file *os.File) error {
 	return unix.FcntlFlock(file.Fd(), setLock, &unix.Flock_t{Type: unix.F_WRLCK})
 }
 
-// checkKind refuses a directory of the other kind. One that both have used is the controller's: an agent's part is
-// easily moved.
+// checkKind refuses a directory of the other kind. A directory that both kinds have used goes to the controller,
+// because an agent's files are easy to move.
 func checkKind(dir string, kind Kind) error {
 	if kind == Controller {
 		if len(found(dir, Controller)) > 0 || len(found(dir, Agent)) == 0 {
@@ -101,7 +102,7 @@ func checkKind(dir string, kind Kind) error {
 	return fmt.Errorf("%s %w: %s has it; give this agent another data_dir", dir, ErrOtherKind, owner(dir, Controller))
 }
 
-// found lists what a directory holds of a kind.
+// found returns the entries of contents[kind] that exist in dir.
 func found(dir string, kind Kind) (out []string) {
 	for _, name := range contents[kind] {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
@@ -111,7 +112,7 @@ func found(dir string, kind Kind) (out []string) {
 	return out
 }
 
-// Owner names the daemon that a directory belongs to, running or not; empty when it is no daemon's.
+// Owner describes the daemon that a directory belongs to, whether or not it is running. It returns "" if there is none.
 func Owner(dir string) string {
 	for _, kind := range []Kind{Controller, Agent} {
 		if len(found(dir, kind)) > 0 {
@@ -121,7 +122,7 @@ func Owner(dir string) string {
 	return ""
 }
 
-// owner names who used the directory last, if that was of the kind.
+// owner describes the directory's daemon of the given kind, by name if the lock file records it.
 func owner(dir string, kind Kind) string {
 	if _, who := lastHolder(dir); strings.HasPrefix(who, string(kind)+" ") {
 		return who
@@ -132,11 +133,11 @@ func owner(dir string, kind Kind) string {
 	return "a controller"
 }
 
-// holder names who has the directory now.
+// holder describes the process that holds the lock.
 func holder(dir string) string {
 	pid, who := lastHolder(dir)
 	if who == "" {
-		who = Owner(dir) // a version before this package holds it
+		who = Owner(dir) // older releases do not record their name
 	}
 	if who == "" {
 		who = "a daemon"
@@ -147,7 +148,7 @@ func holder(dir string) string {
 	return who
 }
 
-// lastHolder reads what Acquire wrote. There is no name after a version before this package.
+// lastHolder parses the lock file. who is empty if an older release wrote it.
 func lastHolder(dir string) (pid int, who string) {
 	text, _ := os.ReadFile(filepath.Join(dir, LockFile))
 	first, who, _ := strings.Cut(strings.TrimSpace(string(text)), " ")

@@ -2,5 +2,6 @@ package datadir
 
 import "golang.org/x/sys/unix"
 
-// setLock locks for the open file, so that the process keeps the lock when it closes the same file opened another time.
+// setLock takes an open file description lock. A classic POSIX lock would be released when the process closes any other
+// descriptor of the file.
 const setLock = unix.F_OFD_SETLK

@@ -17,39 +17,39 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// reserve is what a daemon leaves free on a disk of usual size.
+// reserve is the free space that a daemon keeps on a disk of normal size.
 const reserve cluster.Bytes = 64 << 20
 
-// look is how often a disk is measured while it is watched, or waited for.
+// pollInterval is how often Watch and Wait measure the disk.
 const look = time.Second
 
-// Reserve is what a daemon leaves free: 64 MiB, or a tenth of a small disk.
+// Reserve returns the free space that a daemon keeps: 64 MiB, or a tenth of a small disk.
 func Reserve(total cluster.Bytes) cluster.Bytes { return min(reserve, total/10) }
 
-// minimum is what a write that failed waits for, and a start: enough to go on, so that a disk that is emptied slowly
-// does not mean a failure for each file that goes.
+// minimum returns the free space needed to start, or to retry a failed write. It is enough to make progress, so that
+// freeing space slowly does not cause a new failure after each deleted file.
 func minimum(total cluster.Bytes) cluster.Bytes { return Reserve(total) / 8 }
 
-// Space is what a file system says of itself.
+// Space is a file system's available and total size.
 type Space struct{ Free, Total cluster.Bytes }
 
-// Measure asks the file system that holds dir, which must exist.
+// Measure returns the space of the file system that holds dir, which must exist.
 func Measure(dir string) (Space, error) {
 	du, err := vfs.Default.GetDiskUsage(dir)
 	return Space{cluster.Bytes(du.AvailBytes), cluster.Bytes(du.TotalBytes)}, err
 }
 
-// Guard looks at the disk of one directory. Safe for concurrent use.
+// Guard checks the free space on one directory's disk. It is safe for concurrent use.
 type Guard struct {
 	dir     string
 	measure func(dir string) (Space, error)
 	log     *zap.Logger
 }
 
-// New returns the guard of a directory, which must exist when it is asked.
+// New returns a Guard for dir. The directory must exist by the time the Guard is used.
 func New(dir string, log *zap.Logger) *Guard { return &Guard{dir, Measure, log} }
 
-// Space is how much there is. A disk that can't be asked has no total.
+// Space measures the disk. It returns the zero Space if that fails.
 func (g *Guard) Space() Space {
 	s, err := g.measure(g.dir)
 	if err != nil {
@@ -58,8 +58,8 @@ func (g *Guard) Space() Space {
 	return s
 }
 
-// Check returns nil, or a BLOCKED error that says how little is left when the reserve is touched. A disk that can't be
-// asked is judged by its writes.
+// Check returns a BLOCKED error if the free space is below the reserve. It returns nil if the disk cannot be measured,
+// so that the write itself reports any problem.
 func (g *Guard) Check() error {
 	if s := g.Space(); s.Free < Reserve(s.Total) {
 		return g.short(s, Reserve(s.Total))
@@ -67,7 +67,7 @@ func (g *Guard) Check() error {
 	return nil
 }
 
-// CheckStart is Check with the little that a daemon needs to start.
+// CheckStart is like Check, but requires only the minimum that a daemon needs to start.
 func (g *Guard) CheckStart() error {
 	if s := g.Space(); s.Free < minimum(s.Total) {
 		return g.short(s, minimum(s.Total))
@@ -83,18 +83,18 @@ func (g *Guard) short(s Space, least cluster.Bytes) error {
 	return e
 }
 
-// FS returns fs with writes that wait while the disk is full, until ctx ends. They fail then.
+// FS wraps fs so that a write to a full disk waits for free space. Once ctx ends, such writes fail instead.
 func (g *Guard) FS(ctx context.Context, fs vfs.FS) vfs.FS {
 	return vfs.OnDiskFull(fs, func() {
-		// A database repeats some writes for ever, at once: the pause keeps that calm where measuring shows nothing, as
-		// with a quota.
+		// Pebble retries some writes forever without a delay. Always sleep, to avoid a busy loop when the measurement
+		// shows free space, as it does with a quota.
 		backoff.Sleep(ctx, look)
 		_ = Wait(ctx, g.CheckStart)
 	})
 }
 
-// Watch logs when the reserve is touched and when there is room again, and calls short about once a second while it is
-// touched. It returns when ctx ends.
+// Watch logs when the free space falls below the reserve and when it recovers. While it is below, Watch calls short
+// about once a second. It returns when ctx ends.
 func (g *Guard) Watch(ctx context.Context, short func()) {
 	full := false
 	for {
@@ -115,7 +115,7 @@ func (g *Guard) Watch(ctx context.Context, short func()) {
 	}
 }
 
-// Wait returns when check does not err any more, or with the error of ctx.
+// Wait polls check until it returns nil. It returns ctx's error if ctx ends first.
 func Wait(ctx context.Context, check func() error) error {
 	for check() != nil {
 		if !backoff.Sleep(ctx, look) {

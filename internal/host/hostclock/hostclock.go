@@ -13,28 +13,29 @@ import (
 	"time"
 )
 
-// jump is from when on a difference between two clocks is one, and not the time between reading them or a clock that is
-// being adjusted.
+// minJump is the smallest difference between two clocks that counts as a jump. Smaller ones come from the delay between
+// readings, or from clock slewing.
 const jump = 10 * time.Millisecond
 
-// Clock tells the time. Its zero value is ready and safe for concurrent use.
+// Clock is a monotonic clock that includes suspended time. Its zero value is ready to use, and it is safe for
+// concurrent use.
 type Clock struct {
 	mu       sync.Mutex
 	last     time.Time
 	suspends time.Duration
-	// missed is what the monotonic clock did not count since the first reading.
+	// missed is the elapsed time that Go's monotonic clock has not counted since the first reading.
 	missed time.Duration
 }
 
-// Now is time.Now, but its monotonic reading counts all the time that has passed. It compares with what Now returned
-// before, and is no date.
+// Now is like time.Now, but includes the time during which the host was suspended. Use the result only to compare with
+// other results of Now, not as a date.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.read(time.Now(), suspended())
 }
 
-// read takes a reading of the time and of how long the host has been suspended since it started.
+// read implements Now, given the current time and the host's total suspended time since boot.
 func (c *Clock) read(now time.Time, suspends time.Duration) time.Time {
 	if c.last.IsZero() {
 		c.last, c.suspends = now, suspends

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// suspended is how long the host has been suspended since it started. It may be too much by the time between two
+// suspended returns the host's total suspended time since boot. It may overestimate by the delay between its two clock
 // readings.
 func suspended() time.Duration {
 	var mono, boot unix.Timespec

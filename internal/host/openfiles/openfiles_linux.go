@@ -24,15 +24,15 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
-// Use is a file that a process can change.
+// Use describes a file that a process can modify.
 type Use struct {
-	PID     int    // zero when the process can't be seen
-	Process string // its command's name
-	File    string // below the directory
-	Mapped  bool   // else it is open for writing
+	PID     int    // zero if the process is not visible
+	Process string // the command name
+	File    string // relative to the directory
+	Mapped  bool   // memory-mapped, as opposed to open for writing
 }
 
-// String says it in a sentence's end.
+// String describes the use as a clause for error messages.
 func (u Use) String() string {
 	if u.PID == 0 {
 		return "a process that can't be seen from here has " + u.File + " open for writing"
@@ -44,11 +44,12 @@ func (u Use) String() string {
 	return fmt.Sprintf("%s (process %d) has %s %s", u.Process, u.PID, u.File, how)
 }
 
-// inode is a file, under whatever name a process knows it: another mount, a container's root, a link.
+// inode identifies a file regardless of the path that a process used, which may go through another mount, a container's
+// root or a link.
 type inode struct{ device, number uint64 }
 
-// Writers lists who has a file below dir open for writing or mapped so. Files that omit says are no part of the data
-// don't count; it gets their paths below dir, and may be nil. An error means that nobody knows.
+// Writers returns the processes that have a file below dir open or mapped for writing. It ignores the files for which
+// omit returns true; omit receives relative paths and may be nil. An error means that the answer is unknown.
 func Writers(dir string, omit func(path string, isDir bool) bool) ([]Use, error) {
 	return writers("/proc", dir, omit, leased)
 }
@@ -131,7 +132,7 @@ func identify(proc string, dir *fstree.Dir, paths []string, lease leaseFunc) ([]
 		delete(busy, u.File)
 	}
 	for _, file := range slices.Sorted(maps.Keys(busy)) {
-		// It may have ended since.
+		// The writer may have exited since the first check.
 		if free, _, err := lease(dir, file); err != nil || !free {
 			out = append(out, Use{File: file})
 		}
@@ -139,7 +140,7 @@ func identify(proc string, dir *fstree.Dir, paths []string, lease leaseFunc) ([]
 	return out, nil
 }
 
-// leased takes a read lease on a file and gives it back at once.
+// leased implements leaseFunc by taking a read lease on the file and releasing it immediately.
 func leased(dir *fstree.Dir, path string) (free, known bool, err error) {
 	fd, err := dir.OpenFD(path, unix.O_RDONLY)
 	if fstree.Vanished(err) {
@@ -159,7 +160,8 @@ func leased(dir *fstree.Dir, path string) (free, known bool, err error) {
 	return false, false, nil
 }
 
-// search looks for the users of files, and says which processes it could not look into.
+// search scans proc for the processes that can write to the files. hidden has an error for each process that it could
+// not inspect.
 func search(proc string, files map[inode]string) (out []Use, hidden []error, err error) {
 	processes, err := os.ReadDir(proc)
 	if err != nil {
@@ -171,7 +173,7 @@ func search(proc string, files map[inode]string) (out []Use, hidden []error, err
 			continue
 		}
 		uses, err := usesOf(filepath.Join(proc, e.Name()), files)
-		if err != nil && !gone(err) { // else it has ended
+		if err != nil && !gone(err) { // a process that has exited does not matter
 			hidden = append(hidden, err)
 		}
 		for _, u := range uses {
@@ -210,7 +212,8 @@ func name(process string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// usesOf looks at one process. Threads that share its files need no look of their own.
+// usesOf returns one process's uses of the files. Threads share their process's descriptors, so they need no separate
+// check.
 func usesOf(process string, files map[inode]string) ([]Use, error) {
 	open, err := descriptors(process, files)
 	if err != nil {
@@ -227,7 +230,7 @@ func descriptors(process string, files map[inode]string) ([]Use, error) {
 	}
 	var out []Use
 	for _, fd := range fds {
-		// The link leads to the file itself, whatever its name means to this process.
+		// Stat follows the /proc link to the file itself, even if the process is in another mount namespace.
 		info, err := os.Stat(filepath.Join(process, "fd", fd.Name()))
 		if gone(err) {
 			continue
@@ -254,7 +257,7 @@ func descriptors(process string, files map[inode]string) ([]Use, error) {
 	return out, nil
 }
 
-// forWriting reads the flags with which a file was opened, an octal number.
+// forWriting reports whether the octal flags in an fdinfo file allow writing.
 func forWriting(fdinfo string) (bool, error) {
 	text, err := os.ReadFile(fdinfo)
 	if err != nil {
@@ -269,8 +272,9 @@ func forWriting(fdinfo string) (bool, error) {
 	return false, fmt.Errorf("%s has no flags", fdinfo)
 }
 
-// mappings reads lines such as "7f1c… rw-s 00000000 fe:00 1234 /var/lib/redis/x". Some file systems show another device
-// there than a file's own, so the name counts as well.
+// mappings returns the files that a process has mapped, from lines such as "7f1c… rw-s 00000000 fe:00 1234
+// /var/lib/redis/x". Some file systems show a different device there than stat does, so a matching inode number and
+// base name also count.
 func mappings(process string, files map[inode]string) ([]Use, error) {
 	text, err := os.ReadFile(filepath.Join(process, "maps"))
 	if err != nil {
@@ -295,7 +299,7 @@ func mappings(process string, files map[inode]string) ([]Use, error) {
 	return out, nil
 }
 
-// device reads "fe:00", major and minor in hexadecimal, as stat has it.
+// device converts a hexadecimal "major:minor", such as "fe:00", to the encoding that stat uses.
 func device(text string) uint64 {
 	a, b, _ := strings.Cut(text, ":")
 	major, err1 := strconv.ParseUint(a, 16, 32)

@@ -5,13 +5,13 @@ package openfiles
 
 import "errors"
 
-// Use is a file that a process can change.
+// Use describes a file that a process can modify.
 type Use struct{}
 
-// String says it in a sentence's end.
+// String returns "" on this platform.
 func (Use) String() string { return "" }
 
-// Writers can't tell.
+// Writers always fails on this platform.
 func Writers(string, func(path string, isDir bool) bool) ([]Use, error) {
 	return nil, errors.New("finding open files requires Linux")
 }

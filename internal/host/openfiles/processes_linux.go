@@ -10,17 +10,17 @@ import (
 	"strings"
 )
 
-// Process is one that uses a directory.
+// Process is a process that uses a directory.
 type Process struct {
 	PID  int
 	Name string
-	// Unit is that of systemd which it belongs to, such as redis-server.service; empty when it has none.
+	// Unit is the process's systemd unit, such as "redis-server.service", or "" if it has none.
 	Unit string
-	// begun is when it began, as the kernel counts; known of what Servers has found.
+	// startTime is the start time from /proc/PID/stat. Only Servers sets it.
 	begun string
 }
 
-// String is such as "redis-server (process 812)".
+// String describes the process, as in "redis-server (process 812)".
 func (p Process) String() string {
 	if p.PID == 0 {
 		return "a process that can't be seen from here"
@@ -28,8 +28,9 @@ func (p Process) String() string {
 	return fmt.Sprintf("%s (process %d)", p.Name, p.PID)
 }
 
-// Processes lists who can change a file below dir, and what runs as the directory's owner and works in it: a service
-// that has no file open keeps its data in memory until it ends. An error means that nobody knows.
+// Processes returns the processes that can modify a file below dir, and those that run as dir's owner with dir as their
+// working directory. The latter matter because a service without open files may hold data in memory until it exits. An
+// error means that the answer is unknown.
 func Processes(dir string) ([]Process, error) {
 	uses, err := Writers(dir, nil)
 	if err != nil {
@@ -61,7 +62,7 @@ func Processes(dir string) ([]Process, error) {
 		process := filepath.Join("/proc", strconv.Itoa(pid))
 		p := Process{PID: pid, Name: name(process), Unit: unit(process)}
 		if p.Unit == own {
-			p.Unit = "" // whoever started this program started that one
+			p.Unit = "" // the unit is this program's, so it is not the service's own
 		}
 		out = append(out, p)
 	}
@@ -69,13 +70,13 @@ func Processes(dir string) ([]Process, error) {
 	return out, nil
 }
 
-// WorksIn says whether a process has a directory as its own and runs as the directory's owner.
+// WorksIn reports whether the process has dir as its working directory and runs as dir's owner.
 func (p Process) WorksIn(dir string) bool {
 	at, err := os.Stat(dir)
 	return err == nil && worksIn(filepath.Join("/proc", strconv.Itoa(p.PID)), at)
 }
 
-// Names says whether a process's command line names a directory, as "--data-dir=data" does.
+// Names reports whether the process's command line names dir, as "--data-dir=data" does.
 func (p Process) Names(dir string) bool {
 	process := filepath.Join("/proc", strconv.Itoa(p.PID))
 	line, err1 := os.ReadFile(filepath.Join(process, "cmdline"))
@@ -92,15 +93,14 @@ func (p Process) Names(dir string) bool {
 		})
 }
 
-// worksIn says whether a process has a directory as its own and runs as the directory's owner. One that can't be looked
-// into belongs to somebody else, or there is no right to know.
+// worksIn implements WorksIn for a /proc directory. It returns false for a process that the caller may not inspect.
 func worksIn(process string, dir os.FileInfo) bool {
 	cwd, err := os.Stat(filepath.Join(process, "cwd"))
 	return err == nil && os.SameFile(cwd, dir) && runsAs(process, dir)
 }
 
-// unit reads lines such as "0::/system.slice/redis-server.service". What somebody started by hand belongs to his
-// session, or to what runs that.
+// unit returns a process's systemd service, from a cgroup line such as "0::/system.slice/redis-server.service". A
+// process that was started manually belongs to its login session, or to the service that runs that session.
 func unit(process string) string {
 	text, err := os.ReadFile(filepath.Join(process, "cgroup"))
 	if err != nil {

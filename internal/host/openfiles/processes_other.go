@@ -4,31 +4,31 @@ package openfiles
 
 import "errors"
 
-// Process is one that uses a directory.
+// Process is a process that uses a directory.
 type Process struct {
 	PID  int
 	Name string
 	Unit string
 }
 
-// String names it.
+// String returns "" on this platform.
 func (Process) String() string { return "" }
 
-// WorksIn can't tell.
+// WorksIn returns false on this platform.
 func (Process) WorksIn(string) bool { return false }
 
-// Names can't tell.
+// Names returns false on this platform.
 func (Process) Names(string) bool { return false }
 
-// Processes can't tell.
+// Processes always fails on this platform.
 func Processes(string) ([]Process, error) {
 	return nil, errors.New("finding the processes that use a directory requires Linux")
 }
 
-// Servers can't tell.
+// Servers always fails on this platform.
 func Servers(string) ([]Process, error) { return Processes("") }
 
-// Runs can't tell.
+// Runs returns false on this platform.
 func (Process) Runs() bool { return false }
 
 // Idle is never certain on this platform.

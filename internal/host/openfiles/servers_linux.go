@@ -12,9 +12,9 @@ import (
 	"syscall"
 )
 
-// Servers lists who serves a directory: who waits for clients and works in it, or was told it on its command line. If
-// there is nobody, it lists who can change its files. A shell that somebody has left there is none. An error means that
-// nobody knows.
+// Servers returns the processes that serve dir: those that listen on a socket, and either have dir as their working
+// directory or name it on their command line. An idle shell in dir therefore does not count. If there are none, it
+// returns the processes that can modify dir's files. An error means that the answer is unknown.
 func Servers(dir string) ([]Process, error) {
 	at, err := os.Stat(dir)
 	if err != nil {
@@ -24,8 +24,8 @@ func Servers(dir string) ([]Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
-	// The kernel hides some of a user's processes from him, such as his ssh-agent. What he starts as a service is not
-	// among them.
+	// The kernel hides some of the caller's own processes, such as ssh-agent. A service that the caller started is not
+	// hidden, so ignore hidden processes if the caller owns dir.
 	own := isOwner(at, os.Geteuid())
 	var out []Process
 	var hidden error
@@ -64,21 +64,21 @@ func known(pid int) Process {
 	return Process{PID: pid, Name: name(process), Unit: unit(process), begun: begun}
 }
 
-// Runs says whether a process that Servers has found is still there. It costs little. Of one that can't be seen it says
-// no.
+// Runs reports whether a process that Servers returned is still running. It is cheap, and returns false for a process
+// that is not visible.
 func (p Process) Runs() bool {
 	begun, runs := beginning(filepath.Join("/proc", strconv.Itoa(p.PID)))
 	return runs && begun == p.begun
 }
 
-// beginning returns when a process began, which tells it from later ones with its number. One that has ended may be
-// there until its parent has asked for it.
+// startTimeOf returns a process's start time, which distinguishes it from later processes with the same PID. runs is
+// false if the process has exited, including a zombie.
 func beginning(process string) (at string, runs bool) {
 	text, err := os.ReadFile(filepath.Join(process, "stat"))
 	if err != nil {
 		return "", false
 	}
-	// The second field is a name, which may have everything in it.
+	// Skip the second field, the command name, which may contain spaces and parentheses.
 	f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	if len(f) < 20 || f[0] == "Z" || f[0] == "X" {
 		return "", false
@@ -86,7 +86,7 @@ func beginning(process string) (at string, runs bool) {
 	return f[19], true
 }
 
-// listens says whether a process waits for connections.
+// listens reports whether a process has a listening TCP or Unix socket.
 func listens(process string) bool {
 	fds, err := os.ReadDir(filepath.Join(process, "fd"))
 	if err != nil {
@@ -104,7 +104,7 @@ func listens(process string) bool {
 	}
 	for _, kind := range []struct {
 		name         string
-		state, inode int // fields
+		state, inode int // column indexes
 		waits        func(state string) bool
 	}{
 		{"tcp", 3, 9, func(s string) bool { return s == "0A" }},
@@ -127,10 +127,10 @@ func listens(process string) bool {
 	return false
 }
 
-// acceptsConnections is the kernel's flag of a unix socket that listens.
+// acceptsConnections is the flag of a listening socket in /proc/net/unix.
 const acceptsConnections = 1 << 16
 
-// runsAs says whether a process runs as a directory's owner.
+// runsAs reports whether a process runs as the directory's owner.
 func runsAs(process string, dir os.FileInfo) bool {
 	text, err := os.ReadFile(filepath.Join(process, "status"))
 	if err != nil {

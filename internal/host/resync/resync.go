@@ -18,11 +18,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// step is how much is read and written at once. The kernel caches files in pieces of up to 2 MiB, which begin at
-// multiples of their size and are dropped whole or not at all, so none may lie across two steps.
+// step is the size of each read and write. The kernel caches files in aligned folios of up to 2 MiB and evicts only
+// whole folios, so steps are aligned such that no folio spans two of them.
 const step = 4 << 20
 
-// File is what Range needs of an open file.
+// File is the part of an open file that Range uses.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
@@ -30,8 +30,8 @@ type File interface {
 	Fd() uintptr
 }
 
-// Range writes the bytes [from, to) of f again, as they are, and syncs f. It needs no room on the disk, and whatever
-// ends it meanwhile, what was durable stays so.
+// Range rewrites the bytes [from, to) of f with their current contents, and syncs f. It needs no free space, and an
+// interruption does not affect bytes that were already durable.
 func Range(f File, from, to int64) error {
 	buf := make([]byte, max(0, min(step, to-from)))
 	for from < to {
@@ -43,8 +43,8 @@ func Range(f File, from, to int64) error {
 			}
 			return fmt.Errorf("read the data to resync: %w", err)
 		}
-		// ext4 remembers with a cached page that its place on the disk is in use. After a failed write it is not, and
-		// without this the page would be written to a place that reads as zeros.
+		// Evict the pages before writing. ext4 caches with each page that its extent is initialized, which is wrong
+		// after a failed write: the page would be written to an extent that still reads as zeros.
 		dropCached(f, begin, step)
 		if _, err := f.WriteAt(b, from); err != nil {
 			return fmt.Errorf("rewrite the data to resync: %w", err)
@@ -54,7 +54,7 @@ func Range(f File, from, to int64) error {
 	return f.Sync()
 }
 
-// Path is Range for a file by its name.
+// Path calls Range on the named file.
 func Path(fs vfs.FS, path string, from, to int64) error {
 	f, err := fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -63,7 +63,7 @@ func Path(fs vfs.FS, path string, from, to int64) error {
 	return errors.Join(Range(f, from, to), f.Close())
 }
 
-// Whole is Range for a whole file by its name.
+// Whole calls Range on all of the named file.
 func Whole(fs vfs.FS, path string) error {
 	fi, err := fs.Stat(path)
 	if err != nil {
