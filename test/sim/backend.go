@@ -30,7 +30,7 @@ func procOf(ctx context.Context) *proc { return ctx.Value(procKey{}).(*proc) }
 // Propose implements consensus.Backend.
 func (b backend) Propose(ctx context.Context, command []byte) (any, uint64, error) {
 	c := b.c
-	c.w.ops.mayHold(procOf(ctx), command)
+	c.w.ops.mayDelayMarkDead(procOf(ctx), command)
 	c.seq++
 	id := etcdraft.ProposalID{Nonce: c.id<<32 | c.runs, Seq: c.seq}
 	asked := c.w.register.proposed(command)
@@ -130,7 +130,7 @@ func (b backend) Status() consensus.Status {
 
 // active reports whether a member was heard from within an election timeout. A new leader counts all as active.
 func (c *controller) active(id uint64) bool {
-	return id == c.id || c.w.now-max(c.heard[id], c.leadsSince) < electionTicks*tickEvery
+	return id == c.id || c.w.now-max(c.heard[id], c.leaderSince) < electionTicks*tickEvery
 }
 
 // Changed implements consensus.Backend. The simulation polls instead.

@@ -25,8 +25,8 @@ const (
 	proposeTimeout = 3 * time.Second
 	barrierTimeout = time.Second
 	historyLimit   = 60
-	// lingering is how long a removed member keeps voting.
-	lingering = 5 * electionTicks * tickEvery
+	// removalGrace is how long a removed member keeps voting.
+	removalGrace = 5 * electionTicks * tickEvery
 )
 
 // errUnknown means that a command may be applied now, later or never.
@@ -52,13 +52,13 @@ type controller struct {
 	reads     map[string]func(uint64)
 	scheduled bool
 	heard     map[uint64]time.Duration
-	// leadsSince is when this process last became leader.
-	leadsSince time.Duration
+	// leaderSince is when this process last became leader.
+	leaderSince time.Duration
 	// lead is this member's real Controller. turn is the proc that holds its lock.
-	lead *leading.Controller
-	turn *proc
-	// gone is set once the member was removed and has stopped.
-	gone bool
+	lead       *leading.Controller
+	lockHolder *proc
+	// removed is set once the member was removed and has stopped.
+	removed bool
 }
 
 func (c *controller) up() bool { return c.life != nil && c.life.alive }
@@ -112,9 +112,9 @@ func (c *controller) Open(meta *raftpb.SnapshotMetadata) (io.ReadCloser, error) 
 // start starts the controller's process on its existing log and state machine.
 func (c *controller) start() (err error) {
 	c.runs++
-	c.snapshots, c.scheduled, c.turn = map[uint64][]byte{}, false, nil
+	c.snapshots, c.scheduled, c.lockHolder = map[uint64][]byte{}, false, nil
 	c.waiting, c.reads = map[etcdraft.ProposalID]func(etcdraft.AppliedEntry){}, map[string]func(uint64){}
-	c.heard, c.leadsSince = map[uint64]time.Duration{}, c.w.now
+	c.heard, c.leaderSince = map[uint64]time.Duration{}, c.w.now
 	c.driver, err = etcdraft.NewDriver(etcdraft.DriverConfig{
 		ID: consensus.ID(c.id), Log: c.log, StateMachine: leading.StateMachine{Machine: c.machine}, ClusterID: "sim",
 		Incoming: c, ElectionTicks: electionTicks, HeartbeatTicks: 2, MaxMessageBytes: 4 << 10, MaxInflightMessages: 16,
@@ -131,13 +131,13 @@ func (c *controller) start() (err error) {
 		for {
 			p.sleep(c.clk.until(c.clk.now() + tickEvery))
 			if c.driver.Tick() {
-				c.ask()
+				c.probeRemoval()
 			}
 			c.schedule()
 		}
 	})
 	c.lead = leading.New(c.config(), backend{c}, c.machine, nil)
-	c.life.spawn(c.keep)
+	c.life.spawn(c.compactLoop)
 	c.life.spawn(c.rounds)
 	return nil
 }
@@ -155,11 +155,11 @@ func (c *controller) crash() {
 
 // retire permanently stops a removed member.
 func (c *controller) retire() {
-	if c.gone {
+	if c.removed {
 		return
 	}
 	c.w.log("%s was removed and stops", c.host)
-	c.gone = true
+	c.removed = true
 	if !c.up() {
 		return
 	}
@@ -195,12 +195,12 @@ func (w *World) member(id uint64) *controller {
 
 // members returns the controllers that were not removed.
 func (w *World) members() []*controller {
-	return slices.DeleteFunc(slices.Clone(w.ctls), func(c *controller) bool { return c.gone })
+	return slices.DeleteFunc(slices.Clone(w.ctls), func(c *controller) bool { return c.removed })
 }
 
 // restart starts a crashed member again.
 func (c *controller) restart() {
-	if c.up() || c.gone {
+	if c.up() || c.removed {
 		return
 	}
 	if err := c.open(); err != nil {
@@ -219,8 +219,8 @@ func (c *controller) restart() {
 	}
 }
 
-// keep periodically flushes the state machine and compacts the log.
-func (c *controller) keep(p *proc) {
+// compactLoop periodically flushes the state machine and compacts the log.
+func (c *controller) compactLoop(p *proc) {
 	for {
 		p.sleep(p.w.between(2*time.Second, 12*time.Second))
 		if err := c.machine.Flush(); err != nil {
@@ -267,7 +267,7 @@ func (c *controller) ready() {
 		}
 		c.send(work.Messages)
 		if work.Soft != nil && work.Soft.Lead == c.id {
-			c.leadsSince = c.w.now
+			c.leaderSince = c.w.now
 		}
 		for _, r := range work.Reads {
 			if done := c.reads[string(r.RequestCtx)]; done != nil {
@@ -313,7 +313,7 @@ func (c *controller) apply(m *raftpb.Message) bool {
 	if c.driver.Removed(consensus.ID(c.id)) {
 		// The other members may need its vote until they learn of the removal.
 		l := c.life
-		c.w.after(lingering, func() {
+		c.w.after(removalGrace, func() {
 			if c.life == l {
 				c.retire()
 			}
@@ -323,7 +323,7 @@ func (c *controller) apply(m *raftpb.Message) bool {
 }
 
 func (c *controller) mayCrash() bool {
-	if !c.w.ops.faults || c.w.rng.IntN(3000) != 0 || c.w.calm {
+	if !c.w.ops.faults || c.w.rng.IntN(3000) != 0 || c.w.faultsOver {
 		return false
 	}
 	c.crash()
@@ -378,8 +378,8 @@ func (c *controller) sendSnapshot(to *controller, m *raftpb.Message) {
 	})
 }
 
-// ask asks the known members whether this member was removed. A member without state asks all controllers.
-func (c *controller) ask() {
+// probeRemoval asks the known members whether this member was removed. A member without state asks all controllers.
+func (c *controller) probeRemoval() {
 	known := c.driver.Members()
 	for _, other := range c.w.ctls {
 		if other == c || len(known) > 0 && !slices.ContainsFunc(known, func(m consensus.Member) bool {
@@ -387,12 +387,12 @@ func (c *controller) ask() {
 		}) {
 			continue
 		}
-		c.w.net.send(c.host, other.host, func() { other.welcomes(c.id) })
+		c.w.net.send(c.host, other.host, func() { other.acceptsFrom(c.id) })
 	}
 }
 
-// welcomes reports whether this controller accepts messages from member id. It tells a removed member to stop.
-func (c *controller) welcomes(id uint64) bool {
+// acceptsFrom reports whether this controller accepts messages from member id. It tells a removed member to stop.
+func (c *controller) acceptsFrom(id uint64) bool {
 	if !c.up() {
 		return false
 	}
@@ -406,7 +406,7 @@ func (c *controller) welcomes(id uint64) bool {
 }
 
 func (c *controller) step(m *raftpb.Message) {
-	if !c.welcomes(m.GetFrom()) {
+	if !c.acceptsFrom(m.GetFrom()) {
 		return
 	}
 	c.heard[m.GetFrom()] = c.w.now

@@ -46,7 +46,7 @@ func (c control) RevokeHandoff(
 func (c control) CompleteMove(
 	ctx context.Context, p cluster.PartitionID, m cluster.MoveID, h cluster.Handoff, nonce cluster.Nonce,
 ) (cluster.Outcome, error) {
-	c.n.w.checkFlipAsked(c.n, pm{p, m}, flip{h, nonce.Hash()})
+	c.n.w.checkFlipAsked(c.n, moveKey{p, m}, flip{h, nonce.Hash()})
 	r, err := c.n.command(procOf(ctx), &storagev1.CompleteMove{
 		Partition: refOf(p), MoveId: uint64(m), Handoff: uint32(h), Nonce: nonce[:],
 	})
@@ -55,7 +55,7 @@ func (c control) CompleteMove(
 
 // ForceCompleteMove implements transfer.ControlPlane.
 func (c control) ForceCompleteMove(ctx context.Context, f transfer.ForceRequest) (cluster.Outcome, error) {
-	c.n.w.book.promoting(c.n, pm{f.Partition, f.MoveID}, f.SourceIncarnation)
+	c.n.w.ledger.promoting(c.n, moveKey{f.Partition, f.MoveID}, f.SourceIncarnation)
 	r, err := c.n.command(procOf(ctx), &storagev1.ForceCompleteMove{
 		Partition: refOf(f.Partition), MoveId: uint64(f.MoveID), SourceIncarnation: uint64(f.SourceIncarnation),
 		StagedLeo: uint64(f.StagedLEO), ReadHwm: uint64(f.ReadHWM), AcceptLoss: f.AcceptLoss,

@@ -39,9 +39,9 @@ type simLog struct {
 func (l simLog) Append(ctx context.Context, records []store.Record) (cluster.Offset, error) {
 	n, frozen := l.n, l.Frozen()
 	n.w.lineage.taking(l, records)
-	mend := n.mayFailSyncs()
+	restoreSyncs := n.mayFailSyncs()
 	first, err := l.Log.Append(ctx, records)
-	mend()
+	restoreSyncs()
 	if err != nil {
 		return first, err
 	}
@@ -50,21 +50,21 @@ func (l simLog) Append(ctx context.Context, records []store.Record) (cluster.Off
 			n.id, records[0].Key, l.p, frozen.MoveID, frozen.Handoff)
 	}
 	for i, r := range records {
-		n.w.book.appended(n, l.p, first+cluster.Offset(i), r)
+		n.w.ledger.appended(n, l.p, first+cluster.Offset(i), r)
 	}
 	return first, nil
 }
 
 // mayFailSyncs occasionally fails the next sync, or every sync until the returned function is called.
-func (n *node) mayFailSyncs() (mend func()) {
+func (n *node) mayFailSyncs() (restore func()) {
 	if n.w.permille(8) {
 		n.fs.failSyncs = 1
-		n.fs.away = n.w.rng.IntN(2) == 0
+		n.fs.failAllSyncs = n.w.rng.IntN(2) == 0
 	}
-	if n.fs.away && n.w.rng.IntN(2) == 0 {
-		n.w.after(0, n.startAnew)
+	if n.fs.failAllSyncs && n.w.rng.IntN(2) == 0 {
+		n.w.after(0, n.restartThenCutPower)
 	}
-	return func() { n.fs.failSyncs, n.fs.away = 0, false }
+	return func() { n.fs.failSyncs, n.fs.failAllSyncs = 0, false }
 }
 
 // hiddenTail occasionally leaves a hidden tail: a record that is written but not acknowledged, either because its sync
@@ -82,7 +82,7 @@ func (n *node) hiddenTail(p cluster.PartitionID) {
 		n.fs.stall = func() { n.lease = 0 }
 		defer func() { n.fs.stall, n.lease = nil, lease }()
 	}
-	r := store.Record{Key: []byte(n.w.book.id(t)), Value: []byte("hidden"), Time: n.now().UnixMilli()}
+	r := store.Record{Key: []byte(n.w.ledger.id(t)), Value: []byte("hidden"), Time: n.now().UnixMilli()}
 	if _, err := l.Append(context.Background(), []store.Record{r}); err == nil {
 		n.w.violated("I2", "%s acknowledges %s of %s, which it has no right to", n.id, r.Key, p)
 	}
@@ -93,7 +93,7 @@ func (l simLog) Commit(group string, off cluster.Offset, acked cluster.OffsetRan
 	if err := l.Log.Commit(group, off, acked); err != nil {
 		return err
 	}
-	l.n.w.book.committed(l, off)
+	l.n.w.ledger.committed(l, off)
 	return nil
 }
 
@@ -131,7 +131,7 @@ func (n *node) deliver(p *proc, q cluster.PartitionID) {
 // producer produces records to random nodes until the fault phase ends.
 func (w *World) producer(from host) func(p *proc) {
 	return func(p *proc) {
-		for !w.calm {
+		for !w.faultsOver {
 			p.sleep(w.between(10*time.Millisecond, w.opts.pace))
 			if topics := w.logs(); len(topics) > 0 {
 				w.produce(p, from, pick(w, topics))
@@ -144,7 +144,7 @@ func (w *World) produce(p *proc, from host, topic cluster.Topic) {
 	to, req := pick(w, w.nodes), &nodev1.ProduceRequest{Topic: topic.Name}
 	var ids []string
 	for range 1 + w.rng.IntN(3) {
-		id, size := w.book.id(topic), 10+w.rng.IntN(300)
+		id, size := w.ledger.id(topic), 10+w.rng.IntN(300)
 		ids = append(ids, id)
 		req.Records = append(req.Records, &nodev1.ProduceRecord{
 			Key: []byte(id), Value: fmt.Appendf(nil, "%0*d", size, len(id)),
@@ -162,13 +162,13 @@ func (w *World) produce(p *proc, from host, topic cluster.Topic) {
 			return
 		}
 		for _, id := range ids {
-			w.book.queued(to, id)
+			w.ledger.queued(to, id)
 		}
 		reply(true)
 	})
 	if ok {
 		for _, id := range ids {
-			w.book.acknowledged(id)
+			w.ledger.acknowledged(id)
 		}
 	}
 }
@@ -197,7 +197,7 @@ func (w *World) consume(p *proc, from host, via *node, topic cluster.Topic) {
 	}
 	for _, id := range sortedKeys(byOwner, cmp.Compare[cluster.NodeID]) {
 		to := w.node(id)
-		if to == nil || !w.calm && w.rng.IntN(3) > 0 {
+		if to == nil || !w.faultsOver && w.rng.IntN(3) > 0 {
 			continue
 		}
 		req := &nodev1.ConsumeOwnedRequest{
@@ -221,10 +221,10 @@ func (w *World) consume(p *proc, from host, via *node, topic cluster.Topic) {
 func (w *World) settle(p *proc, from host, to *node, topic cluster.Topic, got handed) {
 	for _, r := range got.records {
 		id := w.lineage.name(topic.ID, string(r.GetKey()))
-		if w.book.topic[id] != topic.ID {
-			w.violated("C38", "%s hands out %s of topic %d as of %d", to.id, id, w.book.topic[id], topic.ID)
+		if w.ledger.topic[id] != topic.ID {
+			w.violated("C38", "%s hands out %s of topic %d as of %d", to.id, id, w.ledger.topic[id], topic.ID)
 		}
-		w.book.delivered[id]++
+		w.ledger.delivered[id]++
 	}
 	records := slices.Clone(got.records)
 	w.rng.Shuffle(len(records), func(i, j int) { records[i], records[j] = records[j], records[i] })
@@ -243,7 +243,7 @@ func (w *World) settle(p *proc, from host, to *node, topic cluster.Topic, got ha
 		var receipts []string
 		for ; n < min(len(records), most) && records[n].GetPartition() == records[0].GetPartition(); n++ {
 			if !w.chance(5) {
-				w.book.places.ack(topic.ID, records[n].GetPartition(),
+				w.ledger.positions.ack(topic.ID, records[n].GetPartition(),
 					w.lineage.name(topic.ID, string(records[n].GetKey())), got.after)
 				receipts = append(receipts, records[n].GetReceipt())
 			}

@@ -49,10 +49,10 @@ func (n *node) emptyFiles() {
 	}
 }
 
-func (n *node) lookAtService(p *proc) {
+func (n *node) monitorService(p *proc) {
 	for {
 		p.sleep(p.w.between(500*time.Millisecond, 2*time.Second))
-		if !p.w.calm && p.w.permille(60) {
+		if !p.w.faultsOver && p.w.permille(60) {
 			p.w.log("%s: the service crashes, and is started again", n.id)
 			n.service.end()
 		}
@@ -71,11 +71,11 @@ func (n *node) retryHaltedMoves() {
 	}
 }
 
-// leavesService runs fence and checks that it does not stop a writable service. Stopping it is unnecessary, because any
-// flip requires a new freeze.
-func (n *node) leavesService(p cluster.PartitionID, fence func() error) error {
+// checkFenceKeepsService runs fence and checks that it does not stop a writable service. Stopping it is unnecessary,
+// because any flip requires a new freeze.
+func (n *node) checkFenceKeepsService(p cluster.PartitionID, fence func() error) error {
 	at := n.service.of(p)
-	served := at != nil && at.file != nil && !at.ends
+	served := at != nil && at.file != nil && !at.freezeRequested
 	err := fence()
 	if served && at.file == nil {
 		n.w.violated("I7", "%s ends the service of %s, which was not frozen", n.id, p)
@@ -88,7 +88,7 @@ func (w *World) inDirectory(p cluster.PartitionID) bool { return w.directories[p
 
 // storeClient writes keys to the service, usually on the partition's owner and sometimes on a random node.
 func (w *World) storeClient(p *proc) {
-	for i := 0; !w.calm; i++ {
+	for i := 0; !w.faultsOver; i++ {
 		p.sleep(w.between(10*time.Millisecond, w.opts.pace))
 		ps := slices.DeleteFunc(w.partitions(), func(p cluster.PartitionID) bool { return !w.inDirectory(p) })
 		if len(ps) == 0 {
@@ -106,7 +106,7 @@ func (w *World) storeClient(p *proc) {
 // checkDirectoryFlipped checks, at the revision of a flip, that the old owner's service has stopped and that the new
 // copy has every acknowledged key.
 func (w *World) checkDirectoryFlipped(o cluster.Outcome) {
-	w.carried++
+	w.directoryFlips++
 	w.flippedTo[ownership{o.Partition, o.Destination}] = true
 	s, d := w.node(o.Source), w.node(o.Destination)
 	if at := s.service.of(o.Partition); at != nil && at.file != nil {
@@ -139,8 +139,8 @@ func (w *World) missingAt(n *node, p cluster.PartitionID) (missing []string) {
 	return missing
 }
 
-// unstored returns why a directory partition has not converged on its owner, or "".
-func (w *World) unstored(n *node, p cluster.PartitionID) string {
+// directoryUnsettled returns why a directory partition has not converged on its owner, or "".
+func (w *World) directoryUnsettled(n *node, p cluster.PartitionID) string {
 	if at := n.service.of(p); at == nil || at.file == nil {
 		return fmt.Sprintf("%s: the service of %s does not serve it", p, n.id)
 	}
@@ -154,7 +154,7 @@ func (w *World) unstored(n *node, p cluster.PartitionID) string {
 func (o *operator) createDirectories(p *proc, name string) {
 	o.w.log("operator: topic %s of directories", name)
 	for range 50 {
-		err := o.lead(p, func(ctx context.Context, c *leading.Controller) error {
+		err := o.onLeader(p, func(ctx context.Context, c *leading.Controller) error {
 			_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{
 				Name: name, Partitions: uint32(1 + o.w.rng.IntN(2)), Store: filesStore,
 			})

@@ -95,13 +95,13 @@ func emptyDisk() *memdisk.FS {
 	return d
 }
 
-// faultyFS injects disk faults. It fails the next failSyncs data syncs, every sync while away is set, and every write
-// while full is set. Package memdisk determines what survives a failed sync.
+// faultyFS injects disk faults. It fails the next failSyncs data syncs, every sync while failAllSyncs is set, and every
+// write while full is set. Package memdisk determines what survives a failed sync.
 type faultyFS struct {
 	vfs.FS
-	failSyncs int
-	away      bool
-	full      bool
+	failSyncs    int
+	failAllSyncs bool
+	full         bool
 	// stall, if set, runs during the next data sync to simulate a slow disk.
 	stall func()
 }
@@ -176,7 +176,7 @@ func (f *faultyFile) SyncData() error {
 		f.fs.failSyncs--
 		return f.lose()
 	}
-	if f.fs.away {
+	if f.fs.failAllSyncs {
 		return f.lose()
 	}
 	return f.File.SyncData()
@@ -184,7 +184,7 @@ func (f *faultyFile) SyncData() error {
 
 // Sync implements vfs.File.
 func (f *faultyFile) Sync() error {
-	if f.fs.away {
+	if f.fs.failAllSyncs {
 		return f.lose()
 	}
 	return f.File.Sync()

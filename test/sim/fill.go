@@ -22,7 +22,7 @@ func (o *operator) forget(p *proc, id cluster.NodeID) {
 	p.sleep(w.between(deadAfter, 3*deadAfter))
 	w.log("operator: forget %s", id)
 	for try := 0; ; try++ {
-		err := o.lead(p, func(ctx context.Context, c *leading.Controller) error {
+		err := o.onLeader(p, func(ctx context.Context, c *leading.Controller) error {
 			_, err := c.ForgetMember(ctx, &planev1.ForgetMemberRequest{Id: string(id), AcceptLoss: true})
 			return err
 		})
@@ -43,12 +43,12 @@ func (o *operator) forget(p *proc, id cluster.NodeID) {
 	}
 }
 
-// beginsAnew updates the oracles when a forgotten node's partition is recreated on another owner.
-func (w *World) beginsAnew(a cluster.Assignment) {
+// recreated updates the oracles when a forgotten node's partition is recreated on another owner.
+func (w *World) recreated(a cluster.Assignment) {
 	w.log("%s begins anew on %s", a.Partition, a.Owner)
 	delete(w.stored, a.Partition)
-	w.lineage.parted(pm{a.Partition, cluster.MoveID(a.Fresh)}, 0)
-	w.book.beginsAnew(a.Partition)
+	w.lineage.diverged(moveKey{a.Partition, cluster.MoveID(a.Fresh)}, 0)
+	w.ledger.recreated(a.Partition)
 }
 
 // fillTopic starts restoring the lost records of child's parent, as "topic fill" does. It reports whether all
@@ -170,9 +170,9 @@ func (l simLog) AppendFill(ctx context.Context, records []store.Record) error {
 		i := cluster.Offset(i)
 		g.filled[l.p][l.HWM()+i] = returned{from.child, from.off + i, string(r.Key)}
 	}
-	mend := l.n.mayFailSyncs()
+	restoreSyncs := l.n.mayFailSyncs()
 	err := l.Log.AppendFill(ctx, records)
-	mend()
+	restoreSyncs()
 	if err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ func (l simLog) AppendFill(ctx context.Context, records []store.Record) error {
 			g.w.violated("fill", "%s gets %s of %s back as %d, which it has at %d",
 				l.n.id, r.Key, l.p, first+off, o.off)
 		}
-		l.n.w.book.appended(l.n, l.p, first+off, r)
+		l.n.w.ledger.appended(l.n, l.p, first+off, r)
 	}
 	g.returned += len(records)
 	return nil
@@ -207,18 +207,18 @@ func (g *lineage) origin(child cluster.PartitionID, off cluster.Offset, key stri
 // kept reports whether a record survived its partition's only loss, a forced promotion or a lost disk. After a second
 // loss it returns false, because any record may then be restored.
 func (g *lineage) kept(o origin) bool {
-	all := g.partings[o.p]
+	all := g.divergences[o.p]
 	return len(all) == 1 && all[0].history > o.history && o.off < all[0].at
 }
 
-// givenBy returns the offsets in the parent's log whose records were restored from child.
-func (g *lineage) givenBy(child cluster.PartitionID, n *node, parent cluster.PartitionID) map[cluster.Offset]bool {
+// restoredFrom returns the offsets in the parent's log whose records were restored from child.
+func (g *lineage) restoredFrom(child cluster.PartitionID, n *node, parent cluster.PartitionID) map[cluster.Offset]bool {
 	l, err := n.store.Log(parent)
 	if g.filled[parent] == nil || err != nil {
 		return nil
 	}
 	out := map[cluster.Offset]bool{}
-	have := g.w.book.read(parent, l)
+	have := g.w.ledger.read(parent, l)
 	for off, r := range g.filled[parent] {
 		out[off] = r.child == child && (off < l.LogStart() || r.key == have[off])
 	}
@@ -242,7 +242,7 @@ func (w *World) unfilled(child cluster.Topic) string {
 		return true
 	}
 	all := each(parent, func(q cluster.PartitionID, l *partitionlog.Log) {
-		for _, id := range w.book.read(q, l) {
+		for _, id := range w.ledger.read(q, l) {
 			have[id] = true
 		}
 	})

@@ -18,7 +18,7 @@ import (
 func (o *operator) follow(p *proc, name, parent string) {
 	o.w.log("operator: topic %s follows %s", name, parent)
 	for range 20 { // creation can fail while a node is down
-		err := o.lead(p, func(ctx context.Context, c *leading.Controller) error {
+		err := o.onLeader(p, func(ctx context.Context, c *leading.Controller) error {
 			for _, t := range o.w.topics() {
 				if t.Name == parent {
 					_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{
@@ -73,7 +73,7 @@ func (n *node) readOn(
 		a, ok := call(p, n.host, to.host, callTimeout, func(reply func(*nodev1.ReadOnResponse)) {
 			if to.up() {
 				if a, err := to.plane.Follow().ReadOn(context.Background(), req); err == nil {
-					own = n.w.lineage.givenBy(child, to, parent)
+					own = n.w.lineage.restoredFrom(child, to, parent)
 					reply(a)
 				}
 			}
@@ -81,7 +81,7 @@ func (n *node) readOn(
 		if !ok {
 			return nil, errUnknown
 		}
-		n.w.lineage.answered(n, child, parent, a, own)
+		n.w.lineage.checkBatch(n, child, parent, a, own)
 		return a, nil
 	}
 }
@@ -91,8 +91,8 @@ type lineage struct {
 	w *World
 	// parent maps every topic that was ever a follower to its parent.
 	parent map[cluster.TopicID]cluster.TopicID
-	// partings lists each partition's divergences, oldest first.
-	partings map[cluster.PartitionID][]parting
+	// divergences lists each partition's divergences, oldest first.
+	divergences map[cluster.PartitionID][]divergence
 	// seen holds records that a follower read before any owner acknowledged them.
 	seen map[origin]string
 	// from holds every record ever written at each offset of a follower, newest last.
@@ -109,8 +109,8 @@ type lineage struct {
 	count, returned int
 }
 
-// parting is a divergence of a partition's history at an offset, caused by a forced promotion or a lost disk.
-type parting struct {
+// divergence is a divergence of a partition's history at an offset, caused by a forced promotion or a lost disk.
+type divergence struct {
 	history uint64
 	at      cluster.Offset
 	before  map[cluster.Offset]entry
@@ -132,7 +132,7 @@ type taken struct {
 
 func newLineage(w *World) *lineage {
 	return &lineage{
-		w: w, parent: map[cluster.TopicID]cluster.TopicID{}, partings: map[cluster.PartitionID][]parting{},
+		w: w, parent: map[cluster.TopicID]cluster.TopicID{}, divergences: map[cluster.PartitionID][]divergence{},
 		seen: map[origin]string{},
 		from: map[cluster.PartitionID]map[cluster.Offset][]taken{}, next: map[cluster.PartitionID]origin{},
 		missed: map[cluster.PartitionID]missed{}, back: map[cluster.PartitionID]returned{},
@@ -156,10 +156,10 @@ func (g *lineage) name(t cluster.TopicID, key string) string {
 	return key
 }
 
-// parted records a divergence. It must run before the ledger drops the records that were left behind.
-func (g *lineage) parted(k pm, at cluster.Offset) {
+// diverged records a divergence. It must run before the ledger drops the records that were left behind.
+func (g *lineage) diverged(k moveKey, at cluster.Offset) {
 	before := map[cluster.Offset]entry{}
-	for off, e := range g.w.book.logs[k.p] {
+	for off, e := range g.w.ledger.logs[k.p] {
 		before[off] = e
 	}
 	for off := range g.filled[k.p] {
@@ -167,13 +167,13 @@ func (g *lineage) parted(k pm, at cluster.Offset) {
 			delete(g.filled[k.p], off)
 		}
 	}
-	g.partings[k.p] = append(g.partings[k.p], parting{uint64(k.m), at, before})
+	g.divergences[k.p] = append(g.divergences[k.p], divergence{uint64(k.m), at, before})
 }
 
 // record returns the ID of the record that was acknowledged at o.
 func (g *lineage) record(o origin) (string, bool) {
-	log := g.w.book.logs[o.p]
-	for _, p := range g.partings[o.p] {
+	log := g.w.ledger.logs[o.p]
+	for _, p := range g.divergences[o.p] {
 		if p.history > o.history {
 			log = p.before
 			break
@@ -186,7 +186,7 @@ func (g *lineage) record(o origin) (string, bool) {
 // appended checks that no follower has read a different record at the offset that an owner acknowledges.
 func (g *lineage) appended(p cluster.PartitionID, off cluster.Offset, id string) {
 	o := origin{p: p, off: off}
-	if ps := g.partings[p]; len(ps) > 0 {
+	if ps := g.divergences[p]; len(ps) > 0 {
 		o.history = ps[len(ps)-1].history
 	}
 	if old, ok := g.seen[o]; ok && old != id {
@@ -211,7 +211,7 @@ func (g *lineage) after(child cluster.PartitionID, l *partitionlog.Log, history 
 		}
 	}
 	at := last.off + 1
-	for _, p := range g.partings[last.p] {
+	for _, p := range g.divergences[last.p] {
 		if p.history > last.history && p.history <= history {
 			at = min(at, p.at)
 		}
@@ -219,9 +219,9 @@ func (g *lineage) after(child cluster.PartitionID, l *partitionlog.Log, history 
 	return at, true
 }
 
-// answered checks each batch that a follower receives: it must hold the parent's records, in order, from the resume
+// checkBatch checks each batch that a follower receives: it must hold the parent's records, in order, from the resume
 // offset. Records that were restored from this follower (own) must be skipped, and gaps from retention counted.
-func (g *lineage) answered(
+func (g *lineage) checkBatch(
 	n *node, child, parent cluster.PartitionID, a *nodev1.ReadOnResponse, own map[cluster.Offset]bool,
 ) {
 	l, err := n.store.Log(child)
@@ -231,7 +231,7 @@ func (g *lineage) answered(
 	first := cluster.Offset(a.GetFirst())
 	var has map[cluster.Offset]string
 	if own[first] {
-		has = g.w.book.read(child, l)
+		has = g.w.ledger.read(child, l)
 	}
 	for i, r := range a.GetRecords() {
 		o := origin{parent, a.GetHistory(), first + cluster.Offset(i)}
@@ -297,7 +297,7 @@ func (g *lineage) taking(l simLog, records []store.Record) {
 		at := l.HWM() + cluster.Offset(i)
 		g.from[l.p][at] = append(g.from[l.p][at], taken{o, string(r.Key)})
 		o.off++
-		g.w.book.topic[g.name(l.p.Topic, string(r.Key))] = l.p.Topic
+		g.w.ledger.topic[g.name(l.p.Topic, string(r.Key))] = l.p.Topic
 	}
 }
 
@@ -316,7 +316,7 @@ func (g *lineage) behind(n *node, child cluster.PartitionID, l *partitionlog.Log
 		return fmt.Sprintf("%s: %s does not serve it", parent, owner.id)
 	}
 	at, _ := g.after(child, l, ^uint64(0))
-	for own := g.givenBy(child, owner, parent); own[max(at, of.LogStart())]; {
+	for own := g.restoredFrom(child, owner, parent); own[max(at, of.LogStart())]; {
 		at = max(at, of.LogStart()) + 1
 	}
 	if max(at, of.LogStart()) < of.HWM() {

@@ -43,11 +43,11 @@ func (c *controller) rounds(p *proc) {
 // exclusive serializes calls that take the controller's mutex. Procs share one goroutine, so blocking on the mutex
 // itself would deadlock.
 func (c *controller) exclusive(p *proc, fn func(context.Context) error) error {
-	for c.turn != nil {
+	for c.lockHolder != nil {
 		p.sleep(10 * time.Millisecond)
 	}
-	c.turn = p
-	defer func() { c.turn = nil }()
+	c.lockHolder = p
+	defer func() { c.lockHolder = nil }()
 	return fn(p.ctx())
 }
 

@@ -30,8 +30,8 @@ type ledger struct {
 	// inLog holds the records that an owner ever acknowledged, and expired those that retention has removed.
 	inLog, expired map[string]bool
 	delivered      map[string]int
-	// places tracks the consumer group's valid positions.
-	places *places
+	// positions tracks the consumer group's valid positions.
+	positions *groupPositions
 	// gone holds the records lost with a disk, and salvaged those that a former owner produced again.
 	gone, salvaged map[string]bool
 	// orphaned holds the partitions whose owner was lost with its disk.
@@ -39,8 +39,8 @@ type ledger struct {
 	deleted  map[cluster.TopicID]bool
 
 	frozen       map[frozenKey]frozenAt
-	arrived      map[pm]bool
-	promotedFrom map[pm]cluster.Incarnation
+	arrived      map[moveKey]bool
+	promotedFrom map[moveKey]cluster.Incarnation
 	seq          int
 }
 
@@ -51,7 +51,7 @@ type entry struct {
 }
 
 type frozenKey struct {
-	k pm
+	k moveKey
 	h cluster.Handoff
 }
 
@@ -66,9 +66,9 @@ func newLedger(w *World) *ledger {
 		owedTo: map[string]cluster.NodeID{}, acked: map[string]bool{},
 		queue: map[string]*node{}, topic: map[string]cluster.TopicID{}, inLog: map[string]bool{},
 		expired:   map[string]bool{},
-		delivered: map[string]int{}, places: newPlaces(), gone: map[string]bool{}, salvaged: map[string]bool{},
-		orphaned: map[cluster.PartitionID]bool{}, deleted: map[cluster.TopicID]bool{},
-		frozen: map[frozenKey]frozenAt{}, arrived: map[pm]bool{}, promotedFrom: map[pm]cluster.Incarnation{},
+		delivered: map[string]int{}, positions: newGroupPositions(), gone: map[string]bool{},
+		salvaged: map[string]bool{}, orphaned: map[cluster.PartitionID]bool{}, deleted: map[cluster.TopicID]bool{},
+		frozen: map[frozenKey]frozenAt{}, arrived: map[moveKey]bool{}, promotedFrom: map[moveKey]cluster.Incarnation{},
 	}
 }
 
@@ -117,12 +117,13 @@ func (b *ledger) committed(l simLog, to cluster.Offset) {
 	n, p := l.n, l.p
 	if b.w.truth.owner(p) != n.id {
 		have := b.read(p, l.Log)
-		if why := b.places.any(p, l.LogStart(), to, func(off cluster.Offset) string { return have[off] }); why != "" {
+		if why := b.positions.any(p, l.LogStart(), to,
+			func(off cluster.Offset) string { return have[off] }); why != "" {
 			b.w.violated("I4", "%s, which owns it no more, commits %d of %s: %s", n.id, to, p, why)
 		}
 		return
 	}
-	if why := b.places.check(p, l.LogStart(), to, nil, func(off cluster.Offset) string {
+	if why := b.positions.check(p, l.LogStart(), to, nil, func(off cluster.Offset) string {
 		return b.logs[p][off].id
 	}); why != "" {
 		b.w.violated("I4", "%s commits %d of %s: %s", n.id, to, p, why)
@@ -130,7 +131,7 @@ func (b *ledger) committed(l simLog, to cluster.Offset) {
 }
 
 // froze records a log's positions at the moment that a handoff freezes it.
-func (b *ledger) froze(n *node, k pm, h cluster.Handoff) {
+func (b *ledger) froze(n *node, k moveKey, h cluster.Handoff) {
 	if b.w.inDirectory(k.p) {
 		b.frozen[frozenKey{k, h}] = frozenAt{}
 		return
@@ -141,7 +142,7 @@ func (b *ledger) froze(n *node, k pm, h cluster.Handoff) {
 	}
 }
 
-func (b *ledger) promoting(n *node, k pm, inc cluster.Incarnation) {
+func (b *ledger) promoting(n *node, k moveKey, inc cluster.Incarnation) {
 	b.promotedFrom[k] = inc
 	c, ok := n.activeCopy(k.p)
 	if !ok || c.Identity != store.Identity(k.m) || c.Pending == nil {
@@ -198,7 +199,7 @@ func (b *ledger) compare(n *node, p cluster.PartitionID, l *partitionlog.Log) {
 			return
 		}
 	}
-	if why := b.places.check(p, l.LogStart(), committed, acked, func(off cluster.Offset) string {
+	if why := b.positions.check(p, l.LogStart(), committed, acked, func(off cluster.Offset) string {
 		return b.logs[p][off].id
 	}); why != "" {
 		b.w.violated("I4", "%s begins %s at %d without %v: %s", n.id, p, committed, acked, why)
@@ -218,7 +219,7 @@ func (b *ledger) expire(n *node, p cluster.PartitionID) {
 // owe records the acknowledged records that a promoted copy lacks. The source must salvage them.
 func (b *ledger) owe(source, promoted cluster.NodeID, p cluster.PartitionID, l *partitionlog.Log) {
 	have := b.read(p, l)
-	b.places.doubt(p)
+	b.positions.doubt(p)
 	for _, off := range sortedOffsets(b.logs[p]) {
 		e := b.logs[p][off]
 		if have[off] == e.id || off < l.LogStart() {
@@ -233,14 +234,14 @@ func (b *ledger) owe(source, promoted cluster.NodeID, p cluster.PartitionID, l *
 	}
 }
 
-// beginsAnew records that a partition's records were lost with a disk.
-func (b *ledger) beginsAnew(p cluster.PartitionID) {
+// recreated records that a partition's records were lost with a disk.
+func (b *ledger) recreated(p cluster.PartitionID) {
 	for _, e := range b.logs[p] {
 		b.gone[e.id] = true
 	}
 	delete(b.logs, p)
 	delete(b.orphaned, p)
-	b.places.put(p, 0)
+	b.positions.put(p, 0)
 }
 
 func (b *ledger) lostOwner(p cluster.PartitionID) { b.orphaned[p] = true }
@@ -273,7 +274,7 @@ func (b *ledger) missing() []string {
 		if !b.inLog[id] && (queued.lost || !served[b.topic[id]]) {
 			continue
 		}
-		if b.delivered[id] > 0 || lost[id] || b.gone[id] || b.places.passed[id] || b.expired[id] ||
+		if b.delivered[id] > 0 || lost[id] || b.gone[id] || b.positions.passed[id] || b.expired[id] ||
 			b.deleted[b.topic[id]] {
 			continue
 		}
@@ -283,8 +284,8 @@ func (b *ledger) missing() []string {
 	return out
 }
 
-// whereabouts describes a record for failure messages.
-func (b *ledger) whereabouts(id string) string {
+// describe describes a record for failure messages.
+func (b *ledger) describe(id string) string {
 	s := fmt.Sprintf("%s of topic %d, queued at %s, owed by %q", id, b.topic[id], b.queue[id].id, b.owed[id])
 	for _, p := range sortedKeys(b.logs, cluster.PartitionID.Compare) {
 		for _, off := range sortedOffsets(b.logs[p]) {
@@ -301,8 +302,8 @@ func (w *World) checkLeft(n *node) {
 	if records, _ := n.plane.Depth(); records > 0 {
 		w.violated("I2", "%s has left with %d records in its queue", n.id, records)
 	}
-	for _, id := range slices.Sorted(maps.Keys(w.book.owed)) {
-		if w.book.owed[id] == n.id && !w.book.deleted[w.book.topic[id]] {
+	for _, id := range slices.Sorted(maps.Keys(w.ledger.owed)) {
+		if w.ledger.owed[id] == n.id && !w.ledger.deleted[w.ledger.topic[id]] {
 			w.violated("I2", "%s has left; %s was for it to salvage", n.id, id)
 			return
 		}

@@ -28,8 +28,8 @@ func valueOf(a cluster.Assignment) history.Value {
 	}
 }
 
-// asked is a command in flight. It is nil for a command that affects no assignment.
-type asked struct {
+// pendingCommand is a command in flight. It is nil for a command that affects no assignment.
+type pendingCommand struct {
 	w   *World
 	all []*history.Pending
 	// forgets marks a ForgetNode command, which may affect every partition and returns no assignment.
@@ -37,7 +37,7 @@ type asked struct {
 }
 
 // proposed records that a command is proposed.
-func (r *register) proposed(command []byte) *asked {
+func (r *register) proposed(command []byte) *pendingCommand {
 	cmd := &storagev1.Command{}
 	if proto.Unmarshal(command, cmd) != nil {
 		return nil
@@ -72,18 +72,18 @@ func (r *register) proposed(command []byte) *asked {
 		return nil
 	}
 	p := cluster.PartitionID{Topic: cluster.TopicID(ref.GetTopicId()), Index: ref.GetIndex()}
-	return &asked{w: r.w, all: []*history.Pending{r.Call(p.String(), o, r.w.now)}}
+	return &pendingCommand{w: r.w, all: []*history.Pending{r.Call(p.String(), o, r.w.now)}}
 }
 
 // forgotten records a ForgetNode command, which also ends moves to that node.
-func (r *register) forgotten(c *storagev1.ForgetNode) *asked {
+func (r *register) forgotten(c *storagev1.ForgetNode) *pendingCommand {
 	to := map[cluster.PartitionID]string{}
 	for _, x := range c.GetReplacements() {
 		to[cluster.PartitionID{
 			Topic: cluster.TopicID(x.GetPartition().GetTopicId()), Index: x.GetPartition().GetIndex(),
 		}] = x.GetOwner()
 	}
-	out := &asked{w: r.w, forgets: true}
+	out := &pendingCommand{w: r.w, forgets: true}
 	for _, p := range r.w.partitions() {
 		o := history.Op{Kind: history.Forget, Expect: history.Value{Owner: c.GetNodeId()}, To: to[p]}
 		out.all = append(out.all, r.Call(p.String(), o, r.w.now))
@@ -92,7 +92,7 @@ func (r *register) forgotten(c *storagev1.ForgetNode) *asked {
 }
 
 // dropped records that the command will never be applied.
-func (a *asked) dropped() {
+func (a *pendingCommand) dropped() {
 	if a != nil {
 		for _, one := range a.all {
 			one.Drop()
@@ -101,7 +101,7 @@ func (a *asked) dropped() {
 }
 
 // answered records the state machine's result.
-func (a *asked) answered(result any) {
+func (a *pendingCommand) answered(result any) {
 	r, ok := result.(fsm.Result)
 	switch {
 	case a == nil || !ok:

@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// aside is where a misplaced partition's directory is hidden.
-const aside = "/aside"
+// hiddenDir is where a misplaced partition's directory is hidden.
+const hiddenDir = "/aside"
 
 // misplace temporarily hides one opened partition's directory on a node that is down, like a missing mount. No data is
 // lost unless the node creates an empty copy in its place.
@@ -26,18 +26,18 @@ func (o *operator) misplace(n *node) {
 			continue
 		}
 		w.log("the directory of %s at %s is misplaced", p, n.id)
-		if err := rename(n.mem, activeDir(p), aside, fmt.Sprintf("%s/%d", aside, p.Index)); err != nil {
+		if err := rename(n.mem, activeDir(p), hiddenDir, fmt.Sprintf("%s/%d", hiddenDir, p.Index)); err != nil {
 			w.violated("I9", "misplace %s: %v", p, err)
 			return
 		}
 		n.misplaced = &p
-		w.after(w.between(3*time.Second, 15*time.Second), func() { o.found(n) })
+		w.after(w.between(3*time.Second, 15*time.Second), func() { o.restoreMisplaced(n) })
 		return
 	}
 }
 
-// found puts a misplaced directory back, restarting the node if it is running.
-func (o *operator) found(n *node) {
+// restoreMisplaced puts a misplaced directory back, restarting the node if it is running.
+func (o *operator) restoreMisplaced(n *node) {
 	w, p := o.w, n.misplaced
 	if p == nil || n.lost {
 		return
@@ -50,7 +50,7 @@ func (o *operator) found(n *node) {
 		w.violated("I9", "%s has begun a copy of %s in place of the one that could not be found", n.id, p)
 		return
 	}
-	if err := rename(n.mem, fmt.Sprintf("%s/%d", aside, p.Index), parent(*p), activeDir(*p)); err != nil {
+	if err := rename(n.mem, fmt.Sprintf("%s/%d", hiddenDir, p.Index), parent(*p), activeDir(*p)); err != nil {
 		w.violated("I9", "find %s: %v", p, err)
 		return
 	}

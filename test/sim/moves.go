@@ -37,7 +37,7 @@ func (n *node) buildMoves() (err error) {
 			n.w.checkArrived(n, p)
 		},
 		Observe: func(p cluster.PartitionID, effect string) error {
-			n.w.ops.mayStrike(n, p, effect)
+			n.w.ops.mayCrashDuringMove(n, p, effect)
 			return nil
 		},
 	})
@@ -107,42 +107,42 @@ func (s checkedStore) Stage(ctx context.Context, p cluster.PartitionID, m cluste
 // Freeze implements store.PartitionStore.
 func (s checkedStore) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
 	if token.Handoff == handoff.FenceHandoff {
-		return s.n.leavesService(p, func() error { return s.Stores.Freeze(ctx, p, token) })
+		return s.n.checkFenceKeepsService(p, func() error { return s.Stores.Freeze(ctx, p, token) })
 	}
 	s.n.hiddenTail(p)
 	err := s.Stores.Freeze(ctx, p, token)
 	if err == nil {
-		s.n.w.book.froze(s.n, pm{p, token.MoveID}, token.Handoff)
+		s.n.w.ledger.froze(s.n, moveKey{p, token.MoveID}, token.Handoff)
 	}
 	return err
 }
 
 // OpenFrozen implements store.PartitionStore.
 func (s checkedStore) OpenFrozen(p cluster.PartitionID, epoch cluster.Epoch, token store.FreezeToken) error {
-	return s.n.leavesService(p, func() error { return s.Stores.OpenFrozen(p, epoch, token) })
+	return s.n.checkFenceKeepsService(p, func() error { return s.Stores.OpenFrozen(p, epoch, token) })
 }
 
 // Thaw implements store.PartitionStore.
 func (s checkedStore) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
-	s.n.w.checkThaw(s.n, pm{p, token.MoveID}, token.Handoff)
+	s.n.w.checkThaw(s.n, moveKey{p, token.MoveID}, token.Handoff)
 	return s.Stores.Thaw(p, token)
 }
 
 // Rollback implements store.PartitionStore.
 func (s checkedStore) Rollback(p cluster.PartitionID, m cluster.MoveID) error {
-	s.n.w.checkRollback(s.n, pm{p, m})
+	s.n.w.checkRollback(s.n, moveKey{p, m})
 	return s.Stores.Rollback(p, m)
 }
 
 // ConfirmFlip implements store.PartitionStore.
 func (s checkedStore) ConfirmFlip(p cluster.PartitionID, m cluster.MoveID) error {
-	s.n.w.checkConfirm(s.n, pm{p, m})
+	s.n.w.checkConfirm(s.n, moveKey{p, m})
 	return s.Stores.ConfirmFlip(p, m)
 }
 
 // DropStaging implements store.PartitionStore.
 func (s checkedStore) DropStaging(p cluster.PartitionID, m cluster.MoveID) error {
-	s.n.w.checkDrop(s.n, pm{p, m})
+	s.n.w.checkDrop(s.n, moveKey{p, m})
 	return s.Stores.DropStaging(p, m)
 }
 
@@ -165,8 +165,8 @@ func (s salvager) Produce(ctx context.Context, topic cluster.TopicID, records []
 	err := s.n.plane.Produce(ctx, topic, records)
 	for _, r := range records {
 		if err == nil {
-			s.n.w.book.queued(s.n, string(r.Key))
-			s.n.w.book.salvaged[string(r.Key)] = true
+			s.n.w.ledger.queued(s.n, string(r.Key))
+			s.n.w.ledger.salvaged[string(r.Key)] = true
 		}
 	}
 	return err

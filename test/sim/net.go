@@ -61,8 +61,8 @@ func (n *network) split(a, b host, oneWay bool) {
 	}
 }
 
-// mend restores the links between two hosts.
-func (n *network) mend(a, b host) {
+// reconnect restores the links between two hosts.
+func (n *network) reconnect(a, b host) {
 	delete(n.cut, link{a, b})
 	delete(n.cut, link{b, a})
 }

@@ -79,7 +79,7 @@ type node struct {
 	handler   http.Handler
 	performer *nodeagent.Performer
 	reclaimer *transfer.Reclaimer
-	reclaimAt map[pm]time.Duration
+	reclaimAt map[moveKey]time.Duration
 	confirmed map[cluster.PartitionID]nodeagent.Confirmed
 	epochs    map[cluster.PartitionID]cluster.Epoch
 }
@@ -103,7 +103,7 @@ func (n *node) boot() {
 		return
 	}
 	if n.w.chance(30) {
-		n.service.startedByOthers()
+		n.service.startExternally()
 	}
 	n.clk = n.w.newClock()
 	n.fs = &faultyFS{FS: n.mem}
@@ -114,7 +114,7 @@ func (n *node) boot() {
 	}
 	n.view, n.stream = nodeagent.NewView(), n.w.watches.Stream(fmt.Sprintf("%s incarnation %d", n.id, n.inc))
 	n.epochs, n.confirmed = map[cluster.PartitionID]cluster.Epoch{}, map[cluster.PartitionID]nodeagent.Confirmed{}
-	n.reclaimAt = map[pm]time.Duration{}
+	n.reclaimAt = map[moveKey]time.Duration{}
 	cached, _, err := n.db.LoadView()
 	if err != nil {
 		n.w.violated("I7", "%s: cached view: %v", n.id, err)
@@ -136,7 +136,7 @@ func (n *node) boot() {
 	n.life.spawn(n.retention)
 	n.life.spawn(n.follow)
 	n.life.spawn(n.restore)
-	n.life.spawn(n.lookAtService)
+	n.life.spawn(n.monitorService)
 	n.plane.Drive(func(p cluster.PartitionID) { n.life.spawn(func(q *proc) { n.deliver(q, p) }) })
 }
 
@@ -204,17 +204,17 @@ func (n *node) crash(power bool) {
 	n.registered = false
 }
 
-// startAnew restarts the process after failed syncs, so that it sees data that exists only in the page cache. A power
-// failure follows later.
-func (n *node) startAnew() {
+// restartThenCutPower restarts the process after failed syncs, so that it sees data that exists only in the page cache.
+// A power failure follows later.
+func (n *node) restartThenCutPower() {
 	w := n.w
-	if w.calm || !n.up() {
+	if w.faultsOver || !n.up() {
 		return
 	}
 	n.crash(true)
 	w.after(w.between(0, 100*time.Millisecond), n.boot)
 	w.after(w.between(time.Second, 10*time.Second), func() {
-		if w.calm || !n.up() {
+		if w.faultsOver || !n.up() {
 			return
 		}
 		n.crash(false)
@@ -312,11 +312,11 @@ func (n *node) beat(p *proc) (removed bool) {
 
 // drained reports whether the node is draining and owns nothing, or has already been removed.
 func (n *node) drained() bool {
-	return n.synced && n.view.Nodes[n.id].Draining && len(n.view.Owned(n.id)) == 0 || n.leftBehind()
+	return n.synced && n.view.Nodes[n.id].Draining && len(n.view.Owned(n.id)) == 0 || n.sawRemoval()
 }
 
-// leftBehind reports whether the watch showed the node's removal before a heartbeat was refused.
-func (n *node) leftBehind() bool {
+// sawRemoval reports whether the watch showed the node's removal before a heartbeat was refused.
+func (n *node) sawRemoval() bool {
 	_, member := n.view.Nodes[n.id]
 	return n.synced && !member && n.refusedSince != 0
 }
@@ -520,7 +520,7 @@ func (n *node) retention(p *proc) {
 		}
 		_ = n.store.EnforceRetention() // may fail on a full disk; retried in the next round
 		for _, c := range copies {
-			n.w.book.expire(n, c.Partition)
+			n.w.ledger.expire(n, c.Partition)
 		}
 	}
 }

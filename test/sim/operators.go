@@ -36,18 +36,18 @@ func (w *World) newOperator() *operator {
 	return &operator{w: w, at: at}
 }
 
-// lead runs fn on the leader, holding the controller's lock.
-func (o *operator) lead(p *proc, fn func(ctx context.Context, c *leading.Controller) error) error {
+// onLeader runs fn on the leader, holding the controller's lock.
+func (o *operator) onLeader(p *proc, fn func(ctx context.Context, c *leading.Controller) error) error {
 	_, err := ask(p, o.at, func(p *proc, c *controller) (struct{}, error) {
 		return struct{}{}, c.exclusive(p, func(ctx context.Context) error { return fn(ctx, c.lead) })
 	})
 	return err
 }
 
-// insist retries fn on the leader until it succeeds or is definitely refused.
-func (o *operator) insist(p *proc, fn func(ctx context.Context, c *leading.Controller) error) error {
+// retryOnLeader retries fn on the leader until it succeeds or is definitely refused.
+func (o *operator) retryOnLeader(p *proc, fn func(ctx context.Context, c *leading.Controller) error) error {
 	for {
-		err := o.lead(p, fn)
+		err := o.onLeader(p, fn)
 		if err == nil || transfer.Definite(err) {
 			return err
 		}
@@ -73,7 +73,7 @@ func (o *operator) begin(p *proc) {
 	for len(w.truth.view.Nodes) < len(w.nodes) {
 		p.sleep(100 * time.Millisecond)
 	}
-	if err := o.insist(p, o.settings()); err != nil {
+	if err := o.retryOnLeader(p, o.settings()); err != nil {
 		w.violated("I1", "settings: %v", err)
 	}
 	for i := range 1 + w.rng.IntN(2) {
@@ -95,7 +95,7 @@ func (o *operator) begin(p *proc) {
 		})
 	}
 	o.at.life.spawn(o.operate)
-	o.at.life.spawn(o.disturb)
+	o.at.life.spawn(o.injectFaults)
 	o.at.life.spawn(o.reader)
 	if w.Seed%rulesEvery == 0 {
 		o.at.life.spawn(o.changeRules)
@@ -121,7 +121,7 @@ func (o *operator) create(p *proc, name string) {
 	if o.faults && w.rng.IntN(2) == 0 && o.createLate(p, name, n, retention) == nil {
 		return
 	}
-	_ = o.insist(p, func(ctx context.Context, c *leading.Controller) error {
+	_ = o.retryOnLeader(p, func(ctx context.Context, c *leading.Controller) error {
 		_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{
 			Name: name, Partitions: n, Retention: durationpb.New(retention),
 		})
@@ -154,7 +154,7 @@ func (o *operator) createLate(p *proc, name string, partitions uint32, retention
 // operate issues random commands.
 func (o *operator) operate(p *proc) {
 	w := o.w
-	for !w.calm {
+	for !w.faultsOver {
 		p.sleep(w.between(50*time.Millisecond, 1500*time.Millisecond))
 		switch k := w.rng.IntN(115); {
 		case k >= 110:
@@ -171,7 +171,7 @@ func (o *operator) operate(p *proc) {
 			o.drain(p, pick(w, w.nodes).id, false)
 		case k < 93:
 			w.log("operator: settings")
-			_ = o.lead(p, o.settings())
+			_ = o.onLeader(p, o.settings())
 		case k < 96:
 			o.recreate(p)
 		default:
@@ -216,7 +216,7 @@ func (o *operator) membership(p *proc) {
 	if len(members) > 3 {
 		c := pick(w, members)
 		w.log("operator: remove controller %s", c.host)
-		_ = o.lead(p, func(ctx context.Context, l *leading.Controller) error {
+		_ = o.onLeader(p, func(ctx context.Context, l *leading.Controller) error {
 			_, err := l.RemoveController(ctx, &planev1.RemoveControllerRequest{Name: string(c.host)})
 			return err
 		})
@@ -228,7 +228,7 @@ func (o *operator) membership(p *proc) {
 	name := fmt.Sprintf("c%d", len(w.ctls)+1)
 	w.log("operator: add controller %s", name)
 	var id uint64
-	err := o.insist(p, func(ctx context.Context, l *leading.Controller) error {
+	err := o.retryOnLeader(p, func(ctx context.Context, l *leading.Controller) error {
 		added, err := l.AddController(ctx, &planev1.AddControllerRequest{
 			Name: name, Address: name + ":1", StoreId: name,
 		})
@@ -288,7 +288,7 @@ func (o *operator) toDrain() cluster.NodeID {
 
 func (o *operator) drain(p *proc, id cluster.NodeID, on bool) {
 	o.w.log("operator: draining of %s %t", id, on)
-	_ = o.lead(p, func(ctx context.Context, c *leading.Controller) error {
+	_ = o.onLeader(p, func(ctx context.Context, c *leading.Controller) error {
 		if !on {
 			_, err := c.CancelDecommission(ctx, &planev1.CancelDecommissionRequest{Id: string(id)})
 			return err
@@ -298,19 +298,19 @@ func (o *operator) drain(p *proc, id cluster.NodeID, on bool) {
 	})
 }
 
-// disturb injects random faults, most of which heal after a while.
-func (o *operator) disturb(p *proc) {
+// injectFaults injects random faults, most of which heal after a while.
+func (o *operator) injectFaults(p *proc) {
 	w := o.w
-	for !w.calm {
+	for !w.faultsOver {
 		p.sleep(w.between(300*time.Millisecond, 5*time.Second))
-		if w.calm {
+		if w.faultsOver {
 			return
 		}
 		switch k := w.rng.IntN(100); {
 		case k < 45:
 			o.crashNode()
 		case k < 52:
-			o.fill()
+			o.fillDisk()
 		case k < 68:
 			c := pick(w, w.members())
 			if c.up() {
@@ -334,10 +334,10 @@ func (o *operator) crashNode() {
 			n = m
 		}
 	}
-	o.strike(n)
+	o.crashAndRestart(n)
 }
 
-func (o *operator) strike(n *node) {
+func (o *operator) crashAndRestart(n *node) {
 	w := o.w
 	if !n.up() {
 		return
@@ -353,8 +353,8 @@ func (o *operator) strike(n *node) {
 	w.after(down, n.boot)
 }
 
-// mayStrike occasionally crashes the source or the destination when a move takes a step.
-func (o *operator) mayStrike(dest *node, q cluster.PartitionID, what string) {
+// mayCrashDuringMove occasionally crashes the source or the destination when a move takes a step.
+func (o *operator) mayCrashDuringMove(dest *node, q cluster.PartitionID, what string) {
 	w, source := o.w, dest.view.Assignments[q].Owner
 	odds := 20
 	switch what {
@@ -373,38 +373,38 @@ func (o *operator) mayStrike(dest *node, q cluster.PartitionID, what string) {
 	pursue := w.rng.IntN(3) == 0
 	w.after(w.between(0, 50*time.Millisecond), func() {
 		switch {
-		case w.calm:
+		case w.faultsOver:
 		case pursue:
-			o.pursue(dest, w.node(source))
+			o.crashUnseen(dest, w.node(source))
 		default:
-			o.strike(n)
+			o.crashAndRestart(n)
 		}
 	})
 }
 
-// pursue cuts a source off from its destination, restarts it and crashes it again. The source thus dies in an
+// crashUnseen cuts a source off from its destination, restarts it and crashes it again. The source thus dies in an
 // incarnation that the destination has never seen.
-func (o *operator) pursue(dest, source *node) {
+func (o *operator) crashUnseen(dest, source *node) {
 	w := o.w
 	if source == nil || !source.up() {
 		return
 	}
 	w.log("%s is cut off from %s, which dies twice", dest.id, source.id)
 	w.net.split(dest.host, source.host, false)
-	w.after(w.between(15*time.Second, 40*time.Second), func() { w.net.mend(dest.host, source.host) })
+	w.after(w.between(15*time.Second, 40*time.Second), func() { w.net.reconnect(dest.host, source.host) })
 	source.crash(true)
 	w.after(w.between(0, time.Second), source.boot)
 	w.after(w.between(3*time.Second, 8*time.Second), func() {
-		if !w.calm && source.up() {
+		if !w.faultsOver && source.up() {
 			source.crash(false)
 			w.after(w.between(8*time.Second, 30*time.Second), source.boot)
 		}
 	})
 }
 
-// mayHold occasionally delays a MarkDead proposal. The node can reach the controllers during the delay, and is then cut
-// off again.
-func (o *operator) mayHold(p *proc, command []byte) {
+// mayDelayMarkDead occasionally delays a MarkDead proposal. The node can reach the controllers during the delay, and is
+// then cut off again.
+func (o *operator) mayDelayMarkDead(p *proc, command []byte) {
 	w := o.w
 	cmd := &storagev1.Command{}
 	if err := proto.Unmarshal(command, cmd); err != nil || cmd.GetMarkDead() == nil || !o.faults || !w.chance(50) {
@@ -413,12 +413,12 @@ func (o *operator) mayHold(p *proc, command []byte) {
 	n := w.node(cluster.NodeID(cmd.GetMarkDead().GetNodeId()))
 	w.log("a verdict on %s is held back", n.id)
 	for _, c := range w.ctls {
-		w.net.mend(n.host, c.host)
+		w.net.reconnect(n.host, c.host)
 	}
 	p.sleep(w.between(0, 1200*time.Millisecond))
 	for _, c := range w.ctls {
 		w.net.split(n.host, c.host, false)
-		w.after(w.between(time.Second, 8*time.Second), func() { w.net.mend(n.host, c.host) })
+		w.after(w.between(time.Second, 8*time.Second), func() { w.net.reconnect(n.host, c.host) })
 	}
 }
 
@@ -439,13 +439,13 @@ func (o *operator) split() {
 	for _, b := range hosts {
 		if a != b && (all || w.rng.IntN(2) == 0) {
 			w.net.split(a, b, oneWay)
-			w.after(w.between(500*time.Millisecond, 14*time.Second), func() { w.net.mend(a, b) })
+			w.after(w.between(500*time.Millisecond, 14*time.Second), func() { w.net.reconnect(a, b) })
 		}
 	}
 }
 
-// fill makes a node's disk full for a while.
-func (o *operator) fill() {
+// fillDisk makes a node's disk full for a while.
+func (o *operator) fillDisk() {
 	w := o.w
 	n := pick(w, w.nodes)
 	if !n.up() || n.fs.full {
@@ -460,7 +460,7 @@ func (o *operator) fill() {
 // kill destroys a host and its disk, at most once per run and only if three nodes remain.
 func (o *operator) kill(n *node) {
 	w := o.w
-	if w.calm || len(w.nodes) <= 3 || slices.ContainsFunc(w.nodes, func(n *node) bool { return n.lost }) {
+	if w.faultsOver || len(w.nodes) <= 3 || slices.ContainsFunc(w.nodes, func(n *node) bool { return n.lost }) {
 		return
 	}
 	n.die()
@@ -470,11 +470,11 @@ func (o *operator) kill(n *node) {
 	}
 }
 
-// mend ends all faults.
-func (o *operator) mend() {
+// endFaults ends all faults.
+func (o *operator) endFaults() {
 	w := o.w
 	w.log("faults end")
-	w.calm, o.faults = true, false
+	w.faultsOver, o.faults = true, false
 	w.net.heal()
 	for _, c := range w.members() {
 		if c.up() {
@@ -486,12 +486,12 @@ func (o *operator) mend() {
 		if n.up() {
 			n.fs.full = false
 		}
-		o.found(n)
+		o.restoreMisplaced(n)
 		n.boot()
 	}
 	o.at.life.spawn(func(p *proc) {
 		for _, n := range w.nodes {
-			_ = o.insist(p, func(ctx context.Context, c *leading.Controller) error {
+			_ = o.retryOnLeader(p, func(ctx context.Context, c *leading.Controller) error {
 				_, err := c.CancelDecommission(ctx, &planev1.CancelDecommissionRequest{Id: string(n.id)})
 				return err
 			})

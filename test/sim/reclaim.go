@@ -83,7 +83,7 @@ func (n *node) reclaimAll(p *proc) {
 	for {
 		p.sleep(p.w.between(300*time.Millisecond, time.Second))
 		for _, m := range n.moves.Source.Ended() {
-			k := pm{m.Partition, m.MoveID}
+			k := moveKey{m.Partition, m.MoveID}
 			if n.reclaimAt[k] > n.clk.now() {
 				continue
 			}

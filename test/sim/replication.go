@@ -79,7 +79,7 @@ func (s *service) PrepareCutover(context.Context, driver.Partition) error { retu
 // Cutover implements driver.Replicator.
 func (s *service) Cutover(ctx context.Context, p driver.Partition) (driver.Final, error) {
 	at := s.part(p)
-	at.ends = true
+	at.freezeRequested = true
 	position, err := s.Position(ctx, p)
 	if err = errors.Join(err, s.fails()); err != nil {
 		return driver.Final{}, err

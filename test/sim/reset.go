@@ -11,9 +11,9 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// places is the oracle for the consumer group's position. On each partition, the group may advance from its last reset
-// only over records that were delivered and acknowledged after that reset.
-type places struct {
+// groupPositions is the oracle for the consumer group's position. On each partition, the group may advance from its
+// last reset only over records that were delivered and acknowledged after that reset.
+type groupPositions struct {
 	// at lists the target offsets of all resets, in order. first is the number of resets up to the last one that is
 	// known to have taken effect.
 	at    map[cluster.PartitionID][]cluster.Offset
@@ -31,14 +31,14 @@ type handedOut struct {
 	id string
 }
 
-func newPlaces() *places {
-	return &places{
+func newGroupPositions() *groupPositions {
+	return &groupPositions{
 		at: map[cluster.PartitionID][]cluster.Offset{}, first: map[cluster.PartitionID]int{},
 		acked: map[handedOut]int{}, checked: map[cluster.PartitionID]cluster.Offset{}, passed: map[string]bool{},
 	}
 }
 
-func (s *places) count() (n int) {
+func (s *groupPositions) count() (n int) {
 	for _, at := range s.at {
 		n += len(at)
 	}
@@ -46,22 +46,22 @@ func (s *places) count() (n int) {
 }
 
 // put records a successful reset, which invalidates all earlier acknowledgements.
-func (s *places) put(p cluster.PartitionID, at cluster.Offset) {
+func (s *groupPositions) put(p cluster.PartitionID, at cluster.Offset) {
 	s.mayPut(p, at)
 	s.first[p] = len(s.at[p])
 }
 
 // mayPut records a reset whose outcome is unknown.
-func (s *places) mayPut(p cluster.PartitionID, at cluster.Offset) {
+func (s *groupPositions) mayPut(p cluster.PartitionID, at cluster.Offset) {
 	s.at[p] = append(s.at[p], at)
 	s.checked[p] = 0
 }
 
 // doubt makes every earlier reset valid again, because a force-promoted copy may have a stale position.
-func (s *places) doubt(p cluster.PartitionID) { s.first[p], s.checked[p] = 0, 0 }
+func (s *groupPositions) doubt(p cluster.PartitionID) { s.first[p], s.checked[p] = 0, 0 }
 
 // check returns why the position (committed, plus the acked ranges above it) is invalid, or "" if it is valid.
-func (s *places) check(
+func (s *groupPositions) check(
 	p cluster.PartitionID, start, committed cluster.Offset, acked cluster.OffsetRanges, id func(cluster.Offset) string,
 ) string {
 	why := s.since(p, s.first[p], max(start, s.checked[p]), committed, acked, id)
@@ -72,11 +72,13 @@ func (s *places) check(
 }
 
 // any is check for a former owner, which may have missed any number of resets.
-func (s *places) any(p cluster.PartitionID, start, committed cluster.Offset, id func(cluster.Offset) string) string {
+func (s *groupPositions) any(
+	p cluster.PartitionID, start, committed cluster.Offset, id func(cluster.Offset) string,
+) string {
 	return s.since(p, 0, start, committed, nil, id)
 }
 
-func (s *places) since(
+func (s *groupPositions) since(
 	p cluster.PartitionID, first int, from, committed cluster.Offset, acked cluster.OffsetRanges,
 	id func(cluster.Offset) string,
 ) (why string) {
@@ -92,7 +94,7 @@ func (s *places) since(
 	return why
 }
 
-func (s *places) stands(
+func (s *groupPositions) stands(
 	p cluster.PartitionID, i int, put, from, committed cluster.Offset, acked cluster.OffsetRanges,
 	id func(cluster.Offset) string,
 ) string {
@@ -116,7 +118,7 @@ func (s *places) stands(
 }
 
 // ack records that a consumer is acknowledging a record. after comes from the record's delivery.
-func (s *places) ack(topic cluster.TopicID, index uint32, id string, after map[uint32]int) {
+func (s *groupPositions) ack(topic cluster.TopicID, index uint32, id string, after map[uint32]int) {
 	k := handedOut{cluster.PartitionID{Topic: topic, Index: index}, id}
 	s.acked[k] = max(s.acked[k], after[index])
 }
@@ -129,7 +131,7 @@ type handed struct {
 
 // handsOut checks that a delivery has no record below the last reset, and returns its handed.after.
 func (w *World) handsOut(n *node, topic cluster.TopicID, records []*nodev1.ConsumedRecord) map[uint32]int {
-	s, after := w.book.places, map[uint32]int{}
+	s, after := w.ledger.positions, map[uint32]int{}
 	for _, r := range records {
 		p := cluster.PartitionID{Topic: topic, Index: r.GetPartition()}
 		resets := s.at[p]
@@ -148,26 +150,26 @@ func (l simLog) ResetGroup(group string, to cluster.Offset, dry bool) (partition
 	if dry {
 		return r, err
 	}
-	b, own := l.n.w.book, l.n.w.truth.owner(l.p) == l.n.id
+	b, own := l.n.w.ledger, l.n.w.truth.owner(l.p) == l.n.id
 	switch {
 	case err == nil && own:
-		b.places.put(l.p, r.To)
+		b.positions.put(l.p, r.To)
 	case err == nil:
-		b.places.mayPut(l.p, r.To)
+		b.positions.mayPut(l.p, r.To)
 	default:
 		switch cluster.ReasonOf(err) {
 		case cluster.ReasonFrozen, cluster.ReasonInvalid, cluster.ReasonLimit:
 			return r, err
 		}
-		b.places.mayPut(l.p, max(to, l.LogStart()))
+		b.positions.mayPut(l.p, max(to, l.LogStart()))
 	}
 	for off, id := range b.read(l.p, l.Log) {
 		if off < to {
-			b.places.passed[id] = true
+			b.positions.passed[id] = true
 		}
 	}
 	if c, ok := l.n.activeCopy(l.p); ok { // the reset invalidates the position that the move transferred
-		b.arrived[pm{l.p, cluster.MoveID(c.Identity)}] = true
+		b.arrived[moveKey{l.p, cluster.MoveID(c.Identity)}] = true
 	}
 	return r, err
 }
@@ -199,7 +201,7 @@ func (o *operator) reset(p *proc) {
 	case 1:
 		req.To = &nodev1.ResetGroupRequest_End{End: true}
 	case 2:
-		req.To = &nodev1.ResetGroupRequest_Offset{Offset: uint64(w.rng.IntN(1 + len(w.book.logs[q])))}
+		req.To = &nodev1.ResetGroupRequest_Offset{Offset: uint64(w.rng.IntN(1 + len(w.ledger.logs[q])))}
 	default:
 		req.To = &nodev1.ResetGroupRequest_Time{Time: timestamppb.New(o.at.now().Add(-w.between(0, w.now)))}
 	}

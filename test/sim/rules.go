@@ -18,7 +18,7 @@ const rulesEvery = 4
 // changeRules changes retentions and placement rules at random, preferably those of a moving partition.
 func (o *operator) changeRules(p *proc) {
 	w := o.w
-	for p.sleep(time.Second); !w.calm; p.sleep(w.between(50*time.Millisecond, time.Second)) {
+	for p.sleep(time.Second); !w.faultsOver; p.sleep(w.between(50*time.Millisecond, time.Second)) {
 		for _, id := range w.partitions() {
 			if a := w.truth.view.Assignments[id]; a.Moving() && w.rng.IntN(2) == 0 || w.rng.IntN(20) == 0 {
 				o.changeRule(p, a)
@@ -37,7 +37,7 @@ func (o *operator) changeRule(p *proc, a cluster.Assignment) {
 	labels := map[string]string{"disk": pick(w, []string{"nvme", "hdd"})}
 	window := pick(w, []string{"", "Wed 12:00-12:01"})
 	w.log("operator: rule change %d for %s", kind, a.Partition)
-	err := o.lead(p, func(ctx context.Context, c *leading.Controller) (err error) {
+	err := o.onLeader(p, func(ctx context.Context, c *leading.Controller) (err error) {
 		switch kind {
 		case 0, 1:
 			_, err = c.UpdateTopic(ctx, &planev1.UpdateTopicRequest{Name: name, Retention: durationpb.New(retention)})

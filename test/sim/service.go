@@ -30,9 +30,9 @@ type served struct {
 	state string    // "", "open" or "frozen"
 	file  *os.File  // set while a process has the file open for writing
 	wait  []*string // writes buffered during a freeze; Close discards them
-	// ends is set if a freeze was requested since the last Open. The partition then counts as frozen, even if it
-	// failed.
-	ends bool
+	// freezeRequested is set if a freeze was requested since the last Open. The partition then counts as frozen, even
+	// if it failed.
+	freezeRequested bool
 	// prepared is the durable effect of StartReplication, and sent is the data sent to the standby.
 	prepared bool
 	sent     []byte
@@ -85,7 +85,7 @@ func (s *service) Open(_ context.Context, p driver.Partition, fresh bool) error 
 	if err := at.start(p.Directory, fresh); err != nil {
 		return err
 	}
-	at.ends = false
+	at.freezeRequested = false
 	for _, key := range at.wait {
 		s.write(at, *key)
 	}
@@ -127,7 +127,7 @@ func (at *served) stop() {
 // Freeze implements driver.Driver. It occasionally reports success while leaving a process that can still write.
 func (s *service) Freeze(_ context.Context, p driver.Partition) (uint64, error) {
 	at := s.part(p)
-	at.ends = true
+	at.freezeRequested = true
 	if err := s.fails(); err != nil {
 		return 0, err
 	}
@@ -184,8 +184,8 @@ func (s *service) end() {
 	s.starts++
 }
 
-// startedByOthers simulates a supervisor or an operator starting the service on any directory at its usual path.
-func (s *service) startedByOthers() {
+// startExternally simulates a supervisor or an operator starting the service on any directory at its usual path.
+func (s *service) startExternally() {
 	for _, c := range s.n.w.partitions() {
 		t := s.n.w.truth.view.Topics[c.Topic]
 		if t.Store == "" {

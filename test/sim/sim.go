@@ -72,7 +72,7 @@ func Run(seed uint64, opts Options) Result {
 		w.opts.Bound = 3 * time.Minute
 	}
 	w.watches = &history.Watches{}
-	w.net, w.truth, w.book, w.register, w.lineage = newNetwork(w), newTruth(w), newLedger(w), newRegister(w),
+	w.net, w.truth, w.ledger, w.register, w.lineage = newNetwork(w), newTruth(w), newLedger(w), newRegister(w),
 		newLineage(w)
 	w.ops = w.newOperator()
 	var err error
@@ -99,11 +99,11 @@ func Run(seed uint64, opts Options) Result {
 	w.ops.at.life.end()
 	sum := w.trace.hash.Sum128().Bytes()
 	return Result{
-		Seed: seed, Hash: hex.EncodeToString(sum[:]), Events: w.count, Virtual: w.now, Acked: len(w.book.acked),
+		Seed: seed, Hash: hex.EncodeToString(sum[:]), Events: w.count, Virtual: w.now, Acked: len(w.ledger.acked),
 		RuleChanges: w.truth.ruleChanges,
 		Flips:       w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned,
-		Resets: w.book.places.count(), Carried: w.carried,
-		Warm: w.warm, Undecided: w.undecided, Violation: w.bad, Tail: w.Tail(),
+		Resets: w.ledger.positions.count(), Carried: w.directoryFlips,
+		Warm: w.warm, Undecided: w.undecided, Violation: w.violation, Tail: w.Tail(),
 	}
 }
 
@@ -123,20 +123,20 @@ func (w *World) run() {
 	for i := range 2 {
 		w.ops.at.life.spawn(w.consumer(host(fmt.Sprintf("k%d", i))))
 	}
-	if !w.runUntil(time.Minute, func() bool { return w.ops.faults }) && w.bad == nil {
+	if !w.runUntil(time.Minute, func() bool { return w.ops.faults }) && w.violation == nil {
 		w.violated("liveness", "the cluster does not come up")
 	}
 	w.runUntil(w.now+w.opts.Faults, nil)
-	if w.bad != nil {
+	if w.violation != nil {
 		return
 	}
-	w.ops.mend()
-	if !w.runUntil(w.now+w.opts.Bound, w.converged) && w.bad == nil {
+	w.ops.endFaults()
+	if !w.runUntil(w.now+w.opts.Bound, w.converged) && w.violation == nil {
 		why := w.unsettled()
-		w.describe()
+		w.dumpState()
 		w.violated("liveness", "no convergence within %s: %s", w.opts.Bound, why)
 	}
-	w.alike()
+	w.checkEqualStates()
 	for _, v := range w.watches.Check() {
 		w.violated("watch", "%s", v)
 	}
@@ -166,7 +166,7 @@ func (w *World) unsettled() string {
 			return fmt.Sprintf("%s: move %d from %s to %s is current", p, a.MoveID, a.Owner, a.Target)
 		}
 		if w.inDirectory(p) {
-			if why := w.unstored(n, p); why != "" || !a.Opened {
+			if why := w.directoryUnsettled(n, p); why != "" || !a.Opened {
 				return cmp.Or(why, fmt.Sprintf("%s: %s has not said that it serves it", p, n.id))
 			}
 			continue
@@ -225,9 +225,9 @@ func (w *World) unsettled() string {
 			}
 		}
 	}
-	if missing := w.book.missing(); len(missing) > 0 {
+	if missing := w.ledger.missing(); len(missing) > 0 {
 		return fmt.Sprintf("I2: %d of %d acknowledged records were not delivered: %v",
-			len(missing), len(w.book.acked), missing[:min(len(missing), 5)])
+			len(missing), len(w.ledger.acked), missing[:min(len(missing), 5)])
 	}
 	return ""
 }
@@ -259,10 +259,10 @@ func (w *World) leftovers() string {
 	return ""
 }
 
-// describe dumps the cluster's state to the trace.
-func (w *World) describe() {
-	for _, id := range w.book.missing() {
-		w.log("missing: %s", w.book.whereabouts(id))
+// dumpState dumps the cluster's state to the trace.
+func (w *World) dumpState() {
+	for _, id := range w.ledger.missing() {
+		w.log("missing: %s", w.ledger.describe(id))
 	}
 	for _, p := range w.partitions() {
 		w.log("%s: %+v", p, w.truth.view.Assignments[p])
@@ -294,11 +294,11 @@ func (w *World) describe() {
 	}
 }
 
-// alike checks that controllers at the same revision have the same state.
-func (w *World) alike() {
+// checkEqualStates checks that controllers at the same revision have the same state.
+func (w *World) checkEqualStates() {
 	hashes := map[cluster.Revision]string{}
 	for _, c := range w.members() {
-		if !c.up() || w.bad != nil {
+		if !c.up() || w.violation != nil {
 			continue
 		}
 		h, rev, err := c.machine.StateHash()

@@ -18,7 +18,7 @@ type truth struct {
 	// deadSince is when each currently dead node was declared dead.
 	deadSince map[cluster.NodeID]time.Duration
 	// asked holds the last flip requested for each move, which may still be applied at any time.
-	asked map[pm]flip
+	asked map[moveKey]flip
 	// left is the latest revision that removed a node with each ID.
 	left   map[cluster.NodeID]cluster.Revision
 	flips  int
@@ -37,7 +37,7 @@ type flip struct {
 func newTruth(w *World) *truth {
 	return &truth{
 		w: w, view: nodeagent.NewView(), deadSince: map[cluster.NodeID]time.Duration{},
-		left: map[cluster.NodeID]cluster.Revision{}, asked: map[pm]flip{},
+		left: map[cluster.NodeID]cluster.Revision{}, asked: map[moveKey]flip{},
 		retention: map[cluster.TopicID]time.Duration{},
 	}
 }
@@ -116,7 +116,7 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 			t.left[c.NodeRemoved] = rc.Revision
 		case c.TopicRemoved != 0:
 			t.w.log("topic %d is deleted", c.TopicRemoved)
-			t.w.book.deleted[c.TopicRemoved] = true
+			t.w.ledger.deleted[c.TopicRemoved] = true
 		}
 	}
 	t.view.Fold(false, rc.Revision, rc.Changes)
@@ -127,7 +127,7 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 		}
 	}
 	for _, a := range anew {
-		t.w.beginsAnew(a)
+		t.w.recreated(a)
 	}
 	for _, f := range flips {
 		t.w.log("revision %d: %s flips from %s to %s, move %d %s h=%d", rc.Revision, f.o.Partition, f.o.Source,
@@ -202,7 +202,7 @@ func (w *World) node(id cluster.NodeID) *node {
 }
 
 // durable calls fn with n's copy for move k, as it would be after a power failure at this instant.
-func (w *World) durable(n *node, k pm, invariant string, fn func(l *partitionlog.Log)) {
+func (w *World) durable(n *node, k moveKey, invariant string, fn func(l *partitionlog.Log)) {
 	s, err := partitionlog.Open(partitionlog.Options{
 		Dir: "/data", FS: n.mem.PowerCut(nil), SegmentBytes: w.opts.segment, RetentionInterval: -1,
 		Lease: func() bool { return true }, Clock: func() time.Time { return time.Unix(0, 0) },
@@ -229,8 +229,8 @@ func (w *World) durable(n *node, k pm, invariant string, fn func(l *partitionlog
 
 // checkFlipped runs at the revision of a flip.
 func (w *World) checkFlipped(o cluster.Outcome) {
-	k := pm{o.Partition, o.MoveID}
-	fz, ok := w.book.frozen[frozenKey{k, o.Handoff}]
+	k := moveKey{o.Partition, o.MoveID}
+	fz, ok := w.ledger.frozen[frozenKey{k, o.Handoff}]
 	if !ok {
 		w.violated("I5", "move %d of %s flips by handoff %d, which was never frozen", o.MoveID, o.Partition, o.Handoff)
 		return
@@ -257,20 +257,20 @@ func (w *World) checkFlipped(o cluster.Outcome) {
 			w.violated("I3", "%s by move %d: %s frozen with log start %d, HWM %d, LEO %d; the copy has %d, %d, %d",
 				k.p, k.m, o.Source, fz.start, fz.hwm, fz.leo, l.LogStart(), l.HWM(), l.LEO())
 		}
-		w.book.compare(d, k.p, l)
+		w.ledger.compare(d, k.p, l)
 	})
 }
 
 // checkForced runs at the revision of a forced promotion.
 func (w *World) checkForced(a cluster.Assignment, o cluster.Outcome) {
-	k := pm{o.Partition, o.MoveID}
+	k := moveKey{o.Partition, o.MoveID}
 	if w.inDirectory(k.p) {
 		w.violated("I10", "%s is promoted by move %d: no copy of it that was made under writes proves anything",
 			k.p, k.m)
 		return
 	}
 	source := w.truth.view.Nodes[o.Source]
-	inc := w.book.promotedFrom[k]
+	inc := w.ledger.promotedFrom[k]
 	// Invariant I10: the source must be dead, in the same incarnation that the copy came from.
 	if source.Status != cluster.NodeDead || source.Incarnation != inc {
 		w.violated("I10", "%s is promoted over %s incarnation %d, which is %s; its copy is of incarnation %d",
@@ -286,24 +286,24 @@ func (w *World) checkForced(a cluster.Assignment, o cluster.Outcome) {
 			w.violated("I10", "%s is promoted at %d; its verdict says %d", k.p, o.PromotedLEO, h.Offset)
 		}
 	}
-	w.lineage.parted(k, o.PromotedLEO)
+	w.lineage.diverged(k, o.PromotedLEO)
 	d := w.node(o.Destination)
 	if d.lost {
-		w.book.lostOwner(k.p)
+		w.ledger.lostOwner(k.p)
 		return
 	}
 	w.durable(d, k, "I5", func(l *partitionlog.Log) {
 		if l.LEO() != o.PromotedLEO || l.HWM() != o.PromotedLEO {
 			w.violated("I3", "%s is promoted at %d; the copy has HWM %d, LEO %d", k.p, o.PromotedLEO, l.HWM(), l.LEO())
 		}
-		w.book.owe(a.Owner, o.Destination, k.p, l)
+		w.ledger.owe(a.Owner, o.Destination, k.p, l)
 	})
 }
 
 // checkThaw checks invariant I6: a thaw requires a committed revocation. It also checks invariant I7: a marked
 // partition thaws only after registration. Without a marker, a read has already shown that the move is over, and the
 // fences of other moves use their own tokens.
-func (w *World) checkThaw(n *node, k pm, h cluster.Handoff) {
+func (w *World) checkThaw(n *node, k moveKey, h cluster.Handoff) {
 	if f := n.all.Frozen(k.p); f != nil && *f == (store.FreezeToken{MoveID: k.m, Handoff: h}) && !n.registered &&
 		n.moves.Source.Began(k.p, k.m) {
 		w.violated("I7", "%s thaws %s for move %d before it has registered", n.id, k.p, k.m)
@@ -315,7 +315,7 @@ func (w *World) checkThaw(n *node, k pm, h cluster.Handoff) {
 }
 
 // checkFlipAsked checks invariant I5: a flip is proposed only for an installed copy.
-func (w *World) checkFlipAsked(n *node, k pm, f flip) {
+func (w *World) checkFlipAsked(n *node, k moveKey, f flip) {
 	w.truth.asked[k] = f
 	c, ok := n.activeCopy(k.p)
 	if !ok || c.Identity != store.Identity(k.m) || c.Pending == nil || c.Pending.Handoff != f.handoff {
@@ -324,13 +324,13 @@ func (w *World) checkFlipAsked(n *node, k pm, f flip) {
 	}
 }
 
-func (w *World) mineByTruth(n *node, k pm) bool {
+func (w *World) mineByTruth(n *node, k moveKey) bool {
 	o, ok := w.truth.view.Outcomes[k.p][k.m]
 	return ok && o.Destination == n.id && o.Kind != cluster.OutcomeCancelled
 }
 
 // checkRollback checks invariant I8: a copy is not rolled back if its flip has committed or still may.
-func (w *World) checkRollback(n *node, k pm) {
+func (w *World) checkRollback(n *node, k moveKey) {
 	a := w.truth.view.Assignments[k.p]
 	switch {
 	case w.mineByTruth(n, k):
@@ -341,11 +341,11 @@ func (w *World) checkRollback(n *node, k pm) {
 }
 
 // checkConfirm checks invariant I8: only a committed flip is confirmed.
-func (w *World) checkConfirm(n *node, k pm) {
+func (w *World) checkConfirm(n *node, k moveKey) {
 	if c, _ := n.activeCopy(k.p); c.Pending == nil {
 		return // already confirmed
 	}
-	if w.book.deleted[k.p.Topic] {
+	if w.ledger.deleted[k.p.Topic] {
 		return // the outcome was deleted with its topic
 	}
 	if a := w.truth.view.Assignments[k.p]; !w.mineByTruth(n, k) && (a.Owner != n.id || a.MoveID == k.m) {
@@ -354,7 +354,7 @@ func (w *World) checkConfirm(n *node, k pm) {
 }
 
 // checkDrop checks invariant I9: staging data is deleted only if its move is over and the owner is alive.
-func (w *World) checkDrop(n *node, k pm) {
+func (w *World) checkDrop(n *node, k moveKey) {
 	a := w.truth.view.Assignments[k.p]
 	since, dead := w.truth.deadSince[a.Owner]
 	switch {
@@ -391,10 +391,10 @@ func (w *World) checkArrived(n *node, p cluster.PartitionID) {
 		return
 	}
 	c, _ := n.activeCopy(p)
-	k := pm{p, cluster.MoveID(c.Identity)}
+	k := moveKey{p, cluster.MoveID(c.Identity)}
 	o, ok := w.truth.view.Outcomes[k.p][k.m]
-	if fz, known := w.book.frozen[frozenKey{k, o.Handoff}]; ok && known && o.Kind == cluster.OutcomeFlipped &&
-		!w.book.arrived[k] {
+	if fz, known := w.ledger.frozen[frozenKey{k, o.Handoff}]; ok && known && o.Kind == cluster.OutcomeFlipped &&
+		!w.ledger.arrived[k] {
 		// Invariant I3: the new owner exposes the source's HWM. Invariant I4: it resumes at or after the frozen
 		// committed offset, and does not redeliver records that were acknowledged above it.
 		if l.HWM() != fz.hwm {
@@ -413,7 +413,7 @@ func (w *World) checkArrived(n *node, p cluster.PartitionID) {
 				}
 			}
 		}
-		w.book.arrived[k] = true
+		w.ledger.arrived[k] = true
 	}
 	w.checkOpened(n, k.p)
 }
@@ -425,5 +425,5 @@ func (w *World) checkOpened(n *node, p cluster.PartitionID) {
 	if err != nil || w.truth.owner(p) != n.id {
 		return
 	}
-	w.book.compare(n, p, l)
+	w.ledger.compare(n, p, l)
 }

@@ -25,21 +25,21 @@ type World struct {
 	order  uint64
 	count  uint64
 
-	net   *network
-	ctls  []*controller
-	nodes []*node
-	ops   *operator
-	truth *truth
-	book  *ledger
+	net    *network
+	ctls   []*controller
+	nodes  []*node
+	ops    *operator
+	truth  *truth
+	ledger *ledger
 	// stored holds the keys that services have acknowledged. Their files are under dir.
 	stored map[cluster.PartitionID][]string
 	dir    string
 	// flippedTo has the flips that allow a standby's promotion, and warm counts those promotions.
 	flippedTo map[ownership]bool
 	warm      int
-	// directories marks the topics in the directory store, and carried counts their flips.
-	directories map[cluster.TopicID]bool
-	carried     int
+	// directories marks the topics in the directory store, and directoryFlips counts their flips.
+	directories    map[cluster.TopicID]bool
+	directoryFlips int
 	// lineage tracks the origin of the records in following topics.
 	lineage *lineage
 	// watches records every node's watch events.
@@ -47,11 +47,11 @@ type World struct {
 	// register records the operations on assignments. undecided counts the histories whose check timed out.
 	register  *register
 	undecided int
-	// calm is set once the fault phase has ended.
-	calm bool
+	// faultsOver is set once the fault phase has ended.
+	faultsOver bool
 
-	trace traceRing
-	bad   *Violation
+	trace     traceRing
+	violation *Violation
 }
 
 // Violation is the first failed check of a run.
@@ -113,14 +113,14 @@ func (w *World) after(d time.Duration, fn func()) {
 
 // step runs the next event. It returns false if there is none, or after a violation.
 func (w *World) step() bool {
-	if len(w.events) == 0 || w.bad != nil {
+	if len(w.events) == 0 || w.violation != nil {
 		return false
 	}
 	e := w.events.pop()
 	w.now = e.at
 	w.count++
 	e.fn()
-	return w.bad == nil
+	return w.violation == nil
 }
 
 func (w *World) runUntil(end time.Duration, done func() bool) bool {
@@ -132,25 +132,25 @@ func (w *World) runUntil(end time.Duration, done func() bool) bool {
 			return true
 		}
 	}
-	if w.bad == nil {
+	if w.violation == nil {
 		w.now = max(w.now, end)
 	}
-	return done == nil && w.bad == nil
+	return done == nil && w.violation == nil
 }
 
 // violated records the first violation; the run ends with it.
 func (w *World) violated(invariant, format string, args ...any) {
-	if w.bad == nil {
-		w.bad = &Violation{invariant, fmt.Sprintf(format, args...), w.now}
-		w.log("VIOLATION %s: %s", invariant, w.bad.Text)
+	if w.violation == nil {
+		w.violation = &Violation{invariant, fmt.Sprintf(format, args...), w.now}
+		w.log("VIOLATION %s: %s", invariant, w.violation.Text)
 	}
 }
 
 // chance returns true with a probability of n percent, and never after the fault phase.
-func (w *World) chance(n int) bool { return !w.calm && w.rng.IntN(100) < n }
+func (w *World) chance(n int) bool { return !w.faultsOver && w.rng.IntN(100) < n }
 
 // permille is like chance, with n in thousandths.
-func (w *World) permille(n int) bool { return !w.calm && w.rng.IntN(1000) < n }
+func (w *World) permille(n int) bool { return !w.faultsOver && w.rng.IntN(1000) < n }
 
 func (w *World) between(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(w.rng.Int64N(int64(hi-lo)+1))
@@ -261,8 +261,8 @@ func sortedKeys[K interface{ comparable }, V any](m map[K]V, cmp func(a, b K) in
 	return keys
 }
 
-// pm identifies a move of a partition.
-type pm struct {
+// moveKey identifies a move of a partition.
+type moveKey struct {
 	p cluster.PartitionID
 	m cluster.MoveID
 }
