@@ -11,7 +11,7 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// Ack confirms records at the owners of their partitions.
+// Ack forwards acknowledgements to the owners of their partitions.
 func (h dataHandler) Ack(ctx context.Context, req *nodev1.AckRequest) (*nodev1.AckResponse, error) {
 	out, err := h.s.settle(ctx, req.GetTopic(), req.GetReceipts(),
 		func(ctx context.Context, at *peer, receipts []string) (uint32, []*nodev1.ReceiptError, error) {
@@ -24,7 +24,7 @@ func (h dataHandler) Ack(ctx context.Context, req *nodev1.AckRequest) (*nodev1.A
 	return &nodev1.AckResponse{Acked: out.done, Errors: out.errors}, nil
 }
 
-// Extend restarts reservations at the owners of their partitions.
+// Extend forwards reservation extensions to the owners of their partitions.
 func (h dataHandler) Extend(ctx context.Context, req *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error) {
 	visibility, err := visibilityOf(req.GetVisibilityTimeout(), h.s.cfg)
 	if err != nil {
@@ -37,10 +37,10 @@ func (h dataHandler) Extend(ctx context.Context, req *nodev1.ExtendRequest) (*no
 	return &nodev1.ExtendResponse{Extended: out.done, Errors: out.errors}, nil
 }
 
-// settleCall settles receipts at an owner, and says how many and which not.
+// settleCall acknowledges or extends receipts at one owner. It returns the number that succeeded and the failures.
 type settleCall func(ctx context.Context, at *peer, receipts []string) (uint32, []*nodev1.ReceiptError, error)
 
-// extending restarts reservations for a time; zero ends them.
+// extending returns a settleCall that extends reservations by visibility. Zero releases them.
 func extending(visibility time.Duration) settleCall {
 	return func(ctx context.Context, at *peer, receipts []string) (uint32, []*nodev1.ReceiptError, error) {
 		resp, err := at.client.ExtendOwned(ctx, &nodev1.ExtendOwnedRequest{
@@ -50,7 +50,7 @@ func extending(visibility time.Duration) settleCall {
 	}
 }
 
-// settle brings receipts to their owners. Those that an owner no longer serves go to the next one once.
+// settle forwards receipts to their owners. If the routes changed meanwhile, it retries NOT_OWNER failures once.
 func (s *Service) settle(ctx context.Context, name string, texts []string, call settleCall) (*outcome, error) {
 	if err := cluster.ValidateTopicName(name); err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (s *Service) settle(ctx context.Context, name string, texts []string, call 
 	if s.router.Revision() == revision {
 		return out, nil
 	}
-	// The routes changed meanwhile: a receipt that met the former owner is brought to the present one.
+	// The routes changed: resend the receipts that reached a former owner.
 	var again []string
 	kept := out.errors[:0]
 	for _, e := range out.errors {
@@ -116,7 +116,7 @@ func (s *Service) settleOnce(ctx context.Context, topic cluster.Topic, texts []s
 			return err
 		})
 		if err != nil && !to.here {
-			// Repeating is safe: an acknowledgement that did arrive is confirmed again.
+			// Retrying is safe, because acknowledgements are idempotent.
 			err = cluster.Unavailable(cluster.CauseOwnerUnavailable,
 				"the partition's owner at %s does not answer; repeat the request", to.address)
 		}

@@ -10,34 +10,33 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A chunk is one entry of the ingress queue: records of one produce for one partition. Chunks are
-// delivered and removed whole.
+// A chunk is one entry of the ingress queue: records from one produce request for one partition. Chunks are delivered
+// and removed as a unit.
 //
-// Key: prefix, topic id, partition index, sequence number, all big-endian, so that a partition's chunks
-// are neighbours in the order of their acceptance. Value: format byte, record count, then per record time,
-// key length, value length, key, value; numbers are varints. The database checks its own blocks, so a
-// chunk carries no checksum.
+// The key is the prefix, topic ID, partition index and sequence number, all big-endian, so a partition's chunks are
+// adjacent and in acceptance order. The value is a format byte and a record count, followed for each record by its
+// time, key length, value length, key and value. Numbers are varints. There is no checksum, because Pebble has its own.
 type chunk struct {
 	partition cluster.PartitionID
 	seq       uint64
 	records   []store.Record
-	// size is the value's length plus chunkOverhead: what counts against limits.
+	// size is the value's length plus chunkOverhead. It is what counts against limits.
 	size uint64
-	// appended says that its owner has acknowledged it, so that the queue need not take it.
+	// appended is set if the owner acknowledged a direct append, so the chunk need not be queued.
 	appended bool
 }
 
-// keyed says whether a record has a key.
+// keyed reports whether any record has a key.
 func (c *chunk) keyed() bool {
 	return slices.ContainsFunc(c.records, func(r store.Record) bool { return len(r.Key) > 0 })
 }
 
 const (
 	chunkFormat = 1
-	// chunkOverhead stands for a chunk's key and bookkeeping, so that very many tiny chunks are bounded.
+	// chunkOverhead accounts for a chunk's key and bookkeeping, so that byte limits also bound the number of chunks.
 	chunkOverhead = 128
-	// chunkBytes is where a produce's records for one partition are cut into several chunks. Small
-	// enough that batches fill well, large enough that a bulk load is few entries.
+	// chunkBytes is the size at which records are split into another chunk. It is small enough for batches to fill
+	// well, and large enough to keep the number of entries low.
 	chunkBytes = 256 << 10
 	// recordOverhead bounds the varints of one record.
 	recordOverhead = 3 * binary.MaxVarintLen64
@@ -100,7 +99,7 @@ func encodeChunk(dst []byte, records []store.Record) {
 
 var errChunk = errors.New("ingress chunk is malformed")
 
-// countChunk returns how many records a chunk's value says it holds, and what follows the count.
+// countChunk decodes the header of a chunk's value, and returns the record count and the remaining bytes.
 func countChunk(b []byte) (n uint64, rest []byte, err error) {
 	if len(b) == 0 || b[0] != chunkFormat {
 		return 0, nil, errChunk

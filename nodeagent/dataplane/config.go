@@ -6,10 +6,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Limits of requests. Beyond them a request is refused with INVALID.
+// Request limits. A request that exceeds one is refused with INVALID.
 const (
-	// MaxProduceBytes bounds an encoded ProduceRequest, MaxProduceRecords its records: a record takes memory and time
-	// also when it is empty.
+	// MaxProduceBytes limits an encoded ProduceRequest. MaxProduceRecords limits its record count, because even empty
+	// records cost memory and time.
 	MaxProduceBytes   = 4 << 20
 	MaxProduceRecords = 100_000
 	// MaxConsumeRecords, MaxConsumeBytes and MaxConsumeWait bound one Consume.
@@ -29,34 +29,33 @@ const (
 	defaultConsumeBytes   = 1 << 20
 )
 
-// Config holds the start-up settings of an agent's data plane.
+// Config holds the startup settings of an agent's data plane.
 type Config struct {
-	// IngressMaxBytes bounds what is accepted and not yet delivered. At the limit produce is refused
-	// with LIMIT. Rule of thumb: what arrives during the longest outage of an owner to ride out.
+	// IngressMaxBytes limits the records that are accepted but not yet delivered. At the limit, produce fails with
+	// LIMIT. Size it for the traffic during the longest owner outage that the agent should absorb.
 	IngressMaxBytes cluster.Bytes
-	// DiskReserve is the free space on the agent's disk below which produce is refused with LIMIT, so
-	// that the partitions' owners on the same disk can still append. Zero switches the guard off.
+	// DiskReserve is the free space below which produce fails with LIMIT, so that local partitions can still be
+	// appended to. Zero disables the check.
 	DiskReserve cluster.Bytes
-	// RerouteAfter is how long a batch waits for its own partition before another one gets it. One with keys waits for
-	// keyOrderTimeout, unless the owner is dead.
+	// RerouteAfter is how long a batch waits for its partition before it is rerouted to another. A batch with keys
+	// waits for keyOrderTimeout instead, unless the owner is dead.
 	RerouteAfter time.Duration
-	// DispatchMemory bounds accepted records that are kept in memory for their dispatch. What exceeds
-	// it is read back from the database.
+	// DispatchMemory limits the queued records that are cached in memory. The rest are read back from the database.
 	DispatchMemory cluster.Bytes
 	// BatchBytes bounds one append of queued records to a partition. Zero is 1 MiB.
 	BatchBytes cluster.Bytes
 	// AppendsPerOwner bounds the appends in flight to one owner. Each holds up to batchBytes.
 	AppendsPerOwner int
-	// RequestTimeout bounds one call to a peer. Less than the time to sync batchBytes on a busy disk
-	// makes duplicates.
+	// RequestTimeout bounds one call to a peer. If it is shorter than a busy disk needs to sync a batch, retries cause
+	// duplicates.
 	RequestTimeout time.Duration
-	// VisibilityTimeout is how long records are reserved when the consumer does not say.
+	// VisibilityTimeout is the default duration of a reservation.
 	VisibilityTimeout time.Duration
 	// MaxReservations bounds the delivered and unacknowledged records per group and partition. At the limit only
 	// records whose reservation has expired are delivered.
 	MaxReservations int
-	// MaxGroups bounds the groups of one partition that are in memory. At the limit a consume by a
-	// further group is refused with LIMIT.
+	// MaxGroups limits the consumer groups in memory per partition. At the limit, a consume by another group fails with
+	// LIMIT.
 	MaxGroups int
 }
 

@@ -19,13 +19,14 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// maxUnavailable bounds the sentences of one answer, maxUnavailableBytes leaves room for them.
+// maxUnavailable limits the per-partition messages in one response, and maxUnavailableBytes is the space reserved for
+// them.
 const (
 	maxUnavailable      = 100
 	maxUnavailableBytes = 64 << 10
 )
 
-// consumer is one Consume in progress.
+// consumer is the state of one Consume call.
 type consumer struct {
 	s          *Service
 	topic      cluster.Topic
@@ -34,11 +35,11 @@ type consumer struct {
 	records    int
 	bytes      cluster.Bytes
 	resp       *nodev1.ConsumeResponse
-	// ready is the owner that has just said that it has something; empty for none.
+	// ready is the owner whose long poll just reported available records, if any.
 	ready cluster.NodeID
-	// unavailable is by partition index, of the last round.
+	// unavailable holds the last round's error messages, by partition index.
 	unavailable map[uint32]string
-	// asking are the calls that wait for a sign. Those that came to nothing end beside what follows.
+	// asking tracks the long polls. Cancelled ones finish concurrently with the next round.
 	asking sync.WaitGroup
 }
 
@@ -74,7 +75,7 @@ func (s *Service) newConsumer(ctx context.Context, req *nodev1.ConsumeRequest) (
 	return c, nil
 }
 
-// Consume reserves records of a topic at whatever nodes own its partitions.
+// Consume reserves records of a topic from the owners of its partitions.
 func (h dataHandler) Consume(ctx context.Context, req *nodev1.ConsumeRequest) (*nodev1.ConsumeResponse, error) {
 	s := h.s
 	c, err := s.newConsumer(ctx, req)
@@ -92,7 +93,7 @@ func (h dataHandler) Consume(ctx context.Context, req *nodev1.ConsumeRequest) (*
 			return nil, err
 		}
 		if err := ctx.Err(); err != nil {
-			// The client has gone: somebody else gets the records at once.
+			// The client has gone. Release the records, so that other consumers get them immediately.
 			c.giveBack(ctx, c.resp.GetRecords())
 			return nil, err
 		}
@@ -104,7 +105,8 @@ func (h dataHandler) Consume(ctx context.Context, req *nodev1.ConsumeRequest) (*
 		if time.Since(began) > maxRoundBackoff {
 			fruitless = 0
 		}
-		// What is offered and not handed out, such as by an owner that just closed, must not spin.
+		// Back off, to avoid spinning if an owner reports records but delivers none, for example because it just closed
+		// the log.
 		if fruitless > 0 &&
 			!wait(ctx, s.life.Done(), minTime(began.Add(min(backoff(fruitless), maxRoundBackoff)), end)) {
 			return c.answer(), nil
@@ -121,10 +123,10 @@ type ownerParts struct {
 	indexes []uint32
 }
 
-// turns rotates which owner is asked first.
+// turns rotates the owner that is asked first.
 var turns atomic.Uint64
 
-// owners groups the topic's partitions by owner, in turn. Partitions that can't be asked are noted.
+// owners groups the topic's partitions by owner, in rotating order, and records those that are unavailable.
 func (c *consumer) owners() []ownerParts {
 	byOwner := map[cluster.NodeID]int{}
 	var out []ownerParts
@@ -151,7 +153,7 @@ func (c *consumer) owners() []ownerParts {
 			c.miss("it has no known owner", uint32(i))
 		}
 	}
-	// Not this node first: its backlog would keep the others' records waiting for as long as it lasts.
+	// Do not prefer the local node: its backlog would starve the other owners' records.
 	if len(out) > 1 {
 		turn := int(turns.Add(1) % uint64(len(out)))
 		out = append(out[turn:len(out):len(out)], out[:turn]...)
@@ -168,9 +170,8 @@ func (c *consumer) miss(why string, indexes ...uint32) {
 	}
 }
 
-// collect asks the owners one after the other until enough is reserved. Asking all at once would reserve
-// more than can be handed out. An owner that hangs is waited for once, for a second; after that it is passed over
-// until it has answered a probe.
+// collect reserves records from one owner at a time until it has enough; asking all in parallel would reserve too many.
+// An unresponsive owner delays it once, by about a second, and is then skipped until it answers a probe.
 func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 	for _, o := range owners {
 		if c.records <= 0 || (c.bytes == 0 && len(c.resp.GetRecords()) > 0) || ctx.Err() != nil {
@@ -195,13 +196,13 @@ func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 			return nil
 		}
 		if o.route.Owner == c.ready && len(resp.GetRecords()) > 0 {
-			return nil // who has waited does not wait for the others, too, which had nothing a moment ago
+			return nil // after a long poll, skip the other owners: they just had nothing
 		}
 	}
 	return nil
 }
 
-// noteWithheld passes on an owner's account of the records that it did not deliver.
+// noteWithheld copies an owner's report of undelivered records into the response.
 func (c *consumer) noteWithheld(resp *nodev1.ConsumeOwnedResponse) {
 	for _, d := range resp.GetDamaged() {
 		name := cluster.FormatPartition(c.topic.Name, d.GetPartition())
@@ -218,8 +219,8 @@ func (c *consumer) noteWithheld(resp *nodev1.ConsumeOwnedResponse) {
 	c.resp.Reserved += resp.GetReserved()
 }
 
-// take adds an owner's records. It returns false, and adds none, when they exceed what was left: an owner
-// hands out its first record whatever its size.
+// take adds an owner's records to the response. It adds none and returns false if they exceed the remaining bytes,
+// which can happen because an owner always returns its first record.
 func (c *consumer) take(records []*nodev1.ConsumedRecord) bool {
 	var size cluster.Bytes
 	for _, r := range records {
@@ -234,8 +235,7 @@ func (c *consumer) take(records []*nodev1.ConsumedRecord) bool {
 	return true
 }
 
-// giveBack ends reservations that the client will not hear of. When that does not arrive they end with
-// their visibility time-out.
+// giveBack releases reservations that the client will not receive. If that fails, they expire.
 func (c *consumer) giveBack(ctx context.Context, records []*nodev1.ConsumedRecord) {
 	out := c.s.settleOnce(context.WithoutCancel(ctx), c.topic, receiptsOf(records), extending(0))
 	if len(out.errors) > 0 {
@@ -250,8 +250,8 @@ func (c *consumer) request(o ownerParts, records uint32, wait time.Duration) *no
 		VisibilityTimeout: c.visibility}
 }
 
-// await returns when an owner has something to reserve, the routes change, or at end. It asks all owners
-// at once for nothing but a sign, so nothing is reserved that nobody gets.
+// await returns when an owner has records available, when the routes change, or at end. It long-polls all owners for
+// zero records, so nothing is reserved and left undelivered.
 func (c *consumer) await(ctx context.Context, owners []ownerParts, changed <-chan struct{}, end time.Time) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -259,7 +259,7 @@ func (c *consumer) await(ctx context.Context, owners []ownerParts, changed <-cha
 	sign := make(chan cluster.NodeID, len(owners))
 	c.ready = ""
 	for _, o := range owners {
-		req := c.request(o, 0, wait) // what is left to fetch changes while some still ask
+		req := c.request(o, 0, wait) // built here, because the budget may change while polls are running
 		c.asking.Go(func() {
 			if c.s.pollOwner(ctx, c.s.peers.to(o.route), req) {
 				sign <- o.route.Owner
@@ -268,7 +268,7 @@ func (c *consumer) await(ctx context.Context, owners []ownerParts, changed <-cha
 	}
 	again := wait
 	if len(c.unavailable) > 0 {
-		again = min(wait, maxBackoff) // for owners that could not be asked, and closed partitions
+		again = min(wait, maxBackoff) // retry unreachable owners and closed partitions sooner
 	}
 	t := time.NewTimer(again)
 	defer t.Stop()
@@ -356,7 +356,7 @@ func (s *Service) reserveAt(
 	return got.resp, err
 }
 
-// probe asks an owner for nothing, beside whoever noticed that it does not answer. Each owner has one probe at a time.
+// probe checks an unresponsive owner in the background. Each owner has at most one probe in flight.
 func (s *Service) probe(p *peer) {
 	if !p.unreachable(time.Now()).IsZero() || s.enter() != nil {
 		return
@@ -368,11 +368,11 @@ func (s *Service) probe(p *peer) {
 }
 
 func (s *Service) probeNow(ctx context.Context, p *peer) {
-	// The peer keeps what came of it.
+	// The result only updates the peer's circuit breaker.
 	_, _ = request(ctx, p, s.cfg.RequestTimeout, p.client.ConsumeOwned, &nodev1.ConsumeOwnedRequest{Group: "probe"})
 }
 
-// answers returns true as soon as an owner that did not answer does so, and false when ctx ends first.
+// answers probes a failing peer until it responds. It returns false if ctx ends first.
 func (s *Service) answers(ctx context.Context, p *peer) bool {
 	for p.failing() && ctx.Err() == nil {
 		if at := p.unreachable(time.Now()); at.IsZero() {

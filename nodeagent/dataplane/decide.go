@@ -12,58 +12,58 @@ type action uint8
 const (
 	// actSend appends the batch to its own partition.
 	actSend action = iota + 1
-	// actReroute appends it to another living partition of the topic.
+	// actReroute appends the batch to another available partition of the topic.
 	actReroute
-	// actWait waits for a change of the routes, or until the decision's time.
+	// actWait waits until the routes change or the decision's deadline passes.
 	actWait
 	// actDiscard drops the batch: its topic is deleted.
 	actDiscard
 )
 
-// attempt is what a worker remembers of its efforts. The zero value is a partition in good health. It
-// outlives a batch: while a partition is stuck, the next batch is rerouted at once.
+// attempt is a worker's retry state; the zero value means a healthy partition. It carries over between batches, so
+// while a partition is stuck, later batches are rerouted immediately.
 type attempt struct {
-	// since is when the present trouble began; zero in good health.
+	// since is when the partition became stuck, or zero.
 	since time.Time
-	// owner and epoch are the route that the last refusal was about.
+	// owner and epoch identify the route of the last failure.
 	owner cluster.NodeID
 	epoch cluster.Epoch
-	// failures counts the refusals of that route, retryAt is when to ask it again.
+	// failures counts consecutive failures on that route, and retryAt is the time of the next try.
 	failures int
 	retryAt  time.Time
-	// overload says that the last refusal was LIMIT: other partitions must not get the load as well.
+	// overload is set if the last failure was LIMIT. Rerouting would then only spread the overload.
 	overload bool
-	// rerouteFailures and rerouteAt are the same for other partitions.
+	// rerouteFailures and rerouteAt are the backoff state for appends to other partitions.
 	rerouteFailures int
 	rerouteAt       time.Time
-	// hintOwner and hintEpoch are what a refusal said about the present owner.
+	// hintOwner and hintEpoch are the current owner according to a NOT_OWNER response.
 	hintOwner cluster.NodeID
 	hintEpoch cluster.Epoch
 }
 
-// situation is what a decision looks at besides the attempt.
+// situation is the input to decide, in addition to the attempt.
 type situation struct {
 	now time.Time
-	// gone says that the topic is deleted.
+	// gone is set if the topic was deleted.
 	gone bool
-	// known says that route is known.
+	// known is set if route is valid.
 	known bool
 	route Route
-	// peerRetryAt is when the owner may be asked again, when it does not answer; zero when it does.
+	// peerRetryAt is when the owner's circuit breaker allows the next call; zero if it does now.
 	peerRetryAt time.Time
-	// others says that the topic has other partitions that are alive and not known to be stuck.
+	// others is set if the topic has another partition that is alive and not stuck.
 	others bool
-	// keyed says that records of the batch have a key.
+	// keyed is set if any record in the batch has a key.
 	keyed bool
 }
 
-// decision is an action, and for actWait its end.
+// decision is an action and, for actWait, its deadline.
 type decision struct {
 	action action
 	until  time.Time
 }
 
-// Waiting is never endless, since a change could be missed only by a bug, and a probe is cheap.
+// Every wait is bounded, as a cheap safeguard against a missed wake-up.
 const (
 	maxWait       = time.Second
 	minBackoff    = 2 * time.Millisecond
@@ -79,7 +79,7 @@ func backoff(failures int) time.Duration {
 // key order. Freezes are shorter, and a partition that waits for an operator must not fill the queue.
 const keyOrderTimeout = 30 * time.Second
 
-// decide says what to do next. Pure; the attempt returned has the trouble's begin noted.
+// decide returns the next action, and the attempt with since set if the partition is stuck. It is a pure function.
 func decide(a attempt, s situation, rerouteAfter time.Duration) (decision, attempt) {
 	if s.gone {
 		return decision{action: actDiscard}, a
@@ -89,7 +89,7 @@ func decide(a attempt, s situation, rerouteAfter time.Duration) (decision, attem
 	}
 	retryAt := s.now
 	if a.failures > 0 && a.owner == s.route.Owner && a.epoch == s.route.Epoch {
-		// The route is the one that refused. A new route is tried at once.
+		// Back off only on the route that failed. A new route is tried immediately.
 		retryAt = a.retryAt
 	}
 	if !s.route.Alive {
@@ -127,10 +127,10 @@ func minTime(a, b time.Time) time.Time {
 	return a
 }
 
-// judge turns an acknowledgement that came too late into an error: the outcome is unknown, and the batch is sent again.
+// judge turns a late acknowledgement into an error, so that the batch is sent again.
 //
-// Invariant I10: the owner checked its lease before it answered, but an answer that was on its way for
-// longer than the lease may come after the owner was declared dead and its partition promoted elsewhere.
+// Invariant I10: the owner checked its lease before responding. But if the call took longer than a lease, the owner may
+// since have been declared dead and its partition force-promoted.
 func judge(err error, sent, now time.Time, leaseTTL time.Duration) error {
 	if err == nil && now.Sub(sent) > leaseTTL {
 		return cluster.Unavailable(cluster.CauseLeaseExpired,
@@ -139,7 +139,7 @@ func judge(err error, sent, now time.Time, leaseTTL time.Duration) error {
 	return err
 }
 
-// after returns the attempt after an append to the partition itself by way of route.
+// after returns the retry state after an append to the batch's own partition through route.
 func (a attempt) after(err error, route Route, now time.Time) attempt {
 	if err == nil {
 		return attempt{}
@@ -160,7 +160,7 @@ func (a attempt) after(err error, route Route, now time.Time) attempt {
 	return a
 }
 
-// afterReroute returns the attempt after an append to another partition.
+// afterReroute returns the retry state after an append to another partition.
 func (a attempt) afterReroute(err error, now time.Time) attempt {
 	if err == nil {
 		a.rerouteFailures, a.rerouteAt = 0, time.Time{}

@@ -12,55 +12,55 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Delivery brings one partition's queue to the owners, one step after the other. It decides and keeps the queue, and
-// neither waits nor sends: Next says what to do, and for an append Ended takes what came of it. The dispatcher's
-// workers drive it, and simulations do. There is one at a time for a partition; it is not safe for concurrent use.
+// Delivery is the state machine that drains one partition's ingress queue. It never sends or waits: Next returns the
+// next step, and Ended takes the result of an append. The dispatcher's workers and the simulation drive it. Each
+// partition has at most one Delivery, which is not safe for concurrent use.
 type Delivery struct {
 	d     *dispatcher
 	p     cluster.PartitionID
 	a     attempt
 	batch []*chunk
-	// failures counts what the agent's own database refused in a row.
+	// failures counts consecutive errors of the local database.
 	failures int
-	// pause is until when nothing is done.
+	// pause is the earliest time for the next step.
 	pause time.Time
 }
 
-// StepKind is what a Step asks for.
+// StepKind is the type of a Step.
 type StepKind uint8
 
 // The values of StepKind.
 const (
-	// StepAppend: send AppendRequest to Route's owner, and call Ended.
+	// StepAppend means: send AppendRequest to Route's owner, then call Ended.
 	StepAppend StepKind = iota + 1
-	// StepWait: until the routes change, at Until at the latest.
+	// StepWait means: wait until the routes change or Until passes.
 	StepWait
-	// StepPause: until Until.
+	// StepPause means: wait until Until.
 	StepPause
-	// StepIdle: the queue is empty. The delivery is over; a later record wakes another one.
+	// StepIdle means that the queue is empty and this Delivery is finished. The next record triggers a new one.
 	StepIdle
 )
 
-// Step is what is to be done next.
+// Step is the next action of a Delivery.
 type Step struct {
 	Kind  StepKind
 	Route Route
 	Until time.Time
 	batch []*chunk
-	// reroute says that Route is another partition than the records' own.
+	// reroute is set if Route is not the records' own partition.
 	reroute bool
 }
 
-// Drive has wake called for every partition whose queue begins to have something to deliver, now and later, for who
-// drives deliveries by hand instead of calling Run. wake must not block.
+// Drive registers wake for callers that drive deliveries themselves instead of calling Run. wake is called for each
+// partition whose queue is or becomes non-empty, and must not block.
 func (s *Service) Drive(wake func(cluster.PartitionID)) { s.in.attach(wake) }
 
-// Delivery begins the delivery of a partition that wake was called for.
+// Delivery starts the delivery for a partition that was passed to wake.
 func (s *Service) Delivery(p cluster.PartitionID) *Delivery {
 	return &Delivery{d: s.dispatcher, p: p}
 }
 
-// Next says what to do. After StepIdle the delivery must not be used again.
+// Next returns the next step. The Delivery must not be used after StepIdle.
 func (v *Delivery) Next() Step {
 	for {
 		now := v.d.s.deps.Now()
@@ -118,8 +118,8 @@ func (v *Delivery) other() (Route, bool) {
 	return route, true
 }
 
-// Ended takes why an append failed that was sent at sent, or nil. Only an acknowledgement in time ends the batch (I2,
-// I10).
+// Ended takes the result of an append that started at sent. The batch is removed from the queue only if it was
+// acknowledged in time (I2, I10).
 func (v *Delivery) Ended(s Step, err error, sent time.Time) {
 	now := v.d.s.deps.Now()
 	judged := judge(err, sent, v.d.leaseNow(), v.d.s.deps.LeaseTTL())
@@ -146,7 +146,7 @@ func (v *Delivery) Ended(s Step, err error, sent time.Time) {
 	}
 }
 
-// done removes the batch from the queue. When that fails it is taken, and delivered, again.
+// done removes the batch from the queue. If that fails, the batch is delivered again.
 func (v *Delivery) done() bool {
 	batch := v.batch
 	v.batch = nil
@@ -158,14 +158,14 @@ func (v *Delivery) done() bool {
 	return true
 }
 
-// unusable backs off from the agent's own database. Nothing was removed, so nothing is lost.
+// unusable backs off after an error of the local database. The records stay queued.
 func (v *Delivery) unusable(err error) {
 	v.failures++
 	v.d.s.log.Error("the ingress queue failed; delivery is delayed", zap.Stringer("partition", v.p), zap.Error(err))
 	v.pause = v.d.s.deps.Now().Add(backoff(v.failures))
 }
 
-// AppendRequest is a step's append for the owner's server.
+// AppendRequest returns the request for a StepAppend.
 func (s Step) AppendRequest(from cluster.NodeID) *nodev1.AppendRequest { return appendRequest(from, s) }
 
 func appendRequest(from cluster.NodeID, load ...Step) *nodev1.AppendRequest {
@@ -190,7 +190,7 @@ func flatten(batch []*chunk) []store.Record {
 	return out
 }
 
-// toWire and fromWire translate records between agents.
+// toWire converts records to their RPC form.
 func toWire(in []store.Record) []*nodev1.AppendRecord {
 	records, pointers := make([]nodev1.AppendRecord, len(in)), make([]*nodev1.AppendRecord, len(in))
 	for i, r := range in {
@@ -208,11 +208,11 @@ func fromWire(in []*nodev1.AppendRecord) []store.Record {
 	return out
 }
 
-// AnswerOf says why an AppendRequest failed; nil when the records are durable at the owner. Without an answer the
-// outcome is unknown.
+// AnswerOf returns the result of an AppendRequest: nil if the records are durable at the owner. If the call itself
+// failed, the outcome is unknown.
 func AnswerOf(resp *nodev1.AppendResponse, err error) error { return answersOf(resp, 1, err)[0] }
 
-// answersOf is AnswerOf for each batch of a request of n.
+// answersOf is AnswerOf for a request with n batches.
 func answersOf(resp *nodev1.AppendResponse, n int, err error) []error {
 	out := make([]error, n)
 	if err == nil && len(resp.GetResults()) != n {
@@ -230,7 +230,7 @@ func answersOf(resp *nodev1.AppendResponse, n int, err error) []error {
 	return out
 }
 
-// parseReason returns the reason with a wire name; an unknown one is a BUG to its reader.
+// parseReason returns the reason with the given wire name, or ReasonBug if it is unknown.
 func parseReason(name string) cluster.Reason {
 	for _, r := range cluster.Reasons() {
 		if r.String() == name {

@@ -11,12 +11,12 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// dispatcher brings the ingress queue's chunks to the owners. Each partition with something pending has
-// one worker with one append in flight.
+// dispatcher delivers the ingress queue to the owners. Each partition with queued records has one worker, with at most
+// one append in flight.
 type dispatcher struct {
 	s  *Service
 	wg sync.WaitGroup
-	// leaseNow is the clock that leases run by: an acknowledgement is too late by it.
+	// leaseNow is the lease clock, used to detect late acknowledgements.
 	leaseNow func() time.Time
 	// stuck holds the partitions whose last append failed: keyless records and reroutes avoid them.
 	stuck      sync.Map // cluster.PartitionID → struct{}
@@ -80,14 +80,14 @@ func (d *dispatcher) work(ctx context.Context, p cluster.PartitionID) {
 	}
 }
 
-// After a small batch the next one waits for lingerTime. Appends then need fewer syncs, and leave the disk to
-// the ingress queue's, which producers wait for. A partition that was idle is not delayed.
+// After a small batch, the next one waits for lingerTime. Larger appends need fewer syncs, which leaves more disk time
+// for the ingress queue's syncs that producers wait for. The first batch of an idle partition is not delayed.
 const (
 	lingerBytes = 64 << 10
 	lingerTime  = 5 * time.Millisecond
 )
 
-// look gathers what a decision about p needs.
+// look builds the situation for a decision about p.
 func (d *dispatcher) look(p cluster.PartitionID, a attempt) situation {
 	s := situation{now: d.s.deps.Now()}
 	s.route, s.known = d.s.router.Route(p)
@@ -103,14 +103,14 @@ func (d *dispatcher) look(p cluster.PartitionID, a attempt) situation {
 	if s.route.Owner != d.s.deps.Self && s.route.Address != "" {
 		s.peerRetryAt = d.s.peers.at(s.route.Address).unreachable(s.now)
 	}
-	// Only a partition in trouble needs to know its alternatives.
+	// Look for a reroute target only if the partition is failing.
 	if !a.since.IsZero() || !s.route.Alive || !s.peerRetryAt.IsZero() {
 		_, s.others = d.s.router.pickOther(p.Topic, d.unfit(p))
 	}
 	return s
 }
 
-// unfit returns the test for partitions that p's records must not be rerouted to.
+// unfit returns a predicate for the partitions that p's records must not be rerouted to.
 func (d *dispatcher) unfit(p cluster.PartitionID) func(cluster.PartitionID) bool {
 	return func(q cluster.PartitionID) bool { return q == p || d.isStuck(q) }
 }
@@ -121,8 +121,8 @@ func (d *dispatcher) note(route Route, err error) {
 		zap.String("owner", string(route.Owner)), zap.Uint64("epoch", uint64(route.Epoch)), zap.Error(err))
 }
 
-// send performs appends at one owner, and returns why each failed. A peer that answers after timeout, or after the
-// lease, is too late. stop ends the wait for a slot early; sent is when they left.
+// send performs appends at one owner, and returns each one's error and the time they were sent. A remote call times out
+// after timeout or one lease, whichever is shorter. Closing stop aborts the wait for a free slot.
 func (d *dispatcher) send(
 	ctx context.Context, timeout time.Duration, stop <-chan struct{}, load ...Step,
 ) (errs []error, sent time.Time) {

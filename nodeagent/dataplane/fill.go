@@ -12,13 +12,13 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 )
 
-// readBack puts a question to the owner of a follower's partition.
+// readBack sends a ReadBack request to the owner of a follower partition.
 type readBack func(
 	ctx context.Context, child cluster.PartitionID, req *nodev1.ReadBackRequest,
 ) (*nodev1.ReadBackResponse, error)
 
-// BeginFill has a partition here note what a follower still has of it, and Restore has it append that, as far as that
-// goes now. They are for who fills by hand instead of calling Run; ask brings the question to the follower's owner.
+// BeginFill starts restoring a local partition's lost records from the follower topic from. It and Restore are for
+// callers that do not use Run; ask sends requests to the follower's owner.
 func (s *Service) BeginFill(ctx context.Context, p cluster.PartitionID, from cluster.TopicID, ask readBack) error {
 	o, err := s.owned.get(p)
 	if err == nil {
@@ -27,7 +27,7 @@ func (s *Service) BeginFill(ctx context.Context, p cluster.PartitionID, from clu
 	return err
 }
 
-// Restore is documented at BeginFill.
+// Restore appends the records of a fill that BeginFill started, until it is complete or fails.
 func (s *Service) Restore(ctx context.Context, p cluster.PartitionID, ask readBack) error {
 	o, err := s.owned.get(p)
 	if err == nil {
@@ -36,7 +36,7 @@ func (s *Service) Restore(ctx context.Context, p cluster.PartitionID, ask readBa
 	return err
 }
 
-// fill goes on with the partitions of a topic here that get back what they have lost.
+// fill resumes the unfinished fills of a topic's local partitions.
 func (f *followers) fill(ctx context.Context, topic cluster.TopicID) {
 	for _, o := range f.s.ownedOf(topic) {
 		if fill, restored, ok := o.log.Filling(); !ok || restored == uint64(fill.Until-fill.From) {
@@ -60,7 +60,7 @@ func (f *followers) fill(ctx context.Context, topic cluster.TopicID) {
 	}
 }
 
-// restore appends what the follower has, from where the log is.
+// restore copies the remaining records of a fill from the follower.
 func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 	for ctx.Err() == nil {
 		fill, restored, ok := o.log.Filling()
@@ -69,7 +69,7 @@ func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 		}
 		next := uint64(fill.From) + restored
 		if !s.router.Follows(fill.Child, o.partition.Topic) {
-			return o.log.SkipFill(uint64(fill.Until) - next) // it was deleted, or detached
+			return o.log.SkipFill(uint64(fill.Until) - next) // the follower was deleted or detached
 		}
 		answer, err := ask(ctx, cluster.PartitionID{Topic: fill.Child, Index: o.partition.Index},
 			&nodev1.ReadBackRequest{
@@ -78,7 +78,8 @@ func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 		if err != nil {
 			return err
 		}
-		if first := min(answer.GetFrom(), uint64(fill.Until)); first > next { // retention was faster
+		// retention removed them from the follower
+		if first := min(answer.GetFrom(), uint64(fill.Until)); first > next {
 			if err := o.log.SkipFill(first - next); err != nil {
 				return err
 			}
@@ -103,14 +104,14 @@ func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 	return ctx.Err()
 }
 
-// askFollower is the readBack of a node that runs.
+// askFollower is the production readBack.
 func (s *Service) askFollower(
 	ctx context.Context, child cluster.PartitionID, req *nodev1.ReadBackRequest,
 ) (*nodev1.ReadBackResponse, error) {
 	return askOwner(ctx, s, child, nodev1connect.FollowServiceClient.ReadBack, req)
 }
 
-// ReadBack returns what a follower has that its parent has lost.
+// ReadBack returns the records that a follower has and its parent has lost.
 func (h followHandler) ReadBack(_ context.Context, req *nodev1.ReadBackRequest) (*nodev1.ReadBackResponse, error) {
 	s := h.s
 	if err := s.enter(); err != nil {
@@ -142,7 +143,7 @@ func (h followHandler) ReadBack(_ context.Context, req *nodev1.ReadBackRequest) 
 	return answer, nil
 }
 
-// FillTopic gives a topic back what a follower still has of it.
+// FillTopic restores a topic's lost records from one of its followers.
 func (h followHandler) FillTopic(ctx context.Context, req *nodev1.FillTopicRequest) (*nodev1.FillTopicResponse, error) {
 	if id := cluster.TopicID(req.GetOwnedTopicId()); id != 0 {
 		if err := h.allow(ctx, false, ""); err != nil {
@@ -176,7 +177,7 @@ func (h followHandler) FillTopic(ctx context.Context, req *nodev1.FillTopicReque
 	return out, nil
 }
 
-// fillHere begins to fill the partitions of a topic that this node serves, unless it did so before.
+// fillHere starts a fill on each of a topic's local partitions that needs one, and reports their progress.
 func (s *Service) fillHere(ctx context.Context, topic, from cluster.TopicID, dryRun bool) *nodev1.FillTopicResponse {
 	out := &nodev1.FillTopicResponse{}
 	for _, o := range s.ownedOf(topic) {

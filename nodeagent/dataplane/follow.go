@@ -18,19 +18,17 @@ import (
 )
 
 const (
-	// followWait is how long a follower waits for new records with one request, followBytes and followRecords what it
-	// takes at once.
+	// followWait is the duration of a follower's long poll. followBytes and followRecords limit one response.
 	followWait    = 10 * time.Second
 	followBytes   = 1 << 20
 	followRecords = 10_000
-	// followTick is when it is looked again which partitions are to follow, when no route has changed.
+	// followTick is how often to check for new follower partitions if no route changes.
 	followTick = time.Second
-	// holdEvery is how often a followed log writes down how far its follower is.
+	// holdEvery is how often a parent log persists a follower's position.
 	holdEvery = 5 * time.Second
 )
 
-// followers takes the records of other topics into the partitions of this node that follow them. Each partition worries
-// about itself.
+// followers runs one independent goroutine for each local partition of a following topic, and for each fill.
 type followers struct {
 	s  *Service
 	wg sync.WaitGroup
@@ -41,7 +39,7 @@ type followers struct {
 	}
 }
 
-// follower is one partition that takes the records of another one. Nobody else appends to it.
+// follower copies a parent partition's records into a local partition. It is that partition's only writer.
 type follower struct {
 	s      *Service
 	child  cluster.PartitionID
@@ -56,23 +54,23 @@ type follower struct {
 	}
 }
 
-// readOn puts a question to the owner of a followed partition.
+// readOn sends a ReadOn request to the owner of a parent partition.
 type readOn func(context.Context, *nodev1.ReadOnRequest) (*nodev1.ReadOnResponse, error)
 
-// Take has a partition here take what comes next of the one that it follows, once. It is for who lets partitions follow
-// by hand instead of calling Run; ask brings the question to the owner of parent.
+// Take copies one batch from parent to the local partition child. It is for callers that do not use Run; ask sends the
+// request to the parent's owner.
 func (s *Service) Take(ctx context.Context, child, parent cluster.PartitionID, ask readOn) error {
 	return (&follower{s: s, child: child, parent: parent, ask: ask, wait: followWait}).take(ctx)
 }
 
-// Following sums up the partitions of this node that follow another topic's.
+// Following summarizes the local partitions of one following topic.
 type Following struct {
 	Topic      cluster.TopicID
 	Partitions int
-	// Behind counts records that were not taken yet, Missed those that retention removed before, and Ahead those that
-	// the followed topic has lost.
+	// Behind counts the records not copied yet, Missed those that retention removed before they were copied, and Ahead
+	// those that the follower has and the parent has lost.
 	Behind, Missed, Ahead uint64
-	// Stalled partitions can't take records now. Problem is what one of them says.
+	// Stalled counts the partitions that are failing to copy. Problem is the error of one of them.
 	Stalled int
 	Problem error
 }
@@ -84,11 +82,11 @@ func (f *followers) run(ctx context.Context) {
 		changed := f.s.router.Changed()
 		f.begin(ctx)
 		wait(ctx, changed, time.Now().Add(followTick))
-		wait(ctx, nil, time.Now().Add(followTick/20)) // a busy cluster changes all the time
+		wait(ctx, nil, time.Now().Add(followTick/20)) // rate limit: a busy cluster's routes change constantly
 	}
 }
 
-// begin starts what has to follow and does not.
+// begin starts any missing followers and resumes fills.
 func (f *followers) begin(ctx context.Context) {
 	if logs := f.s.deps.Store; logs != nil {
 		// A fill blocks its partition, so it must be ended even if the topic has no follower any more.
@@ -121,7 +119,7 @@ func (f *followers) begin(ctx context.Context) {
 	}
 }
 
-// Following returns the followers of this node by topic.
+// Following returns the status of this node's followers, by topic.
 func (s *Service) Following() []Following {
 	f := s.followers
 	f.mu.Lock()
@@ -144,7 +142,7 @@ func (s *Service) Following() []Following {
 	return slices.SortedFunc(maps.Values(sums), func(a, b Following) int { return cmp.Compare(a.Topic, b.Topic) })
 }
 
-// run takes records until the partition is another node's, its topic is gone, or it follows nothing any more.
+// run copies records until the partition moves away, or its topic is deleted or detached.
 func (f *follower) run(ctx context.Context) {
 	pause := minPeerBackoff
 	for ctx.Err() == nil {
@@ -170,7 +168,7 @@ func (f *follower) run(ctx context.Context) {
 	}
 }
 
-// take asks for what comes next and appends it. How far it is needs no note: see partitionlog.Mark.
+// take fetches and appends the next batch. The position needs no separate checkpoint; see partitionlog.Mark.
 func (f *follower) take(ctx context.Context) error {
 	// After a failure the next request does not wait, or an idle parent would keep the old error in the status.
 	patience := f.wait
@@ -195,8 +193,8 @@ func (f *follower) take(ctx context.Context) error {
 				return err
 			}
 		}
-		// Invariant I8: an append that was given up may still be written, and the next one would be written beside it.
-		// So its end is awaited.
+		// Invariant I8: never cancel the append. An abandoned one could still be written, and the retry would duplicate
+		// it.
 		if _, err := l.Append(context.WithoutCancel(ctx), fromWire(answer.GetRecords())); err != nil {
 			return err
 		}
@@ -219,12 +217,12 @@ func (f *follower) take(ctx context.Context) error {
 	return nil
 }
 
-// askOwner is the readOn of a node that runs.
+// askOwner is the production readOn.
 func (f *follower) askOwner(ctx context.Context, req *nodev1.ReadOnRequest) (*nodev1.ReadOnResponse, error) {
 	return askOwner(ctx, f.s, f.parent, nodev1connect.FollowServiceClient.ReadOn, req)
 }
 
-// askOwner asks the owner of a partition.
+// askOwner calls a FollowService method on the owner of p.
 func askOwner[Q, A any](
 	ctx context.Context, s *Service, p cluster.PartitionID,
 	method func(nodev1connect.FollowServiceClient, context.Context, Q) (A, error), req Q,
@@ -240,7 +238,7 @@ func askOwner[Q, A any](
 	case !r.Alive:
 		return answer, fmt.Errorf("%s, the owner of partition %s, is dead", r.Owner, s.router.nameOf(p))
 	case at.failing() && at.unreachable(time.Now()).IsZero():
-		// A call that waits must not be the probe of a peer: nobody else would ask it meanwhile.
+		// A long poll must not be the circuit breaker's probe, which blocks all other calls meanwhile.
 		s.probeNow(ctx, at)
 	}
 	err = errPeerDown
@@ -256,13 +254,13 @@ func askOwner[Q, A any](
 	return answer, nil
 }
 
-// followHandler serves FollowService. allow judges who asks for other than a client.
+// followHandler serves FollowService. allow authorizes the caller.
 type followHandler struct {
 	s     *Service
 	allow func(ctx context.Context, writes bool, topic string) error
 }
 
-// ReadOn returns the records after those that a follower has.
+// ReadOn returns the records after a follower's position, waiting for new ones if there are none.
 func (h followHandler) ReadOn(ctx context.Context, req *nodev1.ReadOnRequest) (*nodev1.ReadOnResponse, error) {
 	s := h.s
 	if err := s.enter(); err != nil {
@@ -301,7 +299,7 @@ func (h followHandler) ReadOn(ctx context.Context, req *nodev1.ReadOnRequest) (*
 			if len(records) > 0 && records[0].Offset == from {
 				return answer, nil
 			}
-			continue // retention was faster
+			continue // retention removed them meanwhile
 		}
 		if news := r.Filled && !filled; news || !s.deps.Now().Before(end) || ctx.Err() != nil {
 			return answer, ctx.Err()
@@ -314,7 +312,7 @@ func (h followHandler) ReadOn(ctx context.Context, req *nodev1.ReadOnRequest) (*
 	}
 }
 
-// holds spares followed logs a write for each request.
+// holds rate-limits Log.Hold, so that a parent log is not written on every follower request.
 type holds struct {
 	mu   sync.Mutex
 	last map[heldBy]time.Time
@@ -337,7 +335,7 @@ func (h *holds) note(l Log, child cluster.TopicID, from cluster.Offset, now time
 	if due {
 		for k, at := range h.last {
 			if now.Sub(at) > 10*holdEvery {
-				delete(h.last, k) // closed, or not followed any more
+				delete(h.last, k) // the log was closed or is no longer followed
 			}
 		}
 		h.last[heldBy{l, child}] = now

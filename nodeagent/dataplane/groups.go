@@ -15,8 +15,8 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// groupHandler serves GroupService: for clients it asks the owners, for agents it answers as one. allow judges who
-// asks.
+// groupHandler serves GroupService. It fans a client's request out to the owners, and answers another agent's request
+// for the local partitions. allow authorizes the caller.
 type groupHandler struct {
 	s     *Service
 	allow func(ctx context.Context, writes bool, topic string) error
@@ -48,7 +48,7 @@ func (h groupHandler) ListGroups(
 	return &nodev1.ListGroupsResponse{Groups: byName(all), Unavailable: unavailable}, nil
 }
 
-// DeleteGroup forgets a group wherever it is known.
+// DeleteGroup deletes a group from all partitions of a topic.
 func (h groupHandler) DeleteGroup(
 	ctx context.Context, req *nodev1.DeleteGroupRequest,
 ) (*nodev1.DeleteGroupResponse, error) {
@@ -80,7 +80,7 @@ func (h groupHandler) DeleteGroup(
 	return out, nil
 }
 
-// allowAll is for calls that agents hand on to each other, by the topic's id instead of its name.
+// allowAll authorizes a request. One that names the topic by ID (owned) was forwarded and must come from an agent.
 func (h groupHandler) allowAll(ctx context.Context, topic string, owned uint64) error {
 	if owned != 0 {
 		return h.allow(ctx, false, "")
@@ -91,8 +91,8 @@ func (h groupHandler) allowAll(ctx context.Context, topic string, owned uint64) 
 	return h.allow(ctx, false, topic)
 }
 
-// askOwners calls ask for each owner of a topic's partitions. It returns all answers, also those that came
-// with an error, and why some could not be asked.
+// askOwners calls ask for each owner of a topic's partitions. It returns all responses, including those that came with
+// an error, and a message for each owner that was unavailable.
 func askOwners[A any](
 	ctx context.Context, s *Service, name string, ask func(context.Context, cluster.TopicID, *peer) (A, error),
 ) (answers []A, unavailable []string, err error) {
@@ -180,7 +180,7 @@ func (s *Service) deleteHere(id cluster.TopicID, name string) (*nodev1.DeleteGro
 	return out, nil
 }
 
-// addGroup adds what other partitions know of a group.
+// addGroup merges g, a group's state on some partitions, into all.
 func addGroup(all map[string]*nodev1.ConsumerGroup, g *nodev1.ConsumerGroup) {
 	had := all[g.GetGroup()]
 	if had == nil {

@@ -14,20 +14,19 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// ingress is the durable queue of accepted records. It lives in a borrowed database under a prefix.
+// ingress is the durable queue of accepted records, stored under a key prefix in the agent's database.
 //
-// accept is called by many goroutines: each commits its own batch, and the database shares one sync
-// among them. Chunks become visible to the dispatcher in the order of their sequence numbers, once all
-// lower ones are committed, so that a reader that has passed a number never misses one below it.
+// accept is called concurrently: each call commits its own batch, and Pebble groups their syncs. A chunk becomes
+// visible to the dispatcher only once all lower sequence numbers are committed, so a reader never skips one.
 //
-// For one partition, take, done and shed are called by one goroutine at a time.
+// For each partition, only one goroutine at a time calls take, done and shed.
 type ingress struct {
 	db       *pebble.DB
 	prefix   []byte
 	maxBytes uint64
 	memory   uint64
-	// wake tells the dispatcher that a partition without a worker has something to deliver; nil without a
-	// dispatcher. It is called with mu held and must not block. Under mu.
+	// wake, if set, tells the dispatcher that a partition without a worker has records. It is guarded by mu and called
+	// with mu held, so it must not block.
 	wake func(cluster.PartitionID)
 
 	mu struct {
@@ -49,7 +48,7 @@ type amount struct{ chunks, records, bytes uint64 }
 
 func (a *amount) add(b amount) { a.chunks += b.chunks; a.records += b.records; a.bytes += b.bytes }
 
-// sub never goes below zero: a wrong count must not turn into a full queue.
+// sub saturates at zero, so that an accounting error cannot underflow and make the queue look full.
 func (a *amount) sub(b amount) {
 	a.chunks -= min(a.chunks, b.chunks)
 	a.records -= min(a.records, b.records)
@@ -64,20 +63,20 @@ func amountOf(chunks ...*chunk) amount {
 	return a
 }
 
-// acceptance is one accept between its numbering and its publication.
+// acceptance is an accept call that has its sequence numbers but is not published yet.
 type acceptance struct {
 	chunks []*chunk
 	first  uint64
 	done   bool
 }
 
-// queue is what is pending for one partition: chunks in memory, then chunks that are only on disk.
+// queue holds one partition's pending chunks: first those cached in memory, then those only on disk.
 type queue struct {
 	mem  []*chunk
 	disk amount
-	// cursor is the sequence number from which the chunks on disk continue after mem.
+	// cursor is the sequence number at which the disk-only chunks start.
 	cursor uint64
-	// active says that a worker delivers the queue.
+	// active is set while a worker is delivering the queue.
 	active bool
 }
 
@@ -93,7 +92,7 @@ func openIngress(db *pebble.DB, prefix []byte, cfg Config) (*ingress, error) {
 	return in, nil
 }
 
-// recover counts what is in the database.
+// recover rebuilds the counts and the next sequence number from the database.
 func (in *ingress) recover() (err error) {
 	after := slices.Concat(in.prefix, bytes.Repeat([]byte{0xff}, keySuffixLen+1)) // longer than any key
 	it, err := in.db.NewIter(&pebble.IterOptions{LowerBound: in.prefix, UpperBound: after})
@@ -122,7 +121,7 @@ func (in *ingress) recover() (err error) {
 	return nil
 }
 
-// queue returns a partition's queue, made when there is none. The caller holds mu.
+// queue returns a partition's queue, creating it if needed. The caller holds mu.
 func (in *ingress) queue(p cluster.PartitionID) *queue {
 	q, ok := in.mu.queues[p]
 	if !ok {
@@ -132,7 +131,7 @@ func (in *ingress) queue(p cluster.PartitionID) *queue {
 	return q
 }
 
-// attach sets the dispatcher, and wakes it for everything that is pending, by partition.
+// attach sets wake, and calls it in partition order for each queue without a worker.
 func (in *ingress) attach(wake func(cluster.PartitionID)) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -145,22 +144,21 @@ func (in *ingress) attach(wake func(cluster.PartitionID)) {
 	}
 }
 
-// detach stops waking. Workers that end before their queues are empty leave them active, so that a queue is
-// attached once.
+// detach clears wake. Workers that stop early leave their queues marked active, so attach must not be called again.
 func (in *ingress) detach() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.wake = nil
 }
 
-// depth returns what is accepted and not delivered, acceptances in progress included.
+// depth returns the undelivered records and bytes, including those of accepts in progress.
 func (in *ingress) depth() (records, bytes uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.mu.total.records, in.mu.total.bytes
 }
 
-// reserve keeps room for what is to be accepted, or refuses it with LIMIT.
+// reserve reserves queue capacity for an accept, or fails with LIMIT.
 func (in *ingress) reserve(want amount) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -177,15 +175,15 @@ func (in *ingress) reserve(want amount) error {
 	return nil
 }
 
-// release gives room back that was reserved and is not needed.
+// release returns reserved capacity that was not used.
 func (in *ingress) release(room amount) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.mu.total.sub(room)
 }
 
-// accept makes chunks durable for which there is room, all or none. When it returns nil they are synced and will be
-// delivered. On an error the outcome is unknown: they may be delivered.
+// accept atomically stores chunks, for which the caller has reserved capacity. If it returns nil, they are synced and
+// will be delivered. After an error, they may or may not be delivered.
 func (in *ingress) accept(chunks []*chunk) error {
 	in.mu.Lock()
 	a := &acceptance{chunks: chunks, first: in.mu.next}
@@ -222,9 +220,8 @@ func (in *ingress) commit(chunks []*chunk, size uint64) error {
 	return nil
 }
 
-// published makes an acceptance visible, and those after it that waited for it. After a failed commit the
-// chunks may be in the database all the same, so they are delivered like others, and the queue is closed
-// for new ones.
+// published makes an acceptance visible once all earlier ones are, along with any that waited for it. A failed commit
+// may still have stored its chunks, so they are delivered too, but the queue then refuses new ones.
 func (in *ingress) published(a *acceptance, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -241,7 +238,7 @@ func (in *ingress) published(a *acceptance, err error) {
 	}
 }
 
-// push appends a chunk to its queue: in memory when there is room and nothing is only on disk before it.
+// push appends a chunk to its queue. It caches the chunk if memory allows and no earlier chunk is only on disk.
 func (in *ingress) push(c *chunk) {
 	q := in.queue(c.partition)
 	if q.disk.chunks == 0 && in.mu.inMemory+c.size <= in.memory {
@@ -260,14 +257,14 @@ func (in *ingress) push(c *chunk) {
 	}
 }
 
-// idle reports whether nothing of a partition is accepted and not delivered.
+// idle reports whether a partition has no undelivered records.
 func (in *ingress) idle(p cluster.PartitionID) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if _, ok := in.mu.queues[p]; ok {
 		return false
 	}
-	// What is committed but not published yet may be acknowledged already.
+	// Chunks that are committed but not yet published may already have been acknowledged.
 	for _, a := range in.mu.inFlight {
 		for _, c := range a.chunks {
 			if c.partition == p {

@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Log is an open partition log. What its methods do is said at partitionlog.Log. Two values are equal iff they are the
-// same opening of it.
+// Log is an open partition log; see partitionlog.Log for the methods. Two values are equal only if the log was not
+// closed and reopened between them.
 type Log interface {
 	Append(ctx context.Context, records []store.Record) (first cluster.Offset, err error)
 	Read(from cluster.Offset, maxRecords int, maxBytes cluster.Bytes) ([]store.Record, error)
@@ -27,13 +27,13 @@ type Log interface {
 	DeleteGroup(group string) (bool, error)
 	ResetGroup(group string, to cluster.Offset, dry bool) (partitionlog.Reset, error)
 
-	// Following: Followed and Follow are for a log that does, GoOn and Hold for one that is followed.
+	// Following. Followed and Follow apply to a follower's log, GoOn and Hold to its parent's.
 	Followed() (partitionlog.Mark, bool)
 	Follow(m partitionlog.Mark) error
 	GoOn(follower cluster.TopicID, history uint64, from cluster.Offset) partitionlog.Reading
 	Hold(follower cluster.TopicID, from cluster.Offset) error
 
-	// Filling: Beyond is for the follower, the others are for the log that has lost records.
+	// Filling. Beyond applies to the follower's log, the others to the parent that has lost records.
 	Beyond(history uint64, parted cluster.Offset) (from, until cluster.Offset)
 	BeginFill(ctx context.Context, f partitionlog.Fill) error
 	AppendFill(ctx context.Context, records []store.Record) error
@@ -50,11 +50,10 @@ type lossTracker interface {
 
 var _ lossTracker = (*partitionlog.Log)(nil)
 
-// Logs returns the open log of a partition; NOT_OWNER when it is not served here.
+// Logs returns a partition's open log, or NOT_OWNER if it is not served here.
 type Logs func(cluster.PartitionID) (Log, error)
 
-// StoreLogs returns the logs of the embedded store. missing is told of each partition that was asked for and is not
-// open.
+// StoreLogs returns the Logs of s. It calls missing for each requested partition that is not open.
 func StoreLogs(s *partitionlog.Store, missing func(cluster.PartitionID)) Logs {
 	return func(p cluster.PartitionID) (Log, error) {
 		l, err := s.Log(p)

@@ -19,8 +19,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// ownedPartitions holds the reservations of the partitions that this node serves. Each belongs to one
-// opening of a log: closing or losing the partition ends them all.
+// ownedPartitions holds the reservations of the partitions that this node serves. Closing a log ends all of its
+// reservations.
 type ownedPartitions struct {
 	cfg   Config
 	logs  Logs
@@ -35,13 +35,13 @@ type ownedPartitions struct {
 	}
 }
 
-// owned is one opening of a partition.
+// owned is a partition's consumer state, from when its log is opened until it is closed.
 type owned struct {
 	partition cluster.PartitionID
 	log       Log
 	now       func() time.Time
-	// epoch is the log's when its reservations began. It stays when a move begins or is cancelled, since
-	// reservations do; an opening after an absence has a higher one.
+	// epoch is the log's epoch when this state was created. It does not change when a move starts or is cancelled, so
+	// receipts stay valid. A partition that moves away and returns has a higher epoch.
 	epoch cluster.Epoch
 
 	mu struct {
@@ -50,26 +50,26 @@ type owned struct {
 	}
 }
 
-// group is a consumer group's state in one opening.
+// group is a consumer group's in-memory state on one open log.
 type group struct {
 	name string
-	// used is when somebody asked for it last. Under the owned's lock.
+	// used is the time of the last access. It is guarded by owned.mu.
 	used time.Time
 	mu   struct {
 		sync.Mutex
 		res   *reservations
 		nonce uint64
-		// back is closed when reservations ended before their time; nil when nobody waits.
+		// back is closed when reservations end early. It is nil if there are no waiters.
 		back chan struct{}
 		// awaited is the latest expiry for which a waiting consumer has set its timer.
 		awaited time.Time
 	}
-	// committing is held while the position is made durable; waiting callers find it done.
+	// committing is held while the position is persisted, so that concurrent acknowledgements share one commit.
 	committing struct {
 		sync.Mutex
-		durable uint64 // the acks that are
+		durable uint64 // res.acks as of the last commit
 	}
-	// over says that the log's group was deleted, or set back or forward. It changes while committing is held.
+	// over is set once the group was deleted or reset. It is set with committing held.
 	over atomic.Bool
 }
 
@@ -85,7 +85,7 @@ func (op *ownedPartitions) clear() {
 	op.mu.parts = map[cluster.PartitionID]*owned{}
 }
 
-// get returns the present opening of a partition, or NOT_OWNER.
+// get returns the state of an open partition, or NOT_OWNER.
 func (op *ownedPartitions) get(p cluster.PartitionID) (*owned, error) {
 	l, err := op.logs(p)
 	op.mu.Lock()
@@ -103,7 +103,7 @@ func (op *ownedPartitions) get(p cluster.PartitionID) (*owned, error) {
 	return o, nil
 }
 
-// sweep forgets partitions that are no longer open. Groups of which somebody has records in work are in use.
+// sweep drops the state of closed partitions, and keeps groups with live reservations from expiring.
 func (op *ownedPartitions) sweep() {
 	op.mu.Lock()
 	parts := slices.Collect(maps.Keys(op.mu.parts))
@@ -124,7 +124,7 @@ func (o *owned) group(name string, create bool, cfg Config) (*group, error) {
 		g.used = o.now()
 		return g, nil
 	}
-	delete(o.mu.groups, name) // it was deleted, or it has expired
+	delete(o.mu.groups, name) // it was deleted or has expired
 	if !exists && !create {
 		return nil, nil
 	}
@@ -136,29 +136,29 @@ func (o *owned) group(name string, create bool, cfg Config) (*group, error) {
 			"partition %s has reached the limit of %d active groups (max_groups)", o.partition, len(o.mu.groups))
 	}
 	if !exists {
-		if err := o.log.Commit(name, 0, nil); err != nil { // it begins at the log start
+		if err := o.log.Commit(name, 0, nil); err != nil { // a new group starts at the log start
 			return nil, err
 		}
 	}
 	committed, acked, _ := o.log.Position(name)
 	g := &group{name: name, used: o.now()}
-	// Invariant I4: a position beyond what can be read would pass over what is written there next.
+	// Invariant I4: clamp the position to the HWM, or the group would skip the next records written.
 	hwm := o.log.HWM()
 	g.mu.res = newReservations(min(committed, hwm), slices.Clone(acked.Within(committed, hwm)), cfg.MaxReservations)
 	var seed [8]byte
 	if _, err := rand.Read(seed[:]); err != nil {
 		return nil, err
 	}
-	// A random start tells receipts of this opening from those before a restart at the same epoch.
+	// A random first nonce invalidates receipts from before a restart at the same epoch.
 	g.mu.nonce = binary.LittleEndian.Uint64(seed[:])
 	o.mu.groups[name] = g
 	return g, nil
 }
 
-// unusedAfter is longer than a consume waits, so that nobody is at work with a group that is forgotten.
+// unusedAfter is longer than any consume waits, so an evicted group has no request in flight.
 const unusedAfter = 2 * MaxConsumeWait
 
-// forgetUnused makes room for other groups. What they have acknowledged is in the log.
+// forgetUnused evicts idle groups from memory. Their positions are stored in the log.
 func (o *owned) forgetUnused() {
 	now := o.now()
 	for name, g := range o.mu.groups {
@@ -168,7 +168,7 @@ func (o *owned) forgetUnused() {
 	}
 }
 
-// keepHeld keeps groups from expiring while their consumers are at work, which may take longer.
+// keepHeld marks groups with live reservations as used, because a reservation may outlast the group's expiry time.
 func (o *owned) keepHeld() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -180,7 +180,7 @@ func (o *owned) keepHeld() {
 	}
 }
 
-// holds reports whether somebody has a reservation.
+// holds reports whether the group has an unexpired reservation.
 func (g *group) holds(now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -192,7 +192,7 @@ func (g *group) holds(now time.Time) bool {
 	return false
 }
 
-// deleteGroup forgets a group, and reports whether it was there.
+// deleteGroup deletes a group and reports whether it existed.
 func (o *owned) deleteGroup(name string) (bool, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -204,7 +204,7 @@ func (o *owned) deleteGroup(name string) (bool, error) {
 	return o.log.DeleteGroup(name)
 }
 
-// resetGroup sets a group back or forward, and says how many records its consumers have got and not acknowledged.
+// resetGroup moves a group's position. handedOut is the number of records that were delivered but not acknowledged.
 func (o *owned) resetGroup(name string, to cluster.Offset, dry bool) (r partitionlog.Reset, handedOut int, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -227,8 +227,8 @@ func (o *owned) resetGroup(name string, to cluster.Offset, dry bool) (r partitio
 	return r, handedOut, err
 }
 
-// end ends a group's reservations. The caller holds committing: an acknowledgement that is on its way must not put its
-// position on what the log has under that name from now on.
+// end invalidates a group's reservations. The caller holds g.committing, so that an acknowledgement in flight cannot
+// overwrite the reset position or recreate the deleted group.
 func (o *owned) end(g *group) {
 	delete(o.mu.groups, g.name)
 	g.over.Store(true)
@@ -240,24 +240,24 @@ func (o *owned) end(g *group) {
 	}
 }
 
-// budget is what a consume may still hand out.
+// budget is the number of records and bytes that a consume may still deliver.
 type budget struct {
 	records    int
 	bytes      cluster.Bytes
 	visibility time.Duration
-	// any says that a record was handed out, so that one that exceeds bytes is not.
+	// any is set once a record was delivered. Only the first record may exceed bytes.
 	any bool
 	// lost collects the placeholders that were skipped.
 	lost []*nodev1.RecordRange
 }
 
-// consumedSize is what a record counts against max_bytes: about its encoded length with its receipt, so
-// that an answer stays below the 4 MiB that clients read by default.
+// consumedSize estimates a record's encoded size with its receipt. It counts against max_bytes, which keeps a response
+// below the clients' default limit of 4 MiB.
 func consumedSize(key, value []byte, group string) cluster.Bytes {
 	return cluster.Bytes(len(key) + len(value) + 100 + len(group)*4/3)
 }
 
-// reserve hands out up to n records of a group: first those whose reservation ran out.
+// reserve reserves up to n records for a group, starting with those whose reservation has expired.
 func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.ConsumedRecord, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -280,8 +280,7 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 		if err != nil {
 			return true, err
 		}
-		// Retention may have removed what was asked for. A gap for another reason would stall the group
-		// rather than be skipped.
+		// Retention may have removed the requested records. Any other gap stalls the group instead of being skipped.
 		res.advance(o.log.LogStart())
 		for i := range records {
 			r := &records[i]
@@ -324,7 +323,7 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 			due = res.expired(now, min(n-len(out), b.records))
 		}
 	}
-	// What was acknowledged before the partition was opened here lies between.
+	// Continue with new records, skipping ranges that were acknowledged before the log was opened.
 	for hwm := o.log.HWM(); ; {
 		from, room := res.fresh()
 		count := min(n-len(out), b.records, room)
@@ -401,7 +400,7 @@ func (o *owned) blocking(name string) []*nodev1.BlockingRecord {
 	return []*nodev1.BlockingRecord{b}
 }
 
-// ready reports whether reserve would hand out something, and otherwise when a reservation may run out.
+// ready reports whether reserve would return a record, and otherwise when the next reservation may expire.
 func (o *owned) ready(g *group) (ready bool, next time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -417,7 +416,7 @@ func (o *owned) ready(g *group) (ready bool, next time.Time) {
 	return room > 0 && from < o.log.HWM(), at
 }
 
-// released returns a channel that is closed when reservations next end before their time. Take it before looking.
+// released returns a channel that is closed when reservations next end early. Call it before checking for records.
 func (g *group) released() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -441,7 +440,7 @@ func (g *group) wake(now time.Time) {
 	}
 }
 
-// commit makes durable what the group has acknowledged.
+// commit persists the group's acknowledgements.
 func (g *group) commit(l Log) error {
 	g.committing.Lock()
 	defer g.committing.Unlock()

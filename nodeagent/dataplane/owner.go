@@ -15,7 +15,7 @@ import (
 // ownerHandler serves OwnerService.
 type ownerHandler struct{ s *Service }
 
-// Append appends each batch on its own: one that waits or is refused does not concern the others.
+// Append appends each batch independently, so one that is slow or refused does not affect the others.
 func (h ownerHandler) Append(ctx context.Context, req *nodev1.AppendRequest) (*nodev1.AppendResponse, error) {
 	if err := h.s.enter(); err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (h ownerHandler) ConsumeOwned(
 	for {
 		resp, w, err := s.owned.round(ctx, req, b)
 		if cerr := ctx.Err(); cerr != nil && len(resp.GetRecords()) > 0 {
-			// Who asked has gone: the records are for the next.
+			// The caller has gone. Release the records for the next consumer.
 			_, _, err := s.settleOwned(context.WithoutCancel(ctx), receiptsOf(resp.GetRecords()), s.extendBy(0))
 			return nil, errors.Join(cerr, err)
 		}
@@ -100,11 +100,11 @@ func (h ownerHandler) ConsumeOwned(
 	}
 }
 
-// watch is what a consume that found nothing waits for.
+// watch holds the wake-up conditions of a consume that found no records.
 type watch struct {
 	changed []<-chan struct{}
 	until   time.Time
-	// ready answers a request for zero records: there is something to reserve.
+	// ready is set if a request for zero records found some available.
 	ready bool
 }
 
@@ -143,7 +143,7 @@ func (op *ownedPartitions) createGroup(req *nodev1.ConsumeOwnedRequest) (postpon
 	return postponed
 }
 
-// round asks each partition once, or twice when a fair share of each leaves room.
+// round reserves an equal share from each partition, then uses any remaining budget in a second pass.
 func (op *ownedPartitions) round(
 	ctx context.Context, req *nodev1.ConsumeOwnedRequest, b budget,
 ) (*nodev1.ConsumeOwnedResponse, watch, error) {
@@ -169,7 +169,7 @@ func (op *ownedPartitions) round(
 			w.until = op.now()
 			continue
 		}
-		// Taken before reading, so that what comes in between is not missed.
+		// Get the channel before reading, so that no append is missed.
 		changed := o.log.Changed()
 		g, err := o.group(req.GetGroup(), true, op.cfg)
 		if err != nil {
@@ -205,7 +205,7 @@ func (op *ownedPartitions) round(
 			}
 			resp.Records = append(resp.Records, records...)
 			if err != nil && n == share {
-				// Closed meanwhile, or not readable: its records come from elsewhere or later.
+				// The log was closed or is unreadable. The consumer retries later or at the new owner.
 				resp.NotOwned = append(resp.NotOwned, src.o.partition.Index)
 			}
 		}
@@ -220,7 +220,7 @@ func (op *ownedPartitions) round(
 			ready, next := src.o.ready(src.g)
 			w.ready = w.ready || (ready && req.GetMaxRecords() == 0)
 			if ready {
-				// Offered but not read: look again soon, not at once.
+				// Records are available but were not read. Retry after a short delay, to avoid spinning.
 				next = op.now().Add(20 * time.Millisecond)
 			}
 			if !next.IsZero() {
@@ -231,7 +231,7 @@ func (op *ownedPartitions) round(
 	return resp, w, nil
 }
 
-// AckOwned confirms records that this node reserved.
+// AckOwned acknowledges records that this node reserved.
 func (h ownerHandler) AckOwned(ctx context.Context, req *nodev1.AckOwnedRequest) (*nodev1.AckOwnedResponse, error) {
 	n, errs, err := h.s.settleOwned(ctx, req.GetReceipts(), (*reservations).ack)
 	h.s.Stats.Acked.Add(uint64(n))
@@ -241,7 +241,7 @@ func (h ownerHandler) AckOwned(ctx context.Context, req *nodev1.AckOwnedRequest)
 	return &nodev1.AckOwnedResponse{Acked: n, Errors: errs}, nil
 }
 
-// ExtendOwned extends reservations of this node; by zero it ends them.
+// ExtendOwned extends reservations on this node. A timeout of zero releases them.
 func (h ownerHandler) ExtendOwned(
 	ctx context.Context, req *nodev1.ExtendOwnedRequest,
 ) (*nodev1.ExtendOwnedResponse, error) {

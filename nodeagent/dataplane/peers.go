@@ -18,9 +18,9 @@ import (
 // peers holds a client per address. Safe for concurrent use.
 type peers struct {
 	deps Deps
-	// here is this agent.
+	// here is the local agent.
 	here *peer
-	// slots is for each.
+	// slots is the limit of concurrent appends per peer.
 	slots int
 
 	mu struct {
@@ -29,36 +29,35 @@ type peers struct {
 	}
 }
 
-// maxPeerMessage bounds what a peer may answer; ConsumeOwned answers most, MaxConsumeBytes and a record.
+// maxPeerMessage limits a peer's response. The largest is ConsumeOwned's: MaxConsumeBytes plus one record.
 const maxPeerMessage = 8 << 20
 
-// maxPeers bounds the clients that are kept; at the limit all idle ones are forgotten.
+// maxPeers limits the cached clients. At the limit, all idle ones are evicted.
 const maxPeers = 4096
 
-// peer is an agent that owns partitions: another one, or this one, whose handlers are called without a connection. Its
-// breaker opens when the agent does not answer, and then lets one call at a time through.
+// peer is the client of one agent. The local agent's handlers are called directly. A remote peer has a circuit breaker,
+// which opens when a call gets no response and then allows one probe at a time.
 type peer struct {
 	address string
 	here    bool
 	client  nodev1connect.OwnerServiceClient
-	// waiting is for calls that wait for something to happen, most of which are given up because it happened elsewhere.
+	// waiting is for long polls, most of which are cancelled because another owner responds first.
 	waiting nodev1connect.OwnerServiceClient
 	groups  nodev1connect.GroupServiceClient
 	follow  nodev1connect.FollowServiceClient
 	logs    nodev1connect.LogServiceClient
-	// slots bounds appends in flight, so that a silent owner can hold only so much memory.
+	// slots limits the appends in flight, which bounds the memory that an unresponsive owner can tie up.
 	slots chan struct{}
 
 	mu struct {
 		sync.Mutex
 		failures int
-		// since is when the first of them was, last when the last one was, which ended with problem.
+		// since and last are the times of the first and latest consecutive failure. problem is the latest error.
 		since, last time.Time
 		problem     error
 		retryAt     time.Time
 		probing     bool
-		// patience is how long a consumer waits for an answer; zero is minPatience. It doubles when one that is alive
-		// was too slow.
+		// patience is the timeout for a consume; zero means minPatience. It doubles after each timeout.
 		patience time.Duration
 	}
 }
@@ -66,7 +65,7 @@ type peer struct {
 const (
 	minPeerBackoff = 50 * time.Millisecond
 	maxPeerBackoff = 2 * time.Second
-	// minPatience is for how long an owner that hangs keeps the records of the others waiting, once.
+	// minPatience is how long an unresponsive owner delays a consume before it is skipped.
 	minPatience = time.Second
 )
 
@@ -76,7 +75,7 @@ func newPeers(deps Deps, slots int) *peers {
 	return p
 }
 
-// to returns who owns a partition.
+// to returns the peer for a route's owner.
 func (ps *peers) to(r Route) *peer {
 	if r.Owner == ps.deps.Self {
 		return ps.here
@@ -99,7 +98,7 @@ func (ps *peers) at(address string) *peer {
 	}
 	url := ps.deps.Scheme + "://" + address
 	dial := func(by connecthttp.HTTPClient) connect.Transport {
-		// Between agents the processor is scarcer than the network.
+		// Compression is off: between agents, CPU is scarcer than bandwidth.
 		return connecthttp.NewTransport(by, url, connecthttp.WithReadMaxBytes(maxPeerMessage),
 			connecthttp.WithCompressors())
 	}
@@ -115,7 +114,7 @@ func (ps *peers) at(address string) *peer {
 	return p
 }
 
-// unreachable returns when the peer may be asked again, or zero when it may be asked now.
+// unreachable returns when the circuit breaker allows the next call, or zero if it does now.
 func (p *peer) unreachable(now time.Time) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,7 +134,7 @@ var (
 	errNoSlot   = errors.New("too many appends to the owner are in flight")
 )
 
-// call asks the peer unless its breaker is open, for at most timeout. This agent is asked in any case.
+// call runs fn with a timeout, unless the circuit breaker is open. Calls to the local agent bypass both.
 func (p *peer) call(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
 	if p.here {
 		return fn(ctx)
@@ -162,7 +161,7 @@ func (p *peer) call(ctx context.Context, timeout time.Duration, fn func(context.
 	case err == nil || !silent(err):
 		p.mu.failures = 0
 	case ctx.Err() != nil:
-		// The caller gave up; that says nothing about the peer.
+		// The caller cancelled, which is not the peer's failure.
 	default:
 		if p.mu.last, p.mu.problem = time.Now(), err; p.mu.failures == 0 {
 			p.mu.since = p.mu.last
@@ -173,7 +172,7 @@ func (p *peer) call(ctx context.Context, timeout time.Duration, fn func(context.
 	return err
 }
 
-// request is call with one message and its answer.
+// request performs a unary RPC through call.
 func request[Q, A any](
 	ctx context.Context, p *peer, timeout time.Duration, method func(context.Context, Q) (A, error), message Q,
 ) (answer A, err error) {
@@ -204,8 +203,8 @@ func (p *peer) failing() bool {
 	return p.mu.failures > 0
 }
 
-// ask is call for who has others to ask as well: it leaves a peer alone that did not answer the last call, until a
-// probe was answered, and waits for an answer no longer than the peer's patience.
+// ask is call for callers with other peers to try. It never acts as the probe of a failing peer, and its timeout is the
+// peer's patience, up to most.
 func (p *peer) ask(ctx context.Context, most time.Duration, fn func(context.Context) error) error {
 	p.mu.Lock()
 	if p.mu.failures > 0 {
@@ -226,7 +225,7 @@ func (p *peer) ask(ctx context.Context, most time.Duration, fn func(context.Cont
 	return err
 }
 
-// acquire takes a slot for an append, or returns false when stop or the context comes first.
+// acquire takes an append slot. It returns false if stop is closed or ctx ends first.
 func (p *peer) acquire(ctx context.Context, stop <-chan struct{}) bool {
 	select {
 	case p.slots <- struct{}{}:
@@ -245,22 +244,22 @@ func (p *peer) acquire(ctx context.Context, stop <-chan struct{}) bool {
 
 func (p *peer) release() { <-p.slots }
 
-// LostPeer is an agent that does not answer this one.
+// LostPeer is an agent that this one cannot reach.
 type LostPeer struct {
 	Address string
 	Err     error
 }
 
 const (
-	// lostAfter is for how long, and forgetAfter how lately, an agent must have failed to answer to be told of. Who is
-	// not asked any more may be back.
+	// A peer is reported as lost after failing for lostAfter, if its latest failure is within forgetAfter. A peer that
+	// is no longer called may have recovered.
 	lostAfter   = 10 * time.Second
 	forgetAfter = 10 * time.Second
-	// maxLost bounds how many are told.
+	// maxLost limits the number of reported peers.
 	maxLost = 10
 )
 
-// LostPeers are the first agents, by address, that have not answered this one for a while.
+// LostPeers returns up to maxLost agents, sorted by address, that have been unreachable for a while.
 func (s *Service) LostPeers() []LostPeer { return s.peers.lost(time.Now()) }
 
 func (ps *peers) lost(now time.Time) []LostPeer {

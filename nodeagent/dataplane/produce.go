@@ -16,7 +16,7 @@ import (
 // dataHandler serves DataService.
 type dataHandler struct {
 	s *Service
-	// served says that a server calls it, in real time.
+	// served is set if a real server calls the handler, which may then block in wall-clock time.
 	served bool
 }
 
@@ -45,7 +45,7 @@ func (h dataHandler) Produce(ctx context.Context, req *nodev1.ProduceRequest) (*
 	return res, nil
 }
 
-// produce accepts records, and says whether some of them wait in the queue.
+// produce accepts records and reports whether any of them were queued.
 func (s *Service) produce(ctx context.Context, req *nodev1.ProduceRequest) (queued bool, err error) {
 	now := s.deps.Now().UnixMilli()
 	records := make([]store.Record, len(req.GetRecords()))
@@ -112,13 +112,13 @@ func validateProduce(req *nodev1.ProduceRequest) error {
 	return nil
 }
 
-// Produce accepts records of the agent itself, such as salvaged ones, and keeps their times; their offsets
-// are ignored. Each part of about MaxProduceBytes is accepted on its own: after an error a prefix may be
-// accepted. Records beyond the limits are INVALID. It works on an agent that takes no more records from clients.
+// Produce accepts records from the agent itself, such as salvaged ones. It keeps their timestamps and ignores their
+// offsets, and works even if the agent refuses clients. Records are accepted in batches of about MaxProduceBytes, so a
+// prefix may have been accepted after an error. Oversized records are INVALID.
 //
-// The topic goes by its id, since its name may belong to another one by now. One that is not known here is NOT_FOUND.
+// The topic is given by ID, because its name may have been reused. An unknown topic is NOT_FOUND.
 //
-// A topic that follows another gets nothing this way: its partitions take from that one what they lack.
+// Records for a following topic are dropped: its partitions copy what they lack from the parent.
 func (s *Service) Produce(ctx context.Context, topic cluster.TopicID, records []store.Record) error {
 	if t, ok := s.router.TopicByID(topic); ok && t.Follows {
 		return nil
@@ -142,8 +142,8 @@ func (s *Service) Produce(ctx context.Context, topic cluster.TopicID, records []
 	return nil
 }
 
-// accept makes records durable, all or none, and says whether some wait in the queue. Those without a key go to
-// partitions of near, if there are any. With queueOnly no direct append is tried.
+// accept makes records durable, all or none, and reports whether any were queued. Records without a key prefer the
+// partitions of node near. queueOnly skips the direct append.
 func (s *Service) accept(
 	ctx context.Context, topic cluster.TopicID, records []store.Record, near cluster.NodeID, queueOnly bool,
 ) (queued bool, err error) {
@@ -168,7 +168,7 @@ func (s *Service) accept(
 	}
 	chunks := chunksOf(topic, records, at)
 	all := amountOf(chunks...)
-	// All or none: the queue has room for what an owner does not take, before anything leaves.
+	// Reserve queue capacity for all records before sending any, so that a full queue cannot cause a partial accept.
 	if err := s.in.reserve(all); err != nil {
 		return false, err
 	}

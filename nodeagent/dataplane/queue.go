@@ -10,9 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// take returns the oldest chunks of a partition, at least one when there is one, otherwise up to
-// maxBytes, without removing them. When there is none the queue is left inactive and nil is returned: the
-// calling worker must end.
+// take returns a partition's oldest chunks without removing them: up to maxBytes, but at least one. If the queue is
+// empty, it marks it inactive and returns nil, and the calling worker must exit.
 func (in *ingress) take(p cluster.PartitionID, maxBytes uint64) ([]*chunk, error) {
 	in.mu.Lock()
 	q := in.queue(p)
@@ -42,8 +41,8 @@ func (in *ingress) take(p cluster.PartitionID, maxBytes uint64) ([]*chunk, error
 	return slices.Clone(q.mem[:n]), nil
 }
 
-// loaded moves chunks that were read from disk to memory. end says that the partition holds no others
-// that were counted before the read; a difference is dropped from the counts.
+// loaded caches chunks that were read from disk. If end is set, the read covered everything counted in before, and any
+// discrepancy is removed from the totals.
 func (in *ingress) loaded(q *queue, before amount, chunks []*chunk, end bool) {
 	got := amountOf(chunks...)
 	if end {
@@ -60,8 +59,8 @@ func (in *ingress) loaded(q *queue, before amount, chunks []*chunk, end bool) {
 	}
 }
 
-// load reads chunks with sequence numbers in [from, to) from the database, at least one when there is
-// one, otherwise up to maxBytes. end says that there are no others.
+// load reads the chunks with sequence numbers in [from, to): up to maxBytes, but at least one. end reports whether it
+// reached the end of the range.
 func (in *ingress) load(p cluster.PartitionID, from, to, maxBytes uint64) (chunks []*chunk, end bool, err error) {
 	it, err := in.db.NewIter(&pebble.IterOptions{
 		LowerBound: appendChunkKey(nil, in.prefix, p, from), UpperBound: appendChunkKey(nil, in.prefix, p, to)})
@@ -92,15 +91,14 @@ func (in *ingress) load(p cluster.PartitionID, from, to, maxBytes uint64) (chunk
 	return chunks, true, nil
 }
 
-// done removes the chunks that take returned, the front of their queue. The removal is not synced: lost
-// in a crash, it costs a second delivery.
+// done removes the chunks that take returned. The removal is not synced, so a crash may cause a redelivery.
 func (in *ingress) done(p cluster.PartitionID, chunks []*chunk) error {
 	b := in.db.NewBatch()
 	var key []byte
 	for _, c := range chunks {
 		key = appendChunkKey(key[:0], in.prefix, p, c.seq)
-		// A key is set once before it is removed, which is what SingleDelete asks for; it then leaves no
-		// tombstone behind when both are still in memory.
+		// SingleDelete is safe, because each key is set exactly once. It leaves no tombstone if the key is still in the
+		// memtable.
 		if err := b.SingleDelete(key, nil); err != nil {
 			_ = b.Close()
 			return fmt.Errorf("remove from the ingress queue: %w", err)
@@ -120,14 +118,13 @@ func (in *ingress) done(p cluster.PartitionID, chunks []*chunk) error {
 		in.mu.inMemory -= min(in.mu.inMemory, gone.bytes)
 		return nil
 	}
-	// The chunks were shed meanwhile: they are the first of those on disk.
+	// The chunks were shed meanwhile, so they now count as the first disk-only chunks.
 	q.disk.sub(gone)
 	q.cursor = chunks[len(chunks)-1].seq + 1
 	return nil
 }
 
-// shed gives up the memory of a partition that waits, so that others can use it. Its chunks are read
-// again from the database.
+// shed evicts a waiting partition's chunks from memory, to make space for others. They are reloaded from disk.
 func (in *ingress) shed(p cluster.PartitionID) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

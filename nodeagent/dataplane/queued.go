@@ -9,7 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Queued visits each record that waits in the ingress queue of an agent that does not run.
+// Queued visits each record in the ingress queue of a stopped agent.
 func Queued(db *pebble.DB, prefix []byte, visit func(cluster.PartitionID, store.Record)) error {
 	in, err := openIngress(db, prefix, Config{})
 	if err != nil {

@@ -23,8 +23,8 @@ const receiptFormat = 1
 // maxReceiptLen bounds the text of a receipt: five varints, a group name, format and checksum, in base64.
 const maxReceiptLen = 400
 
-// String encodes the receipt: format, varints, group, and a checksum that tells a garbled receipt from
-// a stale one. It is no protection against forgery; who may consume may also acknowledge.
+// String encodes the receipt: format, varints, group name, and a checksum that distinguishes a corrupt receipt from a
+// stale one. It does not prevent forgery: any client that may consume may also acknowledge.
 func (r receipt) String() string {
 	b := make([]byte, 0, 64+len(r.group))
 	b = append(b, receiptFormat)

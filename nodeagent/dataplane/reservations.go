@@ -8,23 +8,23 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// reservations is what one group holds of one partition. Pure: the caller brings time, nonces and
-// records. Not safe for concurrent use.
+// reservations tracks one group's delivered records on one partition. It does no I/O: the caller supplies the time and
+// nonces. It is not safe for concurrent use.
 //
-// Every offset in [committed, next) is reserved (its time may have run out), damaged, or acknowledged out of
-// order; nothing else is reserved. committed is therefore the end of the contiguous acknowledged prefix. From next on
-// are only offsets that were acknowledged before the partition was opened here; they are passed over.
+// Every offset in [committed, next) is reserved (possibly expired), damaged, or acknowledged out of order, and no other
+// offset is reserved. committed is thus the end of the contiguous acknowledged prefix. Offsets from next on may have
+// been acknowledged before the log was opened; those are skipped.
 //
-// Invariant I4: committed passes an offset only in settle, which needs its acknowledgement, or in
-// advance, which says that retention removed it.
+// Invariant I4: committed passes an offset only in settle, after its acknowledgement, or in advance, after retention
+// removed it.
 type reservations struct {
 	committed, next cluster.Offset
 	held            map[cluster.Offset]hold
 	acked           cluster.OffsetRanges
 	// acks counts the changes of committed and acked.
 	acks uint64
-	// expiries holds an entry per hold, and outdated ones, by deadline; due holds offsets whose time ran
-	// out, and outdated ones, by offset.
+	// expiries orders the reservations by deadline, and due orders the expired ones by offset. Both may contain stale
+	// entries.
 	expiries expiryHeap
 	due      offsetHeap
 	limit    uint64
@@ -38,7 +38,7 @@ type hold struct {
 	deliveries uint32
 }
 
-// newReservations begins where a group stands. It takes acked over.
+// newReservations starts from a group's stored position. It takes ownership of acked.
 func newReservations(committed cluster.Offset, acked cluster.OffsetRanges, limit int) *reservations {
 	r := &reservations{
 		committed: committed, next: committed, held: map[cluster.Offset]hold{}, acked: acked, limit: uint64(limit),
@@ -90,8 +90,7 @@ func (r *reservations) release(o cluster.Offset, nonce uint64, now time.Time) se
 	return settled
 }
 
-// expired returns, in ascending order, up to n offsets whose time ran out. They stay what they are until
-// they are reserved again.
+// expired returns up to n offsets whose reservation has expired, in ascending order. It does not remove them.
 func (r *reservations) expired(now time.Time, n int) []cluster.Offset {
 	for len(r.expiries) > 0 && !r.expiries[0].deadline.After(now) {
 		e := heap.Pop(&r.expiries).(expiry)
@@ -113,8 +112,7 @@ func (r *reservations) expired(now time.Time, n int) []cluster.Offset {
 	return out
 }
 
-// reserve reserves an offset that expired named, or the one that fresh named. It returns false, and does
-// nothing, for any other.
+// reserve reserves an offset returned by expired or fresh. For any other offset it returns false.
 func (r *reservations) reserve(o cluster.Offset, nonce uint64, now, deadline time.Time) bool {
 	switch h, ok := r.held[o]; {
 	case ok && h.deadline.After(now):
@@ -133,7 +131,7 @@ func (r *reservations) reserve(o cluster.Offset, nonce uint64, now, deadline tim
 func (r *reservations) hold(o cluster.Offset, nonce uint64, deadline time.Time, deliveries uint32) {
 	r.held[o] = hold{nonce, deadline, deliveries}
 	heap.Push(&r.expiries, expiry{deadline, o, nonce})
-	// Extensions leave outdated entries behind; without this they would be bounded by nothing.
+	// Extensions leave stale entries, so rebuild the heap to bound its size.
 	if len(r.expiries) > 2*len(r.held)+64 {
 		r.expiries = r.expiries[:0]
 		for o, h := range r.held {
@@ -143,19 +141,19 @@ func (r *reservations) hold(o cluster.Offset, nonce uint64, deadline time.Time, 
 	}
 }
 
-// settlement is the answer to an acknowledgement or extension.
+// settlement is the result of an acknowledgement or extension.
 type settlement uint8
 
 const (
-	// settled: done.
+	// settled means success.
 	settled settlement = iota + 1
-	// settledBefore: the record was acknowledged before.
+	// settledBefore means that the record was already acknowledged.
 	settledBefore
-	// settleStale: the record was handed out again meanwhile, or never by this table.
+	// settleStale means that the record was redelivered since, or was never reserved here.
 	settleStale
 )
 
-// ack acknowledges a reservation. One whose time ran out but that nobody else got is still good.
+// ack acknowledges a reservation. An expired one is still valid until the record is redelivered.
 func (r *reservations) ack(o cluster.Offset, nonce uint64) settlement {
 	if s := r.check(o, nonce); s != settled {
 		return s
@@ -167,7 +165,7 @@ func (r *reservations) ack(o cluster.Offset, nonce uint64) settlement {
 	return settled
 }
 
-// extend restarts a reservation's time.
+// extend sets a reservation's deadline.
 func (r *reservations) extend(o cluster.Offset, nonce uint64, deadline time.Time) settlement {
 	if s := r.check(o, nonce); s != settled {
 		return s
@@ -186,7 +184,7 @@ func (r *reservations) check(o cluster.Offset, nonce uint64) settlement {
 	return settled
 }
 
-// settle moves committed over what is acknowledged.
+// settle advances committed over the acknowledged prefix.
 func (r *reservations) settle() {
 	if len(r.acked) > 0 && r.acked[0].From <= r.committed {
 		r.committed, r.acked = r.acked[0].To, r.acked[1:]
@@ -194,7 +192,7 @@ func (r *reservations) settle() {
 	r.next = max(r.next, r.committed)
 }
 
-// advance says that records below start no longer exist.
+// advance skips the offsets below start, which retention has removed.
 func (r *reservations) advance(start cluster.Offset) {
 	if start <= r.committed {
 		return
@@ -210,7 +208,7 @@ func (r *reservations) advance(start cluster.Offset) {
 	r.settle()
 }
 
-// nextExpiry returns a time not later than the first end of a reservation; false when there is none.
+// nextExpiry returns a lower bound for the next expiry of a reservation, or false if there is none.
 func (r *reservations) nextExpiry(now time.Time) (time.Time, bool) {
 	if len(r.expired(now, 1)) > 0 {
 		return now, true

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// resetPatience is how long a reset waits for an owner, and for partitions that are being handed over: less than
-	// clients give one attempt.
+	// resetPatience is how long a reset waits for an owner, or for a handoff to finish. It is shorter than a client's
+	// timeout for one attempt.
 	resetPatience = 3 * time.Second
 	resetRetry    = 50 * time.Millisecond
 )
 
-// ResetGroup sets a group back or forward at the owners of a topic's partitions.
+// ResetGroup moves a group's position on a topic's partitions.
 func (h groupHandler) ResetGroup(
 	ctx context.Context, req *nodev1.ResetGroupRequest,
 ) (*nodev1.ResetGroupResponse, error) {
@@ -54,7 +54,7 @@ func validateReset(req *nodev1.ResetGroupRequest) error {
 	return cluster.ValidateGroupName(req.GetGroup())
 }
 
-// reset asks the owners, and for a while again those partitions that are being handed over.
+// reset sends the request to the owners, briefly retrying partitions that are being handed off.
 func (s *Service) reset(ctx context.Context, req *nodev1.ResetGroupRequest) ([]*nodev1.PartitionReset, error) {
 	topic, err := s.router.Await(ctx, req.GetTopic())
 	if err != nil {
@@ -138,7 +138,7 @@ func (s *Service) resetOnce(
 	return out
 }
 
-// resetHere sets a group on this node's partitions.
+// resetHere resets a group on this node's partitions.
 func (s *Service) resetHere(id cluster.TopicID, req *nodev1.ResetGroupRequest) (*nodev1.ResetGroupResponse, error) {
 	if err := s.enter(); err != nil {
 		return nil, err

@@ -14,12 +14,12 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Route says where a partition is served.
+// Route identifies the node that serves a partition.
 type Route struct {
 	Partition cluster.PartitionID
 	Owner     cluster.NodeID
 	Epoch     cluster.Epoch
-	// Granted says that a handoff is granted: the partition is frozen or about to be.
+	// Granted is set while a handoff is granted: the partition is frozen or about to be.
 	Granted bool
 	// Address is the owner's host:port; empty when the owner is not known.
 	Address string
@@ -27,7 +27,7 @@ type Route struct {
 	Alive bool
 }
 
-// Router holds the topics and routes that the watch stream brings. Safe for concurrent use.
+// Router holds the topics and routes from the watch. It is safe for concurrent use.
 type Router struct {
 	mu struct {
 		sync.RWMutex
@@ -36,24 +36,24 @@ type Router struct {
 		nodes    map[cluster.NodeID]cluster.Node
 		topics   map[cluster.TopicID]*topicRoutes
 		names    map[string]*topicRoutes
-		// restored says from what the controllers' state was restored, if it was.
+		// restored describes the backup that the controllers were restored from, if any.
 		restored cluster.Restored
 	}
 }
 
-// topicRoutes is one topic's routes; an entry without Owner is not known.
+// topicRoutes holds one topic's routes. An entry without an owner is unknown.
 type topicRoutes struct {
 	topic cluster.Topic
 	parts []assigned
 	// next is the round robin's position.
 	next atomic.Uint64
-	// near is for records without a key that go to this node's partitions, far for those that go to any.
+	// near and far are the current runs of keyless records, for local partitions and for any partition.
 	near, far run
-	// changed is closed when the topic or a route of it changes; nil when nobody waits.
+	// changed is closed when the topic or one of its routes changes. It is nil if there are no waiters.
 	changed chan struct{}
 }
 
-// run is the partition that records without a key go to at present, and what it has got.
+// run is the partition that currently receives keyless records, and how much it has received.
 type run struct {
 	sync.Mutex
 	at           uint32
@@ -67,14 +67,14 @@ func (t *topicRoutes) wake() {
 	}
 }
 
-// assigned is what a router keeps of an assignment.
+// assigned is the part of an assignment that routing needs.
 type assigned struct {
 	owner   cluster.NodeID
 	epoch   cluster.Epoch
 	granted bool
 }
 
-// NewRouter returns a router that knows nothing.
+// NewRouter returns an empty router.
 func NewRouter() *Router {
 	r := &Router{}
 	r.mu.changed = make(chan struct{})
@@ -88,9 +88,8 @@ func (r *Router) clear() {
 	r.mu.names = map[string]*topicRoutes{}
 }
 
-// Apply folds a whole snapshot (reset), or one whole revision. What is older than the router's revision
-// is ignored: a controller that lags must not take routes back in time, and an absent topic is taken for
-// deleted when the revision has passed its id.
+// Apply applies a full snapshot (reset) or one complete revision. It ignores older input from a lagging controller,
+// which would roll routes back and could make Gone report a new topic as deleted.
 func (r *Router) Apply(reset bool, rev cluster.Revision, changes []cluster.Change) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -118,7 +117,7 @@ func (r *Router) Apply(reset bool, rev cluster.Revision, changes []cluster.Chang
 	}
 }
 
-// wakeAll tells who waits for any topic. Whoever is woken sees the whole revision: the lock is held until then.
+// wakeAll wakes the waiters of all topics. The caller holds the lock, so they see the complete revision.
 func (r *Router) wakeAll() {
 	for _, t := range r.mu.topics {
 		t.wake()
@@ -163,7 +162,7 @@ func (r *Router) fold(c *cluster.Change) {
 			t.wake()
 			t.parts[p.Index] = assigned{}
 		}
-		// The topic may have been removed by an earlier change of the revision; then nothing is left.
+		// If an earlier change in this revision removed the topic, there is nothing to do.
 	case c.Restored != nil:
 		r.mu.restored = *c.Restored
 	}
@@ -179,15 +178,15 @@ func (r *Router) entry(id cluster.TopicID) *topicRoutes {
 	return t
 }
 
-// Changed returns a channel that is closed when the routes next change. Take it before reading.
+// Changed returns a channel that is closed when the routes next change. Call it before reading the routes.
 func (r *Router) Changed() <-chan struct{} {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.mu.changed
 }
 
-// TopicChanged is Changed of one topic and the nodes that its routes lead to. What others do must not wake every
-// consumer.
+// TopicChanged is like Changed, but only for changes to one topic or to any node. Consumers use it so that other topics
+// do not wake them.
 func (r *Router) TopicChanged(id cluster.TopicID) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -201,7 +200,7 @@ func (r *Router) TopicChanged(id cluster.TopicID) <-chan struct{} {
 	return t.changed
 }
 
-// Revision returns the revision of the last fold; zero before the first.
+// Revision returns the last applied revision, or zero.
 func (r *Router) Revision() cluster.Revision {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -219,7 +218,7 @@ func (r *Router) Topic(name string) (cluster.Topic, bool) {
 	return t.topic, true
 }
 
-// TopicByID returns what is known of a topic; false before its own record has come.
+// TopicByID returns a topic by ID, or false if its record has not arrived.
 func (r *Router) TopicByID(id cluster.TopicID) (cluster.Topic, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -230,7 +229,7 @@ func (r *Router) TopicByID(id cluster.TopicID) (cluster.Topic, bool) {
 	return t.topic, true
 }
 
-// nameOf is a partition's name for people.
+// nameOf returns a partition's display name.
 func (r *Router) nameOf(p cluster.PartitionID) string {
 	if t, ok := r.TopicByID(p.Topic); ok {
 		return cluster.FormatPartition(t.Name, p.Index)
@@ -251,7 +250,7 @@ func (r *Router) following() []cluster.Topic {
 	return out
 }
 
-// Address returns where a node is; false for one that is not known. Addresses returns all.
+// Address returns a node's address, or false if the node is unknown.
 func (r *Router) Address(id cluster.NodeID) (string, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -259,7 +258,7 @@ func (r *Router) Address(id cluster.NodeID) (string, bool) {
 	return n.Address, ok
 }
 
-// Addresses is documented at Address.
+// Addresses returns the addresses of all nodes.
 func (r *Router) Addresses() []string {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -270,7 +269,7 @@ func (r *Router) Addresses() []string {
 	return out
 }
 
-// Follows says whether a topic takes the records of another one. It does as long as that is not certain to have ended.
+// Follows reports whether child follows parent. An unknown child counts as following, unless it was certainly deleted.
 func (r *Router) Follows(child, parent cluster.TopicID) bool {
 	t, ok := r.TopicByID(child)
 	if !ok {
@@ -279,12 +278,12 @@ func (r *Router) Follows(child, parent cluster.TopicID) bool {
 	return t.Follows && t.Parent == parent
 }
 
-// topicWait bounds how long a request waits for a topic that is not known here. A topic that was just created is
-// known to its creator before every agent's watch has brought it.
+// topicWait limits how long a request waits for an unknown topic. A client may use a topic that it just created before
+// the agent's watch has delivered it.
 const topicWait = time.Second
 
-// Await returns a topic by name, waiting a moment for one that is not known. ReasonNotFound, or ReasonNoLeader
-// when the agent was told no topics yet. One that another store than the log keeps is ReasonInvalid: it has no records.
+// Await returns a topic by name, waiting briefly if it is unknown. It fails with ReasonNotFound, with a retryable error
+// if the agent has no topics yet, or with ReasonInvalid if the topic is not in the log store.
 func (r *Router) Await(ctx context.Context, name string) (cluster.Topic, error) {
 	for end := time.Now().Add(topicWait); ; {
 		changed := r.Changed()
@@ -305,7 +304,7 @@ func (r *Router) Await(ctx context.Context, name string) (cluster.Topic, error) 
 	}
 }
 
-// unknownTopic is the error about a topic that a router at rev does not have.
+// unknownTopic returns the error for a topic that is missing at revision rev.
 func unknownTopic(rev cluster.Revision, name string) error {
 	if rev == 0 {
 		return retryLater(cluster.CauseMetadataPending, "the agent has not received the list of topics yet")
@@ -313,9 +312,9 @@ func unknownTopic(rev cluster.Revision, name string) error {
 	return cluster.NoTopic(name)
 }
 
-// Gone reports whether a topic was deleted. It is certain: ids are revisions, so a revision at or past
-// the id without the topic comes after its deletion. Controllers that were restored from a backup know nothing of
-// topics that were made after it; their records are kept.
+// Gone reports whether a topic was certainly deleted. Topic IDs are creation revisions, so a topic that is absent at or
+// after that revision was deleted. The exception is a topic newer than the backup that the controllers were restored
+// from; its records are kept.
 func (r *Router) Gone(id cluster.TopicID) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -364,7 +363,7 @@ func (r *Router) route(t *topicRoutes, p cluster.PartitionID) (Route, bool) {
 	return route, true
 }
 
-// withOwner returns a route that leads to another owner, for a hint that is newer than the routes.
+// withOwner returns route with another owner, to follow a hint that is newer than the routes.
 func (r *Router) withOwner(route Route, owner cluster.NodeID, epoch cluster.Epoch) (Route, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -382,20 +381,19 @@ func PartitionOf(key []byte, partitions uint32) uint32 {
 	return uint32(xxhash.Sum64(key) % uint64(partitions))
 }
 
-// maxPick bounds how many partitions a round robin looks at for one that is available.
+// maxPick limits how many partitions the round robin tries.
 const maxPick = 1024
 
-// Records without a key that follow each other stay together, up to this much, before the next partition gets its turn:
-// each partition that a request touches costs an append with a sync at its owner, and another for the position of
-// whoever consumes it. Kafka's producers do so for the same reason (KIP-480).
+// Consecutive keyless records go to one partition, up to these limits. Each partition that a request touches costs a
+// synced append, and later a synced commit for each consumer group. Kafka's sticky partitioner does the same (KIP-480).
 const (
 	runBytes   = 64 << 10
 	runRecords = 100
 )
 
-// place chooses a partition for each of some records of a topic: by key, or in runs, round robin over partitions that
-// are alive, not frozen and not avoided. When none is available any will do, since the record waits in the
-// queue. With near, those of that node go before others. avoid must not call the router.
+// place chooses a partition for each record. Keyed records are hashed. Keyless ones go in runs, round robin, to
+// partitions that are alive, not frozen and not avoided, preferring those of node near. If none is available, any is
+// used, since the record can wait in the queue. avoid must not call the router.
 func (r *Router) place(
 	id cluster.TopicID, records []store.Record, near cluster.NodeID, avoid func(cluster.PartitionID) bool,
 ) ([]uint32, error) {
@@ -435,14 +433,14 @@ func (r *Router) place(
 	return out, nil
 }
 
-// takes says whether a partition is alive, not frozen and not avoided.
+// takes reports whether a partition is alive, not frozen and not avoided.
 func (r *Router) takes(t *topicRoutes, i uint32, avoid func(cluster.PartitionID) bool) bool {
 	p := cluster.PartitionID{Topic: t.topic.ID, Index: i}
 	route, ok := r.route(t, p)
 	return ok && route.Alive && !route.Granted && !avoid(p)
 }
 
-// pickOther chooses, round robin, an available partition of a topic; false when there is none.
+// pickOther chooses an available partition of a topic by round robin, or returns false.
 func (r *Router) pickOther(id cluster.TopicID, avoid func(cluster.PartitionID) bool) (Route, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

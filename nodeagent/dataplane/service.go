@@ -17,7 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 )
 
-// Deps is what a Service uses. All fields without "may be nil" are needed.
+// Deps holds a Service's dependencies. Fields are required unless documented otherwise.
 type Deps struct {
 	// DB is borrowed; it must stay open until Run has returned. Prefix is the service's own key range.
 	DB     *pebble.DB
@@ -25,19 +25,18 @@ type Deps struct {
 	Logs   Logs
 	Router *Router
 	Self   cluster.NodeID
-	// LeaseTTL is the cluster's present lease_ttl.
+	// LeaseTTL returns the cluster's current lease_ttl.
 	LeaseTTL func() time.Duration
-	// AcceptsProduce returns nil, or why this agent takes no more records (BLOCKED while draining, naming
-	// other agents).
+	// AcceptsProduce returns an error if the agent refuses records, such as BLOCKED while it is draining.
 	AcceptsProduce func() error
-	// Allow says why the caller of a context may not write to a topic, or read it; with no topic, why it is no other
-	// agent. May be nil: everybody may.
+	// Allow returns an error if the caller in ctx may not write or read the topic. With an empty topic, the caller must
+	// be another agent. If Allow is nil, everything is allowed.
 	Allow func(ctx context.Context, writes bool, topic string) error
 	// DiskFree returns the free bytes of the agent's disk. May be nil: no disk guard.
 	DiskFree func() (cluster.Bytes, error)
-	// Room says why the disk has no room for anything new, whatever DiskReserve is; nil when it has. May be nil.
+	// Room returns an error if the disk is too full for new data, regardless of DiskReserve. May be nil.
 	Room func() error
-	// HTTPClient dials other agents, and WaitingClient for calls that wait and are mostly given up, by HTTP/2. Scheme
+	// HTTPClient calls other agents. WaitingClient carries long polls, which are often cancelled, over HTTP/2. Scheme
 	// is "http" or "https".
 	HTTPClient, WaitingClient connecthttp.HTTPClient
 	Scheme                    string
@@ -54,7 +53,7 @@ type Deps struct {
 	Logger *zap.Logger
 }
 
-// Service is an agent's data plane. Make it with New, drive it with Run.
+// Service is an agent's data plane. Create it with New and start it with Run.
 type Service struct {
 	cfg        Config
 	deps       Deps
@@ -70,7 +69,7 @@ type Service struct {
 	Stats      Stats
 	log        *zap.Logger
 
-	// requests counts handlers that use the database; stopping refuses new ones.
+	// gate refuses new requests during shutdown. requests counts the handlers that may still use the database.
 	gate struct {
 		sync.RWMutex
 		stopping bool
@@ -81,14 +80,14 @@ type Service struct {
 	end  context.CancelFunc
 }
 
-// Stats counts since the start of the process. All count records but Refused and Late, which count appends.
+// Stats holds counters since the process started. Refused and Late count appends; the others count records.
 type Stats struct {
-	// Accepted records are durable; Delivered were acknowledged by an owner, of which Rerouted to another partition
-	// than their own. Discarded belonged to deleted topics.
+	// Accepted records are durable. Delivered records were acknowledged by an owner, and Rerouted is the subset that
+	// went to another partition. Discarded records belonged to deleted topics.
 	Accepted, Delivered, Rerouted, Discarded atomic.Uint64
-	// Refused appends were not acknowledged and repeated, of which Late were acknowledged after lease_ttl.
+	// Refused appends failed and were retried. Late is the subset that was acknowledged after lease_ttl.
 	Refused, Late atomic.Uint64
-	// Consumed records were handed out by this node as owner, of which Redelivered not for the first time.
+	// Consumed records were delivered to consumers by this node as owner. Redelivered is the subset of repeats.
 	Consumed, Redelivered, Acked atomic.Uint64
 }
 
@@ -123,7 +122,7 @@ func New(cfg Config, deps Deps) (*Service, error) {
 	return s, nil
 }
 
-// Register adds the handlers to a server, which is to turn domain errors into what callers get.
+// Register registers the handlers on server, which must convert domain errors to wire errors.
 func (s *Service) Register(server *connect.Server) {
 	nodev1connect.RegisterDataServiceHandler(server, dataHandler{s, true})
 	nodev1connect.RegisterOwnerServiceHandler(server, s.Owner())
@@ -132,30 +131,29 @@ func (s *Service) Register(server *connect.Server) {
 	nodev1connect.RegisterLogServiceHandler(server, logHandler{s})
 }
 
-// Data, Owner, Groups and Follow are the clients' side, the owner's side, consumer groups and what followers ask, for
-// who does without a server, such as a simulation.
+// Data returns the handler for producers and consumers. It and the following accessors are for callers without a
+// server, such as the simulation.
 func (s *Service) Data() nodev1connect.DataServiceHandler { return dataHandler{s, false} }
 
-// Owner is documented at Data.
+// Owner returns the handler for requests to a partition's owner.
 func (s *Service) Owner() nodev1connect.OwnerServiceHandler { return ownerHandler{s} }
 
-// Groups is documented at Data.
+// Groups returns the handler for consumer group administration.
 func (s *Service) Groups() nodev1connect.GroupServiceHandler { return groupHandler{s, s.deps.Allow} }
 
-// Follow is documented at Data.
+// Follow returns the handler for following and filling topics.
 func (s *Service) Follow() nodev1connect.FollowServiceHandler { return followHandler{s, s.deps.Allow} }
 
-// sweepEvery is how often the memory of closed partitions is looked for.
+// sweepEvery is how often the state of closed partitions is freed.
 const sweepEvery = 5 * time.Second
 
-// Run delivers the queue until ctx ends. When it returns no handler uses the database any more, and later
-// requests are refused. It is called once.
+// Run delivers the queue until ctx ends. After it returns, no handler uses the database and requests are refused. Call
+// it only once.
 func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.dispatcher.run(ctx) })
 	wg.Go(func() {
-		// A request that meets a log that is not open any more tears down what belongs to it. This is for partitions
-		// that nobody asks for.
+		// A request for a closed log frees that log's state. The sweep covers partitions that get no requests.
 		for wait(ctx, nil, time.Now().Add(sweepEvery)) {
 			s.owned.sweep()
 		}
@@ -173,7 +171,7 @@ func (s *Service) Run(ctx context.Context) {
 	s.owned.clear()
 }
 
-// enter begins a request; the caller must call leave. It fails when the service stops.
+// enter registers a request, or fails during shutdown. After a success the caller must call leave.
 func (s *Service) enter() error {
 	s.gate.RLock()
 	defer s.gate.RUnlock()
@@ -192,7 +190,7 @@ func (s *Service) Depth() (uint64, cluster.Bytes) {
 	return records, cluster.Bytes(bytes)
 }
 
-// notNow refuses what may succeed a little later. field is the setting that is in the way, if it is one.
+// notNow returns an error with a retry delay. field names the limiting setting, if there is one.
 func notNow(reason cluster.Reason, field, format string, args ...any) error {
 	e := cluster.Errorf(reason, format, args...)
 	e.Field, e.RetryAfter = field, time.Second
@@ -221,7 +219,7 @@ func (g *diskGuard) check() error {
 		g.last, g.err = g.free()
 		g.read = now
 	}
-	// A disk that can't be asked is judged by its writes.
+	// If the free space is unknown, let writes proceed and fail on their own.
 	if g.err != nil || g.last >= g.reserve {
 		return nil
 	}

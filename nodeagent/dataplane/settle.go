@@ -12,13 +12,13 @@ import (
 // settleFunc acknowledges or extends one reservation.
 type settleFunc func(*reservations, cluster.Offset, uint64) settlement
 
-// given is a receipt with its text.
+// given is a parsed receipt with its original text.
 type given struct {
 	receipt
 	text string
 }
 
-// refusal is an error as one part of an answer has it.
+// refusal converts an error to the reason and message of a per-item result.
 func refusal(err error) (reason, message string) {
 	if e := cluster.AsError(err); e != nil {
 		return e.Reason.String(), e.Message
@@ -26,7 +26,7 @@ func refusal(err error) (reason, message string) {
 	return cluster.ReasonBug.String(), err.Error()
 }
 
-// outcome collects what became of receipts. Safe for concurrent use.
+// outcome collects the results for a request's receipts. It is safe for concurrent use.
 type outcome struct {
 	mu     sync.Mutex
 	done   uint32
@@ -47,8 +47,7 @@ func (o *outcome) refuse(err error, receipts ...given) {
 	}
 }
 
-// parseReceipts groups receipts by what of returns. Those that are none are refused, as are those that of has an error
-// for.
+// parseReceipts groups receipts by the key that of returns. Malformed receipts and errors from of go to out.
 func parseReceipts[K comparable](texts []string, of func(receipt) (K, error), out *outcome) map[K][]given {
 	groups := map[K][]given{}
 	for _, text := range texts {
@@ -66,7 +65,7 @@ func parseReceipts[K comparable](texts []string, of func(receipt) (K, error), ou
 	return groups
 }
 
-// settleOwned settles receipts of this node's partitions. What counts as done is durable.
+// settleOwned applies fn to receipts of this node's partitions. Acknowledgements that it counts are durable.
 func (s *Service) settleOwned(
 	ctx context.Context, texts []string, fn settleFunc,
 ) (uint32, []*nodev1.ReceiptError, error) {
@@ -89,7 +88,7 @@ func (s *Service) settleOwned(
 	return out.done, out.errors, ctx.Err()
 }
 
-// settle settles receipts of one group and partition, and then makes the committed offset durable.
+// settle applies fn to the receipts of one group and partition, and then persists the group's position.
 func (op *ownedPartitions) settle(p cluster.PartitionID, name string, receipts []given, fn settleFunc, out *outcome) {
 	o, err := op.get(p)
 	if err != nil {

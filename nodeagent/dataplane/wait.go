@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// wait returns at until, or when sign is closed or ctx ends. It reports whether the time has come.
+// wait blocks until the deadline passes, sign is closed or ctx ends. It reports whether the deadline passed.
 func wait(ctx context.Context, sign <-chan struct{}, until time.Time) bool {
 	t := time.NewTimer(time.Until(until))
 	defer t.Stop()
@@ -22,7 +22,7 @@ func wait(ctx context.Context, sign <-chan struct{}, until time.Time) bool {
 	return false
 }
 
-// maxSelect bounds how many logs one waiting consume watches; the others are looked at by polling.
+// maxSelect limits how many channels one consume waits on. Beyond that it polls.
 const maxSelect = 4096
 
 // waitAny returns when a channel is closed, at until, or when ctx or stop ends.
@@ -55,7 +55,7 @@ var closed = func() chan struct{} {
 // parallel bounds the goroutines of one request.
 const parallel = 16
 
-// each calls fn for all pairs, several at a time and the last one by itself, and returns when all calls have.
+// each calls fn for all pairs concurrently and waits for them. The last call runs on the caller's goroutine.
 func each[K, V any](pairs iter.Seq2[K, V], fn func(K, V)) {
 	var g errgroup.Group
 	g.SetLimit(parallel)
