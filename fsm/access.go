@@ -60,7 +60,7 @@ func (st *state) setAccess(c *storagev1.SetAccess) Result {
 	}
 	st.access = a
 	st.set(keyAccess, marshal(AccessRecord(a)))
-	st.revise()
+	st.forceRevision()
 	return Result{}
 }
 

@@ -28,7 +28,7 @@ func claimedPartition(c *storagev1.ClaimRecord) cluster.PartitionID {
 	return cluster.PartitionID{Topic: cluster.TopicID(c.GetTopicId()), Index: c.GetIndex()}
 }
 
-func (st *state) keepClaim(c *storagev1.ClaimRecord) {
+func (st *state) cacheClaim(c *storagev1.ClaimRecord) {
 	p := claimedPartition(c)
 	if st.claims[p] == nil {
 		st.claims[p] = map[claimKey]*storagev1.ClaimRecord{}
@@ -60,7 +60,7 @@ func (st *state) claimPartitions(c *storagev1.ClaimPartitions) Result {
 		return refused(err)
 	}
 	for _, t := range c.GetTopics() {
-		st.revive(id, topic(t))
+		st.recoverTopic(id, topic(t))
 		st.keepLongerRetention(id, topic(t))
 	}
 	for _, r := range c.GetClaims() {
@@ -93,8 +93,8 @@ func (st *state) checkTopicIdentities(c *storagev1.ClaimPartitions) *cluster.Err
 	return nil
 }
 
-// revive recreates a topic that a node reports and that was created after the backup.
-func (st *state) revive(from cluster.NodeID, t cluster.Topic) {
+// recoverTopic recreates a topic that a node reports and that was created after the backup.
+func (st *state) recoverTopic(from cluster.NodeID, t cluster.Topic) {
 	if _, known := st.topics[t.ID]; known || !st.restored.Unknown(cluster.Revision(t.ID)) ||
 		t.Partitions < 1 || t.Partitions > cluster.MaxPartitions || cluster.ValidateTopicName(t.Name) != nil {
 		return
@@ -155,7 +155,7 @@ func (st *state) claim(r *storagev1.ClaimRecord) {
 }
 
 func (st *state) putClaim(r *storagev1.ClaimRecord) {
-	st.keepClaim(r)
+	st.cacheClaim(r)
 	k := claimKeyOf(r)
 	st.set(keyClaim(claimedPartition(r), k.node, k.identity), marshal(r))
 }
@@ -182,7 +182,7 @@ func (st *state) settleAll() {
 // without an outbound marker was never handed off, so it is proof by itself. If it has a marker, another node may hold
 // a newer copy. Then all nodes must have sent their claims (all), including destinations that the backup does not know.
 func (st *state) settle(a cluster.Assignment, all bool) {
-	top := st.topClaim(a.Partition)
+	top := st.newestActiveClaim(a.Partition)
 	switch {
 	case st.mayBeReplaced(a):
 	case top != nil && (len(top.GetMarkers()) == 0 || all && st.knowsDestinations(top)):
@@ -212,10 +212,10 @@ func (st *state) claimsOf(p cluster.PartitionID) []*storagev1.ClaimRecord {
 
 // NewestCopy returns the node with the newest copy of an unconfirmed partition reported since a restore, or "".
 func (r Reader) NewestCopy(p cluster.PartitionID) cluster.NodeID {
-	return cluster.NodeID(r.st.topClaim(p).GetNodeId())
+	return cluster.NodeID(r.st.newestActiveClaim(p).GetNodeId())
 }
 
-func (st *state) topClaim(p cluster.PartitionID) *storagev1.ClaimRecord {
+func (st *state) newestActiveClaim(p cluster.PartitionID) *storagev1.ClaimRecord {
 	var top *storagev1.ClaimRecord
 	for _, c := range st.claimsOf(p) {
 		if c.GetActive() && (top == nil || c.GetIdentity() > top.GetIdentity()) {
@@ -227,8 +227,8 @@ func (st *state) topClaim(p cluster.PartitionID) *storagev1.ClaimRecord {
 
 // confirm sets the owner of an unconfirmed partition. top is the owner's copy, or nil if the owner must create one.
 //
-// Invariant I1: an owner changes only here and in flip, revert and beginAnew. An unconfirmed partition is served only
-// by a node whose copy was never handed off, and that is the node that is confirmed.
+// Invariant I1: an owner changes only here and in flip, revert and recreatePartition. An unconfirmed partition is
+// served only by a node whose copy was never handed off, and that is the node that is confirmed.
 func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storagev1.ClaimRecord) {
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.Unconfirmed = owner, after.Epoch, false, false

@@ -26,7 +26,7 @@ func (st *state) event(kind cluster.EventKind, subject, reason, result string, n
 	}
 	nodes = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(nodes))),
 		func(id cluster.NodeID) bool { return id == "" })
-	st.noted = append(st.noted, cluster.Event{
+	st.pendingEvents = append(st.pendingEvents, cluster.Event{
 		Revision: st.next, At: st.now, Actor: st.actor, Kind: kind, Subject: subject, Nodes: nodes, Reason: reason,
 		Result: result,
 	})
@@ -43,7 +43,7 @@ func (st *state) reworded(original, current string) string {
 
 // writeEvents assigns ids to the current command's events, writes them, and trims the oldest beyond EventLimit.
 func (st *state) writeEvents() {
-	for _, e := range st.noted {
+	for _, e := range st.pendingEvents {
 		e.ID = 1
 		if n := len(st.events); n > 0 {
 			e.ID = st.events[n-1].ID + 1
@@ -55,7 +55,7 @@ func (st *state) writeEvents() {
 		st.delete(key64(prefixEvent, st.events[0].ID))
 		st.events = st.events[1:]
 	}
-	st.noted = nil
+	st.pendingEvents = nil
 }
 
 // byOperator reports whether an operator issued the current command.

@@ -38,7 +38,7 @@ func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 		for _, a := range slices.Clone(st.assignments[topic]) {
 			switch {
 			case a.Owner == id:
-				st.beginAnew(a, owners[a.Partition], "")
+				st.recreatePartition(a, owners[a.Partition], "")
 			case a.Target == id:
 				st.endMove(a, cluster.OutcomeCancelled, cluster.Outcome{Epoch: a.Epoch + 1})
 				st.putAssignment(stable(a))
@@ -74,7 +74,7 @@ func (st *state) replacements(
 			return nil, cluster.Errorf(cluster.ReasonStaleEpoch,
 				"partition %s has changed since the request; try again", st.partitionName(p))
 		}
-		if err := cmp.Or(st.checkReceiver(to), st.checkKeeper(to, st.topics[p.Topic].Store, "")); err != nil {
+		if err := cmp.Or(st.checkReceiver(to), st.checkNodeStore(to, st.topics[p.Topic].Store, "")); err != nil {
 			return nil, err
 		}
 		owners[p] = to
@@ -86,8 +86,8 @@ func (st *state) replacements(
 	return owners, nil
 }
 
-// beginAnew recreates a lost partition on owner, either empty or from a directory on that node.
-func (st *state) beginAnew(a cluster.Assignment, owner cluster.NodeID, directory string) cluster.Assignment {
+// recreatePartition recreates a lost partition on owner, either empty or from a directory on that node.
+func (st *state) recreatePartition(a cluster.Assignment, owner cluster.NodeID, directory string) cluster.Assignment {
 	if a.Moving() {
 		st.endMove(a, cluster.OutcomeCancelled, cluster.Outcome{Epoch: a.Epoch + 1})
 	}
@@ -101,7 +101,7 @@ func (st *state) beginAnew(a cluster.Assignment, owner cluster.NodeID, directory
 		}
 	}
 	st.putAssignment(after)
-	st.keepEarlier(after, 0)
+	st.salvageEarlierCopies(after, 0)
 	return after
 }
 
@@ -126,7 +126,7 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d",
 			a.Owner, owner.Incarnation, c.GetIncarnation()))
 	}
-	if err := cmp.Or(st.checkReceiver(to), st.checkKeeper(to, store, "")); err != nil {
+	if err := cmp.Or(st.checkReceiver(to), st.checkNodeStore(to, store, "")); err != nil {
 		return refused(err)
 	}
 	what := st.reworded("it begins with nothing", "recreated empty")
@@ -137,7 +137,7 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 		what = st.reworded("it is ", "replaced with ") + dir
 	}
 	a.MovedAt = st.now
-	after := st.beginAnew(a, to, c.GetDirectory())
+	after := st.recreatePartition(a, to, c.GetDirectory())
 	if a.Unconfirmed {
 		st.confirm(after, to, nil)
 		after, _ = st.assignment(p)

@@ -31,7 +31,7 @@ func LevelOf(cmd *storagev1.Command) Level { return levelOf(cmd.ProtoReflect()) 
 func levelOf(m protoreflect.Message) Level {
 	need := FirstLevel
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		need = max(need, sinceOf()[f.FullName()])
+		need = max(need, fieldLevels()[f.FullName()])
 		switch {
 		case f.Message() == nil:
 		case f.IsList():
@@ -46,8 +46,8 @@ func levelOf(m protoreflect.Message) Level {
 	return need
 }
 
-// sinceOf returns the level of every field that was added after FirstLevel.
-var sinceOf = sync.OnceValue(func() map[protoreflect.FullName]Level {
+// fieldLevels returns the level of every field that was added after FirstLevel.
+var fieldLevels = sync.OnceValue(func() map[protoreflect.FullName]Level {
 	out := map[protoreflect.FullName]Level{}
 	for _, m := range messages() {
 		fields := m.Fields()
@@ -94,7 +94,7 @@ func (st *state) raiseLevel(c *storagev1.RaiseLevel) Result {
 	}
 	st.level = l
 	st.set(keyLevel, value64(uint64(l)))
-	st.revise()
+	st.forceRevision()
 	return Result{Value: uint64(l)}
 }
 
@@ -104,8 +104,8 @@ func tooNew(l Level) error {
 		"run the version that the cluster was upgraded to, or a newer one", l, NewestLevel)
 }
 
-// revise forces a new revision for a command that changes no watched record, by emitting the unchanged settings.
-func (st *state) revise() {
+// forceRevision forces a new revision for a command that changes no watched record, by emitting the unchanged settings.
+func (st *state) forceRevision() {
 	s := st.settings
 	st.change(cluster.Change{Settings: &s})
 }
@@ -113,6 +113,6 @@ func (st *state) revise() {
 func (st *state) noteEvent(c *storagev1.NoteEvent) Result {
 	st.event(cluster.EventKind(c.GetKind()), c.GetSubject(), c.GetReason(), c.GetResult(),
 		cluster.Names[cluster.NodeID](c.GetNodes())...)
-	st.revise()
+	st.forceRevision()
 	return Result{}
 }

@@ -47,7 +47,7 @@ func TestNewFieldsHaveTheirLevel(t *testing.T) {
 			name := fmt.Sprintf("%s=%d:%s", strings.TrimPrefix(string(f.FullName()), "naradplane.storage.v1."),
 				f.Number(), f.Kind())
 			now[name] = true
-			since := max(holders[string(m.Name())], sinceOf()[f.FullName()])
+			since := max(holders[string(m.Name())], fieldLevels()[f.FullName()])
 			switch was, ok := released[name]; {
 			case ok && since != was:
 				t.Errorf("%s is there since level %d, not %d", name, was, since)

@@ -233,7 +233,7 @@ func (st *state) applyEntry(e Entry) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	if r, ok := st.remembered(cmd.GetRequestId()); ok {
+	if r, ok := st.duplicateResult(cmd.GetRequestId()); ok {
 		return r, nil
 	}
 	st.begin(cmd)

@@ -52,7 +52,7 @@ func (st *state) setTarget(c *storagev1.SetTarget, a cluster.Assignment) Result 
 	a.Reason, a.MoveStartedAt = c.GetReason(), st.now
 	if c.GetPin() && !a.Pinned {
 		a.Pinned = true
-		st.notePin(a)
+		st.emitPinEvent(a)
 	}
 	st.putAssignment(a)
 	if st.byOperator() {
@@ -259,8 +259,8 @@ func (st *state) completeMove(c *storagev1.CompleteMove, a cluster.Assignment) R
 
 // flip makes the target the owner.
 //
-// Invariant I1: an owner changes only here, in revert (after a failed start), in beginAnew (after a loss) and in
-// confirm (after a restore).
+// Invariant I1: an owner changes only here, in revert (after a failed start), in recreatePartition (after a loss) and
+// in confirm (after a restore).
 func (st *state) flip(a cluster.Assignment) cluster.Assignment {
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.MovedAt, after.Fresh = a.Target, after.Epoch, false, st.now, 0
@@ -316,7 +316,7 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 		Epoch: a.Epoch + 1, PromotedLEO: cluster.Offset(leo), MissingAtMost: missing})
 	after := st.flip(a)
 	if c.GetAcceptLoss() {
-		st.keepEarlier(after, o.MoveID)
+		st.salvageEarlierCopies(after, o.MoveID)
 	}
 	st.event(cluster.EventMoveForced, st.partitionName(p), fmt.Sprintf("owner %s is dead", a.Owner),
 		fmt.Sprintf("%s promoted its copy up to offset %d; records missing at most: %d",
@@ -324,11 +324,11 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 	return Result{Assignment: &after, Outcome: &o}
 }
 
-// keepEarlier makes earlier owners salvage their copies before deleting them, because the current owner may lack some
-// of their records. It skips the move but.
+// salvageEarlierCopies makes earlier owners salvage their copies before deleting them, because the current owner may
+// lack some of their records. It skips the move but.
 //
 // Invariant I9: otherwise those copies would be reclaimed as if the current copy descended from them.
-func (st *state) keepEarlier(a cluster.Assignment, but cluster.MoveID) {
+func (st *state) salvageEarlierCopies(a cluster.Assignment, but cluster.MoveID) {
 	for _, o := range st.outcomesWhere(func(o cluster.Outcome) bool {
 		return o.Partition == a.Partition && o.MoveID != but && o.Kind == cluster.OutcomeFlipped
 	}) {
@@ -382,7 +382,7 @@ func (st *state) reportOpened(c *storagev1.ReportOpened, a cluster.Assignment) R
 		return refused(st.notOwner(a))
 	}
 	if move != 0 && c.GetStats() != nil && len(st.changes) > 0 {
-		st.measured(p, move, stats(c.GetStats()))
+		st.recordMoveStats(p, move, stats(c.GetStats()))
 	}
 	return Result{Assignment: &a}
 }

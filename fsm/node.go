@@ -64,11 +64,11 @@ func (st *state) registerNode(c *storagev1.RegisterNode) Result {
 	if n.Address != old.Address {
 		st.dropAdmission(cluster.NodeAdmission + string(id))
 	}
-	st.registered(n, old, known)
+	st.emitRegistration(n, old, known)
 	return Result{}
 }
 
-func (st *state) registered(n, old cluster.Node, known bool) {
+func (st *state) emitRegistration(n, old cluster.Node, known bool) {
 	kind := cluster.EventNodeRestarted
 	switch {
 	case !known:
@@ -274,7 +274,7 @@ func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
 	if k := st.inbound[n.ID]; k > 0 {
 		add("inbound", nil, k, "it is the target of %s", english.Plural(k, "move", ""))
 	}
-	for _, o := range st.outcomesIn(st.holding[n.ID]) {
+	for _, o := range st.outcomesIn(st.blockingOutcomes[n.ID]) {
 		if o.Kind == cluster.OutcomeForced {
 			add("not_salvaged", &o.Partition, 1, "its copy of %s is not salvaged", st.partitionName(o.Partition))
 			continue
@@ -345,9 +345,9 @@ func (st *state) setNodeStores(c *storagev1.SetNodeStores) Result {
 	return Result{}
 }
 
-// checkKeeper refuses a node that lacks the store, or whose version of it is incompatible with that of the node from.
-// from is empty for a new partition. Every node has the log, whose store name is empty.
-func (st *state) checkKeeper(id cluster.NodeID, store string, from cluster.NodeID) *cluster.Error {
+// checkNodeStore refuses a node that lacks the store, or whose version of it is incompatible with that of the node
+// from. from is empty for a new partition. Every node has the log, whose store name is empty.
+func (st *state) checkNodeStore(id cluster.NodeID, store string, from cluster.NodeID) *cluster.Error {
 	if store == "" {
 		return nil
 	}

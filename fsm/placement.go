@@ -79,12 +79,12 @@ func (st *state) setPinned(c *storagev1.SetPinned, a cluster.Assignment) Result 
 		a.Pinned = c.GetPinned()
 		a.Epoch++ // fails the compare-and-swap of a move that was planned before the pin
 		st.putAssignment(a)
-		st.notePin(a)
+		st.emitPinEvent(a)
 	}
 	return Result{Assignment: &a}
 }
 
-func (st *state) notePin(a cluster.Assignment) {
+func (st *state) emitPinEvent(a cluster.Assignment) {
 	kind, node := cluster.EventPartitionUnpinned, cmp.Or(a.Target, a.Owner)
 	if a.Pinned {
 		kind = cluster.EventPartitionPinned
@@ -95,7 +95,7 @@ func (st *state) notePin(a cluster.Assignment) {
 // checkEligible refuses a node that lacks a compatible store for t or violates its constraints. from is the current
 // owner, or empty for a new partition.
 func (st *state) checkEligible(id cluster.NodeID, t cluster.Topic, from cluster.NodeID) *cluster.Error {
-	return cmp.Or(st.checkKeeper(id, t.Store, from), t.CheckConstraints(st.nodes[id]))
+	return cmp.Or(st.checkNodeStore(id, t.Store, from), t.CheckConstraints(st.nodes[id]))
 }
 
 // keepLongerRetention adopts the retention that a node knows for a topic after a restore, if it is longer than the

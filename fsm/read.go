@@ -128,7 +128,7 @@ func (r Reader) RemovalBlockers(id cluster.NodeID) []cluster.Blocker {
 // Held counts the copies that a node must keep because they may hold the only version of some records: those not yet
 // salvaged after a forced promotion, and those whose new owner has not opened the partition.
 func (r Reader) Held(id cluster.NodeID) (unsalvaged, unopened int) {
-	for k := range r.st.holding[id] {
+	for k := range r.st.blockingOutcomes[id] {
 		o := r.st.outcomes[k]
 		if o.Kind == cluster.OutcomeForced {
 			unsalvaged++

@@ -27,9 +27,9 @@ func TestRecentChangesAreBounded(t *testing.T) {
 	for _, rc := range m.mu.state.recent {
 		held += len(rc.Changes)
 	}
-	if held != m.mu.state.kept || held > recentChanges+each+1 || held < each {
+	if held != m.mu.state.recentChangeCount || held > recentChanges+each+1 || held < each {
 		t.Errorf("%d changes are in memory and %d counted, want at most %d beside the newest revision's",
-			held, m.mu.state.kept, recentChanges)
+			held, m.mu.state.recentChangeCount, recentChanges)
 	}
 	var got []int
 	for after := cluster.Revision(0); ; {

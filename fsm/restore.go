@@ -67,14 +67,14 @@ func (m *Machine) Import(r io.Reader, b Rebirth) (BackupHeader, cluster.Restored
 		if err != nil {
 			return err
 		}
-		restored, err = rebirth(db, m.limit, h, b)
+		restored, err = rebaseState(db, m.limit, h, b)
 		return err
 	})
 	return h, restored, err
 }
 
-// rebirth converts the backed-up state in db into the initial state of a new cluster.
-func rebirth(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluster.Restored, error) {
+// rebaseState converts the backed-up state in db into the initial state of a new cluster.
+func rebaseState(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluster.Restored, error) {
 	st, _, err := load(db, limit)
 	if err != nil {
 		return cluster.Restored{}, err

@@ -49,28 +49,28 @@ type state struct {
 	claims   map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord
 
 	// Derived from the above.
-	order      []*cluster.Node // sorted by id; the nodes pointed to are immutable
-	stores     map[cluster.StoreID]cluster.NodeID
-	outcomesAt map[cluster.PartitionID][]cluster.MoveID   // looked up, never iterated
-	outcomesBy map[cluster.NodeID]map[outcomeKey]struct{} // by source
-	holding    map[cluster.NodeID]map[outcomeKey]struct{} // by source, the outcomes that block its removal
-	owned      map[cluster.NodeID]int
-	inbound    map[cluster.NodeID]int
-	granted    map[cluster.PartitionID]struct{}
-	requests   map[string]*storagev1.ResultRecord
-	recent     []cluster.RevisionChanges // the newest revisions, without a gap
-	kept       int                       // changes in recent
-	ended      []endedMove               // oldest first
-	events     []cluster.Event           // oldest first, ids without a gap
+	order             []*cluster.Node // sorted by id; the nodes pointed to are immutable
+	stores            map[cluster.StoreID]cluster.NodeID
+	outcomesAt        map[cluster.PartitionID][]cluster.MoveID   // looked up, never iterated
+	outcomesBy        map[cluster.NodeID]map[outcomeKey]struct{} // by source
+	blockingOutcomes  map[cluster.NodeID]map[outcomeKey]struct{} // by source, the outcomes that block its removal
+	owned             map[cluster.NodeID]int
+	inbound           map[cluster.NodeID]int
+	granted           map[cluster.PartitionID]struct{}
+	requests          map[string]*storagev1.ResultRecord
+	recent            []cluster.RevisionChanges // the newest revisions, without a gap
+	recentChangeCount int                       // changes in recent
+	ended             []endedMove               // oldest first
+	events            []cluster.Event           // oldest first, ids without a gap
 
 	// The command that is being applied.
-	batch   *pebble.Batch
-	err     error // first error of the batch
-	now     time.Time
-	actor   cluster.Actor
-	next    cluster.Revision
-	changes []cluster.Change
-	noted   []cluster.Event
+	batch         *pebble.Batch
+	err           error // first error of the batch
+	now           time.Time
+	actor         cluster.Actor
+	next          cluster.Revision
+	changes       []cluster.Change
+	pendingEvents []cluster.Event
 }
 
 type endedMove struct {
@@ -85,9 +85,10 @@ func newState(limit uint64) *state {
 		topics:     map[cluster.TopicID]cluster.Topic{},
 		topicNames: map[string]cluster.TopicID{}, assignments: map[cluster.TopicID][]cluster.Assignment{},
 		outcomes: map[outcomeKey]cluster.Outcome{}, outcomesAt: map[cluster.PartitionID][]cluster.MoveID{},
-		outcomesBy: map[cluster.NodeID]map[outcomeKey]struct{}{}, holding: map[cluster.NodeID]map[outcomeKey]struct{}{},
-		controllers: map[cluster.ControllerName]cluster.Controller{},
-		owned:       map[cluster.NodeID]int{}, inbound: map[cluster.NodeID]int{},
+		outcomesBy:       map[cluster.NodeID]map[outcomeKey]struct{}{},
+		blockingOutcomes: map[cluster.NodeID]map[outcomeKey]struct{}{},
+		controllers:      map[cluster.ControllerName]cluster.Controller{},
+		owned:            map[cluster.NodeID]int{}, inbound: map[cluster.NodeID]int{},
 		granted: map[cluster.PartitionID]struct{}{}, requests: map[string]*storagev1.ResultRecord{},
 		claims:  map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord{},
 		removed: map[cluster.StoreID]cluster.Incarnation{},
@@ -99,7 +100,7 @@ func (st *state) begin(cmd *storagev1.Command) {
 	st.now = fromNanos(cmd.GetNowUnixNano())
 	st.actor = actor(cmd.GetActor())
 	st.next = st.revision + 1
-	st.changes, st.noted = nil, nil
+	st.changes, st.pendingEvents = nil, nil
 }
 
 // end finishes a command. If it changed anything, end writes its revision, request id, events and history.
@@ -111,16 +112,16 @@ func (st *state) end(cmd *storagev1.Command, r Result) Result {
 	st.revision = st.next
 	r.Revision, r.Changed = st.revision, true
 	st.set(keyRevision, value64(uint64(st.revision)))
-	st.remember(cmd.GetRequestId(), r)
+	st.recordRequest(cmd.GetRequestId(), r)
 	st.writeEvents()
 	st.writeHistory(cluster.RevisionChanges{Revision: st.revision, Changes: st.changes})
 	st.changes = nil
 	return r
 }
 
-// remember stores a request's result for requestLimit revisions, to deduplicate retries. It is called only for commands
-// that changed something, because repeating any other is harmless.
-func (st *state) remember(id string, r Result) {
+// recordRequest stores a request's result for requestLimit revisions, to deduplicate retries. It is called only for
+// commands that changed something, because repeating any other is harmless.
+func (st *state) recordRequest(id string, r Result) {
 	if id != "" {
 		rec := &storagev1.ResultRecord{Revision: uint64(r.Revision), Value: r.Value, RequestId: id}
 		st.requests[id] = rec
@@ -139,8 +140,8 @@ func (st *state) remember(id string, r Result) {
 	}
 }
 
-// remembered returns the result of a request that was already applied.
-func (st *state) remembered(id string) (Result, bool) {
+// duplicateResult returns the result of a request that was already applied.
+func (st *state) duplicateResult(id string) (Result, bool) {
 	rec, ok := st.requests[id]
 	if id == "" || !ok || rec.GetRevision()+requestLimit <= uint64(st.revision) {
 		return Result{}, false
@@ -158,10 +159,10 @@ func (st *state) writeHistory(rc cluster.RevisionChanges) {
 		drop = len(st.recent) - recentLimit
 	}
 	for i, old := range st.recent {
-		if i >= drop && st.kept <= recentChanges {
+		if i >= drop && st.recentChangeCount <= recentChanges {
 			break
 		}
-		st.kept -= len(old.Changes)
+		st.recentChangeCount -= len(old.Changes)
 		drop = max(drop, i+1)
 	}
 	if drop > 0 {
@@ -169,7 +170,7 @@ func (st *state) writeHistory(rc cluster.RevisionChanges) {
 		st.recent = slices.Clone(st.recent[drop:])
 	}
 	st.recent = append(st.recent, rc)
-	st.kept += len(rc.Changes)
+	st.recentChangeCount += len(rc.Changes)
 }
 
 func (st *state) set(key, value []byte) {
@@ -187,26 +188,26 @@ func (st *state) delete(key []byte) {
 func (st *state) change(c cluster.Change) { st.changes = append(st.changes, c) }
 
 func (st *state) putNode(n cluster.Node) {
-	st.holdNode(n)
+	st.cacheNode(n)
 	st.set(keyString(prefixNode, string(n.ID)), marshal(nodeRecord(n)))
 	st.change(cluster.Change{Node: &n})
 }
 
-// holdNode adds or replaces a node in memory.
-func (st *state) holdNode(n cluster.Node) {
+// cacheNode adds or replaces a node in memory.
+func (st *state) cacheNode(n cluster.Node) {
 	st.releaseStore(n.ID)
 	st.nodes[n.ID], st.stores[n.StoreID] = n, n.ID
-	if i, ok := st.place(n.ID); ok {
+	if i, ok := st.nodeIndex(n.ID); ok {
 		st.order[i] = &n
 	} else {
 		st.order = slices.Insert(st.order, i, &n)
 	}
 }
 
-func (st *state) releaseNode(id cluster.NodeID) {
+func (st *state) uncacheNode(id cluster.NodeID) {
 	st.releaseStore(id)
 	delete(st.nodes, id)
-	if i, ok := st.place(id); ok {
+	if i, ok := st.nodeIndex(id); ok {
 		st.order = slices.Delete(st.order, i, i+1)
 	}
 }
@@ -217,8 +218,8 @@ func (st *state) releaseStore(id cluster.NodeID) {
 	}
 }
 
-// place returns a node's index in st.order, or its insertion point, and whether it is present.
-func (st *state) place(id cluster.NodeID) (int, bool) {
+// nodeIndex returns a node's index in st.order, or its insertion point, and whether it is present.
+func (st *state) nodeIndex(id cluster.NodeID) (int, bool) {
 	return slices.BinarySearchFunc(st.order, id, func(n *cluster.Node, id cluster.NodeID) int {
 		return cmp.Compare(n.ID, id)
 	})
@@ -229,15 +230,15 @@ func (st *state) dropNode(id cluster.NodeID) {
 	n := st.nodes[id]
 	st.removed[n.StoreID] = n.Incarnation
 	st.set(keyString(prefixRemoved, string(n.StoreID)), value64(uint64(n.Incarnation)))
-	st.releaseNode(id)
+	st.uncacheNode(id)
 	st.delete(keyString(prefixNode, string(id)))
 	st.change(cluster.Change{NodeRemoved: id})
 }
 
-func (st *state) holdTopic(t cluster.Topic) { st.topics[t.ID], st.topicNames[t.Name] = t, t.ID }
+func (st *state) cacheTopic(t cluster.Topic) { st.topics[t.ID], st.topicNames[t.Name] = t, t.ID }
 
 func (st *state) putTopic(t cluster.Topic) {
-	st.holdTopic(t)
+	st.cacheTopic(t)
 	st.set(key64(prefixTopic, uint64(t.ID)), marshal(TopicRecord(t)))
 	st.change(cluster.Change{Topic: &t})
 }
@@ -305,30 +306,30 @@ func (st *state) count(a cluster.Assignment, by int) {
 }
 
 func (st *state) putOutcome(o cluster.Outcome) {
-	st.holdOutcome(o)
+	st.cacheOutcome(o)
 	st.set(keyOutcome(o.Partition, o.MoveID), marshal(outcomeRecord(o)))
 	st.change(cluster.Change{Outcome: &o})
 }
 
 func (st *state) dropOutcome(o cluster.Outcome) {
-	st.releaseOutcome(o)
+	st.uncacheOutcome(o)
 	st.delete(keyOutcome(o.Partition, o.MoveID))
 	st.change(cluster.Change{OutcomeRemoved: &cluster.OutcomeKey{
 		Partition: o.Partition, MoveID: o.MoveID, Source: o.Source, Destination: o.Destination}})
 }
 
-// holdOutcome adds or replaces an outcome in memory.
-func (st *state) holdOutcome(o cluster.Outcome) {
+// cacheOutcome adds or replaces an outcome in memory.
+func (st *state) cacheOutcome(o cluster.Outcome) {
 	k := outcomeKey{o.Partition, o.MoveID}
 	if _, ok := st.outcomes[k]; !ok {
 		st.outcomesAt[o.Partition] = append(st.outcomesAt[o.Partition], o.MoveID)
 	}
 	st.outcomes[k] = o
 	index(st.outcomesBy, o.Source, k, true)
-	index(st.holding, o.Source, k, holdsSource(o))
+	index(st.blockingOutcomes, o.Source, k, blocksRemoval(o))
 }
 
-func (st *state) releaseOutcome(o cluster.Outcome) {
+func (st *state) uncacheOutcome(o cluster.Outcome) {
 	k := outcomeKey{o.Partition, o.MoveID}
 	delete(st.outcomes, k)
 	at := slices.DeleteFunc(st.outcomesAt[o.Partition], func(m cluster.MoveID) bool { return m == o.MoveID })
@@ -336,7 +337,7 @@ func (st *state) releaseOutcome(o cluster.Outcome) {
 		delete(st.outcomesAt, o.Partition)
 	}
 	index(st.outcomesBy, o.Source, k, false)
-	index(st.holding, o.Source, k, false)
+	index(st.blockingOutcomes, o.Source, k, false)
 }
 
 // index adds k to a node's set if in is true, and removes it otherwise.
@@ -354,8 +355,8 @@ func index(sets map[cluster.NodeID]map[outcomeKey]struct{}, id cluster.NodeID, k
 	}
 }
 
-// holdsSource reports whether o blocks the removal of its source node.
-func holdsSource(o cluster.Outcome) bool {
+// blocksRemoval reports whether o blocks the removal of its source node.
+func blocksRemoval(o cluster.Outcome) bool {
 	return o.Kind == cluster.OutcomeForced || (o.Kind == cluster.OutcomeFlipped && !o.Opened)
 }
 
@@ -409,8 +410,8 @@ func (st *state) putEnded(r cluster.MoveRecord) {
 	}
 }
 
-// measured adds the destination's statistics to a move in the move history.
-func (st *state) measured(p cluster.PartitionID, move cluster.MoveID, s cluster.MoveStats) {
+// recordMoveStats adds the destination's statistics to a move in the move history.
+func (st *state) recordMoveStats(p cluster.PartitionID, move cluster.MoveID, s cluster.MoveStats) {
 	for i := len(st.ended) - 1; i >= 0; i-- {
 		e := &st.ended[i]
 		if e.record.MoveID == move && e.record.Partition == p {
@@ -432,16 +433,16 @@ func (st *state) loadKey(key, value []byte) error {
 	case prefixMeta:
 		return st.loadMeta(key, value)
 	case prefixNode:
-		return loadRecord(value, node, st.holdNode)
+		return loadRecord(value, node, st.cacheNode)
 	case prefixTopic:
-		return loadRecord(value, topic, st.holdTopic)
+		return loadRecord(value, topic, st.cacheTopic)
 	case prefixAssignment:
 		return loadRecord(value, assignment, func(a cluster.Assignment) {
 			st.assignments[a.Partition.Topic] = append(st.assignments[a.Partition.Topic], a)
 			st.count(a, 1)
 		})
 	case prefixOutcome:
-		return loadRecord(value, outcome, st.holdOutcome)
+		return loadRecord(value, outcome, st.cacheOutcome)
 	case prefixSettings:
 		return loadRecord(value, settings, func(s cluster.Settings) { st.settings = s })
 	case prefixAccess:
@@ -460,7 +461,7 @@ func (st *state) loadKey(key, value []byte) error {
 			st.ended = append(st.ended, endedMove{cluster.Revision(decode64(key[1:])), m})
 		})
 	case prefixClaim:
-		return loadRecord(value, asStored, st.keepClaim)
+		return loadRecord(value, asStored, st.cacheClaim)
 	case prefixEvent:
 		if len(key) != 9 {
 			return fmt.Errorf("is damaged")

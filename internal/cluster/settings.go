@@ -86,7 +86,7 @@ func DefaultSettings() (s Settings) {
 // Validate returns a ReasonInvalid error naming the first setting out of its range.
 func (s Settings) Validate() error {
 	for _, x := range AllSettings {
-		if wrong := x.wrong(x.value(&s)); wrong != "" {
+		if wrong := x.rangeError(x.value(&s)); wrong != "" {
 			return Invalid(x.Name, "%s", wrong)
 		}
 	}
@@ -94,8 +94,8 @@ func (s Settings) Validate() error {
 	return err
 }
 
-// wrong returns an error message if v is out of range, and "" otherwise.
-func (x Setting) wrong(v reflect.Value) string {
+// rangeError returns an error message if v is out of range, and "" otherwise.
+func (x Setting) rangeError(v reflect.Value) string {
 	var n int64
 	if v.CanUint() {
 		n = int64(min(v.Uint(), math.MaxInt64))

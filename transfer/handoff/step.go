@@ -264,9 +264,9 @@ func (c *stepper) thaw() {
 	c.work(Thawing)
 }
 
-// rest backs off after a freeze that did not flip, so that clients are served. The first failure may be transient and
-// is retried immediately. After the next, the backoff is 1, 3, 7, ... times the length of the freeze.
-func (c *stepper) rest() {
+// backOffFreezes backs off after a freeze that did not flip, so that clients are served. The first failure may be
+// transient and is retried immediately. After the next, the backoff is 1, 3, 7, ... times the length of the freeze.
+func (c *stepper) backOffFreezes() {
 	s := &c.s
 	if s.BegunAt == 0 {
 		return
@@ -278,7 +278,7 @@ func (c *stepper) rest() {
 
 func (c *stepper) thawed() {
 	s := &c.s
-	c.rest()
+	c.backOffFreezes()
 	s.Phase, s.Handoff, s.Nonce = Marked, 0, cluster.Nonce{}
 	if s.Over && !s.Away {
 		c.work(Unmarking)

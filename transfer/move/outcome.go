@@ -137,7 +137,7 @@ func (c *stepper) moveRead(e MoveRead) {
 		c.retryInPlace("an installed copy without a journal entry waits for its flip", true)
 	case e.Current:
 		s.Hinted, s.Ended, s.Blocked = false, false, false
-		c.again()
+		c.nextAttempt()
 	case s.Confirmed:
 		// This is a replay of a finished move, and another node owns the partition by now. The Reclaimer deletes the
 		// copy, so there is nothing to roll back.
@@ -154,8 +154,8 @@ func (c *stepper) moveRead(e MoveRead) {
 	}
 }
 
-// again starts another attempt of a current move, after the backoff if the last attempt failed.
-func (c *stepper) again() {
+// nextAttempt starts another attempt of a current move, after the backoff if the last attempt failed.
+func (c *stepper) nextAttempt() {
 	if c.s.Failures == 0 || c.s.SourceDead || c.s.Outages >= MaxOutages {
 		c.start()
 		return
