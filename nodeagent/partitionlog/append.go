@@ -186,7 +186,7 @@ func (l *Log) take() (batch []*appendReq, bytes int) {
 }
 
 // drainQueueLocked empties the queue. The caller must finish the returned requests.
-func (l *Log) refuseLocked() []*appendReq {
+func (l *Log) drainQueueLocked() []*appendReq {
 	reqs := l.queue.reqs
 	l.queue.reqs, l.queue.bytes = nil, 0
 	return reqs
@@ -204,7 +204,7 @@ func (l *Log) flush() {
 	// Invariant I10: also check the lease before writing. Otherwise a fenced owner would repeatedly write, hide and
 	// truncate records.
 	if !l.leased() {
-		finish(batch, 0, l.fenced())
+		finish(batch, 0, l.leaseExpiredError())
 		return
 	}
 	if err := l.store.opts.Room(); err != nil {
@@ -236,7 +236,7 @@ func (l *Log) flush() {
 
 func (l *Log) leased() bool { return !l.outbound.Load() || l.store.opts.Lease() }
 
-func (l *Log) fenced() error {
+func (l *Log) leaseExpiredError() error {
 	return cluster.Unavailable(cluster.CauseLeaseExpired, "partition %s: the lease expired during a move", l.p)
 }
 
@@ -303,7 +303,7 @@ func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 	// Invariant I3: persist the HWM below the hidden tail before returning. If that fails too, a restart exposes the
 	// unacknowledged records, which at worst duplicates them.
 	_ = l.save(seq)
-	return 0, l.fenced()
+	return 0, l.leaseExpiredError()
 }
 
 // failed hides any bytes of a failed append that may have reached the disk, and returns err. The caller holds the write

@@ -341,7 +341,7 @@ func TestStateFileIsRebuilt(t *testing.T) {
 
 func TestSharedRunsEndWhereHistoriesDiverge(t *testing.T) {
 	const open = renumberStride / 4
-	first, promoted := Mark{From: 100}.String(), parting{history: 9, at: 130}.String()
+	first, promoted := Mark{From: 100}.String(), divergence{history: 9, at: 130}.String()
 	for name, c := range map[string]struct {
 		parent, child []string
 		want          []SharedRun
@@ -349,7 +349,7 @@ func TestSharedRunsEndWhereHistoriesDiverge(t *testing.T) {
 		"never followed":  {},
 		"one history":     {nil, []string{first}, []SharedRun{{100, 0, open}}},
 		"parent promoted": {[]string{promoted}, []string{first}, []SharedRun{{100, 0, 30}}},
-		"disk replaced":   {[]string{parting{history: 9}.String()}, []string{first}, nil},
+		"disk replaced":   {[]string{divergence{history: 9}.String()}, []string{first}, nil},
 		"filled and followed again": {
 			[]string{promoted, Fill{Child: 8, History: 9, At: 130, From: 30, Until: 50}.String()},
 			[]string{first, Mark{At: 50, History: 9, From: 150}.String()},

@@ -78,7 +78,7 @@ func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 		return frozenError(l.p, *t)
 	}
 	l.queue.filling = true
-	reqs := l.refuseLocked()
+	reqs := l.drainQueueLocked()
 	l.queue.Unlock()
 	finish(reqs, 0, l.fillingError())
 	defer l.resumeFill() // allows appends again if the fill was not recorded
@@ -90,7 +90,7 @@ func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 	}
 	// No append is in progress and any hidden tail is cut before the next one, so the fill starts at the HWM.
 	if l.fillConflicts(f) {
-		return l.noted()
+		return l.saveStructural()
 	}
 	return l.save(l.changedState(func() {
 		f.At = l.view.hwm
@@ -109,7 +109,7 @@ func (l *Log) fillConflicts(f Fill) bool {
 
 // AppendFill appends records of the current fill. Ordinary appends resume once the fill is complete.
 func (l *Log) AppendFill(ctx context.Context, recs []store.Record) error {
-	if err := l.noted(); err != nil {
+	if err := l.saveStructural(); err != nil {
 		return err
 	}
 	_, err := l.append(ctx, recs, true)
@@ -119,7 +119,7 @@ func (l *Log) AppendFill(ctx context.Context, recs []store.Record) error {
 
 // saveStructural persists structural changes that an earlier save failed to write, for example on a full disk. A fill
 // must be durable before its records are, because recovery uses it to tell which records were restored.
-func (l *Log) noted() error {
+func (l *Log) saveStructural() error {
 	l.view.RLock()
 	seq := l.view.shape
 	l.view.RUnlock()

@@ -30,12 +30,12 @@ func (st *staging) SyncAndCompare(ctx context.Context, want store.File) error {
 	if err := st.syncEntries(); err != nil {
 		return fmt.Errorf("sync staged file %s: %w", f.name, err)
 	}
-	st.note()
+	st.saveSynced()
 	return nil
 }
 
 // entriesDurable reports whether the staging directory and all its entries are durable.
-func (st *staging) entries() bool {
+func (st *staging) entriesDurable() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return st.mu.durable == st.mu.made
@@ -43,7 +43,7 @@ func (st *staging) entries() bool {
 
 // syncEntries makes the staging directory and all its entries durable, if they are not already.
 func (st *staging) syncEntries() error {
-	if st.entries() {
+	if st.entriesDurable() {
 		return nil
 	}
 	st.mu.Lock()
@@ -138,7 +138,7 @@ func (st *staging) rehash(
 			}
 			b := buf[:min(int64(len(buf)), end-at)]
 			var n int
-			st.restfully(func() {
+			st.throttled(func() {
 				n, err = r.ReadAt(b, at)
 				_, _ = hash.Write(b[:n]) // never fails
 			})
@@ -169,7 +169,7 @@ func (st *staging) sync(f *stagedFile) error {
 		}
 	}
 	if err := f.file.Sync(); err != nil {
-		return st.lost(f, err)
+		return st.discardUnsynced(f, err)
 	}
 	f.synced = true
 	st.mu.Lock()
@@ -184,7 +184,7 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (read cluster
 		return 0, err
 	}
 	st.Hurry(true)
-	st.changed()
+	st.invalidateFinal()
 	if m.HWM < m.LogStart || m.HWM > m.LEO {
 		return 0, cluster.Invalid("manifest", "HWM %d is not within log start %d and LEO %d", m.HWM, m.LogStart, m.LEO)
 	}
@@ -272,7 +272,7 @@ func (st *staging) seal(m store.Manifest) error {
 		Identity: store.Identity(st.move), LogStart: m.LogStart, Hidden: m.HWM < m.LEO, HWM: m.HWM,
 		Groups: slices.Clone(m.Groups), Progress: slices.Clone(m.Progress),
 	}
-	final := &carried{state: s, files: map[string]*scanned{}}
+	final := &finalized{state: s, files: map[string]*scanned{}}
 	files := st.sorted()
 	for i, f := range files {
 		if err := st.sync(f); err != nil { // empty files have not been synced by prove
@@ -300,7 +300,7 @@ func (st *staging) FinalizeForced(ctx context.Context, m store.Manifest) (cluste
 		return 0, err
 	}
 	st.Hurry(true)
-	st.changed()
+	st.invalidateFinal()
 	listed := map[string]store.File{}
 	for _, f := range m.Files {
 		listed[f.Name] = f
@@ -345,7 +345,7 @@ func (st *staging) FinalizeForced(ctx context.Context, m store.Manifest) (cluste
 			Group: g.Group, Offset: min(max(g.Offset, m.LogStart), leo),
 		})
 	}
-	forced.Groups = parted(forced.Groups, parting{uint64(st.move), leo})
+	forced.Groups = addDivergence(forced.Groups, divergence{uint64(st.move), leo})
 	// Invariant I4: offsets beyond the promoted end will be reused for other records, so drop their acknowledgements.
 	for _, g := range m.Progress {
 		g.Acked = g.Acked.Within(m.LogStart, leo)

@@ -21,10 +21,10 @@ import (
 // Marks, divergences, holds and fills are called notes. They are stored as consumer groups with names that clients
 // cannot use, so the state files and manifests of every release carry them, and they move with the partition.
 const (
-	markPrefix    = "/mark/"
-	partingPrefix = "/parted/"
-	holdPrefix    = "/hold/"
-	fillPrefix    = "/fill/"
+	markPrefix       = "/mark/"
+	divergencePrefix = "/parted/"
+	holdPrefix       = "/hold/"
+	fillPrefix       = "/fill/"
 )
 
 // isNote reports whether a group name is an internal note, not a consumer group.
@@ -53,15 +53,15 @@ func parseMark(group string) (m Mark, ok bool) {
 	return m, err == nil
 }
 
-type parting struct {
+type divergence struct {
 	history uint64
 	at      cluster.Offset
 }
 
-func (p parting) String() string { return fmt.Sprintf("%s%d/%d", partingPrefix, p.history, p.at) }
+func (p divergence) String() string { return fmt.Sprintf("%s%d/%d", divergencePrefix, p.history, p.at) }
 
-func parseParting(group string) (p parting, ok bool) {
-	_, err := fmt.Sscanf(group, partingPrefix+"%d/%d", &p.history, &p.at)
+func parseDivergence(group string) (p divergence, ok bool) {
+	_, err := fmt.Sscanf(group, divergencePrefix+"%d/%d", &p.history, &p.at)
 	return p, err == nil
 }
 
@@ -139,7 +139,7 @@ func (l *Log) GoOn(follower cluster.TopicID, history uint64, from cluster.Offset
 	defer l.view.RUnlock()
 	var r Reading
 	for name := range l.view.groups {
-		p, ok := parseParting(name)
+		p, ok := parseDivergence(name)
 		if !ok {
 			continue
 		}
@@ -197,7 +197,7 @@ func (l *Log) Hold(follower cluster.TopicID, from cluster.Offset) error {
 
 // lowestHold returns the lowest offset held for any follower. It drops the holds of topics that no longer follow this
 // one.
-func (l *Log) held() (from cluster.Offset, any bool) {
+func (l *Log) lowestHold() (from cluster.Offset, any bool) {
 	l.view.Lock()
 	defer l.view.Unlock()
 	for name, g := range l.view.groups {
@@ -218,8 +218,8 @@ func (l *Log) held() (from cluster.Offset, any bool) {
 }
 
 // droppable returns how many of the first n segments retention may delete, given the followers' holds.
-func (l *Log) keepable(segs []*segment, n int) int {
-	from, any := l.held()
+func (l *Log) droppable(segs []*segment, n int) int {
+	from, any := l.lowestHold()
 	if !any {
 		return n
 	}
@@ -235,7 +235,7 @@ func (l *Log) keepable(segs []*segment, n int) int {
 
 // shiftNote returns a group's name after renumbering. The names of marks and fills contain offsets, which must shift
 // too.
-func shifted(group string, by cluster.Offset) string {
+func shiftNote(group string, by cluster.Offset) string {
 	if f, ok := parseFill(group); ok {
 		f.At += by
 		return f.String()
@@ -248,21 +248,21 @@ func shifted(group string, by cluster.Offset) string {
 }
 
 // maxDivergences limits how many divergences a log remembers.
-const maxPartings = 32
+const maxDivergences = 32
 
 // addDivergence adds a divergence to the groups of a copy that begins a new history. Beyond maxDivergences, the two
 // oldest are merged at the lower offset, so a follower of either may read some records twice.
-func parted(groups []store.GroupOffset, now parting) []store.GroupOffset {
-	all := []parting{now}
+func addDivergence(groups []store.GroupOffset, now divergence) []store.GroupOffset {
+	all := []divergence{now}
 	out := slices.DeleteFunc(slices.Clone(groups), func(g store.GroupOffset) bool {
-		p, ok := parseParting(g.Group)
+		p, ok := parseDivergence(g.Group)
 		if ok && p.history != now.history {
 			all = append(all, p)
 		}
 		return ok
 	})
-	slices.SortFunc(all, func(a, b parting) int { return cmp.Compare(a.history, b.history) })
-	for len(all) > maxPartings {
+	slices.SortFunc(all, func(a, b divergence) int { return cmp.Compare(a.history, b.history) })
+	for len(all) > maxDivergences {
 		all[1].at = min(all[0].at, all[1].at)
 		all = all[1:]
 	}

@@ -63,7 +63,7 @@ func TestHistoriesPart(t *testing.T) {
 	l := openPart(t, s)
 	putEach(t, l, 0, 50)
 	l.view.groups = map[string]position{}
-	for _, g := range parted(parted(nil, parting{20, 30}), parting{40, 45}) {
+	for _, g := range addDivergence(addDivergence(nil, divergence{20, 30}), divergence{40, 45}) {
 		l.view.groups[g.Group] = position{}
 	}
 	for _, c := range []struct {
@@ -77,9 +77,9 @@ func TestHistoriesPart(t *testing.T) {
 	}
 	many := []store.GroupOffset{{Group: "g", Offset: 3}}
 	for i := range uint64(100) {
-		many = parted(many, parting{i + 1, cluster.Offset(1000 - i)})
+		many = addDivergence(many, divergence{i + 1, cluster.Offset(1000 - i)})
 	}
-	if len(many) != maxPartings+1 {
+	if len(many) != maxDivergences+1 {
 		t.Fatalf("%d partings are kept", len(many)-1)
 	}
 	l.view.groups = map[string]position{}

@@ -40,11 +40,11 @@ func (st *staging) Install(pending store.Pending) error {
 	if m := sl.view.active; m != nil {
 		return occupied(p, m)
 	}
-	if err := st.mark(pending, final.state, to); err != nil {
+	if err := st.prepareInstall(pending, final.state, to); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
 	moved, err := s.rename(st.dir, to)
-	if err == nil && st.entries() {
+	if err == nil && st.entriesDurable() {
 		// The old parent needs a sync only if the staging directory was ever durable there. Otherwise a power failure
 		// cannot bring it back.
 		err = s.syncParents(st.dir)
@@ -52,10 +52,10 @@ func (st *staging) Install(pending store.Pending) error {
 	if moved {
 		m := &copyMeta{identity: store.Identity(st.move), pending: &pending}
 		m.bytes.Store(st.meta.bytes.Load())
-		sl.carry = final
+		sl.finalized = final
 		sl.view.Lock()
 		sl.view.active = m
-		sl.reached.anew = false // the rollback applied to an earlier copy
+		sl.reached.rolledBack = false // the rollback applied to an earlier copy
 		delete(sl.view.staged, st.move)
 		delete(sl.view.held, st.move)
 		sl.view.Unlock()
@@ -70,7 +70,7 @@ func (st *staging) Install(pending store.Pending) error {
 
 // prepareInstall clears the active directory to, and durably writes the pending marker and the state file into the
 // staging directory.
-func (st *staging) mark(pending store.Pending, final *state, to string) error {
+func (st *staging) prepareInstall(pending store.Pending, final *state, to string) error {
 	fs := st.s.fs
 	if err := st.closeFiles(); err != nil {
 		return err

@@ -57,7 +57,7 @@ func SharedRuns(parent, child []string, childTopic cluster.TopicID) []SharedRun 
 func validFor(lineage []string, history uint64, from cluster.Offset) cluster.Offset {
 	count := cluster.Offset(renumberStride / 4) // renumbering shifts offsets by more than this
 	for _, note := range lineage {
-		if p, ok := parseParting(note); ok && p.history > history {
+		if p, ok := parseDivergence(note); ok && p.history > history {
 			count = min(count, distance(from, p.at))
 		}
 	}

@@ -207,7 +207,7 @@ func (l *Log) lock() error {
 func (l *Log) close() error {
 	l.queue.Lock()
 	l.queue.closed = true
-	reqs := l.refuseLocked()
+	reqs := l.drainQueueLocked()
 	l.store.problems.Clear(l.p)
 	l.queue.Unlock()
 	finish(reqs, 0, notOwner(l.p))

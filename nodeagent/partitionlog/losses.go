@@ -12,9 +12,9 @@ func (l *Log) Losses(follower cluster.TopicID) []string {
 	l.view.RLock()
 	defer l.view.RUnlock()
 	var notes []string
-	var partings []parting
+	var partings []divergence
 	for name := range l.view.groups {
-		if p, ok := parseParting(name); ok {
+		if p, ok := parseDivergence(name); ok {
 			notes = append(notes, name)
 			partings = append(partings, p)
 		}

@@ -30,7 +30,7 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 	if sl.view.staged[move] != nil {
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: move %d is staged and installed", p, move)
 	}
-	if err := s.depart(sl, to, func() { sl.view.staged[move] = m.unmarked() }); err != nil {
+	if err := s.moveActive(sl, to, func() { sl.view.staged[move] = m.unmarked() }); err != nil {
 		return fmt.Errorf("roll back partition %s: %w", p, err)
 	}
 	return nil
@@ -38,8 +38,8 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 
 // moveActive renames the closed active copy to the path to, and calls arrived under the view lock to register it there.
 // The caller holds the structure lock.
-func (s *Store) depart(sl *slot, to string, arrived func()) error {
-	sl.carry = nil
+func (s *Store) moveActive(sl *slot, to string, arrived func()) error {
+	sl.finalized = nil
 	moved, err := s.move(s.activeDir(sl.p), to)
 	if moved {
 		sl.view.Lock()
@@ -101,7 +101,7 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 	if err := s.closeLocked(sl); err != nil {
 		return fmt.Errorf("quarantine partition %s: %w", p, err)
 	}
-	if err := s.depart(sl, to, func() { sl.view.quarantined[id] = m.unmarked() }); err != nil {
+	if err := s.moveActive(sl, to, func() { sl.view.quarantined[id] = m.unmarked() }); err != nil {
 		return fmt.Errorf("quarantine partition %s: %w", p, err)
 	}
 	return nil
@@ -137,7 +137,7 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		if err := s.closeLocked(sl); err != nil {
 			return fmt.Errorf("delete partition %s: %w", p, err)
 		}
-		sl.carry = nil
+		sl.finalized = nil
 	}
 	removed, err := s.remove(dir, deletedCopy)
 	if removed {

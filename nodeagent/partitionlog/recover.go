@@ -52,7 +52,7 @@ func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.
 		return nil, err
 	}
 	proven := map[string]*scanned{}
-	if c := sl.carry; c != nil && c.state.Identity == m.identity {
+	if c := sl.finalized; c != nil && c.state.Identity == m.identity {
 		proven = c.files
 	}
 	if err := l.recoverSegments(st, files, proven); err != nil {

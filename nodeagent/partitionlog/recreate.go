@@ -50,7 +50,7 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 		err = s.remakeDir(dir)
 	}
 	if err == nil {
-		st := &state{Identity: id, LogStart: start, Groups: parted(nil, parting{history: history})}
+		st := &state{Identity: id, LogStart: start, Groups: addDivergence(nil, divergence{history: history})}
 		err = writeState(s.fs, dir, st.encode())
 	}
 	if err != nil {

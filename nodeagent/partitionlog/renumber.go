@@ -26,7 +26,7 @@ const renumberStride = 1 << 40
 const renumberedSuffix = ".new"
 
 // renumberBase returns the new first offset for a log that is known to have reached end, and may have grown further.
-func beginningAfter(end cluster.Offset) cluster.Offset {
+func renumberBase(end cluster.Offset) cluster.Offset {
 	return (end + renumberStride + renumberStride/2) / renumberStride * renumberStride
 }
 
@@ -34,10 +34,10 @@ func beginningAfter(end cluster.Offset) cluster.Offset {
 type reached struct {
 	hwm cluster.Offset
 	// rolledBack means that the log is known to have been rolled back, regardless of its length.
-	anew bool
+	rolledBack bool
 }
 
-func (r reached) behind(l *Log) bool { return r.anew || l.LEO() < r.hwm }
+func (r reached) behind(l *Log) bool { return r.rolledBack || l.LEO() < r.hwm }
 
 // needsRenumbering reports whether l was rolled back and can be rewritten. For a damaged log the decision waits
 // until the repair, which may restore its end. The structure lock is held.
@@ -63,7 +63,7 @@ func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) er
 	if m == nil {
 		return nil
 	}
-	sl.reached.hwm, sl.reached.anew = max(sl.reached.hwm, hwm), sl.reached.anew || anew
+	sl.reached.hwm, sl.reached.rolledBack = max(sl.reached.hwm, hwm), sl.reached.rolledBack || anew
 	l := sl.view.log
 	if l == nil {
 		return nil
@@ -91,11 +91,11 @@ func (s *Store) renumber(sl *slot, m *copyMeta, l *Log) (*Log, error) {
 	if err := l.close(); err != nil {
 		return nil, fmt.Errorf("renumber partition %s: %w", sl.p, err)
 	}
-	if err := l.rewrite(beginningAfter(max(end, sl.reached.hwm))); err != nil {
+	if err := l.rewrite(renumberBase(max(end, sl.reached.hwm))); err != nil {
 		return nil, fmt.Errorf("renumber partition %s: %w", sl.p, err)
 	}
 	missing := uint64(max(end, sl.reached.hwm) - end)
-	sl.reached, sl.carry = reached{}, nil
+	sl.reached, sl.finalized = reached{}, nil
 	s.opts.Renumbered(sl.p, missing)
 	return openLog(s, sl, m, epoch, token)
 }
@@ -132,7 +132,7 @@ func (l *Log) rewrite(begin cluster.Offset) error {
 		st.Segments = []segmentState{{Base: st.LogStart}}
 	}
 	for _, g := range old.Groups {
-		st.Groups = append(st.Groups, store.GroupOffset{Group: shifted(g.Group, shift), Offset: g.Offset + shift})
+		st.Groups = append(st.Groups, store.GroupOffset{Group: shiftNote(g.Group, shift), Offset: g.Offset + shift})
 	}
 	for _, g := range old.Progress {
 		g.Acked = slices.Clone(g.Acked)

@@ -59,7 +59,7 @@ func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, er
 	}
 	// Invariant I10: a source that was suspended must not confirm a reset that a promoted destination cannot have.
 	if !l.leased() {
-		return Reset{}, l.fenced()
+		return Reset{}, l.leaseExpiredError()
 	}
 	return r, nil
 }

@@ -59,7 +59,7 @@ func (c *scrubber) scrub(ctx context.Context) {
 			for len(c.urgent) > 0 {
 				c.scrubLog(ctx, <-c.urgent)
 			}
-			if l := sl.open(); l != nil {
+			if l := sl.checkOpen(); l != nil {
 				c.scrubLog(ctx, l)
 			}
 		}
@@ -219,7 +219,7 @@ func (l *Log) checkState() error {
 		return nil
 	}
 	found, _, err := openStateFile(l.store.fs, l.dir)
-	if err == nil && l.saver.file.room > 0 && !found.repeated && found.number < l.saver.file.number {
+	if err == nil && l.saver.file.slotSize > 0 && !found.repeated && found.number < l.saver.file.number {
 		err = errBadState
 	}
 	l.saver.Unlock()

@@ -115,7 +115,7 @@ func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 func (l *Log) path(name string) string { return l.store.fs.PathJoin(l.dir, name) }
 
 // finalized holds the results of Finalize, so that the next open need not scan the files again.
-type carried struct {
+type finalized struct {
 	state *state
 	files map[string]*scanned
 }

@@ -43,7 +43,7 @@ type staging struct {
 		// attempt need not rewrite every byte; see package resync.
 		synced map[string]int64
 		// final is the result of the last Finalize. Every change resets it to nil.
-		final *carried
+		final *finalized
 	}
 	// installed means that Install has renamed the directory. If the sync after the rename failed, Install must be
 	// called again.
@@ -71,8 +71,8 @@ type stagedFile struct {
 	compared int64
 	// stale means that a reload failed, so the other fields cannot be trusted. Before its next use, the file is
 	// truncated to reloadSize and scanned again.
-	doubtful bool
-	redo     int64
+	stale      bool
+	reloadSize int64
 }
 
 // Stage implements store.PartitionStore.
@@ -153,13 +153,13 @@ func (st *staging) measure(ctx context.Context) error {
 		st.mu.synced[n] = f.size
 	}
 	st.meta.bytes.Store(total)
-	st.note()
+	st.saveSynced()
 	return nil
 }
 
 // saveSynced records the files' durable lengths in the state file. It does not sync and ignores errors: any version of
 // the file is accurate, and losing it only makes the next attempt rewrite more.
-func (st *staging) note() {
+func (st *staging) saveSynced() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if len(st.mu.synced) == 0 {
@@ -174,7 +174,7 @@ func (st *staging) note() {
 }
 
 // lowerSynced lowers a file's recorded durable length to size. It must be called before the bytes beyond size change.
-func (st *staging) unsynced(name string, size int64) error {
+func (st *staging) lowerSynced(name string, size int64) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.mu.synced[name] <= size {
@@ -228,7 +228,7 @@ func (st *staging) load(ctx context.Context, name string, size int64) (*stagedFi
 }
 
 // checkOpen returns an error if the staging is closed or installed.
-func (st *staging) open() error {
+func (st *staging) checkOpen() error {
 	if st.closed || st.installed {
 		return cluster.Errorf(cluster.ReasonBug, "partition %s: the staging of move %d is closed", st.sl.p, st.move)
 	}
@@ -242,20 +242,20 @@ func (st *staging) usable() error {
 			return err
 		}
 	}
-	return st.open()
+	return st.checkOpen()
 }
 
 // usableFile is like usable for one file, and may run concurrently with calls for other files. It returns nil if the
 // file is not staged.
 func (st *staging) usableFile(name string) (*stagedFile, error) {
-	if err := st.open(); err != nil {
+	if err := st.checkOpen(); err != nil {
 		return nil, err
 	}
 	f := st.file(name)
-	if f == nil || !f.doubtful {
+	if f == nil || !f.stale {
 		return f, nil
 	}
-	if err := st.reload(f, f.redo); err != nil {
+	if err := st.reload(f, f.reloadSize); err != nil {
 		return nil, err
 	}
 	return st.file(name), nil
@@ -269,7 +269,7 @@ func (st *staging) file(name string) *stagedFile {
 }
 
 // invalidateFinal discards the result of Finalize.
-func (st *staging) changed() {
+func (st *staging) invalidateFinal() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.mu.final = nil
@@ -294,7 +294,7 @@ func (st *staging) File(name string) (store.File, bool) {
 }
 
 func (f *stagedFile) describe() store.File {
-	if f.doubtful {
+	if f.stale {
 		return store.File{Name: f.name, BaseOffset: f.chk.base}
 	}
 	return store.File{
@@ -327,7 +327,7 @@ func (st *staging) Write(name string, off int64, data []byte) error {
 	if off != f.size {
 		return cluster.Invalid("offset", "file %s has %d bytes, can't be written at %d", name, f.size, off)
 	}
-	st.changed()
+	st.invalidateFinal()
 	if f.file == nil {
 		if f.file, err = st.s.fs.OpenReadWrite(f.path, writeCategory); err != nil {
 			return fmt.Errorf("stage file %s: %w", name, err)
@@ -339,7 +339,7 @@ func (st *staging) Write(name string, off int64, data []byte) error {
 		}
 		st.mu.Unlock()
 	}
-	st.inTurn(func() {
+	st.serialized(func() {
 		if f.chk.write(data) != nil {
 			err = st.reject(f, data)
 			return
@@ -368,7 +368,7 @@ func (st *staging) add(f *stagedFile, data []byte) error {
 		f.begun += writebackStep
 		if n := f.begun - ahead - f.awaited; n > 0 {
 			if err := awaitWriteback(f.file, f.awaited, n); err != nil {
-				return st.lost(f, err)
+				return st.discardUnsynced(f, err)
 			}
 			f.awaited += n
 		}
@@ -378,7 +378,7 @@ func (st *staging) add(f *stagedFile, data []byte) error {
 
 // discardUnsynced empties f after a failed writeback or sync, so that it is copied again. It is unknown which bytes
 // reached the disk, and a second sync would succeed without writing the rest.
-func (st *staging) lost(f *stagedFile, err error) error {
+func (st *staging) discardUnsynced(f *stagedFile, err error) error {
 	f.compared = 0
 	return errors.Join(fmt.Errorf("sync staged file %s: %w", f.name, err), st.reload(f, 0))
 }
@@ -409,8 +409,8 @@ func (st *staging) reload(f *stagedFile, size int64) error {
 		f.file = nil
 	}
 	compared := f.compared
-	f.doubtful, f.redo = true, size
-	if err := st.unsynced(f.name, size); err != nil {
+	f.stale, f.reloadSize = true, size
+	if err := st.lowerSynced(f.name, size); err != nil {
 		return err
 	}
 	n, err := st.load(context.Background(), f.name, size)
@@ -434,7 +434,7 @@ func (st *staging) Truncate(name string, size int64) error {
 	if size < 0 || size > f.size {
 		return cluster.Invalid("size", "file %s has %d bytes, can't be cut to %d", name, f.size, size)
 	}
-	st.changed()
+	st.invalidateFinal()
 	return st.reload(f, size)
 }
 
@@ -447,7 +447,7 @@ func (st *staging) Remove(name string) error {
 	if f == nil {
 		return nil
 	}
-	st.changed()
+	st.invalidateFinal()
 	if f.file != nil {
 		err := f.file.Close()
 		f.file = nil
@@ -455,7 +455,7 @@ func (st *staging) Remove(name string) error {
 			return fmt.Errorf("remove staged file %s: %w", name, err)
 		}
 	}
-	if err := st.unsynced(name, 0); err != nil {
+	if err := st.lowerSynced(name, 0); err != nil {
 		return err
 	}
 	if gone, err := st.s.discard(f.path, stagedData); !gone && !notExist(err) {

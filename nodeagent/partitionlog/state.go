@@ -166,8 +166,8 @@ func (r *stateReader) string() string {
 
 // slots describes the layout of a decoded state file.
 type slots struct {
-	room   int    // 0 for version 1, which has no slots
-	number uint64 // the number of the current state
+	slotSize int    // 0 for version 1, which has no slots
+	number   uint64 // the number of the current state
 	// repeated means that both slots hold the same state. The second is written only after the first is synced, so the
 	// state is durable.
 	repeated bool
@@ -190,7 +190,7 @@ func decodeSlots(b []byte) (*state, slots, error) {
 	if err != nil || err2 == nil && m > n {
 		newer, n, err, older, m, err2 = older, m, err2, newer, n, err
 	}
-	found := slots{room: len(b) / 2, number: n}
+	found := slots{slotSize: len(b) / 2, number: n}
 	if err2 == nil && n == m+1 && bytes.Equal(newer.encodeSlot(0), older.encodeSlot(0)) {
 		found.number, found.repeated = m, true
 	}

@@ -17,8 +17,8 @@ type stateFile struct {
 	dir string
 	// slotSize is the length of a slot. It is 0 while the newest state may not be durable, which makes the next write
 	// replace the file.
-	room   int
-	number uint64 // of the newest state
+	slotSize int
+	number   uint64 // of the newest state
 	// repeated means that both slots hold the newest state, which tells the next open that it is durable.
 	repeated bool
 }
@@ -34,7 +34,7 @@ func openStateFile(fs vfs.FS, dir string) (stateFile, *state, error) {
 		return stateFile{}, nil, fmt.Errorf("read state: %w", err)
 	}
 	s, found, err := decodeSlots(b)
-	return stateFile{fs: fs, dir: dir, room: found.room, number: found.number, repeated: found.repeated}, s, err
+	return stateFile{fs: fs, dir: dir, slotSize: found.slotSize, number: found.number, repeated: found.repeated}, s, err
 }
 
 func readState(fs vfs.FS, dir string) (*state, error) {
@@ -58,18 +58,18 @@ func (f *stateFile) settle() error {
 // costs the next open an unnecessary sync.
 func (f *stateFile) repeat(s *state) {
 	b := s.encodeSlot(f.number + 1)
-	if f.repeated || f.room == 0 || len(b) > f.room {
+	if f.repeated || f.slotSize == 0 || len(b) > f.slotSize {
 		return
 	}
-	f.repeated = writeSlot(f.fs, f.fs.PathJoin(f.dir, stateName), b, f.after(), false) == nil
+	f.repeated = writeSlot(f.fs, f.fs.PathJoin(f.dir, stateName), b, f.nextSlotOffset(), false) == nil
 }
 
 // nextSlotOffset returns the file position of the slot for the next state.
-func (f *stateFile) after() int64 { return int64(f.room) * int64((f.number+1)%2) }
+func (f *stateFile) nextSlotOffset() int64 { return int64(f.slotSize) * int64((f.number+1)%2) }
 
 // repeatState is repeat for a newly created state file that is already durable.
 func repeatState(fs vfs.FS, dir string, s *state) {
-	f := stateFile{fs: fs, dir: dir, room: len(s.encodeSlot(0))}
+	f := stateFile{fs: fs, dir: dir, slotSize: len(s.encodeSlot(0))}
 	f.repeat(s)
 }
 
@@ -77,7 +77,7 @@ func repeatState(fs vfs.FS, dir string, s *state) {
 func (f *stateFile) replace(s *state) error {
 	b := s.encode()
 	if err := stageState(f.fs, f.dir, b); err != nil {
-		if !errors.Is(err, syscall.ENOSPC) || len(s.encodeSlot(f.number+2)) > f.room {
+		if !errors.Is(err, syscall.ENOSPC) || len(s.encodeSlot(f.number+2)) > f.slotSize {
 			return err
 		}
 		// Retention must work on a full disk. Overwriting both slots needs no space and also leaves no older state.
@@ -89,11 +89,11 @@ func (f *stateFile) replace(s *state) error {
 		}
 		return f.update(s)
 	}
-	f.room, f.repeated = 0, false
+	f.slotSize, f.repeated = 0, false
 	if err := commitState(f.fs, f.dir); err != nil {
 		return err
 	}
-	f.room, f.number = len(b)/2, 0
+	f.slotSize, f.number = len(b)/2, 0
 	return nil
 }
 
@@ -102,15 +102,15 @@ func (f *stateFile) replace(s *state) error {
 // is tolerable.
 func (f *stateFile) update(s *state) error {
 	b := s.encodeSlot(f.number + 1)
-	if len(b) > f.room {
+	if len(b) > f.slotSize {
 		return f.replace(s)
 	}
-	room, at := f.room, f.after()
-	f.room, f.repeated = 0, false // a write that fails may still reach the disk
+	room, at := f.slotSize, f.nextSlotOffset()
+	f.slotSize, f.repeated = 0, false // a write that fails may still reach the disk
 	if err := writeSlot(f.fs, f.fs.PathJoin(f.dir, stateName), b, at, true); err != nil {
 		return fmt.Errorf("update state: %w", err)
 	}
-	f.room, f.number = room, f.number+1
+	f.slotSize, f.number = room, f.number+1
 	return nil
 }
 

@@ -119,7 +119,7 @@ type slot struct {
 	// structure is held while copies are created, opened, closed, renamed or removed.
 	structure sync.Mutex
 	// finalized describes the installed copy until it is first opened. Guarded by structure.
-	carry *carried
+	finalized *finalized
 	// reached is compared with the log when it is next opened. Guarded by structure.
 	reached reached
 
@@ -365,7 +365,7 @@ func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
 	// segments.
 	st := &state{Identity: id}
 	if uint64(id) != uint64(p.Topic) {
-		st.Groups = parted(nil, parting{history: uint64(id)}) // replacing a lost copy starts a new history
+		st.Groups = addDivergence(nil, divergence{history: uint64(id)}) // replacing a lost copy starts a new history
 	}
 	err := writeSynced(s.fs, s.fs.PathJoin(dir, stateName), st.encode())
 	if err == nil {
@@ -447,7 +447,7 @@ func (s *Store) openChecked(sl *slot, epoch cluster.Epoch, token *store.FreezeTo
 	if err != nil {
 		return nil, err
 	}
-	sl.carry = nil
+	sl.finalized = nil
 	if sl.needsRenumbering(l) {
 		return s.renumber(sl, sl.view.active, l)
 	}

@@ -29,7 +29,7 @@ func (st *staging) Hurry(on bool) { st.hurried.Store(on) }
 
 // serialized runs one step of a copy. Copies that yield run their steps one at a time, because concurrent steps delay
 // clients: with three copies on two CPUs, the median produce latency rose from 3 ms to 10 ms.
-func (st *staging) inTurn(step func()) {
+func (st *staging) serialized(step func()) {
 	if st.Yields() {
 		st.s.copying.Lock()
 		defer st.s.copying.Unlock()
@@ -39,7 +39,7 @@ func (st *staging) inTurn(step func()) {
 
 // throttled runs a step that the transfer's rate limit does not cover. While the copy yields, it sleeps for as long as
 // such steps take, which halves their CPU and disk load.
-func (st *staging) restfully(step func()) {
+func (st *staging) throttled(step func()) {
 	if !st.Yields() {
 		step()
 		return

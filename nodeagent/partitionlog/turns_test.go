@@ -24,7 +24,7 @@ func TestCopyMakesWayForClients(t *testing.T) {
 	}()
 	st := staged.(*staging)
 	alone := func() (alone bool) {
-		st.inTurn(func() {
+		st.serialized(func() {
 			if alone = !s.copying.TryLock(); !alone {
 				s.copying.Unlock()
 			}
@@ -58,7 +58,7 @@ func TestCopyRests(t *testing.T) {
 	st := &staging{s: s}
 	step := func() time.Duration {
 		began := time.Now()
-		st.restfully(func() { backoff.Sleep(bg, 20*time.Millisecond) })
+		st.throttled(func() { backoff.Sleep(bg, 20*time.Millisecond) })
 		return time.Since(began)
 	}
 	s.served()
