@@ -24,12 +24,13 @@ const (
 	maxMessageBytes = 2 * MaxSpecBytes // specs travel in base64
 )
 
-// Client calls a driver in another process. It implements Driver and the optional interfaces. Probe, Offer and
-// Preflight return errors.ErrUnsupported if the driver lacks them.
+// Client calls a driver in another process. It implements Driver and the optional interfaces. Probe, Offer,
+// Preflight, Inventory and Audit return errors.ErrUnsupported if the driver lacks them.
 type Client struct {
 	http     *http.Client
 	service  storev1connect.StoreServiceClient
 	optional storev1connect.OptionalServiceClient
+	audit    storev1connect.AuditServiceClient
 	sequence atomic.Uint64
 	// features come from the latest successful Describe.
 	features  atomic.Pointer[[]string]
@@ -80,6 +81,7 @@ func Dial(address string, after uint64) (*Client, error) {
 		connecthttp.WithReadMaxBytes(maxMessageBytes))
 	c.service = storev1connect.NewStoreServiceClient(connect.NewClient(transport))
 	c.optional = storev1connect.NewOptionalServiceClient(connect.NewClient(transport))
+	c.audit = storev1connect.NewAuditServiceClient(connect.NewClient(transport))
 	return c, nil
 }
 

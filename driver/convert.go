@@ -12,6 +12,7 @@ const (
 	featureProbe       = "probe"
 	featurePreflight   = "preflight"
 	featureReplication = "replication"
+	featureAudit       = "audit"
 )
 
 func planToProto(p Plan) *storev1.Plan {

@@ -8,8 +8,8 @@
 // A partition is closed, frozen or open. Open, Freeze and Close reach their state from any state, and are idempotent.
 // An error means that the outcome is unknown: the agent retries, and never assumes success.
 //
-// Three optional interfaces add health probes ([Prober]), checks before a move ([Preflighter]) and moves through the
-// store's own replication ([Replicator]).
+// Optional interfaces add health probes ([Prober]), checks before a move ([Preflighter]), moves through the store's
+// own replication ([Replicator]) and audits of such moves ([Auditor]).
 package driver
 
 import (

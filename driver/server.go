@@ -22,6 +22,7 @@ func Handler(d Driver) http.Handler {
 	s := &service{driver: d, partitions: map[string]*order{}}
 	storev1connect.RegisterStoreServiceHandler(server, s)
 	storev1connect.RegisterOptionalServiceHandler(server, s)
+	storev1connect.RegisterAuditServiceHandler(server, s)
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxMessageBytes))
 	return mux

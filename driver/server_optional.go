@@ -19,6 +19,9 @@ func features(d Driver) (names []string) {
 	if _, ok := d.(Replicator); ok {
 		names = append(names, featureReplication)
 	}
+	if _, ok := d.(Auditor); ok {
+		names = append(names, featureAudit)
+	}
 	return names
 }
 

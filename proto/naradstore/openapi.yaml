@@ -7,6 +7,56 @@ info:
     description: What a driver answers
     version: "1"
 paths:
+    /naradstore.v1.AuditService/Audit:
+        post:
+            tags:
+                - AuditService
+            description: Audit compares the stopped source with the standby's inventory, after the flip.
+            operationId: AuditService_Audit
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.AuditRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.AuditResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
+    /naradstore.v1.AuditService/Inventory:
+        post:
+            tags:
+                - AuditService
+            description: Inventory describes a proven standby before its promotion. Clients are waiting.
+            operationId: AuditService_Inventory
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradstore.v1.InventoryRequest'
+                required: true
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradstore.v1.InventoryResponse'
+                default:
+                    description: Default error response
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/google.rpc.Status'
     /naradstore.v1.OptionalService/Cutover:
         post:
             tags:
@@ -471,6 +521,27 @@ components:
                         $ref: '#/components/schemas/google.protobuf.Any'
                     description: A list of messages that carry the error details.  There is a common set of message types for APIs to use.
             description: 'The `Status` type defines a logical error model that is suitable for different programming environments, including REST APIs and RPC APIs. It is used by [gRPC](https://github.com/grpc). Each `Status` message contains three pieces of data: error code, error message, and error details. You can find out more about this error model and how to work with it in the [API Design Guide](https://cloud.google.com/apis/design/errors).'
+        naradstore.v1.AuditRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+                    description: Where the source's files are now. They are fenced, so this is not the path that the service used.
+                inventory:
+                    type: string
+                    format: bytes
+            description: AuditRequest is the request of Audit.
+        naradstore.v1.AuditResponse:
+            type: object
+            properties:
+                differences:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradstore.v1.Difference'
+                    description: Empty if the audit passed.
+            description: AuditResponse is the result of Audit.
         naradstore.v1.CheckRequest:
             type: object
             properties:
@@ -545,8 +616,8 @@ components:
                     items:
                         type: string
                     description: |-
-                        The parts of OptionalService that the driver implements: "probe", "preflight", "replication". The agent makes no other
-                         optional call.
+                        The parts of OptionalService and AuditService that the driver implements: "probe", "preflight", "replication",
+                         "audit". The agent makes no other optional call.
             description: DescribeResponse identifies the store. Partitions move only between hosts with equal version and needs.
         naradstore.v1.DialSourceRequest:
             type: object
@@ -562,6 +633,16 @@ components:
                 endpoint:
                     $ref: '#/components/schemas/naradstore.v1.Endpoint'
             description: DialSourceResponse is the result of DialSource.
+        naradstore.v1.Difference:
+            type: object
+            properties:
+                item:
+                    type: string
+                    description: A file or another part of the data, such as "base/16384".
+                detail:
+                    type: string
+                    description: How it differs, such as "missing on the destination".
+            description: Difference is something that the source has and the standby lacked.
         naradstore.v1.Endpoint:
             type: object
             properties:
@@ -643,6 +724,22 @@ components:
                         The position of the last write. It grows with each write, and Check must find the same one in a copy. Zero if the
                          store has no position or the partition was closed.
             description: FreezeResponse confirms that writes have stopped.
+        naradstore.v1.InventoryRequest:
+            type: object
+            properties:
+                partition:
+                    type: string
+                directory:
+                    type: string
+            description: InventoryRequest is the request of Inventory.
+        naradstore.v1.InventoryResponse:
+            type: object
+            properties:
+                inventory:
+                    type: string
+                    description: Opaque data for the source's driver, at most 4 MiB. Agents store it, so it must not contain secrets.
+                    format: bytes
+            description: InventoryResponse is the result of Inventory.
         naradstore.v1.Offer:
             type: object
             properties:
@@ -848,6 +945,11 @@ components:
             properties: {}
             description: StopReplicationResponse is the result of StopReplication.
 tags:
+    - name: AuditService
+      description: |-
+        AuditService compares the two sides of a warm move. A driver enables it with the feature "audit". It shares the
+         address of StoreService, and the fields partition and directory are those of OpenRequest. Both calls are read-only
+         and may run concurrently with any other call.
     - name: OptionalService
       description: |-
         OptionalService has the calls that a driver enables with DescribeResponse.features. It shares the address of

@@ -70,8 +70,8 @@ type DescribeResponse struct {
 	// A value that changes with each start of the driver, such as its process ID and start time. A change makes the agent
 	// reopen the partitions that were open. Empty if partitions stay open or frozen without the driver.
 	Started string `protobuf:"bytes,3,opt,name=started,proto3" json:"started,omitempty"`
-	// The parts of OptionalService that the driver implements: "probe", "preflight", "replication". The agent makes no other
-	// optional call.
+	// The parts of OptionalService and AuditService that the driver implements: "probe", "preflight", "replication",
+	// "audit". The agent makes no other optional call.
 	Features      []string `protobuf:"bytes,4,rep,name=features,proto3" json:"features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
