@@ -30,7 +30,7 @@ func describes(t *trial, ctx context.Context) error {
 
 func opensNew(t *trial, ctx context.Context) error {
 	if err := inOrder(ctx, t.create, t.create, t.write); err != nil {
-		return blocked{err}
+		return fatal{err}
 	}
 	return nil
 }
@@ -56,9 +56,9 @@ func refusesEmpty(t *trial, ctx context.Context) error {
 
 func keeps(t *trial, ctx context.Context) error {
 	if err := inOrder(ctx, t.close, t.close, t.reopen, t.reopen); err != nil {
-		return blocked{err}
+		return fatal{err}
 	}
-	if err := t.hasAll(ctx); err != nil {
+	if err := t.verifyAcked(ctx); err != nil {
 		return err
 	}
 	if t.Write == nil || t.Read == nil {
@@ -68,10 +68,10 @@ func keeps(t *trial, ctx context.Context) error {
 }
 
 func freshKeeps(t *trial, ctx context.Context) error {
-	return inOrder(ctx, t.close, t.create, t.hasAll)
+	return inOrder(ctx, t.close, t.create, t.verifyAcked)
 }
 
-func saysFiles(t *trial, ctx context.Context) error {
+func reportsFiles(t *trial, ctx context.Context) error {
 	return t.do(ctx, func(ctx context.Context) (err error) {
 		if t.files, err = t.Driver.Files(ctx, t.p, time.Minute); err == nil {
 			err = t.files.Validate()
@@ -84,7 +84,7 @@ func freezes(t *trial, ctx context.Context) error {
 	stop := t.load(ctx)
 	position, err := t.freeze(ctx)
 	if err == nil {
-		err = inOrder(ctx, t.still, t.refusesWrites("frozen"))
+		err = inOrder(ctx, t.checkUnchanged, t.refusesWrites("frozen"))
 	}
 	t.acked = append(t.acked, stop()...)
 	if err != nil {
@@ -100,15 +100,15 @@ func freezes(t *trial, ctx context.Context) error {
 	return nil
 }
 
-func frozenAway(t *trial, ctx context.Context) error {
+func freezesWhileFenced(t *trial, ctx context.Context) error {
 	if err := t.halt(ctx); err != nil {
 		return err
 	}
-	return t.whileAway(func() error { return inOrder(ctx, t.halt, t.refusesWrites("frozen")) })
+	return t.whileFenced(func() error { return inOrder(ctx, t.halt, t.refusesWrites("frozen")) })
 }
 
 // whileFenced calls fn while the directory is replaced with a plain file, which is how the agent fences it.
-func (t *trial) whileAway(fn func() error) error {
+func (t *trial) whileFenced(fn func() error) error {
 	away := t.p.Directory + ".away"
 	if err := os.Rename(t.p.Directory, away); err != nil {
 		return err
@@ -125,7 +125,7 @@ func refusesLate(t *trial, ctx context.Context) error {
 		OpenLate(context.Context, driver.Partition) error
 	})
 	if !ok {
-		return leftOut("in-process calls cannot arrive late")
+		return skipped("in-process calls cannot arrive late")
 	}
 	if err := t.halt(ctx); err != nil {
 		return err
@@ -194,10 +194,10 @@ func (t *trial) moveFiles(ctx context.Context, round int) error {
 	if found != position && found > 0 && position > 0 {
 		return fmt.Errorf("the copy ends at position %d, but the freeze reported %d", found, position)
 	}
-	if err := t.whileAway(func() error { return t.refusesWrites("checked")(ctx) }); err != nil {
+	if err := t.whileFenced(func() error { return t.refusesWrites("checked")(ctx) }); err != nil {
 		return fmt.Errorf("%w: it is not the owner yet", err)
 	}
-	if err := inOrder(ctx, t.reopen, t.hasAll, t.write); err != nil {
+	if err := inOrder(ctx, t.reopen, t.verifyAcked, t.write); err != nil {
 		return err
 	}
 	now, err := digests(old.Directory, t.files)
@@ -209,7 +209,7 @@ func (t *trial) moveFiles(ctx context.Context, round int) error {
 }
 
 func thaws(t *trial, ctx context.Context) error {
-	return inOrder(ctx, t.halt, t.reopen, t.write, t.hasAll)
+	return inOrder(ctx, t.halt, t.reopen, t.write, t.verifyAcked)
 }
 
 // repeats abandons calls after various delays, and checks that retrying them works.
@@ -235,7 +235,7 @@ func repeats(t *trial, ctx context.Context) error {
 			return err
 		}
 	}
-	return t.hasAll(ctx)
+	return t.verifyAcked(ctx)
 }
 
 // rejectsWaiting closes a frozen partition while writes are waiting, as the source does after the flip.
@@ -287,12 +287,12 @@ func closes(t *trial, ctx context.Context) error {
 	if err := t.halt(ctx); err != nil {
 		return fmt.Errorf("freeze a closed partition: %w", err)
 	}
-	return inOrder(ctx, t.refusesWrites("frozen"), t.reopen, t.hasAll)
+	return inOrder(ctx, t.refusesWrites("frozen"), t.reopen, t.verifyAcked)
 }
 
 const (
-	noClient  = leftOut("it needs --write and --read")
-	noRestart = leftOut("it needs --restart")
+	noClient  = skipped("it needs --write and --read")
+	noRestart = skipped("it needs --restart")
 )
 
 // restart kills the driver and waits until it answers again.
@@ -322,7 +322,7 @@ func crashFrozen(t *trial, ctx context.Context) error {
 	if t.Restart == nil {
 		return noRestart
 	}
-	return inOrder(ctx, t.halt, t.restart, t.refusesWrites("frozen"), t.halt, t.still, t.reopen)
+	return inOrder(ctx, t.halt, t.restart, t.refusesWrites("frozen"), t.halt, t.checkUnchanged, t.reopen)
 }
 
 func crashOpen(t *trial, ctx context.Context) error {
@@ -338,7 +338,7 @@ func crashOpen(t *trial, ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return inOrder(ctx, t.reopen, t.hasAll)
+	return inOrder(ctx, t.reopen, t.verifyAcked)
 }
 
 func killed(t *trial, ctx context.Context) error {
@@ -347,7 +347,7 @@ func killed(t *trial, ctx context.Context) error {
 	}
 	found, err := openfiles.Servers(t.p.Directory)
 	if err != nil {
-		return leftOut(err.Error())
+		return skipped(err.Error())
 	}
 	for _, s := range found {
 		p, err := os.FindProcess(s.PID)
@@ -355,7 +355,7 @@ func killed(t *trial, ctx context.Context) error {
 			err = p.Kill()
 		}
 		if err != nil {
-			return leftOut(fmt.Sprintf("%s cannot be killed: %v", s, err))
+			return skipped(fmt.Sprintf("%s cannot be killed: %v", s, err))
 		}
 	}
 	return t.do(ctx, func(ctx context.Context) error {

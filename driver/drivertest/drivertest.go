@@ -61,12 +61,12 @@ type check struct {
 }
 
 // skipped is the error of a check that cannot run. Its text is the reason.
-type leftOut string
+type skipped string
 
-func (l leftOut) Error() string { return string(l) }
+func (l skipped) Error() string { return string(l) }
 
 // fatal is a failure that prevents all later checks.
-type blocked struct{ error }
+type fatal struct{ error }
 
 var checks = []check{
 	{"it reports a stable version", "partitions move only between hosts that can read each other's files", describes},
@@ -75,11 +75,11 @@ var checks = []check{
 		"an unmounted disk would come back as an empty store and accept writes", refusesEmpty},
 	{"writes survive closing and reopening", "a move closes the partition on one host and opens it on another", keeps},
 	{"opening as new keeps existing data", "the agent repeats the first Open if its response is lost", freshKeeps},
-	{"its file patterns are valid", "the agent uses them to decide what to copy", saysFiles},
+	{"its file patterns are valid", "the agent uses them to decide what to copy", reportsFiles},
 	{"a freeze ends writing until the next open", "the new owner would lack writes acknowledged after the freeze",
 		freezes},
 	{"a frozen partition needs no directory",
-		"the agent fences the directory, so that a reboot or an operator cannot start the store on it", frozenAway},
+		"the agent fences the directory, so that a reboot or an operator cannot start the store on it", freezesWhileFenced},
 	{"a late call is refused", "a delayed Open would end a later freeze", refusesLate},
 	{"a copy opens and has everything that was acknowledged", "this is what a file move does", copies},
 	{"writes resume after a cancelled freeze", "a move may be cancelled while the partition is frozen", thaws},
@@ -134,8 +134,8 @@ func Run(ctx context.Context, s Subject, report func(Result)) (failed int, err e
 		if ctx.Err() != nil {
 			return failed, ctx.Err()
 		}
-		var out leftOut
-		var stop blocked
+		var out skipped
+		var stop fatal
 		switch {
 		case errors.Is(err, errNotImplemented):
 			continue

@@ -95,7 +95,7 @@ func preflights(t *trial, ctx context.Context) error {
 	if _, err := os.Lstat(there.Directory); err == nil {
 		return fmt.Errorf("the preflight created %s", there.Directory)
 	}
-	return inOrder(ctx, t.write, t.hasAll)
+	return inOrder(ctx, t.write, t.verifyAcked)
 }
 
 // warmTrial is one warm move between two partitions on one host.
@@ -120,7 +120,7 @@ func (t *trial) afterCutover(ctx context.Context, fn func(*warmTrial) error) err
 	case !offer.Warm && offer.Reason == "":
 		return errNotImplemented
 	case !offer.Warm:
-		return leftOut("the driver chose a file move: " + offer.Reason)
+		return skipped("the driver chose a file move: " + offer.Reason)
 	}
 	standby := &trial{Subject: t.Subject, p: t.destination(), latency: t.latency}
 	standby.Driver = t.Destination
@@ -132,7 +132,7 @@ func (t *trial) afterCutover(ctx context.Context, fn func(*warmTrial) error) err
 		err = fn(w)
 	}
 	return errors.Join(err, inOrder(ctx, w.standby.close, t.reopen, w.stopReplication, w.stopReplication,
-		t.hasAll, t.write))
+		t.verifyAcked, t.write))
 }
 
 func (w *warmTrial) cutOver(ctx context.Context) error {
@@ -202,7 +202,7 @@ func (w *warmTrial) promote(ctx context.Context, beforeOpen ...func(context.Cont
 	if err := inOrder(ctx, w.prove, standby.refusesWrites("proven"), linger, t.refusesWrites("frozen")); err != nil {
 		return err
 	}
-	if err := t.whileAway(func() error { return inOrder(ctx, t.close, w.stopReplication) }); err != nil {
+	if err := t.whileFenced(func() error { return inOrder(ctx, t.close, w.stopReplication) }); err != nil {
 		return err
 	}
 	if err := inOrder(ctx, append(beforeOpen, standby.reopen, standby.reopen)...); err != nil {

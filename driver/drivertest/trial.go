@@ -21,7 +21,7 @@ const (
 	// pace is how long a client waits before its next write.
 	pace = 5 * time.Millisecond
 	// recheckedKeys is how many of the oldest and of the newest keys verifyAcked keeps for later checks.
-	remembered = 5
+	recheckedKeys = 5
 	// A freeze that does not flush loses data only if a buffer happens to be non-empty. The copy is therefore checked
 	// at least minCopies times, and up to maxCopies times within copyBudget.
 	minCopies  = 4
@@ -137,7 +137,7 @@ func (t *trial) refusesWrites(state string) func(context.Context) error {
 }
 
 // verifyAcked checks that every acknowledged key can be read.
-func (t *trial) hasAll(ctx context.Context) error {
+func (t *trial) verifyAcked(ctx context.Context) error {
 	if t.Read == nil {
 		return nil
 	}
@@ -152,8 +152,8 @@ func (t *trial) hasAll(ctx context.Context) error {
 		return fmt.Errorf("%d of %d acknowledged writes are missing, including %s: %w",
 			len(missing), len(t.acked), missing[0], last)
 	}
-	if n := len(t.acked); n > 2*remembered {
-		t.acked = slices.Concat(t.acked[:remembered], t.acked[n-remembered:])
+	if n := len(t.acked); n > 2*recheckedKeys {
+		t.acked = slices.Concat(t.acked[:recheckedKeys], t.acked[n-recheckedKeys:])
 	}
 	return nil
 }
@@ -199,7 +199,7 @@ func (t *trial) load(ctx context.Context) (stop func() []string) {
 }
 
 // checkUnchanged returns an error if a process has a file open for writing, or if any file changes within frozenFor.
-func (t *trial) still(ctx context.Context) error {
+func (t *trial) checkUnchanged(ctx context.Context) error {
 	if err := t.unused(ctx); err != nil {
 		return err
 	}
