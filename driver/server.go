@@ -19,7 +19,7 @@ import (
 // the agent can open. The handler serializes the calls that change a partition, and rejects those that arrive late.
 func Handler(d Driver) http.Handler {
 	server := connect.NewServer()
-	s := &service{driver: d, partitions: map[string]*order{}}
+	s := &service{driver: d, partitions: map[string]*callOrder{}}
 	storev1connect.RegisterStoreServiceHandler(server, s)
 	storev1connect.RegisterOptionalServiceHandler(server, s)
 	storev1connect.RegisterAuditServiceHandler(server, s)
@@ -33,11 +33,11 @@ type service struct {
 	sources endpoints
 
 	mu         sync.Mutex
-	partitions map[string]*order
+	partitions map[string]*callOrder
 }
 
-// order is that of one partition's calls.
-type order struct {
+// callOrder is that of one partition's calls.
+type callOrder struct {
 	sync.Mutex
 	highest uint64
 }
@@ -72,7 +72,7 @@ func (s *service) inOrder(r orderedRequest, fn func(Partition) error) error {
 	s.mu.Lock()
 	o := s.partitions[p.Name]
 	if o == nil {
-		o = &order{}
+		o = &callOrder{}
 		s.partitions[p.Name] = o
 	}
 	s.mu.Unlock()
@@ -83,11 +83,11 @@ func (s *service) inOrder(r orderedRequest, fn func(Partition) error) error {
 			p.Name, r.GetSequence(), o.highest)
 	}
 	o.highest = r.GetSequence()
-	return answer(fn(p))
+	return toConnectError(fn(p))
 }
 
-// answer shows an error to whoever asked. The default hides it.
-func answer(err error) error {
+// toConnectError shows an error to whoever asked. The default hides it.
+func toConnectError(err error) error {
 	var already *connect.Error
 	if err == nil || errors.As(err, &already) {
 		return err
@@ -103,7 +103,7 @@ func (s *service) Describe(ctx context.Context, _ *storev1.DescribeRequest) (*st
 	d, err := s.driver.Describe(ctx)
 	return &storev1.DescribeResponse{
 		Version: d.Version, Needs: d.Needs, Started: d.Started, Features: features(s.driver),
-	}, answer(err)
+	}, toConnectError(err)
 }
 
 // Open implements storev1connect.StoreServiceHandler.
@@ -141,5 +141,5 @@ func (s *service) Files(ctx context.Context, r *storev1.FilesRequest) (*storev1.
 		return nil, err
 	}
 	f, err := s.driver.Files(ctx, p, time.Duration(r.GetHoldSeconds())*time.Second)
-	return &storev1.FilesResponse{Sealed: f.Sealed, Appended: f.Appended, Omitted: f.Omitted}, answer(err)
+	return &storev1.FilesResponse{Sealed: f.Sealed, Appended: f.Appended, Omitted: f.Omitted}, toConnectError(err)
 }

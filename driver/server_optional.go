@@ -29,7 +29,7 @@ func features(d Driver) (names []string) {
 func optional[I any](s *service, r request, fn func(I, Partition) error) error {
 	d, ok := s.driver.(I)
 	if !ok {
-		return answer(errors.ErrUnsupported)
+		return toConnectError(errors.ErrUnsupported)
 	}
 	if ordered, ok := r.(orderedRequest); ok {
 		return s.inOrder(ordered, func(p Partition) error { return fn(d, p) })
@@ -38,7 +38,7 @@ func optional[I any](s *service, r request, fn func(I, Partition) error) error {
 	if err != nil {
 		return err
 	}
-	return answer(fn(d, p))
+	return toConnectError(fn(d, p))
 }
 
 // Probe implements storev1connect.OptionalServiceHandler.
