@@ -104,7 +104,7 @@ func (s *Service) settleOnce(ctx context.Context, topic cluster.Topic, texts []s
 		}
 		return s.peers.to(route), nil
 	}, out)
-	each(maps.All(owners), func(to *peer, receipts []given) {
+	each(maps.All(owners), func(to *peer, receipts []parsedReceipt) {
 		texts := make([]string, len(receipts))
 		for i, r := range receipts {
 			texts[i] = r.text
@@ -115,7 +115,7 @@ func (s *Service) settleOnce(ctx context.Context, topic cluster.Topic, texts []s
 			n, errs, err = call(ctx, to, texts)
 			return err
 		})
-		if err != nil && !to.here {
+		if err != nil && !to.local {
 			// Retrying is safe, because acknowledgements are idempotent.
 			err = cluster.Unavailable(cluster.CauseOwnerUnavailable,
 				"the partition's owner at %s does not answer; repeat the request", to.address)

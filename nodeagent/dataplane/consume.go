@@ -39,8 +39,8 @@ type consumer struct {
 	ready cluster.NodeID
 	// unavailable holds the last round's error messages, by partition index.
 	unavailable map[uint32]string
-	// asking tracks the long polls. Cancelled ones finish concurrently with the next round.
-	asking sync.WaitGroup
+	// polls tracks the long polls. Cancelled ones finish concurrently with the next round.
+	polls sync.WaitGroup
 }
 
 func (s *Service) newConsumer(ctx context.Context, req *nodev1.ConsumeRequest) (*consumer, error) {
@@ -82,7 +82,7 @@ func (h dataHandler) Consume(ctx context.Context, req *nodev1.ConsumeRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	defer c.asking.Wait()
+	defer c.polls.Wait()
 	end := time.Now().Add(req.GetWait().AsDuration())
 	for fruitless := 0; ; fruitless++ {
 		changed := s.router.TopicChanged(c.topic.ID)
@@ -94,7 +94,7 @@ func (h dataHandler) Consume(ctx context.Context, req *nodev1.ConsumeRequest) (*
 		}
 		if err := ctx.Err(); err != nil {
 			// The client has gone. Release the records, so that other consumers get them immediately.
-			c.giveBack(ctx, c.resp.GetRecords())
+			c.release(ctx, c.resp.GetRecords())
 			return nil, err
 		}
 		if len(c.resp.GetRecords()) > 0 || !time.Now().Before(end) || s.router.Gone(c.topic.ID) {
@@ -137,7 +137,7 @@ func (c *consumer) owners() []ownerParts {
 		}
 		known[r.Partition.Index] = true
 		if !r.Alive && r.Owner != c.s.deps.Self {
-			c.miss(fmt.Sprintf("its owner %s is dead", r.Owner), r.Partition.Index)
+			c.markUnavailable(fmt.Sprintf("its owner %s is dead", r.Owner), r.Partition.Index)
 			continue
 		}
 		i, ok := byOwner[r.Owner]
@@ -150,7 +150,7 @@ func (c *consumer) owners() []ownerParts {
 	}
 	for i, ok := range known {
 		if !ok {
-			c.miss("it has no known owner", uint32(i))
+			c.markUnavailable("it has no known owner", uint32(i))
 		}
 	}
 	// Do not prefer the local node: its backlog would starve the other owners' records.
@@ -164,7 +164,7 @@ func (c *consumer) owners() []ownerParts {
 	return out
 }
 
-func (c *consumer) miss(why string, indexes ...uint32) {
+func (c *consumer) markUnavailable(why string, indexes ...uint32) {
 	for _, i := range indexes {
 		c.unavailable[i] = fmt.Sprintf("%s: %s", cluster.FormatPartition(c.topic.Name, i), why)
 	}
@@ -186,13 +186,13 @@ func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 			if cluster.ReasonOf(err) == cluster.ReasonLimit && o.route.Owner == c.s.deps.Self {
 				return err
 			}
-			c.miss(fmt.Sprintf("its owner %s does not answer", o.route.Owner), o.indexes...)
+			c.markUnavailable(fmt.Sprintf("its owner %s does not answer", o.route.Owner), o.indexes...)
 			continue
 		}
-		c.miss(fmt.Sprintf("its owner %s is not serving it", o.route.Owner), resp.GetNotOwned()...)
+		c.markUnavailable(fmt.Sprintf("its owner %s is not serving it", o.route.Owner), resp.GetNotOwned()...)
 		c.noteWithheld(resp)
 		if !c.take(resp.GetRecords()) {
-			c.giveBack(ctx, resp.GetRecords())
+			c.release(ctx, resp.GetRecords())
 			return nil
 		}
 		if o.route.Owner == c.ready && len(resp.GetRecords()) > 0 {
@@ -206,14 +206,15 @@ func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 func (c *consumer) noteWithheld(resp *nodev1.ConsumeOwnedResponse) {
 	for _, d := range resp.GetDamaged() {
 		name := cluster.FormatPartition(c.topic.Name, d.GetPartition())
-		c.miss(fmt.Sprintf("it has damaged records; run \"naradctl-plane cluster partition repair %s\"", name),
+		c.markUnavailable(fmt.Sprintf("it has damaged records; run \"naradctl-plane cluster partition repair %s\"",
+			name),
 			d.GetPartition())
 		if len(c.resp.Damaged) < maxUnavailable {
 			c.resp.Damaged = append(c.resp.Damaged, d)
 		}
 	}
 	for index, problem := range resp.GetProblems() {
-		c.miss(problem, index)
+		c.markUnavailable(problem, index)
 	}
 	c.resp.Lost = append(c.resp.Lost, resp.GetLost()...)
 	c.resp.Reserved += resp.GetReserved()
@@ -235,8 +236,8 @@ func (c *consumer) take(records []*nodev1.ConsumedRecord) bool {
 	return true
 }
 
-// giveBack releases reservations that the client will not receive. If that fails, they expire.
-func (c *consumer) giveBack(ctx context.Context, records []*nodev1.ConsumedRecord) {
+// release releases reservations that the client will not receive. If that fails, they expire.
+func (c *consumer) release(ctx context.Context, records []*nodev1.ConsumedRecord) {
 	out := c.s.settleOnce(context.WithoutCancel(ctx), c.topic, receiptsOf(records), extending(0))
 	if len(out.errors) > 0 {
 		c.s.log.Debug("cannot release reservations; they will expire", zap.Int("records", len(out.errors)),
@@ -260,7 +261,7 @@ func (c *consumer) await(ctx context.Context, owners []ownerParts, changed <-cha
 	c.ready = ""
 	for _, o := range owners {
 		req := c.request(o, 0, wait) // built here, because the budget may change while polls are running
-		c.asking.Go(func() {
+		c.polls.Go(func() {
 			if c.s.pollOwner(ctx, c.s.peers.to(o.route), req) {
 				sign <- o.route.Owner
 			}
@@ -285,10 +286,10 @@ func (c *consumer) await(ctx context.Context, owners []ownerParts, changed <-cha
 func (s *Service) pollOwner(ctx context.Context, p *peer, req *nodev1.ConsumeOwnedRequest) bool {
 	// A long poll must not be the probe of a circuit breaker, which blocks all other calls meanwhile.
 	if p.failing() {
-		return s.answers(ctx, p)
+		return s.awaitRecovery(ctx, p)
 	}
 	retryAt := time.Now().Add(maxBackoff)
-	resp, err := request(ctx, p, req.GetWait().AsDuration()+s.cfg.RequestTimeout, p.waiting.ConsumeOwned, req)
+	resp, err := request(ctx, p, req.GetWait().AsDuration()+s.cfg.RequestTimeout, p.longPoll.ConsumeOwned, req)
 	if err == nil && len(resp.GetNotOwned()) < len(req.GetIndexes()) {
 		return true
 	}
@@ -319,7 +320,7 @@ const lateAnswerTimeout = 5 * time.Minute
 func (s *Service) reserveAt(
 	ctx context.Context, p *peer, req *nodev1.ConsumeOwnedRequest,
 ) (*nodev1.ConsumeOwnedResponse, error) {
-	if p.here {
+	if p.local {
 		return p.client.ConsumeOwned(ctx, req)
 	}
 	type answer struct {
@@ -327,7 +328,7 @@ func (s *Service) reserveAt(
 		err  error
 	}
 	var got answer
-	err := p.ask(ctx, s.cfg.RequestTimeout, func(ctx context.Context) error {
+	err := p.callIfHealthy(ctx, s.cfg.RequestTimeout, func(ctx context.Context) error {
 		if err := s.enter(); err != nil {
 			return err
 		}
@@ -358,7 +359,7 @@ func (s *Service) reserveAt(
 
 // probe checks an unresponsive owner in the background. Each owner has at most one probe in flight.
 func (s *Service) probe(p *peer) {
-	if !p.unreachable(time.Now()).IsZero() || s.enter() != nil {
+	if !p.blockedUntil(time.Now()).IsZero() || s.enter() != nil {
 		return
 	}
 	go func() {
@@ -372,10 +373,10 @@ func (s *Service) probeNow(ctx context.Context, p *peer) {
 	_, _ = request(ctx, p, s.cfg.RequestTimeout, p.client.ConsumeOwned, &nodev1.ConsumeOwnedRequest{Group: "probe"})
 }
 
-// answers probes a failing peer until it responds. It returns false if ctx ends first.
-func (s *Service) answers(ctx context.Context, p *peer) bool {
+// awaitRecovery probes a failing peer until it responds. It returns false if ctx ends first.
+func (s *Service) awaitRecovery(ctx context.Context, p *peer) bool {
 	for p.failing() && ctx.Err() == nil {
-		if at := p.unreachable(time.Now()); at.IsZero() {
+		if at := p.blockedUntil(time.Now()); at.IsZero() {
 			s.probeNow(ctx, p)
 		} else if !wait(ctx, nil, at) {
 			return false

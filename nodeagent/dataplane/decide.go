@@ -127,11 +127,11 @@ func minTime(a, b time.Time) time.Time {
 	return a
 }
 
-// judge turns a late acknowledgement into an error, so that the batch is sent again.
+// rejectLateAck turns a late acknowledgement into an error, so that the batch is sent again.
 //
 // Invariant I10: the owner checked its lease before responding. But if the call took longer than a lease, the owner may
 // since have been declared dead and its partition force-promoted.
-func judge(err error, sent, now time.Time, leaseTTL time.Duration) error {
+func rejectLateAck(err error, sent, now time.Time, leaseTTL time.Duration) error {
 	if err == nil && now.Sub(sent) > leaseTTL {
 		return cluster.Unavailable(cluster.CauseLeaseExpired,
 			"the acknowledgement took %s, longer than lease_ttl, %s", now.Sub(sent), leaseTTL)

@@ -76,13 +76,13 @@ func TestI10LateAcknowledgementIsUnknown(t *testing.T) {
 	sent := time.Unix(0, 0)
 	ttl := 10 * time.Second
 	refused := errors.New("refused")
-	if err := judge(nil, sent, sent.Add(ttl), ttl); err != nil {
+	if err := rejectLateAck(nil, sent, sent.Add(ttl), ttl); err != nil {
 		t.Errorf("an acknowledgement within lease_ttl: %v", err)
 	}
-	if err := judge(nil, sent, sent.Add(ttl+1), ttl); cluster.ReasonOf(err) != cluster.ReasonNoLeader {
+	if err := rejectLateAck(nil, sent, sent.Add(ttl+1), ttl); cluster.ReasonOf(err) != cluster.ReasonNoLeader {
 		t.Errorf("an acknowledgement after lease_ttl: %v, want NO_LEADER", err)
 	}
-	if err := judge(refused, sent, sent.Add(2*ttl), ttl); err != refused {
+	if err := rejectLateAck(refused, sent, sent.Add(2*ttl), ttl); err != refused {
 		t.Errorf("a late refusal: %v", err)
 	}
 }

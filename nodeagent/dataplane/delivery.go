@@ -70,7 +70,7 @@ func (v *Delivery) Next() Step {
 		if v.batch == nil {
 			batch, err := v.d.s.in.take(v.p, uint64(cmp.Or(v.d.s.cfg.BatchBytes, batchBytes)))
 			if err != nil {
-				v.unusable(err)
+				v.backOffAfterError(err)
 				continue
 			}
 			if len(batch) == 0 {
@@ -79,7 +79,7 @@ func (v *Delivery) Next() Step {
 			}
 			v.batch = batch
 		}
-		s := v.d.look(v.p, v.a)
+		s := v.d.situationOf(v.p, v.a)
 		s.keyed = slices.ContainsFunc(v.batch, (*chunk).keyed)
 		var next decision
 		next, v.a = decide(v.a, s, v.d.s.cfg.RerouteAfter)
@@ -94,7 +94,7 @@ func (v *Delivery) Next() Step {
 			return Step{Kind: StepAppend, Route: s.route, batch: v.batch}
 		case actReroute:
 			v.d.setStuck(v.p, true)
-			if route, ok := v.other(); ok {
+			if route, ok := v.rerouteTarget(); ok {
 				return Step{Kind: StepAppend, Route: route, batch: v.batch, reroute: true}
 			}
 		default:
@@ -105,13 +105,13 @@ func (v *Delivery) Next() Step {
 	}
 }
 
-// other picks another partition for the batch.
-func (v *Delivery) other() (Route, bool) {
-	route, ok := v.d.s.router.pickOther(v.p.Topic, v.d.unfit(v.p))
+// rerouteTarget picks another partition for the batch.
+func (v *Delivery) rerouteTarget() (Route, bool) {
+	route, ok := v.d.s.router.pickOther(v.p.Topic, v.d.rerouteFilter(v.p))
 	if !ok {
 		return Route{}, false
 	}
-	if now := v.d.s.deps.Now(); !v.d.s.peers.to(route).unreachable(now).IsZero() {
+	if now := v.d.s.deps.Now(); !v.d.s.peers.to(route).blockedUntil(now).IsZero() {
 		v.a = v.a.afterReroute(errPeerDown, now)
 		return Route{}, false
 	}
@@ -122,7 +122,7 @@ func (v *Delivery) other() (Route, bool) {
 // acknowledged in time (I2, I10).
 func (v *Delivery) Ended(s Step, err error, sent time.Time) {
 	now := v.d.s.deps.Now()
-	judged := judge(err, sent, v.d.leaseNow(), v.d.s.deps.LeaseTTL())
+	judged := rejectLateAck(err, sent, v.d.leaseNow(), v.d.s.deps.LeaseTTL())
 	if err == nil && judged != nil {
 		v.d.s.Stats.Late.Add(1)
 	}
@@ -133,7 +133,7 @@ func (v *Delivery) Ended(s Step, err error, sent time.Time) {
 		v.d.setStuck(v.p, judged != nil)
 	}
 	if judged != nil {
-		v.d.note(s.Route, judged)
+		v.d.noteFailure(s.Route, judged)
 		return
 	}
 	n := amountOf(v.batch...)
@@ -151,15 +151,15 @@ func (v *Delivery) done() bool {
 	batch := v.batch
 	v.batch = nil
 	if err := v.d.s.in.done(v.p, batch); err != nil {
-		v.unusable(err)
+		v.backOffAfterError(err)
 		return false
 	}
 	v.failures = 0
 	return true
 }
 
-// unusable backs off after an error of the local database. The records stay queued.
-func (v *Delivery) unusable(err error) {
+// backOffAfterError backs off after an error of the local database. The records stay queued.
+func (v *Delivery) backOffAfterError(err error) {
 	v.failures++
 	v.d.s.log.Error("the ingress queue failed; delivery is delayed", zap.Stringer("partition", v.p), zap.Error(err))
 	v.pause = v.d.s.deps.Now().Add(backoff(v.failures))

@@ -86,7 +86,7 @@ func (a *directAppender) append(chunks []*chunk) []*chunk {
 // route returns a partition's route, and whether it can take a direct append now.
 func (a *directAppender) route(p cluster.PartitionID) (Route, bool) {
 	d := a.d
-	s := d.look(p, attempt{})
+	s := d.situationOf(p, attempt{})
 	next, _ := decide(attempt{}, s, d.s.cfg.RerouteAfter)
 	available := next.action == actSend && !s.route.Granted && !d.isStuck(p)
 	return s.route, available && d.s.in.idle(p) // key order: never overtake queued records
@@ -167,8 +167,8 @@ func (a *directAppender) perform(steps []Step) {
 	errs, sent := d.send(a.sharedDeadline(time.Now()), directTimeout, closed, steps...)
 	now, ttl := d.leaseNow(), d.s.deps.LeaseTTL()
 	for i, s := range steps {
-		if err := judge(errs[i], sent, now, ttl); err != nil {
-			d.note(s.Route, err)
+		if err := rejectLateAck(errs[i], sent, now, ttl); err != nil {
+			d.noteFailure(s.Route, err)
 			continue
 		}
 		for _, c := range s.batch {

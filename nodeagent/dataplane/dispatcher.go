@@ -87,8 +87,8 @@ const (
 	lingerTime  = 5 * time.Millisecond
 )
 
-// look builds the situation for a decision about p.
-func (d *dispatcher) look(p cluster.PartitionID, a attempt) situation {
+// situationOf builds the situation for a decision about p.
+func (d *dispatcher) situationOf(p cluster.PartitionID, a attempt) situation {
 	s := situation{now: d.s.deps.Now()}
 	s.route, s.known = d.s.router.Route(p)
 	if !s.known {
@@ -101,21 +101,21 @@ func (d *dispatcher) look(p cluster.PartitionID, a attempt) situation {
 		}
 	}
 	if s.route.Owner != d.s.deps.Self && s.route.Address != "" {
-		s.peerRetryAt = d.s.peers.at(s.route.Address).unreachable(s.now)
+		s.peerRetryAt = d.s.peers.at(s.route.Address).blockedUntil(s.now)
 	}
 	// Look for a reroute target only if the partition is failing.
 	if !a.since.IsZero() || !s.route.Alive || !s.peerRetryAt.IsZero() {
-		_, s.others = d.s.router.pickOther(p.Topic, d.unfit(p))
+		_, s.others = d.s.router.pickOther(p.Topic, d.rerouteFilter(p))
 	}
 	return s
 }
 
-// unfit returns a predicate for the partitions that p's records must not be rerouted to.
-func (d *dispatcher) unfit(p cluster.PartitionID) func(cluster.PartitionID) bool {
+// rerouteFilter returns a predicate for the partitions that p's records must not be rerouted to.
+func (d *dispatcher) rerouteFilter(p cluster.PartitionID) func(cluster.PartitionID) bool {
 	return func(q cluster.PartitionID) bool { return q == p || d.isStuck(q) }
 }
 
-func (d *dispatcher) note(route Route, err error) {
+func (d *dispatcher) noteFailure(route Route, err error) {
 	d.s.Stats.Refused.Add(1)
 	d.s.log.Debug("append was not acknowledged, trying again", zap.Stringer("partition", route.Partition),
 		zap.String("owner", string(route.Owner)), zap.Uint64("epoch", uint64(route.Epoch)), zap.Error(err))
@@ -132,7 +132,7 @@ func (d *dispatcher) send(
 	}
 	defer to.release()
 	sent = d.leaseNow()
-	if to.here {
+	if to.local {
 		return d.appendHere(ctx, load), sent
 	}
 	resp, err := request(ctx, to, min(timeout, d.s.deps.LeaseTTL()), to.client.Append,

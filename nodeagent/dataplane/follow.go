@@ -233,11 +233,11 @@ func askOwner[Q, A any](
 	}
 	at := s.peers.to(r)
 	switch {
-	case at.here:
+	case at.local:
 		return method(at.follow, ctx, req)
 	case !r.Alive:
 		return answer, fmt.Errorf("%s, the owner of partition %s, is dead", r.Owner, s.router.nameOf(p))
-	case at.failing() && at.unreachable(time.Now()).IsZero():
+	case at.failing() && at.blockedUntil(time.Now()).IsZero():
 		// A long poll must not be the circuit breaker's probe, which blocks all other calls meanwhile.
 		s.probeNow(ctx, at)
 	}

@@ -26,7 +26,7 @@ type groupHandler struct {
 func (h groupHandler) ListGroups(
 	ctx context.Context, req *nodev1.ListGroupsRequest,
 ) (*nodev1.ListGroupsResponse, error) {
-	if err := h.allowAll(ctx, req.GetTopic(), req.GetOwnedTopicId()); err != nil {
+	if err := h.authorize(ctx, req.GetTopic(), req.GetOwnedTopicId()); err != nil {
 		return nil, err
 	}
 	if id := cluster.TopicID(req.GetOwnedTopicId()); id != 0 {
@@ -55,7 +55,7 @@ func (h groupHandler) DeleteGroup(
 	if err := cluster.ValidateGroupName(req.GetGroup()); err != nil {
 		return nil, err
 	}
-	if err := h.allowAll(ctx, req.GetTopic(), req.GetOwnedTopicId()); err != nil {
+	if err := h.authorize(ctx, req.GetTopic(), req.GetOwnedTopicId()); err != nil {
 		return nil, err
 	}
 	if id := cluster.TopicID(req.GetOwnedTopicId()); id != 0 {
@@ -80,8 +80,8 @@ func (h groupHandler) DeleteGroup(
 	return out, nil
 }
 
-// allowAll authorizes a request. One that names the topic by ID (owned) was forwarded and must come from an agent.
-func (h groupHandler) allowAll(ctx context.Context, topic string, owned uint64) error {
+// authorize authorizes a request. One that names the topic by ID (owned) was forwarded and must come from an agent.
+func (h groupHandler) authorize(ctx context.Context, topic string, owned uint64) error {
 	if owned != 0 {
 		return h.allow(ctx, false, "")
 	}
@@ -125,7 +125,7 @@ func askOwners[A any](
 	}
 	each(maps.All(owners), func(id cluster.NodeID, route Route) {
 		p := s.peers.to(route)
-		if !p.here && !route.Alive {
+		if !p.local && !route.Alive {
 			miss("%s is dead", id)
 			return
 		}
@@ -133,7 +133,7 @@ func askOwners[A any](
 			return answer(ask(ctx, topic.ID, p))
 		})
 		switch {
-		case err != nil && p.here:
+		case err != nil && p.local:
 			miss("%s: %v", id, err)
 		case err != nil:
 			miss("%s does not answer, or its version does not support this request: %v", id, err)

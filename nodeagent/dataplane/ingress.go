@@ -167,7 +167,7 @@ func (in *ingress) reserve(want amount) error {
 	}
 	if have := in.mu.total.bytes; have+want.bytes > in.maxBytes {
 		in.noteRefusal(want.bytes)
-		return notNow(cluster.ReasonLimit, "ingress_bytes",
+		return retryableError(cluster.ReasonLimit, "ingress_bytes",
 			"the ingress queue holds %d bytes; %d more would exceed ingress_bytes (%d)", have, want.bytes, in.maxBytes)
 	}
 	in.mu.refusingSince = time.Time{}
@@ -195,7 +195,7 @@ func (in *ingress) accept(chunks []*chunk) error {
 	in.mu.Unlock()
 
 	err := in.commit(chunks, amountOf(chunks...).bytes)
-	in.published(a, err)
+	in.publish(a, err)
 	return err
 }
 
@@ -220,9 +220,9 @@ func (in *ingress) commit(chunks []*chunk, size uint64) error {
 	return nil
 }
 
-// published makes an acceptance visible once all earlier ones are, along with any that waited for it. A failed commit
+// publish makes an acceptance visible once all earlier ones are, along with any that waited for it. A failed commit
 // may still have stored its chunks, so they are delivered too, but the queue then refuses new ones.
-func (in *ingress) published(a *acceptance, err error) {
+func (in *ingress) publish(a *acceptance, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if err != nil {

@@ -69,8 +69,8 @@ type group struct {
 		sync.Mutex
 		durable uint64 // res.acks as of the last commit
 	}
-	// over is set once the group was deleted or reset. It is set with committing held.
-	over atomic.Bool
+	// invalidated is set once the group was deleted or reset. It is set with committing held.
+	invalidated atomic.Bool
 }
 
 func newOwnedPartitions(cfg Config, deps Deps, stats *Stats) *ownedPartitions {
@@ -129,10 +129,10 @@ func (o *owned) group(name string, create bool, cfg Config) (*group, error) {
 		return nil, nil
 	}
 	if len(o.mu.groups) >= cfg.MaxGroups {
-		o.forgetUnused()
+		o.evictIdleGroups()
 	}
 	if len(o.mu.groups) >= cfg.MaxGroups {
-		return nil, notNow(cluster.ReasonLimit, "max_groups",
+		return nil, retryableError(cluster.ReasonLimit, "max_groups",
 			"partition %s has reached the limit of %d active groups (max_groups)", o.partition, len(o.mu.groups))
 	}
 	if !exists {
@@ -158,8 +158,8 @@ func (o *owned) group(name string, create bool, cfg Config) (*group, error) {
 // unusedAfter is longer than any consume waits, so an evicted group has no request in flight.
 const unusedAfter = 2 * MaxConsumeWait
 
-// forgetUnused evicts idle groups from memory. Their positions are stored in the log.
-func (o *owned) forgetUnused() {
+// evictIdleGroups evicts idle groups from memory. Their positions are stored in the log.
+func (o *owned) evictIdleGroups() {
 	now := o.now()
 	for name, g := range o.mu.groups {
 		if now.Sub(g.used) > unusedAfter && !g.holds(now) {
@@ -231,7 +231,7 @@ func (o *owned) resetGroup(name string, to cluster.Offset, dry bool) (r partitio
 // overwrite the reset position or recreate the deleted group.
 func (o *owned) end(g *group) {
 	delete(o.mu.groups, g.name)
-	g.over.Store(true)
+	g.invalidated.Store(true)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mu.back != nil {
@@ -420,7 +420,7 @@ func (o *owned) ready(g *group) (ready bool, next time.Time) {
 func (g *group) released() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.over.Load() {
+	if g.invalidated.Load() {
 		return closed
 	}
 	if g.mu.back == nil {
@@ -444,7 +444,7 @@ func (g *group) wake(now time.Time) {
 func (g *group) commit(l Log) error {
 	g.committing.Lock()
 	defer g.committing.Unlock()
-	if g.over.Load() {
+	if g.invalidated.Load() {
 		return cluster.Errorf(cluster.ReasonStaleReceipt, "consumer group %s was deleted or reset", g.name)
 	}
 	g.mu.Lock()

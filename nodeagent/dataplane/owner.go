@@ -108,7 +108,7 @@ type watch struct {
 	ready bool
 }
 
-// createGroupBudget is how long one round spends on creating a group. It is less than minPatience.
+// createGroupBudget is how long one round spends on creating a group. It is less than minConsumeTimeout.
 const createGroupBudget = 500 * time.Millisecond
 
 // createGroup creates a new group on many partitions concurrently, and returns those left for the next round. Each

@@ -18,8 +18,8 @@ import (
 // peers holds a client per address. Safe for concurrent use.
 type peers struct {
 	deps Deps
-	// here is the local agent.
-	here *peer
+	// local is the local agent.
+	local *peer
 	// slots is the limit of concurrent appends per peer.
 	slots int
 
@@ -39,13 +39,13 @@ const maxPeers = 4096
 // which opens when a call gets no response and then allows one probe at a time.
 type peer struct {
 	address string
-	here    bool
+	local   bool
 	client  nodev1connect.OwnerServiceClient
-	// waiting is for long polls, most of which are cancelled because another owner responds first.
-	waiting nodev1connect.OwnerServiceClient
-	groups  nodev1connect.GroupServiceClient
-	follow  nodev1connect.FollowServiceClient
-	logs    nodev1connect.LogServiceClient
+	// longPoll is for long polls, most of which are cancelled because another owner responds first.
+	longPoll nodev1connect.OwnerServiceClient
+	groups   nodev1connect.GroupServiceClient
+	follow   nodev1connect.FollowServiceClient
+	logs     nodev1connect.LogServiceClient
 	// slots limits the appends in flight, which bounds the memory that an unresponsive owner can tie up.
 	slots chan struct{}
 
@@ -57,7 +57,7 @@ type peer struct {
 		problem     error
 		retryAt     time.Time
 		probing     bool
-		// patience is the timeout for a consume; zero means minPatience. It doubles after each timeout.
+		// patience is the timeout for a consume; zero means minConsumeTimeout. It doubles after each timeout.
 		patience time.Duration
 	}
 }
@@ -65,8 +65,8 @@ type peer struct {
 const (
 	minPeerBackoff = 50 * time.Millisecond
 	maxPeerBackoff = 2 * time.Second
-	// minPatience is how long an unresponsive owner delays a consume before it is skipped.
-	minPatience = time.Second
+	// minConsumeTimeout is how long an unresponsive owner delays a consume before it is skipped.
+	minConsumeTimeout = time.Second
 )
 
 func newPeers(deps Deps, slots int) *peers {
@@ -78,7 +78,7 @@ func newPeers(deps Deps, slots int) *peers {
 // to returns the peer for a route's owner.
 func (ps *peers) to(r Route) *peer {
 	if r.Owner == ps.deps.Self {
-		return ps.here
+		return ps.local
 	}
 	return ps.at(r.Address)
 }
@@ -107,15 +107,15 @@ func (ps *peers) at(address string) *peer {
 	})
 	patient := connect.NewClient(dial(ps.deps.WaitingClient))
 	p := &peer{address: address, client: nodev1connect.NewOwnerServiceClient(often),
-		groups:  nodev1connect.NewGroupServiceClient(often),
-		waiting: nodev1connect.NewOwnerServiceClient(patient), follow: nodev1connect.NewFollowServiceClient(patient),
+		groups:   nodev1connect.NewGroupServiceClient(often),
+		longPoll: nodev1connect.NewOwnerServiceClient(patient), follow: nodev1connect.NewFollowServiceClient(patient),
 		logs: nodev1connect.NewLogServiceClient(patient), slots: make(chan struct{}, ps.slots)}
 	ps.mu.byAddress[address] = p
 	return p
 }
 
-// unreachable returns when the circuit breaker allows the next call, or zero if it does now.
-func (p *peer) unreachable(now time.Time) time.Time {
+// blockedUntil returns when the circuit breaker allows the next call, or zero if it does now.
+func (p *peer) blockedUntil(now time.Time) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -136,7 +136,7 @@ var (
 
 // call runs fn with a timeout, unless the circuit breaker is open. Calls to the local agent bypass both.
 func (p *peer) call(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
-	if p.here {
+	if p.local {
 		return fn(ctx)
 	}
 	p.mu.Lock()
@@ -158,7 +158,7 @@ func (p *peer) call(ctx context.Context, timeout time.Duration, fn func(context.
 		p.mu.probing = false
 	}
 	switch {
-	case err == nil || !silent(err):
+	case err == nil || !isNoResponse(err):
 		p.mu.failures = 0
 	case ctx.Err() != nil:
 		// The caller cancelled, which is not the peer's failure.
@@ -183,8 +183,8 @@ func request[Q, A any](
 	return answer, err
 }
 
-// silent reports whether an error means that the peer did not answer, as opposed to a refusal.
-func silent(err error) bool {
+// isNoResponse reports whether an error means that the peer did not answer, as opposed to a refusal.
+func isNoResponse(err error) bool {
 	switch connect.CodeOf(err) {
 	case connect.CodeUnavailable, connect.CodeDeadlineExceeded, connect.CodeCanceled:
 		return true
@@ -203,15 +203,15 @@ func (p *peer) failing() bool {
 	return p.mu.failures > 0
 }
 
-// ask is call for callers with other peers to try. It never acts as the probe of a failing peer, and its timeout is the
-// peer's patience, up to most.
-func (p *peer) ask(ctx context.Context, most time.Duration, fn func(context.Context) error) error {
+// callIfHealthy is call for callers with other peers to try. It never acts as the probe of a failing peer, and its
+// timeout is the peer's patience, up to most.
+func (p *peer) callIfHealthy(ctx context.Context, most time.Duration, fn func(context.Context) error) error {
 	p.mu.Lock()
 	if p.mu.failures > 0 {
 		p.mu.Unlock()
 		return errPeerDown
 	}
-	patience := min(max(p.mu.patience, minPatience), most)
+	patience := min(max(p.mu.patience, minConsumeTimeout), most)
 	p.mu.Unlock()
 	err := p.call(ctx, patience, fn)
 	p.mu.Lock()

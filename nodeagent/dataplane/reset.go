@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// resetPatience is how long a reset waits for an owner, or for a handoff to finish. It is shorter than a client's
+	// resetTimeout is how long a reset waits for an owner, or for a handoff to finish. It is shorter than a client's
 	// timeout for one attempt.
-	resetPatience = 3 * time.Second
-	resetRetry    = 50 * time.Millisecond
+	resetTimeout = 3 * time.Second
+	resetRetry   = 50 * time.Millisecond
 )
 
 // ResetGroup moves a group's position on a topic's partitions.
@@ -26,7 +26,7 @@ func (h groupHandler) ResetGroup(
 	if err := validateReset(req); err != nil {
 		return nil, err
 	}
-	if err := h.allowAll(ctx, req.GetTopic(), req.GetOwnedTopicId()); err != nil {
+	if err := h.authorize(ctx, req.GetTopic(), req.GetOwnedTopicId()); err != nil {
 		return nil, err
 	}
 	if id := cluster.TopicID(req.GetOwnedTopicId()); id != 0 {
@@ -70,7 +70,7 @@ func (s *Service) reset(ctx context.Context, req *nodev1.ResetGroupRequest) ([]*
 		return nil, cluster.Invalid("partitions", "topic %s has no partition %d: its partitions are 0 to %d",
 			topic.Name, last, topic.Partitions-1)
 	}
-	patience, cancel := context.WithTimeout(ctx, resetPatience)
+	patience, cancel := context.WithTimeout(ctx, resetTimeout)
 	defer cancel()
 	done := make(map[uint32]*nodev1.PartitionReset, len(left))
 	for {
@@ -115,11 +115,11 @@ func (s *Service) resetOnce(
 		}
 		var answer *nodev1.ResetGroupResponse
 		var err error
-		if p := s.peers.to(o); !p.here && !o.Alive {
+		if p := s.peers.to(o); !p.local && !o.Alive {
 			err = cluster.Unavailable(cluster.CauseOwnerUnavailable,
 				"its owner is dead, or not known: %s", cmp.Or(string(o.Owner), "-"))
-		} else if answer, err = request(ctx, p, min(s.cfg.RequestTimeout, resetPatience), p.groups.ResetGroup,
-			there); err != nil && !p.here {
+		} else if answer, err = request(ctx, p, min(s.cfg.RequestTimeout, resetTimeout), p.groups.ResetGroup,
+			there); err != nil && !p.local {
 			err = cluster.Unavailable(cluster.CauseOwnerUnavailable,
 				"%s does not answer, or its version does not support this request: %v", o.Owner, err)
 		}

@@ -410,7 +410,7 @@ func (r *Router) place(
 	}
 	run.Lock()
 	defer run.Unlock()
-	if run.count > 0 && !r.takes(t, run.at, first) {
+	if run.count > 0 && !r.available(t, run.at, first) {
 		run.count = 0
 	}
 	for i := range records {
@@ -433,8 +433,8 @@ func (r *Router) place(
 	return out, nil
 }
 
-// takes reports whether a partition is alive, not frozen and not avoided.
-func (r *Router) takes(t *topicRoutes, i uint32, avoid func(cluster.PartitionID) bool) bool {
+// available reports whether a partition is alive, not frozen and not avoided.
+func (r *Router) available(t *topicRoutes, i uint32, avoid func(cluster.PartitionID) bool) bool {
 	p := cluster.PartitionID{Topic: t.topic.ID, Index: i}
 	route, ok := r.route(t, p)
 	return ok && route.Alive && !route.Granted && !avoid(p)
@@ -458,7 +458,7 @@ func (r *Router) pickOther(id cluster.TopicID, avoid func(cluster.PartitionID) b
 func (r *Router) pick(t *topicRoutes, avoid func(cluster.PartitionID) bool) (uint32, bool) {
 	n := uint64(t.topic.Partitions)
 	for range min(n, maxPick) {
-		if i := uint32(t.next.Add(1) % n); r.takes(t, i, avoid) {
+		if i := uint32(t.next.Add(1) % n); r.available(t, i, avoid) {
 			return i, true
 		}
 	}

@@ -112,7 +112,7 @@ func New(cfg Config, deps Deps) (*Service, error) {
 	s.life, s.end = context.WithCancel(context.Background())
 	s.peers = newPeers(deps, cfg.AppendsPerOwner)
 	s.disk = diskGuard{free: deps.DiskFree, reserve: cfg.DiskReserve, now: deps.Now}
-	s.peers.here = &peer{here: true, client: s.Owner(), waiting: s.Owner(), groups: groupHandler{s, anybody},
+	s.peers.local = &peer{local: true, client: s.Owner(), longPoll: s.Owner(), groups: groupHandler{s, anybody},
 		follow: followHandler{s, anybody}, logs: logHandler{s}, slots: make(chan struct{}, cfg.AppendsPerOwner)}
 	s.dispatcher = &dispatcher{s: s, leaseNow: leaseNow}
 	s.direct = &directAppender{d: s.dispatcher, pending: map[cluster.NodeID]*pendingBatch{}}
@@ -190,8 +190,8 @@ func (s *Service) Depth() (uint64, cluster.Bytes) {
 	return records, cluster.Bytes(bytes)
 }
 
-// notNow returns an error with a retry delay. field names the limiting setting, if there is one.
-func notNow(reason cluster.Reason, field, format string, args ...any) error {
+// retryableError returns an error with a retry delay. field names the limiting setting, if there is one.
+func retryableError(reason cluster.Reason, field, format string, args ...any) error {
 	e := cluster.Errorf(reason, format, args...)
 	e.Field, e.RetryAfter = field, time.Second
 	return e
@@ -223,6 +223,6 @@ func (g *diskGuard) check() error {
 	if g.err != nil || g.last >= g.reserve {
 		return nil
 	}
-	return notNow(cluster.ReasonLimit, "min_disk_free", "the disk has %d bytes left, min_disk_free is %d",
+	return retryableError(cluster.ReasonLimit, "min_disk_free", "the disk has %d bytes left, min_disk_free is %d",
 		g.last, g.reserve)
 }

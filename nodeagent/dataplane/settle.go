@@ -12,8 +12,8 @@ import (
 // settleFunc acknowledges or extends one reservation.
 type settleFunc func(*reservations, cluster.Offset, uint64) settlement
 
-// given is a parsed receipt with its original text.
-type given struct {
+// parsedReceipt is a parsed receipt with its original text.
+type parsedReceipt struct {
 	receipt
 	text string
 }
@@ -40,7 +40,7 @@ func (o *outcome) add(done uint32, errs ...*nodev1.ReceiptError) {
 	o.errors = append(o.errors, errs...)
 }
 
-func (o *outcome) refuse(err error, receipts ...given) {
+func (o *outcome) refuse(err error, receipts ...parsedReceipt) {
 	reason, message := refusal(err)
 	for _, r := range receipts {
 		o.add(0, &nodev1.ReceiptError{Receipt: r.text, Reason: reason, Message: message})
@@ -48,8 +48,8 @@ func (o *outcome) refuse(err error, receipts ...given) {
 }
 
 // parseReceipts groups receipts by the key that of returns. Malformed receipts and errors from of go to out.
-func parseReceipts[K comparable](texts []string, of func(receipt) (K, error), out *outcome) map[K][]given {
-	groups := map[K][]given{}
+func parseReceipts[K comparable](texts []string, of func(receipt) (K, error), out *outcome) map[K][]parsedReceipt {
+	groups := map[K][]parsedReceipt{}
 	for _, text := range texts {
 		var k K
 		r, err := parseReceipt(text)
@@ -57,10 +57,10 @@ func parseReceipts[K comparable](texts []string, of func(receipt) (K, error), ou
 			k, err = of(r)
 		}
 		if err != nil {
-			out.refuse(err, given{r, text})
+			out.refuse(err, parsedReceipt{r, text})
 			continue
 		}
-		groups[k] = append(groups[k], given{r, text})
+		groups[k] = append(groups[k], parsedReceipt{r, text})
 	}
 	return groups
 }
@@ -82,14 +82,16 @@ func (s *Service) settleOwned(
 	}
 	var out outcome
 	groups := parseReceipts(texts, func(r receipt) (key, error) { return key{r.partition, r.group}, nil }, &out)
-	each(maps.All(groups), func(k key, receipts []given) {
+	each(maps.All(groups), func(k key, receipts []parsedReceipt) {
 		s.owned.settle(k.partition, k.group, receipts, fn, &out)
 	})
 	return out.done, out.errors, ctx.Err()
 }
 
 // settle applies fn to the receipts of one group and partition, and then persists the group's position.
-func (op *ownedPartitions) settle(p cluster.PartitionID, name string, receipts []given, fn settleFunc, out *outcome) {
+func (op *ownedPartitions) settle(
+	p cluster.PartitionID, name string, receipts []parsedReceipt, fn settleFunc, out *outcome,
+) {
 	o, err := op.get(p)
 	if err != nil {
 		out.refuse(err, receipts...)
@@ -100,7 +102,7 @@ func (op *ownedPartitions) settle(p cluster.PartitionID, name string, receipts [
 		out.refuse(err, receipts...)
 		return
 	}
-	var done []given
+	var done []parsedReceipt
 	for _, r := range receipts {
 		if g == nil || r.epoch != o.epoch {
 			out.refuse(cluster.Errorf(cluster.ReasonStaleReceipt,
