@@ -21,7 +21,7 @@ import (
 const reserve cluster.Bytes = 64 << 20
 
 // pollInterval is how often Watch and Wait measure the disk.
-const look = time.Second
+const pollInterval = time.Second
 
 // Reserve returns the free space that a daemon keeps: 64 MiB, or a tenth of a small disk.
 func Reserve(total cluster.Bytes) cluster.Bytes { return min(reserve, total/10) }
@@ -79,7 +79,7 @@ func (g *Guard) short(s Space, least cluster.Bytes) error {
 	e := cluster.Errorf(cluster.ReasonBlocked,
 		"the disk of %s is full: %s free, at least %s are needed; the daemon resumes automatically once space is freed",
 		g.dir, humanize.IBytes(uint64(s.Free)), humanize.IBytes(uint64(least)))
-	e.RetryAfter = look
+	e.RetryAfter = pollInterval
 	return e
 }
 
@@ -88,7 +88,7 @@ func (g *Guard) FS(ctx context.Context, fs vfs.FS) vfs.FS {
 	return vfs.OnDiskFull(fs, func() {
 		// Pebble retries some writes forever without a delay. Always sleep, to avoid a busy loop when the measurement
 		// shows free space, as it does with a quota.
-		backoff.Sleep(ctx, look)
+		backoff.Sleep(ctx, pollInterval)
 		_ = Wait(ctx, g.CheckStart)
 	})
 }
@@ -109,7 +109,7 @@ func (g *Guard) Watch(ctx context.Context, short func()) {
 			g.log.Info("free disk space has recovered", zap.String("dir", g.dir))
 			full = false
 		}
-		if !backoff.Sleep(ctx, look) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			return
 		}
 	}
@@ -118,7 +118,7 @@ func (g *Guard) Watch(ctx context.Context, short func()) {
 // Wait polls check until it returns nil. It returns ctx's error if ctx ends first.
 func Wait(ctx context.Context, check func() error) error {
 	for check() != nil {
-		if !backoff.Sleep(ctx, look) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			return ctx.Err()
 		}
 	}
