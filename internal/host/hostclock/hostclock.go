@@ -15,7 +15,7 @@ import (
 
 // minJump is the smallest difference between two clocks that counts as a jump. Smaller ones come from the delay between
 // readings, or from clock slewing.
-const jump = 10 * time.Millisecond
+const minJump = 10 * time.Millisecond
 
 // Clock is a monotonic clock that includes suspended time. Its zero value is ready to use, and it is safe for
 // concurrent use.
@@ -42,11 +42,11 @@ func (c *Clock) read(now time.Time, suspends time.Duration) time.Time {
 		return now
 	}
 	ahead := now.Round(0).Sub(c.last.Round(0)) - now.Sub(c.last)
-	if slept := suspends - c.suspends; slept >= jump {
+	if slept := suspends - c.suspends; slept >= minJump {
 		c.suspends = suspends
 		ahead = max(ahead, slept)
 	}
-	if ahead >= jump {
+	if ahead >= minJump {
 		c.missed += ahead
 	}
 	c.last = now

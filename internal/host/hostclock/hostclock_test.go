@@ -56,7 +56,7 @@ func TestNowIsTheTime(t *testing.T) {
 	c.Now()
 	before := time.Now()
 	now := c.Now()
-	if now.Before(before) || now.After(time.Now().Add(jump)) {
+	if now.Before(before) || now.After(time.Now().Add(minJump)) {
 		t.Fatalf("%s is not between %s and now", now, before)
 	}
 }
