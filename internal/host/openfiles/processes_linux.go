@@ -17,7 +17,7 @@ type Process struct {
 	// Unit is the process's systemd unit, such as "redis-server.service", or "" if it has none.
 	Unit string
 	// startTime is the start time from /proc/PID/stat. Only Servers sets it.
-	begun string
+	startTime string
 }
 
 // String describes the process, as in "redis-server (process 812)".

@@ -40,7 +40,7 @@ func Servers(dir string) ([]Process, error) {
 			hidden = err
 		}
 		if (err == nil && os.SameFile(cwd, at) || p.Names(dir)) && listens(process) {
-			out = append(out, known(pid))
+			out = append(out, describeProcess(pid))
 		}
 	}
 	if len(out) > 0 {
@@ -52,28 +52,28 @@ func Servers(dir string) ([]Process, error) {
 	}
 	for _, u := range uses {
 		if !slices.ContainsFunc(out, func(p Process) bool { return p.PID == u.PID }) {
-			out = append(out, known(u.PID))
+			out = append(out, describeProcess(u.PID))
 		}
 	}
 	return out, err
 }
 
-func known(pid int) Process {
+func describeProcess(pid int) Process {
 	process := filepath.Join("/proc", strconv.Itoa(pid))
-	begun, _ := beginning(process)
-	return Process{PID: pid, Name: name(process), Unit: unit(process), begun: begun}
+	begun, _ := startTimeOf(process)
+	return Process{PID: pid, Name: name(process), Unit: unit(process), startTime: begun}
 }
 
 // Runs reports whether a process that Servers returned is still running. It is cheap, and returns false for a process
 // that is not visible.
 func (p Process) Runs() bool {
-	begun, runs := beginning(filepath.Join("/proc", strconv.Itoa(p.PID)))
-	return runs && begun == p.begun
+	begun, runs := startTimeOf(filepath.Join("/proc", strconv.Itoa(p.PID)))
+	return runs && begun == p.startTime
 }
 
 // startTimeOf returns a process's start time, which distinguishes it from later processes with the same PID. runs is
 // false if the process has exited, including a zombie.
-func beginning(process string) (at string, runs bool) {
+func startTimeOf(process string) (at string, runs bool) {
 	text, err := os.ReadFile(filepath.Join(process, "stat"))
 	if err != nil {
 		return "", false
