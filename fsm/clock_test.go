@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestC30FlapsAreCounted: verdicts that come soon after the return from the one before add up; the first one, and one
-// after a long time, does not.
+// A death counts as a flap if it comes soon after the node's return. The first death does not count, and a long stable
+// period resets the count.
 func TestC30FlapsAreCounted(t *testing.T) {
 	s := scripted(t, "register id=a store=A inc=1 at=100")
 	at, window := 200, int(cluster.FlapWindow/time.Second)
@@ -28,7 +28,7 @@ func TestC30FlapsAreCounted(t *testing.T) {
 			}
 		})
 	}
-	// A restart without a verdict is no return.
+	// A restart without being declared dead is not a return.
 	s.run(fmt.Sprintf("register id=a store=A inc=8 at=%d", at+5))
 	s.m.Read(func(r Reader) {
 		if n, _ := r.Node("a"); n.AliveSince.Unix() != int64(at) {
@@ -37,7 +37,7 @@ func TestC30FlapsAreCounted(t *testing.T) {
 	})
 }
 
-// TestC30TheTimeOfAFlipStays: it is the proposer's clock at the flip, through later targets and cancellations.
+// MovedAt is the proposer's time of the flip. Later targets and cancellations do not change it.
 func TestC30TheTimeOfAFlipStays(t *testing.T) {
 	s := scripted(t)
 	moved := func() int64 {

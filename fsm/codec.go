@@ -13,7 +13,7 @@ import (
 
 var marshalOptions = proto.MarshalOptions{Deterministic: true}
 
-// Encode returns the log entry of a command.
+// Encode encodes a command as a log entry.
 func Encode(cmd *storagev1.Command) ([]byte, error) {
 	b, err := marshalOptions.Marshal(cmd)
 	if err != nil {
@@ -22,8 +22,7 @@ func Encode(cmd *storagev1.Command) ([]byte, error) {
 	return b, nil
 }
 
-// decode returns the command of a log entry. A field that this version does not know is an error: it
-// could be a command, or part of one, that other replicas act on.
+// decode decodes the command in a log entry. An unknown field is an error, because newer replicas may act on it.
 func decode(b []byte) (*storagev1.Command, error) {
 	cmd := &storagev1.Command{}
 	if err := proto.Unmarshal(b, cmd); err != nil {
@@ -59,7 +58,7 @@ func hasUnknown(m protoreflect.Message) bool {
 func marshal(m proto.Message) []byte {
 	b, err := marshalOptions.Marshal(m)
 	if err != nil {
-		// Only invalid UTF-8 can get here, and commands are checked for it when they are decoded.
+		// Marshal fails only on invalid UTF-8, which decode has already rejected.
 		panic(fmt.Sprintf("invariant: record can't be encoded: %v", err))
 	}
 	return b
@@ -116,7 +115,7 @@ func node(r *storagev1.NodeRecord) cluster.Node {
 	return n
 }
 
-// register puts into n what the node says of itself. All else stays.
+// register copies the fields of a registration into n, and leaves the others unchanged.
 func register(n *cluster.Node, c *storagev1.RegisterNode) {
 	n.ID, n.StoreID, n.Incarnation = cluster.NodeID(c.GetNodeId()), cluster.StoreID(c.GetStoreId()),
 		cluster.Incarnation(c.GetIncarnation())
@@ -151,7 +150,7 @@ func offsets(rs []*storagev1.PartitionOffsetRecord) []cluster.PartitionOffset {
 	return out
 }
 
-// AdoptedRecord returns the record of an adopted directory, for CreateTopic; nil for none.
+// AdoptedRecord encodes an adopted directory for CreateTopic. It returns nil for the zero value.
 func AdoptedRecord(a cluster.AdoptedDirectory) *storagev1.AdoptedRecord {
 	if a == (cluster.AdoptedDirectory{}) {
 		return nil
@@ -280,7 +279,7 @@ func ended(r *storagev1.MoveHistoryRecord) cluster.MoveRecord {
 	}
 }
 
-// SettingsRecord returns the record of a SetSettings command.
+// SettingsRecord encodes settings for SetSettings.
 func SettingsRecord(s cluster.Settings) *storagev1.SettingsRecord {
 	return &storagev1.SettingsRecord{
 		MaxInFlightMoves: s.MaxInFlightMoves, MaxMovesPerNode: s.MaxMovesPerNode,
@@ -307,7 +306,7 @@ func settings(r *storagev1.SettingsRecord) cluster.Settings {
 		MoveCooldown: time.Duration(r.GetMoveCooldown()), MaxAwayPercent: r.GetMaxAwayPercent(),
 		BalanceBy: cluster.BalanceBy(r.GetBalanceBy()), RebalanceWindow: r.GetRebalanceWindow(),
 	}
-	if s.MaxAwayPercent == 0 { // a record of a version that did not have it
+	if s.MaxAwayPercent == 0 { // written by a release without this setting
 		s.MaxAwayPercent = cluster.DefaultSettings().MaxAwayPercent
 	}
 	if s.BalanceBy == 0 { // likewise

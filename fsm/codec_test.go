@@ -13,7 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestStoredFieldsComeBack: every field of what is stored, also one that a record got yesterday.
+// Every field of the stored types survives encoding and decoding. Reflection covers newly added fields.
 func TestStoredFieldsComeBack(t *testing.T) {
 	comesBack(t, nodeRecord, node)
 	comesBack(t, TopicRecord, topic)
@@ -29,7 +29,7 @@ func comesBack[V any, R proto.Message](t *testing.T, store func(V) R, load func(
 	at := rapid.Custom(func(t *rapid.T) time.Time {
 		return time.Unix(0, rapid.Int64Range(1, 1<<61).Draw(t, "nanoseconds")).UTC()
 	})
-	set := rapid.Uint32Range(1, 100) // settings that are zero are those of a version that did not have them
+	set := rapid.Uint32Range(1, 100) // zero would decode as the default, because older releases lacked the setting
 	gen := rapid.MakeCustom[V](rapid.MakeConfig{
 		Types: map[reflect.Type]*rapid.Generator[any]{reflect.TypeFor[time.Time](): at.AsAny()},
 		Fields: map[reflect.Type]map[string]*rapid.Generator[any]{reflect.TypeFor[cluster.Settings](): {

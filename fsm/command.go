@@ -10,8 +10,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// handlers carry out commands, one for each message that storagev1.Command can hold. Each checks everything before it
-// writes anything, so that a refusal changes nothing.
+// handlers has one handler for each message type of storagev1.Command. A handler validates everything before it writes
+// anything, so that a refused command changes nothing.
 var handlers = []handler{
 	on(func(*state, *storagev1.Noop) Result { return Result{} }),
 	on((*state).registerNode),
@@ -61,7 +61,7 @@ func on[M proto.Message](run func(*state, M) Result) handler {
 	}}
 }
 
-// onPartition is on for a command about a partition, which has to exist.
+// onPartition is like on, for a command about a partition. It refuses the command if the partition does not exist.
 func onPartition[M interface {
 	proto.Message
 	GetPartition() *storagev1.PartitionRef
@@ -76,7 +76,7 @@ func onPartition[M interface {
 	})
 }
 
-// carryOut does what a command says.
+// carryOut runs the handler of a command.
 func (st *state) carryOut(cmd *storagev1.Command) (Result, error) {
 	m := cmd.ProtoReflect()
 	what := m.Get(m.WhichOneof(m.Descriptor().Oneofs().Get(0))).Message()
@@ -89,7 +89,7 @@ func (st *state) carryOut(cmd *storagev1.Command) (Result, error) {
 		cmd.GetCommand())
 }
 
-// Command returns the command to do what a message says. It panics for one that storagev1.Command can't hold.
+// Command wraps a message in a storagev1.Command. It panics if the message is not a command.
 func Command(what proto.Message) *storagev1.Command {
 	cmd := &storagev1.Command{}
 	kinds := cmd.ProtoReflect().Descriptor().Oneofs().Get(0).Fields()

@@ -11,8 +11,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// TestEventsAreBounded: the oldest goes when one more comes than are kept, in memory as in the database, and ids go on
-// after a restart.
+// Events beyond EventLimit are dropped oldest first, both in memory and in the database, and ids continue after a
+// restart.
 func TestEventsAreBounded(t *testing.T) {
 	fs := vfs.NewMem()
 	m := openTest(t, fs)
@@ -33,7 +33,7 @@ func TestEventsAreBounded(t *testing.T) {
 		return list, oldest, newest
 	}
 	all, oldest, newest := read(m, 0, 0)
-	// The default is the first value of one of them: it changed nothing.
+	// Allow for commands that changed nothing and so have no event.
 	if len(all) != EventLimit || newest-oldest+1 != EventLimit || newest < EventLimit+more-2 {
 		t.Fatalf("%d are kept, %d to %d", len(all), oldest, newest)
 	}

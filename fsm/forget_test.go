@@ -7,8 +7,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// TestI1OnlyTheDeadAreForgotten: partitions begin anew elsewhere when their owner is dead in the very incarnation that
-// the operator saw, and when nothing of them has changed since. Whoever lives acknowledges writes to them.
+// ForgetNode recreates partitions only if their owner is dead in the incarnation that the operator saw, and if they
+// have not changed since. A live owner would still be acknowledging writes.
 func TestI1OnlyTheDeadAreForgotten(t *testing.T) {
 	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "create name=t owners=a",
 		"opened p=t/0 node=a epoch=1")
@@ -39,8 +39,8 @@ func TestI1OnlyTheDeadAreForgotten(t *testing.T) {
 	s.is(topic, "b")
 }
 
-// TestI1OnlyALostServiceIsReplaced: a partition gets a restored backup when its owner is dead in the very incarnation
-// that the operator saw, or when its owner itself begins anew.
+// ReplacePartition requires that the owner is dead in the incarnation that the operator saw, or that the owner itself
+// gets the replacement.
 func TestI1OnlyALostServiceIsReplaced(t *testing.T) {
 	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "register id=c store=sc inc=5",
 		"create name=log owners=a")
@@ -95,7 +95,7 @@ func TestI1OnlyALostServiceIsReplaced(t *testing.T) {
 	}
 	is("begun anew by its owner", "")
 
-	// A move takes it to a directory of the other store's own.
+	// After a move, the partition is in the new owner's own directory.
 	if r := replace("main", "b", dir, 0, 4); r != 0 {
 		t.Fatal(r)
 	}

@@ -9,7 +9,7 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// FuzzCommand: what is taken for a command is written as the same command, so that a replica can send it on.
+// FuzzCommand checks that a decoded command round-trips, so that a replica can forward it.
 func FuzzCommand(f *testing.F) {
 	f.Add(mustEncode(f, noop()))
 	f.Add(mustEncode(f, registerCmd("agent-1", "s1", 1)))
@@ -26,7 +26,7 @@ func FuzzCommand(f *testing.F) {
 	})
 }
 
-// FuzzRecord: a revision that is kept for watches reads as what is written for it.
+// FuzzRecord checks that a revision in the watch history round-trips.
 func FuzzRecord(f *testing.F) {
 	s := cluster.DefaultSettings()
 	b, err := proto.Marshal(revisionRecord(cluster.RevisionChanges{Revision: 4, Changes: []cluster.Change{

@@ -19,10 +19,9 @@ import (
 
 var release = flag.Bool("release", false, "record the fields of the newest level")
 
-// TestNewFieldsHaveTheirLevel: testdata/fields-N.txt lists the fields that commands and records had when level N was
-// released. A field that came later says since when it is there, or controllers of an older version would stop at the
-// first command that has it. Fields of a message that came later need no level: the field that holds the message has
-// one.
+// testdata/fields-N.txt lists the fields of commands and records when level N was released. A later field must declare
+// its level, or older controllers would stop at the first command that sets it. The fields of a new message need no
+// level, because the field that holds the message has one.
 func TestNewFieldsHaveTheirLevel(t *testing.T) {
 	released := map[string]Level{}
 	holders := map[string]Level{} // the level that introduced each message
@@ -88,7 +87,8 @@ func raise(level Level, controllers ...string) *storagev1.Command {
 			RaiseLevel: &storagev1.RaiseLevel{Level: uint32(level), Controllers: controllers}}}
 }
 
-// TestLevelIsRaisedOnceAllVouch: a controller that was recorded after the others were asked has not said what it knows.
+// The level is raised only if the command lists every controller. One that joined after the others were asked has not
+// reported its level.
 func TestLevelIsRaisedOnceAllVouch(t *testing.T) {
 	fs := vfs.NewMem()
 	m := openTest(t, fs)
@@ -118,7 +118,7 @@ func TestLevelIsRaisedOnceAllVouch(t *testing.T) {
 	if level() != 2 {
 		t.Errorf("level %d after a restart", level())
 	}
-	// What a newer version raised stops this one, by the log and by the state.
+	// An unsupported level is fatal, both in a log entry and in the stored state.
 	b := mustEncode(t, raise(NewestLevel+1, "ctl-1", "ctl-2"))
 	if _, err := m.Apply([]Entry{{Index: m.AppliedIndex() + 1, Command: b}}); err == nil ||
 		!strings.Contains(err.Error(), "run the version") {

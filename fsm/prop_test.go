@@ -16,8 +16,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// drawCommand draws a command over few names, so that many are accepted; m's state makes its compare-and-swaps
-// match.
+// drawCommand draws a random command. It uses few names and takes expected values from m's state, so that many commands
+// are accepted.
 func drawCommand(t *rapid.T, m *Machine) *storagev1.Command {
 	nodes := []string{"n1", "n2", "n3"}
 	node := rapid.SampledFrom(nodes).Draw(t, "node")
@@ -103,8 +103,8 @@ func dumpOf(m *Machine) (d dump) {
 	return d
 }
 
-// TestReplicasAgree: the same log gives the same state, hash and results, however it is batched; so does
-// a snapshot at any point with the rest of the log; and so does a crash at any point with a replay.
+// The same log yields the same state, hash and results when it is applied in different batches, after a snapshot at any
+// point, or replayed after a crash at any point.
 func TestReplicasAgree(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		fsA, fsB, fsC := vfs.NewMem(), vfs.NewMem(), vfs.NewCrashableMem()
@@ -170,7 +170,8 @@ func checkStep(t *rapid.T, before, after dump, cmd *storagev1.Command, r Result)
 		if a.Owner == o.Owner {
 			continue
 		}
-		// Invariant I1, I5, I6: an owner changes by a flip with the live grant, or by a promotion past a dead one.
+		// Invariant I1, I5, I6: an owner changes only by a flip with the live grant, or by a forced promotion from a
+		// dead owner.
 		switch cmd.GetCommand().(type) {
 		case *storagev1.Command_CompleteMove:
 			if !o.Granted || a.Owner != o.Target {
@@ -188,7 +189,7 @@ func checkStep(t *rapid.T, before, after dump, cmd *storagev1.Command, r Result)
 	}
 }
 
-// checkHistory folds all revisions and compares with the state (the watches' promise).
+// checkHistory replays all revisions as a watcher would, and compares the result with the state.
 func checkHistory(t *rapid.T, m *Machine) {
 	as := map[cluster.PartitionID]cluster.Assignment{}
 	nodes := map[cluster.NodeID]cluster.Node{}
@@ -243,7 +244,7 @@ func restoreInto(t *rapid.T, from, to *Machine) {
 	must(t, err)
 	must(t, s.Close())
 	whole := buf.Bytes()
-	// A damaged or cut stream is refused and changes nothing.
+	// A corrupt or truncated stream is refused and changes nothing.
 	cut := bytes.Clone(whole)
 	cut[len(cut)/2] ^= 1
 	if err := to.Restore(bytes.NewReader(cut)); err == nil {
@@ -264,7 +265,7 @@ func hashRapid(t *rapid.T, m *Machine) string {
 	return fmt.Sprintf("%s@%d", h, rev)
 }
 
-// TestC55CompactedHistory: a watcher that is too far behind, or ahead, is told so; one that is not gets all.
+// A watcher that is too far behind or ahead gets REVISION_COMPACTED. Any other gets all revisions.
 func TestC55CompactedHistory(t *testing.T) {
 	m, err := Open("db", Options{FS: vfs.NewMem(), HistoryLimit: 5})
 	must(t, err)
@@ -286,7 +287,7 @@ func TestC55CompactedHistory(t *testing.T) {
 	}
 }
 
-// TestRequestIsAppliedOnce: a retry after an unknown outcome is answered like the first time.
+// A retry with the same request id gets the original result.
 func TestRequestIsAppliedOnce(t *testing.T) {
 	fs := vfs.NewMem()
 	m := openTest(t, fs)
@@ -300,7 +301,7 @@ func TestRequestIsAppliedOnce(t *testing.T) {
 	}
 }
 
-// BenchmarkApply: batches of 64 registrations on the real disk.
+// BenchmarkApply applies batches of 64 registrations on the real disk.
 func BenchmarkApply(b *testing.B) {
 	m, err := Open(b.TempDir(), Options{})
 	must(b, err)

@@ -11,7 +11,7 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// Large revisions do not stay in memory by the thousand, and watches still get all of the history.
+// The cache of recent revisions is limited by the number of changes, and watches still get the whole history.
 func TestRecentChangesAreBounded(t *testing.T) {
 	m := openTest(t, vfs.NewMem())
 	do(t, m, registerCmd("n1", "s1", 1))

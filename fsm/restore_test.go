@@ -14,8 +14,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// backedUp returns a backup of a cluster of nodes a, b, c with topic t of 3 partitions at a; partition 0 is on its way
-// to b.
+// backedUp returns a backup of a cluster with nodes a, b and c. Node a owns all 3 partitions of topic t, and partition
+// 0 is moving to b.
 func backedUp(t *testing.T) (file []byte, topic uint64) {
 	t.Helper()
 	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "register id=c store=sc inc=5",
@@ -41,8 +41,8 @@ func imported(t *testing.T, file []byte) *script {
 	return s
 }
 
-// claim registers a node anew and has it claim copies "index identity[ marker:dest]…", where a leading "-" is one that
-// lies aside.
+// claim registers a node again and sends its claims. Each copy has the form "index identity[ marker:dest]…". A leading
+// "-" marks a copy that is not active.
 func (s *script) claim(topic uint64, node string, copies ...string) {
 	s.t.Helper()
 	s.run(fmt.Sprintf("register id=%s store=s%s inc=9", node, node))
@@ -67,7 +67,7 @@ func (s *script) claim(topic uint64, node string, copies ...string) {
 	s.takes(cmd)
 }
 
-// takes applies a command that is not to be refused.
+// takes applies a command and fails the test if it is refused.
 func (s *script) takes(what proto.Message) {
 	s.t.Helper()
 	if r := do(s.t, s.m, Command(what)); r.Err != nil {
@@ -75,7 +75,7 @@ func (s *script) takes(what proto.Message) {
 	}
 }
 
-// is demands who owns partitions: "?" for one that is not confirmed.
+// is checks the owners of a topic's partitions. "?" stands for an unconfirmed partition.
 func (s *script) is(topic uint64, want ...string) {
 	s.t.Helper()
 	var got []string
@@ -100,7 +100,8 @@ func (s *script) outcome(topic uint64, index uint32, move uint64) (o cluster.Out
 	return o
 }
 
-// TestImport: the new state numbers far above the old one, takes nothing for granted, and survives being opened again.
+// An imported state has rebased revisions and epochs, dead nodes and unconfirmed partitions. A corrupt backup is
+// detected.
 func TestImport(t *testing.T) {
 	file, topic := backedUp(t)
 	s := imported(t, file)
@@ -141,14 +142,14 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// TestClaims: a copy without a marker settles its partition at once; one with a marker when all have spoken, and then
-// the latest copy wins. What came off worse is salvaged, unless the winner's copy came by that very move.
+// A copy without a marker confirms its partition immediately. With a marker, the newest copy wins once all nodes have
+// reported. Superseded copies are salvaged, unless the winner came from them by a regular flip.
 func TestClaims(t *testing.T) {
 	file, topic := backedUp(t)
 	id := func(format string) string { return fmt.Sprintf(format, topic) }
 
 	s := imported(t, file)
-	// t/0 may have gone to b, t/2 went on to c by move 600, which a does not know.
+	// t/0 may have moved to b. t/2 has moved on to c by move 600, which a does not know.
 	s.claim(topic, "a", id("0 %d 8:b"), id("1 %d"), id("2 %d 550:b"))
 	s.is(topic, "?", "a", "?")
 	s.claim(topic, "b")
@@ -159,7 +160,7 @@ func TestClaims(t *testing.T) {
 		t.Errorf("a's old copy of t/2 ended as %+v, want forced: c may not have all of it", o)
 	}
 
-	// The destination has it by that very move: nothing needs to be salvaged.
+	// The destination's copy came by the move in a's marker, so nothing needs to be salvaged.
 	s = imported(t, file)
 	s.claim(topic, "b", "0 8")
 	s.is(topic, "b", "?", "?")
@@ -170,7 +171,7 @@ func TestClaims(t *testing.T) {
 	if o := s.outcome(topic, 0, 8); o.Kind != cluster.OutcomeFlipped || o.Destination != "b" {
 		t.Errorf("move 8 ended as %+v, want flipped to b", o)
 	}
-	// Nobody has t/1 in its place: it stays as it is until somebody comes or decides.
+	// No node has an active copy of t/1. It stays unconfirmed until one reports a copy.
 	s.claim(topic, "c")
 	s.is(topic, "b", "?", "?")
 	r := do(t, s.m, Command(&storagev1.SettlePartition{
@@ -178,18 +179,18 @@ func TestClaims(t *testing.T) {
 	if r.Err == nil {
 		t.Error("a partition was settled on a node without a copy of it")
 	}
-	// A node that the backup does not know claims late; it is the first with a copy.
+	// A node that the backup does not know reports late, with the first active copy.
 	s.claim(topic, "d", "1 700")
 	s.is(topic, "b", "d", "?")
 }
 
-// TestTopicWhoseNameWasTakenComesBackByAnother: after a restore somebody makes a topic again before the node that has
-// the old one's records returns.
+// After a restore, a topic's name is reused before the node with the old topic's records returns. The old topic is
+// recovered under another name.
 func TestTopicWhoseNameWasTakenComesBackByAnother(t *testing.T) {
 	file, _ := backedUp(t)
 	long := strings.Repeat("l", 200)
 	for level, want := range map[uint32][]string{
-		1: {long, "orders", "t"}, // a version that knows no other name may be among the controllers
+		1: {long, "orders", "t"}, // a controller may run a release that does not rename
 		2: {long[:180] + "-recovered", long, "orders", "orders-recovered", "orders-recovered-2", "t"},
 	} {
 		s := imported(t, file)
@@ -221,8 +222,8 @@ func TestTopicWhoseNameWasTakenComesBackByAnother(t *testing.T) {
 	}
 }
 
-// TestClaimWaitsForADestinationThatTheBackupDoesNotKnow: it may have taken the partition over. An operator can decide
-// without it.
+// A marker's destination that the backup does not know may own the partition, so the claim waits for it. An operator
+// can override that.
 func TestClaimWaitsForADestinationThatTheBackupDoesNotKnow(t *testing.T) {
 	file, topic := backedUp(t)
 	spoken := func() *script {
@@ -237,15 +238,15 @@ func TestClaimWaitsForADestinationThatTheBackupDoesNotKnow(t *testing.T) {
 	s.claim(topic, "d", "0 8")
 	s.is(topic, "d", "?", "?")
 	s = spoken()
-	s.claim(topic, "d") // the move did not get that far
+	s.claim(topic, "d") // the move never flipped
 	s.is(topic, "a", "?", "?")
 	s = spoken()
 	s.takes(&storagev1.SettlePartition{Partition: &storagev1.PartitionRef{TopicId: topic}, NodeId: "a"})
 	s.is(topic, "a", "?", "?")
 }
 
-// TestAcceptedLossDoesNotVouch: with an accepted loss, earlier owners' copies are salvaged and not reclaimed (I9); a
-// verdict that knows nothing of high watermarks, and maintenance, shut a gate.
+// After a promotion with accepted loss, the copies of earlier owners are salvaged before they are reclaimed (I9).
+// Unknown high watermarks and maintenance each block a promotion.
 func TestAcceptedLossDoesNotVouch(t *testing.T) {
 	s := scripted(t, "register id=a store=sa inc=1", "register id=b store=sb inc=1", "register id=c store=sc inc=1",
 		"create name=t owners=a",

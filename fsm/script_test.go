@@ -15,8 +15,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// TestScripts runs the stories in testdata/scripts. Each line of a block is a command; its output is what the
-// command did.
+// TestScripts runs the data-driven tests in testdata/scripts. Each input line is a command, and the output is its
+// result.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		s := scripted(t)
@@ -39,7 +39,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// tester is a test of the standard library's or of rapid's.
+// tester is the common subset of *testing.T and *rapid.T.
 type tester interface {
 	Helper()
 	Fatal(args ...any)
@@ -59,7 +59,7 @@ type script struct {
 	m *Machine
 }
 
-// scripted is a new machine after the lines.
+// scripted returns a new machine on which the lines have been run.
 func scripted(t *testing.T, lines ...string) *script {
 	t.Helper()
 	s := &script{t, openTest(t, vfs.NewMem())}
@@ -98,7 +98,7 @@ func hashOf(s string) []byte {
 	return h[:]
 }
 
-// run parses "verb key=value …" and applies it. Each takes at=seconds, the proposer's clock, and req=id.
+// run parses "verb key=value …" and applies it. Every verb accepts at=seconds (the proposer's clock) and req=id.
 //
 //	register id store inc | dead id inc [hwm=index:offset] | drain id [off] | remove id inc
 //	create name owners=a,b | delete topic
@@ -106,7 +106,7 @@ func hashOf(s string) []byte {
 //	revoke p handoff [move] | flip p handoff nonce [move] | force p inc leo hwm [loss] [move]
 //	opened p node epoch [move] | reclaimed p move node | settings max_in_flight_moves handoff_ttl
 //
-// by=agent, by=leader or by=NAME says who asks; without it nobody does.
+// by=agent, by=leader or by=NAME sets the actor. The default is none.
 func (s *script) run(line string) string {
 	fields := strings.Fields(line)
 	arg := map[string]string{}
@@ -280,7 +280,7 @@ func (s *script) show() string {
 	return b.String()
 }
 
-// TestC56UnknownCommandStops: an entry that this version can't decode is an error, never skipped.
+// An entry that this release cannot decode is an error, and is never skipped.
 func TestC56UnknownCommandStops(t *testing.T) {
 	for name, entry := range map[string][]byte{
 		"no command":        {},
@@ -312,7 +312,7 @@ func mustEncode(t tester, c *storagev1.Command) []byte {
 	return b
 }
 
-// FuzzApply: no entry makes the machine panic.
+// FuzzApply checks that no entry makes the machine panic.
 func FuzzApply(f *testing.F) {
 	f.Add(mustEncode(f, noop()))
 	f.Add(mustEncode(f, registerCmd("agent-1", "s1", 1)))
@@ -323,7 +323,7 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// FuzzRestore: no stream makes Restore panic, and a refused one leaves the old state whole.
+// FuzzRestore checks that no stream makes Restore panic, and that a refused one leaves the old state intact.
 func FuzzRestore(f *testing.F) {
 	f.Add([]byte(snapshotMagic))
 	f.Add([]byte(snapshotMagic + "\x01\x01ab\x00"))
@@ -344,7 +344,7 @@ func registerCmd(id, store string, inc uint64) *storagev1.Command {
 		NodeId: id, StoreId: store, Incarnation: inc, Address: id + ":1"})
 }
 
-// must fails the test for an error.
+// must fails the test if err is not nil.
 func must(t tester, err error) {
 	t.Helper()
 	if err != nil {

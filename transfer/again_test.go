@@ -9,8 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 )
 
-// I1: a destination that hears of a finished move again, by a watch that is behind or from its journal after a
-// restart, does not open the copy that it has handed on since.
+// I1: a lagging watch or the journal may replay a finished move. The destination must not reopen a copy that it has
+// since handed off.
 func TestI1FinishedMoveDoesNotOpenWhatWasHandedOn(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 20, 100)
@@ -19,7 +19,7 @@ func TestI1FinishedMoveDoesNotOpenWhatWasHandedOn(t *testing.T) {
 	moved(t, p, id, "b")
 	eventually.Holds(t, "the first move is done", func() bool { return len(b.mover.Progress()) == 0 })
 
-	// The new owner's report does not get through, so that the stale copy is kept.
+	// Drop the new owner's report, so that the stale copy is kept.
 	p.cut(func(node cluster.NodeID, method string, _ bool) bool { return node == "a" && method == "ReportOpened" })
 	p.setTarget(id, "a")
 	eventually.Holds(t, "a serves again", func() bool { return a.append(id, "later") == nil })
@@ -28,7 +28,7 @@ func TestI1FinishedMoveDoesNotOpenWhatWasHandedOn(t *testing.T) {
 	if late.MoveID != first || late.Target != "b" {
 		t.Fatalf("the late view is %+v, want move %d to b", late, first)
 	}
-	// The guard below it: an opening that is under way, and late, meets the marker.
+	// The lower-level guard: the marker refuses a delayed open.
 	if err := b.source.Owned(id, late.Epoch); cluster.ReasonOf(err) != cluster.ReasonFrozen {
 		t.Fatalf("opening at b, which has handed the partition on: %v, want FROZEN", err)
 	}
@@ -40,12 +40,12 @@ func TestI1FinishedMoveDoesNotOpenWhatWasHandedOn(t *testing.T) {
 	checkHolds(t, a, id, append(want, "later"))
 }
 
-// TestC38NoMarkerOfADeletedTopic: a topic is deleted between the source's read of a move and its marker. Nobody would
-// tell the marker.
+// The topic is deleted between the source's read of a move and the creation of its marker. Such a marker would never
+// learn of the deletion, so it must not be created.
 func TestC38NoMarkerOfADeletedTopic(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 5, 100)
-	a.blind.Store(true) // so that it reads
+	a.blind.Store(true) // forces a linearizable read
 	var once sync.Once
 	p.setFault(func(node cluster.NodeID, method string, after bool) error {
 		if node == "a" && method == "ReadMove" && after {
@@ -57,7 +57,7 @@ func TestC38NoMarkerOfADeletedTopic(t *testing.T) {
 		return nil
 	})
 	p.setTarget(id, "b")
-	// Not before: each notice interrupts the move, which then never gets as far as the source's read.
+	// Notify b only afterwards: each notification interrupts the move, which would then never reach the source's read.
 	eventually.Holds(t, "the topic is deleted", func() bool { return p.assignment(id).Owner == "" })
 	b.mover.ObserveRemoved(id)
 	eventually.Holds(t, "the move is over", func() bool { return len(b.mover.Progress()) == 0 })

@@ -19,7 +19,7 @@ import (
 
 var errCrash = errors.New("crash")
 
-// fill appends n records of a size and returns them.
+// fill appends count records of about size bytes and returns their values.
 func fill(t *testing.T, n *node, id cluster.PartitionID, name string, count, size int) []string {
 	t.Helper()
 	out := make([]string, count)
@@ -41,8 +41,8 @@ func moved(t *testing.T, p *plane, id cluster.PartitionID, to cluster.NodeID) {
 	})
 }
 
-// I5, I7, I8: the destination dies before every single effect of a move, and loses what it had not synced.
-// Exactly one owner serves afterwards, nothing acknowledged is lost, and the source lets its copy go.
+// I5, I7, I8: the destination crashes before each effect of a move in turn, and loses its unsynced data. Afterwards
+// exactly one owner serves, no acknowledged record is lost, and the source releases its copy.
 func TestC07DestinationDiesBeforeEveryEffect(t *testing.T) {
 	for k := 0; ; k++ {
 		var at atomic.Int64
@@ -93,8 +93,8 @@ func TestC07DestinationDiesBeforeEveryEffect(t *testing.T) {
 	}
 }
 
-// I7: the source dies right before and right after it has got its grant, and when frozen. It stays
-// frozen until it has registered and read, and the move completes.
+// I7: the source crashes just before or just after its grant commits. It stays frozen until it has registered and read
+// the move, and then the move completes.
 func TestC06SourceDiesAroundTheFreeze(t *testing.T) {
 	for _, after := range []bool{false, true} {
 		p, a, b, id := pair(t)
@@ -121,8 +121,8 @@ func TestC06SourceDiesAroundTheFreeze(t *testing.T) {
 	}
 }
 
-// I8: the flip commits and its reply is lost, several times. The destination asks again with the same token
-// and both copies are kept until it knows.
+// I8: the flip's request or response is lost several times. The destination retries with the same token, and both
+// copies are kept until it has an answer.
 func TestC01AmbiguousFlip(t *testing.T) {
 	for _, after := range []bool{false, true} {
 		p, a, b, id := pair(t)
@@ -140,8 +140,8 @@ func TestC01AmbiguousFlip(t *testing.T) {
 	}
 }
 
-// I8: the flip times out and a read says that it is pending. Nothing is rolled back: when the request is
-// applied later, the installed copy is there. It is applied here while the destination is dead.
+// I8: the flip times out while a read still shows the move as current. The destination must not roll back, because the
+// request may be applied later. Here that happens while the destination is down.
 func TestC70DelayedFlipIsApplied(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 50, 100)
@@ -153,7 +153,7 @@ func TestC70DelayedFlipIsApplied(t *testing.T) {
 			asked <- struct{}{}
 			return true
 		}
-		return n == "a" && method == "RevokeHandoff" && hold.Load() // I6: it stays frozen meanwhile
+		return n == "a" && method == "RevokeHandoff" && hold.Load() // I6: the source stays frozen meanwhile
 	})
 	m := p.setTarget(id, "b")
 	<-asked
@@ -162,7 +162,7 @@ func TestC70DelayedFlipIsApplied(t *testing.T) {
 	if err := a.append(id, "during"); err == nil {
 		t.Fatal("the source accepts while the flip may come")
 	}
-	// The request that was on its way is applied now.
+	// Apply the delayed request now.
 	saved, err := b.journal.Load("move/")
 	if err != nil || len(saved) != 1 {
 		t.Fatalf("journal: %d entries, %v", len(saved), err)
@@ -182,8 +182,8 @@ func TestC70DelayedFlipIsApplied(t *testing.T) {
 	eventually.Holds(t, "a closed", a.closed)
 }
 
-// I6: the destination is silent after the install; the freeze ends by a committed revocation
-// and the source accepts again. The late flip is refused, rolled back, and the retry measures from disk.
+// I6: the destination goes silent after the install, so the handoff is revoked and the source accepts writes again. The
+// late flip is refused and rolled back, and the next attempt measures the staged copy from disk.
 func TestC05LateFlipIsRefused(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 100, 1000)
@@ -207,7 +207,7 @@ func TestC05LateFlipIsRefused(t *testing.T) {
 	}
 }
 
-// I6: without a control plane the source stays frozen, however long the TTL has passed.
+// I6: without a control plane the source stays frozen, even long after the TTL.
 func TestI6NoThawWithoutControlPlane(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 10, 100)
@@ -238,7 +238,7 @@ func TestI6NoThawWithoutControlPlane(t *testing.T) {
 	_ = b
 }
 
-// A flip by hand is refused when nothing was granted, and with a guessed nonce.
+// A manual flip is refused without a grant, and with a guessed nonce.
 func TestC08FlipByHand(t *testing.T) {
 	p, a, _, id := pair(t)
 	p.cut(func(_ cluster.NodeID, method string, _ bool) bool {
@@ -263,7 +263,7 @@ func TestC08FlipByHand(t *testing.T) {
 	moved(t, p, id, "b")
 }
 
-// The same target set, cancelled, and set again at changing points of the copy.
+// A move to the same target is started and cancelled repeatedly, at different points of the copy.
 func TestC12SameTargetAgain(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 100, 1000)
@@ -274,7 +274,7 @@ func TestC12SameTargetAgain(t *testing.T) {
 			return calls.Add(1) > int64(i)
 		})
 		if p.assignment(id).MoveID != move {
-			break // it was faster
+			break // the move has already finished
 		}
 		p.cancel(id, move)
 		if p.assignment(id).Owner != "a" {
@@ -294,8 +294,8 @@ func TestC12SameTargetAgain(t *testing.T) {
 	eventually.Holds(t, "no marker is left", func() bool { return len(a.source.Marked()) == 0 })
 }
 
-// A tail that takes longer than the TTL keeps its freeze, since the destination makes progress. A machine that stands
-// still for longer than the TTL shows no progress, so that everything is slower then.
+// A tail that takes longer than the TTL keeps its freeze as long as the destination makes progress. An overloaded test
+// machine can stall for longer than the TTL, so the test retries with longer ones.
 func TestC14LongTailKeepsTheFreeze(t *testing.T) {
 	ttl := 500 * time.Millisecond
 	for ; ttl < 10*time.Second; ttl *= 3 {
@@ -330,7 +330,7 @@ func longTail(t *testing.T, ttl time.Duration) (freeze time.Duration, attempts u
 	}
 	id := partition(a, b)
 	want := fill(t, a, id, "r", 10, 1000)
-	// The first pass sees ten records; what comes while it runs is the tail.
+	// The first pass sees ten records. Those appended after it are the tail.
 	b.before("preparing", sync.OnceValue(func() error {
 		want = append(want, fill(t, a, id, "tail", 120, 10000)...)
 		return nil

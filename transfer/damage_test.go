@@ -18,8 +18,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// copiedUntilFreeze is a move of 40 records from a to b that stays in front of its freeze until release: all
-// that a has synced is staged at b, more than once compared. onA and onB are faults of their disks; nil has none.
+// copiedUntilFreeze starts a move of 40 records from a to b, and holds it just before the freeze until release is
+// called. By then b has staged and verified everything that a has synced. onA and onB inject disk faults, and may be
+// nil.
 func copiedUntilFreeze(
 	t *testing.T, onA, onB func(errorfs.Op) error,
 ) (p *plane, a, b *node, id cluster.PartitionID, want []string, release func()) {
@@ -41,7 +42,7 @@ func copiedUntilFreeze(
 	return p, a, b, id, want, func() { p.setFault(nil) }
 }
 
-// copiedAlone has b copy all that a has, and no freeze is granted until the fault is taken away.
+// copiedAlone makes b copy everything that a has. It blocks the grant until the plane's fault is cleared.
 func copiedAlone(t *testing.T, p *plane, b *node, id cluster.PartitionID) cluster.MoveID {
 	t.Helper()
 	p.cut(func(n cluster.NodeID, method string, after bool) bool {
@@ -52,7 +53,7 @@ func copiedAlone(t *testing.T, p *plane, b *node, id cluster.PartitionID) cluste
 	return m
 }
 
-// staged waits until everything was staged and the freeze was asked for in vain.
+// staged waits until everything is staged and a freeze request has failed.
 func staged(t *testing.T, b *node, id cluster.PartitionID) {
 	t.Helper()
 	eventually.Holds(t, "everything is staged", func() bool {
@@ -61,7 +62,7 @@ func staged(t *testing.T, b *node, id cluster.PartitionID) {
 	})
 }
 
-// exactly wants just these values, in this order.
+// exactly checks that the partition has exactly these values, in this order.
 func exactly(t *testing.T, n *node, id cluster.PartitionID, want []string) {
 	t.Helper()
 	checkHolds(t, n, id, want)
@@ -89,7 +90,7 @@ func segmentsIn(t *testing.T, fs vfs.FS, dir string) (out []string) {
 	return out
 }
 
-// change rewrites bytes of a file, durably.
+// change durably rewrites a file with the result of do.
 func change(t *testing.T, fs vfs.FS, name string, do func(b []byte) []byte) {
 	t.Helper()
 	f, err := fs.Open(name)
@@ -114,8 +115,8 @@ func records(name string, n int) []store.Record {
 	return out
 }
 
-// A bit of a staged file flips on the destination's disk, in each of its files in turn, sealed and active. It is
-// found before the flip of the ownership, and that range is fetched again.
+// A bit flips on the destination's disk, in each staged file in turn, sealed or active. The corruption is detected
+// before the ownership flips, and the range is fetched again.
 func TestC28BitFlipOnDisk(t *testing.T) {
 	for k := 0; ; k++ {
 		p, a, b, id, want, release := copiedUntilFreeze(t, nil, nil)
@@ -137,7 +138,7 @@ func TestC28BitFlipOnDisk(t *testing.T) {
 	}
 }
 
-// lyingFS inverts a bit of the n-th write to a staged log file and says that all went well.
+// lyingFS silently inverts a bit in the n-th write to a staged log file.
 type lyingFS struct {
 	vfs.FS
 	left atomic.Int64
@@ -164,8 +165,8 @@ func (f *lyingFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-// I5: the destination's disk keeps another bit than it was given, at any of the writes of the copy, those of the
-// tail inside the freeze included.
+// I5: the destination's disk silently corrupts one write. The test tries every write of the copy, including those of
+// the tail during the freeze.
 func TestC28DiskThatLies(t *testing.T) {
 	for k := int64(1); ; k++ {
 		lying := &lyingFS{}
@@ -193,8 +194,8 @@ func TestC28DiskThatLies(t *testing.T) {
 	}
 }
 
-// The staged copy can't be sealed, and then the source is declared dead while it still serves. The
-// closed staging directory is opened again, and what was staged is completed and promoted.
+// Verification of the staged copy fails, and then the source is declared dead although it still serves. The destination
+// reopens the staging directory, completes the copy and promotes it.
 func TestUnverifiedCopyOfASourceThatIsOnlyCutOff(t *testing.T) {
 	var broken atomic.Bool
 	failed := make(chan struct{}, 100)
@@ -227,15 +228,16 @@ func TestUnverifiedCopyOfASourceThatIsOnlyCutOff(t *testing.T) {
 	}
 }
 
-// The source's disk loses a tail that was staged already. On reopening the source cuts what is torn and
-// writes other bytes, shorter, of the same length, and longer than before. The staged tail is recognised as
-// another one and fetched again.
+// The source's disk loses a tail that was already staged. On restart the source truncates the torn frame and writes
+// different records: fewer, as many or more bytes than before. The destination detects that its staged tail differs and
+// fetches it again.
 func TestC29SourceWroteOtherBytes(t *testing.T) {
 	for _, other := range []int{1, 10, 30} {
 		p, a, b, id, want, release := copiedUntilFreeze(t, nil, nil)
 		a.kill()
 		files := segmentsIn(t, a.fs, "store")
-		// The last three bytes of the last frame go. It was acknowledged: what a lying disk loses is lost.
+		// Drop the last three bytes of the last frame. The record was acknowledged, but a disk that ignores fsync loses
+		// it.
 		change(t, a.fs, files[len(files)-1], func(c []byte) []byte { return c[:len(c)-3] })
 		a.start()
 		eventually.Holds(t, "the source is open again", func() bool { return a.append(id, "probe") == nil })
@@ -247,8 +249,8 @@ func TestC29SourceWroteOtherBytes(t *testing.T) {
 	}
 }
 
-// The source has written bytes that it has not synced. The destination gets none of them; the source crashes,
-// loses them, and acknowledges other records at the same offsets.
+// The source has written bytes without syncing them, and the destination must not copy those. The source then crashes,
+// loses them, and acknowledges different records at the same offsets.
 func TestC71UnsyncedBytesAreNotCopied(t *testing.T) {
 	var armed, once atomic.Bool
 	stalled, syncs := make(chan struct{}), make(chan struct{})

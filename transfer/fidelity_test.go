@@ -16,7 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
-// Bits flip on the wire; the damage is found, that range is fetched again, and the copy is whole.
+// Bits flip on the wire. The corruption is detected, the range is fetched again, and the copy is intact.
 func TestC28BitFlipOnTheWire(t *testing.T) {
 	p, a, b := hosts(t)
 	var flips atomic.Int64
@@ -52,12 +52,12 @@ func (w *flippingWriter) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// Bytes staged before, damaged on disk or with another content of the right length, are recognised by
-// digests and fetched again.
+// Previously staged bytes that have the right length but different content are detected by their digests and fetched
+// again.
 func TestC72StagedBytesOfAnotherContent(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 60, 1000)
-	// The staging of the coming move is made with valid frames of other records.
+	// Fill the coming move's staging directory with valid frames of other records.
 	other := newNode(t, p, "c")
 	other.start()
 	b.mover.Close()
@@ -84,8 +84,8 @@ func TestC72StagedBytesOfAnotherContent(t *testing.T) {
 	}
 }
 
-// The install fails because the destination's disk does. The source still owns and accepts, the move shows
-// why, and it completes when the disk works again.
+// The install fails on a disk error at the destination. The source remains the owner and accepts writes, the move
+// reports the cause, and it completes once the disk recovers.
 func TestC13InstallFails(t *testing.T) {
 	p, a, b := hosts(t)
 	var broken atomic.Bool

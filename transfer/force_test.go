@@ -12,10 +12,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
-// The source dies for good during the move, with records that the destination does not have. After the verdict
-// the destination promotes its copy. When the source returns it serves nothing, sets its copy aside,
-// puts what the new owner never had into the topic as new records, hidden tail included, and only then lets
-// the copy go.
+// The source dies during the move, with records that the destination lacks. Once it is declared dead, the destination
+// promotes its copy. The returning source serves nothing: it quarantines its copy, salvages the missing records
+// including the hidden tail, and only then deletes the copy.
 func TestC76ForcedPromotionAndSalvage(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "kept", 30, 100)
@@ -38,8 +37,8 @@ func TestC76ForcedPromotionAndSalvage(t *testing.T) {
 	}
 }
 
-// The partition returns home before its stale copy was reclaimed. The stale copy is set aside, never
-// served or mixed in, and reclaimed by its identity while the new one serves.
+// The partition moves back before its stale copy was reclaimed. That copy is quarantined, is neither served nor reused,
+// and is reclaimed by its identity while the new one serves.
 func TestC44HomeBeforeReclaim(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 30, 100)
@@ -61,7 +60,7 @@ func TestC44HomeBeforeReclaim(t *testing.T) {
 	}
 }
 
-// notReclaimed wants a node to keep the copy that a move took away.
+// notReclaimed checks that a node keeps the copy of a flipped move.
 func notReclaimed(t *testing.T, n *node, why string) {
 	t.Helper()
 	for range 5 {
@@ -71,7 +70,7 @@ func notReclaimed(t *testing.T, n *node, why string) {
 	}
 }
 
-// The new owner dies between flip and opening. The source keeps its copy.
+// The new owner dies after the flip but before it opens the partition. The source keeps its copy.
 func TestC80NoReclaimBeforeTheOwnerOpened(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 30, 100)
@@ -87,8 +86,7 @@ func TestC80NoReclaimBeforeTheOwnerOpened(t *testing.T) {
 	}
 }
 
-// The new owner has opened its copy, and is declared dead before the source's copy went: its disk may be gone, and that
-// copy the best that is left.
+// The new owner opens its copy and is then declared dead. Its disk may be lost, so the source keeps its own copy.
 func TestI9CopyStaysWhileTheOwnerIsDead(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 30, 100)
@@ -105,8 +103,8 @@ func TestI9CopyStaysWhileTheOwnerIsDead(t *testing.T) {
 	eventually.Holds(t, "reclaimed when the owner is back", func() bool { return len(a.copies()) == 0 })
 }
 
-// Bulk reads are refused before the registration, for another move, another incarnation, unknown files and
-// ranges beyond what is synced.
+// A bulk read is refused before the registration, and for a wrong move, a wrong incarnation, an unknown file or an
+// unsynced range.
 func TestBulkReadsAreChecked(t *testing.T) {
 	p, a, _, id := pair(t)
 	fill(t, a, id, "r", 10, 100)

@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// FuzzMarker: what a journal holds is a marker that is written the same again, or CORRUPT.
+// FuzzMarker checks that a journal value either decodes to a marker that round-trips, or is CORRUPT.
 func FuzzMarker(f *testing.F) {
 	b, err := Marker{Partition: cluster.PartitionID{Topic: 3, Index: 1}, MoveID: 9, Destination: "b", Identity: 7,
 		SalvageAt: 4, Damage: "x"}.encode()
@@ -41,7 +41,7 @@ func FuzzMarker(f *testing.F) {
 	})
 }
 
-// FuzzManifest: a manifest off the wire is refused, or holds what later code relies on.
+// FuzzManifest checks that a received manifest is either refused or satisfies what later code relies on.
 func FuzzManifest(f *testing.F) {
 	for _, m := range []store.Manifest{
 		{LEO: 5, HWM: 4, LogStart: 1, Groups: []store.GroupOffset{{Group: "g", Offset: 3}},
@@ -94,7 +94,7 @@ func FuzzManifest(f *testing.F) {
 	})
 }
 
-// FuzzJournaledManifest: what a promotion reads from the journal is written the same again, or CORRUPT.
+// FuzzJournaledManifest checks that a journaled manifest either round-trips or is CORRUPT.
 func FuzzJournaledManifest(f *testing.F) {
 	m := store.Manifest{LEO: 5, HWM: 4, LogStart: 1, Groups: []store.GroupOffset{{Group: "g", Offset: 1}},
 		Progress: []store.GroupProgress{{Group: "g", Acked: cluster.OffsetRanges{{From: 2, To: 4}}, Idle: time.Hour}},
@@ -126,7 +126,7 @@ func FuzzJournaledManifest(f *testing.F) {
 	})
 }
 
-// FuzzRange: a range that is accepted is not empty and does not overflow.
+// FuzzRange checks that an accepted range is not empty and does not overflow.
 func FuzzRange(f *testing.F) {
 	for _, h := range []string{"bytes=0-0", "bytes=5-1048580", "bytes=-5", "bytes=5-", "bytes=0-1,3-4",
 		"bytes=4611686018427387903-4611686018427387903", ""} {
@@ -146,7 +146,7 @@ func FuzzRange(f *testing.F) {
 	})
 }
 
-// TestManifestsOfTheRelease: both kinds of manifest that version 0.1.0 left in a journal read as they were written.
+// Both forms of manifest that release 0.1.0 wrote to the journal still decode correctly.
 func TestManifestsOfTheRelease(t *testing.T) {
 	files := []store.File{{Name: "a", Identity: "i", Size: 10, BaseOffset: 2}}
 	for text, want := range map[string]store.Manifest{

@@ -28,17 +28,17 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// node is a host: a store, both sides of a move, and a listener on loopback.
+// node is a test host with a store, both sides of a move, and a loopback listener.
 type node struct {
 	t       *testing.T
 	p       *plane
 	id      cluster.NodeID
 	fs      *vfs.MemFS
 	journal *memJournal
-	// wrapFS may put faults between the store and fs.
+	// wrapFS, if set, wraps fs to inject faults.
 	wrapFS  func(vfs.FS) vfs.FS
 	segment cluster.Bytes
-	// wrapStore may change the store that the mover sees.
+	// wrapStore, if set, wraps the store that the mover uses.
 	wrapStore func(store.PartitionStore) store.PartitionStore
 	// openDirectories, if set before start, opens the store that the node uses instead of the log.
 	openDirectories func() (*directory.Store, error)
@@ -46,7 +46,7 @@ type node struct {
 	// maxPause is the limit of every topic. unauthorized makes the source reject callers as other nodes.
 	maxPause     atomic.Int64
 	unauthorized atomic.Bool
-	// freeDisk is set before start; nil measures nothing.
+	// freeDisk must be set before start. If it is nil, free space is not checked.
 	freeDisk func() (cluster.Bytes, error)
 	// settings and wrap are set before start.
 	settings cluster.Settings
@@ -54,7 +54,7 @@ type node struct {
 	// observeSource is called before and after every effect of the source's side.
 	observeSource func(effect string, after bool) error
 
-	// observe is called before every effect of the destination's side. Its error ends the move's goroutine as a crash
+	// observe is called before every effect of the destination's side. An error stops the move's goroutine as a crash
 	// would.
 	observe atomic.Pointer[func(effect string) error]
 
@@ -67,9 +67,9 @@ type node struct {
 	mover   *transfer.Mover
 	reclaim *transfer.Reclaimer
 	server  *http.Server
-	// blind has the watch show nothing new.
+	// blind stops the watch from delivering assignments.
 	blind atomic.Bool
-	// failAfter makes Produce fail once so many records were salvaged; zero never does.
+	// failAfter makes Produce fail once this many records were salvaged. Zero disables it.
 	failAfter int
 	salvaged  []store.Record
 	stop      chan struct{}
@@ -77,7 +77,7 @@ type node struct {
 	client    *http.Client
 }
 
-// before has f called before an effect, from now on.
+// before installs f as the hook that runs before each occurrence of an effect.
 func (n *node) before(effect string, f func() error) {
 	n.beforeEach(func(e string) error {
 		if e == effect {
@@ -113,12 +113,12 @@ func newNode(t *testing.T, p *plane, id cluster.NodeID) *node {
 	return n
 }
 
-// onDisk has fn called before each operation of the node's disk, which fails with its error.
+// onDisk calls fn before each operation on the node's disk. An error from fn fails the operation.
 func (n *node) onDisk(fn func(op errorfs.Op) error) {
 	n.wrapFS = func(fs vfs.FS) vfs.FS { return errorfs.Wrap(fs, errorfs.InjectorFunc(fn)) }
 }
 
-// keepCopies has the copies stay that moves take away, until release.
+// keepCopies prevents the node from reclaiming copies until release is called.
 func (n *node) keepCopies() (release func()) {
 	var grace atomic.Int64
 	grace.Store(int64(time.Hour))
@@ -141,16 +141,16 @@ func (n *node) copies() []store.Copy {
 	return copies
 }
 
-// closed says that a node serves nothing.
+// closed reports whether the node has no open copy.
 func (n *node) closed() bool {
 	n.t.Helper()
 	return !slices.ContainsFunc(n.copies(), func(c store.Copy) bool { return c.Open })
 }
 
-// empty says that a node has nothing left of its moves.
+// empty reports whether the node has neither copies nor markers.
 func (n *node) empty() bool { return len(n.copies()) == 0 && len(n.source.Marked()) == 0 }
 
-// onlyServes says that a node has one copy, and serves it.
+// onlyServes reports whether the node has exactly one copy, and serves it.
 func (n *node) onlyServes() bool {
 	copies := n.copies()
 	return len(copies) == 1 && copies[0].Place == store.Active && copies[0].Open
@@ -162,7 +162,7 @@ func (n *node) session() (cluster.Incarnation, bool) {
 	return n.inc, n.reg
 }
 
-// boot starts the processes without registering.
+// boot starts the node without registering it.
 func (n *node) boot() {
 	t := n.t
 	t.Helper()
@@ -237,7 +237,7 @@ func (n *node) boot() {
 	n.server.Addr = ln.Addr().String()
 }
 
-// reclaimer works on the copies in st without a grace.
+// reclaimer returns a Reclaimer for the copies in st, without a grace period.
 func (n *node) reclaimer(st store.PartitionStore) *transfer.Reclaimer {
 	r := n.source.Reclaimer(n, func() time.Duration { return 0 }, n.p.address)
 	r.Store = st
@@ -252,7 +252,7 @@ func (p *plane) address(id cluster.NodeID) (addr string, ok bool) {
 	return addr, ok
 }
 
-// register begins the session and lets the watch run.
+// register registers the node and starts its watch.
 func (n *node) register() {
 	n.t.Helper()
 	inc, _ := n.session()
@@ -276,7 +276,7 @@ func (n *node) start() {
 	n.register()
 }
 
-// watch does what an agent does with its watch stream.
+// watch emulates an agent's handling of its watch stream.
 func (n *node) watch(stop chan struct{}) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -302,7 +302,7 @@ func (n *node) watch(stop chan struct{}) {
 		}
 		for _, m := range n.source.Ended() {
 			_, _, err := n.reclaim.Step(context.Background(), m)
-			_ = err // tried again with the next tick
+			_ = err // retried on the next tick
 		}
 		select {
 		case <-updated:
@@ -325,7 +325,7 @@ func (n *node) serve(a cluster.Assignment) {
 	}
 }
 
-// kill ends the processes; what was not synced is lost.
+// kill crashes the node. Unsynced data is lost.
 func (n *node) kill() {
 	n.t.Helper()
 	fs := n.fs
@@ -395,7 +395,7 @@ func (n *node) read(id cluster.PartitionID) ([]string, error) {
 	return out, nil
 }
 
-// progressOf describes the move of a partition to n; zero without one.
+// progressOf returns the progress of a partition's move to n, or zero if there is none.
 func progressOf(n *node, id cluster.PartitionID) (m cluster.MoveProgress) {
 	for _, m := range n.mover.Progress() {
 		if m.Partition == id {
@@ -405,7 +405,7 @@ func progressOf(n *node, id cluster.PartitionID) (m cluster.MoveProgress) {
 	return m
 }
 
-// settled says that a partition is stable at an owner who serves it, and that the source has let go.
+// settled reports whether owner owns and has opened the partition, and no move is running.
 func (p *plane) settled(id cluster.PartitionID, owner cluster.NodeID) bool {
 	a := p.assignment(id)
 	return a.Owner == owner && !a.Moving() && a.Opened
@@ -418,7 +418,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// hosts are two nodes that were not started yet.
+// hosts returns a control plane and two nodes that have not been started.
 func hosts(t *testing.T) (p *plane, a, b *node) {
 	t.Helper()
 	p = newPlane(t)
@@ -441,7 +441,7 @@ func partitions(a, b *node, n int) (ids []cluster.PartitionID) {
 
 func partition(a, b *node) cluster.PartitionID { a.t.Helper(); return partitions(a, b, 1)[0] }
 
-// pair is two running nodes, and a partition that a serves.
+// pair returns two running nodes and a partition that a serves.
 func pair(t *testing.T) (p *plane, a, b *node, id cluster.PartitionID) {
 	t.Helper()
 	p, a, b = hosts(t)

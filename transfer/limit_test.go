@@ -10,7 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// A limit that is set on a node that had none counts from the first byte, and low ones are taken in small portions.
+// A limit set on an unlimited node applies from the first byte, and a low limit leads to small reads.
 func TestLimitCountsFromTheStart(t *testing.T) {
 	m := &Mover{limiter: newPace(rate.Inf)}
 	set := cluster.DefaultSettings()
@@ -25,7 +25,7 @@ func TestLimitCountsFromTheStart(t *testing.T) {
 	if m.portion() != minPortion {
 		t.Errorf("at %d per second a portion has %d bytes, want %d", set.CopyRatePerNode, m.portion(), minPortion)
 	}
-	// The same settings again take nothing away.
+	// Setting the same limit again does not drain the tokens.
 	m.limiter.limiter.SetLimitAt(time.Now().Add(-time.Hour), rate.Limit(set.CopyRatePerNode))
 	before := m.limiter.limiter.TokensAt(time.Now())
 	m.SetSettings(set)
@@ -38,7 +38,7 @@ func TestLimitCountsFromTheStart(t *testing.T) {
 	}
 }
 
-// A copy that waits for its turn by a low limit goes on as soon as the limit is raised or taken away.
+// A copy that is waiting under a low limit continues as soon as the limit is raised or removed.
 func TestRaisedLimitReachesWhoWaits(t *testing.T) {
 	for _, raised := range []cluster.Bytes{0, 1 << 30} {
 		m := &Mover{limiter: newPace(rate.Inf)}
@@ -50,7 +50,7 @@ func TestRaisedLimitReachesWhoWaits(t *testing.T) {
 		for range copies {
 			go func() { done <- m.limiter.wait(t.Context(), minPortion) }()
 		}
-		for m.limiter.limiter.Tokens() > -(copies-1)*minPortion { // the last has taken its turn, half an hour away
+		for m.limiter.limiter.Tokens() > -(copies-1)*minPortion { // until the last copy has made its reservation
 			runtime.Gosched()
 		}
 		set.CopyRatePerNode = raised

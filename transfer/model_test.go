@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
 
-// modelPlane is the replicated state machine of one partition, moved from a to b and no further.
+// modelPlane models the controllers' state machine for one partition that moves only from a to b.
 type modelPlane struct {
 	owner, target string
 	epoch         cluster.Epoch
@@ -50,7 +50,7 @@ func (p *modelPlane) grant(m cluster.MoveID, inc cluster.Incarnation, hash clust
 	return handoff.Granted{Handoff: p.handoff}
 }
 
-// revoke returns the outcome; zero means revoked.
+// revoke returns the move's outcome, or zero if the handoff was revoked.
 func (p *modelPlane) revoke(m cluster.MoveID, h cluster.Handoff) (cluster.OutcomeKind, bool) {
 	if m != p.move {
 		k, ok := p.outcomes[m]
@@ -90,14 +90,14 @@ func (p *modelPlane) force(m cluster.MoveID, inc cluster.Incarnation, leo, hwm c
 	return move.FlipAnswered{Epoch: p.epoch, Forced: true}
 }
 
-// modelSource is node a: a log of record numbers, all synced, and its outbound moves.
+// modelSource models node a: a fully synced log of record numbers, and its outbound moves.
 type modelSource struct {
 	up, registered, lease bool
 	inc                   cluster.Incarnation
 	log                   []int
 	open                  bool
 	frozen                *token
-	moves                 map[cluster.MoveID]*modelOut // durable as far as their keys go
+	moves                 map[cluster.MoveID]*modelOut // only the keys (the markers) are durable
 }
 
 type token struct {
@@ -107,20 +107,20 @@ type token struct {
 
 type modelOut struct {
 	s        handoff.State
-	flying   *handoff.State // what works
+	flying   *handoff.State // the state whose work is in flight
 	manifest []int
 }
 
-// modelDest is node b: its journal, staged and installed copies, and one move at a time.
+// modelDest models node b: its journal, its staged and installed copies, and one move at a time.
 type modelDest struct {
 	s        move.State
-	active   bool        // a move runs
-	flying   *move.State // what works
+	active   bool        // a move is running
+	flying   *move.State // the state whose work is in flight
 	saved    map[cluster.MoveID][]byte
 	staged   map[cluster.MoveID][]int
 	manifest []int
 	waiting  bool // PrepareHandoff was sent, not answered
-	// installed is the active place.
+	// installed is the active copy.
 	installed *modelCopy
 	open      bool
 }
@@ -132,7 +132,7 @@ type modelCopy struct {
 	log     []int
 }
 
-// modelWorld composes the two step functions with a network that delays and repeats, and with crashes.
+// modelWorld combines the two step functions with crashes and with a network that delays and duplicates requests.
 type modelWorld struct {
 	t     *rapid.T
 	now   time.Duration
@@ -148,7 +148,7 @@ type modelWorld struct {
 	trace []string
 	// told is the high watermark of a's last heartbeat.
 	told cluster.Offset
-	// mayDrop is what the latest read of b said.
+	// mayDrop means that b's latest read allows it to drop its staged data.
 	mayDrop bool
 	bad     string
 }
@@ -211,7 +211,8 @@ func (w *modelWorld) out(m cluster.MoveID, e handoff.Event) {
 	}
 }
 
-// finishSource ends the work in flight. fate: 0 done, 1 done and its answer lost, 2 sent and not applied yet.
+// finishSource ends the source's work in flight. fate is 0 for success, 1 for a lost response, and 2 for a request that
+// was sent but not yet applied.
 func (w *modelWorld) finishSource(m cluster.MoveID, fate int) {
 	o := w.a.moves[m]
 	if o == nil || o.flying == nil || !w.a.up {
@@ -281,7 +282,7 @@ func (w *modelWorld) finishSource(m cluster.MoveID, fate int) {
 		}
 		w.out(m, v)
 	case handoff.Unmarking:
-		// Invariant I9: a marker goes only with a cancelled move.
+		// Invariant I9: only a cancelled move may remove its marker here.
 		if w.plane.outcomes[m] != cluster.OutcomeCancelled {
 			w.violated("I9: the marker of move %d is removed, which was not cancelled", m)
 		}
@@ -292,7 +293,7 @@ func (w *modelWorld) finishSource(m cluster.MoveID, fate int) {
 	}
 }
 
-// append is one record from lock to acknowledgement; the freeze can't come in between.
+// append appends and acknowledges one record atomically, as the write lock guarantees.
 func (w *modelWorld) append() {
 	if !w.a.up || !w.a.open || w.a.frozen != nil {
 		return
@@ -319,7 +320,7 @@ func (w *modelWorld) crashSource() {
 
 func (w *modelWorld) bootSource() {
 	w.a.up, w.a.inc = true, w.a.inc+1
-	w.a.open = w.plane.owner == "a" // what a cached view would say
+	w.a.open = w.plane.owner == "a" // as a cached assignment would show
 	var latest cluster.MoveID
 	for m := range w.a.moves {
 		w.a.moves[m] = &modelOut{s: handoff.Restored()}
@@ -330,7 +331,8 @@ func (w *modelWorld) bootSource() {
 	}
 }
 
-// toldDead is what a heartbeat's answer does after a verdict: fence, new incarnation.
+// toldDead models a heartbeat response that tells the node that it was declared dead: it fences its copy and takes a
+// new incarnation.
 func (w *modelWorld) toldDead() {
 	var latest cluster.MoveID
 	for m := range w.a.moves {
@@ -366,7 +368,7 @@ func (w *modelWorld) sourceMoves() []cluster.MoveID {
 	return out
 }
 
-// watchSource is the watch of a; it may come late or never.
+// watchSource delivers a's watch, which may happen late or never.
 func (w *modelWorld) watchSource() {
 	if !w.a.up || !w.a.registered {
 		return

@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 )
 
-// checkHolds wants every value at the owner.
+// checkHolds checks that the partition is open at n and contains every value.
 func checkHolds(t *testing.T, n *node, id cluster.PartitionID, want []string) {
 	t.Helper()
 	var got []string
@@ -36,7 +36,8 @@ func checkHolds(t *testing.T, n *node, id cluster.PartitionID, want []string) {
 	}
 }
 
-// writer appends to whoever accepts, until stop; it returns what was acknowledged.
+// writer appends to whichever node accepts, until stop is closed. The returned function waits for it and returns the
+// acknowledged values.
 func writer(
 	p *plane, id cluster.PartitionID, name string, size int, stop <-chan struct{}, nodes ...*node,
 ) func() []string {
@@ -66,8 +67,8 @@ func writer(
 	return func() []string { wg.Wait(); return acked }
 }
 
-// A partition with several segments moves while two producers write; every acknowledged record is at the
-// new owner, the old copy is gone, and the freeze cost the tail only.
+// A partition with several segments moves while two producers write. The new owner has every acknowledged record, the
+// old copy is deleted, and only the tail was read during the freeze.
 func TestMoveUnderLoad(t *testing.T) {
 	p, a, b, id := pair(t)
 	pad := strings.Repeat("y", 1000)
@@ -108,11 +109,11 @@ func TestMoveUnderLoad(t *testing.T) {
 		t.Errorf("history: %+v", rec)
 	}
 	t.Logf("stats %+v", rec.Stats)
-	// The source may be done before the destination has heard that its report arrived.
+	// The source may finish before the destination has received the response to its report.
 	eventually.Holds(t, "no moves are left", func() bool { return len(b.mover.Progress()) == 0 })
 }
 
-// Empty partitions, and partitions of which nothing was ever written, move like others, and fast.
+// Empty partitions move like any other, and quickly.
 func TestC23EmptyPartitions(t *testing.T) {
 	const n = 100
 	p, a, b := hosts(t)

@@ -17,8 +17,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A flip that fails for a while, whatever the error, is sent again and the move completes; also when the errors
-// outlast the freeze.
+// A flip that fails temporarily is retried and the move completes, whatever the error, and even if the errors outlast
+// the freeze.
 func TestC03FlipErrorsPass(t *testing.T) {
 	for name, fail := range map[string]error{
 		"unreachable": errUnreachable,
@@ -52,8 +52,8 @@ func TestC03FlipErrorsPass(t *testing.T) {
 	}
 }
 
-// I2: appends that are larger than a segment and slow to sync go on across freezes and the flip. Each is at the
-// new owner as a whole when it was acknowledged, and not at all when it was refused; never half.
+// I2: appends that are larger than a segment and slow to sync continue across freezes and the flip. The new owner has
+// all of an acknowledged append and none of a refused one.
 func TestC10LargeSlowAppendAcrossAFreeze(t *testing.T) {
 	p, a, b := hosts(t)
 	a.onDisk(func(op errorfs.Op) error {
@@ -92,7 +92,7 @@ func TestC10LargeSlowAppendAcrossAFreeze(t *testing.T) {
 				if cluster.ReasonOf(err) == cluster.ReasonNotOwner {
 					return
 				}
-				// less and less, so that a copy catches up on every machine
+				// Slow down gradually, so that the copy catches up on any machine.
 				<-time.After(time.Duration(i) * time.Millisecond)
 			}
 		})
@@ -101,7 +101,7 @@ func TestC10LargeSlowAppendAcrossAFreeze(t *testing.T) {
 	firstFlipLost(p, id) // so that there are two freezes
 	p.setTarget(id, "b")
 	eventually.Holds(t, "the first freeze", func() bool { return p.assignment(id).Handoff > 0 })
-	// a slow machine needs longer than it takes to give the first freeze up
+	// Restore the default TTL: on a slow machine the second freeze needs more than the short one.
 	b.mover.SetSettings(cluster.DefaultSettings())
 	moved(t, p, id, "b")
 	close(stop)
@@ -133,8 +133,8 @@ func TestC10LargeSlowAppendAcrossAFreeze(t *testing.T) {
 	}
 }
 
-// The destination's disk is full, and the controllers can't be reached either while the failure is dealt with.
-// The source goes on as the owner, the move says that it is blocked, and it completes by itself when there is room.
+// The destination's disk fills up while the controllers are unreachable. The source remains the owner, the move is
+// reported as blocked, and it completes automatically once there is free space.
 func TestC13FullDestinationAndNoLeader(t *testing.T) {
 	p, a, b := hosts(t)
 	var full, leaderless atomic.Bool
@@ -165,8 +165,8 @@ func TestC13FullDestinationAndNoLeader(t *testing.T) {
 	exactly(t, b, id, want)
 }
 
-// The install fails on a read-only disk and the controllers are gone when it does: the freeze stays until they are
-// back, and then ends without a flip.
+// The install fails on a read-only disk while the controllers are unreachable. The freeze lasts until they are back,
+// and then ends without a flip.
 func TestC13InstallFailsWithoutALeader(t *testing.T) {
 	p, a, b := hosts(t)
 	var broken, leaderless atomic.Bool
@@ -192,8 +192,8 @@ func TestC13InstallFailsWithoutALeader(t *testing.T) {
 	exactly(t, b, id, want)
 }
 
-// I6: the destination's disk hangs inside the freeze. What makes no progress keeps no freeze: the source accepts
-// again within the TTL and the time to revoke, and the move ends when the disk works again.
+// I6: the destination's disk hangs during the freeze. Without progress the freeze expires, so the source accepts writes
+// again after the TTL and the revocation. The move completes once the disk recovers.
 func TestC14StuckTailLetsGo(t *testing.T) {
 	p, a, b := hosts(t)
 	var armed atomic.Bool
@@ -226,8 +226,8 @@ func TestC14StuckTailLetsGo(t *testing.T) {
 	exactly(t, b, id, append(want, "meanwhile"))
 }
 
-// Retention removes segments, and the log rolls, while they are copied. The copy ends, without a hole, and nothing
-// that was removed comes back.
+// Retention removes segments and the log rolls during the copy. The copy completes without gaps, and no removed record
+// reappears.
 func TestC21RetentionDuringTheCopy(t *testing.T) {
 	p, a, b := hosts(t)
 	a.segment = 8 << 10
@@ -235,7 +235,7 @@ func TestC21RetentionDuringTheCopy(t *testing.T) {
 	fill(t, a, id, "old", 60, 1000)
 	l, err := a.store.Log(id)
 	must(t, err)
-	l.SetRetention(time.Hour) // the records are of 1970
+	l.SetRetention(time.Hour) // the records' timestamps are in 1970
 	var passes atomic.Int64
 	var failed atomic.Value
 	b.beforeEach(func(effect string) error {
@@ -273,7 +273,7 @@ func recent(n int) []store.Record {
 	return out
 }
 
-// lateDelete is a store of which a deletion arrives late.
+// lateDelete is a store whose first Delete blocks until it is released.
 type lateDelete struct {
 	store.PartitionStore
 	asked, release chan struct{}
@@ -285,8 +285,8 @@ func (s *lateDelete) Delete(p cluster.PartitionID, place store.Place, id store.I
 	return s.PartitionStore.Delete(p, place, id)
 }
 
-// I9: the source reads that it is neither owner nor target; before it deletes, the partition comes home. The old
-// deletion, whenever it arrives, does not hit the new copy, and the old copy is not forgotten for it.
+// I9: the source reads that it may delete its copy, but the partition moves back before the deletion runs. The delayed
+// deletion must not hit the new copy, and the old copy must still be reclaimed.
 func TestC77DelayedDeletion(t *testing.T) {
 	for _, arrived := range []bool{false, true} {
 		p, a, b, id := pair(t)
@@ -302,7 +302,7 @@ func TestC77DelayedDeletion(t *testing.T) {
 		<-late.asked
 		want = append(want, fill(t, b, id, "at-b", 10, 100)...)
 		if !arrived {
-			// The old copy is set aside already, the new one not yet in its place.
+			// Stop when the old copy is quarantined but the new one is not yet installed.
 			p.cut(func(n cluster.NodeID, method string, after bool) bool { return method == "GrantHandoff" && !after })
 		}
 		p.setTarget(id, "a")
@@ -312,7 +312,7 @@ func TestC77DelayedDeletion(t *testing.T) {
 			staged(t, a, id)
 		}
 		close(late.release)
-		<-done // an error is right as well: it is tried again
+		<-done // an error is fine too, because the step is retried
 		p.setFault(nil)
 		moved(t, p, id, "a")
 		exactly(t, a, id, want)

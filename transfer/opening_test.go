@@ -10,8 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// slow is a store that opens a copy before it installs it, which takes longer than a freeze outlives a silent
-// destination.
+// slow is a store whose Install checks the copy, which takes longer than the freeze's TTL.
 type slow struct {
 	store.PartitionStore
 	takes, patience time.Duration
@@ -34,7 +33,7 @@ func (s slowStaging) Install(p store.Pending) error {
 	return s.Staging.Install(p)
 }
 
-// TestACopyThatOpensSlowlyArrives: at the first attempt.
+// A slow Install keeps its freeze, so the move succeeds on the first attempt.
 func TestACopyThatOpensSlowlyArrives(t *testing.T) {
 	p, a, b := hosts(t)
 	b.wrapStore = func(s store.PartitionStore) store.PartitionStore {

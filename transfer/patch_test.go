@@ -16,7 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// page is a staged copy of one file that may change anywhere.
+// page is an in-memory Staging with one file that can be patched at any offset.
 type page struct {
 	store.Staging
 	content []byte
@@ -66,7 +66,7 @@ func (p *page) SyncAndCompare(_ context.Context, want store.File) error {
 	return nil
 }
 
-// TestOnlyWhatDiffersIsCopiedAgain: a file changes in its middle, grows, and shrinks.
+// Only the differing blocks are copied again when a file changes in the middle, grows or shrinks.
 func TestOnlyWhatDiffersIsCopiedAgain(t *testing.T) {
 	const block = store.BlockSize
 	old := bytes.Repeat([]byte("0123456789abcdef"), 5*block/16)

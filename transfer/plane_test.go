@@ -17,14 +17,14 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
-// plane is the real state machine without consensus: every command is one entry, applied when called.
+// plane is the real state machine without consensus. Each command is applied synchronously as one entry.
 type plane struct {
 	t  *testing.T
 	mu sync.Mutex
 	m  *fsm.Machine
 	n  uint64
-	// fault, when set, is asked before and after a call of a node; an error before means that it was not
-	// applied, one after that its answer is lost.
+	// fault, if set, is called before and after each call from a node. An error before the call drops the request, and
+	// an error after it drops the response.
 	faultMu sync.Mutex
 	fault   func(node cluster.NodeID, method string, after bool) error
 }
@@ -48,7 +48,7 @@ func (p *plane) setFault(f func(node cluster.NodeID, method string, after bool) 
 	p.fault = f
 }
 
-// cut has the calls get lost that fn names, before they are applied or after.
+// cut drops the requests or responses for which fn returns true.
 func (p *plane) cut(fn func(node cluster.NodeID, method string, after bool) bool) {
 	p.setFault(func(node cluster.NodeID, method string, after bool) error {
 		if fn(node, method, after) {
@@ -142,7 +142,7 @@ func (p *plane) markDead(node cluster.NodeID, inc cluster.Incarnation, hwms ...*
 	p.must(&storagev1.MarkDead{NodeId: string(node), Incarnation: uint64(inc), Hwms: hwms})
 }
 
-// nodePlane is the plane as one node uses it.
+// nodePlane is one node's transfer.ControlPlane.
 type nodePlane struct {
 	p    *plane
 	node cluster.NodeID
@@ -249,7 +249,7 @@ func (n nodePlane) ReportReclaimed(ctx context.Context, p cluster.PartitionID, m
 	return err
 }
 
-// memJournal survives what the test calls a crash: Save is synced by contract.
+// memJournal is an in-memory Journal. It survives simulated crashes, because Save is durable by contract.
 type memJournal struct {
 	mu sync.Mutex
 	kv map[string][]byte

@@ -6,7 +6,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
 
-// What went wrong in an earlier attempt is shown until the present one copies.
+// An earlier attempt's error is shown until the current attempt copies data.
 func TestOldErrorGoesWhenBytesCome(t *testing.T) {
 	r := &run{m: &Mover{}}
 	r.snapshot.Store(&move.State{Phase: move.Copying, LastError: "connection refused"})

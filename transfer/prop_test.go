@@ -47,7 +47,7 @@ func (w *modelWorld) dest(e move.Event) {
 	}
 }
 
-// reach says whether b can talk to a about a move.
+// reach reports whether b can call a.
 func (w *modelWorld) reach() bool { return w.a.up && w.a.registered }
 
 func (w *modelWorld) finishDest(fate int) {
@@ -99,7 +99,7 @@ func (w *modelWorld) finishDest(fate int) {
 	}
 }
 
-// local does the work that is no command.
+// local performs the work that sends no command to the controllers.
 func (w *modelWorld) local(m cluster.MoveID, x *move.State, failed move.Event) {
 	b := &w.b
 	switch x.Phase {
@@ -220,7 +220,7 @@ func (w *modelWorld) crashDest() {
 	w.b.active, w.b.flying, w.b.waiting, w.b.manifest, w.b.open = false, nil, false, nil, false
 }
 
-// runDest takes up the oldest move that b has something of, or the present one.
+// runDest resumes b's oldest journaled move, or else starts the current one.
 func (w *modelWorld) runDest() {
 	if w.b.active {
 		return
@@ -255,7 +255,7 @@ func (w *modelWorld) runDest() {
 	w.seeSource()
 }
 
-// check is what holds after every action.
+// check verifies the invariants. It runs after every action.
 func (w *modelWorld) check() {
 	if w.bad == "" {
 		w.checkRecords()
@@ -304,7 +304,7 @@ func (w *modelWorld) setTarget() {
 	w.log("ctl: move %d", w.plane.move)
 }
 
-// actions are what may happen at any time.
+// actions returns the actions that may happen at any time.
 func (w *modelWorld) actions() map[string]func(*rapid.T) {
 	fate := func(t *rapid.T) int { return rapid.SampledFrom([]int{0, 0, 0, 1, 2}).Draw(t, "fate") }
 	finish := func(t *rapid.T) {
@@ -371,8 +371,7 @@ func (w *modelWorld) actions() map[string]func(*rapid.T) {
 	}
 }
 
-// rush goes some way without a fault, so that the late phases are reached often; the last command's answer may
-// be lost.
+// rush runs several steps without faults, so that the late phases are reached often. It may end with a delayed flip.
 func (w *modelWorld) rush(t *rapid.T) {
 	w.bootIfDown()
 	w.registerIfDue()
@@ -390,7 +389,8 @@ func (w *modelWorld) rush(t *rapid.T) {
 	}
 }
 
-// heartbeat renews the lease and tells the high watermark. Invariant I10: not with a verdict.
+// heartbeat renews the lease and reports the high watermark. Invariant I10: a node that was declared dead gets no
+// lease.
 func (w *modelWorld) heartbeat() {
 	if w.a.up && w.a.registered && !w.plane.dead && w.plane.inc == w.a.inc {
 		w.a.lease = true
@@ -439,7 +439,7 @@ func (w *modelWorld) registerIfDue() {
 	}
 }
 
-// settle stops the faults and lets everything run; then exactly one node must serve.
+// settle runs without faults until the system is stable, and checks that exactly one node serves.
 func (w *modelWorld) settle() {
 	for range 1500 {
 		w.bootIfDown()
@@ -465,8 +465,8 @@ func (w *modelWorld) settle() {
 	}
 }
 
-// No order of inputs, lost, delayed and repeated requests, crashes and verdicts breaks I1, I2, I5, I6, I8 or I9;
-// and when the faults stop, one node serves.
+// No interleaving of inputs, lost, delayed or duplicated requests, crashes and death declarations violates I1, I2, I5,
+// I6, I8 or I9. Once the faults stop, one node serves.
 func TestI1I2I5I6I8I9MoveAndHandoff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newModelWorld(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// hurrier is a staged copy that has everything, and notes when it is told to hurry.
+// hurrier is a Staging that records its Hurry calls.
 type hurrier struct {
 	store.Staging
 	told []bool
@@ -25,7 +25,7 @@ func (h *hurrier) Hurry(on bool) { h.told = append(h.told, on) }
 
 func (h *hurrier) Files() []store.File { return nil }
 
-// TestOnlyTheTailHurries: passes before a freeze make way for clients, and what is fetched inside it does not.
+// Passes before the freeze yield to clients, and the tail copy during the freeze does not.
 func TestOnlyTheTailHurries(t *testing.T) {
 	h := &hurrier{}
 	r := &run{}
@@ -40,7 +40,7 @@ func TestOnlyTheTailHurries(t *testing.T) {
 	}
 }
 
-// served is a staged copy on a node that serves clients.
+// served is a Staging that yields if clients is set.
 type served struct {
 	store.Staging
 	clients bool
@@ -54,7 +54,7 @@ func (s *served) File(string) (store.File, bool) { return store.File{}, false }
 
 func (s *served) Write(string, int64, []byte) error { return nil }
 
-// TestOneFileAtATimeBesideClients: several files are on their way at once, but not while clients are served.
+// Several files are fetched concurrently, unless the copy yields to clients.
 func TestOneFileAtATimeBesideClients(t *testing.T) {
 	const files = 3
 	var manifest store.Manifest

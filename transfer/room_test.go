@@ -13,8 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 )
 
-// opened starts the nodes and waits until partitions of a, with 10 records of 1000 bytes each but for the first, with
-// 100, are open.
+// opened starts the nodes and returns n open partitions of a with their values. The first has 100 records of 1000
+// bytes, and the others have 10.
 func opened(t *testing.T, a, b *node, n int) (ids []cluster.PartitionID, want [][]string) {
 	t.Helper()
 	ids, count := partitions(a, b, n), 100
@@ -25,8 +25,8 @@ func opened(t *testing.T, a, b *node, n int) (ids []cluster.PartitionID, want []
 	return ids, want
 }
 
-// The destination's disk gets full in the middle of a copy. The move is blocked and says what it needs and what there
-// is; also when it looks before it begins again. Others go on meanwhile, and it completes by itself when there is room.
+// The destination's disk fills up during a copy. The move is blocked and reports the required and available space, also
+// on later attempts. Other moves continue, and it completes automatically once there is free space.
 func TestC25DiskFullInTheMiddle(t *testing.T) {
 	p, a, b := hosts(t)
 	a.segment = 8 << 10
@@ -52,7 +52,7 @@ func TestC25DiskFullInTheMiddle(t *testing.T) {
 			strings.Contains(m.LastError, "not enough free space: needs ") &&
 			strings.Contains(m.LastError, "has 3.0 KiB")
 	})
-	// What does not fit in 3 KiB is blocked, too; what fits goes on.
+	// Free enough space for the small partitions, but not for the first.
 	free.Store(50 << 10)
 	for _, id := range ids[1:] {
 		p.setTarget(id, "b")
@@ -74,7 +74,7 @@ func TestC25DiskFullInTheMiddle(t *testing.T) {
 	exactly(t, b, ids[0], want[0])
 }
 
-// Two copies that fit one by one and not together: the second waits until the first is done.
+// Two copies fit individually but not together. The second waits until the first is done.
 func TestC25CopiesUnderWayCount(t *testing.T) {
 	p, a, b := hosts(t)
 	var free atomic.Int64
@@ -104,8 +104,8 @@ func TestC25CopiesUnderWayCount(t *testing.T) {
 	exactly(t, b, ids[1], append(want[1], more...))
 }
 
-// One partition's segment can't be read at the source. Its move backs off and says so, and what is staged does not
-// grow; the others complete; it completes, too, when the disk can be read again.
+// One partition's segment is unreadable at the source. Its move backs off and reports the error without staging more
+// data, while the other moves complete. It completes too once the disk recovers.
 func TestC26FailingReadsAtTheSource(t *testing.T) {
 	p, a, b := hosts(t)
 	a.segment = 8 << 10

@@ -14,8 +14,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// promoteAway has b take over a's partition without a freeze, after a has acknowledged count records that b never
-// got, and returns them. a is down at the end.
+// promoteAway force-promotes b's copy after a has acknowledged count records that b never received, and returns those
+// records. It leaves a down.
 func promoteAway(
 	t *testing.T, p *plane, a, b *node, id cluster.PartitionID, count, size int,
 ) (cluster.MoveID, []string) {
@@ -40,7 +40,8 @@ func (n *node) salvagedValues() (out []string) {
 	return out
 }
 
-// I9: what salvage leaves out is in the promoted copy alone, so the old copy stays until that one was opened.
+// I9: the records that salvage skips would exist only in the promoted copy, so the old copy stays until that one has
+// been opened.
 func TestC80SalvagedCopyStaysUntilTheOwnerOpened(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "kept", 30, 100)
@@ -51,7 +52,7 @@ func TestC80SalvagedCopyStaysUntilTheOwnerOpened(t *testing.T) {
 	eventually.Holds(t, "salvaged", func() bool { return slices.Equal(a.salvagedValues(), late) })
 	notReclaimed(t, a, "b has not opened")
 	inQuarantine(t, a)
-	// The record of what the promoted copy is made of stays while the source may ask.
+	// The promotion record is kept while the source may still ask for it.
 	prune(t, b, 1)
 	b.beforeEach(func(string) error { return nil })
 	b.restart()
@@ -59,7 +60,7 @@ func TestC80SalvagedCopyStaysUntilTheOwnerOpened(t *testing.T) {
 	prune(t, b, 0)
 }
 
-// inQuarantine wants one copy, which was set aside.
+// inQuarantine checks that the node has exactly one copy, which is quarantined.
 func inQuarantine(t *testing.T, n *node) {
 	t.Helper()
 	if copies := n.copies(); len(copies) != 1 || copies[0].Place != store.Quarantined {
@@ -67,7 +68,7 @@ func inQuarantine(t *testing.T, n *node) {
 	}
 }
 
-// reclaimed waits until a has nothing left of a move.
+// reclaimed waits until a has deleted its copy and marker, and the move's outcome is gone.
 func reclaimed(t *testing.T, p *plane, a *node, id cluster.PartitionID, move cluster.MoveID) {
 	t.Helper()
 	eventually.Holds(t, "reclaimed", func() bool {
@@ -85,8 +86,8 @@ func prune(t *testing.T, n *node, want int) {
 	}
 }
 
-// I2, I9: damage in the copy of a source that returns after a promotion hides what lies in it, and nothing around
-// it. The copy is kept, through restarts too.
+// I2, I9: the copy of a source that returns after a promotion is corrupt. Salvage skips only the corrupt part, and the
+// copy is kept, even across restarts.
 func TestI9DamagedCopyIsSalvagedAroundTheDamageAndKept(t *testing.T) {
 	for name, failAfter := range map[string]int{"in one go": 0, "cut off behind the damage": 501} {
 		t.Run(name, func(t *testing.T) { damagedCopyIsKept(t, failAfter) })
@@ -138,7 +139,7 @@ func damagedCopyIsKept(t *testing.T, failAfter int) {
 	check()
 }
 
-// I7: a fence holds from when it was set, and not from when the move's goroutine comes to it.
+// I7: a fence takes effect when it is set, not when the move's goroutine processes it.
 func TestI7NothingOpensBehindAFenceThatWasJustSet(t *testing.T) {
 	p, a, b := hosts(t)
 	gate, reached := make(chan struct{}), make(chan struct{})
@@ -164,8 +165,8 @@ func TestI7NothingOpensBehindAFenceThatWasJustSet(t *testing.T) {
 	}
 }
 
-// A journal entry that came back after a crash, of a move that was over before the present copy came, must not hold
-// the partition: nobody else may open it while a move is busy.
+// A deleted journal entry reappears after a crash, for a move that ended before the current copy arrived. That move
+// must finish, because the partition cannot be opened while it is busy.
 func TestJournalEntryOfALongEndedMoveLetsGo(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 5, 100)
@@ -186,8 +187,7 @@ func TestJournalEntryOfALongEndedMoveLetsGo(t *testing.T) {
 	_ = b
 }
 
-// A marker whose move is not known any more, while its copy is still there, is somebody's to look at: it is kept, and
-// it says so.
+// A copy whose move the controllers have forgotten needs an operator. It is kept, and the Reclaimer reports it.
 func TestI9CopyOfAForgottenMoveIsKeptAndReported(t *testing.T) {
 	p, a, _, id := pair(t)
 	fill(t, a, id, "r", 5, 100)

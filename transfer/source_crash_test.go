@@ -11,7 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// striker ends a source's goroutine at the k-th moment before or after an effect, once.
+// striker crashes the source's goroutine once, at the k-th hook call before or after an effect.
 type striker struct {
 	mu   sync.Mutex
 	left int
@@ -23,7 +23,7 @@ func newStriker(k int) *striker { return &striker{left: k, died: make(chan struc
 
 func (s *striker) observe(effect string, after bool) error {
 	if effect == "wait" {
-		return nil // it changes nothing, and how many there are is chance
+		return nil // waits change nothing, and their number varies between runs
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,7 +39,7 @@ func (s *striker) observe(effect string, after bool) error {
 	return errCrash
 }
 
-// where says at which moment the source died; empty while it lives.
+// where returns the point at which the source crashed, or "" if it has not.
 func (s *striker) where() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,8 +55,8 @@ func (s *striker) struck() bool {
 	}
 }
 
-// firstFlipLost makes the flip of the first handoff impossible to send: the destination is silent and the source
-// has to revoke. Later handoffs flip.
+// firstFlipLost drops the destination's requests during the first handoff, so that the source has to revoke it. Later
+// handoffs flip.
 func firstFlipLost(p *plane, id cluster.PartitionID) {
 	p.setFault(func(n cluster.NodeID, method string, after bool) error {
 		if n != "b" || after || (method != "CompleteMove" && method != "RevokeHandoff") {
@@ -69,14 +69,14 @@ func firstFlipLost(p *plane, id cluster.PartitionID) {
 	})
 }
 
-// I1, I2, I6, I7: the source dies before and after every single effect of its side of a move, in a move that
-// flips at once, in one whose first freeze ends by a revocation, and in one that is cancelled while it is frozen
-// and set again. What it had not synced is lost. Before it has registered it accepts nothing of what it may have
-// given away; then the move ends, all that was acknowledged is at the owner, and the source lets its copy go.
+// I1, I2, I6, I7: the source crashes before and after each of its effects in turn, and loses its unsynced data. There
+// are three scenarios: a direct flip, a revoked first freeze, and a move that is cancelled while frozen and then
+// restarted. The source accepts no writes to a marked partition until it has registered. Then the move ends, the owner
+// has every acknowledged record, and the source deletes its copy.
 func TestC07SourceDiesAroundEveryEffect(t *testing.T) {
 	var mu sync.Mutex
 	hit := map[string]bool{}
-	// Which effects a move has depends on how long each takes: what did not come up in one turn is waited for.
+	// Which effects occur depends on timing, so repeat until every one has been hit.
 	missing := func() (out []string) {
 		for _, effect := range []string{"granting", "freezing", "answer", "revoking", "thawing", "redirecting",
 			"frozen", "unmarking"} {
@@ -100,7 +100,7 @@ func TestC07SourceDiesAroundEveryEffect(t *testing.T) {
 	}
 }
 
-// sourceDiesEachWay goes through every moment of three moves and says where the source died.
+// sourceDiesEachWay runs the three scenarios with a crash at every point, and calls died with each point.
 func sourceDiesEachWay(t *testing.T, died func(where string)) {
 	t.Run("ways", func(t *testing.T) {
 		for name, drive := range map[string]func(p *plane, id cluster.PartitionID) (cancel cluster.MoveID){
@@ -137,7 +137,7 @@ func sourceDiesEachWay(t *testing.T, died func(where string)) {
 	})
 }
 
-// sourceDies runs one move with a death, or with none when the striker's moment does not come.
+// sourceDies runs one move, in which the source crashes if the striker's point is reached.
 func sourceDies(t *testing.T, s *striker, drive func(*plane, cluster.PartitionID) cluster.MoveID) {
 	t.Helper()
 	p, a, b := hosts(t)
@@ -147,7 +147,7 @@ func sourceDies(t *testing.T, s *striker, drive func(*plane, cluster.PartitionID
 	acked := fill(t, a, id, "r", 20, 500)
 	cancel := drive(p, id)
 	restarted, n := false, 0
-	// try appends to whoever accepts, and notes what was acknowledged.
+	// try appends to a node and records the value if it is acknowledged.
 	try := func(x *node) {
 		if v := fmt.Sprintf("during-%d", n); x.append(id, v) == nil {
 			acked = append(acked, v)

@@ -135,7 +135,7 @@ func (r *warmRig) start() cluster.MoveID {
 	return r.p.setTarget(r.id, "b")
 }
 
-// endsOn checks that the owner has exactly the acknowledged writes, and that nothing else is left of the move.
+// endsOn checks that the owner has exactly the acknowledged writes, and that the move left nothing behind.
 func (r *warmRig) endsOn(owner *node) {
 	r.t.Helper()
 	other, db := r.a, r.dst

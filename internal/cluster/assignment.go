@@ -4,40 +4,40 @@ import (
 	"time"
 )
 
-// Assignment is the replicated record of one partition: who serves it and where it should end up.
+// Assignment is the replicated record of one partition: its owner, its target and the state of its move.
 type Assignment struct {
 	Partition PartitionID
 	Owner     NodeID
-	// Target is empty when the partition is stable.
+	// Target is the node that is to become the owner. It is empty unless the partition is moving.
 	Target NodeID
 	Epoch  Epoch
-	// OwnerEpoch is the epoch at which Owner became the owner. It identifies one ownership: receipts and
-	// reports that name another one are stale.
+	// OwnerEpoch is the epoch at which Owner became the owner. It identifies one ownership, so receipts and reports
+	// with another value are stale.
 	OwnerEpoch Epoch
-	// MoveID is the move towards Target; zero when stable.
+	// MoveID identifies the move to Target. It is zero without a move.
 	MoveID MoveID
-	// Handoff is the number of the latest grant of this move; Granted says whether it is live.
+	// Handoff is the number of this move's latest grant. Granted means that this grant has not been revoked.
 	Handoff   Handoff
 	Granted   bool
 	NonceHash NonceHash
 	// GrantIncarnation is the source incarnation that the live grant belongs to.
 	GrantIncarnation Incarnation
-	// Opened says that Owner has reported the partition open since it became owner.
+	// Opened means that Owner has reported the partition open since it became the owner.
 	Opened bool
-	// Reason is why the planner or the operator set Target; empty when stable.
+	// Reason is why the planner or the operator set Target. It is empty without a move.
 	Reason string
-	// MoveStartedAt is the proposer's clock at SetTarget, for people.
+	// MoveStartedAt is when Target was set, by the proposer's clock. It is informational.
 	MoveStartedAt time.Time
-	// MovedAt is the proposer's clock at the flip that made Owner the owner; zero when no move did.
+	// MovedAt is when Owner became the owner, by the proposer's clock. It is zero if the partition has never moved.
 	MovedAt time.Time
-	// Unconfirmed says that the cluster was restored from a backup and it is not settled yet who owns the
-	// partition: Owner is what the backup says. Nobody begins to serve it, and it does not move.
+	// Unconfirmed means that the owner has not been established since the controllers were restored from a backup.
+	// Owner is then the backup's value. No node starts serving the partition, and it does not move.
 	Unconfirmed bool
-	// Fresh is the identity with which Owner makes an empty copy in place of one that was given up for
-	// lost; zero is the topic's id. It means nothing once the partition was opened or has moved.
+	// Fresh is the identity of the new copy that Owner creates to replace a lost one. Zero means the topic's id. It is
+	// irrelevant once the partition has been opened or has moved.
 	Fresh uint64
-	// Directory is where the copy that Fresh names is already, on Owner's host: an operator has restored it from a
-	// backup. Empty for one that is to be made.
+	// Directory is a path on Owner's host with the files of the Fresh copy, which an operator has restored from a
+	// backup. If it is empty, the copy starts empty.
 	Directory string
 	// Pinned keeps the planner from moving the partition. The pin survives changes of owner.
 	Pinned bool
@@ -62,7 +62,7 @@ func (a Assignment) Failed() bool { return a.Failure.MoveID != 0 }
 // Moving reports whether a move is current.
 func (a Assignment) Moving() bool { return a.Target != "" }
 
-// OutcomeKind says how a move ended.
+// OutcomeKind is how a move ended.
 type OutcomeKind uint8
 
 // The values of OutcomeKind.
@@ -85,9 +85,8 @@ func (k OutcomeKind) String() string {
 	return "unknown"
 }
 
-// Outcome is the replicated record of an ended move. It is kept until the source has reclaimed or
-// salvaged its copy. A move that is neither current nor has an outcome was cancelled, or ended and
-// was reclaimed.
+// Outcome is the replicated record of an ended move. It is kept until the source has reclaimed or salvaged its copy. A
+// move that is not current and has no outcome was either cancelled or already reclaimed.
 type Outcome struct {
 	Partition   PartitionID
 	MoveID      MoveID
@@ -101,9 +100,9 @@ type Outcome struct {
 	// PromotedLEO is the log end offset that a forced promotion made the high watermark; it is zero
 	// for the other kinds.
 	PromotedLEO Offset
-	// MissingAtMost is how many offsets an accepted loss may have cost.
+	// MissingAtMost is an upper bound on the records lost by a promotion with accepted loss.
 	MissingAtMost uint64
-	// Opened says that the destination has opened the partition.
+	// Opened means that the destination has opened the partition.
 	Opened bool
 	// KeepOriginal is set if a failed start changed the destination's copy. Only the controllers use it.
 	KeepOriginal bool
@@ -112,7 +111,7 @@ type Outcome struct {
 // Reverted reports whether the move flipped and was then rolled back to the source's original copy.
 func (o Outcome) Reverted() bool { return o.Kind == OutcomeCancelled && o.Handoff != 0 }
 
-// MoveStats is what the destination measured of a move.
+// MoveStats holds the destination's measurements of a move.
 type MoveStats struct {
 	Bytes     Bytes
 	Duration  time.Duration
@@ -120,8 +119,8 @@ type MoveStats struct {
 	Passes    uint32
 	Attempts  uint32
 	Converged bool
-	// FrozenReadBytes counts what was read from the source and re-read from the staged copy while
-	// the source was frozen: the proof that a freeze costs the tail only.
+	// FrozenReadBytes counts the bytes read during the freeze, from the source and from the staged copy. It shows that
+	// a freeze costs only as much as the tail.
 	FrozenReadBytes Bytes
 	// Downtime runs from the start of the final freeze until the destination serves. Zero means unknown.
 	Downtime time.Duration
@@ -129,7 +128,7 @@ type MoveStats struct {
 	Warm bool
 }
 
-// MoveRecord is one line of the bounded history of ended moves.
+// MoveRecord is an entry in the bounded history of ended moves.
 type MoveRecord struct {
 	Partition   PartitionID
 	MoveID      MoveID
@@ -145,38 +144,38 @@ type MoveRecord struct {
 	Audit Audit
 }
 
-// MovePhase is where a running move stands. It is soft state, reported by the destination.
+// MovePhase is a running move's phase as operators see it. The destination reports it, and it is not replicated.
 type MovePhase string
 
 // The phases of a move, in their usual order.
 const (
-	// PhasePending: the target is set, the destination has not begun.
+	// PhasePending: the target is set, but the destination has not started.
 	PhasePending MovePhase = "pending"
 	// PhaseCatchingUp: bytes are copied while the source accepts writes.
 	PhaseCatchingUp MovePhase = "catching_up"
-	// PhaseFrozen: the source is frozen; the fixed tail is drained and verified.
+	// PhaseFrozen: the source is frozen while the tail is copied and verified.
 	PhaseFrozen MovePhase = "frozen"
-	// PhaseFlipping: the copy is installed, the flip is proposed.
+	// PhaseFlipping: the copy is installed and the flip is requested.
 	PhaseFlipping MovePhase = "flipping"
-	// PhaseOpening: the flip is committed, the destination opens the partition.
+	// PhaseOpening: the flip is committed and the destination is opening the partition.
 	PhaseOpening MovePhase = "opening"
-	// PhaseWaiting: an attempt failed; the next one waits for its back-off, or for the source.
+	// PhaseWaiting: an attempt failed, and the next is waiting for its backoff or for the source.
 	PhaseWaiting MovePhase = "waiting"
-	// PhaseBlocked: the move can't go on without something named in its last error.
+	// PhaseBlocked: the move cannot continue until the problem in its last error is fixed.
 	PhaseBlocked MovePhase = "blocked"
 )
 
-// Gate names what has to hold before a copy is promoted without its source.
+// Gate is a precondition of a forced promotion.
 type Gate string
 
-// The gates that only a move's destination knows.
+// The gates that the destination of a move checks.
 const (
-	GateReached      Gate = "reached"      // the source answered in this move
-	GateIncarnation  Gate = "incarnation"  // the copy is of the source's last life
-	GateCompleteness Gate = "completeness" // the copy has all that the source had acknowledged
+	GateReached      Gate = "reached"      // the source has responded during this move
+	GateIncarnation  Gate = "incarnation"  // the copy is from the source's last incarnation
+	GateCompleteness Gate = "completeness" // the copy has every record that the source acknowledged
 )
 
-// MoveProgress is a running move as its destination reports it in heartbeats. Soft state.
+// MoveProgress is the progress of a running move, which its destination reports in heartbeats. It is not replicated.
 type MoveProgress struct {
 	Partition      PartitionID
 	MoveID         MoveID
@@ -190,30 +189,29 @@ type MoveProgress struct {
 	Converged      bool
 	NonConverged   bool
 	LastError      string
-	// Gate is what keeps the copy from being promoted while the source is dead; empty when nothing does.
+	// Gate is the unmet condition that prevents a forced promotion while the source is dead, if any.
 	Gate Gate
-	// FrozenFor is how long the source has been frozen for this move; zero unless it is.
+	// FrozenFor is how long the source has been frozen for this move, or zero if it is not frozen.
 	FrozenFor time.Duration
-	// FreezeForecast is about how long the freeze will last that comes; zero when that is some milliseconds, or not
-	// known.
+	// FreezeForecast estimates the length of the coming freeze. Zero means a few milliseconds, or unknown.
 	FreezeForecast time.Duration
 	// Warm reports that the move uses the store's replication. FallbackReason explains why a store that could does not.
 	Warm           bool
 	FallbackReason string
 }
 
-// SetAside is a copy of a partition on a node that does not serve it.
+// SetAside is a retained copy: a copy of a partition that its node does not serve.
 type SetAside struct {
 	Partition PartitionID
 	Node      NodeID
-	// Identity names the copy among those of its partition.
+	// Identity distinguishes the copy from the partition's other copies.
 	Identity uint64
 	Bytes    Bytes
-	// Directory is where its files are on the node's host, and Since when they came there; zero when that is not known.
+	// Directory is the copy's path on the node's host, and Since is when it was moved there. Both are zero if unknown.
 	Directory string
 	Since     time.Time
-	// Reason says how it came to lie there.
+	// Reason explains why the copy is retained.
 	Reason string
-	// Kept says that it stays until somebody removes it; otherwise it goes by itself.
+	// Kept means that the copy stays until an operator discards it. Otherwise it is deleted automatically.
 	Kept bool
 }

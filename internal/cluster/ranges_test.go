@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestOffsetRangesAreASet compares with a map of offsets.
+// TestOffsetRangesAreASet compares OffsetRanges with a map of offsets.
 func TestOffsetRangesAreASet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const end = 40

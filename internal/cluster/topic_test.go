@@ -2,7 +2,7 @@ package cluster
 
 import "testing"
 
-// TestDirectoriesAsPeopleTypeThem: an adopted directory has one name.
+// Different spellings of a directory clean to the same path, and invalid ones are refused.
 func TestDirectoriesAsPeopleTypeThem(t *testing.T) {
 	for typed, want := range map[string]string{
 		"/var/lib/redis": "/var/lib/redis", "/var/lib/redis/": "/var/lib/redis",

@@ -58,7 +58,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// show has what the state knows for it.
+// show formats an effect with the state fields that it uses.
 func show(s State, e Effect) string {
 	switch e := e.(type) {
 	case Refuse:
@@ -82,18 +82,18 @@ func show(s State, e Effect) string {
 	return EffectName(e)
 }
 
-// events have what no script says.
+// events lists the events that scripts can name, with the defaults of their fields.
 var events = []Event{
 	Prepared{TTL: 10 * time.Second}, Granted{}, GrantRefused{Message: "refused"}, Froze{}, Progressed{}, BytesRead{},
 	Ticked{}, Revoked{},
 	Hinted{}, MovedAway{}, Fence{}, Registered{}, MoveRead{}, Succeeded{}, Failed{Message: "no luck"},
 }
 
-// views are as scripts call them.
+// views translates the names of views in scripts.
 var views = strings.NewReplacer("=current", fmt.Sprint("=", ViewCurrent), "=granted", fmt.Sprint("=", ViewGranted),
 	"=cancelled", fmt.Sprint("=", ViewCancelled), "=away", fmt.Sprint("=", ViewAway))
 
-// TestTransitionsPage keeps testdata/transitions.md, the table as people read it, equal to the code's.
+// TestTransitionsPage checks that testdata/transitions.md matches Transitions.
 func TestTransitionsPage(t *testing.T) {
 	var rows []string
 	for _, tr := range Transitions {

@@ -12,12 +12,12 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/steps"
 )
 
-// TestScripts walks testdata/*.txt. Each line of an input is one event; the output is the whole decision: the
-// phase that follows, what is to be done, and why when there is a why.
+// TestScripts runs the data-driven tests in testdata/*.txt. Each input line is one event. The output is the next phase,
+// the effects and the error, if any.
 //
-//	settings key=value …     changes the live settings for what follows
-//	new                      a fresh state of move 7 of partition 3/0 from source a
-//	restart                  the process dies: the state is what was journaled last, and time begins anew
+//	settings key=value …     changes the settings for the following steps
+//	new                      creates the state of move 7 of partition 3/0 from source a
+//	restart                  reloads the last journaled state and resets the clock
 //	step                     one event per line: Name key=value …; "at=" sets the clock before it
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -134,7 +134,7 @@ func (w *world) show(effects []Effect) string {
 	return b.String()
 }
 
-// given has what the state knows for the phase's work.
+// given formats the state fields that the phase's work uses.
 func (w *world) given() string {
 	s := w.s
 	switch s.Phase {
@@ -156,7 +156,7 @@ func (w *world) given() string {
 	return ""
 }
 
-// events have what no script says.
+// events lists the events that scripts can name, with the defaults of their fields.
 var events = []Event{
 	Started{}, Ticked{}, PromoteAsked{}, SourceSeen{}, Hinted{}, Retried{}, Begun{
 		Measured: Measured{Meta: []byte("meta")},
@@ -165,7 +165,7 @@ var events = []Event{
 	Promotable{}, MoveRead{}, Succeeded{}, Failed{Message: "no luck"},
 }
 
-// TestTransitionsPage keeps testdata/transitions.md, the table as people read it, equal to the code's.
+// TestTransitionsPage checks that testdata/transitions.md matches Transitions.
 func TestTransitionsPage(t *testing.T) {
 	var rows []string
 	for _, tr := range Transitions {
