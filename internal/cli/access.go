@@ -187,7 +187,7 @@ func endOf(s string, now time.Time) (time.Time, error) {
 		return now.Add(d), nil
 	}
 	for _, layout := range []string{time.RFC3339, time.DateTime, time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, s, time.Local); err == nil {
+		if t, err := time.ParseInLocation(layout, strings.ToUpper(s), time.Local); err == nil {
 			if t.Before(now) {
 				return t, fmt.Errorf("%s is in the past", s)
 			}
@@ -217,6 +217,7 @@ func (a *app) accessEnforceCommand() *cobra.Command {
 that every program has a grant. It also stops accepting wildcard certificates for hosts that do not
 depend on one. "off" gives every certificate and token full access again.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			args[0] = strings.ToLower(args[0])
 			if args[0] != "on" && args[0] != "off" {
 				return withCode(codeUsage, errors.New("the argument must be on or off"))
 			}

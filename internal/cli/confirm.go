@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// maxAnswerBytes bounds the answer to a question.
+const maxAnswerBytes = 1024
+
 // interactive reports whether a person can be asked.
 func interactive(in io.Reader, out io.Writer) bool {
 	for _, f := range []any{in, out} {
@@ -26,11 +29,11 @@ func interactive(in io.Reader, out io.Writer) bool {
 // confirm asks a person, and fails without a yes.
 func confirm(in io.Reader, out io.Writer, question string) error {
 	fmt.Fprint(out, question, " [y/N] ")
-	line, err := bufio.NewReader(in).ReadString('\n')
+	line, err := bufio.NewReader(io.LimitReader(in, maxAnswerBytes)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the answer: %w", err)
 	}
-	if a := strings.ToLower(strings.TrimSpace(line)); a != "y" && a != "yes" {
+	if a := strings.ToLower(strings.TrimSpace(line)); a != "y" && a != "yes" || len(line) == maxAnswerBytes {
 		return withCode(codeError, errors.New("not confirmed; nothing was changed"))
 	}
 	return nil

@@ -212,7 +212,7 @@ func (a *app) setConnection(c contexts.Context) {
 // selectContext resolves a.context to a name or contexts.None, and loads it.
 func (a *app) selectContext() (saved contexts.Context, err error) {
 	store, err := contexts.Open()
-	switch {
+	switch a.context = store.Resolve(a.context); {
 	case a.context == contexts.None, a.context == "" && err != nil: // without a home directory there is no default
 		a.context = contexts.None
 		return saved, nil

@@ -10,8 +10,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 )
+
+// maxTokenBytes is far above the length of an issued token.
+const maxTokenBytes = 4096
 
 // credentialsFlags adds the flags that select a context and the caller's credentials.
 func (a *app) credentialsFlags(cmd *cobra.Command) {
@@ -29,10 +33,13 @@ func (a *app) credentialsFlags(cmd *cobra.Command) {
 // dialCredentials loads what the flags name.
 func (a *app) dialCredentials() error {
 	if a.tokenFile != "" {
-		b, err := config.ReadMarked(a.tokenFile)
+		b, err := textfile.Read(a.tokenFile)
 		if a.token = strings.TrimSpace(string(b)); err == nil &&
 			(a.token == "" || strings.ContainsAny(a.token, " \t\r\n")) {
 			err = errors.New("the file must contain exactly one token")
+		}
+		if len(a.token) > maxTokenBytes {
+			err = fmt.Errorf("a token has at most %d bytes", maxTokenBytes)
 		}
 		if err != nil {
 			return withCode(codeUsage, fmt.Errorf("--token-file %s: %w", a.tokenFile, err))

@@ -79,7 +79,7 @@ func parseSince(s string, now time.Time) (time.Time, error) {
 		}
 		return now.Add(-d), nil
 	}
-	t, err := time.Parse(time.RFC3339, s)
+	t, err := time.Parse(time.RFC3339, strings.ToUpper(s))
 	if err != nil {
 		return time.Time{}, fmt.Errorf("--since %q: is neither a duration such as 2h nor a time such as %s", s,
 			now.UTC().Format(time.RFC3339))

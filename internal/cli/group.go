@@ -175,7 +175,7 @@ unless they precede the new position. A group that does not exist is created at 
 
 // setPosition understands --to.
 func setPosition(req *nodev1.ResetGroupRequest, to string, now time.Time) error {
-	switch to {
+	switch strings.ToLower(to) {
 	case "":
 		return errors.New("--to is required: start, end, an offset or a time")
 	case "start", "earliest":

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
@@ -134,7 +135,7 @@ func (p *produce) run(ctx context.Context, values []string, in io.Reader) error 
 func (p *produce) read(in io.Reader, fn func(*nodev1.ProduceRecord) error) error {
 	if !p.raw {
 		var mark string
-		if in, mark = asMarked(in); mark != "" {
+		if in, mark = textfile.NewReader(in); mark != "" {
 			fmt.Fprintf(p.stderr,
 				"standard input begins with a byte-order mark: it is read as %s, "+
 					"and sent as UTF-8 without the mark (--raw sends the bytes as they are)\n", mark)

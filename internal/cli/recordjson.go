@@ -2,10 +2,15 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
 
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
@@ -72,3 +77,91 @@ func nestingAfter(depth int, line []byte) int {
 	}
 	return max(depth, 0)
 }
+
+// recordOfJSON returns the record of one JSON object, or nil for blank text.
+func recordOfJSON(text []byte) (*nodev1.ProduceRecord, error) {
+	if blank(text) {
+		return nil, nil
+	}
+	if !utf8.Valid(text) {
+		return nil, errors.New("is not valid UTF-8, which JSON requires; convert it with iconv")
+	}
+	r, err := decodeRecord(text)
+	out := &nodev1.ProduceRecord{}
+	if err == nil {
+		out.Key, err = fieldBytes("key", r.Key, r.KeyBase64)
+	}
+	if err == nil {
+		out.Value, err = fieldBytes("value", r.Value, r.ValueBase64)
+	}
+	if err != nil {
+		return nil, fmt.Errorf(`is not a record such as {"key":"k","value":"v"}: %w`, err)
+	}
+	return out, nil
+}
+
+// decodeRecord decodes text that must be exactly one object, with each field at most once.
+func decodeRecord(text []byte) (r jsonRecord, err error) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	err = d.Decode(&r)
+	wrongType, isWrongType := errors.AsType[*json.UnmarshalTypeError](err)
+	switch {
+	case isWrongType:
+		return r, fmt.Errorf("%s has the wrong type: %s", cmp.Or(wrongType.Field, "the line"), wrongType.Value)
+	case err != nil && strings.HasPrefix(err.Error(), "json: unknown field"):
+		return r, fmt.Errorf("%w; to produce whole JSON documents as values, pipe them through jq '{value: .}'", err)
+	case err != nil:
+		return r, err
+	case !blank(text[d.InputOffset():]):
+		return r, errors.New("unexpected data after the object; put each record on its own line")
+	case r.Value == nil && r.ValueBase64 == nil:
+		return r, errors.New("value is missing")
+	}
+	return r, checkFieldsUnique(text)
+}
+
+// checkFieldsUnique refuses a valid object that repeats a field. Like the decoder, it ignores the case of names.
+func checkFieldsUnique(object []byte) error {
+	d := json.NewDecoder(bytes.NewReader(object))
+	_, err := d.Token()
+	var seen []string
+	for err == nil && d.More() {
+		var token json.Token
+		if token, err = d.Token(); err != nil {
+			break
+		}
+		name, _ := token.(string)
+		if slices.ContainsFunc(seen, func(other string) bool { return strings.EqualFold(other, name) }) {
+			return fmt.Errorf("%s is given twice", name)
+		}
+		seen = append(seen, name)
+		err = d.Decode(new(json.RawMessage))
+	}
+	return err
+}
+
+// fieldBytes returns a key or value: the text of a string, the JSON of any other type, or else the base64 field.
+func fieldBytes(name string, v json.RawMessage, binary []byte) ([]byte, error) {
+	switch {
+	case v == nil || string(v) == "null":
+		return binary, nil
+	case binary != nil:
+		return nil, fmt.Errorf("%s and %[1]sBase64 are both given", name)
+	case v[0] != '"':
+		return v, nil
+	}
+	// The decoder would replace half of a surrogate pair with U+FFFD.
+	for _, escape := range escapePattern.FindAllSubmatch(v, -1) {
+		if escape[1] != nil {
+			return nil, fmt.Errorf("%s contains %s, half of a surrogate pair; use %[1]sBase64 for binary data",
+				name, escape[1])
+		}
+	}
+	var s string
+	err := json.Unmarshal(v, &s)
+	return []byte(s), err
+}
+
+// escapePattern matches an escaped backslash, a surrogate pair, or an unpaired surrogate, which it captures.
+var escapePattern = regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F]..)`)

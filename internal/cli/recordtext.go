@@ -3,7 +3,6 @@ package cli
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,66 +12,27 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/encoding/unicode/utf32"
-	"golang.org/x/text/transform"
-
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
-
-// marks are the byte-order marks. One that begins another one comes behind it.
-var marks = []struct {
-	bytes, name string
-	encoding    encoding.Encoding
-}{
-	{"\xef\xbb\xbf", "UTF-8", encoding.Nop},
-	{"\xff\xfe\x00\x00", "UTF-32", utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM)},
-	{"\x00\x00\xfe\xff", "UTF-32", utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)},
-	{"\xff\xfe", "UTF-16", unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)},
-	{"\xfe\xff", "UTF-16", unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)},
-}
-
-// asMarked returns in as UTF-8 and without the byte-order mark that it begins with, and what that says; empty without
-// one.
-func asMarked(in io.Reader) (io.Reader, string) {
-	r := bufio.NewReader(in)
-	for n := 1; ; n++ {
-		begin, err := r.Peek(n) // no more than is needed, since the input may pause
-		more := false
-		for _, m := range marks {
-			more = more || len(m.bytes) > len(begin) && strings.HasPrefix(m.bytes, string(begin))
-		}
-		if more && err == nil {
-			continue
-		}
-		for _, m := range marks {
-			if strings.HasPrefix(string(begin), m.bytes) {
-				_, _ = r.Discard(len(m.bytes)) // it was peeked at
-				return transform.NewReader(r, m.encoding.NewDecoder()), m.name
-			}
-		}
-		return r, ""
-	}
-}
 
 // eachLine calls fn with each line of in, of up to longest bytes, and its number. The end of a line is a line feed and,
 // unless raw, a carriage return before it.
 func eachLine(in io.Reader, longest int, raw bool, fn func(number int, line []byte) error) error {
 	s := bufio.NewScanner(in)
-	s.Buffer(make([]byte, 64<<10), longest+2) // with the end of the line
-	if raw {
-		s.Split(func(b []byte, end bool) (int, []byte, error) {
-			if i := bytes.IndexByte(b, '\n'); i >= 0 {
-				return i + 1, b[:i], nil
-			}
-			if end && len(b) > 0 {
-				return len(b), b, nil
-			}
+	s.Buffer(make([]byte, 64<<10), longest+2) // with the line ending
+	s.Split(func(b []byte, end bool) (int, []byte, error) {
+		line, _, complete := bytes.Cut(b, []byte("\n"))
+		// After a read error the last line is a fragment, not a record.
+		if !complete && (!end || len(b) == 0 || s.Err() != nil) {
 			return 0, nil, nil
-		})
-	}
+		}
+		n := min(len(line)+1, len(b))
+		if !raw {
+			line = bytes.TrimSuffix(line, []byte("\r"))
+		}
+		return n, line, nil
+	})
 	lines := 0
 	for s.Scan() {
 		lines++
@@ -86,7 +46,7 @@ func eachLine(in io.Reader, longest int, raw bool, fn func(number int, line []by
 			fmt.Errorf("line %d of standard input is longer than %d bytes, the maximum record size",
 				lines+1, cluster.MaxRecordBytes))
 	case err != nil:
-		return fmt.Errorf("read standard input: %w", err)
+		return fmt.Errorf("read line %d of standard input: %w", lines+1, err)
 	}
 	return nil
 }
@@ -134,54 +94,6 @@ type jsonRecord struct {
 }
 
 func blank(line []byte) bool { return len(bytes.TrimSpace(line)) == 0 }
-
-func recordOfJSON(line []byte) (*nodev1.ProduceRecord, error) {
-	if blank(line) {
-		return nil, nil
-	}
-	if !utf8.Valid(line) {
-		return nil, errors.New("is not valid UTF-8, which JSON requires; convert it with iconv")
-	}
-	var r jsonRecord
-	d := json.NewDecoder(bytes.NewReader(line))
-	d.DisallowUnknownFields()
-	err := d.Decode(&r)
-	if other := (*json.UnmarshalTypeError)(nil); errors.As(err, &other) {
-		err = fmt.Errorf("%s has the wrong type: %s", cmp.Or(other.Field, "the line"), other.Value)
-	}
-	if err != nil && strings.HasPrefix(err.Error(), "json: unknown field") {
-		err = fmt.Errorf("%w; to produce whole JSON documents as values, pipe them through jq '{value: .}'", err)
-	}
-	if err == nil && d.More() {
-		err = errors.New("unexpected data after the object")
-	}
-	if err == nil && r.Value == nil && r.ValueBase64 == nil {
-		err = errors.New("value is missing")
-	}
-	if err != nil {
-		return nil, fmt.Errorf(`is not a record such as {"key":"k","value":"v"}: %w`, err)
-	}
-	out := &nodev1.ProduceRecord{Key: r.KeyBase64, Value: r.ValueBase64}
-	if r.Key != nil {
-		out.Key = textOf(r.Key)
-	}
-	if r.Value != nil {
-		out.Value = textOf(r.Value)
-	}
-	return out, nil
-}
-
-// textOf returns a string's text, nothing for null, and anything else as it was written.
-func textOf(v json.RawMessage) []byte {
-	var s *string
-	if json.Unmarshal(v, &s) != nil {
-		return v
-	}
-	if s == nil {
-		return nil
-	}
-	return []byte(*s)
-}
 
 func jsonOfRecord(r *nodev1.ConsumedRecord) ([]byte, error) {
 	out := jsonRecord{

@@ -109,7 +109,7 @@ func (a *app) root() *cobra.Command {
 		a.routesCommand(), a.storeCommand(), a.tlsCommand(), a.contextCommand(),
 		a.configCommand(), a.versionCommand(), a.manCommand(),
 	)
-	acceptDays(root)
+	normalizeFlags(root)
 	usageErrors(root)
 	a.complete(root)
 	return root

@@ -132,7 +132,7 @@ func parseChoice(f protoreflect.FieldDescriptor, text string) (protoreflect.Valu
 	values := f.Enum().Values()
 	for i := 1; i < values.Len(); i++ {
 		name := choiceName(f, values.Get(i))
-		if strings.EqualFold(text, name) || text == string(values.Get(i).Name()) {
+		if strings.EqualFold(text, name) || strings.EqualFold(text, string(values.Get(i).Name())) {
 			return protoreflect.ValueOfEnum(values.Get(i).Number()), nil
 		}
 		names = append(names, name)
@@ -192,15 +192,13 @@ func parseSettings(args []string) (*planev1.Settings, error) {
 
 // settingOf finds a setting by its name, or by the one that it has in JSON.
 func settingOf(fields protoreflect.FieldDescriptors, name string) (protoreflect.FieldDescriptor, error) {
-	if f := fields.ByName(protoreflect.Name(name)); f != nil {
-		return f, nil
-	}
-	if f := fields.ByJSONName(name); f != nil {
-		return f, nil
-	}
 	var names []string
 	for i := range fields.Len() {
-		names = append(names, string(fields.Get(i).Name()))
+		f := fields.Get(i)
+		if config.IsKeyword(name, string(f.Name()), f.JSONName()) {
+			return f, nil
+		}
+		names = append(names, string(f.Name()))
 	}
 	return nil, fmt.Errorf("there is no setting %q%s (the settings are %s)",
 		name, config.DidYouMean(name, names), strings.Join(names, ", "))
@@ -239,11 +237,11 @@ func parseSetting(f protoreflect.FieldDescriptor, v string) (protoreflect.Value,
 		}
 		return protoreflect.ValueOfUint32(uint32(n)), nil
 	case protoreflect.Uint64Kind:
-		if v == unlimited {
+		if config.IsKeyword(v, unlimited) {
 			return protoreflect.ValueOfUint64(0), nil
 		}
 		if isRate(f) {
-			v = strings.TrimSuffix(v, "/s")
+			v = strings.TrimSuffix(strings.TrimSuffix(v, "/s"), "/S")
 		}
 		n, err := config.ParseSize(v)
 		return protoreflect.ValueOfUint64(n), err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,8 +20,11 @@ type limitFlag struct{ value **durationpb.Duration }
 func (limitFlag) Type() string     { return "duration" }
 func (f limitFlag) String() string { return duration(*f.value) }
 
+// Keywords tells config.NormalizeFlag that this flag takes more than durations.
+func (limitFlag) Keywords() []string { return []string{"forever", unlimited} }
+
 func (f limitFlag) Set(text string) error {
-	if text == "forever" || text == unlimited {
+	if config.IsKeyword(text, f.Keywords()...) {
 		text = "0"
 	}
 	d, err := config.ParseDuration(text)
@@ -67,7 +69,7 @@ func (r *ruleFlags) register(cmd *cobra.Command) {
 func (r *ruleFlags) given() bool { return r.require != nil || r.balance != nil || r.maxPause != nil }
 
 func (r *ruleFlags) constraints() string {
-	if slices.Equal(r.require, []string{"none"}) {
+	if len(r.require) == 1 && config.IsKeyword(r.require[0], "none") {
 		return ""
 	}
 	return strings.Join(r.require, ",")
@@ -93,13 +95,4 @@ func (a *app) checkPlacementSupport(ctx context.Context, needed bool) error {
 		}
 	}
 	return err
-}
-
-// acceptDays lets all duration flags of cmd and its subcommands take days and weeks.
-func acceptDays(cmd *cobra.Command) {
-	cmd.Flags().VisitAll(config.AcceptDays)
-	cmd.PersistentFlags().VisitAll(config.AcceptDays)
-	for _, sub := range cmd.Commands() {
-		acceptDays(sub)
-	}
 }

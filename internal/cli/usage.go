@@ -156,7 +156,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	switch {
 	case errors.As(err, &value):
 		f := value.GetFlag()
-		err = fmt.Errorf("--%s: %s. %s", f.Name, wrongValue(f.Value.Type(), value.GetValue()), f.Usage)
+		err = fmt.Errorf("--%s: %s. %s", f.Name, wrongValue(f.Value.Type(), value.GetValue(), value.Unwrap()), f.Usage)
 	case errors.As(err, &unknown) && unknown.GetSpecifiedShortnames() == "":
 		var names []string
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, "--"+f.Name) })
@@ -166,18 +166,13 @@ func flagError(cmd *cobra.Command, err error) error {
 }
 
 // wrongValue says what is wrong with a flag's value.
-func wrongValue(kind, value string) string {
+func wrongValue(kind, value string, cause error) string {
 	var err error
 	switch kind {
-	case "duration":
-		var d time.Duration
-		if d, err = config.ParseDuration(value); err == nil {
-			return fmt.Sprintf("%q is not a duration: write %s", value, config.FormatDuration(d))
-		}
+	case "duration", "size", "stringToInt":
+		err = cause
 	case "on|off":
 		err = fmt.Errorf("%q is not on or off", value)
-	case "size":
-		_, err = config.ParseSize(value)
 	case "int", "uint", "uint32", "uint64":
 		err = fmt.Errorf("%q is not a valid %s: write a whole number in digits", value, kind)
 	}

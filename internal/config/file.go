@@ -1,19 +1,18 @@
 package config
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/spf13/viper"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
 // given is what one source says of a key: one text, or one for each element of a list.
@@ -37,22 +36,13 @@ type file struct {
 // readFile reads a YAML file. The error is about the file as a whole; what is wrong with single keys is in faults.
 func readFile(path string) (*file, error) {
 	f := &file{path: path, keys: keys(), given: map[string]given{}, line: map[string]int{}}
-	text, err := readText(path)
+	root, err := textfile.ReadYAML(path)
 	if err != nil {
 		return nil, err
 	}
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	var doc, more yaml.Node
-	if err := d.Decode(&doc); errors.Is(err, io.EOF) {
-		return f, nil
-	} else if err != nil {
-		return nil, explainYAML(path, text, err)
+	if root != nil {
+		f.section(root, "", 0)
 	}
-	if err := d.Decode(&more); !errors.Is(err, io.EOF) && !(err == nil && isNull(more.Content[0])) {
-		return nil, fmt.Errorf("%s has a second document after a line of ---, which would be ignored: merge the two",
-			path)
-	}
-	f.section(doc.Content[0], "", 0)
 	return f, nil
 }
 
@@ -64,26 +54,6 @@ func (f *file) layer() (*viper.Viper, error) {
 	}
 	v := viper.New()
 	return v, v.MergeConfigMap(values)
-}
-
-// explainYAML adds to the parser's words what people stumble over and can't see.
-func explainYAML(path string, text []byte, err error) error {
-	err = fmt.Errorf("%s: %w", path, err)
-	n := 0
-	for line := range strings.Lines(string(text)) {
-		n++
-		before, _, _ := strings.Cut(line, "#")
-		indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
-		switch {
-		case strings.HasPrefix(line, "```"):
-			return fmt.Errorf("%w; line %d is a Markdown code fence: delete it", err, n)
-		case strings.Contains(indent, "\t"):
-			return fmt.Errorf("%w; line %d is indented with a tab, and YAML takes spaces only", err, n)
-		case strings.ContainsFunc(before, func(r rune) bool { return r > unicode.MaxASCII && trim(string(r)) == "" }):
-			return fmt.Errorf("%w; line %d has a non-ASCII space, as copied from web pages: retype it", err, n)
-		}
-	}
-	return err
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }

@@ -81,7 +81,9 @@ func Load(src Sources) (Config, error) {
 		}
 	}
 	faults = append(faults, src.unknownEnv(env)...)
-	c.Log.Level, c.Log.Format = strings.ToLower(c.Log.Level), strings.ToLower(c.Log.Format)
+	for _, keyword := range []*string{&c.Log.Level, &c.Log.Format, &c.Controller.Backend, &c.Telemetry.OTLPProtocol} {
+		*keyword = strings.ToLower(*keyword)
+	}
 	if len(faults) > 0 {
 		return Config{}, fmt.Errorf("configuration: %w (see: naradctl-plane config show)", errors.Join(faults...))
 	}

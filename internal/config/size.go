@@ -3,7 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
-	"math"
+	"math/big"
 	"regexp"
 	"strconv"
 	"strings"
@@ -30,6 +30,8 @@ func (s *Size) Set(text string) error {
 // grouped is a number of whole bytes in groups of three digits, which can be nothing else.
 var grouped = regexp.MustCompile(`^[0-9]{1,3}(,[0-9]{3})+$`)
 
+var sizePattern = regexp.MustCompile(`^([0-9]+\.?[0-9]*|\.[0-9]+) ?([A-Za-z]*)$`)
+
 // ParseSize reads a number of bytes as people write it. A comma before a unit is refused: it separates thousands for
 // some and decimals for others.
 func ParseSize(text string) (uint64, error) {
@@ -44,14 +46,24 @@ func ParseSize(text string) (uint64, error) {
 		return 0, fmt.Errorf("%q is not a size: the comma may separate thousands or decimals; write %s or %s",
 			text, strings.Replace(t, ",", ".", 1), strings.ReplaceAll(t, ",", ""))
 	}
-	n, err := humanize.ParseBytes(t)
-	if err != nil || n > math.MaxInt64 {
+	m := sizePattern.FindStringSubmatch(strings.Join(strings.Fields(t), " "))
+	if m == nil {
 		return 0, fmt.Errorf("%q is not a size, such as 64MiB", text)
 	}
-	if _, err := strconv.ParseFloat(t, 64); err == nil && strings.Contains(t, ".") {
+	number, unit := m[1], m[2]
+	factor, err := humanize.ParseBytes("1" + unit)
+	exact, _ := new(big.Rat).SetString(number) // the pattern admits only decimals
+	exact.Mul(exact, new(big.Rat).SetUint64(factor))
+	n := new(big.Int).Quo(exact.Num(), exact.Denom())
+	switch {
+	case err != nil || !n.IsInt64():
+		return 0, fmt.Errorf("%q is not a size, such as 64MiB", text)
+	case unit == "" && strings.Contains(number, "."):
 		return 0, fmt.Errorf("%q is not a size: a fraction needs a unit, such as 1.5MiB", text)
+	case !exact.IsInt() && (factor == 1 || n.Sign() == 0): // zero often means unlimited
+		return 0, fmt.Errorf("%q is not a whole number of bytes", text)
 	}
-	return n, nil
+	return n.Uint64(), nil
 }
 
 // Type implements pflag.Value: how help calls the value.

@@ -1,56 +1,13 @@
 package config
 
 import (
-	"bytes"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"unicode"
-	"unicode/utf8"
 
 	"github.com/agnivade/levenshtein"
-	"golang.org/x/text/encoding"
-	xunicode "golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 )
-
-// ReadMarked reads a text file as editors save it: with a byte-order mark, which is removed, or in UTF-16. Without a
-// mark the bytes are returned as they are.
-func ReadMarked(path string) ([]byte, error) {
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	text, _, err := transform.Bytes(xunicode.BOMOverride(encoding.Nop.NewDecoder()), raw)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w; save it as UTF-8", path, err)
-	}
-	return text, nil
-}
-
-// readText reads a text file, too. What is in another encoding is refused by line, since guessing one would misread it.
-func readText(path string) ([]byte, error) {
-	text, err := ReadMarked(path)
-	if err != nil {
-		return nil, err
-	}
-	if i := bytes.IndexByte(text, 0); i >= 0 {
-		return nil, fmt.Errorf("%s is not UTF-8 text: it has a zero byte in line %d; save it as UTF-8",
-			path, lineOf(text, i))
-	}
-	for i := 0; i < len(text); {
-		r, n := utf8.DecodeRune(text[i:])
-		if r == utf8.RuneError && n == 1 {
-			return nil, fmt.Errorf("%s is not in UTF-8: check the non-ASCII characters in line %d; save it as UTF-8",
-				path, lineOf(text, i))
-		}
-		i += n
-	}
-	return text, nil
-}
-
-func lineOf(text []byte, at int) int { return 1 + bytes.Count(text[:at], []byte("\n")) }
 
 // trim removes what nobody sees around a value: spaces of every width, line ends, and marks without a width.
 func trim(s string) string {

@@ -90,15 +90,17 @@ func parseInt(text string) (int, error) {
 	return n, nil
 }
 
-// ParseDuration reads a time as Go writes it, with spaces between number and unit or without. What it refuses and a
-// person may mean is told in the right form.
+// ParseDuration reads a duration in Go's syntax, extended by days and weeks, spaces around units, and units in any
+// case. The error for another common spelling suggests the accepted one.
 func ParseDuration(text string) (time.Duration, error) {
-	t := strings.Join(strings.Fields(trim(text)), "")
-	if t == "" {
-		return 0, errors.New("is empty: write a duration, such as 250ms, 10s or 1h30m")
+	t, err := compactDuration(text)
+	if err != nil {
+		return 0, err
 	}
-	d, err := time.ParseDuration(ExpandDays(t))
-	if err == nil {
+	if d, err := time.ParseDuration(expandDays(t)); err == nil {
+		if d == 0 && strings.ContainsAny(t, "123456789") { // zero often means unlimited
+			return 0, fmt.Errorf("%q is shorter than a nanosecond", text)
+		}
 		return d, nil
 	}
 	if _, err := strconv.ParseFloat(t, 64); err == nil {

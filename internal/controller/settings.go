@@ -40,6 +40,7 @@ func (c *Controller) UpdateSettings(
 	defer done()
 	old := fsm.Get(c.machine, fsm.Reader.Settings)
 	set := wire.ApplySettings(old, req.GetSettings())
+	set.RebalanceWindow = withCanonicalZone(set.RebalanceWindow)
 	if err := cmp.Or(set.Validate(), windowAt(set, c.now()).Err); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"regexp"
+	"strings"
 	"sync"
 	"time"
 	_ "time/tzdata" // a window must work on hosts without a time zone database
@@ -32,3 +34,30 @@ func windowAt(settings cluster.Settings, now time.Time) snapshot.Window {
 
 // nextMinute returns the next moment at which a window can open.
 func nextMinute(now time.Time) time.Time { return now.Truncate(time.Minute).Add(time.Minute) }
+
+var zoneWord = regexp.MustCompile(`[a-z]+`)
+
+// withCanonicalZone corrects the case of a window's time zone. The corrected text is stored, so that leaders of any
+// release can load the zone. Names with capitals inside a word, such as McMurdo, must be written exactly.
+func withCanonicalZone(window string) string {
+	schedule, err := cluster.ParseWindow(window)
+	prefix, named := strings.CutSuffix(strings.TrimSpace(window), schedule.Zone)
+	if err != nil || !named || schedule.Zone == "" {
+		return window
+	}
+	capitalized := zoneWord.ReplaceAllStringFunc(strings.ToLower(schedule.Zone), func(word string) string {
+		switch word {
+		case "of", "au", "es":
+			return word
+		case "us", "utc", "uct", "gmt":
+			return strings.ToUpper(word)
+		}
+		return strings.ToUpper(word[:1]) + word[1:]
+	})
+	for _, zone := range []string{schedule.Zone, capitalized, strings.ToUpper(schedule.Zone)} {
+		if _, err := time.LoadLocation(zone); err == nil {
+			return prefix + zone
+		}
+	}
+	return window
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -101,11 +102,9 @@ func (n *controllerNode) openEtcd() (openedBackend, error) {
 		return openedBackend{}, badConfig(err)
 	}
 	if e.PasswordFile != "" {
-		text, err := config.ReadMarked(e.PasswordFile)
-		if err != nil {
+		if cfg.Password, err = textfile.ReadLine(e.PasswordFile); err != nil {
 			return openedBackend{}, badConfig(fmt.Errorf("controller.etcd.password_file: %w", err))
 		}
-		cfg.Password = strings.TrimRight(string(text), "\r\n")
 	}
 	node, err := etcd.New(cfg, n.log)
 	if err != nil {

@@ -39,6 +39,9 @@ func Open(address string, node Node) (Handle, error) {
 		d, err := builtin.New(address, node.Host, node.StateDir)
 		return Handle{Driver: d, StartsService: true, Close: func() {}}, err
 	}
+	if scheme, path, ok := strings.Cut(address, ":"); ok {
+		address = strings.ToLower(scheme) + ":" + path
+	}
 	if file, ok := strings.CutPrefix(address, "exec:"); ok {
 		d, err := execdriver.Load(file)
 		if err != nil {

@@ -11,11 +11,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"syscall"
 	"text/template"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
 // File renders routes with a template.
@@ -47,19 +49,18 @@ func (f *File) Load() error {
 	case f.Template == "":
 		return nil
 	}
-	text, err := os.ReadFile(f.Template)
+	text, err := textfile.Read(f.Template)
 	if err != nil {
 		return fmt.Errorf("--template: %w", err)
 	}
-	text = bytes.TrimPrefix(text, []byte("\uFEFF"))
 	f.usesEndpoints, f.usesListenPorts = endpointField.Match(text), listenPortField.Match(text)
 	if len(f.ListenPorts) > 0 && !f.usesListenPorts {
 		return fmt.Errorf("--listen-port has no effect: %s does not use .ListenPort", f.Template)
 	}
 	add := func(a, b any) (int, error) {
-		var x, y int
-		_, err := fmt.Sscan(fmt.Sprint(a, " ", b), &x, &y)
-		return x + y, err
+		x, errX := strconv.Atoi(fmt.Sprint(a))
+		y, errY := strconv.Atoi(fmt.Sprint(b))
+		return x + y, errors.Join(errX, errY)
 	}
 	f.parsed, err = template.New(filepath.Base(f.Template)).Funcs(template.FuncMap{"add": add}).Parse(string(text))
 	if err != nil {
@@ -147,7 +148,7 @@ func replace(path string, text []byte) (bool, error) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
-	old, err := os.ReadFile(path)
+	old, err := textfile.ReadBytes(path, len(text))
 	if err == nil && bytes.Equal(old, text) {
 		return false, nil
 	}

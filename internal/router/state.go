@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
 // state lets a restarted router, or the watchdog, continue where a router has stopped.
@@ -32,9 +34,12 @@ func beside(output, suffix string) string {
 	return filepath.Join(filepath.Dir(output), "."+filepath.Base(output)+suffix)
 }
 
+// maxStateBytes is room for several hundred thousand routes.
+const maxStateBytes = 256 << 20
+
 func loadState(output string) (*state, error) {
 	s := &state{path: beside(output, ".state")}
-	text, err := os.ReadFile(s.path)
+	text, err := textfile.ReadBytes(s.path, maxStateBytes)
 	if err == nil {
 		err = json.Unmarshal(text, s)
 	}

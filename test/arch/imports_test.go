@@ -25,7 +25,7 @@ var allowed = map[string][]string{
 	"internal/faults":            {},
 	"internal/health":            {"internal/cluster"},
 	"consensus":                  {},
-	"internal/config":            {"internal/cluster"},
+	"internal/config":            {"internal/host/textfile", "internal/cluster"},
 	"internal/telemetry":         {"internal/telemetry/tracing"},
 	"internal/telemetry/tracing": {},
 	"internal/rpc/access": {"internal/cluster", "internal/rpc/frames", "internal/rpc/rest", "internal/rpc/wire",
@@ -36,6 +36,7 @@ var allowed = map[string][]string{
 	"internal/host/datadir":    {},
 	"internal/host/hostclock":  {},
 	"internal/host/resync":     {},
+	"internal/host/textfile":   {},
 	"internal/host/subprocess": {},
 	"internal/host/users":      {},
 	"internal/host/diskspace":  {"internal/health", "internal/backoff", "internal/cluster"},
@@ -116,20 +117,22 @@ var allowed = map[string][]string{
 	"internal/rpc/relay":      {},
 	"driver/drivertest":       {"driver", "internal/host/openfiles"},
 	"internal/host/openfiles": {"internal/host/fstree"},
-	"internal/drivers/execdriver": {"driver", "internal/backoff", "internal/cluster", "internal/host/openfiles",
-		"internal/host/subprocess"},
+	"internal/drivers/execdriver": {"internal/host/textfile", "driver", "internal/backoff", "internal/cluster",
+		"internal/host/openfiles", "internal/host/subprocess"},
 
 	// Built-in database drivers.
 	"internal/drivers/builtin": {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql",
 		"internal/drivers/redis"},
-	"internal/drivers/dbhost": {"driver", "internal/backoff", "internal/host/atomicfile",
+	"internal/drivers/dbhost": {"internal/host/textfile", "driver", "internal/backoff", "internal/host/atomicfile",
 		"internal/host/subprocess", "internal/host/users"},
 	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace"},
 	"internal/drivers/redis":      {"driver", "internal/drivers/dbhost"},
 	// Files that the CLI writes.
 	"internal/host/atomicfile": {},
-	"internal/rpc/pki":         {"internal/cluster", "internal/config", "internal/host/atomicfile"},
-	"internal/cli/contexts":    {"internal/cluster", "internal/config", "internal/host/atomicfile"},
+	"internal/rpc/pki": {"internal/host/textfile", "internal/cluster", "internal/config",
+		"internal/host/atomicfile"},
+	"internal/cli/contexts": {"internal/host/textfile", "internal/cluster", "internal/config",
+		"internal/host/atomicfile"},
 
 	// Generated.
 	planev1:   {},
@@ -148,12 +151,13 @@ var allowed = map[string][]string{
 	"internal/cli":    {"*"},
 	"internal/daemon": {"*"},
 
-	"internal/router":           {"internal/host/atomicfile", "client", "internal/cluster", planev1, nodev1},
+	"internal/router": {"internal/host/textfile", "internal/host/atomicfile", "client", "internal/cluster",
+		planev1, nodev1},
 	"internal/router/endpoints": {"internal/cluster", "transfer/store", nodev1},
 
 	"internal/buildinfo": {},
 	"internal/console":   {"client", "internal/cluster", "internal/rpc/wire", planev1, planeRPC, nodeRPC},
-	"internal/rpc/mtls":  {"internal/config", "internal/rpc/dial"},
+	"internal/rpc/mtls":  {"internal/host/textfile", "internal/config", "internal/rpc/dial"},
 	"internal/drivers":   {"driver", "internal/drivers/builtin", "internal/drivers/execdriver"},
 
 	"test/...": {"*"},

@@ -3,10 +3,8 @@
 package contexts
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
 // None is the reserved name that selects no context.
@@ -96,16 +95,12 @@ func (s Store) Load(name string) (c Context, err error) {
 	if err != nil {
 		return c, err
 	}
-	text, err := config.ReadMarked(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if err := textfile.DecodeYAML(path, &c); errors.Is(err, fs.ErrNotExist) {
 		return c, s.notFound(name)
-	} else if err != nil {
+	} else if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
 		return c, err
-	}
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	decoder.KnownFields(true)
-	if err := decoder.Decode(&c); err != nil && !errors.Is(err, io.EOF) {
-		return c, cluster.Invalid("context", "%s: %v", path, err)
+	} else if err != nil {
+		return c, cluster.Invalid("context", "%v", err)
 	}
 	if len(c.Addr) == 0 {
 		return c, cluster.Invalid("context", "%s: addr is missing", path)
@@ -151,7 +146,7 @@ func (s Store) Current() (string, error) {
 	if _, err := os.Stat(s.currentFile()); err != nil {
 		return None, nil // includes service accounts that cannot enter their home directory
 	}
-	text, err := config.ReadMarked(s.currentFile())
+	text, err := textfile.Read(s.currentFile())
 	if name := strings.TrimSpace(string(text)); name != "" {
 		return name, nil
 	}
@@ -160,6 +155,7 @@ func (s Store) Current() (string, error) {
 
 // Use makes a context, or None, the default.
 func (s Store) Use(name string) error {
+	name = s.Resolve(name)
 	if name != None {
 		if _, err := s.Load(name); err != nil {
 			return err
@@ -183,4 +179,15 @@ func (s Store) Delete(name string) error {
 		return err
 	}
 	return s.Use(None)
+}
+
+// Resolve returns None for that keyword in any case, unless a context has this exact name. It keeps any other name.
+func (s Store) Resolve(name string) string {
+	if !strings.EqualFold(name, None) {
+		return name
+	}
+	if _, err := os.Stat(filepath.Join(s.dir, name+extension)); err == nil {
+		return name
+	}
+	return None
 }

@@ -28,7 +28,7 @@ var constructors = map[string]func(dbhost.Host) Driver{
 // Is reports whether an address names a built-in driver.
 func Is(address string) bool {
 	name, _, _ := strings.Cut(address, "?")
-	return constructors[name] != nil
+	return constructors[strings.ToLower(name)] != nil
 }
 
 // New returns the driver that an address names. nodeHost is the node's advertised host, and stateDir a directory for
@@ -52,5 +52,5 @@ func build(address, defaultHost, forcedHost, stateDir string) (Driver, error) {
 		return nil, fmt.Errorf("%s driver: %w", name, err)
 	}
 	host.Address = cmp.Or(forcedHost, host.Address)
-	return constructors[name](host), nil
+	return constructors[strings.ToLower(name)](host), nil
 }

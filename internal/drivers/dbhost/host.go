@@ -15,8 +15,8 @@ import (
 	"maps"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
 // Host is the configuration of one store on one node.
@@ -44,11 +45,14 @@ type Host struct {
 	Systemd bool
 }
 
+var optionName = regexp.MustCompile(`(^|&)[^&=]*`)
+
 // Parse applies options such as "bin=/opt/pg/bin&port=5500" to the defaults for a node.
 func Parse(options, address, stateDir string) (Host, error) {
 	h := Host{Address: address, StateDir: stateDir, Systemd: systemdAvailable()}
 	// A plus sign in a path is not a space.
-	values, err := url.ParseQuery(strings.ReplaceAll(options, "+", "%2B"))
+	values, err := url.ParseQuery(optionName.ReplaceAllStringFunc(strings.ReplaceAll(options, "+", "%2B"),
+		strings.ToLower))
 	if err != nil {
 		return h, fmt.Errorf("options must have the form KEY=VALUE&KEY=VALUE: %w", err)
 	}
@@ -83,7 +87,7 @@ func (h *Host) set(key, value string) (err error) {
 			return fmt.Errorf("must be a number from 1 to %d", maxPort)
 		}
 	case "systemd":
-		if h.Systemd, err = strconv.ParseBool(value); err != nil {
+		if h.Systemd, err = strconv.ParseBool(strings.ToLower(value)); err != nil {
 			return errors.New("must be true or false")
 		}
 	default:
@@ -99,12 +103,11 @@ func (h Host) Password(partition string) (string, error) {
 		return "", nil
 	}
 	path := h.passwordPath(partition)
-	text, err := os.ReadFile(path)
+	password, err := textfile.ReadLine(path)
 	if err != nil {
 		return "", fmt.Errorf("read password_file: %w", err)
 	}
-	password := strings.TrimRight(strings.TrimPrefix(string(text), "\ufeff"), "\r\n")
-	if password == "" || strings.ContainsAny(password, "\r\n\x00") {
+	if password == "" {
 		return "", fmt.Errorf("password_file %s must contain the password as one line of UTF-8 text", path)
 	}
 	return password, nil

@@ -5,11 +5,9 @@
 package execdriver
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"regexp"
@@ -17,11 +15,10 @@ import (
 	"sync"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
 // Commands are lines for sh; the first that fails ends them. {partition}, {topic}, {index} and {directory} stand for
@@ -84,15 +81,9 @@ const (
 
 // Load reads the commands from a YAML file.
 func Load(path string) (*Driver, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
 	var c Commands
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	if err := d.Decode(&c); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: %w", path, err)
+	if err := textfile.DecodeYAML(path, &c); err != nil {
+		return nil, err
 	}
 	out, err := New(c)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
@@ -17,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 )
 
@@ -67,14 +69,25 @@ func Load(files config.TLS) (*Credentials, error) {
 	return c, nil
 }
 
-// readPool reads a CA bundle.
+// readPool reads a CA bundle. It refuses an unusable certificate, which would otherwise be silently untrusted.
 func readPool(key, file string) (*x509.CertPool, error) {
-	pem, err := config.ReadMarked(file)
+	text, err := textfile.ReadPEM(file)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
+	pool, count := x509.NewCertPool(), 0
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		count++
+		cert, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, fmt.Errorf("%s: certificate %d of %s is unusable: %w", key, count, file, err)
+		}
+		pool.AddCert(cert)
+	}
+	if count == 0 {
 		return nil, fmt.Errorf("%s: %s contains no PEM certificate", key, file)
 	}
 	return pool, nil
@@ -150,11 +163,11 @@ func stampOf(paths ...string) (string, error) {
 
 // readPair reads the certificate and key, ignoring a byte order mark.
 func readPair(files config.TLS) (tls.Certificate, error) {
-	cert, err := config.ReadMarked(files.Cert)
+	cert, err := textfile.ReadPEM(files.Cert)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := config.ReadMarked(files.Key)
+	key, err := textfile.ReadPEM(files.Key)
 	if err != nil {
 		return tls.Certificate{}, err
 	}

@@ -22,8 +22,8 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
 const (
@@ -144,11 +144,11 @@ func prepare(dir, name string, validFor time.Duration) (*Pair, *x509.Certificate
 }
 
 func (p *Pair) load() error {
-	cert, err := config.ReadMarked(p.CertFile)
+	cert, err := textfile.ReadPEM(p.CertFile)
 	if err != nil {
 		return err
 	}
-	key, err := config.ReadMarked(p.KeyFile)
+	key, err := textfile.ReadPEM(p.KeyFile)
 	if err != nil {
 		return err
 	}
