@@ -8,8 +8,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// A move that was cancelled before its destination reached the source leaves no record behind: nobody has a marker
-// of it, so the source reports it from its view.
+// A move that is cancelled before it reaches the source has no marker. The source must report it from its view, or its
+// outcome would never be deleted.
 func TestRecordOfAMoveThatNeverBeganGoes(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")

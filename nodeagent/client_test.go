@@ -20,8 +20,8 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// answers is a NodeService whose flips are answered by a function of the call's number, from 1. A nil answer
-// breaks the connection.
+// answers is a NodeService that responds to CompleteMove by calling flip with the call's number, starting at 1.
+// Returning errBreak breaks the connection.
 type answers struct {
 	planev1connect.UnimplementedNodeServiceHandler
 	flip  func(n int64) error
@@ -67,7 +67,7 @@ func flip(t *testing.T, services ...*answers) (cluster.Outcome, error) {
 
 func noLeader() error { return cluster.Errorf(cluster.ReasonNoLeader, "no leader") }
 
-// After an attempt that may be applied later, "no leader" and "too many requests" say nothing about it.
+// After an attempt with an unknown outcome, a later NO_LEADER or LIMIT must not count as a definite refusal.
 func TestI8NoLeaderAfterALostReplyIsUnknown(t *testing.T) {
 	for _, reason := range []cluster.Reason{cluster.ReasonNoLeader, cluster.ReasonLimit} {
 		_, err := flip(t, &answers{flip: func(n int64) error {
@@ -100,7 +100,7 @@ func TestI8OnlyNoLeaderIsDefinite(t *testing.T) {
 	}
 }
 
-// The state machine's refusal is an answer: it is passed on at once, with its reason.
+// A refusal by the state machine is definite, and is returned immediately with its reason.
 func TestI8RefusalIsPassedOn(t *testing.T) {
 	s := &answers{flip: func(n int64) error {
 		if n == 1 {
@@ -117,7 +117,7 @@ func TestI8RefusalIsPassedOn(t *testing.T) {
 
 func TestC15AnotherControllerAnswers(t *testing.T) {
 	for _, bad := range []error{noLeader(), errBreak} {
-		for range 4 { // the first address is drawn
+		for range 4 { // the first address is chosen at random
 			o, err := flip(t,
 				&answers{flip: func(int64) error { return bad }},
 				&answers{flip: func(int64) error { return nil }})

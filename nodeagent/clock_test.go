@@ -6,12 +6,11 @@ import (
 	"unsafe"
 )
 
-// stepped returns t as it would read if the wall clock had been set meanwhile: another date, the same monotonic
-// reading.
+// stepped returns at with its wall clock shifted and its monotonic reading unchanged, as after a clock step.
 func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 	t.Helper()
 	out := at
-	// The first word of a time with a monotonic reading holds the wall's seconds above 30 bits of nanoseconds.
+	// With a monotonic reading, a Time's first word holds the wall seconds above 30 bits of nanoseconds.
 	*(*uint64)(unsafe.Pointer(&out)) += uint64(by/time.Second) << 30
 	if d := out.Sub(at); d != 0 {
 		t.Fatalf("the monotonic reading moved by %s", d)
@@ -22,7 +21,7 @@ func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 	return out
 }
 
-// TestC54LeaseIgnoresTheWallClock: a lease goes by monotonic readings alone, whatever date they come with.
+// A lease depends only on the monotonic clock.
 func TestC54LeaseIgnoresTheWallClock(t *testing.T) {
 	const ttl = 10 * time.Second
 	for _, sentStep := range []time.Duration{-time.Hour, 0, time.Hour} {

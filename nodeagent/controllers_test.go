@@ -10,8 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// An agent whose configured controllers are all gone goes on with those that the cluster told of, and a restart
-// does not forget them.
+// If all configured controllers are gone, the agent uses those learned from the cluster, even after a restart.
 func TestControllersThatTheClusterNamedAreFollowed(t *testing.T) {
 	c := startController(t)
 	old := startNetsplit(t, c.address)

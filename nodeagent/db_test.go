@@ -26,8 +26,7 @@ func closeDB(t *testing.T, db *DB) {
 	must(t, db.Close())
 }
 
-// Incarnations grow over restarts, and over crashes that lose everything that was not synced: otherwise an
-// incarnation could name two processes.
+// Incarnations must increase across crashes that lose unsynced data, or two processes could share one.
 func TestI7IncarnationIsDurable(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	var last cluster.Incarnation
@@ -100,7 +99,7 @@ func TestDirectoryOfAnotherNodeIsRefused(t *testing.T) {
 	closeDB(t, openDB(t, nil, dir))
 	_, err := OpenDB(DBOptions{Dir: dir, NodeID: "n2"})
 	wantRefusal(t, err, cluster.ReasonForeignStore, `belongs to node "n1"`)
-	// The refusal has released the directory.
+	// The failed open must have released the lock.
 	closeDB(t, openDB(t, nil, dir))
 }
 
@@ -113,7 +112,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	wantRefusal(t, err, cluster.ReasonBlocked, "has format 2")
 }
 
-// What the journal saved survives a crash; neighbours under other prefixes are not seen.
+// Journal entries survive a crash, and Load returns no keys from neighbouring prefixes.
 func TestJournalIsSyncedAndSeparate(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	db := openDB(t, fs, "/data")

@@ -16,7 +16,7 @@ func pid(topic cluster.TopicID, index uint32) cluster.PartitionID {
 	return cluster.PartitionID{Topic: topic, Index: index}
 }
 
-// mine and theirs are assignments of partition 7/0 to this node and to another one.
+// mine returns an assignment of partition 7/0 to this node.
 func mine(epoch cluster.Epoch, opened bool) *cluster.Assignment {
 	return &cluster.Assignment{Partition: pid(7, 0), Owner: "me", Epoch: epoch, OwnerEpoch: epoch, Opened: opened}
 }
@@ -25,7 +25,7 @@ func theirs(epoch cluster.Epoch) *cluster.Assignment {
 	return &cluster.Assignment{Partition: pid(7, 0), Owner: "other", Epoch: epoch, OwnerEpoch: epoch, Opened: true}
 }
 
-// leaving is mine with a move away that was set later.
+// leaving is mine with an outbound move that started at a later epoch.
 func leaving(owner, epoch cluster.Epoch) *cluster.Assignment {
 	a := mine(owner, true)
 	a.Epoch, a.Target, a.MoveID = epoch, "other", 9
@@ -178,8 +178,7 @@ func render(actions []Action) string {
 	return strings.Join(out, "; ")
 }
 
-// Before the control plane was heard, a node serves what it owned and had not marked, and touches nothing
-// else: its view may be as old as its last run.
+// A cached view may be arbitrarily old, so the only allowed action is opening an owned, unmarked partition.
 func TestI9NothingButOpeningOnACachedView(t *testing.T) {
 	for _, assignment := range []*cluster.Assignment{nil, mine(3, true), mine(3, false), theirs(4)} {
 		for _, marked := range [][]store.Identity{nil, ids(7, 9)} {
@@ -203,8 +202,7 @@ func TestI9NothingButOpeningOnACachedView(t *testing.T) {
 	}
 }
 
-// TestI1NoServiceStartsOnACachedView: an operator may have restored it on another host while this one was away. One
-// that runs is left alone.
+// An operator may have restored the service on another host while this one was down.
 func TestI1NoServiceStartsOnACachedView(t *testing.T) {
 	s := Situation{Self: "me", Partition: pid(7, 0), Topic: true, Service: true, Assignment: mine(3,
 		true), Copies: []store.Copy{activeCopy(7, false)}}
@@ -217,8 +215,8 @@ func TestI1NoServiceStartsOnACachedView(t *testing.T) {
 	}
 }
 
-// No Situation of a marked or busy partition lets the reconciler close, create or retire its active copy: two
-// writers of one place would race (I7). Opening goes through the source side, which refuses.
+// The reconciler must not close, create or retire a marked or busy copy, because it would race with the move (I7).
+// Opening is allowed, because it goes through the source side.
 func TestI7MarkedAndBusyCopiesAreLeftAlone(t *testing.T) {
 	for _, assignment := range []*cluster.Assignment{nil, mine(3, true), mine(3, false), theirs(4)} {
 		for _, busy := range []bool{false, true} {
@@ -279,8 +277,7 @@ func TestC38QuarantineGoesOnlyWithItsTopic(t *testing.T) {
 	}
 }
 
-// An empty copy is made where the cluster says that the partition is new to this node, and nowhere else, whatever a
-// view that is behind says.
+// An empty copy is created only if a linearizable read shows that the partition is new to this node.
 func TestI1NoEmptyCopyOnAViewThatIsBehind(t *testing.T) {
 	fresh := mine(4, false)
 	fresh.Fresh = 9
@@ -304,7 +301,7 @@ func TestI1NoEmptyCopyOnAViewThatIsBehind(t *testing.T) {
 	}
 }
 
-// endedView is a control plane that knows one assignment, or does not answer.
+// endedView is a control plane whose ReadMove returns a fixed assignment or error.
 type endedView struct {
 	transfer.ControlPlane
 	a   *cluster.Assignment
@@ -315,11 +312,10 @@ func (v endedView) ReadMove(context.Context, cluster.PartitionID, cluster.MoveID
 	return transfer.MoveView{Assignment: v.a}, v.err
 }
 
-// TestI1NoServiceStartsAgainOnAView that may be behind: somebody has stopped it here to restore the partition
-// elsewhere.
+// The view may be stale: an operator may have stopped the service in order to restore the partition elsewhere.
 func TestI1NoServiceStartsAgainOnAView(t *testing.T) {
 	for _, v := range []endedView{{a: theirs(4)}, {}, {err: errors.New("nobody answers")}} {
-		f := &Performer{Self: "me", Control: v} // whatever it opened would be a nil store's
+		f := &Performer{Self: "me", Control: v} // has no store, so any attempt to open would panic
 		if _, _, err := f.Act(t.Context(), pid(7, 0), Action{Kind: ActReopen, Epoch: 3}, nil); err == nil {
 			t.Errorf("%+v: it was started", v)
 		}

@@ -15,8 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A topic that is deleted while a move of it has begun takes the marker and the copy along, though no freeze and no
-// flip ever tell the source.
+// Deleting a topic during a move removes the source's marker and copy, although no freeze or flip ever happens.
 func TestC38MarkerGoesWithItsTopic(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
@@ -44,9 +43,9 @@ func TestC38MarkerGoesWithItsTopic(t *testing.T) {
 	})
 }
 
-// A move that a node takes up from its journal after its topic was deleted ends, though its source was removed and the
-// watch told of no deletion: the snapshot came before the move was taken up, and has nothing of the topic. It is read
-// again when it is taken up, and after some failed attempts; without either it would try for ever.
+// A journaled move must end if its topic was deleted and its source removed while the agent was down. The watch reports
+// no deletion, because its snapshot arrives before the move is resumed. The mover must reread the move on resuming and
+// after repeated failures, or it would retry forever.
 func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
@@ -106,7 +105,7 @@ func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
 	})
 }
 
-// unlistedStore does not list its copies until it may.
+// unlistedStore fails Copies until listed is set.
 type unlistedStore struct {
 	*partitionlog.Store
 	listed *atomic.Bool

@@ -19,7 +19,7 @@ func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
 	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{c.address}, fs: disk})
 	a.append(t, pid(c.createTopic(t, "orders", 1).ID, 0), "1")
 	c.agent(t, "n2")
-	// The moved copy delays the removal, so that the power cut comes before the agent learns of it.
+	// The old copy delays the node's removal, so the power failure happens before the agent learns of it.
 	c.set(t, &planev1.Settings{RebalancePaused: proto.Bool(false), ReclaimAfter: durationpb.New(time.Hour)})
 	_, err := c.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
 	must(t, err)

@@ -6,8 +6,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestC37ForeignHostTakesNoMove: a host whose id belongs to another data directory is refused, and before it hears so
-// it begins no move of that id: the copy would be where no node is that may serve it.
+// An agent whose node ID is registered to another data directory must start no moves, even before it is refused. The
+// copy would land on a host that may not serve it.
 func TestC37ForeignHostTakesNoMove(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FuzzCachedView: whatever a database holds in place of the cached view, it is folded or refused.
+// Any bytes in place of the cached view are either rejected or applied without a panic.
 func FuzzCachedView(f *testing.F) {
 	f.Add([]byte(`{"Nodes":[{"ID":"a"}],"Topics":[{"ID":1,"Name":"t"}],"Assignments":[{"Partition":{"Topic":1,"Index":0},"Owner":"a"}]}`))
 	f.Add([]byte(`{}`))

@@ -69,7 +69,7 @@ func (w *writer) waitFor(t *testing.T, more int64) {
 	})
 }
 
-// lost returns which of acked are not among got.
+// lost returns the values in acked that are missing from got.
 func lost(acked, got []string) (missing []string) {
 	have := map[string]bool{}
 	for _, v := range got {
@@ -93,8 +93,7 @@ func waitOwner(t *testing.T, c *testController, p cluster.PartitionID, owner clu
 	})
 }
 
-// A partition is moved away and back home while it is written to. Nothing acknowledged is lost, and the
-// stale copies go once they may.
+// A partition moves away and back under writes. No acknowledged record is lost, and the stale copies are reclaimed.
 func TestI2MoveAndReturnHomeWhileWriting(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
@@ -133,7 +132,7 @@ func TestI2MoveAndReturnHomeWhileWriting(t *testing.T) {
 	}
 }
 
-// Without a control plane a restarted agent serves what it owned and had not begun to give away.
+// Without controllers, a restarted agent serves the owned partitions that have no outbound marker.
 func TestI7RestartWithoutControlPlaneServesUnmarkedPartitions(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
@@ -141,7 +140,7 @@ func TestI7RestartWithoutControlPlaneServesUnmarkedPartitions(t *testing.T) {
 	free, marked := pid(topic.ID, 0), pid(topic.ID, 1)
 	a.append(t, free, "before")
 	a.append(t, marked, "before")
-	// The destination is known and never starts again, so that the move begins and stays.
+	// The destination registers and then stays down, so the move begins but never finishes.
 	b := c.agent(t, "n2")
 	saveMarkerOf(t, a, marked, c, "n2", b)
 	waitMarker(t, a, marked)
@@ -153,7 +152,7 @@ func TestI7RestartWithoutControlPlaneServesUnmarkedPartitions(t *testing.T) {
 	if got, err := a.values(free); err != nil || !slices.Equal(got, []string{"before", "after"}) {
 		t.Fatalf("got %q, %v", got, err)
 	}
-	// Invariant I7: who owns the marked one can't be known now.
+	// Invariant I7: the marked partition's owner is unknown without controllers.
 	if l, err := a.logs.Log(marked); err == nil {
 		if _, err := l.Append(t.Context(), []store.Record{{Time: 1, Value: []byte("x")}}); err == nil {
 			t.Fatal("I7: a marked partition accepted a write before anybody said who owns it")
@@ -167,7 +166,7 @@ func TestI7RestartWithoutControlPlaneServesUnmarkedPartitions(t *testing.T) {
 	}
 }
 
-// saveMarkerOf lets a move begin at a and loses its destination for good.
+// saveMarkerOf stops the destination and begins a move on its behalf, which leaves a marker at a.
 func saveMarkerOf(
 	t *testing.T, a *testAgent, p cluster.PartitionID, c *testController, to cluster.NodeID, dest *testAgent,
 ) {
@@ -185,7 +184,7 @@ func saveMarkerOf(
 	})
 }
 
-// listing counts the manifests that a store beside the log has to make.
+// listing is a non-log store that counts its Manifest calls.
 type listing struct {
 	*partitionlog.Store
 	made atomic.Int32
@@ -210,7 +209,7 @@ func (l *listing) Manifest(p cluster.PartitionID, known []store.File) (store.Man
 	return l.Store.Manifest(p, known)
 }
 
-// TestOnlyMovesListADirectory: heartbeats during a move don't, since that may take longer than the time between them.
+// Heartbeats must not build a directory's manifest during a move, because that can take longer than their interval.
 func TestOnlyMovesListADirectory(t *testing.T) {
 	c := startController(t)
 	var l *listing
@@ -247,8 +246,8 @@ func waitMarker(t *testing.T, a *testAgent, p cluster.PartitionID) {
 	})
 }
 
-// The old owner of a deleted topic comes back after the topic was created again: the new data is intact,
-// and the old copy goes aside and then away.
+// A topic is deleted and recreated while its owner is down. On its return, the new data is intact and the old copy is
+// quarantined and then deleted.
 func TestC38TopicRecreatedWhileItsOwnerWasDown(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
@@ -268,8 +267,8 @@ func TestC38TopicRecreatedWhileItsOwnerWasDown(t *testing.T) {
 	}
 }
 
-// Packets are dropped without a trace. The agent has its lease again within half of dead_after, through
-// another controller, and its watch goes on.
+// When packets are silently dropped, the agent fails over to another controller. It regains its lease and its watch
+// within about half of dead_after.
 func TestC60DroppedPacketsLeadToAnotherController(t *testing.T) {
 	c := startController(t)
 	one, two := startNetsplit(t, c.address), startNetsplit(t, c.address)
@@ -301,7 +300,7 @@ func TestC60DroppedPacketsLeadToAnotherController(t *testing.T) {
 	}
 }
 
-// A node that was cut off for long is declared dead, and comes back with a new incarnation and all its data.
+// After a long network partition, a node is declared dead and returns with a new incarnation and all its data.
 func TestC60LongOutageEndsInANewIncarnation(t *testing.T) {
 	c := startController(t)
 	split := startNetsplit(t, c.address)
@@ -319,7 +318,7 @@ func TestC60LongOutageEndsInANewIncarnation(t *testing.T) {
 	if a.LeaseValid() {
 		t.Fatal("I10: declared dead with a lease")
 	}
-	// Unmarked partitions go on without a control plane.
+	// Unmarked partitions stay writable without controllers.
 	a.append(t, p, "2")
 	split.drop(false)
 	start := time.Now()
@@ -336,7 +335,7 @@ func TestC60LongOutageEndsInANewIncarnation(t *testing.T) {
 	}
 }
 
-// A known id with a wiped disk, and a second agent on a copy of the directory, are refused; the first goes on.
+// Agents with a wiped or cloned directory are refused, and the original agent keeps its session.
 func TestC37WipedAndClonedDirectories(t *testing.T) {
 	c := startController(t)
 	dir := t.TempDir()
@@ -362,7 +361,7 @@ func TestC37WipedAndClonedDirectories(t *testing.T) {
 	}
 }
 
-// A decommissioned agent stops for good, and a restart does not let it join again.
+// A decommissioned agent stops permanently, and does not rejoin after a restart.
 func TestC40DecommissionedAgentStops(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
@@ -389,7 +388,7 @@ func TestC40DecommissionedAgentStops(t *testing.T) {
 	} else {
 		_ = ln.Close()
 	}
-	// As if it had been killed before it noted that.
+	// Simulate a crash before the removal was recorded.
 	db, err := OpenDB(DBOptions{Dir: a.options.dir, NodeID: "n1"})
 	must(t, err)
 	must(t, db.pebble.Delete([]byte(removedKey), pebble.Sync))
@@ -405,7 +404,7 @@ func TestC40DecommissionedAgentStops(t *testing.T) {
 	}
 }
 
-// recorder is a salvage's producer that keeps what it gets.
+// recorder is a transfer.Producer that records the salvaged values.
 type recorder struct {
 	mu  sync.Mutex
 	got []string
@@ -428,8 +427,8 @@ func (r *recorder) values() []string {
 
 var _ transfer.Producer = (*recorder)(nil)
 
-// The source is cut off and declared dead, its copy is force-promoted elsewhere, and it comes back without a
-// restart: it serves nothing stale, and what only it has is produced again.
+// The source is partitioned and declared dead, and the destination is force-promoted. When the source reconnects
+// without a restart, it salvages the records that only it has.
 func TestC74C76CutOffSourceIsSalvaged(t *testing.T) {
 	c := startController(t)
 	split := startNetsplit(t, c.address)
@@ -440,7 +439,7 @@ func TestC74C76CutOffSourceIsSalvaged(t *testing.T) {
 	a.waitReady(t)
 	p := pid(c.createTopic(t, "orders", 1).ID, 0)
 	b := c.agent(t, "n2")
-	// The copy takes longer than the verdict, so that no handoff is granted before the split.
+	// The copy outlasts dead_after, so no handoff is granted before the source is declared dead.
 	slowly(t, c, a, p)
 	w := startWriter(t, p, a, b)
 	w.waitFor(t, 50)

@@ -19,7 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// The largest topic is created, reaches watchers as one revision and as a snapshot, and can be described.
+// A topic with the maximum number of partitions can be created, watched as a revision or a snapshot, and described.
 func TestLargestTopicReachesAgents(t *testing.T) {
 	c := startController(t)
 	client := NewClient(ClientOptions{Controllers: []string{c.address}, CallTimeout: testPatience})
@@ -40,7 +40,7 @@ func TestLargestTopicReachesAgents(t *testing.T) {
 	c.machine.Read(func(r fsm.Reader) { before = r.Revision() })
 	var made *planev1.CreateTopicResponse
 	eventually(t, "create topic", func() (err error) {
-		// who was silent for a while gets nothing; an attempt without an answer may succeed
+		// Heartbeat first: a silent node receives no partitions. The request ID makes the retries idempotent.
 		if err = beat(); err == nil {
 			made, err = c.CreateTopic(t.Context(), &planev1.CreateTopicRequest{
 				Name: "wide", Partitions: cluster.MaxPartitions, RequestId: "once",

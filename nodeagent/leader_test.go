@@ -17,7 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// controllers are n servers that answer flips and say that leads() leads; asked counts the calls of each.
+// controllers starts n servers that accept flips and name leads() as the leader. asked counts each server's calls.
 func controllers(t *testing.T, n int, leads func() string) (addresses []string, asked []*atomic.Int64) {
 	t.Helper()
 	for range n {
@@ -39,8 +39,7 @@ func controllers(t *testing.T, n int, leads func() string) (addresses []string, 
 	return addresses, asked
 }
 
-// TestLeaderIsCalledDirectly: after one answer that came from the leader through another controller, calls go to the
-// leader.
+// After one forwarded response names the leader, calls go to it directly.
 func TestLeaderIsCalledDirectly(t *testing.T) {
 	var leader atomic.Value
 	addresses, asked := controllers(t, 3, func() string { return leader.Load().(string) })
@@ -61,7 +60,7 @@ func TestLeaderIsCalledDirectly(t *testing.T) {
 	}
 }
 
-// TestUnreachableLeaderIsNotTriedEachTime: a node that reaches the leader through others alone calls those.
+// A node that can reach the leader only through other controllers keeps calling those.
 func TestUnreachableLeaderIsNotTriedEachTime(t *testing.T) {
 	gone := httptest.NewServer(http.NotFoundHandler())
 	dead := strings.TrimPrefix(gone.URL, "http://")

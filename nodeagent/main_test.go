@@ -6,5 +6,5 @@ import (
 	"go.uber.org/goleak"
 )
 
-// Every goroutine of an agent has an owner who waits for it.
+// TestMain fails the run if any goroutine leaks.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -12,7 +12,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// A partition that a client asks for is opened before thousands that nobody asks for, and once.
+// A partition that a client requests is opened first, and only once.
 func TestWantedPartitionsComeFirst(t *testing.T) {
 	const many, wanted = 5000, 4000
 	r := newReconciler(&Agent{})
@@ -42,7 +42,7 @@ func TestWantedPartitionsComeFirst(t *testing.T) {
 	}
 }
 
-// What passes within moments, as in every drain, warns nobody. What lasts does, once.
+// Transient problems, which every drain causes, are not logged. A lasting one is logged once.
 func TestOnlyLastingProblemsAreLogged(t *testing.T) {
 	core, logs := observer.New(zap.WarnLevel)
 	r := newReconciler(&Agent{log: zap.New(core)})
@@ -64,7 +64,7 @@ func TestOnlyLastingProblemsAreLogged(t *testing.T) {
 	}
 }
 
-// Partitions whose turn to be opened does not come are told after a while, not at each start.
+// Partitions that are waiting to be opened are reported only after ProblemAfter, not at every start.
 func TestUnopenedPartitionsAreTold(t *testing.T) {
 	var r reporter
 	began := time.Now()
@@ -73,7 +73,7 @@ func TestUnopenedPartitionsAreTold(t *testing.T) {
 		want  uint32
 	}{{0, 0}, {ProblemAfter / 2, 0}, {ProblemAfter, 2}} {
 		at := began.Add(c.after)
-		// another one each time, as in a drain
+		// A different partition arrives each time, as during a drain.
 		arrived := cluster.PartitionID{Topic: 4, Index: uint32(c.after / time.Second)}
 		m := measurement{at: at}
 		for _, p := range []cluster.PartitionID{{Topic: 3, Index: 1}, {Topic: 3, Index: 2}, arrived} {

@@ -16,11 +16,11 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// stuckStore fails, or never answers, for one partition index.
+// stuckStore makes Create fail or hang for one partition index.
 type stuckStore struct {
 	*partitionlog.Store
 	index uint32
-	stuck func() error // nil error when it is over
+	stuck func() error // returns nil once the fault is over
 }
 
 func (s stuckStore) Create(p cluster.PartitionID, id store.Identity) error {
@@ -32,8 +32,7 @@ func (s stuckStore) Create(p cluster.PartitionID, id store.Identity) error {
 	return s.Store.Create(p, id)
 }
 
-// One partition whose directory can't be made, or whose disk hangs, holds up no other; it is named, and is
-// served when that is over.
+// A partition whose creation fails or hangs blocks no other. It is reported, and is served once the fault ends.
 func TestC41StuckPartitionHoldsUpNoOther(t *testing.T) {
 	healed := make(chan struct{})
 	for name, stuck := range map[string]func() error{
@@ -90,7 +89,7 @@ func TestC41StuckPartitionHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-// slowly makes a move take some seconds.
+// slowly adds data and limits the copy rate, so that a move takes a few seconds.
 func slowly(t *testing.T, c *testController, a *testAgent, p cluster.PartitionID) {
 	t.Helper()
 	for i := range 4 {
@@ -117,7 +116,7 @@ func TestC06I7BothSidesRestartDuringAMove(t *testing.T) {
 	waitMarker(t, a, p)
 	a.options.listen, b.options.listen = a.address, b.address
 	a, b = a.restart(t), b.restart(t)
-	// The source accepts writes again once it has read that the move goes on (I7), or the new owner does.
+	// Writes resume at the source once it has read that the move is still current (I7), or at the new owner.
 	w := startWriter(t, p, a, b)
 	w.waitFor(t, 20)
 	setRate(t, c, 0)
@@ -131,8 +130,8 @@ func TestC06I7BothSidesRestartDuringAMove(t *testing.T) {
 	}
 }
 
-// A move is cancelled while its destination is down. The source serves on without a marker, and the
-// destination, back again, drops what it had staged once it is confirmed that nobody needs it.
+// A move is cancelled while its destination is down. The source drops its marker and keeps serving. After restarting,
+// the destination deletes its staging data once the controllers confirm that it is not needed.
 func TestI9StagingOfACancelledMoveGoesAfterConfirmation(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")

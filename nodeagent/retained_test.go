@@ -9,7 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestWhatLiesAside: an owner's copy never does, and what only a copy may have is not said to go by itself.
+// The owner's copy is never listed as retained, and a copy that may hold unique records is marked as kept.
 func TestWhatLiesAside(t *testing.T) {
 	flipped, forced := &cluster.Outcome{Kind: cluster.OutcomeFlipped, Destination: "other"}, &cluster.Outcome{
 		Kind: cluster.OutcomeForced, Destination: "other",
@@ -52,8 +52,7 @@ func TestWhatLiesAside(t *testing.T) {
 	}
 }
 
-// TestI9OnlyWhatIsSpareIsDiscarded: an operator's word removes no copy that is served, or that may be the best that is
-// left.
+// An operator cannot discard a copy that is in use, or that may be the best remaining one.
 func TestI9OnlyWhatIsSpareIsDiscarded(t *testing.T) {
 	alive, dead := &cluster.Node{ID: "other", Status: cluster.NodeAlive}, &cluster.Node{
 		ID: "other", Status: cluster.NodeDead,

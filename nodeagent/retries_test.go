@@ -7,8 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Tasks are due in the order of their times, whatever the order in which they failed; one that was queued, forgotten or
-// put off since is not due at its earlier time, and none is due twice.
+// Tasks come due once, in time order. A task that was queued, dropped or rescheduled is not due at its old time.
 func TestRetriesAreDueOnce(t *testing.T) {
 	r := &reconciler{tasks: map[taskKey]*task{}}
 	now := time.Now()
@@ -20,9 +19,9 @@ func TestRetriesAreDueOnce(t *testing.T) {
 	if at, ok := r.nextRetry(); !ok || !at.Equal(now.Add(time.Second)) {
 		t.Fatalf("the first is due at %v, %t", at, ok)
 	}
-	delete(r.tasks, key(1))                                    // forgotten
+	delete(r.tasks, key(1))                                    // dropped
 	r.tasks[key(3)].retryAt = time.Time{}                      // queued
-	r.retryAt(key(2), r.tasks[key(2)], now.Add(6*time.Second)) // put off
+	r.retryAt(key(2), r.tasks[key(2)], now.Add(6*time.Second)) // rescheduled
 	if got := r.takeDue(now.Add(3 * time.Second)); len(got) != 0 {
 		t.Errorf("due after 3 s are %v, want none", got)
 	}

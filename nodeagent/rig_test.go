@@ -34,7 +34,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Durations of the test cluster: a tenth of the usual ones.
+// The test cluster's timeouts are about a tenth of the defaults.
 const (
 	testLease     = time.Second
 	testBeat      = 200 * time.Millisecond
@@ -42,7 +42,7 @@ const (
 	testPatience  = 2 * time.Minute
 )
 
-// testController is one real controller, alone in its cluster, on loopback.
+// testController is a real single-member controller cluster on loopback.
 type testController struct {
 	*controller.Controller
 	machine *fsm.Machine
@@ -96,7 +96,7 @@ func startController(t *testing.T) *testController {
 		}
 	})
 	t.Cleanup(c.stop)
-	// The planner moves nothing by itself, and graces are short.
+	// Disable rebalancing and shorten the grace periods.
 	c.set(t, &planev1.Settings{
 		RebalancePaused: proto.Bool(true), ReclaimAfter: durationpb.New(0), RebalanceDelay: durationpb.New(0),
 		HandoffTtl: durationpb.New(2 * time.Second), ForcePromoteAfter: durationpb.New(500 * time.Millisecond),
@@ -161,7 +161,7 @@ func (c *testController) move(t *testing.T, topic string, index uint32, to clust
 	})
 }
 
-// testAgent is a real agent on a directory of its own.
+// testAgent is a real agent with its own data directory.
 type testAgent struct {
 	*Agent
 	options agentOptions
@@ -177,9 +177,9 @@ type agentOptions struct {
 	listen      string
 	controllers []string
 	plane       Plane
-	// pinned keeps to controllers, whatever the cluster names.
+	// pinned disables FollowControllers.
 	pinned bool
-	// wrap, when set, stands between the agent and its store.
+	// wrap, if set, wraps the agent's store.
 	wrap func(*partitionlog.Store) *stores.Stores
 	// fs holds the agent's database; nil is the real disk.
 	fs vfs.FS
@@ -209,7 +209,7 @@ func newAgent(t *testing.T, o agentOptions) (*testAgent, net.Listener, error) {
 	return a, ln, err
 }
 
-// agent starts one on a directory of its own and waits until it is ready.
+// agent starts an agent on a new directory and waits until it is ready.
 func (c *testController) agent(t *testing.T, id cluster.NodeID) *testAgent {
 	t.Helper()
 	a := startAgent(t, agentOptions{id: id, dir: t.TempDir(), controllers: []string{c.address}})
@@ -242,7 +242,7 @@ func startAgent(t *testing.T, o agentOptions) *testAgent {
 	return a
 }
 
-// restart stops an agent, if it runs, and starts one with its options.
+// restart stops the agent if it is running, and starts a new one with the same options.
 func (a *testAgent) restart(t *testing.T) *testAgent {
 	t.Helper()
 	a.stop()
@@ -323,7 +323,7 @@ func (a *testAgent) waitNothing(t *testing.T, p cluster.PartitionID) {
 	})
 }
 
-// eventually asks until there is no error, or until patience ends.
+// eventually retries fn until it succeeds, failing the test after testPatience.
 func eventually(t *testing.T, what string, fn func() error) {
 	t.Helper()
 	deadline := time.Now().Add(testPatience)
@@ -341,7 +341,7 @@ func eventually(t *testing.T, what string, fn func() error) {
 	}
 }
 
-// netsplit is a TCP relay whose packets can be dropped without a trace: connections stay, nothing arrives.
+// netsplit is a TCP proxy that can blackhole traffic: connections stay open, but nothing arrives.
 type netsplit struct {
 	address string
 	mu      sync.Mutex
@@ -385,7 +385,7 @@ func startNetsplit(t *testing.T, to string) *netsplit {
 	return n
 }
 
-// relay passes bytes on. What is read during a split waits, as if the network kept losing it.
+// relay copies bytes. During a split it holds them back, as TCP retransmission would.
 func (n *netsplit) relay(from, to net.Conn) {
 	buf := make([]byte, 32<<10)
 	for {

@@ -24,9 +24,8 @@ func TestAgentWithoutControllersSaysSo(t *testing.T) {
 	})
 }
 
-// TestDiskThatWentBackInTime: an image of the agent's directory, taken while it ran or while it was stopped, takes the
-// place of the newer one. No incarnation and no offset is used twice, what is on the image is served, and the cluster
-// says what is missing.
+// The data directory is replaced by an older image, taken from a running or a stopped agent. No incarnation or offset
+// is reused, the image's records are served, and the cluster reports the missing ones.
 func TestDiskThatWentBackInTime(t *testing.T) {
 	for _, running := range []bool{true, false} {
 		t.Run(map[bool]string{true: "image of a running agent", false: "image of a stopped agent"}[running],
@@ -98,7 +97,7 @@ func TestDiskThatWentBackInTime(t *testing.T) {
 					}
 					return nil
 				})
-				// From here on all is as ever.
+				// The next restart must not detect another rollback.
 				a.stop()
 				a = startAgent(t, o)
 				a.waitReady(t)
@@ -115,8 +114,7 @@ func TestDiskThatWentBackInTime(t *testing.T) {
 	}
 }
 
-// TestVerdictOutlivesItsLeader: a leader that never heard the node knows of it what was recorded when it was declared
-// dead.
+// A new leader has no heartbeats from the node, so the check uses the high watermarks recorded at its death.
 func TestVerdictOutlivesItsLeader(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")

@@ -18,7 +18,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// sessionRig is a session whose controllers are two functions, and a log of what happened in which order.
+// sessionRig is a session with two functions in place of the controllers. It records events in order.
 type sessionRig struct {
 	recorded cluster.Incarnation
 	*session
@@ -66,7 +66,7 @@ func granted(
 	}
 }
 
-// start runs the session; the result is on the channel when it has ended.
+// start runs the session, and returns a channel that receives its result.
 func (r *sessionRig) start(t *testing.T) <-chan error {
 	ctx, cancel := context.WithCancel(t.Context())
 	out := make(chan error, 1)
@@ -79,7 +79,7 @@ func (r *sessionRig) start(t *testing.T) <-chan error {
 	return out
 }
 
-// pass lets virtual time pass.
+// pass advances virtual time.
 func pass(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
@@ -147,7 +147,7 @@ func TestI10LeaseEndsWhenNobodyAnswers(t *testing.T) {
 	})
 }
 
-// TestI10SuspendedHostHasNoLease: who wakes up has no lease before the next heartbeat is answered.
+// A host that resumes from suspension has no lease until the next heartbeat response.
 func TestI10SuspendedHostHasNoLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
@@ -185,8 +185,8 @@ func TestI10LeaseIsNeverShortened(t *testing.T) {
 	}
 }
 
-// Declared dead without a restart: no lease, marked partitions fenced, a higher incarnation, and only
-// then a registration.
+// A running node that is declared dead drops its lease, fences its marked partitions and increments its incarnation
+// before it registers again.
 func TestC74SupersededSessionFencesBeforeItRegisters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
@@ -228,7 +228,7 @@ func TestC74SupersededSessionFencesBeforeItRegisters(t *testing.T) {
 	})
 }
 
-// Between its start and its registration a node answers no handoff.
+// A node refuses handoffs until it is registered.
 func TestC73NotRegisteredUntilTheClusterSaidSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
@@ -264,7 +264,7 @@ func TestC37ForeignStoreStopsTheAgent(t *testing.T) {
 	})
 }
 
-// A data directory restored from an older copy never gets a session, however often it tries.
+// An agent whose registrations are repeatedly refused as stale stops.
 func TestC79OlderIncarnationStopsTheAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
@@ -284,7 +284,7 @@ func TestAnotherClusterIsRefused(t *testing.T) {
 	})
 }
 
-// A decommissioned node does not join again by itself.
+// A decommissioned node does not rejoin automatically.
 func TestC40RemovedNodeStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
@@ -297,7 +297,7 @@ func TestC40RemovedNodeStops(t *testing.T) {
 	})
 }
 
-// Without answers another controller is asked within half a lease.
+// If heartbeats get no response, another controller is tried within half a lease.
 func TestC60AnotherControllerWithinHalfALease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)

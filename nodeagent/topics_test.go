@@ -13,7 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// namedStore refuses a copy whose topic the agent's disk can't name.
+// namedStore refuses to create a copy whose topic is not in the agent's database yet.
 type namedStore struct {
 	*partitionlog.Store
 	db func() *DB
@@ -27,9 +27,8 @@ func (s namedStore) Create(p cluster.PartitionID, id store.Identity) error {
 	return s.Store.Create(p, id)
 }
 
-// TestKilledAgentKnowsTheTopicsOfItsCopies: the cached view is written now and then, and not synced. An agent that was
-// killed soon after a topic was made has records of it and an older view, and can still tell restored controllers what
-// they belong to.
+// The cached view is saved only periodically, without a sync. An agent that is killed soon after a topic was created
+// must still be able to name that topic in its claims.
 func TestKilledAgentKnowsTheTopicsOfItsCopies(t *testing.T) {
 	c := startController(t)
 	o := agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{c.address}}
@@ -63,7 +62,7 @@ func TestKilledAgentKnowsTheTopicsOfItsCopies(t *testing.T) {
 	}
 }
 
-// cacheView makes a view the cached one of a directory.
+// cacheView stores v as a data directory's cached view.
 func cacheView(t *testing.T, dir string, v *View) {
 	t.Helper()
 	db := openDB(t, nil, dir)
@@ -71,8 +70,8 @@ func cacheView(t *testing.T, dir string, v *View) {
 	must(t, db.SaveView(v, "n1"))
 }
 
-// TestTopicRecords: a topic is on record when a partition of it is here or on its way, as it is now, until it is
-// deleted. One that restored controllers can't know is not deleted.
+// A topic is stored and kept current from when this node owns or receives one of its partitions until it is deleted. A
+// topic that is newer than a restored backup is kept.
 func TestTopicRecords(t *testing.T) {
 	topic := func(id cluster.TopicID, name string) cluster.Change {
 		return cluster.Change{Topic: &cluster.Topic{ID: id, Name: name}}

@@ -14,7 +14,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// drawChange draws one change over a few keys, so that they meet.
+// drawChange draws a change from a small key space, so that changes collide.
 func drawChange(t *rapid.T) cluster.Change {
 	p := pid(cluster.TopicID(rapid.Uint64Range(1, 3).Draw(t, "topic")), rapid.Uint32Range(0, 2).Draw(t, "index"))
 	node := cluster.NodeID(rapid.SampledFrom([]string{"me", "other"}).Draw(t, "node"))
@@ -59,8 +59,7 @@ func asSnapshot(v *View) []cluster.Change {
 	return out
 }
 
-// A view that joins by a snapshot at any revision and goes on from there equals one that saw everything,
-// whatever is sent twice.
+// A view that starts from a snapshot at any revision equals one that saw every revision, even with duplicates.
 func TestC55FoldedViewEqualsASnapshot(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 30).Draw(t, "revisions")
@@ -127,7 +126,7 @@ func TestConfigNamesAllFaultsAtOnce(t *testing.T) {
 	}
 }
 
-// What the leader is told in differences equals what is on disk.
+// The incremental size reports converge on the sizes on disk, even if heartbeats are lost.
 func TestReportedSizesConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var r reporter

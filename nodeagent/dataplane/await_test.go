@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestTopicThatWasJustCreatedIsWaitedFor: whoever created a topic may use it before every agent has heard of it. One
-// that never was is told in bounded time, and an agent without a view does not say that anything is missing.
+// A client may use a new topic before the agent has seen it. A nonexistent topic fails after a bounded wait, and an
+// agent without a view never reports NOT_FOUND.
 func TestTopicThatWasJustCreatedIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRouter()

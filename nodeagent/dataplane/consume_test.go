@@ -17,8 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestConsumeFromAnyAgent produces over three owners and consumes at one of them: everything arrives once,
-// and after the acknowledgements nothing is left.
+// Records on three owners are consumed through one agent. Each arrives once, and none remains after the acks.
 func TestConsumeFromAnyAgent(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	c.topic("orders", "a", "b", "c", "b")
@@ -59,8 +58,8 @@ func TestConsumeFromAnyAgent(t *testing.T) {
 	}
 }
 
-// TestConsumersWaitAtAllOwners, and give up all but the one that has something, which they get at once. That must not
-// cost a connection each time, with TLS least of all.
+// A consumer long-polls all owners, and cancels the other polls when one has records. Cancelling must not close
+// connections, which are expensive with TLS.
 func TestConsumersWaitAtAllOwners(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	id := c.topic("orders", "b", "c")
@@ -100,8 +99,8 @@ func TestConsumersWaitAtAllOwners(t *testing.T) {
 	}
 }
 
-// TestI4RedeliveryAndOutOfOrderAcks: acknowledgements may come in any order; what is not acknowledged comes
-// again after its time, and what is, does not. A receipt that was superseded is stale.
+// Acknowledgements may arrive in any order. Only unacknowledged records are redelivered after their timeout, which
+// makes their earlier receipts stale.
 func TestI4RedeliveryAndOutOfOrderAcks(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b")
@@ -117,7 +116,7 @@ func TestI4RedeliveryAndOutOfOrderAcks(t *testing.T) {
 	if ack.GetAcked() != 3 {
 		t.Fatalf("acked %d (%v), want 3: repeating one is fine", ack.GetAcked(), ack.GetErrors())
 	}
-	// The owner counts, whoever was asked.
+	// The owner counts acknowledgements, whichever agent received them.
 	if ack := c.nodes["b"].ack([]string{receipts[0]}); ack.GetAcked() != 1 || c.nodes["b"].svc.Stats.Acked.Load() != 4 {
 		t.Errorf("%d acknowledged, %d counted; want 1 and 4", ack.GetAcked(), c.nodes["b"].svc.Stats.Acked.Load())
 	}
@@ -146,14 +145,14 @@ func TestI4RedeliveryAndOutOfOrderAcks(t *testing.T) {
 	}
 }
 
-// TestC24NewOwnerStartsAtTheCommittedOffset: reservations do not move. The new owner hands out everything
-// from the committed offset on, and receipts of the former epoch are stale there.
+// Reservations do not move with a partition. The new owner delivers from the committed offset, and rejects receipts
+// from the earlier epoch.
 func TestC24NewOwnerStartsAtTheCommittedOffset(t *testing.T) {
 	n, p := oneNode(t)
 	n.fill(1, 10)
 	old := n.consume(&nodev1.ConsumeRequest{Topic: "orders"}).GetRecords()
 	n.ack(receiptsOf(old[:4]))
-	// A move that begins raises the epoch, and reservations stay.
+	// Starting a move raises the epoch, but keeps the reservations.
 	n.c.ok(n.store.Open(p, 2))
 	ack := n.ack(receiptsOf(old[4:5]))
 	if ack.GetAcked() != 1 {
@@ -172,8 +171,7 @@ func TestC24NewOwnerStartsAtTheCommittedOffset(t *testing.T) {
 	}
 }
 
-// TestAckedOutOfOrderIsNotDeliveredAgain: one record that nobody acknowledges does not bring back all that were
-// acknowledged after it, when the partition is opened anew.
+// After the log is reopened, one unacknowledged record must not cause later acknowledged ones to be redelivered.
 func TestAckedOutOfOrderIsNotDeliveredAgain(t *testing.T) {
 	n, p := oneNode(t)
 	n.fill(1, 5000)
@@ -197,7 +195,7 @@ func TestAckedOutOfOrderIsNotDeliveredAgain(t *testing.T) {
 	}
 }
 
-// TestConsumeGoesOnInAFreeze: reads and acknowledgements are not frozen.
+// A freeze does not stop reads or acknowledgements.
 func TestConsumeGoesOnInAFreeze(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b")
@@ -212,7 +210,7 @@ func TestConsumeGoesOnInAFreeze(t *testing.T) {
 	}
 }
 
-// TestC41ConsumeNamesWhatIsUnavailable: dead and silent owners neither fail a consume nor delay it for long.
+// Dead and unresponsive owners neither fail a consume nor delay it for long.
 func TestC41ConsumeNamesWhatIsUnavailable(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.RequestTimeout = 500 * time.Millisecond
@@ -237,8 +235,7 @@ func TestC41ConsumeNamesWhatIsUnavailable(t *testing.T) {
 	}
 }
 
-// TestConsumeKeepsItsBounds: max_records and max_bytes hold over several owners, and what did not fit is
-// there for the next one.
+// max_records and max_bytes apply across owners, and records that did not fit are available to the next consume.
 func TestConsumeKeepsItsBounds(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	id := c.topic("orders", "a", "b", "c")
@@ -310,7 +307,7 @@ func TestConsumeRefusals(t *testing.T) {
 	}
 }
 
-// TestAppendAnswersPerPartition: one batch's refusal does not concern the others of its request.
+// The refusal of one batch does not affect the others in its request.
 func TestAppendAnswersPerPartition(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "a", "a", "b")

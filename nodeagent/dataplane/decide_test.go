@@ -16,7 +16,7 @@ func TestDecide(t *testing.T) {
 	route := Route{Owner: "a", Epoch: 5, Address: "a:1", Alive: true}
 	moved := Route{Owner: "b", Epoch: 6, Address: "b:1", Alive: true}
 	dead := Route{Owner: "a", Epoch: 5, Address: "a:1"}
-	// frozen is the attempt after the partition refused once, at now.
+	// frozen is the retry state after one refusal at now.
 	frozen := attempt{}.after(&cluster.Error{Reason: cluster.ReasonFrozen}, route, now)
 	for _, tc := range []struct {
 		name string
@@ -70,8 +70,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// TestI10LateAcknowledgementIsUnknown: an acknowledgement proves nothing once the owner may have been
-// declared dead.
+// An acknowledgement proves nothing once the owner may have been declared dead.
 func TestI10LateAcknowledgementIsUnknown(t *testing.T) {
 	sent := time.Unix(0, 0)
 	ttl := 10 * time.Second

@@ -17,8 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestRecordsGoStraightToTheirOwner: while all is well an acknowledged record is in its owner's log, and the queue has
-// never had it.
+// With healthy owners, an acknowledged record is already in its owner's log and never enters the queue.
 func TestRecordsGoStraightToTheirOwner(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "a", "b")
@@ -44,8 +43,7 @@ func TestRecordsGoStraightToTheirOwner(t *testing.T) {
 	}
 }
 
-// TestOneRequestForManyPartitions: what owners take goes straight to them, in one request each, and the queue has the
-// rest.
+// Records for writable partitions are appended directly, and only those for the frozen one are queued.
 func TestOneRequestForManyPartitions(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "a", "b", "b", "b")
@@ -70,8 +68,7 @@ func TestOneRequestForManyPartitions(t *testing.T) {
 	}
 }
 
-// TestExpressStaysBehindTheQueue: records of one key keep their order while the partition is frozen and thawed under
-// them.
+// Records with one key stay in order while their partition is repeatedly frozen and thawed.
 func TestExpressStaysBehindTheQueue(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	p := cluster.PartitionID{Topic: c.topic("orders", "b")}
@@ -92,8 +89,7 @@ func TestExpressStaysBehindTheQueue(t *testing.T) {
 	}
 }
 
-// TestI10LateAcknowledgementIsNotBelieved: an owner whose answer comes after its lease may have been replaced, so the
-// queue takes the record, too.
+// An owner that responds later than one lease may have been replaced, so the record is also queued.
 func TestI10LateAcknowledgementIsNotBelieved(t *testing.T) {
 	a, p := oneNode(t)
 	var lease atomic.Int64
@@ -109,8 +105,7 @@ func TestI10LateAcknowledgementIsNotBelieved(t *testing.T) {
 	}
 }
 
-// TestWhatComesMeanwhileGoesTogether: records of many requests that come while an append is under way share the next
-// one.
+// Requests that arrive while an append is in flight share the next append.
 func TestWhatComesMeanwhileGoesTogether(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	p := cluster.PartitionID{Topic: c.topic("orders", "b")}

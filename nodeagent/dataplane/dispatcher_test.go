@@ -18,8 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestProduceGoesOnInAFreeze: records for a frozen partition are acknowledged. Those without a key go to other
-// partitions of their topic, one with a key waits for its own.
+// Records for a frozen partition are acknowledged. Keyless ones are rerouted, and keyed ones wait for the thaw.
 func TestProduceGoesOnInAFreeze(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b", "b", "a")
@@ -52,8 +51,7 @@ func TestProduceGoesOnInAFreeze(t *testing.T) {
 	c.nodes["b"].holds(p0, "y")
 }
 
-// TestOnePartitionTopicWaitsForTheNewOwner: there is nowhere to reroute to, so records are acknowledged and
-// wait, and go to the new owner as soon as the routes name it.
+// With no partition to reroute to, records stay queued and go to the new owner as soon as the route changes.
 func TestOnePartitionTopicWaitsForTheNewOwner(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	id := c.topic("orders", "b")
@@ -79,7 +77,7 @@ func TestOnePartitionTopicWaitsForTheNewOwner(t *testing.T) {
 	c.nodes["c"].holds(p, want...)
 }
 
-// TestHintLeadsToTheNewOwner: the former owner knows better than the routes of the one who asks.
+// An agent with stale routes follows the former owner's hint.
 func TestHintLeadsToTheNewOwner(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	id := c.topic("orders", "b")
@@ -124,13 +122,13 @@ func silentPeer(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// TestC41SilentOwnerDelaysNobodyElse: more partitions than append slots belong to an owner that does not
-// answer. Others get their records meanwhile, and the stuck ones theirs when they have a new owner.
+// An unresponsive owner has more partitions than append slots. Other owners still receive their records, and the stuck
+// records are delivered once their partitions have a new owner.
 func TestC41SilentOwnerDelaysNobodyElse(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.AppendsPerOwner = 2
 	cfg.DispatchMemory = 1 << 20
-	cfg.RequestTimeout = time.Minute // so that nothing gives the slots back meanwhile
+	cfg.RequestTimeout = time.Minute // so that no timeout frees the slots
 	c := newCluster(t, cfg, "a", "b")
 	c.apply(nodeChange("silent", silentPeer(t), cluster.NodeAlive))
 	stuck := c.topic("stuck", "silent", "silent", "silent", "silent", "silent", "silent")
@@ -173,7 +171,7 @@ func TestC41SilentOwnerDelaysNobodyElse(t *testing.T) {
 	})
 }
 
-// TestC41DeadOwnerIsReroutedAround: a declared death is not waited for longer than reroute_after.
+// Records for a dead owner are rerouted after reroute_after, even if they have keys.
 func TestC41DeadOwnerIsReroutedAround(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b", "a")
@@ -188,7 +186,7 @@ func TestC41DeadOwnerIsReroutedAround(t *testing.T) {
 	}
 }
 
-// TestI2RestartDelivers: what an agent accepted and could not deliver is delivered after its restart.
+// Queued records are delivered after a restart.
 func TestI2RestartDelivers(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b")
@@ -220,8 +218,7 @@ func TestDeletedTopicsRecordsAreDropped(t *testing.T) {
 	}
 }
 
-// TestLostReplyIsSentAgain: an append whose answer is lost may have been written. It is repeated: the record
-// is there at least once.
+// An append whose response is lost is retried, so the record is stored at least once.
 func TestI2LostReplyIsSentAgain(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b")
@@ -288,7 +285,7 @@ func TestProduceRefusals(t *testing.T) {
 	wantReason(t, err, cluster.ReasonLimit, "min_disk_free")
 }
 
-// TestSalvagedRecordsKeepTheirTime: retention depends on it.
+// Retention depends on the original timestamps.
 func TestSalvagedRecordsKeepTheirTime(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b")
@@ -305,8 +302,7 @@ func TestSalvagedRecordsKeepTheirTime(t *testing.T) {
 	}
 }
 
-// TestSalvagedRecordsGoByTheirTopicsID: a number is a legal name, and a name may be given again after its topic was
-// deleted.
+// Names are ambiguous: a number is a valid topic name, and a deleted topic's name may be reused.
 func TestSalvagedRecordsGoByTheirTopicsID(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a")
 	old := c.topic("orders", "a")
@@ -337,8 +333,7 @@ func TestStoppingRefuses(t *testing.T) {
 	n.start()
 }
 
-// TestRefusedKeysDontOvertake: an agent that takes no more records sends a client on when what it has accepted of the
-// keys before is at the owner.
+// A draining agent refuses a keyed record only after the queued records for its partition have been delivered.
 func TestRefusedKeysDontOvertake(t *testing.T) {
 	n, p := oneNode(t)
 	token := store.FreezeToken{MoveID: 1, Handoff: 1}

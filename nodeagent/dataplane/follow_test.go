@@ -23,8 +23,8 @@ func (c *testCluster) follower(name string, parent cluster.TopicID, owners ...st
 	return id
 }
 
-// TestFollowingTopicHasItsParentsRecords: each partition takes the same one's records in order, whoever owns them, also
-// what was there before; a restart of either side repeats nothing; and nobody else gets anything in.
+// Each follower partition gets its parent's existing and new records in order, whichever nodes own them. Restarts cause
+// no duplicates, and producing to the follower is refused.
 func TestFollowingTopicHasItsParentsRecords(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	a, b := c.nodes["a"], c.nodes["b"]
@@ -67,8 +67,8 @@ func TestFollowingTopicHasItsParentsRecords(t *testing.T) {
 	}
 }
 
-// TestFollowingAcrossAPromotion: the promoted copy is shorter than what was followed, and gives offsets out again. What
-// comes there is not missed.
+// The promoted copy is shorter than what the follower has read, so it reuses offsets. The follower must not miss the
+// new records at those offsets.
 func TestFollowingAcrossAPromotion(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	a, b := c.nodes["a"], c.nodes["b"]
@@ -107,9 +107,8 @@ func TestFollowingAcrossAPromotion(t *testing.T) {
 	c.nodes["c"].holds(child, want...)
 }
 
-// TestTopicIsFilledFromItsFollower: a disk is lost with a partition, which begins anew. What the copy has of it comes
-// back behind what was produced since, though the filler is restarted in the middle, and the copy does not take it
-// twice.
+// A partition is lost with its disk and recreated. A fill appends the follower's records after the new ones, survives a
+// restart, and is not copied back to the follower.
 func TestTopicIsFilledFromItsFollower(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	a, b, copies := c.nodes["a"], c.nodes["b"], c.nodes["c"]
@@ -165,8 +164,7 @@ func TestTopicIsFilledFromItsFollower(t *testing.T) {
 	})
 }
 
-// TestFollowerIsNoProbe: an owner that comes back is asked by everybody again before a follower waits there for new
-// records.
+// A follower's long poll must not be the circuit breaker's probe, which would block other calls to a recovered owner.
 func TestFollowerIsNoProbe(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	a, b := c.nodes["a"], c.nodes["b"]
@@ -183,7 +181,7 @@ func TestFollowerIsNoProbe(t *testing.T) {
 	served := serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
-	// ends the wait
+	// End the follower's current long poll.
 	_, err := b.svc.Data().Produce(t.Context(), &nodev1.ProduceRequest{
 		Topic: "orders", Records: []*nodev1.ProduceRecord{{}},
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 )
 
-// hang makes the node accept requests and answer none, as one that is stopped or still starting. The function that is
-// returned ends that.
+// hang makes the node accept requests without responding, like a stopped process, until the returned function is
+// called.
 func (n *testNode) hang() func() {
 	release, _ := n.hangAndCount()
 	return release
@@ -43,8 +43,8 @@ func (n *testNode) hangAndCount() (func(), *atomic.Int64) {
 	}, asked
 }
 
-// TestOwnerThatHangsDelaysOthersOnce: the records of other owners wait a second, once, and those of the owner come soon
-// after it answers again.
+// An unresponsive owner delays other owners' records only once, by a second. Its own records arrive soon after it
+// recovers.
 func TestOwnerThatHangsDelaysOthersOnce(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	c.topic("orders", "b", "c")
@@ -81,8 +81,7 @@ func TestOwnerThatHangsDelaysOthersOnce(t *testing.T) {
 	}
 }
 
-// TestConsumerThatIsGoneGivesBack: what was reserved for a client that has gone is for the next one at once, also when
-// that one waits already.
+// Records reserved for a client that has disconnected are immediately available to the next consumer.
 func TestConsumerThatIsGoneGivesBack(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	c.topic("orders", "a", "b", "c")
@@ -92,7 +91,7 @@ func TestConsumerThatIsGoneGivesBack(t *testing.T) {
 	c.nodes["a"].delivers()
 	release, asked := c.nodes["c"].hangAndCount()
 	defer release()
-	// The turn is a, b, c, and c is waited for until the client has gone.
+	// Ask the owners in the order a, b, c. The call then blocks on c until the client disconnects.
 	turns.Store(2)
 	peer := c.nodes["a"].svc.peers.at(c.nodes["c"].server.Listener.Addr().String())
 	peer.mu.Lock()
@@ -112,7 +111,7 @@ func TestConsumerThatIsGoneGivesBack(t *testing.T) {
 	eventually.Holds(t, "all is reserved", func() bool {
 		return c.nodes["a"].svc.Stats.Consumed.Load()+c.nodes["b"].svc.Stats.Consumed.Load() == 20
 	})
-	// An answer that was on its way when the client left could not be given back: c is asked when b's has arrived.
+	// A response still in flight could not be released, so wait until c is asked, which happens after b has responded.
 	eventually.Holds(t, "c is asked", func() bool { return asked.Load() > 0 })
 	leave()
 	<-left

@@ -11,8 +11,7 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// TestGroupsAreListedAndDeleted at all owners, by way of any agent. A deleted group begins anew, whatever is still on
-// its way of the old one.
+// Any agent can list and delete groups on all owners. A deleted group starts over, and its old receipts are refused.
 func TestGroupsAreListedAndDeleted(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	c.topic("orders", "a", "b")
@@ -55,8 +54,7 @@ func TestGroupsAreListedAndDeleted(t *testing.T) {
 	}
 }
 
-// TestUnusedGroupsMakeRoom: more groups than may be in memory come one after the other, and none of them loses what it
-// has acknowledged.
+// Idle groups are evicted to stay within MaxGroups, without losing their acknowledgements.
 func TestUnusedGroupsMakeRoom(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxGroups = 3

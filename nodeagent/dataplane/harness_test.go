@@ -28,8 +28,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// testCluster is a set of agents' data planes that dial each other over loopback; the test plays the control
-// plane.
+// testCluster is a set of data planes connected over loopback. The test acts as the control plane.
 type testCluster struct {
 	t     testing.TB
 	cfg   Config
@@ -54,10 +53,10 @@ type testNode struct {
 	client nodev1connect.DataServiceClient
 	accept func() error
 	free   cluster.Bytes
-	// dialled counts the connections that the server got, asked the requests that it has.
+	// dialled counts the server's accepted connections, and asked its requests in flight.
 	dialled, asked atomic.Int64
 
-	// handler is swapped by a restart, so that the address stays.
+	// handler is replaced on a restart, so that the address stays the same.
 	handler struct {
 		sync.Mutex
 		http.Handler
@@ -77,7 +76,7 @@ func oneNode(t testing.TB) (*testNode, cluster.PartitionID) {
 	return c.nodes["a"], cluster.PartitionID{Topic: c.topic("orders", "a")}
 }
 
-// newClusterOn gives each node a directory.
+// newClusterOn is newCluster with each node's file system and directory supplied by disk.
 func newClusterOn(t testing.TB, cfg Config, disk func() (vfs.FS, string), ids ...string) *testCluster {
 	c := &testCluster{t: t, cfg: cfg, nodes: map[string]*testNode{}}
 	for _, id := range ids {
@@ -176,7 +175,7 @@ func (n *testNode) shutDown() {
 	}
 }
 
-// apply is a revision: everybody sees it, and those who start later.
+// apply publishes a revision to all nodes, including those that start later.
 func (c *testCluster) apply(changes ...cluster.Change) cluster.Revision {
 	c.state.Lock()
 	defer c.state.Unlock()
@@ -194,7 +193,7 @@ func (c *testCluster) node(id string, status cluster.NodeStatus) {
 	c.apply(nodeChange(id, c.nodes[id].server.Listener.Addr().String(), status))
 }
 
-// topic makes a topic with one partition per owner, opened there.
+// topic creates a topic with one open partition on each of the owners.
 func (c *testCluster) topic(name string, owners ...string) cluster.TopicID {
 	c.t.Helper()
 	c.state.Lock()
@@ -237,7 +236,7 @@ func (n *testNode) values(p cluster.PartitionID) []string {
 	return out
 }
 
-// holds waits until a partition has as many records as are wanted, which are to be these.
+// holds waits until a partition has len(want) records, and checks that they equal want.
 func (n *testNode) holds(p cluster.PartitionID, want ...string) {
 	n.c.t.Helper()
 	eventually.Holds(n.c.t, fmt.Sprintf("%d records in %s at %s", len(want), p, n.id), func() bool {
@@ -248,7 +247,7 @@ func (n *testNode) holds(p cluster.PartitionID, want ...string) {
 	}
 }
 
-// delivers waits until nothing is left in the queue.
+// delivers waits until the ingress queue is empty.
 func (n *testNode) delivers() {
 	n.c.t.Helper()
 	eventually.Holds(n.c.t, "an empty queue", func() bool {
@@ -280,7 +279,7 @@ func (n *testNode) produce(topic string, key []byte, values ...string) {
 	}
 }
 
-// fill gives each partition of the topic "orders" as many records, and waits until they are there.
+// fill produces records to each partition of "orders", and waits until they are delivered.
 func (n *testNode) fill(partitions uint32, records int) {
 	n.c.t.Helper()
 	for i := range partitions {

@@ -67,8 +67,8 @@ func drain(t testing.TB, in *ingress, topic cluster.TopicID, partitions uint32, 
 	return out
 }
 
-// TestI2AcceptedSurvivesACrash accepts from several goroutines, crashes with any subset of unsynced writes
-// kept, and wants every acknowledged record back, in its producer's order, at least once.
+// Records are accepted concurrently, and a crash keeps a random part of the unsynced writes. Every acknowledged record
+// must be delivered at least once, in its producer's order.
 func TestI2AcceptedSurvivesACrash(t *testing.T) {
 	for seed := range uint64(5) {
 		fs := vfs.NewCrashableMem()
@@ -86,7 +86,7 @@ func TestI2AcceptedSurvivesACrash(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		// Deliver a part: what is removed may come back, but nothing else may go.
+		// Deliver some records. Those may reappear after the crash, but no others may be lost.
 		p := cluster.PartitionID{Topic: 3}
 		chunks, err := in.take(p, 2000)
 		if err != nil || len(chunks) == 0 {
@@ -133,8 +133,7 @@ func TestI2AcceptedSurvivesACrash(t *testing.T) {
 	}
 }
 
-// TestQueueBeyondMemory: what does not fit in memory is read back in windows, in order, and nothing is
-// counted wrongly, also when a waiting partition sheds.
+// Chunks that do not fit in memory are read back in order, and the counts stay correct, even across shed calls.
 func TestQueueBeyondMemory(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.DispatchMemory = 1 << 20
@@ -194,7 +193,7 @@ func TestQueueBeyondMemory(t *testing.T) {
 	}
 }
 
-// TestAcceptedBeforeRunIsDelivered: handlers may be served before the dispatcher starts.
+// Handlers may run before the dispatcher starts.
 func TestAcceptedBeforeRunIsDelivered(t *testing.T) {
 	in := open(t, openDB(t, vfs.NewMem(), "db"), DefaultConfig())
 	if err := put(in, chunksOf(3, []store.Record{{Value: []byte("x")}}, []uint32{0})); err != nil {
@@ -226,7 +225,7 @@ func TestFullQueueIsLimit(t *testing.T) {
 	if e == nil || e.Reason != cluster.ReasonLimit || e.Field != "ingress_bytes" || e.RetryAfter <= 0 || accepted != 7 {
 		t.Fatalf("after %d MiB: %v (%+v); want LIMIT with retry-after at 8 MiB", accepted, err, e)
 	}
-	// The bound holds over a restart too.
+	// The limit still applies after a restart.
 	if again := open(t, in.db, cfg); again.mu.total != in.mu.total {
 		t.Errorf("recovered %+v, want %+v", again.mu.total, in.mu.total)
 	}
@@ -247,7 +246,7 @@ func BenchmarkAcceptSmall(b *testing.B) {
 	})
 }
 
-// put accepts chunks as a producer's are.
+// put reserves capacity and accepts chunks, as Produce does.
 func put(in *ingress, chunks []*chunk) error {
 	if err := in.reserve(amountOf(chunks...)); err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// aheadLog has a group that stands beyond what the log can show.
+// aheadLog has a group whose position is beyond the high watermark.
 type aheadLog struct{ Log }
 
 func (aheadLog) HWM() cluster.Offset { return 3 }
@@ -16,8 +16,7 @@ func (aheadLog) Position(string) (cluster.Offset, cluster.OffsetRanges, bool) {
 	return 5, cluster.OffsetRanges{{From: 7, To: 9}}, true
 }
 
-// TestI4GroupBeginsWhereTheLogEnds: a position beyond the high watermark would pass over the records that are written
-// there next.
+// A position beyond the high watermark would skip the next records written.
 func TestI4GroupBeginsWhereTheLogEnds(t *testing.T) {
 	o := &owned{log: aheadLog{}, now: time.Now}
 	o.mu.groups = map[string]*group{}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestLostPeersAreTold when they have not answered for a while, and as long as they are asked.
+// A peer is reported once it has failed for lostAfter, and only while calls to it keep failing.
 func TestLostPeersAreTold(t *testing.T) {
 	ps := newPeers(Deps{}, 1)
 	refused := errors.New("connection refused")
@@ -23,7 +23,7 @@ func TestLostPeersAreTold(t *testing.T) {
 		t.Errorf("one failure is told of: %v", got)
 	}
 	later := now.Add(lostAfter + time.Second)
-	lost.mu.last = later // it still fails then
+	lost.mu.last = later // it is still failing at that time
 	if got := ps.lost(later); len(got) != 1 || got[0].Address != "10.0.0.2:7500" || !errors.Is(got[0].Err, refused) {
 		t.Errorf("after %s: %v", lostAfter, got)
 	}

@@ -10,10 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestI4CommittedOffsetNeverSkips runs random consumers against a plain model: for every offset the set of
-// what happened to it. The committed offset must be the end of the contiguous acknowledged prefix, no record
-// may be handed out while it is reserved or after it was acknowledged, here or before the partition was opened, and
-// none may be forgotten.
+// Random operations are checked against a per-offset model. The committed offset must be the end of the contiguous
+// acknowledged prefix. No record may be skipped, or delivered while reserved or after any acknowledgement.
 func TestI4CommittedOffsetNeverSkips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const limit = 12
@@ -40,7 +38,7 @@ func TestI4CommittedOffsetNeverSkips(t *testing.T) {
 				}
 			}
 		}
-		// fresh is the next offset that nothing has happened to, and how many there are in a row.
+		// fresh returns the model's next undelivered offset, and how many consecutive ones may be reserved.
 		fresh := func() (from cluster.Offset, room int) {
 			from = max(next, committed())
 			for model[from] != nil {
@@ -161,7 +159,7 @@ func TestI4CommittedOffsetNeverSkips(t *testing.T) {
 	})
 }
 
-// TestExtensionsAreBounded extends one reservation many times: what is remembered must not grow.
+// Extending one reservation many times must not grow the heap without bound.
 func TestExtensionsAreBounded(t *testing.T) {
 	r := newReservations(0, nil, 10)
 	now := time.Unix(0, 0)

@@ -13,7 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// reset sets group g of a topic by way of a node.
+// reset resets group g of "orders" through this node.
 func (n *testNode) reset(req *nodev1.ResetGroupRequest) []*nodev1.PartitionReset {
 	n.c.t.Helper()
 	req.Topic, req.Group = "orders", "g"
@@ -22,7 +22,7 @@ func (n *testNode) reset(req *nodev1.ResetGroupRequest) []*nodev1.PartitionReset
 	return resp.GetPartitions()
 }
 
-// TestGroupsAreSetBackAndForward at all owners, by way of any agent.
+// Any agent can move a group's position on all owners, in either direction.
 func TestGroupsAreSetBackAndForward(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "a", "b")
@@ -39,7 +39,7 @@ func TestGroupsAreSetBackAndForward(t *testing.T) {
 	got := consume(20)
 	var receipts []string
 	for _, r := range got {
-		if r.GetOffset() != 4 { // one of each partition stays in work
+		if r.GetOffset() != 4 { // leave one record per partition unacknowledged
 			receipts = append(receipts, r.GetReceipt())
 		}
 	}
@@ -56,7 +56,7 @@ func TestGroupsAreSetBackAndForward(t *testing.T) {
 			consume(0)
 		}
 	}
-	// What was in work can't be acknowledged any more, and comes with all the others.
+	// The reset invalidates outstanding receipts, and their records are redelivered with the rest.
 	ack := n.ack(receiptsOf(got))
 	if ack.GetAcked() != 0 || len(ack.GetErrors()) != 20 {
 		t.Errorf("%d late acknowledgements were taken, %d refused; want all refused",
@@ -94,7 +94,7 @@ func TestGroupsAreSetBackAndForward(t *testing.T) {
 	}
 }
 
-// TestResetWaitsForAFreeze: a position that is set during one would stay behind.
+// A position that is reset during a freeze would not reach the new owner.
 func TestResetWaitsForAFreeze(t *testing.T) {
 	n, p := oneNode(t)
 	token := store.FreezeToken{MoveID: 1, Handoff: 1}
@@ -114,7 +114,7 @@ func TestResetWaitsForAFreeze(t *testing.T) {
 	}
 }
 
-// TestResetIsNotUndone by an acknowledgement that was taken before, and is made durable after it.
+// An acknowledgement that is applied before a reset and committed after it must not undo the reset.
 func TestResetIsNotUndone(t *testing.T) {
 	n, p := oneNode(t)
 	n.fill(1, 5)
@@ -139,7 +139,7 @@ func TestResetIsNotUndone(t *testing.T) {
 	}
 }
 
-// TestResetWakesConsumers: who waits for records gets those that come again.
+// A waiting consumer receives the records that a reset makes available again.
 func TestResetWakesConsumers(t *testing.T) {
 	n, p := oneNode(t)
 	n.fill(1, 5)

@@ -58,8 +58,7 @@ func TestRouterFolds(t *testing.T) {
 	}
 }
 
-// TestRouterIgnoresThePast: a controller that lags must neither take routes back nor make a topic look
-// deleted, since a deleted topic's records are dropped (I2).
+// A lagging controller must not roll routes back or make a topic look deleted, which would drop its records (I2).
 func TestI2RouterIgnoresThePast(t *testing.T) {
 	r := NewRouter()
 	if r.Gone(20) {
@@ -130,8 +129,8 @@ func TestPlaceSpreadsAndAvoids(t *testing.T) {
 	}
 }
 
-// TestNearPartitionsTakeTurns: a client that spreads its requests itself fills the partitions of whom it asks, each as
-// much; others only when none of them can be had.
+// With near set, keyless records are spread evenly over that node's partitions. Other partitions are used only if none
+// of those is available.
 func TestNearPartitionsTakeTurns(t *testing.T) {
 	r := NewRouter()
 	r.Apply(true, 10,

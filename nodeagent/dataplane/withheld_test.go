@@ -135,7 +135,7 @@ func TestNewGroupOnManyPartitionsIsCreatedOverSeveralRounds(t *testing.T) {
 	for i := range uint32(partitions) {
 		req.Indexes = append(req.Indexes, i)
 	}
-	var elapsed atomic.Int64 // a slow host: each look at the clock takes half the budget
+	var elapsed atomic.Int64 // a slow host: each clock reading takes half the budget
 	op := newOwnedPartitions(c.cfg, Deps{Logs: c.nodes["a"].svc.deps.Logs, Now: func() time.Time {
 		return time.Unix(0, elapsed.Add(int64(createGroupBudget/2)))
 	}}, &Stats{})

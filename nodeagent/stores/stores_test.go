@@ -9,7 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// fake notes what is made in it.
+// fake is a store that records its Create and Reached calls.
 type fake struct {
 	Other
 	copies  []store.Copy
@@ -66,7 +66,7 @@ func TestATopicNamesItsStore(t *testing.T) {
 	if diff := cmp.Diff([]cluster.NodeStore{{Name: "redis", Fits: "7"}}, s.Keeps()); diff != "" {
 		t.Errorf("stores (-want +got):\n%s", diff)
 	}
-	// Nothing is asked about topics where the log is alone.
+	// With only the log store, topics are not looked up.
 	if err := New(log, nil, nil).Create(part(5), 9); err != nil {
 		t.Error(err)
 	}
