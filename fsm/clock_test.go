@@ -23,7 +23,7 @@ func TestC30FlapsAreCounted(t *testing.T) {
 		s.run(fmt.Sprintf("register id=a store=A inc=%d at=%d", inc+2, at))
 		s.m.Read(func(r Reader) {
 			if n, _ := r.Node("a"); n.Flaps != tc.want || n.AliveSince.Unix() != int64(at) || n.JoinedAt.Unix() != 100 {
-				t.Fatalf("verdict %d, %d s after the return: flaps %d, alive since %d, joined %d; want %d, %d, 100",
+				t.Fatalf("death %d, %d s after the return: flaps %d, alive since %d, joined %d; want %d, %d, 100",
 					inc+1, tc.wait, n.Flaps, n.AliveSince.Unix(), n.JoinedAt.Unix(), tc.want, at)
 			}
 		})
@@ -38,7 +38,7 @@ func TestC30FlapsAreCounted(t *testing.T) {
 }
 
 // MovedAt is the proposer's time of the flip. Later targets and cancellations do not change it.
-func TestC30TheTimeOfAFlipStays(t *testing.T) {
+func TestC30MovedAtSurvivesLaterMoves(t *testing.T) {
 	s := scripted(t)
 	moved := func() int64 {
 		var a cluster.Assignment

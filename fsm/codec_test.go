@@ -14,7 +14,7 @@ import (
 )
 
 // Every field of the stored types survives encoding and decoding. Reflection covers newly added fields.
-func TestStoredFieldsComeBack(t *testing.T) {
+func TestStoredFieldsRoundTrip(t *testing.T) {
 	comesBack(t, nodeRecord, node)
 	comesBack(t, TopicRecord, topic)
 	comesBack(t, assignmentRecord, assignment)

@@ -9,7 +9,7 @@ import (
 
 // ForgetNode recreates partitions only if their owner is dead in the incarnation that the operator saw, and if they
 // have not changed since. A live owner would still be acknowledging writes.
-func TestI1OnlyTheDeadAreForgotten(t *testing.T) {
+func TestI1OnlyDeadNodesAreForgotten(t *testing.T) {
 	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "create name=t owners=a",
 		"opened p=t/0 node=a epoch=1")
 	topic := s.topic("t")
@@ -22,15 +22,15 @@ func TestI1OnlyTheDeadAreForgotten(t *testing.T) {
 		})).Err)
 	}
 	if r := forget(5, 1); r != cluster.ReasonBlocked {
-		t.Errorf("a node that lives is forgotten: %v", r)
+		t.Errorf("a live node was forgotten: %v", r)
 	}
 	s.is(topic, "a")
 	s.run("dead id=a inc=5")
 	if r := forget(4, 1); r != cluster.ReasonStaleIncarnation {
-		t.Errorf("a verdict on another incarnation counts: %v", r)
+		t.Errorf("the wrong incarnation was accepted: %v", r)
 	}
 	if r := forget(5, 9); r != cluster.ReasonStaleEpoch {
-		t.Errorf("a partition that has changed since begins anew: %v", r)
+		t.Errorf("a stale epoch was accepted: %v", r)
 	}
 	s.is(topic, "a")
 	if r := forget(5, 1); r != 0 {
@@ -74,9 +74,9 @@ func TestI1OnlyALostServiceIsReplaced(t *testing.T) {
 	refuses("it has changed since", cluster.ReasonStaleEpoch, replace("main", "b", dir, 5, 1))
 	refuses("without the store", cluster.ReasonBlocked, replace("main", "c", dir, 5, 2))
 	refuses("to the dead", cluster.ReasonBlocked, replace("main", "a", dir, 5, 2))
-	refuses("no whole path", cluster.ReasonInvalid, replace("main", "b", "restored", 5, 2))
+	refuses("a relative path", cluster.ReasonInvalid, replace("main", "b", "restored", 5, 2))
 	refuses("a partition of the log", cluster.ReasonInvalid, replace("log", "b", dir, 5, 1))
-	refuses("a partition that is none", cluster.ReasonNotFound, replace("none", "b", dir, 5, 1))
+	refuses("an unknown partition", cluster.ReasonNotFound, replace("none", "b", dir, 5, 1))
 
 	is := func(what string, directory string) {
 		t.Helper()
@@ -91,9 +91,9 @@ func TestI1OnlyALostServiceIsReplaced(t *testing.T) {
 	}
 	is("replaced", dir)
 	if r := replace("main", "b", "", 0, 3); r != 0 {
-		t.Errorf("an owner that can't open it gets nothing else: %v", r)
+		t.Errorf("replacement on the current owner was refused: %v", r)
 	}
-	is("begun anew by its owner", "")
+	is("recreated on its owner", "")
 
 	// After a move, the partition is in the new owner's own directory.
 	if r := replace("main", "b", dir, 0, 4); r != 0 {

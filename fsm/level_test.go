@@ -61,7 +61,7 @@ func TestNewFieldsHaveTheirLevel(t *testing.T) {
 	}
 	for name := range released {
 		if !now[name] {
-			t.Errorf("%s was released, and is gone or another: stored data has it", name)
+			t.Errorf("%s was released and is in stored data, but has been removed or changed", name)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func raise(level Level, controllers ...string) *storagev1.Command {
 
 // The level is raised only if the command lists every controller. One that joined after the others were asked has not
 // reported its level.
-func TestLevelIsRaisedOnceAllVouch(t *testing.T) {
+func TestRaiseLevelRequiresAllControllers(t *testing.T) {
 	fs := vfs.NewMem()
 	m := openTest(t, fs)
 	level := func() (l Level) {

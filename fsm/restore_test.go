@@ -121,11 +121,11 @@ func TestImport(t *testing.T) {
 			}
 		}
 		if !r.Restored().Unknown(500) || r.Restored().Unknown(2) || r.Restored().Unknown(rebaseStep) {
-			t.Error("unknown is what lies between the backup and the new beginning")
+			t.Error("Unknown must hold exactly for ids between the backup and the base revision")
 		}
 	})
 	if _, err := s.m.Changes(8, 10); cluster.ReasonOf(err) != cluster.ReasonRevisionCompacted {
-		t.Errorf("a watcher of the old cluster is told %v, want to begin anew", err)
+		t.Errorf("a watcher of the old cluster got %v, want REVISION_COMPACTED", err)
 	}
 	if r := s.run("target p=t/1 to=b"); !strings.Contains(r, "BLOCKED") {
 		t.Errorf("a move of an unconfirmed partition: %s", r)
@@ -137,7 +137,7 @@ func TestImport(t *testing.T) {
 			t.Errorf("a flipped bit at %d of %d is not noticed", at, len(file))
 		}
 		if _, err := VerifyBackup(bytes.NewReader(file[:at])); err == nil {
-			t.Errorf("a backup of %d of %d bytes is taken for whole", at, len(file))
+			t.Errorf("a backup truncated to %d of %d bytes was accepted", at, len(file))
 		}
 	}
 }
@@ -186,7 +186,7 @@ func TestClaims(t *testing.T) {
 
 // After a restore, a topic's name is reused before the node with the old topic's records returns. The old topic is
 // recovered under another name.
-func TestTopicWhoseNameWasTakenComesBackByAnother(t *testing.T) {
+func TestRecoveredTopicIsRenamedOnConflict(t *testing.T) {
 	file, _ := backedUp(t)
 	long := strings.Repeat("l", 200)
 	for level, want := range map[uint32][]string{
@@ -224,7 +224,7 @@ func TestTopicWhoseNameWasTakenComesBackByAnother(t *testing.T) {
 
 // A marker's destination that the backup does not know may own the partition, so the claim waits for it. An operator
 // can override that.
-func TestClaimWaitsForADestinationThatTheBackupDoesNotKnow(t *testing.T) {
+func TestClaimWaitsForUnknownDestination(t *testing.T) {
 	file, topic := backedUp(t)
 	spoken := func() *script {
 		s := imported(t, file)
@@ -247,7 +247,7 @@ func TestClaimWaitsForADestinationThatTheBackupDoesNotKnow(t *testing.T) {
 
 // After a promotion with accepted loss, the copies of earlier owners are salvaged before they are reclaimed (I9).
 // Unknown high watermarks and maintenance each block a promotion.
-func TestAcceptedLossDoesNotVouch(t *testing.T) {
+func TestAcceptedLossSalvagesEarlierCopies(t *testing.T) {
 	s := scripted(t, "register id=a store=sa inc=1", "register id=b store=sb inc=1", "register id=c store=sc inc=1",
 		"create name=t owners=a",
 		"opened p=t/0 node=a epoch=1", "target p=t/0 to=b", "grant p=t/0 node=a inc=1 nonce=n",
@@ -263,7 +263,7 @@ func TestAcceptedLossDoesNotVouch(t *testing.T) {
 	s.run("target p=t/0 to=c")
 	do(t, s.m, Command(&storagev1.MarkDead{NodeId: "b", Incarnation: 1, HwmsUnknown: true}))
 	if r := s.run("force p=t/0 inc=1 leo=10 hwm=10"); !strings.Contains(r, "GATE") {
-		t.Errorf("nobody knows what b had acknowledged, and its copy is promoted: %s", r)
+		t.Errorf("promoted although b's high watermark is unknown: %s", r)
 	}
 	maintain := func(on bool) {
 		do(t, s.m, Command(&storagev1.SetMaintenance{NodeId: "b", Maintenance: on}))

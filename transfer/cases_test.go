@@ -228,7 +228,7 @@ func TestI6NoThawWithoutControlPlane(t *testing.T) {
 	p.setTarget(id, "b")
 	eventually.Holds(t, "several revocations without an answer", func() bool { return asked.Load() > 5 })
 	if err := a.append(id, "x"); cluster.ReasonOf(err) != cluster.ReasonFrozen {
-		t.Fatalf("append while nothing is known: %v, want FROZEN", err)
+		t.Fatalf("append while the flip's outcome is unknown: %v, want FROZEN", err)
 	}
 	if _, err := a.read(id); err != nil {
 		t.Errorf("reads stop in a freeze: %v", err)

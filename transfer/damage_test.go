@@ -167,7 +167,7 @@ func (f *lyingFile) WriteAt(b []byte, off int64) (int, error) {
 
 // I5: the destination's disk silently corrupts one write. The test tries every write of the copy, including those of
 // the tail during the freeze.
-func TestC28DiskThatLies(t *testing.T) {
+func TestC28SilentWriteCorruption(t *testing.T) {
 	for k := int64(1); ; k++ {
 		lying := &lyingFS{}
 		lying.left.Store(k)
@@ -231,7 +231,7 @@ func TestUnverifiedCopyOfASourceThatIsOnlyCutOff(t *testing.T) {
 // The source's disk loses a tail that was already staged. On restart the source truncates the torn frame and writes
 // different records: fewer, as many or more bytes than before. The destination detects that its staged tail differs and
 // fetches it again.
-func TestC29SourceWroteOtherBytes(t *testing.T) {
+func TestC29SourceRewroteItsTail(t *testing.T) {
 	for _, other := range []int{1, 10, 30} {
 		p, a, b, id, want, release := copiedUntilFreeze(t, nil, nil)
 		a.kill()

@@ -39,7 +39,7 @@ func TestC76ForcedPromotionAndSalvage(t *testing.T) {
 
 // The partition moves back before its stale copy was reclaimed. That copy is quarantined, is neither served nor reused,
 // and is reclaimed by its identity while the new one serves.
-func TestC44HomeBeforeReclaim(t *testing.T) {
+func TestC44MoveBackBeforeReclaim(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 30, 100)
 	release := a.keepCopies()

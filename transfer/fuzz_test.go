@@ -86,7 +86,7 @@ func FuzzManifest(f *testing.F) {
 		}
 		back, err := manifestFromProto(manifestToProto(m))
 		if err != nil {
-			t.Fatalf("what was taken is refused when it is sent on: %v", err)
+			t.Fatalf("an accepted manifest is refused after re-encoding: %v", err)
 		}
 		if d := cmp.Diff(m, back); d != "" {
 			t.Fatalf("manifest (-first +second):\n%s", d)
@@ -147,7 +147,7 @@ func FuzzRange(f *testing.F) {
 }
 
 // Both forms of manifest that release 0.1.0 wrote to the journal still decode correctly.
-func TestManifestsOfTheRelease(t *testing.T) {
+func TestReleasedJournalManifestsDecode(t *testing.T) {
 	files := []store.File{{Name: "a", Identity: "i", Size: 10, BaseOffset: 2}}
 	for text, want := range map[string]store.Manifest{
 		`{"leo":5,"files":[{"Name":"a","Identity":"i","Size":10,"BaseOffset":2,"Sealed":false,"Blocks":null,"LastRecordTime":0}]}`: {LEO: 5, Files: files},

@@ -67,7 +67,7 @@ func (p *page) SyncAndCompare(_ context.Context, want store.File) error {
 }
 
 // Only the differing blocks are copied again when a file changes in the middle, grows or shrinks.
-func TestOnlyWhatDiffersIsCopiedAgain(t *testing.T) {
+func TestOnlyDifferingBlocksAreCopiedAgain(t *testing.T) {
 	const block = store.BlockSize
 	old := bytes.Repeat([]byte("0123456789abcdef"), 5*block/16)
 	old = append(old, "the end"...)

@@ -7,14 +7,14 @@ import (
 )
 
 // An earlier attempt's error is shown until the current attempt copies data.
-func TestOldErrorGoesWhenBytesCome(t *testing.T) {
+func TestProgressClearsOldError(t *testing.T) {
 	r := &run{m: &Mover{}}
 	r.snapshot.Store(&move.State{Phase: move.Copying, LastError: "connection refused"})
 	if p := r.progress(); p.LastError == "" {
-		t.Error("an attempt that has copied nothing hides what went wrong before")
+		t.Error("the previous error was cleared before any data was copied")
 	}
 	r.passBytes.Store(1)
 	if p := r.progress(); p.LastError != "" {
-		t.Errorf("a copy that runs says %q", p.LastError)
+		t.Errorf("a running copy still reports %q", p.LastError)
 	}
 }

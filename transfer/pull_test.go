@@ -55,7 +55,7 @@ func (s *served) File(string) (store.File, bool) { return store.File{}, false }
 func (s *served) Write(string, int64, []byte) error { return nil }
 
 // Several files are fetched concurrently, unless the copy yields to clients.
-func TestOneFileAtATimeBesideClients(t *testing.T) {
+func TestYieldingCopyFetchesOneFileAtATime(t *testing.T) {
 	const files = 3
 	var manifest store.Manifest
 	for i := range files {

@@ -140,7 +140,7 @@ func damagedCopyIsKept(t *testing.T, failAfter int) {
 }
 
 // I7: a fence takes effect when it is set, not when the move's goroutine processes it.
-func TestI7NothingOpensBehindAFenceThatWasJustSet(t *testing.T) {
+func TestI7FenceTakesEffectImmediately(t *testing.T) {
 	p, a, b := hosts(t)
 	gate, reached := make(chan struct{}), make(chan struct{})
 	var once sync.Once
@@ -167,7 +167,7 @@ func TestI7NothingOpensBehindAFenceThatWasJustSet(t *testing.T) {
 
 // A deleted journal entry reappears after a crash, for a move that ended before the current copy arrived. That move
 // must finish, because the partition cannot be opened while it is busy.
-func TestJournalEntryOfALongEndedMoveLetsGo(t *testing.T) {
+func TestStaleJournalEntryReleasesThePartition(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 5, 100)
 	first := p.setTarget(id, "b")

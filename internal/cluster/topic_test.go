@@ -3,7 +3,7 @@ package cluster
 import "testing"
 
 // Different spellings of a directory clean to the same path, and invalid ones are refused.
-func TestDirectoriesAsPeopleTypeThem(t *testing.T) {
+func TestCleanAndValidateDirectory(t *testing.T) {
 	for typed, want := range map[string]string{
 		"/var/lib/redis": "/var/lib/redis", "/var/lib/redis/": "/var/lib/redis",
 		"/var//lib/./redis//": "/var/lib/redis",

@@ -19,7 +19,7 @@ import (
 
 // A flip that fails temporarily is retried and the move completes, whatever the error, and even if the errors outlast
 // the freeze.
-func TestC03FlipErrorsPass(t *testing.T) {
+func TestC03FlipIsRetriedAfterErrors(t *testing.T) {
 	for name, fail := range map[string]error{
 		"unreachable": errUnreachable,
 		"no leader":   cluster.Errorf(cluster.ReasonNoLeader, "an election"),
@@ -184,7 +184,7 @@ func TestC13InstallFailsWithoutALeader(t *testing.T) {
 	p.setTarget(id, "b")
 	eventually.Holds(t, "the install fails", leaderless.Load)
 	if err := a.append(id, "frozen"); cluster.ReasonOf(err) != cluster.ReasonFrozen {
-		t.Errorf("append while nobody can say whether the flip will come: %v, want FROZEN", err)
+		t.Errorf("append while the flip's outcome is unknown: %v, want FROZEN", err)
 	}
 	broken.Store(false)
 	leaderless.Store(false)
@@ -194,7 +194,7 @@ func TestC13InstallFailsWithoutALeader(t *testing.T) {
 
 // I6: the destination's disk hangs during the freeze. Without progress the freeze expires, so the source accepts writes
 // again after the TTL and the revocation. The move completes once the disk recovers.
-func TestC14StuckTailLetsGo(t *testing.T) {
+func TestC14StuckTailLosesTheFreeze(t *testing.T) {
 	p, a, b := hosts(t)
 	var armed atomic.Bool
 	hangs, release := make(chan struct{}), make(chan struct{})

@@ -11,7 +11,7 @@ import (
 
 // I1: a lagging watch or the journal may replay a finished move. The destination must not reopen a copy that it has
 // since handed off.
-func TestI1FinishedMoveDoesNotOpenWhatWasHandedOn(t *testing.T) {
+func TestI1ReplayedMoveDoesNotReopenHandedOffCopy(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 20, 100)
 	first := p.setTarget(id, "b")

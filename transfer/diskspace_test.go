@@ -75,7 +75,7 @@ func TestC25DiskFullInTheMiddle(t *testing.T) {
 }
 
 // Two copies fit individually but not together. The second waits until the first is done.
-func TestC25CopiesUnderWayCount(t *testing.T) {
+func TestC25RunningCopiesReserveSpace(t *testing.T) {
 	p, a, b := hosts(t)
 	var free atomic.Int64
 	free.Store(120 << 10)

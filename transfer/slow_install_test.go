@@ -34,7 +34,7 @@ func (s slowStaging) Install(p store.Pending) error {
 }
 
 // A slow Install keeps its freeze, so the move succeeds on the first attempt.
-func TestACopyThatOpensSlowlyArrives(t *testing.T) {
+func TestSlowInstallKeepsTheFreeze(t *testing.T) {
 	p, a, b := hosts(t)
 	b.wrapStore = func(s store.PartitionStore) store.PartitionStore {
 		return slow{s, 5 * b.settings.HandoffTTL, time.Minute}

@@ -11,7 +11,7 @@ import (
 )
 
 // A limit set on an unlimited node applies from the first byte, and a low limit leads to small reads.
-func TestLimitCountsFromTheStart(t *testing.T) {
+func TestRateLimitAppliesImmediately(t *testing.T) {
 	m := &Mover{limiter: newPace(rate.Inf)}
 	set := cluster.DefaultSettings()
 	if m.SetSettings(set); m.portion() != bufferSize {
@@ -39,7 +39,7 @@ func TestLimitCountsFromTheStart(t *testing.T) {
 }
 
 // A copy that is waiting under a low limit continues as soon as the limit is raised or removed.
-func TestRaisedLimitReachesWhoWaits(t *testing.T) {
+func TestRaisedRateLimitWakesWaiters(t *testing.T) {
 	for _, raised := range []cluster.Bytes{0, 1 << 30} {
 		m := &Mover{limiter: newPace(rate.Inf)}
 		set := cluster.DefaultSettings()
@@ -63,7 +63,7 @@ func TestRaisedLimitReachesWhoWaits(t *testing.T) {
 					t.Error(err)
 				}
 			case <-late.C:
-				t.Fatalf("a copy still waits by the old limit when it is %d", raised)
+				t.Fatalf("a copy is still waiting after the limit was set to %d", raised)
 			}
 		}
 		late.Stop()
