@@ -59,7 +59,7 @@ func (c *scrubber) scrub(ctx context.Context) {
 			for len(c.urgent) > 0 {
 				c.scrubLog(ctx, <-c.urgent)
 			}
-			if l := sl.checkOpen(); l != nil {
+			if l := sl.open(); l != nil {
 				c.scrubLog(ctx, l)
 			}
 		}
