@@ -14,7 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 )
 
-// recorder is a driver that writes down what it is asked.
+// recorder is a driver that records its calls.
 type recorder struct {
 	calls []string
 	err   error
@@ -117,7 +117,7 @@ func TestErrorsAreTheDriversWords(t *testing.T) {
 	}
 }
 
-// TestAnythingButADriverIsAnError: nothing that answers by chance confirms a freeze.
+// An HTTP server that is not a driver must never appear to confirm a freeze.
 func TestAnythingButADriverIsAnError(t *testing.T) {
 	for name, h := range map[string]http.HandlerFunc{
 		"page": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>hello</html>")) },

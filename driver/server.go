@@ -42,7 +42,7 @@ type callOrder struct {
 	highest uint64
 }
 
-// request is what all requests about a partition have.
+// request is implemented by every request that names a partition.
 type request interface {
 	GetPartition() string
 	GetDirectory() string
@@ -63,7 +63,7 @@ func partitionOf(r request) (Partition, error) {
 	return p, nil
 }
 
-// inOrder calls fn unless a later call has come already.
+// inOrder calls fn under the partition's lock, unless a call with a higher sequence number has already run.
 func (s *service) inOrder(r orderedRequest, fn func(Partition) error) error {
 	p, err := partitionOf(r)
 	if err != nil {

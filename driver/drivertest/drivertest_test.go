@@ -18,7 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// notes is a store that appends keys to one file for each partition, with one flaw or none.
+// notes is a store that appends keys to one file per partition. It has at most one deliberate flaw.
 type notes struct {
 	flaw string
 
@@ -27,11 +27,11 @@ type notes struct {
 	state     string // open, frozen or closed
 	dir       string
 	file      *os.File // while open
-	buffered  []string // by the flaw "buffers"
+	buffered  []string // writes held back by the flaw "buffers"
 	frozen    time.Time
 	kept      []*os.File
 	writes    int
-	unflushed string // by the flaw "flushes in pairs"
+	unflushed string // writes held back by the flaw "flushes in pairs"
 }
 
 var errNotServed = errors.New("not served now")
@@ -256,7 +256,7 @@ func TestASoundDriverPasses(t *testing.T) {
 	}
 }
 
-// TestEachFlawIsFound: a suite that finds nothing shows nothing.
+// Each deliberate flaw must fail the check that is meant to detect it.
 func TestEachFlawIsFound(t *testing.T) {
 	for flaw, want := range map[string]string{
 		"same start":           "started is the same",

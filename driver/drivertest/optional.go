@@ -106,7 +106,7 @@ type warmTrial struct {
 }
 
 // afterCutover replicates the partition under writes, cuts over and calls fn. It always cleans up, and verifies that
-// the copy that t.p then names serves every acknowledged write.
+// the owning copy, t.p, then serves every acknowledged write.
 func (t *trial) afterCutover(ctx context.Context, fn func(*warmTrial) error) error {
 	d, ok := t.Driver.(driver.Replicator)
 	destination, alsoOK := t.Destination.(driver.Replicator)

@@ -2,7 +2,7 @@ package drivers
 
 import "testing"
 
-// TestStopNamesTheUnit: the examples are each about other services.
+// Each shipped Redis recipe stops only its own systemd unit.
 func TestStopNamesTheUnit(t *testing.T) {
 	stops := func(address string) func(partition, unit string) bool {
 		h, err := Open(address, Node{})

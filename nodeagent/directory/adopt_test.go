@@ -18,7 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// adopt returns a store that serves a directory which was there before it, with one line in it.
+// adopt returns a store that has adopted and opened an existing directory, whose notes file holds one line.
 func adopt(t *testing.T) (s *Store, n *notes, dir string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "service")
@@ -49,8 +49,7 @@ func has(t *testing.T, path, text string) {
 	}
 }
 
-// TestAnAdoptedDirectoryStays: it is served where it is, and gives way to a plain file while it is frozen and after it
-// has gone.
+// An adopted directory is served at its original path. A notice replaces it during a freeze, and after it is deleted.
 func TestAnAdoptedDirectoryStays(t *testing.T) {
 	ctx := context.Background()
 	s, n, dir := adopt(t)
@@ -76,8 +75,7 @@ func TestAnAdoptedDirectoryStays(t *testing.T) {
 	}
 }
 
-// TestAnAdoptedDirectorySurvivesEachStep: the agent dies between two steps, and a later start finds the files where
-// they are.
+// After a crash between any two steps of fencing or deleting, a restarted store still finds the files.
 func TestAnAdoptedDirectorySurvivesEachStep(t *testing.T) {
 	s, n, dir := adopt(t)
 	must(t, s.Freeze(context.Background(), part, token(1)))
@@ -98,7 +96,7 @@ func TestAnAdoptedDirectorySurvivesEachStep(t *testing.T) {
 	must(t, s.Thaw(part, token(1)))
 	has(t, filepath.Join(dir, "sub", "notes"), "before")
 
-	// Of a removal the files are gone, and then their record.
+	// Simulate a crash during a deletion, after the files were renamed and before the record was removed.
 	must(t, s.Close(part))
 	must(t, os.Rename(dir+".away", dir+".away.old"))
 	s = adopting(t, s.opts.Dir, dir, n)
@@ -112,7 +110,7 @@ func TestAnAdoptedDirectorySurvivesEachStep(t *testing.T) {
 	}
 }
 
-// TestAReleasedPartitionIsLeftAlone: by moves, by restarts, and when its topic is gone.
+// Moves, restarts and the deletion of its topic must not affect a released partition.
 func TestAReleasedPartitionIsLeftAlone(t *testing.T) {
 	ctx := context.Background()
 	s, n, dir := adopt(t)
@@ -148,8 +146,8 @@ func TestAReleasedPartitionIsLeftAlone(t *testing.T) {
 	has(t, filepath.Join(dir, "sub", "notes"), "before")
 }
 
-// TestFilesThatPeopleTookBackAreKept: what a deleted topic left is removed later, by when its path may be somebody
-// else's.
+// A deleted topic's copy is removed later. Its files must be kept if they have been restored, used or adopted again by
+// then.
 func TestFilesThatPeopleTookBackAreKept(t *testing.T) {
 	for what, back := range map[string]func(s *Store, dir string) string{
 		"brought back": func(_ *Store, dir string) string {
@@ -184,7 +182,7 @@ func TestFilesThatPeopleTookBackAreKept(t *testing.T) {
 	}
 }
 
-// TestReleasedFilesAreNamed: who deletes the data of a node that has left must hear of them.
+// Released must list the directories, so that an operator who wipes a removed node can be warned about them.
 func TestReleasedFilesAreNamed(t *testing.T) {
 	s := adopting(t, t.TempDir(), "", newNotes())
 	must(t, s.Create(part, topicID))
@@ -200,7 +198,7 @@ func TestReleasedFilesAreNamed(t *testing.T) {
 	}
 }
 
-// stranger is a driver whose commands are about another service than the one that runs.
+// stranger is a driver whose commands address a different service from the one that is running.
 type stranger struct {
 	*notes
 	started int
@@ -209,8 +207,8 @@ type stranger struct {
 func (s *stranger) Open(context.Context, driver.Partition, bool) error       { s.started++; return nil }
 func (s *stranger) Freeze(context.Context, driver.Partition) (uint64, error) { return 0, nil }
 
-// TestAServiceThatTheDriverDoesNotKnow has no file open, as a Redis without an append-only file: all that clients write
-// is in its memory.
+// The running service has no open files, like a Redis without an append-only file. The store must still detect it,
+// refuse the freeze and not start a second one.
 func TestAServiceThatTheDriverDoesNotKnow(t *testing.T) {
 	dir, socket := filepath.Join(t.TempDir(), "redis"), filepath.Join(t.TempDir(), "s")
 	must(t, os.Mkdir(dir, 0o755))
@@ -269,7 +267,8 @@ func TestWhatCantBeAdopted(t *testing.T) {
 	}
 }
 
-// TestAPartOfAServicesDirectory can't be adopted: the service would not start on it elsewhere.
+// A subdirectory of a service's data directory cannot be adopted, because the service could not start from it on
+// another host.
 func TestAPartOfAServicesDirectory(t *testing.T) {
 	dir, socket := filepath.Join(t.TempDir(), "redis"), filepath.Join(t.TempDir(), "s")
 	must(t, os.Mkdir(dir, 0o755))
@@ -293,8 +292,8 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 		t.Errorf("adopted before: %v", err)
 	}
 
-	// One that works elsewhere may have its log beside its directory, and one that was told the directory may have been
-	// started above it.
+	// A service is not refused just because its log is in the parent directory, or because it runs there but names the
+	// directory on its command line.
 	for _, tc := range []struct {
 		from, told string
 		whole      bool
@@ -329,7 +328,7 @@ func TestWhatIsInTheWayOfAMove(t *testing.T) {
 	}
 }
 
-// TestARestoredCopy takes the place of what its partition had, which is kept; one that is served is not lost.
+// A restored backup can replace a partition's copy, which is kept. It cannot replace a copy that is being served.
 func TestARestoredCopy(t *testing.T) {
 	s, n, dir := adopt(t)
 	backup := filepath.Join(t.TempDir(), "restored")

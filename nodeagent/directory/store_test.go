@@ -32,9 +32,9 @@ type notes struct {
 	calls   []string
 	file    map[string]*os.File // of open partitions, by directory
 	err     error
-	lost    error // is the answer to an opening that was done
-	refuses bool  // copies
-	stuck   bool  // its freeze and its close leave the file open
+	lost    error // returned by Open after it has succeeded, like a lost response
+	refuses bool  // Check rejects every copy
+	stuck   bool  // Freeze and Close leave the file open
 	takes   time.Duration
 }
 
@@ -153,7 +153,7 @@ func served(t *testing.T) (*Store, *notes) {
 	return s, n
 }
 
-// pull copies as the destination of a move does: the blocks that differ, and what is missing.
+// pull copies a manifest as a move's destination does: it patches the blocks that differ and appends what is missing.
 func pull(t *testing.T, from *Store, st store.Staging, m store.Manifest) {
 	t.Helper()
 	for _, f := range m.Files {
@@ -256,13 +256,13 @@ func TestAPartitionMoves(t *testing.T) {
 		"/data/sub/empty -rwxr-x---", "/data/sub/link -rwxrwxrwx", "/data/sub/notes -rw-r-----"}, names); diff != "" {
 		t.Errorf("the copy (-want +got):\n%s", diff)
 	}
-	// What was given away can't be started by mistake.
+	// The old copy must be fenced, so that no service can be started on it by mistake.
 	if info, err := os.Stat(filepath.Join(src.activeDir(part), dataName)); err != nil || !info.Mode().IsRegular() {
 		t.Errorf("the old copy is still where a service would find it: %v, %v", info, err)
 	}
 }
 
-// TestI6AFreezeEndsByThawAlone: neither a restart nor an opening ends it, nor a thaw of another handoff.
+// Only the matching Thaw ends a freeze; a restart, an Open or the Thaw of another handoff does not.
 func TestI6AFreezeEndsByThawAlone(t *testing.T) {
 	ctx := context.Background()
 	s, n := served(t)
@@ -287,8 +287,7 @@ func TestI6AFreezeEndsByThawAlone(t *testing.T) {
 	n.write(t, s, "two")
 }
 
-// TestI1ALateThawOpensNothingThatWasClosed: the thaw of a cancelled move is still under way while the next move takes
-// the partition away.
+// The Thaw of a cancelled move arrives after the next move has taken the partition away. It must not reopen the copy.
 func TestI1ALateThawOpensNothingThatWasClosed(t *testing.T) {
 	ctx := context.Background()
 	s, n := served(t)
@@ -299,11 +298,11 @@ func TestI1ALateThawOpensNothingThatWasClosed(t *testing.T) {
 	if c, _ := s.Copies(); n.serves(s) || c[0].Open {
 		t.Errorf("it serves what another node owns: %+v", c)
 	}
-	must(t, s.Open(part, 2)) // it has come home
+	must(t, s.Open(part, 2)) // the partition has moved back
 	n.write(t, s, "one")
 }
 
-// TestI6AFreezeAfterAnUnansweredThaw: the service may have been opened, so it has to be frozen again.
+// After a Thaw with an unknown outcome the service may be running, so the next freeze must call the driver again.
 func TestI6AFreezeAfterAnUnansweredThaw(t *testing.T) {
 	ctx := context.Background()
 	s, n := served(t)
@@ -322,7 +321,7 @@ func TestI6AFreezeAfterAnUnansweredThaw(t *testing.T) {
 	}
 }
 
-// TestI7ARestartLeavesServicesAlone: what was begun to be given away and not frozen goes on.
+// An agent restart during a move does not stop a service that was not frozen yet.
 func TestI7ARestartLeavesServicesAlone(t *testing.T) {
 	s, n := served(t)
 	fence := token(cluster.FenceHandoff)
@@ -341,7 +340,7 @@ func TestI7ARestartLeavesServicesAlone(t *testing.T) {
 	}
 }
 
-// TestAServiceThatGoesOnIsNotFrozen: the driver says that it has ended, and a file is open.
+// A freeze fails if the driver reports success while a file is still open for writing.
 func TestAServiceThatGoesOnIsNotFrozen(t *testing.T) {
 	s, n := served(t)
 	n.stuck = true
@@ -356,7 +355,7 @@ func TestAServiceThatGoesOnIsNotFrozen(t *testing.T) {
 	n.write(t, s, "one")
 }
 
-// TestAServiceMayTakeItsTimeToEnd: longer than a log's freeze may take, unless the node ends.
+// A freeze outlasts the caller's deadline, which is meant for logs, but still ends when the caller cancels.
 func TestAServiceMayTakeItsTimeToEnd(t *testing.T) {
 	s, n := served(t)
 	n.takes = 300 * time.Millisecond
@@ -385,7 +384,7 @@ func TestOnlyANewPartitionMayBeEmpty(t *testing.T) {
 	}
 }
 
-// TestI5ACopyThatDoesNotOpenIsNotInstalled: and its bytes can be used again.
+// Install fails if the driver rejects the copy, and the next attempt can reuse the staged bytes.
 func TestI5ACopyThatDoesNotOpenIsNotInstalled(t *testing.T) {
 	ctx := context.Background()
 	src, a := served(t)
@@ -444,7 +443,7 @@ func TestNamesCannotLeaveTheDirectory(t *testing.T) {
 	}
 }
 
-// TestChangesAreSeenWhateverTheClockSays: a change within the grain of a file's times, of the same length.
+// A change must be detected even if it keeps the file's size and falls within the resolution of its timestamps.
 func TestChangesAreSeenWhateverTheClockSays(t *testing.T) {
 	ctx := context.Background()
 	s, _ := served(t)
@@ -470,7 +469,8 @@ func TestChangesAreSeenWhateverTheClockSays(t *testing.T) {
 	}
 }
 
-// TestATopicThatIsMadeAgainWaitsForTheOldOne: the driver knows both partitions by one name.
+// A recreated topic's partition cannot open until the deleted one is closed, because the driver knows both by the same
+// name.
 func TestATopicThatIsMadeAgainWaitsForTheOldOne(t *testing.T) {
 	s, n := served(t)
 	n.write(t, s, "old")
@@ -491,7 +491,7 @@ func TestATopicThatIsMadeAgainWaitsForTheOldOne(t *testing.T) {
 	}
 }
 
-// TestADriverThatWasRestartedOpensAgain: whatever was open.
+// After a driver restart, its open partitions are reported as ended and can be reopened.
 func TestADriverThatWasRestartedOpensAgain(t *testing.T) {
 	s, n := served(t)
 	eventually.Holds(t, "the driver is known", func() bool { _, ok := s.Fits(); return ok })

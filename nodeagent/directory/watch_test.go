@@ -18,7 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 )
 
-// looked is a store with a Redis for its partition, which is looked at when the test says so.
+// watched is a store that serves a real Redis. It has no background monitoring; the test calls Look.
 type looked struct {
 	*testing.T
 	*Store
@@ -57,7 +57,7 @@ func (l *looked) servers() []openfiles.Process {
 	return p
 }
 
-// kill ends the server as a lack of memory does.
+// kill kills the server, as the OOM killer would.
 func (l *looked) kill() {
 	l.Helper()
 	for _, p := range l.servers() {
@@ -66,7 +66,7 @@ func (l *looked) kill() {
 	}
 }
 
-// finds is what a look has to find.
+// expectEnded calls Look and checks whether it reports the service as ended.
 func (l *looked) finds(ended bool) {
 	l.Helper()
 	l.ended = nil
@@ -78,7 +78,7 @@ func (l *looked) finds(ended bool) {
 	}
 }
 
-// TestAServiceThatEndedIsStartedAgain, later each time.
+// A service that exits is restarted, with a longer delay each time.
 func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 	l := redis(t)
 	l.finds(false)
@@ -110,7 +110,7 @@ func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 	must(t, l.Open(part, 1))
 }
 
-// TestPausesGrow up to a bound.
+// The restart delay grows up to pauseMax.
 func TestPausesGrow(t *testing.T) {
 	last := time.Duration(-1)
 	for n := 1; n < 100; n++ {
@@ -125,7 +125,7 @@ func TestPausesGrow(t *testing.T) {
 	}
 }
 
-// TestI6WhatIsFrozenIsNeverStartedByALook, nor what is closed, waits for a flip, or was given back.
+// Monitoring never restarts the service of a frozen, closed or released partition.
 func TestI6WhatIsFrozenIsNeverStartedByALook(t *testing.T) {
 	for what, lead := range map[string]func(l *looked){
 		"frozen": func(l *looked) { must(t, l.Freeze(context.Background(), part, token(1))) },
@@ -149,7 +149,7 @@ func TestI6WhatIsFrozenIsNeverStartedByALook(t *testing.T) {
 		l.finds(false)
 		lead(l)
 		l.finds(false)
-		if what != "closed" { // which the agent alone ends, by an Open
+		if what != "closed" { // Open is meant to start a closed partition
 			must(t, l.Open(part, 2))
 		}
 		at := l.files(l.slot(part), l.slot(part).view.copies[activeSpot].record).now()
@@ -159,14 +159,14 @@ func TestI6WhatIsFrozenIsNeverStartedByALook(t *testing.T) {
 	}
 }
 
-// stuck is a driver that can't freeze.
+// stuck is a driver whose Freeze fails.
 type stuck struct{ driver.Driver }
 
 func (stuck) Freeze(context.Context, driver.Partition) (uint64, error) {
 	return 0, errors.New("it does not end")
 }
 
-// TestMaintenanceLeavesServicesToPeople, who may start them themselves.
+// During maintenance the store restarts no service, but notices when an operator starts one.
 func TestMaintenanceLeavesServicesToPeople(t *testing.T) {
 	l := redis(t)
 	l.maintenance = true
@@ -186,7 +186,7 @@ func TestMaintenanceLeavesServicesToPeople(t *testing.T) {
 	l.finds(false)
 }
 
-// The controllers take a heartbeat without the store to mean that the node has lost it.
+// If a heartbeat omits the store, the controllers conclude that the node has lost it.
 func TestStoreIsKnownBeforeTheFirstHeartbeat(t *testing.T) {
 	d, err := execdriver.New(execdriver.Commands{Version: "echo 7", Start: "true", Stop: "true"})
 	must(t, err)
@@ -198,7 +198,7 @@ func TestStoreIsKnownBeforeTheFirstHeartbeat(t *testing.T) {
 	}
 }
 
-// TestADriverThatIsGoneServesNothing, when it serves its partitions itself.
+// If a driver serves its partitions in its own process, they count as not served once it stops answering.
 func TestADriverThatIsGoneServesNothing(t *testing.T) {
 	n := newNotes()
 	var told []bool

@@ -14,7 +14,7 @@ func benchLog(b *testing.B) *Log {
 	return openPart(b, s)
 }
 
-// BenchmarkAppend is one append at a time: a write and a sync each.
+// BenchmarkAppend measures sequential appends, each with its own write and sync.
 func BenchmarkAppend(b *testing.B) {
 	l := benchLog(b)
 	recs := []store.Record{{Value: make([]byte, 1024)}}
@@ -26,7 +26,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkAppendConcurrent is 64 appends at a time, which share syncs.
+// BenchmarkAppendConcurrent measures 64 concurrent appenders, which share syncs.
 func BenchmarkAppendConcurrent(b *testing.B) {
 	l := benchLog(b)
 	b.ReportAllocs()
@@ -47,7 +47,7 @@ func BenchmarkAppendConcurrent(b *testing.B) {
 	wg.Wait()
 }
 
-// BenchmarkCommitOffset is one consumer group's offset after the other, each durable.
+// BenchmarkCommitOffset measures sequential, durable commits of one group's offset.
 func BenchmarkCommitOffset(b *testing.B) {
 	l := benchLog(b)
 	put(b, l, make([]store.Record, 1<<20)...)
@@ -59,7 +59,7 @@ func BenchmarkCommitOffset(b *testing.B) {
 	}
 }
 
-// BenchmarkRead is reading a log from its beginning, 100 records at a time.
+// BenchmarkRead measures sequential reads of 100 records.
 func BenchmarkRead(b *testing.B) {
 	l := benchLog(b)
 	recs := make([]store.Record, 10_000)
@@ -83,7 +83,7 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// BenchmarkCreateOpen is what an empty partition costs.
+// BenchmarkCreateOpen measures creating and opening an empty partition.
 func BenchmarkCreateOpen(b *testing.B) {
 	l := benchLog(b)
 	i := uint32(100)
@@ -99,7 +99,7 @@ func BenchmarkCreateOpen(b *testing.B) {
 	}
 }
 
-// BenchmarkStage is writing, checking and digesting 64 MiB, and proving it.
+// BenchmarkStage measures staging and verifying a segment of 60 MiB.
 func BenchmarkStage(b *testing.B) {
 	l := benchLog(b)
 	recs := make([]store.Record, 30)

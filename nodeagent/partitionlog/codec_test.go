@@ -38,7 +38,7 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// FuzzChecker: in whatever pieces bytes come, the checker finds the same end.
+// The checker's result must not depend on how its input is split into writes.
 func FuzzChecker(f *testing.F) {
 	var log []byte
 	for i := range 5 {
@@ -76,7 +76,7 @@ func exampleState() *state {
 	}
 }
 
-// exampleProgress is exampleState with more than committed offsets.
+// exampleProgress is exampleState with out-of-order acknowledgements and idle time.
 func exampleProgress() *state {
 	s := exampleState()
 	s.Progress = []store.GroupProgress{
@@ -91,7 +91,7 @@ func FuzzState(f *testing.F) {
 	f.Add(bytes.TrimRight(exampleState().encodeSlot(0)[slotHeader:], "\x00"))
 	f.Add([]byte("NPLS\x01"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// The checksum would keep the fuzzer out: what is behind it is tried as well.
+		// Random input rarely has a valid checksum, so also try it inside a valid slot.
 		for _, in := range [][]byte{b, sealState(b)} {
 			st, _, err := decodeSlots(in)
 			if err != nil {
@@ -108,7 +108,7 @@ func FuzzState(f *testing.F) {
 	})
 }
 
-// sealState makes a slot with a right length and checksum around b, and nothing in the other one.
+// sealState returns a state file whose first slot wraps b with a valid length and checksum, and whose second is empty.
 func sealState(b []byte) []byte {
 	out := append([]byte(stateMagic), stateVersion, 0, 0, 0, 0)
 	out = binary.LittleEndian.AppendUint32(out, uint32(len(b)))
@@ -117,14 +117,14 @@ func sealState(b []byte) []byte {
 	return append(out, make([]byte, len(out))...)
 }
 
-// TestStateFormatVersion1: files that were written stay readable.
+// State files of version 1 must stay readable.
 func TestStateFormatVersion1(t *testing.T) {
 	golden := []byte("NPLS\x01_UL\xc6\td\x01\xfa\x01\x02Z\x00\x01\x80 " +
 		"\x05\xc8\x01\x02\x00M\x80\xa0\xab\xfe\xf9b\x02\x01ad\x01b\xf0\x01")
 	checkGoldenState(t, golden, len(golden))
 }
 
-// TestStateFormatVersion2: what is written stays the same, and readable.
+// The encoding of version 2 must not change.
 func TestStateFormatVersion2(t *testing.T) {
 	golden := []byte("NPLS\x02=?\xac\x01 \x00\x00\x00\x03\td\x01\xfa\x01\x02Z\x00\x01\x80 " +
 		"\x05\xc8\x01\x02\x00M\x80\xa0\xab\xfe\xf9b\x02\x01ad\x01b\xf0\x01")
@@ -136,9 +136,8 @@ func TestStateFormatVersion2(t *testing.T) {
 	checkGoldenState(t, append(make([]byte, len(slot)), slot...), 0)
 }
 
-// TestStateFormatProgress: what groups have besides their committed offsets lies behind a state of version 2, which is
-// unchanged for programs that know nothing of it. It is read with its own state alone, or else with what is still true
-// of the state before.
+// Progress follows an unchanged version 2 state, so older releases can still read the slot. Progress that belongs to
+// another state is ignored, and the previous state's acknowledgements are used instead.
 func TestStateFormatProgress(t *testing.T) {
 	golden := []byte(".\xea\x05+\t\x00\x00\x00\x01\x01\xb4\x01\x02\x01\x02\x06\x01")
 	plain, slot := bytes.TrimRight(exampleState().encodeSlot(3), "\x00"), exampleProgress().encodeSlot(3)
@@ -160,14 +159,15 @@ func TestStateFormatProgress(t *testing.T) {
 	later := exampleState()
 	later.Groups[1].Offset = 242
 	torn := later.encodeSlot(4)
-	copy(torn[len(plain):], slot[len(plain):]) // of another state
+	copy(torn[len(plain):], slot[len(plain):]) // progress left over from another state
 	want := []store.GroupProgress{{Group: "b", Acked: cluster.OffsetRanges{{From: 242, To: 243}, {From: 249, To: 250}}}}
 	if d := cmp.Diff(want, read(slot, torn).Progress); d != "" {
 		t.Fatalf("progress of a state without the end of its slot (-want +got):\n%s", d)
 	}
 }
 
-// checkGoldenState reads a state file, whole and with a flipped bit in each of its first bytes.
+// checkGoldenState checks that b decodes to exampleState, and that a bit flip in any of its first bytesOfState bytes is
+// detected.
 func checkGoldenState(t *testing.T, b []byte, bytesOfState int) {
 	t.Helper()
 	got, _, err := decodeSlots(b)
@@ -184,7 +184,7 @@ func checkGoldenState(t *testing.T, b []byte, bytesOfState int) {
 	}
 }
 
-// TestFrameFormatVersion1: files that were written stay readable.
+// The frame encoding must not change, so that existing segments stay readable.
 func TestFrameFormatVersion1(t *testing.T) {
 	r := store.Record{Offset: 258, Time: 3, Key: []byte("key"), Value: []byte("value")}
 	golden := []byte(

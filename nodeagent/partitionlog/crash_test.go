@@ -37,7 +37,7 @@ func openStore(t testing.TB, fs vfs.FS, segment cluster.Bytes) *Store {
 	return openWith(t, Options{FS: fs, SegmentBytes: segment})
 }
 
-// openWith opens a store that looks for old segments by hand.
+// openWith opens a store without background retention.
 func openWith(t testing.TB, o Options) *Store {
 	t.Helper()
 	if o.RetentionInterval = -1; o.Dir == "" {
@@ -49,7 +49,7 @@ func openWith(t testing.TB, o Options) *Store {
 	return s
 }
 
-// openPart makes the partition's copy, unless it is there, and serves it.
+// openPart creates the test partition if necessary, and opens it.
 func openPart(t testing.TB, s *Store) *Log {
 	t.Helper()
 	must(t, s.Create(part, 7))
@@ -64,7 +64,7 @@ func serve(t testing.TB, s *Store, epoch cluster.Epoch) *Log {
 	return l
 }
 
-// put appends records together, and putEach one after the other those with the numbers from one on up to another.
+// put appends the records in one call.
 func put(t testing.TB, l *Log, recs ...store.Record) {
 	t.Helper()
 	_, err := l.Append(bg, recs)
@@ -78,7 +78,7 @@ func putEach(t testing.TB, l *Log, from, to int) {
 	}
 }
 
-// content is what a file of a manifest has.
+// content returns the bytes of a file in a manifest.
 func content(t testing.TB, s *Store, f store.File) []byte {
 	t.Helper()
 	r, err := s.OpenFile(part, f.Name)
@@ -89,7 +89,7 @@ func content(t testing.TB, s *Store, f store.File) []byte {
 	return b
 }
 
-// stageAll copies what a manifest of src lists.
+// stageAll stages all files of src's manifest m in s.
 func stageAll(t testing.TB, s, src *Store, m store.Manifest) store.Staging {
 	t.Helper()
 	st, err := s.Stage(bg, part, 11)
@@ -106,7 +106,7 @@ func finalize(t testing.TB, st store.Staging, m store.Manifest) {
 	must(t, err)
 }
 
-// rec makes a record of which the content tells its number and is of varying length.
+// rec returns a record whose contents encode k, and whose length varies with k.
 func rec(k int) store.Record {
 	return store.Record{Time: int64(k), Key: fmt.Appendf(nil, "k%d", k), Value: fmt.Appendf(nil, "%0*d", 1+k*37%500, k)}
 }
@@ -130,14 +130,14 @@ func values(t *testing.T, l *Log) []string {
 	}
 }
 
-// TestC83I2I3AckedRecordsSurviveEveryCrash cuts the power at random moments while appends, commits of offsets and
-// retention run, with any part of the unsynced writes on disk.
+// TestC83I2I3AckedRecordsSurviveEveryCrash cuts the power at random moments during appends, offset commits and
+// retention. A random part of the unsynced writes survives each cut.
 func TestC83I2I3AckedRecordsSurviveEveryCrash(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 1))
 			fs := vfs.NewCrashableMem()
-			var mu sync.Mutex // next and acked
+			var mu sync.Mutex // guards next and acked
 			acked := map[int]string{}
 			next := 0
 			for range 6 {
@@ -157,7 +157,7 @@ func TestC83I2I3AckedRecordsSurviveEveryCrash(t *testing.T) {
 							off, key, start, start+len(got), got)
 					}
 				}
-				// What was written and not acknowledged may be there (a duplicate at most), and stays.
+				// Unacknowledged records may survive a crash. Once they are visible, they must survive later ones too.
 				for i, key := range got {
 					acked[start+i] = key
 				}
@@ -194,10 +194,10 @@ func TestC83I2I3AckedRecordsSurviveEveryCrash(t *testing.T) {
 						}
 					}
 				})
-				// The ledger is closed first, then the power is cut: whatever it holds must survive.
+				// Stop recording acknowledgements before cutting the power, so that every recorded one must survive.
 				turns := rng.IntN(20)
 				for range turns {
-					runtime.Gosched() // lets the writers go on for a while
+					runtime.Gosched() // let the writers make progress
 				}
 				mu.Lock()
 				crashed.Store(true)
@@ -211,8 +211,8 @@ func TestC83I2I3AckedRecordsSurviveEveryCrash(t *testing.T) {
 	}
 }
 
-// TestC20PowerCutAtEveryWrite moves a partition and cuts the power after each operation of the file system: the
-// copy is staged, or installed with a marker, or being served, and always whole.
+// TestC20PowerCutAtEveryWrite cuts the power before each write on a move's destination. Once it is finalized, the copy
+// must always be complete, and be either staged, installed with a marker, or confirmed.
 func TestC20PowerCutAtEveryWrite(t *testing.T) {
 	src := openStore(t, vfs.NewMem(), 2<<10)
 	l := openPart(t, src)
@@ -311,8 +311,8 @@ func checkMoment(t *testing.T, fs *vfs.MemFS, phase, op string, m store.Manifest
 	}
 }
 
-// TestI3FailedSyncStaysHidden: after a failing write or sync the append has no known outcome, what it wrote
-// stays hidden through a restart, reads go on, and appends do as soon as the disk does.
+// After a failed write or sync, the append's bytes stay hidden, even across a restart. Reads keep working, and appends
+// resume when the disk recovers.
 func TestI3FailedSyncStaysHidden(t *testing.T) {
 	for _, kind := range []errorfs.OpKind{errorfs.OpFileWriteAt, errorfs.OpFileSyncData} {
 		for _, stateToo := range []bool{false, true} {
@@ -351,7 +351,7 @@ func TestI3FailedSyncStaysHidden(t *testing.T) {
 				}
 				on.Store(false)
 				if !stateToo {
-					// A restart without a chance to cut: the state file hides the tail.
+					// Restart before any append has cut the tail: the state file must hide it.
 					crashed := openStore(t, mem, 0)
 					must(t, crashed.Open(part, 1))
 					c, _ := crashed.Log(part)
@@ -376,7 +376,7 @@ func TestI3FailedSyncStaysHidden(t *testing.T) {
 	}
 }
 
-// TestC29TornTailChangesIdentity: bytes that a reopening cuts are another file afterwards.
+// Cutting a torn tail during recovery changes the file's identity.
 func TestC29TornTailChangesIdentity(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openStore(t, fs, 0)
@@ -398,7 +398,7 @@ func TestC29TornTailChangesIdentity(t *testing.T) {
 	if after.Files[0].Size != before.Files[0].Size || after.Files[0].Identity == before.Files[0].Identity {
 		t.Fatalf("file before the torn tail %+v, after it was cut %+v", before.Files[0], after.Files[0])
 	}
-	// Damage below what is known to be synced is no torn tail.
+	// A bad frame below the floor is damage, not a torn tail.
 	must(t, s.Close(part))
 	flip(t, fs, fs.PathJoin(s.activeDir(part), name), 20)
 	_, err = serve(t, s, 3).Read(0, 1, 1)
@@ -407,8 +407,8 @@ func TestC29TornTailChangesIdentity(t *testing.T) {
 	}
 }
 
-// TestC71RecoveredBytesAreSynced: what a restart found in memory only is synced before it is shown, so that a
-// power cut does not take back what was copied or read.
+// Recovery syncs the records that it finds only in the page cache before exposing them, so that a power failure cannot
+// remove records that were already read or copied.
 func TestC71RecoveredBytesAreSynced(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openStore(t, fs, 0)

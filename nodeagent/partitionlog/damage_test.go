@@ -268,7 +268,8 @@ func TestScrubFindsDamageAtItsRate(t *testing.T) {
 		for range 4 {
 			put(t, l, store.Record{Value: make([]byte, 1<<20)})
 		}
-		flip(t, fs, l.path(segmentName(3)), 100) // before the monitor first sees the file, like bit rot
+		// corrupt it before the monitor first sees it, so that only the scrub can notice
+		flip(t, fs, l.path(segmentName(3)), 100)
 		advance(20 * time.Second)
 		if n := s.ScrubbedBytes(); n == 0 || n > 3<<20 || reported(s, health.Damaged) {
 			t.Fatalf("after 20 s: %d bytes scrubbed, problems %v", n, s.Problems())

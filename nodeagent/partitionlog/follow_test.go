@@ -19,8 +19,8 @@ func wantFollowed(t *testing.T, l *Log, want Mark) {
 	}
 }
 
-// TestFollowedGoesByTheLogsOwnEnd: no append writes a mark, and a log that was set back, or promoted from a shorter
-// copy, takes again what it lost.
+// A follower's position is derived from its own length, so appends need no marks, and a follower that loses records
+// copies them again.
 func TestFollowedGoesByTheLogsOwnEnd(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openStore(t, fs, 2000)
@@ -35,17 +35,17 @@ func TestFollowedGoesByTheLogsOwnEnd(t *testing.T) {
 	wantFollowed(t, l, Mark{At: 20, History: 9, From: 70, Missed: 5})
 	putEach(t, l, 20, 30)
 
-	// A power cut: what was acknowledged is there, and the mark with it.
+	// Acknowledged records and their mark survive a power failure.
 	s = openStore(t, fs.CrashClone(vfs.CrashCloneCfg{}), 2000)
 	l = openPart(t, s)
 	wantFollowed(t, l, Mark{At: 30, History: 9, From: 80, Missed: 5})
 
-	// Behind the newest mark the one before it counts.
+	// If the log ends before the newest mark, the previous mark applies.
 	short := &Log{store: s}
 	short.view.groups, short.view.hwm = l.view.groups, 12
 	wantFollowed(t, short, Mark{At: 12, History: 3, From: 112})
 
-	// A set-back log gets new offsets, and goes on where its last record was.
+	// Renumbering a rolled-back log keeps its position in the parent.
 	must(t, s.Reached(part, 45, false))
 	l, err := s.Log(part)
 	must(t, err)
@@ -57,7 +57,7 @@ func TestFollowedGoesByTheLogsOwnEnd(t *testing.T) {
 	}
 }
 
-// TestHistoriesPart: who read more of an old history than the promoted copy had reads on from where they part.
+// A follower that has read beyond the end of a promoted copy resumes at the divergence.
 func TestHistoriesPart(t *testing.T) {
 	s := openStore(t, vfs.NewMem(), 0)
 	l := openPart(t, s)
@@ -92,8 +92,8 @@ func TestHistoriesPart(t *testing.T) {
 	}
 }
 
-// TestFollowersHoldRecordsBack: retention leaves what a following topic has not taken yet, up to a size, and no longer
-// than it follows.
+// Retention keeps the records that a follower has not copied yet, up to FollowHold bytes, and only while it still
+// follows.
 func TestFollowersHoldRecordsBack(t *testing.T) {
 	now, follows := time.UnixMilli(1000), true
 	s := openWith(t, Options{FS: vfs.NewMem(), SegmentBytes: 2000, FollowHold: 12_000,
@@ -128,14 +128,14 @@ func TestFollowersHoldRecordsBack(t *testing.T) {
 	}
 }
 
-// TestLostRecordsComeBack: a log that began anew gets from its follower what that one has of the old history, nobody
-// else appends meanwhile, also after a crash in the middle, and the follower does not take it again.
+// A recreated log restores its lost records from a follower. Other appends are refused meanwhile, even after a crash
+// during the fill, and the follower does not copy the restored records back.
 func TestLostRecordsComeBack(t *testing.T) {
 	child := openPart(t, openStore(t, vfs.NewMem(), 2000))
 	must(t, child.Follow(Mark{History: 0, From: 0}))
 	putEach(t, child, 0, 40)
 	must(t, child.Follow(Mark{At: 40, History: 50, From: 0}))
-	putEach(t, child, 100, 105) // what the parent has got since
+	putEach(t, child, 100, 105) // records that the parent has received since
 	from, until := child.Beyond(50, 0)
 	if from != 0 || until != 40 {
 		t.Fatalf("the parent lacks %d to %d, want 0 to 40", from, until)
@@ -178,7 +178,7 @@ func TestLostRecordsComeBack(t *testing.T) {
 	}
 	s = openStore(t, fs.CrashClone(vfs.CrashCloneCfg{}), 2000)
 	l = serve(t, s, 1)
-	must(t, l.BeginFill(bg, f)) // asked again
+	must(t, l.BeginFill(bg, f)) // a retry
 	refused()
 	restore(25)
 	putEach(t, l, 200, 203)
@@ -196,7 +196,7 @@ func TestLostRecordsComeBack(t *testing.T) {
 	}
 
 	l.view.Lock()
-	l.view.logStart = 47 // as retention leaves it
+	l.view.logStart = 47 // simulate retention
 	l.view.Unlock()
 	if r := l.GoOn(9, 50, 5); r.Next != 47 || r.Missed != 2 {
 		t.Fatalf("the follower misses %+v, want 2 records: the others are its own", r)
@@ -206,8 +206,8 @@ func TestLostRecordsComeBack(t *testing.T) {
 	}
 }
 
-// TestAFullDiskForgetsNoFill: what it refused to note is noted before records come back, so that a restart knows which
-// ones are there.
+// If a full disk prevents saving a fill, the fill must be saved before any record is restored. Otherwise recovery could
+// not tell which records were restored.
 func TestAFullDiskForgetsNoFill(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	fs := &brimFS{FS: mem}

@@ -41,7 +41,7 @@ func TestSegmentOfAnotherPartitionIsNotServed(t *testing.T) {
 				_, err := s.Verify(bg, part, 0)
 				must(t, err)
 			}
-			for i := 0; c.restart && i < 2; i++ { // the first restart must not make the file its own
+			for i := 0; c.restart && i < 2; i++ { // the damage must still be detected after a second restart
 				must(t, s.Close(part))
 				l = serve(t, s, 1)
 			}

@@ -6,7 +6,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// FuzzNames: a name in a partition's directory means one thing, or nothing.
+// A file name is accepted by at most one parser, and only in its canonical form.
 func FuzzNames(f *testing.F) {
 	for _, n := range []string{segmentName(0), segmentName(1 << 63), pendingName(store.Pending{MoveID: 7, Handoff: 2}),
 		"pending-flip-1-", "42", "042", "+1", ""} {

@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestI4StoredPositionBeyondTheEnd: a copy recovers to fewer records than a group's stored position. What is
-// appended there is not passed over, commits below the stored position count, and so they do after a restart.
+// A log recovers with fewer records than a group's stored position. The group must not skip the records appended next,
+// and its lower commits must take effect and survive a restart.
 func TestI4StoredPositionBeyondTheEnd(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openStore(t, fs, 0)
@@ -45,8 +45,8 @@ func TestI4StoredPositionBeyondTheEnd(t *testing.T) {
 	want(reopen(), 4)
 }
 
-// TestI4AckedBeyondAPromotedEnd: records that a promotion left behind give their offsets to others, which a group has
-// not acknowledged.
+// A forced promotion reuses the offsets of the records that it lost. A group's old acknowledgements must not apply to
+// the new records.
 func TestI4AckedBeyondAPromotedEnd(t *testing.T) {
 	src := openStore(t, vfs.NewMem(), 100)
 	l := openPart(t, src)
@@ -78,7 +78,7 @@ func TestI4AckedBeyondAPromotedEnd(t *testing.T) {
 	}
 }
 
-// TestAckedRangesAreBounded: each commit writes them.
+// The number of acknowledged ranges is limited, because every commit writes them all.
 func TestAckedRangesAreBounded(t *testing.T) {
 	l := openPart(t, openStore(t, vfs.NewMem(), 0))
 	put(t, l, make([]store.Record, 3*MaxAckedRanges)...)
@@ -89,7 +89,7 @@ func TestAckedRangesAreBounded(t *testing.T) {
 	total := 0
 	for k := range maxPartitionRanges/MaxAckedRanges + 2 {
 		group := fmt.Sprint("g", k)
-		for range 2 { // what a group had counts once
+		for range 2 { // a repeated commit must not count twice against the limit
 			must(t, l.Commit(group, 0, acked))
 		}
 		_, got, _ := l.Position(group)
@@ -102,8 +102,8 @@ func TestAckedRangesAreBounded(t *testing.T) {
 	}
 }
 
-// TestIdleGroupsExpire: a group goes after nobody has used it for so long while its partition was open. Neither a
-// restart nor a crash makes it older or younger by much, and one that is used stays.
+// A group expires after ExpireGroups of idle time, counted only while its partition is open. Restarts and crashes
+// preserve the idle time approximately, and using the group resets it.
 func TestIdleGroupsExpire(t *testing.T) {
 	const after = 10 * time.Hour
 	now := time.Hour
@@ -141,12 +141,12 @@ func TestIdleGroupsExpire(t *testing.T) {
 	}
 	pass(6 * time.Hour)
 	must(t, s.Shutdown())
-	now = 0 // it begins anew with each process
+	now = 0 // uptime restarts with each process
 	open()
 	pass(3 * time.Hour)
 	want("after 9 hours and a restart", "idle", "used")
 	l.Use("used")
-	fs = fs.CrashClone(vfs.CrashCloneCfg{}) // right after it was used
+	fs = fs.CrashClone(vfs.CrashCloneCfg{}) // crash immediately after the use
 	open()
 	pass(2 * time.Hour)
 	want("after 11 hours", "used")
@@ -156,7 +156,7 @@ func TestIdleGroupsExpire(t *testing.T) {
 	want("11 hours after it was used")
 }
 
-// TestAskingForUnknownPartitionsMakesNothing: clients name partitions freely, and each must not cost memory for ever.
+// Clients can name any partition, so looking up an unknown one must not allocate a slot.
 func TestAskingForUnknownPartitionsMakesNothing(t *testing.T) {
 	s := openStore(t, vfs.NewMem(), 0)
 	for i := range uint32(100) {

@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestC20TwinDoesNotHideOtherCopies: the end of a rename that a power cut left is removed, and the copies beside it
-// are still found.
+// Open removes the duplicate that a power failure during a rename leaves behind, and still finds the other copies in
+// the same directory.
 func TestC20TwinDoesNotHideOtherCopies(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openStore(t, fs, 1<<20)

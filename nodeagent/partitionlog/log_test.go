@@ -14,7 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// stallingLog is a log of which the next sync waits for release and tells that it does on stalled.
+// stallingLog returns a log whose next segment sync after arm closes stalled, and then blocks until release is closed.
 func stallingLog(t *testing.T) (s *Store, l *Log, arm func(), stalled, release chan struct{}) {
 	t.Helper()
 	var armed atomic.Bool
@@ -30,8 +30,8 @@ func stallingLog(t *testing.T) (s *Store, l *Log, arm func(), stalled, release c
 	return s, openPart(t, s), func() { armed.Store(true) }, stalled, release
 }
 
-// TestC04LateWriter: an append passes the freeze check and stalls in its sync across the freeze. The freeze
-// waits, and the manifest has it; what waits behind it is refused.
+// An append passes the freeze check and then stalls in its sync. The freeze waits for it and the manifest includes it,
+// while later appends are refused.
 func TestC04LateWriter(t *testing.T) {
 	s, l, arm, stalled, release := stallingLog(t)
 	token := store.FreezeToken{MoveID: 1, Handoff: 1}
@@ -39,7 +39,7 @@ func TestC04LateWriter(t *testing.T) {
 	first, frozen := make(chan error, 1), make(chan error, 1)
 	go func() { _, err := l.Append(bg, []store.Record{rec(0)}); first <- err }()
 	<-stalled
-	// A freeze that is given up leaves no freeze behind.
+	// A cancelled freeze leaves the log unfrozen.
 	short, cancel := context.WithCancel(bg)
 	cancel()
 	if err := s.Freeze(short, part, token); !errors.Is(err, context.Canceled) {
@@ -48,7 +48,7 @@ func TestC04LateWriter(t *testing.T) {
 	if l.Frozen() != nil {
 		t.Fatal("frozen by a freeze that did not succeed")
 	}
-	// An append that is given up while it waits was not written.
+	// An append that is cancelled while queued is not written.
 	if _, err := l.Append(short, []store.Record{rec(9)}); !errors.Is(err, context.Canceled) {
 		t.Fatalf("append that was given up: %v", err)
 	}
@@ -73,8 +73,7 @@ func TestC04LateWriter(t *testing.T) {
 	}
 }
 
-// TestCloseWaitsForTheAppendUnderWay: it is acknowledged, what waits behind it gets NOT_OWNER, and who waits
-// for a change is woken.
+// Close lets the append in progress finish, fails queued appends with NOT_OWNER, and wakes the callers of Changed.
 func TestCloseWaitsForTheAppendUnderWay(t *testing.T) {
 	s, l, arm, stalled, release := stallingLog(t)
 	arm()
@@ -97,7 +96,7 @@ func TestCloseWaitsForTheAppendUnderWay(t *testing.T) {
 	}
 }
 
-// TestLateOpeningKeepsTheEpoch: an opening of an earlier ownership, repeated late, takes nothing back.
+// A delayed Open with an older epoch does not lower the log's epoch.
 func TestLateOpeningKeepsTheEpoch(t *testing.T) {
 	s, l, _, _, _ := stallingLog(t)
 	for _, epoch := range []cluster.Epoch{9, 4} {
@@ -131,7 +130,7 @@ func TestLimits(t *testing.T) {
 	if l.LEO() != 0 {
 		t.Fatalf("LEO %d after refused appends", l.LEO())
 	}
-	// The largest record is written and read back, also within bounds that are smaller.
+	// A record of the maximum size can be read back, even if it exceeds maxBytes.
 	changed := l.Changed()
 	put(t, l, rec(0), big, rec(2))
 	<-changed

@@ -15,23 +15,23 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// model is what a log must be: a slice of records with a beginning, an end of what is visible, and a lease.
+// model holds a real log and its expected contents: the acknowledged records, the log start and the groups.
 type model struct {
 	t      *rapid.T
 	fs     *vfs.MemFS
 	s      *Store
 	l      *Log
-	budget int // how often the lease is valid until it runs out; -1 is for ever
+	budget int // lease checks that succeed before the lease expires; -1 means unlimited
 	now    int64
 
-	recs   []store.Record // all visible ones ever
+	recs   []store.Record // every acknowledged record, including expired ones
 	start  cluster.Offset
 	groups map[string]modelGroup
 	frozen bool
 }
 
-// TestModel: a log is the slice of what was acknowledged, under any sequence of appends, lapses of the lease,
-// freezes, restarts, power cuts, commits of offsets and retention.
+// TestModel checks that a log holds exactly the acknowledged records after any sequence of appends, lease expiries,
+// freezes, restarts, power failures, commits, resets and retention.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{t: t, fs: vfs.NewCrashableMem(), groups: map[string]modelGroup{}, budget: -1, now: 1000}
@@ -104,7 +104,7 @@ func (m *model) append(t *rapid.T) {
 	m.recs = append(m.recs, recs...)
 }
 
-// lapse appends while the lease runs out, before or after the sync.
+// lapse appends with a lease that expires before or after the sync.
 func (m *model) lapse(t *rapid.T) {
 	if m.frozen {
 		return
@@ -130,11 +130,11 @@ func (m *model) freeze(t *rapid.T) {
 func (m *model) restart(t *rapid.T) {
 	if rapid.Bool().Draw(t, "orderly") {
 		m.must(m.s.Shutdown())
-	} // otherwise as after a kill: nothing is closed
+	} // otherwise simulate a kill, which closes nothing
 	m.reopen()
 }
 
-// power cuts the power: unsynced writes are on disk or not.
+// power simulates a power failure, which keeps a random part of the unsynced writes.
 func (m *model) power(t *rapid.T) {
 	percent := rapid.IntRange(0, 100).Draw(t, "unsynced percent")
 	rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
@@ -157,7 +157,7 @@ func (m *model) commit(t *rapid.T) {
 	}
 }
 
-// reset sets a group back or forward. Neither a restart nor a power cut brings back what it had acknowledged.
+// reset moves a group's offset. The acknowledgements that it drops must not return after a restart or a power failure.
 func (m *model) reset(t *rapid.T) {
 	g := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "group")
 	to := cluster.Offset(rapid.IntRange(0, len(m.recs)).Draw(t, "to"))
@@ -192,7 +192,7 @@ func (m *model) reset(t *rapid.T) {
 	m.groups[g] = modelGroup{off: to}
 }
 
-// modelGroup is where a group stands. Its acked may contain what lies outside of the log, or below off.
+// modelGroup is a group's expected position. acked may include offsets outside the log or below off; see within.
 type modelGroup struct {
 	off   cluster.Offset
 	acked cluster.OffsetRanges
@@ -264,7 +264,7 @@ func (m *model) check(t *rapid.T) {
 	m.checkManifest(t)
 }
 
-// checkManifest compares what the manifest says of files with the files.
+// checkManifest compares the manifest with the files on disk.
 func (m *model) checkManifest(t *rapid.T) {
 	man, err := m.s.Manifest(part, nil)
 	m.must(err)

@@ -13,10 +13,11 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestStagedFilesLeaveThePageCache: a copy of terabytes must not take the memory in which others find their records.
+// Verified staged files are evicted from the page cache, so that a large copy does not displace the records of served
+// partitions.
 func TestStagedFilesLeaveThePageCache(t *testing.T) {
 	ctx := context.Background()
-	// Temporary directories may be nothing but page cache; this one outlives a reboot.
+	// Use /var/tmp, because the default temporary directory may be a tmpfs, whose pages cannot be evicted.
 	dir, err := os.MkdirTemp("/var/tmp", "staged-")
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })

@@ -14,7 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// filled is a store with a partition of n records in several segments, of which a group has consumed ten.
+// filled returns a log with n records in several segments. Unless it is empty, a group has committed the first ten.
 func filled(t *testing.T, fs vfs.FS, n int) (*Store, *Log) {
 	t.Helper()
 	s := openStore(t, fs, 2000)
@@ -26,8 +26,8 @@ func filled(t *testing.T, fs vfs.FS, n int) (*Store, *Log) {
 	return s, l
 }
 
-// TestLogThatWasSetBackGetsNewOffsets: whether it is open or not, its records and its groups' positions stay, and no
-// offset comes twice.
+// A rolled-back log is renumbered, whether it is open or closed. It keeps its records and group positions, and reuses
+// no offset.
 func TestLogThatWasSetBackGetsNewOffsets(t *testing.T) {
 	for _, n := range []int{0, 50} {
 		for _, open := range []bool{true, false} {
@@ -39,7 +39,8 @@ func TestLogThatWasSetBackGetsNewOffsets(t *testing.T) {
 				must(t, s.Close(part))
 			}
 			known := cluster.Offset(n + 500)
-			for _, hwm := range []cluster.Offset{known, known} { // the second time it is above
+			// the second call finds the log above hwm, and does nothing
+			for _, hwm := range []cluster.Offset{known, known} {
 				must(t, s.Reached(part, hwm, false))
 				must(t, s.Open(part, 2))
 			}
@@ -77,7 +78,8 @@ func TestLogThatIsWholeKeepsItsOffsets(t *testing.T) {
 	}
 }
 
-// TestPowerCutDuringRenumbering: the log has all its records, with old or new offsets, wherever the power goes.
+// After a power failure at any point of a renumbering, the log has all its records, with either the old or the new
+// offsets.
 func TestPowerCutDuringRenumbering(t *testing.T) {
 	for cut := int64(0); ; cut++ {
 		fs := vfs.NewCrashableMem()

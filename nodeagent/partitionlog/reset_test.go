@@ -10,7 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestOffsetAt finds where a time begins, in several segments, in whatever order the records' times are.
+// OffsetAt works across segments, and with record times that are not ascending.
 func TestOffsetAt(t *testing.T) {
 	l := openPart(t, openStore(t, vfs.NewMem(), 100))
 	for _, at := range []int64{10, 20, 15, 40, 40, 30, 60} {
@@ -26,7 +26,7 @@ func TestOffsetAt(t *testing.T) {
 	}
 }
 
-// TestI10ResetWithoutALease: what a promoted destination can't know is not confirmed.
+// A moving partition without a lease must not confirm a reset, which a promoted destination would lack.
 func TestI10ResetWithoutALease(t *testing.T) {
 	leased := true
 	s := openWith(t, Options{FS: vfs.NewMem(), Lease: func() bool { return leased }})
@@ -40,7 +40,7 @@ func TestI10ResetWithoutALease(t *testing.T) {
 	}
 }
 
-// TestNobodyWaitsForAnEndedLog: retention, or a reset, may have got hold of it just before it was closed.
+// Retention and resets may get a Log just before it is closed. They must not block on its write lock.
 func TestNobodyWaitsForAnEndedLog(t *testing.T) {
 	s := openStore(t, vfs.NewMem(), 0)
 	l := openPart(t, s)

@@ -16,11 +16,11 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// badDisk is a disk that can't write files for a while, below a page cache that takes what it is given.
+// badDisk simulates a page cache that accepts all writes, on a disk whose syncs fail while failing is set.
 type badDisk struct {
 	*memdisk.FS
 	away bool
-	only string // of files with this suffix
+	only string // fail only for files with this suffix
 }
 
 func newBadDisk() *badDisk {
@@ -36,14 +36,14 @@ func (d *badDisk) fail(path string) error {
 	return nil
 }
 
-// restart is a new process on the same operating system, powerCut one on a new one.
+// restart simulates a process restart, which keeps the page cache. powerCut simulates a reboot, which loses it.
 func (d *badDisk) restart()  { d.FS, d.away = d.Restart(), false }
 func (d *badDisk) powerCut() { d.FS, d.away = d.PowerCut(nil), false }
 
-// TestI2AckedAfterAFailedSync: Linux says once that it could not write a page, and keeps it readable. What a restart
-// reads is written again before it is shown, and before anything is acknowledged behind it.
+// Linux reports a failed writeback only once, and keeps the page readable. Recovery must rewrite such bytes before
+// exposing them or acknowledging later records.
 func TestI2AckedAfterAFailedSync(t *testing.T) {
-	for _, failed := range []int{1, 40, 400} { // records, of up to 500 bytes: on the same page, and over many
+	for _, failed := range []int{1, 40, 400} { // numbers of records, spanning from one page to many
 		t.Run(fmt.Sprint(failed), func(t *testing.T) {
 			d := newBadDisk()
 			l := openPart(t, openStore(t, d, 0))
@@ -70,7 +70,7 @@ func TestI2AckedAfterAFailedSync(t *testing.T) {
 	}
 }
 
-// TestI2FailedSyncInARunningProcess: the next append does not build on what a failed sync left in memory.
+// The next append must not build on bytes that a failed sync left in the page cache.
 func TestI2FailedSyncInARunningProcess(t *testing.T) {
 	d := newBadDisk()
 	l := openPart(t, openStore(t, d, 0))
@@ -87,7 +87,7 @@ func TestI2FailedSyncInARunningProcess(t *testing.T) {
 	}
 }
 
-// TestCommittedOffsetAfterAFailedSync: a committed offset that a restart has read is acknowledged once it is durable.
+// A restart may read an offset whose sync failed. Committing it again must make it durable.
 func TestCommittedOffsetAfterAFailedSync(t *testing.T) {
 	d := newBadDisk()
 	l := openPart(t, openStore(t, d, 0))
@@ -109,8 +109,8 @@ func TestCommittedOffsetAfterAFailedSync(t *testing.T) {
 	}
 }
 
-// TestI5StagedAfterAFailedSync: an attempt of a move goes on with what an earlier one has left readable, and installs
-// it. All of it is there after a power cut.
+// A move's second attempt reuses staged files whose writeback failed. The installed copy must still be complete after a
+// power failure.
 func TestI5StagedAfterAFailedSync(t *testing.T) {
 	src := openStore(t, vfs.NewMem(), 4<<10)
 	l := openPart(t, src)
@@ -153,7 +153,7 @@ func TestI5StagedAfterAFailedSync(t *testing.T) {
 	}
 }
 
-// loseWritten is the kernel that writes back by itself, and can't.
+// loseWritten simulates a failed background writeback of the files in dir.
 func (d *badDisk) loseWritten(t *testing.T, dir string) {
 	t.Helper()
 	names, err := d.List(dir)
@@ -166,7 +166,7 @@ func (d *badDisk) loseWritten(t *testing.T, dir string) {
 	}
 }
 
-// install tries twice: the state file's sync fails the first time.
+// install calls Install twice. The first call fails to sync the state file.
 func install(t *testing.T, d *badDisk, st store.Staging) {
 	t.Helper()
 	d.away, d.only = true, stateName
@@ -177,8 +177,7 @@ func install(t *testing.T, d *badDisk, st store.Staging) {
 	must(t, st.Install(store.Pending{MoveID: 11, Handoff: 1}))
 }
 
-// TestOpeningWritesWhatIsNotProven: an opening after a clean end syncs nothing, and one after a crash writes the end of
-// the active segment again.
+// Opening after a clean shutdown syncs nothing. Opening after a crash rewrites only the end of the active segment.
 func TestOpeningWritesWhatIsNotProven(t *testing.T) {
 	written, syncs := 0, 0
 	fs := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -203,7 +202,7 @@ func TestOpeningWritesWhatIsNotProven(t *testing.T) {
 	for range 40 {
 		put(t, l, big...)
 	}
-	// The first one is killed: it does nothing more.
+	// Abandon the first store without a shutdown, as if it were killed.
 	s, l := open()
 	if limit := (floorStep+cluster.MaxRecordBytes)>>20 + 8; written > limit || l.LEO() != 40 {
 		t.Errorf("an opening after a crash made %d writes of a megabyte or less, want at most %d; the log ends at %d",

@@ -13,7 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// brimFS takes the first half of each write and no new file while it is full, so that a file can't be cut either.
+// fullFS simulates a full disk. While full is set, it writes only half of each write and creates no files, which makes
+// truncation fail too.
 type brimFS struct {
 	vfs.FS
 	full bool
@@ -47,8 +48,8 @@ func (f *brimFile) WriteAt(b []byte, at int64) (int, error) {
 	return n, errors.Join(err, syscall.ENOSPC)
 }
 
-// TestStagingGoesOnAfterAFullDisk: a write that failed, and a cut that failed after it, leave nothing that is believed:
-// when there is room again the file is measured, and the rest is staged and found whole.
+// On a full disk, both a write and the truncation after it fail. Once space is freed, the file is reloaded from disk
+// and staging completes.
 func TestStagingGoesOnAfterAFullDisk(t *testing.T) {
 	ctx, p := context.Background(), cluster.PartitionID{Topic: 7}
 	fs := &brimFS{FS: vfs.NewMem()}
@@ -67,7 +68,7 @@ func TestStagingGoesOnAfterAFullDisk(t *testing.T) {
 	if err := st.Write(name, int64(cut), frames[cut:]); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("a write to a full disk: %v", err)
 	}
-	// The bytes come again, in another portion.
+	// Retry with a shorter write.
 	if err := st.Write(name, int64(cut), slices.Clip(frames[cut:cut+len(frames)/20])); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("a write to a full disk: %v", err)
 	}
@@ -84,7 +85,7 @@ func TestStagingGoesOnAfterAFullDisk(t *testing.T) {
 	must(t, st.Close())
 }
 
-// TestStagedBytesThatChangeOnDiskAreFound, wherever in a block they lie: each block is read back in steps.
+// Corruption is detected at any position in a block, although blocks are read back in several steps.
 func TestStagedBytesThatChangeOnDiskAreFound(t *testing.T) {
 	var frames []byte
 	for i := range 20 {

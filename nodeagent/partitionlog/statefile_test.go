@@ -14,8 +14,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestStateSurvivesPowerCuts cuts the power before each operation of the file system while a state changes, now and
-// then into one that needs longer slots: what a write has returned is there, and nothing that was never written.
+// TestStateSurvivesPowerCuts cuts the power before each write to a state file whose state keeps growing, so that it
+// sometimes needs longer slots. The file must hold either the last saved state or the one being written.
 func TestStateSurvivesPowerCuts(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	rng := rand.New(rand.NewPCG(5, 6))
@@ -60,8 +60,7 @@ func TestStateSurvivesPowerCuts(t *testing.T) {
 	}
 }
 
-// TestUpdateAfterAFailure: a write that failed may still reach the disk, or take the pages of both states with it. The
-// next one writes a new file.
+// A failed update may still reach the disk, or lose the pages of both slots. The next update must write a new file.
 func TestUpdateAfterAFailure(t *testing.T) {
 	mem := vfs.NewMem()
 	fail := false
@@ -87,8 +86,8 @@ func TestUpdateAfterAFailure(t *testing.T) {
 	}
 }
 
-// TestDamagedStateLosesOffsetsOnly: whichever of the two states is damaged on the disk, the other one has the new log
-// start, and a group at most a commit behind, or the damage is reported.
+// If either slot is damaged, the state is either reported as unreadable, or has the current log start and a group at
+// most one commit behind.
 func TestDamagedStateLosesOffsetsOnly(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openStore(t, fs, 0)

@@ -42,13 +42,13 @@ func openDisk(t *testing.T, dir string, failed func(error)) *Store {
 	return s
 }
 
-// TestRemovedCopyIsSwept: its place is free at once, and its space soon.
+// Deleting a copy frees its path immediately, and its space in the background.
 func TestRemovedCopyIsSwept(t *testing.T) {
 	dir := t.TempDir()
 	s := openDisk(t, dir, func(err error) { t.Error(err) })
 	l := openPart(t, s)
 	putEach(t, l, 0, 50)
-	if err := os.Truncate(l.path(segmentName(0)), 3*sweepStep); err != nil { // its end is a hole
+	if err := os.Truncate(l.path(segmentName(0)), 3*sweepStep); err != nil { // extend it with a hole
 		t.Fatal(err)
 	}
 	must(t, s.Delete(part, store.Active, l.copyID))
@@ -58,7 +58,7 @@ func TestRemovedCopyIsSwept(t *testing.T) {
 	awaitEmpty(t, filepath.Join(dir, trashName))
 }
 
-// TestSweepGoesOnAfterARestart: what was left in the trash is swept, and what is removed then has another name.
+// After a restart, leftover trash is swept, and new trash gets unused names.
 func TestSweepGoesOnAfterARestart(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, trashName, "7", "00000000000000000000.log")
@@ -71,13 +71,13 @@ func TestSweepGoesOnAfterARestart(t *testing.T) {
 	awaitEmpty(t, filepath.Join(dir, trashName))
 }
 
-// TestSweepEndsWithTheStore: a store that is shut down leaves the rest to the next one.
+// Shutdown interrupts a sweep, and leaves the rest to the next Open.
 func TestSweepEndsWithTheStore(t *testing.T) {
 	dir := t.TempDir()
 	large := filepath.Join(dir, trashName, "1")
 	must(t, os.MkdirAll(filepath.Dir(large), 0o755))
 	must(t, os.WriteFile(large, nil, 0o600))
-	if err := os.Truncate(large, 1<<40); err != nil { // would take minutes
+	if err := os.Truncate(large, 1<<40); err != nil { // sweeping this would take minutes
 		t.Fatal(err)
 	}
 	s, err := Open(Options{Dir: dir})
@@ -88,7 +88,7 @@ func TestSweepEndsWithTheStore(t *testing.T) {
 	}
 }
 
-// TestFailedSweepIsTold, and is tried again.
+// A failed sweep is reported, and a later one succeeds.
 func TestFailedSweepIsTold(t *testing.T) {
 	dir := t.TempDir()
 	errs := make(chan error, 10)
@@ -105,8 +105,7 @@ func TestFailedSweepIsTold(t *testing.T) {
 	awaitEmpty(t, trash)
 }
 
-// TestExpiredSegmentIsNoDamage: retention takes a segment away under a read, whose file gets shorter while it is swept.
-// The partition is served as before.
+// Retention removes a segment during a read, and the sweeper truncates its file. That must not count as damage.
 func TestExpiredSegmentIsNoDamage(t *testing.T) {
 	now := time.UnixMilli(1)
 	s := openWith(t, Options{FS: vfs.NewMem(), SegmentBytes: 4 << 10, Clock: func() time.Time { return now }})
@@ -121,7 +120,7 @@ func TestExpiredSegmentIsNoDamage(t *testing.T) {
 	if l.LogStart() == 0 {
 		t.Fatal("nothing has expired")
 	}
-	if err := writeFile(s.fs, l.path(g.name), nil, false); err != nil { // as the sweeper leaves it for a while
+	if err := writeFile(s.fs, l.path(g.name), nil, false); err != nil { // simulate a partly swept file
 		t.Fatal(err)
 	}
 	var bytes cluster.Bytes

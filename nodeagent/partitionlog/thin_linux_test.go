@@ -11,7 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// openReal leaves it to the test to shut the store down, before the disk goes.
+// openReal opens a store on a real disk. The test must shut it down before unmounting the disk.
 func openReal(t *testing.T, dir string) *Store {
 	t.Helper()
 	s, err := Open(Options{Dir: dir, RetentionInterval: -1})
@@ -19,8 +19,8 @@ func openReal(t *testing.T, dir string) *Store {
 	return s
 }
 
-// TestI2AckedAfterAFailedWrite: a real disk can't take an append. What is acknowledged behind it is there after a power
-// cut, and everything before it, whether the process goes on or another one takes over.
+// An append fails on a real disk. Every record acknowledged before or after it must survive a power failure, with or
+// without a process restart in between.
 func TestI2AckedAfterAFailedWrite(t *testing.T) {
 	for _, tc := range []struct {
 		what    string
@@ -45,7 +45,7 @@ func TestI2AckedAfterAFailedWrite(t *testing.T) {
 			}
 			thin.Free()
 			if tc.restart {
-				// The first store is a killed process: it does nothing more but give back its files.
+				// Simulate a kill of the first store: close its file, and nothing else.
 				killed := l.file
 				s = openReal(t, dir)
 				l = openPart(t, s)
@@ -57,7 +57,7 @@ func TestI2AckedAfterAFailedWrite(t *testing.T) {
 			thin.PowerCut()
 			s = openReal(t, dir)
 			got := values(t, openPart(t, s))
-			if err := s.Shutdown(); err != nil { // before it is unmounted
+			if err := s.Shutdown(); err != nil { // before the disk is unmounted
 				t.Fatal(err)
 			}
 			if !slices.Equal(got, want) || got[len(got)-1] != "c" {
@@ -67,8 +67,8 @@ func TestI2AckedAfterAFailedWrite(t *testing.T) {
 	}
 }
 
-// TestI5LostWriteback stages a file on a real disk that loses a part of it while the kernel writes back. The kernel
-// says so once, and that is to whoever waits for the writing, not to the sync after it.
+// TestI5LostWriteback stages a file on a real disk that fails part of its writeback. The kernel reports the error only
+// once, to awaitWriteback and not to the later sync.
 func TestI5LostWriteback(t *testing.T) {
 	thin := mounts.NewThin(t)
 	if thin == nil {
@@ -91,7 +91,7 @@ func TestI5LostWriteback(t *testing.T) {
 	dst := openReal(t, dir)
 	st, err := dst.Stage(bg, part, 11)
 	must(t, err)
-	// copyTo goes on where the staged file ends, as a pull does.
+	// copyTo resumes at the end of the staged file, as a move does.
 	copyTo := func(end cluster.Bytes) error {
 		b := make([]byte, 1<<20)
 		for {

@@ -10,8 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// TestCopyMakesWayForClients: steps of copying are taken one at a time while records are appended, unless clients wait
-// for the copy, and only then.
+// Copy steps are serialized only while clients are appending and the copy is not hurried.
 func TestCopyMakesWayForClients(t *testing.T) {
 	s := openDisk(t, t.TempDir(), nil)
 	l := openPart(t, s)
@@ -52,7 +51,7 @@ func TestCopyMakesWayForClients(t *testing.T) {
 	}
 }
 
-// TestCopyRests for as long as a step took that no rate limits, while clients are served.
+// While clients are served, a throttled step is followed by a sleep of the same length.
 func TestCopyRests(t *testing.T) {
 	s := openDisk(t, t.TempDir(), nil)
 	st := &staging{s: s}
@@ -71,7 +70,7 @@ func TestCopyRests(t *testing.T) {
 	}
 }
 
-// TestFinalizeHurries: during a freeze nothing is given way to.
+// Finalize runs during the freeze, so it must not yield to clients.
 func TestFinalizeHurries(t *testing.T) {
 	s := openDisk(t, t.TempDir(), nil)
 	st, err := s.Stage(bg, part, 9)

@@ -21,24 +21,25 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
-// Commands are lines for sh; the first that fails ends them. {partition}, {topic}, {index} and {directory} stand for
-// the partition's.
+// Commands holds a store's shell scripts. Each runs with "sh -e", so it stops at the first failing line. The
+// placeholders {partition}, {topic}, {index} and {directory} are replaced with the partition's values.
 type Commands struct {
-	// Version prints something whose first number is the version of the files' format.
+	// Version prints the version of the file format. The first number in its output is used.
 	Version string `yaml:"version"`
-	// Needs print what else must be the same on both hosts of a move.
+	// Needs are commands that each print another property that must match on both hosts of a move.
 	Needs []string `yaml:"needs"`
-	// Create fills a new, empty directory. May be empty.
+	// Create initializes a new, empty directory. May be empty.
 	Create string `yaml:"create"`
-	// Start returns when clients are served, and succeeds when they are already.
+	// Start starts the service and returns once it serves clients. It must succeed if the service is already running.
 	Start string `yaml:"start"`
-	// Stop returns when the service has ended, and succeeds when it has already.
+	// Stop returns once the service has exited. It must succeed if the service is not running.
 	Stop string `yaml:"stop"`
-	// Hold makes the service leave large files alone, for a move that copies them, and Release ends that. Both succeed
-	// when it is so already. Both may be empty.
+	// Hold tells the service not to rewrite large files while a move copies them, and Release ends the hold. Both must
+	// be idempotent. They are optional, but must be set together.
 	Hold    string `yaml:"hold"`
 	Release string `yaml:"release"`
-	// Check fails if the store could not be started on a copy; no client may reach what it starts. May be empty.
+	// Check fails if the service could not start on a copy. Anything that it starts must be unreachable for clients.
+	// May be empty.
 	Check string `yaml:"check"`
 	// Offer runs on the source before a move, and Preflight on the destination with Offer's output in $offer. Both are
 	// optional and read-only. If one fails, the move is blocked before anything is stopped.
@@ -46,7 +47,7 @@ type Commands struct {
 	Preflight string `yaml:"preflight"`
 	// Health fails or hangs if the running service does not answer. May be empty.
 	Health string `yaml:"health"`
-	// Files are patterns.
+	// Files holds the patterns of driver.Files.
 	Files struct {
 		Sealed   []string `yaml:"sealed"`
 		Appended []string `yaml:"appended"`
@@ -54,14 +55,14 @@ type Commands struct {
 	} `yaml:"files"`
 }
 
-// Driver runs commands.
+// Driver implements driver.Driver by running Commands.
 type Driver struct {
 	commands  Commands
 	stopGrace time.Duration
 
 	mu        sync.Mutex
 	described driver.Description
-	until     time.Time // for how long that holds
+	until     time.Time // when described expires
 
 	holds sync.Mutex
 	held  map[string]*holdState // by partition
@@ -70,12 +71,13 @@ type Driver struct {
 var _ driver.Driver = (*Driver)(nil)
 
 const (
-	// appear is for how long nobody may serve a directory after a start.
+	// startWait is how long to wait for a process to serve the directory after the start command has returned.
 	appear      = 10 * time.Second
 	pollStarted = 50 * time.Millisecond
 	holdTime    = 30 * time.Second
 	releaseTime = 10 * time.Second
-	// describeEvery is how often the commands are run that say what the store is, which changes with its package.
+	// describeEvery is how long the output of the version and needs commands is cached. It changes only when the
+	// service is upgraded.
 	describeEvery = time.Minute
 )
 
@@ -92,7 +94,7 @@ func Load(path string) (*Driver, error) {
 	return out, nil
 }
 
-// New returns the driver of commands.
+// New validates the commands and returns their driver.
 func New(c Commands) (*Driver, error) {
 	for _, needed := range []struct{ key, command string }{{"version", c.Version}, {"start", c.Start},
 		{"stop", c.Stop}} {
@@ -121,7 +123,7 @@ func (d *Driver) Describe(ctx context.Context) (driver.Description, error) {
 	var out driver.Description
 	text, err := run(ctx, "version", d.commands.Version, driver.Partition{})
 	if errors.Is(err, context.DeadlineExceeded) && d.described.Version != "" {
-		return d.described, nil // the host is busy: its store is what it was
+		return d.described, nil // the host is busy, so keep the previous description
 	}
 	if err != nil {
 		return out, err
@@ -163,17 +165,18 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 	if err = served(ctx, p.Directory); err != nil {
 		return err
 	}
-	// An agent that has ended may have left a hold.
+	// Release any hold that a previous run of the agent left behind.
 	_, err = run(ctx, "release", d.commands.Release, p)
 	return err
 }
 
-// served waits until a process serves a directory. What a start finds to answer may be another service.
+// awaitServer waits until a process serves dir. The start command's success is not enough, because another service may
+// have answered its readiness check.
 func served(ctx context.Context, dir string) error {
 	for end := time.Now().Add(appear); ; {
 		servers, err := openfiles.Servers(dir)
 		if err != nil || len(servers) > 0 {
-			return nil // who can't see the store's processes has the command's word alone
+			return nil // if the processes cannot be inspected, trust the start command
 		}
 		if time.Now().After(end) {
 			return fmt.Errorf("start succeeded, but no process uses %s: another service may be answering on its port",

@@ -60,7 +60,7 @@ func TestMistakesInTheFileAreNamed(t *testing.T) {
 	}
 }
 
-// TestValuesAreNoCommands: whatever a directory is called, sh does not run it.
+// Shell syntax in a directory name must not be executed.
 func TestValuesAreNoCommands(t *testing.T) {
 	p := driver.Partition{Name: "t/7", Directory: `/a b/$(touch /nowhere)'";exit 3`}
 	got, err := Run(within(t, 10*time.Second), `printf '%s|' "{directory}" {topic} {index} {partition} {key}; sh -c 'printf %s "{directory}"'`, p, "k")
@@ -83,7 +83,7 @@ func TestVersionIsTheFirstNumber(t *testing.T) {
 	}
 }
 
-// TestAStopThatDidNotStopIsNoFreeze: the command succeeds, and the service still writes.
+// A freeze fails if the stop command succeeds while the service still has a file open for writing.
 func TestAStopThatDidNotStopIsNoFreeze(t *testing.T) {
 	dir := t.TempDir()
 	d := made(t, Commands{Version: "echo 1", Start: "true", Stop: "true"})
@@ -112,7 +112,7 @@ func TestACommandThatHangsIsEndedAndUnknown(t *testing.T) {
 	}
 }
 
-// TestAHoldEnds: by itself, and with the next start, since the agent may have ended meanwhile.
+// A hold is released when it expires, and also by Open, because the agent may have restarted meanwhile.
 func TestAHoldEnds(t *testing.T) {
 	dir := t.TempDir()
 	log := filepath.Join(t.TempDir(), "log")
@@ -152,7 +152,7 @@ func TestAHoldEnds(t *testing.T) {
 	said("hold\nrelease\nhold\nhold\nrelease\n")
 }
 
-// TestABusyHostKeepsItsStore: what it was found to be does not change because a command takes long.
+// If the version command times out, Describe returns the previous result.
 func TestABusyHostKeepsItsStore(t *testing.T) {
 	busy := filepath.Join(t.TempDir(), "busy")
 	d := made(t, Commands{Version: "test ! -e " + busy + " || sleep 10; echo 7", Start: "true", Stop: "true"})

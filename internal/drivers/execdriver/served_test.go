@@ -15,7 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 )
 
-// redisPage is the driver of docs/stores.md, for a port that nobody has.
+// redisPage returns the Redis driver shown in docs/stores.md, configured with a free port.
 func redisPage(t *testing.T) (d *Driver, cli func(args ...string) string) {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/stores.md")
@@ -40,8 +40,8 @@ func redisPage(t *testing.T) (d *Driver, cli func(args ...string) string) {
 	return d, cli
 }
 
-// TestAnotherServiceIsNotThisOne: a Redis has the port that a second one would need. The command that starts finds one
-// that answers, and the one that stops must leave it alone.
+// Another Redis already holds the partition's port. Open must fail although that server answers the start command's
+// ping, and Close must not stop it.
 func TestAnotherServiceIsNotThisOne(t *testing.T) {
 	d, cli := redisPage(t)
 	first := driver.Partition{Name: "a/0", Directory: filepath.Join(t.TempDir(), "first")}
@@ -69,7 +69,7 @@ func TestAnotherServiceIsNotThisOne(t *testing.T) {
 	}
 }
 
-// TestAServiceMayNeedAWhile: a start that returns too early is no failure yet.
+// Open waits for a service that comes up after the start command has returned.
 func TestAServiceMayNeedAWhile(t *testing.T) {
 	dir, socket := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "s")
 	d := made(t, Commands{

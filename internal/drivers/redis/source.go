@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// replicationTimeout, in seconds, leaves room for a throttled copy.
+	// replicationTimeout, in seconds, is long enough for a throttled copy.
 	replicationTimeout = "600"
-	// minReplicaBuffer is the least that the source buffers for a standby that is still loading.
+	// minReplicaBuffer is the minimum size of the source's output buffer for a standby that is still loading.
 	minReplicaBuffer = 256 << 20
 	// drainTimeout bounds how long paused clients wait for the disk and the standby before a cutover is abandoned.
 	drainTimeout = 10 * time.Second

@@ -48,7 +48,7 @@ func TestOneDaemonAtATime(t *testing.T) {
 	}
 }
 
-// TestReleasedDaemonsAreSeen: a version that locks with flock alone (its controllers), or fcntl alone (its agents).
+// Acquire detects the locks of older releases, whose controllers use only flock and whose agents use only fcntl.
 func TestReleasedDaemonsAreSeen(t *testing.T) {
 	if how := os.Getenv("HOLD_WITH"); how != "" {
 		hold(t, how, os.Getenv("HOLD_FILE"))
@@ -121,7 +121,8 @@ func TestDirectoryKeepsItsKind(t *testing.T) {
 	}
 }
 
-// TestDirectoryOfBoth: earlier versions let both use one. The controller stays, and the agent is told how to leave.
+// Older releases let a controller and an agent share a directory. The controller keeps it, and the agent's error
+// explains how to move out.
 func TestDirectoryOfBoth(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"wal", "agentdb", "store"} {

@@ -29,8 +29,8 @@ func TestReserve(t *testing.T) {
 	}
 }
 
-// A database on a disk that another fills neither ends the process nor loses what it was given: its writes wait for
-// room.
+// When another process fills the disk, Pebble's writes wait for free space instead of ending the process or losing
+// data.
 func TestWritesWaitForRoom(t *testing.T) {
 	small := mounts.NewSmall(t, 32<<20)
 	g := New(small.Dir, zap.NewNop())

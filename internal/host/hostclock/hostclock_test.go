@@ -6,12 +6,13 @@ import (
 	"unsafe"
 )
 
-// stepped returns t as it would read if the wall clock had been set meanwhile: another date, the same monotonic
-// reading.
+// stepped returns at with its wall clock reading shifted and its monotonic reading unchanged, as if the clock had been
+// set.
 func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 	t.Helper()
 	out := at
-	// The first word of a time with a monotonic reading holds the wall's seconds above 30 bits of nanoseconds.
+	// In a time.Time with a monotonic reading, the first word holds the wall clock's seconds above 30 bits of
+	// nanoseconds.
 	*(*uint64)(unsafe.Pointer(&out)) += uint64(by/time.Second) << 30
 	if d := out.Round(0).Sub(at.Round(0)); d != by || out.Sub(at) != 0 {
 		t.Fatalf("the wall clock moved by %s, want %s", d, by)
@@ -19,7 +20,7 @@ func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 	return out
 }
 
-// TestSuspensionsCount: what passes between two readings is what has passed for the others.
+// The time between two readings must match the time that has passed on other hosts.
 func TestSuspensionsCount(t *testing.T) {
 	const second, hour = time.Second, time.Hour
 	start := time.Now()
@@ -42,7 +43,7 @@ func TestSuspensionsCount(t *testing.T) {
 		if got := after.Sub(before); got != tc.want {
 			t.Errorf("%s: %s have passed, want %s", tc.what, got, tc.want)
 		}
-		// Once is enough.
+		// A jump is counted only once.
 		again := c.read(stepped(t, now.Add(second), tc.wall-tc.monotonic), hour+tc.slept)
 		if got := again.Sub(after); got != second {
 			t.Errorf("a second after %s: %s have passed", tc.what, got)
@@ -50,7 +51,7 @@ func TestSuspensionsCount(t *testing.T) {
 	}
 }
 
-// TestNowIsTheTime: on a host that was not suspended the clock is that of time.Now.
+// On a host that was not suspended, Now agrees with time.Now.
 func TestNowIsTheTime(t *testing.T) {
 	var c Clock
 	c.Now()

@@ -13,7 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
-// TestMain is also the process that holds a file: HOLD says how, and it says when it has it.
+// TestMain doubles as the child process of hold. With HOLD=how:path, it opens the file, prints "ready" and waits for
+// its standard input to close.
 func TestMain(m *testing.M) {
 	how, path, ok := strings.Cut(os.Getenv("HOLD"), ":")
 	if !ok {
@@ -40,7 +41,7 @@ func TestMain(m *testing.M) {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-// hold has another process hold a file until end is called.
+// hold keeps a file open or mapped in a child process until end is called.
 func hold(t *testing.T, how, path string) (pid int, end func()) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -101,17 +102,17 @@ func TestWritersNamesWhoCanChangeAFile(t *testing.T) {
 	}
 }
 
-// TestWhatCannotBeSeenIsNoProof: a process that hides its files is an error.
+// Without leases, a process that cannot be inspected is an error, because it might be a writer.
 func TestWhatCannotBeSeenIsNoProof(t *testing.T) {
 	proc, dir := t.TempDir(), t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "data"), nil, 0o600))
-	// A file where a directory is expected can't be looked into, not even by root.
+	// Make "fd" a plain file, which even root cannot list.
 	must(t, os.Mkdir(filepath.Join(proc, "17"), 0o700))
 	must(t, os.WriteFile(filepath.Join(proc, "17", "fd"), nil, 0o600))
 	if uses, err := writers(proc, dir, nil, noLease); err == nil {
 		t.Errorf("got %v and no error", uses)
 	}
-	// With a lease it does not matter who hides.
+	// With leases, hidden processes do not affect the answer.
 	if uses, err := writers(proc, dir, nil, leased); err != nil || len(uses) > 0 {
 		t.Errorf("a free file: %v, %v", uses, err)
 	}

@@ -23,7 +23,7 @@ func TestUnits(t *testing.T) {
 	}
 }
 
-// TestAProcessThatWorksInADirectory counts without an open file.
+// A process whose working directory is dir counts as using it, even without an open file.
 func TestAProcessThatWorksInADirectory(t *testing.T) {
 	dir := t.TempDir()
 	if p, err := Processes(dir); len(p) > 0 || err != nil {

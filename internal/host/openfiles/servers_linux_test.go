@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// run starts a program and returns it when ready says so.
+// run starts a program and waits until ready returns true.
 func run(t *testing.T, dir string, ready func() bool, program string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(program, args...)
@@ -25,7 +25,7 @@ func run(t *testing.T, dir string, ready func() bool, program string, args ...st
 	return cmd
 }
 
-// TestServersOfADirectory are those that clients reach, whether they have a file open or not. Somebody's shell is none.
+// Servers finds listening processes, with or without open files, and ignores an idle process in the directory.
 func TestServersOfADirectory(t *testing.T) {
 	dir, away := t.TempDir(), t.TempDir()
 	socket := filepath.Join(away, "s")
@@ -48,7 +48,7 @@ func TestServersOfADirectory(t *testing.T) {
 	redis := run(t, away, answers, "redis-server", "--port", "0", "--unixsocket", socket, "--save", "", "--dir", dir)
 	p := serves(redis.Process.Pid)
 	must(t, redis.Process.Kill())
-	// Nobody has asked for it yet, so that the kernel keeps its number.
+	// The process has not been reaped, so it remains as a zombie with the same PID.
 	for end := time.Now().Add(time.Minute); p.Runs() && time.Now().Before(end); {
 		<-time.After(10 * time.Millisecond)
 	}
@@ -57,7 +57,7 @@ func TestServersOfADirectory(t *testing.T) {
 	}
 	serves(0)
 
-	// One that works elsewhere was told where its files are.
+	// A server with another working directory is found by its command line.
 	other := run(t, away, func() bool { p, _ := Servers(dir); return len(p) > 0 }, "python3", "-m", "http.server", "0",
 		"--bind", "127.0.0.1", "--directory="+dir)
 	serves(other.Process.Pid)

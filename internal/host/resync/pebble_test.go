@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/memdisk"
 )
 
-// mortal is the log of a process that ends when its database can't go on.
+// fatalLogger simulates a process that dies on Pebble's first fatal error.
 type mortal struct{ dead chan struct{} }
 
 func (mortal) Infof(string, ...any)  {}
@@ -22,7 +22,7 @@ func (m mortal) Fatalf(string, ...any) {
 	select {}
 }
 
-// TestPebbleNeedsNone: what a database reads while it is opened is durable, though a sync of it has failed before.
+// Pebble needs no resync: whatever it recovers when it opens is durable, even if an earlier sync of that data failed.
 func TestPebbleNeedsNone(t *testing.T) {
 	for _, file := range []string{".log", "MANIFEST"} {
 		t.Run(file, func(t *testing.T) {
