@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -47,10 +48,13 @@ func (s *Store) removeAdopted(r record) error {
 		return err
 	}
 	old := at.away + ".old"
-	if err := rename(at.away, old); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := destroy.Trash(at.away, old, deletedCopy); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(at.explain(whyMoved), os.RemoveAll(old))
+	if err := syncDir(filepath.Dir(old)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return errors.Join(at.explain(whyMoved), destroy.RemoveAll(old, deletedCopy))
 }
 
 // adoptedAgain reports whether a newer copy has since adopted the files of the copy with this identity.
@@ -137,7 +141,7 @@ func released(r record) error {
 // forget removes the record of a released copy and leaves its files in place.
 func (s *Store) forget(sl *slot, r record) error {
 	dir := s.activeDir(sl.p)
-	if err := errors.Join(os.Remove(filepath.Join(dir, recordName)), syncDir(dir)); err != nil {
+	if err := errors.Join(destroy.Remove(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {
 		return err
 	}
 	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name),

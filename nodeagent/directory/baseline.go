@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/delta"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
@@ -142,7 +143,7 @@ func (b baseline) racy(path string, modified time.Time) bool {
 }
 
 func (b baseline) write(dir string) error {
-	f, err := os.OpenFile(filepath.Join(dir, baselineName), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	f, err := destroy.Create(filepath.Join(dir, baselineName), 0o600, ownMetadata)
 	if err != nil {
 		return err
 	}

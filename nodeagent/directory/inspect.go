@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -202,7 +203,7 @@ func overlap(a, b string) bool { return within(a, b) || within(b, a) }
 
 // checkRenamable returns an error if the agent cannot fence the directory, which every move requires.
 func renamable(dir string) error {
-	if isMountPoint(dir) {
+	if mounts.IsMountPoint(dir) {
 		return checkMountFence(dir)
 	}
 	if err := unix.Access(filepath.Dir(dir), unix.W_OK|unix.X_OK); err != nil {
@@ -215,6 +216,9 @@ func renamable(dir string) error {
 
 // unmovableEntries describes the entries of a directory that cannot be copied to another host.
 func carried(dir string, use driver.Files) ([]string, error) {
+	if err := checkNoMounts(dir); err != nil {
+		return []string{err.Error()}, nil
+	}
 	var out []string
 	reader := fstree.NewReader(dir)
 	count := 0

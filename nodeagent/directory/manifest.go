@@ -66,6 +66,9 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 			return store.Manifest{}, err
 		}
 	}
+	if err := checkNoMounts(s.files(sl, *r).now()); err != nil {
+		return store.Manifest{}, err
+	}
 	ctx, cancel := s.callTime()
 	defer cancel()
 	keep := hold

@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 )
 
 // A mount point cannot be renamed, so it is fenced from the inside:
@@ -35,24 +37,16 @@ const (
 // adoptedFiles returns the unfenced and fenced paths of an adopted directory.
 func adoptedFiles(dir string) files {
 	inside := files{dir, filepath.Join(dir, mountAwayName)}
-	if fenced, _ := inside.mountAwayExists(); fenced || isMountPoint(dir) {
+	if fenced, _ := inside.mountAwayExists(); fenced || mounts.IsMountPoint(dir) {
 		return inside
 	}
 	return files{dir, dir + "." + awayName}
 }
 
-func onOwnDevice(dir string) bool {
-	var own, parent unix.Stat_t
-	if unix.Lstat(dir, &own) != nil || unix.Stat(filepath.Dir(dir), &parent) != nil {
-		return false
-	}
-	return own.Mode&unix.S_IFMT == unix.S_IFDIR && own.Dev != parent.Dev
-}
-
 // isServiceVolume reports whether dir is a mount point that belongs to a service's account, such as /pgdata.
 func isServiceVolume(dir string) bool {
 	var st unix.Stat_t
-	return isMountPoint(dir) && unix.Stat(dir, &st) == nil && st.Uid != 0
+	return mounts.IsMountPoint(dir) && unix.Stat(dir, &st) == nil && st.Uid != 0
 }
 
 func checkMountFence(dir string) error {
@@ -113,7 +107,7 @@ func (f files) fenceMount(why string) error {
 		return err
 	}
 	// The service's account may have left a symlink under this name.
-	if err := os.RemoveAll(f.notice()); err != nil {
+	if err := destroy.RemoveAll(f.notice(), fenceFile); err != nil {
 		return err
 	}
 	if err := f.explain(why); err != nil {
@@ -152,7 +146,7 @@ func (f files) makeMountAway() error {
 		return err
 	}
 	tmp := f.away + ".new"
-	if err := errors.Join(os.RemoveAll(tmp), os.Mkdir(tmp, 0o700)); err != nil {
+	if err := errors.Join(destroy.RemoveAll(tmp, fenceFile), os.Mkdir(tmp, 0o700)); err != nil {
 		return err
 	}
 	if err := errors.Join(copyXattrs(f.data, tmp), copyOwnerAndMode(f.data, tmp)); err != nil {
@@ -163,15 +157,15 @@ func (f files) makeMountAway() error {
 
 func (f files) unfenceMount() error {
 	if exists, err := f.mountAwayExists(); !exists {
-		return errors.Join(err, os.RemoveAll(f.away+".new"))
+		return errors.Join(err, destroy.RemoveAll(f.away+".new", fenceFile))
 	}
 	if err := moveEntries(f.away, f.data); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(f.notice()), copyOwnerAndMode(f.away, f.data)); err != nil {
+	if err := errors.Join(destroy.RemoveAll(f.notice(), fenceFile), copyOwnerAndMode(f.away, f.data)); err != nil {
 		return err
 	}
-	return errors.Join(os.Remove(f.away), syncDir(f.data))
+	return errors.Join(destroy.Remove(f.away, fenceFile), syncDir(f.data))
 }
 
 // moveEntries moves the store's entries to another directory and syncs both. It overwrites only placeholders.
@@ -188,7 +182,7 @@ func moveEntries(from, to string) error {
 			continue
 		}
 		if isPlaceholder(target) {
-			if err := os.Remove(target); err != nil {
+			if err := destroy.Remove(target, fenceFile); err != nil {
 				return err
 			}
 		}

@@ -2,10 +2,7 @@ package directory
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -13,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -98,7 +96,7 @@ func (s *Store) start(sl *slot, r record) error {
 	if sl.startError = s.opts.Driver.Open(ctx, s.partition(sl, r), r.Fresh); sl.startError != nil {
 		return sl.startError
 	}
-	if err := os.Remove(filepath.Join(s.activeDir(sl.p), baselineName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := destroy.RemoveAll(filepath.Join(s.activeDir(sl.p), baselineName), ownMetadata); err != nil {
 		s.log.Warn("cannot remove the baseline of a copy", zap.String("partition", r.Name), zap.Error(err))
 	}
 	return nil

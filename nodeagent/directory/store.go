@@ -430,20 +430,14 @@ func (s *Store) load() error {
 			return err
 		}
 	}
-	if err := makeDir(filepath.Join(s.opts.Dir, "trash")); err != nil {
+	if err := makeDir(s.trashDir()); err != nil {
 		return err
 	}
 	if err := syncDir(s.opts.Dir); err != nil {
 		return err
 	}
-	trash, err := os.ReadDir(filepath.Join(s.opts.Dir, "trash"))
-	if err != nil {
+	if err := s.emptyTrash(); err != nil {
 		return err
-	}
-	for _, e := range trash {
-		if err := os.RemoveAll(filepath.Join(s.opts.Dir, "trash", e.Name())); err != nil {
-			return err
-		}
 	}
 	for _, place := range places {
 		entries, err := os.ReadDir(filepath.Join(s.opts.Dir, place.String()))

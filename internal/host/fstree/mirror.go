@@ -6,11 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 )
 
 // Mirror gives a copy the structure and metadata of a listing. The caller creates, writes and removes the files with
@@ -139,7 +140,7 @@ func (m *Mirror) compare(entries []Entry) (changed []bool, err error) {
 		}
 		info, err := m.dir.Lstat(string(old.Path))
 		if err == nil && info.Mode.IsDir() {
-			err = os.RemoveAll(m.dir.Join(string(old.Path)))
+			err = destroy.RemoveAll(m.dir.Join(string(old.Path)), unlisted)
 		}
 		if err != nil && !Vanished(err) {
 			return nil, err
@@ -192,7 +193,7 @@ func (m *Mirror) prune(dir Name, entries []Entry, found []bool) error {
 	for _, c := range children {
 		if i, listed := Order.Find(entries, Name(c.path)); listed && entries[i].Mode.Type() == c.kind {
 			found[i] = true
-		} else if err := os.RemoveAll(m.dir.Join(c.path)); err != nil {
+		} else if err := destroy.RemoveAll(m.dir.Join(c.path), unlisted); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,15 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/naradctl/naradctl-plane/internal/destroy"
+)
+
+// The evidence on which this package deletes files. It writes only to trees that are not served yet.
+var (
+	unlisted  = destroy.Scratch("a staged entry that the source does not list")
+	rebuilt   = destroy.Scratch("a staged entry without content, which the listing reproduces")
+	rehearsal = destroy.Scratch("a probe of the file system")
 )
 
 // writer creates entries and sets their metadata. It is safe for concurrent use.
@@ -64,10 +73,10 @@ func (w writer) setMetadata(e Entry) error {
 // Rehearse checks that this host can reproduce the entries, by trying each distinct combination of type and metadata
 // in the directory scratch. It creates and removes that directory, which must be on the tree's file system.
 func Rehearse(ctx context.Context, scratch string, entries []Entry) (err error) {
-	if err := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); err != nil {
+	if err := errors.Join(destroy.RemoveAll(scratch, rehearsal), os.Mkdir(scratch, 0o700)); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	defer func() { err = errors.Join(err, destroy.RemoveAll(scratch, rehearsal)) }()
 	type combination struct {
 		mode                fs.FileMode
 		user, group, xattrs string
@@ -106,14 +115,17 @@ func (w writer) try(e Entry) (err error) {
 	e.Path, e.HardLink = "probe", ""
 	path := w.dir.Join(string(e.Path))
 	if e.HasContent() {
-		err = os.WriteFile(path, nil, 0o600)
+		var f *os.File
+		if f, err = w.dir.OpenFile(string(e.Path), os.O_CREATE|os.O_EXCL|os.O_WRONLY); err == nil {
+			err = f.Close()
+		}
 	} else {
 		err = w.create(e)
 	}
 	if err != nil {
 		return err
 	}
-	return errors.Join(w.setMetadata(e), os.Remove(path))
+	return errors.Join(w.setMetadata(e), destroy.Remove(path, rehearsal))
 }
 
 // Strip reduces a tree to writable directories and regular files with one name each, so that writing to a path
@@ -133,7 +145,7 @@ func Strip(root string, keep func(path string, info fs.FileInfo) error) error {
 			return err
 		}
 		if !info.Mode().IsRegular() || seen[inodeOf(info)] {
-			return os.Remove(full)
+			return destroy.Remove(full, rebuilt)
 		}
 		if stat(info).Nlink > 1 {
 			seen[inodeOf(info)] = true
