@@ -15,16 +15,16 @@ import (
 
 // Every field of the stored types survives encoding and decoding. Reflection covers newly added fields.
 func TestStoredFieldsRoundTrip(t *testing.T) {
-	comesBack(t, nodeRecord, node)
-	comesBack(t, TopicRecord, topic)
-	comesBack(t, assignmentRecord, assignment)
-	comesBack(t, outcomeRecord, outcome)
-	comesBack(t, endedRecord, ended)
-	comesBack(t, SettingsRecord, settings)
-	comesBack(t, controllerRecord, controller)
+	checkRoundTrip(t, nodeRecord, node)
+	checkRoundTrip(t, TopicRecord, topic)
+	checkRoundTrip(t, assignmentRecord, assignment)
+	checkRoundTrip(t, outcomeRecord, outcome)
+	checkRoundTrip(t, endedRecord, ended)
+	checkRoundTrip(t, SettingsRecord, settings)
+	checkRoundTrip(t, controllerRecord, controller)
 }
 
-func comesBack[V any, R proto.Message](t *testing.T, store func(V) R, load func(R) V) {
+func checkRoundTrip[V any, R proto.Message](t *testing.T, store func(V) R, load func(R) V) {
 	t.Helper()
 	at := rapid.Custom(func(t *rapid.T) time.Time {
 		return time.Unix(0, rapid.Int64Range(1, 1<<61).Draw(t, "nanoseconds")).UTC()

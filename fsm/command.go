@@ -76,8 +76,8 @@ func onPartition[M interface {
 	})
 }
 
-// carryOut runs the handler of a command.
-func (st *state) carryOut(cmd *storagev1.Command) (Result, error) {
+// execute runs the handler of a command.
+func (st *state) execute(cmd *storagev1.Command) (Result, error) {
 	m := cmd.ProtoReflect()
 	what := m.Get(m.WhichOneof(m.Descriptor().Oneofs().Get(0))).Message()
 	for _, h := range handlers {

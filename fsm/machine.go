@@ -237,7 +237,7 @@ func (st *state) applyEntry(e Entry) (Result, error) {
 		return r, nil
 	}
 	st.begin(cmd)
-	r, err := st.carryOut(cmd)
+	r, err := st.execute(cmd)
 	if err != nil {
 		return Result{}, err
 	}

@@ -38,12 +38,12 @@ func copiedUntilFreeze(
 	id = cluster.PartitionID{Topic: p.createTopic("t", "a")}
 	eventually.Holds(t, "open", func() bool { return p.assignment(id).Opened })
 	want = fill(t, a, id, "r", 40, 1000)
-	copiedAlone(t, p, b, id)
+	copyWithoutFreeze(t, p, b, id)
 	return p, a, b, id, want, func() { p.setFault(nil) }
 }
 
-// copiedAlone makes b copy everything that a has. It blocks the grant until the plane's fault is cleared.
-func copiedAlone(t *testing.T, p *plane, b *node, id cluster.PartitionID) cluster.MoveID {
+// copyWithoutFreeze makes b copy everything that a has. It blocks the grant until the plane's fault is cleared.
+func copyWithoutFreeze(t *testing.T, p *plane, b *node, id cluster.PartitionID) cluster.MoveID {
 	t.Helper()
 	p.cut(func(n cluster.NodeID, method string, after bool) bool {
 		return n == "a" && method == "GrantHandoff" && !after

@@ -15,19 +15,19 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// hurrier is a Staging that records its Hurry calls.
-type hurrier struct {
+// hurryRecorder is a Staging that records its Hurry calls.
+type hurryRecorder struct {
 	store.Staging
 	told []bool
 }
 
-func (h *hurrier) Hurry(on bool) { h.told = append(h.told, on) }
+func (h *hurryRecorder) Hurry(on bool) { h.told = append(h.told, on) }
 
-func (h *hurrier) Files() []store.File { return nil }
+func (h *hurryRecorder) Files() []store.File { return nil }
 
 // Passes before the freeze yield to clients, and the tail copy during the freeze does not.
 func TestOnlyTheTailHurries(t *testing.T) {
-	h := &hurrier{}
+	h := &hurryRecorder{}
 	r := &run{}
 	r.copy.staging = h
 	for _, frozen := range []bool{false, true, false} {

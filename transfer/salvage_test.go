@@ -20,7 +20,7 @@ func promoteAway(
 	t *testing.T, p *plane, a, b *node, id cluster.PartitionID, count, size int,
 ) (cluster.MoveID, []string) {
 	t.Helper()
-	m := copiedAlone(t, p, b, id)
+	m := copyWithoutFreeze(t, p, b, id)
 	inc, _ := a.session()
 	_ = a.server.Close()
 	late := fill(t, a, id, "late", count, size)

@@ -11,17 +11,19 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// striker crashes the source's goroutine once, at the k-th hook call before or after an effect.
-type striker struct {
+// crashInjector crashes the source's goroutine once, at the k-th hook call before or after an effect.
+type crashInjector struct {
 	mu   sync.Mutex
 	left int
 	at   string
 	died chan struct{}
 }
 
-func newStriker(k int) *striker { return &striker{left: k, died: make(chan struct{})} }
+func newCrashInjector(k int) *crashInjector {
+	return &crashInjector{left: k, died: make(chan struct{})}
+}
 
-func (s *striker) observe(effect string, after bool) error {
+func (s *crashInjector) observe(effect string, after bool) error {
 	if effect == "wait" {
 		return nil // waits change nothing, and their number varies between runs
 	}
@@ -40,13 +42,13 @@ func (s *striker) observe(effect string, after bool) error {
 }
 
 // where returns the point at which the source crashed, or "" if it has not.
-func (s *striker) where() string {
+func (s *crashInjector) where() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.at
 }
 
-func (s *striker) struck() bool {
+func (s *crashInjector) struck() bool {
 	select {
 	case <-s.died:
 		return true
@@ -121,7 +123,7 @@ func sourceDiesEachWay(t *testing.T, died func(where string)) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				for k := 0; ; k++ {
-					s := newStriker(k)
+					s := newCrashInjector(k)
 					sourceDies(t, s, drive)
 					if !s.struck() {
 						t.Logf("%d moments", k)
@@ -137,8 +139,8 @@ func sourceDiesEachWay(t *testing.T, died func(where string)) {
 	})
 }
 
-// sourceDies runs one move, in which the source crashes if the striker's point is reached.
-func sourceDies(t *testing.T, s *striker, drive func(*plane, cluster.PartitionID) cluster.MoveID) {
+// sourceDies runs one move, in which the source crashes if the injector's point is reached.
+func sourceDies(t *testing.T, s *crashInjector, drive func(*plane, cluster.PartitionID) cluster.MoveID) {
 	t.Helper()
 	p, a, b := hosts(t)
 	a.observeSource = s.observe
