@@ -104,7 +104,7 @@ func TestLateCallsDoNotReachTheDriver(t *testing.T) {
 	}
 }
 
-func TestErrorsAreTheDriversWords(t *testing.T) {
+func TestDriverErrorsReachTheCaller(t *testing.T) {
 	r := &recorder{err: errors.New("disk 3 is missing")}
 	c := serve(t, driver.Handler(r))
 	err := c.Close(context.Background(), driver.Partition{Name: "tenants/3", Directory: "/data/3"})
@@ -135,7 +135,7 @@ func TestAnythingButADriverIsAnError(t *testing.T) {
 	}
 }
 
-func TestOnlyTheOwnHostIsAsked(t *testing.T) {
+func TestOnlyLocalAddressesAreAccepted(t *testing.T) {
 	for address, good := range map[string]bool{
 		"unix:/run/a.sock": true, "127.0.0.1:7600": true, "[::1]:7600": true, "localhost:7600": true,
 		"unix:a.sock": false, "/run/a.sock": false, "10.0.0.1:7600": false, "example.org:80": false, ":7600": false,

@@ -36,7 +36,7 @@ type service struct {
 	partitions map[string]*callOrder
 }
 
-// callOrder is that of one partition's calls.
+// callOrder serializes one partition's calls, and remembers their highest sequence number.
 type callOrder struct {
 	sync.Mutex
 	highest uint64
@@ -86,7 +86,7 @@ func (s *service) inOrder(r orderedRequest, fn func(Partition) error) error {
 	return toConnectError(fn(p))
 }
 
-// toConnectError shows an error to whoever asked. The default hides it.
+// toConnectError wraps a driver's error so that the caller receives its message, which Connect hides by default.
 func toConnectError(err error) error {
 	var already *connect.Error
 	if err == nil || errors.As(err, &already) {

@@ -148,7 +148,7 @@ func TestAReleasedPartitionIsLeftAlone(t *testing.T) {
 
 // A deleted topic's copy is removed later. Its files must be kept if they have been restored, used or adopted again by
 // then.
-func TestFilesThatPeopleTookBackAreKept(t *testing.T) {
+func TestReusedAdoptedFilesAreNotDeleted(t *testing.T) {
 	for what, back := range map[string]func(s *Store, dir string) string{
 		"brought back": func(_ *Store, dir string) string {
 			must(t, errors.Join(os.Remove(dir), os.Rename(dir+".away", dir)))
@@ -239,7 +239,7 @@ func TestAServiceThatTheDriverDoesNotKnow(t *testing.T) {
 	has(t, filepath.Join(dir, "dump.rdb"), "REDIS")
 }
 
-func TestWhatCantBeAdopted(t *testing.T) {
+func TestAdoptionRejectsUnsuitablePaths(t *testing.T) {
 	s, _, dir := adopt(t)
 	root := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(root, "empty"), 0o755))
@@ -316,7 +316,7 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 	}
 }
 
-func TestWhatIsInTheWayOfAMove(t *testing.T) {
+func TestInspectReportsBlockers(t *testing.T) {
 	s, _, dir := adopt(t)
 	must(t, os.Symlink("/etc", filepath.Join(dir, "settings")))
 	users, in, err := s.Inspect(t.Context(), "redis-main", dir)

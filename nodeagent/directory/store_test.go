@@ -341,7 +341,7 @@ func TestI7ARestartLeavesServicesAlone(t *testing.T) {
 }
 
 // A freeze fails if the driver reports success while a file is still open for writing.
-func TestAServiceThatGoesOnIsNotFrozen(t *testing.T) {
+func TestFreezeFailsWhileAFileIsOpen(t *testing.T) {
 	s, n := served(t)
 	n.stuck = true
 	if err := s.Freeze(context.Background(), part, token(1)); err == nil ||
@@ -356,7 +356,7 @@ func TestAServiceThatGoesOnIsNotFrozen(t *testing.T) {
 }
 
 // A freeze outlasts the caller's deadline, which is meant for logs, but still ends when the caller cancels.
-func TestAServiceMayTakeItsTimeToEnd(t *testing.T) {
+func TestFreezeOutlastsTheCallersDeadline(t *testing.T) {
 	s, n := served(t)
 	n.takes = 300 * time.Millisecond
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
@@ -419,7 +419,7 @@ func TestI5ACopyThatDoesNotOpenIsNotInstalled(t *testing.T) {
 	must(t, st.Install(store.Pending{MoveID: 9, Handoff: 2}))
 }
 
-func TestWhatLeadsOutsideIsNamedBeforeTheMove(t *testing.T) {
+func TestExternalSymlinkBlocksTheMove(t *testing.T) {
 	s, _ := served(t)
 	must(t, os.Symlink("/etc", filepath.Join(s.activeDir(part), dataName, "settings")))
 	if _, err := s.Manifest(part, nil); cluster.ReasonOf(err) != cluster.ReasonBlocked ||
@@ -444,7 +444,7 @@ func TestNamesCannotLeaveTheDirectory(t *testing.T) {
 }
 
 // A change must be detected even if it keeps the file's size and falls within the resolution of its timestamps.
-func TestChangesAreSeenWhateverTheClockSays(t *testing.T) {
+func TestChangesWithinOneTimestampAreDetected(t *testing.T) {
 	ctx := context.Background()
 	s, _ := served(t)
 	path := filepath.Join(s.activeDir(part), dataName, "page")
@@ -471,7 +471,7 @@ func TestChangesAreSeenWhateverTheClockSays(t *testing.T) {
 
 // A recreated topic's partition cannot open until the deleted one is closed, because the driver knows both by the same
 // name.
-func TestATopicThatIsMadeAgainWaitsForTheOldOne(t *testing.T) {
+func TestRecreatedTopicWaitsForTheOldOne(t *testing.T) {
 	s, n := served(t)
 	n.write(t, s, "old")
 	again := cluster.PartitionID{Topic: 8, Index: part.Index}

@@ -19,14 +19,14 @@ import (
 )
 
 // watched is a store that serves a real Redis. It has no background monitoring; the test calls Look.
-type looked struct {
+type watched struct {
 	*testing.T
 	*Store
 	ended       []cluster.PartitionID
 	maintenance bool
 }
 
-func redis(t *testing.T) *looked {
+func redis(t *testing.T) *watched {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "s")
 	cli := "redis-cli -e -s " + socket + " "
@@ -36,7 +36,7 @@ func redis(t *testing.T) *looked {
 		Stop:    "! " + cli + "ping || " + cli + "shutdown",
 	})
 	must(t, err)
-	l := &looked{T: t}
+	l := &watched{T: t}
 	l.Store, err = Open(Options{
 		Dir: t.TempDir(), Driver: d, Starts: true, Unwatched: true,
 		Name:        func(cluster.PartitionID) (string, bool) { return "redis/0", true },
@@ -50,7 +50,7 @@ func redis(t *testing.T) *looked {
 	return l
 }
 
-func (l *looked) servers() []openfiles.Process {
+func (l *watched) servers() []openfiles.Process {
 	l.Helper()
 	p, err := openfiles.Servers(filepath.Join(l.activeDir(part), dataName))
 	must(l.T, err)
@@ -58,7 +58,7 @@ func (l *looked) servers() []openfiles.Process {
 }
 
 // kill kills the server, as the OOM killer would.
-func (l *looked) kill() {
+func (l *watched) kill() {
 	l.Helper()
 	for _, p := range l.servers() {
 		must(l.T, syscall.Kill(p.PID, syscall.SIGKILL))
@@ -67,7 +67,7 @@ func (l *looked) kill() {
 }
 
 // expectEnded calls Look and checks whether it reports the service as ended.
-func (l *looked) finds(ended bool) {
+func (l *watched) expectEnded(ended bool) {
 	l.Helper()
 	l.ended = nil
 	l.Look()
@@ -81,9 +81,9 @@ func (l *looked) finds(ended bool) {
 // A service that exits is restarted, with a longer delay each time.
 func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 	l := redis(t)
-	l.finds(false)
+	l.expectEnded(false)
 	l.kill()
-	l.finds(true)
+	l.expectEnded(true)
 	l.Look()
 	if len(l.ended) != 1 {
 		t.Errorf("told %d times", len(l.ended))
@@ -92,26 +92,26 @@ func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 	if len(l.servers()) != 1 {
 		t.Fatal("it was not started again")
 	}
-	l.finds(false)
+	l.expectEnded(false)
 
 	l.kill()
-	l.finds(true)
+	l.expectEnded(true)
 	if err := l.Open(part, 1); cluster.ReasonOf(err) != cluster.ReasonBlocked ||
 		!strings.Contains(err.Error(), "2 times in a row") || len(l.servers()) > 0 {
 		t.Errorf("it ends again and again, and is started at once: %v", err)
 	}
 	l.slot(part).service.due = time.Now()
 	must(t, l.Open(part, 1))
-	l.finds(false)
+	l.expectEnded(false)
 
 	l.slot(part).service.opened = time.Now().Add(-2 * steady)
 	l.kill()
-	l.finds(true)
+	l.expectEnded(true)
 	must(t, l.Open(part, 1))
 }
 
 // The restart delay grows up to pauseMax.
-func TestPausesGrow(t *testing.T) {
+func TestRestartDelayGrows(t *testing.T) {
 	last := time.Duration(-1)
 	for n := 1; n < 100; n++ {
 		p := pause(n)
@@ -126,29 +126,29 @@ func TestPausesGrow(t *testing.T) {
 }
 
 // Monitoring never restarts the service of a frozen, closed or released partition.
-func TestI6WhatIsFrozenIsNeverStartedByALook(t *testing.T) {
-	for what, lead := range map[string]func(l *looked){
-		"frozen": func(l *looked) { must(t, l.Freeze(context.Background(), part, token(1))) },
-		"frozen after it had ended": func(l *looked) {
+func TestI6MonitoringNeverStartsAFrozenService(t *testing.T) {
+	for what, lead := range map[string]func(l *watched){
+		"frozen": func(l *watched) { must(t, l.Freeze(context.Background(), part, token(1))) },
+		"frozen after it had ended": func(l *watched) {
 			l.kill()
-			l.finds(true)
+			l.expectEnded(true)
 			must(t, l.Freeze(context.Background(), part, token(1)))
 		},
-		"half frozen after it had ended": func(l *looked) {
+		"half frozen after it had ended": func(l *watched) {
 			l.kill()
-			l.finds(true)
+			l.expectEnded(true)
 			l.opts.Driver = stuck{l.opts.Driver}
 			if l.Freeze(context.Background(), part, token(1)) == nil {
 				t.Fatal("it was frozen")
 			}
 		},
-		"closed":     func(l *looked) { must(t, l.Close(part)) },
-		"given back": func(l *looked) { _, err := l.Release(part); must(t, err); l.kill() },
+		"closed":     func(l *watched) { must(t, l.Close(part)) },
+		"given back": func(l *watched) { _, err := l.Release(part); must(t, err); l.kill() },
 	} {
 		l := redis(t)
-		l.finds(false)
+		l.expectEnded(false)
 		lead(l)
-		l.finds(false)
+		l.expectEnded(false)
 		if what != "closed" { // Open is meant to start a closed partition
 			must(t, l.Open(part, 2))
 		}
@@ -167,23 +167,23 @@ func (stuck) Freeze(context.Context, driver.Partition) (uint64, error) {
 }
 
 // During maintenance the store restarts no service, but notices when an operator starts one.
-func TestMaintenanceLeavesServicesToPeople(t *testing.T) {
+func TestMaintenanceSuspendsRestarts(t *testing.T) {
 	l := redis(t)
 	l.maintenance = true
 	l.kill()
-	l.finds(true)
+	l.expectEnded(true)
 	if err := l.Open(part, 1); !strings.Contains(fmt.Sprint(err), "maintenance") || len(l.servers()) > 0 {
 		t.Errorf("it was started: %v", err)
 	}
 	r, _ := l.slot(part).active()
 	must(t, l.opts.Driver.Open(context.Background(), l.partition(l.slot(part), *r), false))
 	must(t, l.Open(part, 1))
-	l.finds(false)
+	l.expectEnded(false)
 	l.kill()
-	l.finds(true)
+	l.expectEnded(true)
 	l.maintenance, l.slot(part).service.due = false, time.Time{}
 	must(t, l.Open(part, 1))
-	l.finds(false)
+	l.expectEnded(false)
 }
 
 // If a heartbeat omits the store, the controllers conclude that the node has lost it.
@@ -221,11 +221,11 @@ func TestADriverThatIsGoneServesNothing(t *testing.T) {
 	}
 	n.err = errors.New("nobody answers")
 	if ended() {
-		t.Error("a moment's silence is no end")
+		t.Error("a brief silence counts as an exit")
 	}
 	s.mu.heard = time.Now().Add(-silence)
 	if !ended() {
-		t.Error("nobody notices that the driver is gone")
+		t.Error("a lasting silence is not noticed")
 	}
 	if err := s.Open(part, 1); !strings.Contains(fmt.Sprint(err), "nobody answers") || !ended() {
 		t.Errorf("got %v", err)

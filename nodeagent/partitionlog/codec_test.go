@@ -188,7 +188,8 @@ func checkGoldenState(t *testing.T, b []byte, bytesOfState int) {
 func TestFrameFormatVersion1(t *testing.T) {
 	r := store.Record{Offset: 258, Time: 3, Key: []byte("key"), Value: []byte("value")}
 	golden := []byte(
-		"\xc9t\xd5\xc6\x1c\x00\x00\x01\x02\x01\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00keyvalue")
+		"\xc9t\xd5\xc6\x1c\x00\x00\x01\x02\x01\x00\x00\x00\x00\x00\x00" +
+			"\x03\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00keyvalue")
 	if got := appendFrame(nil, r.Offset, &r); !bytes.Equal(got, golden) {
 		t.Fatalf("frame has changed without a new version:\n got %q\nwant %q", got, golden)
 	}

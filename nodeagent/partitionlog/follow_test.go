@@ -21,7 +21,7 @@ func wantFollowed(t *testing.T, l *Log, want Mark) {
 
 // A follower's position is derived from its own length, so appends need no marks, and a follower that loses records
 // copies them again.
-func TestFollowedGoesByTheLogsOwnEnd(t *testing.T) {
+func TestFollowerPositionIsDerivedFromItsLength(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openStore(t, fs, 2000)
 	l := openPart(t, s)
@@ -58,7 +58,7 @@ func TestFollowedGoesByTheLogsOwnEnd(t *testing.T) {
 }
 
 // A follower that has read beyond the end of a promoted copy resumes at the divergence.
-func TestHistoriesPart(t *testing.T) {
+func TestFollowerResumesAtTheDivergence(t *testing.T) {
 	s := openStore(t, vfs.NewMem(), 0)
 	l := openPart(t, s)
 	putEach(t, l, 0, 50)
@@ -72,7 +72,7 @@ func TestHistoriesPart(t *testing.T) {
 		want    cluster.Offset
 	}{{0, 10, 10}, {0, 48, 30}, {20, 48, 45}, {20, 44, 44}, {40, 48, 48}, {40, 80, 50}} {
 		if r := l.GoOn(9, c.history, c.from); r.History != 40 || r.Next != c.want {
-			t.Errorf("history %d read up to %d goes on at %+v, want %d", c.history, c.from, r, c.want)
+			t.Errorf("history %d read up to %d resumes at %+v, want %d", c.history, c.from, r, c.want)
 		}
 	}
 	many := []store.GroupOffset{{Group: "g", Offset: 3}}
@@ -80,7 +80,7 @@ func TestHistoriesPart(t *testing.T) {
 		many = addDivergence(many, divergence{i + 1, cluster.Offset(1000 - i)})
 	}
 	if len(many) != maxDivergences+1 {
-		t.Fatalf("%d partings are kept", len(many)-1)
+		t.Fatalf("%d divergences are kept", len(many)-1)
 	}
 	l.view.groups = map[string]position{}
 	for _, g := range many {
@@ -88,7 +88,7 @@ func TestHistoriesPart(t *testing.T) {
 	}
 	l.view.hwm = 5000
 	if r := l.GoOn(9, 0, 2000); r.Next != 901 {
-		t.Fatalf("an old reader goes on at %d, and may have missed something", r.Next)
+		t.Fatalf("an old reader resumes at %d, and may have missed something", r.Next)
 	}
 }
 
@@ -124,13 +124,13 @@ func TestFollowersHoldRecordsBack(t *testing.T) {
 	}
 	follows = false
 	if enforce(); l.Size() > 2000 {
-		t.Fatalf("%d bytes are held back for nobody", l.Size())
+		t.Fatalf("%d bytes are held back without a follower", l.Size())
 	}
 }
 
 // A recreated log restores its lost records from a follower. Other appends are refused meanwhile, even after a crash
 // during the fill, and the follower does not copy the restored records back.
-func TestLostRecordsComeBack(t *testing.T) {
+func TestFillRestoresLostRecords(t *testing.T) {
 	child := openPart(t, openStore(t, vfs.NewMem(), 2000))
 	must(t, child.Follow(Mark{History: 0, From: 0}))
 	putEach(t, child, 0, 40)
@@ -186,10 +186,10 @@ func TestLostRecordsComeBack(t *testing.T) {
 		t.Fatalf("%d records, want 48", got)
 	}
 	if r := l.GoOn(9, 50, 5); r.Next != 45 || r.End != 48 || !r.Filled || r.Missed != 0 {
-		t.Fatalf("the follower goes on at %+v, want 45", r)
+		t.Fatalf("the follower resumes at %+v, want 45", r)
 	}
 	if r := l.GoOn(8, 50, 5); r.Next != 5 || r.End != 48 {
-		t.Fatalf("another follower goes on at %+v, want 5", r)
+		t.Fatalf("another follower resumes at %+v, want 5", r)
 	}
 	if r := l.GoOn(9, 50, 2); r.Next != 2 || r.End != 5 {
 		t.Fatalf("a follower that is behind reads %+v, want 2 to 5", r)
@@ -208,9 +208,9 @@ func TestLostRecordsComeBack(t *testing.T) {
 
 // If a full disk prevents saving a fill, the fill must be saved before any record is restored. Otherwise recovery could
 // not tell which records were restored.
-func TestAFullDiskForgetsNoFill(t *testing.T) {
+func TestFillIsSavedAfterAFullDisk(t *testing.T) {
 	mem := vfs.NewCrashableMem()
-	fs := &brimFS{FS: mem}
+	fs := &fullFS{FS: mem}
 	l := openPart(t, openStore(t, fs, 0))
 	putEach(t, l, 100, 105)
 	full := func(change func() error) {

@@ -157,7 +157,7 @@ func TestIdleGroupsExpire(t *testing.T) {
 }
 
 // Clients can name any partition, so looking up an unknown one must not allocate a slot.
-func TestAskingForUnknownPartitionsMakesNothing(t *testing.T) {
+func TestUnknownPartitionsAllocateNoSlots(t *testing.T) {
 	s := openStore(t, vfs.NewMem(), 0)
 	for i := range uint32(100) {
 		if _, err := s.Log(cluster.PartitionID{Topic: 99, Index: i}); cluster.ReasonOf(err) != cluster.ReasonNotOwner {

@@ -56,7 +56,7 @@ func TestC04LateWriter(t *testing.T) {
 	for l.Frozen() == nil {
 		select {
 		case err := <-frozen:
-			t.Fatalf("freeze returned while an append was under way: %v", err)
+			t.Fatalf("freeze returned while an append was in progress: %v", err)
 		default:
 		}
 	}
@@ -74,7 +74,7 @@ func TestC04LateWriter(t *testing.T) {
 }
 
 // Close lets the append in progress finish, fails queued appends with NOT_OWNER, and wakes the callers of Changed.
-func TestCloseWaitsForTheAppendUnderWay(t *testing.T) {
+func TestCloseWaitsForTheAppendInProgress(t *testing.T) {
 	s, l, arm, stalled, release := stallingLog(t)
 	arm()
 	first, second, closed := make(chan error, 1), make(chan error, 1), make(chan error, 1)

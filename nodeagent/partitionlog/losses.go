@@ -12,11 +12,11 @@ func (l *Log) Losses(follower cluster.TopicID) []string {
 	l.view.RLock()
 	defer l.view.RUnlock()
 	var notes []string
-	var partings []divergence
+	var divergences []divergence
 	for name := range l.view.groups {
 		if p, ok := parseDivergence(name); ok {
 			notes = append(notes, name)
-			partings = append(partings, p)
+			divergences = append(divergences, p)
 		}
 	}
 	if len(notes) == 0 {
@@ -25,7 +25,7 @@ func (l *Log) Losses(follower cluster.TopicID) []string {
 	fills := l.fillsLocked()
 	for i, f := range fills {
 		end := min(f.end(), l.view.hwm)
-		for _, p := range partings {
+		for _, p := range divergences {
 			// A promotion that cuts into the newest fill loses nothing of it, because that fill resumes.
 			newest := i == len(fills)-1 || fills[i+1].History >= p.history && fills[i+1].At >= f.end()
 			if resumed := newest && p.at >= f.At; p.history > f.History && !resumed {

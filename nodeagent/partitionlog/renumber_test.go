@@ -28,7 +28,7 @@ func filled(t *testing.T, fs vfs.FS, n int) (*Store, *Log) {
 
 // A rolled-back log is renumbered, whether it is open or closed. It keeps its records and group positions, and reuses
 // no offset.
-func TestLogThatWasSetBackGetsNewOffsets(t *testing.T) {
+func TestRolledBackLogIsRenumbered(t *testing.T) {
 	for _, n := range []int{0, 50} {
 		for _, open := range []bool{true, false} {
 			s, l := filled(t, vfs.NewMem(), n)
@@ -66,15 +66,15 @@ func TestLogThatWasSetBackGetsNewOffsets(t *testing.T) {
 	}
 }
 
-func TestLogThatIsWholeKeepsItsOffsets(t *testing.T) {
+func TestIntactLogKeepsItsOffsets(t *testing.T) {
 	s, l := filled(t, vfs.NewMem(), 50)
 	must(t, s.Reached(part, 50, false))
 	if now, err := s.Log(part); err != nil || now != l {
-		t.Fatalf("it was opened anew: %v", err)
+		t.Fatalf("the log was reopened: %v", err)
 	}
 	must(t, s.Reached(part, 0, true))
 	if now, err := s.Log(part); err != nil || now.LogStart() < renumberStride {
-		t.Fatalf("a log of a disk that was set back begins at %d, %v", now.LogStart(), err)
+		t.Fatalf("a log of a rolled-back disk begins at %d, %v", now.LogStart(), err)
 	}
 }
 

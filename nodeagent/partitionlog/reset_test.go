@@ -41,7 +41,7 @@ func TestI10ResetWithoutALease(t *testing.T) {
 }
 
 // Retention and resets may get a Log just before it is closed. They must not block on its write lock.
-func TestNobodyWaitsForAnEndedLog(t *testing.T) {
+func TestClosedLogDoesNotBlockCallers(t *testing.T) {
 	s := openStore(t, vfs.NewMem(), 0)
 	l := openPart(t, s)
 	l.SetRetention(time.Hour)

@@ -19,8 +19,8 @@ import (
 // badDisk simulates a page cache that accepts all writes, on a disk whose syncs fail while failing is set.
 type badDisk struct {
 	*memdisk.FS
-	away bool
-	only string // fail only for files with this suffix
+	failing bool
+	only    string // fail only for files with this suffix
 }
 
 func newBadDisk() *badDisk {
@@ -30,15 +30,15 @@ func newBadDisk() *badDisk {
 }
 
 func (d *badDisk) fail(path string) error {
-	if d.away && strings.HasSuffix(path, d.only) {
+	if d.failing && strings.HasSuffix(path, d.only) {
 		return syscall.EIO
 	}
 	return nil
 }
 
 // restart simulates a process restart, which keeps the page cache. powerCut simulates a reboot, which loses it.
-func (d *badDisk) restart()  { d.FS, d.away = d.Restart(), false }
-func (d *badDisk) powerCut() { d.FS, d.away = d.PowerCut(nil), false }
+func (d *badDisk) restart()  { d.FS, d.failing = d.Restart(), false }
+func (d *badDisk) powerCut() { d.FS, d.failing = d.PowerCut(nil), false }
 
 // Linux reports a failed writeback only once, and keeps the page readable. Recovery must rewrite such bytes before
 // exposing them or acknowledging later records.
@@ -48,7 +48,7 @@ func TestI2AckedAfterAFailedSync(t *testing.T) {
 			d := newBadDisk()
 			l := openPart(t, openStore(t, d, 0))
 			put(t, l, rec(0))
-			d.away = true
+			d.failing = true
 			var recs []store.Record
 			for k := range failed {
 				recs = append(recs, rec(1+k))
@@ -75,11 +75,11 @@ func TestI2FailedSyncInARunningProcess(t *testing.T) {
 	d := newBadDisk()
 	l := openPart(t, openStore(t, d, 0))
 	put(t, l, rec(0))
-	d.away = true
+	d.failing = true
 	if _, err := l.Append(bg, []store.Record{rec(1)}); err == nil {
 		t.Fatal("an append was acknowledged that the disk refused")
 	}
-	d.away = false
+	d.failing = false
 	put(t, l, rec(2))
 	d.powerCut()
 	if got := values(t, openPart(t, openStore(t, d, 0))); !slices.Equal(got, []string{"k0", "k2"}) {
@@ -95,7 +95,7 @@ func TestCommittedOffsetAfterAFailedSync(t *testing.T) {
 	for _, off := range []cluster.Offset{1, 2} {
 		must(t, l.Commit("g", off, nil))
 	}
-	d.away = true
+	d.failing = true
 	if err := l.Commit("g", 5, nil); err == nil {
 		t.Fatal("a committed offset was acknowledged that the disk refused")
 	}
@@ -169,16 +169,16 @@ func (d *badDisk) loseWritten(t *testing.T, dir string) {
 // install calls Install twice. The first call fails to sync the state file.
 func install(t *testing.T, d *badDisk, st store.Staging) {
 	t.Helper()
-	d.away, d.only = true, stateName
+	d.failing, d.only = true, stateName
 	if err := st.Install(store.Pending{MoveID: 11, Handoff: 1}); err == nil {
 		t.Fatal("a copy was installed whose state file the disk refused")
 	}
-	d.away, d.only = false, ""
+	d.failing, d.only = false, ""
 	must(t, st.Install(store.Pending{MoveID: 11, Handoff: 1}))
 }
 
 // Opening after a clean shutdown syncs nothing. Opening after a crash rewrites only the end of the active segment.
-func TestOpeningWritesWhatIsNotProven(t *testing.T) {
+func TestOpenRewritesOnlyTheUnsyncedTail(t *testing.T) {
 	written, syncs := 0, 0
 	fs := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		switch op.Kind {

@@ -15,32 +15,32 @@ import (
 
 // fullFS simulates a full disk. While full is set, it writes only half of each write and creates no files, which makes
 // truncation fail too.
-type brimFS struct {
+type fullFS struct {
 	vfs.FS
 	full bool
 }
 
-func (f *brimFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (f *fullFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if f.full {
 		return nil, syscall.ENOSPC
 	}
 	return f.FS.Create(name, c)
 }
 
-func (f *brimFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
+func (f *fullFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
 	file, err := f.FS.OpenReadWrite(name, c, o...)
 	if err != nil {
 		return nil, err
 	}
-	return &brimFile{file, f}, nil
+	return &fullFile{file, f}, nil
 }
 
-type brimFile struct {
+type fullFile struct {
 	vfs.File
-	fs *brimFS
+	fs *fullFS
 }
 
-func (f *brimFile) WriteAt(b []byte, at int64) (int, error) {
+func (f *fullFile) WriteAt(b []byte, at int64) (int, error) {
 	if !f.fs.full {
 		return f.File.WriteAt(b, at)
 	}
@@ -50,9 +50,9 @@ func (f *brimFile) WriteAt(b []byte, at int64) (int, error) {
 
 // On a full disk, both a write and the truncation after it fail. Once space is freed, the file is reloaded from disk
 // and staging completes.
-func TestStagingGoesOnAfterAFullDisk(t *testing.T) {
+func TestStagingResumesAfterAFullDisk(t *testing.T) {
 	ctx, p := context.Background(), cluster.PartitionID{Topic: 7}
-	fs := &brimFS{FS: vfs.NewMem()}
+	fs := &fullFS{FS: vfs.NewMem()}
 	s := openStore(t, fs, 0)
 	var frames []byte
 	for i := range 20 {

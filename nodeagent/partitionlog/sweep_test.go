@@ -59,7 +59,7 @@ func TestRemovedCopyIsSwept(t *testing.T) {
 }
 
 // After a restart, leftover trash is swept, and new trash gets unused names.
-func TestSweepGoesOnAfterARestart(t *testing.T) {
+func TestSweepResumesAfterARestart(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, trashName, "7", "00000000000000000000.log")
 	must(t, os.MkdirAll(filepath.Dir(left), 0o755))
@@ -89,7 +89,7 @@ func TestSweepEndsWithTheStore(t *testing.T) {
 }
 
 // A failed sweep is reported, and a later one succeeds.
-func TestFailedSweepIsTold(t *testing.T) {
+func TestFailedSweepIsReported(t *testing.T) {
 	dir := t.TempDir()
 	errs := make(chan error, 10)
 	s := openDisk(t, dir, func(err error) { errs <- err })

@@ -75,7 +75,7 @@ func TestI5LostWriteback(t *testing.T) {
 		return
 	}
 	src := openReal(t, t.TempDir())
-	defer src.Shutdown() //nolint:errcheck // Not what is tried.
+	defer src.Shutdown() //nolint:errcheck // The source is not under test.
 	l := openPart(t, src)
 	for range 16 {
 		put(t, l, store.Record{Value: make([]byte, cluster.MaxRecordBytes)})
@@ -119,7 +119,7 @@ func TestI5LostWriteback(t *testing.T) {
 	must(t, dst.Shutdown())
 	thin.PowerCut()
 	dst = openReal(t, dir)
-	defer dst.Shutdown() //nolint:errcheck // It is unmounted next.
+	defer dst.Shutdown() //nolint:errcheck // The disk is unmounted next.
 	must(t, dst.ConfirmFlip(part, 11))
 	if err := dst.Open(part, 2); err != nil {
 		t.Fatal("after a power cut: ", err)

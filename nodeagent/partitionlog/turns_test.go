@@ -11,7 +11,7 @@ import (
 )
 
 // Copy steps are serialized only while clients are appending and the copy is not hurried.
-func TestCopyMakesWayForClients(t *testing.T) {
+func TestCopyYieldsToClients(t *testing.T) {
 	s := openDisk(t, t.TempDir(), nil)
 	l := openPart(t, s)
 	staged, err := s.Stage(bg, part, 9)
@@ -31,23 +31,23 @@ func TestCopyMakesWayForClients(t *testing.T) {
 		return alone
 	}
 	if alone() {
-		t.Error("nobody is served and copies wait for each other")
+		t.Error("copies are serialized without clients")
 	}
 	put(t, l, rec(0))
 	if !alone() {
-		t.Error("clients are served and copies take their steps at the same time")
+		t.Error("copies are not serialized while clients are served")
 	}
 	st.Hurry(true)
 	if alone() {
-		t.Error("clients wait for a copy, which waits for others")
+		t.Error("a hurried copy is serialized")
 	}
 	st.Hurry(false)
 	if !alone() {
-		t.Error("the copy hurries for ever")
+		t.Error("the copy is still hurried")
 	}
 	s.lastServed.Store(int64(time.Since(s.opened) - servingFor))
 	if alone() {
-		t.Error("nobody has been served for long and copies wait for each other")
+		t.Error("copies are still serialized after the clients have left")
 	}
 }
 
@@ -66,7 +66,7 @@ func TestCopyRests(t *testing.T) {
 	}
 	m := openStore(t, vfs.NewMem(), 0)
 	if m.served(); m.serving() {
-		t.Error("in memory there is no disk to leave to clients")
+		t.Error("an in-memory store counts as serving")
 	}
 }
 
@@ -77,11 +77,11 @@ func TestFinalizeHurries(t *testing.T) {
 	must(t, err)
 	s.served()
 	if !st.Yields() {
-		t.Error("a copy that has just begun does not make way")
+		t.Error("a new copy does not yield")
 	}
 	finalize(t, st, store.Manifest{})
 	if st.Yields() {
-		t.Error("Finalize makes way for others")
+		t.Error("the copy yields after Finalize")
 	}
 	must(t, st.Close())
 }

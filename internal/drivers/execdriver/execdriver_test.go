@@ -61,7 +61,7 @@ func TestMistakesInTheFileAreNamed(t *testing.T) {
 }
 
 // Shell syntax in a directory name must not be executed.
-func TestValuesAreNoCommands(t *testing.T) {
+func TestPlaceholderValuesAreNotExecuted(t *testing.T) {
 	p := driver.Partition{Name: "t/7", Directory: `/a b/$(touch /nowhere)'";exit 3`}
 	got, err := Run(within(t, 10*time.Second), `printf '%s|' "{directory}" {topic} {index} {partition} {key}; sh -c 'printf %s "{directory}"'`, p, "k")
 	if want := p.Directory + "|t|7|t/7|k|" + p.Directory; err != nil || got != want {
@@ -84,7 +84,7 @@ func TestVersionIsTheFirstNumber(t *testing.T) {
 }
 
 // A freeze fails if the stop command succeeds while the service still has a file open for writing.
-func TestAStopThatDidNotStopIsNoFreeze(t *testing.T) {
+func TestFreezeFailsIfStopLeavesAWriter(t *testing.T) {
 	dir := t.TempDir()
 	d := made(t, Commands{Version: "echo 1", Start: "true", Stop: "true"})
 	f, err := os.Create(filepath.Join(dir, "data"))
@@ -100,7 +100,7 @@ func TestAStopThatDidNotStopIsNoFreeze(t *testing.T) {
 	}
 }
 
-func TestACommandThatHangsIsEndedAndUnknown(t *testing.T) {
+func TestHungCommandTimesOut(t *testing.T) {
 	d := made(t, Commands{Version: "echo 1", Start: "true", Stop: "sleep 100 & wait"})
 	dir := t.TempDir()
 	f, err := os.Create(filepath.Join(dir, "data"))
@@ -153,7 +153,7 @@ func TestAHoldEnds(t *testing.T) {
 }
 
 // If the version command times out, Describe returns the previous result.
-func TestABusyHostKeepsItsStore(t *testing.T) {
+func TestDescribeKeepsItsResultAfterATimeout(t *testing.T) {
 	busy := filepath.Join(t.TempDir(), "busy")
 	d := made(t, Commands{Version: "test ! -e " + busy + " || sleep 10; echo 7", Start: "true", Stop: "true"})
 	for range 2 {

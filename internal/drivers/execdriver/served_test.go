@@ -42,7 +42,7 @@ func redisPage(t *testing.T) (d *Driver, cli func(args ...string) string) {
 
 // Another Redis already holds the partition's port. Open must fail although that server answers the start command's
 // ping, and Close must not stop it.
-func TestAnotherServiceIsNotThisOne(t *testing.T) {
+func TestUnrelatedServiceOnThePortIsNotAdopted(t *testing.T) {
 	d, cli := redisPage(t)
 	first := driver.Partition{Name: "a/0", Directory: filepath.Join(t.TempDir(), "first")}
 	second := driver.Partition{Name: "b/0", Directory: filepath.Join(t.TempDir(), "second")}
@@ -70,7 +70,7 @@ func TestAnotherServiceIsNotThisOne(t *testing.T) {
 }
 
 // Open waits for a service that comes up after the start command has returned.
-func TestAServiceMayNeedAWhile(t *testing.T) {
+func TestOpenWaitsForASlowService(t *testing.T) {
 	dir, socket := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "s")
 	d := made(t, Commands{
 		Version: "echo 7", Stop: "redis-cli -s " + socket + " shutdown nosave",

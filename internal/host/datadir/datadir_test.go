@@ -49,7 +49,7 @@ func TestOneDaemonAtATime(t *testing.T) {
 }
 
 // Acquire detects the locks of older releases, whose controllers use only flock and whose agents use only fcntl.
-func TestReleasedDaemonsAreSeen(t *testing.T) {
+func TestLocksOfOlderReleasesAreDetected(t *testing.T) {
 	if how := os.Getenv("HOLD_WITH"); how != "" {
 		hold(t, how, os.Getenv("HOLD_FILE"))
 		return
@@ -59,7 +59,7 @@ func TestReleasedDaemonsAreSeen(t *testing.T) {
 		if err := os.Mkdir(filepath.Join(dir, content), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		cmd := exec.Command(os.Args[0], "-test.run=^TestReleasedDaemonsAreSeen$")
+		cmd := exec.Command(os.Args[0], "-test.run=^TestLocksOfOlderReleasesAreDetected$")
 		cmd.Env = append(os.Environ(), "HOLD_WITH="+how, "HOLD_FILE="+filepath.Join(dir, LockFile))
 		in, err := cmd.StdinPipe()
 		if err != nil {
@@ -123,7 +123,7 @@ func TestDirectoryKeepsItsKind(t *testing.T) {
 
 // Older releases let a controller and an agent share a directory. The controller keeps it, and the agent's error
 // explains how to move out.
-func TestDirectoryOfBoth(t *testing.T) {
+func TestSharedDirectoryGoesToTheController(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"wal", "agentdb", "store"} {
 		if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {

@@ -31,7 +31,7 @@ func TestReserve(t *testing.T) {
 
 // When another process fills the disk, Pebble's writes wait for free space instead of ending the process or losing
 // data.
-func TestWritesWaitForRoom(t *testing.T) {
+func TestWritesWaitForFreeSpace(t *testing.T) {
 	small := mounts.NewSmall(t, 32<<20)
 	g := New(small.Dir, zap.NewNop())
 	db, err := pebble.Open(small.Dir+"/db", &pebble.Options{

@@ -52,7 +52,7 @@ func TestSuspensionsCount(t *testing.T) {
 }
 
 // On a host that was not suspended, Now agrees with time.Now.
-func TestNowIsTheTime(t *testing.T) {
+func TestNowMatchesTimeNow(t *testing.T) {
 	var c Clock
 	c.Now()
 	before := time.Now()

@@ -69,7 +69,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestWritersNamesWhoCanChangeAFile(t *testing.T) {
+func TestWritersFindsOpenAndMappedFiles(t *testing.T) {
 	for _, tc := range []struct {
 		how            string
 		counts, mapped bool
@@ -103,7 +103,7 @@ func TestWritersNamesWhoCanChangeAFile(t *testing.T) {
 }
 
 // Without leases, a process that cannot be inspected is an error, because it might be a writer.
-func TestWhatCannotBeSeenIsNoProof(t *testing.T) {
+func TestHiddenProcessIsAnErrorWithoutLeases(t *testing.T) {
 	proc, dir := t.TempDir(), t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "data"), nil, 0o600))
 	// Make "fd" a plain file, which even root cannot list.

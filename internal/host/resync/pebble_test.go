@@ -13,23 +13,23 @@ import (
 )
 
 // fatalLogger simulates a process that dies on Pebble's first fatal error.
-type mortal struct{ dead chan struct{} }
+type fatalLogger struct{ dead chan struct{} }
 
-func (mortal) Infof(string, ...any)  {}
-func (mortal) Errorf(string, ...any) {}
-func (m mortal) Fatalf(string, ...any) {
+func (fatalLogger) Infof(string, ...any)  {}
+func (fatalLogger) Errorf(string, ...any) {}
+func (m fatalLogger) Fatalf(string, ...any) {
 	close(m.dead)
 	select {}
 }
 
 // Pebble needs no resync: whatever it recovers when it opens is durable, even if an earlier sync of that data failed.
-func TestPebbleNeedsNone(t *testing.T) {
+func TestPebbleNeedsNoResync(t *testing.T) {
 	for _, file := range []string{".log", "MANIFEST"} {
 		t.Run(file, func(t *testing.T) {
-			var away atomic.Bool
+			var failing atomic.Bool
 			disk := memdisk.New(vfs.NewCrashableMem())
 			disk.Fail = func(path string) error {
-				if away.Load() && strings.Contains(path, file) {
+				if failing.Load() && strings.Contains(path, file) {
 					return syscall.EIO
 				}
 				return nil
@@ -45,20 +45,20 @@ func TestPebbleNeedsNone(t *testing.T) {
 				return db
 			}
 			dead := make(chan struct{})
-			db := open(mortal{dead})
-			away.Store(true)
+			db := open(fatalLogger{dead})
+			failing.Store(true)
 			go func() {
 				_ = db.Set([]byte("k"), []byte("v"), pebble.Sync)
 				_ = db.Flush()
 			}()
 			<-dead
-			away.Store(false)
+			failing.Store(false)
 			disk = disk.Restart()
-			if _, _, err := open(mortal{}).Get([]byte("k")); err != nil {
+			if _, _, err := open(fatalLogger{}).Get([]byte("k")); err != nil {
 				t.Fatalf("a restarted process reads: %v", err)
 			}
 			disk = disk.PowerCut(nil)
-			if _, _, err := open(mortal{}).Get([]byte("k")); err != nil {
+			if _, _, err := open(fatalLogger{}).Get([]byte("k")); err != nil {
 				t.Fatalf("after a power cut: %v; it was read before", err)
 			}
 		})
