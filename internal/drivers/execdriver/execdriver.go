@@ -72,7 +72,7 @@ var _ driver.Driver = (*Driver)(nil)
 
 const (
 	// startWait is how long to wait for a process to serve the directory after the start command has returned.
-	appear      = 10 * time.Second
+	startWait   = 10 * time.Second
 	pollStarted = 50 * time.Millisecond
 	holdTime    = 30 * time.Second
 	releaseTime = 10 * time.Second
@@ -162,7 +162,7 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 	if _, err = run(ctx, "start", d.commands.Start, p); err != nil {
 		return err
 	}
-	if err = served(ctx, p.Directory); err != nil {
+	if err = awaitServer(ctx, p.Directory); err != nil {
 		return err
 	}
 	// Release any hold that a previous run of the agent left behind.
@@ -172,8 +172,8 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 
 // awaitServer waits until a process serves dir. The start command's success is not enough, because another service may
 // have answered its readiness check.
-func served(ctx context.Context, dir string) error {
-	for end := time.Now().Add(appear); ; {
+func awaitServer(ctx context.Context, dir string) error {
+	for end := time.Now().Add(startWait); ; {
 		servers, err := openfiles.Servers(dir)
 		if err != nil || len(servers) > 0 {
 			return nil // if the processes cannot be inspected, trust the start command

@@ -53,7 +53,7 @@ func TestUnrelatedServiceOnThePortIsNotAdopted(t *testing.T) {
 		!strings.Contains(err.Error(), "no process uses "+second.Directory) {
 		t.Errorf("got %v", err)
 	}
-	if took := time.Since(begun); took > 2*appear {
+	if took := time.Since(begun); took > 2*startWait {
 		t.Errorf("that took %s", took)
 	}
 	if err := d.Close(within(t, time.Minute), second); err != nil {
