@@ -10,6 +10,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -79,6 +80,63 @@ func (MoveState) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{0}
 }
 
+// TopicFate says whether the data of a topic that does not exist may be deleted.
+type TopicFate int32
+
+const (
+	// Nothing is recorded. The data is kept.
+	TopicFate_TOPIC_FATE_UNSPECIFIED TopicFate = 0
+	// The deletion is recorded.
+	TopicFate_TOPIC_FATE_DELETED TopicFate = 1
+	// The release is recorded. The data is kept.
+	TopicFate_TOPIC_FATE_RELEASED TopicFate = 2
+	// The topic predates the recording of deletions, and the cluster was never restored.
+	TopicFate_TOPIC_FATE_PRESUMED_DELETED TopicFate = 3
+)
+
+// Enum value maps for TopicFate.
+var (
+	TopicFate_name = map[int32]string{
+		0: "TOPIC_FATE_UNSPECIFIED",
+		1: "TOPIC_FATE_DELETED",
+		2: "TOPIC_FATE_RELEASED",
+		3: "TOPIC_FATE_PRESUMED_DELETED",
+	}
+	TopicFate_value = map[string]int32{
+		"TOPIC_FATE_UNSPECIFIED":      0,
+		"TOPIC_FATE_DELETED":          1,
+		"TOPIC_FATE_RELEASED":         2,
+		"TOPIC_FATE_PRESUMED_DELETED": 3,
+	}
+)
+
+func (x TopicFate) Enum() *TopicFate {
+	p := new(TopicFate)
+	*p = x
+	return p
+}
+
+func (x TopicFate) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TopicFate) Descriptor() protoreflect.EnumDescriptor {
+	return file_naradplane_v1_node_service_proto_enumTypes[1].Descriptor()
+}
+
+func (TopicFate) Type() protoreflect.EnumType {
+	return &file_naradplane_v1_node_service_proto_enumTypes[1]
+}
+
+func (x TopicFate) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TopicFate.Descriptor instead.
+func (TopicFate) EnumDescriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{1}
+}
+
 // RegisterNodeRequest begins a node session.
 type RegisterNodeRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -99,7 +157,13 @@ type RegisterNodeRequest struct {
 	// unless this one was restored from a backup of it.
 	ClusterId string `protobuf:"bytes,9,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// The latest revision of that cluster that the node has seen; zero if unknown.
-	SeenRevision  uint64 `protobuf:"varint,10,opt,name=seen_revision,json=seenRevision,proto3" json:"seen_revision,omitempty"`
+	SeenRevision uint64 `protobuf:"varint,10,opt,name=seen_revision,json=seenRevision,proto3" json:"seen_revision,omitempty"`
+	// The first cluster in the chain of restores that led to cluster_id. A cluster that was restored from the same
+	// origin accepts the node. Empty from older agents.
+	OriginClusterId string `protobuf:"bytes,11,opt,name=origin_cluster_id,json=originClusterId,proto3" json:"origin_cluster_id,omitempty"`
+	// A node changes clusters only to one whose revisions begin above this one, so it never returns to an earlier
+	// restore and never sees an ID twice.
+	PriorRevision uint64 `protobuf:"varint,12,opt,name=prior_revision,json=priorRevision,proto3" json:"prior_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -200,6 +264,20 @@ func (x *RegisterNodeRequest) GetClusterId() string {
 func (x *RegisterNodeRequest) GetSeenRevision() uint64 {
 	if x != nil {
 		return x.SeenRevision
+	}
+	return 0
+}
+
+func (x *RegisterNodeRequest) GetOriginClusterId() string {
+	if x != nil {
+		return x.OriginClusterId
+	}
+	return ""
+}
+
+func (x *RegisterNodeRequest) GetPriorRevision() uint64 {
+	if x != nil {
+		return x.PriorRevision
 	}
 	return 0
 }
@@ -426,7 +504,12 @@ type ClaimPartitionsRequest struct {
 	// Topics of the claimed copies, as the node knows them.
 	Topics []*Topic `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
 	// This is the last part.
-	Last          bool `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
+	Last bool `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
+	// Other topics that the node remembers. Only their retention is used.
+	Retentions []*Topic `protobuf:"bytes,6,rep,name=retentions,proto3" json:"retentions,omitempty"`
+	// The revisions of the node's current view and of its view before the last restore that it saw. The topics existed
+	// at the highest of these that precedes this cluster.
+	SeenRevisions []uint64 `protobuf:"varint,7,rep,packed,name=seen_revisions,json=seenRevisions,proto3" json:"seen_revisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -494,6 +577,20 @@ func (x *ClaimPartitionsRequest) GetLast() bool {
 		return x.Last
 	}
 	return false
+}
+
+func (x *ClaimPartitionsRequest) GetRetentions() []*Topic {
+	if x != nil {
+		return x.Retentions
+	}
+	return nil
+}
+
+func (x *ClaimPartitionsRequest) GetSeenRevisions() []uint64 {
+	if x != nil {
+		return x.SeenRevisions
+	}
+	return nil
 }
 
 // ClaimPartitionsResponse answers ClaimPartitions.
@@ -717,6 +814,13 @@ type HeartbeatRequest struct {
 	SeenRevision uint64 `protobuf:"varint,24,opt,name=seen_revision,json=seenRevision,proto3" json:"seen_revision,omitempty"`
 	// What the node can and cannot serve. It supersedes unserved and opening, which older controllers read.
 	Health *HealthReport `protobuf:"bytes,25,opt,name=health,proto3" json:"health,omitempty"`
+	// The cluster that registered this incarnation. Any other cluster refuses the heartbeat. Empty from older agents.
+	ClusterId string `protobuf:"bytes,50,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The first few copies and queues that are kept although their topic does not exist, and their total number.
+	Orphans     []*OrphanedData `protobuf:"bytes,51,rep,name=orphans,proto3" json:"orphans,omitempty"`
+	OrphanCount uint32          `protobuf:"varint,52,opt,name=orphan_count,json=orphanCount,proto3" json:"orphan_count,omitempty"`
+	// The number of topics to which the node applies an unconfirmed retention, because its disk is nearly full.
+	UnconfirmedRetentions uint32 `protobuf:"varint,53,opt,name=unconfirmed_retentions,json=unconfirmedRetentions,proto3" json:"unconfirmed_retentions,omitempty"`
 	// The audits of moves away from this node. Absent if the agent does not audit moves.
 	Audits        *AuditReport `protobuf:"bytes,60,opt,name=audits,proto3" json:"audits,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -935,6 +1039,34 @@ func (x *HeartbeatRequest) GetHealth() *HealthReport {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *HeartbeatRequest) GetOrphans() []*OrphanedData {
+	if x != nil {
+		return x.Orphans
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetOrphanCount() uint32 {
+	if x != nil {
+		return x.OrphanCount
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetUnconfirmedRetentions() uint32 {
+	if x != nil {
+		return x.UnconfirmedRetentions
+	}
+	return 0
+}
+
 func (x *HeartbeatRequest) GetAudits() *AuditReport {
 	if x != nil {
 		return x.Audits
@@ -1093,6 +1225,60 @@ func (x *AuditProblem) GetDirectory() string {
 	return ""
 }
 
+// OrphanedData is a copy or a queue of a topic that does not exist and has no record of a deletion.
+type OrphanedData struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Copy  *SetAsideCopy          `protobuf:"bytes,1,opt,name=copy,proto3" json:"copy,omitempty"`
+	// The topic was released, so the copy is a leftover of an earlier move.
+	Released      bool `protobuf:"varint,2,opt,name=released,proto3" json:"released,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OrphanedData) Reset() {
+	*x = OrphanedData{}
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OrphanedData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OrphanedData) ProtoMessage() {}
+
+func (x *OrphanedData) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OrphanedData.ProtoReflect.Descriptor instead.
+func (*OrphanedData) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *OrphanedData) GetCopy() *SetAsideCopy {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
+func (x *OrphanedData) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
+}
+
 // HealthReport is the result of an agent's checks of its disks and of the partitions that it owns.
 type HealthReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1108,7 +1294,7 @@ type HealthReport struct {
 
 func (x *HealthReport) Reset() {
 	*x = HealthReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1306,7 @@ func (x *HealthReport) String() string {
 func (*HealthReport) ProtoMessage() {}
 
 func (x *HealthReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1319,7 @@ func (x *HealthReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReport.ProtoReflect.Descriptor instead.
 func (*HealthReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HealthReport) GetChecked() uint32 {
@@ -1174,7 +1360,7 @@ type HealthProblem struct {
 
 func (x *HealthProblem) Reset() {
 	*x = HealthProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1186,7 +1372,7 @@ func (x *HealthProblem) String() string {
 func (*HealthProblem) ProtoMessage() {}
 
 func (x *HealthProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1199,7 +1385,7 @@ func (x *HealthProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
 func (*HealthProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HealthProblem) GetPartition() *Partition {
@@ -1248,7 +1434,7 @@ type FollowReport struct {
 
 func (x *FollowReport) Reset() {
 	*x = FollowReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1260,7 +1446,7 @@ func (x *FollowReport) String() string {
 func (*FollowReport) ProtoMessage() {}
 
 func (x *FollowReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1273,7 +1459,7 @@ func (x *FollowReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowReport.ProtoReflect.Descriptor instead.
 func (*FollowReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FollowReport) GetTopicId() uint64 {
@@ -1336,7 +1522,7 @@ type LostPeer struct {
 
 func (x *LostPeer) Reset() {
 	*x = LostPeer{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1348,7 +1534,7 @@ func (x *LostPeer) String() string {
 func (*LostPeer) ProtoMessage() {}
 
 func (x *LostPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1361,7 +1547,7 @@ func (x *LostPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostPeer.ProtoReflect.Descriptor instead.
 func (*LostPeer) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LostPeer) GetAddress() string {
@@ -1389,7 +1575,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1587,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1600,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PartitionProblem) GetPartition() *Partition {
@@ -1451,7 +1637,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1649,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1662,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HeartbeatResponse) GetLeaseTtl() *durationpb.Duration {
@@ -1540,7 +1726,7 @@ type MoveOrder struct {
 
 func (x *MoveOrder) Reset() {
 	*x = MoveOrder{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1738,7 @@ func (x *MoveOrder) String() string {
 func (*MoveOrder) ProtoMessage() {}
 
 func (x *MoveOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1751,7 @@ func (x *MoveOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveOrder.ProtoReflect.Descriptor instead.
 func (*MoveOrder) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MoveOrder) GetPartition() *Partition {
@@ -1622,7 +1808,7 @@ type WatchNodeRequest struct {
 
 func (x *WatchNodeRequest) Reset() {
 	*x = WatchNodeRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1820,7 @@ func (x *WatchNodeRequest) String() string {
 func (*WatchNodeRequest) ProtoMessage() {}
 
 func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1833,7 @@ func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodeRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *WatchNodeRequest) GetNodeId() string {
@@ -1683,7 +1869,7 @@ type WatchNodeResponse struct {
 
 func (x *WatchNodeResponse) Reset() {
 	*x = WatchNodeResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1881,7 @@ func (x *WatchNodeResponse) String() string {
 func (*WatchNodeResponse) ProtoMessage() {}
 
 func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +1894,7 @@ func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodeResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WatchNodeResponse) GetRevision() uint64 {
@@ -1790,7 +1976,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1988,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +2001,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WatchRoutesRequest) GetAfterRevision() uint64 {
@@ -1851,7 +2037,7 @@ type WatchRoutesResponse struct {
 
 func (x *WatchRoutesResponse) Reset() {
 	*x = WatchRoutesResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +2049,7 @@ func (x *WatchRoutesResponse) String() string {
 func (*WatchRoutesResponse) ProtoMessage() {}
 
 func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +2062,7 @@ func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesResponse.ProtoReflect.Descriptor instead.
 func (*WatchRoutesResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WatchRoutesResponse) GetRevision() uint64 {
@@ -1957,7 +2143,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2155,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2168,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Snapshot) GetFirst() bool {
@@ -2016,7 +2202,7 @@ type Delta struct {
 
 func (x *Delta) Reset() {
 	*x = Delta{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2028,7 +2214,7 @@ func (x *Delta) String() string {
 func (*Delta) ProtoMessage() {}
 
 func (x *Delta) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2041,7 +2227,7 @@ func (x *Delta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delta.ProtoReflect.Descriptor instead.
 func (*Delta) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Delta) GetChanges() []*Change {
@@ -2060,7 +2246,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2072,7 +2258,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2085,7 +2271,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 // GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -2101,7 +2287,7 @@ type GetAssignmentRequest struct {
 
 func (x *GetAssignmentRequest) Reset() {
 	*x = GetAssignmentRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2299,7 @@ func (x *GetAssignmentRequest) String() string {
 func (*GetAssignmentRequest) ProtoMessage() {}
 
 func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2312,7 @@ func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentRequest.ProtoReflect.Descriptor instead.
 func (*GetAssignmentRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetAssignmentRequest) GetTopicId() uint64 {
@@ -2166,14 +2352,18 @@ type GetAssignmentResponse struct {
 	// The move can be rolled back if the destination fails to start the service.
 	Revertible bool `protobuf:"varint,30,opt,name=revertible,proto3" json:"revertible,omitempty"`
 	// The owner reports damage or I/O errors in its copy, or a failing disk. Only the leader sets it.
-	OwnerDamaged  bool `protobuf:"varint,31,opt,name=owner_damaged,json=ownerDamaged,proto3" json:"owner_damaged,omitempty"`
+	OwnerDamaged bool `protobuf:"varint,31,opt,name=owner_damaged,json=ownerDamaged,proto3" json:"owner_damaged,omitempty"`
+	// The cluster that answers. Empty from older controllers.
+	ClusterId string `protobuf:"bytes,50,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// Why the topic does not exist. Absent if it exists, and from older controllers.
+	Absence       *TopicAbsence `protobuf:"bytes,51,opt,name=absence,proto3" json:"absence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetAssignmentResponse) Reset() {
 	*x = GetAssignmentResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2185,7 +2375,7 @@ func (x *GetAssignmentResponse) String() string {
 func (*GetAssignmentResponse) ProtoMessage() {}
 
 func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2198,7 +2388,7 @@ func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentResponse.ProtoReflect.Descriptor instead.
 func (*GetAssignmentResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetAssignmentResponse) GetRevision() uint64 {
@@ -2257,6 +2447,90 @@ func (x *GetAssignmentResponse) GetOwnerDamaged() bool {
 	return false
 }
 
+func (x *GetAssignmentResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *GetAssignmentResponse) GetAbsence() *TopicAbsence {
+	if x != nil {
+		return x.Absence
+	}
+	return nil
+}
+
+// TopicAbsence is what the controllers know about a topic that does not exist.
+type TopicAbsence struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Fate  TopicFate              `protobuf:"varint,1,opt,name=fate,proto3,enum=naradplane.v1.TopicFate" json:"fate,omitempty"`
+	// The topic's name and creation time, and the revision that removed it. Set only if the removal is recorded.
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicAbsence) Reset() {
+	*x = TopicAbsence{}
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicAbsence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicAbsence) ProtoMessage() {}
+
+func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicAbsence.ProtoReflect.Descriptor instead.
+func (*TopicAbsence) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *TopicAbsence) GetFate() TopicFate {
+	if x != nil {
+		return x.Fate
+	}
+	return TopicFate_TOPIC_FATE_UNSPECIFIED
+}
+
+func (x *TopicAbsence) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TopicAbsence) GetCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return nil
+}
+
+func (x *TopicAbsence) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // GrantHandoffRequest comes from the source.
 type GrantHandoffRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -2273,7 +2547,7 @@ type GrantHandoffRequest struct {
 
 func (x *GrantHandoffRequest) Reset() {
 	*x = GrantHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2559,7 @@ func (x *GrantHandoffRequest) String() string {
 func (*GrantHandoffRequest) ProtoMessage() {}
 
 func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2572,7 @@ func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffRequest.ProtoReflect.Descriptor instead.
 func (*GrantHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GrantHandoffRequest) GetTopicId() uint64 {
@@ -2355,7 +2629,7 @@ type GrantHandoffResponse struct {
 
 func (x *GrantHandoffResponse) Reset() {
 	*x = GrantHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2641,7 @@ func (x *GrantHandoffResponse) String() string {
 func (*GrantHandoffResponse) ProtoMessage() {}
 
 func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2654,7 @@ func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffResponse.ProtoReflect.Descriptor instead.
 func (*GrantHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GrantHandoffResponse) GetRevision() uint64 {
@@ -2421,7 +2695,7 @@ type RevokeHandoffRequest struct {
 
 func (x *RevokeHandoffRequest) Reset() {
 	*x = RevokeHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2433,7 +2707,7 @@ func (x *RevokeHandoffRequest) String() string {
 func (*RevokeHandoffRequest) ProtoMessage() {}
 
 func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2446,7 +2720,7 @@ func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffRequest.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RevokeHandoffRequest) GetTopicId() uint64 {
@@ -2508,7 +2782,7 @@ type OpenFailure struct {
 
 func (x *OpenFailure) Reset() {
 	*x = OpenFailure{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2520,7 +2794,7 @@ func (x *OpenFailure) String() string {
 func (*OpenFailure) ProtoMessage() {}
 
 func (x *OpenFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2533,7 +2807,7 @@ func (x *OpenFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFailure.ProtoReflect.Descriptor instead.
 func (*OpenFailure) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OpenFailure) GetNodeId() string {
@@ -2580,7 +2854,7 @@ type RevokeHandoffResponse struct {
 
 func (x *RevokeHandoffResponse) Reset() {
 	*x = RevokeHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2592,7 +2866,7 @@ func (x *RevokeHandoffResponse) String() string {
 func (*RevokeHandoffResponse) ProtoMessage() {}
 
 func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2605,7 +2879,7 @@ func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffResponse.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RevokeHandoffResponse) GetRevision() uint64 {
@@ -2651,7 +2925,7 @@ type CompleteMoveRequest struct {
 
 func (x *CompleteMoveRequest) Reset() {
 	*x = CompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2663,7 +2937,7 @@ func (x *CompleteMoveRequest) String() string {
 func (*CompleteMoveRequest) ProtoMessage() {}
 
 func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2676,7 +2950,7 @@ func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*CompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CompleteMoveRequest) GetTopicId() uint64 {
@@ -2725,7 +2999,7 @@ type CompleteMoveResponse struct {
 
 func (x *CompleteMoveResponse) Reset() {
 	*x = CompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2737,7 +3011,7 @@ func (x *CompleteMoveResponse) String() string {
 func (*CompleteMoveResponse) ProtoMessage() {}
 
 func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2750,7 +3024,7 @@ func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*CompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CompleteMoveResponse) GetRevision() uint64 {
@@ -2787,7 +3061,7 @@ type ForceCompleteMoveRequest struct {
 
 func (x *ForceCompleteMoveRequest) Reset() {
 	*x = ForceCompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +3073,7 @@ func (x *ForceCompleteMoveRequest) String() string {
 func (*ForceCompleteMoveRequest) ProtoMessage() {}
 
 func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +3086,7 @@ func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ForceCompleteMoveRequest) GetTopicId() uint64 {
@@ -2875,7 +3149,7 @@ type ForceCompleteMoveResponse struct {
 
 func (x *ForceCompleteMoveResponse) Reset() {
 	*x = ForceCompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +3161,7 @@ func (x *ForceCompleteMoveResponse) String() string {
 func (*ForceCompleteMoveResponse) ProtoMessage() {}
 
 func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +3174,7 @@ func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ForceCompleteMoveResponse) GetRevision() uint64 {
@@ -2935,7 +3209,7 @@ type ReportOpenedRequest struct {
 
 func (x *ReportOpenedRequest) Reset() {
 	*x = ReportOpenedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3221,7 @@ func (x *ReportOpenedRequest) String() string {
 func (*ReportOpenedRequest) ProtoMessage() {}
 
 func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3234,7 @@ func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedRequest.ProtoReflect.Descriptor instead.
 func (*ReportOpenedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReportOpenedRequest) GetTopicId() uint64 {
@@ -3015,7 +3289,7 @@ type ReportOpenedResponse struct {
 
 func (x *ReportOpenedResponse) Reset() {
 	*x = ReportOpenedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3301,7 @@ func (x *ReportOpenedResponse) String() string {
 func (*ReportOpenedResponse) ProtoMessage() {}
 
 func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3314,7 @@ func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedResponse.ProtoReflect.Descriptor instead.
 func (*ReportOpenedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReportOpenedResponse) GetRevision() uint64 {
@@ -3063,7 +3337,7 @@ type ReportReclaimedRequest struct {
 
 func (x *ReportReclaimedRequest) Reset() {
 	*x = ReportReclaimedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3349,7 @@ func (x *ReportReclaimedRequest) String() string {
 func (*ReportReclaimedRequest) ProtoMessage() {}
 
 func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3362,7 @@ func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedRequest.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReportReclaimedRequest) GetTopicId() uint64 {
@@ -3129,7 +3403,7 @@ type ReportReclaimedResponse struct {
 
 func (x *ReportReclaimedResponse) Reset() {
 	*x = ReportReclaimedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3141,7 +3415,7 @@ func (x *ReportReclaimedResponse) String() string {
 func (*ReportReclaimedResponse) ProtoMessage() {}
 
 func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3154,7 +3428,7 @@ func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedResponse.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReportReclaimedResponse) GetRevision() uint64 {
@@ -3168,7 +3442,7 @@ var File_naradplane_v1_node_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\n" +
-	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xbb\x02\n" +
+	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\x8e\x03\n" +
 	"\x13RegisterNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -3182,7 +3456,9 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\t \x01(\tR\tclusterId\x12#\n" +
 	"\rseen_revision\x18\n" +
-	" \x01(\x04R\fseenRevision\"\xdd\x01\n" +
+	" \x01(\x04R\fseenRevision\x12*\n" +
+	"\x11origin_cluster_id\x18\v \x01(\tR\x0foriginClusterId\x12%\n" +
+	"\x0eprior_revision\x18\f \x01(\x04R\rpriorRevision\"\xdd\x01\n" +
 	"\x14RegisterNodeResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +
@@ -3199,13 +3475,17 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\amarkers\x18\x05 \x03(\v2\x1b.naradplane.v1.OutboundMoveR\amarkers\"I\n" +
 	"\fOutboundMove\x12\x17\n" +
 	"\amove_id\x18\x01 \x01(\x04R\x06moveId\x12 \n" +
-	"\vdestination\x18\x02 \x01(\tR\vdestination\"\xc7\x01\n" +
+	"\vdestination\x18\x02 \x01(\tR\vdestination\"\xa4\x02\n" +
 	"\x16ClaimPartitionsRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x120\n" +
 	"\x06claims\x18\x03 \x03(\v2\x18.naradplane.v1.CopyClaimR\x06claims\x12,\n" +
 	"\x06topics\x18\x04 \x03(\v2\x14.naradplane.v1.TopicR\x06topics\x12\x12\n" +
-	"\x04last\x18\x05 \x01(\bR\x04last\"5\n" +
+	"\x04last\x18\x05 \x01(\bR\x04last\x124\n" +
+	"\n" +
+	"retentions\x18\x06 \x03(\v2\x14.naradplane.v1.TopicR\n" +
+	"retentions\x12%\n" +
+	"\x0eseen_revisions\x18\a \x03(\x04R\rseenRevisions\"5\n" +
 	"\x17ClaimPartitionsResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"o\n" +
 	"\rPartitionSize\x126\n" +
@@ -3217,8 +3497,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\x90\n" +
-	"\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xc0\v\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -3247,7 +3526,12 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x05level\x18\x16 \x01(\rR\x05level\x129\n" +
 	"\tfollowing\x18\x17 \x03(\v2\x1b.naradplane.v1.FollowReportR\tfollowing\x12#\n" +
 	"\rseen_revision\x18\x18 \x01(\x04R\fseenRevision\x123\n" +
-	"\x06health\x18\x19 \x01(\v2\x1b.naradplane.v1.HealthReportR\x06health\x122\n" +
+	"\x06health\x18\x19 \x01(\v2\x1b.naradplane.v1.HealthReportR\x06health\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x182 \x01(\tR\tclusterId\x125\n" +
+	"\aorphans\x183 \x03(\v2\x1b.naradplane.v1.OrphanedDataR\aorphans\x12!\n" +
+	"\forphan_count\x184 \x01(\rR\vorphanCount\x125\n" +
+	"\x16unconfirmed_retentions\x185 \x01(\rR\x15unconfirmedRetentions\x122\n" +
 	"\x06audits\x18< \x01(\v2\x1a.naradplane.v1.AuditReportR\x06audits\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -3262,7 +3546,10 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x06failed\x18\x03 \x01(\bR\x06failed\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x1a\n" +
 	"\bidentity\x18\x05 \x01(\x04R\bidentity\x12\x1c\n" +
-	"\tdirectory\x18\x06 \x01(\tR\tdirectory\"\xea\x01\n" +
+	"\tdirectory\x18\x06 \x01(\tR\tdirectory\"[\n" +
+	"\fOrphanedData\x12/\n" +
+	"\x04copy\x18\x01 \x01(\v2\x1b.naradplane.v1.SetAsideCopyR\x04copy\x12\x1a\n" +
+	"\breleased\x18\x02 \x01(\bR\breleased\"\xea\x01\n" +
 	"\fHealthReport\x12\x18\n" +
 	"\achecked\x18\x01 \x01(\rR\achecked\x128\n" +
 	"\bproblems\x18\x02 \x03(\v2\x1c.naradplane.v1.HealthProblemR\bproblems\x12H\n" +
@@ -3336,7 +3623,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x14GetAssignmentRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
-	"\amove_id\x18\x03 \x01(\x04R\x06moveId\"\xee\x02\n" +
+	"\amove_id\x18\x03 \x01(\x04R\x06moveId\"\xc4\x03\n" +
 	"\x15GetAssignmentResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x129\n" +
 	"\n" +
@@ -3350,7 +3637,16 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\n" +
 	"revertible\x18\x1e \x01(\bR\n" +
 	"revertible\x12#\n" +
-	"\rowner_damaged\x18\x1f \x01(\bR\fownerDamaged\"\xb9\x01\n" +
+	"\rowner_damaged\x18\x1f \x01(\bR\fownerDamaged\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x182 \x01(\tR\tclusterId\x125\n" +
+	"\aabsence\x183 \x01(\v2\x1b.naradplane.v1.TopicAbsenceR\aabsence\"\xa7\x01\n" +
+	"\fTopicAbsence\x12,\n" +
+	"\x04fate\x18\x01 \x01(\x0e2\x18.naradplane.v1.TopicFateR\x04fate\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x129\n" +
+	"\n" +
+	"created_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"\xb9\x01\n" +
 	"\x13GrantHandoffRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -3424,7 +3720,12 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x16MOVE_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12MOVE_STATE_CURRENT\x10\x01\x12\x14\n" +
 	"\x10MOVE_STATE_ENDED\x10\x02\x12\x18\n" +
-	"\x14MOVE_STATE_FORGOTTEN\x10\x032\xc7\t\n" +
+	"\x14MOVE_STATE_FORGOTTEN\x10\x03*y\n" +
+	"\tTopicFate\x12\x1a\n" +
+	"\x16TOPIC_FATE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12TOPIC_FATE_DELETED\x10\x01\x12\x17\n" +
+	"\x13TOPIC_FATE_RELEASED\x10\x02\x12\x1f\n" +
+	"\x1bTOPIC_FATE_PRESUMED_DELETED\x10\x032\xc7\t\n" +
 	"\vNodeService\x12a\n" +
 	"\fRegisterNode\x12\".naradplane.v1.RegisterNodeRequest\x1a#.naradplane.v1.RegisterNodeResponse\"\b\x82\xb5\x18\x04\b\x01\x10\x04\x12X\n" +
 	"\tHeartbeat\x12\x1f.naradplane.v1.HeartbeatRequest\x1a .naradplane.v1.HeartbeatResponse\"\b\x82\xb5\x18\x04\b\x01\x10\x04\x12j\n" +
@@ -3451,142 +3752,153 @@ func file_naradplane_v1_node_service_proto_rawDescGZIP() []byte {
 	return file_naradplane_v1_node_service_proto_rawDescData
 }
 
-var file_naradplane_v1_node_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_naradplane_v1_node_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(MoveState)(0),                    // 0: naradplane.v1.MoveState
-	(*RegisterNodeRequest)(nil),       // 1: naradplane.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),      // 2: naradplane.v1.RegisterNodeResponse
-	(*CopyClaim)(nil),                 // 3: naradplane.v1.CopyClaim
-	(*OutboundMove)(nil),              // 4: naradplane.v1.OutboundMove
-	(*ClaimPartitionsRequest)(nil),    // 5: naradplane.v1.ClaimPartitionsRequest
-	(*ClaimPartitionsResponse)(nil),   // 6: naradplane.v1.ClaimPartitionsResponse
-	(*PartitionSize)(nil),             // 7: naradplane.v1.PartitionSize
-	(*SetBack)(nil),                   // 8: naradplane.v1.SetBack
-	(*HeartbeatRequest)(nil),          // 9: naradplane.v1.HeartbeatRequest
-	(*AuditReport)(nil),               // 10: naradplane.v1.AuditReport
-	(*AuditProblem)(nil),              // 11: naradplane.v1.AuditProblem
-	(*HealthReport)(nil),              // 12: naradplane.v1.HealthReport
-	(*HealthProblem)(nil),             // 13: naradplane.v1.HealthProblem
-	(*FollowReport)(nil),              // 14: naradplane.v1.FollowReport
-	(*LostPeer)(nil),                  // 15: naradplane.v1.LostPeer
-	(*PartitionProblem)(nil),          // 16: naradplane.v1.PartitionProblem
-	(*HeartbeatResponse)(nil),         // 17: naradplane.v1.HeartbeatResponse
-	(*MoveOrder)(nil),                 // 18: naradplane.v1.MoveOrder
-	(*WatchNodeRequest)(nil),          // 19: naradplane.v1.WatchNodeRequest
-	(*WatchNodeResponse)(nil),         // 20: naradplane.v1.WatchNodeResponse
-	(*WatchRoutesRequest)(nil),        // 21: naradplane.v1.WatchRoutesRequest
-	(*WatchRoutesResponse)(nil),       // 22: naradplane.v1.WatchRoutesResponse
-	(*Snapshot)(nil),                  // 23: naradplane.v1.Snapshot
-	(*Delta)(nil),                     // 24: naradplane.v1.Delta
-	(*Progress)(nil),                  // 25: naradplane.v1.Progress
-	(*GetAssignmentRequest)(nil),      // 26: naradplane.v1.GetAssignmentRequest
-	(*GetAssignmentResponse)(nil),     // 27: naradplane.v1.GetAssignmentResponse
-	(*GrantHandoffRequest)(nil),       // 28: naradplane.v1.GrantHandoffRequest
-	(*GrantHandoffResponse)(nil),      // 29: naradplane.v1.GrantHandoffResponse
-	(*RevokeHandoffRequest)(nil),      // 30: naradplane.v1.RevokeHandoffRequest
-	(*OpenFailure)(nil),               // 31: naradplane.v1.OpenFailure
-	(*RevokeHandoffResponse)(nil),     // 32: naradplane.v1.RevokeHandoffResponse
-	(*CompleteMoveRequest)(nil),       // 33: naradplane.v1.CompleteMoveRequest
-	(*CompleteMoveResponse)(nil),      // 34: naradplane.v1.CompleteMoveResponse
-	(*ForceCompleteMoveRequest)(nil),  // 35: naradplane.v1.ForceCompleteMoveRequest
-	(*ForceCompleteMoveResponse)(nil), // 36: naradplane.v1.ForceCompleteMoveResponse
-	(*ReportOpenedRequest)(nil),       // 37: naradplane.v1.ReportOpenedRequest
-	(*ReportOpenedResponse)(nil),      // 38: naradplane.v1.ReportOpenedResponse
-	(*ReportReclaimedRequest)(nil),    // 39: naradplane.v1.ReportReclaimedRequest
-	(*ReportReclaimedResponse)(nil),   // 40: naradplane.v1.ReportReclaimedResponse
-	nil,                               // 41: naradplane.v1.HeartbeatRequest.LabelsEntry
-	nil,                               // 42: naradplane.v1.HealthReport.UnhealthyEntry
-	(*Node)(nil),                      // 43: naradplane.v1.Node
-	(*PartitionOffset)(nil),           // 44: naradplane.v1.PartitionOffset
-	(*Partition)(nil),                 // 45: naradplane.v1.Partition
-	(*Topic)(nil),                     // 46: naradplane.v1.Topic
-	(*MoveProgress)(nil),              // 47: naradplane.v1.MoveProgress
-	(*NodeStore)(nil),                 // 48: naradplane.v1.NodeStore
-	(*durationpb.Duration)(nil),       // 49: google.protobuf.Duration
-	(*Change)(nil),                    // 50: naradplane.v1.Change
-	(*Assignment)(nil),                // 51: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 52: naradplane.v1.Outcome
-	(*MoveStats)(nil),                 // 53: naradplane.v1.MoveStats
+	(TopicFate)(0),                    // 1: naradplane.v1.TopicFate
+	(*RegisterNodeRequest)(nil),       // 2: naradplane.v1.RegisterNodeRequest
+	(*RegisterNodeResponse)(nil),      // 3: naradplane.v1.RegisterNodeResponse
+	(*CopyClaim)(nil),                 // 4: naradplane.v1.CopyClaim
+	(*OutboundMove)(nil),              // 5: naradplane.v1.OutboundMove
+	(*ClaimPartitionsRequest)(nil),    // 6: naradplane.v1.ClaimPartitionsRequest
+	(*ClaimPartitionsResponse)(nil),   // 7: naradplane.v1.ClaimPartitionsResponse
+	(*PartitionSize)(nil),             // 8: naradplane.v1.PartitionSize
+	(*SetBack)(nil),                   // 9: naradplane.v1.SetBack
+	(*HeartbeatRequest)(nil),          // 10: naradplane.v1.HeartbeatRequest
+	(*AuditReport)(nil),               // 11: naradplane.v1.AuditReport
+	(*AuditProblem)(nil),              // 12: naradplane.v1.AuditProblem
+	(*OrphanedData)(nil),              // 13: naradplane.v1.OrphanedData
+	(*HealthReport)(nil),              // 14: naradplane.v1.HealthReport
+	(*HealthProblem)(nil),             // 15: naradplane.v1.HealthProblem
+	(*FollowReport)(nil),              // 16: naradplane.v1.FollowReport
+	(*LostPeer)(nil),                  // 17: naradplane.v1.LostPeer
+	(*PartitionProblem)(nil),          // 18: naradplane.v1.PartitionProblem
+	(*HeartbeatResponse)(nil),         // 19: naradplane.v1.HeartbeatResponse
+	(*MoveOrder)(nil),                 // 20: naradplane.v1.MoveOrder
+	(*WatchNodeRequest)(nil),          // 21: naradplane.v1.WatchNodeRequest
+	(*WatchNodeResponse)(nil),         // 22: naradplane.v1.WatchNodeResponse
+	(*WatchRoutesRequest)(nil),        // 23: naradplane.v1.WatchRoutesRequest
+	(*WatchRoutesResponse)(nil),       // 24: naradplane.v1.WatchRoutesResponse
+	(*Snapshot)(nil),                  // 25: naradplane.v1.Snapshot
+	(*Delta)(nil),                     // 26: naradplane.v1.Delta
+	(*Progress)(nil),                  // 27: naradplane.v1.Progress
+	(*GetAssignmentRequest)(nil),      // 28: naradplane.v1.GetAssignmentRequest
+	(*GetAssignmentResponse)(nil),     // 29: naradplane.v1.GetAssignmentResponse
+	(*TopicAbsence)(nil),              // 30: naradplane.v1.TopicAbsence
+	(*GrantHandoffRequest)(nil),       // 31: naradplane.v1.GrantHandoffRequest
+	(*GrantHandoffResponse)(nil),      // 32: naradplane.v1.GrantHandoffResponse
+	(*RevokeHandoffRequest)(nil),      // 33: naradplane.v1.RevokeHandoffRequest
+	(*OpenFailure)(nil),               // 34: naradplane.v1.OpenFailure
+	(*RevokeHandoffResponse)(nil),     // 35: naradplane.v1.RevokeHandoffResponse
+	(*CompleteMoveRequest)(nil),       // 36: naradplane.v1.CompleteMoveRequest
+	(*CompleteMoveResponse)(nil),      // 37: naradplane.v1.CompleteMoveResponse
+	(*ForceCompleteMoveRequest)(nil),  // 38: naradplane.v1.ForceCompleteMoveRequest
+	(*ForceCompleteMoveResponse)(nil), // 39: naradplane.v1.ForceCompleteMoveResponse
+	(*ReportOpenedRequest)(nil),       // 40: naradplane.v1.ReportOpenedRequest
+	(*ReportOpenedResponse)(nil),      // 41: naradplane.v1.ReportOpenedResponse
+	(*ReportReclaimedRequest)(nil),    // 42: naradplane.v1.ReportReclaimedRequest
+	(*ReportReclaimedResponse)(nil),   // 43: naradplane.v1.ReportReclaimedResponse
+	nil,                               // 44: naradplane.v1.HeartbeatRequest.LabelsEntry
+	nil,                               // 45: naradplane.v1.HealthReport.UnhealthyEntry
+	(*Node)(nil),                      // 46: naradplane.v1.Node
+	(*PartitionOffset)(nil),           // 47: naradplane.v1.PartitionOffset
+	(*Partition)(nil),                 // 48: naradplane.v1.Partition
+	(*Topic)(nil),                     // 49: naradplane.v1.Topic
+	(*MoveProgress)(nil),              // 50: naradplane.v1.MoveProgress
+	(*NodeStore)(nil),                 // 51: naradplane.v1.NodeStore
+	(*SetAsideCopy)(nil),              // 52: naradplane.v1.SetAsideCopy
+	(*durationpb.Duration)(nil),       // 53: google.protobuf.Duration
+	(*Change)(nil),                    // 54: naradplane.v1.Change
+	(*Assignment)(nil),                // 55: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 56: naradplane.v1.Outcome
+	(*timestamppb.Timestamp)(nil),     // 57: google.protobuf.Timestamp
+	(*MoveStats)(nil),                 // 58: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
-	43, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
-	44, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
-	45, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
-	4,  // 3: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
-	3,  // 4: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
-	46, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
-	45, // 6: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
-	44, // 7: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
-	47, // 8: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
-	44, // 9: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
-	7,  // 10: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
-	16, // 11: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
-	15, // 12: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
-	8,  // 13: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
-	45, // 14: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
-	48, // 15: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
-	41, // 16: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
-	14, // 17: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
-	12, // 18: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
-	10, // 19: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
-	11, // 20: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
-	45, // 21: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
-	13, // 22: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	42, // 23: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	45, // 24: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	49, // 25: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	45, // 26: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	49, // 27: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	18, // 28: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	45, // 29: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	23, // 30: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	24, // 31: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	25, // 32: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	23, // 33: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	24, // 34: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	25, // 35: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	50, // 36: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	50, // 37: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	51, // 38: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 39: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	52, // 40: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	43, // 41: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	31, // 42: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
-	52, // 43: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	51, // 44: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	52, // 45: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	52, // 46: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	53, // 47: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	1,  // 48: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	9,  // 49: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	5,  // 50: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	19, // 51: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	21, // 52: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	26, // 53: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	28, // 54: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	30, // 55: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	33, // 56: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	35, // 57: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	37, // 58: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	39, // 59: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	2,  // 60: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	17, // 61: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	6,  // 62: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	20, // 63: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	22, // 64: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	27, // 65: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	29, // 66: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	32, // 67: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	34, // 68: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	36, // 69: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	38, // 70: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	40, // 71: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	60, // [60:72] is the sub-list for method output_type
-	48, // [48:60] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	46, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
+	47, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
+	48, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
+	5,  // 3: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
+	4,  // 4: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
+	49, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
+	49, // 6: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
+	48, // 7: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
+	47, // 8: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
+	50, // 9: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
+	47, // 10: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
+	8,  // 11: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
+	18, // 12: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
+	17, // 13: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
+	9,  // 14: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
+	48, // 15: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
+	51, // 16: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
+	44, // 17: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
+	16, // 18: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
+	14, // 19: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
+	13, // 20: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
+	11, // 21: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
+	12, // 22: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
+	48, // 23: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
+	52, // 24: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
+	15, // 25: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	45, // 26: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	48, // 27: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	53, // 28: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	48, // 29: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	53, // 30: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	20, // 31: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	48, // 32: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	25, // 33: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	26, // 34: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	27, // 35: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	25, // 36: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	26, // 37: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	27, // 38: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	54, // 39: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	54, // 40: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	55, // 41: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 42: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	56, // 43: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	46, // 44: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	30, // 45: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
+	1,  // 46: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
+	57, // 47: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
+	34, // 48: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	56, // 49: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	55, // 50: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	56, // 51: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	56, // 52: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	58, // 53: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	2,  // 54: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	10, // 55: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	6,  // 56: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	21, // 57: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	23, // 58: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	28, // 59: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	31, // 60: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	33, // 61: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	36, // 62: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	38, // 63: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	40, // 64: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	42, // 65: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	3,  // 66: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	19, // 67: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	7,  // 68: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	22, // 69: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	24, // 70: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	29, // 71: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	32, // 72: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	35, // 73: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	37, // 74: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	39, // 75: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	41, // 76: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	43, // 77: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	66, // [66:78] is the sub-list for method output_type
+	54, // [54:66] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }
@@ -3596,12 +3908,12 @@ func file_naradplane_v1_node_service_proto_init() {
 	}
 	file_naradplane_v1_needs_proto_init()
 	file_naradplane_v1_types_proto_init()
-	file_naradplane_v1_node_service_proto_msgTypes[19].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[20].OneofWrappers = []any{
 		(*WatchNodeResponse_Snapshot)(nil),
 		(*WatchNodeResponse_Delta)(nil),
 		(*WatchNodeResponse_Progress)(nil),
 	}
-	file_naradplane_v1_node_service_proto_msgTypes[21].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[22].OneofWrappers = []any{
 		(*WatchRoutesResponse_Snapshot)(nil),
 		(*WatchRoutesResponse_Delta)(nil),
 		(*WatchRoutesResponse_Progress)(nil),
@@ -3611,8 +3923,8 @@ func file_naradplane_v1_node_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_node_service_proto_rawDesc), len(file_naradplane_v1_node_service_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   42,
+			NumEnums:      2,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

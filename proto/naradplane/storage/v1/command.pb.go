@@ -2518,8 +2518,10 @@ type ClaimPartitions struct {
 	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Claims      []*ClaimRecord         `protobuf:"bytes,3,rep,name=claims,proto3" json:"claims,omitempty"`
 	// Records of topics that the backup may not have.
-	Topics        []*TopicRecord `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
-	Last          bool           `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
+	Topics []*TopicRecord `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
+	Last   bool           `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
+	// The latest revision before the restore at which the node knew these topics to exist.
+	SeenRevision  uint64 `protobuf:"varint,6,opt,name=seen_revision,json=seenRevision,proto3" json:"seen_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2587,6 +2589,13 @@ func (x *ClaimPartitions) GetLast() bool {
 		return x.Last
 	}
 	return false
+}
+
+func (x *ClaimPartitions) GetSeenRevision() uint64 {
+	if x != nil {
+		return x.SeenRevision
+	}
+	return 0
 }
 
 // SettlePartition makes a node the owner of a partition that waits for its confirmation after a restore.
@@ -3289,13 +3298,14 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\bstore_id\x18\x04 \x01(\tR\astoreId\x12\x18\n" +
 	"\alearner\x18\x05 \x01(\bR\alearner\"&\n" +
 	"\x10RemoveController\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xd8\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x83\x02\n" +
 	"\x0fClaimPartitions\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12:\n" +
 	"\x06claims\x18\x03 \x03(\v2\".naradplane.storage.v1.ClaimRecordR\x06claims\x12:\n" +
 	"\x06topics\x18\x04 \x03(\v2\".naradplane.storage.v1.TopicRecordR\x06topics\x12\x12\n" +
-	"\x04last\x18\x05 \x01(\bR\x04last\"m\n" +
+	"\x04last\x18\x05 \x01(\bR\x04last\x12)\n" +
+	"\rseen_revision\x18\x06 \x01(\x04B\x04\x80\xb5\x18\x04R\fseenRevision\"m\n" +
 	"\x0fSettlePartition\x12A\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\x89\x01\n" +

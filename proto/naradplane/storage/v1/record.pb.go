@@ -1733,6 +1733,84 @@ func (x *RestoredRecord) GetAt() int64 {
 	return 0
 }
 
+// TombstoneRecord records that a topic was deleted or released.
+type TombstoneRecord struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	TopicId   uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	CreatedAt int64                  `protobuf:"varint,3,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	// The revision that removed the topic.
+	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	Released      bool   `protobuf:"varint,5,opt,name=released,proto3" json:"released,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TombstoneRecord) Reset() {
+	*x = TombstoneRecord{}
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TombstoneRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TombstoneRecord) ProtoMessage() {}
+
+func (x *TombstoneRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TombstoneRecord.ProtoReflect.Descriptor instead.
+func (*TombstoneRecord) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *TombstoneRecord) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *TombstoneRecord) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TombstoneRecord) GetCreatedAt() int64 {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return 0
+}
+
+func (x *TombstoneRecord) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *TombstoneRecord) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
+}
+
 // BackupHeader begins a backup file.
 type BackupHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1750,7 +1828,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[15]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1840,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[15]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1853,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BackupHeader) GetFormatVersion() uint32 {
@@ -1831,7 +1909,7 @@ type ClaimMarker struct {
 
 func (x *ClaimMarker) Reset() {
 	*x = ClaimMarker{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[16]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1921,7 @@ func (x *ClaimMarker) String() string {
 func (*ClaimMarker) ProtoMessage() {}
 
 func (x *ClaimMarker) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[16]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1934,7 @@ func (x *ClaimMarker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimMarker.ProtoReflect.Descriptor instead.
 func (*ClaimMarker) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClaimMarker) GetMoveId() uint64 {
@@ -1895,7 +1973,7 @@ type ClaimRecord struct {
 
 func (x *ClaimRecord) Reset() {
 	*x = ClaimRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[17]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +1985,7 @@ func (x *ClaimRecord) String() string {
 func (*ClaimRecord) ProtoMessage() {}
 
 func (x *ClaimRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[17]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +1998,7 @@ func (x *ClaimRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRecord.ProtoReflect.Descriptor instead.
 func (*ClaimRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClaimRecord) GetTopicId() uint64 {
@@ -1993,7 +2071,7 @@ type OutcomeKeyRecord struct {
 
 func (x *OutcomeKeyRecord) Reset() {
 	*x = OutcomeKeyRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[18]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2083,7 @@ func (x *OutcomeKeyRecord) String() string {
 func (*OutcomeKeyRecord) ProtoMessage() {}
 
 func (x *OutcomeKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[18]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2096,7 @@ func (x *OutcomeKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeKeyRecord.ProtoReflect.Descriptor instead.
 func (*OutcomeKeyRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OutcomeKeyRecord) GetTopicId() uint64 {
@@ -2083,7 +2161,7 @@ type ChangeRecord struct {
 
 func (x *ChangeRecord) Reset() {
 	*x = ChangeRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2095,7 +2173,7 @@ func (x *ChangeRecord) String() string {
 func (*ChangeRecord) ProtoMessage() {}
 
 func (x *ChangeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2108,7 +2186,7 @@ func (x *ChangeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecord.ProtoReflect.Descriptor instead.
 func (*ChangeRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ChangeRecord) GetChange() isChangeRecord_Change {
@@ -2305,7 +2383,7 @@ type RevisionRecord struct {
 
 func (x *RevisionRecord) Reset() {
 	*x = RevisionRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2395,7 @@ func (x *RevisionRecord) String() string {
 func (*RevisionRecord) ProtoMessage() {}
 
 func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2408,7 @@ func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionRecord.ProtoReflect.Descriptor instead.
 func (*RevisionRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RevisionRecord) GetRevision() uint64 {
@@ -2365,7 +2443,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2455,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2468,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ResultRecord) GetRevision() uint64 {
@@ -2456,7 +2534,7 @@ type ActorRecord struct {
 
 func (x *ActorRecord) Reset() {
 	*x = ActorRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2468,7 +2546,7 @@ func (x *ActorRecord) String() string {
 func (*ActorRecord) ProtoMessage() {}
 
 func (x *ActorRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +2559,7 @@ func (x *ActorRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorRecord.ProtoReflect.Descriptor instead.
 func (*ActorRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ActorRecord) GetKind() uint32 {
@@ -2529,7 +2607,7 @@ type EventRecord struct {
 
 func (x *EventRecord) Reset() {
 	*x = EventRecord{}
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2541,7 +2619,7 @@ func (x *EventRecord) String() string {
 func (*EventRecord) ProtoMessage() {}
 
 func (x *EventRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_record_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_record_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2554,7 +2632,7 @@ func (x *EventRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventRecord.ProtoReflect.Descriptor instead.
 func (*EventRecord) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_storage_v1_record_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EventRecord) GetRevision() uint64 {
@@ -2797,7 +2875,14 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\rfrom_revision\x18\x01 \x01(\x04R\ffromRevision\x12#\n" +
 	"\rbase_revision\x18\x02 \x01(\x04R\fbaseRevision\x12\"\n" +
 	"\fpredecessors\x18\x03 \x03(\tR\fpredecessors\x12\x0e\n" +
-	"\x02at\x18\x04 \x01(\x03R\x02at\"\xc9\x01\n" +
+	"\x02at\x18\x04 \x01(\x03R\x02at\"\xb5\x01\n" +
+	"\x0fTombstoneRecord\x12\x1f\n" +
+	"\btopic_id\x18\x01 \x01(\x04B\x04\x80\xb5\x18\x04R\atopicId\x12\x18\n" +
+	"\x04name\x18\x02 \x01(\tB\x04\x80\xb5\x18\x04R\x04name\x12#\n" +
+	"\n" +
+	"created_at\x18\x03 \x01(\x03B\x04\x80\xb5\x18\x04R\tcreatedAt\x12 \n" +
+	"\brevision\x18\x04 \x01(\x04B\x04\x80\xb5\x18\x04R\brevision\x12 \n" +
+	"\breleased\x18\x05 \x01(\bB\x04\x80\xb5\x18\x04R\breleased\"\xc9\x01\n" +
 	"\fBackupHeader\x12%\n" +
 	"\x0eformat_version\x18\x01 \x01(\rR\rformatVersion\x12\x1d\n" +
 	"\n" +
@@ -2885,7 +2970,7 @@ func file_naradplane_storage_v1_record_proto_rawDescGZIP() []byte {
 	return file_naradplane_storage_v1_record_proto_rawDescData
 }
 
-var file_naradplane_storage_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_naradplane_storage_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_naradplane_storage_v1_record_proto_goTypes = []any{
 	(*NodeRecord)(nil),            // 0: naradplane.storage.v1.NodeRecord
 	(*NodeStoreRecord)(nil),       // 1: naradplane.storage.v1.NodeStoreRecord
@@ -2902,15 +2987,16 @@ var file_naradplane_storage_v1_record_proto_goTypes = []any{
 	(*SettingsRecord)(nil),        // 12: naradplane.storage.v1.SettingsRecord
 	(*ControllerRecord)(nil),      // 13: naradplane.storage.v1.ControllerRecord
 	(*RestoredRecord)(nil),        // 14: naradplane.storage.v1.RestoredRecord
-	(*BackupHeader)(nil),          // 15: naradplane.storage.v1.BackupHeader
-	(*ClaimMarker)(nil),           // 16: naradplane.storage.v1.ClaimMarker
-	(*ClaimRecord)(nil),           // 17: naradplane.storage.v1.ClaimRecord
-	(*OutcomeKeyRecord)(nil),      // 18: naradplane.storage.v1.OutcomeKeyRecord
-	(*ChangeRecord)(nil),          // 19: naradplane.storage.v1.ChangeRecord
-	(*RevisionRecord)(nil),        // 20: naradplane.storage.v1.RevisionRecord
-	(*ResultRecord)(nil),          // 21: naradplane.storage.v1.ResultRecord
-	(*ActorRecord)(nil),           // 22: naradplane.storage.v1.ActorRecord
-	(*EventRecord)(nil),           // 23: naradplane.storage.v1.EventRecord
+	(*TombstoneRecord)(nil),       // 15: naradplane.storage.v1.TombstoneRecord
+	(*BackupHeader)(nil),          // 16: naradplane.storage.v1.BackupHeader
+	(*ClaimMarker)(nil),           // 17: naradplane.storage.v1.ClaimMarker
+	(*ClaimRecord)(nil),           // 18: naradplane.storage.v1.ClaimRecord
+	(*OutcomeKeyRecord)(nil),      // 19: naradplane.storage.v1.OutcomeKeyRecord
+	(*ChangeRecord)(nil),          // 20: naradplane.storage.v1.ChangeRecord
+	(*RevisionRecord)(nil),        // 21: naradplane.storage.v1.RevisionRecord
+	(*ResultRecord)(nil),          // 22: naradplane.storage.v1.ResultRecord
+	(*ActorRecord)(nil),           // 23: naradplane.storage.v1.ActorRecord
+	(*EventRecord)(nil),           // 24: naradplane.storage.v1.EventRecord
 }
 var file_naradplane_storage_v1_record_proto_depIdxs = []int32{
 	2,  // 0: naradplane.storage.v1.NodeRecord.dead_hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
@@ -2919,18 +3005,18 @@ var file_naradplane_storage_v1_record_proto_depIdxs = []int32{
 	6,  // 3: naradplane.storage.v1.TopicRecord.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
 	8,  // 4: naradplane.storage.v1.AssignmentRecord.failure:type_name -> naradplane.storage.v1.MoveFailureRecord
 	10, // 5: naradplane.storage.v1.MoveHistoryRecord.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	16, // 6: naradplane.storage.v1.ClaimRecord.markers:type_name -> naradplane.storage.v1.ClaimMarker
+	17, // 6: naradplane.storage.v1.ClaimRecord.markers:type_name -> naradplane.storage.v1.ClaimMarker
 	0,  // 7: naradplane.storage.v1.ChangeRecord.node:type_name -> naradplane.storage.v1.NodeRecord
 	5,  // 8: naradplane.storage.v1.ChangeRecord.topic:type_name -> naradplane.storage.v1.TopicRecord
 	7,  // 9: naradplane.storage.v1.ChangeRecord.assignment:type_name -> naradplane.storage.v1.AssignmentRecord
 	7,  // 10: naradplane.storage.v1.ChangeRecord.assignment_removed:type_name -> naradplane.storage.v1.AssignmentRecord
 	9,  // 11: naradplane.storage.v1.ChangeRecord.outcome:type_name -> naradplane.storage.v1.OutcomeRecord
-	18, // 12: naradplane.storage.v1.ChangeRecord.outcome_removed:type_name -> naradplane.storage.v1.OutcomeKeyRecord
+	19, // 12: naradplane.storage.v1.ChangeRecord.outcome_removed:type_name -> naradplane.storage.v1.OutcomeKeyRecord
 	12, // 13: naradplane.storage.v1.ChangeRecord.settings:type_name -> naradplane.storage.v1.SettingsRecord
 	13, // 14: naradplane.storage.v1.ChangeRecord.controller:type_name -> naradplane.storage.v1.ControllerRecord
 	7,  // 15: naradplane.storage.v1.ChangeRecord.before:type_name -> naradplane.storage.v1.AssignmentRecord
-	19, // 16: naradplane.storage.v1.RevisionRecord.changes:type_name -> naradplane.storage.v1.ChangeRecord
-	22, // 17: naradplane.storage.v1.EventRecord.actor:type_name -> naradplane.storage.v1.ActorRecord
+	20, // 16: naradplane.storage.v1.RevisionRecord.changes:type_name -> naradplane.storage.v1.ChangeRecord
+	23, // 17: naradplane.storage.v1.EventRecord.actor:type_name -> naradplane.storage.v1.ActorRecord
 	18, // [18:18] is the sub-list for method output_type
 	18, // [18:18] is the sub-list for method input_type
 	18, // [18:18] is the sub-list for extension type_name
@@ -2944,7 +3030,7 @@ func file_naradplane_storage_v1_record_proto_init() {
 		return
 	}
 	file_naradplane_storage_v1_level_proto_init()
-	file_naradplane_storage_v1_record_proto_msgTypes[19].OneofWrappers = []any{
+	file_naradplane_storage_v1_record_proto_msgTypes[20].OneofWrappers = []any{
 		(*ChangeRecord_Node)(nil),
 		(*ChangeRecord_NodeRemoved)(nil),
 		(*ChangeRecord_Topic)(nil),
@@ -2963,7 +3049,7 @@ func file_naradplane_storage_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_storage_v1_record_proto_rawDesc), len(file_naradplane_storage_v1_record_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
