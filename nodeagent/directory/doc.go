@@ -12,7 +12,8 @@
 //     the service on it.
 //   - A freeze is complete when no process has a file open or mapped for writing. This is checked again after fencing.
 //   - A mutable file counts as unchanged only if its timestamps are, and it was hashed after an fsync at least one
-//     second after its last change. Timestamps are coarse, and lag for mapped files. All others are re-read.
+//     second after its last change. Timestamps are coarse, and lag for mapped files. All others are re-read, as is
+//     every file on a file system that does not maintain them.
 //   - I1: a copy that failed to start after its flip is stranded. It stays stopped until the controllers decide.
 //   - I9: an empty directory is initialized once, after Create. Every deletion names the copy's identity and begins
 //     with a rename.
@@ -26,5 +27,6 @@
 //	<dir>/trash/
 //
 // Each copy holds "copy.json" (see record) and the driver's directory, named "data", or "away" while it is fenced.
-// Between its flip and its first successful start it also holds "baseline".
+// Between its flip and its first successful start it also holds "baseline". A copy that a move brought keeps the
+// files of its audit (see arrivalFiles).
 package directory

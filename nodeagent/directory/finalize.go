@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -73,6 +75,9 @@ func (st *staging) Prepare(ctx context.Context, m store.Manifest) error {
 		}
 	}
 	if _, err := st.prove(ctx, unproven); err != nil {
+		return err
+	}
+	if err := st.recordDigests(true); err != nil {
 		return err
 	}
 	t, err := st.readTree()
@@ -175,6 +180,14 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Byte
 	if err != nil {
 		return read, err
 	}
+	changed, err := st.changedFromOutside(ctx, m.Files)
+	if err != nil {
+		return read, err
+	}
+	readAgain, err := st.prove(ctx, changed)
+	if read += readAgain; err != nil {
+		return read, err
+	}
 	t, err := st.readTree()
 	if err != nil {
 		return read, err
@@ -185,11 +198,16 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Byte
 	if t.Position != uint64(m.LEO) {
 		return read, corrupt(treeName, "it belongs to another freeze")
 	}
-	unsynced, err := st.swapMirror(nil).Finish(ctx, t.Entries)
+	// The two syncs overlap, because clients are waiting.
+	var digests errgroup.Group
+	digests.Go(func() error { return st.recordDigests(false) })
+	mirror := st.swapMirror(nil)
+	mirror.Around = nil // the stamps are no longer needed
+	unsynced, err := mirror.Finish(ctx, t.Entries)
 	if err == nil {
 		err = st.syncMetadata(unsynced, syncFSInFreezeFrom)
 	}
-	if err != nil {
+	if err = errors.Join(err, digests.Wait()); err != nil {
 		return read, err
 	}
 	st.mu.Lock()

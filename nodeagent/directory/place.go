@@ -53,7 +53,10 @@ func (st *staging) Install(pending store.Pending) error {
 		if final == nil {
 			return cluster.Errorf(cluster.ReasonBug, "partition %s: the copy of move %d is not final", p, st.move)
 		}
-		next := record{Identity: store.Identity(st.move), Name: final.Name, Pending: &pending, Position: final.Position}
+		next := record{
+			Identity: store.Identity(st.move), Name: final.Name, Pending: &pending, Position: final.Position,
+			Arrival: arrivedFiles,
+		}
 		if err := next.write(st.dir); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}

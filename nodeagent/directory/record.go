@@ -50,6 +50,8 @@ type record struct {
 	Replicating cluster.MoveID `json:"replicating,omitempty"`
 	// Fallback names a move that has to copy files although the driver offers replication.
 	Fallback *fallback `json:"fallback,omitempty"`
+	// Arrival says what the move that brought the copy has recorded for its audit.
+	Arrival arrivalKind `json:"arrival,omitempty"`
 }
 
 // makeDir creates a directory that services can traverse, regardless of the agent's umask.

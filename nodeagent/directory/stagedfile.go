@@ -28,6 +28,9 @@ type stagedFile struct {
 	dirty bool
 	// proven marks the blocks that were read back after a sync and not written since.
 	proven []bool
+	// recorded means that the digest log has the current digests.
+	recorded bool
+	guard    stampGuard
 }
 
 // smallFile is the size up to which a file is hashed again from the start when it changes.
@@ -159,6 +162,9 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 		return 0, corrupt(want.Name, "its length differs from the source's")
 	case !f.hasDigests(want.Blocks):
 		return 0, corrupt(want.Name, "its digests differ from the source's")
+	}
+	if _, err := f.revalidate(); err != nil {
+		return 0, err
 	}
 	if err := f.sync(); err != nil {
 		return 0, err

@@ -31,6 +31,8 @@ type staging struct {
 	// base caches the decoded treeName, whose digests are baseDigests.
 	base        tree
 	baseDigests []uint64
+	// digestLogSize is zero while the digest log must be written from the start.
+	digestLogSize int64
 
 	mu struct {
 		sync.Mutex
@@ -88,7 +90,7 @@ func (st *staging) load(ctx context.Context) (err error) {
 	if st.root, err = fstree.Open(st.data()); err != nil {
 		return err
 	}
-	st.mu.mirror = fstree.NewMirror(st.root)
+	st.mu.mirror = st.newMirror()
 	measure := func(name string, size int64) error {
 		f, err := st.newFile(name)
 		if err != nil {
@@ -120,11 +122,12 @@ func (st *staging) modify(f *stagedFile) error {
 		if err := fstree.Strip(st.data(), func(string, fs.FileInfo) error { return nil }); err != nil {
 			return err
 		}
-		st.mu.mirror = fstree.NewMirror(st.root)
+		st.mu.mirror = st.newMirror()
 	}
 	if f == nil || f.dir != st.root {
 		return nil
 	}
+	f.recorded = false
 	return st.mu.mirror.Touch(f.path)
 }
 
@@ -210,11 +213,12 @@ func (st *staging) grow(name string, off int64, data []byte, hole int64) error {
 	if off != f.size {
 		return cluster.Invalid("offset", "file %s has %d bytes and cannot be written at %d", name, f.size, off)
 	}
-	if err := st.modify(f); err != nil {
-		return err
-	}
+	return st.change(f, func() error { return st.appendTo(f, data, hole) })
+}
+
+func (st *staging) appendTo(f *stagedFile, data []byte, hole int64) error {
 	err := f.grow(data, hole)
-	if off == 0 && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR)) {
+	if f.size == 0 && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR)) {
 		// The parent is new, or the file replaces a directory.
 		path := f.dir.Join(f.path)
 		if err = cmp.Or(os.RemoveAll(path), os.MkdirAll(filepath.Dir(path), 0o700)); err == nil {
@@ -223,7 +227,7 @@ func (st *staging) grow(name string, off int64, data []byte, hole int64) error {
 	}
 	if f.dirty {
 		st.mu.Lock()
-		st.mu.files[name] = f
+		st.mu.files[f.name] = f
 		st.mu.Unlock()
 	}
 	return err
@@ -238,10 +242,7 @@ func (st *staging) Patch(name string, off int64, data []byte) error {
 	if f == nil || off < 0 || off+int64(len(data)) > f.size {
 		return cluster.Invalid("offset", "file %s does not have %d bytes at %d", name, len(data), off)
 	}
-	if err := st.modify(f); err != nil {
-		return err
-	}
-	return f.patch(off, data)
+	return st.change(f, func() error { return f.patch(off, data) })
 }
 
 // Edit implements store.TreeStaging.
@@ -253,9 +254,10 @@ func (st *staging) Edit(name string, off int64, data []byte, edit func() ([]stor
 	if f == nil || off < 0 || off+int64(len(data)) > f.size || (off|int64(len(data)))%store.BlockSize != 0 {
 		return cluster.Invalid("offset", "file %s does not have %d bytes of whole blocks at %d", name, len(data), off)
 	}
-	if err := st.modify(f); err != nil {
-		return err
-	}
+	return st.change(f, func() error { return st.editBlocks(f, off, data, edit) })
+}
+
+func (st *staging) editBlocks(f *stagedFile, off int64, data []byte, edit func() ([]store.Extent, error)) error {
 	file, err := f.dir.OpenFile(f.path, os.O_RDWR)
 	if err != nil {
 		return err
@@ -314,10 +316,7 @@ func (st *staging) Truncate(name string, size int64) error {
 	if size < 0 || size > f.size {
 		return cluster.Invalid("size", "file %s has %d bytes, can't be cut to %d", name, f.size, size)
 	}
-	if err := st.modify(f); err != nil {
-		return err
-	}
-	return f.truncate(size)
+	return st.change(f, func() error { return f.truncate(size) })
 }
 
 func (st *staging) Remove(name string) error {

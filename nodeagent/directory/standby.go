@@ -29,6 +29,7 @@ type standby struct {
 	// detached means that the standby will not follow its source again.
 	detached bool
 	proven   bool
+	arrival  arrivalKind // set once it is proven
 	// measured means that the size of the initial copy was recorded.
 	measured bool
 }
@@ -183,6 +184,9 @@ func (s *Store) ProveStandby(
 	if err := d.Prove(ctx, s.partition(sl, sb.record()), want); err != nil {
 		return fmt.Errorf("prove position %d on the standby of %s: %w", final.Position, sb.Name, err)
 	}
+	if sb.arrival, err = s.recordInventory(ctx, sl, sb.record()); err != nil {
+		return fmt.Errorf("take the inventory of the standby of %s: %w", sb.Name, err)
+	}
 	sb.proven = true
 	return nil
 }
@@ -196,7 +200,7 @@ func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) err
 		return cluster.Errorf(cluster.ReasonBug, "partition %s has no proven standby of move %d", p, pending.MoveID)
 	}
 	r := sb.record()
-	r.Pending = &pending
+	r.Pending, r.Arrival = &pending, sb.arrival
 	if err := r.write(s.activeDir(p)); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}

@@ -31,10 +31,17 @@ type tree struct {
 	Position uint64 `json:"position,omitempty"`
 	// Opening is how long the source took to open the partition.
 	Opening time.Duration `json:"opening,omitempty"`
+	// Scope is nil if the source's release has no audits.
+	Scope *treeScope `json:"scope,omitempty"`
 	// Sockets are listed separately, so that older agents ignore them.
 	Sockets []fstree.Entry `json:"sockets,omitempty"`
 	Removed []fstree.Name  `json:"removed,omitempty"`
 	Entries []fstree.Entry `json:"entries,omitempty"`
+}
+
+// treeScope says what a tree leaves out. The audit cannot ask the driver, whose answer may have changed by then.
+type treeScope struct {
+	Omitted []string `json:"omitted,omitempty"`
 }
 
 // treeChunk is the number of entries that are encoded at a time. The text of a large tree takes twice the
@@ -125,7 +132,9 @@ func decodeTree(r io.Reader) (t tree, err error) {
 	if err := expect(dec, '{'); err != nil {
 		return t, err
 	}
-	fields := map[json.Token]any{"name": &t.Name, "position": &t.Position, "opening": &t.Opening, "removed": &t.Removed}
+	fields := map[json.Token]any{
+		"name": &t.Name, "position": &t.Position, "opening": &t.Opening, "scope": &t.Scope, "removed": &t.Removed,
+	}
 	var sockets []fstree.Entry
 	for dec.More() {
 		key, err := dec.Token()

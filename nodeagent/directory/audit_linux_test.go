@@ -1,0 +1,243 @@
+package directory
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// fileMove is move 9 of part between two stores.
+type fileMove struct {
+	t        *testing.T
+	src, dst *Store
+	dir      string // of the source's service
+	st       *staging
+}
+
+func shell(t *testing.T, dir, script string) {
+	t.Helper()
+	cmd := exec.Command("sh", "-ec", script)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+}
+
+// overwrite is a shell command that changes one byte of a file in place.
+func overwrite(path string, at int) string {
+	return fmt.Sprintf("printf '!' | dd of=%s bs=1 seek=%d conv=notrunc", path, at)
+}
+
+func newFileMove(t *testing.T) *fileMove {
+	m := &fileMove{t: t, dst: open(t, t.TempDir(), patterned{newNotes()})}
+	m.src, m.dir = servedIn(t, t.TempDir())
+	shell(t, m.dir, `yes | head -c 3000000 >large; echo small >small; : >empty; ln small twin; ln -s small link
+		truncate -s 5M sparse; echo end >>sparse; echo x >a.tmp; echo x >gone`)
+	m.stage()
+	return m
+}
+
+func (m *fileMove) stage() {
+	st, err := m.dst.Stage(m.t.Context(), part, 9)
+	must(m.t, err)
+	m.st = st.(*staging)
+}
+
+// pass stages what differs from a new manifest, and touches no other file.
+func (m *fileMove) pass() store.Manifest {
+	manifest, err := m.src.IncrementalManifest(part, nil)
+	must(m.t, err)
+	for _, have := range m.st.Files() {
+		if !slices.ContainsFunc(manifest.Files, func(f store.File) bool { return f.Name == have.Name }) {
+			must(m.t, m.st.Remove(have.Name))
+		}
+	}
+	differing := slices.DeleteFunc(slices.Clone(manifest.Files), func(f store.File) bool {
+		have, ok := m.st.File(f.Name)
+		return ok && have.Size == f.Size && slices.Equal(have.Blocks, f.Blocks)
+	})
+	pull(m.t, m.src, m.st, store.Manifest{Files: differing})
+	return manifest
+}
+
+// copyAndCompare is the move up to its freeze.
+func (m *fileMove) copyAndCompare() {
+	manifest := m.pass()
+	for _, f := range manifest.Files {
+		if f.Blocks != nil {
+			must(m.t, m.st.SyncAndCompare(m.t.Context(), f))
+		}
+	}
+	must(m.t, m.st.Prepare(m.t.Context(), manifest))
+}
+
+func (m *fileMove) freezeAndFinalize() (cluster.Bytes, error) {
+	must(m.t, m.src.Freeze(m.t.Context(), part, token(1)))
+	return m.st.Finalize(m.t.Context(), m.pass())
+}
+
+// flip finishes a finalized move, and lets the new owner change its files.
+func (m *fileMove) flip() {
+	must(m.t, m.st.Install(store.Pending{MoveID: 9, Handoff: 1}))
+	must(m.t, errors.Join(m.dst.ConfirmFlip(part, 9), m.dst.Open(part, 2), m.src.Close(part)))
+	shell(m.t, filepath.Join(m.dst.activeDir(part), dataName), "echo new >>small; rm sparse")
+}
+
+func (m *fileMove) run() {
+	m.copyAndCompare()
+	shell(m.t, m.dir, "rm gone; echo late >late; "+overwrite("large", 7))
+	_, err := m.freezeAndFinalize()
+	must(m.t, err)
+	m.flip()
+}
+
+// audit returns the files that differ. Both stores are restarted first.
+func (m *fileMove) audit() (files []string, err error) {
+	arrival, err := open(m.t, m.dst.opts.Dir, newNotes()).Arrival(m.t.Context(), part, 9)
+	if err != nil {
+		return nil, err
+	}
+	found, err := open(m.t, m.src.opts.Dir, newNotes()).AuditCopy(m.t.Context(), part, topicID, 9, arrival)
+	for _, mismatch := range found {
+		files = append(files, mismatch.File)
+	}
+	return files, err
+}
+
+func (m *fileMove) frozenDir() string { return filepath.Join(m.src.activeDir(part), awayName) }
+
+// Changing the frozen source has the same result as a change that the copy missed.
+func TestAuditNamesWhatTheDestinationDidNotStartOn(t *testing.T) {
+	for script, want := range map[string][]string{
+		"true":                     nil,
+		"echo y >b.tmp":            nil,
+		"echo more >>empty":        {"empty"},
+		"mkdir new; : >new/a":      {"new", "new/a"},
+		"rm late twin":             {"late", "twin"},
+		"chmod 400 large":          {"large"},
+		"ln -sfn large link":       {"link"},
+		"rm twin; cp small twin":   {"twin"},
+		overwrite("sparse", 2<<20): {"sparse"},
+		"cp -p large a.tmp; " + overwrite("large", 2999999) + "; touch -r a.tmp large": {"large"},
+	} {
+		t.Run(script, func(t *testing.T) {
+			m := newFileMove(t)
+			m.run()
+			shell(t, m.frozenDir(), script)
+			got, err := m.audit()
+			if diff := cmp.Diff(want, got); diff != "" || err != nil {
+				t.Errorf("error %v, mismatches (-want +got):\n%s", err, diff)
+			}
+		})
+	}
+}
+
+func TestAuditFollowsTheCopyAndBoundsItsResult(t *testing.T) {
+	m := newFileMove(t)
+	m.run()
+	shell(t, m.frozenDir(), "touch $(seq 150)")
+	must(t, errors.Join(m.src.Quarantine(part, topicID), m.dst.Quarantine(part, 9)))
+	if got, err := m.audit(); len(got) != maxMismatches+1 || err != nil {
+		t.Errorf("got %d mismatches, %v", len(got), err)
+	}
+	must(t, m.src.Delete(part, store.Quarantined, topicID))
+	if got, err := m.audit(); err == nil || errors.Is(err, store.ErrNotAuditable) {
+		t.Errorf("the audit of a deleted copy returned %v, %v", got, err)
+	}
+}
+
+func TestOnlyAnOlderReleaseExcusesAMissingArrival(t *testing.T) {
+	m := newFileMove(t)
+	m.run()
+	must(t, os.Remove(filepath.Join(m.dst.activeDir(part), digestLogName)))
+	if _, err := m.audit(); err == nil || errors.Is(err, store.ErrNotAuditable) {
+		t.Errorf("with lost digests: %v", err)
+	}
+	r, _ := m.dst.slot(part).active()
+	r.Arrival = ""
+	must(t, m.dst.set(m.dst.slot(part), *r))
+	if _, err := m.audit(); !errors.Is(err, store.ErrNotAuditable) {
+		t.Errorf("with an older record: %v", err)
+	}
+}
+
+func TestI5StagedFilesThatChangedAfterTheirComparisonAreNotInstalled(t *testing.T) {
+	for name, c := range map[string]struct{ staged, source string }{
+		"overwritten":       {staged: overwrite("large", 2<<20)},
+		"same time":         {staged: "cp -p small ../t; " + overwrite("small", 0) + "; touch -r ../t small"},
+		"truncated":         {staged: "truncate -s 9 large"},
+		"no longer empty":   {staged: "echo x >empty"},
+		"removed":           {staged: "rm small"},
+		"listing":           {staged: overwrite("../tree", 12)},
+		"before a patch":    {staged: overwrite("large", 2<<20), source: overwrite("large", 0)},
+		"before a new mode": {staged: overwrite("large", 2<<20), source: "chmod 640 large; touch -d 2020-01-01 large"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := newFileMove(t)
+			awaitSettled(t)
+			m.copyAndCompare()
+			awaitSettled(t) // the damage falls into a later clock tick
+			shell(t, m.st.data(), c.staged)
+			if c.source != "" {
+				shell(t, m.dir, c.source)
+				awaitSettled(t)
+				must(t, m.st.Prepare(t.Context(), m.pass()))
+			}
+			if _, err := m.freezeAndFinalize(); cluster.ReasonOf(err) != cluster.ReasonCorrupt {
+				t.Fatalf("got %v", err)
+			}
+			must(t, m.st.Close())
+			m.stage()
+			_, err := m.freezeAndFinalize()
+			must(t, err)
+			shell(t, m.frozenDir(), "for f in large small empty; do cmp $f '"+m.st.data()+"'/$f; done")
+			m.flip()
+			if got, err := m.audit(); got != nil || err != nil {
+				t.Errorf("the repaired copy differs in %q, %v", got, err)
+			}
+		})
+	}
+}
+
+func TestTheFreezeReadsAgainOnlyWhatWasTouched(t *testing.T) {
+	t.Parallel()
+	m := newFileMove(t)
+	awaitSettled(t)
+	m.copyAndCompare()
+	awaitSettled(t)
+	shell(t, m.st.data(), "chmod 606 large")
+	const large, listings = 3000000, 4096
+	if read, err := m.freezeAndFinalize(); err != nil || read < large || read > large+listings {
+		t.Errorf("read %d bytes, %v", read, err)
+	}
+	if info, err := os.Stat(filepath.Join(m.st.data(), "large")); err != nil || info.Mode() == 0o606 {
+		t.Errorf("the mode was not restored: %v", err)
+	}
+}
+
+func FuzzArrival(f *testing.F) {
+	f.Add(appendDigestRecord(nil, "a", fileDigests{store.BlockSize + 1, []uint64{1, 2}}))
+	f.Add([]byte(arrivedFiles + "\n\x1f\x8b"))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if kind, parts, err := decodeArrival(data); err == nil && len(parts) != len(arrivalFiles[kind]) {
+			t.Errorf("%s has %d parts", kind, len(parts))
+		}
+		files, _ := decodeDigestLog(data)
+		for path, d := range files {
+			again, err := decodeDigestLog(appendDigestRecord(nil, path, d))
+			if err != nil || again[path].size != d.size || !slices.Equal(again[path].blocks, d.blocks) {
+				t.Errorf("%q: %v became %v: %v", path, d, again[path], err)
+			}
+		}
+	})
+}
