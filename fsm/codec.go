@@ -281,7 +281,7 @@ func ended(r *storagev1.MoveHistoryRecord) cluster.MoveRecord {
 
 // SettingsRecord encodes settings for SetSettings.
 func SettingsRecord(s cluster.Settings) *storagev1.SettingsRecord {
-	return &storagev1.SettingsRecord{
+	r := &storagev1.SettingsRecord{
 		MaxInFlightMoves: s.MaxInFlightMoves, MaxMovesPerNode: s.MaxMovesPerNode,
 		CopyRatePerNode: uint64(s.CopyRatePerNode),
 		LagBytes:        uint64(s.LagBytes), FreezeBudget: int64(s.FreezeBudget), MaxPasses: s.MaxPasses,
@@ -292,6 +292,11 @@ func SettingsRecord(s cluster.Settings) *storagev1.SettingsRecord {
 		HighDiskPercent: s.HighDiskPercent, MoveCooldown: int64(s.MoveCooldown), MaxAwayPercent: s.MaxAwayPercent,
 		BalanceBy: uint32(s.BalanceBy), RebalanceWindow: s.RebalanceWindow,
 	}
+	// The default is omitted, so that the other settings can be changed below level 4.
+	if s.ReclaimAdoptedAfter != cluster.DefaultSettings().ReclaimAdoptedAfter {
+		r.ReclaimAdoptedAfter = new(int64(s.ReclaimAdoptedAfter))
+	}
+	return r
 }
 
 func settings(r *storagev1.SettingsRecord) cluster.Settings {
@@ -305,6 +310,10 @@ func settings(r *storagev1.SettingsRecord) cluster.Settings {
 		RebalancePaused:   r.GetRebalancePaused(), MinVoters: r.GetMinVoters(), HighDiskPercent: r.GetHighDiskPercent(),
 		MoveCooldown: time.Duration(r.GetMoveCooldown()), MaxAwayPercent: r.GetMaxAwayPercent(),
 		BalanceBy: cluster.BalanceBy(r.GetBalanceBy()), RebalanceWindow: r.GetRebalanceWindow(),
+		ReclaimAdoptedAfter: cluster.DefaultSettings().ReclaimAdoptedAfter,
+	}
+	if r != nil && r.ReclaimAdoptedAfter != nil {
+		s.ReclaimAdoptedAfter = time.Duration(r.GetReclaimAdoptedAfter())
 	}
 	if s.MaxAwayPercent == 0 { // written by a release without this setting
 		s.MaxAwayPercent = cluster.DefaultSettings().MaxAwayPercent

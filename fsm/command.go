@@ -47,6 +47,7 @@ var handlers = []handler{
 	on((*state).setAccess),
 	on((*state).raiseLevel),
 	on((*state).noteEvent),
+	on((*state).noteEvents),
 }
 
 type handler struct {

@@ -44,10 +44,7 @@ func (st *state) reworded(original, current string) string {
 // writeEvents assigns ids to the current command's events, writes them, and trims the oldest beyond EventLimit.
 func (st *state) writeEvents() {
 	for _, e := range st.pendingEvents {
-		e.ID = 1
-		if n := len(st.events); n > 0 {
-			e.ID = st.events[n-1].ID + 1
-		}
+		e.ID = st.newestEvent() + 1
 		st.events = append(st.events, e)
 		st.set(key64(prefixEvent, e.ID), marshal(eventRecord(e)))
 	}
@@ -56,6 +53,31 @@ func (st *state) writeEvents() {
 		st.events = st.events[1:]
 	}
 	st.pendingEvents = nil
+}
+
+// noteEvents writes events under the current revision. It skips those that a retry repeats.
+func (st *state) noteEvents(c *storagev1.NoteEvents) Result {
+	for _, n := range c.GetEvents() {
+		kind := cluster.EventKind(n.GetKind())
+		if !slices.ContainsFunc(st.events, func(e cluster.Event) bool {
+			return e.Kind == kind && e.Subject == n.GetSubject() && e.Result == n.GetResult()
+		}) {
+			st.event(kind, n.GetSubject(), n.GetReason(), n.GetResult(), cluster.Names[cluster.NodeID](n.GetNodes())...)
+		}
+	}
+	for i := range st.pendingEvents {
+		st.pendingEvents[i].Revision = st.revision
+	}
+	st.writeEvents()
+	return Result{}
+}
+
+// newestEvent returns the ID of the last event, or zero.
+func (st *state) newestEvent() uint64 {
+	if len(st.events) == 0 {
+		return 0
+	}
+	return st.events[len(st.events)-1].ID
 }
 
 // byOperator reports whether an operator issued the current command.
@@ -123,7 +145,12 @@ func event(r *storagev1.EventRecord) cluster.Event {
 // settingsChanges lists the changed settings as "key: old → new". It iterates over the record's fields, so that a new
 // setting needs no code here.
 func settingsChanges(before, after cluster.Settings) string {
-	a, b := SettingsRecord(before).ProtoReflect(), SettingsRecord(after).ProtoReflect()
+	complete := func(s cluster.Settings) protoreflect.Message {
+		r := SettingsRecord(s)
+		r.ReclaimAdoptedAfter = new(int64(s.ReclaimAdoptedAfter))
+		return r.ProtoReflect()
+	}
+	a, b := complete(before), complete(after)
 	fields := a.Descriptor().Fields()
 	var out []string
 	for i := range fields.Len() {

@@ -188,7 +188,7 @@ func (m *Machine) Apply(entries []Entry) ([]Result, error) {
 		return nil, errors.New("apply: the state machine is closed")
 	}
 	st := m.mu.state
-	before := st.revision
+	revision, event := st.revision, st.newestEvent()
 	batch := m.mu.db.NewBatch()
 	defer batch.Close()
 	st.batch = batch
@@ -214,7 +214,7 @@ func (m *Machine) Apply(entries []Entry) ([]Result, error) {
 		return nil, fmt.Errorf("apply entry %d: %w", index, err)
 	}
 	m.applied.Store(index)
-	if st.revision != before {
+	if st.revision != revision || st.newestEvent() != event {
 		close(m.mu.updated)
 		m.mu.updated = make(chan struct{})
 	}

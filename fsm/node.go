@@ -251,7 +251,11 @@ func (st *state) removeNode(c *storagev1.RemoveNode) Result {
 		st.dropOutcome(o)
 	}
 	st.dropNode(id)
-	st.event(cluster.EventNodeRemoved, string(id), n.DrainReason, "nothing is left on it", id)
+	left := "nothing is left on it"
+	if dirs := c.GetRetainedCopies(); len(dirs) > 0 {
+		left = cluster.RetainedCopiesPrefix + strings.Join(dirs, ", ")
+	}
+	st.event(cluster.EventNodeRemoved, string(id), n.DrainReason, left, id)
 	return Result{}
 }
 

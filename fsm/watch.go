@@ -12,8 +12,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// Updated returns a channel that is closed when the revision advances, the state is restored or the machine is closed.
-// Call it before reading, so that no update is missed.
+// Updated returns a channel that is closed when the revision advances, an event is written, the state is restored or
+// the machine is closed. Call it before reading, so that no update is missed.
 func (m *Machine) Updated() <-chan struct{} {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

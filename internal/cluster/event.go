@@ -106,6 +106,7 @@ const (
 	EventNodeLabeled
 	EventPartitionPinned
 	EventPartitionUnpinned
+	EventCopyDeleted
 )
 
 var eventNames = [...]string{
@@ -116,7 +117,11 @@ var eventNames = [...]string{
 	"level_raised", "older_copy", "access_changed",
 	"directory_adopted", "directory_released", "partition_replaced", "copy_discarded",
 	"topic_updated", "node_labeled", "partition_pinned", "partition_unpinned",
+	"copy_deleted",
 }
+
+// RetainedCopiesPrefix starts the result of an EventNodeRemoved that lists directories.
+const RetainedCopiesPrefix = "old copies of adopted data remain in "
 
 // EventKinds returns every kind, in order.
 func EventKinds() []EventKind {

@@ -30,6 +30,8 @@ type Settings struct {
 	MaxAwayPercent    uint32        `name:"max_away_percent" default:"40" min:"1" max:"100" help:"balancing is suspended while more than this share of nodes is dead or silent, which often indicates a network fault. Drains continue"`
 	BalanceBy         BalanceBy     `name:"balance_by" default:"1" min:"1" max:"2" help:"what is balanced across nodes in proportion to their weights: partitions or bytes"`
 	RebalanceWindow   string        `name:"rebalance_window" help:"when balancing moves may start, such as Mon-Fri 22:00-06:00 Europe/Berlin. Drains and manual moves start at any time"`
+
+	ReclaimAdoptedAfter time.Duration `name:"reclaim_adopted_after" default:"24h" help:"how long a node keeps its old copy of adopted data after a move. An audited copy goes earlier if its disk space is needed"`
 }
 
 // BalanceBy selects the quantity that is balanced across nodes.

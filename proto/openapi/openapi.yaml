@@ -2957,6 +2957,7 @@ components:
                         - EVENT_KIND_NODE_LABELED
                         - EVENT_KIND_PARTITION_PINNED
                         - EVENT_KIND_PARTITION_UNPINNED
+                        - EVENT_KIND_COPY_DELETED
                     type: string
                     format: enum
                 subject:
@@ -4323,6 +4324,10 @@ components:
                 rebalanceWindow:
                     type: string
                     description: When balancing moves may start, for example "Mon-Fri 22:00-06:00 Europe/Berlin". Empty means always.
+                reclaimAdoptedAfter:
+                    pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
+                    type: string
+                    description: How long the old copy of adopted data is kept after a move, if that is longer than reclaim_after.
             description: |-
                 Settings are the limits that operators change while the cluster runs. In an update an absent field
                  keeps its value.

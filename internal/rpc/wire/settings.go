@@ -37,7 +37,8 @@ func SettingsToProto(s cluster.Settings) *planev1.Settings {
 
 // SettingsFromProto reads a complete message; an absent field is zero.
 func SettingsFromProto(s *planev1.Settings) cluster.Settings {
-	return ApplySettings(cluster.Settings{}, s)
+	// Older controllers do not send this setting, and zero would end the wait.
+	return ApplySettings(cluster.Settings{ReclaimAdoptedAfter: cluster.DefaultSettings().ReclaimAdoptedAfter}, s)
 }
 
 // ApplySettings returns base with the fields that are present in patch. It does not validate.

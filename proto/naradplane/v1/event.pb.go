@@ -151,6 +151,8 @@ const (
 	EventKind_EVENT_KIND_PARTITION_PINNED EventKind = 32
 	// A partition was unpinned.
 	EventKind_EVENT_KIND_PARTITION_UNPINNED EventKind = 33
+	// An agent deleted a copy of a partition. The reason is its evidence.
+	EventKind_EVENT_KIND_COPY_DELETED EventKind = 34
 )
 
 // Enum value maps for EventKind.
@@ -190,6 +192,7 @@ var (
 		31: "EVENT_KIND_NODE_LABELED",
 		32: "EVENT_KIND_PARTITION_PINNED",
 		33: "EVENT_KIND_PARTITION_UNPINNED",
+		34: "EVENT_KIND_COPY_DELETED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":         0,
@@ -226,6 +229,7 @@ var (
 		"EVENT_KIND_NODE_LABELED":        31,
 		"EVENT_KIND_PARTITION_PINNED":    32,
 		"EVENT_KIND_PARTITION_UNPINNED":  33,
+		"EVENT_KIND_COPY_DELETED":        34,
 	}
 )
 
@@ -748,7 +752,7 @@ const file_naradplane_v1_event_proto_rawDesc = "" +
 	"\x16ACTOR_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ACTOR_KIND_OPERATOR\x10\x01\x12\x15\n" +
 	"\x11ACTOR_KIND_LEADER\x10\x02\x12\x14\n" +
-	"\x10ACTOR_KIND_AGENT\x10\x03*\xb1\b\n" +
+	"\x10ACTOR_KIND_AGENT\x10\x03*\xce\b\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EVENT_KIND_NODE_JOINED\x10\x01\x12\x1d\n" +
@@ -784,7 +788,8 @@ const file_naradplane_v1_event_proto_rawDesc = "" +
 	"\x18EVENT_KIND_TOPIC_UPDATED\x10\x1e\x12\x1b\n" +
 	"\x17EVENT_KIND_NODE_LABELED\x10\x1f\x12\x1f\n" +
 	"\x1bEVENT_KIND_PARTITION_PINNED\x10 \x12!\n" +
-	"\x1dEVENT_KIND_PARTITION_UNPINNED\x10!B@Z>github.com/naradctl/naradctl-plane/proto/naradplane/v1;planev1b\x06proto3"
+	"\x1dEVENT_KIND_PARTITION_UNPINNED\x10!\x12\x1b\n" +
+	"\x17EVENT_KIND_COPY_DELETED\x10\"B@Z>github.com/naradctl/naradctl-plane/proto/naradplane/v1;planev1b\x06proto3"
 
 var (
 	file_naradplane_v1_event_proto_rawDescOnce sync.Once

@@ -2030,8 +2030,10 @@ type Settings struct {
 	BalanceBy BalanceBy `protobuf:"varint,17,opt,name=balance_by,json=balanceBy,proto3,enum=naradplane.v1.BalanceBy" json:"balance_by,omitempty"`
 	// When balancing moves may start, for example "Mon-Fri 22:00-06:00 Europe/Berlin". Empty means always.
 	RebalanceWindow *string `protobuf:"bytes,18,opt,name=rebalance_window,json=rebalanceWindow,proto3,oneof" json:"rebalance_window,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// How long the old copy of adopted data is kept after a move, if that is longer than reclaim_after.
+	ReclaimAdoptedAfter *durationpb.Duration `protobuf:"bytes,19,opt,name=reclaim_adopted_after,json=reclaimAdoptedAfter,proto3" json:"reclaim_adopted_after,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -2188,6 +2190,13 @@ func (x *Settings) GetRebalanceWindow() string {
 		return *x.RebalanceWindow
 	}
 	return ""
+}
+
+func (x *Settings) GetReclaimAdoptedAfter() *durationpb.Duration {
+	if x != nil {
+		return x.ReclaimAdoptedAfter
+	}
+	return nil
 }
 
 // Controller is the replicated record of a consensus member.
@@ -2764,7 +2773,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x04gate\x18\x0e \x01(\tR\x04gate\x12B\n" +
 	"\x0ffreeze_forecast\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x0efreezeForecast\x12\x12\n" +
 	"\x04warm\x18\x14 \x01(\bR\x04warm\x12'\n" +
-	"\x0ffallback_reason\x18\x15 \x01(\tR\x0efallbackReason\"\x90\t\n" +
+	"\x0ffallback_reason\x18\x15 \x01(\tR\x0efallbackReason\"\xdf\t\n" +
 	"\bSettings\x122\n" +
 	"\x13max_in_flight_moves\x18\x01 \x01(\rH\x00R\x10maxInFlightMoves\x88\x01\x01\x120\n" +
 	"\x12max_moves_per_node\x18\x02 \x01(\rH\x01R\x0fmaxMovesPerNode\x88\x01\x01\x120\n" +
@@ -2789,7 +2798,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"balance_by\x18\x11 \x01(\x0e2\x18.naradplane.v1.BalanceByR\tbalanceBy\x12.\n" +
 	"\x10rebalance_window\x18\x12 \x01(\tH\n" +
-	"R\x0frebalanceWindow\x88\x01\x01B\x16\n" +
+	"R\x0frebalanceWindow\x88\x01\x01\x12M\n" +
+	"\x15reclaim_adopted_after\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\x13reclaimAdoptedAfterB\x16\n" +
 	"\x14_max_in_flight_movesB\x15\n" +
 	"\x13_max_moves_per_nodeB\x15\n" +
 	"\x13_copy_rate_per_nodeB\f\n" +
@@ -2953,21 +2963,22 @@ var file_naradplane_v1_types_proto_depIdxs = []int32{
 	27, // 40: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
 	27, // 41: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
 	4,  // 42: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
-	7,  // 43: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
-	10, // 44: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
-	12, // 45: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
-	5,  // 46: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
-	14, // 47: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
-	14, // 48: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
-	20, // 49: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
-	21, // 50: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
-	23, // 51: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
-	26, // 52: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	27, // 43: naradplane.v1.Settings.reclaim_adopted_after:type_name -> google.protobuf.Duration
+	7,  // 44: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
+	10, // 45: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
+	12, // 46: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
+	5,  // 47: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
+	14, // 48: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
+	14, // 49: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
+	20, // 50: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
+	21, // 51: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
+	23, // 52: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
+	26, // 53: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_types_proto_init() }

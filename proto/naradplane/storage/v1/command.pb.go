@@ -69,6 +69,7 @@ type Command struct {
 	//	*Command_UpdateTopic
 	//	*Command_SetNodeLabels
 	//	*Command_SetPinned
+	//	*Command_NoteEvents
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -438,6 +439,15 @@ func (x *Command) GetSetPinned() *SetPinned {
 	return nil
 }
 
+func (x *Command) GetNoteEvents() *NoteEvents {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NoteEvents); ok {
+			return x.NoteEvents
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -579,6 +589,10 @@ type Command_SetPinned struct {
 	SetPinned *SetPinned `protobuf:"bytes,42,opt,name=set_pinned,json=setPinned,proto3,oneof"`
 }
 
+type Command_NoteEvents struct {
+	NoteEvents *NoteEvents `protobuf:"bytes,80,opt,name=note_events,json=noteEvents,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_MarkDead) isCommand_Command() {}
@@ -646,6 +660,8 @@ func (*Command_UpdateTopic) isCommand_Command() {}
 func (*Command_SetNodeLabels) isCommand_Command() {}
 
 func (*Command_SetPinned) isCommand_Command() {}
+
+func (*Command_NoteEvents) isCommand_Command() {}
 
 // Noop changes nothing.
 type Noop struct {
@@ -1090,9 +1106,11 @@ type RemoveNode struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Must be the recorded one.
-	Incarnation   uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The directories of adopted data's old copies that stay on its host.
+	RetainedCopies []string `protobuf:"bytes,3,rep,name=retained_copies,json=retainedCopies,proto3" json:"retained_copies,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RemoveNode) Reset() {
@@ -1137,6 +1155,13 @@ func (x *RemoveNode) GetIncarnation() uint64 {
 		return x.Incarnation
 	}
 	return 0
+}
+
+func (x *RemoveNode) GetRetainedCopies() []string {
+	if x != nil {
+		return x.RetainedCopies
+	}
+	return nil
 }
 
 // CreateTopic creates a topic whose name is free.
@@ -3098,11 +3123,56 @@ func (x *NoteEvent) GetResult() string {
 	return ""
 }
 
+// NoteEvents writes the events that are not recorded yet. It creates no revision, so that it wakes no agent.
+type NoteEvents struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Events        []*NoteEvent           `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteEvents) Reset() {
+	*x = NoteEvents{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteEvents) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteEvents) ProtoMessage() {}
+
+func (x *NoteEvents) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteEvents.ProtoReflect.Descriptor instead.
+func (*NoteEvents) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *NoteEvents) GetEvents() []*NoteEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
 var File_naradplane_storage_v1_command_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xe3\x15\n" +
+	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xaf\x16\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\"\n" +
@@ -3151,7 +3221,9 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\fupdate_topic\x18( \x01(\v2\".naradplane.storage.v1.UpdateTopicB\x04\x80\xb5\x18\x03H\x00R\vupdateTopic\x12T\n" +
 	"\x0fset_node_labels\x18) \x01(\v2$.naradplane.storage.v1.SetNodeLabelsB\x04\x80\xb5\x18\x03H\x00R\rsetNodeLabels\x12G\n" +
 	"\n" +
-	"set_pinned\x18* \x01(\v2 .naradplane.storage.v1.SetPinnedB\x04\x80\xb5\x18\x03H\x00R\tsetPinnedB\t\n" +
+	"set_pinned\x18* \x01(\v2 .naradplane.storage.v1.SetPinnedB\x04\x80\xb5\x18\x03H\x00R\tsetPinned\x12J\n" +
+	"\vnote_events\x18P \x01(\v2!.naradplane.storage.v1.NoteEventsB\x04\x80\xb5\x18\x04H\x00R\n" +
+	"noteEventsB\t\n" +
 	"\acommand\"\x06\n" +
 	"\x04Noop\"?\n" +
 	"\fPartitionRef\x12\x19\n" +
@@ -3181,11 +3253,12 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12)\n" +
-	"\roverride_pins\x18\x04 \x01(\bB\x04\x80\xb5\x18\x03R\foverridePins\"G\n" +
+	"\roverride_pins\x18\x04 \x01(\bB\x04\x80\xb5\x18\x03R\foverridePins\"v\n" +
 	"\n" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xf1\x02\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12-\n" +
+	"\x0fretained_copies\x18\x03 \x03(\tB\x04\x80\xb5\x18\x04R\x0eretainedCopies\"\xf1\x02\n" +
 	"\vCreateTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12'\n" +
@@ -3340,7 +3413,10 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
 	"\x05nodes\x18\x03 \x03(\tR\x05nodes\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x16\n" +
-	"\x06result\x18\x05 \x01(\tR\x06resultBJZHgithub.com/naradctl/naradctl-plane/proto/naradplane/storage/v1;storagev1b\x06proto3"
+	"\x06result\x18\x05 \x01(\tR\x06result\"L\n" +
+	"\n" +
+	"NoteEvents\x12>\n" +
+	"\x06events\x18\x01 \x03(\v2 .naradplane.storage.v1.NoteEventB\x04\x80\xb5\x18\x04R\x06eventsBJZHgithub.com/naradctl/naradctl-plane/proto/naradplane/storage/v1;storagev1b\x06proto3"
 
 var (
 	file_naradplane_storage_v1_command_proto_rawDescOnce sync.Once
@@ -3354,7 +3430,7 @@ func file_naradplane_storage_v1_command_proto_rawDescGZIP() []byte {
 	return file_naradplane_storage_v1_command_proto_rawDescData
 }
 
-var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*Command)(nil),               // 0: naradplane.storage.v1.Command
 	(*Noop)(nil),                  // 1: naradplane.storage.v1.Noop
@@ -3393,18 +3469,19 @@ var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*SetMaintenance)(nil),        // 34: naradplane.storage.v1.SetMaintenance
 	(*RaiseLevel)(nil),            // 35: naradplane.storage.v1.RaiseLevel
 	(*NoteEvent)(nil),             // 36: naradplane.storage.v1.NoteEvent
-	(*ActorRecord)(nil),           // 37: naradplane.storage.v1.ActorRecord
-	(*AccessRecord)(nil),          // 38: naradplane.storage.v1.AccessRecord
-	(*NodeStoreRecord)(nil),       // 39: naradplane.storage.v1.NodeStoreRecord
-	(*PartitionOffsetRecord)(nil), // 40: naradplane.storage.v1.PartitionOffsetRecord
-	(*AdoptedRecord)(nil),         // 41: naradplane.storage.v1.AdoptedRecord
-	(*MoveStatsRecord)(nil),       // 42: naradplane.storage.v1.MoveStatsRecord
-	(*SettingsRecord)(nil),        // 43: naradplane.storage.v1.SettingsRecord
-	(*ClaimRecord)(nil),           // 44: naradplane.storage.v1.ClaimRecord
-	(*TopicRecord)(nil),           // 45: naradplane.storage.v1.TopicRecord
+	(*NoteEvents)(nil),            // 37: naradplane.storage.v1.NoteEvents
+	(*ActorRecord)(nil),           // 38: naradplane.storage.v1.ActorRecord
+	(*AccessRecord)(nil),          // 39: naradplane.storage.v1.AccessRecord
+	(*NodeStoreRecord)(nil),       // 40: naradplane.storage.v1.NodeStoreRecord
+	(*PartitionOffsetRecord)(nil), // 41: naradplane.storage.v1.PartitionOffsetRecord
+	(*AdoptedRecord)(nil),         // 42: naradplane.storage.v1.AdoptedRecord
+	(*MoveStatsRecord)(nil),       // 43: naradplane.storage.v1.MoveStatsRecord
+	(*SettingsRecord)(nil),        // 44: naradplane.storage.v1.SettingsRecord
+	(*ClaimRecord)(nil),           // 45: naradplane.storage.v1.ClaimRecord
+	(*TopicRecord)(nil),           // 46: naradplane.storage.v1.TopicRecord
 }
 var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
-	37, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
+	38, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
 	3,  // 1: naradplane.storage.v1.Command.register_node:type_name -> naradplane.storage.v1.RegisterNode
 	6,  // 2: naradplane.storage.v1.Command.mark_dead:type_name -> naradplane.storage.v1.MarkDead
 	7,  // 3: naradplane.storage.v1.Command.set_draining:type_name -> naradplane.storage.v1.SetDraining
@@ -3439,36 +3516,38 @@ var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
 	10, // 32: naradplane.storage.v1.Command.update_topic:type_name -> naradplane.storage.v1.UpdateTopic
 	11, // 33: naradplane.storage.v1.Command.set_node_labels:type_name -> naradplane.storage.v1.SetNodeLabels
 	12, // 34: naradplane.storage.v1.Command.set_pinned:type_name -> naradplane.storage.v1.SetPinned
-	38, // 35: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
-	39, // 36: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
-	40, // 37: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
-	41, // 38: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
-	2,  // 39: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 40: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 41: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 42: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 43: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 44: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 45: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 46: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
-	42, // 47: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	2,  // 48: naradplane.storage.v1.ReportOpenFailed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 49: naradplane.storage.v1.ResolveFailedMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 50: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 51: naradplane.storage.v1.ReportAudit.partition:type_name -> naradplane.storage.v1.PartitionRef
-	43, // 52: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
-	44, // 53: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
-	45, // 54: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
-	2,  // 55: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 56: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
-	30, // 57: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
-	2,  // 58: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 59: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	37, // 35: naradplane.storage.v1.Command.note_events:type_name -> naradplane.storage.v1.NoteEvents
+	39, // 36: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
+	40, // 37: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
+	41, // 38: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
+	42, // 39: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
+	2,  // 40: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 41: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 42: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 43: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 44: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 45: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 46: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 47: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
+	43, // 48: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
+	2,  // 49: naradplane.storage.v1.ReportOpenFailed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 50: naradplane.storage.v1.ResolveFailedMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 51: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 52: naradplane.storage.v1.ReportAudit.partition:type_name -> naradplane.storage.v1.PartitionRef
+	44, // 53: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
+	45, // 54: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
+	46, // 55: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
+	2,  // 56: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 57: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
+	30, // 58: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
+	2,  // 59: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 60: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
+	36, // 61: naradplane.storage.v1.NoteEvents.events:type_name -> naradplane.storage.v1.NoteEvent
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_storage_v1_command_proto_init() }
@@ -3513,6 +3592,7 @@ func file_naradplane_storage_v1_command_proto_init() {
 		(*Command_UpdateTopic)(nil),
 		(*Command_SetNodeLabels)(nil),
 		(*Command_SetPinned)(nil),
+		(*Command_NoteEvents)(nil),
 	}
 	file_naradplane_storage_v1_command_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
@@ -3521,7 +3601,7 @@ func file_naradplane_storage_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_storage_v1_command_proto_rawDesc), len(file_naradplane_storage_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1423,8 +1423,10 @@ type SettingsRecord struct {
 	// 1 by partitions, 2 by bytes.
 	BalanceBy       uint32 `protobuf:"varint,17,opt,name=balance_by,json=balanceBy,proto3" json:"balance_by,omitempty"`
 	RebalanceWindow string `protobuf:"bytes,18,opt,name=rebalance_window,json=rebalanceWindow,proto3" json:"rebalance_window,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Absent while it has its default.
+	ReclaimAdoptedAfter *int64 `protobuf:"varint,19,opt,name=reclaim_adopted_after,json=reclaimAdoptedAfter,proto3,oneof" json:"reclaim_adopted_after,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *SettingsRecord) Reset() {
@@ -1581,6 +1583,13 @@ func (x *SettingsRecord) GetRebalanceWindow() string {
 		return x.RebalanceWindow
 	}
 	return ""
+}
+
+func (x *SettingsRecord) GetReclaimAdoptedAfter() int64 {
+	if x != nil && x.ReclaimAdoptedAfter != nil {
+		return *x.ReclaimAdoptedAfter
+	}
+	return 0
 }
 
 // ControllerRecord is a consensus member.
@@ -2840,7 +2849,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	" \x01(\v2&.naradplane.storage.v1.MoveStatsRecordR\x05stats\x12%\n" +
 	"\vaudit_state\x18\v \x01(\rB\x04\x80\xb5\x18\x04R\n" +
 	"auditState\x12'\n" +
-	"\faudit_detail\x18\f \x01(\tB\x04\x80\xb5\x18\x04R\vauditDetail\"\xd1\x05\n" +
+	"\faudit_detail\x18\f \x01(\tB\x04\x80\xb5\x18\x04R\vauditDetail\"\xaa\x06\n" +
 	"\x0eSettingsRecord\x12-\n" +
 	"\x13max_in_flight_moves\x18\x01 \x01(\rR\x10maxInFlightMoves\x12+\n" +
 	"\x12max_moves_per_node\x18\x02 \x01(\rR\x0fmaxMovesPerNode\x12+\n" +
@@ -2864,7 +2873,9 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\x10max_away_percent\x18\x10 \x01(\rR\x0emaxAwayPercent\x12\x1d\n" +
 	"\n" +
 	"balance_by\x18\x11 \x01(\rR\tbalanceBy\x12/\n" +
-	"\x10rebalance_window\x18\x12 \x01(\tB\x04\x80\xb5\x18\x03R\x0frebalanceWindow\"\x8e\x01\n" +
+	"\x10rebalance_window\x18\x12 \x01(\tB\x04\x80\xb5\x18\x03R\x0frebalanceWindow\x12=\n" +
+	"\x15reclaim_adopted_after\x18\x13 \x01(\x03B\x04\x80\xb5\x18\x04H\x00R\x13reclaimAdoptedAfter\x88\x01\x01B\x18\n" +
+	"\x16_reclaim_adopted_after\"\x8e\x01\n" +
 	"\x10ControllerRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\araft_id\x18\x02 \x01(\x04R\x06raftId\x12\x18\n" +
@@ -3030,6 +3041,7 @@ func file_naradplane_storage_v1_record_proto_init() {
 		return
 	}
 	file_naradplane_storage_v1_level_proto_init()
+	file_naradplane_storage_v1_record_proto_msgTypes[12].OneofWrappers = []any{}
 	file_naradplane_storage_v1_record_proto_msgTypes[20].OneofWrappers = []any{
 		(*ChangeRecord_Node)(nil),
 		(*ChangeRecord_NodeRemoved)(nil),
