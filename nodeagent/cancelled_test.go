@@ -10,7 +10,7 @@ import (
 
 // A move that is cancelled before it reaches the source has no marker. The source must report it from its view, or its
 // outcome would never be deleted.
-func TestRecordOfAMoveThatNeverBeganGoes(t *testing.T) {
+func TestOutcomeOfMoveCancelledBeforeBeginIsDeleted(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	topic := c.createTopic(t, "orders", 1)

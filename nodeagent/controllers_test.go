@@ -11,7 +11,7 @@ import (
 )
 
 // If all configured controllers are gone, the agent uses those learned from the cluster, even after a restart.
-func TestControllersThatTheClusterNamedAreFollowed(t *testing.T) {
+func TestAgentFailsOverToLearnedControllers(t *testing.T) {
 	c := startController(t)
 	old := startNetsplit(t, c.address)
 	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{old.address}})

@@ -80,12 +80,12 @@ func TestDecide(t *testing.T) {
 			"open epoch=3", false},
 		{"lost and won again", Situation{Assignment: mine(4, true), Copies: copies(activeCopy(7, true)), OpenEpoch: 3},
 			"open epoch=4", false},
-		{"its service has ended", Situation{Assignment: mine(3, true), Copies: copies(endedCopy(7)), OpenEpoch: 3},
+		{"its service has exited", Situation{Assignment: mine(3, true), Copies: copies(endedCopy(7)), OpenEpoch: 3},
 			"reopen epoch=3", false},
-		{"its service has ended while it is copied away", Situation{
+		{"its service has exited while it is copied away", Situation{
 			Assignment: leaving(3, 4), Marked: ids(7), Copies: copies(endedCopy(7)), OpenEpoch: 3,
 		}, "reopen epoch=3", false},
-		{"another node's, whose service has ended here", Situation{
+		{"another node's, whose service has exited here", Situation{
 			Assignment: theirs(5), Copies: copies(endedCopy(7)), OpenEpoch: 4,
 		}, "close", false},
 		{"restart", Situation{Assignment: mine(4, true), Copies: copies(activeCopy(9, false))}, "open epoch=4", false},
@@ -101,7 +101,7 @@ func TestDecide(t *testing.T) {
 		{"a marked copy, opened and not reported", Situation{
 			Assignment: mine(4, false), Marked: ids(7), Copies: copies(activeCopy(7, true)),
 		}, "report epoch=4", false},
-		{"the destination is at work", Situation{
+		{"an inbound move is busy", Situation{
 			Assignment: theirs(4), Busy: true, Copies: copies(pendingCopy(9), aside(store.Staged, 9)),
 		}, "", false},
 		{"opened by a move, view behind", Situation{
@@ -129,19 +129,19 @@ func TestDecide(t *testing.T) {
 			Assignment: mine(4, true), OpenEpoch: 4, Copies: copies(activeCopy(7, true)),
 			Cancelled: []cluster.MoveID{9},
 		}, "unbegun move=9", false},
-		{"what lies aside is not in the way of serving", Situation{
+		{"retained copies do not block serving", Situation{
 			Assignment: mine(4, true), Copies: copies(activeCopy(12, false), aside(store.Quarantined, 7),
 				aside(store.Staged, 9)),
 		}, "open epoch=4; remove quarantined identity=7; staging identity=9", false},
 		{"restored controllers don't know the topic yet", Situation{Unknown: true, Copies: copies(activeCopy(7, true))},
 			"", false},
-		{"and never will", Situation{Unknown: true, Nameless: "orders", Copies: copies(activeCopy(7, true))},
+		{"and its name was reused", Situation{Unknown: true, Nameless: "orders", Copies: copies(activeCopy(7, true))},
 			"problem", false},
 		{"orphaned staging", Situation{Assignment: theirs(5), Copies: copies(aside(store.Staged, 9))},
 			"staging identity=9", false},
 		{"staging of a deleted topic", Situation{Copies: copies(aside(store.Staged, 9))}, "staging identity=9", true},
 		{"topic deleted", Situation{Copies: copies(activeCopy(7, true))}, "retire identity=7", true},
-		{"topic deleted, set aside", Situation{Copies: copies(aside(store.Quarantined, 7))},
+		{"topic deleted, quarantined", Situation{Copies: copies(aside(store.Quarantined, 7))},
 			"remove quarantined identity=7", true},
 		{"adopted data outlives its topic", Situation{
 			Copies: copies(store.Copy{Place: store.Quarantined, AdoptedAs: "db/0"}),
@@ -149,11 +149,11 @@ func TestDecide(t *testing.T) {
 		{"quarantine of a move is the reclaimer's", Situation{
 			Assignment: theirs(5), Marked: ids(7), Copies: copies(aside(store.Quarantined, 7)),
 		}, "", false},
-		{"returned home and restarted, older copy aside", Situation{
+		{"returned home and restarted, older copy quarantined", Situation{
 			Assignment: mine(8, true), Marked: ids(7), Copies: copies(activeCopy(12, false),
 				aside(store.Quarantined, 7)),
 		}, "open epoch=8", false},
-		{"returned home, older copy aside", Situation{
+		{"returned home, older copy quarantined", Situation{
 			Assignment: mine(8, true), OpenEpoch: 8, Marked: ids(7), Copies: copies(activeCopy(12, true),
 				aside(store.Quarantined, 7)),
 		}, "", false},
@@ -179,7 +179,7 @@ func render(actions []Action) string {
 }
 
 // A cached view may be arbitrarily old, so the only allowed action is opening an owned, unmarked partition.
-func TestI9NothingButOpeningOnACachedView(t *testing.T) {
+func TestI9CachedViewOnlyOpensPartitions(t *testing.T) {
 	for _, assignment := range []*cluster.Assignment{nil, mine(3, true), mine(3, false), theirs(4)} {
 		for _, marked := range [][]store.Identity{nil, ids(7, 9)} {
 			for _, c := range [][]store.Copy{
@@ -268,7 +268,7 @@ func TestI9StagingIsKeptWhileItMayBeTheLastCopy(t *testing.T) {
 	}
 }
 
-func TestC38QuarantineGoesOnlyWithItsTopic(t *testing.T) {
+func TestC38QuarantinedCopyIsDeletedOnlyWithItsTopic(t *testing.T) {
 	if ok, _ := MayRemove(transfer.MoveView{}); !ok {
 		t.Error("the copy of a deleted topic is kept for ever")
 	}
@@ -278,7 +278,7 @@ func TestC38QuarantineGoesOnlyWithItsTopic(t *testing.T) {
 }
 
 // An empty copy is created only if a linearizable read shows that the partition is new to this node.
-func TestI1NoEmptyCopyOnAViewThatIsBehind(t *testing.T) {
+func TestI1NoEmptyCopyOnAStaleView(t *testing.T) {
 	fresh := mine(4, false)
 	fresh.Fresh = 9
 	for _, tt := range []struct {
@@ -288,7 +288,7 @@ func TestI1NoEmptyCopyOnAViewThatIsBehind(t *testing.T) {
 		want  bool
 	}{
 		{"as decided", mine(1, false), 1, true},
-		{"made anew after a loss", fresh, 4, true},
+		{"recreated after a loss", fresh, 4, true},
 		{"moved on since", theirs(2), 1, false},
 		{"moved on and back since", mine(3, false), 1, false},
 		{"opened since", mine(1, true), 1, false},
@@ -313,7 +313,7 @@ func (v endedView) ReadMove(context.Context, cluster.PartitionID, cluster.MoveID
 }
 
 // The view may be stale: an operator may have stopped the service in order to restore the partition elsewhere.
-func TestI1NoServiceStartsAgainOnAView(t *testing.T) {
+func TestI1NoServiceRestartsOnAStaleView(t *testing.T) {
 	for _, v := range []endedView{{a: theirs(4)}, {}, {err: errors.New("nobody answers")}} {
 		f := &Performer{Self: "me", Control: v} // has no store, so any attempt to open would panic
 		if _, _, err := f.Act(t.Context(), pid(7, 0), Action{Kind: ActReopen, Epoch: 3}, nil); err == nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // Deleting a topic during a move removes the source's marker and copy, although no freeze or flip ever happens.
-func TestC38MarkerGoesWithItsTopic(t *testing.T) {
+func TestC38MarkerIsDeletedWithItsTopic(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	topic := c.createTopic(t, "orders", 1)
@@ -62,7 +62,7 @@ func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
 		must(t, err)
 		return len(entries)
 	}
-	eventually(t, "the copy is under way", func() error {
+	eventually(t, "the copy is in progress", func() error {
 		if m := first.mover.Progress(); len(m) != 1 || m[0].Phase != cluster.PhaseCatchingUp || journaled(first) == 0 {
 			return fmt.Errorf("moves %+v, %d journal entries", m, journaled(first))
 		}
@@ -84,7 +84,7 @@ func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
 		return stores.New(unlistedStore{s, &listed}, nil, nil)
 	}
 	second := first.restart(t)
-	eventually(t, "the view is there before the move is taken up", func() error {
+	eventually(t, "the view is there before the move is resumed", func() error {
 		second.mu.Lock()
 		defer second.mu.Unlock()
 		if !second.mu.synced || second.mu.resumed {

@@ -210,7 +210,7 @@ func (l *listing) Manifest(p cluster.PartitionID, known []store.File) (store.Man
 }
 
 // Heartbeats must not build a directory's manifest during a move, because that can take longer than their interval.
-func TestOnlyMovesListADirectory(t *testing.T) {
+func TestHeartbeatsBuildNoDirectoryManifest(t *testing.T) {
 	c := startController(t)
 	var l *listing
 	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{c.address},

@@ -65,7 +65,7 @@ func TestOnlyLastingProblemsAreLogged(t *testing.T) {
 }
 
 // Partitions that are waiting to be opened are reported only after ProblemAfter, not at every start.
-func TestUnopenedPartitionsAreTold(t *testing.T) {
+func TestUnopenedPartitionsAreReported(t *testing.T) {
 	var r reporter
 	began := time.Now()
 	for _, c := range []struct {
@@ -83,7 +83,7 @@ func TestUnopenedPartitionsAreTold(t *testing.T) {
 		req := &planev1.HeartbeatRequest{}
 		r.fill(req, true)
 		if req.GetOpeningCount() != c.want {
-			t.Errorf("after %s %d are told, want %d", c.after, req.GetOpeningCount(), c.want)
+			t.Errorf("after %s, %d are reported, want %d", c.after, req.GetOpeningCount(), c.want)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func (s stuckStore) Create(p cluster.PartitionID, id store.Identity) error {
 }
 
 // A partition whose creation fails or hangs blocks no other. It is reported, and is served once the fault ends.
-func TestC41StuckPartitionHoldsUpNoOther(t *testing.T) {
+func TestC41StuckPartitionBlocksNoOther(t *testing.T) {
 	healed := make(chan struct{})
 	for name, stuck := range map[string]func() error{
 		"failing": func() error {
@@ -132,7 +132,7 @@ func TestC06I7BothSidesRestartDuringAMove(t *testing.T) {
 
 // A move is cancelled while its destination is down. The source drops its marker and keeps serving. After restarting,
 // the destination deletes its staging data once the controllers confirm that it is not needed.
-func TestI9StagingOfACancelledMoveGoesAfterConfirmation(t *testing.T) {
+func TestI9StagingOfACancelledMoveIsDeletedAfterConfirmation(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	p := pid(c.createTopic(t, "orders", 1).ID, 0)

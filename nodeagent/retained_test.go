@@ -10,7 +10,7 @@ import (
 )
 
 // The owner's copy is never listed as retained, and a copy that may hold unique records is marked as kept.
-func TestWhatLiesAside(t *testing.T) {
+func TestRetainedCopyReasons(t *testing.T) {
 	flipped, forced := &cluster.Outcome{Kind: cluster.OutcomeFlipped, Destination: "other"}, &cluster.Outcome{
 		Kind: cluster.OutcomeForced, Destination: "other",
 	}
@@ -29,7 +29,7 @@ func TestWhatLiesAside(t *testing.T) {
 		{"a deleted topic's", Situation{}, aside(store.Quarantined, 7), transfer.Marker{}, nil, "deleted", false},
 		{"moved away", Situation{Assignment: theirs(3)}, activeCopy(7, false), transfer.Marker{}, flipped,
 			"moved to other", false},
-		{"came home, older one aside", Situation{Assignment: mine(5, true)}, aside(store.Quarantined, 7),
+		{"moved back, older copy quarantined", Situation{Assignment: mine(5, true)}, aside(store.Quarantined, 7),
 			transfer.Marker{}, flipped, "moved to other", false},
 		{"promoted without it", Situation{Assignment: theirs(3)}, aside(store.Quarantined, 7), transfer.Marker{},
 			forced, "being salvaged", false},
@@ -37,11 +37,11 @@ func TestWhatLiesAside(t *testing.T) {
 			transfer.Marker{Damage: "no frame"}, forced, "no frame", true},
 		{"a service's, replaced", Situation{Assignment: theirs(3), Service: true}, aside(store.Quarantined, 7),
 			transfer.Marker{}, forced, "did not come from this one", true},
-		{"without a record, by a view of what is this node's alone", Situation{}, activeCopy(7, false),
+		{"without a record or an assignment in the view", Situation{}, activeCopy(7, false),
 			transfer.Marker{}, nil, "did not come from this one", true},
 		{"without a record", Situation{Assignment: theirs(3)}, activeCopy(7, false), transfer.Marker{}, nil,
 			"did not come from this one", true},
-		{"not settled since a restore", Situation{Unknown: true}, aside(store.Quarantined, 7), transfer.Marker{},
+		{"unconfirmed after a restore", Situation{Unknown: true}, aside(store.Quarantined, 7), transfer.Marker{},
 			nil, "", false},
 	} {
 		tt.in.Self, tt.in.Topic = "me", tt.want != "deleted"
@@ -53,7 +53,7 @@ func TestWhatLiesAside(t *testing.T) {
 }
 
 // An operator cannot discard a copy that is in use, or that may be the best remaining one.
-func TestI9OnlyWhatIsSpareIsDiscarded(t *testing.T) {
+func TestI9OnlyRedundantCopiesCanBeDiscarded(t *testing.T) {
 	alive, dead := &cluster.Node{ID: "other", Status: cluster.NodeAlive}, &cluster.Node{
 		ID: "other", Status: cluster.NodeDead,
 	}
@@ -69,13 +69,13 @@ func TestI9OnlyWhatIsSpareIsDiscarded(t *testing.T) {
 		{"served elsewhere", transfer.MoveView{Assignment: theirs(3), Owner: alive}, lost, true},
 		{"served elsewhere, in its old place", transfer.MoveView{Assignment: theirs(3), Owner: alive},
 			activeCopy(7, false), true},
-		{"an older one beside the owner's", transfer.MoveView{Assignment: mine(3, true), Owner: alive}, lost, true},
+		{"an older copy on the owner", transfer.MoveView{Assignment: mine(3, true), Owner: alive}, lost, true},
 		{"the owner's", transfer.MoveView{Assignment: mine(3, true), Owner: alive}, activeCopy(7, true), false},
 		{"the owner is dead", transfer.MoveView{Assignment: theirs(3), Owner: dead}, lost, false},
 		{"the owner is gone", transfer.MoveView{Assignment: theirs(3)}, lost, false},
 		{"the owner does not serve it", transfer.MoveView{Assignment: unopened, Owner: alive}, lost, false},
-		{"it comes home", transfer.MoveView{Assignment: coming, Owner: alive}, lost, false},
-		{"not settled since a restore", transfer.MoveView{Assignment: unconfirmed, Owner: alive}, lost, false},
+		{"it is moving back here", transfer.MoveView{Assignment: coming, Owner: alive}, lost, false},
+		{"unconfirmed after a restore", transfer.MoveView{Assignment: unconfirmed, Owner: alive}, lost, false},
 		{"staged", transfer.MoveView{Assignment: theirs(3), Owner: alive}, aside(store.Staged, 9), false},
 		{"waits for its flip", transfer.MoveView{Assignment: theirs(3), Owner: alive}, pendingCopy(9), false},
 		{"no topic", transfer.MoveView{}, lost, false},

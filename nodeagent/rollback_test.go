@@ -13,7 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-func TestAgentWithoutControllersSaysSo(t *testing.T) {
+func TestAgentReportsUnreachableControllers(t *testing.T) {
 	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{"127.0.0.1:1"}})
 	eventually(t, "the reason", func() error {
 		if r := strings.Join(a.Ready(), "; "); !strings.Contains(r, "no controller answers") ||
@@ -26,7 +26,7 @@ func TestAgentWithoutControllersSaysSo(t *testing.T) {
 
 // The data directory is replaced by an older image, taken from a running or a stopped agent. No incarnation or offset
 // is reused, the image's records are served, and the cluster reports the missing ones.
-func TestDiskThatWentBackInTime(t *testing.T) {
+func TestRolledBackDataDirectory(t *testing.T) {
 	for _, running := range []bool{true, false} {
 		t.Run(map[bool]string{true: "image of a running agent", false: "image of a stopped agent"}[running],
 			func(t *testing.T) {
@@ -108,14 +108,14 @@ func TestDiskThatWentBackInTime(t *testing.T) {
 					return nil
 				})
 				if n, _ := a.SetBack(); n != 0 {
-					t.Errorf("%d partitions were set back once more", n)
+					t.Errorf("%d partitions were renumbered again", n)
 				}
 			})
 	}
 }
 
 // A new leader has no heartbeats from the node, so the check uses the high watermarks recorded at its death.
-func TestVerdictOutlivesItsLeader(t *testing.T) {
+func TestDeadHWMsSurviveALeaderChange(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	p := pid(c.createTopic(t, "orders", 1).ID, 0)

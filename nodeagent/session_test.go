@@ -229,7 +229,7 @@ func TestC74SupersededSessionFencesBeforeItRegisters(t *testing.T) {
 }
 
 // A node refuses handoffs until it is registered.
-func TestC73NotRegisteredUntilTheClusterSaidSo(t *testing.T) {
+func TestC73NotRegisteredUntilTheLeaderAccepts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		var up atomic.Bool

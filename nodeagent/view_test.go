@@ -115,7 +115,7 @@ func TestC66UnspecifiedAdvertiseAddressIsRefused(t *testing.T) {
 	}
 }
 
-func TestConfigNamesAllFaultsAtOnce(t *testing.T) {
+func TestConfigReportsAllInvalidKeys(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.NodeID, cfg.Voter, cfg.DataDir, cfg.Controllers, cfg.HeartbeatInterval, cfg.Workers = "N", "V", "", nil, 0, 0
 	err := cfg.Validate()

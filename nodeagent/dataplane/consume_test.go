@@ -87,7 +87,7 @@ func TestConsumersWaitAtAllOwners(t *testing.T) {
 		}
 	}
 	if n := c.nodes["c"].dialled.Load(); n > rounds/2 {
-		t.Errorf("%d connections to an owner that was waited at and had nothing, %d times", n, rounds)
+		t.Errorf("%d connections to an idle owner for %d long polls", n, rounds)
 	}
 	if d := time.Since(begun); d > MaxConsumeWait {
 		t.Errorf("%d records took %s", rounds, d)
@@ -196,7 +196,7 @@ func TestAckedOutOfOrderIsNotDeliveredAgain(t *testing.T) {
 }
 
 // A freeze does not stop reads or acknowledgements.
-func TestConsumeGoesOnInAFreeze(t *testing.T) {
+func TestConsumeContinuesDuringAFreeze(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b")
 	p := cluster.PartitionID{Topic: id}

@@ -53,7 +53,7 @@ func TestDecide(t *testing.T) {
 			known: true, route: dead, others: true, keyed: true,
 		},
 			decision{action: actReroute}},
-		{"overload is not handed on",
+		{"overload is not rerouted",
 			attempt{since: now.Add(-after), owner: "a", epoch: 5, failures: 1, retryAt: now.Add(9), overload: true},
 			situation{known: true, route: route, others: true}, decision{actWait, now.Add(9)}},
 		{"a failed reroute has its own back-off",
@@ -86,7 +86,7 @@ func TestI10LateAcknowledgementIsUnknown(t *testing.T) {
 	}
 }
 
-func TestAttemptRemembersAndForgets(t *testing.T) {
+func TestAttemptBacksOffAndResets(t *testing.T) {
 	now := time.Unix(0, 0)
 	route := Route{Owner: "a", Epoch: 5}
 	a := attempt{}
@@ -102,7 +102,7 @@ func TestAttemptRemembersAndForgets(t *testing.T) {
 	}
 	a = a.after(&cluster.Error{Reason: cluster.ReasonNotOwner, Owner: "c", Epoch: 9}, Route{Owner: "b", Epoch: 6}, now)
 	if a.failures != 1 || a.hintOwner != "c" || a.hintEpoch != 9 || !a.since.Equal(now) {
-		t.Errorf("after a refusal by a new route: %+v; want one failure, the hint, and the first trouble's time", a)
+		t.Errorf("after a refusal by a new route: %+v; want one failure, the hint, and the first failure's time", a)
 	}
 	if got := a.after(nil, route, now); got != (attempt{}) {
 		t.Errorf("after success: %+v, want nothing", got)

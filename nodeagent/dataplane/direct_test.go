@@ -27,7 +27,7 @@ func TestRecordsGoStraightToTheirOwner(t *testing.T) {
 		for n := 0; n < len(want); n += 50 {
 			c.nodes["a"].produce("orders", keyFor(p.Index, 2), want[n:n+50]...)
 			if diff := cmp.Diff(want[:n+50], c.nodes[owner].values(p)); diff != "" {
-				t.Fatalf("acknowledged are others than those in partition %s (-want +got):\n%s", p, diff)
+				t.Fatalf("partition %s differs from the acknowledged records (-want +got):\n%s", p, diff)
 			}
 		}
 	}
@@ -69,7 +69,7 @@ func TestOneRequestForManyPartitions(t *testing.T) {
 }
 
 // Records with one key stay in order while their partition is repeatedly frozen and thawed.
-func TestExpressStaysBehindTheQueue(t *testing.T) {
+func TestDirectAppendDoesNotOvertakeTheQueue(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	p := cluster.PartitionID{Topic: c.topic("orders", "b")}
 	want := numbered("r", 300)
@@ -90,7 +90,7 @@ func TestExpressStaysBehindTheQueue(t *testing.T) {
 }
 
 // An owner that responds later than one lease may have been replaced, so the record is also queued.
-func TestI10LateAcknowledgementIsNotBelieved(t *testing.T) {
+func TestI10LateDirectAppendIsAlsoQueued(t *testing.T) {
 	a, p := oneNode(t)
 	var lease atomic.Int64
 	a.svc.deps.LeaseTTL = func() time.Duration { return time.Duration(lease.Load()) }
@@ -106,7 +106,7 @@ func TestI10LateAcknowledgementIsNotBelieved(t *testing.T) {
 }
 
 // Requests that arrive while an append is in flight share the next append.
-func TestWhatComesMeanwhileGoesTogether(t *testing.T) {
+func TestConcurrentProducesShareOneAppend(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	p := cluster.PartitionID{Topic: c.topic("orders", "b")}
 	var appends atomic.Int64
@@ -123,7 +123,7 @@ func TestWhatComesMeanwhileGoesTogether(t *testing.T) {
 	b.handler.Unlock()
 	var wg sync.WaitGroup
 	wg.Go(func() { c.nodes["a"].produce("orders", nil, "first") })
-	eventually.Holds(t, "an append under way", func() bool { return appends.Load() == 1 })
+	eventually.Holds(t, "an append in flight", func() bool { return appends.Load() == 1 })
 	const others = 50
 	for i := range others {
 		wg.Go(func() { c.nodes["a"].produce("orders", nil, fmt.Sprint(i)) })

@@ -19,7 +19,7 @@ import (
 )
 
 // Records for a frozen partition are acknowledged. Keyless ones are rerouted, and keyed ones wait for the thaw.
-func TestProduceGoesOnInAFreeze(t *testing.T) {
+func TestProduceContinuesDuringAFreeze(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b", "b", "a")
 	p0 := cluster.PartitionID{Topic: id}
@@ -303,7 +303,7 @@ func TestSalvagedRecordsKeepTheirTime(t *testing.T) {
 }
 
 // Names are ambiguous: a number is a valid topic name, and a deleted topic's name may be reused.
-func TestSalvagedRecordsGoByTheirTopicsID(t *testing.T) {
+func TestSalvagedRecordsAreRoutedByTopicID(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a")
 	old := c.topic("orders", "a")
 	c.apply(cluster.Change{TopicRemoved: old})
@@ -349,7 +349,7 @@ func TestRefusedKeysDontOvertake(t *testing.T) {
 	}()
 	select {
 	case err := <-refused:
-		t.Fatalf("sent on while an earlier record waits: %v", err)
+		t.Fatalf("refused while an earlier record is queued: %v", err)
 	case <-time.After(100 * time.Millisecond):
 	}
 	n.c.ok(n.store.Thaw(p, token))

@@ -130,8 +130,8 @@ func TestTopicIsFilledFromItsFollower(t *testing.T) {
 	c.apply(assign(parent, 0, "b", 5))
 	since := numbered("new-", 50)
 	b.produce("orders", []byte("k"), since...)
-	eventually.Holds(t, "the copy goes on", func() bool { return len(copies.values(child)) == len(big)+len(since) })
-	eventually.Holds(t, "the copy says what was lost", func() bool {
+	eventually.Holds(t, "the follower continues", func() bool { return len(copies.values(child)) == len(big)+len(since) })
+	eventually.Holds(t, "the follower reports the loss", func() bool {
 		f := copies.svc.Following()
 		return len(f) == 1 && f[0].Ahead == uint64(len(big))
 	})
@@ -165,7 +165,7 @@ func TestTopicIsFilledFromItsFollower(t *testing.T) {
 }
 
 // A follower's long poll must not be the circuit breaker's probe, which would block other calls to a recovered owner.
-func TestFollowerIsNoProbe(t *testing.T) {
+func TestFollowerPollIsNotTheBreakerProbe(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	a, b := c.nodes["a"], c.nodes["b"]
 	parent := c.topic("orders", "b")

@@ -82,7 +82,7 @@ func TestOwnerThatHangsDelaysOthersOnce(t *testing.T) {
 }
 
 // Records reserved for a client that has disconnected are immediately available to the next consumer.
-func TestConsumerThatIsGoneGivesBack(t *testing.T) {
+func TestDisconnectedConsumerReleasesRecords(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b", "c")
 	c.topic("orders", "a", "b", "c")
 	for i := range uint32(2) {

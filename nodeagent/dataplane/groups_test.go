@@ -55,7 +55,7 @@ func TestGroupsAreListedAndDeleted(t *testing.T) {
 }
 
 // Idle groups are evicted to stay within MaxGroups, without losing their acknowledgements.
-func TestUnusedGroupsMakeRoom(t *testing.T) {
+func TestIdleGroupsAreEvicted(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxGroups = 3
 	c := newCluster(t, cfg, "a")

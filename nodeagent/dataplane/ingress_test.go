@@ -231,7 +231,7 @@ func TestFullQueueIsLimit(t *testing.T) {
 	}
 	drain(t, in, 3, 1, 1<<20)
 	if err := push(); err != nil {
-		t.Errorf("after delivery: %v, want room", err)
+		t.Errorf("after delivery: %v, want success", err)
 	}
 }
 

@@ -17,7 +17,7 @@ func (aheadLog) Position(string) (cluster.Offset, cluster.OffsetRanges, bool) {
 }
 
 // A position beyond the high watermark would skip the next records written.
-func TestI4GroupBeginsWhereTheLogEnds(t *testing.T) {
+func TestI4GroupPositionIsClampedToHWM(t *testing.T) {
 	o := &owned{log: aheadLog{}, now: time.Now}
 	o.mu.groups = map[string]*group{}
 	g, err := o.group("g", false, DefaultConfig())
@@ -25,7 +25,7 @@ func TestI4GroupBeginsWhereTheLogEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	if from, _ := g.mu.res.fresh(); from != 3 || len(g.mu.res.acked) > 0 {
-		t.Errorf("the next record that the group gets is %d, and it has %v behind it; want 3 and nothing",
+		t.Errorf("the next offset is %d, with %v acknowledged; want 3 and nothing",
 			from, g.mu.res.acked)
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // A peer is reported once it has failed for lostAfter, and only while calls to it keep failing.
-func TestLostPeersAreTold(t *testing.T) {
+func TestLostPeersAreReported(t *testing.T) {
 	ps := newPeers(Deps{}, 1)
 	refused := errors.New("connection refused")
 	call := func(address string, err error) *peer {
@@ -20,7 +20,7 @@ func TestLostPeersAreTold(t *testing.T) {
 	lost := call("10.0.0.2:7500", refused)
 	now := time.Now()
 	if got := ps.lost(now); len(got) != 0 {
-		t.Errorf("one failure is told of: %v", got)
+		t.Errorf("a peer is reported after one failure: %v", got)
 	}
 	later := now.Add(lostAfter + time.Second)
 	lost.mu.last = later // it is still failing at that time
@@ -28,13 +28,13 @@ func TestLostPeersAreTold(t *testing.T) {
 		t.Errorf("after %s: %v", lostAfter, got)
 	}
 	if got := ps.lost(later.Add(forgetAfter + time.Second)); len(got) != 0 {
-		t.Errorf("who is not asked any more is told of: %v", got)
+		t.Errorf("a peer that is no longer called is reported: %v", got)
 	}
 	lost.mu.Lock()
 	lost.mu.retryAt = time.Time{}
 	lost.mu.Unlock()
 	call("10.0.0.2:7500", nil)
 	if got := ps.lost(later); len(got) != 0 {
-		t.Errorf("who answers again is told of: %v", got)
+		t.Errorf("a recovered peer is reported: %v", got)
 	}
 }

@@ -23,7 +23,7 @@ func (n *testNode) reset(req *nodev1.ResetGroupRequest) []*nodev1.PartitionReset
 }
 
 // Any agent can move a group's position on all owners, in either direction.
-func TestGroupsAreSetBackAndForward(t *testing.T) {
+func TestGroupResetInBothDirections(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "a", "b")
 	c.nodes["a"].fill(2, 10)

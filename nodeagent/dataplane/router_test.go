@@ -59,7 +59,7 @@ func TestRouterFolds(t *testing.T) {
 }
 
 // A lagging controller must not roll routes back or make a topic look deleted, which would drop its records (I2).
-func TestI2RouterIgnoresThePast(t *testing.T) {
+func TestI2RouterIgnoresOlderRevisions(t *testing.T) {
 	r := NewRouter()
 	if r.Gone(20) {
 		t.Error("a topic is gone before anything is known")
@@ -125,7 +125,7 @@ func TestPlaceSpreadsAndAvoids(t *testing.T) {
 	}
 	if r, ok := r.pickOther(3, func(p cluster.PartitionID) bool { return p.Index != 1 }); !ok ||
 		r.Partition.Index != 1 {
-		t.Errorf("the only fit partition: got %+v, %t", r, ok)
+		t.Errorf("the only available partition: got %+v, %t", r, ok)
 	}
 }
 

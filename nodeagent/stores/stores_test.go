@@ -36,7 +36,7 @@ func (f *fake) Fits() (string, bool) { return f.fits, f.fits != "" }
 
 func part(topic cluster.TopicID) cluster.PartitionID { return cluster.PartitionID{Topic: topic} }
 
-func TestATopicNamesItsStore(t *testing.T) {
+func TestPartitionsGoToTheirTopicsStore(t *testing.T) {
 	log, redis, down := &fake{}, &fake{fits: "7"}, &fake{}
 	redis.copies = []store.Copy{{Partition: part(4), Place: store.Active}}
 	topics := map[cluster.TopicID]cluster.Topic{1: {ID: 1}, 2: {ID: 2, Store: "redis"}, 3: {ID: 3, Store: "mysql"}}
@@ -58,7 +58,7 @@ func TestATopicNamesItsStore(t *testing.T) {
 		t.Errorf("the log got %v, redis %v", log.created, redis.created)
 	}
 	if err := s.Reached(part(2), 7, false); err != nil || redis.reached+log.reached != 0 {
-		t.Errorf("a store without offsets was told of them: %v", err)
+		t.Errorf("Reached was called for a store without offsets: %v", err)
 	}
 	if !s.HasOffsets(part(1)) || s.HasOffsets(part(2)) {
 		t.Error("the log's partitions have offsets, and no others")
