@@ -204,8 +204,10 @@ func TestI9CachedViewOnlyOpensPartitions(t *testing.T) {
 
 // An operator may have restored the service on another host while this one was down.
 func TestI1NoServiceStartsOnACachedView(t *testing.T) {
-	s := Situation{Self: "me", Partition: pid(7, 0), Topic: true, Service: true, Assignment: mine(3,
-		true), Copies: []store.Copy{activeCopy(7, false)}}
+	s := Situation{
+		Self: "me", Partition: pid(7, 0), Topic: true, Service: true,
+		Assignment: mine(3, true), Copies: []store.Copy{activeCopy(7, false)},
+	}
 	if got := render(Decide(s)); got != "" {
 		t.Errorf("not synced: %s", got)
 	}

@@ -61,8 +61,8 @@ func TestFollowingTopicHasItsParentsRecords(t *testing.T) {
 		f := b.svc.Following()
 		return len(f) == 1 && f[0].Partitions == 2 && f[0].Behind == 0 && f[0].Stalled == 0
 	})
-	if got := valuesOf(b.consume(&nodev1.ConsumeRequest{Topic: "orders-copy", MaxRecords: 10}).GetRecords()); len(
-		got) != 10 {
+	got := valuesOf(b.consume(&nodev1.ConsumeRequest{Topic: "orders-copy", MaxRecords: 10}).GetRecords())
+	if len(got) != 10 {
 		t.Fatalf("consumers of the copy get %d records", len(got))
 	}
 }
@@ -130,7 +130,9 @@ func TestTopicIsFilledFromItsFollower(t *testing.T) {
 	c.apply(assign(parent, 0, "b", 5))
 	since := numbered("new-", 50)
 	b.produce("orders", []byte("k"), since...)
-	eventually.Holds(t, "the follower continues", func() bool { return len(copies.values(child)) == len(big)+len(since) })
+	eventually.Holds(t, "the follower continues", func() bool {
+		return len(copies.values(child)) == len(big)+len(since)
+	})
 	eventually.Holds(t, "the follower reports the loss", func() bool {
 		f := copies.svc.Following()
 		return len(f) == 1 && f[0].Ahead == uint64(len(big))

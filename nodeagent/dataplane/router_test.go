@@ -89,11 +89,11 @@ func TestPlaceSpreadsAndAvoids(t *testing.T) {
 	r := NewRouter()
 	frozen := assign(3, 2, "a", 7)
 	frozen.Assignment.Granted = true
-	r.Apply(true, 10,
-		[]cluster.Change{nodeChange("a", "a:1", cluster.NodeAlive), nodeChange("d", "d:1", cluster.NodeDead),
-			topicChange(3, "orders", 5), assign(3, 0, "a", 7), assign(3, 1, "a", 7), frozen, assign(3, 3, "d",
-				7), assign(3,
-				4, "a", 7)})
+	r.Apply(true, 10, []cluster.Change{
+		nodeChange("a", "a:1", cluster.NodeAlive), nodeChange("d", "d:1", cluster.NodeDead),
+		topicChange(3, "orders", 5),
+		assign(3, 0, "a", 7), assign(3, 1, "a", 7), frozen, assign(3, 3, "d", 7), assign(3, 4, "a", 7),
+	})
 	stuck := func(p cluster.PartitionID) bool { return p.Index == 4 }
 	small, large := make([]store.Record, 10*runRecords), make([]store.Record, 10)
 	for i := range large {
@@ -133,10 +133,11 @@ func TestPlaceSpreadsAndAvoids(t *testing.T) {
 // of those is available.
 func TestNearPartitionsTakeTurns(t *testing.T) {
 	r := NewRouter()
-	r.Apply(true, 10,
-		[]cluster.Change{nodeChange("a", "a:1", cluster.NodeAlive), nodeChange("b", "b:1", cluster.NodeAlive),
-			topicChange(3, "orders", 4), assign(3, 0, "a", 7), assign(3, 1, "b", 7), assign(3, 2, "a", 7), assign(3,
-				3, "b", 7)})
+	r.Apply(true, 10, []cluster.Change{
+		nodeChange("a", "a:1", cluster.NodeAlive), nodeChange("b", "b:1", cluster.NodeAlive),
+		topicChange(3, "orders", 4),
+		assign(3, 0, "a", 7), assign(3, 1, "b", 7), assign(3, 2, "a", 7), assign(3, 3, "b", 7),
+	})
 	count := func(avoid func(cluster.PartitionID) bool) (n [4]int) {
 		for range 10 * runRecords {
 			at, err := r.place(3, make([]store.Record, 1), "b", avoid)

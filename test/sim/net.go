@@ -19,8 +19,8 @@ type network struct {
 
 func newNetwork(w *World) *network {
 	return &network{
-		w: w, cut: map[link]bool{}, loss: w.rng.IntN(40), dup: w.rng.IntN(30), slow: w.between(2*time.Millisecond,
-			30*time.Millisecond),
+		w: w, cut: map[link]bool{}, loss: w.rng.IntN(40), dup: w.rng.IntN(30),
+		slow: w.between(2*time.Millisecond, 30*time.Millisecond),
 	}
 }
 

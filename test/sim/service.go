@@ -191,8 +191,10 @@ func (s *service) startExternally() {
 		if t.Store == "" {
 			continue
 		}
-		at := driver.Partition{Name: cluster.FormatPartition(t.Name, c.Index), Directory: filepath.Join(s.n.files,
-			"active", fmt.Sprintf("%d-%d", c.Topic, c.Index), "data")}
+		at := driver.Partition{
+			Name:      cluster.FormatPartition(t.Name, c.Index),
+			Directory: filepath.Join(s.n.files, "active", fmt.Sprintf("%d-%d", c.Topic, c.Index), "data"),
+		}
 		if old := s.parts[at.Name]; old != nil && old.state == "open" {
 			continue // possibly for an earlier topic with the same name
 		}
