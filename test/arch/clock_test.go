@@ -45,10 +45,11 @@ var wallUses = map[string][]string{
 	"transfer/batch.go":                 {"Truncate"},          // of a staged file
 	"transfer/plan.go":                  {"Round", "Truncate"}, // of a duration
 	"nodeagent/directory/stagedfile.go": {"Truncate"},          // of a file
-	"nodeagent/partitionlog/files.go":   {"Truncate"},          // of a file
 	// retention goes by the records' times
 	"nodeagent/partitionlog/retention.go":   {"UnixMilli"},
-	"nodeagent/partitionlog/sweep.go":       {"Truncate"}, // of a file
+	"nodeagent/partitionlog/tail.go":        {"Truncate"}, // of a file
+	"nodeagent/partitionlog/recover.go":     {"Truncate"}, // of a file
+	"nodeagent/partitionlog/staging.go":     {"Truncate"}, // of a file
 	"transfer/patch.go":                     {"Truncate"}, // of a staged file
 	"transfer/pull.go":                      {"Truncate"}, // of a staged file
 	"transfer/reconcile.go":                 {"Truncate"}, // of a staged file

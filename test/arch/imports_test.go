@@ -199,7 +199,9 @@ func isGated(name string) bool {
 	return slices.ContainsFunc(gated, func(dir string) bool { return strings.HasPrefix(name+"/", dir+"/") })
 }
 
-func permitsGate(p pkg, name string) bool { return name == "internal/destroy" && isGated(p.name()) }
+func permitsGate(p pkg, name string) bool {
+	return (name == "internal/destroy" || name == "internal/host/mounts") && isGated(p.name())
+}
 
 func permits(row []string, name string) bool {
 	if strings.HasPrefix(name, "cmd/") {
