@@ -54,7 +54,7 @@ func (s *Store) removeAdopted(r record) error {
 	if err := syncDir(filepath.Dir(old)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(at.explain(whyMoved), destroy.RemoveAll(old, deletedCopy))
+	return errors.Join(at.writeNotice(whyMoved), destroy.RemoveAll(old, deletedCopy))
 }
 
 // adoptedAgain reports whether a newer copy has since adopted the files of the copy with this identity.
@@ -77,7 +77,7 @@ const endPoll = 100 * time.Millisecond
 
 // alreadyRunning reports whether a service is running on an adopted directory. The driver may know the service under a
 // different name, and would then start a second instance on the same files.
-func (s *Store) runsAlready(ctx context.Context, r record) (bool, error) {
+func (s *Store) alreadyRunning(ctx context.Context, r record) (bool, error) {
 	// A replicating driver finds the running server itself, and may have to lift the pause of a failed cutover.
 	if r.Adopted == "" || !s.opts.Starts || s.replicates() {
 		return false, nil
@@ -99,11 +99,11 @@ func (s *Store) runsAlready(ctx context.Context, r record) (bool, error) {
 
 // checkStopped returns an error while a service is running on an adopted directory. Checking for open files is not
 // enough, because the service may keep all its data in memory.
-func (s *Store) ended(r record) error {
+func (s *Store) checkStopped(r record) error {
 	if r.Adopted == "" || !s.opts.Starts {
 		return nil
 	}
-	users, err := openfiles.Processes(r.files("").now())
+	users, err := openfiles.Processes(r.files("").current())
 	if err == nil && len(users) > 0 {
 		err = cluster.Errorf(cluster.ReasonBlocked, "%s still runs in %s: the store's stop command did not stop it",
 			users[0], r.Adopted)

@@ -161,14 +161,14 @@ func TestReusedAdoptedFilesAreNotDeleted(t *testing.T) {
 			return dir + ".away"
 		},
 		"adopted again where it lay": func(s *Store, dir string) string {
-			s.slot(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[activeSpot] = &shown{
+			s.slot(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[activeSpot] = &copyInfo{
 				record: record{Identity: topicID + 1, Adopted: dir + ".away"},
 			}
 			return dir + ".away"
 		},
 		"adopted again, and deleted again": func(s *Store, dir string) string {
 			s.slot(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[spot{store.Quarantined,
-				topicID + 1}] = &shown{record: record{Identity: topicID + 1, Adopted: dir}}
+				topicID + 1}] = &copyInfo{record: record{Identity: topicID + 1, Adopted: dir}}
 			return dir + ".away"
 		},
 	} {
@@ -244,8 +244,8 @@ func TestAdoptionRejectsUnsuitablePaths(t *testing.T) {
 	root := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(root, "empty"), 0o755))
 	must(t, os.Symlink(dir, filepath.Join(root, "link")))
-	must(t, files{data: filepath.Join(root, "moved")}.explain(whyMoved))
-	must(t, files{data: filepath.Join(root, "frozen")}.explain(fmt.Sprintf(whyFrozen,
+	must(t, files{data: filepath.Join(root, "moved")}.writeNotice(whyMoved))
+	must(t, files{data: filepath.Join(root, "frozen")}.writeNotice(fmt.Sprintf(whyFrozen,
 		filepath.Join(root, "frozen.away"))))
 	must(t, os.WriteFile(filepath.Join(root, "file"), []byte("first line\nsecond line secret\n"), 0o600))
 	must(t, os.WriteFile(filepath.Join(root, "posing"), []byte(whyMoved[:len(whyMoved)-6]+"secret\n"), 0o600))
@@ -323,7 +323,8 @@ func TestInspectReportsBlockers(t *testing.T) {
 	if err != nil || len(users) != 1 || len(in) != 1 || !strings.Contains(in[0], "settings is a link to /etc") {
 		t.Errorf("users %q, in the way %q, %v", users, in, err)
 	}
-	if err := renamable("/proc"); os.Geteuid() != 0 && (err == nil || !strings.Contains(err.Error(), "mount point")) {
+	if err := checkRenamable("/proc"); os.Geteuid() != 0 &&
+		(err == nil || !strings.Contains(err.Error(), "mount point")) {
 		t.Errorf("an unprivileged agent can fence a mount point: %v", err)
 	}
 }

@@ -84,7 +84,7 @@ func (s *Store) fencedCopy(p cluster.PartitionID, id store.Identity) (driver.Par
 		return driver.Partition{}, err
 	}
 	at := r.files(dir)
-	if at.now() != at.away {
+	if at.current() != at.away {
 		return driver.Partition{}, fmt.Errorf("the frozen files of %s are not in %s", r.Name, at.away)
 	}
 	return driver.Partition{Name: r.Name, Directory: at.away}, nil

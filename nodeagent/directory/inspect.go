@@ -18,7 +18,7 @@ import (
 )
 
 // maxBlockers limits how many unmovable entries are reported.
-const maxHindrances = 5
+const maxBlockers = 5
 
 // Inspect examines a directory that a topic is about to adopt, or has adopted. It returns the processes that use the
 // directory and the problems that would block a move, or an error if the directory cannot be adopted. It modifies
@@ -32,7 +32,7 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	for _, sl := range s.allSlots() {
 		if r, open := sl.active(); open && r.Name == partition && r.Stranded == nil {
 			return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
-				partition, s.files(sl, *r).now())
+				partition, s.files(sl, *r).current())
 		}
 	}
 	if dir == "" {
@@ -59,7 +59,7 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 
 // inspect implements Inspect for a partition name. ifEmpty is the advice to give if the directory is empty.
 func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (users, hindrances []string, err error) {
-	adopted, err := s.adoptable(partition, dir)
+	adopted, err := s.checkAdoptable(partition, dir)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -108,10 +108,10 @@ func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (us
 		}
 		hindrances = append(hindrances, offer.Blockers...)
 	}
-	if err := renamable(dir); err != nil {
+	if err := checkRenamable(dir); err != nil {
 		hindrances = append(hindrances, err.Error())
 	}
-	inside, err := carried(dir, use)
+	inside, err := unmovableEntries(dir, use)
 	return users, append(hindrances, inside...), err
 }
 
@@ -127,7 +127,7 @@ func (s *Store) unitProblems(partition string, processes []openfiles.Process) (p
 			problems = append(problems, fmt.Sprintf(
 				"the store's stop command does not name %s, which runs %s: it would keep running", p.Unit, p))
 		}
-		if atBoot(p.Unit) {
+		if enabledAtBoot(p.Unit) {
 			problems = append(problems, fmt.Sprintf(
 				"%s is started at boot, but only the agent may start it: systemctl disable %[1]s", p.Unit))
 		}
@@ -137,7 +137,7 @@ func (s *Store) unitProblems(partition string, processes []openfiles.Process) (p
 
 // checkAdoptable returns an error if dir cannot be a service's data directory. It also reports whether the named
 // partition has already adopted dir.
-func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
+func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 	if err := cluster.ValidateDirectory(dir); err != nil {
 		return false, err
 	}
@@ -149,7 +149,7 @@ func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 		return false, cluster.Invalid("directory", "%s resolves to %s: use that path", dir, real)
 	}
 	if !info.IsDir() {
-		return false, cluster.Invalid("directory", "%s is a file, not a directory%s", dir, ownWords(dir, info))
+		return false, cluster.Invalid("directory", "%s is a file, not a directory%s", dir, quoteNotice(dir, info))
 	}
 	if filepath.Dir(filepath.Dir(dir)) == filepath.Dir(dir) && !isServiceVolume(dir) {
 		return false, cluster.Invalid("directory", "%s is a system directory, not the data directory of a service", dir)
@@ -179,7 +179,7 @@ func (s *Store) adoptable(name, dir string) (adopted bool, err error) {
 
 // quoteNotice returns the text of the file at path, as a message suffix, if the file is a notice written by fence or
 // removeAdopted. It never reveals the contents of any other file.
-func ownWords(path string, info fs.FileInfo) string {
+func quoteNotice(path string, info fs.FileInfo) string {
 	away := record{Adopted: path}.files("").away
 	for _, why := range []string{whyMoved, fmt.Sprintf(whyFrozen, away), fmt.Sprintf(whyPending, away),
 		fmt.Sprintf(whyClosed, away)} {
@@ -202,7 +202,7 @@ func within(path, dir string) bool {
 func overlap(a, b string) bool { return within(a, b) || within(b, a) }
 
 // checkRenamable returns an error if the agent cannot fence the directory, which every move requires.
-func renamable(dir string) error {
+func checkRenamable(dir string) error {
 	if mounts.IsMountPoint(dir) {
 		return checkMountFence(dir)
 	}
@@ -215,7 +215,7 @@ func renamable(dir string) error {
 }
 
 // unmovableEntries describes the entries of a directory that cannot be copied to another host.
-func carried(dir string, use driver.Files) ([]string, error) {
+func unmovableEntries(dir string, use driver.Files) ([]string, error) {
 	if err := checkNoMounts(dir); err != nil {
 		return []string{err.Error()}, nil
 	}
@@ -231,7 +231,7 @@ func carried(dir string, use driver.Files) ([]string, error) {
 		_, err := reader.Describe(path, info)
 		if isPermanent(err) {
 			out = append(out, validText(err))
-			if len(out) == maxHindrances {
+			if len(out) == maxBlockers {
 				return fs.SkipAll
 			}
 			return nil
@@ -248,7 +248,7 @@ func carried(dir string, use driver.Files) ([]string, error) {
 }
 
 // enabledAtBoot reports whether systemd starts the unit at boot.
-func atBoot(unit string) bool {
+func enabledAtBoot(unit string) bool {
 	for _, kind := range []string{"wants", "requires"} {
 		if found, err := filepath.Glob("/etc/systemd/system/*." + kind + "/" + unit); err == nil && len(found) > 0 {
 			return true

@@ -62,16 +62,16 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	}
 	frozen := sl.view.token != nil
 	if r.Adopted != "" && !frozen {
-		if err := renamable(r.Adopted); err != nil {
+		if err := checkRenamable(r.Adopted); err != nil {
 			return store.Manifest{}, err
 		}
 	}
-	if err := checkNoMounts(s.files(sl, *r).now()); err != nil {
+	if err := checkNoMounts(s.files(sl, *r).current()); err != nil {
 		return store.Manifest{}, err
 	}
-	ctx, cancel := s.callTime()
+	ctx, cancel := s.driverContext()
 	defer cancel()
-	keep := hold
+	keep := holdTime
 	if r.Frozen {
 		keep = 0
 	}
@@ -84,7 +84,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	for _, f := range known {
 		have[f.Name] = f
 	}
-	l := listing{dir: s.files(sl, *r).now(), use: use, frozen: frozen, tree: sl.listing.tree}
+	l := listing{dir: s.files(sl, *r).current(), use: use, frozen: frozen, tree: sl.listing.tree}
 	if err = l.scan(sl.listing.nodes); err == nil {
 		m, err = l.manifest(*r, have, incremental)
 	}
@@ -93,7 +93,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	}
 	sl.listing = l
 	sl.view.Lock()
-	sl.view.copies[activeSpot] = &shown{*r, m.Bytes()}
+	sl.view.copies[activeSpot] = &copyInfo{*r, m.Bytes()}
 	sl.view.Unlock()
 	return m, nil
 }
@@ -188,7 +188,7 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 		return nil, err
 	}
 	if l.dir == "" || l.frozen || r.Frozen {
-		l.dir = s.files(sl, *r).now() // freezing and thawing rename it
+		l.dir = s.files(sl, *r).current() // freezing and thawing rename it
 	}
 	f, info, err := regular(os.OpenFile(l.dir+"/"+path, readFlags, 0))
 	if fstree.Vanished(err) {

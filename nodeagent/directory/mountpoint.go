@@ -73,7 +73,7 @@ func allowTraversal(adopted string) error {
 func (s *Store) forListing(sl *slot, r record) driver.Partition {
 	p := s.partition(sl, r)
 	if at := s.files(sl, r); at.mounted() {
-		p.Directory = at.now()
+		p.Directory = at.current()
 	}
 	return p
 }
@@ -110,7 +110,7 @@ func (f files) fenceMount(why string) error {
 	if err := destroy.RemoveAll(f.notice(), fenceFile); err != nil {
 		return err
 	}
-	if err := f.explain(why); err != nil {
+	if err := f.writeNotice(why); err != nil {
 		return err
 	}
 	if err := moveEntries(f.data, f.away); err != nil {

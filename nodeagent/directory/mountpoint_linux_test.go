@@ -64,19 +64,19 @@ func TestAnInterruptedMountFenceCanBeCompletedOrUndone(t *testing.T) {
 		for _, name := range names {
 			must(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
 		}
-		must(t, f.takeAway("frozen"))
+		must(t, f.fence("frozen"))
 		must(t, os.Remove(filepath.Join(dir, "moved")))
 		must(t, os.Rename(filepath.Join(f.away, "untouched"), filepath.Join(dir, "untouched")))
 		if complete {
-			must(t, f.takeAway("frozen"))
+			must(t, f.fence("frozen"))
 		} else {
-			must(t, f.bringBack())
+			must(t, f.unfence())
 		}
 		for _, name := range names {
-			has(t, filepath.Join(f.now(), name), name)
+			has(t, filepath.Join(f.current(), name), name)
 		}
-		if entries, err := os.ReadDir(f.now()); err != nil || len(entries) != len(names) {
-			t.Errorf("%s has %v: %v", f.now(), entries, err)
+		if entries, err := os.ReadDir(f.current()); err != nil || len(entries) != len(names) {
+			t.Errorf("%s has %v: %v", f.current(), entries, err)
 		}
 	}
 }
@@ -85,10 +85,10 @@ func TestAMountFenceNeverOverwritesData(t *testing.T) {
 	dir := t.TempDir()
 	f, dump := files{dir, filepath.Join(dir, mountAwayName)}, filepath.Join(dir, "dump")
 	must(t, os.WriteFile(dump, []byte("data"), 0o600))
-	must(t, f.takeAway("frozen"))
+	must(t, f.fence("frozen"))
 	must(t, os.Remove(dump))
 	must(t, os.WriteFile(dump, []byte("stray"), 0o600))
-	if f.takeAway("frozen") == nil || f.bringBack() == nil {
+	if f.fence("frozen") == nil || f.unfence() == nil {
 		t.Error("the conflict was not reported")
 	}
 	has(t, filepath.Join(f.away, "dump"), "data")

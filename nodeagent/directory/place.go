@@ -13,7 +13,7 @@ import (
 
 const (
 	// openSlowdown is how many times longer a copy may take to open on the destination than on its source.
-	slower = 4
+	openSlowdown = 4
 	// readRate is the lowest rate, in bytes per second, at which a service is assumed to load or check its files.
 	readRate = 16 << 20
 )
@@ -27,7 +27,7 @@ func (st *staging) Patience() time.Duration {
 	if final == nil {
 		return 0
 	}
-	return min(slower*final.Opening+time.Duration(st.size()/readRate)*time.Second, st.s.opts.DriverTimeout)
+	return min(openSlowdown*final.Opening+time.Duration(st.size()/readRate)*time.Second, st.s.opts.DriverTimeout)
 }
 
 // Install implements store.Staging. Before the flip, the driver must prove that the copy opens, without exposing it to
@@ -68,7 +68,7 @@ func (st *staging) Install(pending store.Pending) error {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
 		sl.listing = listing{}
-		installed := &shown{next, st.size()}
+		installed := &copyInfo{next, st.size()}
 		sl.view.Lock()
 		sl.view.copies[activeSpot], sl.view.open, sl.view.token = installed, false, nil
 		delete(sl.view.copies, staged(st.move))
@@ -76,10 +76,10 @@ func (st *staging) Install(pending store.Pending) error {
 		r = &next
 	}
 	at := s.files(sl, *r)
-	if err := at.bringBack(); err != nil {
+	if err := at.unfence(); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
-	ctx, cancel := s.callTime()
+	ctx, cancel := s.driverContext()
 	defer cancel()
 	ctx, done := sl.calls.during(ctx, st.move)
 	defer done()
@@ -92,7 +92,7 @@ func (st *staging) Install(pending store.Pending) error {
 			"the copy of partition %s ends at position %d, but its source at %d", p, position, r.Position)
 	}
 	// Fence the copy: the source owns the partition until the flip.
-	if err := at.takeAway(fmt.Sprintf(whyPending, at.away)); err != nil {
+	if err := at.fence(fmt.Sprintf(whyPending, at.away)); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
 	return st.Close()
@@ -135,7 +135,7 @@ func (s *Store) vacate(sl *slot, to spot, r record) error {
 	}
 	sl.view.Lock()
 	defer sl.view.Unlock()
-	sl.view.copies[to] = &shown{r, sl.view.copies[activeSpot].bytes}
+	sl.view.copies[to] = &copyInfo{r, sl.view.copies[activeSpot].bytes}
 	delete(sl.view.copies, activeSpot)
 	return nil
 }

@@ -46,13 +46,13 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	if err != nil {
 		return nil, fmt.Errorf("preflight of %s on the source: %w", r.Name, err)
 	}
-	if err := checkNoMounts(s.files(sl, *r).now()); err != nil {
+	if err := checkNoMounts(s.files(sl, *r).current()); err != nil {
 		// Return before the walk, which would enter the mount.
 		plan := store.Plan{Warm: offer.Warm, Blockers: append(offer.Blockers, err.Error())}
 		return &store.Offer{Plan: plan, Fallback: store.Plan{Blockers: plan.Blockers}, Spec: offer.Spec}, nil
 	}
 	if r.Adopted != "" {
-		if err := renamable(r.Adopted); err != nil {
+		if err := checkRenamable(r.Adopted); err != nil {
 			offer.Blockers = append(offer.Blockers, err.Error())
 		}
 	}
@@ -90,7 +90,7 @@ func joinReasons(a, b string) string {
 // frozenFor reports whether a handoff of the move holds the current freeze.
 func (s *Store) frozenFor(p cluster.PartitionID, move cluster.MoveID) bool {
 	token := s.Frozen(p)
-	return token != nil && token.MoveID == move && !fenced(*token)
+	return token != nil && token.MoveID == move && !isFenceToken(*token)
 }
 
 func stillFrozen(r record) error {
@@ -125,7 +125,7 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 	if err != nil {
 		return store.Plan{}, 0, err
 	}
-	dir := s.files(sl, r).now()
+	dir := s.files(sl, r).current()
 	untimed, err := fstree.UntimedFileSystem(dir)
 	if err != nil {
 		return store.Plan{}, 0, err
@@ -158,7 +158,7 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 	}
 	plan.Pause = r.pause(entries, reread)
 	if err == nil && dryRun && plan.Blockers == nil {
-		plan.Blockers, err = carried(dir, use)
+		plan.Blockers, err = unmovableEntries(dir, use)
 	}
 	return plan, cluster.Bytes(size), err
 }

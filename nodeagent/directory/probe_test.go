@@ -38,7 +38,7 @@ func TestProbeReportsOnlyLastingFailures(t *testing.T) {
 		must(t, err)
 		defer s.Shutdown()
 		sl := s.slot(part)
-		sl.view.copies[activeSpot] = &shown{}
+		sl.view.copies[activeSpot] = &copyInfo{}
 		sl.setOpen(true, nil)
 		s.done.Go(s.probeServices)
 		expect := func(result error, after time.Duration, want string) {

@@ -113,7 +113,7 @@ func (r record) files(dir string) files {
 }
 
 // current returns the path that holds the files now.
-func (f files) now() string {
+func (f files) current() string {
 	if _, err := os.Lstat(f.away); err == nil {
 		return f.away
 	}
@@ -122,7 +122,7 @@ func (f files) now() string {
 
 // fence renames the copy's directory and puts a plain file with the text why in its place, so that no service can start
 // on it.
-func (f files) takeAway(why string) error {
+func (f files) fence(why string) error {
 	if f.mounted() {
 		return f.fenceMount(why)
 	}
@@ -135,11 +135,11 @@ func (f files) takeAway(why string) error {
 			return err
 		}
 	}
-	return f.explain(why)
+	return f.writeNotice(why)
 }
 
 // writeNotice durably writes the file that explains the fence.
-func (f files) explain(why string) error {
+func (f files) writeNotice(why string) error {
 	out, err := os.OpenFile(f.notice(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -149,7 +149,7 @@ func (f files) explain(why string) error {
 }
 
 // unfence undoes fence.
-func (f files) bringBack() error {
+func (f files) unfence() error {
 	if f.mounted() {
 		return f.unfenceMount()
 	}

@@ -63,12 +63,12 @@ func (c recovery) Interrupt(move cluster.MoveID) {
 // recordBaseline saves the state of a copy's files before its flip is confirmed. A failure is only logged: it just
 // prevents the partition from returning to its source automatically after a failed start.
 func (s *Store) recordBaseline(sl *slot, r record) {
-	ctx, cancel := s.callTime()
+	ctx, cancel := s.driverContext()
 	defer cancel()
 	var b baseline
 	patterns, err := s.opts.Driver.Files(ctx, s.partition(sl, r), 0)
 	if err == nil {
-		b, err = takeBaseline(s.files(sl, r).now(), patterns)
+		b, err = takeBaseline(s.files(sl, r).current(), patterns)
 	}
 	if err == nil {
 		b.Position = r.Position
@@ -83,7 +83,7 @@ func (s *Store) recordBaseline(sl *slot, r record) {
 func (s *Store) start(sl *slot, r record) error {
 	if sl.startError != nil {
 		if b, err := readBaseline(s.activeDir(sl.p)); err == nil {
-			if d, _ := b.compare(s.files(sl, r).now()); d == driftTruncated {
+			if d, _ := b.compare(s.files(sl, r).current()); d == driftTruncated {
 				return fmt.Errorf("%w (not retried, because data files were damaged)", sl.startError)
 			}
 		}
@@ -111,7 +111,7 @@ func (s *Store) exposeIfServed(at files) error {
 	if servers, err := openfiles.Servers(at.away); err != nil || len(servers) == 0 {
 		return nil
 	}
-	return at.bringBack()
+	return at.unfence()
 }
 
 // standbyInspector is an optional interface of a built-in driver whose standby modifies files without accepting writes.
@@ -135,9 +135,9 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	d, detail := driftModified, "the state of the files before the start is unknown"
 	b, err := readBaseline(s.activeDir(sl.p))
 	if err == nil {
-		d, detail = b.compare(s.files(sl, *r).now())
+		d, detail = b.compare(s.files(sl, *r).current())
 	}
-	if sb, ok := s.opts.Driver.(standbyInspector); ok && sb.Unpromoted(s.files(sl, *r).now()) {
+	if sb, ok := s.opts.Driver.(standbyInspector); ok && sb.Unpromoted(s.files(sl, *r).current()) {
 		d = driftNone
 	}
 	if d == driftModified && b.Position > 0 {
@@ -167,10 +167,10 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 
 // checkedPosition returns the position of a closed copy, or zero if the driver rejects it, and closes it again.
 func (s *Store) checkedPosition(sl *slot, r record) (uint64, error) {
-	if err := s.files(sl, r).bringBack(); err != nil {
+	if err := s.files(sl, r).unfence(); err != nil {
 		return 0, err
 	}
-	ctx, cancel := s.callTime()
+	ctx, cancel := s.driverContext()
 	defer cancel()
 	position, err := s.opts.Driver.Check(ctx, s.partition(sl, r))
 	if err != nil {

@@ -239,7 +239,7 @@ func (s *Store) cutover(ctx context.Context, sl *slot, r record, token store.Fre
 	}
 	// Invariant I6: the freeze outlasts the service's supervisor, the agent and a reboot.
 	at := s.files(sl, r)
-	if err := at.takeAway(fmt.Sprintf(whyFrozen, at.away)); err != nil {
+	if err := at.fence(fmt.Sprintf(whyFrozen, at.away)); err != nil {
 		return err
 	}
 	state := store.Replication{Position: final.Position, History: final.History, Spec: final.Spec}

@@ -23,7 +23,7 @@ const (
 		"Its files are in %s."
 )
 
-func fenced(t store.FreezeToken) bool { return t.Handoff == cluster.FenceHandoff }
+func isFenceToken(t store.FreezeToken) bool { return t.Handoff == cluster.FenceHandoff }
 
 func (s *Store) Open(p cluster.PartitionID, _ cluster.Epoch) error {
 	sl := s.locked(p)
@@ -37,7 +37,7 @@ func (s *Store) Open(p cluster.PartitionID, _ cluster.Epoch) error {
 		return err
 	}
 	if open {
-		err = s.mayStart(sl, *r)
+		err = s.checkRestart(sl, *r)
 	}
 	if err == nil {
 		err = s.serve(sl, *r)
@@ -76,21 +76,21 @@ func (s *Store) serve(sl *slot, r record) error {
 	if r.Released || r.Stranded != nil {
 		return nil
 	}
-	if err := s.files(sl, r).bringBack(); err != nil {
+	if err := s.files(sl, r).unfence(); err != nil {
 		return err
 	}
-	ctx, cancel := s.callTime()
+	ctx, cancel := s.driverContext()
 	defer cancel()
 	begun := time.Now()
-	driver, _ := s.driverNow()
-	runs, err := s.runsAlready(ctx, r)
+	driver, _ := s.driverStatus()
+	runs, err := s.alreadyRunning(ctx, r)
 	if err == nil && !runs {
 		err = s.start(sl, r)
 	}
 	if err != nil {
 		return err
 	}
-	sl.service = service{driver: driver, opened: time.Now(), endings: sl.service.endings}
+	sl.service = service{driver: driver, opened: time.Now(), exits: sl.service.exits}
 	s.mu.Lock()
 	s.mu.heard = time.Now() // a successful open shows that the driver is alive
 	s.mu.Unlock()
@@ -116,14 +116,14 @@ func (s *Store) OpenFrozen(p cluster.PartitionID, _ cluster.Epoch, token store.F
 	if err != nil {
 		return err
 	}
-	if !open && !r.Frozen && fenced(token) {
+	if !open && !r.Frozen && isFenceToken(token) {
 		if err := s.serve(sl, *r); err != nil {
 			return fmt.Errorf("open partition %s: %w", p, err)
 		}
 		sl.setOpen(true, nil)
 		return nil
 	}
-	ctx, cancel := s.callTime()
+	ctx, cancel := s.driverContext()
 	defer cancel()
 	return s.freezeLocked(ctx, sl, *r, token)
 }
@@ -144,7 +144,7 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 	}
 	sl.begin(&sl.view.closing)
 	defer func() { sl.finish(&sl.view.closing, err) }()
-	ctx, cancel := s.callTime()
+	ctx, cancel := s.driverContext()
 	defer cancel()
 	s.mu.Lock()
 	other, taken := s.mu.served[r.Name]
@@ -157,7 +157,7 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 			return fmt.Errorf("close partition %s: %w", sl.p, err)
 		}
 	}
-	if err := s.away(ctx, sl, *r, whyClosed); err != nil {
+	if err := s.fenceAndVerify(ctx, sl, *r, whyClosed); err != nil {
 		return fmt.Errorf("close partition %s: %w", sl.p, err)
 	}
 	s.freeName(sl, *r)
@@ -176,20 +176,20 @@ func (s *Store) freeName(sl *slot, r record) {
 }
 
 // fenceAndVerify fences the copy's files and verifies that no process can still write to them.
-func (s *Store) away(ctx context.Context, sl *slot, r record, why string) error {
+func (s *Store) fenceAndVerify(ctx context.Context, sl *slot, r record, why string) error {
 	files, err := s.opts.Driver.Files(ctx, s.forListing(sl, r), 0)
 	if err != nil {
 		return err
 	}
 	at := s.files(sl, r)
-	if err := errors.Join(sl.listing.probablyUnused(at.now(), files), s.ended(r)); err != nil {
+	if err := errors.Join(sl.listing.probablyUnused(at.current(), files), s.checkStopped(r)); err != nil {
 		return err
 	}
-	if err := at.takeAway(fmt.Sprintf(why, at.away)); err != nil {
+	if err := at.fence(fmt.Sprintf(why, at.away)); err != nil {
 		return err
 	}
 	// Check again: a process may have opened a file between the first check and the rename.
-	return unused(at.now(), files)
+	return unused(at.current(), files)
 }
 
 func unused(dir string, files driver.Files) error {
@@ -234,7 +234,7 @@ func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
 }
 
 func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
-	if sl := s.slot(p); s.opts.BeforeFreeze != nil && !fenced(token) && sl.serving() != nil {
+	if sl := s.slot(p); s.opts.BeforeFreeze != nil && !isFenceToken(token) && sl.serving() != nil {
 		sl.freezing.Add(1)
 		defer sl.freezing.Add(-1)
 		s.opts.BeforeFreeze(ctx, p, token)
@@ -247,7 +247,7 @@ func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.F
 	}
 	// Stopping a service can take longer than freezing a log, so use DriverTimeout instead of the caller's deadline.
 	// Cancellation by the caller still applies.
-	call, cancel := s.callTime()
+	call, cancel := s.driverContext()
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
 		if errors.Is(ctx.Err(), context.Canceled) {
@@ -266,14 +266,14 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	switch {
 	case r.Released:
 		return released(r)
-	case later(held, token):
+	case supersedes(held, token):
 		e := cluster.Errorf(cluster.ReasonHandoffRevoked, "partition %s is already frozen for move %d, handoff %d",
 			sl.p, held.MoveID, held.Handoff)
 		e.MoveID, e.Handoff = held.MoveID, held.Handoff
 		return e
-	case fenced(token) && !r.Frozen:
+	case isFenceToken(token) && !r.Frozen:
 		return nil // the service keeps running; see OpenFrozen
-	case r.Stranded != nil && !r.Stranded.Complete && !fenced(token):
+	case r.Stranded != nil && !r.Stranded.Complete && !isFenceToken(token):
 		// Invariant I2: opening this copy on another node would release the intact original.
 		return cluster.Errorf(cluster.ReasonBlocked, "%s cannot move, because a failed start changed its files: %s",
 			r.Name, r.Stranded.Cause)
@@ -281,7 +281,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		sl.setOpen(true, &token)
 		return nil
 	}
-	if !fenced(token) {
+	if !isFenceToken(token) {
 		var done context.CancelFunc
 		ctx, done = sl.calls.during(ctx, token.MoveID)
 		defer done()
@@ -304,7 +304,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 
 // stopWrites has the driver freeze the partition, and fences its directory.
 func (s *Store) stopWrites(ctx context.Context, sl *slot, r record, token store.FreezeToken) error {
-	if r.Replicating == token.MoveID && !fenced(token) {
+	if r.Replicating == token.MoveID && !isFenceToken(token) {
 		return s.cutover(ctx, sl, r, token)
 	}
 	position, err := s.opts.Driver.Freeze(ctx, s.partition(sl, r))
@@ -313,13 +313,13 @@ func (s *Store) stopWrites(ctx context.Context, sl *slot, r record, token store.
 		err = s.set(sl, r)
 	}
 	if err == nil {
-		err = s.away(ctx, sl, r, whyFrozen)
+		err = s.fenceAndVerify(ctx, sl, r, whyFrozen)
 	}
 	return err
 }
 
 // supersedes reports whether held belongs to a later move or handoff than t.
-func later(held *store.FreezeToken, t store.FreezeToken) bool {
+func supersedes(held *store.FreezeToken, t store.FreezeToken) bool {
 	return held != nil && (held.MoveID > t.MoveID || held.MoveID == t.MoveID && held.Handoff > t.Handoff)
 }
 

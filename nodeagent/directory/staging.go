@@ -68,14 +68,14 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	defer sl.view.Unlock()
 	sl.view.held[move] = true
 	if sl.view.copies[staged(move)] == nil {
-		sl.view.copies[staged(move)] = &shown{record: record{Identity: store.Identity(move)}}
+		sl.view.copies[staged(move)] = &copyInfo{record: record{Identity: store.Identity(move)}}
 	}
 	return st, nil
 }
 
 // load creates or reopens the staging directory, and hashes the files that it already holds.
 func (st *staging) load(ctx context.Context) (err error) {
-	if err := filesIn(st.dir).bringBack(); err != nil {
+	if err := filesIn(st.dir).unfence(); err != nil {
 		return err
 	}
 	if err := errors.Join(makeDir(st.dir), os.MkdirAll(filepath.Join(st.dir, dataName), 0o700)); err != nil {
@@ -353,7 +353,7 @@ func (st *staging) Close() error {
 	defer st.sl.view.Unlock()
 	delete(st.sl.view.held, st.move)
 	if c := st.sl.view.copies[staged(st.move)]; c != nil {
-		st.sl.view.copies[staged(st.move)] = &shown{c.record, bytes}
+		st.sl.view.copies[staged(st.move)] = &copyInfo{c.record, bytes}
 	}
 	st.closeDirs()
 	return nil

@@ -111,7 +111,7 @@ func (s *Store) addStandby(sl *slot, sb *standby, size cluster.Bytes) {
 	sl.standby.Store(sb)
 	sl.view.Lock()
 	defer sl.view.Unlock()
-	sl.view.copies[staged(sb.Move)] = &shown{record: sb.record(), bytes: size}
+	sl.view.copies[staged(sb.Move)] = &copyInfo{record: sb.record(), bytes: size}
 }
 
 // loadStandby registers the standby in an active directory that has no record, if there is one.
@@ -141,7 +141,7 @@ func (s *Store) retireStandby(sl *slot) error {
 		return nil
 	}
 	sb.detached, sb.proven = true, false
-	ctx, cancel := s.callTime()
+	ctx, cancel := s.driverContext()
 	defer cancel()
 	if err := s.opts.Driver.Close(ctx, s.partition(sl, sb.record())); err != nil {
 		return fmt.Errorf("stop the standby of %s: %w", sb.Name, err)
@@ -207,7 +207,7 @@ func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) err
 	sl.listing = listing{}
 	sl.standby.Store(nil)
 	sl.view.Lock()
-	sl.view.copies[activeSpot] = &shown{record: r, bytes: sl.view.copies[staged(sb.Move)].bytes}
+	sl.view.copies[activeSpot] = &copyInfo{record: r, bytes: sl.view.copies[staged(sb.Move)].bytes}
 	delete(sl.view.copies, staged(sb.Move))
 	sl.view.Unlock()
 	sl.setOpen(false, nil)

@@ -59,7 +59,7 @@ type Options struct {
 }
 
 // holdTime is how long the driver is asked not to rewrite large files. Each manifest renews the hold.
-const hold = 10 * time.Minute
+const holdTime = 10 * time.Minute
 
 // Store keeps a node's copies. It implements store.PartitionStore and is safe for concurrent use. Call Shutdown when
 // done.
@@ -116,7 +116,7 @@ type slot struct {
 	// either is enough to read them.
 	view struct {
 		sync.Mutex
-		copies map[spot]*shown
+		copies map[spot]*copyInfo
 		open   bool
 		ended  bool // open and not frozen, but the service has exited
 		token  *store.FreezeToken
@@ -143,14 +143,14 @@ func spotOf(place store.Place, id store.Identity) spot {
 }
 
 // at returns the copy at a spot, or nil.
-func (sl *slot) at(where spot) *shown {
+func (sl *slot) at(where spot) *copyInfo {
 	sl.view.Lock()
 	defer sl.view.Unlock()
 	return sl.view.copies[where]
 }
 
 // copyInfo is a copy's record and size. It is immutable: updates replace it.
-type shown struct {
+type copyInfo struct {
 	record
 	bytes cluster.Bytes
 }
@@ -212,14 +212,14 @@ func (s *Store) measure() {
 		if r == nil || !open {
 			continue
 		}
-		size, err := sizeOf(s.files(sl, *r).now())
+		size, err := sizeOf(s.files(sl, *r).current())
 		if err != nil {
 			s.log.Warn("cannot measure partition size", zap.Stringer("partition", sl.p), zap.Error(err))
 			continue
 		}
 		sl.view.Lock()
 		if c := sl.view.copies[activeSpot]; c != nil {
-			sl.view.copies[activeSpot] = &shown{c.record, size}
+			sl.view.copies[activeSpot] = &copyInfo{c.record, size}
 		}
 		sl.view.Unlock()
 	}
@@ -231,7 +231,7 @@ func (s *Store) slot(p cluster.PartitionID) *slot {
 	sl := s.mu.slots[p]
 	if sl == nil {
 		sl = &slot{p: p}
-		sl.view.copies = map[spot]*shown{}
+		sl.view.copies = map[spot]*copyInfo{}
 		sl.view.held = map[cluster.MoveID]bool{}
 		s.mu.slots[p] = sl
 	}
@@ -274,7 +274,7 @@ func (s *Store) set(sl *slot, r record) error {
 	if c := sl.view.copies[activeSpot]; c != nil {
 		bytes = c.bytes
 	}
-	sl.view.copies[activeSpot] = &shown{r, bytes}
+	sl.view.copies[activeSpot] = &copyInfo{r, bytes}
 	return nil
 }
 
@@ -314,7 +314,7 @@ func (s *Store) Where(c store.Copy) string {
 	if s.slot(c.Partition).holdsStandby(where) {
 		dir = s.activeDir(c.Partition)
 	}
-	return shown.files(dir).now()
+	return shown.files(dir).current()
 }
 
 func (sl *slot) copies() []store.Copy {
@@ -418,7 +418,7 @@ func (s *Store) partition(sl *slot, r record) driver.Partition {
 // files returns the paths of the active copy's files.
 func (s *Store) files(sl *slot, r record) files { return r.files(s.activeDir(sl.p)) }
 
-func (s *Store) callTime() (context.Context, context.CancelFunc) {
+func (s *Store) driverContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(s.life, s.opts.DriverTimeout)
 }
 
@@ -477,11 +477,11 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	if err := removeStandbyMarker(dir); err != nil {
 		return err
 	}
-	size, err := sizeOf(r.files(dir).now())
+	size, err := sizeOf(r.files(dir).current())
 	if err != nil {
 		return err
 	}
-	s.slot(p).view.copies[where] = &shown{r, size}
+	s.slot(p).view.copies[where] = &copyInfo{r, size}
 	if where == activeSpot && r.Stranded != nil {
 		s.slot(p).view.open = true // readable for a move, but not served
 	}

@@ -22,16 +22,16 @@ const (
 	// measureEvery is the number of watch intervals between measurements of the copies' sizes.
 	measureEvery = 15
 	// driverSilenceLimit is how long a driver may fail to answer before its partitions count as not served.
-	silence = 10 * time.Second
+	driverSilenceLimit = 10 * time.Second
 	// searchTime bounds the time that one Look spends searching for processes. Checking known processes is cheap.
 	searchTime = 200 * time.Millisecond
 	// searchAgain is the delay before searching again for processes that the agent cannot see.
 	searchAgain = time.Minute
 	// pauseMin and pauseMax bound the restart backoff of a service that keeps exiting. The first restart is immediate.
 	// The backoff resets once the service has run for stableUptime.
-	pauseMin = 5 * time.Second
-	pauseMax = 5 * time.Minute
-	steady   = 10 * time.Minute
+	pauseMin     = 5 * time.Second
+	pauseMax     = 5 * time.Minute
+	stableUptime = 10 * time.Minute
 )
 
 // service is the monitoring state of an open partition's service.
@@ -45,8 +45,8 @@ type service struct {
 	servers []openfiles.Process
 	search  time.Time
 	// exits counts consecutive unexpected exits soon after a start. The service is not restarted before due.
-	endings int
-	due     time.Time
+	exits int
+	due   time.Time
 }
 
 func (s *Store) watch() {
@@ -66,7 +66,7 @@ func (s *Store) watch() {
 // concurrently.
 func (s *Store) Look() {
 	d, err := s.describe()
-	back := err == nil && s.answered(d)
+	back := err == nil && s.noteAnswer(d)
 	until := time.Now().Add(searchTime)
 	for _, sl := range s.allSlots() {
 		// Skip a partition that is being opened, frozen or closed. The next call checks it.
@@ -74,7 +74,7 @@ func (s *Store) Look() {
 			continue
 		}
 		s.expireReplication(sl)
-		if !sl.replication.outbound.Load() && time.Since(sl.listing.taken) > hold {
+		if !sl.replication.outbound.Load() && time.Since(sl.listing.taken) > holdTime {
 			sl.listing = listing{} // its move was cancelled
 		}
 		known := sl.view.ended
@@ -105,7 +105,7 @@ func (s *Store) describe() (driver.Description, error) {
 }
 
 // noteAnswer records an answer from the driver, and reports whether the driver has restarted since the previous one.
-func (s *Store) answered(d driver.Description) (again bool) {
+func (s *Store) noteAnswer(d driver.Description) (again bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if again = s.mu.started != "" && s.mu.started != d.Started; again {
@@ -116,7 +116,7 @@ func (s *Store) answered(d driver.Description) (again bool) {
 }
 
 // driverStatus returns the identifier of the driver's latest start, and the time since it last answered.
-func (s *Store) driverNow() (started string, silent time.Duration) {
+func (s *Store) driverStatus() (started string, silent time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.started, time.Since(s.mu.heard)
@@ -129,14 +129,14 @@ func (s *Store) hasEnded(sl *slot, until time.Time) bool {
 	if r == nil || !open || r.Frozen || r.Released || sl.view.ended {
 		return false
 	}
-	if s.opts.Starts && !s.unserved(sl, *r, until) {
+	if s.opts.Starts && !s.serviceExited(sl, *r, until) {
 		return false
 	}
-	if started, silent := s.driverNow(); !s.opts.Starts {
+	if started, silent := s.driverStatus(); !s.opts.Starts {
 		if sl.service.driver == "" {
 			sl.service.driver = started // the partition was opened before the first Describe
 		}
-		if started == "" || started == sl.service.driver && silent < silence {
+		if started == "" || started == sl.service.driver && silent < driverSilenceLimit {
 			return false
 		}
 	}
@@ -152,7 +152,7 @@ func (sl *slot) setEnded(ended bool) {
 
 // serviceExited reports whether all of a partition's processes have exited, and schedules the restart if so. It
 // searches for new processes only before the deadline until.
-func (s *Store) unserved(sl *slot, r record, until time.Time) bool {
+func (s *Store) serviceExited(sl *slot, r record, until time.Time) bool {
 	for _, p := range sl.service.servers {
 		if p.Runs() {
 			return false
@@ -176,22 +176,22 @@ func (s *Store) unserved(sl *slot, r record, until time.Time) bool {
 	}
 	l, log := &sl.service, s.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
 	if s.opts.Maintenance() {
-		l.endings = 0
+		l.exits = 0
 		log.Warn("service exited and will be restarted when maintenance ends")
 		return true
 	}
-	if now.Sub(l.opened) > steady {
-		l.endings = 0
+	if now.Sub(l.opened) > stableUptime {
+		l.exits = 0
 	}
-	l.endings++
-	l.due = now.Add(pause(l.endings))
+	l.exits++
+	l.due = now.Add(restartDelay(l.exits))
 	log.Warn("service exited and will be restarted; to keep it stopped, put the node into maintenance first",
-		zap.Int("times", l.endings), zap.Time("at", l.due))
+		zap.Int("times", l.exits), zap.Time("at", l.due))
 	return true
 }
 
 // restartDelay returns the backoff after the given number of consecutive exits.
-func pause(endings int) time.Duration {
+func restartDelay(endings int) time.Duration {
 	if endings < 2 {
 		return 0
 	}
@@ -199,7 +199,7 @@ func pause(endings int) time.Duration {
 }
 
 // checkRestart returns an error if an exited service must not be restarted yet.
-func (s *Store) mayStart(sl *slot, r record) error {
+func (s *Store) checkRestart(sl *slot, r record) error {
 	if !s.opts.Starts {
 		return nil
 	}
@@ -214,7 +214,7 @@ func (s *Store) mayStart(sl *slot, r record) error {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited %d times in a row and restarts at %s: "+
 			"see its log; to keep it stopped, "+
 			"put its node into maintenance first (naradctl-plane cluster maintenance start THIS-NODE)",
-			r.Name, sl.service.endings, sl.service.due.Format(time.TimeOnly))
+			r.Name, sl.service.exits, sl.service.due.Format(time.TimeOnly))
 	}
 	return nil
 }

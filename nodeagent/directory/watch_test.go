@@ -104,7 +104,7 @@ func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 	must(t, l.Open(part, 1))
 	l.expectEnded(false)
 
-	l.slot(part).service.opened = time.Now().Add(-2 * steady)
+	l.slot(part).service.opened = time.Now().Add(-2 * stableUptime)
 	l.kill()
 	l.expectEnded(true)
 	must(t, l.Open(part, 1))
@@ -114,7 +114,7 @@ func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 func TestRestartDelayGrows(t *testing.T) {
 	last := time.Duration(-1)
 	for n := 1; n < 100; n++ {
-		p := pause(n)
+		p := restartDelay(n)
 		if p < last || p > pauseMax || n == 1 && p > 0 || last > 0 && last < pauseMax && p == last {
 			t.Fatalf("pause %d is %s after %s", n, p, last)
 		}
@@ -152,7 +152,7 @@ func TestI6MonitoringNeverStartsAFrozenService(t *testing.T) {
 		if what != "closed" { // Open is meant to start a closed partition
 			must(t, l.Open(part, 2))
 		}
-		at := l.files(l.slot(part), l.slot(part).view.copies[activeSpot].record).now()
+		at := l.files(l.slot(part), l.slot(part).view.copies[activeSpot].record).current()
 		if found, err := openfiles.Servers(at); len(found) > 0 || err != nil {
 			t.Errorf("%s: it was started: %v, %v", what, found, err)
 		}
@@ -223,7 +223,7 @@ func TestADriverThatIsGoneServesNothing(t *testing.T) {
 	if ended() {
 		t.Error("a brief silence counts as an exit")
 	}
-	s.mu.heard = time.Now().Add(-silence)
+	s.mu.heard = time.Now().Add(-driverSilenceLimit)
 	if !ended() {
 		t.Error("a lasting silence is not noticed")
 	}
