@@ -23,6 +23,7 @@ func (st *state) reportAudit(c *storagev1.ReportAudit) Result {
 		if e.record.Audit != result {
 			st.ended[i].record.Audit = result
 			st.set(keyEnded(e.revision, p), marshal(endedRecord(st.ended[i].record)))
+			st.forceRevision()
 		}
 		break
 	}

@@ -50,6 +50,7 @@ type Client struct {
 	// all tries each controller in turn; one makes a single attempt at the preferred controller.
 	all, one planev1connect.NodeServiceClient
 	access   planev1connect.AccessServiceClient
+	audits   planev1connect.MoveAuditServiceClient
 }
 
 // NewClient returns a client. Nothing is dialled before the first call.
@@ -84,6 +85,7 @@ func NewClient(o ClientOptions) *Client {
 	c.all = planev1connect.NewNodeServiceClient(party(c.conns, o.Rounds, c.pool.ForCalls))
 	c.one = planev1connect.NewNodeServiceClient(party(c.conns, 1, func() []string { return c.pool.ForCalls()[:1] }))
 	c.access = planev1connect.NewAccessServiceClient(party(c.conns, o.Rounds, c.pool.ForCalls))
+	c.audits = planev1connect.NewMoveAuditServiceClient(party(c.conns, o.Rounds, c.pool.ForCalls))
 	c.steps = planev1connect.NewNodeServiceClient(party(c.framed, o.Rounds, c.pool.ForCalls))
 	return c
 }

@@ -34,6 +34,8 @@ type Situation struct {
 	Cancelled []cluster.MoveID
 	// Marked lists the copies with an outbound marker. The source side manages those.
 	Marked []store.Identity
+	// FailedAudit holds those of Marked whose audit failed. An operator may have them salvaged.
+	FailedAudit []store.Identity
 	// Busy is true while an inbound move controls the active copy.
 	Busy bool
 	// OpenEpoch is the epoch at which this process last opened the active copy, or zero. An assignment with a lower
@@ -165,7 +167,8 @@ func decideAdopted(s Situation) []Action {
 	own := s.Assignment != nil && s.Assignment.Owner == s.Self
 	for _, c := range s.Copies {
 		served := c.Place == store.Active && own
-		if c.Place == store.Staged || served || c.Pending != nil || slices.Contains(s.Marked, c.Identity) {
+		moving := slices.Contains(s.Marked, c.Identity) && !slices.Contains(s.FailedAudit, c.Identity)
+		if c.Place == store.Staged || served || c.Pending != nil || moving {
 			continue
 		}
 		return []Action{{Kind: ActAdopt, Move: s.Adopted, Identity: c.Identity}}

@@ -87,6 +87,9 @@ func (m Moves) Fence(
 func (m Moves) Situation(s Situation) Situation {
 	for _, x := range m.Source.MarkersOf(s.Partition) {
 		s.Marked = append(s.Marked, x.Identity)
+		if x.Audit == cluster.AuditFailed {
+			s.FailedAudit = append(s.FailedAudit, x.Identity)
+		}
 	}
 	// The source side reports the moves that have a marker.
 	s.Cancelled = slices.DeleteFunc(s.Cancelled, func(id cluster.MoveID) bool {

@@ -22,8 +22,9 @@ type measurement struct {
 	sizes       map[cluster.PartitionID]extent
 	outbound    []cluster.PartitionOffset // high watermarks, by partition
 	owned       int
-	faults      []health.Problem // detected by the stores
-	down        []health.Problem // owned and not served
+	faults      []health.Problem   // detected by the stores
+	down        []health.Problem   // owned and not served
+	audited     map[copyKey]string // directories of failed and stalled audits
 }
 
 // extent is a copy's size and, while it is open, its high watermark.

@@ -32,6 +32,8 @@ func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outco
 		return "its topic was deleted", c.AdoptedAs != ""
 	case c.Stranded != nil && move == nil:
 		return "its service failed to start here", true
+	case move != nil && move.Kind == cluster.OutcomeFlipped && m != nil && m.Audit == cluster.AuditFailed:
+		return fmt.Sprintf("the audit of its move to %s failed: %s", move.Destination, m.AuditDetail), true
 	case move != nil && move.Kind == cluster.OutcomeFlipped:
 		return "moved to " + string(move.Destination), false
 	case move != nil && move.Kind == cluster.OutcomeForced && !s.Service:
@@ -48,9 +50,8 @@ func (a *Agent) retainedCopies() ([]*planev1.SetAsideCopy, error) {
 	copies, err := a.store.Copies()
 	var out []*planev1.SetAsideCopy
 	for _, c := range copies {
-		s := a.situation(c.Partition)
 		marker, move := a.lastOutboundMove(c)
-		why, kept := WhyAside(s, c, marker, move)
+		why, kept := a.whyRetained(c, marker, move)
 		if why == "" {
 			continue
 		}
@@ -122,7 +123,7 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 	}
 	ok, why := MayDiscard(v, a.cfg.NodeID, copies[i])
 	if marker, move := a.lastOutboundMove(copies[i]); ok && move != nil {
-		if reason, kept := WhyAside(a.situation(p), copies[i], marker, move); !kept {
+		if reason, kept := a.whyRetained(copies[i], marker, move); !kept {
 			ok, why = false, reason+", and is then removed automatically"
 		}
 	}

@@ -47,6 +47,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 		req.IngressRecords, req.IngressBytes = n, uint64(b)
 	}
 	req.IngressClosed, req.ClosedDrainRevision = closed, uint64(drain)
+	req.Audits = a.auditReport()
 	return req
 }
 
@@ -105,6 +106,7 @@ func (a *Agent) measure() (measurement, error) {
 	owned := a.ownedSet()
 	m.owned = len(owned)
 	m.faults = a.partitionFaults(owned)
+	m.audited = a.auditedDirectories(copies)
 	m.down = a.partitionsDown(owned, copies)
 	for _, c := range copies {
 		switch {

@@ -87,6 +87,7 @@ func (n *Node) logOf(p cluster.PartitionID, move cluster.MoveID) *zap.Logger {
 type peer struct {
 	nodev1connect.TransferServiceClient
 	nodev1connect.FileBatchServiceClient
+	nodev1connect.AuditServiceClient
 }
 
 // ask makes one RPC to another node.
@@ -96,8 +97,12 @@ func ask[Q, A any](
 ) (*A, error) {
 	ctx, cancel := n.Runtime.Timeout(ctx, timeout)
 	defer cancel()
-	answer, err := call(peer{nodev1connect.NewTransferServiceClient(c), nodev1connect.NewFileBatchServiceClient(c)},
-		ctx, req)
+	client := peer{
+		nodev1connect.NewTransferServiceClient(c),
+		nodev1connect.NewFileBatchServiceClient(c),
+		nodev1connect.NewAuditServiceClient(c),
+	}
+	answer, err := call(client, ctx, req)
 	return answer, wire.ErrorFromConnect(err)
 }
 

@@ -334,6 +334,9 @@ func (o *outbound) freeze(ctx context.Context, h cluster.Handoff) (handoff.Event
 		o.manifest, err = o.currentManifest(ctx, known)
 	}
 	if err == nil {
+		o.shared.Lock()
+		o.shared.marker.FrozenHWM, o.shared.marker.KnowsHWM = o.manifest.HWM, true
+		o.shared.Unlock()
 		err = o.hit(faults.HandoffFrozen, h)
 	}
 	return handoff.Froze{Since: since}, err

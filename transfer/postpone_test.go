@@ -28,7 +28,9 @@ func TestI9WatchPostponesAReclaimButNeverAllowsIt(t *testing.T) {
 	release := a.keepCopies()
 	move := p.setTarget(id, "b")
 	moved(t, p, id, "b")
-	eventually.Holds(t, "a has closed its copy", func() bool { return len(a.source.Ended()) == 1 })
+	eventually.Holds(t, "a has audited the move", func() bool {
+		return len(a.source.Ended()) == 1 && a.source.Ended()[0].Audit.Passed()
+	})
 	stale, err := nodePlane{p, "b"}.ReadMove(t.Context(), id, move)
 	must(t, err)
 	inc, _ := b.session()

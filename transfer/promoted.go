@@ -2,7 +2,10 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -30,18 +33,22 @@ func promotion(j Journal, p cluster.PartitionID, move cluster.MoveID) ([]byte, e
 	return records[key], nil
 }
 
-// PrunePromotions removes promotion records that are no longer needed, because the source has salvaged its copy or the
-// topic was deleted. It is safe for concurrent use.
+// PrunePromotions removes the records of promotions and arrivals that are no longer needed, because the source has
+// deleted its copy or the topic was deleted. It is safe for concurrent use.
 func (m *Mover) PrunePromotions(ctx context.Context) error {
-	records, err := m.cfg.Journal.Load(promotedPrefix)
+	return errors.Join(m.prune(ctx, promotedPrefix), m.prune(ctx, arrivalPrefix))
+}
+
+func (m *Mover) prune(ctx context.Context, prefix string) error {
+	records, err := m.cfg.Journal.Load(prefix)
 	if err != nil {
-		return fmt.Errorf("load records of promotions: %w", err)
+		return fmt.Errorf("load %s: %w", prefix, err)
 	}
-	for key := range records {
+	for _, key := range slices.Sorted(maps.Keys(records)) {
 		var p cluster.PartitionID
 		var move cluster.MoveID
-		if _, err := fmt.Sscanf(key, promotedPrefix+"%d/%d/%d", &p.Topic, &p.Index, &move); err != nil {
-			return fmt.Errorf("record of a promotion %q: %w", key, err)
+		if _, err := fmt.Sscanf(key, prefix+"%d/%d/%d", &p.Topic, &p.Index, &move); err != nil {
+			return fmt.Errorf("journal key %q: %w", key, err)
 		}
 		v, err := m.cfg.readMove(ctx, p, move)
 		if err != nil {

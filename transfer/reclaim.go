@@ -29,6 +29,7 @@ type Reclaimer struct {
 	// Observed, if set, returns a move as the node's watch last showed it. It only ever postpones a reclaim.
 	Observed func(cluster.PartitionID, cluster.MoveID) MoveView
 	address  func(cluster.NodeID) (string, bool)
+	audits   auditTable
 
 	mu struct {
 		sync.Mutex
@@ -59,12 +60,16 @@ const (
 //
 // Invariant I9: a copy is deleted only by its identity, and only after a linearizable read within the same call.
 func (r *Reclaimer) Step(ctx context.Context, m Marker) (done bool, retryAfter time.Duration, err error) {
+	m = r.source.Latest(m) // with the progress of its audit or salvage
 	if wait := r.postpone(m); wait > 0 {
 		return false, wait, nil
 	}
-	wait, err := r.step(ctx, r.source.Latest(m)) // the latest version has the salvage position
+	wait, err := r.step(ctx, m)
 	if err != nil {
 		return false, pollAfter, err
+	}
+	if wait == 0 {
+		r.audits.forget(m)
 	}
 	return wait == 0, wait, nil
 }
@@ -84,6 +89,9 @@ func (r *Reclaimer) postpone(m Marker) time.Duration {
 	if !v.Outcome.Opened {
 		return pollAfter
 	}
+	if m.Audit.Open() {
+		return 0
+	}
 	return r.confirm(m)
 }
 
@@ -93,6 +101,7 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 	if err != nil {
 		return 0, fmt.Errorf("read move %d of %s: %w", m.MoveID, m.Partition, err)
 	}
+	r.audits.observe(m, v.Outcome)
 	switch {
 	case v.Assignment == nil:
 		// The topic was deleted, and its deletion removes the copy. Topic ids are never reused.
@@ -143,12 +152,18 @@ func (r *Reclaimer) holds(m Marker) bool {
 	return ok || err != nil
 }
 
-// flipped reclaims the copy of a flipped move, once the new owner has opened the partition and the grace period has
-// passed.
+// flipped reclaims the copy of a flipped move, once the new owner has opened the partition, the audit has passed and
+// the grace period is over.
 func (r *Reclaimer) flipped(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
 	c, ok, err := r.copyOf(m)
 	if err != nil {
 		return 0, err
+	}
+	if ok && v.Outcome.Opened {
+		if wait, err := r.audit(ctx, &m, c, v); wait > 0 || err != nil {
+			r.unconfirm(m)
+			return wait, err
+		}
 	}
 	a := v.Assignment
 	home := a.Owner == r.ID || a.Target == r.ID
@@ -225,9 +240,10 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, report bool) (time.Dur
 	if err := r.source.Forget(m); err != nil {
 		return 0, err
 	}
-	// Other markers of the same copy belong to earlier, cancelled moves. Remove them too.
+	// Other markers of the same copy belong to earlier, cancelled moves. Remove them too. One whose audit failed
+	// belongs to a flipped move, and still has to report the reclaim.
 	for _, o := range r.source.MarkersOf(m.Partition) {
-		if o.Identity == m.Identity {
+		if o.Identity == m.Identity && o.Audit != cluster.AuditFailed {
 			if err := r.source.Forget(o); err != nil {
 				return 0, err
 			}
@@ -391,10 +407,6 @@ func (r *Reclaimer) fetchPromotion(ctx context.Context, m Marker, owner cluster.
 
 // Update journals a changed marker.
 func (s *Source) Update(m Marker) error {
-	if o := s.outbound(m.Partition, m.MoveID); o != nil {
-		o.shared.Lock()
-		o.shared.marker = m
-		o.shared.Unlock()
-	}
+	s.remember(m)
 	return s.saveMarker(m)
 }

@@ -94,7 +94,7 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 	case cluster.MoveID(c.Identity) >= move:
 		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is older than its copy", move, p.id)
 	}
-	m := Marker{Partition: p.id, MoveID: move, Destination: dest, Identity: c.Identity}
+	m := Marker{Partition: p.id, MoveID: move, Destination: dest, Identity: c.Identity, Audit: cluster.AuditPending}
 	// Enable the lease check first: as soon as the marker may be durable, every acknowledgement requires a lease.
 	s.cfg.Store.SetOutbound(p.id, true)
 	if err := s.saveMarker(m); err != nil {

@@ -128,6 +128,7 @@ func (s *Source) RegisterConnect(server *connect.Server) {
 	nodev1connect.RegisterTransferServiceHandler(server, s)
 	nodev1connect.RegisterFileBatchServiceHandler(server, fileBatchService{s})
 	nodev1connect.RegisterReplicationServiceHandler(server, s)
+	nodev1connect.RegisterAuditServiceHandler(server, auditService{s})
 }
 
 func (s *Source) part(id cluster.PartitionID) *part {

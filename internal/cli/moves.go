@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -114,9 +116,18 @@ func (a *app) moveCells(v *planev1.Move) []any {
 		a.more(as.GetMoveId(), as.GetHandoff(), p.GetPasses(), timestamp(as.GetMoveStartedAt()), p.GetLastError())...)
 }
 
+// auditWord describes a move's audit. Older controllers send none.
+func auditWord(r *planev1.MoveRecord) string {
+	if r.GetKind() == planev1.OutcomeKind_OUTCOME_KIND_CANCELLED {
+		return ""
+	}
+	return wire.AuditFromProto(r.GetAudit()).State.String()
+}
+
 func (a *app) historyTable(w io.Writer, list []*planev1.MoveRecord) {
 	row(w, append([]any{"ENDED", "PARTITION", "FROM", "TO", "HOW", "BYTES", "TOOK", "FREEZE", "ATTEMPTS", "REASON"},
-		append(a.more("MOVE", "PASSES", "CONVERGED", "READ FROZEN", "STARTED"), "DOWNTIME")...)...)
+		slices.Concat(a.more("MOVE", "PASSES", "CONVERGED", "READ FROZEN", "STARTED"), []any{"DOWNTIME", "AUDIT"},
+			a.more("AUDIT DETAIL"))...)...)
 	for _, r := range list {
 		s := r.GetStats()
 		bytes, attempts := "", "" // unknown unless the destination reported them
@@ -129,7 +140,8 @@ func (a *app) historyTable(w io.Writer, list []*planev1.MoveRecord) {
 			attempts, r.GetReason(),
 		}, a.more(r.GetMoveId(), s.GetPasses(), yes(s.GetConverged()), size(s.GetFrozenReadBytes()),
 			timestamp(r.GetStartedAt()))...)
-		row(w, append(cells, duration(s.GetDowntime()))...)
+		cells = append(cells, duration(s.GetDowntime()), auditWord(r))
+		row(w, append(cells, a.more(r.GetAudit().GetDetail())...)...)
 	}
 }
 

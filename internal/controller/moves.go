@@ -26,16 +26,19 @@ func (c *Controller) ListMoves(ctx context.Context, req *planev1.ListMovesReques
 	c.machine.Read(func(r fsm.Reader) {
 		if req.GetHistory() {
 			history, kept = r.NewestMoves(int(req.GetHistoryLimit()))
+			markPendingAudits(r, history)
 		} else {
 			_, kept = r.NewestMoves(1)
 		}
 	})
-	res := report.Moves(c.snapshot(w))
+	now := c.snapshot(w)
+	res := report.Moves(now)
 	res.HistoryKept = uint32(kept)
 	res.HistoryKeptLimit = fsm.EndedLimit
 	for _, m := range history {
 		out := wire.MoveRecordToProto(m)
 		out.Partition = w.Partition(m.Partition)
+		out.Audit = report.MoveAudit(now, m)
 		res.History = append(res.History, out)
 	}
 	return res, nil

@@ -53,6 +53,8 @@ const (
 	HandoffExpired    = "handoff.expired"     // source: the TTL passed, RevokeHandoff not yet sent
 	HandoffRevoked    = "handoff.revoked"     // source: RevokeHandoff was answered, not thawed
 	HandoffThawed     = "handoff.thawed"      // source: thawed
+	AuditStarting     = "audit.starting"      // source: before a step of an audit
+	AuditAdvanced     = "audit.advanced"      // source: a step of a log's audit is journaled, more follow
 	ReclaimConfirmed  = "reclaim.confirmed"   // source: the linearizable read permits deletion, nothing deleted
 	ReclaimDeleted    = "reclaim.deleted"     // source: deleted, ReportReclaimed not sent
 	SalvageQuarantine = "salvage.quarantined" // source: the copy is in quarantine, nothing re-produced
@@ -73,6 +75,7 @@ func Points() []string {
 		MoveVerified, MoveInstalled, MoveFlipReply, MoveFlipped, MoveOpened, MoveReported,
 		MoveForceReply, HandoffMarked, HandoffGranted, HandoffFrozen, HandoffExpired, HandoffRevoked,
 		HandoffThawed, ReclaimConfirmed, ReclaimDeleted, SalvageQuarantine, SalvageProduced,
+		AuditStarting, AuditAdvanced,
 		AppendWritten, AppendSynced, IngressSynced, LeaderFlipAsked, LeaderFlipApplied, LeaderPlanned, LeaderProposed,
 	}
 }

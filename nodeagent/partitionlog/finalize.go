@@ -75,11 +75,18 @@ func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (c
 	if i := firstDifference(have, want.Blocks); i >= 0 {
 		return 0, corrupt(st.sl.p, f.name, int64(i)*store.BlockSize, "digests of block %d differ", i)
 	}
+	if err := st.recheck(f); err != nil {
+		return 0, err
+	}
 	if err := st.sync(f); err != nil {
 		return 0, err
 	}
 	if f.compared == f.size {
 		return 0, nil
+	}
+	stamp, err := st.stampOf(f)
+	if err != nil {
+		return 0, err
 	}
 	from := f.compared / store.BlockSize * store.BlockSize
 	read, bad, err := st.rehash(ctx, f.path, from, f.size, have[from/store.BlockSize:])
@@ -95,7 +102,7 @@ func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (c
 		}
 		return read, err
 	}
-	f.compared = f.size
+	f.compared, f.stamp = f.size, stamp
 	if files := st.sorted(); f.file != nil && !st.hurried.Load() && f != files[len(files)-1] {
 		// Consumers usually read near the end of the log, so keep only the last segment in the page cache. The others
 		// would evict the pages of served partitions.

@@ -69,6 +69,8 @@ type stagedFile struct {
 	// synced means that all bytes are durable. compared is the position up to which they were read back and verified.
 	synced   bool
 	compared int64
+	// stamp is the metadata at the last comparison. It is zero if the file was written since.
+	stamp fileStamp
 	// stale means that a reload failed, so the other fields cannot be trusted. Before its next use, the file is
 	// truncated to reloadSize and scanned again.
 	stale      bool
@@ -328,6 +330,10 @@ func (st *staging) Write(name string, off int64, data []byte) error {
 		return cluster.Invalid("offset", "file %s has %d bytes, can't be written at %d", name, f.size, off)
 	}
 	st.invalidateFinal()
+	if err := st.recheck(f); err != nil {
+		return err
+	}
+	f.stamp = fileStamp{}
 	if f.file == nil {
 		if f.file, err = st.s.fs.OpenReadWrite(f.path, writeCategory); err != nil {
 			return fmt.Errorf("stage file %s: %w", name, err)

@@ -116,6 +116,8 @@ type slot struct {
 
 	// repairing serializes repairs. It is taken before structure.
 	repairing sync.Mutex
+	// auditRepairing is set while an audit repairs, so that the retries of a slow one do not queue up.
+	auditRepairing atomic.Bool
 	// structure is held while copies are created, opened, closed, renamed or removed.
 	structure sync.Mutex
 	// finalized describes the installed copy until it is first opened. Guarded by structure.

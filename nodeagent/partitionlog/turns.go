@@ -40,11 +40,19 @@ func (st *staging) serialized(step func()) {
 // throttled runs a step that the transfer's rate limit does not cover. While the copy yields, it sleeps for as long as
 // such steps take, which halves their CPU and disk load.
 func (st *staging) throttled(step func()) {
-	if !st.Yields() {
+	if st.hurried.Load() {
 		step()
 		return
 	}
-	s := st.s
+	st.s.throttled(step)
+}
+
+// throttled is staging.throttled for work that no client waits for.
+func (s *Store) throttled(step func()) {
+	if !s.serving() {
+		step()
+		return
+	}
 	s.copying.Lock()
 	defer s.copying.Unlock()
 	began := time.Now()

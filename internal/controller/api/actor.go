@@ -41,7 +41,8 @@ func actorOf(r *http.Request) cluster.Actor {
 		}
 	}
 	a := cluster.Actor{Kind: cluster.ActorOperator}
-	if strings.HasPrefix(r.URL.Path, "/naradplane.v1.NodeService/") {
+	if strings.HasPrefix(r.URL.Path, "/naradplane.v1.NodeService/") ||
+		strings.HasPrefix(r.URL.Path, "/naradplane.v1.MoveAuditService/") {
 		a.Kind = cluster.ActorAgent
 	}
 	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {

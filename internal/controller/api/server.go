@@ -88,6 +88,7 @@ func New(d Deps) (*Server, error) {
 	rpc := connect.NewServer(append(slices.Clone(d.Interceptors), answers)...)
 	planev1connect.RegisterNodeServiceHandler(rpc, service{d.Controller, s})
 	planev1connect.RegisterClusterServiceHandler(rpc, service{d.Controller, s})
+	planev1connect.RegisterMoveAuditServiceHandler(rpc, d.Controller)
 	planev1connect.RegisterTopicServiceHandler(rpc, d.Controller)
 	planev1connect.RegisterPlacementServiceHandler(rpc, d.Controller)
 	planev1connect.RegisterUpgradeServiceHandler(rpc, d.Controller)

@@ -28,6 +28,8 @@ const (
 	Ingress        Reason = "ingress"
 	AcceptsRecords Reason = "accepts_records"
 	Quarantine     Reason = "quarantine"
+	Auditing       Reason = "auditing"
+	AuditFailed    Reason = "audit_failed"
 	VoterGuard     Reason = "voter_guard"
 	Maintenance    Reason = "maintenance"
 )
@@ -35,7 +37,7 @@ const (
 // Reasons lists every Reason, including those of the state machine.
 var Reasons = []Reason{
 	OwnerDead, NoReceivers, NoSpace, Paused, MoveBlocked, MoveRetrying, NodeDead, NotReported, Ingress, AcceptsRecords,
-	Quarantine, VoterGuard, Maintenance, NoEligibleNode, Pinned, BalanceOff,
+	Quarantine, VoterGuard, Maintenance, NoEligibleNode, Pinned, BalanceOff, Auditing, AuditFailed,
 	"other", "owned", "inbound", "not_salvaged", "unopened",
 }
 
@@ -101,6 +103,13 @@ func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	} else if !s.IngressClosed(n) && c.Holdings[n.ID].Owned == 0 {
 		// An empty queue only stays empty once the node refuses records.
 		out = append(out, Blocker{Reason: AcceptsRecords, Node: n.ID, Count: 1})
+	}
+	// While the node owns partitions, the count includes moves that have not flipped.
+	if audits := s.Report.GetAudits().GetRunning(); audits > 0 && c.Holdings[n.ID].Owned == 0 {
+		out = append(out, Blocker{Reason: Auditing, Node: n.ID, Count: int(audits)})
+	}
+	if audits := s.Report.GetAudits().GetFailed(); audits > 0 {
+		out = append(out, Blocker{Reason: AuditFailed, Node: n.ID, Count: int(audits), NeedsOperator: true})
 	}
 	if copies := s.Report.GetQuarantined(); copies > 0 {
 		out = append(out, Blocker{Reason: Quarantine, Node: n.ID, Count: int(copies)})

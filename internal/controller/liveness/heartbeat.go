@@ -71,6 +71,8 @@ func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
 func drainProgressed(n cluster.Node, before, after Session) bool {
 	return n.Draining && (before.IngressClosed(n) != after.IngressClosed(n) ||
 		before.Report.GetIngressRecords() != after.Report.GetIngressRecords() ||
+		before.Report.GetAudits().GetRunning() != after.Report.GetAudits().GetRunning() ||
+		before.Report.GetAudits().GetFailed() != after.Report.GetAudits().GetFailed() ||
 		before.Report.GetQuarantined() != after.Report.GetQuarantined())
 }
 

@@ -73,6 +73,10 @@ func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
 		return "ingress queue holds " + english.Plural(b.Count, "record", "")
 	case drain.AcceptsRecords:
 		return fmt.Sprintf("node %s still accepts records", b.Node)
+	case drain.Auditing:
+		return english.Plural(b.Count, "move is", "moves are") + " being audited"
+	case drain.AuditFailed:
+		return english.Plural(b.Count, "copy is", "copies are") + " kept after a failed audit"
 	case drain.Quarantine:
 		return fmt.Sprintf(
 			"quarantine holds %s: moved copies are deleted after reclaim_after, force-promoted ones once "+

@@ -31,6 +31,8 @@ func (s status) remedy(b drain.Blocker) string {
 		return nextResume
 	case drain.Maintenance:
 		return "naradctl-plane cluster maintenance stop " + string(b.Node)
+	case drain.AuditFailed:
+		return copiesCommand(b.Node)
 	case drain.NodeDead:
 		return reviewLossCommand(b.Node)
 	case drain.OwnerDead:

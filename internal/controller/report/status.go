@@ -91,6 +91,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 		s.add(degraded, causeNoAgents, nextAgent, "no agent has registered: start one before creating topics")
 	}
 	s.checkSalvage()
+	s.checkAudits()
 	s.checkColocation()
 	s.checkLiveNodes()
 	s.checkCertificates()

@@ -1,0 +1,70 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// MoveAudit returns the audit of an ended move as the history shows it, or nil if the move was cancelled.
+func MoveAudit(c *snapshot.Cluster, m cluster.MoveRecord) *planev1.MoveAudit {
+	report := c.Live.Sessions[m.Source].Report
+	switch {
+	case m.Kind == cluster.OutcomeCancelled:
+		return nil
+	case m.Kind == cluster.OutcomeForced:
+		m.Audit = cluster.Audit{Detail: "the copy was promoted without its source"}
+	case m.Audit.State == cluster.AuditPending && report != nil && report.GetAudits() == nil:
+		m.Audit = cluster.Audit{Detail: "the source runs a release without audits"}
+	}
+	return wire.AuditToProto(m.Audit)
+}
+
+// checkAudits reports the copies that sources keep because their audits have failed or stalled.
+func (s status) checkAudits() {
+	for _, n := range s.Nodes {
+		report := s.Live.Sessions[n.ID].Report.GetAudits()
+		unlisted := report.GetFailed()
+		for _, problem := range report.GetProblems() {
+			p := wire.PartitionFromProto(problem.GetPartition())
+			subject := fmt.Sprintf("the audit of the move of %s from %s to %s",
+				s.Name(p), n.ID, problem.GetDestination())
+			discard := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s", s.Name(p), n.ID)
+			kept := "the source's copy is kept in " + cmp.Or(problem.GetDirectory(), "its store")
+			if !problem.GetFailed() {
+				s.note("warning: %s has stalled and is being retried: %s; %s until the audit passes, or until %q",
+					subject, problem.GetDetail(), kept, discard)
+				continue
+			}
+			unlisted--
+			wayBack, next := s.wayBack(p, n.ID)
+			s.add(degraded, Cause(drain.AuditFailed), next, "%s failed: %s; %s; %s; %q deletes it",
+				subject, problem.GetDetail(), kept, wayBack, discard)
+		}
+		if unlisted > 0 {
+			s.add(degraded, Cause(drain.AuditFailed), copiesCommand(n.ID),
+				"%d more audits of moves from %s failed", unlisted, n.ID)
+		}
+	}
+}
+
+// wayBack explains how to recover a source's copy, and returns the command to run next.
+func (s status) wayBack(p cluster.PartitionID, source cluster.NodeID) (text, next string) {
+	if s.Topics[p.Topic].Store == "" {
+		adopt := fmt.Sprintf("naradctl-plane cluster partition adopt %s --from %s", s.Name(p), source)
+		return fmt.Sprintf("%q appends its records to the topic again", adopt), adopt
+	}
+	replace := fmt.Sprintf("naradctl-plane store replace %s --node %s --dir DIRECTORY", s.Name(p), source)
+	return fmt.Sprintf(
+		"to return to it and lose all writes since the move, copy it to DIRECTORY, stop the owner's agent "+
+			"and service, and run %q", replace), copiesCommand(source)
+}
+
+func copiesCommand(node cluster.NodeID) string {
+	return "naradctl-plane cluster partition copies --from " + string(node)
+}

@@ -1,0 +1,192 @@
+package partitionlog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/zeebo/xxh3"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// This file is the source's side of an audit. It reads a closed copy without locks, so that it delays no later move.
+
+const (
+	// auditStep is the number of bytes after which DigestCopy starts no further segment.
+	auditStep = 64 << 20
+	// maxAuditSegments bounds the result of DigestCopy if segments are small.
+	maxAuditSegments = 4096
+	// copyPage is the number of bytes after which ReadCopy returns.
+	copyPage = 8 << 20
+)
+
+var (
+	_ store.LogAuditor = (*Store)(nil)
+
+	errPageFull = errors.New("the page is full")
+)
+
+// closedCopy is the listing of a copy that a move left behind.
+type closedCopy struct {
+	dir      string
+	segments []extent
+}
+
+func (s *Store) closedCopyDir(p cluster.PartitionID, id store.Identity) (string, error) {
+	sl := s.slot(p)
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	switch active := sl.view.active; {
+	case sl.view.quarantined[id] != nil:
+		return s.quarantineDir(p, id), nil
+	case active != nil && active.identity == id && sl.view.log == nil:
+		return s.activeDir(p), nil
+	}
+	return "", cluster.NotFound("partition %s has no closed copy of identity %d", p, id)
+}
+
+// withClosedCopy calls read with a copy's listing. It fails if the copy was renamed meanwhile, because read may then
+// have seen the files of another copy, or none.
+func (s *Store) withClosedCopy(p cluster.PartitionID, id store.Identity, read func(closedCopy) error) error {
+	dir, err := s.closedCopyDir(p, id)
+	if err != nil {
+		return err
+	}
+	files, _, err := readDir(s.fs, dir)
+	if err != nil {
+		return fmt.Errorf("list the source's copy: %w", err)
+	}
+	c := closedCopy{dir: dir}
+	for i, f := range files {
+		x := extent{path: s.fs.PathJoin(dir, f.name), base: f.base, end: unknownEnd, size: f.size}
+		if i+1 < len(files) {
+			x.end = files[i+1].base
+		}
+		c.segments = append(c.segments, x)
+	}
+	if err := read(c); err != nil {
+		return err
+	}
+	sl := s.slot(p)
+	sl.structure.Lock() // a rename updates the view before it releases this lock
+	defer sl.structure.Unlock()
+	if now, err := s.closedCopyDir(p, id); err != nil || now != dir {
+		return fmt.Errorf("the source's copy of partition %s was renamed while it was read", p)
+	}
+	return nil
+}
+
+// CopyHWM implements store.LogAuditor.
+func (s *Store) CopyHWM(ctx context.Context, p cluster.PartitionID, id store.Identity) (cluster.Offset, error) {
+	var hwm cluster.Offset
+	err := s.withClosedCopy(p, id, func(c closedCopy) error {
+		if len(c.segments) == 0 {
+			return nil
+		}
+		last, err := surveyor{fs: s.fs}.run(ctx, c.segments[len(c.segments)-1])
+		if err != nil {
+			return err
+		}
+		hwm = last.next
+		// Without a readable state file, a hidden tail counts as acknowledged. That can only keep the copy.
+		if st, err := readState(s.fs, c.dir); err == nil && st.Hidden {
+			hwm = min(hwm, st.HWM)
+		}
+		return nil
+	})
+	return hwm, err
+}
+
+// DigestCopy implements store.LogAuditor.
+func (s *Store) DigestCopy(
+	ctx context.Context, p cluster.PartitionID, id store.Identity, from, to cluster.Offset,
+) ([]store.SegmentDigest, error) {
+	var out []store.SegmentDigest
+	err := s.withClosedCopy(p, id, func(c closedCopy) error {
+		var total int64
+		for _, x := range c.segments {
+			if total >= auditStep || len(out) == maxAuditSegments {
+				break
+			}
+			records := cluster.OffsetRange{From: x.base, To: min(x.end, to)}
+			if records.To <= max(from, records.From) {
+				continue
+			}
+			digest, err := s.digestFile(ctx, x.path, x.size)
+			// A segment that the source cannot read has no matching digest, so it is compared by its records.
+			if err != nil && !suggestsDamage(err) {
+				return err
+			}
+			out = append(out, store.SegmentDigest{Records: records, Size: cluster.Bytes(x.size), Digest: digest})
+			total += x.size
+		}
+		return nil
+	})
+	return out, err
+}
+
+// digestFile returns the XXH3-64 of a file's first size bytes, or of fewer if it is shorter.
+func (s *Store) digestFile(ctx context.Context, path string, size int64) (uint64, error) {
+	f, err := s.fs.Open(path, vfs.SequentialReadsOption)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = f.Close() }() // read-only
+	var hash xxh3.Hasher
+	buf := make([]byte, min(rehashStep, size))
+	for at := int64(0); at < size && err == nil; {
+		if ctx.Err() != nil {
+			return 0, ctx.Err()
+		}
+		s.throttled(func() {
+			var n int
+			n, err = f.ReadAt(buf[:min(rehashStep, size-at)], at)
+			_, _ = hash.Write(buf[:n]) // never fails
+			at += int64(n)
+		})
+	}
+	if err != nil && err != io.EOF {
+		return 0, err
+	}
+	return hash.Sum64(), nil
+}
+
+// ReadCopy implements store.LogAuditor.
+func (s *Store) ReadCopy(
+	ctx context.Context, p cluster.PartitionID, id store.Identity, from, to cluster.Offset,
+) ([]store.Record, error) {
+	var out []store.Record
+	size := 0
+	collect := func(r store.Record) error {
+		if r.Offset >= to || size >= copyPage {
+			return errPageFull
+		}
+		if r.Offset >= from {
+			r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
+			out = append(out, r)
+			size += frameSize(&r)
+		}
+		return nil
+	}
+	err := s.withClosedCopy(p, id, func(c closedCopy) error {
+		for _, x := range c.segments {
+			if x.end <= from || x.base >= to {
+				continue
+			}
+			_, err := surveyor{fs: s.fs, onRecord: collect}.run(ctx, x)
+			if errors.Is(err, errPageFull) {
+				break
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return out, err
+}

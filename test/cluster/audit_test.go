@@ -1,0 +1,161 @@
+package cluster_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/faults"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/harness"
+)
+
+// auditIs waits until the history shows a state for the audit of a move, and returns its detail.
+func (e *env) auditIs(move uint64, want planev1.AuditState) (detail string) {
+	e.Helper()
+	e.until(fmt.Sprintf("the audit of move %d is %s", move, want), func() error {
+		moves, err := e.cluster.API.Moves(e.ctx, true)
+		for _, m := range moves.GetHistory() {
+			if m.GetMoveId() == move {
+				detail = m.GetAudit().GetDetail()
+				return harness.Check(m.GetAudit().GetState() == want, "it is %v", m.GetAudit())
+			}
+		}
+		return fmt.Errorf("it is not in the history: %v", err)
+	})
+	return detail
+}
+
+func (e *env) release(process string) {
+	e.Helper()
+	e.must(harness.DisarmFaults(e.ctx, e.cluster.Process(process)))
+}
+
+// moveUnaudited moves a topic's first partition and holds the audit until the source is released.
+func (e *env) moveUnaudited(topic string) (move uint64, from, to string) {
+	e.Helper()
+	from, to = e.way(topic, 0)
+	held := e.arm(from, faults.AuditStarting, "block", 0)
+	move = e.begin(topic, 0, to)
+	e.struck(held)
+	e.auditIs(move, planev1.AuditState_AUDIT_STATE_PENDING)
+	return move, from, to
+}
+
+// The damage changes no metadata, so that only the audit can find it. Both agents crash before it does.
+func TestAuditRepairsSilentDamageOfStagedData(t *testing.T) {
+	e := startWithRecords(t, 2)
+	e.pause()
+	from, to := e.way("orders", 0)
+	converged := e.arm(to, faults.MoveConverged, "block", 0)
+	audit := e.arm(from, faults.AuditStarting, "block", 0)
+	move := e.begin("orders", 0, to)
+	e.struck(converged)
+
+	topic := e.assignment("orders", 0).GetPartition().GetTopicId()
+	staging := strings.Replace(e.cluster.Process(to).Partition(topic, 0), "/partitions/", "/staging/", 1)
+	staged, err := filepath.Glob(filepath.Join(staging, "*", "*.log"))
+	e.must(err)
+	info, err := os.Stat(staged[1])
+	e.must(err)
+	content, err := os.ReadFile(staged[1])
+	e.must(err)
+	e.must(os.WriteFile(staged[1], bytes.Replace(content, []byte("0150"), []byte("XXXX"), 1), 0o600))
+	e.must(os.Chtimes(staged[1], info.ModTime(), info.ModTime()))
+	e.release(to)
+	e.struck(audit)
+	e.restart(e.cluster.Process(to))
+	e.restart(e.cluster.Process(from))
+
+	if detail := e.auditIs(move, planev1.AuditState_AUDIT_STATE_REPAIRED); detail != filepath.Base(staged[1]) {
+		t.Errorf("repaired %q, want %s", detail, staged[1])
+	}
+	e.wants(0, "repaired", "cluster", "moves", "--history")
+	e.reclaimed(&planev1.Topic{TopicId: topic}, 0)
+	e.wantValues(e.does("topic", "peek", "orders"), numberedValues(0, 300))
+	e.wants(0, "300 intact records", "cluster", "partition", "verify", "orders/0")
+}
+
+func TestDrainWaitsForTheAudit(t *testing.T) {
+	e := startWithRecords(t, 2)
+	e.does("cluster", "settings", "set", "reclaim_after=1h")
+	move, from, _ := e.moveUnaudited("orders")
+	e.does("cluster", "decommission", from, "--yes")
+	e.until("only the audit holds the drain", func() error {
+		blockers := e.members()[from].GetBlockers()
+		return harness.Check(slices.Equal(blockers, []string{"1 move is being audited"}), "blockers: %q", blockers)
+	})
+	e.release(from)
+	e.until(from+" has left", func() error { return harness.Check(e.members()[from] == nil, "it is a member") })
+	e.auditIs(move, planev1.AuditState_AUDIT_STATE_PASSED)
+}
+
+// An operator gives up a damaged record before the audit has run. The source still has it.
+func TestRemedyForAFailedAuditOfALog(t *testing.T) {
+	e := startWithRecords(t, 2)
+	e.pause()
+	move, from, _ := e.moveUnaudited("orders")
+	e.corrupt("orders", 150)
+	e.wants(1, "damaged", "cluster", "partition", "verify", "orders/0")
+	e.does("cluster", "partition", "repair", "orders/0", "--accept-loss")
+	e.release(from)
+
+	problem := e.problem("audit_failed", ".log: the owner lacks record 150")
+	e.auditIs(move, planev1.AuditState_AUDIT_STATE_FAILED)
+	e.wants(0, "the audit of its move", "cluster", "partition", "copies")
+	problem.run().resolved()
+	e.says("numbered-record-0150", "topic", "peek", "orders")
+	e.reclaimed(&planev1.Topic{TopicId: e.assignment("orders", 0).GetPartition().GetTopicId()}, 0)
+}
+
+// A file of the frozen copy differs from the one that the destination started on.
+func TestRemediesForAFailedAuditOfADirectory(t *testing.T) {
+	for _, remedy := range []string{"discard", "replace"} {
+		t.Run(remedy, func(t *testing.T) {
+			e := start(t, 1, 0, patient...)
+			e.pause()
+			driver := filepath.Join(t.TempDir(), "files.yaml")
+			commands := "start: test -e \"{directory}\"/table || echo original > \"{directory}\"/table\nstop: 'true'\n"
+			e.must(os.WriteFile(driver, []byte(commands), 0o600))
+			dirs := map[string]string{"agent-1": t.TempDir(), "agent-2": t.TempDir()}
+			for name, dir := range dirs {
+				e.must2(e.cluster.AddAgent(e.ctx, name, "--stores", "files=exec:"+driver, "--stores-dir", dir))
+				e.until(name+" has the store", func() error {
+					return harness.Check(len(e.members()[name].GetNode().GetStores()) == 1, "it has none")
+				})
+			}
+			e.does("topic", "create", "files", "--partitions", "1", "--store", "files")
+			e.confirmed("files")
+			move, from, to := e.moveUnaudited("files")
+			tables, err := filepath.Glob(filepath.Join(dirs[from], "files/active/*/*/table"))
+			if err != nil || len(tables) != 1 {
+				t.Fatalf("the frozen copy has %v: %v", tables, err)
+			}
+			e.must(os.WriteFile(tables[0], []byte("differs!\n"), 0o600))
+			e.release(from)
+
+			problem := e.problem("audit_failed", "kept in "+filepath.Dir(tables[0]))
+			if detail := e.auditIs(move, planev1.AuditState_AUDIT_STATE_FAILED); !strings.Contains(detail, "table") {
+				t.Errorf("the result does not name the file: %s", detail)
+			}
+			problem.run()
+			if remedy == "replace" {
+				restored := filepath.Join(t.TempDir(), "restored")
+				e.must(os.CopyFS(restored, os.DirFS(filepath.Dir(tables[0]))))
+				e.must(e.cluster.Process(to).Kill())
+				e.nodeIs(to, planev1.NodeStatus_NODE_STATUS_DEAD)
+				replace := regexp.MustCompile(`"naradctl-plane store replace [^"]*"`).FindString(problem.GetText())
+				e.does(append(e.advice(replace, "DIRECTORY", restored), "--yes")...)
+				e.moved("files", 0, from)
+			} else {
+				e.follow(problem.GetText())
+			}
+			problem.resolved()
+		})
+	}
+}

@@ -1,0 +1,146 @@
+package transfer
+
+import (
+	"sync"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+const (
+	// auditPatience is how long an audit may fail before it counts as stalled, and no longer delays a drain.
+	auditPatience = time.Minute
+	// largeTreeTime is added to the time for reading a directory, whose size does not show how many files it has.
+	largeTreeTime = 30 * time.Minute
+)
+
+// OpenAudit is an audit that keeps a copy on this node.
+type OpenAudit struct {
+	Marker Marker
+	// Stalled is the reason why a pending audit has made no progress for a minute. It is still being retried.
+	Stalled string
+}
+
+// OpenAudits returns the pending and the failed audits, including those of moves that have not flipped yet.
+func (r *Reclaimer) OpenAudits() []OpenAudit {
+	var out []OpenAudit
+	now := r.Runtime.Now()
+	for _, m := range r.source.Marked() {
+		if p := r.audits.get(m); m.Audit.Open() && !p.inapplicable {
+			out = append(out, OpenAudit{Marker: m, Stalled: auditDetail(p.stalled(now))})
+		}
+	}
+	return out
+}
+
+// StalledAudit returns OpenAudit.Stalled for one marker.
+func (r *Reclaimer) StalledAudit(m Marker) string {
+	return auditDetail(r.audits.get(m).stalled(r.Runtime.Now()))
+}
+
+// auditProgress is what is known about an audit in addition to its marker. A restart resets it.
+type auditProgress struct {
+	// inapplicable means that the move is not recorded as flipped, so that other rules decide about the copy.
+	inapplicable bool
+	// failingSince is the start of the first attempt that failed after the last progress, and failure the latest error.
+	failingSince time.Duration
+	failure      string
+	// readDeadline is set while a directory is being read, which shows no progress until it ends.
+	readDeadline time.Duration
+	// result is set from the end of the comparison until the marker has it.
+	result *cluster.Audit
+	// ownerDamaged is what the previous read showed.
+	ownerDamaged bool
+}
+
+func (p auditProgress) stalled(now time.Duration) string {
+	switch {
+	case p.readDeadline > now:
+		return ""
+	case p.readDeadline > 0:
+		return "reading the source's copy takes too long"
+	case p.failingSince > 0 && now-p.failingSince >= auditPatience:
+		return p.failure
+	}
+	return ""
+}
+
+// auditTable holds the progress of audits by marker. It is safe for concurrent use, and its zero value is empty.
+type auditTable struct {
+	mu       sync.Mutex
+	progress map[string]auditProgress
+}
+
+func (t *auditTable) get(m Marker) auditProgress {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.progress[m.key()]
+}
+
+func (t *auditTable) update(m Marker, change func(*auditProgress)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.progress[m.key()]
+	change(&p)
+	if p == (auditProgress{}) {
+		delete(t.progress, m.key())
+		return
+	}
+	if t.progress == nil {
+		t.progress = map[string]auditProgress{}
+	}
+	t.progress[m.key()] = p
+}
+
+// observe notes how the marker's move has ended.
+func (t *auditTable) observe(m Marker, outcome *cluster.Outcome) {
+	t.update(m, func(p *auditProgress) { p.inapplicable = outcome == nil || outcome.Kind != cluster.OutcomeFlipped })
+}
+
+func (t *auditTable) ownerBecameDamaged(m Marker, damaged bool) (became bool) {
+	t.update(m, func(p *auditProgress) {
+		became = damaged && !p.ownerDamaged
+		p.ownerDamaged = damaged
+	})
+	return became
+}
+
+func (t *auditTable) reading(m Marker, deadline time.Duration) {
+	t.update(m, func(p *auditProgress) { p.readDeadline = deadline })
+}
+
+// attempted records a step that started at began, and reports whether the audit had stalled by then.
+func (t *auditTable) attempted(m Marker, began time.Duration, result cluster.Audit, err error) (stalled bool) {
+	t.update(m, func(p *auditProgress) {
+		p.readDeadline = 0
+		if err == nil {
+			p.failingSince, p.failure = 0, ""
+			if result.State != cluster.AuditPending {
+				p.result = &result
+			}
+			return
+		}
+		if p.failingSince == 0 {
+			p.failingSince = began
+		}
+		p.failure = err.Error()
+		stalled = p.stalled(began) != ""
+	})
+	return stalled
+}
+
+// unreported returns the result of a comparison that could not be recorded, or else a pending one.
+func (t *auditTable) unreported(m Marker) cluster.Audit {
+	if result := t.get(m).result; result != nil {
+		return *result
+	}
+	return cluster.Audit{State: cluster.AuditPending}
+}
+
+func (t *auditTable) ended(m Marker) {
+	t.update(m, func(p *auditProgress) { *p = auditProgress{ownerDamaged: p.ownerDamaged} })
+}
+
+func (t *auditTable) forget(m Marker) {
+	t.update(m, func(p *auditProgress) { *p = auditProgress{} })
+}

@@ -1,0 +1,212 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// arrivalPrefix keys a destination's GetArrivalResponse. It is kept until the move's outcome is gone, because the copy
+// that it describes may have moved on by the time the source asks.
+const arrivalPrefix = "arrival/"
+
+// auditService implements the AuditService.
+type auditService struct{ s *Source }
+
+func (a auditService) logAuditor(p cluster.PartitionID) (store.LogAuditor, error) {
+	st, ok, err := optional[store.LogAuditor](a.s.cfg.Store, p)
+	if err == nil && !ok {
+		err = cluster.Invalid("move", "partition %s is not a log", p)
+	}
+	return st, err
+}
+
+func (a auditService) AuditLog(ctx context.Context, req *nodev1.AuditLogRequest) (*nodev1.AuditLogResponse, error) {
+	p, move, err := refOf(req.GetMove())
+	if err != nil {
+		return nil, err
+	}
+	st, err := a.logAuditor(p)
+	if err != nil {
+		return nil, err
+	}
+	var segments []store.SegmentDigest
+	for _, s := range req.GetSegments() {
+		if s.GetSize() > math.MaxInt64 {
+			return nil, cluster.Invalid("size", "%d is not the size of a file", s.GetSize())
+		}
+		segments = append(segments, store.SegmentDigest{
+			Records: rangeFromProto(s.GetRecords()), Size: cluster.Bytes(s.GetSize()), Digest: s.GetDigest(),
+		})
+	}
+	found, err := st.AuditSegments(ctx, p, segments, a.fetcher(req))
+	if err != nil {
+		return nil, err
+	}
+	if len(found.Repaired) > 0 {
+		a.s.cfg.logOf(p, move).Warn("damage repaired from the source's copy", zap.Strings("files", found.Repaired))
+	}
+	res := &nodev1.AuditLogResponse{Repaired: found.Repaired}
+	for _, m := range found.Mismatches {
+		res.Mismatches = append(res.Mismatches, &nodev1.AuditMismatch{File: m.File, Detail: m.Detail})
+	}
+	return res, nil
+}
+
+// fetcher reads the copy of the source that requested an audit.
+func (a auditService) fetcher(audit *nodev1.AuditLogRequest) store.FetchRecords {
+	return func(ctx context.Context, from, to cluster.Offset) ([]store.Record, error) {
+		node := &a.s.cfg.Node
+		req := &nodev1.ReadSourceCopyRequest{
+			Move: audit.GetMove(), Records: rangeToProto(cluster.OffsetRange{From: from, To: to}),
+		}
+		res, err := ask(ctx, node, node.connect(audit.GetSourceAddress()), auditPatience, peer.ReadSourceCopy, req)
+		if err != nil {
+			// The code of this call must not pass for that of AuditLog, so the error is not wrapped.
+			return nil, fmt.Errorf("read the source's copy: %v", err)
+		}
+		var records []store.Record
+		for _, r := range res.GetRecords() {
+			records = append(records, store.Record{
+				Offset: cluster.Offset(r.GetOffset()), Time: r.GetTime(), Key: r.GetKey(), Value: r.GetValue(),
+			})
+		}
+		return records, nil
+	}
+}
+
+func (a auditService) ReadSourceCopy(
+	ctx context.Context, req *nodev1.ReadSourceCopyRequest,
+) (*nodev1.ReadSourceCopyResponse, error) {
+	p, move, err := refOf(req.GetMove())
+	if err != nil {
+		return nil, err
+	}
+	st, err := a.logAuditor(p)
+	if err != nil {
+		return nil, err
+	}
+	m := a.s.Latest(Marker{Partition: p, MoveID: move})
+	if !m.KnowsHWM {
+		return nil, cluster.NotFound("move %d of %s is not being audited by this node", move, p)
+	}
+	// Invariant I3: the owner has reused the offsets of the hidden tail for other records.
+	want := rangeFromProto(req.GetRecords())
+	records, err := st.ReadCopy(ctx, p, m.Identity, want.From, min(want.To, m.FrozenHWM))
+	if err != nil {
+		return nil, err
+	}
+	res := &nodev1.ReadSourceCopyResponse{}
+	for _, r := range records {
+		res.Records = append(res.Records, &nodev1.SourceRecord{
+			Offset: uint64(r.Offset), Time: r.Time, Key: r.Key, Value: r.Value,
+		})
+	}
+	return res, nil
+}
+
+func (a auditService) GetArrival(
+	ctx context.Context, req *nodev1.GetArrivalRequest,
+) (*nodev1.GetArrivalResponse, error) {
+	p, move, err := refOf(req.GetMove())
+	if err != nil {
+		return nil, err
+	}
+	key := journalKey(arrivalPrefix, p, move)
+	saved, err := a.s.cfg.Journal.Load(key)
+	if err != nil {
+		return nil, fmt.Errorf("load %s: %w", key, err)
+	}
+	if b, ok := saved[key]; ok {
+		res := &nodev1.GetArrivalResponse{}
+		return res, proto.Unmarshal(b, res)
+	}
+	st, ok, err := optional[store.ArrivalAuditor](a.s.cfg.Store, p)
+	if err != nil {
+		return nil, err
+	}
+	if !ok {
+		return &nodev1.GetArrivalResponse{NotAuditable: "the destination's store does not support audits"}, nil
+	}
+	return describeArrival(ctx, st, p, move)
+}
+
+func describeArrival(
+	ctx context.Context, st store.ArrivalAuditor, p cluster.PartitionID, move cluster.MoveID,
+) (*nodev1.GetArrivalResponse, error) {
+	arrival, err := st.Arrival(ctx, p, move)
+	if errors.Is(err, store.ErrNotAuditable) {
+		return &nodev1.GetArrivalResponse{NotAuditable: auditDetail(notAuditableReason(err))}, nil
+	}
+	return &nodev1.GetArrivalResponse{Arrival: arrival}, err
+}
+
+// saveArrival journals the description of the copy that the move installed, if its store has one.
+func (r *run) saveArrival(ctx context.Context) error {
+	st, ok, err := optional[store.ArrivalAuditor](r.m.cfg.Store, r.p)
+	if !ok {
+		return err
+	}
+	res, err := describeArrival(ctx, st, r.p, r.move)
+	if err != nil {
+		return err
+	}
+	b, err := proto.Marshal(res)
+	if err != nil {
+		return err
+	}
+	return r.m.cfg.Journal.Save(journalKey(arrivalPrefix, r.p, r.move), b)
+}
+
+// notAuditableReason returns the text of an error that wraps store.ErrNotAuditable, without that error's own.
+func notAuditableReason(err error) string {
+	own := store.ErrNotAuditable.Error()
+	return strings.TrimSuffix(strings.TrimPrefix(err.Error(), own+": "), ": "+own)
+}
+
+// storeOf returns the store that keeps p, which is st unless st dispatches to several.
+func storeOf(st store.PartitionStore, p cluster.PartitionID) (store.PartitionStore, error) {
+	type router interface {
+		StoreOf(cluster.PartitionID) (store.PartitionStore, error)
+	}
+	if r, ok := st.(router); ok {
+		return r.StoreOf(p)
+	}
+	return st, nil
+}
+
+// optional returns the store that keeps p if it implements the optional interface T.
+func optional[T any](st store.PartitionStore, p cluster.PartitionID) (T, bool, error) {
+	st, err := storeOf(st, p)
+	implementation, ok := st.(T)
+	return implementation, ok && err == nil, err
+}
+
+func rangeToProto(r cluster.OffsetRange) *nodev1.OffsetRange {
+	return &nodev1.OffsetRange{From: uint64(r.From), To: uint64(r.To)}
+}
+
+func rangeFromProto(r *nodev1.OffsetRange) cluster.OffsetRange {
+	return cluster.OffsetRange{From: cluster.Offset(r.GetFrom()), To: cluster.Offset(r.GetTo())}
+}
+
+func segmentToProto(s store.SegmentDigest) *nodev1.SegmentDigest {
+	return &nodev1.SegmentDigest{Records: rangeToProto(s.Records), Size: uint64(s.Size), Digest: s.Digest}
+}
+
+func logAuditFromProto(res *nodev1.AuditLogResponse) store.LogAudit {
+	out := store.LogAudit{Repaired: res.GetRepaired()}
+	for _, m := range res.GetMismatches() {
+		out.Mismatches = append(out.Mismatches, store.Mismatch{File: m.GetFile(), Detail: m.GetDetail()})
+	}
+	return out
+}

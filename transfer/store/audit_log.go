@@ -1,0 +1,46 @@
+package store
+
+import (
+	"context"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// SegmentDigest describes a segment file of a source's copy.
+type SegmentDigest struct {
+	// Records are the acknowledged records that it holds.
+	Records cluster.OffsetRange
+	Size    cluster.Bytes
+	// Digest is the XXH3-64 of the whole file.
+	Digest uint64
+}
+
+// FetchRecords returns the first readable records in [from, to) of a source's copy, or none.
+type FetchRecords func(ctx context.Context, from, to cluster.Offset) ([]Record, error)
+
+// LogAudit is the result of auditing segments. It is empty if they arrived intact.
+type LogAudit struct {
+	// Repaired names the damaged files that were restored from the source's copy.
+	Repaired   []string
+	Mismatches []Mismatch
+}
+
+// LogAuditor is an optional interface of a PartitionStore whose records never change. Any later owner can therefore be
+// compared with the source's copy. All methods read from disk, use no cached digests and yield to clients.
+//
+// The source's copy is closed, and either active or quarantined. A call fails if the copy is renamed meanwhile.
+type LogAuditor interface {
+	// CopyHWM returns the high watermark of a source's copy.
+	CopyHWM(ctx context.Context, p cluster.PartitionID, id Identity) (cluster.Offset, error)
+	// DigestCopy describes the first few segments of a source's copy that hold records in [from, to).
+	DigestCopy(
+		ctx context.Context, p cluster.PartitionID, id Identity, from, to cluster.Offset,
+	) ([]SegmentDigest, error)
+	// ReadCopy is FetchRecords for a source's copy.
+	ReadCopy(ctx context.Context, p cluster.PartitionID, id Identity, from, to cluster.Offset) ([]Record, error)
+	// AuditSegments compares the open log with a source's segments, and repairs damage with fetch. Expired segments
+	// are exempt.
+	AuditSegments(
+		ctx context.Context, p cluster.PartitionID, segments []SegmentDigest, fetch FetchRecords,
+	) (LogAudit, error)
+}
