@@ -23,6 +23,23 @@ var (
 
 func (s *Store) trashDir() string { return filepath.Join(s.opts.Dir, "trash") }
 
+// discard removes a directory atomically, by first renaming it into the trash.
+func (s *Store) discard(dir string, why destroy.Evidence) error {
+	trash, err := os.MkdirTemp(s.trashDir(), "")
+	if err != nil {
+		return err
+	}
+	err = destroy.Trash(dir, filepath.Join(trash, "copy"), why)
+	if err == nil {
+		if err := syncDir(filepath.Dir(dir)); err != nil {
+			return err
+		}
+	} else if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return errors.Join(err, destroy.RemoveAll(trash, inTrash))
+}
+
 // emptyTrash finishes interrupted deletions. What it cannot delete must not keep the services from starting.
 func (s *Store) emptyTrash() error {
 	entries, err := os.ReadDir(s.trashDir())
@@ -45,9 +62,9 @@ func checkNoMounts(dir string) error {
 		" is a mount point: only the partition's own file system is moved; unmount it")))
 }
 
-// checkIncomplete refuses an active directory without a record that holds files. An interrupted Create leaves none,
-// so they belong to a released service, or to a copy whose record is lost.
-func checkIncomplete(dir string) error {
+// discardIncomplete removes an active directory without a record, which an interrupted Create leaves. It refuses one
+// that holds files: they belong to a released service, or to a copy whose record is lost.
+func (s *Store) discardIncomplete(dir string) error {
 	at := filesIn(dir)
 	for _, path := range []string{at.data, at.away} {
 		info, err := os.Lstat(path)
@@ -62,5 +79,5 @@ func checkIncomplete(dir string) error {
 			return blocked("%s holds files that belong to no known copy: move them away", path)
 		}
 	}
-	return nil
+	return s.discard(dir, destroy.Scratch("a partition directory without files"))
 }

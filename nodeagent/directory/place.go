@@ -1,10 +1,7 @@
 package directory
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -60,8 +57,7 @@ func (st *staging) Install(pending store.Pending) error {
 		if err := next.write(st.dir); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
-		// An active directory without a record is left over from an interrupted Create.
-		if err := s.discard(s.activeDir(p)); err != nil {
+		if err := s.discardIncomplete(s.activeDir(p)); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
 		if err := rename(st.dir, s.activeDir(p)); err != nil {
@@ -244,28 +240,11 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 	if err := s.removeAdopted(c.record); err != nil {
 		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)
 	}
-	if err := s.discard(s.dir(p, where)); err != nil {
+	if err := s.discard(s.dir(p, where), deletedCopy); err != nil {
 		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)
 	}
 	sl.view.Lock()
 	defer sl.view.Unlock()
 	delete(sl.view.copies, where)
 	return nil
-}
-
-// discard removes a directory atomically, by first renaming it into the trash.
-func (s *Store) discard(dir string) error {
-	trash, err := os.MkdirTemp(filepath.Join(s.opts.Dir, "trash"), "")
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(dir, filepath.Join(trash, "copy")); errors.Is(err, os.ErrNotExist) {
-		return os.Remove(trash)
-	} else if err != nil {
-		return err
-	}
-	if err := syncDir(filepath.Dir(dir)); err != nil {
-		return err
-	}
-	return os.RemoveAll(trash)
 }

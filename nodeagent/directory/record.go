@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -140,7 +141,7 @@ func (f files) fence(why string) error {
 
 // writeNotice durably writes the file that explains the fence.
 func (f files) writeNotice(why string) error {
-	out, err := os.OpenFile(f.notice(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+	out, err := destroy.Create(f.notice(), 0o644, fenceFile)
 	if err != nil {
 		return err
 	}
@@ -156,14 +157,14 @@ func (f files) unfence() error {
 	if _, err := os.Lstat(f.away); errors.Is(err, fs.ErrNotExist) {
 		// If the directory never existed, fence wrote only the notice.
 		if info, err := os.Lstat(f.data); err == nil && info.Mode().IsRegular() {
-			return errors.Join(os.Remove(f.data), syncDir(filepath.Dir(f.data)))
+			return errors.Join(destroy.Remove(f.data, fenceFile), syncDir(filepath.Dir(f.data)))
 		}
 		return nil
 	} else if err != nil {
 		return err
 	}
 	if info, err := os.Lstat(f.data); err == nil && info.Mode().IsRegular() {
-		if err := os.Remove(f.data); err != nil {
+		if err := destroy.Remove(f.data, fenceFile); err != nil {
 			return err
 		}
 	}

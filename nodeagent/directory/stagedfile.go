@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"sync"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -102,10 +104,10 @@ func (f *stagedFile) grow(data []byte, hole int64) error {
 		f.touch(f.size, n)
 		err := writeSparse(file, f.size, data)
 		if err == nil && hole > 0 {
-			err = file.Truncate(f.size + n)
+			err = destroy.Truncate(file, f.size+n, stagedData)
 		}
 		if err != nil {
-			return errors.Join(err, file.Truncate(f.size))
+			return errors.Join(err, destroy.Truncate(file, f.size, stagedData))
 		}
 		f.digests.Add(data)
 		f.digests.AddZeros(hole)
@@ -134,12 +136,32 @@ func (f *stagedFile) truncateOpen(file *os.File, size int64) error {
 	if err := d.AddFrom(file, whole*store.BlockSize, size); err != nil {
 		return err
 	}
-	if err := file.Truncate(size); err != nil {
+	err := destroy.Truncate(file, size, stagedData)
+	if errors.Is(err, destroy.ErrShared) {
+		err = f.replaceWithPrefix(file, size)
+	}
+	if err != nil {
 		return err
 	}
 	f.digests, f.size, f.dirty = &d, size, true
 	f.proven = f.proven[:min(int64(len(f.proven)), whole)]
 	return nil
+}
+
+// replaceWithPrefix shortens a file that a backup has hard-linked, without changing the backup.
+func (f *stagedFile) replaceWithPrefix(shared *os.File, size int64) error {
+	if err := destroy.Remove(f.dir.Join(f.path), stagedData); err != nil {
+		return err
+	}
+	f.digests, f.size, f.proven = new(store.Digests), 0, nil
+	own, err := f.dir.OpenFile(f.path, os.O_CREATE|os.O_EXCL|os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	if _, err = io.Copy(own, io.NewSectionReader(shared, 0, size)); err != nil {
+		err = errors.Join(err, destroy.Truncate(own, 0, stagedData))
+	}
+	return errors.Join(err, own.Close())
 }
 
 // sync makes the file durable. After a failure it discards the contents, because a second fsync would succeed
@@ -219,7 +241,7 @@ func writeSparse(f *os.File, off int64, data []byte) error {
 		data, off = data[n:], off+int64(n)
 		var err error
 		if bytes.Equal(part, zeros[:n]) {
-			err = f.Truncate(at + int64(n))
+			err = destroy.Truncate(f, at+int64(n), stagedData)
 		} else {
 			_, err = f.WriteAt(part, at)
 		}

@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -221,7 +222,7 @@ func (st *staging) appendTo(f *stagedFile, data []byte, hole int64) error {
 	if f.size == 0 && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR)) {
 		// The parent is new, or the file replaces a directory.
 		path := f.dir.Join(f.path)
-		if err = cmp.Or(os.RemoveAll(path), os.MkdirAll(filepath.Dir(path), 0o700)); err == nil {
+		if err = cmp.Or(destroy.RemoveAll(path, stagedData), os.MkdirAll(filepath.Dir(path), 0o700)); err == nil {
 			err = f.grow(data, hole)
 		}
 	}
@@ -330,7 +331,7 @@ func (st *staging) Remove(name string) error {
 	if err := st.modify(f); err != nil {
 		return err
 	}
-	if err := os.Remove(f.dir.Join(f.path)); err != nil && !fstree.Vanished(err) {
+	if err := destroy.Remove(f.dir.Join(f.path), stagedData); err != nil && !fstree.Vanished(err) {
 		return fmt.Errorf("remove staged file %s: %w", name, err)
 	}
 	st.mu.Lock()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -84,7 +85,7 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 		return nil, err
 	}
 	dir := s.activeDir(sl.p)
-	if err := errors.Join(s.discard(s.dir(sl.p, staged(move))), s.discard(dir)); err != nil {
+	if err := errors.Join(s.discard(s.dir(sl.p, staged(move)), stagedData), s.discardIncomplete(dir)); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(makeDir(dir), os.Mkdir(filepath.Join(dir, dataName), 0o700)); err != nil {
@@ -161,7 +162,9 @@ func (sl *slot) holdsStandby(where spot) bool {
 	return sb != nil && where == staged(sb.Move)
 }
 
-func removeStandbyMarker(dir string) error { return os.RemoveAll(filepath.Join(dir, standbyName)) }
+func removeStandbyMarker(dir string) error {
+	return destroy.RemoveAll(filepath.Join(dir, standbyName), ownMetadata)
+}
 
 // ProveStandby implements store.Replicating. Invariant I5.
 func (s *Store) ProveStandby(

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -52,6 +53,7 @@ type Stores struct {
 	topic  func(cluster.TopicID) (cluster.Topic, bool)
 	// balanceOff names the stores whose new topics default to balancing off.
 	balanceOff []string
+	recorder   destroy.Recorder
 }
 
 var _ store.Restoring = (*Stores)(nil)

@@ -1,0 +1,20 @@
+package stores
+
+import (
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// RecordDeletionsWith passes every deletion of a copy through r. Call it before s is used concurrently.
+func (s *Stores) RecordDeletionsWith(r destroy.Recorder) { s.recorder = r }
+
+// RecordDeletion implements destroy.Recorder.
+func (s *Stores) RecordDeletion(
+	p cluster.PartitionID, place store.Place, id store.Identity, why destroy.Evidence, remove func() error,
+) error {
+	if s.recorder == nil {
+		return remove()
+	}
+	return s.recorder.RecordDeletion(p, place, id, why, remove)
+}
