@@ -57,6 +57,8 @@ type MoverConfig struct {
 	// FreeDisk, when set, returns the free bytes on the store's disk. A move whose copy does not fit is blocked before
 	// any data is pulled.
 	FreeDisk func() (cluster.Bytes, error)
+	// Holder, if set, frees disk space for a copy.
+	Holder Holder
 	// Topic, when set, looks up a topic. A move whose expected pause exceeds the topic's MaxPause is blocked.
 	Topic func(cluster.TopicID) (cluster.Topic, bool)
 	// LogTransport, when set along with Topic, replaces HTTP for the calls to the source of a log partition.

@@ -183,7 +183,7 @@ func (s dryRunService) CheckDestination(
 		return nil, err
 	}
 	plan.Blockers = s.m.blockers(p, plan)
-	if err := s.m.checkFreeSpace(p, offer.Bytes); err != nil && !s.m.Busy(p) {
+	if err := s.m.checkFreeSpace(p, s.m.netOfReclaimable(p, offer.Bytes)); err != nil && !s.m.Busy(p) {
 		plan.Blockers = append(plan.Blockers, err.Error())
 	}
 	return &nodev1.CheckDestinationResponse{Forecast: planToProto(plan)}, nil

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -155,7 +156,9 @@ func (r *run) abandon(c store.Copy, a cluster.Assignment) error {
 	if !a.Opened {
 		return fmt.Errorf("waiting for %s to reopen the partition", a.Owner)
 	}
-	if err := r.m.cfg.Store.Delete(r.p, store.Active, store.Identity(r.move)); err != nil {
+	why := destroy.Redundant(fmt.Sprintf("move %d was rolled back unchanged, and %s serves the original",
+		r.move, a.Owner))
+	if err := destroy.Copy(r.m.cfg.Store, r.p, store.Active, store.Identity(r.move), why); err != nil {
 		return err
 	}
 	return errAbandoned

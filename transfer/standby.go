@@ -70,7 +70,7 @@ func (r *run) attachStandby(ctx context.Context, m store.Manifest, size cluster.
 		if err = errors.Join(err, r.release()); err != nil {
 			return err
 		}
-		if err := errors.Join(r.quarantineStaleCopy(ctx), r.checkSpaceForStandby(size)); err != nil {
+		if err := errors.Join(r.quarantineStaleCopy(ctx), r.checkSpaceForStandby(ctx, size)); err != nil {
 			return err
 		}
 		r.forgetStaged()
@@ -84,7 +84,7 @@ func (r *run) attachStandby(ctx context.Context, m store.Manifest, size cluster.
 }
 
 // checkSpaceForStandby checks the free space for the part of a standby that earlier attempts have not written.
-func (r *run) checkSpaceForStandby(size cluster.Bytes) error {
+func (r *run) checkSpaceForStandby(ctx context.Context, size cluster.Bytes) error {
 	copies, err := CopiesOf(r.m.cfg.Store, r.p)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (r *run) checkSpaceForStandby(size cluster.Bytes) error {
 			size -= min(size, c.Bytes)
 		}
 	}
-	return r.m.checkFreeSpace(r.p, size)
+	return r.m.makeRoom(ctx, r.p, size)
 }
 
 // closeTunnel ends replication. The standby itself keeps running until the store promotes or stops it.

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
@@ -135,7 +136,7 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.m.checkFreeSpace(r.p, e.Missing); err != nil {
+	if err := r.m.makeRoom(ctx, r.p, e.Missing); err != nil {
 		return nil, err
 	}
 	return move.Begun{Incarnation: inc, Measured: e}, nil
@@ -426,7 +427,8 @@ func (r *run) dropStaging() (move.Event, error) {
 	if err := r.release(); err != nil {
 		return nil, err
 	}
-	if err := r.m.cfg.Store.DropStaging(r.p, r.move); err != nil {
+	why := destroy.Scratch("the staged copy of a move that has ended without a flip")
+	if err := destroy.Copy(r.m.cfg.Store, r.p, store.Staged, store.Identity(r.move), why); err != nil {
 		return nil, fmt.Errorf("drop staging: %w", err)
 	}
 	return move.Succeeded{}, r.m.cfg.Journal.Delete(journalKey(promotedPrefix, r.p, r.move))

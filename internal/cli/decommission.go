@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -175,6 +176,25 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 	})
 }
 
+// printRetained prints the old copies that the removed nodes have left on their hosts.
+func (d *decommission) printRetained(ctx context.Context, w io.Writer) {
+	for _, id := range d.ids {
+		m, err := call(ctx, d.app, clients.ListEvents, &planev1.ListEventsRequest{Node: id})
+		if err != nil {
+			fmt.Fprintf(w, "%s may have left old copies; see: naradctl-plane cluster events --node %[1]s\n", id)
+		}
+		for _, e := range slices.Backward(m.GetEvents()) {
+			if e.GetKind() != planev1.EventKind_EVENT_KIND_NODE_REMOVED {
+				continue
+			}
+			if strings.HasPrefix(e.GetResult(), cluster.RetainedCopiesPrefix) {
+				fmt.Fprintf(w, "%s: %s; delete them when you no longer need them\n", id, e.GetResult())
+			}
+			break
+		}
+	}
+}
+
 // waitGone returns when none of the nodes is a member any more.
 func (d *decommission) waitGone(ctx context.Context, names string) error {
 	started, shown, but := time.Now(), newProgress(d.stderr), ""
@@ -212,6 +232,9 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			}
 			fmt.Fprintf(w, "%s %s the cluster (%s): the agent exits, and its data may be deleted%s\n",
 				names, verb, time.Since(started).Round(100*time.Millisecond), but)
+			if but != "" { // only a node with stores can hold adopted data
+				d.printRetained(ctx, w)
+			}
 		})
 	}, func(ctx context.Context) error {
 		why := "interrupted"

@@ -137,9 +137,7 @@ func (c *Controller) depart(ctx context.Context, w snapshot.State, n cluster.Nod
 		}
 	}
 	// The state machine checks what it can see once more, when it applies this.
-	r, err := c.Propose(ctx, fsm.Command(&storagev1.RemoveNode{
-		NodeId: string(n.ID), Incarnation: uint64(n.Incarnation),
-	}))
+	r, err := c.Propose(ctx, c.removeNodeCommand(n))
 	if err != nil {
 		return err
 	}

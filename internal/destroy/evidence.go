@@ -66,6 +66,9 @@ func Scratch(what string) Evidence { return Evidence{scratch, what} }
 // Decided is for finishing a deletion that has passed this package before: a store's side of [Copy], or the trash.
 func Decided(what string) Evidence { return Evidence{decided, what} }
 
+// ByOperator reports whether the evidence is an operator's command.
+func (e Evidence) ByOperator() bool { return e.kind == operator }
+
 func (e Evidence) String() string { return string(e.kind) + ": " + e.detail }
 
 // ErrNoEvidence is returned when a deletion is refused for missing or unsuitable evidence.

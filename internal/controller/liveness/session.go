@@ -80,11 +80,12 @@ func (s Session) SettledAt(n cluster.Node, delay time.Duration) time.Time {
 }
 
 // DiskFree returns the reported free space, less what has arrived since. It is zero below the node's reserve.
+// It includes the space that the node frees when a move needs it.
 func (s Session) DiskFree() cluster.Bytes {
 	if s.Problem(health.DiskFull) != nil {
 		return 0
 	}
-	free := cluster.Bytes(s.Report.GetDiskFreeBytes())
+	free := cluster.Bytes(s.Report.GetDiskFreeBytes() + s.Report.GetDiskReclaimableBytes())
 	return free - min(free, s.landed[0]+s.landed[1])
 }
 
