@@ -91,6 +91,9 @@ func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
 			return fmt.Errorf("partition %s did not return record %d",
 				s.router.nameOf(cluster.PartitionID{Topic: fill.Child, Index: o.partition.Index}), next)
 		}
+		if err := noteGaps(o.log, records); err != nil {
+			return err
+		}
 		if err := o.log.AppendFill(context.WithoutCancel(ctx), records); err != nil {
 			return err
 		}

@@ -193,9 +193,13 @@ func (f *follower) take(ctx context.Context) error {
 				return err
 			}
 		}
+		records := fromWire(answer.GetRecords())
+		if err := noteGaps(l, records); err != nil {
+			return err
+		}
 		// Invariant I8: never cancel the append. An abandoned one could still be written, and the retry would duplicate
 		// it.
-		if _, err := l.Append(context.WithoutCancel(ctx), fromWire(answer.GetRecords())); err != nil {
+		if _, err := l.Append(context.WithoutCancel(ctx), records); err != nil {
 			return err
 		}
 		first += cluster.Offset(n)

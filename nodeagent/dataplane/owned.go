@@ -59,6 +59,8 @@ type group struct {
 		sync.Mutex
 		res   *reservations
 		nonce uint64
+		// logStart is the log start at the last check for expired gaps.
+		logStart cluster.Offset
 		// back is closed when reservations end early. It is nil if there are no waiters.
 		back chan struct{}
 		// awaited is the latest expiry for which a waiting consumer has set its timer.
@@ -262,7 +264,7 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	res := g.mu.res
-	res.advance(o.log.LogStart())
+	o.skipExpired(g, b)
 	now := o.now()
 	var out []*nodev1.ConsumedRecord
 	var lost cluster.OffsetRanges
@@ -281,7 +283,7 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 			return true, err
 		}
 		// Retention may have removed the requested records. Any other gap stalls the group instead of being skipped.
-		res.advance(o.log.LogStart())
+		o.skipExpired(g, b)
 		for i := range records {
 			r := &records[i]
 			if partitionlog.IsPlaceholder(*r) {

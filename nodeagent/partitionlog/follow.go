@@ -240,6 +240,10 @@ func shiftNote(group string, by cluster.Offset) string {
 		f.At += by
 		return f.String()
 	}
+	if g, ok := parseGap(group); ok {
+		g.From, g.To = g.From+by, g.To+by
+		return g.String()
+	}
 	if m, ok := parseMark(group); ok {
 		m.At += by
 		return m.String()

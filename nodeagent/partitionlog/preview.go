@@ -31,7 +31,7 @@ func (l *Log) PreviewRetention(keep time.Duration) (p RetentionPreview) {
 		segs = append(segs, &segment{base: hwm}) // enforcement seals an expired active segment
 	}
 	l.view.RUnlock()
-	drop := expiredSegments(segs, oldest, hwm)
+	drop := expiredSegments(segs, oldest, min(hwm, l.retentionLimit(oldest)))
 	if drop == 0 {
 		return p
 	}
@@ -49,9 +49,9 @@ func (l *Log) PreviewRetention(keep time.Duration) (p RetentionPreview) {
 	return p
 }
 
-// expiredSegments counts the leading sealed segments whose records are all acknowledged and older than oldest.
-func expiredSegments(segs []*segment, oldest int64, hwm cluster.Offset) (n int) {
-	for n < len(segs)-1 && segs[n].last < oldest && segs[n+1].base <= hwm {
+// expiredSegments counts the leading sealed segments whose records are all below limit and older than oldest.
+func expiredSegments(segs []*segment, oldest int64, limit cluster.Offset) (n int) {
+	for n < len(segs)-1 && segs[n].last < oldest && segs[n+1].base <= limit {
 		n++
 	}
 	return n

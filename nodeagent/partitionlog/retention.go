@@ -72,9 +72,10 @@ func (l *Log) enforceRetention() error {
 // The write lock is held.
 func (l *Log) deleteExpired(oldest int64) error {
 	segs := l.view.segs
-	if drop := l.droppable(segs, expiredSegments(segs, oldest, l.view.hwm)); drop > 0 {
+	if drop := l.droppable(segs, expiredSegments(segs, oldest, l.retentionLimit(oldest))); drop > 0 {
 		l.expired = append(l.expired, segs[:drop]...)
 		l.expiredSeq = l.changedState(func() {
+			l.expireGapsLocked(segs[drop].base)
 			l.view.logStart = segs[drop].base
 			l.view.segs = append([]*segment(nil), segs[drop:]...)
 		})

@@ -1,0 +1,34 @@
+package dataplane
+
+import (
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// gapTracker is an optional interface of a Log. Without it, a group misses the loss of records whose placeholders
+// expire before it reads them.
+type gapTracker interface {
+	NoteGaps(records []store.Record) error
+	TakeExpiredGaps(group string) cluster.OffsetRanges
+}
+
+var _ gapTracker = (*partitionlog.Log)(nil)
+
+// noteGaps must precede an append of records that were copied from another log.
+func noteGaps(l Log, records []store.Record) error {
+	if tracker, ok := l.(gapTracker); ok {
+		return tracker.NoteGaps(records)
+	}
+	return nil
+}
+
+// skipExpired moves a group to the log start, and reports the lost offsets that it skips. The caller holds g.mu.
+func (o *owned) skipExpired(g *group, b *budget) {
+	start := o.log.LogStart()
+	g.mu.res.advance(start)
+	if tracker, ok := o.log.(gapTracker); ok && start != g.mu.logStart {
+		g.mu.logStart = start
+		b.lost = append(b.lost, rangesToWire(o.partition, tracker.TakeExpiredGaps(g.name))...)
+	}
+}
