@@ -58,9 +58,11 @@ controller:
   # Directory for the consensus log and the state. Do not share it or copy it to another controller.
   data_dir: naradplane-data/controller
   # Initial controllers of a new cluster as name=host:port, including this one, identical on all.
-  # Empty starts a single-controller cluster. Ignored once the cluster exists.
+  # Empty starts a single-controller cluster. Once the cluster exists, it only helps to find
+  # controllers whose addresses have changed.
   peers: []
-  # host:port of controllers of an existing cluster to join. Cannot be combined with peers.
+  # host:port of controllers of an existing cluster to join. After joining, they are asked for
+  # changed addresses. Cannot be combined with peers.
   join: []
   # Consensus backend: raft (embedded) or etcd (an existing etcd cluster). Must be the same on all
   # controllers. To change it, restore a backup.

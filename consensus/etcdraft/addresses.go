@@ -40,13 +40,16 @@ func (t *transport) foundAt(id consensus.ID, address string) {
 	t.mu.moved[id] = address
 }
 
-// places are the addresses to try for a member, the likeliest first: where it was found last, where it says that it is,
-// where it was admitted, where it was recorded last, and where the configuration file has it. Who answers is checked by
-// its store id.
+// places returns the addresses to try for a member, most likely first: the last one that worked, the one it announced,
+// the one it joined with, hints from other members, the recorded one, and the one in InitialMembers. The receiver's
+// store ID is always verified.
 func (t *transport) places(id consensus.ID) []string {
 	t.mu.Lock()
 	m, _ := t.lookup(id)
 	out := []string{m.Address, t.mu.told[id], t.mu.members.members[id].Address}
+	for _, hint := range t.mu.hints {
+		out = append(out, hint[id])
+	}
 	t.mu.Unlock()
 	if t.cfg.Locate != nil {
 		out = append(out, t.cfg.Locate(id))

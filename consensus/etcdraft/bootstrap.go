@@ -90,26 +90,9 @@ func (n *Node) identities(ctx context.Context, peers []Peer) (ids []*raftv1.Iden
 }
 
 func (n *Node) identity(ctx context.Context, p Peer) (*raftv1.Identity, error) {
-	ctx, cancel := context.WithTimeout(ctx, max(n.cfg.electionTimeout(), time.Second))
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.transport.url(p.Address, pathIdentity), nil)
+	id, _, err := n.transport.identityAt(ctx, p.Address)
 	if err != nil {
 		return nil, err
-	}
-	resp, err := n.transport.client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, identityLimit))
-	if err := errors.Join(err, resp.Body.Close()); err != nil {
-		return nil, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", resp.Status, strings.TrimSpace(string(raw)))
-	}
-	id := &raftv1.Identity{}
-	if err := proto.Unmarshal(raw, id); err != nil {
-		return nil, fmt.Errorf("decode an identity: %w", err)
 	}
 	if id.GetName() != p.Name {
 		return nil, fmt.Errorf("%s identifies as %q but is listed as %q; check initial_members",
@@ -191,4 +174,30 @@ func (n *Node) runsElsewhere(m *raftv1.Member) bool {
 	}
 	id, err := n.identity(context.Background(), Peer{Name: m.GetName(), Address: m.GetAddress()})
 	return err == nil && id.GetStoreId() == m.GetStoreId()
+}
+
+// identityAt asks who listens at an address. It also returns the header of the response.
+func (t *transport) identityAt(ctx context.Context, address string) (*raftv1.Identity, http.Header, error) {
+	ctx, cancel := context.WithTimeout(ctx, max(t.cfg.electionTimeout(), time.Second))
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, t.url(address, pathIdentity), nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	resp, err := t.client.Do(req)
+	if err != nil {
+		return nil, nil, err
+	}
+	raw, err := io.ReadAll(io.LimitReader(resp.Body, identityLimit))
+	if err := errors.Join(err, resp.Body.Close()); err != nil {
+		return nil, nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return nil, nil, fmt.Errorf("%s: %s", resp.Status, strings.TrimSpace(string(raw)))
+	}
+	id := &raftv1.Identity{}
+	if err := proto.Unmarshal(raw, id); err != nil {
+		return nil, nil, fmt.Errorf("decode an identity: %w", err)
+	}
+	return id, resp.Header, nil
 }

@@ -39,6 +39,8 @@ type Config struct {
 	// Join is set instead of InitialMembers for a process that joins an existing cluster. Ignored when
 	// the directory is not fresh.
 	Join *JoinInfo
+	// Seeds are addresses of members. While this member has no leader, it asks them where the others are.
+	Seeds []string
 
 	// TickInterval is the unit of time of elections; default 100 ms. Shorter finds a dead leader sooner and
 	// mistakes a slow disk for a dead one more often. Alike on all members.

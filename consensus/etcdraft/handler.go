@@ -37,6 +37,7 @@ func (t *transport) serveIdentity(w http.ResponseWriter, _ *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", contentType)
+	w.Header().Set(headerMembers, t.knownAddresses())
 	_, _ = w.Write(raw) // The peer asks again.
 }
 

@@ -50,6 +50,9 @@ type transport struct {
 		peers       map[consensus.ID]*peer
 		snapshots   map[consensus.ID]bool
 		inbound     map[*inbound]bool
+		// hints holds the answers of the latest locateMembers, which is running if locating is set.
+		hints    []map[consensus.ID]string
+		locating bool
 	}
 }
 
@@ -148,6 +151,7 @@ func (t *transport) send(ms []*raftpb.Message) {
 
 // ping asks all whom this member knows whether they still know it.
 func (t *transport) ping() {
+	t.locateMembers()
 	t.mu.Lock()
 	known := slices.AppendSeq(slices.Collect(maps.Keys(t.mu.members.members)), maps.Keys(t.mu.book))
 	self := t.mu.backend.self

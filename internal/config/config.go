@@ -61,8 +61,8 @@ type Controller struct {
 	Advertise string `mapstructure:"advertise" desc:"host:port that peers and clients connect to. Defaults to the listen address, which must then not be a wildcard."`
 	DataDir   string `mapstructure:"data_dir" desc:"Directory for the consensus log and the state. Do not share it or copy it to another controller."`
 
-	Peers []string `mapstructure:"peers" desc:"Initial controllers of a new cluster as name=host:port, including this one, identical on all. Empty starts a single-controller cluster. Ignored once the cluster exists."`
-	Join  []string `mapstructure:"join" desc:"host:port of controllers of an existing cluster to join. Cannot be combined with peers."`
+	Peers []string `mapstructure:"peers" desc:"Initial controllers of a new cluster as name=host:port, including this one, identical on all. Empty starts a single-controller cluster. Once the cluster exists, it only helps to find controllers whose addresses have changed."`
+	Join  []string `mapstructure:"join" desc:"host:port of controllers of an existing cluster to join. After joining, they are asked for changed addresses. Cannot be combined with peers."`
 
 	Backend string `mapstructure:"backend" desc:"Consensus backend: raft (embedded) or etcd (an existing etcd cluster). Must be the same on all controllers. To change it, restore a backup."`
 	Etcd    Etcd   `mapstructure:"etcd" desc:"Used with backend etcd."`

@@ -136,6 +136,7 @@ func (n *controllerNode) consensusConfig() etcdraft.Config {
 		ElectionTicks:    c.ElectionTicks,
 		HeartbeatTicks:   c.HeartbeatTicks,
 		Scheme:           n.creds.Scheme(),
+		Seeds:            c.Join,
 		Locate:           n.recorded,
 		RoundTripper:     dial.HTTP1(n.creds.Client(), c.Tick*time.Duration(c.ElectionTicks), 4),
 	}

@@ -76,7 +76,11 @@ func (s status) addNoLeader() {
 	if s.Consensus.Keeper != "" {
 		next, remedy = "", "they need "+s.Consensus.Keeper
 	}
-	s.add(leaderless, causeNoLeader, next, "the controllers have no leader: %s%s", remedy, NoLeaderDetail(s.Consensus))
+	detail := NoLeaderDetail(s.Consensus)
+	if detail != "" && s.Consensus.Keeper == "" {
+		detail += "; if they run at other addresses, restart each with all current ones in --peers, and without --join"
+	}
+	s.add(leaderless, causeNoLeader, next, "the controllers have no leader: %s%s", remedy, detail)
 }
 
 // NoLeaderDetail returns a suffix for a "no leader" message: the unreachable voters, or the problems of the external

@@ -1,0 +1,83 @@
+package etcdraft
+
+import (
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/consensus"
+)
+
+// If all members change their addresses together, none can tell the others. A member without a leader therefore asks
+// Config.Seeds, and the members that it has found, where the rest are. The answers are only hints: a stream is accepted
+// only by the right store.
+
+// headerMembers accompanies an identity. It holds the members' latest known addresses as a URL query, by member ID.
+const headerMembers = "Naradplane-Raft-Members"
+
+// knownAddresses returns the value of headerMembers.
+func (t *transport) knownAddresses() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	known := url.Values{}
+	for id, m := range t.mu.members.members {
+		address := t.mu.told[id]
+		if address == "" {
+			address = t.address(m)
+		}
+		known.Set(strconv.FormatUint(uint64(id), 10), address)
+	}
+	return known.Encode()
+}
+
+// locateMembers starts a round of requests for hints, unless one is running.
+func (t *transport) locateMembers() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.mu.locating || t.mu.closed {
+		return
+	}
+	t.mu.locating = true
+	sources := slices.Concat(t.cfg.Seeds, slices.Collect(maps.Values(t.mu.told)))
+	sources = slices.AppendSeq(sources, maps.Values(t.mu.moved))
+	slices.Sort(sources)
+	sources = slices.DeleteFunc(slices.Compact(sources), func(address string) bool { return address == "" })
+	t.wg.Go(func() {
+		hints := make([]map[consensus.ID]string, len(sources))
+		var round sync.WaitGroup
+		for i, address := range sources {
+			round.Go(func() { hints[i] = t.hintsFrom(address) })
+		}
+		round.Wait()
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.mu.hints, t.mu.locating = hints, false
+	})
+}
+
+// hintsFrom asks one member for addresses. A member of an older release reveals only its own.
+func (t *transport) hintsFrom(address string) map[consensus.ID]string {
+	identity, header, err := t.identityAt(t.ctx, address)
+	if err != nil {
+		t.log.Debug("cannot ask for the members' addresses", zap.String("address", address), zap.Error(err))
+		return nil
+	}
+	known, _ := url.ParseQuery(header.Get(headerMembers)) // malformed hints are useless, not harmful
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if identity.GetClusterId() != t.mu.members.clusterID {
+		return nil
+	}
+	hints := map[consensus.ID]string{}
+	for id, m := range t.mu.members.members {
+		hints[id] = known.Get(strconv.FormatUint(uint64(id), 10))
+		if m.StoreID == identity.GetStoreId() {
+			hints[id] = identity.GetAddress()
+		}
+	}
+	return hints
+}
