@@ -60,7 +60,7 @@ func (st *state) claimPartitions(c *storagev1.ClaimPartitions) Result {
 		return refused(err)
 	}
 	for _, t := range c.GetTopics() {
-		st.recoverTopic(id, topic(t))
+		st.recoverTopic(id, topic(t), cluster.Revision(c.GetSeenRevision()))
 		st.keepLongerRetention(id, topic(t))
 	}
 	for _, r := range c.GetClaims() {
@@ -93,9 +93,9 @@ func (st *state) checkTopicIdentities(c *storagev1.ClaimPartitions) *cluster.Err
 	return nil
 }
 
-// recoverTopic recreates a topic that a node reports and that was created after the backup.
-func (st *state) recoverTopic(from cluster.NodeID, t cluster.Topic) {
-	if _, known := st.topics[t.ID]; known || !st.restored.Unknown(cluster.Revision(t.ID)) ||
+// recoverTopic recreates a topic that the restore lost and that a node knew at revision seen.
+func (st *state) recoverTopic(from cluster.NodeID, t cluster.Topic, seen cluster.Revision) {
+	if _, known := st.topics[t.ID]; known || !st.lost(t.ID, seen, st.level) ||
 		t.Partitions < 1 || t.Partitions > cluster.MaxPartitions || cluster.ValidateTopicName(t.Name) != nil {
 		return
 	}
@@ -116,11 +116,25 @@ func (st *state) recoverTopic(from cluster.NodeID, t cluster.Topic) {
 	}
 	st.putTopic(t)
 	st.addAssignments(t.ID, as)
+	st.dropTombstone(t.ID)
+	st.settleEarlierClaims(t.ID)
 	if t.Name != of {
 		reason := st.reworded("made after the backup, and its name belongs to another topic since the restore",
 			"made after the backup; another topic has taken its name since the restore")
 		result := st.reworded("has the records of the %s with id %d", "holds the records of topic %s, id %d")
 		st.event(cluster.EventTopicCreated, t.Name, reason, fmt.Sprintf(result, of, t.ID), from)
+	}
+}
+
+// settleEarlierClaims applies the claims that members sent before another node recovered the topic.
+func (st *state) settleEarlierClaims(id cluster.TopicID) {
+	for _, a := range slices.Clone(st.assignments[id]) {
+		for _, c := range st.claimsOf(a.Partition) {
+			if _, member := st.nodes[cluster.NodeID(c.GetNodeId())]; !member {
+				st.dropClaim(c)
+			}
+		}
+		st.settle(a, false)
 	}
 }
 
@@ -140,6 +154,9 @@ func (st *state) claim(r *storagev1.ClaimRecord) {
 	p := claimedPartition(r)
 	a, ok := st.assignment(p)
 	if !ok {
+		if st.level >= tombstoneLevel && st.restored.Predates(cluster.Revision(p.Topic)) {
+			st.putClaim(r) // a node that reports later may recover the topic
+		}
 		return
 	}
 	if !a.Unconfirmed && !st.reopenConflict(a, r) {

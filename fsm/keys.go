@@ -27,18 +27,20 @@ const (
 	prefixEvent      = 'e' // id → EventRecord
 	prefixAccess     = 'x'
 	prefixRemoved    = 'r' // store id of a removed node → its last incarnation
+	prefixTombstone  = 'd' // revision of a topic's removal → TombstoneRecord
 )
 
 var (
-	keyApplied    = []byte{prefixLocal, 'a'}
-	keyConsensus  = []byte{prefixLocal, 'c'}
-	keyFormat     = []byte{prefixMeta, 'f'}
-	keyRevision   = []byte{prefixMeta, 'r'}
-	keyNextRaftID = []byte{prefixMeta, 'i'}
-	keyRestored   = []byte{prefixMeta, 'b'}
-	keyLevel      = []byte{prefixMeta, 'v'}
-	keySettings   = []byte{prefixSettings}
-	keyAccess     = []byte{prefixAccess}
+	keyApplied      = []byte{prefixLocal, 'a'}
+	keyConsensus    = []byte{prefixLocal, 'c'}
+	keyFormat       = []byte{prefixMeta, 'f'}
+	keyRevision     = []byte{prefixMeta, 'r'}
+	keyNextRaftID   = []byte{prefixMeta, 'i'}
+	keyRestored     = []byte{prefixMeta, 'b'}
+	keyLevel        = []byte{prefixMeta, 'v'}
+	keyPresumeBelow = []byte{prefixMeta, 'p'}
+	keySettings     = []byte{prefixSettings}
+	keyAccess       = []byte{prefixAccess}
 )
 
 func keyString(prefix byte, s string) []byte { return append([]byte{prefix}, s...) }

@@ -92,6 +92,9 @@ func (st *state) raiseLevel(c *storagev1.RaiseLevel) Result {
 	if len(st.nodes) > 0 {
 		st.event(cluster.EventLevelRaised, "", "", fmt.Sprintf("level %d → %d", st.level, l))
 	}
+	if st.level < tombstoneLevel && l >= tombstoneLevel {
+		st.presumeDeletedBelow(cluster.TopicID(st.next))
+	}
 	st.level = l
 	st.set(keyLevel, value64(uint64(l)))
 	st.forceRevision()

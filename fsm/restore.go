@@ -16,10 +16,19 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// rebaseStep sets the first revision of a restored state: the next multiple above the backup's. All ids are revisions,
-// and those that the lost controllers issued after the backup must never be reused. At 10,000 revisions per second, one
-// step lasts three years.
+// rebaseStep separates a restored state's revisions from the backup's if the clock cannot. At 10,000 revisions per
+// second, one step lasts three years.
 const rebaseStep = 1_000_000_000_000
+
+// firstRevision returns the revision that a restored state begins with. All IDs are revisions, and none may be issued
+// twice, neither after the backup's cluster nor after another restore that the backup knows nothing about. The clock,
+// in microseconds, orders all restores and outruns any cluster. above is the highest revision known to be in use.
+func firstRevision(now time.Time, above cluster.Revision) cluster.Revision {
+	if clock := now.UnixMicro(); clock > int64(max(above, rebaseStep)) {
+		return cluster.Revision(clock)
+	}
+	return ((above+rebaseStep/2)/rebaseStep + 1) * rebaseStep
+}
 
 // Rebirth describes the new cluster that Import creates from a backup.
 type Rebirth struct {
@@ -32,6 +41,8 @@ type Rebirth struct {
 	Now        time.Time
 	// Actor is the caller that is recorded in the restore event.
 	Actor cluster.Actor
+	// After is a revision that the new cluster must begin above. It is needed only if a clock was wrong.
+	After cluster.Revision
 }
 
 // NextRaftID reads a whole backup and returns the raft id that a new member would get.
@@ -83,7 +94,7 @@ func rebaseState(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluste
 		return cluster.Restored{}, fmt.Errorf("the backup header has revision %d, but its state is at %d",
 			h.Revision, st.revision)
 	}
-	base := cluster.Revision((uint64(st.revision)/rebaseStep + 1) * rebaseStep)
+	base := firstRevision(b.Now, max(st.revision, b.After))
 	restored := cluster.Restored{
 		From: st.revision, Base: base, At: b.Now,
 		Predecessors: append(slices.Clone(st.restored.Predecessors), h.ClusterID),
@@ -106,7 +117,7 @@ func rebaseState(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluste
 	for _, id := range slices.Sorted(maps.Keys(st.assignments)) {
 		for _, a := range st.assignments[id] {
 			// Rebase epochs like revisions, because an agent ignores an epoch below one that it has seen.
-			a.Epoch += cluster.Epoch(base)
+			a.Epoch = max(a.Epoch, cluster.Epoch(base))
 			after := stable(a)
 			after.OwnerEpoch, after.Unconfirmed = after.Epoch, true
 			st.putAssignment(after)

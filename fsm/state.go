@@ -45,8 +45,9 @@ type state struct {
 	// removed holds the last incarnation of every data directory whose node was removed and has not rejoined.
 	removed map[cluster.StoreID]cluster.Incarnation
 	// restored is zero unless the state was restored from a backup.
-	restored cluster.Restored
-	claims   map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord
+	restored   cluster.Restored
+	tombstones tombstones
+	claims     map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord
 
 	// Derived from the above.
 	order             []*cluster.Node // sorted by id; the nodes pointed to are immutable
@@ -460,6 +461,8 @@ func (st *state) loadKey(key, value []byte) error {
 		return loadRecord(value, ended, func(m cluster.MoveRecord) {
 			st.ended = append(st.ended, endedMove{cluster.Revision(decode64(key[1:])), m})
 		})
+	case prefixTombstone:
+		return loadRecord(value, asStored, st.cacheTombstone)
 	case prefixClaim:
 		return loadRecord(value, asStored, st.cacheClaim)
 	case prefixEvent:
@@ -495,6 +498,8 @@ func (st *state) loadMeta(key, value []byte) error {
 		st.revision = cluster.Revision(n)
 	case string(keyNextRaftID):
 		st.nextRaftID = n
+	case string(keyPresumeBelow):
+		st.tombstones.presumeBelow = cluster.TopicID(n)
 	case string(keyLevel):
 		if st.level = Level(n); st.level > NewestLevel {
 			return tooNew(st.level)

@@ -167,6 +167,7 @@ func (st *state) deleteTopic(c *storagev1.DeleteTopic) Result {
 	}
 	st.dropAssignments(t.ID)
 	st.dropTopic(t)
+	st.putTombstone(t, c.GetReleased() != "")
 	if where := c.GetReleased(); where != "" {
 		st.event(cluster.EventDirectoryReleased, t.Name, "", where)
 	} else {

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/lineage"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
@@ -101,6 +102,14 @@ type Agent struct {
 	topics       topicRecords
 	serviceExits atomic.Uint64
 
+	// persisting orders the writes of topics and of the lineage, and guards lineageUnsaved. It is taken before mu.
+	persisting     sync.Mutex
+	lineageUnsaved bool
+	// configuring keeps an older retention from overwriting a newer one. It is taken before mu.
+	configuring           sync.Mutex
+	unconfirmedRetentions atomic.Uint32
+	orphans               atomic.Pointer[[]*planev1.OrphanedData]
+
 	joined            atomic.Bool // see Joined
 	unadmitted        atomic.Bool // see trackAdmission
 	controllerMembers atomic.Pointer[[]string]
@@ -118,6 +127,12 @@ type Agent struct {
 		// synced is set once this process has received a view from the controllers. resumed is set once journaled moves
 		// were resumed; only then is a copy without a move known to be an orphan.
 		synced, resumed bool
+		// snapshotApplied is like synced, but stays false if the controllers' snapshot was rejected.
+		snapshotApplied bool
+		nearlyFull      bool
+		lineage         lineage.Memory
+		// formerTopics holds the last records of topics that have left the view, while copies of them remain.
+		formerTopics map[cluster.TopicID]cluster.Topic
 		// reclaimAfter is the last applied value of that setting.
 		reclaimAfter time.Duration
 		cacheDirty   bool
@@ -179,11 +194,15 @@ func (a *Agent) build() error {
 		Controllers: a.cfg.Controllers, CallTimeout: a.cfg.CallTimeout, DialTimeout: a.cfg.DialTimeout,
 		TLS: a.deps.TLS,
 	})
-	a.control = control{client: a.client, node: a.cfg.NodeID, seen: a.seenRevision}
+	a.control = control{
+		client: a.client, node: a.cfg.NodeID, seen: a.seenRevision, origin: a.origin, cluster: a.clusterID,
+		remembers: a.remembersTopic,
+	}
 	a.session = newSession(a.cfg, a.db, a.control, sessionHooks{
 		report: a.report, seen: a.seenRevision, accepted: a.reporter.accepted, superseded: a.fence,
 		registered: a.registered, unknown: a.unknownNode, suspect: a.suspect, claim: a.claim, orders: a.orders,
 		recordedIncarnation: a.recordedIncarnation, checkRollback: a.checkRollback, access: a.access.observeVersion,
+		join: a.joinCluster,
 	}, a.log)
 	if a.store, err = a.deps.OpenStore(a.session.LeaseValid); err != nil {
 		return fmt.Errorf("open the partition store: %w", err)
@@ -269,7 +288,8 @@ func (a *Agent) newPerformer() *Performer {
 	return &Performer{
 		Self: a.cfg.NodeID, Store: a.store, Control: a.control, Moves: a.moves(), Log: a.log, Now: time.Now,
 		ReclaimAfter: a.reclaimAfter, Resync: a.cfg.ResyncInterval, Situation: a.rec.situation, Changed: a.rec.touch,
-		Opened: func(p cluster.PartitionID, epoch cluster.Epoch) { a.rec.setEpoch(p, epoch); a.configure(p) },
+		Absence: a.absence,
+		Opened:  func(p cluster.PartitionID, epoch cluster.Epoch) { a.rec.setEpoch(p, epoch); a.configure(p) },
 	}
 }
 
@@ -371,6 +391,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	g.Go(func() error { a.awaitRegistration(gctx); a.rec.run(gctx); return nil })
 	g.Go(func() error { a.resume(gctx); return nil })
 	g.Go(func() error { a.housekeep(gctx); return nil })
+	g.Go(func() error { a.watchOrphans(gctx); return nil })
 	g.Go(func() error { a.access.follow(gctx, a.client, a.db, a.log); return nil })
 	a.trackAdmission(a.watches[0])
 	for _, w := range a.watches {
@@ -412,11 +433,16 @@ func (a *Agent) boot(ctx context.Context) error {
 	if err != nil {
 		a.log.Warn("records of topics unreadable, waiting for the controllers", zap.Error(err))
 	}
+	former, err := a.db.loadFormerTopics()
+	if err != nil {
+		a.log.Warn("records of former topics unreadable", zap.Error(err))
+	}
 	a.topics = records
 	a.mu.Lock()
+	a.mu.formerTopics = former
 	a.mu.view.Fold(true, 0, cached)
 	for _, t := range topics { // topic records are at least as recent as the cache
-		a.mu.view.Topics[t.ID] = t
+		a.mu.view.Remember(t)
 	}
 	a.mu.self = a.mu.view.Nodes[a.cfg.NodeID]
 	a.mu.view.Revision = seen // controllers behind this revision were rolled back
@@ -425,6 +451,9 @@ func (a *Agent) boot(ctx context.Context) error {
 		a.client.Learn(a.mu.view.ControllerAddresses())
 	}
 	a.mu.Unlock()
+	if err := a.loadLineage(); err != nil {
+		return err
+	}
 	if a.plane.Routes != nil && len(cached) > 0 {
 		a.plane.Routes.Apply(true, 0, cached)
 	}
@@ -437,7 +466,9 @@ func (a *Agent) boot(ctx context.Context) error {
 }
 
 func (a *Agent) newWatcher(name string, open openFunc, apply applyFunc) *watcher {
-	return a.client.watch(open, apply, a.cfg.WatchIdle, a.log.With(zap.String("watch", name)))
+	w := a.client.watch(open, apply, a.cfg.WatchIdle, a.log.With(zap.String("watch", name)))
+	w.accepts = a.acceptsSnapshot
+	return w
 }
 
 // fence freezes every marked partition.
@@ -484,7 +515,7 @@ func (a *Agent) empty() bool {
 		return false
 	}
 	for _, c := range copies {
-		if c.Place == store.Quarantined {
+		if c.Place == store.Quarantined || a.isUnlisted(c) {
 			return false
 		}
 	}

@@ -13,6 +13,8 @@ import (
 // applyNode applies an event of the node watch: it updates the view, notifies the source and the mover, and marks
 // changed partitions for reconciliation. Only one goroutine calls it, so all consumers see revisions in order.
 func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Change) {
+	a.observeRestore(reset, rev, changes)
+	defer a.settleRestore()
 	a.persistTopics(reset, rev, changes)
 	a.mu.Lock()
 	if !a.mu.view.Fold(reset, rev, changes) {
@@ -20,9 +22,11 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 			a.mu.Unlock()
 			return
 		}
-		// The controllers were rolled back. Count their response as the first view, but ignore its content.
+		// The controllers were rolled back or are foreign. Count their response as the first view, but ignore its
+		// content.
 		reset, changes = false, nil
 	}
+	a.mu.snapshotApplied = a.mu.snapshotApplied || reset
 	if !a.mu.synced {
 		a.mu.synced = true
 		close(a.firstView)
@@ -85,13 +89,15 @@ func (a *Agent) moveFinished(p cluster.PartitionID) {
 	a.rec.touch(p)
 }
 
-// configure passes an open partition's topic to the data plane.
+// configure passes an open partition's topic to the data plane, with the retention that may be enforced.
 func (a *Agent) configure(p cluster.PartitionID) {
 	if a.deps.OnOpened == nil {
 		return
 	}
+	a.configuring.Lock()
+	defer a.configuring.Unlock()
 	a.mu.Lock()
-	t, ok := a.mu.view.Topics[p.Topic]
+	t, _, ok := a.enforcedTopicLocked(p.Topic)
 	a.mu.Unlock()
 	if ok {
 		a.deps.OnOpened(p, t)

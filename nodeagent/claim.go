@@ -2,6 +2,8 @@ package nodeagent
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -16,15 +18,20 @@ const claimBatchSize = 1000
 // claim reports this node's active and quarantined copies, with their outbound moves, to controllers that were restored
 // from a backup. Invariant I7: marked partitions are already fenced, so the claims stay true until the response.
 func (a *Agent) claim(ctx context.Context, inc cluster.Incarnation) error {
-	claims, topics, err := a.claims()
+	claims, held, err := a.claims()
 	if err != nil {
 		return err
 	}
+	topics, retentions, seen := a.claimedTopics(held)
 	for last := false; !last; {
-		part := &planev1.ClaimPartitionsRequest{NodeId: string(a.cfg.NodeID), Incarnation: uint64(inc)}
+		part := &planev1.ClaimPartitionsRequest{
+			NodeId: string(a.cfg.NodeID), Incarnation: uint64(inc), SeenRevisions: seen,
+		}
 		// Send topics first: the controllers ignore claims for a topic that they do not know.
 		if n := min(len(topics), claimBatchSize); n > 0 {
 			part.Topics, topics = topics[:n], topics[n:]
+		} else if n := min(len(retentions), claimBatchSize); n > 0 {
+			part.Retentions, retentions = retentions[:n], retentions[n:]
 		} else {
 			n := min(len(claims), claimBatchSize)
 			part.Claims, claims = claims[:n], claims[n:]
@@ -38,12 +45,32 @@ func (a *Agent) claim(ctx context.Context, inc cluster.Incarnation) error {
 	return nil
 }
 
-func (a *Agent) claims() (claims []*planev1.CopyClaim, topics []*planev1.Topic, err error) {
+// claimedTopics returns the topics with data here and all others, each with its last confirmed retention, and the
+// revisions at which the node knew them.
+func (a *Agent) claimedTopics(held map[cluster.TopicID]bool) (topics, others []*planev1.Topic, seen []uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(a.mu.view.Topics)) {
+		t := wire.TopicToProto(a.mu.lineage.Remembered(a.mu.view.Topics[id]))
+		if held[id] {
+			topics = append(topics, t)
+		} else {
+			others = append(others, t)
+		}
+	}
+	return topics, others, a.mu.lineage.Seen(a.mu.view.Lineage())
+}
+
+// claims returns a claim for each copy that was ever served, and the topics with such copies or queued records.
+func (a *Agent) claims() (claims []*planev1.CopyClaim, held map[cluster.TopicID]bool, err error) {
 	copies, err := a.store.Copies()
 	if err != nil {
 		return nil, nil, err
 	}
-	seen := map[cluster.TopicID]bool{}
+	held = map[cluster.TopicID]bool{}
+	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok {
+		held = ingress.QueuedTopics()
+	}
 	for _, c := range copies {
 		if c.Place == store.Staged {
 			continue // its move has not flipped
@@ -64,14 +91,7 @@ func (a *Agent) claims() (claims []*planev1.CopyClaim, topics []*planev1.Topic, 
 			}
 		}
 		claims = append(claims, claim)
-		if id := c.Partition.Topic; !seen[id] {
-			seen[id] = true
-			a.mu.Lock()
-			if t, ok := a.mu.view.Topics[id]; ok {
-				topics = append(topics, wire.TopicToProto(t))
-			}
-			a.mu.Unlock()
-		}
+		held[c.Partition.Topic] = true
 	}
-	return claims, topics, nil
+	return claims, held, nil
 }

@@ -2,6 +2,7 @@ package nodeagent
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -22,6 +23,11 @@ type control struct {
 	client *Client
 	node   cluster.NodeID
 	seen   func() cluster.Revision // returns the latest revision that this node has seen
+	// cluster returns the data directory's cluster, and origin what lets it join another restore of that cluster.
+	cluster func() cluster.ClusterID
+	origin  func() (cluster.ClusterID, cluster.Revision)
+	// remembers reports whether the view has a topic, which means that the node has not seen its removal.
+	remembers func(cluster.TopicID) bool
 }
 
 var _ transfer.ControlPlane = control{}
@@ -32,17 +38,20 @@ func (c control) register(
 	ctx context.Context, cfg Config, store cluster.StoreID, have cluster.ClusterID, seen cluster.Revision,
 	inc cluster.Incarnation,
 ) (registration, error) {
+	origin, prior := c.origin()
 	req := &planev1.RegisterNodeRequest{
-		NodeId:         string(c.node),
-		StoreId:        string(store),
-		Incarnation:    uint64(inc),
-		Address:        cfg.AdvertiseAddress(),
-		Zone:           cfg.Zone,
-		Voter:          string(cfg.Voter),
-		CapacityWeight: cfg.CapacityWeight,
-		RequestId:      uuid.NewString(),
-		ClusterId:      string(have),
-		SeenRevision:   uint64(seen),
+		NodeId:          string(c.node),
+		StoreId:         string(store),
+		Incarnation:     uint64(inc),
+		Address:         cfg.AdvertiseAddress(),
+		Zone:            cfg.Zone,
+		Voter:           string(cfg.Voter),
+		CapacityWeight:  cfg.CapacityWeight,
+		RequestId:       uuid.NewString(),
+		ClusterId:       string(have),
+		SeenRevision:    uint64(seen),
+		OriginClusterId: string(origin),
+		PriorRevision:   uint64(prior),
 	}
 	res, err := call(ctx, c.client, "register", nodeClient.RegisterNode, req)
 	e := registration{cluster: cluster.ClusterID(res.GetClusterId()), claim: res.GetNode().GetUnclaimed()}
@@ -50,6 +59,7 @@ func (c control) register(
 	for _, id := range res.GetPredecessors() {
 		e.predecessors = append(e.predecessors, cluster.ClusterID(id))
 	}
+	e.revision, e.related = cluster.Revision(res.GetRevision()), slices.Contains(e.predecessors, origin)
 	return e, err
 }
 
@@ -111,22 +121,38 @@ func (c control) ForceCompleteMove(ctx context.Context, r transfer.ForceRequest)
 	return wire.OutcomeFromProto(res.GetOutcome()), err
 }
 
-func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (transfer.MoveView, error) {
+// read is a linearizable read of a partition and one of its moves.
+//
+// Invariant I9: it distrusts a response from another cluster, or from controllers that were rolled back.
+func (c control) read(
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
+) (*planev1.GetAssignmentResponse, error) {
 	req := &planev1.GetAssignmentRequest{TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(move)}
 	seen := c.seen()
 	res, err := step(ctx, c.client, "read assignment", nodeClient.GetAssignment, req)
 	if err != nil {
+		return nil, err
+	}
+	if id := cluster.ClusterID(res.GetClusterId()); id != "" && id != c.cluster() {
+		return nil, errUnconfirmed("the controllers belong to cluster %s, which this node has not joined", id)
+	}
+	if cluster.Revision(res.GetRevision()) < seen {
+		return nil, errUnconfirmed("the controllers are at revision %d, and this node has seen %d",
+			res.GetRevision(), seen)
+	}
+	return res, nil
+}
+
+func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (transfer.MoveView, error) {
+	res, err := c.read(ctx, p, move)
+	if err != nil {
 		return transfer.MoveView{}, err
 	}
-	// Invariant I9: restored or rolled-back controllers may lack later decisions. Do not trust a response that is older
-	// than this node's view, or that concerns an unknown topic or an unconfirmed partition.
+	// Invariant I9: restored controllers prove nothing about a topic that they have lost or an unconfirmed partition.
 	switch {
-	case cluster.Revision(res.GetRevision()) < seen:
-		return transfer.MoveView{}, errUnconfirmed("the controllers are at revision %d, and this node has seen %d",
-			res.GetRevision(), seen)
-	case res.GetUnknownTopic():
+	case res.GetUnknownTopic() && c.remembers(p.Topic):
 		return transfer.MoveView{},
-			errUnconfirmed("topic %d is newer than the backup that the controllers were restored from", p.Topic)
+			errUnconfirmed("topic %d is missing from the backup that the controllers were restored from", p.Topic)
 	case res.GetAssignment().GetUnconfirmed():
 		return transfer.MoveView{},
 			errUnconfirmed("partition %s waits for its confirmation: the controllers were restored from a backup", p)

@@ -412,7 +412,7 @@ func newCachedView(v *View, self cluster.NodeID) cachedView {
 	return cachedView{
 		Revision: v.Revision, Settings: v.Settings, Assignments: v.Owned(self), Restored: v.Restored,
 		Nodes:  slices.Collect(maps.Values(v.Nodes)),
-		Topics: slices.Collect(maps.Values(v.Topics)), Controllers: slices.Collect(maps.Values(v.Controllers)),
+		Topics: v.listedTopics(), Controllers: slices.Collect(maps.Values(v.Controllers)),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -37,8 +38,8 @@ func (r *reconciler) perform(ctx context.Context, k taskKey, actions []Action, c
 	return res
 }
 
-// Performer executes the actions that Decide returns. It is stateless and safe for concurrent use. All fields are
-// required.
+// Performer executes the actions that Decide returns. It is stateless and safe for concurrent use. All fields
+// except Absence are required.
 type Performer struct {
 	Self    cluster.NodeID
 	Store   store.Restoring
@@ -55,6 +56,9 @@ type Performer struct {
 	// Opened is called when a partition was opened or its epoch changed. Changed requests another reconciliation.
 	Opened  func(cluster.PartitionID, cluster.Epoch)
 	Changed func(cluster.PartitionID)
+	// Absence asks the controllers, with a linearizable read, what became of a topic that does not exist. If it is nil,
+	// every such topic is presumed deleted.
+	Absence func(context.Context, cluster.TopicID) (cluster.Absence, error)
 }
 
 // Confirmed records when the controllers first confirmed that each copy of a partition may be deleted.
@@ -98,7 +102,7 @@ func (f *Performer) Act(
 	case ActRetire:
 		return f.retire(p, act.Identity, v)
 	case ActRemove:
-		return f.remove(p, act, v, confirmed)
+		return f.remove(ctx, p, act, v, confirmed)
 	case ActStaging:
 		return f.dropStaging(p, move, v)
 	case ActUnbegun:
@@ -173,11 +177,22 @@ func (f *Performer) retire(
 
 // remove deletes a quarantined copy. It requires two confirmations, one now and one at least a grace period ago (I9).
 func (f *Performer) remove(
-	p cluster.PartitionID, act Action, v transfer.MoveView, confirmed Confirmed,
+	ctx context.Context, p cluster.PartitionID, act Action, v transfer.MoveView, confirmed Confirmed,
 ) (time.Duration, string, error) {
 	if ok, why := MayRemove(v); !ok {
 		delete(confirmed, act.Identity)
 		return 0, "quarantined copy kept: " + why, nil
+	}
+	absence := cluster.Absence{Fate: cluster.FatePresumedDeleted}
+	if f.Absence != nil {
+		var err error
+		if absence, err = f.Absence(ctx, p.Topic); err != nil {
+			return 0, "", err
+		}
+	}
+	if !absence.AllowsDeletion() {
+		delete(confirmed, act.Identity)
+		return f.Resync, "", nil // the heartbeat reports the copy as an orphan
 	}
 	first, ok := confirmed[act.Identity]
 	if !ok {
@@ -187,7 +202,7 @@ func (f *Performer) remove(
 	if left := f.ReclaimAfter() - f.Now().Sub(first); left > 0 {
 		return left, "", nil
 	}
-	if err := f.Store.Delete(p, act.Place, act.Identity); err != nil {
+	if err := destroy.Copy(f.Store, p, act.Place, act.Identity, destroy.TopicDeleted(absence.String())); err != nil {
 		return 0, "", err
 	}
 	delete(confirmed, act.Identity)

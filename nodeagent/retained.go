@@ -144,12 +144,16 @@ type copyService struct{ a *Agent }
 
 func (s copyService) ListCopies(context.Context, *nodev1.ListCopiesRequest) (*nodev1.ListCopiesResponse, error) {
 	list, err := s.a.retainedCopies()
-	return &nodev1.ListCopiesResponse{Copies: list}, err
+	return &nodev1.ListCopiesResponse{Copies: s.a.withOrphans(list)}, err
 }
 
 func (s copyService) RemoveCopy(
 	ctx context.Context, req *nodev1.RemoveCopyRequest,
 ) (*nodev1.RemoveCopyResponse, error) {
 	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
-	return &nodev1.RemoveCopyResponse{}, s.a.discard(ctx, p, store.Identity(req.GetIdentity()))
+	id := store.Identity(req.GetIdentity())
+	if slices.ContainsFunc(s.a.currentOrphans(), isOrphan(p, id)) {
+		return &nodev1.RemoveCopyResponse{}, s.a.discardOrphan(ctx, p, id)
+	}
+	return &nodev1.RemoveCopyResponse{}, s.a.discard(ctx, p, id)
 }

@@ -48,6 +48,9 @@ type registration struct {
 	cluster cluster.ClusterID
 	// predecessors are the clusters that this one was restored from.
 	predecessors []cluster.ClusterID
+	// related is set if the cluster has the same origin as the data directory's. revision is the registration's.
+	related  bool
+	revision cluster.Revision
 	// claim is set if the controllers want the list of this node's copies.
 	claim bool
 	// knownHWMs holds the high watermarks that this node reported earlier.
@@ -67,6 +70,8 @@ type sessionHooks struct {
 	superseded func(ctx context.Context) error
 	// claim reports this node's copies to restored controllers. Registration completes only after it succeeds.
 	claim func(ctx context.Context, inc cluster.Incarnation) error
+	// join is called once the data directory is bound to the cluster that has registered it.
+	join func(registration) error
 	// orders receives operators' orders for inbound moves.
 	orders func([]*planev1.MoveOrder)
 	// access receives the leader's version of the access list. It must not block.
@@ -100,6 +105,7 @@ type session struct {
 		sync.Mutex
 		incarnation cluster.Incarnation
 		registered  bool
+		cluster     cluster.ClusterID // of the last registration
 		lease       lease
 		ttl         time.Duration // from the latest response; zero before the first
 		problem     string        // why there is no lease; empty if there is one
@@ -274,7 +280,7 @@ func (s *session) accept(ctx context.Context, e registration, inc cluster.Incarn
 	}
 	switch {
 	case have == e.cluster:
-	case have == "", slices.Contains(e.predecessors, have):
+	case have == "", e.related, slices.Contains(e.predecessors, have):
 		// Bind the directory to this cluster permanently, so that surviving controllers of a predecessor cannot use it.
 		if err := s.db.SetClusterID(e.cluster); err != nil {
 			return err
@@ -289,7 +295,7 @@ func (s *session) accept(ctx context.Context, e registration, inc cluster.Incarn
 				"correct agent.controllers, or give this node another data_dir",
 			s.cfg.DataDir, have, e.cluster)
 	}
-	if err := s.db.setRefused(false); err != nil {
+	if err := errors.Join(s.hooks.join(e), s.db.setRefused(false)); err != nil {
 		return err
 	}
 	if e.claim {
@@ -300,6 +306,7 @@ func (s *session) accept(ctx context.Context, e registration, inc cluster.Incarn
 	s.hooks.checkRollback(e.knownHWMs)
 	s.mu.Lock()
 	s.mu.registered = true
+	s.mu.cluster = e.cluster
 	s.mu.wantSizes = true
 	s.mu.problem = "waiting for the first heartbeat's answer"
 	s.mu.Unlock()
@@ -409,11 +416,12 @@ func (s *session) heartbeatTimeout() time.Duration {
 
 func (s *session) heartbeat(ctx context.Context, inc cluster.Incarnation, sent time.Time) error {
 	s.mu.Lock()
-	all := s.mu.wantSizes
+	all, clusterID := s.mu.wantSizes, s.mu.cluster
 	s.mu.Unlock()
 	req := s.hooks.report(all)
 	req.NodeId = string(s.cfg.NodeID)
 	req.Incarnation = uint64(inc)
+	req.ClusterId = string(clusterID)
 	req.Address = s.cfg.AdvertiseAddress()
 	res, err := s.send(ctx, s.heartbeatTimeout(), req)
 	if err != nil {

@@ -49,6 +49,7 @@ func newSessionRig(t *testing.T) *sessionRig {
 		},
 		orders: func([]*planev1.MoveOrder) {}, access: func(uint64) {},
 		recordedIncarnation: func(context.Context) (cluster.Incarnation, error) { return r.recorded, nil },
+		join:                func(registration) error { return nil },
 		checkRollback:       func([]cluster.PartitionOffset) {},
 	}, zap.NewNop())
 	r.enroll = func(context.Context, cluster.Incarnation) (registration, error) {

@@ -34,6 +34,8 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 			req.LostPeers = append(req.LostPeers, &planev1.LostPeer{Address: address, Text: lost[address]})
 		}
 	}
+	a.reportOrphans(req)
+	req.UnconfirmedRetentions = a.unconfirmedRetentions.Load()
 	req.Labels = a.cfg.Labels.Map()
 	req.Stores = wire.StoresToProto(a.store.Keeps())
 	if a.plane.Following != nil {
@@ -73,6 +75,7 @@ func (a *Agent) housekeep(ctx context.Context) {
 			m, err := a.measure()
 			if err == nil {
 				a.reporter.set(m)
+				a.checkRetention(m)
 			}
 			if time.Since(saved) >= min(time.Duration(m.owned)*cacheDelayPerPartition, maxCacheDelay) {
 				a.saveCache()
@@ -110,7 +113,7 @@ func (a *Agent) measure() (measurement, error) {
 	m.down = a.partitionsDown(owned, copies)
 	for _, c := range copies {
 		switch {
-		case c.Place == store.Quarantined:
+		case a.isUnlisted(c), c.Place == store.Quarantined:
 			m.quarantined++
 		case c.Place == store.Active && owned[c.Partition]:
 			m.sizes[c.Partition] = extent{c.Bytes, c.HWM}

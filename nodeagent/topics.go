@@ -2,6 +2,7 @@ package nodeagent
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 
@@ -13,18 +14,21 @@ import (
 
 // topicRecords mirrors the stored records of topics with local partitions, as encoded JSON by ID. After the controllers
 // are restored from an older backup, these may be the only records that identify a copy's topic, since the cached view
-// can be older than the copy. The map is loaded at startup and then owned by the node watch's goroutine.
+// can be older than the copy. The map is loaded at startup and then guarded by Agent.persisting.
 type topicRecords map[cluster.TopicID]string
 
 // persistTopics persists a revision's changes to topics that have, or are about to have, local partitions. It runs
 // before the view is updated, so a topic is on disk before any of its copies.
 func (a *Agent) persistTopics(reset bool, rev cluster.Revision, changes []cluster.Change) {
+	a.persisting.Lock()
+	defer a.persisting.Unlock()
 	a.mu.Lock()
 	var put []cluster.Topic
 	var gone []cluster.TopicID
 	if rev >= a.mu.view.Revision {
 		put, gone = a.topics.diff(a.mu.view, a.cfg.NodeID, reset, changes)
 	}
+	a.noteFormerLocked(gone)
 	a.mu.Unlock()
 	if err := a.db.saveTopics(a.topics, put, gone); err != nil {
 		a.log.Error("cannot persist topic metadata locally; a restore from an older backup would not recover "+
@@ -65,7 +69,7 @@ func (r topicRecords) diff(
 		}
 	}
 	for id := range r {
-		if _, ok := told[id]; reset && !ok && !restored.Unknown(cluster.Revision(id)) {
+		if _, ok := told[id]; reset && !ok && !restored.Predates(cluster.Revision(id)) {
 			gone = append(gone, id)
 		}
 	}
@@ -80,7 +84,7 @@ func encodeTopic(t cluster.Topic) string {
 	return string(b)
 }
 
-// saveTopics durably writes and deletes topic records, and updates r to match.
+// saveTopics durably writes topic records, turns those that are gone into former ones, and updates r to match.
 func (db *DB) saveTopics(r topicRecords, put []cluster.Topic, gone []cluster.TopicID) error {
 	if len(put)+len(gone) == 0 {
 		return nil
@@ -93,7 +97,7 @@ func (db *DB) saveTopics(r topicRecords, put []cluster.Topic, gone []cluster.Top
 		}
 	}
 	for _, id := range gone {
-		if err := b.Delete(topicKey(id), nil); err != nil {
+		if err := errors.Join(b.Delete(topicKey(id), nil), b.Set(formerKey(id), []byte(r[id]), nil)); err != nil {
 			return fmt.Errorf("delete topic %d: %w", id, err)
 		}
 	}

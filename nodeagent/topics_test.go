@@ -51,8 +51,9 @@ func TestKilledAgentKnowsTheTopicsOfItsCopies(t *testing.T) {
 	must(t, err)
 	defer func() { _ = ln.Close(); _ = a.Close() }()
 	must(t, a.boot(t.Context()))
-	claims, topics, err := a.claims()
+	claims, held, err := a.claims()
 	must(t, err)
+	topics, _, _ := a.claimedTopics(held)
 	if len(claims) != 1 || len(topics) != 1 || topics[0].GetTopicId() != uint64(later.ID) ||
 		topics[0].GetName() != "later" || topics[0].GetPartitions() != 1 {
 		t.Errorf("claims %v of topics %v: want one of topic later, %d", claims, topics, later.ID)
@@ -97,7 +98,10 @@ func TestTopicRecords(t *testing.T) {
 		{"a deletion", false, []cluster.Change{{TopicRemoved: 1}}, "renamed late"},
 		{"a snapshot of restored controllers", true, []cluster.Change{
 			{Restored: &cluster.Restored{From: 3, Base: 1000}},
-		}, "late"},
+		}, "renamed late"},
+		{"a snapshot without a topic of the restored cluster", true, []cluster.Change{
+			{Restored: &cluster.Restored{From: 2, Base: 3}},
+		}, "renamed"},
 	} {
 		rev := cluster.Revision(i + 1)
 		a.persistTopics(step.reset, rev, step.changes)

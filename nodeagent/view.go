@@ -19,6 +19,9 @@ type View struct {
 	Settings    cluster.Settings
 	// Restored describes the backup that the controllers were restored from, if any.
 	Restored cluster.Restored
+
+	// unlisted marks the Topics that restored controllers lack and that this node has not seen removed.
+	unlisted map[cluster.TopicID]bool
 }
 
 // NewView returns an empty view with default settings.
@@ -42,7 +45,7 @@ func (v *View) Fold(reset bool, rev cluster.Revision, changes []cluster.Change) 
 	case reset:
 		topics := v.Topics
 		*v = *NewView()
-		defer v.keepUnknown(topics)
+		defer v.keepUnlisted(topics)
 	}
 	v.Revision = rev
 	for _, c := range changes {
@@ -51,14 +54,48 @@ func (v *View) Fold(reset bool, rev cluster.Revision, changes []cluster.Change) 
 	return true
 }
 
-// keepUnknown retains topics that are newer than the backup the controllers were restored from. This node may hold the
-// only record of them.
-func (v *View) keepUnknown(topics map[cluster.TopicID]cluster.Topic) {
+// keepUnlisted retains the topics that a restore may have lost. This node may hold the only record of them.
+func (v *View) keepUnlisted(topics map[cluster.TopicID]cluster.Topic) {
 	for id, topic := range topics {
-		if _, ok := v.Topics[id]; !ok && v.Restored.Unknown(cluster.Revision(id)) {
-			v.Topics[id] = topic
+		if _, ok := v.Topics[id]; !ok && v.Restored.Predates(cluster.Revision(id)) {
+			v.Remember(topic)
 		}
 	}
+}
+
+// Remember adds or updates a topic from the node's own records.
+func (v *View) Remember(t cluster.Topic) {
+	if _, ok := v.Topics[t.ID]; !ok && v.Restored.Predates(cluster.Revision(t.ID)) {
+		if v.unlisted == nil {
+			v.unlisted = map[cluster.TopicID]bool{}
+		}
+		v.unlisted[t.ID] = true
+	}
+	v.Topics[t.ID] = t
+}
+
+// Lists reports whether the controllers have a topic, as of the view's revision.
+func (v *View) Lists(id cluster.TopicID) bool {
+	_, ok := v.Topics[id]
+	return ok && !v.unlisted[id]
+}
+
+// Forget removes a topic that only this node remembers, once it is known to be removed. It reports whether it did.
+func (v *View) Forget(id cluster.TopicID) bool {
+	if !v.unlisted[id] {
+		return false
+	}
+	v.fold(cluster.Change{TopicRemoved: id})
+	return true
+}
+
+func (v *View) listedTopics() (out []cluster.Topic) {
+	for id, t := range v.Topics {
+		if !v.unlisted[id] {
+			out = append(out, t)
+		}
+	}
+	return out
 }
 
 func (v *View) fold(c cluster.Change) {
@@ -69,8 +106,10 @@ func (v *View) fold(c cluster.Change) {
 		delete(v.Nodes, c.NodeRemoved)
 	case c.Topic != nil:
 		v.Topics[c.Topic.ID] = *c.Topic
+		delete(v.unlisted, c.Topic.ID)
 	case c.TopicRemoved != 0:
 		delete(v.Topics, c.TopicRemoved)
+		delete(v.unlisted, c.TopicRemoved)
 	case c.Assignment != nil:
 		v.Assignments[c.Assignment.Partition] = *c.Assignment
 	case c.AssignmentRemoved != nil:
@@ -155,10 +194,10 @@ func (v *View) Situation(self cluster.NodeID, p cluster.PartitionID) Situation {
 	}
 	topic, ok := v.Topics[p.Topic]
 	s.Topic, s.Service = ok, topic.Store != ""
-	s.Unknown = s.Assignment == nil && v.Restored.Unknown(cluster.Revision(p.Topic))
-	if s.Unknown && ok {
+	s.Unknown = s.Assignment == nil && v.unlisted[p.Topic]
+	if s.Unknown {
 		for id, other := range v.Topics {
-			if other.Name == topic.Name && !v.Restored.Unknown(cluster.Revision(id)) {
+			if other.Name == topic.Name && !v.unlisted[id] {
 				s.Nameless = topic.Name
 			}
 		}

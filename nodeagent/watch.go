@@ -1,7 +1,9 @@
 package nodeagent
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -39,8 +41,10 @@ func routesWatch(ctx context.Context, at *connect.Client, after uint64) (failove
 // watcher runs a watch and passes its events to apply.
 type watcher struct {
 	failover.Watch[cluster.Change]
-	apply  applyFunc
-	failed atomic.Pointer[error]
+	apply applyFunc
+	// accepts, if set, decides whether a snapshot comes from a cluster that the node may follow.
+	accepts func(snapshot []cluster.Change) bool
+	failed  atomic.Pointer[error]
 }
 
 func (c *Client) watch(open openFunc, apply applyFunc, idle time.Duration, log *zap.Logger) *watcher {
@@ -67,15 +71,22 @@ func (w *watcher) failure() error {
 	return nil
 }
 
+var errOtherCluster = errors.New("the controllers belong to a cluster that this node does not follow")
+
 // run watches until ctx ends.
 func (w *watcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := w.Run(ctx, func(e failover.Event[cluster.Change]) bool {
+			if e.Reset && w.accepts != nil && !w.accepts(e.Changes) {
+				w.apply(false, 0, nil) // an empty first view lets the agent register, which reports the reason
+				w.Revision = 0
+				return false
+			}
 			w.apply(e.Reset, cluster.Revision(e.Revision), e.Changes)
 			return true
 		})
 		if ctx.Err() == nil {
-			w.Failed(err)
+			w.Failed(cmp.Or(err, errOtherCluster))
 			backoff.Sleep(ctx, time.Second)
 		}
 	}

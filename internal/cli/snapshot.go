@@ -196,10 +196,15 @@ empty data directories and no --join.
 
 The result is a new cluster with its own ID, and agents that have joined it reject the old controllers.
 Changes made after the backup are lost, but no partition data is deleted because of that, and newer
-topics are recovered from the agents.`
+topics are recovered from the agents. A restore can be repeated with any backup of the cluster: agents
+join the one that was restored last, by this host's clock.`
+
+// maxAfterRevision leaves room for later revisions in a signed 64-bit integer.
+const maxAfterRevision uint64 = 1 << 62
 
 func (a *app) snapshotRestoreCommand() *cobra.Command {
 	var dir, name, advertise, backend string
+	var after uint64
 	cmd := &cobra.Command{
 		Use:   "restore FILE --data-dir DIR --name NAME --advertise HOST:PORT",
 		Short: "Create a new cluster's first controller from a backup",
@@ -221,7 +226,11 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if backend != config.BackendRaft && backend != config.BackendEtcd {
 				return withCode(codeUsage, fmt.Errorf("--backend must be raft or etcd, is %q", backend))
 			}
-			h, id, restored, err := daemon.Restore(args[0], dir, name, advertise, backend, userName())
+			if after > maxAfterRevision {
+				return withCode(codeUsage, fmt.Errorf("--after-revision must be at most %d", maxAfterRevision))
+			}
+			h, id, restored, err := daemon.Restore(args[0], dir, name, advertise, backend, userName(),
+				cluster.Revision(after))
 			if err != nil {
 				return err
 			}
@@ -243,6 +252,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 	cmd.Flags().StringVar(&dir, "data-dir", "", "the controller's data directory; absent or empty")
 	cmd.Flags().StringVar(&name, "name", "", "the controller's name")
 	cmd.Flags().StringVar(&advertise, "advertise", "", "host:port that the controller will advertise")
+	cmd.Flags().Uint64Var(&after, "after-revision", 0, "begin above this revision, if \"cluster status\" asks for it")
 	cmd.Flags().StringVar(&backend, "backend", config.BackendRaft, "consensus backend of the new cluster: raft or etcd")
 	return cmd
 }

@@ -3,7 +3,6 @@ package controller
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -22,8 +21,7 @@ func (c *Controller) RegisterNode(
 		return nil, err
 	}
 	from, id := c.restored(), cluster.ClusterID(req.GetClusterId())
-	foreign := func() bool { return id != "" && id != c.cfg.ClusterID && !slices.Contains(from.Predecessors, id) }
-	if foreign() {
+	if !c.related(req, from) {
 		// This controller may be new, and not know yet what the cluster was restored from; the refusal would end the
 		// agent.
 		if err := c.Barrier(ctx); err != nil {
@@ -31,7 +29,7 @@ func (c *Controller) RegisterNode(
 		}
 		from = c.restored()
 	}
-	if foreign() {
+	if !c.related(req, from) {
 		return nil, cluster.Errorf(cluster.ReasonForeignStore,
 			"the data directory of node %s belongs to cluster %s, but the controllers belong to cluster %s: "+
 				"correct agent.controllers, or use another data_dir",
@@ -40,6 +38,9 @@ func (c *Controller) RegisterNode(
 	node := cluster.NodeID(req.GetNodeId())
 	known := c.Reached(node)
 	if err := c.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	if err := c.checkSuccession(req, c.restored()); err != nil {
 		return nil, err
 	}
 	if err := c.behind(node, cluster.Revision(req.GetSeenRevision())); err != nil {
@@ -106,9 +107,9 @@ func (c *Controller) ClaimPartitions(
 	if err := cluster.ValidateNodeID(cluster.NodeID(req.GetNodeId())); err != nil {
 		return nil, err
 	}
-	if len(req.GetClaims()) > maxClaims || len(req.GetTopics()) > maxClaims {
+	if len(req.GetClaims()) > maxClaims || len(req.GetTopics())+len(req.GetRetentions()) > maxClaims {
 		return nil, cluster.Invalid("claims", "must be at most %d claims and topics in one part, are %d and %d",
-			maxClaims, len(req.GetClaims()), len(req.GetTopics()))
+			maxClaims, len(req.GetClaims()), len(req.GetTopics())+len(req.GetRetentions()))
 	}
 	cmd := &storagev1.ClaimPartitions{NodeId: req.GetNodeId(), Incarnation: req.GetIncarnation(), Last: req.GetLast()}
 	for _, k := range req.GetClaims() {
@@ -123,8 +124,11 @@ func (c *Controller) ClaimPartitions(
 		}
 		cmd.Claims = append(cmd.Claims, claim)
 	}
-	for _, t := range req.GetTopics() {
-		cmd.Topics = append(cmd.Topics, fsm.TopicRecord(wire.TopicFromProto(t)))
+	if err := c.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	if err := c.addClaimedTopics(ctx, cmd, req); err != nil {
+		return nil, err
 	}
 	r, err := c.do(ctx, "", cmd)
 	return &planev1.ClaimPartitionsResponse{Revision: uint64(r.Revision)}, err
@@ -142,11 +146,16 @@ func (c *Controller) GetAssignment(
 	}
 	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
 	move := cluster.MoveID(req.GetMoveId())
-	res := &planev1.GetAssignmentResponse{}
+	res := &planev1.GetAssignmentResponse{ClusterId: string(c.cfg.ClusterID)}
 	c.machine.Read(func(r fsm.Reader) {
 		res.Revision = uint64(r.Revision())
 		a, ok := r.Assignment(p)
-		res.UnknownTopic = !ok && r.Restored().Unknown(cluster.Revision(p.Topic))
+		if _, exists := r.Topic(p.Topic); !exists {
+			absence := r.Absence(p.Topic)
+			res.Absence = wire.AbsenceToProto(absence)
+			res.UnknownTopic = absence.Fate == cluster.FateUnrecorded &&
+				r.Restored().Predates(cluster.Revision(p.Topic))
+		}
 		if ok {
 			res.Assignment = wire.AssignmentToProto(a)
 			if n, ok := r.Node(a.Owner); ok {

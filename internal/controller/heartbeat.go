@@ -63,6 +63,9 @@ func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatReques
 		}
 	})
 	switch {
+	case req.GetClusterId() != "" && req.GetClusterId() != string(c.cfg.ClusterID):
+		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s is registered with cluster %s, not %s",
+			id, req.GetClusterId(), c.cfg.ClusterID)
 	case !ok:
 		return nil, cluster.NotFound("node %s is not a member: it never registered, or it was removed", id)
 	case n.Status != cluster.NodeAlive || n.Incarnation != inc:

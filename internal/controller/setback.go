@@ -66,10 +66,18 @@ func (c *Controller) olderCopies() []*storagev1.Command {
 type witness struct {
 	node       cluster.NodeID
 	seen, have cluster.Revision
+	// other is set if the node saw that revision in another restore of this cluster.
+	other cluster.ClusterID
 }
 
 // String says what is wrong and what to do.
 func (w *witness) String() string {
+	if w.other != "" {
+		return fmt.Sprintf("node %s has joined cluster %s, another restore of this one, and has seen revision %d; "+
+			"these controllers began at %d. They refuse all changes, and agents keep serving. If that cluster is in "+
+			"use, stop these controllers. Otherwise save a snapshot, stop them, and restore it with "+
+			"--after-revision %d", w.node, w.other, w.seen, w.have, w.seen)
+	}
 	return fmt.Sprintf("the controllers run on older copies of their data directories: node %s has seen revision %d, "+
 		"and theirs is %d. They refuse all changes, "+
 		"and agents keep serving. Restore the newer directories; if they are lost, save a snapshot, "+
@@ -91,7 +99,7 @@ func (c *Controller) behind(id cluster.NodeID, seen cluster.Revision) error {
 	if seen <= have {
 		return nil
 	}
-	w := &witness{id, seen, have}
+	w := &witness{node: id, seen: seen, have: have}
 	if c.ahead.CompareAndSwap(nil, w) {
 		c.log.Error("the controllers' state was rolled back; refusing all changes", zap.Stringer("reason", w))
 	}

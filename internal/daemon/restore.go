@@ -27,7 +27,7 @@ import (
 const restoringDir = "state.restoring"
 
 // Restore creates a controller's data directory from a backup. After a crash the restore must be run again.
-func Restore(file, dir, name, advertise, backend, operator string) (
+func Restore(file, dir, name, advertise, backend, operator string, after cluster.Revision) (
 	h fsm.BackupHeader, id cluster.ClusterID, restored cluster.Restored, err error,
 ) {
 	f, err := os.Open(file)
@@ -63,7 +63,7 @@ func Restore(file, dir, name, advertise, backend, operator string) (
 	_, err = f.Seek(0, io.SeekStart)
 	if err == nil {
 		h, restored, err = m.Import(f, fsm.Rebirth{
-			Metadata: first.metadata, FirstIndex: first.index, Now: time.Now(),
+			Metadata: first.metadata, FirstIndex: first.index, Now: time.Now(), After: after,
 			Actor: cluster.Actor{Kind: cluster.ActorOperator, Name: operator},
 			Controller: cluster.Controller{
 				Name: cluster.ControllerName(name), RaftID: raftID, Address: advertise,

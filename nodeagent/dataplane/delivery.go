@@ -88,7 +88,7 @@ func (v *Delivery) Next() Step {
 			n := amountOf(v.batch...).records
 			v.d.s.Stats.Discarded.Add(n)
 			v.d.s.log.Warn("records of a deleted topic are dropped", zap.Stringer("partition", v.p),
-				zap.Uint64("records", n))
+				zap.Uint64("records", n), zap.Stringer("evidence", v.d.s.router.mayDrop(v.p)))
 			v.done()
 		case actSend:
 			return Step{Kind: StepAppend, Route: s.route, batch: v.batch}

@@ -92,7 +92,7 @@ func (d *dispatcher) situationOf(p cluster.PartitionID, a attempt) situation {
 	s := situation{now: d.s.deps.Now()}
 	s.route, s.known = d.s.router.Route(p)
 	if !s.known {
-		s.gone = d.s.router.Gone(p.Topic)
+		s.gone = d.s.router.mayDrop(p).Check("the queue") == nil
 		return s
 	}
 	if a.hintEpoch > s.route.Epoch {

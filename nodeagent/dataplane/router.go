@@ -38,6 +38,7 @@ type Router struct {
 		names    map[string]*topicRoutes
 		// restored describes the backup that the controllers were restored from, if any.
 		restored cluster.Restored
+		removals removals
 	}
 }
 
@@ -78,6 +79,7 @@ type assigned struct {
 func NewRouter() *Router {
 	r := &Router{}
 	r.mu.changed = make(chan struct{})
+	r.mu.removals = newRemovals()
 	r.clear()
 	return r
 }
@@ -135,9 +137,11 @@ func (r *Router) fold(c *cluster.Change) {
 	case c.Topic != nil:
 		t := r.entry(c.Topic.ID)
 		t.topic = *c.Topic
+		r.mu.removals.forget(c.Topic.ID)
 		t.wake()
 		r.mu.names[c.Topic.Name] = t
 	case c.TopicRemoved != 0:
+		r.mu.removals.noteDeleted(c.TopicRemoved, fmt.Sprintf("the watch showed it at revision %d", r.mu.revision))
 		if t, ok := r.mu.topics[c.TopicRemoved]; ok {
 			t.wake()
 			delete(r.mu.topics, c.TopicRemoved)
@@ -164,6 +168,9 @@ func (r *Router) fold(c *cluster.Change) {
 		}
 		// If an earlier change in this revision removed the topic, there is nothing to do.
 	case c.Restored != nil:
+		if !c.Restored.Same(r.mu.restored) {
+			r.mu.removals = newRemovals() // a restore can undo a deletion
+		}
 		r.mu.restored = *c.Restored
 	}
 }
@@ -273,7 +280,11 @@ func (r *Router) Addresses() []string {
 func (r *Router) Follows(child, parent cluster.TopicID) bool {
 	t, ok := r.TopicByID(child)
 	if !ok {
-		return !r.Gone(child)
+		if r.Gone(child) {
+			return false
+		}
+		r.missesFollower(child)
+		return true
 	}
 	return t.Follows && t.Parent == parent
 }
@@ -312,14 +323,14 @@ func unknownTopic(rev cluster.Revision, name string) error {
 	return cluster.NoTopic(name)
 }
 
-// Gone reports whether a topic was certainly deleted. Topic IDs are creation revisions, so a topic that is absent at or
-// after that revision was deleted. The exception is a topic newer than the backup that the controllers were restored
-// from; its records are kept.
+// Gone reports whether a topic no longer exists. Topic IDs are creation revisions, so that holds for a topic that is
+// absent at or after that revision, unless a restore may have lost it. Gone does not justify dropping queued records.
 func (r *Router) Gone(id cluster.TopicID) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	_, ok := r.mu.topics[id]
-	return !ok && r.mu.revision >= cluster.Revision(id) && !r.mu.restored.Unknown(cluster.Revision(id))
+	_, deleted := r.mu.removals.deleted[id]
+	return !ok && (deleted || r.mu.revision >= cluster.Revision(id) && !r.mu.restored.Predates(cluster.Revision(id)))
 }
 
 // Route returns a partition's route; false when it is not known.

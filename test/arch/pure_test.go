@@ -17,7 +17,7 @@ func pureFile(f goFile) bool {
 		return false
 	}
 	switch path.Dir(f.path) {
-	case "planner", "transfer/move", "transfer/handoff",
+	case "planner", "transfer/move", "transfer/handoff", "internal/lineage",
 		"internal/controller/snapshot", "internal/controller/drain", "internal/controller/report":
 		return true
 	case "fsm":
@@ -46,7 +46,7 @@ func TestPurePackages(t *testing.T) {
 			t.Errorf("%s in a pure file", v)
 		}
 	}
-	for _, dir := range []string{"planner", "transfer/move", "transfer/handoff", "fsm"} {
+	for _, dir := range []string{"planner", "transfer/move", "transfer/handoff", "fsm", "internal/lineage"} {
 		if !seen[dir] {
 			t.Errorf("no pure file was found in %s", dir)
 		}

@@ -20,6 +20,10 @@ type filter interface {
 // restored says what the state was made from; nothing when it was not restored.
 func restored(r fsm.Reader) []cluster.Change {
 	if from := r.Restored(); from.Base != 0 {
+		if from.Repeated() {
+			// An earlier restore may have lost any older topic. Agents before 0.4 keep only those above From.
+			from.From = 0
+		}
 		return []cluster.Change{{Restored: &from}}
 	}
 	return nil

@@ -18,15 +18,17 @@ const (
 
 // Problems of nodes and their data.
 const (
-	causeNoAgents          Cause = "no_agents"
-	causeDiskHigh          Cause = "disk_high"
-	causeNodeRolledBack    Cause = "node_rolled_back"
-	causeServiceLost       Cause = "service_lost"
-	causeNotSalvaged       Cause = "not_salvaged"
-	causeUnconfirmed       Cause = "unconfirmed"
-	causeFollowerStalled   Cause = "follower_stalled"
-	causeFollowerAhead     Cause = "follower_ahead"
-	causeFollowerColocated Cause = "follower_colocated"
+	causeNoAgents             Cause = "no_agents"
+	causeDiskHigh             Cause = "disk_high"
+	causeNodeRolledBack       Cause = "node_rolled_back"
+	causeServiceLost          Cause = "service_lost"
+	causeNotSalvaged          Cause = "not_salvaged"
+	causeUnconfirmed          Cause = "unconfirmed"
+	causeOrphaned             Cause = "orphaned"
+	causeRetentionUnconfirmed Cause = "retention_unconfirmed"
+	causeFollowerStalled      Cause = "follower_stalled"
+	causeFollowerAhead        Cause = "follower_ahead"
+	causeFollowerColocated    Cause = "follower_colocated"
 )
 
 // Problems of moves and balancing.

@@ -113,7 +113,10 @@ func (s status) checkLiveNodes() {
 		s.addOutages(n)
 		s.checkDiskUsage(n, s.Live.Sessions[n.ID].Report)
 		s.checkRollback(n, s.Live.Sessions[n.ID].Report)
+		s.checkOrphans(n, s.Live.Sessions[n.ID].Report)
+		s.checkRetention(n, s.Live.Sessions[n.ID].Report)
 	}
+	s.checkSuspendedRetention()
 }
 
 const freeSpaceRemedy = "add disks or nodes, or shorten a retention " +

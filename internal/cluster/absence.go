@@ -1,0 +1,65 @@
+package cluster
+
+import (
+	"fmt"
+	"time"
+)
+
+// TopicFate says what became of a topic that does not exist. Its values are those of the API.
+type TopicFate uint8
+
+// The values of TopicFate.
+const (
+	// FateUnrecorded means that nothing proves a deletion: a restore lost the topic, or its tombstone has expired.
+	FateUnrecorded TopicFate = iota
+	// FateDeleted means that a tombstone records the deletion.
+	FateDeleted
+	// FateReleased means that a tombstone records that the topic was released with its files.
+	FateReleased
+	// FatePresumedDeleted means that the topic predates tombstones, in a cluster that was never restored.
+	FatePresumedDeleted
+)
+
+// Absence is what the controllers know about a topic that does not exist. The zero value allows no deletion.
+type Absence struct {
+	Fate TopicFate
+	// Name, CreatedAt and Revision come from the tombstone, if there is one. Revision removed the topic.
+	Name      string
+	CreatedAt time.Time
+	Revision  Revision
+}
+
+// AllowsDeletion reports whether the topic's data may be deleted without an operator's command.
+func (a Absence) AllowsDeletion() bool { return a.Fate == FateDeleted || a.Fate == FatePresumedDeleted }
+
+// Of returns a if it applies to the topic that a node remembers, and otherwise the zero value. Controllers that were
+// rolled back can give one ID to two topics. A zero t means that the node remembers only the ID.
+func (a Absence) Of(t Topic) Absence {
+	if !a.CreatedAt.IsZero() && !t.CreatedAt.IsZero() && !a.CreatedAt.Equal(t.CreatedAt) {
+		return Absence{}
+	}
+	return a
+}
+
+// String describes the evidence for an operator.
+func (a Absence) String() string {
+	switch a.Fate {
+	case FateDeleted:
+		return fmt.Sprintf("topic %s was deleted at revision %d", a.Name, a.Revision)
+	case FateReleased:
+		return fmt.Sprintf("topic %s was released at revision %d", a.Name, a.Revision)
+	case FatePresumedDeleted:
+		return "the topic does not exist, and the cluster was never restored"
+	}
+	return "the topic does not exist, but no deletion is recorded"
+}
+
+// Predates reports whether an ID was issued before the restore. The restored state's lack of such an ID proves
+// nothing: an earlier restore may have brought back what the backup had deleted.
+func (r Restored) Predates(id Revision) bool { return id < r.Base }
+
+// Repeated reports whether the backup came from a cluster that had itself been restored.
+func (r Restored) Repeated() bool { return len(r.Predecessors) > 1 }
+
+// Same reports whether two records describe the same restore.
+func (r Restored) Same(other Restored) bool { return r.Base == other.Base && r.At.Equal(other.At) }

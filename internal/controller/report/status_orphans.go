@@ -1,0 +1,75 @@
+package report
+
+import (
+	"fmt"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const nextCopies = "naradctl-plane cluster partition copies"
+
+// checkOrphans reports the data that a node keeps although its topic does not exist.
+func (s status) checkOrphans(n cluster.Node, r *planev1.HeartbeatRequest) {
+	for _, o := range r.GetOrphans() {
+		c := o.GetCopy()
+		name := cluster.FormatPartition(c.GetPartition().GetTopic(), c.GetPartition().GetIndex())
+		next := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s --copy %d",
+			name, n.ID, c.GetIdentity())
+		kept := fmt.Sprintf("node %s keeps %s of %s in %s: %s", n.ID, humanize.IBytes(c.GetBytes()), name,
+			c.GetDirectory(), c.GetReason())
+		var f *planev1.StatusFinding
+		if o.GetReleased() {
+			f = s.note("%s; this copy is outdated, and \"%s\" deletes it", kept, next)
+		} else {
+			f = s.add(degraded, causeOrphaned, next, "%s; start any node that has not reported since a restore, "+
+				"and discard the data only if the topic was deleted", kept)
+		}
+		f.Node = string(n.ID)
+	}
+	if more := int(r.GetOrphanCount()) - len(r.GetOrphans()); more > 0 {
+		s.note("node %s keeps %s of topics that do not exist (see: %s)", n.ID,
+			english.Plural(more, "more copy", "more copies"), nextCopies)
+	}
+}
+
+// checkRetention reports a node that expires records although it cannot confirm their retention.
+func (s status) checkRetention(n cluster.Node, r *planev1.HeartbeatRequest) {
+	count := int(r.GetUnconfirmedRetentions())
+	if count == 0 {
+		return
+	}
+	next, remedy := nextMembers, "check that its agent reaches the controllers"
+	if id := s.firstUnclaimed(); id != "" {
+		next = reviewLossCommand(id)
+		remedy = fmt.Sprintf("start node %s, which may know a longer one, or forget it if its host is gone", id)
+	}
+	f := s.add(degraded, causeRetentionUnconfirmed, next, "node %s's disk is nearly full, so it expires records of %s "+
+		"by the last retention that it had confirmed: %s", n.ID, english.Plural(count, "topic", ""), remedy)
+	f.Node = string(n.ID)
+}
+
+// checkSuspendedRetention explains why records outlive their retention after a restore.
+func (s status) checkSuspendedRetention() {
+	id := s.firstUnclaimed()
+	for _, t := range s.Topics {
+		if id != "" && t.Retention > 0 {
+			s.note("retention is suspended until node %s has reported or is forgotten: it may know a longer "+
+				"retention than the backup", id)
+			return
+		}
+	}
+}
+
+// firstUnclaimed returns a node that has not reported since the restore, or "".
+func (s status) firstUnclaimed() cluster.NodeID {
+	for _, n := range s.Nodes {
+		if n.Unclaimed {
+			return n.ID
+		}
+	}
+	return ""
+}

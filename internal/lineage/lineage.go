@@ -1,0 +1,187 @@
+// Package lineage decides how an agent follows its controllers through restores: which cluster's state it may apply,
+// and which retention it may enforce.
+//
+// Every restore creates a cluster whose revisions begin above those of all earlier ones. An agent only moves forward in
+// that order, among the clusters that share its origin. The package is pure: the agent stores the [Memory].
+package lineage
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// Memory is what an agent knows about restores. It must be durable before the agent acts on the input that changed it.
+// The zero value belongs to a new data directory.
+type Memory struct {
+	// Origin is the cluster that all restores descend from. The agent joined Cluster at revision Joined.
+	Origin, Cluster cluster.ClusterID
+	Joined          cluster.Revision
+	// Base is the first revision of the latest restore that the agent has seen, and Before the last revision that it
+	// had seen until then.
+	Base, Before cluster.Revision
+	// Waiting is set from that restore until all nodes have reported. Until then a topic's retention may be the
+	// backup's, and any node may know a longer one.
+	Waiting bool
+	// Retentions holds the last confirmed retention of each topic while Waiting.
+	Retentions map[cluster.TopicID]time.Duration
+	// Shortened holds the topics whose retention an operator has shortened while Waiting, which confirms it.
+	Shortened map[cluster.TopicID]bool
+}
+
+// View is the part of an agent's view that the decisions depend on.
+type View struct {
+	Revision cluster.Revision
+	Restored cluster.Restored
+	Nodes    map[cluster.NodeID]cluster.Node
+	Topics   map[cluster.TopicID]cluster.Topic
+	// Unlisted marks the Topics that the controllers do not have.
+	Unlisted map[cluster.TopicID]bool
+}
+
+// Join records that a cluster has registered the agent. It reports whether m has changed.
+func (m *Memory) Join(id cluster.ClusterID, predecessors []cluster.ClusterID, revision cluster.Revision) bool {
+	if id == m.Cluster {
+		return false
+	}
+	m.Origin, m.Cluster, m.Joined = id, id, revision
+	if len(predecessors) > 0 {
+		m.Origin = predecessors[0]
+	}
+	return true
+}
+
+// Prior returns the revision above which another cluster must begin for the agent to join it.
+func (m *Memory) Prior(v View) cluster.Revision {
+	if m.Base > m.Joined {
+		return m.Base - 1 // the view is from a restore that Accepts has admitted, and that is yet to be joined
+	}
+	return max(m.Joined, v.Revision)
+}
+
+// Seen returns revisions at which the agent knew the topics of its view. A restored cluster uses the highest that
+// precedes it.
+func (m *Memory) Seen(v View) []uint64 {
+	return []uint64{uint64(m.Before), uint64(m.Base), uint64(v.Revision)}
+}
+
+// Accepts reports whether a snapshot may replace the view. leased means that the agent's cluster is renewing its lease.
+func (m *Memory) Accepts(v View, snapshot []cluster.Change, leased bool) bool {
+	next := restoreOf(snapshot)
+	switch {
+	case m.Origin == "":
+		return true
+	case next.Base < m.Base:
+		return false
+	case next.Same(v.Restored):
+		return true
+	case leased && next.Base > m.Joined:
+		return false // the agent's own cluster is alive, so this one may be a drill
+	}
+	return next.Base > v.Revision && slices.Contains(next.Predecessors, m.Origin)
+}
+
+func restoreOf(snapshot []cluster.Change) cluster.Restored {
+	for _, c := range snapshot {
+		if c.Restored != nil {
+			return *c.Restored
+		}
+	}
+	return cluster.Restored{}
+}
+
+// Observe takes an event of the node's watch before it is applied to v. It reports whether m has changed.
+func (m *Memory) Observe(v View, reset bool, changes []cluster.Change) (changed bool) {
+	if reset {
+		if next := restoreOf(changes); next.Base != m.Base && !next.Same(v.Restored) {
+			m.beginWaiting(v, next.Base)
+			return true
+		}
+		return false
+	}
+	for _, c := range changes {
+		if c.Topic == nil || !m.Waiting {
+			continue
+		}
+		old, known := v.Topics[c.Topic.ID]
+		// Claims only ever extend the retention of a topic that exists, so this is an operator's command.
+		if known && !v.Unlisted[old.ID] && old.RetainsLongerThan(*c.Topic) {
+			m.Retentions[old.ID], m.Shortened[old.ID], changed = c.Topic.Retention, true, true
+		}
+	}
+	return changed
+}
+
+func (m *Memory) beginWaiting(v View, base cluster.Revision) {
+	retentions := map[cluster.TopicID]time.Duration{}
+	for id, t := range v.Topics {
+		if _, remembered := m.Retentions[id]; remembered || m.settled(id) {
+			retentions[id] = m.Remembered(t).Retention
+		}
+	}
+	for id, retention := range m.Retentions {
+		if _, ok := retentions[id]; !ok {
+			retentions[id] = retention
+		}
+	}
+	m.Before, m.Base, m.Waiting = max(v.Revision, m.Base), base, base != 0
+	m.Retentions, m.Shortened = retentions, map[cluster.TopicID]bool{}
+}
+
+// Settle ends the wait once v shows that all nodes have reported. It reports whether m has changed.
+func (m *Memory) Settle(v View, self cluster.NodeID) (changed bool) {
+	if _, member := v.Nodes[self]; !m.Waiting || !member || v.Restored.Base != m.Base {
+		return false
+	}
+	for n := range maps.Values(v.Nodes) {
+		if n.Unclaimed {
+			return false
+		}
+	}
+	m.Waiting, m.Retentions, m.Shortened = false, nil, nil
+	return true
+}
+
+// settled reports whether the view's retention of a topic is known not to be a backup's.
+func (m *Memory) settled(id cluster.TopicID) bool {
+	return !m.Waiting || cluster.Revision(id) > m.Base || m.Shortened[id]
+}
+
+// Remembered returns t with the last confirmed retention, if a restore has replaced that with a shorter one.
+func (m *Memory) Remembered(t cluster.Topic) cluster.Topic {
+	before := t
+	if retention, ok := m.Retentions[t.ID]; ok && !m.settled(t.ID) {
+		before.Retention = retention
+	}
+	if before.RetainsLongerThan(t) {
+		return before
+	}
+	return t
+}
+
+// Conditions are the facts about an agent's process that decide which retention applies.
+type Conditions struct {
+	// Current means that this process has registered and has applied a snapshot of the controllers' state.
+	Current bool
+	// NearlyFull means that the disk needs the space of expired records.
+	NearlyFull bool
+}
+
+// Retention returns the retention to enforce for a topic of v; zero keeps all records. unconfirmed means that it is
+// only the last confirmed one, which applies because the disk is nearly full.
+//
+// Invariant I9: records expire only by a retention that was confirmed since the agent started and since the last
+// restore. The exception never uses a retention that only a backup states.
+func (m *Memory) Retention(v View, id cluster.TopicID, c Conditions) (retention time.Duration, unconfirmed bool) {
+	t := v.Topics[id]
+	if c.Current && v.Revision >= m.Joined && m.settled(id) && !v.Unlisted[id] {
+		return t.Retention, false
+	}
+	if _, remembered := m.Retentions[id]; !c.NearlyFull || !remembered && !m.settled(id) {
+		return 0, false
+	}
+	retention = m.Remembered(t).Retention
+	return retention, retention > 0
+}
