@@ -107,9 +107,12 @@ func freezesWhileFenced(t *trial, ctx context.Context) error {
 	return t.whileFenced(func() error { return inOrder(ctx, t.halt, t.refusesWrites("frozen")) })
 }
 
+// fencedSuffix names the place of a fenced directory's files.
+const fencedSuffix = ".away"
+
 // whileFenced calls fn while the directory is replaced with a plain file, which is how the agent fences it.
 func (t *trial) whileFenced(fn func() error) error {
-	away := t.p.Directory + ".away"
+	away := t.p.Directory + fencedSuffix
 	if err := os.Rename(t.p.Directory, away); err != nil {
 		return err
 	}

@@ -103,6 +103,8 @@ type warmTrial struct {
 	source, standby     *trial
 	driver, destination driver.Replicator
 	final               driver.Final
+	// inventory is nil if the driver has none.
+	inventory *[]byte
 }
 
 // afterCutover replicates the partition under writes, cuts over and calls fn. It always cleans up, and verifies that
@@ -191,6 +193,37 @@ func (w *warmTrial) prove(ctx context.Context) error {
 	return w.source.do(ctx, func(ctx context.Context) error { return w.destination.Prove(ctx, w.standby.p, w.final) })
 }
 
+func (w *warmTrial) takeInventory(ctx context.Context) error {
+	d, ok := w.destination.(driver.Auditor)
+	if !ok {
+		return nil
+	}
+	return w.source.do(ctx, func(ctx context.Context) error {
+		inventory, err := d.Inventory(ctx, w.standby.p)
+		if errors.Is(err, errors.ErrUnsupported) {
+			return nil
+		}
+		w.inventory = &inventory
+		return err
+	})
+}
+
+// audit must run while the source is fenced.
+func (w *warmTrial) audit(ctx context.Context) error {
+	d, ok := w.driver.(driver.Auditor)
+	if !ok || w.inventory == nil {
+		return nil
+	}
+	return w.source.do(ctx, func(ctx context.Context) error {
+		fenced := driver.Partition{Name: w.source.p.Name, Directory: w.source.p.Directory + fencedSuffix}
+		differences, err := d.Audit(ctx, fenced, *w.inventory)
+		if err == nil && len(differences) > 0 {
+			err = fmt.Errorf("the audit of the move has failed: %s: %s", differences[0].Item, differences[0].Detail)
+		}
+		return err
+	})
+}
+
 func (w *warmTrial) stopReplication(ctx context.Context) error {
 	return w.source.do(ctx, func(ctx context.Context) error { return w.driver.StopReplication(ctx, w.source.p) })
 }
@@ -199,10 +232,11 @@ func (w *warmTrial) stopReplication(ctx context.Context) error {
 func (w *warmTrial) promote(ctx context.Context, beforeOpen ...func(context.Context) error) error {
 	t, standby := w.source, w.standby
 	linger := func(ctx context.Context) error { return wait(ctx, frozenFor) }
-	if err := inOrder(ctx, w.prove, standby.refusesWrites("proven"), linger, t.refusesWrites("frozen")); err != nil {
+	err := inOrder(ctx, w.prove, w.takeInventory, standby.refusesWrites("proven"), linger, t.refusesWrites("frozen"))
+	if err != nil {
 		return err
 	}
-	if err := t.whileFenced(func() error { return inOrder(ctx, t.close, w.stopReplication) }); err != nil {
+	if err := t.whileFenced(func() error { return inOrder(ctx, t.close, w.stopReplication, w.audit) }); err != nil {
 		return err
 	}
 	if err := inOrder(ctx, append(beforeOpen, standby.reopen, standby.reopen)...); err != nil {

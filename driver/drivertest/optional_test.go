@@ -1,6 +1,7 @@
 package drivertest_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net/http/httptest"
@@ -45,6 +46,24 @@ func (f *flawedReplicator) Cutover(ctx context.Context, p driver.Partition) (dri
 	return final, err
 }
 
+func (f *flawedReplicator) Inventory(_ context.Context, p driver.Partition) ([]byte, error) {
+	switch f.flaw {
+	case "none":
+		return os.ReadFile(filepath.Join(p.Directory, linestore.DataFile))
+	case "raises false alarms":
+		return nil, nil
+	}
+	return nil, errors.ErrUnsupported
+}
+
+func (f *flawedReplicator) Audit(_ context.Context, p driver.Partition, inventory []byte) ([]driver.Difference, error) {
+	data, err := os.ReadFile(filepath.Join(p.Directory, linestore.DataFile))
+	if err != nil || bytes.Equal(data, inventory) {
+		return nil, err
+	}
+	return []driver.Difference{{Item: "lines", Detail: "differ"}}, nil
+}
+
 func (f *flawedReplicator) Probe(ctx context.Context, p driver.Partition) error {
 	if f.flaw == "always healthy" {
 		return nil
@@ -62,6 +81,7 @@ func TestOptionalChecks(t *testing.T) {
 		"promotes early":       "acknowledged by a proven partition",
 		"loses the tail":       "acknowledged writes are missing",
 		"keeps writing":        "acknowledged by a frozen partition",
+		"raises false alarms":  "the audit of the move has failed: lines: differ",
 		"always healthy":       "the probe of a closed partition succeeded",
 	} {
 		t.Run(flaw, func(t *testing.T) {

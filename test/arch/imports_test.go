@@ -125,8 +125,9 @@ var allowed = map[string][]string{
 		"internal/drivers/redis"},
 	"internal/drivers/dbhost": {"internal/host/textfile", "driver", "internal/backoff", "internal/host/atomicfile",
 		"internal/host/subprocess", "internal/host/users"},
-	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace"},
-	"internal/drivers/redis":      {"driver", "internal/drivers/dbhost"},
+	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace",
+		"internal/host/fstree"},
+	"internal/drivers/redis": {"driver", "internal/drivers/dbhost"},
 	// Files that the CLI writes.
 	"internal/host/atomicfile": {},
 	"internal/rpc/pki": {"internal/host/textfile", "internal/cluster", "internal/config",

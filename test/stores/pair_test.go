@@ -2,6 +2,7 @@ package stores
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"os/exec"
 	"path/filepath"
@@ -172,12 +173,25 @@ func (s *side) cutover() driver.Final {
 // takeOver completes the warm move that follow began.
 func (s *side) takeOver(source *side) {
 	s.t.Helper()
+	equal(s.t, "the audit's differences", s.takeOverAndAudit(source), "[]")
+}
+
+// takeOverAndAudit is takeOver, and returns the differences that the audit finds.
+func (s *side) takeOverAndAudit(source *side) string {
+	s.t.Helper()
 	final := source.cutover()
 	equal(s.t, "fallback", final.Fallback, "")
 	must(s.t, s.driver.Prove(s.ctx, s.p, final))
+	start := time.Now()
+	inventory, err := s.driver.Inventory(s.ctx, s.p)
+	must(s.t, err)
+	s.t.Logf("an inventory of %d bytes took %s", len(inventory), time.Since(start))
 	s.open()
 	must(s.t, source.driver.Close(s.ctx, source.p))
 	must(s.t, source.driver.StopReplication(s.ctx, source.p))
+	differences, err := source.driver.Audit(s.ctx, source.p, inventory)
+	must(s.t, err)
+	return fmt.Sprint(differences)
 }
 
 // copyFrom performs a file move.

@@ -18,6 +18,7 @@ type Driver interface {
 	driver.Driver
 	driver.Replicator
 	driver.Prober
+	driver.Auditor
 }
 
 var constructors = map[string]func(dbhost.Host) Driver{

@@ -70,6 +70,7 @@ type instance struct {
 	// savesBefore is the rdb_saves counter before the snapshot that replaces a temporary append-only file.
 	savesBefore string
 	relay       *dbhost.Relay
+	inventory   *inventory // of the standby that was proven last
 }
 
 // The library would print every failed connection attempt. The driver returns these as errors.

@@ -35,11 +35,13 @@ type spec struct {
 	HasDump bool `json:"has_dump"`
 	// Files are the TLS files inside the data directory, by relative path.
 	Files map[string][]byte `json:"files,omitempty"`
+	// Census is exact only in the result of Cutover.
+	Census census `json:"census,omitempty"`
 }
 
 func (s *server) encodeSpec(info settings) ([]byte, error) {
 	out := spec{State: s.state, User: s.account.Name, Login: s.client.login, Memory: info.number("used_memory"),
-		Clock: time.Now(), HasDump: dbhost.Exists(s.dump()), Files: map[string][]byte{}}
+		Clock: time.Now(), HasDump: dbhost.Exists(s.dump()), Files: map[string][]byte{}, Census: censusOf(info)}
 	out.State.Settings, out.State.Undo = s.original(), nil
 	for name := range s.Settings {
 		relative, inside := strings.CutPrefix(s.path(name), s.Dir+"/")

@@ -142,9 +142,11 @@ func (d *Driver) Prove(ctx context.Context, p driver.Partition, final driver.Fin
 		return err
 	}
 	m.closeRelay()
-	if _, err := s.client.await(ctx, "the standby to detach", holdsFinal); err != nil {
+	info, err := s.client.await(ctx, "the standby to detach", holdsFinal)
+	if err != nil {
 		return err
 	}
+	m.inventory = &inventory{Source: source.Census, Standby: censusOf(info)}
 	if err := s.applyChanges(ctx, source); err != nil {
 		return fmt.Errorf("apply the configuration that changed during the move: %w", err)
 	}
