@@ -125,7 +125,7 @@ func (l *Log) await(ctx context.Context, req *appendReq) (cluster.Offset, error)
 			l.flush()
 			<-l.write
 		case <-ctx.Done():
-			if l.withdraw(req) {
+			if l.queue.withdraw(req) {
 				req.recs = nil
 				l.store.appendReqs.Put(req)
 				return 0, ctx.Err()
@@ -152,52 +152,12 @@ func finish(reqs []*appendReq, first cluster.Offset, err error) {
 	}
 }
 
-// withdraw removes req from the queue. It returns false if another goroutine has already taken it.
-func (l *Log) withdraw(req *appendReq) bool {
-	l.queue.Lock()
-	defer l.queue.Unlock()
-	for i, r := range l.queue.reqs {
-		if r == req {
-			l.queue.reqs = append(l.queue.reqs[:i:i], l.queue.reqs[i+1:]...)
-			l.queue.bytes -= req.bytes
-			return true
-		}
-	}
-	return false
-}
-
-// take removes the next batch from the queue. The batch is empty if a freeze, a close or another writer emptied the
-// queue first.
-func (l *Log) take() (batch []*appendReq, bytes int) {
-	l.queue.Lock()
-	defer l.queue.Unlock()
-	n := 0
-	for n < len(l.queue.reqs) && (n == 0 || bytes+l.queue.reqs[n].bytes <= maxBatchBytes) {
-		bytes += l.queue.reqs[n].bytes
-		n++
-	}
-	batch = l.queue.reqs[:n:n]
-	l.queue.reqs = l.queue.reqs[n:]
-	if len(l.queue.reqs) == 0 {
-		l.queue.reqs = nil
-	}
-	l.queue.bytes -= bytes
-	return batch, bytes
-}
-
-// drainQueueLocked empties the queue. The caller must finish the returned requests.
-func (l *Log) drainQueueLocked() []*appendReq {
-	reqs := l.queue.reqs
-	l.queue.reqs, l.queue.bytes = nil, 0
-	return reqs
-}
-
 // flush writes, syncs and acknowledges the next batch. The caller holds the write lock.
 //
 // flush need not check for a freeze. A freeze empties the queue and makes enqueue fail, so any batch taken here was
 // accepted before it, and the freeze waits for the write lock.
 func (l *Log) flush() {
-	batch, bytes := l.take()
+	batch, bytes := l.queue.take()
 	if len(batch) == 0 {
 		return
 	}
@@ -213,7 +173,7 @@ func (l *Log) flush() {
 	}
 	l.store.files.writing <- struct{}{}
 	defer func() { <-l.store.files.writing }()
-	defer l.releaseFile()
+	defer l.active.release(l.store.files)
 	if err := l.prepare(); err != nil {
 		l.reportIO(err)
 		finish(batch, 0, fmt.Errorf("append to partition %s: %w", l.p, err))
@@ -258,8 +218,8 @@ func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 	run := *g.run
 	run.Add(buf) // hash first, because vfs.File may modify buf
 	ev := faults.Event{TopicID: uint64(l.p.Topic), Index: l.p.Index}
-	l.tailLeft = true
-	if _, err := l.file.WriteAt(buf, g.size); err != nil {
+	l.active.tailLeft = true
+	if _, err := l.active.file.WriteAt(buf, g.size); err != nil {
 		return 0, l.failed(fmt.Errorf("append to partition %s: write: %w", l.p, err))
 	}
 	ev.Point = faults.AppendWritten
@@ -267,20 +227,20 @@ func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 		return 0, l.failed(err)
 	}
 	l.store.served()
-	if err := l.file.SyncData(); err != nil {
+	if err := l.active.file.SyncData(); err != nil {
 		return 0, l.failed(fmt.Errorf("append to partition %s: sync: %w", l.p, err))
 	}
-	if l.newFile {
+	if l.active.isNew {
 		if err := syncDir(l.store.fs, l.dir); err != nil {
 			return 0, l.failed(fmt.Errorf("append to partition %s: %w", l.p, err))
 		}
-		l.newFile = false
+		l.active.isNew = false
 	}
 	ev.Point = faults.AppendSynced
 	if err := faults.Hit(ev); err != nil {
 		return 0, l.failed(err)
 	}
-	l.tailLeft = false
+	l.active.tailLeft = false
 	// Invariant I10: check the lease after the sync. A source that was suspended during the sync must not acknowledge
 	// records that a promoted destination cannot have.
 	leased := l.leased()
@@ -294,7 +254,7 @@ func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 		l.view.hwm = off
 		l.wake()
 	} else {
-		l.view.hidden, l.view.shape = true, seq
+		l.view.hidden, l.view.structuralSeq = true, seq
 	}
 	l.view.Unlock()
 	if leased {

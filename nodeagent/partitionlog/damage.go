@@ -94,7 +94,7 @@ func (l *Log) damage(e *cluster.Error) error {
 	if first {
 		l.queue.damage = e
 	}
-	reqs := l.drainQueueLocked()
+	reqs := l.queue.drainLocked()
 	l.queue.Unlock()
 	finish(reqs, 0, e)
 	if first {

@@ -20,18 +20,3 @@ type descriptors struct {
 func newDescriptors(limit int) descriptors {
 	return descriptors{idle: make(chan struct{}, limit/2), writing: make(chan struct{}, max(limit/4, 1))}
 }
-
-// releaseFile closes the active segment unless the log may keep it open. Opening it again costs far less than the
-// sync of an append, so no recency is tracked. The caller holds the write lock.
-func (l *Log) releaseFile() {
-	if l.file == nil || l.keepsFile {
-		return
-	}
-	select {
-	case l.store.files.idle <- struct{}{}:
-		l.keepsFile = true
-	default:
-		_ = l.file.Close() // its content is synced, or will be cut
-		l.file = nil
-	}
-}

@@ -78,7 +78,7 @@ func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 		return frozenError(l.p, *t)
 	}
 	l.queue.filling = true
-	reqs := l.drainQueueLocked()
+	reqs := l.queue.drainLocked()
 	l.queue.Unlock()
 	finish(reqs, 0, l.fillingError())
 	defer l.resumeFill() // allows appends again if the fill was not recorded
@@ -94,7 +94,7 @@ func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 	}
 	return l.save(l.changedState(func() {
 		f.At = l.view.hwm
-		l.setGroupLocked(f.String(), position{used: l.view.written})
+		l.view.setGroup(f.String(), position{used: l.view.written})
 	}))
 }
 
@@ -121,7 +121,7 @@ func (l *Log) AppendFill(ctx context.Context, recs []store.Record) error {
 // must be durable before its records are, because recovery uses it to tell which records were restored.
 func (l *Log) saveStructural() error {
 	l.view.RLock()
-	seq := l.view.shape
+	seq := l.view.structuralSeq
 	l.view.RUnlock()
 	return l.save(seq)
 }
@@ -134,9 +134,9 @@ func (l *Log) SkipFill(n uint64) error {
 		return nil
 	}
 	return l.save(l.changedState(func() {
-		l.forgetLocked(f.String())
+		l.view.deleteGroup(f.String())
 		f.From += cluster.Offset(min(n, uint64(f.Until-f.From)-restored))
-		l.setGroupLocked(f.String(), position{used: l.view.written})
+		l.view.setGroup(f.String(), position{used: l.view.written})
 	}))
 }
 

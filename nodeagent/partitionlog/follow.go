@@ -103,16 +103,16 @@ func (l *Log) Follow(m Mark) error {
 		marks = l.marksLocked()
 		for i, old := range marks {
 			if old.At >= m.At || i < len(marks)-maxMarks {
-				l.forgetLocked(old.String())
+				l.view.deleteGroup(old.String())
 			}
 		}
-		l.setGroupLocked(m.String(), position{used: l.view.written})
+		l.view.setGroup(m.String(), position{used: l.view.written})
 	}))
 	if err != nil { // roll back, so that a retry saves the mark again before appending
 		l.changedState(func() {
-			l.forgetLocked(m.String())
+			l.view.deleteGroup(m.String())
 			for _, old := range marks {
-				l.setGroupLocked(old.String(), position{used: l.view.written})
+				l.view.setGroup(old.String(), position{used: l.view.written})
 			}
 		})
 	}
@@ -188,7 +188,7 @@ func (l *Log) Hold(follower cluster.TopicID, from cluster.Offset) error {
 		l.view.Unlock()
 		return nil
 	}
-	l.setGroupLocked(name, position{offset: from, used: l.view.written})
+	l.view.setGroup(name, position{offset: from, used: l.view.written})
 	l.view.seq++
 	seq := l.view.seq
 	l.view.Unlock()
@@ -206,7 +206,7 @@ func (l *Log) lowestHold() (from cluster.Offset, any bool) {
 			continue
 		}
 		if !l.store.opts.Follows(id, l.p.Topic) {
-			l.forgetLocked(name)
+			l.view.deleteGroup(name)
 			l.view.seq++ // persisted by the next save
 			continue
 		}

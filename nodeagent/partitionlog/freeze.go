@@ -64,7 +64,7 @@ func (l *Log) freeze(ctx context.Context, token store.FreezeToken) error {
 	}
 	mine := &token
 	l.queue.frozen = mine
-	reqs := l.drainQueueLocked()
+	reqs := l.queue.drainLocked()
 	l.queue.Unlock()
 	finish(reqs, 0, frozenError(l.p, token))
 

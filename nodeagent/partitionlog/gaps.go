@@ -75,13 +75,13 @@ func (l *Log) addGapLocked(g gap) {
 	count := len(gaps)
 	for _, old := range gaps {
 		if old.From <= g.To && g.From <= old.To {
-			l.forgetLocked(old.String())
+			l.view.deleteGroup(old.String())
 			g = gap{cluster.OffsetRange{From: min(old.From, g.From), To: max(old.To, g.To)}, max(old.newest, g.newest)}
 			count--
 		}
 	}
 	if count < maxGaps {
-		l.setGroupLocked(g.String(), position{used: l.view.written})
+		l.view.setGroup(g.String(), position{used: l.view.written})
 	}
 }
 
@@ -151,7 +151,7 @@ func (l *Log) expireGapsLocked(start cluster.Offset) {
 	for _, name := range names {
 		if n, ok := parseNotice(name); ok {
 			if _, exists := l.view.groups[n.group]; !exists {
-				l.forgetLocked(name)
+				l.view.deleteGroup(name)
 			}
 		}
 	}
@@ -160,7 +160,7 @@ func (l *Log) expireGapsLocked(start cluster.Offset) {
 		if g.From >= start {
 			break
 		}
-		l.forgetLocked(g.String())
+		l.view.deleteGroup(g.String())
 		if g.To > start {
 			l.addGapLocked(gap{cluster.OffsetRange{From: start, To: g.To}, g.newest})
 		}
@@ -169,7 +169,7 @@ func (l *Log) expireGapsLocked(start cluster.Offset) {
 			// Notes count as groups, so notices must leave room for new groups.
 			if from, _ := at.acked.Next(max(g.From, at.offset), to); from < to && len(l.view.groups) < MaxGroups/2 {
 				n := notice{cluster.OffsetRange{From: from, To: to}, name}
-				l.setGroupLocked(n.String(), position{used: l.view.written})
+				l.view.setGroup(n.String(), position{used: l.view.written})
 			}
 		}
 	}
@@ -181,7 +181,7 @@ func (l *Log) TakeExpiredGaps(group string) (lost cluster.OffsetRanges) {
 	l.view.Lock()
 	for name := range l.view.groups {
 		if n, ok := parseNotice(name); ok && n.group == group {
-			l.forgetLocked(name)
+			l.view.deleteGroup(name)
 			l.view.seq++
 			lost = append(lost, n.OffsetRange)
 		}

@@ -36,20 +36,32 @@ func (g position) idleAt(at time.Duration) time.Duration {
 	return (g.idle + max(at-g.used, 0)) / time.Minute * time.Minute
 }
 
-func (l *Log) setGroupLocked(name string, g position) {
-	l.view.ranges += len(g.acked) - len(l.view.groups[name].acked)
-	l.view.groups[name] = g
+// groupTable holds a log's consumer groups and notes. It is guarded by the view lock.
+type groupTable struct {
+	groups map[string]position
+	// ranges is the total number of out-of-order acknowledged ranges in all groups.
+	ranges int
+}
+
+func (t *groupTable) setGroup(name string, g position) {
+	t.ranges += len(g.acked) - len(t.groups[name].acked)
+	t.groups[name] = g
+}
+
+func (t *groupTable) deleteGroup(name string) {
+	t.ranges -= len(t.groups[name].acked)
+	delete(t.groups, name)
 }
 
 // restoreGroups loads the groups from a state file. recoverEnds clamps them once the log's bounds are known.
 func (l *Log) restoreGroups(st *state) {
 	for _, g := range st.Groups {
-		l.setGroupLocked(g.Group, position{offset: g.Offset, used: l.view.written})
+		l.view.setGroup(g.Group, position{offset: g.Offset, used: l.view.written})
 	}
 	for _, more := range st.Progress {
 		if g, ok := l.view.groups[more.Group]; ok {
 			g.acked, g.idle = more.Acked, more.Idle
-			l.setGroupLocked(more.Group, g)
+			l.view.setGroup(more.Group, g)
 		}
 	}
 }
@@ -120,7 +132,7 @@ func (l *Log) Commit(group string, off cluster.Offset, acked cluster.OffsetRange
 	// Call save even if the position is unchanged, because an earlier commit of it may not be durable yet.
 	seq := l.view.seq
 	if !ok || g.offset > old.offset || g.offset == old.offset && !slices.Equal(g.acked, old.acked) {
-		l.setGroupLocked(group, g)
+		l.view.setGroup(group, g)
 		l.view.seq++
 		seq = l.view.seq
 	}
@@ -159,12 +171,7 @@ func (l *Log) DeleteGroup(group string) (bool, error) {
 	if _, _, ok := l.Position(group); !ok {
 		return false, nil
 	}
-	return true, l.save(l.changedState(func() { l.forgetLocked(group) }))
-}
-
-func (l *Log) forgetLocked(group string) {
-	l.view.ranges -= len(l.view.groups[group].acked)
-	delete(l.view.groups, group)
+	return true, l.save(l.changedState(func() { l.view.deleteGroup(group) }))
 }
 
 // Group describes a consumer group.
@@ -225,7 +232,7 @@ func (l *Log) expireGroups(after time.Duration) error {
 	for name, g := range l.view.groups {
 		if g.idleAt(now) >= after && !isNote(name) {
 			expired = append(expired, name)
-			l.forgetLocked(name)
+			l.view.deleteGroup(name)
 		}
 	}
 	if len(expired) == 0 && (len(l.view.groups) == 0 || now-l.view.written < max(after/100, time.Minute)) {
@@ -235,7 +242,7 @@ func (l *Log) expireGroups(after time.Duration) error {
 	l.view.seq++
 	seq := l.view.seq
 	if len(expired) > 0 {
-		l.view.shape = seq
+		l.view.structuralSeq = seq
 	}
 	l.view.Unlock()
 	if len(expired) > 0 {

@@ -5,8 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -23,68 +21,47 @@ type Log struct {
 	// write is the write lock, a one-slot semaphore that guards changes to the segment files. Closing the log takes it
 	// permanently and closes ended.
 	write, ended chan struct{}
-	// These fields are guarded by the write lock. file is the active segment's file, or nil until it is needed. newFile
-	// means that its directory entry is not durable yet. tailLeft means that the file may hold bytes beyond the
-	// segment's size, and cutSeq is the state change that must be durable before they are cut off.
-	file     vfs.File
-	newFile  bool
-	tailLeft bool
-	cutSeq   uint64
-	// keepsFile means that the log holds a token of descriptors.idle. It is guarded by the write lock.
-	keepsFile bool
-	// expired holds the segments before the log start whose files still exist, and expiredSeq the state change that
-	// must be durable before they are deleted. Both are guarded by the write lock.
-	expired    []*segment
-	expiredSeq uint64
+	// active and expired are guarded by the write lock.
+	active  activeFile
+	expired expiredFiles
+
+	queue appendQueue
+	view  logView
+	saver stateSaver
 
 	// failing means that an I/O error is reported for the log.
-	failing atomic.Bool
-	// monitored is accessed only by the monitor's goroutine.
-	monitored struct {
-		movingSince time.Time
-		verified    bool
-	}
+	failing   atomic.Bool
+	monitored monitorState
+}
 
-	queue struct {
-		sync.Mutex
-		reqs   []*appendReq
-		bytes  int
-		frozen *store.FreezeToken
-		closed bool
-		damage *cluster.Error
-		// filling means that a fill is incomplete, so only AppendFill may append.
-		filling bool
-	}
+// logView is the in-memory state of a log that readers see and that the state file stores.
+type logView struct {
+	sync.RWMutex
+	segs     []*segment // sorted by base offset; the last is active
+	logStart cluster.Offset
+	hwm, leo cluster.Offset
+	// hidden means that there may be a hidden tail, so the state file must record the HWM.
+	hidden bool
+	epoch  cluster.Epoch
+	groupTable
+	// written is the Options.Uptime at which the latest save began.
+	written   time.Duration
+	retention time.Duration
+	changed   chan struct{} // nil if there are no waiters
+	ended     bool
+	seq       uint64 // counts changes to the state that the state file stores
+	// structuralSeq is the latest change that recovery depends on. That is every change except those to group
+	// positions and to the active segment's size.
+	structuralSeq uint64
+}
 
-	view struct {
-		sync.RWMutex
-		segs     []*segment // sorted by base offset; the last is active
-		logStart cluster.Offset
-		hwm, leo cluster.Offset
-		// hidden means that there may be a hidden tail, so the state file must record the HWM.
-		hidden bool
-		epoch  cluster.Epoch
-		groups map[string]position
-		// ranges is the total number of out-of-order acknowledged ranges in all groups.
-		ranges int
-		// written is the Options.Uptime at which the latest save began.
-		written   time.Duration
-		retention time.Duration
-		changed   chan struct{} // nil if there are no waiters
-		ended     bool
-		seq       uint64 // counts changes to the state that the state file stores
-		// structuralSeq is the latest change that recovery depends on. That is every change except those to group
-		// positions and to the active segment's size.
-		shape uint64
-	}
-
-	saver struct {
-		sync.Mutex
-		file  stateFile
-		seq   uint64 // the latest durable change
-		floor floor  // the floor recorded in the durable state
-		ended bool   // the log is closed, and its directory may now belong to another copy
-	}
+// stateSaver serializes the writes of a log's state file, and tracks what is durable.
+type stateSaver struct {
+	sync.Mutex
+	file  stateFile
+	seq   uint64 // the latest durable change
+	floor floor  // the floor recorded in the durable state
+	ended bool   // the log is closed, and its directory may now belong to another copy
 }
 
 // HWM returns the high watermark: the first offset that consumers may not see yet.
@@ -207,18 +184,14 @@ func (l *Log) lock() error {
 func (l *Log) close() error {
 	l.queue.Lock()
 	l.queue.closed = true
-	reqs := l.drainQueueLocked()
+	reqs := l.queue.drainLocked()
 	l.store.problems.Clear(l.p)
 	l.queue.Unlock()
 	finish(reqs, 0, notOwner(l.p))
 	l.write <- struct{}{} // never released, so nothing is written after this
 	close(l.ended)
-	var err error
-	if l.file != nil {
-		err = l.file.Close()
-		l.file = nil
-	}
-	if l.keepsFile {
+	err := l.active.close()
+	if l.active.keptOpen {
 		<-l.store.files.idle
 	}
 	l.view.Lock()
@@ -227,7 +200,7 @@ func (l *Log) close() error {
 	l.view.Unlock()
 	// Raise the floor to the end of the log and mark the state as durable, so that the next open needs no syncs.
 	// Recovery works without either, so errors are ignored.
-	if !l.tailLeft && !l.saved() {
+	if !l.active.tailLeft && !l.saved() {
 		_ = l.save(l.changedSize())
 	}
 	l.saver.Lock()
@@ -247,7 +220,7 @@ func (l *Log) changedState(fn func()) uint64 {
 	defer l.view.Unlock()
 	fn()
 	l.view.seq++
-	l.view.shape = l.view.seq
+	l.view.structuralSeq = l.view.seq
 	return l.view.seq
 }
 
@@ -276,7 +249,7 @@ func (l *Log) save(seq uint64) error {
 	l.view.Unlock()
 	l.view.RLock()
 	st, now, write := l.stateLocked(), l.view.seq, l.saver.file.update
-	if l.saver.seq < l.view.shape {
+	if l.saver.seq < l.view.structuralSeq {
 		write = l.saver.file.replace
 	}
 	l.view.RUnlock()

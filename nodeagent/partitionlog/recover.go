@@ -251,7 +251,7 @@ func (l *Log) recoverEnds(st *state, leo cluster.Offset) error {
 	// Invariant I4: clamp the positions. One beyond the end would override lower commits and skip newly appended
 	// records.
 	for name, g := range l.view.groups {
-		l.setGroupLocked(name, l.clampLocked(g))
+		l.view.setGroup(name, l.clampLocked(g))
 	}
 	return nil
 }

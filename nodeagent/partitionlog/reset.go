@@ -48,7 +48,7 @@ func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, er
 	// state's acknowledgements; see withAcked.
 	seq := l.changedState(func() {
 		if r, err = l.resetLocked(group, to); err == nil {
-			l.setGroupLocked(group, position{offset: r.To, used: l.store.opts.Uptime()})
+			l.view.setGroup(group, position{offset: r.To, used: l.store.opts.Uptime()})
 		}
 	})
 	if err != nil {

@@ -50,7 +50,7 @@ func (l *Log) enforceRetention() error {
 		return nil
 	}
 	defer func() { <-l.write }()
-	defer l.releaseFile()
+	defer l.active.release(l.store.files)
 	if l.usable() != nil || l.Frozen() != nil {
 		return nil
 	}
@@ -59,7 +59,7 @@ func (l *Log) enforceRetention() error {
 		return err
 	}
 	// An idle active segment is sealed once all of it has expired, or its records would outlive the retention.
-	if g := l.view.segs[len(l.view.segs)-1]; g.size == 0 || g.last >= oldest || l.view.hidden || l.tailLeft {
+	if g := l.view.segs[len(l.view.segs)-1]; g.size == 0 || g.last >= oldest || l.view.hidden || l.active.tailLeft {
 		return nil
 	}
 	if err := l.roll(); err != nil {
@@ -68,31 +68,38 @@ func (l *Log) enforceRetention() error {
 	return l.deleteExpired(oldest)
 }
 
+// expiredFiles holds the segments before the log start whose files still exist.
+type expiredFiles struct {
+	segs []*segment
+	// seq is the state change that must be durable before they are deleted.
+	seq uint64
+}
+
 // deleteExpired deletes the sealed segments that are older than oldest, and any that an earlier call failed to delete.
 // The write lock is held.
 func (l *Log) deleteExpired(oldest int64) error {
 	segs := l.view.segs
 	if drop := l.droppable(segs, expiredSegments(segs, oldest, l.retentionLimit(oldest))); drop > 0 {
-		l.expired = append(l.expired, segs[:drop]...)
-		l.expiredSeq = l.changedState(func() {
+		l.expired.segs = append(l.expired.segs, segs[:drop]...)
+		l.expired.seq = l.changedState(func() {
 			l.expireGapsLocked(segs[drop].base)
 			l.view.logStart = segs[drop].base
 			l.view.segs = append([]*segment(nil), segs[drop:]...)
 		})
 	}
-	if len(l.expired) == 0 {
+	if len(l.expired.segs) == 0 {
 		return nil
 	}
 	// Save the log start before deleting files. After a crash in between, recovery finishes the deletion; the opposite
 	// order would leave a log whose beginning is missing.
-	if err := l.save(l.expiredSeq); err != nil {
+	if err := l.save(l.expired.seq); err != nil {
 		return fmt.Errorf("retention of partition %s: %w", l.p, err)
 	}
-	for _, g := range l.expired {
+	for _, g := range l.expired.segs {
 		if _, err := l.store.discard(l.path(g.name), belowLogStart); err != nil && !notExist(err) {
 			return fmt.Errorf("retention of partition %s: %w", l.p, err)
 		}
 	}
-	l.expired = nil
+	l.expired.segs = nil
 	return syncDir(l.store.fs, l.dir)
 }

@@ -124,6 +124,12 @@ func (c *scrubber) monitor(ctx context.Context) {
 	}
 }
 
+// monitorState is what the monitor remembers about a log. Only the monitor's goroutine accesses it.
+type monitorState struct {
+	movingSince time.Time
+	verified    bool
+}
+
 // checkMove schedules a log for verification once per slow move.
 func (c *scrubber) checkMove(l *Log) {
 	switch m := &l.monitored; {

@@ -12,7 +12,7 @@ import (
 // prepare readies the active segment for an append: it cuts any hidden tail, rolls a full segment and opens the file.
 // The caller holds the write lock. If it fails, none of the append has been written.
 func (l *Log) prepare() error {
-	if l.tailLeft || l.view.hidden {
+	if l.active.tailLeft || l.view.hidden {
 		if err := l.cutTail(); err != nil {
 			return err
 		}
@@ -20,7 +20,7 @@ func (l *Log) prepare() error {
 	if n := len(l.view.segs); n == 0 || l.view.segs[n-1].size >= int64(l.store.opts.SegmentBytes) {
 		return l.roll()
 	}
-	if l.file != nil {
+	if l.active.file != nil {
 		return nil
 	}
 	g := l.view.segs[len(l.view.segs)-1]
@@ -28,7 +28,7 @@ func (l *Log) prepare() error {
 	if err != nil {
 		return fmt.Errorf("open segment: %w", err)
 	}
-	l.file = f
+	l.active.file = f
 	return nil
 }
 
@@ -46,8 +46,8 @@ func (l *Log) roll() error {
 	if f, err = l.store.fs.OpenReadWrite(l.path(g.name), writeCategory); err != nil {
 		return fmt.Errorf("begin segment: %w", err)
 	}
-	old := l.file
-	l.file, l.newFile = f, true
+	old := l.active.file
+	l.active.file, l.active.isNew = f, true
 	sealed := false
 	seq := l.changedState(func() {
 		if n := len(l.view.segs); n > 0 {
@@ -72,19 +72,15 @@ func (l *Log) roll() error {
 	if err := syncDir(l.store.fs, l.dir); err != nil {
 		return err
 	}
-	l.newFile = false
+	l.active.isNew = false
 	return l.save(seq)
 }
 
 // cutTail removes the unacknowledged records beyond the HWM. The caller holds the write lock for an append that was
 // accepted before any freeze, so no final manifest exists yet.
 func (l *Log) cutTail() error {
-	if l.file != nil {
-		err := l.file.Close()
-		l.file = nil
-		if err != nil {
-			return fmt.Errorf("cut hidden tail: %w", err)
-		}
+	if err := l.active.close(); err != nil {
+		return fmt.Errorf("cut hidden tail: %w", err)
 	}
 	for l.view.leo > l.view.hwm {
 		if err := l.cutSegment(); err != nil {
@@ -94,7 +90,7 @@ func (l *Log) cutTail() error {
 	// Save the new cut count before truncating, so that one identity never refers to different bytes. The same save
 	// lowers the floor, so that recovery does not mistake the shorter file for damage. A tail that was never synced was
 	// never exposed and needs no save, so it can be cut even on a full disk.
-	if err := l.save(l.cutSeq); err != nil {
+	if err := l.save(l.active.cutSeq); err != nil {
 		return fmt.Errorf("cut hidden tail: %w", err)
 	}
 	if n := len(l.view.segs); n > 0 {
@@ -103,7 +99,7 @@ func (l *Log) cutTail() error {
 			return fmt.Errorf("cut hidden tail: %w", err)
 		}
 	}
-	l.tailLeft = false
+	l.active.tailLeft = false
 	// Remove the HWM from the state file now, after the cut and before the next append. Otherwise a restart would hide
 	// acknowledged records.
 	if err := l.save(l.changedState(func() { l.view.hidden = false })); err != nil {
@@ -126,12 +122,12 @@ func (l *Log) cutSegment() error {
 		if damage := l.Damage(); len(damage) > 0 {
 			return damage[0]
 		}
-		l.cutSeq = l.changedState(func() {
+		l.active.cutSeq = l.changedState(func() {
 			prev.sealed = false
 			prev.cut = g.cut
 			l.view.segs, l.view.leo, l.view.hidden = l.view.segs[:n-1:n-1], g.base, true
 		})
-		if err := l.save(l.cutSeq); err != nil {
+		if err := l.save(l.active.cutSeq); err != nil {
 			return err
 		}
 		if err := l.store.gate().Remove(l.path(g.name), hiddenTail); err != nil && !notExist(err) {
@@ -151,8 +147,8 @@ func (l *Log) cutSegment() error {
 		return l.damage(corrupt(l.p, g.name, s.chk.good, "record %d where the hidden tail should begin with %d",
 			s.chk.next, hwm))
 	}
-	l.tailLeft = true
-	l.cutSeq = l.changedState(func() {
+	l.active.tailLeft = true
+	l.active.cutSeq = l.changedState(func() {
 		g.cut++
 		g.size = pos
 		g.learn(s)

@@ -46,7 +46,7 @@ func TestI2AckedAfterAFailedWrite(t *testing.T) {
 			thin.Free()
 			if tc.restart {
 				// Simulate a kill of the first store: close its file, and nothing else.
-				killed := l.file
+				killed := l.active.file
 				s = openReal(t, dir)
 				l = openPart(t, s)
 				_ = killed.Close()
