@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -28,8 +29,10 @@ type Reclaimer struct {
 	Busy func(cluster.PartitionID) bool
 	// Observed, if set, returns a move as the node's watch last showed it. It only ever postpones a reclaim.
 	Observed func(cluster.PartitionID, cluster.MoveID) MoveView
-	address  func(cluster.NodeID) (string, bool)
-	audits   auditTable
+	// Holder, if set, keeps copies for longer than After.
+	Holder  Holder
+	address func(cluster.NodeID) (string, bool)
+	audits  auditTable
 
 	mu struct {
 		sync.Mutex
@@ -92,7 +95,7 @@ func (r *Reclaimer) postpone(m Marker) time.Duration {
 	if m.Audit.Open() {
 		return 0
 	}
-	return r.confirm(m)
+	return r.remaining(m)
 }
 
 // step returns the delay before the next call, or zero once the marker is gone.
@@ -169,8 +172,14 @@ func (r *Reclaimer) flipped(ctx context.Context, m Marker, v MoveView) (time.Dur
 	home := a.Owner == r.ID || a.Target == r.ID
 	// If the partition has moved back to this node, the old copy must be quarantined, so that the deletion cannot hit
 	// the newer copy, and the newer copy must be open.
-	if ok && (!v.Outcome.Opened || (home && (c.Place == store.Active || a.Owner != r.ID || !a.Opened))) {
-		r.unconfirm(m)
+	// For a copy that is evicted to make room for that move, the current owner's open copy is enough.
+	held, evicted := r.hold(c)
+	newerOpen := a.Opened && (a.Owner == r.ID || evicted != "")
+	if ok && (!v.Outcome.Opened || home && (c.Place == store.Active || !newerOpen)) {
+		// A new grace period for a held copy would stall the move back, which may need its space.
+		if a.Owner == r.ID || held == 0 && evicted == "" {
+			r.unconfirm(m)
+		}
 		return pollAfter, nil
 	}
 	// Invariant I9: while the current owner is dead its disk may be lost, and this may be the best remaining copy. The
@@ -179,10 +188,20 @@ func (r *Reclaimer) flipped(ctx context.Context, m Marker, v MoveView) (time.Dur
 		r.unconfirm(m)
 		return pollAfter, nil
 	}
-	if wait := r.confirm(m); ok && wait > 0 {
+	if wait := r.remaining(m); ok && wait > 0 {
 		return wait, nil
 	}
 	return r.finish(ctx, m, true)
+}
+
+// remaining is confirm for an ordinary flip, whose copy may also be held.
+func (r *Reclaimer) remaining(m Marker) time.Duration {
+	c, _, err := r.copyOf(m)
+	if err != nil {
+		return pollAfter
+	}
+	held, _ := r.hold(c)
+	return max(r.confirm(m), held)
 }
 
 // confirm records that the conditions for deletion hold, and returns the rest of the grace period.
@@ -214,8 +233,9 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, report bool) (time.Dur
 		return 0, err
 	}
 	c, ok, err := r.copyOf(m)
+	why := r.evidence(m, c)
 	if err == nil && ok {
-		err = r.Store.Delete(m.Partition, c.Place, m.Identity)
+		err = destroy.Copy(r.Store, m.Partition, c.Place, m.Identity, why)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("delete the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
@@ -236,7 +256,8 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, report bool) (time.Dur
 		}
 	}
 	r.unconfirm(m)
-	r.logOf(m.Partition, m.MoveID).Info("copy reclaimed", zap.Uint64("identity", uint64(m.Identity)))
+	r.logOf(m.Partition, m.MoveID).Info("copy reclaimed", zap.Uint64("identity", uint64(m.Identity)),
+		zap.Stringer("evidence", why))
 	if err := r.source.Forget(m); err != nil {
 		return 0, err
 	}
