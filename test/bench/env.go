@@ -145,7 +145,9 @@ func (e *env) cluster(ctx context.Context, opts harness.Options, agents int) *ha
 	e.atEnd = append(e.atEnd, c.KillAll)
 	must.Do(c.Start(ctx))
 	must.Do(c.AddAgents(ctx, agents))
-	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{RebalancePaused: new(true), ReclaimAfter: durationpb.New(0)}))
+	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{
+		RebalancePaused: new(true), ReclaimAfter: durationpb.New(0), ReclaimAdoptedAfter: durationpb.New(0),
+	}))
 	return c
 }
 

@@ -89,6 +89,7 @@ func startWith(t *testing.T, controllers, agents int, change func(*harness.Optio
 	e.must(c.API.UpdateSettings(ctx, &planev1.Settings{
 		RebalanceDelay: durationpb.New(100 * time.Millisecond), ReclaimAfter: durationpb.New(200 * time.Millisecond),
 		HandoffTtl: durationpb.New(2 * time.Second), ForcePromoteAfter: durationpb.New(time.Second),
+		ReclaimAdoptedAfter: durationpb.New(0),
 	}))
 	e.owners = harness.WatchOwners(e.clients, c.ControllerAddresses())
 	e.load = harness.NewLoad(e.ledger, c.AgentAddresses())
