@@ -88,6 +88,17 @@ func (c control) ReportReclaimed(ctx context.Context, p cluster.PartitionID, m c
 	return err
 }
 
+// ReportAudit implements transfer.AuditReporter.
+func (c control) ReportAudit(ctx context.Context, p cluster.PartitionID, m cluster.MoveID, a cluster.Audit) error {
+	if a.State == cluster.AuditRepaired {
+		c.n.w.repairs++
+	}
+	_, err := c.n.command(procOf(ctx), &storagev1.ReportAudit{
+		Partition: refOf(p), MoveId: uint64(m), NodeId: string(c.n.id), State: uint32(a.State), Detail: a.Detail,
+	})
+	return err
+}
+
 // ReadMove implements transfer.ControlPlane.
 func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, m cluster.MoveID) (transfer.MoveView, error) {
 	return ask(procOf(ctx), c.n, func(q *proc, ctl *controller) (v transfer.MoveView, err error) {

@@ -79,7 +79,7 @@ func (w *World) keepFile(out, all *vfs.MemFS, path string) error {
 	return errors.Join(err, f.Close())
 }
 
-func content(fs *vfs.MemFS, path string) ([]byte, error) {
+func content(fs vfs.FS, path string) ([]byte, error) {
 	f, err := fs.Open(path)
 	if err != nil {
 		return nil, err

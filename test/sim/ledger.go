@@ -37,6 +37,8 @@ type ledger struct {
 	// orphaned holds the partitions whose owner was lost with its disk.
 	orphaned map[cluster.PartitionID]bool
 	deleted  map[cluster.TopicID]bool
+	// damaged holds the records of segments that were damaged after a move had verified them.
+	damaged map[cluster.PartitionID][]cluster.OffsetRange
 
 	frozen       map[frozenKey]frozenAt
 	arrived      map[moveKey]bool
@@ -69,6 +71,7 @@ func newLedger(w *World) *ledger {
 		delivered: map[string]int{}, positions: newGroupPositions(), gone: map[string]bool{},
 		salvaged: map[string]bool{}, orphaned: map[cluster.PartitionID]bool{}, deleted: map[cluster.TopicID]bool{},
 		frozen: map[frozenKey]frozenAt{}, arrived: map[moveKey]bool{}, promotedFrom: map[moveKey]cluster.Incarnation{},
+		damaged: map[cluster.PartitionID][]cluster.OffsetRange{},
 	}
 }
 
@@ -155,6 +158,11 @@ func (b *ledger) read(p cluster.PartitionID, l *partitionlog.Log) map[cluster.Of
 	out := map[cluster.Offset]string{}
 	for from := l.LogStart(); ; {
 		recs, err := l.Read(from, 100, 1<<20)
+		if cluster.ReasonOf(err) == cluster.ReasonCorrupt && b.wasDamaged(p, from) {
+			out[from] = b.logs[p][from].id // checkStillOnDisk covers it until the repair
+			from++
+			continue
+		}
 		if err != nil {
 			b.w.violated("I2", "read %s at %d: %v", p, from, err)
 			return out
@@ -299,6 +307,10 @@ func (b *ledger) describe(id string) string {
 
 // checkLeft checks that a decommissioned node's disks can be wiped: its queue is empty and it has nothing to salvage.
 func (w *World) checkLeft(n *node) {
+	copies, _ := n.store.Copies() // the heartbeats check this error
+	for _, c := range copies {
+		w.checkStillOnDisk(n, c)
+	}
 	if records, _ := n.plane.Depth(); records > 0 {
 		w.violated("I2", "%s has left with %d records in its queue", n.id, records)
 	}

@@ -38,6 +38,7 @@ func (n *node) buildMoves() (err error) {
 		},
 		Observe: func(p cluster.PartitionID, effect string) error {
 			n.w.ops.mayCrashDuringMove(n, p, effect)
+			n.w.ops.mayDamageStaged(n, p, effect)
 			return nil
 		},
 	})
@@ -151,6 +152,7 @@ func (s checkedStore) Delete(p cluster.PartitionID, place store.Place, id store.
 	for _, c := range s.n.copiesOf(p) {
 		if c.Place == place && c.Identity == id {
 			s.n.w.checkDelete(s.n, c)
+			s.n.w.checkStillOnDisk(s.n, c)
 			s.n.w.log("%s deletes its %s copy %d of %s", s.n.id, c.Place, c.Identity, p)
 		}
 	}

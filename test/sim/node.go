@@ -370,6 +370,7 @@ func (n *node) report() *planev1.HeartbeatRequest {
 	for _, m := range n.moves.Mover.Progress() {
 		r.Moves = append(r.Moves, wire.MoveProgressToProto(m))
 	}
+	r.Audits = nodeagent.AuditReport(n.reclaimer.OpenAudits())
 	return r
 }
 

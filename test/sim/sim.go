@@ -44,6 +44,8 @@ type Result struct {
 	Returned, Resets int
 	// Warm counts the standbys that were promoted.
 	Warm int
+	// Damages counts the staged segments that were damaged, and Repairs the audits that repaired one.
+	Damages, Repairs int
 	// Carried counts the flips of directory partitions.
 	Carried int
 	// RuleChanges counts the accepted changes of retention and placement rules that were requested during a move.
@@ -103,6 +105,7 @@ func Run(seed uint64, opts Options) Result {
 		RuleChanges: w.truth.ruleChanges,
 		Flips:       w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned,
 		Resets: w.ledger.positions.count(), Carried: w.directoryFlips,
+		Damages: w.damages, Repairs: w.repairs,
 		Warm: w.warm, Undecided: w.undecided, Violation: w.violation, Tail: w.Tail(),
 	}
 }

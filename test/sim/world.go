@@ -37,6 +37,8 @@ type World struct {
 	// flippedTo has the flips that allow a standby's promotion, and warm counts those promotions.
 	flippedTo map[ownership]bool
 	warm      int
+	// damages counts the staged segments that were damaged, and repairs the audits that repaired one.
+	damages, repairs int
 	// directories marks the topics in the directory store, and directoryFlips counts their flips.
 	directories    map[cluster.TopicID]bool
 	directoryFlips int
