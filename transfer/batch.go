@@ -93,7 +93,7 @@ func (o *outbound) readWhole(want *nodev1.ManifestFile) ([]byte, error) {
 }
 
 // pullTree runs the jobs of a directory tree. Small files are fetched in batches, and verified after one flush.
-func (r *round) pullTree(ctx context.Context, st store.TreeStaging, jobs []job) error {
+func (r *round) pullTree(ctx context.Context, jobs []job) error {
 	var large []job
 	small := jobs[:0]
 	for _, j := range jobs {
@@ -127,7 +127,7 @@ func (r *round) pullTree(ctx context.Context, st store.TreeStaging, jobs []job) 
 	if err != nil || r.frozen {
 		return err // during a freeze, Finalize flushes and verifies
 	}
-	if err := st.Flush(); err != nil {
+	if err := r.tree.Flush(); err != nil {
 		return err
 	}
 	return inParallel(ctx, r.m.cfg.Streams, slices.Collect(slices.Chunk(small, maxBatchFiles)), r.verifyBatch)

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -72,35 +71,4 @@ func (o *outbound) fileManifest(known []store.File) (store.Manifest, error) {
 		return m, err
 	}
 	return m, o.legacy.Load().check(m)
-}
-
-// rehearse completes and verifies a tree's latest manifest, and checks that this host can reproduce its metadata.
-// Failures that can be predicted therefore happen before the freeze.
-func (r *run) rehearse(ctx context.Context) error {
-	st, ok := r.copy.staging.(store.TreeStaging)
-	if !ok {
-		return nil
-	}
-	if _, err := r.pull(ctx, false); err != nil {
-		return err
-	}
-	return st.Prepare(ctx, r.copy.manifest)
-}
-
-// finishTreePass does the slow part of rehearse after each pass, so that the manifest before the freeze is recent.
-func (r *run) finishTreePass(ctx context.Context, copied cluster.Bytes) error {
-	st, ok := r.copy.staging.(store.TreeStaging)
-	if !ok {
-		return nil
-	}
-	if r.copy.batches {
-		if err := (&round{run: r}).refresh(ctx, copied); err != nil {
-			return err
-		}
-	}
-	err := st.Prepare(ctx, r.copy.manifest)
-	if cluster.ReasonOf(err) == cluster.ReasonBlocked {
-		return nil // rehearse reports it as a blocker
-	}
-	return err
 }

@@ -135,8 +135,8 @@ func (r *round) patchRange(ctx context.Context, p pageRange) error {
 	buf := pageBuffers.Get().(*[maxPageRange]byte)
 	defer pageBuffers.Put(buf)
 	data := buf[:p.to-p.from]
-	st := r.copy.staging.(store.TreeStaging)
-	err := st.Edit(p.file.Name, p.from, data, func() ([]store.Extent, error) { return r.fetchPages(ctx, p, data) })
+	fetch := func() ([]store.Extent, error) { return r.fetchPages(ctx, p, data) }
+	err := r.tree.Edit(p.file.Name, p.from, data, fetch)
 	if errors.Is(err, errGone) && !r.frozen {
 		err = nil
 		r.Lock()

@@ -30,8 +30,7 @@ func differing(want, have store.File) []span {
 
 // patches reports whether f can be patched in place, rather than truncated at its first difference.
 func (r *run) patches(f store.File) bool {
-	_, ok := r.copy.staging.(store.Patching)
-	return ok && !f.Sealed
+	return r.copy.patching != nil && !f.Sealed
 }
 
 // adoptChanged is adoptFile for a file that may have changed anywhere.

@@ -104,17 +104,17 @@ func (r *run) recheck(ctx context.Context, st move.State) error {
 	if err != nil {
 		return err
 	}
-	if plan.Warm != (r.standby != nil) {
+	if plan.Warm != r.copier.warm() {
 		return errors.New("the method of the move has changed; starting a new attempt")
 	}
 	plan.Pause = r.expectedPause()
 	if st.NonConverged && st.Bandwidth > 0 {
 		plan.Pause += time.Duration(float64(st.Missing) / float64(st.Bandwidth) * float64(time.Second))
 	}
-	if err := r.admit(plan); err != nil || r.standby == nil {
+	if err := r.admit(plan); err != nil {
 		return err
 	}
-	return r.standby.beforeFreeze(ctx, plan.Pause)
+	return r.copier.beforeFreeze(ctx, plan.Pause)
 }
 
 // expectedPause is the plan's estimate, or the manifest's if there is none.

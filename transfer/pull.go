@@ -21,8 +21,8 @@ import (
 const (
 	// queuedBuffers bounds the buffers of one file between the network and the disk.
 	queuedBuffers = 8
-	// pullRounds bounds how often damaged ranges are fetched again in one pass.
-	pullRounds = 4
+	// maxPullRounds bounds how often damaged ranges are fetched again in one pass.
+	maxPullRounds = 4
 	// fetchAttempts limits the consecutive requests for one range that make no progress.
 	fetchAttempts = 4
 	fetchBackoff  = 50 * time.Millisecond
@@ -47,18 +47,20 @@ var errGone = errors.New("the file no longer exists on the source")
 // Outside a freeze, the node's copy rate applies and every file is compared once it is staged: a sealed file in full,
 // and the active file up to its listed size.
 func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
-	if r.standby != nil {
-		return r.standby.catchUp(ctx, frozen)
-	}
+	return r.pullRounds(ctx, frozen, nil)
+}
+
+// pullRounds is pull for a log or, if tree is set, for a directory tree.
+func (r *run) pullRounds(ctx context.Context, frozen bool, tree store.TreeStaging) (cluster.Bytes, error) {
 	r.passBytes.Store(0)
 	r.copy.staging.Hurry(frozen)
 	var damage error
-	for range pullRounds {
+	for range maxPullRounds {
 		todo := r.todo(frozen)
 		if len(todo) == 0 {
 			return cluster.Bytes(r.passBytes.Load()), nil
 		}
-		rd := round{run: r, frozen: frozen}
+		rd := round{run: r, frozen: frozen, tree: tree}
 		err := rd.do(ctx, todo)
 		if errors.Is(err, errGone) {
 			if !frozen {
@@ -102,6 +104,8 @@ func (r *run) todo(frozen bool) []job {
 type round struct {
 	*run
 	frozen bool
+	// tree is nil for a log.
+	tree store.TreeStaging
 	// staging staggers the files of a copy that yields to clients; see stagger.
 	staging sync.Mutex
 
@@ -113,8 +117,8 @@ type round struct {
 }
 
 func (r *round) do(ctx context.Context, jobs []job) error {
-	if st, ok := r.copy.staging.(store.TreeStaging); ok {
-		return r.pullTree(ctx, st, jobs)
+	if r.tree != nil {
+		return r.pullTree(ctx, jobs)
 	}
 	return inParallel(ctx, r.m.cfg.Streams, jobs, r.pullJob)
 }
@@ -122,7 +126,7 @@ func (r *round) do(ctx context.Context, jobs []job) error {
 // pullJob is pullFile, except that it leaves damage for the next round and vanished files for the next manifest.
 func (r *round) pullJob(ctx context.Context, j job) error {
 	err := r.pullFile(ctx, j)
-	if _, tree := r.copy.staging.(store.TreeStaging); tree && !r.frozen && changedAtSource(err) {
+	if r.tree != nil && !r.frozen && changedAtSource(err) {
 		return nil
 	}
 	if cluster.ReasonOf(err) != cluster.ReasonCorrupt {
@@ -196,11 +200,9 @@ func (r *round) pullFile(ctx context.Context, j job) error {
 func (r *round) stageFile(ctx context.Context, j job) error {
 	write, done := r.stagger(j)
 	defer done()
-	if p, ok := r.copy.staging.(store.Patching); ok {
-		for _, s := range j.differing {
-			if err := r.stageSpan(ctx, *j.file, s, p.Patch); err != nil {
-				return err
-			}
+	for _, s := range j.differing { // only a staging that can be patched has any
+		if err := r.stageSpan(ctx, *j.file, s, r.copy.patching.Patch); err != nil {
+			return err
 		}
 	}
 	return r.stageRest(ctx, *j.file, j.have, write)
@@ -230,16 +232,15 @@ func (r *round) stagger(j job) (write writeFunc, done func()) {
 
 // stageRest appends a file's bytes from at to its end. Holes are not fetched.
 func (r *round) stageRest(ctx context.Context, f store.File, at int64, write writeFunc) error {
-	st, sparse := r.copy.staging.(store.TreeStaging)
 	for _, h := range f.Holes {
-		if !sparse || h.To <= at {
+		if r.tree == nil || h.To <= at {
 			continue
 		}
 		from := max(at, h.From)
 		if err := r.stageSpan(ctx, f, span{at, from}, write); err != nil {
 			return err
 		}
-		if err := st.WriteHole(f.Name, from, h.To-from); err != nil {
+		if err := r.tree.WriteHole(f.Name, from, h.To-from); err != nil {
 			return fmt.Errorf("stage %s: %w", f.Name, err)
 		}
 		at = h.To

@@ -29,7 +29,7 @@ func (h *hurryRecorder) Files() []store.File { return nil }
 func TestOnlyTheTailHurries(t *testing.T) {
 	h := &hurryRecorder{}
 	r := &run{}
-	r.copy.staging = h
+	r.useStaging(h)
 	for _, frozen := range []bool{false, true, false} {
 		if _, err := r.pull(t.Context(), frozen); err != nil {
 			t.Fatal(err)

@@ -49,13 +49,7 @@ func (r *run) adopt(u update, inc cluster.Incarnation) (move.Measured, error) {
 	}
 	r.copy.manifest, r.copy.incarnation = m, inc
 	r.copy.pending, r.copy.checksum, r.copy.batches = pending, u.checksum, u.checksum != 0
-	if _, tree := r.copy.staging.(store.TreeStaging); tree {
-		// only a forced promotion reads the file list from the journal, and trees are never force-promoted
-		m.Files = nil
-	}
-	var err error
-	out.Meta, err = encodeMeta(m)
-	return out, err
+	return out, nil
 }
 
 // unlisted returns the names of the staged files that m does not list.

@@ -20,7 +20,7 @@ import (
 type moveResult struct{ move.Event }
 
 // run executes the destination's side of one move in one goroutine (loop). loop owns the non-atomic fields unless noted
-// otherwise. The work in flight owns copy.
+// otherwise. The work in flight owns copy and copier.
 type run struct {
 	m        *Mover
 	p        cluster.PartitionID
@@ -56,13 +56,15 @@ type run struct {
 	// snapshot is a snapshot of st for other goroutines.
 	snapshot atomic.Pointer[move.State]
 	copy     stagedCopy
-	// standby takes the place of copy.staging in a warm move.
-	standby *standby
+	// copier is nil before an attempt has selected one, and after the installation.
+	copier copier
 }
 
 // stagedCopy is an attempt's view of the source's files and of the staged copy.
 type stagedCopy struct {
-	staging     store.Staging
+	staging store.Staging
+	// patching is staging if its files can be changed in place, and nil otherwise.
+	patching    store.Patching
 	incarnation cluster.Incarnation
 	manifest    store.Manifest
 	// checksum identifies manifest to the source. It is zero if the next manifest must be complete.
@@ -150,16 +152,6 @@ func (r *run) close(ctx context.Context) {
 	if err := r.release(); err != nil {
 		r.log.Warn("close staging", zap.Error(err))
 	}
-}
-
-func (r *run) release() error {
-	r.closeTunnel()
-	if r.copy.staging == nil {
-		return nil
-	}
-	err := r.copy.staging.Close()
-	r.copy.staging = nil
-	return err
 }
 
 // onDisk reports whether this move's copy is installed, and whether its flip has been confirmed.

@@ -30,7 +30,7 @@ const (
 
 var errStandbyNotReady = errors.New("the standby has stopped streaming")
 
-// standby does the work of a warm move's phases on the destination. The phases are those of a file move: replication
+// standby is the copier of a warm move. The phases are those of a file move: replication
 // lag takes the place of missing bytes, and the driver's proof takes the place of digests. It outlives failed
 // attempts, so that they do not interrupt replication. The work in flight owns it.
 type standby struct {
@@ -52,20 +52,22 @@ type standby struct {
 
 // beginWarm starts an attempt of a warm move.
 func (r *run) beginWarm(
-	ctx context.Context, m store.Manifest, inc cluster.Incarnation, size cluster.Bytes,
+	ctx context.Context, u update, inc cluster.Incarnation, size cluster.Bytes,
 ) (move.Event, error) {
-	if err := r.attachStandby(ctx, m, size); err != nil {
+	if err := r.useStandby(ctx, u.Manifest, size); err != nil {
 		return nil, err
 	}
-	measured, err := r.standby.measure(ctx, m, inc)
+	measured, err := r.copier.measure(ctx, u, inc)
 	return move.Begun{Incarnation: inc, Measured: measured, Warm: true}, err
 }
 
-func (r *run) attachStandby(ctx context.Context, m store.Manifest, size cluster.Bytes) error {
+// useStandby selects the standby as the copier, and keeps that of an earlier attempt.
+func (r *run) useStandby(ctx context.Context, m store.Manifest, size cluster.Bytes) error {
 	if m.Replication == nil {
 		return fmt.Errorf("source %s did not start replication", r.sourceID)
 	}
-	if r.standby == nil {
+	s, ok := r.copier.(*standby)
+	if !ok {
 		st, err := requireReplicating(r.m.cfg.Store, r.p)
 		if err = errors.Join(err, r.release()); err != nil {
 			return err
@@ -74,12 +76,13 @@ func (r *run) attachStandby(ctx context.Context, m store.Manifest, size cluster.
 			return err
 		}
 		r.forgetStaged()
-		r.standby = &standby{r: r, store: st, tunnel: newTunnel(ctx, r)}
+		s = &standby{r: r, store: st, tunnel: newTunnel(ctx, r)}
+		r.copier = s
 	}
-	r.standby.spec = m.Replication.Spec
-	r.standby.size = size
-	r.standby.prepared = false
-	r.standby.tunnel.throttle()
+	s.spec = m.Replication.Spec
+	s.size = size
+	s.prepared = false
+	s.tunnel.throttle()
 	return nil
 }
 
@@ -97,12 +100,12 @@ func (r *run) checkSpaceForStandby(ctx context.Context, size cluster.Bytes) erro
 	return r.m.makeRoom(ctx, r.p, size)
 }
 
-// closeTunnel ends replication. The standby itself keeps running until the store promotes or stops it.
-func (r *run) closeTunnel() {
-	if r.standby != nil {
-		r.standby.tunnel.close()
-		r.standby = nil
-	}
+func (*standby) warm() bool { return true }
+
+// close ends replication. The standby itself keeps running until the store promotes or stops it.
+func (s *standby) close() error {
+	s.tunnel.close()
+	return nil
 }
 
 // adopt records the source's state from a manifest.
@@ -122,8 +125,8 @@ func (s *standby) poll(ctx context.Context) (store.StandbyStatus, error) {
 }
 
 // measure compares the standby with the source's manifest.
-func (s *standby) measure(ctx context.Context, m store.Manifest, inc cluster.Incarnation) (move.Measured, error) {
-	if err := s.adopt(m, inc); err != nil {
+func (s *standby) measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
+	if err := s.adopt(u.Manifest, inc); err != nil {
 		return move.Measured{}, err
 	}
 	status, err := s.poll(ctx)
@@ -142,11 +145,8 @@ func (s *standby) measure(ctx context.Context, m store.Manifest, inc cluster.Inc
 	return out, nil
 }
 
-// catchUp is one pass. It waits for the measured position, and then has the source prepare for the freeze.
-func (s *standby) catchUp(ctx context.Context, frozen bool) (cluster.Bytes, error) {
-	if frozen {
-		return s.newBytes(), nil // the proof waits for the tail
-	}
+// copyPass waits for the measured position, and then has the source prepare for the freeze.
+func (s *standby) copyPass(ctx context.Context) (cluster.Bytes, error) {
 	if err := s.await(ctx, s.source.Position); err != nil {
 		return 0, err
 	}
@@ -217,6 +217,8 @@ func (s *standby) newBytes() cluster.Bytes {
 	return cluster.Bytes(s.counted - before)
 }
 
+func (*standby) rehearse(context.Context) error { return nil }
+
 // beforeFreeze confirms that the standby is streaming and lifts the rate limit, because clients are about to wait.
 func (s *standby) beforeFreeze(ctx context.Context, pause time.Duration) error {
 	if err := s.checkSource(ctx); err != nil {
@@ -234,22 +236,28 @@ func (s *standby) beforeFreeze(ctx context.Context, pause time.Duration) error {
 	return nil
 }
 
+func (s *standby) adoptFinal(_ context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
+	return nil, s.adopt(u.Manifest, inc)
+}
+
+// copyTail only counts, because the proof waits for the tail.
+func (s *standby) copyTail(context.Context) (cluster.Bytes, error) { return s.newBytes(), nil }
+
 // prove returns once the standby durably holds the source's final position. Invariant I5.
-func (s *standby) prove(ctx context.Context) error {
+func (s *standby) prove(ctx context.Context) (cluster.Bytes, error) {
 	clock := s.r.m.cfg.Runtime
 	limit := s.r.m.settings().HandoffTTL + 2*s.pause
 	s.r.keepaliveDeadline.Store(int64(clock.Now() + limit))
 	defer s.r.keepaliveDeadline.Store(0)
 	ctx, cancel := clock.Timeout(ctx, limit)
 	defer cancel()
-	return s.store.ProveStandby(ctx, s.r.p, s.r.move, s.source)
+	return 0, s.store.ProveStandby(ctx, s.r.p, s.r.move, s.source)
 }
 
 // install makes the proven standby the pending copy. It is not promoted until the flip has committed.
-func (s *standby) install(h cluster.Handoff) (move.Event, error) {
-	s.r.closeTunnel()
-	if err := s.store.InstallStandby(s.r.p, store.Pending{MoveID: s.r.move, Handoff: h}); err != nil {
-		return nil, fmt.Errorf("install: %w", err)
+func (s *standby) install(pending store.Pending) error {
+	if err := s.r.release(); err != nil {
+		return err
 	}
-	return move.Succeeded{}, s.r.hit(faults.MoveInstalled, h)
+	return s.store.InstallStandby(s.r.p, pending)
 }

@@ -127,12 +127,12 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 	}
 	inc := cluster.Incarnation(res.GetIncarnation())
 	if plan.Warm {
-		return r.beginWarm(ctx, m.Manifest, inc, plan.bytes)
+		return r.beginWarm(ctx, m, inc, plan.bytes)
 	}
 	if err := r.stage(ctx); err != nil {
 		return nil, err
 	}
-	e, err := r.adopt(m, inc)
+	e, err := r.copier.measure(ctx, m, inc)
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +147,9 @@ func (r *run) stage(ctx context.Context) error {
 	if r.copy.staging != nil {
 		return nil
 	}
-	r.closeTunnel()
+	if err := r.release(); err != nil {
+		return err
+	}
 	if err := r.quarantineStaleCopy(ctx); err != nil {
 		return err
 	}
@@ -156,7 +158,7 @@ func (r *run) stage(ctx context.Context) error {
 		return fmt.Errorf("stage: %w", err)
 	}
 	r.forgetStaged()
-	r.copy.staging = s
+	r.useStaging(s)
 	return nil
 }
 
@@ -230,7 +232,7 @@ func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 		// A standby is never promoted without its source, so catching up with a dead one gains nothing.
 		return nil, fmt.Errorf("source %s is dead", r.sourceID)
 	}
-	if r.standby == nil {
+	if r.copier == nil {
 		if err := r.stage(ctx); err != nil {
 			return nil, err
 		}
@@ -239,10 +241,7 @@ func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.standby != nil {
-		return r.standby.measure(ctx, m.Manifest, st.SourceIncarnation)
-	}
-	return r.adopt(m, st.SourceIncarnation)
+	return r.copier.measure(ctx, m, st.SourceIncarnation)
 }
 
 // fetchManifest returns the source's manifest, unless the source has restarted since the given incarnation.
@@ -260,11 +259,7 @@ func (r *run) fetchManifest(ctx context.Context, copied cluster.Incarnation) (up
 
 func (r *run) copyPass(ctx context.Context) (move.Event, error) {
 	start := r.m.cfg.Runtime.Now()
-	n, err := r.pull(ctx, false)
-	if err == nil && r.standby == nil {
-		err = r.finishTreePass(ctx, n)
-		n = cluster.Bytes(r.passBytes.Load())
-	}
+	n, err := r.copier.copyPass(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -276,7 +271,7 @@ func (r *run) copyPass(ctx context.Context) (move.Event, error) {
 }
 
 func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
-	if err := r.rehearse(ctx); err != nil {
+	if err := r.copier.rehearse(ctx); err != nil {
 		return nil, err
 	}
 	if err := r.recheck(ctx, st); err != nil {
@@ -309,15 +304,8 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 		return nil, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, e.Incarnation)
 	}
 	copy(e.Nonce[:], res.GetNonce())
-	if r.standby != nil {
-		return e, r.standby.adopt(m.Manifest, e.Incarnation)
-	}
-	measured, err := r.adopt(m, e.Incarnation)
-	if err != nil {
-		return nil, err
-	}
-	e.Meta = measured.Meta
-	return e, nil
+	e.Meta, err = r.copier.adoptFinal(ctx, m, e.Incarnation)
+	return e, err
 }
 
 // keepFrozen reports progress to the source until stop is called, so that a long tail copy keeps its freeze and a stuck
@@ -349,7 +337,7 @@ func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
 }
 
 func (r *run) copyTail(ctx context.Context, h cluster.Handoff) (move.Event, error) {
-	n, err := r.pull(ctx, true)
+	n, err := r.copier.copyTail(ctx)
 	if err == nil {
 		err = r.hit(faults.MoveTailStaged, h)
 	}
@@ -358,7 +346,7 @@ func (r *run) copyTail(ctx context.Context, h cluster.Handoff) (move.Event, erro
 
 // verify proves the staged copy. Invariant I5.
 func (r *run) verify(ctx context.Context, h cluster.Handoff) (move.Event, error) {
-	n, err := r.finalize(ctx)
+	n, err := r.copier.prove(ctx)
 	if err != nil {
 		// Close the staging directory, so that the next attempt compares everything again and discards what differs.
 		return nil, errors.Join(fmt.Errorf("verify: %w", err), r.release())
@@ -366,33 +354,10 @@ func (r *run) verify(ctx context.Context, h cluster.Handoff) (move.Event, error)
 	return move.Verified{Read: n}, r.hit(faults.MoveVerified, h)
 }
 
-func (r *run) finalize(ctx context.Context) (read cluster.Bytes, err error) {
-	if r.standby != nil {
-		return 0, r.standby.prove(ctx)
-	}
-	if _, tree := r.copy.staging.(store.TreeStaging); tree {
-		patience := time.Duration(len(r.copy.manifest.Files)) * metadataTimePerFile
-		r.keepaliveDeadline.Store(int64(r.m.cfg.Runtime.Now() + patience))
-		defer r.keepaliveDeadline.Store(0)
-	}
-	return r.copy.staging.Finalize(ctx, r.finalManifest())
-}
-
 func (r *run) install(h cluster.Handoff) (move.Event, error) {
-	if r.standby != nil {
-		return r.standby.install(h)
-	}
-	if s, ok := r.copy.staging.(store.Opening); ok {
-		r.keepaliveDeadline.Store(int64(r.m.cfg.Runtime.Now() + s.Patience()))
-		defer func() {
-			deadline := time.Duration(r.keepaliveDeadline.Swap(0)) + r.m.settings().HandoffTTL
-			r.overdue = r.m.cfg.Runtime.Now() > deadline
-		}()
-	}
-	if err := r.copy.staging.Install(store.Pending{MoveID: r.move, Handoff: h}); err != nil {
+	if err := r.copier.install(store.Pending{MoveID: r.move, Handoff: h}); err != nil {
 		return nil, fmt.Errorf("install: %w", err)
 	}
-	r.copy.staging = nil
 	return move.Succeeded{}, r.hit(faults.MoveInstalled, h)
 }
 

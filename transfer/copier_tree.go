@@ -1,0 +1,68 @@
+package transfer
+
+import (
+	"context"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/move"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// treeCopier copies a directory tree, whose files change anywhere and have metadata. It installs like a log.
+type treeCopier struct {
+	logCopier
+	tree store.TreeStaging
+}
+
+func (c treeCopier) measure(_ context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
+	out, err := c.r.adopt(u, inc)
+	if err == nil {
+		u.Files = nil // only a forced promotion reads them from the journal, and a tree has none
+		out.Meta, err = encodeMeta(u.Manifest)
+	}
+	return out, err
+}
+
+// copyPass also does the slow part of rehearse, so that the manifest before the freeze is recent.
+func (c treeCopier) copyPass(ctx context.Context) (cluster.Bytes, error) {
+	r := c.r
+	copied, err := r.pullRounds(ctx, false, c.tree)
+	if err == nil && r.copy.batches {
+		err = (&round{run: r, tree: c.tree}).refresh(ctx, copied)
+	}
+	if err != nil {
+		return 0, err
+	}
+	// A blocker is reported by rehearse.
+	if err := c.tree.Prepare(ctx, r.copy.manifest); err != nil && cluster.ReasonOf(err) != cluster.ReasonBlocked {
+		return 0, err
+	}
+	return cluster.Bytes(r.passBytes.Load()), nil
+}
+
+// rehearse completes and verifies the latest manifest, and checks that this host can reproduce its metadata.
+func (c treeCopier) rehearse(ctx context.Context) error {
+	if _, err := c.r.pullRounds(ctx, false, c.tree); err != nil {
+		return err
+	}
+	return c.tree.Prepare(ctx, c.r.copy.manifest)
+}
+
+func (c treeCopier) adoptFinal(ctx context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
+	measured, err := c.measure(ctx, u, inc)
+	return measured.Meta, err
+}
+
+func (c treeCopier) copyTail(ctx context.Context) (cluster.Bytes, error) {
+	return c.r.pullRounds(ctx, true, c.tree)
+}
+
+// prove keeps the freeze while it applies metadata, which shows no progress.
+func (c treeCopier) prove(ctx context.Context) (cluster.Bytes, error) {
+	r := c.r
+	patience := time.Duration(len(r.copy.manifest.Files)) * metadataTimePerFile
+	r.keepaliveDeadline.Store(int64(r.m.cfg.Runtime.Now() + patience))
+	defer r.keepaliveDeadline.Store(0)
+	return c.logCopier.prove(ctx)
+}
