@@ -20,14 +20,18 @@
 //	confirming, opening, reporting       NotifyOpened, or the watch     redirecting, flipped
 //
 // A warm move has the same phases. Its manifest is a replication position, a tunnel replaces the bulk reads, and a
-// standby replaces the staging directory. See store.Replicating.
+// standby replaces the staging directory. See store.Replicating. A copier holds what differs by the kind of move.
+//
+// Once the destination has opened the partition, the Reclaimer audits the move: it compares the source's copy with
+// what arrived, through the AuditService.
 //
 // # Invariants
 //
 //   - I5, I8: an installed copy is rolled back only after a final answer.
 //   - I6: only a committed revocation, cancellation or flip ends a freeze.
 //   - I7: the journal and markers are fsynced before the work that they announce.
-//   - I9: staged, stale and quarantined copies are deleted only after a linearizable read.
+//   - I9: staged, stale and quarantined copies are deleted only after a linearizable read, and an audited
+//     move's source copy only after the audit has passed.
 //
 // # Failures
 //

@@ -31,6 +31,9 @@ failed and is retried automatically), blocked (the error names the remedy).
 FROZEN is how long the partition has been frozen for writes. Before the freeze, for Redis and other
 services, it shows the expected client pause, such as ~3s.
 
+In the history, AUDIT is the result of comparing what arrived with the source's copy, which is kept
+while the audit is pending or has failed.
+
 The total time is estimated from the remaining bytes and the destinations' copy rates. The last line
 shows the basis of the estimate.
 

@@ -13,7 +13,8 @@
 //     identity: cutting or repairing a segment changes its identity.
 //   - Freezing takes the write lock. An append in progress is in the manifest; queued ones fail with FROZEN.
 //   - I5: Finalize verifies names, sizes, digests and the coverage of [log start, log end), and syncs everything.
-//   - I9: a removal names the copy's identity and starts with a rename, so it is atomic.
+//   - I9: a removal names the copy's identity and starts with a rename, so it is atomic. An audit compares the
+//     log with a move's source copy before that is removed, and repairs damage from it.
 //   - I10: during a move, an append is acknowledged only if the lease is still valid after the fsync.
 //
 // # Failures
