@@ -48,7 +48,7 @@ func (t *transport) places(id consensus.ID) []string {
 	m, _ := t.lookup(id)
 	out := []string{m.Address, t.mu.told[id], t.mu.members.members[id].Address}
 	for _, hint := range t.mu.hints {
-		out = append(out, hint[id])
+		out = append(out, hint.Get(memberKey(id)))
 	}
 	t.mu.Unlock()
 	if t.cfg.Locate != nil {

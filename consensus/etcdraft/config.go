@@ -39,7 +39,7 @@ type Config struct {
 	// Join is set instead of InitialMembers for a process that joins an existing cluster. Ignored when
 	// the directory is not fresh.
 	Join *JoinInfo
-	// Seeds are addresses of members. While this member has no leader, it asks them where the others are.
+	// Seeds are addresses of members. While this member cannot reach another, it asks them where that one is.
 	Seeds []string
 
 	// TickInterval is the unit of time of elections; default 100 ms. Shorter finds a dead leader sooner and

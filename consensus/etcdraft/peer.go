@@ -173,6 +173,7 @@ func (p *peer) settle(err error) {
 		p.t.log.Warn("peer is unreachable; retrying", zap.String("peer", p.member.Name), zap.Error(err))
 	}
 	p.t.unreachable(p.member.ID)
+	p.t.locateMembers()
 	backoff.Sleep(p.ctx, p.t.cfg.TickInterval)
 	for {
 		select {

@@ -10,31 +10,38 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// If all members change their addresses together, none can tell the others. A member without a leader therefore asks
+// If all members change their addresses together, none can tell the others. A member that cannot reach one asks
 // Config.Seeds, and the members that it has found, where the rest are. The answers are only hints: a stream is accepted
 // only by the right store.
 
-// headerMembers accompanies an identity. It holds the members' latest known addresses as a URL query, by member ID.
-const headerMembers = "Naradplane-Raft-Members"
+// headerMembers accompanies an identity. It holds the members' latest known addresses as a URL query, by member ID,
+// and the sender's seeds: a follower dials only its leader, so the leader must search on its behalf.
+const (
+	headerMembers = "Naradplane-Raft-Members"
+	seedKey       = "seed"
+)
+
+func memberKey(id consensus.ID) string { return strconv.FormatUint(uint64(id), 10) }
 
 // knownAddresses returns the value of headerMembers.
 func (t *transport) knownAddresses() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	known := url.Values{}
+	known := url.Values{seedKey: t.cfg.Seeds}
 	for id, m := range t.mu.members.members {
 		address := t.mu.told[id]
 		if address == "" {
 			address = t.address(m)
 		}
-		known.Set(strconv.FormatUint(uint64(id), 10), address)
+		known.Set(memberKey(id), address)
 	}
 	return known.Encode()
 }
 
-// locateMembers starts a round of requests for hints, unless one is running.
+// locateMembers starts a round of requests for hints, unless one ran within the last election timeout.
 func (t *transport) locateMembers() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,23 +51,30 @@ func (t *transport) locateMembers() {
 	t.mu.locating = true
 	sources := slices.Concat(t.cfg.Seeds, slices.Collect(maps.Values(t.mu.told)))
 	sources = slices.AppendSeq(sources, maps.Values(t.mu.moved))
+	for _, hint := range t.mu.hints {
+		sources = append(sources, hint[seedKey]...)
+	}
 	slices.Sort(sources)
 	sources = slices.DeleteFunc(slices.Compact(sources), func(address string) bool { return address == "" })
 	t.wg.Go(func() {
-		hints := make([]map[consensus.ID]string, len(sources))
+		hints := make([]url.Values, len(sources))
 		var round sync.WaitGroup
 		for i, address := range sources {
 			round.Go(func() { hints[i] = t.hintsFrom(address) })
 		}
 		round.Wait()
 		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.mu.hints, t.mu.locating = hints, false
+		t.mu.hints = hints
+		t.mu.Unlock()
+		backoff.Sleep(t.ctx, t.cfg.electionTimeout())
+		t.mu.Lock()
+		t.mu.locating = false
+		t.mu.Unlock()
 	})
 }
 
 // hintsFrom asks one member for addresses. A member of an older release reveals only its own.
-func (t *transport) hintsFrom(address string) map[consensus.ID]string {
+func (t *transport) hintsFrom(address string) url.Values {
 	identity, header, err := t.identityAt(t.ctx, address)
 	if err != nil {
 		t.log.Debug("cannot ask for the members' addresses", zap.String("address", address), zap.Error(err))
@@ -72,12 +86,10 @@ func (t *transport) hintsFrom(address string) map[consensus.ID]string {
 	if identity.GetClusterId() != t.mu.members.clusterID {
 		return nil
 	}
-	hints := map[consensus.ID]string{}
 	for id, m := range t.mu.members.members {
-		hints[id] = known.Get(strconv.FormatUint(uint64(id), 10))
 		if m.StoreID == identity.GetStoreId() {
-			hints[id] = identity.GetAddress()
+			t.mu.told[id] = identity.GetAddress()
 		}
 	}
-	return hints
+	return known
 }

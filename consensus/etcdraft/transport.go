@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"sync"
 
@@ -51,7 +52,7 @@ type transport struct {
 		snapshots   map[consensus.ID]bool
 		inbound     map[*inbound]bool
 		// hints holds the answers of the latest locateMembers, which is running if locating is set.
-		hints    []map[consensus.ID]string
+		hints    []url.Values
 		locating bool
 	}
 }
@@ -151,7 +152,6 @@ func (t *transport) send(ms []*raftpb.Message) {
 
 // ping asks all whom this member knows whether they still know it.
 func (t *transport) ping() {
-	t.locateMembers()
 	t.mu.Lock()
 	known := slices.AppendSeq(slices.Collect(maps.Keys(t.mu.members.members)), maps.Keys(t.mu.book))
 	self := t.mu.backend.self
