@@ -505,7 +505,8 @@ func (a *Agent) unknownNode() error {
 	return ErrRemoved
 }
 
-// empty reports whether the node has no queued records and no quarantined copies.
+// empty reports whether the disk holds nothing that is needed: no queued records, and no copy that is quarantined or
+// whose move may not have delivered all of it.
 func (a *Agent) empty() bool {
 	if a.queued() > 0 {
 		return false
@@ -515,11 +516,23 @@ func (a *Agent) empty() bool {
 		return false
 	}
 	for _, c := range copies {
-		if c.Place == store.Quarantined || a.isUnlisted(c) {
+		if c.Place == store.Quarantined || a.isUnlisted(c) || a.awaitsAudit(c) {
 			return false
 		}
 	}
 	return true
+}
+
+// awaitsAudit reports whether the latest outbound move of a copy has not passed its audit. That includes a move that
+// was forced, or whose outcome the controllers have lost.
+func (a *Agent) awaitsAudit(c store.Copy) bool {
+	var latest transfer.Marker
+	for _, m := range a.source.MarkersOf(c.Partition) {
+		if m.Identity == c.Identity && m.MoveID > latest.MoveID {
+			latest = m
+		}
+	}
+	return c.Place != store.Staged && latest.Audit.Open()
 }
 
 // orders forwards operators' orders (promote, interrupt, retry) to inbound moves, skipping repeated ones.

@@ -48,8 +48,9 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 		n, b := a.plane.Ingress.Depth()
 		req.IngressRecords, req.IngressBytes = n, uint64(b)
 	}
-	req.IngressClosed, req.ClosedDrainRevision = closed, uint64(drain)
 	req.Audits = a.auditReport()
+	// A leader of an older release ignores audits, and would remove a node that then refuses to leave.
+	req.IngressClosed, req.ClosedDrainRevision = closed && req.Audits.GetRunning() == 0, uint64(drain)
 	return req
 }
 

@@ -100,7 +100,7 @@ func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	}
 	if queued := s.Report.GetIngressRecords(); queued > 0 {
 		out = append(out, Blocker{Reason: Ingress, Node: n.ID, Count: int(queued)})
-	} else if !s.IngressClosed(n) && c.Holdings[n.ID].Owned == 0 {
+	} else if !s.IngressClosed(n) && c.Holdings[n.ID].Owned == 0 && s.Report.GetAudits().GetRunning() == 0 {
 		// An empty queue only stays empty once the node refuses records.
 		out = append(out, Blocker{Reason: AcceptsRecords, Node: n.ID, Count: 1})
 	}
