@@ -145,12 +145,23 @@ func mkdirSynced(fs vfs.FS, dir string) error {
 	return nil
 }
 
+// memTableSize returns 16 MiB, or less on a small disk. Pebble preallocates a write-ahead log of this size for each
+// memtable and keeps about five of them, even while the database is empty.
+func memTableSize(fs vfs.FS, dir string) uint64 {
+	const smallest, largest = 512 << 10, 16 << 20
+	usage, err := fs.GetDiskUsage(dir)
+	if err != nil || usage.TotalBytes == 0 {
+		return largest
+	}
+	return min(max(usage.TotalBytes/128, smallest), largest)
+}
+
 func openLocked(o DBOptions) (*DB, error) {
 	p, err := pebble.Open(o.FS.PathJoin(o.Dir, dbDir), &pebble.Options{
 		FS:                 o.FS,
 		FormatMajorVersion: pebbleFormat,
 		Logger:             pebbleLog{o.Log.Named("agentdb").Sugar()},
-		MemTableSize:       16 << 20,
+		MemTableSize:       memTableSize(o.FS, o.Dir),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open the agent's database: %w", err)

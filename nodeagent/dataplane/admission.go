@@ -13,6 +13,9 @@ func (s *Service) CheckAdmission() (health.Cause, error) {
 	if err := s.disk.check(); err != nil {
 		return health.DiskFull, err
 	}
+	if err := s.checkQueueSpace(); err != nil {
+		return health.DiskFull, err
+	}
 	in := s.in
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -18,9 +18,10 @@ const directTimeout = time.Second
 //
 // Records that are not acknowledged in time are queued, so they may be stored twice but are never lost.
 type directAppender struct {
-	d  *dispatcher
-	wg sync.WaitGroup
-	// open is set by Run. A simulation, which does not call Run, sends everything through the queue.
+	d       *dispatcher
+	wg      sync.WaitGroup
+	runtime appendRuntime
+	// open is set by Run or DriveDirect. Until then, all records go through the queue.
 	open atomic.Bool
 
 	mu sync.Mutex
@@ -40,39 +41,42 @@ type pendingBatch struct {
 
 // appendCall is the part of one Produce call that goes to one owner.
 type appendCall struct {
+	owner  cluster.NodeID
 	chunks []*chunk
 	size   uint64
 	done   chan struct{}
 }
 
 // append sends chunks to their owners and returns those that were not acknowledged.
-func (a *directAppender) append(chunks []*chunk) []*chunk {
+func (a *directAppender) append(ctx context.Context, chunks []*chunk) []*chunk {
 	if !a.open.Load() {
 		return chunks
 	}
 	byOwner := map[cluster.NodeID]*appendCall{}
+	var calls []*appendCall // in a deterministic order
 	for _, c := range chunks {
 		if route, ok := a.route(c.partition); ok {
 			call := byOwner[route.Owner]
 			if call == nil {
-				call = &appendCall{done: make(chan struct{})}
+				call = &appendCall{owner: route.Owner, done: make(chan struct{})}
+				calls = append(calls, call)
 				byOwner[route.Owner] = call
 			}
 			call.chunks = append(call.chunks, c)
 			call.size += c.size
 		}
 	}
-	for owner, call := range byOwner {
+	for _, call := range calls {
 		switch {
-		case !a.submit(owner, call):
-		case len(byOwner) == 1:
-			a.send(owner, call)
+		case !a.submit(call.owner, call):
+		case len(calls) == 1:
+			a.send(ctx, call.owner, call)
 		default:
-			a.wg.Go(func() { a.send(owner, call) })
+			a.runtime.Go(func(ctx context.Context) { a.send(ctx, call.owner, call) })
 		}
 	}
-	for _, call := range byOwner {
-		<-call.done
+	for _, call := range calls {
+		a.runtime.Wait(ctx, call.done)
 	}
 	var left []*chunk
 	for _, c := range chunks {
@@ -119,11 +123,11 @@ func (a *directAppender) flush(owner cluster.NodeID) {
 		return
 	}
 	a.pending[owner] = &pendingBatch{}
-	a.wg.Go(func() { a.send(owner, b.calls...) })
+	a.runtime.Go(func(ctx context.Context) { a.send(ctx, owner, b.calls...) })
 }
 
 // send performs the calls as one request, and then flushes the calls that arrived meanwhile.
-func (a *directAppender) send(owner cluster.NodeID, calls ...*appendCall) {
+func (a *directAppender) send(ctx context.Context, owner cluster.NodeID, calls ...*appendCall) {
 	stepOf := map[cluster.PartitionID]int{}
 	var steps []Step
 	for _, call := range calls {
@@ -142,7 +146,7 @@ func (a *directAppender) send(owner cluster.NodeID, calls ...*appendCall) {
 		}
 	}
 	if len(steps) > 0 {
-		a.perform(steps)
+		a.perform(ctx, steps)
 	}
 	for _, call := range calls {
 		close(call.done)
@@ -162,9 +166,9 @@ func (a *directAppender) sharedDeadline(now time.Time) context.Context {
 }
 
 // perform sends one request and marks the acknowledged chunks.
-func (a *directAppender) perform(steps []Step) {
+func (a *directAppender) perform(ctx context.Context, steps []Step) {
 	d := a.d
-	errs, sent := d.send(a.sharedDeadline(time.Now()), directTimeout, closed, steps...)
+	errs, sent := a.runtime.send(ctx, steps)
 	now, ttl := d.leaseNow(), d.s.deps.LeaseTTL()
 	for i, s := range steps {
 		if err := rejectLateAck(errs[i], sent, now, ttl); err != nil {

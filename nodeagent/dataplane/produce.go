@@ -157,6 +157,9 @@ func (s *Service) accept(
 	if err := s.disk.check(); err != nil {
 		return false, err
 	}
+	if err := s.checkQueueSpace(); err != nil {
+		return false, err
+	}
 	if s.deps.Room != nil {
 		if err := s.deps.Room(); err != nil {
 			return false, err
@@ -174,7 +177,7 @@ func (s *Service) accept(
 	}
 	left := chunks
 	if !queueOnly {
-		left = s.direct.append(chunks)
+		left = s.direct.append(ctx, chunks)
 	}
 	all.sub(amountOf(left...))
 	s.in.release(all)

@@ -116,6 +116,7 @@ func New(cfg Config, deps Deps) (*Service, error) {
 		follow: followHandler{s, anybody}, logs: logHandler{s}, slots: make(chan struct{}, cfg.AppendsPerOwner)}
 	s.dispatcher = &dispatcher{s: s, leaseNow: leaseNow}
 	s.direct = &directAppender{d: s.dispatcher, pending: map[cluster.NodeID]*pendingBatch{}}
+	s.direct.runtime = liveAppends{s.direct}
 	s.owned = newOwnedPartitions(cfg, deps, &s.Stats)
 	s.followers = &followers{s: s}
 	s.followers.mu.running, s.followers.mu.filling = map[cluster.PartitionID]*follower{}, map[cluster.PartitionID]bool{}
@@ -156,6 +157,11 @@ func (s *Service) Run(ctx context.Context) {
 		// A request for a closed log frees that log's state. The sweep covers partitions that get no requests.
 		for wait(ctx, nil, time.Now().Add(sweepEvery)) {
 			s.owned.sweep()
+		}
+	})
+	wg.Go(func() {
+		for wait(ctx, nil, time.Now().Add(sweepEvery)) {
+			s.reclaimQueueSpace(ctx)
 		}
 	})
 	wg.Go(func() { s.followers.run(ctx) })

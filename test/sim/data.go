@@ -105,19 +105,8 @@ func (n *node) deliver(p *proc, q cluster.PartitionID) {
 		case dataplane.StepIdle:
 			return
 		case dataplane.StepAppend:
-			sent, req := n.now(), s.AppendRequest(n.id)
-			resp, ok := call(p, n.host, host(s.Route.Owner),
-				min(callTimeout, leaseTTL), func(reply func(*nodev1.AppendResponse)) {
-					if to := n.w.node(s.Route.Owner); to != nil && to.up() {
-						if resp, err := to.plane.Owner().Append(context.Background(), req); err == nil {
-							reply(resp)
-						}
-					}
-				})
-			var err error
-			if !ok {
-				err = errUnknown
-			}
+			sent := n.now()
+			resp, err := n.appendAt(p, s.Route.Owner, s.AppendRequest(n.id))
 			v.Ended(s, dataplane.AnswerOf(resp, err), sent)
 		case dataplane.StepWait:
 			// A route change ends the wait, so poll for one.
@@ -141,7 +130,7 @@ func (w *World) producer(from host) func(p *proc) {
 }
 
 func (w *World) produce(p *proc, from host, topic cluster.Topic) {
-	to, req := pick(w, w.nodes), &nodev1.ProduceRequest{Topic: topic.Name}
+	to, req := pick(w, w.nodes), &nodev1.ProduceRequest{Topic: topic.Name, Queue: w.rng.IntN(2) == 0}
 	var ids []string
 	for range 1 + w.rng.IntN(3) {
 		id, size := w.ledger.id(topic), 10+w.rng.IntN(300)
@@ -158,13 +147,15 @@ func (w *World) produce(p *proc, from host, topic cluster.Topic) {
 		if t, known := to.router.Topic(topic.Name); !known || t.ID != topic.ID {
 			return
 		}
-		if _, err := to.plane.Data().Produce(context.Background(), req); err != nil {
-			return
-		}
-		for _, id := range ids {
-			w.ledger.queued(to, id)
-		}
-		reply(true)
+		to.life.spawn(func(p *proc) {
+			if _, err := to.plane.Data().Produce(p.ctx(), req); err != nil {
+				return
+			}
+			for _, id := range ids {
+				w.ledger.queued(to, id)
+			}
+			reply(true)
+		})
 	})
 	if ok {
 		for _, id := range ids {

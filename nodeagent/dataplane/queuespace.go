@@ -1,0 +1,49 @@
+package dataplane
+
+import (
+	"context"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// Removing records from the ingress queue takes disk space before it frees any: the database logs the removals, and a
+// compaction rewrites the remaining records. On a full disk those writes wait, and delivery would stop permanently.
+
+// smallQueueBytes is a queue size that needs neither a check of the disk nor a compaction.
+const smallQueueBytes = 1 << 20
+
+// checkQueueSpace refuses records while the disk has no room to rewrite the queue.
+func (s *Service) checkQueueSpace() error {
+	_, queued := s.in.depth()
+	if queued < smallQueueBytes || s.deps.DiskFree == nil {
+		return nil
+	}
+	// A disk that cannot be measured is judged by its writes.
+	if free, err := s.deps.DiskFree(); err == nil && uint64(free) < queued {
+		return retryableError(cluster.ReasonLimit, "ingress_bytes",
+			"the ingress queue holds %d bytes and needs as much free space to drain, but the disk has %d bytes left",
+			queued, free)
+	}
+	return nil
+}
+
+// reclaimQueueSpace compacts the queue if it mostly consists of delivered records. The database compacts only when it
+// is written to, which never happens again once the space of delivered records makes this agent refuse producers.
+func (s *Service) reclaimQueueSpace(ctx context.Context) {
+	_, queued := s.in.depth()
+	if _, refusal := s.CheckAdmission(); queued >= smallQueueBytes && refusal == nil &&
+		(s.deps.Room == nil || s.deps.Room() == nil) {
+		return // the queue is in use, and its writes cause compactions
+	}
+	start, end := s.in.prefix, append(slices.Clone(s.in.prefix), slices.Repeat([]byte{0xff}, keySuffixLen+1)...)
+	used, err := s.in.db.EstimateDiskUsage(start, end)
+	if err == nil && used > 2*queued+smallQueueBytes {
+		err = s.in.db.Compact(ctx, start, end, false)
+	}
+	if err != nil && ctx.Err() == nil {
+		s.log.Warn("cannot free the disk space of delivered records", zap.Error(err))
+	}
+}
