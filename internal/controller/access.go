@@ -16,10 +16,10 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// granted returns the access list.
+// accessList returns the replicated access list.
 func (c *Controller) granted() cluster.Access { return fsm.Get(c.machine, fsm.Reader.Access) }
 
-// ListAccess answers on any controller.
+// ListAccess returns the grants. Any controller serves it.
 func (c *Controller) ListAccess(
 	ctx context.Context, _ *planev1.ListAccessRequest,
 ) (*planev1.ListAccessResponse, error) {
@@ -34,7 +34,7 @@ func (c *Controller) ListAccess(
 	return res, nil
 }
 
-// SyncAccess gives agents the list when they have an older one.
+// SyncAccess returns the access list to an agent whose version differs.
 func (c *Controller) SyncAccess(
 	ctx context.Context, req *planev1.SyncAccessRequest,
 ) (*planev1.SyncAccessResponse, error) {
@@ -49,7 +49,7 @@ func (c *Controller) SyncAccess(
 	return wire.AccessToProto(a), nil
 }
 
-// tokenPrefix lets people and scanners of source code see what a token is.
+// tokenPrefix makes tokens recognizable to people and secret scanners.
 const tokenPrefix = "npt_"
 
 // GrantAccess creates or replaces a grant. Only the hash of a new token is stored.
@@ -123,7 +123,7 @@ func (c *Controller) EnforceAccess(
 		}
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "this would lock you out; %s", step)
 	}
-	// The restriction is not worth ending the possibility of a downgrade: it waits for the level.
+	// Do not raise the feature level for the wildcard restriction, because that would prevent a downgrade.
 	restrict := req.GetEnforced() && c.Level() >= exactHostsLevel && c.cfg.Certificate != nil
 	var wildcards []string
 	if restrict {

@@ -11,9 +11,11 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// RegisterNode begins a node's session with an incarnation of it. Errors: ReasonStaleIncarnation when that is not
-// higher than the recorded one, ReasonForeignStore when the data directory belongs to another cluster or another one
-// has the id, ReasonBlocked when an agent with the same directory holds a lease at another address, ReasonNoLeader.
+// RegisterNode starts the session of a new incarnation of a node.
+//
+// Errors: ReasonStaleIncarnation if the incarnation is not higher than the recorded one; ReasonForeignStore if the data
+// directory belongs to another cluster, or another data directory has the node ID; ReasonBlocked if an agent with the
+// same data directory holds a lease at another address; ReasonNoLeader.
 func (c *Controller) RegisterNode(
 	ctx context.Context, req *planev1.RegisterNodeRequest,
 ) (*planev1.RegisterNodeResponse, error) {
@@ -22,8 +24,8 @@ func (c *Controller) RegisterNode(
 	}
 	from, id := c.restored(), cluster.ClusterID(req.GetClusterId())
 	if !c.related(req, from) {
-		// This controller may be new, and not know yet what the cluster was restored from; the refusal would end the
-		// agent.
+		// A new controller may not have applied the restore record yet. Catch up before refusing, because the agent
+		// exits on this refusal.
 		if err := c.Barrier(ctx); err != nil {
 			return nil, err
 		}
@@ -66,7 +68,7 @@ func (c *Controller) RegisterNode(
 	}, nil
 }
 
-// restored says what this cluster's state was made from.
+// restored returns the record of the backups that this cluster was restored from.
 func (c *Controller) restored() cluster.Restored { return fsm.Get(c.machine, fsm.Reader.Restored) }
 
 func checkRegistration(req *planev1.RegisterNodeRequest) error {
@@ -90,17 +92,17 @@ func checkRegistration(req *planev1.RegisterNodeRequest) error {
 		checkAddress(req.GetAddress()))
 }
 
-// asAgent says that a request comes from a node's agent.
+// asAgent attributes the commands proposed with ctx to a node's agent.
 func asAgent(ctx context.Context, id cluster.NodeID) context.Context {
 	a, _ := ActorOf(ctx)
 	a.Kind, a.Name = cluster.ActorAgent, string(id)
 	return WithActor(ctx, a)
 }
 
-// maxClaims bounds one part of a node's claims.
+// maxClaims bounds the claims, and the topics, in one ClaimPartitions request.
 const maxClaims = 1000
 
-// ClaimPartitions takes over which copies a node holds, after a restore.
+// ClaimPartitions records which copies a node holds, after a restore.
 func (c *Controller) ClaimPartitions(
 	ctx context.Context, req *planev1.ClaimPartitionsRequest,
 ) (*planev1.ClaimPartitionsResponse, error) {
@@ -134,7 +136,7 @@ func (c *Controller) ClaimPartitions(
 	return &planev1.ClaimPartitionsResponse{Revision: uint64(r.Revision)}, err
 }
 
-// GetAssignment answers on any controller what became of a partition, and of one of its moves.
+// GetAssignment returns a partition's assignment and the state of one of its moves. Any controller serves it.
 func (c *Controller) GetAssignment(
 	ctx context.Context, req *planev1.GetAssignmentRequest,
 ) (*planev1.GetAssignmentResponse, error) {

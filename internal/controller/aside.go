@@ -22,13 +22,13 @@ import (
 )
 
 const (
-	// askTime bounds the question to one agent, and askAtOnce how many are asked at a time.
+	// agentCallTimeout bounds a query to an agent, and maxAgentCalls limits how many run concurrently.
 	askTime   = 3 * time.Second
 	askAtOnce = 32
 )
 
-// ListCopies lists the copies that lie aside on living nodes, by partition and node, and the nodes of which that is not
-// known. Without a node it means all.
+// ListCopies lists the retained copies on one node, or on all, sorted by partition and node. Nodes that are dead or do
+// not answer are listed in Unheard.
 func (c *Controller) ListCopies(
 	ctx context.Context, req *planev1.ListCopiesRequest,
 ) (*planev1.ListCopiesResponse, error) {
@@ -113,9 +113,10 @@ func supersededAt(k *planev1.SetAsideCopy, moves []cluster.MoveRecord) time.Time
 	return moves[next].EndedAt
 }
 
-// RemoveCopy removes a copy that lies aside on a node; with a zero identity the only one that it has of the partition.
-// Errors: ReasonNotFound; ReasonInvalid when there are several; ReasonBlocked for one that goes by itself, that is
-// somebody's, or while the owner does not serve the partition.
+// RemoveCopy deletes a retained copy. A zero identity selects the node's only copy of the partition.
+//
+// Errors: ReasonNotFound; ReasonInvalid if there are several copies; ReasonBlocked if the copy is reclaimed
+// automatically or is in use, or while the owner does not serve the partition.
 func (c *Controller) RemoveCopy(
 	ctx context.Context, req *planev1.RemoveCopyRequest,
 ) (*planev1.RemoveCopyResponse, error) {
@@ -136,7 +137,7 @@ func (c *Controller) RemoveCopy(
 	case len(aside.GetUnheard()) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "node %s does not answer: start its agent", id)
 	case len(list) == 0:
-		// The topic may be gone: adopted data outlives it.
+		// Look up the partition only if no copy matches: an adopted directory outlives its topic.
 		if _, err := c.partition(req); err != nil {
 			return nil, err
 		}

@@ -12,23 +12,23 @@ import (
 	"github.com/naradctl/naradctl-plane/planner"
 )
 
-// board is the planner's view, kept from round to round: it follows the revisions of the state and what the nodes
-// report, so that a round costs what changed. It is used with work held.
+// board is the planner's view, kept between rounds. It is updated from the state's revisions and the nodes' reports, so
+// that the cost of a round is proportional to what changed.
 type board struct {
-	planner  *planner.Stores // nil: to be made from the state
+	planner  *planner.Stores // nil until the first rebuild
 	term     uint64
-	revision cluster.Revision // up to which it follows the state
-	cooldown time.Duration    // with which partitions were judged
+	revision cluster.Revision // last revision applied to the board
+	cooldown time.Duration    // the setting that the partitions were added with
 	cools    coolingHeap
-	stores   storeTable // with which partitions were taken over
+	stores   storeTable // the nodes' stores when the partitions were added
 	// topics holds the record with which each topic was added to the planner.
 	topics map[cluster.TopicID]cluster.Topic
 }
 
-// followLimit bounds the revisions that are read at once.
+// followLimit bounds the revisions that are read in one batch.
 const followLimit = 1000
 
-// follow brings the board up to the present state and reports.
+// updateBoard applies new revisions and reports to the board. The caller holds the leader lock.
 func (c *Controller) follow(w snapshot.State, now time.Time) error {
 	b := &c.board
 	term := c.live.Term()
@@ -58,8 +58,8 @@ func (c *Controller) follow(w snapshot.State, now time.Time) error {
 	return nil
 }
 
-// rebuild makes the board from the state, topic by topic, so that the state is never held up for long. What changes
-// meanwhile is followed afterwards.
+// rebuild creates the board from the state. It reads one topic at a time, so that it never blocks Apply for long. The
+// caller then applies the revisions committed meanwhile.
 func (c *Controller) rebuild(w snapshot.State, term uint64, now time.Time) {
 	b := &c.board
 	*b = board{planner: planner.NewStores(planner.View{}), term: term, cooldown: w.Settings.MoveCooldown,
@@ -81,7 +81,7 @@ func (c *Controller) rebuild(w snapshot.State, term uint64, now time.Time) {
 	}
 }
 
-// errOtherKind means that the board must be rebuilt: a topic's placement rules changed, or a lost or restored
+// errPlacementChanged means that the board must be rebuilt: a topic's placement rules changed, or a lost or restored
 // partition has a new owner with a different version of its store.
 var errOtherKind = errors.New("the placement rules of a partition have changed")
 
@@ -98,8 +98,7 @@ func (c *Controller) changedKind(ch cluster.Change) bool {
 	return c.board.stores.kind(t.Store, ch.Before.Owner) != c.board.stores.kind(t.Store, ch.Assignment.Owner)
 }
 
-// changedPartitions moves the board's revision on, drops the topics that are gone, and returns the partitions that
-// changed.
+// changedPartitions advances the board's revision, drops deleted topics, and returns the partitions that changed.
 func (c *Controller) changedPartitions() ([]cluster.PartitionID, error) {
 	b := &c.board
 	var out []cluster.PartitionID
@@ -135,13 +134,13 @@ func (c *Controller) changedPartitions() ([]cluster.PartitionID, error) {
 	}
 }
 
-// putPartitions takes over the present state of some partitions, in order.
+// putPartitions copies the current state of the partitions to the board, in order.
 func (c *Controller) putPartitions(ids []cluster.PartitionID, now time.Time) {
 	as := make([]cluster.Assignment, 0, len(ids))
 	topics := make([]cluster.Topic, 0, len(ids))
 	c.machine.Read(func(r fsm.Reader) {
 		for _, p := range ids {
-			// One that is gone is dropped with its topic.
+			// A deleted partition is dropped with its topic.
 			if a, ok := r.Assignment(p); ok {
 				t, _ := r.Topic(p.Topic)
 				as, topics = append(as, a), append(topics, t)
@@ -153,7 +152,7 @@ func (c *Controller) putPartitions(ids []cluster.PartitionID, now time.Time) {
 	}
 }
 
-// take takes over one partition.
+// putPartition adds or updates one partition on the board.
 func (c *Controller) take(a cluster.Assignment, t cluster.Topic, now time.Time) {
 	b := &c.board
 	// t can be newer than the board's revision. Using it before the rebuild would put the topic into two pools.
@@ -172,13 +171,13 @@ func (c *Controller) putNodes(w snapshot.State, now time.Time) {
 	c.board.planner.SetNodes(c.plannerNodes(w, now), c.board.stores.keepers())
 }
 
-// cooling is a partition that cools down.
+// cooling is a partition in its cooldown after a move.
 type cooling struct {
 	partition cluster.PartitionID
 	until     time.Time
 }
 
-// coolingHeap has the next one to be free again on top.
+// coolingHeap is a min-heap ordered by the end of the cooldown.
 type coolingHeap []cooling
 
 func (h coolingHeap) Len() int           { return len(h) }

@@ -13,50 +13,50 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// Config is what a controller is started with. DefaultConfig has every default but Name.
+// Config configures a controller. Start from DefaultConfig.
 type Config struct {
-	// Name is this controller's name; it appears in heartbeats' answers.
+	// Name identifies this controller, for example in heartbeat responses.
 	Name cluster.ControllerName
 	// ClusterID is handed to agents and joining controllers.
 	ClusterID cluster.ClusterID
-	// LeaseTTL is how long a node may acknowledge writes to partitions with an outbound marker after it
-	// sent a heartbeat. Shorter finds dead sources sooner; below a few heartbeats, one lost packet
-	// stops writes.
+	// LeaseTTL is how long after sending a heartbeat a node may acknowledge writes to partitions with an outbound
+	// marker. A shorter lease allows dead sources to be detected sooner, but with less than a few heartbeat intervals a
+	// single lost packet stops writes.
 	LeaseTTL time.Duration
-	// DeadAfter is the silence after which a node is declared dead. It must exceed twice LeaseTTL, so
-	// that the node has stopped acknowledging long before anybody takes over.
+	// DeadAfter is how long a node may miss heartbeats before it is declared dead. It must exceed twice LeaseTTL, so
+	// that the node stops acknowledging writes well before its partitions are reassigned.
 	DeadAfter time.Duration
-	// SlowTick is how often the leader plans without a reason, as a safety net.
+	// SlowTick is the longest interval between rounds, a safety net for missed events.
 	SlowTick time.Duration
-	// ProposeTimeout bounds one proposal; afterwards its outcome is unknown.
+	// ProposeTimeout bounds one proposal. The outcome of a proposal that times out is unknown.
 	ProposeTimeout time.Duration
-	// BarrierTimeout bounds the confirmation of leadership; afterwards there is no leader.
+	// BarrierTimeout bounds the confirmation of leadership. A timeout is reported as ReasonNoLeader.
 	BarrierTimeout time.Duration
-	// Version is what this program calls itself.
+	// Version is the version of this binary.
 	Version string
-	// Dial calls a daemon as its peers would, at the address that it advertises. An error says why they can't use it:
-	// nobody answers, another daemon does, or its certificate is refused. expires is when its certificate does, also of
-	// one that was refused; zero without TLS. Nil: nobody is dialled, and everybody counts as reachable.
+	// Dial checks a daemon at its advertised address, as a peer would. It fails if there is no answer, a different
+	// daemon answers, or the certificate is rejected. expires is the certificate's expiry, even if it was rejected, and
+	// zero without TLS. If Dial is nil, all daemons count as reachable.
 	Dial func(ctx context.Context, d Daemon) (expires time.Time, err error)
 	// Certificate returns the certificate that the daemon at an address serves. It may be nil.
 	Certificate func(ctx context.Context, address string) (*x509.Certificate, error)
-	// Room says why this controller's disk has no room for new topics and new moves; nil when it has.
+	// CheckDiskSpace returns an error if this controller's disk is too full for new topics and moves.
 	Room func() error
 	// DiskHealth returns the result of probing this controller's disk. It may be nil.
 	DiskHealth func() health.Report
-	// Meter makes the instruments; nil makes none.
+	// Meter creates the metrics. It may be nil.
 	Meter metric.Meter
-	// Now is the clock of leases, grace periods and verdicts. Its times carry a monotonic reading, or come
-	// from a clock that is never set.
+	// Now is the clock for leases, grace periods and failure detection. It must be monotonic.
 	Now func() time.Time
-	// Ask asks another controller which program it runs, and what its problems are; nil takes all for equal to this
-	// one, and well.
+	// Ask fetches another controller's version and problems. If it is nil, all controllers are assumed to be healthy
+	// and to run this version.
 	Ask func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error)
 	// Agent returns the API of the agent at an address.
 	Agent func(address string) Agent
 	// DryRun returns the client for an agent's preflight checks. If it is nil, dry runs skip them.
 	DryRun func(address string) nodev1connect.DryRunServiceClient
-	// Start runs a proposal of a plan beside the round that planned it; nil starts a goroutine that Run waits for.
+	// Start runs the proposal of a planned move concurrently with the rounds. If it is nil, each proposal gets a
+	// goroutine that Run waits for.
 	Start func(propose func(context.Context))
 }
 

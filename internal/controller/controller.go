@@ -60,12 +60,12 @@ func New(cfg Config, backend consensus.Backend, machine *fsm.Machine, logger *za
 	return c
 }
 
-// Config returns what the controller was made with.
+// Config returns the controller's configuration.
 func (c *Controller) Config() Config { return c.cfg }
 
 func (c *Controller) now() time.Time { return c.cfg.Now() }
 
-// lock takes work, or gives up when ctx ends: nothing was done then.
+// lock acquires the leader lock, or fails if ctx ends first.
 func (c *Controller) lock(ctx context.Context) error {
 	select {
 	case c.work <- struct{}{}:
@@ -77,8 +77,8 @@ func (c *Controller) lock(ctx context.Context) error {
 
 func (c *Controller) unlock() { <-c.work }
 
-// lead takes work when this member is confirmed to lead; done gives it back. wrong is what was found wrong with the
-// request, which ends it.
+// lead acquires the leader lock and confirms leadership. done releases the lock. invalid holds the results of request
+// validation: the first error among them is returned immediately.
 func (c *Controller) lead(ctx context.Context, wrong ...error) (done func(), err error) {
 	if err := cmp.Or(wrong...); err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (c *Controller) lead(ctx context.Context, wrong ...error) (done func(), err
 	return c.unlock, nil
 }
 
-// wake asks for a round; it never blocks.
+// wake requests a round. It never blocks.
 func (c *Controller) wake() {
 	select {
 	case c.kick <- struct{}{}:
@@ -101,8 +101,8 @@ func (c *Controller) wake() {
 	}
 }
 
-// Run leads whenever the member leads, until ctx ends or the backend stops. It returns nil when ctx ended,
-// and the backend's error otherwise. When it returns, nothing of it runs any more.
+// Run runs the leader loop whenever this member leads. It returns nil when ctx ends, and the backend's error when the
+// backend stops. It waits for all of its goroutines.
 func (c *Controller) Run(ctx context.Context) error {
 	defer c.metrics.close()
 	defer c.proposals.Wait()
@@ -111,10 +111,10 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var seen cluster.Revision // up to which changes were judged
-	due := true               // a reason other than a change of the state
+	var seen cluster.Revision // last revision checked for relevant changes
+	due := true               // whether a round is due even if the state is unchanged
 	for {
-		// The channels before the state, so that nothing falls between.
+		// Get the channels before reading the state, so that no change is missed.
 		changed, updated := c.backend.Changed(), c.machine.Updated()
 		wait := c.cfg.SlowTick
 		if c.backend.Status().IsLeader() {
@@ -143,10 +143,10 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 }
 
-// turn runs one round and returns when the next one is due at the latest.
+// runRound runs one round, logs its error, and returns the longest time to wait for the next.
 func (c *Controller) turn(ctx context.Context) time.Duration {
 	if c.ahead.Load() != nil {
-		return c.cfg.SlowTick // nothing is decided any more
+		return c.cfg.SlowTick // the state was rolled back: make no more decisions
 	}
 	next, err := c.Round(ctx)
 	if err == nil || ctx.Err() != nil {
@@ -160,7 +160,7 @@ func (c *Controller) turn(ctx context.Context) time.Duration {
 	return min(c.cfg.SlowTick, retryAfter)
 }
 
-// matters says whether anything that planning depends on changed after *seen, and moves *seen on.
+// planInputsChanged reports whether a revision after *seen affects planning, and advances *seen.
 func (c *Controller) matters(seen *cluster.Revision) bool {
 	now := fsm.Get(c.machine, fsm.Reader.Revision)
 	if now == *seen {
@@ -174,7 +174,7 @@ func (c *Controller) matters(seen *cluster.Revision) bool {
 	})
 }
 
-// relevant is false for grants and revocations of handoffs, which are most changes of a move.
+// affectsPlan is false for grants and revocations of handoffs, which make up most changes during a move.
 func relevant(ch cluster.Change) bool {
 	a, b := ch.Assignment, ch.Before
 	return a == nil || b == nil || a.Owner != b.Owner || a.Target != b.Target || a.MoveID != b.MoveID ||

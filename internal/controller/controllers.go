@@ -20,12 +20,12 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// converge makes the recorded controllers and the consensus configuration agree, one step for each member.
-// busy says that a step waits for time (a learner that catches up).
+// reconcileMembers makes the controller records agree with the consensus configuration, by one step per member. busy
+// reports that a learner is still joining, so another call is needed soon.
 //
-// A member of the configuration without a record is recorded: so do the first members get theirs. A
-// recorded voter that is no member was removed: its record goes. A recorded learner that is no member is
-// being added: it is added again.
+// A member without a record gets one, which is how the initial members are recorded. A recorded voter that is not a
+// member has been removed, so its record is deleted. A recorded learner that is not a member is still joining, so it is
+// added again.
 func (c *Controller) converge(ctx context.Context, w snapshot.State) (busy bool, err error) {
 	st := c.backend.Status()
 	for _, m := range st.Members {
@@ -111,8 +111,8 @@ func (c *Controller) addLearner(ctx context.Context, rec cluster.Controller) err
 	})
 }
 
-// AddController admits a controller as a learner and returns its record and all records. Asking again is
-// harmless. It is promoted by the leader's loop when it has caught up.
+// AddController admits a controller as a learner, and returns its record and all records. It is idempotent. The leader
+// loop promotes the learner once it has caught up.
 func (c *Controller) AddController(
 	ctx context.Context, req *planev1.AddControllerRequest,
 ) (*planev1.AddControllerResponse, error) {
@@ -133,7 +133,7 @@ func (c *Controller) AddController(
 	if err := c.namesake(joins); err != nil {
 		return nil, err
 	}
-	// The record first: it assigns the raft id, which is never reused.
+	// Write the record first: it assigns the Raft ID, which is never reused.
 	if _, err := c.put(ctx, joins, id); err != nil {
 		return nil, err
 	}
@@ -159,7 +159,8 @@ func (c *Controller) AddController(
 	return res, nil
 }
 
-// namesake refuses a new controller under the name of one that is there: it must not be told to remove that one.
+// checkNameInUse refuses a new controller that has the name of a running one. The state machine's refusal would advise
+// removing the running controller.
 func (c *Controller) namesake(joins cluster.Controller) error {
 	st := c.backend.Status()
 	m, ok := memberByName(st, joins.Name)
@@ -172,7 +173,7 @@ func (c *Controller) namesake(joins cluster.Controller) error {
 		By(fmt.Sprintf("controller %s runs at %s", joins.Name, m.Address))
 }
 
-// memberError maps what a membership change can end with.
+// memberError converts the error of a membership change to an API error.
 func (c *Controller) memberError(what string, err error) error {
 	switch {
 	case errors.Is(err, consensus.ErrNotLeader), errors.Is(err, consensus.ErrStopped):
@@ -183,8 +184,8 @@ func (c *Controller) memberError(what string, err error) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// RemoveController removes a member behind the guards. When it leads, it hands leadership over and answers
-// ReasonNoLeader: the new leader finishes when asked again.
+// RemoveController removes a member if that is safe for the quorum. To remove itself, the leader transfers leadership
+// and returns ReasonNoLeader; the client's retry then reaches the new leader.
 func (c *Controller) RemoveController(
 	ctx context.Context, req *planev1.RemoveControllerRequest,
 ) (*planev1.RemoveControllerResponse, error) {
@@ -205,8 +206,8 @@ func (c *Controller) RemoveController(
 	return &planev1.RemoveControllerResponse{Revision: c.revision()}, nil
 }
 
-// removeMember removes a controller from the configuration and its record. Removing an absent one
-// succeeds. The caller holds work.
+// removeMember removes a controller from the consensus configuration and deletes its record. It is idempotent. The
+// caller holds the leader lock.
 func (c *Controller) removeMember(
 	ctx context.Context, w snapshot.State, name cluster.ControllerName, force bool,
 ) error {
@@ -216,7 +217,7 @@ func (c *Controller) removeMember(
 		return c.forget(ctx, name)
 	}
 	if m.Role == consensus.Learner {
-		// Its record goes first: a recorded learner that is no member would be added again.
+		// Delete the record first: reconcileMembers would add a recorded learner again.
 		if err := c.forget(ctx, name); err != nil {
 			return err
 		}
@@ -253,8 +254,8 @@ func (c *Controller) removeFromLog(ctx context.Context, m consensus.MemberStatus
 	return nil
 }
 
-// PromoteController makes a learner a voter, as the leader's loop does by itself once it is caught up. ReasonBlocked,
-// with how far behind it is, when it is not.
+// PromoteController makes a learner a voter, as the leader loop does automatically. It returns ReasonBlocked, with the
+// lag, if the learner has not caught up.
 func (c *Controller) PromoteController(
 	ctx context.Context, req *planev1.PromoteControllerRequest,
 ) (*planev1.PromoteControllerResponse, error) {
@@ -317,13 +318,12 @@ func (c *Controller) TransferLeadership(
 	return &planev1.TransferLeadershipResponse{Leader: string(leader)}, nil
 }
 
-// errAlone: there is nobody to hand leadership to.
 var errAlone = errors.New("there is no other voter")
 
-// ErrNotTaken: nobody took leadership over. Who hangs may do so yet when it goes on.
+// ErrTransferTimeout means that no voter took over leadership in time. A stalled voter may still do so when it resumes.
 var ErrNotTaken = errors.New("leadership was not transferred")
 
-// transfer hands leadership to a voter; zero is each other one in turn, the most up-to-date first, until one takes it.
+// transfer hands leadership to a voter. With a zero id it tries each other voter, the most up-to-date first.
 func (c *Controller) transfer(ctx context.Context, id consensus.ID) (cluster.ControllerName, error) {
 	st := c.backend.Status()
 	if id == st.Self {

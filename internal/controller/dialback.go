@@ -46,7 +46,7 @@ func (c *Controller) dialBack(ctx context.Context) {
 	}
 }
 
-// dialSoon wakes dialBack. It never blocks.
+// dialSoon wakes the dialer. It never blocks.
 func (c *Controller) dialSoon() {
 	select {
 	case c.dial <- struct{}{}:

@@ -21,8 +21,8 @@ type Agent struct {
 	nodev1connect.RetentionServiceClient
 }
 
-// inspect asks a node who uses a directory, and what would keep it from moving; the error says why it can't be a
-// partition.
+// inspect asks a node which processes use a directory and what would prevent a move. It fails if the directory cannot
+// become a partition.
 func (c *Controller) inspect(
 	ctx context.Context, n cluster.Node, req *nodev1.InspectDirectoryRequest,
 ) (users, hindrances []string, err error) {
@@ -33,8 +33,10 @@ func (c *Controller) inspect(
 	return res.GetUsers(), res.GetHindrances(), nil
 }
 
-// AdoptDirectory makes a directory the one partition of a new topic, without touching it. Errors: ReasonInvalid,
-// ReasonNotFound for the node, ReasonAlreadyExists for a topic that is something else, ReasonBlocked.
+// AdoptDirectory makes an existing directory the only partition of a new topic, without modifying it.
+//
+// Errors: ReasonInvalid; ReasonNotFound for the node; ReasonAlreadyExists if a different topic has the name;
+// ReasonBlocked.
 func (c *Controller) AdoptDirectory(
 	ctx context.Context, req *planev1.AdoptDirectoryRequest,
 ) (*planev1.AdoptDirectoryResponse, error) {
@@ -113,7 +115,7 @@ func (c *Controller) AdoptDirectory(
 	return res, err
 }
 
-// alone says why no other node could take a partition of a store from n.
+// noDestinationReason explains why no other node can receive a store's partition from n. It returns "" if one can.
 func alone(nodes []cluster.Node, n cluster.Node, store string) string {
 	has, _ := n.Keeps(store)
 	var differ []string
@@ -134,9 +136,11 @@ func alone(nodes []cluster.Node, n cluster.Node, store string) string {
 	return fmt.Sprintf("no other node has the store %s: add it to agent.stores on a destination node", store)
 }
 
-// ReleaseDirectory forgets a topic of a store, whose services and files stay as they are. It returns where they are, by
-// partition. Errors: ReasonNotFound, ReasonInvalid for a topic of the log, ReasonBlocked while a partition moves or its
-// owner is away.
+// ReleaseDirectory removes a store's topic and leaves its services and files in place. It returns each partition's
+// location.
+//
+// Errors: ReasonNotFound; ReasonInvalid for a log topic; ReasonBlocked while a partition is moving or its owner is
+// unavailable.
 func (c *Controller) ReleaseDirectory(
 	ctx context.Context, req *planev1.ReleaseDirectoryRequest,
 ) (*planev1.ReleaseDirectoryResponse, error) {
@@ -176,7 +180,7 @@ func (c *Controller) ReleaseDirectory(
 				cluster.FormatPartition(topic, a.Partition.Index), why)
 		}
 	}
-	// The owners first: from then on no freeze succeeds, so that no partition can get another owner.
+	// Release on the owners first. They then refuse to freeze, so no partition can change its owner.
 	res := &planev1.ReleaseDirectoryResponse{}
 	var text []string
 	for _, a := range as {

@@ -17,10 +17,10 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// Decommission marks nodes for draining; they are removed when they are empty. Errors: ReasonNotFound
-// for an unknown node; ReasonBlocked, with nothing changed, when no receiver would be left or a
-// co-located voter could not be removed; ReasonNoLeader. A dry run changes nothing and lists
-// those refusals as blockers.
+// Decommission marks nodes as draining. The leader loop removes them once they are empty.
+//
+// Errors: ReasonNotFound for an unknown node; ReasonBlocked, with nothing changed, if no node would be left to receive
+// partitions or a colocated voter could not be removed; ReasonNoLeader. A dry run lists these refusals as blockers.
 func (c *Controller) Decommission(
 	ctx context.Context, req *planev1.DecommissionRequest,
 ) (*planev1.DecommissionResponse, error) {
@@ -107,12 +107,12 @@ func (c *Controller) setDraining(ctx context.Context, requestID string, cmd *sto
 	return uint64(r.Revision), err
 }
 
-// departures removes those of nodes that drain and have nothing left.
+// removeDrainedNodes removes the draining nodes that have no blockers left.
 func (c *Controller) departures(ctx context.Context, nodes []cluster.Node) error {
 	if !slices.ContainsFunc(nodes, func(n cluster.Node) bool { return n.Draining }) {
 		return nil
 	}
-	w := c.readSummary() // the plan has just changed it
+	w := c.readSummary() // read again: this round may have changed the state
 	snap := c.snapshot(w)
 	leaving := slices.DeleteFunc(slices.Clone(w.Nodes), func(n cluster.Node) bool { return !drain.MayLeave(snap, n) })
 	for _, n := range leaving {
@@ -123,8 +123,8 @@ func (c *Controller) departures(ctx context.Context, nodes []cluster.Node) error
 	return nil
 }
 
-// depart removes one empty node: its co-located controller first, so that the record of the node names
-// it until it is gone.
+// removeDrainedNode removes one empty node. Its colocated controller is removed first, because only the node's record
+// links the two.
 func (c *Controller) depart(ctx context.Context, w snapshot.State, n cluster.Node) error {
 	if n.Voter != "" && c.backend.Status().Keeper == "" {
 		if err := c.removeMember(ctx, w, n.Voter, false); err != nil {
@@ -136,7 +136,7 @@ func (c *Controller) depart(ctx context.Context, w snapshot.State, n cluster.Nod
 			return err
 		}
 	}
-	// The state machine checks what it can see once more, when it applies this.
+	// The state machine repeats the checks that depend on replicated state.
 	r, err := c.Propose(ctx, c.removeNodeCommand(n))
 	if err != nil {
 		return err
@@ -151,7 +151,8 @@ func (c *Controller) depart(ctx context.Context, w snapshot.State, n cluster.Nod
 	return nil
 }
 
-// SetMaintenance marks or unmarks a node: no moves to or from it are begun, and what it owns is not promoted elsewhere.
+// SetMaintenance starts or ends a node's maintenance. During maintenance no move to or from the node starts, and its
+// partitions are not force-promoted.
 func (c *Controller) SetMaintenance(
 	ctx context.Context, req *planev1.SetMaintenanceRequest,
 ) (*planev1.SetMaintenanceResponse, error) {

@@ -23,11 +23,11 @@ func colocatedFollowers(r fsm.Reader) map[cluster.TopicID][]cluster.PartitionID 
 	return out
 }
 
-// followLevel is the first cluster.AgentLevel that knows how to follow.
+// followLevel is the first cluster.AgentLevel that supports follower topics.
 const followLevel = 2
 
-// checkFollowers names a node whose version would let clients produce into a following topic. The topic may get there
-// at any time.
+// checkFollowers fails if any node might let clients produce to a follower topic, because it runs an older version or
+// has not reported. A partition can move to any node later.
 func (c *Controller) checkFollowers(w snapshot.State) error {
 	for _, n := range w.Nodes {
 		if n.Status != cluster.NodeAlive || c.live.Session(n.ID).Report.GetLevel() < followLevel {

@@ -51,8 +51,8 @@ func (c *Controller) planRequestedMove(
 	return &planev1.PlanMovesResponse{Revision: uint64(snap.Revision), Requested: move, Bytes: move.GetBytes()}, nil
 }
 
-// forecastMoves has the agents run the preflight checks of planned moves, and returns all blockers. Partitions of the
-// log have no such checks. The caller must not hold the controller's lock.
+// forecastMoves has the agents run the preflight checks of planned moves, and returns all blockers. Log partitions have
+// no such checks. The caller must not hold the leader lock.
 func (c *Controller) forecastMoves(ctx context.Context, moves []*planev1.PlannedMove) (blockers []string) {
 	if c.cfg.DryRun == nil {
 		return nil

@@ -19,9 +19,10 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// ForgetMember removes a dead node whose disk is gone and begins its partitions anew, empty, elsewhere. Errors:
-// ReasonNotFound; ReasonBlocked, with nothing changed, for a node that is alive, without AcceptLoss, while a
-// destination holds part of a partition that could be promoted, or when no node can receive; ReasonNoLeader.
+// ForgetMember removes a dead node whose disk is lost, and recreates its partitions empty on other nodes.
+//
+// Errors: ReasonNotFound; ReasonNoLeader; ReasonBlocked, with nothing changed, if the node is alive, AcceptLoss is
+// unset, a destination holds a partial copy that could be promoted, or no node can receive the partitions.
 func (c *Controller) ForgetMember(
 	ctx context.Context, req *planev1.ForgetMemberRequest,
 ) (*planev1.ForgetMemberResponse, error) {
@@ -82,7 +83,7 @@ func (c *Controller) ForgetMember(
 	return &planev1.ForgetMemberResponse{Revision: uint64(r.Revision), Lost: lost}, nil
 }
 
-// lossSentences say what is lost, and how a backup would help.
+// lossSentences describes each lost partition and, for stores, how to restore a backup instead.
 func lossSentences(lost []*planev1.LostPartition) (out []string) {
 	for i, l := range lost {
 		if i == report.MaxNamed {
@@ -98,8 +99,8 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 	return out
 }
 
-// replace chooses new owners for the lost partitions, pool by pool. Constraints that no remaining node satisfies do not
-// block the recovery; the status reports them afterwards.
+// placeLostPartitions chooses new owners for the lost partitions, pool by pool. Constraints that no remaining node
+// satisfies do not block the recovery; the status reports them afterwards.
 func (c *Controller) replace(w snapshot.State, all []*planev1.LostPartition) error {
 	view, limits := c.view(w, c.now(), true), planner.LimitsOf(w.Settings)
 	byPool := map[cluster.Topic][]*planev1.LostPartition{}
@@ -124,7 +125,7 @@ func (c *Controller) replace(w snapshot.State, all []*planev1.LostPartition) err
 	return nil
 }
 
-// earlierOwners are the living nodes that may have a copy of what they have given away, by partition.
+// earlierOwners returns, by partition, the live previous owners that may still have a copy.
 func earlierOwners(r fsm.Reader) map[cluster.PartitionID][]string {
 	out := map[cluster.PartitionID][]string{}
 	for _, o := range r.Outcomes() {
@@ -137,7 +138,8 @@ func earlierOwners(r fsm.Reader) map[cluster.PartitionID][]string {
 	return out
 }
 
-// lost lists what a node's disk alone holds, and what should be saved first.
+// lostPartitions lists the partitions that are lost with a node's disk. blockers names the partial copies that should
+// be promoted first.
 func (c *Controller) lost(w snapshot.State, n cluster.Node) (lost []*planev1.LostPartition, blockers []string) {
 	earlier := fsm.Get(c.machine, earlierOwners)
 	snap := c.snapshot(w)
@@ -148,7 +150,7 @@ func (c *Controller) lost(w snapshot.State, n cluster.Node) (lost []*planev1.Los
 		}
 		l := &planev1.LostPartition{Partition: w.Partition(a.Partition), Store: w.Topics[a.Partition.Topic].Store,
 			Bytes: uint64(snap.Live.Sizes[a.Partition])}
-		if l.Store == "" { // else its copies can't be read as records
+		if l.Store == "" { // only log copies can be salvaged as records
 			l.SalvagedFrom = earlier[a.Partition]
 		}
 		for _, f := range following {
@@ -160,8 +162,7 @@ func (c *Controller) lost(w snapshot.State, n cluster.Node) (lost []*planev1.Los
 		}
 		lost = append(lost, l)
 		to, _ := w.Node(a.Target)
-		// How much of an interrupted pass is staged, only its destination knows; that it had begun says that there may
-		// be some.
+		// Only the destination knows how much it has staged. If the copy had started, assume that it has some data.
 		if p, ok := snap.Live.Progress(a); ok && p.Total > 0 && to.Status == cluster.NodeAlive {
 			name := w.Name(a.Partition)
 			blockers = append(blockers,

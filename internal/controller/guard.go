@@ -7,7 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// voteElsewhere answers who would change the voters while the controllers are none.
+// checkOwnMembership refuses membership changes if an external system, such as etcd, keeps the log.
 func (c *Controller) voteElsewhere() error {
 	keeper := c.backend.Status().Keeper
 	if keeper == "" {
@@ -19,8 +19,8 @@ func (c *Controller) voteElsewhere() error {
 			"and the same prefix, and is removed automatically a day after it stops", keeper, keeper)
 }
 
-// failureTolerance is how many more voters may fail with a leader still elected. self counts as active. Where they do
-// not vote, one is enough.
+// failureTolerance returns how many more voters may fail before no leader can be elected. This member counts as active.
+// With an external log, one controller is enough.
 func failureTolerance(st consensus.Status) int {
 	voters, active := 0, 0
 	for _, m := range st.Members {
@@ -38,7 +38,6 @@ func failureTolerance(st consensus.Status) int {
 	return max(0, active-(voters/2+1))
 }
 
-// memberByName finds a member; false when there is none.
 func memberByName(st consensus.Status, name cluster.ControllerName) (consensus.MemberStatus, bool) {
 	return find(st.Members, func(m consensus.MemberStatus) bool { return m.Name == string(name) })
 }
@@ -47,7 +46,7 @@ func memberByID(st consensus.Status, id consensus.ID) (consensus.MemberStatus, b
 	return find(st.Members, func(m consensus.MemberStatus) bool { return m.ID == id })
 }
 
-// find returns the first element that is meant; false when there is none.
+// find returns the first element that matches.
 func find[T any](list []T, meant func(T) bool) (none T, ok bool) {
 	if i := slices.IndexFunc(list, meant); i >= 0 {
 		return list[i], true

@@ -14,9 +14,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// The steps of a move that its source and its destination ask for. The state machine decides on each.
-
-// GrantHandoff begins a handoff: its source freezes, and the destination may flip.
+// GrantHandoff starts a handoff, during which the source is frozen and the destination may flip.
 func (c *Controller) GrantHandoff(
 	ctx context.Context, req *planev1.GrantHandoffRequest,
 ) (*planev1.GrantHandoffResponse, error) {
@@ -35,7 +33,8 @@ func (c *Controller) GrantHandoff(
 	return res, err
 }
 
-// RevokeHandoff ends a handoff, or says how its move has ended.
+// RevokeHandoff ends a handoff, or returns the outcome if the move has already ended. With OpenFailure, it reports that
+// the destination could not open the partition after the flip.
 func (c *Controller) RevokeHandoff(
 	ctx context.Context, req *planev1.RevokeHandoffRequest,
 ) (*planev1.RevokeHandoffResponse, error) {
@@ -90,7 +89,7 @@ func (c *Controller) CompleteMove(
 	return &planev1.CompleteMoveResponse{Revision: uint64(r.Revision), Outcome: outcomeOf(r)}, err
 }
 
-// ForceCompleteMove promotes a destination's copy without its source, which is dead.
+// ForceCompleteMove promotes the destination's copy of a partition whose source is dead.
 func (c *Controller) ForceCompleteMove(
 	ctx context.Context, req *planev1.ForceCompleteMoveRequest,
 ) (*planev1.ForceCompleteMoveResponse, error) {
@@ -112,7 +111,7 @@ func (c *Controller) ForceCompleteMove(
 	return &planev1.ForceCompleteMoveResponse{Revision: uint64(r.Revision), Outcome: outcomeOf(r)}, err
 }
 
-// hitFlip is where tests lose the answer to a flip: its outcome is unknown then.
+// hitFlip is a fault injection point. The injected error leaves the caller unsure whether the flip was applied.
 func hitFlip(point string, req moveRequest) error {
 	err := faults.Hit(faults.Event{
 		Point: point, TopicID: req.GetTopicId(), Index: req.GetIndex(), MoveID: req.GetMoveId(),
@@ -123,7 +122,7 @@ func hitFlip(point string, req moveRequest) error {
 	return nil
 }
 
-// ReportOpened takes over that a partition's owner serves it, and what its move cost.
+// ReportOpened records that a partition's owner serves it, along with the statistics of its move.
 func (c *Controller) ReportOpened(
 	ctx context.Context, req *planev1.ReportOpenedRequest,
 ) (*planev1.ReportOpenedResponse, error) {
@@ -152,7 +151,7 @@ func (c *Controller) ReportOpened(
 	return &planev1.ReportOpenedResponse{Revision: uint64(r.Revision)}, err
 }
 
-// ReportReclaimed takes over that a move's source has nothing left of it.
+// ReportReclaimed records that a move's source has released its old copy.
 func (c *Controller) ReportReclaimed(
 	ctx context.Context, req *planev1.ReportReclaimedRequest,
 ) (*planev1.ReportReclaimedResponse, error) {

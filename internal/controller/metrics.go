@@ -14,27 +14,27 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// instruments are the controller's metrics. Their series are bounded: by phase, by outcome, by status; none
-// by partition. Gauges about the cluster come from the leader only, so that sums over controllers are
-// right; counters count what was applied through this controller.
+// instruments holds the controller's metrics and records its traces. No label names a partition, so the number of
+// series is bounded. Only the leader reports cluster-wide gauges, so that sums over controllers are correct. Counters
+// count the commands proposed through this controller.
 type instruments struct {
 	ended, bytes, nonConverged, retries metric.Int64Counter
 	freeze                              metric.Float64Histogram
 	registration                        metric.Registration
 }
 
-// The histogram of freezes is described where others see it, so that it can be shown before the first move.
+// The freeze histogram's name and help text are exported so that the daemon can publish it before the first move.
 const (
 	FreezeMetric = "naradplane_move_freeze_seconds"
 	FreezeHelp   = "Freeze duration, from the source's lock to the committed flip."
 )
 
-// FreezeBounds returns its buckets, in seconds: the freeze is meant to last milliseconds.
+// FreezeBounds returns the freeze histogram's buckets, in seconds. A typical freeze lasts milliseconds.
 func FreezeBounds() []float64 {
 	return []float64{0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30}
 }
 
-// gaugeHelp has the gauges of whole numbers, which observe sets.
+// gaugeHelp has the help texts of the integer gauges that observe sets.
 var gaugeHelp = map[string]string{
 	"naradplane_moves_in_flight":      "Moves by phase.",
 	"naradplane_nodes":                "Nodes by status.",
@@ -54,8 +54,7 @@ var gaugeHelp = map[string]string{
 func newInstruments(c *Controller) *instruments {
 	m := c.cfg.Meter
 	i := &instruments{}
-	// The names and units below are valid, so making an instrument can't fail; if it ever does, the
-	// instrument that is returned still works as a no-op.
+	// Creating an instrument fails only for an invalid name, and even then returns a usable instrument.
 	i.ended, _ = m.Int64Counter("naradplane_moves_total", metric.WithDescription("Ended moves by outcome."))
 	i.bytes, _ = m.Int64Counter("naradplane_move_bytes_total", metric.WithUnit("By"),
 		metric.WithDescription("Bytes of moves that opened at their destination."))
@@ -85,7 +84,7 @@ func newInstruments(c *Controller) *instruments {
 		}
 		return nil
 	}, all...)
-	// "None yet" is a zero and not an absent series.
+	// Initialize the counters, so that their series exist before the first move.
 	ctx := context.Background()
 	for _, k := range []cluster.OutcomeKind{cluster.OutcomeFlipped, cluster.OutcomeForced, cluster.OutcomeCancelled} {
 		i.ended.Add(ctx, 0, metric.WithAttributes(attribute.String("outcome", k.String())))
@@ -96,18 +95,18 @@ func newInstruments(c *Controller) *instruments {
 	return i
 }
 
-// close ends the observation; counters may still be used.
+// close unregisters the gauges. The counters remain usable.
 func (i *instruments) close() {
 	if i.registration != nil {
 		_ = i.registration.Unregister() // it only fails when it was never registered
 	}
 }
 
-// maxFollowing bounds the topics that have series of their own.
+// maxFollowing bounds the follower topics that have their own series.
 const maxFollowing = 200
 
-// observe sets the gauges, each with the name and the value of its label if it has one. While this controller leads it
-// also returns how many seconds the drains will take.
+// observe calls set for each gauge, with an optional label name and value. On the leader it also returns the estimated
+// seconds until all drains finish.
 func (c *Controller) observe(set func(name string, n int, label ...string)) (drainsLeft float64, leads bool) {
 	leads = c.backend.Status().IsLeader()
 	bit := map[bool]int{true: 1}
@@ -143,7 +142,7 @@ func (c *Controller) observe(set func(name string, n int, label ...string)) (dra
 	return g.Drain.GetEta().AsDuration().Seconds(), true
 }
 
-// applied counts a command that changed something.
+// applied updates the counters for a command that changed the state.
 func (i *instruments) applied(cmd *storagev1.Command) {
 	ctx := context.Background()
 	ended := func(k cluster.OutcomeKind) {
@@ -157,7 +156,7 @@ func (i *instruments) applied(cmd *storagev1.Command) {
 	case *storagev1.Command_CancelMove:
 		ended(cluster.OutcomeCancelled)
 	case *storagev1.Command_SetTarget:
-		if v.SetTarget.GetExpectTarget() != "" { // a retarget cancels the move before
+		if v.SetTarget.GetExpectTarget() != "" { // a retarget cancels the previous move
 			ended(cluster.OutcomeCancelled)
 		}
 	case *storagev1.Command_ReportOpened:

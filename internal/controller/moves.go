@@ -16,7 +16,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// ListMoves lists what moves, what should and can't, and with history the newest ended moves.
+// ListMoves lists the moves in flight, the blocked moves and, on request, the most recently ended ones.
 func (c *Controller) ListMoves(ctx context.Context, req *planev1.ListMovesRequest) (*planev1.ListMovesResponse, error) {
 	if err := c.Confirm(ctx); err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func (c *Controller) ListMoves(ctx context.Context, req *planev1.ListMovesReques
 	return res, nil
 }
 
-// StartMove sets the target of one partition by hand.
+// StartMove sets one partition's target at an operator's request.
 func (c *Controller) StartMove(ctx context.Context, req *planev1.StartMoveRequest) (*planev1.StartMoveResponse, error) {
 	id, bad := requestID(ctx, req)
 	a, err := c.find(ctx, req, CheckNode("to", req.GetTo()), bad)
@@ -69,8 +69,8 @@ func (c *Controller) StartMove(ctx context.Context, req *planev1.StartMoveReques
 	}, nil
 }
 
-// madeAt returns a partition's assignment as a revision made it, for a request that was remembered: the present one may
-// be another's.
+// assignmentAt returns the assignment that a revision wrote. A duplicate request is answered with it, because a later
+// request may have changed the current one.
 func (c *Controller) madeAt(at cluster.Revision, p cluster.PartitionID) (*cluster.Assignment, error) {
 	changes, err := c.machine.Changes(at-1, 1)
 	if err != nil {
@@ -86,7 +86,7 @@ func (c *Controller) madeAt(at cluster.Revision, p cluster.PartitionID) (*cluste
 	return nil, cluster.Invalid("request_id", "was used for another request, at revision %d", at)
 }
 
-// CancelMove ends a move without a flip. The answer says how the move really ended.
+// CancelMove ends a move without a flip. The response has the actual outcome, since the flip may have come first.
 func (c *Controller) CancelMove(
 	ctx context.Context, req *planev1.CancelMoveRequest,
 ) (*planev1.CancelMoveResponse, error) {
@@ -117,7 +117,7 @@ func (c *Controller) CancelMove(
 			return nil, err
 		}
 	}
-	// A remembered request carries no outcome; only a cancellation is remembered.
+	// The result of a duplicate request has no outcome. Only cancellations are deduplicated, so it was one.
 	res := &planev1.CancelMoveResponse{
 		Revision: uint64(r.Revision), Cancelled: r.Outcome == nil || r.Outcome.Kind == cluster.OutcomeCancelled,
 	}
@@ -128,7 +128,8 @@ func (c *Controller) CancelMove(
 	return res, nil
 }
 
-// ended says how a move ended; with a zero id the partition's last one. It is false for one that is not remembered.
+// endedMove returns the outcome of a move, or of the partition's last move if move is zero. It reports false if the
+// move is not in the history.
 func (c *Controller) ended(p cluster.PartitionID, move cluster.MoveID) (fsm.Result, bool) {
 	var found fsm.Result
 	c.machine.Read(func(r fsm.Reader) {
@@ -138,7 +139,7 @@ func (c *Controller) ended(p cluster.PartitionID, move cluster.MoveID) (fsm.Resu
 				continue
 			}
 			o, ok := r.Outcome(p, e.MoveID)
-			if !ok { // both sides have confirmed it; what is left is for people
+			if !ok { // both sides have confirmed the outcome, so only the history entry remains
 				o = cluster.Outcome{
 					Partition: p, MoveID: e.MoveID, Kind: e.Kind, Source: e.Source, Destination: e.Destination,
 				}
@@ -150,14 +151,13 @@ func (c *Controller) ended(p cluster.PartitionID, move cluster.MoveID) (fsm.Resu
 	return found, found.Outcome != nil
 }
 
-// partitionRequest names a partition as people do.
+// partitionRequest is an operator's request, which names a partition by topic name and index.
 type partitionRequest interface {
 	GetTopic() string
 	GetIndex() uint32
 }
 
-// find returns the partition that a request names, as the leader has it. wrong is what else was found wrong with the
-// request.
+// confirmedPartition confirms leadership and returns the assignment that req names. For invalid, see lead.
 func (c *Controller) find(ctx context.Context, req partitionRequest, wrong ...error) (cluster.Assignment, error) {
 	if err := c.Confirm(ctx, cluster.ValidateTopicName(req.GetTopic()), cmp.Or(wrong...)); err != nil {
 		return cluster.Assignment{}, err
@@ -181,9 +181,8 @@ func (c *Controller) partition(req partitionRequest) (a cluster.Assignment, err 
 	return a, err
 }
 
-// AdoptPartition brings a copy that a node holds back into its partition. Owner says that the node is the owner now,
-// since the partition was waiting for its confirmation after a restore; otherwise the copy's records are put into the
-// topic as new ones, and the move is over when they are.
+// AdoptPartition recovers a copy that a node holds. If the partition is unconfirmed after a restore, the node becomes
+// its owner and the response has Owner set. Otherwise a move appends the copy's records to the topic as new records.
 func (c *Controller) AdoptPartition(
 	ctx context.Context, req *planev1.AdoptPartitionRequest,
 ) (*planev1.AdoptPartitionResponse, error) {

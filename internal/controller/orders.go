@@ -12,8 +12,9 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// RetryMove ends the back-off of a partition's move. Errors: ReasonNotFound without a move, ReasonBlocked when its
-// destination is not heard, ReasonNoLeader.
+// RetryMove retries a move immediately, skipping its backoff.
+//
+// Errors: ReasonNotFound if there is no move; ReasonBlocked if the destination is unavailable; ReasonNoLeader.
 func (c *Controller) RetryMove(ctx context.Context, req *planev1.RetryMoveRequest) (*planev1.RetryMoveResponse, error) {
 	a, err := c.find(ctx, req)
 	if err != nil {
@@ -26,9 +27,10 @@ func (c *Controller) RetryMove(ctx context.Context, req *planev1.RetryMoveReques
 	return &planev1.RetryMoveResponse{Move: m}, err
 }
 
-// ForcePromoteMove has the destination of a partition's move promote its copy now. Errors: as RetryMove, and ReasonGate
-// while the source is not dead, or is in maintenance. What only the destination knows (whether the copy is complete) is
-// in the move's progress, and in its outcome.
+// ForcePromoteMove orders a move's destination to promote its copy now. Only the destination knows whether the copy is
+// complete; it reports that in the move's progress and outcome.
+//
+// Errors: those of RetryMove, and ReasonGate if the source is alive or in maintenance.
 func (c *Controller) ForcePromoteMove(
 	ctx context.Context, req *planev1.ForcePromoteMoveRequest,
 ) (*planev1.ForcePromoteMoveResponse, error) {
@@ -42,7 +44,8 @@ func (c *Controller) ForcePromoteMove(
 	return res, err
 }
 
-// orderMove leaves an order for the destination of a partition's move. It returns the move and its source.
+// orderMove queues an order for the next heartbeat response to a move's destination. It returns the move and its
+// source.
 func (c *Controller) orderMove(
 	ctx context.Context, req partitionRequest, promote, acceptLoss bool,
 ) (m *planev1.Move, owner cluster.Node, err error) {

@@ -13,11 +13,11 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// peerTimeout bounds asking another controller how it is. One that does not answer is judged by what consensus hears of
-// it.
+// peerTimeout bounds fetching the other controllers' state. For one that does not answer, only its consensus status is
+// reported.
 const peerTimeout = time.Second
 
-// askPeers asks the other members that are heard of how they are, all at once.
+// askPeers fetches the state of all other active members concurrently.
 func (c *Controller) askPeers(
 	ctx context.Context, st consensus.Status,
 ) map[consensus.ID]*planev1.GetControllerStateResponse {
@@ -49,7 +49,7 @@ func (c *Controller) askPeers(
 func (c *Controller) Problems() []string {
 	if c.cfg.DiskHealth != nil {
 		for _, p := range c.cfg.DiskHealth().Node {
-			if p.Cause != health.DiskFull { // Room explains that better
+			if p.Cause != health.DiskFull { // CheckDiskSpace gives a better message
 				return []string{fmt.Sprintf("%s: %s; check the device and the kernel log", p.Cause, p.Detail)}
 			}
 		}
@@ -70,8 +70,9 @@ func (c *Controller) controllerProblems(ctx context.Context) map[consensus.ID][]
 	return out
 }
 
-// StandBack hands leadership over while this controller's disk is full, to one that has room. Call it now and then.
-// Without such a one it goes on leading: everything but new topics and new moves still works.
+// StepDownIfUnhealthy transfers leadership to a healthy voter if this controller's disk is full or failing. Call it
+// periodically. If there is no healthy voter, this controller keeps leading; a full disk blocks only new topics and
+// moves.
 func (c *Controller) StandBack(ctx context.Context) {
 	st := c.backend.Status()
 	why := c.Problems()

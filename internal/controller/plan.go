@@ -15,15 +15,15 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// maxProposals bounds the planned moves whose proposals are not answered yet.
+// maxProposals bounds the planned moves whose proposals are in flight.
 const maxProposals = 64
 
-// memberTick is how often a member that is being added or removed is looked at.
+// memberTick is the interval between rounds while a learner is joining.
 const memberTick = 500 * time.Millisecond
 
-// Round is one turn of the leader's loop: verdicts, members, plan, departures. It returns when the next one
-// is due at the latest. Errors end it early; the next round starts from the state. Run calls it; so does who drives a
-// controller by hand.
+// Round runs one iteration of the leader loop: it declares silent nodes dead, reconciles the membership, plans moves
+// and removes drained nodes. It returns the longest time to wait for the next round. An error ends the round early; the
+// next one starts again from the state. It is exported for the simulation, which does not use Run.
 func (c *Controller) Round(ctx context.Context) (time.Duration, error) {
 	done, err := c.lead(ctx)
 	if err != nil {
@@ -46,7 +46,7 @@ func (c *Controller) readMembers() (w snapshot.State) {
 	return w
 }
 
-// confirmed is a round of a leader that is confirmed.
+// reconcile is the body of Round. The caller holds the leader lock and has confirmed leadership.
 func (c *Controller) confirmed(ctx context.Context) (time.Duration, error) {
 	w, now := c.readMembers(), c.now()
 	c.live.Sync(w.Nodes, now)
@@ -88,7 +88,7 @@ func (c *Controller) expireNodes(ctx context.Context, w snapshot.State, now time
 			c.live.CancelExpiry(v) // definitely never applied
 			failed = err
 		case err != nil:
-			failed = err // invariant I10: it may be applied yet; the flag stays
+			failed = err // invariant I10: it may still be applied, so the death stays pending
 		case r.Err != nil:
 			c.log.Info("node not declared dead: its state has changed", zap.String("node", v.GetNodeId()),
 				zap.Error(r.Err))
@@ -102,7 +102,7 @@ func (c *Controller) expireNodes(ctx context.Context, w snapshot.State, now time
 	return failed
 }
 
-// due returns the time until the next deadline that requires a round.
+// untilNextDeadline returns the time until the next deadline that requires a round.
 func (c *Controller) due(w snapshot.State, now time.Time) time.Duration {
 	deadlines := append(c.live.Deadlines(w.Nodes, w.Settings.RebalanceDelay), c.plans.backoffUntil())
 	plan := c.plans.result()
@@ -121,8 +121,8 @@ func (c *Controller) due(w snapshot.State, now time.Time) time.Duration {
 	return next
 }
 
-// plan plans and proposes. It does not wait for the answers: a slot that gets free meanwhile is filled by the next
-// round, for which what is proposed counts as done.
+// plan runs the planner and proposes its moves without waiting for the results. Later rounds treat the proposals in
+// flight as applied.
 func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) error {
 	if err := c.follow(w, now); err != nil {
 		return err
@@ -132,7 +132,7 @@ func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) 
 	}
 	unavailable := c.unavailableNodes(w, now)
 	p := c.board.planner.Plan(limitsFor(w, unavailable, now))
-	// Partitions that wait for their confirmation after a restore have no owner in the view; the status tells of them.
+	// Partitions that are unconfirmed after a restore have no owner in the view. The status reports them separately.
 	p.Blocked = slices.DeleteFunc(p.Blocked, func(b planner.Blocked) bool { return b.Owner == "" })
 	c.plans.setResult(snapshot.Plan{Result: p, Unavailable: unavailable})
 	moves := p.Moves[:min(len(p.Moves), c.plans.freeSlots())]
@@ -149,7 +149,7 @@ func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) 
 	return nil
 }
 
-// start runs a proposal beside the round.
+// startProposal runs a proposal concurrently with the rounds.
 func (c *Controller) start(ctx context.Context, propose func(context.Context)) {
 	if c.cfg.Start != nil {
 		c.cfg.Start(propose)
@@ -158,7 +158,7 @@ func (c *Controller) start(ctx context.Context, propose func(context.Context)) {
 	c.proposals.Go(func() { propose(ctx) })
 }
 
-// proposeMove proposes one planned move. Each stands alone: one that fails or is refused holds up no other.
+// proposeMove proposes one planned move. A failure or refusal does not affect the other proposals in flight.
 func (c *Controller) proposeMove(ctx context.Context, m *planner.Move) {
 	err := c.setTarget(ctx, m)
 	c.plans.endProposal(m, err, c.now())
@@ -205,8 +205,8 @@ func (c *Controller) setTarget(ctx context.Context, m *planner.Move) error {
 	return faults.Hit(event(faults.LeaderProposed, m.Partition, move))
 }
 
-// moveCommand is the command of one planned move. Its precondition is the assignment that the plan saw; a is the
-// present one, and names the move to cancel.
+// moveCommand returns the command for a planned move, conditional on the assignment that the planner saw. a is the
+// current assignment, which supplies the move ID for a cancellation.
 func moveCommand(a cluster.Assignment, m *planner.Move) (*storagev1.Command, bool) {
 	ref := partitionRef(m.Partition)
 	if m.Cancel() {

@@ -15,7 +15,7 @@ type planState struct {
 	term     uint64
 	last     snapshot.Plan
 	proposed map[cluster.PartitionID]*planner.Move
-	changed  []cluster.PartitionID // whose proposal began or ended since takeChanged
+	changed  []cluster.PartitionID // partitions whose proposal began or ended since takeChanged
 	retryAt  time.Time             // when planning resumes after a failed proposal
 }
 

@@ -16,7 +16,7 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// retryAfter is what clients are told while there is no leader: about an election.
+// retryAfter is the retry delay advised while there is no leader: roughly the duration of an election.
 const retryAfter = 500 * time.Millisecond
 
 func unavailable(cause cluster.Cause, format string, args ...any) *cluster.Error {
@@ -31,7 +31,7 @@ func ConsensusCause(st consensus.Status) cluster.Cause {
 	return cluster.CauseNoQuorum
 }
 
-// notConfirmed says why nobody confirms this member's state, and without a leader who is not heard of.
+// notConfirmed converts a failed barrier to an API error. If there is no leader, it names the unreachable members.
 func (c *Controller) notConfirmed(ctx context.Context, err error) error {
 	st := c.backend.Status()
 	switch {
@@ -45,12 +45,11 @@ func (c *Controller) notConfirmed(ctx context.Context, err error) error {
 	return unavailable(ConsensusCause(st), "no leader could be confirmed: %v", err)
 }
 
-// Propose orders cmd and waits until this member has applied it. A refusal by the state machine is in
-// Result.Err, not in the error. Errors: ReasonNoLeader, ReasonLimit and ReasonBlocked mean that the command will never
-// be applied; everything else, errors.Is(err, consensus.ErrOutcomeUnknown) included, that it may have been or may yet
-// be (invariant I8).
+// Propose commits cmd and waits until this member has applied it. A refusal by the state machine is returned in
+// Result.Err. After ReasonNoLeader, ReasonLimit or ReasonBlocked the command will never be applied. After any other
+// error, including consensus.ErrOutcomeUnknown, it may have been applied or may be later (invariant I8).
 //
-// A command that a controller of an older version would not know is held back until all know it: see raise.
+// If cmd needs a higher feature level, Propose raises the level first, and fails unless all controllers support it.
 func (c *Controller) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.Result, error) {
 	if need := fsm.LevelOf(cmd); need > c.Level() && cmd.GetRaiseLevel() == nil {
 		if err := c.raise(ctx, need); err != nil {
@@ -60,7 +59,7 @@ func (c *Controller) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.R
 	if w := c.ahead.Load(); w != nil {
 		return fsm.Result{}, w.refusal()
 	}
-	// What ends something, or helps to make room, uses the reserve.
+	// Refuse only new work on a full disk. Other commands finish work or free space, and may use the reserve.
 	if cmd.GetCreateTopic() != nil || cmd.GetSetTarget() != nil {
 		if err := c.full(); err != nil {
 			return fsm.Result{}, err
@@ -100,7 +99,7 @@ func (c *Controller) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.R
 	return r, nil
 }
 
-// full says why nothing new may begin; nil when it may.
+// checkDiskSpace returns ReasonLimit if the disk is too full for new topics and moves.
 func (c *Controller) full() error {
 	if err := c.cfg.Room(); err != nil {
 		return cluster.Limit("disk", retryAfter, "controller %s: %v", c.cfg.Name, err)
@@ -108,7 +107,7 @@ func (c *Controller) full() error {
 	return nil
 }
 
-// do proposes what a message says, and remembers it by id unless that is empty. Refusals are errors, too.
+// commit proposes a command and returns a refusal as an error. A non-empty id deduplicates retries.
 func (c *Controller) do(ctx context.Context, id string, what proto.Message) (fsm.Result, error) {
 	cmd := fsm.Command(what)
 	cmd.RequestId = id
@@ -119,8 +118,8 @@ func (c *Controller) do(ctx context.Context, id string, what proto.Message) (fsm
 	return r, err
 }
 
-// Confirm returns when this member leads, with its state current as of the call. The soft state then belongs to its
-// term. ReasonNoLeader otherwise. wrong is what was found wrong with the request, which ends it.
+// Confirm checks that this member leads and that its state is current as of the call, and returns ReasonNoLeader
+// otherwise. In a new term it resets the leader's in-memory state. For invalid, see lead.
 func (c *Controller) Confirm(ctx context.Context, wrong ...error) error {
 	if err := cmp.Or(wrong...); err != nil {
 		return err
@@ -139,8 +138,8 @@ func (c *Controller) Confirm(ctx context.Context, wrong ...error) error {
 	return nil
 }
 
-// Barrier returns when this member's state is current as of the call, whether it leads or not.
-// ReasonNoLeader when nobody confirms it.
+// Barrier waits until this member's state is current as of the call. It also works on followers. It returns
+// ReasonNoLeader if no leader confirms the commit index.
 func (c *Controller) Barrier(ctx context.Context) error {
 	bctx, cancel := context.WithTimeout(ctx, c.cfg.BarrierTimeout)
 	defer cancel()
@@ -150,7 +149,7 @@ func (c *Controller) Barrier(ctx context.Context) error {
 	return nil
 }
 
-// StateMachine lets consensus drive the fsm; the two do not know each other.
+// StateMachine adapts fsm.Machine to consensus.StateMachine, so that neither package imports the other.
 type StateMachine struct{ *fsm.Machine }
 
 var _ consensus.StateMachine = StateMachine{}

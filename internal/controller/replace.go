@@ -18,10 +18,11 @@ import (
 // readOnlyLevel is the first agent level that honours InspectDirectoryRequest.ReadOnly.
 const readOnlyLevel = 3
 
-// ReplacePartition puts a restored backup, or nothing, in the place of a store's partition whose copy is lost. Errors:
-// ReasonNotFound; ReasonInvalid for a partition of the log or a directory that can't be it; ReasonBlocked, with nothing
-// changed, while its owner lives or serves it, and without a confirmation; ReasonStaleEpoch when it has changed
-// meanwhile.
+// ReplacePartition replaces a store's lost partition with a restored backup or an empty one.
+//
+// Errors: ReasonNotFound; ReasonInvalid for a log partition or an unsuitable directory; ReasonBlocked, with nothing
+// changed, if the owner is alive or still serves the partition, or the request is not confirmed; ReasonStaleEpoch if
+// the assignment changed concurrently.
 func (c *Controller) ReplacePartition(
 	ctx context.Context, req *planev1.ReplacePartitionRequest,
 ) (*planev1.ReplacePartitionResponse, error) {
@@ -64,7 +65,7 @@ func (c *Controller) ReplacePartition(
 		return nil, cluster.Blocked("", "node %s is dead: specify the node that has the restored backup", by)
 	}
 	if a.Owner == by && dir != "" && a.Directory == dir {
-		res.Revision = a.Fresh // by an earlier request, whose answer may be lost
+		res.Revision = a.Fresh // an earlier request did this; its response may have been lost
 		return res, nil
 	}
 	backup := &nodev1.InspectDirectoryRequest{
@@ -102,7 +103,7 @@ func (c *Controller) ReplacePartition(
 	return res, nil
 }
 
-// checkReplacement makes sure that there is a directory, or that there is to be none.
+// checkReplacement requires exactly one of fresh and a directory.
 func checkReplacement(fresh bool, dir string) error {
 	switch {
 	case !fresh:

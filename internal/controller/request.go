@@ -13,30 +13,30 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// Bounds of names that clients choose freely.
+// Length limits of client-supplied strings, in bytes.
 const (
 	maxText    = 1000
 	maxStoreID = 100
 	maxZone    = 200
-	// MaxRequestID bounds a request id: the state machine remembers the newest ten thousand.
+	// MaxRequestID bounds a request ID, because the state machine stores the last 10,000.
 	MaxRequestID = 128
 )
 
 type requestKey struct{}
 
-// WithRequestID gives a request the id under which it is remembered if its message has none.
+// WithRequestID sets the deduplication ID for a request whose message has none.
 func WithRequestID(ctx context.Context, id string) context.Context {
 	return context.WithValue(ctx, requestKey{}, id)
 }
 
-// RequestIDOf returns what WithRequestID said; empty when it said nothing.
+// RequestIDOf returns the ID set by WithRequestID, or "".
 func RequestIDOf(ctx context.Context) string {
 	id, _ := ctx.Value(requestKey{}).(string)
 	return id
 }
 
-// requestID returns the id under which the state machine remembers a request; empty when it is not to. The message's
-// name keeps an id that was used for two methods from being answered with the other one's result.
+// requestID returns the state machine's deduplication key for a request, or "" if it has no ID. The key includes the
+// method, so that an ID reused for another method does not return the first method's result.
 func requestID(ctx context.Context, req interface {
 	proto.Message
 	GetRequestId() string
@@ -58,7 +58,7 @@ func checkText(field, s string, limit int) error {
 	return nil
 }
 
-// checkAddress accepts host:port that others can dial.
+// checkAddress accepts a host:port that other hosts can dial.
 func checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -70,7 +70,7 @@ func checkAddress(address string) error {
 	if host == "" {
 		return cluster.Invalid("address", "%q has no host", address)
 	}
-	// Others would dial themselves.
+	// A peer that dialled 0.0.0.0 would connect to itself.
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		return cluster.Invalid("address", "%s is a listen address that other hosts cannot connect to", host)
 	}
@@ -84,7 +84,7 @@ func checkStore(id string) error {
 	return checkText("store_id", id, maxStoreID)
 }
 
-// CheckNode refuses what can't be the id of a node.
+// CheckNode validates a node ID and attributes the error to field.
 func CheckNode(field, id string) error {
 	wrong := cluster.AsError(cluster.ValidateNodeID(cluster.NodeID(id)))
 	if wrong == nil {
@@ -95,7 +95,7 @@ func CheckNode(field, id string) error {
 	return e
 }
 
-// refOf names the partition of an agent's request.
+// refOf returns the partition that an agent's request names.
 func refOf(req interface {
 	GetTopicId() uint64
 	GetIndex() uint32
@@ -124,12 +124,12 @@ func moveOf(req moveRequest) (*storagev1.PartitionRef, error) {
 
 type actorKey struct{}
 
-// WithActor says on whose behalf the commands of ctx are proposed. Without it they are the leader's own.
+// WithActor attributes the commands proposed with ctx to a. The default actor is the leader.
 func WithActor(ctx context.Context, a cluster.Actor) context.Context {
 	return context.WithValue(ctx, actorKey{}, a)
 }
 
-// ActorOf returns what WithActor said; false when it said nothing.
+// ActorOf returns the actor set by WithActor, if any.
 func ActorOf(ctx context.Context) (cluster.Actor, bool) {
 	a, ok := ctx.Value(actorKey{}).(cluster.Actor)
 	return a, ok

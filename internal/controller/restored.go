@@ -13,7 +13,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// related reports whether a node's data directory is new, or belongs to this cluster or to one with the same origin.
+// isRelatedCluster reports whether a node's data directory is new, or belongs to this cluster or to one with the same
+// origin.
 func (c *Controller) related(req *planev1.RegisterNodeRequest, from cluster.Restored) bool {
 	id := cluster.ClusterID(req.GetClusterId())
 	return id == "" || id == c.cfg.ClusterID || slices.Contains(from.Predecessors, id) ||

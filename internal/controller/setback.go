@@ -12,17 +12,15 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// Reached returns the high watermarks that a node reported for partitions that it has owned ever since. A node that
-// restarts with less on its disk learns from them that the disk was rolled back.
 func (c *Controller) Reached(id cluster.NodeID) []cluster.PartitionOffset {
 	return c.live.Watermarks(id)
 }
 
-// noteOlderCopies writes an event of each node and controller that was started on an older copy of its data directory.
+// recordRollbacks writes an event for each node and controller that started on an older copy of its data directory.
 func (c *Controller) noteOlderCopies(ctx context.Context) error {
 	for _, cmd := range c.olderCopies() {
 		if c.Level() < fsm.LevelOf(cmd) {
-			return nil // not all controllers know how to write it
+			return nil // some controller may not support the event
 		}
 		if _, err := c.Propose(ctx, cmd); err != nil {
 			return err
@@ -31,14 +29,14 @@ func (c *Controller) noteOlderCopies(ctx context.Context) error {
 	return nil
 }
 
-// olderCopies returns the events that are missing.
+// rollbackEvents returns the events that have not been written yet.
 func (c *Controller) olderCopies() []*storagev1.Command {
 	var out []*storagev1.Command
 	rollbacks := c.live.Rollbacks()
-	members := c.backend.Status().Members // before the state is held: a backend may wait for it
+	members := c.backend.Status().Members // outside Read: the backend may be waiting to apply
 	c.machine.Read(func(r fsm.Reader) {
 		add := func(subject, reason, result string, nodes ...string) {
-			// An earlier leader may have written it.
+			// An earlier leader may have written the event.
 			if list, _, _ := r.Events(0, 1, func(e cluster.Event) bool {
 				return e.Kind == cluster.EventOlderCopy && e.Subject == subject && e.Reason == reason
 			}); len(list) == 0 {
@@ -61,8 +59,9 @@ func (c *Controller) olderCopies() []*storagev1.Command {
 	return out
 }
 
-// witness is a node that has seen a later revision than there is: most controllers' directories were put back to an
-// earlier time. What was decided since is known to the nodes alone, and a new decision could contradict it.
+// rollbackEvidence identifies a node that has seen a later revision than the controllers have, which means that a
+// majority of their data directories were rolled back. Only the nodes know the lost decisions, and a new decision could
+// contradict them.
 type witness struct {
 	node       cluster.NodeID
 	seen, have cluster.Revision
@@ -70,7 +69,7 @@ type witness struct {
 	other cluster.ClusterID
 }
 
-// String says what is wrong and what to do.
+// String describes the problem and its remedy.
 func (w *witness) String() string {
 	if w.other != "" {
 		return fmt.Sprintf("node %s has joined cluster %s, another restore of this one, and has seen revision %d; "+
@@ -89,8 +88,8 @@ func (w *witness) refusal() error {
 	return cluster.Blocked("", "%s", w)
 }
 
-// behind refuses a node that has seen more than this state has, which is current as of the call: from then on nothing
-// is decided.
+// checkRollback refuses a node that has seen a later revision than this state. From then on the controller refuses all
+// changes. The caller must have confirmed leadership, so that the state is current.
 func (c *Controller) behind(id cluster.NodeID, seen cluster.Revision) error {
 	if w := c.ahead.Load(); w != nil {
 		return w.refusal()

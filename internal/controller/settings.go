@@ -14,7 +14,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// GetSettings answers on any controller.
+// GetSettings returns the cluster settings. Any controller serves it.
 func (c *Controller) GetSettings(
 	ctx context.Context, _ *planev1.GetSettingsRequest,
 ) (*planev1.GetSettingsResponse, error) {
@@ -28,7 +28,7 @@ func (c *Controller) GetSettings(
 	return res, nil
 }
 
-// UpdateSettings changes the settings that the request has.
+// UpdateSettings changes the settings that are present in the request.
 func (c *Controller) UpdateSettings(
 	ctx context.Context, req *planev1.UpdateSettingsRequest,
 ) (*planev1.UpdateSettingsResponse, error) {
@@ -50,7 +50,7 @@ func (c *Controller) UpdateSettings(
 	}, err
 }
 
-// checkSettings refuses durations that are none.
+// checkSettings refuses missing settings and malformed durations.
 func checkSettings(p *planev1.Settings) error {
 	if p == nil {
 		return cluster.Invalid("settings", "is missing")

@@ -11,11 +11,12 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// maxDrainIDs bounds the nodes of one what-if.
+// maxDrainIDs bounds the nodes of one real or simulated drain.
 const maxDrainIDs = 1000
 
-// PlanMoves says what the planner would do now, or what if. It changes nothing. Errors: ReasonNotFound for an
-// unknown node, ReasonInvalid, ReasonNoLeader.
+// PlanMoves returns the moves that the planner would make now, or after a hypothetical change. It changes nothing.
+//
+// Errors: ReasonNotFound for an unknown node; ReasonInvalid; ReasonNoLeader.
 func (c *Controller) PlanMoves(ctx context.Context, req *planev1.PlanMovesRequest) (*planev1.PlanMovesResponse, error) {
 	if req.GetTo() != "" || req.GetTopic() != "" {
 		return c.planRequestedMove(ctx, req)
@@ -56,7 +57,7 @@ func (c *Controller) limits(w snapshot.State, now time.Time) planner.Limits {
 	return limitsFor(w, c.unavailableNodes(w, now), now)
 }
 
-// ExplainPartition says why a partition does not move, or that it does. Errors: ReasonNotFound, ReasonNoLeader.
+// ExplainPartition reports why a partition is or is not moving. Errors: ReasonNotFound, ReasonNoLeader.
 func (c *Controller) ExplainPartition(
 	ctx context.Context, req *planev1.ExplainPartitionRequest,
 ) (*planev1.ExplainPartitionResponse, error) {

@@ -47,7 +47,7 @@ func newestCopies(r fsm.Reader, assignments []cluster.Assignment) map[cluster.Pa
 	return holders
 }
 
-// ListMembers lists the nodes by id, with what they last reported.
+// ListMembers lists the nodes by ID, with their latest reports.
 func (c *Controller) ListMembers(
 	ctx context.Context, _ *planev1.ListMembersRequest,
 ) (*planev1.ListMembersResponse, error) {

@@ -14,8 +14,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// keepStores records which stores a node has, when it says something new with a heartbeat. A heartbeat never fails for
-// it: while some controller is too old to know of stores, the record stays as it is, and the next heartbeat comes soon.
+// recordStores replicates the stores in a heartbeat if they have changed. A failure, for example because a controller
+// is too old to support stores, does not fail the heartbeat; the next one retries.
 func (c *Controller) keepStores(
 	ctx context.Context, id cluster.NodeID, inc cluster.Incarnation, stores []cluster.NodeStore,
 ) {
@@ -32,7 +32,7 @@ func (c *Controller) keepStores(
 	c.wake()
 }
 
-// storeTable says what each node that has stores says of them.
+// storeTable holds the stores of each node that has any.
 type storeTable map[cluster.NodeID][]cluster.NodeStore
 
 func storesOf(nodes []cluster.Node) storeTable {
@@ -49,7 +49,8 @@ func (t storeTable) equal(o storeTable) bool {
 	return maps.EqualFunc(t, o, func(a, b []cluster.NodeStore) bool { return slices.Equal(a, b) })
 }
 
-// kind names what the planner balances by itself: partitions of a store whose owners can give them to each other.
+// kind returns the planner's pool for a partition: its store and the owner's compatibility key. Partitions can move
+// only between nodes with the same key.
 func (t storeTable) kind(store string, owner cluster.NodeID) string {
 	if store == "" {
 		return ""
@@ -60,7 +61,7 @@ func (t storeTable) kind(store string, owner cluster.NodeID) string {
 
 func kindOf(store, fits string) string { return store + " " + fits }
 
-// keepers says which nodes can take which kind.
+// keepers returns the nodes that can hold each kind.
 func (t storeTable) keepers() planner.Keepers {
 	out := planner.Keepers{}
 	for _, id := range slices.Sorted(maps.Keys(t)) {
@@ -72,7 +73,7 @@ func (t storeTable) keepers() planner.Keepers {
 	return out
 }
 
-// commonKind is the kind of a store that the most nodes can take, for new partitions.
+// commonKind returns the kind of a store that the most nodes can hold. New partitions get this kind.
 func (t storeTable) commonKind(store string) string {
 	if store == "" {
 		return ""

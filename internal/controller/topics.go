@@ -14,11 +14,13 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// placeAttempts bounds how often a placement is made anew because the state changed under it.
+// placeAttempts bounds how often a placement is repeated after a concurrent change of the state.
 const placeAttempts = 3
 
-// CreateTopic places a topic's partitions by the planner's rules and creates it in one entry. Errors:
-// ReasonInvalid, ReasonAlreadyExists, ReasonNotFound for the parent, ReasonBlocked when no node may receive.
+// CreateTopic places a topic's partitions with the planner and creates the topic in one log entry.
+//
+// Errors: ReasonInvalid; ReasonAlreadyExists; ReasonNotFound for the parent; ReasonBlocked if no node can receive
+// partitions.
 func (c *Controller) CreateTopic(
 	ctx context.Context, req *planev1.CreateTopicRequest,
 ) (*planev1.CreateTopicResponse, error) {
@@ -31,7 +33,7 @@ func (c *Controller) CreateTopic(
 	}
 	defer c.unlock()
 	for attempt := 1; ; attempt++ {
-		// A fresh leader places only after its own term's first entry is applied.
+		// A new leader must apply the first entry of its term before it places partitions.
 		if err := c.Confirm(ctx); err != nil {
 			return nil, err
 		}
@@ -67,7 +69,7 @@ func (c *Controller) CreateTopic(
 	}
 }
 
-// storeName is how records call a store: the log has no name there.
+// storeName converts a store's API name to its name in records, where the built-in log is "".
 func storeName(s string) string {
 	if s == cluster.LogStore {
 		return ""
@@ -119,7 +121,7 @@ func createCommand(t cluster.Topic, parent string, owners []string) *storagev1.C
 	}
 }
 
-// place returns the owner of each partition.
+// place chooses the owner of each partition. The caller holds the leader lock.
 func (c *Controller) place(ctx context.Context, t cluster.Topic) ([]string, error) {
 	w, now := c.readSummary(), c.now()
 	if t.Follows {
@@ -136,7 +138,7 @@ func (c *Controller) place(ctx context.Context, t cluster.Topic) ([]string, erro
 	return cluster.Names[string](ids), err
 }
 
-// ListTopics answers on any controller.
+// ListTopics returns all topics. Any controller serves it.
 func (c *Controller) ListTopics(
 	ctx context.Context, _ *planev1.ListTopicsRequest,
 ) (*planev1.ListTopicsResponse, error) {
@@ -161,7 +163,7 @@ func topicToProto(r fsm.Reader, t cluster.Topic) *planev1.Topic {
 	return m
 }
 
-// DescribeTopic says where a topic's partitions are, and which topics follow which.
+// DescribeTopic returns a topic's assignments, its followers, and its lag if it is a follower.
 func (c *Controller) DescribeTopic(
 	ctx context.Context, req *planev1.DescribeTopicRequest,
 ) (*planev1.DescribeTopicResponse, error) {
@@ -195,8 +197,8 @@ func (c *Controller) DescribeTopic(
 	return res, nil
 }
 
-// DeleteTopic ends a topic and its moves. One that is not there still asks the state machine: it may remember this very
-// request. Topic zero never exists.
+// DeleteTopic deletes a topic and ends its moves. For an unknown name it still proposes the command, with the unused
+// topic ID zero, so that the state machine can recognize a retry of a successful request.
 func (c *Controller) DeleteTopic(
 	ctx context.Context, req *planev1.DeleteTopicRequest,
 ) (*planev1.DeleteTopicResponse, error) {

@@ -11,8 +11,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// trace notes the moves that a command has ended: as a whole when the destination serves the partition, or the move was
-// cancelled, and once more how long the source's copy was kept.
+// trace records a span for the whole move when its destination opens the partition or it is cancelled. A second span,
+// recorded at the reclaim, shows how long the source kept its copy.
 func (c *Controller) trace(cmd *storagev1.Command) {
 	if !tracing.On() {
 		return
@@ -40,7 +40,7 @@ func (c *Controller) traceMove(id uint64, reclaimed bool) {
 	})
 	now := c.now()
 	switch {
-	case m.MoveID == 0: // many have ended since
+	case m.MoveID == 0: // no longer among the newest moves
 		return
 	case reclaimed:
 		tracing.Phase(string(c.cfg.ClusterID), id, "source keeps its copy", m.EndedAt, now,

@@ -19,14 +19,14 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// askTimeout bounds the question to one controller; all are asked at once.
+// versionTimeout bounds fetching the versions of all controllers.
 const askTimeout = 2 * time.Second
 
-// Level says which commands and records the controllers may use. What nobody asked for is not worth a raise: it waits
-// until the level is there.
+// Level returns the feature level, which determines the commands and fields that the controllers may use. The leader
+// does not raise it for a feature that no operator has asked for.
 func (c *Controller) Level() fsm.Level { return fsm.Get(c.machine, fsm.Reader.Level) }
 
-// programs asks all controllers, learners and those that are only recorded included, what they run.
+// controllerVersions fetches the version of every controller, including learners and those that only have a record.
 func (c *Controller) programs(ctx context.Context) (out []*planev1.ControllerVersion) {
 	st := c.backend.Status()
 	addresses := map[string]string{}
@@ -56,7 +56,7 @@ func (c *Controller) programs(ctx context.Context) (out []*planev1.ControllerVer
 				p.Error = err.Error()
 				return
 			}
-			// the first version does not say it
+			// The first release reports no level.
 			p.Version, p.Level = s.GetVersion(), max(uint32(fsm.FirstLevel), s.GetLevel())
 		})
 	}
@@ -64,8 +64,8 @@ func (c *Controller) programs(ctx context.Context) (out []*planev1.ControllerVer
 	return out
 }
 
-// GetUpgrade says what the controllers run, and which level their state uses. Any controller answers: in the middle of
-// an upgrade the leader may not know the question.
+// GetUpgrade returns the controllers' versions and the feature level. Any controller serves it, because during an
+// upgrade the leader may be too old to have this RPC.
 func (c *Controller) GetUpgrade(
 	ctx context.Context, _ *planev1.GetUpgradeRequest,
 ) (*planev1.GetUpgradeResponse, error) {
@@ -77,8 +77,8 @@ func (c *Controller) GetUpgrade(
 	}, nil
 }
 
-// raise has the cluster agree on a level, once every controller has said that it knows it. ReasonBlocked names those
-// that do not.
+// raiseLevel raises the feature level if every controller supports it. Otherwise it returns ReasonBlocked and names
+// those that do not.
 func (c *Controller) raise(ctx context.Context, to fsm.Level) error {
 	var names, behind []string
 	for _, p := range c.programs(ctx) {
@@ -99,7 +99,7 @@ func (c *Controller) raise(ctx context.Context, to fsm.Level) error {
 	r, err := c.Propose(ctx, fsm.Command(&storagev1.RaiseLevel{Level: uint32(to), Controllers: names}))
 	switch {
 	case errors.Is(err, consensus.ErrOutcomeUnknown):
-		// What it was raised for was not proposed, and raising again is harmless.
+		// Report a definite, retryable error: the caller's command was not proposed, and raising is idempotent.
 		return unavailable(cluster.CauseLeaderChanged, "the feature level change was not confirmed: %v", err)
 	case err != nil:
 		return err
@@ -117,7 +117,7 @@ func versionText(v string) string {
 	return "version " + v
 }
 
-// FinishUpgrade raises the level to the newest one. ReasonBlocked names the controllers that do not know it.
+// FinishUpgrade raises the feature level to the newest. ReasonBlocked names the controllers that do not support it.
 func (c *Controller) FinishUpgrade(
 	ctx context.Context, _ *planev1.FinishUpgradeRequest,
 ) (*planev1.FinishUpgradeResponse, error) {
@@ -132,7 +132,7 @@ func (c *Controller) FinishUpgrade(
 	return &planev1.FinishUpgradeResponse{Level: uint32(c.Level())}, nil
 }
 
-// begin gives a cluster without nodes the newest level: there is nothing yet that an older version could take back.
+// initFeatureLevel raises the level of a cluster that has no nodes yet, and so no data that a downgrade would need.
 func (c *Controller) begin(ctx context.Context, w snapshot.State) error {
 	away := func(m consensus.MemberStatus) bool { return !m.Active && m.ID != c.backend.Status().Self }
 	if len(w.Nodes) > 0 || c.Level() >= fsm.NewestLevel || slices.ContainsFunc(c.backend.Status().Members, away) {

@@ -21,7 +21,7 @@ func (c *Controller) readSummary() snapshot.State   { return fsm.Get(c.machine, 
 func (c *Controller) readUnsettled() snapshot.State { return fsm.Get(c.machine, snapshot.Unsettled) }
 func (c *Controller) readFull() snapshot.State      { return fsm.Get(c.machine, snapshot.Full) }
 
-// snapshot combines a copy of the replicated state with what only the leader knows.
+// snapshot combines a copy of the replicated state with the leader's in-memory state.
 func (c *Controller) snapshot(state snapshot.State) *snapshot.Cluster {
 	return &snapshot.Cluster{
 		State:     state,
@@ -99,7 +99,8 @@ func (c *Controller) plannerPartition(
 	return p
 }
 
-// coolUntil is when a partition that moved may move again for balance; zero when it may.
+// coolUntil returns the end of a partition's cooldown, before which rebalancing does not move it. It is zero if no
+// cooldown applies.
 func coolUntil(a cluster.Assignment, cooldown time.Duration) time.Time {
 	if a.MovedAt.IsZero() || cooldown <= 0 {
 		return time.Time{}
