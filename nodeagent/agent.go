@@ -84,6 +84,8 @@ type Agent struct {
 	log       *zap.Logger
 	db        *DB
 	store     *stores.Stores
+	holds     *holds
+	deletions *deletionLog
 	client    *Client
 	control   control
 	peers     *http.Client
@@ -207,6 +209,14 @@ func (a *Agent) build() error {
 	if a.store, err = a.deps.OpenStore(a.session.LeaseValid); err != nil {
 		return fmt.Errorf("open the partition store: %w", err)
 	}
+	if a.holds, err = loadHolds(a); err != nil {
+		return err
+	}
+	if a.deletions, err = loadDeletionLog(a); err != nil {
+		return err
+	}
+	a.store.RecordDeletionsWith(a.deletions)
+	a.session.send = a.deletions.heartbeat
 	a.rec = newReconciler(a)
 	// No overall timeout: a copy may run for as long as it makes progress.
 	peers := dial.HTTP1(a.deps.TLS, a.cfg.DialTimeout, 16)
@@ -241,6 +251,7 @@ func (a *Agent) buildTransfer() (err error) {
 			}
 		},
 		FreeDisk:     a.freeDisk,
+		Holder:       a.holds,
 		Topic:        a.store.Topic,
 		LogTransport: func(address string) connect.Transport { return a.sources.At(address) },
 	})
@@ -268,6 +279,7 @@ func (a *Agent) newReclaimer() *transfer.Reclaimer {
 	r := a.source.Reclaimer(producer, a.reclaimAfter, a.addressOf)
 	r.Busy = a.mover.Busy
 	r.Observed = a.observedMove
+	r.Holder = a.holds
 	return r
 }
 
@@ -516,7 +528,7 @@ func (a *Agent) empty() bool {
 		return false
 	}
 	for _, c := range copies {
-		if c.Place == store.Quarantined || a.isUnlisted(c) || a.awaitsAudit(c) {
+		if c.Place == store.Quarantined && !a.holds.settled(c) || a.isUnlisted(c) || a.awaitsAudit(c) {
 			return false
 		}
 	}

@@ -444,7 +444,7 @@ func (db *DB) LoadView() ([]cluster.Change, cluster.Revision, error) {
 	if err != nil || data == nil {
 		return nil, 0, err
 	}
-	var c cachedView
+	c := cachedView{Settings: cluster.DefaultSettings()} // an older release did not cache every setting
 	if err := json.Unmarshal(data, &c); err != nil {
 		return nil, 0, fmt.Errorf("decode the cached view: %w", err)
 	}

@@ -222,7 +222,8 @@ func (f *Performer) dropStaging(
 	if f.Moves.Mover.Busy(p) {
 		return f.Resync, "", nil
 	}
-	if err := f.Store.DropStaging(p, move); err != nil {
+	ended := destroy.Scratch("the staged copy of a move that has ended")
+	if err := destroy.Copy(f.Store, p, store.Staged, store.Identity(move), ended); err != nil {
 		return 0, "", err
 	}
 	f.Log.Info("staging of an ended move removed", zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)))

@@ -19,6 +19,8 @@ type measurement struct {
 	diskTotal   cluster.Bytes
 	diskFree    cluster.Bytes
 	quarantined int
+	held        []string // directories
+	reclaimable cluster.Bytes
 	sizes       map[cluster.PartitionID]extent
 	outbound    []cluster.PartitionOffset // high watermarks, by partition
 	owned       int
@@ -78,6 +80,7 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	req.DiskTotalBytes = uint64(m.diskTotal)
 	req.DiskFreeBytes = uint64(m.diskFree)
 	req.Quarantined = uint32(m.quarantined)
+	req.RetainedCopies, req.DiskReclaimableBytes = m.held[:min(len(m.held), copiesPerHeartbeat)], uint64(m.reclaimable)
 	req.OutboundHwms = wire.PartitionOffsetsToProto(m.outbound)
 	report := r.health.Report()
 	fillHealth(req, report)

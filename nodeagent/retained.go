@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -54,6 +55,9 @@ func (a *Agent) retainedCopies() ([]*planev1.SetAsideCopy, error) {
 		why, kept := a.whyRetained(c, marker, move)
 		if why == "" {
 			continue
+		}
+		if left, _ := a.holds.Hold(c); left >= time.Second && !kept && a.holds.settled(c) {
+			why += fmt.Sprintf("; adopted data is kept for another %s", left/time.Second*time.Second)
 		}
 		dir := a.store.Where(c)
 		var since time.Time
@@ -122,7 +126,7 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 		return err
 	}
 	ok, why := MayDiscard(v, a.cfg.NodeID, copies[i])
-	if marker, move := a.lastOutboundMove(copies[i]); ok && move != nil {
+	if marker, move := a.lastOutboundMove(copies[i]); ok && move != nil && !a.holds.settled(copies[i]) {
 		if reason, kept := a.whyRetained(copies[i], marker, move); !kept {
 			ok, why = false, reason+", and is then removed automatically"
 		}
@@ -130,7 +134,7 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 	if !ok {
 		return cluster.Errorf(cluster.ReasonBlocked, "copy %d on node %s is kept: %s", id, a.cfg.NodeID, why)
 	}
-	if err := a.store.Delete(p, copies[i].Place, id); err != nil {
+	if err := destroy.Copy(a.store, p, copies[i].Place, id, destroy.Operator("partition discard")); err != nil {
 		return err
 	}
 	a.log.Warn("copy removed by an operator", zap.Stringer("partition", p), zap.Uint64("identity", uint64(id)),

@@ -2,6 +2,7 @@ package nodeagent
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -107,6 +108,10 @@ func (a *Agent) measure() (measurement, error) {
 	if err != nil {
 		return m, err
 	}
+	if err := errors.Join(a.holds.update(copies, m.at), a.deletions.prune()); err != nil {
+		a.log.Warn("cannot record the state of old copies", zap.Error(err))
+	}
+	m.held, m.reclaimable = a.holds.directories(copies), a.holds.reclaimableAt(a.cfg.DataDir)
 	owned := a.ownedSet()
 	m.owned = len(owned)
 	m.faults = a.partitionFaults(owned)

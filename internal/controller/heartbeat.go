@@ -89,11 +89,12 @@ func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatReques
 	c.recordAgentLabels(ctx, req)
 	c.keepStores(ctx, id, inc, wire.StoresFromProto(req.GetStores()))
 	return &planev1.HeartbeatResponse{
-		LeaseTtl:      durationpb.New(c.cfg.LeaseTTL),
-		Leader:        string(c.cfg.Name),
-		WantSizes:     renewal.WantSizes,
-		Orders:        renewal.Orders,
-		Unreachable:   report.DialFailure(c.cfg.Name, n, renewal.Contact),
-		AccessVersion: uint64(c.granted().Version),
+		LeaseTtl:        durationpb.New(c.cfg.LeaseTTL),
+		Leader:          string(c.cfg.Name),
+		WantSizes:       renewal.WantSizes,
+		Orders:          renewal.Orders,
+		Unreachable:     report.DialFailure(c.cfg.Name, n, renewal.Contact),
+		AccessVersion:   uint64(c.granted().Version),
+		ResendDeletions: !c.recordDeletions(ctx, req),
 	}, nil
 }

@@ -281,6 +281,9 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 		if dirs := n.stores.Released(); len(dirs) > 0 {
 			but = fmt.Sprintf("; keep %s: it contains the files of released services", strings.Join(dirs, ", "))
 		}
+		if dirs := n.agent.HeldCopies(); len(dirs) > 0 {
+			but += "; " + cluster.RetainedCopiesPrefix + strings.Join(dirs, ", ")
+		}
 		d.announce("agent %s was decommissioned: it holds nothing that is needed; "+
 			"the data directory %s may be deleted%s", c.Agent.NodeID, c.Agent.DataDir, but)
 		return nil

@@ -1,0 +1,149 @@
+package nodeagent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+const (
+	// deletionPrefix is the journal's prefix for deletions that the events do not show yet.
+	deletionPrefix = "deletion/"
+	// copiesPerHeartbeat limits the deleted and the held copies in one heartbeat.
+	copiesPerHeartbeat = 100
+)
+
+// deletionLog passes the deletions of copies to the leader, which records them as events. A deletion needs a
+// linearizable read, so none are added while the leader is unreachable. It is safe for concurrent use.
+type deletionLog struct {
+	a  *Agent
+	mu struct {
+		sync.Mutex
+		unreported map[string]*planev1.CopyDeletion
+		// reported holds the journal keys that prune has yet to delete.
+		reported []string
+	}
+}
+
+func deletionKey(d *planev1.CopyDeletion) string {
+	p := d.GetPartition()
+	return fmt.Sprintf("%s%d/%d/%d", deletionPrefix, p.GetTopicId(), p.GetIndex(), d.GetIdentity())
+}
+
+// loadDeletionLog resumes the reports that a restart interrupted. An entry whose copy still exists is dropped: its
+// deletion is decided again.
+func loadDeletionLog(a *Agent) (*deletionLog, error) {
+	l := &deletionLog{a: a}
+	l.mu.unreported = map[string]*planev1.CopyDeletion{}
+	entries, err := a.db.Journal().Load(deletionPrefix)
+	if err != nil {
+		return nil, fmt.Errorf("load unreported deletions: %w", err)
+	}
+	for key, value := range entries {
+		d := &planev1.CopyDeletion{}
+		if proto.Unmarshal(value, d) == nil && l.gone(d) {
+			l.mu.unreported[key] = d
+		} else if err := a.db.Journal().Delete(key); err != nil {
+			return nil, err
+		}
+	}
+	return l, nil
+}
+
+func (l *deletionLog) gone(d *planev1.CopyDeletion) bool {
+	copies, err := l.a.store.CopiesOf(wire.PartitionFromProto(d.GetPartition()))
+	return err == nil && !slices.ContainsFunc(copies, func(c store.Copy) bool {
+		return c.Place != store.Staged && uint64(c.Identity) == d.GetIdentity()
+	})
+}
+
+// RecordDeletion implements destroy.Recorder. It omits staged copies, which never belonged to a partition, and an
+// operator's discard, which the leader records with the operator's name.
+func (l *deletionLog) RecordDeletion(
+	p cluster.PartitionID, place store.Place, id store.Identity, why destroy.Evidence, remove func() error,
+) error {
+	copies, err := l.a.store.CopiesOf(p)
+	i := slices.IndexFunc(copies, func(c store.Copy) bool { return c.Place == place && c.Identity == id })
+	if err != nil || i < 0 || place == store.Staged || why.ByOperator() {
+		return remove()
+	}
+	d := &planev1.CopyDeletion{
+		Partition: wire.PartitionToProto(p), Identity: uint64(id), Bytes: uint64(copies[i].Bytes),
+		Directory: strings.ToValidUTF8(l.a.store.Where(copies[i]), "?"),
+		Evidence:  strings.ToValidUTF8(why.String(), "?"),
+	}
+	// A full or failing disk must not prevent the deletion that may relieve it.
+	if l.a.deps.Room() == nil {
+		value, err := proto.Marshal(d)
+		if err = errors.Join(err, l.a.db.Journal().Save(deletionKey(d), value)); err != nil {
+			l.a.log.Warn("cannot journal a deletion; a crash may lose its event", zap.Error(err))
+		}
+	}
+	err = remove()
+	if l.gone(d) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.mu.unreported[deletionKey(d)] = d
+	}
+	return err
+}
+
+// heartbeat sends a heartbeat with the unreported deletions.
+func (l *deletionLog) heartbeat(
+	ctx context.Context, timeout time.Duration, req *planev1.HeartbeatRequest,
+) (*planev1.HeartbeatResponse, error) {
+	req.Deletions = l.next()
+	res, err := l.a.control.heartbeat(ctx, timeout, req)
+	if err == nil && !res.GetResendDeletions() {
+		l.recorded(req.GetDeletions())
+	}
+	return res, err
+}
+
+// next returns the deletions for a heartbeat.
+func (l *deletionLog) next() (out []*planev1.CopyDeletion) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	keys := slices.Sorted(maps.Keys(l.mu.unreported))
+	for _, key := range keys[:min(len(keys), copiesPerHeartbeat)] {
+		out = append(out, l.mu.unreported[key])
+	}
+	return out
+}
+
+// recorded forgets deletions that the leader has taken. It does no I/O, which could delay the next heartbeat.
+func (l *deletionLog) recorded(deletions []*planev1.CopyDeletion) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, d := range deletions {
+		delete(l.mu.unreported, deletionKey(d))
+		l.mu.reported = append(l.mu.reported, deletionKey(d))
+	}
+}
+
+// prune deletes the journal entries of recorded deletions. One that remains is reported again after a restart.
+func (l *deletionLog) prune() (err error) {
+	l.mu.Lock()
+	keys := l.mu.reported
+	l.mu.reported = nil
+	l.mu.Unlock()
+	for _, key := range keys {
+		err = cmp.Or(err, l.a.db.Journal().Delete(key))
+	}
+	return err
+}

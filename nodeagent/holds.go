@@ -1,0 +1,199 @@
+package nodeagent
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// holdsKey is the database key of the held copies.
+const holdsKey = metaPrefix + "holds"
+
+// heldCopy is the old copy of adopted data after a move. The exported fields are stored.
+type heldCopy struct {
+	Partition cluster.PartitionID `json:"partition"`
+	Identity  store.Identity      `json:"identity"`
+	// Age is how long agents have run since the flip. Unlike a timestamp, it cannot jump with the wall clock.
+	Age time.Duration `json:"age"`
+	// Settled means that the move's audit has passed, or that it has none.
+	Settled bool `json:"settled"`
+
+	move  cluster.MoveID
+	bytes cluster.Bytes
+	dir   string
+	disk  diskID
+	// evictable means that the audit has passed, and that a live owner serves the partition.
+	evictable bool
+	// stuck means that the last attempt to delete the copy failed.
+	stuck bool
+	// evicted says why the hold has ended early.
+	evicted string
+}
+
+// holds keeps the old copies of adopted data for reclaim_adopted_after. It implements transfer.Holder, and deletes
+// nothing itself: the Reclaimer does, under all its other conditions.
+type holds struct {
+	a  *Agent
+	mu struct {
+		sync.Mutex
+		// copies is sorted by descending age.
+		copies []heldCopy
+	}
+	// These belong to the goroutine that calls update.
+	updated, saved time.Time
+	dirty          bool
+	keep           time.Duration // the setting at the last update
+}
+
+func loadHolds(a *Agent) (*holds, error) {
+	h := &holds{a: a}
+	value, err := a.db.get(holdsKey)
+	if err == nil && value != nil {
+		err = json.Unmarshal(value, &h.mu.copies)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("load the held copies: %w", err)
+	}
+	return h, nil
+}
+
+func (a *Agent) settings() cluster.Settings {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.view.Settings
+}
+
+func findHeld(copies []heldCopy, p cluster.PartitionID, id store.Identity) (heldCopy, bool) {
+	if i := slices.IndexFunc(copies, func(c heldCopy) bool { return c.Partition == p && c.Identity == id }); i >= 0 {
+		return copies[i], true
+	}
+	return heldCopy{}, false
+}
+
+func (h *holds) find(c store.Copy) heldCopy {
+	if c.AdoptedAs == "" {
+		return heldCopy{}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	held, _ := findHeld(h.mu.copies, c.Partition, c.Identity)
+	return held
+}
+
+// Hold implements transfer.Holder.
+func (h *holds) Hold(c store.Copy) (left time.Duration, evicted string) {
+	held := h.find(c)
+	if c.AdoptedAs == "" || held.evicted != "" {
+		return 0, held.evicted
+	}
+	return max(0, h.a.settings().ReclaimAdoptedAfter-held.Age), ""
+}
+
+// settled reports whether a copy waits only for its hold to end. A drain leaves it, and an operator may discard it.
+func (h *holds) settled(c store.Copy) bool { return h.find(c).Settled }
+
+// directories returns where the held copies are.
+func (h *holds) directories(copies []store.Copy) (dirs []string) {
+	for _, c := range copies {
+		if h.find(c).Identity != 0 {
+			dirs = append(dirs, strings.ToValidUTF8(h.a.store.Where(c), "?"))
+		}
+	}
+	return dirs
+}
+
+// HeldCopies returns the directories of the old copies of adopted data that this node still keeps.
+func (a *Agent) HeldCopies() []string {
+	copies, _ := a.store.Copies() // the stores list them from memory
+	return a.holds.directories(copies)
+}
+
+// observe returns the copies that are held according to the view. ok is false if the view cannot tell: before the
+// first watch response, and after the node's removal, which drops the outcomes of its moves.
+func (h *holds) observe(copies []store.Copy) (held []heldCopy, ok bool) {
+	a := h.a
+	var problems []Problem
+	for _, c := range copies {
+		if c.AdoptedAs == "" || c.Place == store.Staged {
+			continue
+		}
+		m, o := a.lastOutboundMove(c)
+		if o == nil || o.Kind != cluster.OutcomeFlipped {
+			continue
+		}
+		if held == nil {
+			problems = a.rec.problemList()
+		}
+		owner, dir := a.observedMove(c.Partition, m.MoveID).Owner, a.store.Where(c)
+		held = append(held, heldCopy{
+			Partition: c.Partition, Identity: c.Identity, Settled: o.Opened && !m.Audit.Open(),
+			move: m.MoveID, bytes: c.Bytes, dir: dir, disk: diskOf(dir),
+			evictable: m.Audit.Passed() && o.Opened && owner != nil && owner.Status == cluster.NodeAlive,
+			stuck: slices.ContainsFunc(problems, func(p Problem) bool {
+				return p.reclaim && p.Partition == c.Partition
+			}),
+		})
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	_, member := a.mu.view.Nodes[a.cfg.NodeID]
+	return held, member && a.mu.synced
+}
+
+// update ages the holds, and wakes the Reclaimer for those that have ended. Housekeeping calls it.
+func (h *holds) update(copies []store.Copy, now time.Time) error {
+	next, ok := h.observe(copies)
+	if !ok {
+		return nil
+	}
+	var elapsed time.Duration
+	if !h.updated.IsZero() {
+		elapsed = now.Sub(h.updated)
+	}
+	h.updated = now
+	keep := h.a.settings().ReclaimAdoptedAfter
+
+	h.mu.Lock()
+	h.dirty = h.dirty || len(next) != len(h.mu.copies)
+	for i := range next {
+		c := &next[i]
+		old, known := findHeld(h.mu.copies, c.Partition, c.Identity)
+		if known {
+			c.Age, c.evicted = old.Age+elapsed, old.evicted
+		}
+		h.dirty = h.dirty || !known || old.Settled != c.Settled
+	}
+	slices.SortFunc(next, func(a, b heldCopy) int {
+		return cmp.Or(cmp.Compare(b.Age, a.Age), cmp.Compare(a.move, b.move))
+	})
+	h.mu.copies = slices.Clone(next)
+	h.mu.Unlock()
+
+	for _, c := range next {
+		if keep != h.keep || c.Age >= keep && c.Age-elapsed < keep {
+			h.a.rec.touch(c.Partition)
+		}
+	}
+	h.keep = keep
+	h.relieveDisks(next)
+	// A crash extends the holds by up to one interval, and by the time until the restart.
+	interval := min(keep/20, time.Minute)
+	if !h.dirty && (len(next) == 0 || now.Sub(h.saved) < interval) || h.a.deps.Room() != nil {
+		return nil
+	}
+	value, err := json.Marshal(next)
+	if err == nil {
+		err = h.a.db.put(holdsKey, value)
+	}
+	if err == nil {
+		h.saved, h.dirty = now, false
+	}
+	return err
+}
