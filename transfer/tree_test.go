@@ -24,6 +24,7 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
 
@@ -67,6 +68,7 @@ type treeRig struct {
 }
 
 func newTreeRig(t *testing.T) *treeRig {
+	need.Programs(t, "rsync", "setfacl")
 	r := &treeRig{t: t}
 	r.p, r.a, r.b = hosts(t)
 	for _, n := range []*node{r.a, r.b} {

@@ -1,7 +1,6 @@
 package etcd_test
 
 import (
-	"os/exec"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // enableAuth creates root and a user who may only access the tests' prefixes.
@@ -34,12 +34,9 @@ func enableAuth(t *testing.T, admin *clientv3.Client) {
 
 // A restart of etcd invalidates its tokens. Debian 12's etcd 3.4 also rejects a login that carries one.
 func TestPasswordUserSurvivesRestart(t *testing.T) {
+	need.Programs(t, "etcd")
 	t.Parallel()
-	installed, err := exec.LookPath("etcd")
-	if err != nil {
-		t.Fatalf(`%v: run "make need"`, err)
-	}
-	for name, server := range map[string]string{"built": binary, "installed": installed} {
+	for name, server := range map[string]string{"built": etcdBinary(t), "installed": "etcd"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			// Frequent snapshots keep etcd from recreating tokens when it replays its log.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,39 +22,53 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// shared is an etcd for all tests that do it no harm; each has a prefix of its own.
-var shared *harness.Etcd
+var buildEtcd = sync.OnceValues(harness.BuildEtcd)
 
-// binary is etcd's server.
-var binary string
+// etcdBinary returns the etcd server, which is built on first use.
+func etcdBinary(t testing.TB) string {
+	t.Helper()
+	need.Slow(t)
+	binary, err := buildEtcd()
+	must(t, err)
+	return binary
+}
 
-func TestMain(m *testing.M) {
-	os.Exit(func() int {
-		dir, err := os.MkdirTemp("", "etcd-test-")
-		if err != nil {
-			panic(err)
-		}
-		defer os.RemoveAll(dir)
-		if binary, err = harness.BuildEtcd(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
+var shared struct {
+	once sync.Once
+	dir  string
+	etcd *harness.Etcd
+	err  error
+}
+
+// sharedEtcd returns the cluster for tests that do not disrupt it. Each test uses its own prefix.
+func sharedEtcd(t testing.TB) *harness.Etcd {
+	t.Helper()
+	binary := etcdBinary(t)
+	shared.once.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), consensustest.Patience)
 		defer cancel()
-		if shared, err = harness.StartEtcd(ctx, binary, dir, 3); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
+		if shared.dir, shared.err = os.MkdirTemp("", "etcd-test-"); shared.err == nil {
+			shared.etcd, shared.err = harness.StartEtcd(ctx, binary, shared.dir, 3)
 		}
-		defer shared.Stop()
-		code := m.Run()
-		if err := goleak.Find(goleak.IgnoreAnyFunction("os/exec.(*Cmd).Wait")); code == 0 && err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		return code
-	}())
+	})
+	must(t, shared.err)
+	return shared.etcd
+}
+
+func TestMain(m *testing.M) {
+	code := m.Run()
+	if err := goleak.Find(goleak.IgnoreAnyFunction("os/exec.(*Cmd).Wait")); code == 0 && err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
+	if shared.etcd != nil {
+		shared.etcd.Stop()
+	}
+	_ = os.RemoveAll(shared.dir)
+	os.Exit(code)
 }
 
 // clock is a host's: it can jump ahead, as after a suspension.
@@ -202,8 +217,9 @@ func client(t testing.TB, on *harness.Etcd) *clientv3.Client {
 }
 
 func TestConformance(t *testing.T) {
+	need.Slow(t)
 	consensustest.Run(t, func(t *testing.T, n int, compactEvery uint64) consensustest.Cluster {
-		return newCluster(t, shared, n, compactEvery)
+		return newCluster(t, sharedEtcd(t), n, compactEvery)
 	})
 }
 

@@ -25,7 +25,7 @@ import (
 // own starts an etcd for a test that harms it.
 func own(t *testing.T, args ...string) *harness.Etcd {
 	t.Helper()
-	on, err := harness.StartEtcd(consensustest.Context(t), binary, t.TempDir(), 3, args...)
+	on, err := harness.StartEtcd(consensustest.Context(t), etcdBinary(t), t.TempDir(), 3, args...)
 	must(t, err)
 	t.Cleanup(func() {
 		if err := on.Stop(); err != nil {
@@ -115,7 +115,7 @@ func TestEtcdChangesItsLeader(t *testing.T) {
 
 // Somebody else compacts etcd's history while a controller is away: the keys that it needs are not history.
 func TestHistoryCompactedByOthers(t *testing.T) {
-	c := newCluster(t, shared, 3, 1000)
+	c := newCluster(t, sharedEtcd(t), 3, 1000)
 	consensustest.Propose(t, c, "before")
 	lag := (consensustest.Leader(t, c) + 1) % 3
 	c.Isolate(lag, true)
@@ -130,11 +130,11 @@ func TestHistoryCompactedByOthers(t *testing.T) {
 
 // A leader whose lease is revoked by somebody stops leading at once, stands again, and nothing is lost.
 func TestRevokedLease(t *testing.T) {
-	c := newCluster(t, shared, 3, 1000)
+	c := newCluster(t, sharedEtcd(t), 3, 1000)
 	consensustest.Propose(t, c, "before")
 	l := consensustest.Leader(t, c)
 	term := c.Backend(l).Status().Term
-	cli := client(t, shared)
+	cli := client(t, sharedEtcd(t))
 	first, err := cli.Get(consensustest.Context(t), c.prefix+"/election/", clientv3.WithFirstCreate()...)
 	if err != nil || len(first.Kvs) != 1 || uint64(first.Kvs[0].CreateRevision) != term {
 		t.Fatalf("the leader's key is %v, error %v; want one of revision %d", first, err, term)
@@ -214,7 +214,7 @@ func TestNoSpace(t *testing.T) {
 
 // A host that was suspended, or whose clock jumps ahead, does not take itself for the leader until etcd has said so.
 func TestClockJump(t *testing.T) {
-	c := newCluster(t, shared, 2, 1000)
+	c := newCluster(t, sharedEtcd(t), 2, 1000)
 	consensustest.Propose(t, c, "before")
 	l := consensustest.Leader(t, c)
 	c.hosts[l].clock.ahead.Add(int64(time.Hour))
@@ -237,7 +237,7 @@ func TestClockJump(t *testing.T) {
 
 // With TLS and authentication a user needs no more than the prefix, and one with a wrong password is told so.
 func TestUserOfThePrefix(t *testing.T) {
-	on, err := harness.StartEtcd(consensustest.Context(t), binary, t.TempDir(), 1, harness.AutoTLS,
+	on, err := harness.StartEtcd(consensustest.Context(t), etcdBinary(t), t.TempDir(), 1, harness.AutoTLS,
 		"--bcrypt-cost", "4")
 	must(t, err)
 	t.Cleanup(func() { _ = on.Stop() })
@@ -282,7 +282,7 @@ func TestUserOfThePrefix(t *testing.T) {
 // A controller whose disk was wiped comes back under its name, since etcd has all that was on it. While it runs nobody
 // else takes the name.
 func TestWipedController(t *testing.T) {
-	c := newCluster(t, shared, 2, 20)
+	c := newCluster(t, sharedEtcd(t), 2, 20)
 	consensustest.ProposeMany(t, c, 30)
 	id := c.Backend(0).Status().Self
 	cfg := c.hosts[0].cfg

@@ -33,7 +33,7 @@ func wantRollbackDetected(t *testing.T, c *cluster) {
 
 func TestRollbackStopsRunningControllers(t *testing.T) {
 	t.Parallel()
-	on := singleMember(t, binary)
+	on := singleMember(t, etcdBinary(t))
 	c := newCluster(t, on, 2, 1000)
 	consensustest.Propose(t, c, "kept")
 	must(t, on.Backup(consensustest.Context(t)))
@@ -49,7 +49,7 @@ func TestRollbackStopsRunningControllers(t *testing.T) {
 
 func TestDeletedPrefixStopsControllers(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, shared, 2, 1000)
+	c := newCluster(t, sharedEtcd(t), 2, 1000)
 	consensustest.Propose(t, c, "lost")
 	_, err := c.client.Delete(consensustest.Context(t), c.prefix+"/", clientv3.WithPrefix())
 	must(t, err)
@@ -59,7 +59,7 @@ func TestDeletedPrefixStopsControllers(t *testing.T) {
 // A new controller has extended the restored log, so its length no longer reveals the rollback.
 func TestDivergedLogIsRefused(t *testing.T) {
 	t.Parallel()
-	on := singleMember(t, binary)
+	on := singleMember(t, etcdBinary(t))
 	c := newCluster(t, on, 1, 1000)
 	must(t, on.Backup(consensustest.Context(t)))
 	consensustest.Propose(t, c, "lost")
@@ -74,7 +74,7 @@ func TestDivergedLogIsRefused(t *testing.T) {
 // Only another application's keys were lost, but etcd's revision is now below the one that the watches began at.
 func TestRollbackWithoutLostEntriesIsHarmless(t *testing.T) {
 	t.Parallel()
-	on := singleMember(t, binary)
+	on := singleMember(t, etcdBinary(t))
 	c := newClusterWith(t, on, 1, 1000, client(t, on), func(cfg *etcd.Config) { cfg.LeaseTTL = time.Hour })
 	consensustest.Propose(t, c, "before")
 	must(t, on.Backup(consensustest.Context(t)))

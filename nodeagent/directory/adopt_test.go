@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -210,6 +211,7 @@ func (s *stranger) Freeze(context.Context, driver.Partition) (uint64, error) { r
 // The running service has no open files, like a Redis without an append-only file. The store must still detect it,
 // refuse the freeze and not start a second one.
 func TestAServiceThatTheDriverDoesNotKnow(t *testing.T) {
+	need.Programs(t, "redis-server", "redis-cli")
 	dir, socket := filepath.Join(t.TempDir(), "redis"), filepath.Join(t.TempDir(), "s")
 	must(t, os.Mkdir(dir, 0o755))
 	server := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "3600 1")
@@ -270,6 +272,7 @@ func TestAdoptionRejectsUnsuitablePaths(t *testing.T) {
 // A subdirectory of a service's data directory cannot be adopted, because the service could not start from it on
 // another host.
 func TestAPartOfAServicesDirectory(t *testing.T) {
+	need.Programs(t, "redis-server", "redis-cli")
 	dir, socket := filepath.Join(t.TempDir(), "redis"), filepath.Join(t.TempDir(), "s")
 	must(t, os.Mkdir(dir, 0o755))
 	server := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--appendonly", "yes")

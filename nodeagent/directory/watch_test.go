@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // watched is a store that serves a real Redis. It has no background monitoring; the test calls Look.
@@ -28,6 +29,7 @@ type watched struct {
 
 func redis(t *testing.T) *watched {
 	t.Helper()
+	need.Programs(t, "redis-server", "redis-cli")
 	socket := filepath.Join(t.TempDir(), "s")
 	cli := "redis-cli -e -s " + socket + " "
 	d, err := execdriver.New(execdriver.Commands{

@@ -20,7 +20,11 @@ import (
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
+
+// basicTests are a move, a drain and kills during a move. `make test` runs only these, so they must need only Go.
+var basicTests = []string{"TestC10SlowBodyAcrossAMove", "TestC43LeaderOffDeparting", "TestC05SilentDestination"}
 
 var binaries struct{ release, faults string }
 
@@ -65,6 +69,9 @@ func start(t *testing.T, controllers, agents int, controllerArgs ...string) *env
 // startWith is start with other options.
 func startWith(t *testing.T, controllers, agents int, change func(*harness.Options)) *env {
 	t.Helper()
+	if !slices.Contains(basicTests, t.Name()) {
+		need.Slow(t)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	t.Cleanup(cancel)
 	opts := harness.Options{

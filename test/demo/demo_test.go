@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 var verdictLine = regexp.MustCompile(`(?m)^verdict: (PASS|FAIL) acknowledged=(\d+) delivered=(\d+) lost=(\d+) duplicates=\d+ moves=\d+ ` +
@@ -17,6 +18,7 @@ var verdictLine = regexp.MustCompile(`(?m)^verdict: (PASS|FAIL) acknowledged=(\d
 // TestVerdict: the demo says PASS when all is well, and FAIL when one acknowledged record is dropped from a log, and
 // when a kill is left out. Its exit code says the same, and its directory is gone.
 func TestVerdict(t *testing.T) {
+	need.Slow(t)
 	bin := t.TempDir()
 	release, err := harness.Build(bin, "")
 	if err != nil {

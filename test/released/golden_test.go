@@ -16,6 +16,7 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 const sets = "testdata"
@@ -70,6 +71,7 @@ type opened struct {
 // have the same state, every record is where it was, groups go on from their offsets, the moves go on to their end, and
 // a backup becomes a cluster.
 func TestReleasedDataOpensWhole(t *testing.T) {
+	need.Slow(t)
 	names, err := Names(sets)
 	if err != nil {
 		t.Fatal(err)

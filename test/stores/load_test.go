@@ -10,10 +10,12 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // TestWhatIsWrongIsSeen: two hosts serve one partition, and one of them forgets a write.
 func TestWhatIsWrongIsSeen(t *testing.T) {
+	need.Programs(t, "python3")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	writing, stop := context.WithCancel(ctx)

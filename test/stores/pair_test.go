@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 const db = "db/0"
@@ -31,6 +32,8 @@ type side struct {
 
 func newSide(t *testing.T, kind string) *side {
 	t.Helper()
+	need.Slow(t)
+	need.Programs(t, "redis-server", "psql", "rsync")
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	host, err := NewBuiltin(kind, ShortDir(t))
 	must(t, err)

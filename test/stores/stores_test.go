@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 const examples = Examples("../../deploy/stores")
@@ -32,6 +33,8 @@ func storeTest(t *testing.T, args ...string) (string, error) {
 
 // TestTenants tries the example in Python, which is killed and started again in between.
 func TestTenants(t *testing.T) {
+	need.Slow(t)
+	need.Programs(t, "python3")
 	dir := ShortDir(t)
 	clients := harness.FreeAddress()
 	socket, pidfile := filepath.Join(dir, "driver.sock"), filepath.Join(dir, "pid")
@@ -69,6 +72,8 @@ func await(t *testing.T, ready func() bool) {
 
 // TestExamples tries the drivers that ship, with the stores' own clients.
 func TestExamples(t *testing.T) {
+	need.Slow(t)
+	need.Programs(t, "redis-server", "psql")
 	for name, c := range map[string]struct {
 		host                func(Examples, string) (Store, error)
 		client, write, read string

@@ -9,10 +9,12 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	require "github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // The damage is in a page that only a full scan reads, so it shows which call scans.
 func TestTenantIsScannedBeforeTheFreezeOrElseInIt(t *testing.T) {
+	need.Programs(t, "python3")
 	ctx, dir := t.Context(), ShortDir(t)
 	host := require.Get(NewTenants("../../deploy/stores", dir))
 	defer host.Stop()

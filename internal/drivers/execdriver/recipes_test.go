@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // recipe loads a shipped file after replacing pairs of strings in it.
@@ -95,6 +96,7 @@ func TestErrorsKeepTheEndOfTheOutput(t *testing.T) {
 }
 
 func TestRecipesRejectUnfitDestinations(t *testing.T) {
+	need.Programs(t, "redis-server", "psql")
 	conf := filepath.Join(t.TempDir(), "redis.conf")
 	must(t, os.WriteFile(conf, []byte("port 0\r\ndatabases 4\r\n"), 0o600))
 	for _, tc := range []struct{ file, offer, want string }{

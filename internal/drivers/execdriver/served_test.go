@@ -13,11 +13,13 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // redisPage returns the Redis driver shown in docs/stores.md, configured with a free port.
 func redisPage(t *testing.T) (d *Driver, cli func(args ...string) string) {
 	t.Helper()
+	need.Programs(t, "redis-server", "redis-cli")
 	page, err := os.ReadFile("../../../docs/stores.md")
 	must(t, err)
 	_, text, _ := strings.Cut(string(page), "double quotes.\n\n```yaml\n")
@@ -71,6 +73,7 @@ func TestUnrelatedServiceOnThePortIsNotAdopted(t *testing.T) {
 
 // Open waits for a service that comes up after the start command has returned.
 func TestOpenWaitsForASlowService(t *testing.T) {
+	need.Programs(t, "redis-server", "redis-cli")
 	dir, socket := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "s")
 	d := made(t, Commands{
 		Version: "echo 7", Stop: "redis-cli -s " + socket + " shutdown nosave",

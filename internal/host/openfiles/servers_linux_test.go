@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // run starts a program and waits until ready returns true.
@@ -27,6 +29,7 @@ func run(t *testing.T, dir string, ready func() bool, program string, args ...st
 
 // Servers finds listening processes, with or without open files, and ignores an idle process in the directory.
 func TestServersOfADirectory(t *testing.T) {
+	need.Programs(t, "redis-server", "redis-cli")
 	dir, away := t.TempDir(), t.TempDir()
 	socket := filepath.Join(away, "s")
 	answers := func() bool { return exec.Command("redis-cli", "-e", "-s", socket, "ping").Run() == nil }

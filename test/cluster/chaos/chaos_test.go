@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/fabric"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // TestChaosForAWhile is a short run that needs no privileges: kills, pauses, bad links and operator commands.
@@ -43,6 +44,7 @@ func TestSecuredChaos(t *testing.T) {
 }
 
 func shortRun(t *testing.T, o Options) *Verdict {
+	need.Slow(t)
 	var err error
 	if o.Binary, err = harness.Build(t.TempDir(), "faults"); err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/client"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // TestLostReplyIsAppliedOnce: a mutation whose answer was lost is repeated under its request id and answered like the
@@ -61,6 +62,7 @@ func TestNobodyAnswers(t *testing.T) {
 
 // TestC61WatchThroughAProxy: connections that a proxy ends again and again cost no event: what is folded equals a list.
 func TestC61WatchThroughAProxy(t *testing.T) {
+	need.Slow(t)
 	ctx := within(t, 3*time.Minute)
 	c := dial(t, client.Options{})
 	cutting := newLink(t, live.cluster.Controllers[1].Address, 300*time.Millisecond)

@@ -9,10 +9,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // TestGuide runs every snippet of docs/clients.md, in order.
 func TestGuide(t *testing.T) {
+	need.Slow(t)
+	need.Programs(t, "bash", "curl", "node", "npm", "grpc_python_plugin")
 	ctx := within(t, 5*time.Minute)
 	text, err := os.ReadFile("../../../docs/clients.md")
 	must(t, err)

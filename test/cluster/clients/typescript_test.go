@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 const typescript = "../../../clients/typescript"
@@ -36,6 +38,8 @@ var built = sync.OnceValues(func() (string, error) {
 
 // TestTypeScript runs the TypeScript client's tests against the live cluster.
 func TestTypeScript(t *testing.T) {
+	need.Slow(t)
+	need.Programs(t, "node", "npm")
 	if text, err := built(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
@@ -56,6 +60,8 @@ func TestTypeScript(t *testing.T) {
 // TestPackage: what would be published is the client alone, with its licence and a README whose program runs, in the
 // daemons' version.
 func TestPackage(t *testing.T) {
+	need.Slow(t)
+	need.Programs(t, "node", "npm")
 	ctx := within(t, 3*time.Minute)
 	if text, err := built(); err != nil {
 		t.Fatalf("%v\n%s", err, text)

@@ -16,6 +16,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // nginxConf is what a proxy in front of a controller needs; buffering is nginx's default.
@@ -34,14 +35,10 @@ http {
 // startNginx runs a real nginx before a controller, with an idle time-out of four seconds.
 func startNginx(t *testing.T, target string) string {
 	t.Helper()
-	binary, err := exec.LookPath("nginx")
-	if err != nil {
-		t.Fatalf("nginx is needed (Debian: nginx-light): %v", err)
-	}
 	address := harness.FreeAddress()
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConf, address, target), 0o600))
-	cmd := exec.Command(binary, "-p", dir, "-c", "nginx.conf", "-e", "stderr")
+	cmd := exec.Command("nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
 	cmd.Stderr = os.Stderr
 	must(t, cmd.Start())
 	t.Cleanup(func() {
@@ -61,6 +58,8 @@ func startNginx(t *testing.T, target string) string {
 // TestC61WatchThroughNginx: over HTTP/1.1 and through nginx with its defaults every change arrives while the stream is
 // open, and a stream on which nothing happens outlives the idle time-out.
 func TestC61WatchThroughNginx(t *testing.T) {
+	need.Slow(t)
+	need.Programs(t, "nginx")
 	ctx := within(t, 3*time.Minute)
 	address := startNginx(t, live.cluster.Controllers[1].Address)
 	c := dial(t, client.Options{})
