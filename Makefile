@@ -48,7 +48,7 @@ DATABASES ?= /var/tmp/naradctl-plane-databases
 databases-current: ## test the built-in drivers with current PostgreSQL and Valkey (needs micromamba)
 	@$(NEED) redis-server postgres psql rsync
 	@test -x $(DATABASES)/bin/postgres || micromamba create -q -y -p $(DATABASES) -c conda-forge postgresql valkey-server
-	STORES_TEST_BIN=$(DATABASES)/bin $(GO) test -count=1 -timeout 40m -tags slow -run Builtin ./test/stores ./test/cluster
+	$(FULL_SUITE) STORES_TEST_BIN=$(DATABASES)/bin $(GO) test -count=1 -timeout 40m -tags slow -run Builtin ./test/stores ./test/cluster
 
 .PHONY: build-faults
 build-faults: ## build bin/naradctl-plane-faults, the binary with fault points
@@ -70,12 +70,31 @@ demo-stores: build build-faults ## move Redis, PostgreSQL and SQLite under write
 etcd: ## build bin/etcd for tests and benchmarks
 	@cd test/bench/rivals && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3
 
-# The steps of `make test`. ONLY="package ..." limits unit and cluster to some packages.
-STEPS := lint unit sim-short planted-short model-short cluster clients console-test upgrade cross
+# Packages without goroutines or I/O, which the race detector would only slow down.
+PURE := ./planner/... ./transfer/move/... ./transfer/handoff/... ./internal/cluster/... ./internal/health/... ./internal/delta/...
+# Real-process tests use these binaries instead of linking their own.
+TEST_BINARIES := CLUSTER_TEST_RELEASE=$(CURDIR)/$(BIN)/naradctl-plane CLUSTER_TEST_FAULTS=$(CURDIR)/$(BIN)/naradctl-plane-faults
+# Runs the slow tests too, and turns a missing program from a skip into a failure. See test/rig/need.
+FULL_SUITE := NARADCTL_TEST_ALL=1
+
+.PHONY: quick
+quick: ## test the pure packages and the code rules
+	$(GO) test -vet=off $(PURE) ./test/arch
 
 .PHONY: test
-test: need ## run everything that CI runs
-	@$(MAKE) --no-print-directory $(STEPS)
+test: build build-faults ## run the tests that need only Go: unit tests, a short simulation, a move, a drain and a kill
+	@$(TEST_BINARIES) $(GO) test -vet=off $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
+	@echo
+	@echo "Passed. Left out: linters, the race detector, planted bugs, the model, most real-process tests, databases, etcd,"
+	@echo "TypeScript, the console, upgrades, and unit tests whose program is not installed. 'make test-all' runs everything."
+
+.PHONY: test-all
+test-all: need ## run everything that CI runs; as root on Debian it installs the dependencies
+	@$(MAKE) --no-print-directory test test-rest
+
+.PHONY: test-rest
+test-rest: need ## run what make test leaves out
+	@$(MAKE) --no-print-directory lint unit planted-short model-short cluster clients console-test upgrade cross
 
 .PHONY: need
 need: ## install the test dependencies, or print how to
@@ -132,9 +151,12 @@ breaking: ## check the Go and protobuf APIs against every release
 	  git archive -o "$$tmp/base.tar" $$base && $(BUF) breaking --against "$$tmp/base.tar"; exit; \
 	done; echo "buf breaking: no main to compare with"
 
+CONCURRENT = $(filter-out $(shell $(GO) list $(PURE)),$(shell $(GO) list \
+  ./client/... ./cmd/... ./consensus/... ./driver/... ./fsm/... ./internal/... ./nodeagent/... ./transfer/...))
+
 .PHONY: unit
-unit: ## run unit, script and property tests with the race detector
-	CGO_ENABLED=1 $(GO) test -race $(or $(ONLY),./client/... ./cmd/... ./consensus/... ./driver/... ./fsm/... ./internal/... ./nodeagent/... ./planner/... ./transfer/... ./test/arch/... ./test/bench/...)
+unit: ## run the unit tests of concurrent packages with the race detector; ONLY=./fsm selects packages
+	@$(FULL_SUITE) CGO_ENABLED=1 $(GO) test -vet=off -race $(or $(ONLY),$(CONCURRENT))
 
 .PHONY: sim-short
 sim-short:
@@ -164,13 +186,12 @@ model: ## model-check the move protocol with and without each rule (needs spin a
 
 .PHONY: model-short
 model-short: ## the same for a small configuration and a few rules
-	@$(GO) test ./test/model
 	@$(GO) run ./test/model -short
 
 .PHONY: cluster
 cluster: build build-faults ## run the tests on real processes
-	CLUSTER_TEST_RELEASE=$(CURDIR)/$(BIN)/naradctl-plane CLUSTER_TEST_FAULTS=$(CURDIR)/$(BIN)/naradctl-plane-faults \
-	$(GO) test -count=1 -timeout 40m $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/rig/... ./test/released ./test/stores)
+	$(FULL_SUITE) $(TEST_BINARIES) \
+	$(GO) test -vet=off -count=1 -timeout 40m $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/released ./test/stores)
 
 .PHONY: upgrade
 upgrade: build ## test a rolling upgrade from each release under load (needs git history)
@@ -196,7 +217,7 @@ fuzz: ## run each fuzz target for T=60s; FUZZ=pattern selects targets
 
 .PHONY: clients
 clients: build ## test the Go and TypeScript clients, gRPC, OpenAPI and docs/clients.md
-	CLUSTER_TEST_RELEASE=$(CURDIR)/$(BIN)/naradctl-plane $(GO) test -count=1 -timeout 15m ./test/cluster/clients/...
+	$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 15m ./test/cluster/clients/...
 
 WEB := internal/console/web
 PLAYWRIGHT := cd $(WEB) && NARADCTL_PLANE=$(CURDIR)/$(BIN)/naradctl-plane npx playwright test -c test

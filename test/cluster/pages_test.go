@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // Tests type what a page of docs shows. In its blocks of kind "console" a line that begins with "$ " is a command, one
@@ -248,6 +249,7 @@ func TestPagesArePlayed(t *testing.T) {
 
 // TestTutorial types docs/tutorial.md into one shell, and compares what is printed. With -update the page gets it.
 func TestTutorial(t *testing.T) {
+	need.Slow(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	s := newShell(ctx, t)

@@ -27,6 +27,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 const prometheusConfig = `
@@ -44,6 +45,7 @@ var mayBeZero = regexp.MustCompile(`unreachable|naradplane_disk_full|partition_p
 // and no leader in the end. Each graph of deploy/grafana has something to show for it, and the alerts of
 // deploy/prometheus fire.
 func TestPrometheusSeesTheCluster(t *testing.T) {
+	need.Slow(t)
 	if out, err := exec.Command("promtool", "test", "rules",
 		"../../deploy/prometheus/alerts_test.yml").CombinedOutput(); err != nil {
 		t.Errorf("the rules' own tests: %v\n%s", err, out)
