@@ -8,44 +8,44 @@ import (
 	"testing"
 )
 
-// wallCalls make a time that has lost its monotonic reading, so that comparing it follows steps of the wall clock.
+// wallCalls strip a time's monotonic reading, so comparisons with the result are affected by wall-clock steps.
 var wallCalls = []string{"UTC", "Local", "In", "Round", "Truncate", "Unix", "UnixMicro", "UnixMilli",
 	"UnixNano", "AsTime"}
 
-// wallUses are the calls that show or store a time, or go by the records' own; none takes part in a lease, a freeze, a
-// verdict or a back-off. Those of other types have the same name by chance.
+// wallUses lists the permitted wallCalls by file. They display or store a time, or compare record timestamps; none
+// affects a lease, a freeze, a death verdict or a backoff. Some are unrelated methods with the same name.
 var wallUses = map[string][]string{
-	"fsm/codec.go":                      {"UnixNano", "Unix", "UTC"}, // what records show
+	"fsm/codec.go":                      {"UnixNano", "Unix", "UTC"}, // stored timestamps
 	"internal/controller/api/health.go": {"Round"},                   // of a duration
-	// a certificate's last day, as it is shown
+	// displayed certificate expiry
 	"internal/controller/report/status_controllers.go": {"UTC"},
-	"internal/controller/controller.go":                {"Round"},    // of the leader
-	"internal/controller/propose.go":                   {"UnixNano"}, // what records show
-	// what is asked for of what records show
+	"internal/controller/controller.go":                {"Round"},    // the leader's reconcile round
+	"internal/controller/propose.go":                   {"UnixNano"}, // stored timestamps
+	// filters events by timestamp
 	"internal/controller/api/events.go":      {"AsTime"},
 	"internal/controller/report/estimate.go": {"Round"}, // of a duration
 	"internal/controller/report/health.go":   {"Round"}, // of a duration
 	// the rebalance window is in wall-clock time
 	"internal/controller/window.go":     {"In", "Truncate"},
 	"nodeagent/partitionlog/preview.go": {"UnixMilli"}, // compared with record times
-	"internal/rpc/wire/wire.go":         {"AsTime"},    // what records show
-	// how old a copy is, as it is shown
+	"internal/rpc/wire/wire.go":         {"AsTime"},    // stored timestamps
+	// displayed age of a copy
 	"nodeagent/ctime_linux.go":     {"Unix"},
 	"nodeagent/dataplane/owned.go": {"UnixMilli"},           // a record's time
 	"nodeagent/dataplane/peek.go":  {"AsTime", "UnixMilli"}, // compared with record times
-	// an offset beyond all earlier ones
+	// derives an offset above all earlier ones
 	"nodeagent/partitionlog/recreate.go": {"UnixMicro"},
 	"nodeagent/partitionlog/scrub.go":    {"UnixMilli"}, // compared with record times
 	"nodeagent/dataplane/produce.go":     {"UnixMilli"}, // a record's time
-	// what records' times are compared with
+	// compared with record times
 	"nodeagent/dataplane/reset.go":    {"AsTime", "UnixMilli"},
 	"nodeagent/directory/baseline.go": {"Unix"}, // a file's time
-	// what a file's own times are compared with
+	// compared with file times
 	"nodeagent/directory/digest.go":     {"UnixNano"},
 	"transfer/batch.go":                 {"Truncate"},          // of a staged file
 	"transfer/plan.go":                  {"Round", "Truncate"}, // of a duration
 	"nodeagent/directory/stagedfile.go": {"Truncate"},          // of a file
-	// retention goes by the records' times
+	// retention uses record times
 	"nodeagent/partitionlog/retention.go":   {"UnixMilli"},
 	"nodeagent/partitionlog/tail.go":        {"Truncate"}, // of a file
 	"nodeagent/partitionlog/recover.go":     {"Truncate"}, // of a file
@@ -58,8 +58,8 @@ var wallUses = map[string][]string{
 	"transfer/store/storetest/storetest.go": {"UnixMilli"},
 }
 
-// TestC54NoDecisionByTheWallClock: where leases, freezes, verdicts and retries are timed, no time loses its monotonic
-// reading, so a clock that is set by an hour neither thaws early nor declares anybody dead.
+// TestC54NoDecisionByTheWallClock checks that leases, freezes, death verdicts and retries use monotonic time, so that a
+// clock step neither thaws a partition early nor declares a node dead.
 func TestC54NoDecisionByTheWallClock(t *testing.T) {
 	used := map[string]bool{}
 	for _, f := range loadFiles(t) {
@@ -110,7 +110,7 @@ func wallTimes(f goFile) (out []wallTime) {
 	return out
 }
 
-// TestEveryFaultPointIsStruck: a fault point that no test arms shows nothing.
+// TestEveryFaultPointIsStruck requires a test that arms each fault point.
 func TestEveryFaultPointIsStruck(t *testing.T) {
 	armed := map[string]bool{}
 	var points []string

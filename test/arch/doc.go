@@ -1,7 +1,6 @@
-// Package arch holds the rules of the code base that a compiler does not check, as tests: which package may
-// import which, what the pure packages must not use, the size of files, package comments, and that every
-// invariant and every error reason has a test.
+// Package arch tests the rules of the code base that the compiler cannot check: permitted imports, purity, file sizes,
+// package comments, and test coverage of every invariant and error reason.
 //
-// A failure names the file or package and the rule. A rule that is in the way is changed here, in the table,
-// where a reviewer sees it.
+// A failure names the file or package and the rule. To make an exception, change the rule's table here, where a
+// reviewer sees it.
 package arch

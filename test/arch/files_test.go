@@ -16,7 +16,7 @@ import (
 
 const maxLines = 600
 
-// TestFilesAreShort: what grows past the limit is two things.
+// TestFilesAreShort enforces maxLines. Split a longer file by responsibility.
 func TestFilesAreShort(t *testing.T) {
 	for _, f := range loadFiles(t) {
 		if f.generated() {
@@ -35,7 +35,7 @@ func TestPackageComments(t *testing.T) {
 			continue
 		}
 		if len(p.GoFiles) == 0 {
-			// A package of tests alone still needs its comment somewhere.
+			// A package with only test files needs a package comment too.
 			if len(p.TestGoFiles)+len(p.XTestGoFiles) > 0 && !testPackageComment(t, p) {
 				t.Errorf("%s has no package comment", p.name())
 			}
@@ -83,7 +83,7 @@ func TestNoSleepInTests(t *testing.T) {
 	}
 }
 
-// TestNoUnfinishedWork: what is not done is in nobody's comments.
+// TestNoUnfinishedWork rejects comments that mark unfinished work.
 func TestNoUnfinishedWork(t *testing.T) {
 	pattern := regexp.MustCompile(`\b(` + "TO" + `DO|FIX` + `ME|X` + `XX)\b`)
 	for _, f := range loadFiles(t) {
@@ -123,8 +123,8 @@ func TestEveryInvariantHasATest(t *testing.T) {
 	}
 }
 
-// TestEveryReasonIsMapped: each error reason is in the schema and in internal/rpc/wire. A test of the manual asks for
-// it there.
+// TestEveryReasonIsMapped checks that each error reason is in the schema and in internal/rpc/wire. Another test checks
+// that it is documented.
 func TestEveryReasonIsMapped(t *testing.T) {
 	schema := read(t, "proto/naradplane/v1/error.proto")
 	mapping := read(t, "internal/rpc/wire/errors.go")
@@ -145,8 +145,7 @@ func TestEveryReasonIsMapped(t *testing.T) {
 	}
 }
 
-// TestDocumentedMetricsExist: docs/reference.md has no metric that is gone. That none is missing there is tested beside
-// a daemon.
+// TestDocumentedMetricsExist checks that docs/reference.md lists no removed metric. A daemon test checks the reverse.
 func TestDocumentedMetricsExist(t *testing.T) {
 	made := map[string]bool{}
 	name := regexp.MustCompile(`naradplane_\w+|naradnode_\w+`)
@@ -189,8 +188,8 @@ func reasonConstants(t *testing.T) []string {
 	return out
 }
 
-// TestEveryPackageIsInTheArchitecture: somebody new finds there what a package is for. Suites stand beside what they
-// try.
+// TestEveryPackageIsInTheArchitecture checks that docs/architecture.md describes each package, except tests, tools and
+// generated code.
 func TestEveryPackageIsInTheArchitecture(t *testing.T) {
 	page := read(t, "docs/architecture.md")
 	beside := regexp.MustCompile(`^(proto|test|deploy|internal/tools)/|test$`)
@@ -228,7 +227,7 @@ func TestTheTestsOfTheInvariantTableExist(t *testing.T) {
 // row.
 func TestCasesHaveTheirTests(t *testing.T) {
 	table := read(t, "test/README.md")
-	// Functions, and the parts of suites: TestC05SilentDestination, "C21_retention".
+	// Matches test functions (TestC05SilentDestination) and subtests of suites ("C21_retention").
 	named := regexp.MustCompile(`func TestC[0-9]{2}\w*|"C[0-9]{2}_\w*`)
 	number := regexp.MustCompile(`C[0-9]{2}`)
 	tested := map[string]bool{}
@@ -248,7 +247,7 @@ func TestCasesHaveTheirTests(t *testing.T) {
 	}
 }
 
-// TestLinksInDocumentsLead: a relative link names a file that is there, and a heading in it.
+// TestLinksInDocumentsLead checks that the file and the heading of each relative link exist.
 func TestLinksInDocumentsLead(t *testing.T) {
 	docs, err := filepath.Glob(root + "/docs/*.md")
 	if err != nil {
@@ -273,7 +272,7 @@ func TestLinksInDocumentsLead(t *testing.T) {
 	}
 }
 
-// hasHeading says whether a heading has this anchor, as GitHub makes them: small letters, no punctuation, hyphens for
+// hasHeading reports whether a file has a heading with this GitHub anchor: lower case, no punctuation, and hyphens for
 // spaces.
 func hasHeading(t *testing.T, file, anchor string) bool {
 	t.Helper()

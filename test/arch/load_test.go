@@ -23,7 +23,7 @@ const module = "github.com/naradctl/naradctl-plane"
 // root is the module's directory, seen from this package.
 const root = "../.."
 
-// pkg is what go list says of a package.
+// pkg is a package as reported by go list.
 type pkg struct {
 	ImportPath   string
 	Name         string
@@ -42,7 +42,7 @@ func (p pkg) name() string { return strings.TrimPrefix(strings.TrimPrefix(p.Impo
 
 var packages = sync.OnceValues(func() ([]pkg, error) {
 	var out, errs bytes.Buffer
-	// -e: a package that does not compile is the compiler's business.
+	// -e leaves compile errors to the compiler.
 	cmd := exec.Command("go", "list", "-e", "-json", "./...")
 	cmd.Dir, cmd.Stdout, cmd.Stderr = root, &out, &errs
 	if err := cmd.Run(); err != nil {
@@ -85,7 +85,7 @@ type goFile struct {
 func (f goFile) generated() bool { return ast.IsGenerated(f.tree) }
 func (f goFile) test() bool      { return strings.HasSuffix(f.path, "_test.go") }
 
-// position is where a node is, for messages.
+// position returns a node's file and line.
 func (f goFile) position(n ast.Node) string {
 	p := f.fset.Position(n.Pos())
 	return f.path + ":" + strconv.Itoa(p.Line)

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// pureFiles says which files hold decisions: the same input gives the same output, always. In fsm those are
-// the files that apply commands; opening, snapshots and watches do I/O.
+// pureFile reports whether a file must be deterministic. In fsm, that covers only the files that apply commands;
+// opening, snapshots and watches do I/O.
 func pureFile(f goFile) bool {
 	if f.test() || f.generated() {
 		return false
@@ -34,7 +34,7 @@ var impureImports = []string{
 
 var impureTime = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}
 
-// TestPurePackages: no clock, chance, I/O, lock, goroutine or channel where decisions are made.
+// TestPurePackages rejects clocks, randomness, I/O, locks, goroutines and channels in pure files.
 func TestPurePackages(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range loadFiles(t) {
@@ -81,7 +81,7 @@ func impurities(f goFile) []string {
 	return out
 }
 
-// TestPurityCheckCanFail runs it on a file with every kind of fault.
+// TestPurityCheckCanFail runs the check on a file with every kind of violation.
 func TestPurityCheckCanFail(t *testing.T) {
 	f, err := parseFile("testdata/impure.go.txt")
 	if err != nil {

@@ -132,7 +132,7 @@ func (b bearer) Do(r *http.Request) (*http.Response, error) {
 func TestRevocationEndsOpenCalls(t *testing.T) {
 	e := startSecured(t, 1, 1)
 	e.topic("orders", 1)
-	// keeps the listeners open to clients without a certificate
+	// A token grant keeps the listeners open to clients without a certificate.
 	e.access("grant", "other", "--role", "viewer", "--token")
 	token := strings.TrimSpace(e.access("grant", "ci", "--consume", "orders", "--token", "--until", "1h"))
 	if out := e.access("grant", "ci", "--role", "viewer", "--consume", "orders"); !strings.Contains(out,

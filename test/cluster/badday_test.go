@@ -15,14 +15,14 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestForgetAndAdopt: a node's disk is gone. It is not forgotten while it lives, nor by mistake; then its partitions
-// begin anew, and what an earlier owner still holds is put into the topic. The disk turns up after all: it can't serve,
-// and its records are brought back. In the end nothing is lost.
+// TestForgetAndAdopt loses a node's disk. forget refuses a live node and needs --accept-loss. It then recreates the
+// partitions, and a previous owner's copy is adopted into the topic. When the disk reappears, its stale copies are not
+// served, but their records are adopted too, so that nothing is lost.
 func TestForgetAndAdopt(t *testing.T) {
 	e := start(t, 1, 3)
 	e.set(&settings{ReclaimAfter: durationpb.New(time.Hour)})
 	e.orders(3, 1<<20)
-	// The partition that moves leaves its copy, which is not reclaimed for an hour.
+	// The move leaves a copy on its source, which is retained for an hour.
 	victim := "agent-3"
 	for i := range uint32(3) {
 		if a := e.assignment("orders", i); a.GetOwner() != victim {
@@ -72,8 +72,8 @@ func TestForgetAndAdopt(t *testing.T) {
 	e.wants(0, victim+" has no quarantined copy", "cluster", "partition", "adopt", "orders/0", "--from", victim)
 }
 
-// TestPromoteRetryAndMaintenance: an operator ends a back-off, promotes a copy by hand with and without a loss, and
-// keeps the planner's hands off a node.
+// TestPromoteRetryAndMaintenance covers the commands that end a backoff, force a promotion and put a node into
+// maintenance.
 func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e := start(t, 1, 3)
 	e.set(&settings{ForcePromoteAfter: durationpb.New(0)})
@@ -90,13 +90,13 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.wants(3, "maintenance stop", "cluster", "decommission", from, "--yes")
 	e.wants(0, "not in maintenance any more", e.advice(started)...)
 
-	// The pause and the settings say what they changed.
+	// Pausing and changing settings both report what changed.
 	e.wants(0, "already paused", "cluster", "rebalance", "pause")
 	e.wants(0, "rebalancing", "cluster", "rebalance", "status")
 	e.wants(0, "max_in_flight_moves: 8 → 5", "cluster", "settings", "set", "max_in_flight_moves=5")
 	e.wants(0, "copy_rate_per_node: unlimited → 64 KiB/s", "cluster", "settings", "set", "copy_rate_per_node=64KiB")
 
-	// A move that copies slowly, and its source dies: the copy is not complete.
+	// The source of a slow move dies before the copy is complete.
 	record := e.arm(to, faults.MoveBegun, "error", topic.GetTopicId())
 	e.wants(0, "moving", "cluster", "move", "start", name, "--to", to)
 	e.struck(record)
@@ -111,13 +111,13 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.must(source.Kill())
 	e.without(from)
 	e.nodeIs(from, planev1.NodeStatus_NODE_STATUS_DEAD)
-	// Who is about to be forgotten has a copy that could be promoted.
+	// forget is refused, because a destination has a copy that could be promoted.
 	refusal := e.wants(3, "force-promote orders/0", "cluster", "members", "forget", from, "--accept-loss")
 	e.wants(3, "--accept-loss", "cluster", "move", "force-promote", name)
 	t.Log(e.wants(0, "lost: at most", e.advice(refusal)...))
 	e.moved("orders", 0, to)
 	unsalvaged := e.problem("not_salvaged", "restart the node").run()
-	// The disk is not gone after all: what the copy never had comes back.
+	// The disk returns, and the records that the promoted copy lacked are salvaged.
 	e.set(&settings{CopyRatePerNode: new(uint64(0))})
 	e.starts(source)
 	unsalvaged.resolved()
@@ -125,8 +125,7 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.verdict()
 }
 
-// TestControllersByHand: a controller is admitted, promoted and removed by commands; a learner that is behind is
-// refused with the numbers.
+// TestControllersByHand adds, promotes and removes a controller with the CLI. Promoting a lagging learner is refused.
 func TestControllersByHand(t *testing.T) {
 	e := start(t, 3, 0)
 	e.wants(5, "ctl-9", "cluster", "controllers", "promote", "ctl-9")

@@ -24,21 +24,21 @@ import (
 
 var update = flag.Bool("update", false, "write what the commands print now into docs/bad-day.md")
 
-// passing is what a command that waits prints now and then, and what a node under load says for moments.
+// passing matches transient lines: progress reports of --wait, and briefly non-empty ingress queues.
 var passing = regexp.MustCompile(`^\d{4}-\S+Z  agent-\d: owns |ingress queue holds`)
 
 // badDay is the document that TestBadDay runs.
 const badDay = "../../docs/bad-day.md"
 
-// day is a bad day: the cluster, and what happens to it.
+// day is the cluster on which docs/bad-day.md is replayed.
 type day struct {
 	*env
 	bin   string
 	disk4 *mounts.Small // of agent-4
 }
 
-// TestBadDay: docs/bad-day.md is what the commands print while a node dies in a drain, a disk is full, the quorum is
-// lost, a controller is replaced, and all controllers are made anew from a backup. In the end nothing is lost.
+// TestBadDay replays docs/bad-day.md and compares the output: a node dies during a drain, a disk fills up, quorum is
+// lost, a controller is replaced, and all controllers are restored from a backup. No record may be lost.
 func TestBadDay(t *testing.T) {
 	small := mounts.NewSmall(t, 96<<20)
 	e := startWith(t, 3, 0, func(o *harness.Options) {
@@ -58,8 +58,7 @@ func TestBadDay(t *testing.T) {
 	e.create("orders", 8)
 	e.create("notes", 1)
 	e.load.SetAgents(e.cluster.AgentAddresses())
-	// What the planner does with the partitions follows from their sizes: they are known, and traffic hardly changes
-	// them.
+	// Plans depend on partition sizes. Fill the partitions so that traffic barely changes their sizes.
 	e.fill("orders", 32<<20)
 	e.until("all sizes are reported", func() error {
 		n := e.status().GetBytes()
@@ -93,7 +92,7 @@ func (d *day) command(line string) (string, int) {
 	return string(out), code
 }
 
-// again waits for what a command shows that only reads.
+// again reports whether to rerun a read-only command whose output does not match yet. It waits before returning true.
 func again(line string, attempt int) bool {
 	only := strings.Contains(line, "--dry-run")
 	for _, reads := range []string{"status", "members", "moves", "plan", "controllers", "events"} {
@@ -107,7 +106,7 @@ func again(line string, attempt int) bool {
 	return true
 }
 
-// event has something happen that a document names, and waits for it.
+// event performs an event that the document names, and waits for its effect.
 func (d *day) event(text string) error {
 	agent := func(n int) *harness.Process { return d.cluster.Process(fmt.Sprintf("agent-%d", n)) }
 	ctl := func(n int) *harness.Process { return d.cluster.Process(fmt.Sprintf("ctl-%d", n)) }
@@ -146,7 +145,7 @@ func (d *day) event(text string) error {
 	case "ctl-2 follows, and ctl-3 has been away for a moment":
 		d.voters("ctl-1", "ctl-2")
 		d.led("ctl-1")
-		d.voters("ctl-1", "ctl-2") // a new leader takes nobody for away at first
+		d.voters("ctl-1", "ctl-2") // a new leader initially treats every member as active
 	case "the disk of ctl-3 is gone; its host starts ctl-4 with --join, which catches up":
 		d.must(os.RemoveAll(ctl(3).DataDir))
 		d.must2(d.cluster.AddController("ctl-4"))
@@ -164,7 +163,7 @@ func (d *day) event(text string) error {
 	return nil
 }
 
-// moves waits until all moves in flight, or any of them, are as asked for.
+// moves waits until all moves in flight, or at least one if all is false, satisfy a predicate.
 func (d *day) moves(is func(*planev1.MoveProgress) bool, all bool) {
 	d.Helper()
 	d.until("the moves in flight", func() error {
@@ -179,7 +178,7 @@ func (d *day) moves(is func(*planev1.MoveProgress) bool, all bool) {
 	})
 }
 
-// voters waits until just these controllers are active voters, and the leader has heard their nodes.
+// voters waits until exactly these controllers are active voters.
 func (d *day) voters(names ...string) {
 	d.Helper()
 	d.until(fmt.Sprintf("%v are the active voters", names), func() error {
@@ -195,7 +194,7 @@ func (d *day) voters(names ...string) {
 	})
 }
 
-// led has a controller lead, so that every run shows the same one.
+// led transfers leadership, so that every run prints the same leader.
 func (d *day) led(name string) {
 	d.wants(0, "", "cluster", "controllers", "transfer-leader", name)
 }

@@ -19,8 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestGroupReset: what an operator types sets a group back, and neither a kill of the partitions' owner nor a move
-// undoes it.
+// TestGroupReset checks that a reset of a group's offsets survives a kill of the owner and a move.
 func TestGroupReset(t *testing.T) {
 	e := start(t, 1, 2)
 	e.topic("orders", 2)
@@ -43,7 +42,7 @@ func TestGroupReset(t *testing.T) {
 		lines = append(lines, fmt.Sprintf("%03d:%d", i, i))
 	}
 	typed(strings.Join(lines, "\r\n"), "produce", "orders", "--key-separator", ":")
-	// take consumes until all of want have come, which after a move takes more than one look.
+	// take consumes until it has want records, which can take several polls after a move.
 	take := func(want int) []string {
 		t.Helper()
 		var got []string
@@ -112,8 +111,8 @@ func (s *screen) String() string {
 	return s.text.String()
 }
 
-// TestWaitOnATerminal: who waits for a drain on a terminal sees a bar that moves, what is left and for how long. Ctrl-C
-// ends the watching and not the drain.
+// TestWaitOnATerminal checks that --wait shows a progress bar with the remaining work and time. Ctrl-C stops the
+// waiting, but not the drain.
 func TestWaitOnATerminal(t *testing.T) {
 	e := start(t, 1, 3)
 	e.set(&settings{CopyRatePerNode: new(uint64(256 << 10))})
@@ -157,8 +156,7 @@ func TestWaitOnATerminal(t *testing.T) {
 	}
 }
 
-// TestRoutesAreKeptInAFile: a program that reads a file finds the owner after a move, and when all controllers were
-// away.
+// TestRoutesAreKeptInAFile checks that the routes file names the owner after a move and after a controller outage.
 func TestRoutesAreKeptInAFile(t *testing.T) {
 	e := start(t, 1, 2)
 	e.topic("orders", 1)
@@ -175,7 +173,7 @@ func TestRoutesAreKeptInAFile(t *testing.T) {
 		e.Helper()
 		want := fmt.Sprintf("orders/0 %s %s\n", owner, e.cluster.Process(owner).Address)
 		e.until("the file names "+owner, func() error {
-			text, err := os.ReadFile(runs) // what the command had read
+			text, err := os.ReadFile(runs) // the routes that the hook command saw
 			return errors.Join(err,
 				harness.Check(strings.HasSuffix(string(text), want), "it got %q, want %q in the end", text, want))
 		})
@@ -196,7 +194,7 @@ func TestRoutesAreKeptInAFile(t *testing.T) {
 	}
 }
 
-// TestBadInput: a clear error with a code and a reason over plain HTTP, and nothing changes.
+// TestBadInput checks that invalid HTTP requests get a clear error with a code and a reason, and change nothing.
 func TestBadInput(t *testing.T) {
 	e := start(t, 1, 1)
 	e.topic("orders", 2)

@@ -42,7 +42,7 @@ func (e *env) database(node, kind, store string) *stores.Builtin {
 	return host
 }
 
-// existing starts a server of which the cluster knows nothing, and returns its directory.
+// existing starts a server outside the cluster and returns its directory.
 func (e *env) existing(host *stores.Builtin, partition string) string {
 	e.Helper()
 	d, err := host.NewDriver()
@@ -53,7 +53,7 @@ func (e *env) existing(host *stores.Builtin, partition string) string {
 	return dir
 }
 
-// onlyOn waits until the owner has nothing of a move left, and the other host runs no server.
+// onlyOn waits until the owner has no leftovers of a move and the other host runs no server.
 func (e *env) onlyOn(owner, other *stores.Builtin) {
 	e.Helper()
 	e.until("the move has left nothing behind", func() error {

@@ -13,8 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 )
 
-// A leader and an agent whose disks get full stay and say so. Another controller leads, another agent takes the
-// records, and a start on the full disk waits. All of it ends by itself when there is room.
+// The disks of the leader and of an agent fill up. Both keep running and report it, leadership moves, and another agent
+// accepts the records. A restart on the full disk waits. Everything recovers automatically once space is freed.
 func TestFullDisks(t *testing.T) {
 	small := map[string]*mounts.Small{"ctl-1": mounts.NewSmall(t, 100<<20), "agent-1": mounts.NewSmall(t, 100<<20)}
 	e := startWith(t, 3, 2, func(o *harness.Options) {
@@ -62,8 +62,8 @@ func TestFullDisks(t *testing.T) {
 	e.verdict()
 }
 
-// TestUnservedPartitionIsNamed: a file of one partition is damaged. Its agent serves the other, and the status names
-// the partition, the owner and the file. With the file as it was, nothing is lost.
+// TestUnservedPartitionIsNamed damages a file of one partition. The agent still serves the other, and status names the
+// partition, the owner and the file. Restoring the file recovers every record.
 func TestUnservedPartitionIsNamed(t *testing.T) {
 	e := start(t, 1, 1)
 	e.topic("orders", 2)
@@ -88,9 +88,8 @@ func TestUnservedPartitionIsNamed(t *testing.T) {
 	e.verdict()
 }
 
-// TestLostDiskComesBackFromItsFollower goes the way that the commands show: a node is gone with its disk, status and
-// describe name the topic that still has the records, and one command brings them back. Everything acknowledged before
-// is consumed in the end.
+// TestLostDiskComesBackFromItsFollower loses a node with its disk. Status and describe name the following topic that
+// still has the records, and one command restores all acknowledged records from it.
 func TestLostDiskComesBackFromItsFollower(t *testing.T) {
 	e := start(t, 1, 3, patient...)
 	e.says("created", "topic", "create", "orders", "--partitions", "6")
@@ -118,5 +117,5 @@ func TestLostDiskComesBackFromItsFollower(t *testing.T) {
 	ahead.resolved()
 	e.load.Consume(e.clients, "orders", "readers", 0)
 	e.verdict()
-	e.wants(2, "", "topic", "fill", "orders-copy", "--from", "orders") // it does not follow that one
+	e.wants(2, "", "topic", "fill", "orders-copy", "--from", "orders") // the direction is reversed
 }

@@ -26,8 +26,8 @@ func startEtcd(t *testing.T) *harness.Etcd {
 	return on
 }
 
-// TestControllersOnEtcd: they lead, hand over, and survive the loss of the leader; who would change voters is told that
-// there are none. Without a quorum of etcd "cluster status" says why nothing goes on.
+// TestControllersOnEtcd covers election, failover and leadership transfer on etcd. Voter changes are refused, and
+// status explains a loss of etcd's quorum.
 func TestControllersOnEtcd(t *testing.T) {
 	on := startEtcd(t)
 	e := startWith(t, 3, 2, func(o *harness.Options) { o.Etcd = on.Endpoints })
@@ -65,7 +65,7 @@ func TestControllersOnEtcd(t *testing.T) {
 	e.verdict()
 }
 
-// TestMoveFromRaftToEtcd: a control plane that keeps its own log goes over to etcd by a backup, while agents serve.
+// TestMoveFromRaftToEtcd migrates the controllers from Raft to etcd through a backup, while the agents keep serving.
 func TestMoveFromRaftToEtcd(t *testing.T) {
 	on := startEtcd(t)
 	e := start(t, 3, 2)
@@ -81,7 +81,7 @@ func TestMoveFromRaftToEtcd(t *testing.T) {
 		}
 	}
 	first := e.cluster.Controllers[0]
-	// With the directory as it is the start is refused.
+	// The controller refuses to start on its Raft directory.
 	e.must(first.Start())
 	<-first.Done()
 	if log := first.LogTail(1000); !strings.Contains(log, "is the data directory of a controller with backend raft") {

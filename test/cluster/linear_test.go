@@ -16,7 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/history"
 )
 
-// clerks set targets and read assignments, each at one controller, and record it.
+// clerks are clients that set targets and read assignments, each through one controller, and record the history.
 type clerks struct {
 	*env
 	topic    *planev1.Topic
@@ -32,7 +32,7 @@ func valueOf(a *planev1.Assignment) history.Value {
 	return history.Value{Owner: a.GetOwner(), Target: a.GetTarget(), Move: a.GetMoveId(), Epoch: a.GetEpoch()}
 }
 
-// read reads one partition after the other at a controller, which answers by itself.
+// read reads the partitions in turn through one controller.
 func (c *clerks) read(ctx context.Context, address string) {
 	for i := uint32(0); ctx.Err() == nil; i++ {
 		c.readOne(ctx, address, i%c.topic.GetPartitions())
@@ -54,11 +54,11 @@ func (c *clerks) readOne(ctx context.Context, address string, index uint32) bool
 	return true
 }
 
-// move sends partitions to one agent after the other.
+// move moves the partitions to each agent in turn.
 func (c *clerks) move(ctx context.Context, address string, agents []string) {
 	for i := 0; ctx.Err() == nil; i++ {
 		if !c.readOne(ctx, address, uint32(i)%c.topic.GetPartitions()) {
-			continue // who is not there would leave many outcomes unknown
+			continue // writes to an unreachable controller would add many unknown outcomes
 		}
 		index, to := uint32(i)%c.topic.GetPartitions(), agents[i/int(c.topic.GetPartitions())%len(agents)]
 		p := c.register.Call(fmt.Sprint(index), history.Op{Kind: history.SetTarget, To: to}, c.now())
@@ -77,7 +77,7 @@ func (c *clerks) move(ctx context.Context, address string, agents []string) {
 	}
 }
 
-// more waits for some reads and changes more.
+// more waits for further reads and moves.
 func (c *clerks) more(reads, moves int64) {
 	c.Helper()
 	reads, moves = reads+c.reads.Load(), moves+c.moves.Load()
@@ -87,9 +87,8 @@ func (c *clerks) more(reads, moves int64) {
 	})
 }
 
-// TestI1AssignmentsAreLinearizable has operators set targets and read at every controller while the leader stops for
-// longer than an election and goes on, and while controllers die. What all were told can have happened one after the
-// other.
+// TestI1AssignmentsAreLinearizable reads and writes through every controller while the leader is paused beyond an
+// election, resumed and killed. The recorded history must be linearizable.
 func TestI1AssignmentsAreLinearizable(t *testing.T) {
 	e := start(t, 3, 3)
 	c := &clerks{env: e, topic: e.topic("orders", 3), register: history.NewAssignments(false), began: time.Now()}
@@ -105,7 +104,7 @@ func TestI1AssignmentsAreLinearizable(t *testing.T) {
 		c.more(50, 5)
 		leader := e.leader()
 		e.must(leader.Signal(syscall.SIGSTOP))
-		c.more(20, 5) // the others have a leader; reads that the stopped one has taken wait in it
+		c.more(20, 5) // the others elect a leader, while reads queue up in the paused one
 		e.must(leader.Signal(syscall.SIGCONT))
 		c.more(50, 5)
 		leader = e.leader()

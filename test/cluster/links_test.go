@@ -17,8 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// over has the daemons reach each other over a network whose links can be worse. host names the one on which a daemon
-// runs.
+// over routes the daemons' traffic through a network with injectable link faults. host maps a daemon to its host.
 func over(t *testing.T, o *harness.Options, host func(daemon string) string) *fabric.Proxies {
 	net := fabric.NewProxies(1)
 	t.Cleanup(func() { _ = net.Close() })
@@ -29,8 +28,8 @@ func over(t *testing.T, o *harness.Options, host func(daemon string) string) *fa
 	return net
 }
 
-// split is a cluster with a source that is cut off from the controllers, not from clients and not from the destination,
-// in the middle of a move.
+// split is a cluster in which the source of a move is cut off from the controllers, but not from clients or the
+// destination.
 type split struct {
 	*env
 	net   *fabric.Proxies
@@ -39,8 +38,8 @@ type split struct {
 	move  uint64
 }
 
-// startSplit begins a move from agent-2 to agent-1, and then makes the links between agent-2 and the controllers
-// silent. The copy goes on and can't be handed over.
+// startSplit starts a move from agent-2 to agent-1, and then cuts the links between agent-2 and the controllers. The
+// copy continues, but no handoff can be granted.
 func startSplit(t *testing.T, controllerArgs ...string) *split {
 	t.Helper()
 	s := &split{}
@@ -90,10 +89,10 @@ func (s *split) salvaged() {
 	})
 }
 
-// TestC76KillsAroundAPromotion: the source is cut off from the controllers, not from clients. It stops acknowledging
-// when its lease has run out, is declared dead, and the destination promotes its copy. That one loses the reply, or
-// dies with it. When the link heals, the source salvages what the destination never had. It dies when its copy is set
-// aside, when its records are in the topic again, before it deletes and before it reports.
+// TestC76KillsAroundAPromotion cuts the source off from the controllers, but not from clients. It stops acknowledging
+// when its lease expires and is declared dead. The destination promotes its copy, and loses the reply or is killed on
+// receiving it. When the link heals, the source salvages the records that the destination lacks, and is killed at each
+// step: after quarantining, after reproducing the records, before deleting and before reporting.
 func TestC76KillsAroundAPromotion(t *testing.T) {
 	for _, action := range []string{"error", "kill"} {
 		t.Run("the reply: "+action, func(t *testing.T) {
@@ -120,9 +119,9 @@ func TestC76KillsAroundAPromotion(t *testing.T) {
 	}
 }
 
-// TestI10SuspendedSourceAppendsNothing: the source's host is suspended with a valid lease, and wakes up when it has
-// been declared dead. Its monotonic clock says that no time has passed, no controller can tell it more, and clients
-// write to it at once.
+// TestI10SuspendedSourceAppendsNothing suspends the source's host with a valid lease, and resumes it after it was
+// declared dead. Its monotonic clock has not advanced and no controller is reachable, yet it must refuse clients'
+// writes.
 func TestI10SuspendedSourceAppendsNothing(t *testing.T) {
 	s := startSplit(t, patient...)
 	source := s.cluster.Process("agent-2")
@@ -150,7 +149,7 @@ func TestI10SuspendedSourceAppendsNothing(t *testing.T) {
 	awake, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()
 	if harness.Poll(awake, "it grows", func() error {
-		// What was being written when it was stopped may still come.
+		// An append that was in progress at the suspension may still complete.
 		now := stored()
 		return harness.Check(before == 0 || now >= before+4096, "it has %d bytes", now)
 	}) == nil {
@@ -163,9 +162,9 @@ func TestI10SuspendedSourceAppendsNothing(t *testing.T) {
 	s.verdict()
 }
 
-// TestC65CopiesSaturateTheLink: three hosts run a controller and an agent each, on links that bulk copies fill. Raft's
-// messages and heartbeats get through: the leader, whose host is the source, stays, and no node loses its lease for so
-// long that it is declared dead.
+// TestC65CopiesSaturateTheLink saturates the links of three hosts, each with a controller and an agent, with bulk
+// copies. Raft messages and heartbeats must get through: the leader, on the source's host, stays, and no node is
+// declared dead.
 func TestC65CopiesSaturateTheLink(t *testing.T) {
 	const link = 2 << 20 // bytes per second
 	var net *fabric.Proxies
@@ -206,7 +205,7 @@ func TestC65CopiesSaturateTheLink(t *testing.T) {
 	e.verdict()
 }
 
-// terms are each controller's term and leader.
+// terms describes each controller's term and leader.
 func (e *env) terms() string {
 	e.Helper()
 	var out []string

@@ -1,10 +1,8 @@
-// Package cluster_test runs whole clusters of real processes on loopback and real disks. Each test ends with the
-// ledger's verdict: what was acknowledged was delivered.
+// Package cluster_test runs whole clusters of real processes on loopback and real disks. Tests with traffic end by
+// checking the ledger: every acknowledged record must have been delivered.
 //
-// Files: main_test.go (a cluster with clients), steps_test.go (what tests do to it, and wait for), moves, links, disks,
-// order, linear, etcd, secure (what goes wrong, or changes, under load), badday, restore (what operators do then),
-// redis (other stores), commands, telemetry (what people and their tools see), pages, baddaypage (docs that are typed
-// into a shell).
+// main_test.go starts a cluster with clients, and steps_test.go has the shared actions and waits. pages_test.go replays
+// the transcripts in the manual. Each other file covers one feature or class of faults.
 package cluster_test
 
 import (
@@ -43,22 +41,20 @@ type env struct {
 	ledger  *harness.Ledger
 	load    *harness.Load
 	owners  *harness.Owners
-	clients context.Context // of consumers and watchers, until finish ends them
+	clients context.Context // for consumers and watchers; cancelled by finish
 	finish  func()
 }
 
-// fast are timings that keep tests short and the relations between them as they are by default.
+// fast shortens the timings while keeping their default proportions.
 var fast = struct{ controller, agent []string }{
 	controller: []string{"--lease-ttl", "1s", "--dead-after", "2500ms", "--tick", "50ms", "--plan-interval", "1s"},
 	agent:      []string{"--heartbeat-interval", "200ms"},
 }
 
-// patient are controllers' timings, after those of fast, for tests in which no node may be taken for dead because the
-// machine is busy.
+// patient overrides fast for tests in which a busy machine must not get a node declared dead.
 var patient = []string{"--lease-ttl", "3s", "--dead-after", "8s", "--tick", "200ms"}
 
-// start runs controllers, with further arguments, and agents, and stops them at the test's end. All run the binary with
-// fault points.
+// start runs a cluster until the test ends. Every daemon uses the binary with fault points.
 func start(t *testing.T, controllers, agents int, controllerArgs ...string) *env {
 	t.Helper()
 	return startWith(t, controllers, agents, func(o *harness.Options) {
@@ -111,7 +107,7 @@ func (e *env) must(err error) {
 	}
 }
 
-// must2 is must for what also returns something.
+// must2 is must for calls that also return a value.
 func (e *env) must2(_ any, err error) {
 	e.Helper()
 	e.must(err)
@@ -125,7 +121,7 @@ func (e *env) topic(name string, partitions uint32) *planev1.Topic {
 	return e.create(name, partitions)
 }
 
-// create is topic with rebalancing as it is.
+// create creates a topic and waits until it is open. Unlike topic, it does not pause rebalancing.
 func (e *env) create(name string, partitions uint32) *planev1.Topic {
 	e.Helper()
 	t, err := e.cluster.API.CreateTopic(e.ctx, name, partitions)
@@ -134,7 +130,7 @@ func (e *env) create(name string, partitions uint32) *planev1.Topic {
 	return t
 }
 
-// orders makes a topic of that name, as topic does, with a number of bytes in it and traffic.
+// orders creates the topic "orders" as topic does, fills it with the given number of bytes, and starts traffic.
 func (e *env) orders(partitions uint32, bytes int) *planev1.Topic {
 	e.Helper()
 	t := e.topic("orders", partitions)
@@ -164,7 +160,7 @@ func (e *env) fill(topic string, bytes int) {
 	load.WaitProducers()
 }
 
-// verdict stops the traffic and demands that nothing acknowledged is missing and no two owners were seen.
+// verdict stops the traffic and checks that every acknowledged record was delivered and no epoch had two owners.
 func (e *env) verdict() {
 	e.Helper()
 	e.load.StopProducers()
@@ -185,8 +181,8 @@ func (e *env) verdict() {
 	}
 }
 
-// asRoot runs these tests again as root of a user namespace, where an ordinary user may mount small disks. It says
-// false for root, and where no such namespace can be made.
+// asRoot reruns these tests as root of a user namespace, so that an ordinary user can mount small disks. ran is false
+// if the user is root or no namespace can be created.
 func asRoot() (code int, ran bool) {
 	if os.Geteuid() == 0 {
 		return 0, false
@@ -202,6 +198,6 @@ func asRoot() (code int, ran bool) {
 	if cmd.Start() != nil {
 		return 0, false
 	}
-	_ = cmd.Wait() // its exit code says it
+	_ = cmd.Wait() // the exit code carries the result
 	return cmd.ProcessState.ExitCode(), true
 }

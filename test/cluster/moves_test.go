@@ -20,9 +20,9 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestC05SilentDestination: the destination is silent between install and flip. The source takes writes again by
-// itself, also when it is killed when the TTL has passed, when its revocation is answered, and when it has thawed. The
-// late flip is refused, and a later attempt completes.
+// TestC05SilentDestination blocks the destination between install and flip. The source must resume writes
+// automatically, even if it is killed after the TTL expires, after the revocation, or after the thaw. The late flip is
+// refused, and a later attempt completes.
 func TestC05SilentDestination(t *testing.T) {
 	e := start(t, 3, 2)
 	topic := e.orders(1, 1<<20)
@@ -53,9 +53,8 @@ func TestC05SilentDestination(t *testing.T) {
 	e.verdict()
 }
 
-// TestC11SourceStopsAtTheManifest: the source is frozen, and its whole process is stopped before the final manifest is
-// out: for shorter than dead_after, and for longer. The destination waits or gives up; it never goes on without that
-// manifest.
+// TestC11SourceStopsAtTheManifest pauses the frozen source before it sends the final manifest, for less and for more
+// than dead_after. The destination must wait or give up, and never complete the handoff without that manifest.
 func TestC11SourceStopsAtTheManifest(t *testing.T) {
 	for _, long := range []bool{false, true} {
 		t.Run(fmt.Sprintf("until it is declared dead: %t", long), func(t *testing.T) {
@@ -88,8 +87,8 @@ func TestC11SourceStopsAtTheManifest(t *testing.T) {
 	}
 }
 
-// TestI2KillInsideAnAppend: an agent is killed under load when a batch is written and not synced, synced and not
-// acknowledged, and accepted into the queue and not acknowledged.
+// TestI2KillInsideAnAppend kills an agent under load at three points: after a write but before its sync, after the sync
+// but before the ack, and after a record was queued but before the ack.
 func TestI2KillInsideAnAppend(t *testing.T) {
 	e := start(t, 3, 3)
 	topic := e.orders(4, 0)
@@ -97,7 +96,7 @@ func TestI2KillInsideAnAppend(t *testing.T) {
 		for i, agent := range e.cluster.Agents[:2] {
 			record, other := e.arm(agent.Name, point, "kill", topic.GetTopicId()), e.cluster.Agents[1-i]
 			if point == faults.IngressSynced {
-				// Only what its owner can't take goes into the queue of whom the producer has called.
+				// Records enter the ingress queue only while their owner is unavailable.
 				e.load.Produce(e.ctx, harness.Producer{
 					Topic: "orders", Batch: 50, Size: 100, Pause: 5 * time.Millisecond, Start: i,
 				})
@@ -113,8 +112,8 @@ func TestI2KillInsideAnAppend(t *testing.T) {
 	e.verdict()
 }
 
-// TestC50KillControllers: controllers are killed again and again while partitions move under load, each in turn and
-// then all at once. At one revision all have the same state.
+// TestC50KillControllers kills the controllers during moves under load, first one at a time and then all together.
+// Their states must be equal at the end.
 func TestC50KillControllers(t *testing.T) {
 	e := start(t, 3, 2)
 	e.orders(6, 0)
@@ -135,9 +134,8 @@ func TestC50KillControllers(t *testing.T) {
 	e.verdict()
 }
 
-// TestC10SlowBodyAcrossAMove: a client sends its records slowly, the partition is frozen and moves in the middle of the
-// request, and another client leaves in the middle of its own. The first one's records are all there, of the second's
-// none.
+// TestC10SlowBodyAcrossAMove moves a partition while two clients are sending request bodies. One completes its request,
+// and all its records must arrive. The other disconnects, and none of its records may.
 func TestC10SlowBodyAcrossAMove(t *testing.T) {
 	e := start(t, 1, 2)
 	e.topic("slow", 1)
@@ -156,7 +154,7 @@ func TestC10SlowBodyAcrossAMove(t *testing.T) {
 	whole, write := io.Pipe()
 	half, abandon := io.Pipe()
 	answered, left := produce(whole), produce(half)
-	const records = 200 // to each side of the move
+	const records = 200 // sent before the move, and again after it
 	one := `{"value":"` + strings.Repeat("QUJD", 1000) + `"}`
 	for _, w := range []io.Writer{write, abandon} {
 		e.must2(io.WriteString(w, `{"records":[`+one+strings.Repeat(","+one, records-1)))
@@ -180,8 +178,8 @@ func TestC10SlowBodyAcrossAMove(t *testing.T) {
 	}
 }
 
-// TestC07KillAtEveryPoint: kill -9 of source, destination or leader after every effect of a move, and of the leader
-// while one of the others stands there. Each time the process is started again, the move ends, and nothing is lost.
+// TestC07KillAtEveryPoint kills the source, the destination or the leader after each effect of a move, and kills the
+// leader while an agent is blocked at such a point. After each restart the move must finish without loss.
 func TestC07KillAtEveryPoint(t *testing.T) {
 	e := start(t, 3, 2)
 	topic := e.orders(4, 4<<20)
@@ -225,7 +223,7 @@ func TestC07KillAtEveryPoint(t *testing.T) {
 	e.verdict()
 }
 
-// leaderDiesPlanning kills the leader when it has planned, or has set, the move towards another agent.
+// leaderDiesPlanning adds an agent and kills the leader at a fault point in planning or starting a move to it.
 func (e *env) leaderDiesPlanning(point string) {
 	e.Helper()
 	leader := e.leader().Name
@@ -241,9 +239,8 @@ func (e *env) leaderDiesPlanning(point string) {
 	})
 }
 
-// TestC43LeaderOffDeparting: four hosts run a controller and an agent each. The host whose controller leads is
-// decommissioned: leadership moves, its voter goes, it is no member. The next such decommission is refused by
-// min_voters with the numbers.
+// TestC43LeaderOffDeparting runs a controller and an agent on each of four hosts, and decommissions the leader's host.
+// Leadership moves and its voter is removed. min_voters then refuses the next decommission.
 func TestC43LeaderOffDeparting(t *testing.T) {
 	e := start(t, 3, 0)
 	_, err := e.cluster.AddController("ctl-4")
@@ -270,8 +267,7 @@ func TestC43LeaderOffDeparting(t *testing.T) {
 	e.verdict()
 }
 
-// TestC23ThousandEmptyPartitions: partitions that were never written move like all others, a thousand of them by one
-// drain, under traffic on others.
+// TestC23ThousandEmptyPartitions drains a thousand never-written partitions, with traffic on other partitions.
 func TestC23ThousandEmptyPartitions(t *testing.T) {
 	e := start(t, 3, 2)
 	e.create("empty", 2000)
@@ -296,7 +292,7 @@ func TestC23ThousandEmptyPartitions(t *testing.T) {
 	e.verdict()
 }
 
-// stagedBytes is what a node's staging directories hold.
+// stagedBytes returns the size of a node's staged files.
 func (e *env) stagedBytes(node string) (n int64) {
 	_ = filepath.WalkDir(filepath.Join(e.cluster.Dir, node, "store",
 		"staging"), func(_ string, d fs.DirEntry, err error) error {
@@ -310,18 +306,17 @@ func (e *env) stagedBytes(node string) (n int64) {
 	return n
 }
 
-// TestC27ThrottledCopyGoesOn: a partition is copied at 1 MB/s. Destination, source and leader are killed meanwhile, one
-// after the other. What was staged stays, but for what was not synced and the block that was being written, and what is
-// shown of it never goes back further.
+// TestC27ThrottledCopyGoesOn kills the destination, the source and the leader in turn during a copy at 1 MB/s. The copy
+// must resume: staged data and reported progress may shrink only by unsynced data and the block being written.
 func TestC27ThrottledCopyGoesOn(t *testing.T) {
 	e := start(t, 3, 2)
-	// A verdict would be another story.
+	// Disable forced promotion, which other tests cover.
 	e.set(&settings{CopyRatePerNode: new(uint64(1 << 20)), ForcePromoteAfter: durationpb.New(0)})
 	e.topic("orders", 1)
 	e.fill("orders", 16<<20)
 	from, to := e.way("orders", 0)
 	e.begin("orders", 0, to)
-	// What a kill may cost: what the destination had not synced when it died is measured again block by block.
+	// After a kill, the destination rechecks its unsynced data block by block, and may discard this much.
 	const slack = 1 << 20
 	var most int64
 	var shown, total uint64
@@ -349,7 +344,7 @@ func TestC27ThrottledCopyGoesOn(t *testing.T) {
 		e.restart(e.cluster.Process(name))
 		reach(int64(i+4) << 20)
 	}
-	e.leader() // another one, or the same again
+	e.leader() // waits for the election
 	e.set(&settings{CopyRatePerNode: new(uint64(0))})
 	e.moved("orders", 0, to)
 	ended, err := e.cluster.API.Moves(e.ctx, true)
@@ -367,9 +362,8 @@ func TestC27ThrottledCopyGoesOn(t *testing.T) {
 	e.verdict()
 }
 
-// TestBalanceByBytes: an operator has bytes balanced instead of partitions. Two partitions are large, four are empty:
-// by number each node has two; by bytes the empty ones go to the node without a large one. Back again everything is as
-// it was. Nothing is lost meanwhile.
+// TestBalanceByBytes switches between balancing by count and by bytes, under load. Of six partitions, two are large. By
+// count, each of three nodes has two; by bytes, the empty ones go to the node without a large one.
 func TestBalanceByBytes(t *testing.T) {
 	e := start(t, 1, 3)
 	e.topic("large", 2)
@@ -378,7 +372,7 @@ func TestBalanceByBytes(t *testing.T) {
 	e.traffic("large")
 	e.set(&settings{MoveCooldown: durationpb.New(time.Millisecond)})
 
-	// each waits until the nodes with a large partition have so many in all.
+	// each waits until the two owners of the large partitions own n partitions each.
 	each := func(n uint32) {
 		t.Helper()
 		e.until(fmt.Sprintf("%d partitions on each node with a large one", n), func() error {

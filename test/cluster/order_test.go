@@ -11,8 +11,8 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// TestKeysKeepTheirOrderThroughMoves: while partitions move to and fro, and an agent leaves, the records of each key
-// arrive in the order in which they were acknowledged, by a Producer and by single calls. One may come again later.
+// TestKeysKeepTheirOrderThroughMoves checks that each key's records arrive in acknowledgement order during moves and a
+// drain, both from a Producer and from single calls. Duplicates are allowed.
 func TestKeysKeepTheirOrderThroughMoves(t *testing.T) {
 	e := start(t, 1, 3)
 	e.topic("orders", 3)

@@ -18,21 +18,19 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// Tests type what a page of docs shows. In its blocks of kind "console" a line that begins with "$ " is a command, one
-// that begins with "# " is something that happens, and what follows is what the command prints. A line "…" stands for
-// lines that the page leaves out. The prose around is left alone.
+// These tests replay the "console" blocks of the manual. A line that starts with "$ " is a command, one that starts
+// with "# " is an event, and other lines are the expected output. A line "…" matches any omitted lines.
 
-// player performs what a document shows. It is called in the document's order, from one goroutine.
+// player replays a document. Its functions are called in document order, from one goroutine.
 type player struct {
 	// command runs a command line and returns what it prints and its exit code.
 	command func(line string) (out string, code int)
-	// event has something happen and waits for it.
+	// event performs an event and waits for its effect.
 	event func(text string) error
-	// again says whether a command that printed something else than the document may be run again: it only reads, and
-	// what it shows takes a moment. It waits before it says yes, and says no when that went on for too long. Nil never
-	// does.
+	// again reports whether to rerun a read-only command whose output does not match yet. It waits before returning
+	// true, and returns false after too many attempts. If nil, commands run once.
 	again func(line string, attempt int) bool
-	// passing are lines that come and go: they are not compared. Nil is none.
+	// passing matches transient lines, which are not compared. It may be nil.
 	passing *regexp.Regexp
 }
 
@@ -48,8 +46,8 @@ func (m mismatch) Error() string {
 	return fmt.Sprintf("line %d: $ %s\nprinted\n%s\nthe document has\n%s", m.line, m.command, m.printed, m.want)
 }
 
-// playText runs a document and returns it with what its commands print now, and where that differs from before in more
-// than what stable takes away. It ends with the first event that fails.
+// playText replays a document. It returns the document with the actual output, and the mismatches that remain after
+// normalization by stable. It stops at the first failed event.
 func playText(doc string, r player) (now string, differs []mismatch, err error) {
 	lines := strings.Split(doc, "\n")
 	var out []string
@@ -94,7 +92,7 @@ func playText(doc string, r player) (now string, differs []mismatch, err error) 
 			if printed != "" {
 				out = append(out, strings.Split(printed, "\n")...)
 			}
-			// Commands that print nothing may stand together.
+			// No blank line is needed after a command without output.
 			if i < len(lines) && lines[i] != "```" && (printed != "" || len(want) > 0) {
 				out = append(out, "")
 			}
@@ -119,8 +117,7 @@ func (r player) run(command, want string) string {
 // elided stands for any lines, or none.
 const elided = "…"
 
-// compare says whether a document shows what was printed, and returns that without the lines that the document leaves
-// out.
+// compare reports whether printed matches want, and returns printed without the lines that want elides.
 func (r player) compare(want, printed string) (shown string, same bool) {
 	lines, same := r.align(linesOf(want), linesOf(printed))
 	return strings.Join(lines, "\n"), same
@@ -155,7 +152,7 @@ func (r player) align(want, printed []string) (shown []string, same bool) {
 	return nil, len(want) == 0 && len(printed) == 0
 }
 
-// passes says whether a line comes and goes.
+// passes reports whether a line is transient.
 func (r player) passes(line string) bool { return r.passing != nil && r.passing.MatchString(line) }
 
 var (
@@ -179,8 +176,8 @@ var (
 	}
 )
 
-// stable returns text without what differs from run to run: times, addresses, ids, sizes, shares, durations, terms,
-// numbers of two digits and more, and how wide columns are.
+// stable normalizes what varies between runs: times, addresses, ids, sizes, percentages, durations, terms, numbers of
+// two or more digits, and column widths.
 func stable(text string) string {
 	for _, u := range unstable {
 		text = u.what.ReplaceAllString(text, u.with)
@@ -188,7 +185,7 @@ func stable(text string) string {
 	return trailing.ReplaceAllString(text, "")
 }
 
-// play types what a page shows, and compares what is printed. With -update the page gets it.
+// play replays a page and compares the output. With -update it rewrites the page.
 func play(t *testing.T, file string, r player) {
 	t.Helper()
 	doc, err := os.ReadFile(file)
@@ -208,8 +205,7 @@ func play(t *testing.T, file string, r player) {
 	}
 }
 
-// TestPagesArePlayed: what differs from a page in more than what is unstable is told, and the page with what is printed
-// now is returned.
+// TestPagesArePlayed checks that playText reports real mismatches only, and returns the updated page.
 func TestPagesArePlayed(t *testing.T) {
 	const node = "1 node of 12.5 MiB at 10.0.0.1:7400"
 	const page = "Some prose.\n\n```console\n$ count\n" + node + "\n\n# it breaks\n$ count\nnone\n…\nlast 1\n" +
@@ -247,7 +243,7 @@ func TestPagesArePlayed(t *testing.T) {
 	}
 }
 
-// TestTutorial types docs/tutorial.md into one shell, and compares what is printed. With -update the page gets it.
+// TestTutorial replays docs/tutorial.md in one shell. With -update it rewrites the page.
 func TestTutorial(t *testing.T) {
 	need.Slow(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -260,7 +256,7 @@ func TestTutorial(t *testing.T) {
 		event: func(text string) error {
 			until, known := map[string]string{
 				"some seconds later": "naradctl-plane cluster status | grep '3 alive'",
-				// each node has told how much it holds
+				// Every node has reported its size.
 				"a moment later":      "! naradctl-plane cluster members | grep ' 0 B '",
 				"half a minute later": "naradctl-plane cluster status | grep '1 dead'",
 			}[text]
@@ -275,7 +271,7 @@ func TestTutorial(t *testing.T) {
 	})
 }
 
-// shell is one bash, so that directories and background jobs last from line to line.
+// shell is a single bash process, so that the working directory and background jobs persist between commands.
 type shell struct {
 	*testing.T
 	in    io.Writer
@@ -283,7 +279,7 @@ type shell struct {
 	ports *strings.Replacer
 }
 
-// newShell has the program on its PATH, and daemons that find free ports and silence sooner than by default.
+// newShell starts a shell with the binary on its PATH. Its daemons use free ports and shorter failure detection.
 func newShell(ctx context.Context, t *testing.T) *shell {
 	t.Helper()
 	dir, ports := t.TempDir(), []string{}
@@ -311,7 +307,7 @@ func newShell(ctx context.Context, t *testing.T) *shell {
 		t.Fatal(err)
 	}
 	s := &shell{t, in, bufio.NewReader(out), strings.NewReplacer(ports...)}
-	// Jobs have numbers as in a terminal, and end with the shell, which ends with its input.
+	// Enable job control, as in a terminal, and kill the jobs when the shell exits at the end of its input.
 	s.run(`set -m; exec 2>&1; trap 'kill -9 $(jobs -p) 2>/dev/null; wait' EXIT`)
 	t.Cleanup(func() {
 		in.Close()
@@ -320,10 +316,10 @@ func newShell(ctx context.Context, t *testing.T) *shell {
 	return s
 }
 
-// killed is what a shell says of a job that was killed, at a moment of its own.
+// killed matches the shell's asynchronous notice about a killed job.
 var killed = regexp.MustCompile(`(?m)^.*line \d+: +\d+ Killed .*\n`)
 
-// run types a line and returns what is printed until it has ended, with its exit code.
+// run runs a command line and returns its output and exit code.
 func (s *shell) run(line string) (string, int) {
 	const end = "\x04"
 	fmt.Fprintf(s.in, "%s\nprintf '\\004%%d\\n' $?\n", s.ports.Replace(line))

@@ -157,7 +157,7 @@ func TestOldCopyIsKeptWhileTheNewOneIsDamaged(t *testing.T) {
 	e.wants(1, "checksum mismatch", "cluster", "partition", "verify", "orders/0")
 	e.finding("orders/0 is damaged")
 
-	// The reclaim of another partition shows that this one has had its turn.
+	// Once a later move's source is reclaimed, the reclaimer has considered this copy too.
 	e.does("cluster", "settings", "set", "reclaim_after=0s")
 	e.create("other", 1)
 	if e.assignment("other", 0).GetOwner() != source.Name {

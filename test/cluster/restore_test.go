@@ -21,7 +21,7 @@ func (e *env) loseControllers() {
 	}
 }
 
-// restore makes the first controller of a new cluster from a backup, and has the others join.
+// restore creates a new cluster's first controller from a backup, and joins the others to it.
 func (e *env) restore(file string) {
 	e.Helper()
 	first := e.cluster.Controllers[0]
@@ -32,7 +32,7 @@ func (e *env) restore(file string) {
 	e.joins(first, e.cluster.Controllers[1:]...)
 }
 
-// joins starts controllers of an old cluster, which join that of the first one.
+// joins restarts other controllers with --join set to the first one.
 func (e *env) joins(first *harness.Process, others ...*harness.Process) {
 	e.Helper()
 	for _, p := range others {
@@ -45,10 +45,9 @@ func (e *env) joins(first *harness.Process, others ...*harness.Process) {
 	}
 }
 
-// TestRestoreAfterTheLossOfAllControllers: a backup is taken under load. Then partitions move, one with its destination
-// in the middle of the copy, one is promoted away from a node that died, a topic and a node are added. All controllers
-// are lost with their disks. A new cluster is made from the backup, which knows nothing of all this; the agents come by
-// themselves, nothing is lost, and nobody goes back.
+// TestRestoreAfterTheLossOfAllControllers takes a backup under load. Then partitions move, one move stalls, and a topic
+// and a node are added. All controllers are lost with their disks and restored from the outdated backup. The agents
+// must rejoin automatically, with no lost record and no ownership reverted.
 func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 	e := start(t, 3, 3, patient...)
 	e.orders(6, 2<<20)
@@ -57,7 +56,7 @@ func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 	e.wants(0, "revision", "cluster", "snapshot", "show", file)
 	old := e.status()
 
-	// A move that ends, there and back, and a node and a topic that the backup does not have.
+	// Completed moves, a node and a topic that the backup lacks.
 	first, next := e.way("orders", 0)
 	e.move("orders", 0, next)
 	e.must2(e.cluster.AddAgent(e.ctx, "agent-4"))
@@ -65,7 +64,7 @@ func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 	e.move("orders", 1, "agent-4")
 	later := e.create("later", 3)
 	e.fill("later", 1<<20)
-	// A move whose destination has begun and goes on trying.
+	// A move that is stalled at its destination.
 	stuck := e.assignment("orders", 2)
 	to := e.another(stuck.GetOwner())
 	record := e.arm(to, faults.MoveBegun, "block", stuck.GetPartition().GetTopicId())
@@ -73,11 +72,10 @@ func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 	e.struck(record)
 
 	e.loseControllers()
-	// The one that gave a partition to agent-4 restarts while nobody can tell it anything. The backup does not know
-	// agent-4.
+	// The previous owner of agent-4's partition restarts while no controller is up. The backup does not know agent-4.
 	e.restart(e.cluster.Process(given))
 	if to != given {
-		e.must(harness.DisarmFaults(e.ctx, e.cluster.Process(to))) // a process that restarts has none
+		e.must(harness.DisarmFaults(e.ctx, e.cluster.Process(to))) // a restart has already disarmed it
 	}
 	e.restore(file)
 	e.confirmed("orders", "later")
@@ -96,7 +94,7 @@ func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 		topics[0].GetPartition().GetTopicId() != later.GetTopicId() {
 		t.Errorf("the topic made after the backup: %v, %v", topics, err)
 	}
-	// It is a whole cluster again: it moves, and all controllers vote.
+	// The cluster works again: all controllers vote and partitions move.
 	e.must(e.cluster.API.AwaitVoters(e.ctx, 3))
 	e.move("orders", 0, first)
 	e.load.SetAgents(e.cluster.AgentAddresses())
@@ -104,8 +102,8 @@ func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 	e.verdict()
 }
 
-// TestTopicComesBackThoughItsNameIsTaken: the backup is older than a topic whose only node is away, and somebody makes
-// the topic again after the restore. When the node returns, its records are there under another name.
+// TestTopicComesBackThoughItsNameIsTaken restores a backup that predates a topic whose only node is down, and reuses
+// the topic's name. When the node returns, its records are recovered under another name.
 func TestTopicComesBackThoughItsNameIsTaken(t *testing.T) {
 	e := start(t, 1, 2, patient...)
 	file := filepath.Join(t.TempDir(), "plane.snap")
@@ -133,8 +131,8 @@ func TestTopicComesBackThoughItsNameIsTaken(t *testing.T) {
 	e.wants(0, "made after the backup", "cluster", "events")
 }
 
-// TestRestoreRefusals: what is no backup, a damaged one, a directory with something in it, and the old controllers, are
-// refused and change nothing.
+// TestRestoreRefusals checks that an invalid or damaged backup, a non-empty directory and the old controllers are
+// refused without side effects.
 func TestRestoreRefusals(t *testing.T) {
 	e := start(t, 1, 1)
 	e.topic("orders", 2)
@@ -164,13 +162,13 @@ func TestRestoreRefusals(t *testing.T) {
 	refused("one bit", flipped, "checksum")
 	refused("something behind", append(slices.Clone(whole), 0), "damaged")
 
-	// A directory that is in use, or was.
+	// Directories that a daemon uses or has used.
 	for dir, owner := range map[string]string{"ctl-1": "controller ctl-1", "agent-1": "agent agent-1"} {
 		e.wants(3, "not empty (it is the data directory of "+owner, "cluster", "snapshot", "restore", file,
 			"--data-dir", filepath.Join(e.cluster.Dir, dir),
 			"--name", "ctl-1", "--advertise", e.cluster.Controllers[0].Address)
 	}
-	// Agents that have gone with the restored cluster refuse the old controllers.
+	// Agents that joined the restored cluster refuse the old controllers.
 	ctl := e.cluster.Controllers[0]
 	e.must(ctl.Kill())
 	olddir := filepath.Join(dir, "old")
@@ -191,9 +189,8 @@ func TestRestoreRefusals(t *testing.T) {
 	})
 }
 
-// TestControllersPutBackInTime: all controllers' directories are replaced by copies from before a partition moved and a
-// topic was made. The agents know better: nothing is decided on the older state, the status says what to do, and that
-// brings everything back.
+// TestControllersPutBackInTime rolls all controllers' directories back to before a move and a topic creation. The
+// agents detect it, the controllers refuse changes, and the remedy that status prints recovers everything.
 func TestControllersPutBackInTime(t *testing.T) {
 	e := start(t, 1, 2)
 	e.orders(4, 0)
@@ -210,7 +207,7 @@ func TestControllersPutBackInTime(t *testing.T) {
 	e.must(ctl.Kill())
 	e.must(os.RemoveAll(dir))
 	e.must(os.Rename(image, dir))
-	// One agent hears of it while it runs, the other one when it starts.
+	// One agent detects the rollback while running, and the other at startup.
 	e.restart(e.cluster.Process(to))
 	e.must(ctl.Start())
 	rolledBack := e.problem("state_rolled_back", "save a snapshot, stop the controllers, and restore it")
@@ -220,7 +217,7 @@ func TestControllersPutBackInTime(t *testing.T) {
 	e.loseControllers()
 	e.restore(filepath.Join(e.cluster.Dir, "plane.snap"))
 	rolledBack.resolved()
-	e.owners = harness.WatchOwners(e.clients, e.cluster.ControllerAddresses()) // the ones before have seen time go back
+	e.owners = harness.WatchOwners(e.clients, e.cluster.ControllerAddresses()) // the previous watchers saw the rollback
 	e.confirmed("orders", "later")
 	if a := e.assignment("orders", 0); a.GetOwner() != to {
 		t.Errorf("orders/0 is owned by %s, want %s: that is who has its records", a.GetOwner(), to)

@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestClusterIsSecuredWhileItServes: a plain cluster goes to TLS, and then to another authority, one daemon after the
-// other. Producers and consumers notice nothing, and in the end nobody gets in without a certificate.
+// TestClusterIsSecuredWhileItServes switches a plain cluster to TLS and then to another CA, by rolling restarts.
+// Clients must see no errors, and in the end a certificate is required.
 func TestClusterIsSecuredWhileItServes(t *testing.T) {
 	e := start(t, 3, 3, patient...)
 	t.Cleanup(harness.Plain)
@@ -47,7 +47,7 @@ func TestClusterIsSecuredWhileItServes(t *testing.T) {
 	e.must(err)
 
 	restartAll(append(harness.TLSArgs(dir), "--tls-optional")...)
-	trust(cert, first) // clients come by TLS from now on
+	trust(cert, first) // clients use TLS from here on
 	restartAll(harness.TLSArgs(dir)...)
 	if resp, err := http.Get("http://" + e.cluster.Agents[0].Address + "/healthz"); err == nil {
 		if err := resp.Body.Close(); err != nil || resp.StatusCode == http.StatusOK {
@@ -57,7 +57,7 @@ func TestClusterIsSecuredWhileItServes(t *testing.T) {
 
 	trust(cert, first, second)
 	restartAll(harness.TLSArgs(dir)...)
-	cert, err = second.Issue(dir, "part") // daemons read it by themselves
+	cert, err = second.Issue(dir, "part") // daemons reload it automatically
 	e.must(err)
 	pool, err := harness.Trust(dir, second)
 	e.must(err)

@@ -17,7 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// What tests do to a cluster, and wait for.
+// This file has the actions and waits that the cluster tests share.
 
 // cli runs the command line tool against the cluster and returns its output and exit code.
 func (e *env) cli(args ...string) (string, int) {
@@ -48,20 +48,20 @@ func rest(ctx context.Context, method, url string, body io.Reader) (status int, 
 	return resp.StatusCode, string(b), err
 }
 
-// ready looks at what a daemon says of its readiness.
+// ready checks the status code and the text of a daemon's /readyz.
 func (e *env) ready(p *harness.Process, status int, want string) error {
 	got, text, err := rest(e.ctx, http.MethodGet, "http://"+p.Address+"/readyz", nil)
 	return errors.Join(err, harness.Check(got == status && strings.Contains(text, want), "%s says %d %s",
 		p.Name, got, text))
 }
 
-// until waits until a condition gives no error any more.
+// until polls a condition until it returns nil.
 func (e *env) until(what string, condition func() error) {
 	e.Helper()
 	e.must(harness.Poll(e.ctx, what, condition))
 }
 
-// says runs a command until it prints something, and returns all that it printed.
+// says repeats a command until its output contains want, and returns that output.
 func (e *env) says(want string, args ...string) (out string) {
 	e.Helper()
 	e.until(fmt.Sprintf("%s says %q", strings.Join(args, " "), want), func() error {
@@ -74,7 +74,7 @@ func (e *env) says(want string, args ...string) (out string) {
 	return out
 }
 
-// does is cli that has to succeed.
+// does runs a command that must succeed, and returns its output.
 func (e *env) does(args ...string) string {
 	e.Helper()
 	out, code := e.cli(args...)
@@ -85,7 +85,7 @@ func (e *env) does(args ...string) string {
 	return out
 }
 
-// wants runs a command and demands its exit code and what it prints.
+// wants runs a command once, and checks its exit code and that its output contains text.
 func (e *env) wants(code int, text string, args ...string) string {
 	e.Helper()
 	out, got := e.cli(args...)
@@ -107,13 +107,13 @@ func (e *env) nodeIs(id string, want planev1.NodeStatus) {
 
 type settings = planev1.Settings
 
-// set changes those settings that s has.
+// set applies the settings that are set in s.
 func (e *env) set(s *settings) {
 	e.Helper()
 	e.must(e.cluster.API.UpdateSettings(e.ctx, s))
 }
 
-// pause leaves moves to the test.
+// pause pauses rebalancing, so that only the test starts moves.
 func (e *env) pause() {
 	e.Helper()
 	e.set(&settings{RebalancePaused: new(true)})
@@ -126,7 +126,7 @@ func (e *env) status() *planev1.GetClusterStatusResponse {
 	return s
 }
 
-// members are those of the cluster, by name.
+// members returns the cluster's nodes by name.
 func (e *env) members() map[string]*planev1.Member {
 	e.Helper()
 	m, err := e.cluster.API.Members(e.ctx)
@@ -134,7 +134,7 @@ func (e *env) members() map[string]*planev1.Member {
 	return m
 }
 
-// changesNothing returns what demands, when it is called, that nothing was changed in between.
+// changesNothing returns a function that checks that the revision has not changed since.
 func (e *env) changesNothing() func() {
 	e.Helper()
 	before := e.status().GetRevision()
@@ -146,7 +146,7 @@ func (e *env) changesNothing() func() {
 	}
 }
 
-// leader waits for one.
+// leader waits for a leader and returns its process.
 func (e *env) leader() *harness.Process {
 	e.Helper()
 	name, err := e.cluster.API.Leader(e.ctx)
@@ -154,7 +154,7 @@ func (e *env) leader() *harness.Process {
 	return e.cluster.Process(name)
 }
 
-// starts starts daemons that have ended, and waits until each is ready.
+// starts restarts exited daemons and waits until each is ready.
 func (e *env) starts(ended ...*harness.Process) {
 	e.Helper()
 	e.must(e.cluster.StartAgain(e.ctx, ended...))
@@ -167,7 +167,7 @@ func (e *env) restart(p *harness.Process) {
 	e.must(p.Start())
 }
 
-// without has clients know all agents but one.
+// without removes an agent from the clients' address list.
 func (e *env) without(name string) {
 	var left []string
 	for _, p := range e.cluster.Agents {
@@ -178,7 +178,7 @@ func (e *env) without(name string) {
 	e.load.SetAgents(left)
 }
 
-// flows waits until so many more records were delivered.
+// flows waits until the given number of further records was delivered.
 func (e *env) flows(more int) {
 	e.Helper()
 	before := e.ledger.Tally().Delivered
@@ -188,7 +188,7 @@ func (e *env) flows(more int) {
 	})
 }
 
-// another returns an agent other than those.
+// another returns an agent that is not in not.
 func (e *env) another(not ...string) string {
 	for _, p := range e.cluster.Agents {
 		if !slices.Contains(not, p.Name) {
@@ -199,7 +199,7 @@ func (e *env) another(not ...string) string {
 	return ""
 }
 
-// way is from a partition's owner to another agent.
+// way returns a partition's owner and another agent to move it to.
 func (e *env) way(topic string, index uint32) (from, to string) {
 	e.Helper()
 	from = e.assignment(topic, index).GetOwner()
@@ -214,7 +214,7 @@ func (e *env) begin(topic string, index uint32, to string) uint64 {
 	return id
 }
 
-// move moves a partition.
+// move moves a partition and waits until the destination has opened it.
 func (e *env) move(topic string, index uint32, to string) {
 	e.Helper()
 	e.begin(topic, index, to)
@@ -240,8 +240,8 @@ func (e *env) confirmed(topics ...string) {
 	})
 }
 
-// arm makes a process die, block or see an error at a point, in any partition of a topic (zero: any at all). A process
-// that was just started again may not listen yet.
+// arm sets an action (kill, block or error) at a fault point, for one topic or, with zero, for all. It returns the file
+// that records the hit. It retries, because a restarted process may not be listening yet.
 func (e *env) arm(process, point, action string, topic uint64) (record string) {
 	e.Helper()
 	record = filepath.Join(e.TempDir(), "struck.json")
@@ -250,7 +250,7 @@ func (e *env) arm(process, point, action string, topic uint64) (record string) {
 	return record
 }
 
-// armNext arms the death of a process's next run, from its beginning on; with no point that run has none.
+// armNext arms a kill that is active from the start of a process's next run. An empty point disarms it.
 func (e *env) armNext(process, point string, topic uint64) (record string) {
 	e.Helper()
 	p := e.cluster.Process(process)
@@ -265,7 +265,7 @@ func (e *env) armNext(process, point string, topic uint64) (record string) {
 	return record
 }
 
-// struck waits until an armed fault has struck.
+// struck waits until an armed fault point was hit.
 func (e *env) struck(record string) {
 	e.Helper()
 	e.until("the fault strikes", func() error { _, err := harness.Struck(record); return err })
@@ -305,7 +305,7 @@ func (e *env) moved(topic string, index uint32, to string) {
 	})
 }
 
-// reclaimed waits until one agent alone has files of a partition.
+// reclaimed waits until only one agent has files of a partition.
 func (e *env) reclaimed(topic *planev1.Topic, index uint32) {
 	e.Helper()
 	e.until("the stale copy is reclaimed", func() error {

@@ -22,14 +22,14 @@ import (
 	"github.com/naradctl/naradctl-plane/test/stores"
 )
 
-// oldRedis is a Redis on a host that has an agent, or will have one.
+// oldRedis is a Redis server that is started outside the cluster, with an exec driver for adopting it.
 type oldRedis struct {
 	*testing.T
 	port, dir, driver string
 	run               string // the command that starts it, without the directory
 }
 
-// newRedis returns a host's driver for the Redis at a free port, which does not run yet.
+// newRedis picks a free port and writes the driver's file. It does not start the server.
 func newRedis(t *testing.T) *oldRedis {
 	t.Helper()
 	_, port, _ := net.SplitHostPort(harness.FreeAddress())
@@ -48,7 +48,7 @@ func newRedis(t *testing.T) *oldRedis {
 	return r
 }
 
-// begin starts the server as somebody did before there was a cluster.
+// begin starts the server without an agent.
 func (r *oldRedis) begin() {
 	r.Helper()
 	if err := os.MkdirAll(r.dir, 0o755); err != nil {
@@ -66,7 +66,7 @@ func (r *oldRedis) begin() {
 	}
 }
 
-// kill is kill -9 of the server.
+// kill sends SIGKILL to the server.
 func (r *oldRedis) kill() {
 	r.Helper()
 	pid, err := strconv.Atoi(r.pid())
@@ -85,7 +85,7 @@ func (r *oldRedis) call(ctx context.Context, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// pid is that of the server; empty when it does not answer.
+// pid returns the server's process id, or "" if it does not answer.
 func (r *oldRedis) pid() string {
 	info, err := r.call(context.Background(), "info", "server")
 	for line := range strings.Lines(info) {
@@ -110,7 +110,7 @@ func (r *oldRedis) Stop() error {
 	return err
 }
 
-// notes are what clients write to whichever of some servers takes it.
+// notes is a write load on store partitions. Its clients write to whichever host accepts.
 type notes struct {
 	*stores.Load
 	e       *env
@@ -118,7 +118,7 @@ type notes struct {
 	stop    context.CancelFunc
 }
 
-// notes has clients write to partitions at some hosts.
+// notes starts clients for the given partitions on the given hosts.
 func (e *env) notes(partitions []string, at ...stores.Store) *notes {
 	n := &notes{Load: stores.NewLoad(5*time.Millisecond, partitions...), e: e}
 	n.writing, n.stop = context.WithCancel(e.ctx)
@@ -128,13 +128,13 @@ func (e *env) notes(partitions []string, at ...stores.Store) *notes {
 	return n
 }
 
-// more waits until clients could write on.
+// more waits until every partition has acknowledged further writes.
 func (n *notes) more() {
 	n.e.Helper()
 	n.e.must(n.More(n.e.ctx, 20))
 }
 
-// kept ends the clients, and demands that the one server which is left has all that was acknowledged.
+// kept stops the clients, and checks that no acknowledged write was lost and no two hosts served concurrently.
 func (n *notes) kept() {
 	n.e.Helper()
 	n.stop()
@@ -147,7 +147,7 @@ func (n *notes) kept() {
 	}
 }
 
-// host adds an agent beside a store.
+// host adds an agent with a store.
 func (e *env) host(agent, kind string, s stores.Store, args ...string) *harness.Process {
 	e.Helper()
 	p, err := e.cluster.AddAgent(e.ctx, agent, append(args, "--stores", kind+"="+s.Driver())...)
@@ -158,14 +158,14 @@ func (e *env) host(agent, kind string, s stores.Store, args ...string) *harness.
 	return p
 }
 
-// shipped adds an agent beside a store with the driver that ships, to which clients write. It returns where that agent
-// has its partitions.
+// shipped adds an agent that uses an example driver from deploy/stores, and starts clients for it. It returns the
+// agent's stores directory.
 func (n *notes) shipped(agent, kind string) (dir string) {
 	n.e.Helper()
 	s, err := stores.Kinds[kind]("../../deploy/stores", stores.ShortDir(n.e))
 	n.e.must(err)
 	n.e.Cleanup(func() {
-		n.e.cluster.KillAll() // an agent would start what ends
+		n.e.cluster.KillAll() // an agent would restart the servers
 		if err := s.Stop(); err != nil {
 			n.e.Error(err)
 		}
@@ -176,7 +176,7 @@ func (n *notes) shipped(agent, kind string) (dir string) {
 	return dir
 }
 
-// TestStoresMoveWhileClientsWrite drains a node with partitions of each store whose driver ships.
+// TestStoresMoveWhileClientsWrite drains a node under load, for each example driver.
 func TestStoresMoveWhileClientsWrite(t *testing.T) {
 	for kind := range stores.Kinds {
 		t.Run(kind, func(t *testing.T) {
@@ -198,8 +198,8 @@ func TestStoresMoveWhileClientsWrite(t *testing.T) {
 	}
 }
 
-// TestAFileThatIsKeptOpen: no copy leaves while somebody may change it. The move says who it is, clients are served for
-// most of the time, and it continues when the file is closed and the move is retried.
+// TestAFileThatIsKeptOpen checks that a process with an open data file blocks the handoff. The move names the process,
+// clients are served between attempts, and a retry succeeds once the file is closed.
 func TestAFileThatIsKeptOpen(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	load := e.notes([]string{"redis/0"})
@@ -227,8 +227,7 @@ func TestAFileThatIsKeptOpen(t *testing.T) {
 	load.kept()
 }
 
-// TestAdoptedRedisMoves: a Redis that was there before the cluster becomes a partition, moves to another host while
-// clients write, and is given back there.
+// TestAdoptedRedisMoves adopts a running Redis, moves it under load, and releases it on the destination.
 func TestAdoptedRedisMoves(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	a, b := newRedis(t), newRedis(t)
@@ -288,8 +287,7 @@ func TestAdoptedRedisMoves(t *testing.T) {
 	}
 }
 
-// TestAdoptedRedisOutlivesItsAgent: the agent beside an adopted Redis is killed after the adoption and at each step by
-// which the directory leaves.
+// TestAdoptedRedisOutlivesItsAgent kills the source's agent after the adoption and at each step of the handoff.
 func TestAdoptedRedisOutlivesItsAgent(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	a, b := newRedis(t), newRedis(t)
@@ -334,9 +332,9 @@ func TestAdoptedRedisOutlivesItsAgent(t *testing.T) {
 	load.kept()
 }
 
-// TestALostRedisIsReplacedByItsBackup: a host is lost, and a backup takes the place of its Redis on another one. When
-// the host comes back, its agent starts the old service neither by what it remembers nor later, stops one that somebody
-// else has started, and keeps the files.
+// TestALostRedisIsReplacedByItsBackup replaces a lost host's Redis with a backup on another host. When the lost host
+// returns, its agent must never start the old service, must stop one that was started manually, and must keep the
+// files.
 func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	e := start(t, 1, 0)
 	a, b := newRedis(t), newRedis(t)
@@ -385,7 +383,7 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 		t.Errorf("the backup has what was written after it: %s, %v", late, err)
 	}
 
-	// The host is back while no controller answers: all that it knows is that the partition was its own.
+	// The host returns while no controller answers. Its cached view still makes it the owner.
 	e.must(e.cluster.Controllers[0].Signal(syscall.SIGSTOP))
 	e.must(agent.Start())
 	e.until("the agent looks for controllers", func() error {
@@ -396,7 +394,7 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	if pid := a.pid(); pid != "" {
 		t.Errorf("the agent has started the lost Redis as process %s", pid)
 	}
-	// Somebody starts it by hand.
+	// An operator starts the old server manually.
 	a.begin()
 	e.must(e.cluster.Controllers[0].Signal(syscall.SIGCONT))
 	e.until("the old copy is set aside", func() error {
@@ -412,7 +410,7 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	e.moved("redis-main", 0, "agent-2")
 	load.kept()
 
-	// It is kept until somebody removes it, and then its node may leave.
+	// The old copy is kept, and blocks the node's removal, until it is discarded.
 	e.wants(0, "did not come from this one", "cluster", "partition", "copies")
 	e.wants(0, a.dir+".away", "cluster", "partition", "copies", "--from", "agent-1")
 	discard := []string{"cluster", "partition", "discard", "redis-main/0"}
@@ -431,8 +429,8 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	load.kept()
 }
 
-// TestAServiceIsServed: a Redis that was killed is started again with all that it had, unless its node is in
-// maintenance. One whose port another has is named, and leaves that one alone.
+// TestAServiceIsServed checks that a killed Redis is restarted with its data, unless its node is in maintenance. A port
+// conflict is reported, and the other server is left alone.
 func TestAServiceIsServed(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	r := newRedis(t)
@@ -447,7 +445,7 @@ func TestAServiceIsServed(t *testing.T) {
 
 	e.does("cluster", "maintenance", "start", "agent-1")
 	e.until("the agent has heard of the maintenance", func() error {
-		r.kill() // what it has not heard of yet ends in another start
+		r.kill() // the agent restarts it if it has not seen the maintenance yet
 		for range 20 {
 			<-time.After(500 * time.Millisecond)
 			if r.pid() != "" {

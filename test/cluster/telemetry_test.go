@@ -38,12 +38,11 @@ scrape_configs:
   - {job_name: agents, static_configs: [{targets: [%s]}], scheme: https, tls_config: *files}
 `
 
-// mayBeZero are the queries that show nothing but zeros while nothing goes wrong that this test does not do.
+// mayBeZero matches the queries about failures that this test does not inject.
 var mayBeZero = regexp.MustCompile(`unreachable|naradplane_disk_full|partition_problems|reason!~|retries|non_converged|missed|ingress_(records|bytes)|rerouted|refused|late|redelivered|topic_behind`)
 
-// TestPrometheusSeesTheCluster: a real Prometheus over a secured cluster with moves, a drain, a full disk, a dead node
-// and no leader in the end. Each graph of deploy/grafana has something to show for it, and the alerts of
-// deploy/prometheus fire.
+// TestPrometheusSeesTheCluster runs Prometheus against a secured cluster through moves, a drain, a full disk, a dead
+// node and the loss of the leader. Every graph in deploy/grafana must show data, and the alerts must fire.
 func TestPrometheusSeesTheCluster(t *testing.T) {
 	need.Slow(t)
 	if out, err := exec.Command("promtool", "test", "rules",
@@ -75,9 +74,9 @@ func TestPrometheusSeesTheCluster(t *testing.T) {
 		e.until(what, func() error { _, err := p.ask(query); return err })
 	}
 	has("each series is there from the start", "naradplane_move_freeze_seconds_bucket")
-	e.fill("orders", 24<<20) // moves that are smaller tell no rate
+	e.fill("orders", 24<<20) // smaller moves report no rate
 	e.traffic("orders")
-	e.set(&settings{CopyRatePerNode: new(uint64(2 << 20))}) // so that a move is there when Prometheus looks
+	e.set(&settings{CopyRatePerNode: new(uint64(2 << 20))}) // so that a scrape sees a move in flight
 	for range 2 {
 		_, to := e.way("orders", 0)
 		e.move("orders", 0, to)
@@ -112,7 +111,7 @@ func TestPrometheusSeesTheCluster(t *testing.T) {
 	e.graphs(p)
 }
 
-// graphs checks what every graph has shown in the time of the test.
+// graphs checks that every dashboard query returned data during the test.
 func (e *env) graphs(p prometheus) {
 	e.Helper()
 	files, err := filepath.Glob("../../deploy/grafana/*.json")
@@ -153,10 +152,10 @@ func (e *env) graphs(p prometheus) {
 	}
 }
 
-// prometheus is the address of one.
+// prometheus is the address of a Prometheus server.
 type prometheus string
 
-// prometheus runs one over the cluster, with the alerts of deploy/prometheus, which do not wait here before they fire.
+// prometheus starts a server that scrapes the cluster. It loads the shipped alerts without their "for" delays.
 func (e *env) prometheus(certificates string) prometheus {
 	e.Helper()
 	dir := e.TempDir()
@@ -186,7 +185,7 @@ func (e *env) prometheus(certificates string) prometheus {
 	return prometheus(address)
 }
 
-// ask returns the highest value of all series. That none has one is an error.
+// ask returns the highest value that a query yields, or an error if there is none.
 func (p prometheus) ask(query string) (highest float64, err error) {
 	_, text, err := rest(context.Background(), http.MethodGet,
 		"http://"+string(p)+"/api/v1/query?query="+url.QueryEscape(query), nil)
@@ -212,7 +211,7 @@ func (p prometheus) ask(query string) (highest float64, err error) {
 	return highest, harness.Check(!math.IsInf(highest, -1), "no value")
 }
 
-// spans are what a collector of traces got, by id.
+// spans is a trace collector that keeps spans by id.
 type spans struct {
 	mu   sync.Mutex
 	byID map[string]*tracev1.Span
@@ -248,7 +247,7 @@ func (s *spans) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// parts are what belongs to the first move, by name.
+// parts returns the names of the spans in the first move's trace.
 func (s *spans) parts() (names []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -264,8 +263,8 @@ func (s *spans) parts() (names []string) {
 	return names
 }
 
-// TestAMoveIsOneTrace: what controller, source and destination do for a move is one tree, from the target to the end of
-// the source's copy.
+// TestAMoveIsOneTrace checks that the spans of the controller, the source and the destination form one tree, from
+// setting the target to reclaiming the source's copy.
 func TestAMoveIsOneTrace(t *testing.T) {
 	got := &spans{byID: map[string]*tracev1.Span{}}
 	collector := httptest.NewServer(got)
@@ -306,7 +305,7 @@ func (e *env) series(p *harness.Process) (n int) {
 	return n
 }
 
-// TestC64SeriesDoNotGrowWithPartitions: 500 partitions add no series to anybody's metrics. The API shows each of them.
+// TestC64SeriesDoNotGrowWithPartitions checks that 500 more partitions add no per-partition metric series.
 func TestC64SeriesDoNotGrowWithPartitions(t *testing.T) {
 	e := start(t, 1, 2)
 	e.topic("first", 2)
@@ -320,7 +319,7 @@ func TestC64SeriesDoNotGrowWithPartitions(t *testing.T) {
 	}
 	e.create("many", 500)
 	for _, p := range daemons {
-		// A few series come with the first use of what they count.
+		// A few series appear on first use.
 		if after := e.series(p); after > before[p.Name]+20 {
 			t.Errorf("%s has %d series, before it had %d", p.Name, after, before[p.Name])
 		} else {

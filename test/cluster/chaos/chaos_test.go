@@ -65,7 +65,8 @@ func shortRun(t *testing.T, o Options) *Verdict {
 	return v
 }
 
-// TestPlanIsOfItsSeed: the same seed makes the same faults, another one others; all kinds come, none outlasts the run.
+// TestPlanIsOfItsSeed checks that the seed determines the schedule, that every kind occurs, and that no fault outlasts
+// the run.
 func TestPlanIsOfItsSeed(t *testing.T) {
 	const d = 20 * time.Minute
 	everything := make([]*kind, len(kinds))
@@ -93,7 +94,7 @@ func TestPlanIsOfItsSeed(t *testing.T) {
 	}
 }
 
-// TestPlanOfOneKind: what a machine can't do, and what is not asked for, does not come.
+// TestPlanOfOneKind checks that unsupported and unselected kinds are never scheduled.
 func TestPlanOfOneKind(t *testing.T) {
 	can, err := possible(Options{Only: []string{"kill", "disk-slow", "version", "pause"}})
 	if fmt.Sprint(can) != "[kill pause]" || err != nil {
@@ -111,8 +112,7 @@ func quietRun() *run {
 	return r
 }
 
-// TestVerdictFails: a record that was acknowledged and not delivered, one that nobody produced, or nothing at all, is
-// no pass.
+// TestVerdictFails checks that a run fails with a lost record, an unknown record, or no records at all.
 func TestVerdictFails(t *testing.T) {
 	r := quietRun()
 	if r.judge().Pass() {
@@ -136,8 +136,7 @@ func TestVerdictFails(t *testing.T) {
 	}
 }
 
-// TestOnlyWhatWasTakenAwayIsExcused: of two records that are missing after a disk went back in time, the one that was
-// on another disk is lost.
+// TestOnlyWhatWasTakenAwayIsExcused checks that a disk rollback excuses only the records that were on that disk.
 func TestOnlyWhatWasTakenAwayIsExcused(t *testing.T) {
 	r := quietRun()
 	id := r.ledger.Open("orders")
@@ -159,8 +158,8 @@ func TestOnlyWhatWasTakenAwayIsExcused(t *testing.T) {
 	}
 }
 
-// TestEndsAreJudged: a daemon that ends by itself is a violation, unless an operator has sent it away or its disk
-// fails.
+// TestEndsAreJudged checks that an unexpected exit is a violation, unless the daemon was removed or its disk was
+// failing.
 func TestEndsAreJudged(t *testing.T) {
 	for name, tc := range map[string]struct {
 		command string
@@ -198,7 +197,7 @@ func TestEndsAreJudged(t *testing.T) {
 	}
 }
 
-// TestLeaksAreSeen: this process's own usage is measured, and growth beyond chance is a leak.
+// TestLeaksAreSeen checks the leak threshold and the measurement of a process's usage.
 func TestLeaksAreSeen(t *testing.T) {
 	fresh := usage{goroutines: 60, files: 40}
 	if (usage{goroutines: 150, files: 100}).beyond(fresh) {

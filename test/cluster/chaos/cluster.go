@@ -28,14 +28,15 @@ type Options struct {
 	Only []string
 	// Dir holds everything and is not removed.
 	Dir string
-	// Binary has fault points. Clock says that it has a clock that jumps, too.
+	// Binary is built with fault points. Clock is set if its wall clock can also be stepped.
 	Binary string
 	Clock  bool
-	// Released is the same of another version, with which the cluster begins; empty for one version.
+	// Released is the same build of an earlier release, on which the cluster starts. It is empty for single-version
+	// runs.
 	Released string
 	// Network connects the daemons. The run closes it.
 	Network fabric.Network
-	// Disks puts file systems with faults below the daemons.
+	// Disks puts each daemon on a file system with injectable faults.
 	Disks bool
 	// Outages adds faults that outlast the status deadline: hung disks, damaged files and a failing store. It needs
 	// Redis.
@@ -48,14 +49,14 @@ type Options struct {
 	Etcd string
 	// FailFast ends the run at the first violation.
 	FailFast bool
-	// Agents is how many there are at first.
+	// Agents is the initial number of agents.
 	Agents int
 	// Say prints a line.
 	Say func(format string, args ...any)
 }
 
-// Load and timings. The lease is short, so that verdicts, promotions and fences happen; it is not as short as a test's
-// on a quiet machine, so that not every slow moment is one.
+// Load and timings. The lease is short enough for death verdicts, promotions and fencing to occur, but longer than in
+// other tests, so that a briefly overloaded machine does not cause them.
 const (
 	controllers = 3
 	orders      = 12
@@ -71,25 +72,25 @@ var (
 		"--segment-bytes", "262144"}
 )
 
-// daemon is a process and what the run does to it.
+// daemon is a process and its fault state.
 type daemon struct {
 	*harness.Process
 	agent bool
-	disk  *mounts.FS // nil without faults of disks
+	disk  *mounts.FS // nil without disk faults
 
 	// The rest is guarded by the run's mutex.
 
-	// held counts the faults that keep it down; it is not started again while one does.
+	// held counts the faults that keep the daemon down. It is restarted only at zero.
 	held int
-	// leaving says that an operator wants it to end by itself.
+	// leaving is set when the daemon was decommissioned or removed, and is expected to exit.
 	leaving bool
-	// mayEndUntil is until when a failing disk excuses its end.
+	// mayEndUntil is the deadline until which a disk fault excuses an exit.
 	mayEndUntil time.Time
-	// startAt is when a daemon that has ended is started again.
+	// startAt is when an exited daemon is restarted.
 	startAt time.Time
 }
 
-// run is a run under way.
+// run is the state of one chaos run.
 type run struct {
 	Options
 	cluster *harness.Cluster
@@ -97,8 +98,8 @@ type run struct {
 	load    *harness.Load
 	owners  *harness.Owners
 	began   time.Time
-	mover   string // the controller that gets other addresses; of the schedule's goroutine
-	// topicNames are those of the topics in the ledger.
+	mover   string // the one controller whose address may change; owned by the schedule's goroutine
+	// topicNames maps the ids of the ledger's topics to their names.
 	topicNames map[cluster.TopicID]string
 
 	life  context.Context
@@ -165,7 +166,7 @@ func (r *run) place(name string) (harness.Placement, error) {
 	return p, nil
 }
 
-// admit begins to treat a process as part of the run.
+// admit adds a process to the run.
 func (r *run) admit(p *harness.Process, agent bool) *daemon {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -182,7 +183,7 @@ func (r *run) retire(d *daemon) {
 	r.addresses()
 }
 
-// daemons lists what runs, or should.
+// daemons returns the daemons that match want, including those that are down. nil matches all.
 func (r *run) daemons(want func(*daemon) bool) []*daemon {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -198,17 +199,17 @@ func (r *run) daemons(want func(*daemon) bool) []*daemon {
 func isAgent(d *daemon) bool      { return d.agent }
 func isController(d *daemon) bool { return !d.agent }
 
-// isStaying says that an agent is not being sent away.
+// isStaying reports whether d is an agent that is not being decommissioned.
 func isStaying(d *daemon) bool { return d.agent && !d.leaving }
 
-// leaves says whether an operator wants a daemon to end by itself.
+// leaves sets d.leaving.
 func (r *run) leaves(d *daemon, is bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	d.leaving = is
 }
 
-// addresses tells the clients who is there.
+// addresses gives the clients the current daemon addresses.
 func (r *run) addresses() {
 	r.load.SetAgents(addressesOf(r.daemons(isAgent)))
 	r.cluster.API.SetAddresses(addressesOf(r.daemons(isController)))
@@ -221,7 +222,7 @@ func addressesOf(ds []*daemon) (out []string) {
 	return out
 }
 
-// name makes a name that nobody had.
+// name returns an unused daemon or topic name.
 func (r *run) name(role string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -229,7 +230,7 @@ func (r *run) name(role string) string {
 	return fmt.Sprintf("%s-%d", role, r.mu.names+10)
 }
 
-// start brings the cluster up, with topics and load. ctx bounds the start, life what is begun.
+// start brings the cluster up, with topics and load. ctx bounds the startup, and life the background work.
 func (r *run) start(ctx, life context.Context) error {
 	endpoints, err := r.startEtcd(ctx)
 	if err != nil {
@@ -291,7 +292,7 @@ func (r *run) start(ctx, life context.Context) error {
 		}
 	}
 	if r.Released != "" {
-		return nil // older daemons can't follow
+		return nil // older releases have no following topics
 	}
 	return harness.Poll(ctx, "a topic follows another", func() error {
 		_, err := harness.Call(ctx, r.cluster.API, harness.Clients.CreateTopic,
@@ -302,7 +303,7 @@ func (r *run) start(ctx, life context.Context) error {
 	})
 }
 
-// lasting are the topics that no operator deletes.
+// lasting returns the topics that exist for the whole run.
 func (r *run) lasting() []string {
 	if r.Released != "" {
 		return []string{"orders", "single"}
@@ -310,7 +311,7 @@ func (r *run) lasting() []string {
 	return []string{"orders", "single", copyOfOrders}
 }
 
-// usual are the settings of a run, and those that it ends with.
+// usual returns the settings with which a run starts and ends.
 func usual() *planev1.Settings {
 	return &planev1.Settings{
 		RebalancePaused: new(false), MaxInFlightMoves: new(uint32(8)), MaxMovesPerNode: new(uint32(4)),
@@ -331,7 +332,7 @@ func (r *run) traffic(life context.Context) {
 	}
 }
 
-// stop ends all processes, and what they stand on.
+// stop ends all processes and closes the network and the disks.
 func (r *run) stop() error {
 	if r.cluster != nil {
 		r.cluster.KillAll()

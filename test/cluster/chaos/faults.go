@@ -15,7 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 )
 
-// daemonFault has fn kill, stop or deceive one of the daemons that run. fn is as kind.act.
+// daemonFault returns a kind.act that applies fn to one running daemon.
 func daemonFault(fn func(*run, *daemon, Step) (string, func())) func(*run, Step) (string, func()) {
 	return func(r *run, s Step) (string, func()) {
 		if d := r.pick(s.Target, nil); d != nil {
@@ -25,7 +25,7 @@ func daemonFault(fn func(*run, *daemon, Step) (string, func())) func(*run, Step)
 	}
 }
 
-// during says how long what lasts.
+// during appends the step's duration to a description.
 func (s Step) during(what string) string { return what + ", for " + seconds(s.For) }
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%.1fs", d.Seconds()) }
@@ -48,7 +48,7 @@ func (r *run) killAll(s Step) (string, func()) {
 	}
 }
 
-// kill ends a daemon; it is started again by the undoing.
+// kill kills a daemon and keeps it down until the returned function is called.
 func (r *run) kill(d *daemon) func() {
 	r.mu.Lock()
 	d.held++
@@ -62,7 +62,7 @@ func (r *run) kill(d *daemon) func() {
 	return func() {
 		r.mu.Lock()
 		d.held--
-		r.mu.Unlock() // the next look at it starts it
+		r.mu.Unlock() // tend restarts it
 	}
 }
 
@@ -98,7 +98,7 @@ func (r *run) version(d *daemon, _ Step) (string, func()) {
 	return fmt.Sprintf("%s goes on with %s", d.Name, filepath.Base(d.Binary)), undo
 }
 
-// point arms a death at a named point, at any daemon that comes there. What did not strike is disarmed.
+// point arms a kill at a named fault point of one daemon. It is disarmed when the step ends.
 func (r *run) point(d *daemon, s Step) (string, func()) {
 	points := faults.Points()
 	point := points[s.Choice%len(points)]
@@ -108,11 +108,12 @@ func (r *run) point(d *daemon, s Step) (string, func()) {
 		return "", nil
 	}
 	return fmt.Sprintf("%s of %s, within %s", point, d.Name, seconds(s.For)), func() {
-		_ = soon(func(ctx context.Context) error { return harness.DisarmFaults(ctx, d.Process) }) // it may have struck
+		// the daemon may be dead
+		_ = soon(func(ctx context.Context) error { return harness.DisarmFaults(ctx, d.Process) })
 	}
 }
 
-// soon gives a call a second.
+// soon runs a call with a timeout of one second.
 func soon(call func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -130,14 +131,14 @@ func (r *run) clock(d *daemon, s Step) (string, func()) {
 	if set(step) != nil {
 		return "", nil
 	}
-	// What it says of the time shows that the fault is one.
+	// Confirm through the daemon's reported time that the step took effect.
 	if off, err := clockOff(d); err == nil && (off-step).Abs() > time.Minute {
 		r.violate("the clock of %s was set by %s and is off by %s", d.Name, step, off)
 	}
 	return fmt.Sprintf("of %s by %s, back after %s", d.Name, step, seconds(s.For)), func() { _ = set(0) }
 }
 
-// clockOff is by how much a daemon's wall clock differs from this process's.
+// clockOff returns the offset of a daemon's wall clock from that of this process.
 func clockOff(d *daemon) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -152,12 +153,12 @@ func clockOff(d *daemon) (time.Duration, error) {
 	return time.Until(at), err
 }
 
-// renumber kills a daemon and gives it another address. The configuration of all follows, as an operator has it; that
-// of who runs counts from its next start.
+// renumber kills a daemon and restarts it at another address. It updates every daemon's arguments, as an operator
+// would; running daemons use them from their next start.
 func (r *run) renumber(d *daemon, _ Step) (string, func()) {
 	if !d.agent {
-		// Released controllers look for each other where they were admitted. Of the others one moves in a run: an agent
-		// that registers at a new address while all controllers move is known to nobody, and knows nobody.
+		// Released controllers only dial the addresses at which their peers were admitted. Current ones may move, but
+		// only one per run: if all moved while an agent changed its address too, neither side could find the other.
 		if r.Released != "" || r.mover != "" && r.mover != d.Name {
 			return "", nil
 		}
@@ -182,7 +183,7 @@ func (r *run) renumber(d *daemon, _ Step) (string, func()) {
 	return fmt.Sprintf("%s goes on at %s", d.Name, d.Address), undo
 }
 
-// linkFault worsens the links of a host as rule says, those to it, from it, or both, for as long as the step lasts.
+// linkFault applies a rule to a host's inbound links, outbound links, or both, for the duration of the step.
 func linkFault(to, from bool, rule func(Step) (fabric.Rule, string)) func(*run, Step) (string, func()) {
 	return func(r *run, s Step) (string, func()) {
 		all := r.daemons(nil)
@@ -238,7 +239,7 @@ func (r *run) throttle(d *daemon, s Step) (string, func()) {
 	return s.during(fmt.Sprintf("%s to %d KiB/s", d.Name, bytes>>10)), func() { r.Network.Rate(d.Name, 0) }
 }
 
-// diskFault has a daemon's disk be as how says, for as long as the step lasts. The daemon may end when the disk fails.
+// diskFault injects disk faults for the duration of the step. If fails is set, the daemon is allowed to exit.
 func diskFault(fails bool, how func(Step) (mounts.Faults, string)) func(*run, Step) (string, func()) {
 	return func(r *run, s Step) (string, func()) {
 		d := r.pick(s.Target, hasDisk)
@@ -256,7 +257,7 @@ func diskFault(fails bool, how func(Step) (mounts.Faults, string)) func(*run, St
 
 func hasDisk(d *daemon) bool { return d.disk != nil }
 
-// excuse permits a daemon to end by itself during a step, and for a while after it.
+// excuse allows a daemon to exit during a step and for afterTrouble after it.
 func (r *run) excuse(d *daemon, s Step) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -272,8 +273,8 @@ func slow(s Step) (mounts.Faults, string) {
 	return mounts.Faults{SyncDelay: by}, " by " + by.Round(time.Millisecond).String()
 }
 
-// powerCut takes away what no sync has brought to a host's disk. In every second case some syncs have failed before:
-// what they were for could be read all the while, and later ones succeeded without it.
+// powerCut discards a host's unsynced writes. Half of the time, some syncs fail first. As on Linux, their pages stay
+// readable but are never written, although later syncs succeed.
 func (r *run) powerCut(s Step) (string, func()) {
 	d := r.pick(s.Target, hasDisk)
 	if d == nil {

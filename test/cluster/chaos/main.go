@@ -81,7 +81,7 @@ func command() int {
 		return 0
 	}
 	if network != "proxies" && !fabric.Isolated() {
-		// The seed is drawn once, so that the repetition has the same.
+		// Pass the seed on, so that the child process does not draw another one.
 		code, err := fabric.Isolate(append(os.Args[1:], fmt.Sprintf("-seed=%d", o.Seed))...)
 		if (err == nil && code != noNamespaces) || network == "namespaces" {
 			must.Do(err)
@@ -95,7 +95,7 @@ func command() int {
 	return perform(o, network)
 }
 
-// noNamespaces is the exit code of the isolated process that can't make a network.
+// noNamespaces is the exit code of an isolated process that cannot create network namespaces.
 const noNamespaces = 100
 
 func perform(o Options, network string) int {

@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// patience is how long an operator waits for an answer.
+	// patience is the timeout of an operator's request.
 	patience = 10 * time.Second
-	// joining is how long one waits for a new daemon.
+	// joining is how long a new daemon may take to join.
 	joining   = 60 * time.Second
 	minAgents = 3
 	maxAgents = 5
 )
 
-// operator hands an action to the one office that performs them, one after the other. A busy office drops it. The
-// action says what came of it; nothing when there was nothing to do.
+// operator queues an action for the goroutine that runs operator actions one at a time, or drops it if the queue is
+// full. The action returns its outcome for the log, or "" if it did nothing.
 func operator(action func(*run, context.Context, Step) string) func(*run, Step) (string, func()) {
 	return func(r *run, s Step) (string, func()) {
 		select {
@@ -39,7 +39,7 @@ func operator(action func(*run, context.Context, Step) string) func(*run, Step) 
 	}
 }
 
-// call calls the controllers with an operator's patience.
+// call calls the controllers with a timeout of patience.
 func call[Q, R any](
 	ctx context.Context, r *run, method func(harness.Clients, context.Context, *Q) (*R, error), req *Q,
 ) (*R, error) {
@@ -48,7 +48,7 @@ func call[Q, R any](
 	return harness.Call(ctx, r.cluster.API, method, req)
 }
 
-// said is what an operator tells of an answer.
+// said formats an action and its error for the log.
 func said(what string, err error) string {
 	if err != nil {
 		return fmt.Sprintf("%s: %v", what, err)
@@ -56,7 +56,7 @@ func said(what string, err error) string {
 	return what
 }
 
-// moves sends some partitions elsewhere.
+// moves starts up to four moves.
 func (r *run) moves(ctx context.Context, s Step) string {
 	agents := r.daemons(isStaying)
 	if len(agents) == 0 {
@@ -78,7 +78,7 @@ func (r *run) moves(ctx context.Context, s Step) string {
 	return fmt.Sprintf("%d of %d were taken", done, 1+s.Choice%4)
 }
 
-// cancel ends whatever moves.
+// cancel cancels the moves in flight.
 func (r *run) cancel(ctx context.Context, _ Step) string {
 	list, err := call(ctx, r, harness.Clients.ListMoves, &planev1.ListMovesRequest{})
 	if err != nil {
@@ -102,7 +102,7 @@ func (r *run) decommission(ctx context.Context, id string) error {
 	return err
 }
 
-// drain sends a node away and brings another one.
+// drain adds an agent and decommissions another one.
 func (r *run) drain(ctx context.Context, s Step) string {
 	staying := r.daemons(isStaying)
 	text := ""
@@ -121,12 +121,12 @@ func (r *run) drain(ctx context.Context, s Step) string {
 		return text + "nobody can go"
 	}
 	gone := staying[s.Target%len(staying)]
-	// It may be draining although the answer is lost, and then ends by itself.
+	// The drain may start even if the reply is lost, and the agent then exits.
 	r.leaves(gone, true)
 	return text + said(gone.Name+" is to go", r.decommission(ctx, gone.Name))
 }
 
-// undrain sends a node away and calls it back.
+// undrain starts a decommission and cancels it.
 func (r *run) undrain(ctx context.Context, s Step) string {
 	staying := r.daemons(isStaying)
 	if len(staying) < minAgents {
@@ -138,13 +138,13 @@ func (r *run) undrain(ctx context.Context, s Step) string {
 	backoff.Sleep(ctx, min(s.For, 2*time.Second))
 	_, err := call(ctx, r, harness.Clients.CancelDecommission, &planev1.CancelDecommissionRequest{Id: d.Name})
 	if err != nil {
-		return text + "; " + said("and may not stay", err) // it drains, or will: let it go
+		return text + "; " + said("and may not stay", err) // the drain may continue, so expect the agent to exit
 	}
 	r.leaves(d, false)
 	return text + "; and stays"
 }
 
-// settings changes what operators may change.
+// settings changes cluster settings at random.
 func (r *run) settings(ctx context.Context, s Step) string {
 	set := usual()
 	switch s.Choice % 6 {
@@ -167,7 +167,7 @@ func (r *run) settings(ctx context.Context, s Step) string {
 	return said(fmt.Sprintf("kind %d", s.Choice%6), err)
 }
 
-// topics makes a topic, writes into it and deletes it; its records are nobody's.
+// topics creates a topic, writes to it and deletes it. Its records are not in the run's ledger.
 func (r *run) topics(ctx context.Context, s Step) string {
 	name := r.name("scratch")
 	_, err := call(ctx, r, harness.Clients.CreateTopic, &planev1.CreateTopicRequest{

@@ -7,51 +7,51 @@ import (
 	"time"
 )
 
-// kind is a kind of fault, or of operator's action.
+// kind is a type of fault or operator action.
 type kind struct {
 	name string
-	// weight is how often it comes, relative to the others.
+	// weight is its relative frequency.
 	weight int
-	// can says whether a run is able to perform it; nil is always.
+	// can reports whether a run supports it; nil means always.
 	can func(Options) bool
-	// act begins a step and returns what is done and how it ends: nil when nothing is left to end. An empty text says
-	// that it found nothing to do.
+	// act starts a step. It returns a description, which is empty if nothing was done, and a function that ends the
+	// fault, or nil.
 	act func(*run, Step) (what string, undo func())
 }
 
-// kinds are all there are. A seed's schedule depends on their order.
+// kinds lists every kind. Reordering it changes the schedule of each seed.
 var kinds = []kind{
-	{"kill", 14, nil, daemonFault((*run).killOne)}, // SIGKILL; started again after a while
+	{"kill", 14, nil, daemonFault((*run).killOne)}, // SIGKILL and a delayed restart
 	{"kill-all", 1, nil, (*run).killAll},           // all controllers, or all agents, at once
 	{"pause", 5, nil, daemonFault((*run).pause)},   // SIGSTOP, then SIGCONT
-	// the same, and its monotonic clock has not counted the time
+	// like pause, but the monotonic clock stops too
 	{"suspend", 4, nil, daemonFault((*run).suspend)},
-	{"point", 8, nil, daemonFault((*run).point)},            // dies at a named point of a move
+	{"point", 8, nil, daemonFault((*run).point)},            // dies at a named fault point
 	{"split", 6, nil, (*run).split},                         // one host can't send to another
 	{"isolate", 5, nil, linkFault(true, true, cut)},         // a host and all others can't reach each other
-	{"deaf", 3, nil, linkFault(true, false, cut)},           // nothing reaches a host; what it sends arrives
-	{"mute", 3, nil, linkFault(false, true, cut)},           // nothing that a host sends arrives; it hears the others
-	{"loss", 5, nil, linkFault(true, true, loss)},           // packets from and to a host get lost and repeated
-	{"delay", 5, nil, linkFault(true, true, delay)},         // packets from and to a host are late and out of order
+	{"deaf", 3, nil, linkFault(true, false, cut)},           // inbound traffic is dropped
+	{"mute", 3, nil, linkFault(false, true, cut)},           // outbound traffic is dropped
+	{"loss", 5, nil, linkFault(true, true, loss)},           // packets are lost and duplicated
+	{"delay", 5, nil, linkFault(true, true, delay)},         // packets are delayed and reordered
 	{"throttle", 4, nil, daemonFault((*run).throttle)},      // a host's link is slow
 	{"disk-full", 3, hasDisks, diskFault(true, full)},       // no space is left
-	{"disk-slow", 5, hasDisks, diskFault(false, slow)},      // syncs take their time
+	{"disk-slow", 5, hasDisks, diskFault(false, slow)},      // syncs are slow
 	{"sync-fails", 3, hasDisks, diskFault(true, syncFails)}, // syncs end with an error
-	// what no sync has brought to the disk is gone, and syncs may have failed before
+	// unsynced writes are lost, possibly after failed syncs
 	{"power-cut", 5, hasDisks, (*run).powerCut},
 	{"clock", 4, hasClock, daemonFault((*run).clock)}, // the wall clock jumps
 	// an agent's directory is replaced by an earlier copy of it
 	{"set-back", 3, oneVersion, operator((*run).setBack)},
-	{"moves", 14, nil, operator((*run).moves)},                // partitions are moved by hand
-	{"cancel", 5, nil, operator((*run).cancel)},               // what moves is cancelled
+	{"moves", 14, nil, operator((*run).moves)},                // manual moves
+	{"cancel", 5, nil, operator((*run).cancel)},               // moves in flight are cancelled
 	{"drain", 3, nil, operator((*run).drain)},                 // a node is decommissioned, and another one added
-	{"undrain", 3, nil, operator((*run).undrain)},             // a node is decommissioned, and is to stay after all
+	{"undrain", 3, nil, operator((*run).undrain)},             // a decommission is started and cancelled
 	{"settings", 5, nil, operator((*run).settings)},           // settings are changed
 	{"topics", 3, nil, operator((*run).topics)},               // a topic is made, written to and deleted
 	{"transfer", 3, nil, operator((*run).transfer)},           // leadership is moved
 	{"replace", 2, usesRaft, operator((*run).replace)},        // a controller is added and another one removed
-	{"version", 12, twoVersions, daemonFault((*run).version)}, // a daemon goes on with the other version
-	{"renumber", 5, nil, daemonFault((*run).renumber)},        // SIGKILL; goes on at another address
+	{"version", 12, twoVersions, daemonFault((*run).version)}, // a daemon restarts with the other version
+	{"renumber", 5, nil, daemonFault((*run).renumber)},        // a daemon restarts at another address
 
 	// These outlast the status deadline.
 	{"disk-hang", 3, canHangDisks, outage("disk", (*run).hangDisk)},
@@ -66,17 +66,17 @@ func hasOutages(o Options) bool   { return o.Outages }
 func canHangDisks(o Options) bool { return o.Outages && o.Disks }
 func usesRaft(o Options) bool     { return o.Etcd == "" }
 func hasClock(o Options) bool     { return o.Clock }
-func oneVersion(o Options) bool   { return o.Released == "" } // version 0.1 does not notice a directory that went back
+func oneVersion(o Options) bool   { return o.Released == "" } // version 0.1 does not detect a rollback
 func twoVersions(o Options) bool  { return o.Released != "" }
 
 func (k *kind) String() string { return k.name }
 
-// Step is one fault. Target, Other and Choice are numbers that the run takes modulo what there is at that moment.
+// Step is one fault. The run reduces Target, Other and Choice modulo the number of options at that moment.
 type Step struct {
 	At, For               time.Duration
 	Kind                  *kind
 	Target, Other, Choice int
-	// Amount is from 0 to 1: how bad it is.
+	// Amount is the severity, from 0 to 1.
 	Amount float64
 }
 
@@ -85,11 +85,10 @@ func (s Step) String() string {
 		s.At.Seconds(), s.Kind, s.For.Seconds(), s.Target, s.Other, s.Choice, s.Amount)
 }
 
-// Plan returns the steps of a run, ordered by when they begin. Each ends within the duration. Only kinds that are given
-// come.
+// Plan returns a schedule of the possible kinds, ordered by start time. Every step ends within d.
 func Plan(seed uint64, d time.Duration, possible []*kind) []Step {
 	rng := rand.New(rand.NewPCG(seed, 0x6368616f73))
-	var each []*kind // as often as its weight
+	var each []*kind // each kind, repeated by its weight
 	for _, k := range possible {
 		each = append(each, slices.Repeat([]*kind{k}, k.weight)...)
 	}
@@ -109,7 +108,7 @@ func Plan(seed uint64, d time.Duration, possible []*kind) []Step {
 	return steps
 }
 
-// possible are the kinds that a run is able to perform, of those that are named; of all when none is.
+// possible returns the supported kinds, restricted to o.Only if that is set.
 func possible(o Options) (out []*kind, err error) {
 	unknown, all := slices.Clone(o.Only), []*kind(nil)
 	for i := range kinds {

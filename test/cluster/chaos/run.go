@@ -17,7 +17,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 )
 
-// Run performs a run. The verdict is whole even when the run fails; the error says that it could not be carried out.
+// Run performs a chaos run. Violations are reported in the verdict; an error means that the run could not be carried
+// out.
 func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 	r := &run{Options: o, ledger: harness.NewLedger(), began: time.Now(),
 		operators: make(chan func(context.Context), 4), topicNames: map[cluster.TopicID]string{}}
@@ -61,7 +62,7 @@ func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 	}
 	stopProber()
 	enough()
-	tender.Wait() // before the load is looked at
+	tender.Wait() // before the load is read
 	stopConsumers()
 	r.load.StopProducers()
 	r.load.WaitConsumers()
@@ -77,14 +78,13 @@ func (r *run) violations() []string {
 	return slices.Clone(r.mu.violations)
 }
 
-// due is an undoing to come.
+// due is the scheduled end of a fault.
 type due struct {
 	at   time.Duration
 	undo func()
 }
 
-// perform begins each step at its time, and ends it at its time. When it returns, all faults have ended and the
-// operators have gone.
+// perform starts and ends each step on schedule. When it returns, all faults and operator actions have ended.
 func (r *run) perform(ctx context.Context, steps []Step) {
 	var office sync.WaitGroup
 	office.Go(func() {
@@ -124,7 +124,7 @@ func (r *run) perform(ctx context.Context, steps []Step) {
 	r.outages.Wait()
 }
 
-// begin performs a step and returns how it ends; nil when nothing is left to end.
+// begin starts a step and returns the function that ends it, or nil.
 func (r *run) begin(s Step) func() {
 	what, undo := s.Kind.act(r, s)
 	if what == "" {
@@ -148,7 +148,7 @@ func (r *run) count(s Step) {
 	r.mu.performed[s.Kind.name]++
 }
 
-// pick chooses one of the daemons that run.
+// pick chooses a matching daemon that no fault keeps down.
 func (r *run) pick(n int, want func(*daemon) bool) *daemon {
 	all := r.daemons(func(d *daemon) bool { return d.held == 0 && (want == nil || want(d)) })
 	if len(all) == 0 {
@@ -157,15 +157,14 @@ func (r *run) pick(n int, want func(*daemon) bool) *daemon {
 	return all[n%len(all)]
 }
 
-// afterTrouble is how long after a failing disk a daemon may end because of it.
+// afterTrouble is how long after a disk fault a daemon may still exit because of it.
 const afterTrouble = 10 * time.Second
 
-// restartAfter is how long a daemon that has ended stays down, as a service manager does it.
+// restartAfter is the restart delay of the simulated service manager.
 const restartAfter = 300 * time.Millisecond
 
-// tend starts daemons that have ended, as a service manager does, and judges why they ended. Whoever was killed, here
-// or at a fault point, is started again. Whoever an operator has sent away is let go. Whoever's disk fails may end. All
-// else is a violation.
+// tend restarts exited daemons, as a service manager would, and checks why they exited. Kills and exits during disk
+// faults are expected, and a removed daemon is retired. Any other exit is a violation.
 func (r *run) tend() {
 	for _, d := range r.daemons(func(d *daemon) bool { return d.held == 0 }) {
 		if !d.Running() {
@@ -187,7 +186,7 @@ func (r *run) ended(d *daemon) {
 	err := d.Err()
 	switch {
 	case leaving && (err == nil || strings.Contains(d.LogTail(1000), "was removed from the cluster")):
-		// One that could not write down that it was removed hears so when it starts again.
+		// A daemon that could not persist its removal learns of it after a restart.
 		r.sayf("%s has left", d.Name)
 		r.retire(d)
 	case killed(err):
@@ -198,8 +197,8 @@ func (r *run) ended(d *daemon) {
 	}
 }
 
-// startsAgain starts a daemon whose end is known when it is time to, unless a fault keeps it down since. An end that is
-// not known is from now on.
+// startsAgain schedules a restart and returns false when it first sees an exit. On later calls it restarts the daemon
+// once that is due and no fault keeps it down.
 func (r *run) startsAgain(d *daemon) (known bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -222,10 +221,10 @@ func killed(err error) bool {
 	return ok && st.Signaled() && st.Signal() == syscall.SIGKILL
 }
 
-// Verdict is how a run ended.
+// Verdict is the result of a run.
 type Verdict struct {
 	Seed uint64
-	// Faults counts what was performed, by kind.
+	// Faults counts the performed steps by kind.
 	Faults     map[string]int
 	Tally      harness.Tally
 	Status     StatusTally

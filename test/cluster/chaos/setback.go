@@ -21,9 +21,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// setBack replaces an agent's directory by a copy from some seconds before, as when the snapshot of a virtual machine
-// is restored. The node is in maintenance meanwhile, so that no partition comes or goes. What only the newer directory
-// had is gone, and nothing else; the agent has to say that it was set back, and begin an incarnation that nobody had.
+// rollBack replaces an agent's directory with a copy taken seconds earlier, like the restore of a VM snapshot. The node
+// is in maintenance meanwhile, so that no partition moves. Only records missing from the copy may be lost. The agent
+// must report the rollback and start an unused incarnation.
 func (r *run) setBack(ctx context.Context, s Step) (what string) {
 	d := r.pick(s.Target, isStaying)
 	if d == nil {
@@ -97,7 +97,7 @@ func (r *run) maintain(ctx context.Context, id string, on bool) error {
 	return err
 }
 
-// resting waits until no move has to do with a node, and none of its copies waits for its removal.
+// resting waits until no move involves a node and none of its copies awaits reclaim.
 func (r *run) resting(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -123,10 +123,10 @@ func (r *run) resting(ctx context.Context, id string) error {
 // the controllers stop listing a move at the flip.
 var errArriving = errors.New("a move is still completing on it")
 
-// errEnded says that another fault has ended a daemon that was waited for.
+// errEnded means that another fault stopped a daemon that was being waited for.
 var errEnded = errors.New("it has ended")
 
-// registered waits until the cluster has an incarnation of a node on record, or a later one, which it returns.
+// registered waits until a node's registered incarnation is at least least, and returns it.
 func (r *run) registered(
 	ctx context.Context, id string, least cluster.Incarnation,
 ) (now cluster.Incarnation, err error) {
@@ -142,7 +142,7 @@ func (r *run) registered(
 	return now, err
 }
 
-// noticed waits until the cluster says that a node was set back which had an incarnation last, and has another one now.
+// noticed waits for the event that reports a node's rollback. last is its incarnation before the rollback.
 func (r *run) noticed(ctx context.Context, d *daemon, last cluster.Incarnation) error {
 	ctx, cancel := context.WithTimeout(ctx, joining)
 	defer cancel()
@@ -175,7 +175,7 @@ type content struct {
 	records     map[record]bool
 }
 
-// record is one of a topic, by the head of its value, which tells the ledger whose it is.
+// record identifies a record by its topic and the ledger header of its value.
 type record struct {
 	topic cluster.TopicID
 	head  string
@@ -183,7 +183,8 @@ type record struct {
 
 const headSize = 12
 
-// take copies the directory of a daemon that is stopped, and reads the copy's copy: opening it changes it.
+// take copies a stopped daemon's directory and returns its content. It reads a second copy, because opening the files
+// modifies them.
 func take(d *daemon, to string) (c content, err error) {
 	read := to + "-read"
 	defer os.RemoveAll(read)
@@ -195,7 +196,7 @@ func take(d *daemon, to string) (c content, err error) {
 	return c, err
 }
 
-// contentOf reads the directory of an agent that does not run.
+// contentOf reads the directory of a stopped agent.
 func contentOf(dir string, id cluster.NodeID) content {
 	c := content{copies: map[cluster.PartitionID]store.Identity{}, records: map[record]bool{}}
 	note := func(p cluster.PartitionID, r store.Record) {
@@ -227,7 +228,7 @@ func contentOf(dir string, id cluster.NodeID) content {
 	return c
 }
 
-// takeAway tells the ledger which records were in the newer directory alone, and returns how many.
+// takeAway excuses the records that only the newer directory had, and returns their number.
 func (r *run) takeAway(older, newer content) (n int) {
 	for x := range newer.records {
 		if name := r.topicNames[x.topic]; name != "" && !older.records[x] {
@@ -238,7 +239,7 @@ func (r *run) takeAway(older, newer content) (n int) {
 	return n
 }
 
-// replace makes a directory's content that of another one, durably.
+// replace durably replaces the content of dir with that of by.
 func replace(dir, by string) {
 	for _, e := range must.Get(os.ReadDir(dir)) {
 		must.Do(os.RemoveAll(filepath.Join(dir, e.Name())))

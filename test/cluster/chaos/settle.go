@@ -22,11 +22,11 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// settling bounds each part of the end.
+// settling is the timeout of each final check.
 const settling = 180 * time.Second
 
-// settle ends the load and demands that everything comes to rest: each node alive or gone, each partition open at one
-// node and its copies nowhere else, shares even, all records delivered, all controllers of one state.
+// settle ends the load and waits for convergence: every node is alive or removed, every partition has one open copy,
+// shares are even, all records are delivered, and the controllers' states are equal.
 func (r *run) settle(ctx context.Context, stopProber func()) {
 	r.Network.Heal()
 	r.mu.Lock()
@@ -87,7 +87,7 @@ func (r *run) disarm(ctx context.Context) (err error) {
 	return err
 }
 
-// poll waits for a condition, and makes a violation of what does not come.
+// poll waits for a condition and records a violation on timeout.
 func (r *run) poll(ctx context.Context, what string, fn func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(ctx, settling)
 	defer cancel()
@@ -167,7 +167,7 @@ func blockers(members map[string]*planev1.Member) string {
 	return strings.Join(out, "; ")
 }
 
-// oneCopy looks at the agents' disks.
+// oneCopy checks on the agents' disks that only the owner has a copy of each partition.
 func (r *run) oneCopy(ctx context.Context) error {
 	for _, topic := range r.lasting() {
 		as, err := r.cluster.API.Assignments(ctx, topic)
@@ -201,18 +201,17 @@ func (r *run) oneState(ctx context.Context) error {
 	return err
 }
 
-// usage is what a quiet daemon holds.
+// usage is the resource usage of an idle daemon.
 type usage struct{ goroutines, files int }
 
 func (u usage) String() string { return fmt.Sprintf("%d goroutines, %d files", u.goroutines, u.files) }
 
-// beyond reports whether a daemon holds more than one that was just started, by more than chance: connections that are
-// kept for later, tables that are open.
+// beyond reports whether u exceeds a fresh daemon's usage by more than pooled connections and open tables explain.
 func (u usage) beyond(fresh usage) bool {
 	return u.goroutines > fresh.goroutines*2+100 || u.files > fresh.files*2+100
 }
 
-// leaks compares each daemon, after all it went through and without load, with itself just started.
+// leaks compares each idle daemon's usage at the end of the run with its usage after a restart.
 func (r *run) leaks(ctx context.Context) {
 	for _, d := range r.daemons(nil) {
 		old, err := r.quiet(ctx, d)
@@ -241,7 +240,7 @@ func (r *run) leaks(ctx context.Context) {
 	}
 }
 
-// quiet is the least that a daemon holds for a moment, since what comes and goes is no leak.
+// quiet returns the lowest of several samples, to ignore short-lived goroutines and files.
 func (r *run) quiet(ctx context.Context, d *daemon) (usage, error) {
 	ctx, cancel := context.WithTimeout(ctx, settling)
 	defer cancel()

@@ -14,8 +14,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// TestLostReplyIsAppliedOnce: a mutation whose answer was lost is repeated under its request id and answered like the
-// first time. One that has no request id is not repeated.
+// TestLostReplyIsAppliedOnce checks that a mutation whose reply was lost is retried with its request id and returns the
+// original result. A mutation without a request id is not retried.
 func TestLostReplyIsAppliedOnce(t *testing.T) {
 	ctx := within(t, 3*time.Minute)
 	to := live.cluster.Controllers[0].Address
@@ -39,7 +39,7 @@ func TestLostReplyIsAppliedOnce(t *testing.T) {
 	}
 }
 
-// TestNobodyAnswers: the error names each address, and comes at once unless patience was asked for.
+// TestNobodyAnswers checks that the error names each address, and is immediate unless Patience is set.
 func TestNobodyAnswers(t *testing.T) {
 	c := dial(t, client.Options{Controllers: []string{"127.0.0.1:1"}})
 	var nobody *client.UnreachableError
@@ -60,7 +60,7 @@ func TestNobodyAnswers(t *testing.T) {
 	}
 }
 
-// TestC61WatchThroughAProxy: connections that a proxy ends again and again cost no event: what is folded equals a list.
+// TestC61WatchThroughAProxy checks that a watch misses no event when a proxy keeps closing its connections.
 func TestC61WatchThroughAProxy(t *testing.T) {
 	need.Slow(t)
 	ctx := within(t, 3*time.Minute)
@@ -116,14 +116,14 @@ func TestC61WatchThroughAProxy(t *testing.T) {
 	}
 }
 
-// quiet lets time pass without a change, which is what is tested.
+// quiet waits for d, for tests of idle streams.
 func quiet(ctx context.Context, d time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	<-ctx.Done()
 }
 
-// TestC55WatchFromNowhere: a revision that the history does not have begins with a snapshot.
+// TestC55WatchFromNowhere checks that a watch from an unknown revision starts with a snapshot.
 func TestC55WatchFromNowhere(t *testing.T) {
 	c := dial(t, client.Options{})
 	for e, err := range c.WatchRoutes(within(t, 20*time.Second), client.WatchOptions{After: 1 << 60}) {

@@ -36,7 +36,7 @@ func TestGuide(t *testing.T) {
 			cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"),
 				"NARADPLANE_ADDR="+live.cluster.Controllers[0].Address)
 		case "python":
-			// the one that has Debian's packages
+			// The system's Python has Debian's packages.
 			cmd, want = exec.CommandContext(ctx, "/usr/bin/python3", "-c", code), "hello"
 			cmd.Env = append(os.Environ(), "PYTHONPATH="+generated)
 		case "go":
@@ -47,8 +47,8 @@ func TestGuide(t *testing.T) {
 			if text, err := built(); err != nil {
 				t.Fatalf("%v\n%s", err, text)
 			}
-			// The snippets have no types of their own, so that Node.js runs them as they are; beside the package, they
-			// find it.
+			// The snippets have no type annotations, so Node.js can run them. They must be inside the package to import
+			// it.
 			file := filepath.Join(typescript, "dist", fmt.Sprintf("guide-%d.mjs", i))
 			must(t, os.WriteFile(file, []byte(code), 0o644))
 			cmd, want = exec.CommandContext(ctx, "node", file), "guide-ts/2 is at"

@@ -59,7 +59,7 @@ func (m withCluster) Run() int {
 	return code
 }
 
-// within bounds a test.
+// within returns a context that times out after d or ends with the test.
 func within(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -67,7 +67,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-// dial returns a client of the live cluster, or of what o says.
+// dial returns a client. It uses the live cluster unless o names controllers.
 func dial(t *testing.T, o client.Options) *client.Client {
 	t.Helper()
 	if len(o.Controllers) == 0 {
@@ -95,7 +95,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// link is a proxy that ends each connection after a life time, as load balancers do.
+// link is a proxy that closes each connection after a fixed lifetime, as load balancers do.
 type link struct {
 	address     string
 	connections atomic.Int64
@@ -139,7 +139,7 @@ func newLink(t *testing.T, target string, life time.Duration) *link {
 	return k
 }
 
-// lossy is a proxy that loses the first answer of a procedure: the request arrives, the connection breaks.
+// lossy is a proxy that forwards the first request for a procedure and drops its reply.
 type lossy struct {
 	address  string
 	requests atomic.Int64 // of the procedure

@@ -23,7 +23,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestOpenAPI: what live daemons answer is what the document that they serve says.
+// TestOpenAPI validates the responses of live daemons against the OpenAPI document that they serve.
 func TestOpenAPI(t *testing.T) {
 	ctx := within(t, 3*time.Minute)
 	ctl, agent := "http://"+live.cluster.Controllers[1].Address, "http://"+live.cluster.Agents[0].Address
@@ -62,7 +62,7 @@ func TestOpenAPI(t *testing.T) {
 	}
 	for name, s := range doc.Components.Schemas {
 		if s.Value.Type.Is("object") && name != "google.protobuf.Any" {
-			// a field that is not described is a fault
+			// Reject undocumented fields.
 			s.Value.AdditionalProperties = openapi3.AdditionalProperties{Has: new(false)}
 		}
 	}
@@ -83,7 +83,7 @@ func TestOpenAPI(t *testing.T) {
 		}
 		called[method+" "+route.Path] = true
 		input := &openapi3filter.RequestValidationInput{Request: req, PathParams: vars, Route: route,
-			// the cluster is open
+			// The cluster has no access control.
 			Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc}}
 		if err := openapi3filter.ValidateRequest(ctx, input); err != nil {
 			t.Errorf("%s %s: the request: %v", method, path, err)
@@ -136,7 +136,7 @@ func TestOpenAPI(t *testing.T) {
 	call("POST", ctl, "/v1/cluster/leader", `{"to":"ctl-9"}`, 404)
 	call("GET", ctl, "/v1/controller?stateHash=true", "", 200)
 	call("DELETE", ctl, "/v1/topics/described", "", 200)
-	// Whatever else can be read without naming anything.
+	// Call every remaining GET route that has no path parameter.
 	for path, item := range doc.Paths.Map() {
 		if item.Get != nil && !strings.Contains(path, "{") && !called["GET "+path] {
 			call("GET", ctl, path, "", 200)
@@ -147,7 +147,7 @@ func TestOpenAPI(t *testing.T) {
 	}
 }
 
-// TestGRPC: a real gRPC client calls, reads the health and asks for the schema, of a controller and of an agent.
+// TestGRPC uses a stock gRPC client for calls, health checks and reflection, on a controller and on an agent.
 func TestGRPC(t *testing.T) {
 	ctx := within(t, 3*time.Minute)
 	for address, services := range map[string][]string{

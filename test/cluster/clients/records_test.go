@@ -22,10 +22,10 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestProducerAndConsumer: every record gets its fate, a refused one alone; keys keep their order; what was
-// acknowledged does not come again.
+// TestProducerAndConsumer checks that each record gets its own result, that keys keep their order, and that
+// acknowledged records are not redelivered.
 func TestProducerAndConsumer(t *testing.T) {
-	for i := range 5 { // a new topic's partitions are opened while the first records come
+	for i := range 5 { // the first records race with the opening of a new topic's partitions
 		produceAndConsume(t, fmt.Sprintf("flow-%d", i))
 	}
 }
@@ -35,7 +35,7 @@ func produceAndConsume(t *testing.T, flow string) {
 	c := dial(t, client.Options{})
 	create(t, c, flow, 3)
 	const keys, each = 8, 1000
-	p := c.Producer(flow, client.ProducerOptions{Buffer: 64 << 10}) // less than there is: Send has to wait
+	p := c.Producer(flow, client.ProducerOptions{Buffer: 64 << 10}) // small enough to make Send block
 	var wg sync.WaitGroup
 	for k := range keys {
 		wg.Go(func() {
@@ -82,7 +82,8 @@ func produceAndConsume(t *testing.T, flow string) {
 	}
 }
 
-// TestConsumerKeepsWhatIsWorkedOn: longer than the visibility time-out, and gives it back when it closes.
+// TestConsumerKeepsWhatIsWorkedOn checks that a consumer holds a record beyond the visibility timeout, and releases it
+// on Close.
 func TestConsumerKeepsWhatIsWorkedOn(t *testing.T) {
 	ctx := within(t, time.Minute)
 	c := dial(t, client.Options{})
@@ -111,7 +112,7 @@ func TestConsumerKeepsWhatIsWorkedOn(t *testing.T) {
 	}
 }
 
-// TestConsumerOfNoTopic says so, and does not wait.
+// TestConsumerOfNoTopic checks that a missing topic is an immediate error.
 func TestConsumerOfNoTopic(t *testing.T) {
 	ctx := within(t, 20*time.Second)
 	k := dial(t, client.Options{}).Consumer("nothing", client.ConsumerOptions{Group: "g"})
@@ -121,14 +122,14 @@ func TestConsumerOfNoTopic(t *testing.T) {
 	must(t, k.Close(context.WithoutCancel(ctx)))
 }
 
-// TestProducedTogether: calls that come while one is under way share a request. A record that is refused fails its own
-// call alone.
+// TestProducedTogether checks that calls made while a request is in flight are batched, and that a refused record fails
+// only its own call.
 func TestProducedTogether(t *testing.T) {
 	ctx := within(t, time.Minute)
 	c := dial(t, client.Options{})
 	create(t, c, "together", 1)
 
-	// The first request hangs until the second one comes, which does not wait for ever.
+	// Hold the first request until the second arrives. The client must not wait for the first indefinitely.
 	var requests atomic.Int64
 	second := make(chan struct{})
 	p := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: live.cluster.Agents[0].Address})

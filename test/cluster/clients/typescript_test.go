@@ -57,8 +57,8 @@ func TestTypeScript(t *testing.T) {
 	}
 }
 
-// TestPackage: what would be published is the client alone, with its licence and a README whose program runs, in the
-// daemons' version.
+// TestPackage checks that the npm package contains only the client, its license and a README whose example runs, and
+// that it has the daemons' version.
 func TestPackage(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "node", "npm")

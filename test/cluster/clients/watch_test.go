@@ -19,7 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// nginxConf is what a proxy in front of a controller needs; buffering is nginx's default.
+// nginxConf is a minimal proxy configuration. It keeps nginx's default response buffering.
 const nginxConf = `daemon off; pid nginx.pid; error_log stderr;
 events {}
 http {
@@ -32,7 +32,7 @@ http {
 }
 `
 
-// startNginx runs a real nginx before a controller, with an idle time-out of four seconds.
+// startNginx runs nginx in front of a controller, with an idle timeout of four seconds.
 func startNginx(t *testing.T, target string) string {
 	t.Helper()
 	address := harness.FreeAddress()
@@ -55,8 +55,8 @@ func startNginx(t *testing.T, target string) string {
 	return address
 }
 
-// TestC61WatchThroughNginx: over HTTP/1.1 and through nginx with its defaults every change arrives while the stream is
-// open, and a stream on which nothing happens outlives the idle time-out.
+// TestC61WatchThroughNginx checks that an HTTP/1.1 watch through nginx delivers changes without buffering, and that an
+// idle stream outlives the idle timeout.
 func TestC61WatchThroughNginx(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "nginx")

@@ -1,4 +1,4 @@
-// Package eventually is for tests whose subject needs a moment.
+// Package eventually polls for a condition in tests.
 package eventually
 
 import (
@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Holds returns when a condition does, and ends the test when that takes longer than a minute.
+// Holds waits until cond returns true, and fails the test after a minute.
 func Holds(t testing.TB, what string, cond func() bool) {
 	t.Helper()
 	tick := time.NewTicker(2 * time.Millisecond)

@@ -1,14 +1,12 @@
-// Package fabric is the network between the daemons of a test: hosts that reach each other over links which can be cut
-// one way or both, lose, repeat, delay and reorder packets, and be slow.
+// Package fabric is a test network. Its links can be cut in one or both directions, be throttled, and lose, duplicate,
+// delay and reorder packets.
 //
-// There are two kinds. Namespaces gives each host a network namespace of the kernel, with packets that pass through
-// this process; what TCP makes of lost and late packets is the kernel's real work. Proxies needs no privileges: hosts
-// are loopback addresses, and connections pass through a TCP proxy that knows by its socket which host has dialled. A
-// proxy can't lose or reorder what TCP carries; there, a lost packet is a pause as long as its repetition takes.
+// There are two implementations. Namespaces gives each host a kernel network namespace and forwards its packets through
+// this process, so TCP reacts to faults as it really does. Proxies needs no privileges: hosts are loopback addresses,
+// and connections pass through a TCP proxy that identifies the dialing host by its socket. A proxy cannot lose or
+// reorder data, so it models a lost packet as a retransmission delay.
 //
-// It knows nothing of the product.
-//
-// Files: fabric.go (rules), namespaces.go, proxies.go, link.go (a fast path with only a delay, for benchmarks).
+// Link is a separate fast path with only a delay, for benchmarks. The package does not depend on the product.
 package fabric
 
 import (
@@ -18,9 +16,9 @@ import (
 	"time"
 )
 
-// Rule says what becomes of what one host sends to another. The zero value is a good link.
+// Rule describes the faults of one direction of a link. The zero value is a healthy link.
 type Rule struct {
-	// Cut lets nothing through, and tells nobody.
+	// Cut silently drops everything.
 	Cut bool
 	// Loss and Duplicate are shares of packets, 0 to 1.
 	Loss, Duplicate float64
@@ -28,7 +26,7 @@ type Rule struct {
 	Delay, Jitter time.Duration
 }
 
-// Place is where a daemon of a host listens, what others dial, and how its processes are started.
+// Place holds a daemon's listen address, its advertised address, and the function that starts it on its host.
 type Place struct {
 	Listen, Advertise string
 	Start             func(*exec.Cmd) error
@@ -38,26 +36,26 @@ type Place struct {
 type Network interface {
 	// Kind is "namespaces" or "proxies".
 	Kind() string
-	// Add makes a host, or another place on one that exists.
+	// Add creates a host, or returns another place on an existing one.
 	Add(host string) (Place, error)
-	// Set sets the rule of what from sends to to. Either may be Any.
+	// Set sets the rule for traffic in one direction. Either host may be Any.
 	Set(from, to string, r Rule)
-	// Rate bounds what a host sends, in bytes per second; zero does not.
+	// Rate limits a host's outbound traffic, in bytes per second. Zero removes the limit.
 	Rate(host string, bytesPerSecond int)
-	// Heal makes all links good and fast.
+	// Heal removes all rules and rate limits.
 	Heal()
 	// Close removes the hosts. Their processes must have ended.
 	Close() error
 }
 
 const (
-	// Any stands for each host.
+	// Any matches every host.
 	Any = "*"
 	// Clients is the host of the process that made the network.
 	Clients = "clients"
 )
 
-// rules are the links that are not good.
+// rules holds the rules of the faulty links.
 type rules struct {
 	mu    sync.Mutex
 	links map[[2]string]Rule
@@ -84,7 +82,7 @@ func (r *rules) clear() {
 	clear(r.links)
 }
 
-// between is the sum of what applies to a link.
+// between combines all rules that match a link.
 func (r *rules) between(from, to string) Rule {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,7 +99,7 @@ func (r *rules) between(from, to string) Rule {
 	return sum
 }
 
-// fate is what happens to one packet: how many copies arrive, and after which time each.
+// fate returns the delay of each delivered copy of a packet. It is empty if the packet is lost.
 func (r *rules) fate(from, to string) []time.Duration {
 	rule := r.between(from, to)
 	if rule == (Rule{}) {

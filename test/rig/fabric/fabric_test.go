@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// The test binary is the daemon of a host, too: it answers each line, or dials another one.
+// With one of these variables set, the test binary acts as a host's echo server or as its client.
 const (
 	envServe = "FABRIC_TEST_SERVE"
 	envDial  = "FABRIC_TEST_DIAL"
@@ -58,7 +58,7 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// dial says for each line of its input whether the other host answers one on a fresh connection.
+// dial reports, for each input line, whether the server answers on a new connection.
 func dial(address string) {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		fmt.Println(answers(address, time.Second))
@@ -132,7 +132,7 @@ func newLab(t *testing.T, n Network) *lab {
 	}}
 }
 
-// faultsBite shows each fault at work, and that it is gone afterwards.
+// faultsBite checks that each fault takes effect and can be removed.
 func (l *lab) faultsBite() {
 	expect := func(what string, a, clients bool) {
 		l.Helper()
@@ -184,10 +184,10 @@ func (l *lab) faultsBite() {
 	}
 }
 
-// TestFaultsBiteOverProxies: on loopback, whatever the machine permits.
+// TestFaultsBiteOverProxies needs no privileges.
 func TestFaultsBiteOverProxies(t *testing.T) { newLab(t, NewProxies(1)).faultsBite() }
 
-// TestFaultsBiteInNamespaces runs itself in a network of its own, where it can be made.
+// TestFaultsBiteInNamespaces reruns itself in a private network namespace, if permitted.
 func TestFaultsBiteInNamespaces(t *testing.T) {
 	if !Isolated() {
 		code, err := Isolate("-test.run=^TestFaultsBiteInNamespaces$", "-test.v")
@@ -209,8 +209,7 @@ func TestFaultsBiteInNamespaces(t *testing.T) {
 	newLab(t, n).faultsBite()
 }
 
-// TestPacketsAreReordered: with jitter, the fates of packets are not in the order of their sending; and duplicates
-// come.
+// TestPacketsAreReordered checks that jitter reorders packets and that duplicates occur.
 func TestPacketsAreReordered(t *testing.T) {
 	r := newRules(1)
 	r.set("a", "b", Rule{Delay: time.Millisecond, Jitter: 50 * time.Millisecond, Duplicate: 0.5})

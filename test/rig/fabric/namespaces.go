@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// The range is the one for measurements of networks, which no real host has.
+	// This range is reserved for benchmarks, so no real host uses it.
 	networkPrefix = "198.18.0."
 	device        = "fabric0"
 	deviceMTU     = 9000
@@ -76,7 +76,7 @@ func (n *Namespaces) Add(name string) (Place, error) {
 	return Place{Listen: address, Advertise: address, Start: h.start}, nil
 }
 
-// addHost makes a host. The caller holds mu, or is alone.
+// addHost creates a host. The caller holds mu or has exclusive access.
 func (n *Namespaces) addHost(name string, apart bool) error {
 	last := len(n.hosts) + 1
 	if last > 250 {
@@ -113,7 +113,7 @@ func (n *Namespaces) addHost(name string, apart bool) error {
 	return nil
 }
 
-// onThread runs fn on a thread of its own, since a namespace is a thread's.
+// onThread runs fn on a locked OS thread, because namespaces are per thread.
 func onThread(fn func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -137,7 +137,7 @@ func openTUN(flags uint16) (int, error) {
 	return fd, nil
 }
 
-// openDevice makes the interface of the present namespace and returns its other end.
+// openDevice creates and configures the current namespace's interface, and returns its other end.
 func openDevice(ip netip.Addr) (*os.File, error) {
 	fd, err := openTUN(0)
 	if err != nil {
@@ -208,7 +208,7 @@ func (n *Namespaces) Heal() {
 	}
 }
 
-// Close implements Network. The interfaces go with their files.
+// Close implements Network. Closing a TUN file removes its interface.
 func (n *Namespaces) Close() error {
 	var errs []error
 	n.mu.Lock()
@@ -236,7 +236,7 @@ func (n *Namespaces) read(h *host) {
 	}
 }
 
-// forward takes a packet to where it is addressed, if a link leads there. What is not IPv4 is chatter of interfaces.
+// forward delivers a packet according to the link's rule. It ignores everything but IPv4.
 func (n *Namespaces) forward(from *host, packet []byte) {
 	if len(packet) < 20 || packet[0]>>4 != 4 {
 		return
@@ -266,10 +266,10 @@ func (n *Namespaces) at(ip netip.Addr) *host {
 	return nil
 }
 
-// queued is how many packets wait in front of a slow link; what is more is lost, as at a real one.
+// queued is the queue length of a throttled link. Further packets are dropped, as on a real link.
 const queued = 64
 
-// shaper lets a host's packets out in their order, no faster than its rate.
+// shaper sends a host's packets in order, at a limited rate.
 type shaper struct {
 	out   func([]byte)
 	queue chan []byte
@@ -297,7 +297,7 @@ func (s *shaper) limit(bytesPerSecond int) {
 	}
 }
 
-// send lets a packet out, now or when it is its turn.
+// send forwards a packet immediately, or queues it if the link is throttled.
 func (s *shaper) send(p []byte) {
 	s.mu.Lock()
 	direct := s.mu.limiter == nil && s.mu.waiting == 0
@@ -347,8 +347,8 @@ const isolatedEnv = "FABRIC_ISOLATED"
 // Isolated reports whether Isolate started this process.
 func Isolated() bool { return os.Getenv(isolatedEnv) != "" }
 
-// Isolate runs this program again with network and mounts of its own, waits for it, and returns its exit code. What it
-// makes there is gone when it ends, however it ends. An error means that it could not be started.
+// Isolate reruns this program in private network and mount namespaces, and returns its exit code. The kernel removes
+// its interfaces and mounts when it exits. An error means that it could not be started.
 func Isolate(args ...string) (int, error) {
 	cmd := exec.Command("/proc/self/exe", args...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr

@@ -68,7 +68,7 @@ func (n *Proxies) Add(host string) (Place, error) {
 	if err != nil {
 		return Place{}, fmt.Errorf("host %s: %w", host, err)
 	}
-	// The daemon binds this port after it was let go; the kernel gives out other ones first.
+	// The daemon binds this port after it is closed here. The kernel is unlikely to reuse it in between.
 	behind, err := net.Listen("tcp4", n.ipOf(host)+":0")
 	if err != nil {
 		return Place{}, errors.Join(fmt.Errorf("host %s: %w", host, err), front.Close())
@@ -104,7 +104,7 @@ func (n *Proxies) accept(l net.Listener, host, target string) {
 	}
 }
 
-// dialler names the host that has dialled; an unknown process is nobody's.
+// dialler returns the host that opened a connection, or "" for an unknown process.
 func (n *Proxies) dialler(c net.Conn) string {
 	local, err1 := netip.ParseAddrPort(c.RemoteAddr().String())
 	remote, err2 := netip.ParseAddrPort(c.LocalAddr().String())
@@ -141,7 +141,7 @@ func (n *Proxies) serve(c net.Conn, host, target string) {
 		return
 	}
 	from := n.dialler(c)
-	// A connection over a link that is cut, in either direction, is not made before it is mended.
+	// Hold the connection while the link is cut in either direction.
 	if !n.open(from, host) || !n.open(host, from) {
 		return
 	}
@@ -211,9 +211,9 @@ func (n *Proxies) Close() error {
 }
 
 const (
-	// pieceSize is what a proxy passes on at once.
+	// pieceSize is the size of a proxy's reads.
 	pieceSize = 32 << 10
-	// repetition is what a lost packet costs a connection: the kernel's shortest time-out.
+	// repetition is the delay that a lost packet adds: the kernel's minimum retransmission timeout.
 	repetition = 200 * time.Millisecond
 	// inFlight bounds the pieces that a delayed link holds.
 	inFlight = 64
@@ -224,7 +224,7 @@ type piece struct {
 	due   time.Time
 }
 
-// pipe passes on one direction of a connection, late and paused as the link wants it, and ends both ways at its end.
+// pipe forwards one direction of a connection, with the link's delays. It closes both directions when it ends.
 func (n *Proxies) pipe(from, to string, in, out net.Conn) {
 	late := make(chan piece, inFlight)
 	done := make(chan struct{})
@@ -253,7 +253,7 @@ func (n *Proxies) pipe(from, to string, in, out net.Conn) {
 	_, _ = in.Close(), out.Close()
 }
 
-// lateness is how long a piece takes over a link. A piece that is lost comes with its repetition.
+// lateness returns the delay of one piece, including simulated retransmissions.
 func (n *Proxies) lateness(from, to string) time.Duration {
 	rule := n.rules.between(from, to)
 	rule.Cut = false
@@ -273,7 +273,7 @@ func (n *Proxies) deliver(from, to string, in, out net.Conn, late <-chan piece) 
 	failed := false
 	for p := range late {
 		if failed {
-			continue // the reader must not wait for us
+			continue // keep draining, so that the reader does not block
 		}
 		if wait := time.Until(p.due); wait > 0 {
 			time.Sleep(wait)
@@ -283,14 +283,13 @@ func (n *Proxies) deliver(from, to string, in, out net.Conn, late <-chan piece) 
 				continue
 			}
 		}
-		// What is read from now on goes nowhere; its sender has to learn of it.
+		// Further data cannot be delivered, so close the sender's connection.
 		failed = true
 		_ = in.Close()
 	}
 }
 
-// holder returns which of the processes has the socket with a local and a remote address on loopback; zero when none
-// has.
+// holder returns the process among pids that owns the socket with these addresses, or zero.
 func holder(local, remote netip.AddrPort, pids []int) int {
 	inode := inodeOf(local, remote)
 	if inode == "" {
@@ -333,7 +332,7 @@ func inodeOf(local, remote netip.AddrPort) string {
 	return ""
 }
 
-// kernelAddress is an IPv4 address as the kernel prints it: the bytes as a number of this machine, and the port.
+// kernelAddress formats an address as /proc/net/tcp does: the IP in native byte order, and the port.
 func kernelAddress(a netip.AddrPort) string {
 	b := a.Addr().Unmap().As4()
 	return fmt.Sprintf("%08X:%04X", binary.NativeEndian.Uint32(b[:]), a.Port())

@@ -23,13 +23,13 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// wire is how the harness talks to daemons.
+// wire holds the scheme and the HTTP clients for reaching daemons.
 type wire struct {
 	scheme string
 	calls  *http.Client
-	// brief gives up soon.
+	// brief has a short timeout.
 	brief *http.Client
-	// flags are those of commands.
+	// flags are the matching CLI flags.
 	flags []string
 }
 
@@ -47,14 +47,13 @@ var present atomic.Pointer[wire]
 
 func init() { Plain() }
 
-// Plain makes the harness talk plain HTTP, as it does from the start. Secure makes it use TLS. Both are for the whole
-// process.
+// Plain switches the whole process to plain HTTP, which is the default.
 func Plain() { present.Store(newWire("http", nil)) }
 
-// Secure makes the harness talk TLS with these credentials; see Plain.
+// Secure switches the whole process to TLS with these credentials.
 func Secure(credentials *tls.Config) { present.Store(newWire("https", credentials)) }
 
-// Reach are the flags by which a command reaches controllers.
+// Reach returns the CLI flags for connecting to the given controllers.
 func Reach(addresses ...string) []string {
 	return slices.Concat([]string{"--addr", strings.Join(addresses, ",")}, present.Load().flags)
 }
@@ -207,7 +206,7 @@ func (a *API) Leader(ctx context.Context) (string, error) {
 	return name, err
 }
 
-// QueuesEmpty says which agents hold records that their owners do not have yet.
+// QueuesEmpty returns an error that names each agent with a non-empty ingress queue.
 func (a *API) QueuesEmpty(ctx context.Context) error {
 	members, err := a.Members(ctx)
 	for id, m := range members {
@@ -216,7 +215,7 @@ func (a *API) QueuesEmpty(ctx context.Context) error {
 	return err
 }
 
-// AwaitVoters waits until so many controllers vote, and none is still learning.
+// AwaitVoters waits until there are n voters and no learners.
 func (a *API) AwaitVoters(ctx context.Context, n uint32) error {
 	return Poll(ctx, fmt.Sprintf("%d voters", n), func() error {
 		s, err := a.Status(ctx)

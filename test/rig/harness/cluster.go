@@ -1,11 +1,7 @@
-// Package harness runs a real cluster for tests and for the demo: separate processes on loopback, real
-// disks, real signals, producers and consumers that keep a ledger, and watchers that look for two owners.
+// Package harness runs a real cluster for tests, benchmarks and demos: separate processes on loopback, real disks and
+// real signals. Producers and consumers keep a ledger of records, and watchers check for duplicate owners.
 //
-// It knows the product by its binaries and its API only; it calls nothing of the daemons' insides.
-//
-// Files: process.go (one daemon), cluster.go (controllers and agents, and their binaries), client.go (API calls over
-// all addresses), fault.go (fault points), ledger.go (what was acknowledged and delivered), load.go (producers and
-// consumers), owners.go (two-owner check), tls.go (certificates), etcd.go (an etcd for what stands on one).
+// It uses the product only through its binaries and its API.
 package harness
 
 import (
@@ -32,9 +28,9 @@ type Options struct {
 	Dir string
 	// Release and Faults are the two binaries. Faults may be empty when no fault point is used.
 	Release, Faults string
-	// Controllers is how many there are; zero is 3.
+	// Controllers is the number of controllers; zero means 3.
 	Controllers int
-	// Etcd are the URLs of an etcd that keeps the log; without them the controllers do.
+	// Etcd holds the URLs of an etcd backend. If it is empty, the controllers use Raft.
 	Etcd []string
 	// ControllerArgs and AgentArgs are added to every command line.
 	ControllerArgs, AgentArgs []string
@@ -43,9 +39,9 @@ type Options struct {
 	Secured bool
 	// Debug makes each daemon serve profiles at its Process.Debug.
 	Debug bool
-	// FaultsFor says which processes run the binary with fault points; nil is none.
+	// FaultsFor selects the processes that run the binary with fault points; nil selects none.
 	FaultsFor func(name string) bool
-	// Place says where a process runs, as far as that is not a free loopback address and a folder of Dir.
+	// Place overrides a process's default placement, which is a free loopback address and a directory in Dir.
 	Place func(name string) (Placement, error)
 }
 
@@ -54,7 +50,7 @@ type Placement struct {
 	// Listen is what it binds and Advertise what others dial.
 	Listen, Advertise string
 	DataDir           string
-	// Start starts its process; nil is the plain way.
+	// Start starts the process; nil means exec.Cmd.Start.
 	Start func(*exec.Cmd) error
 }
 
@@ -124,7 +120,7 @@ func (c *Cluster) place(name string) (p Placement, err error) {
 	return p, err
 }
 
-// where are the arguments that say where a daemon runs.
+// where returns a daemon's address and directory flags.
 func where(p *Process) []string {
 	args := []string{"--listen", p.Listen, "--data-dir", p.DataDir}
 	if p.Listen != p.Address {
@@ -136,7 +132,7 @@ func where(p *Process) []string {
 	return args
 }
 
-// finds are the arguments by which a controller finds the others.
+// finds returns the flags with which a controller finds its peers or etcd.
 func (c *Cluster) finds(flag string, others []string) []string {
 	if len(c.Etcd) > 0 {
 		return []string{"--backend", "etcd", "--etcd-endpoints", strings.Join(c.Etcd, ",")}
@@ -154,7 +150,7 @@ func (c *Cluster) ControllerAddresses() []string { return Addresses(c.Controller
 // AgentAddresses lists the agents' addresses.
 func (c *Cluster) AgentAddresses() []string { return Addresses(c.Agents) }
 
-// Addresses are those that others dial.
+// Addresses returns the advertised addresses of processes.
 func Addresses(ps []*Process) (out []string) {
 	for _, p := range ps {
 		out = append(out, p.Address)
@@ -253,8 +249,8 @@ func (c *Cluster) CLI(ctx context.Context, args ...string) (string, error) {
 	return string(text), err
 }
 
-// OneState waits until some controllers are at one revision, and returns the state that all of them have there. That
-// they differ is an error.
+// OneState waits until the controllers are at the same revision, and returns it with their state hash. Different hashes
+// are an error.
 func OneState(ctx context.Context, controllers []*Process) (revision uint64, hash string, err error) {
 	err = Poll(ctx, "the controllers have one state", func() (err error) {
 		revision, hash, err = stateOf(ctx, controllers)
@@ -265,7 +261,7 @@ func OneState(ctx context.Context, controllers []*Process) (revision uint64, has
 
 func stateOf(ctx context.Context, controllers []*Process) (revision uint64, hash string, err error) {
 	answers := make([]*planev1.GetControllerStateResponse, len(controllers))
-	g, gctx := errgroup.WithContext(ctx) // at once: the state may be changing
+	g, gctx := errgroup.WithContext(ctx) // concurrently, because the state may be changing
 	for i, p := range controllers {
 		g.Go(func() (err error) {
 			answers[i], err = ClientsOf(p.Address).GetControllerState(gctx,
@@ -290,7 +286,7 @@ func stateOf(ctx context.Context, controllers []*Process) (revision uint64, hash
 	return first.GetRevision(), first.GetStateHash(), err
 }
 
-// Logs are the ends of all daemons' logs, for a test that has failed.
+// Logs returns the tail of each daemon's log.
 func (c *Cluster) Logs() string {
 	var out strings.Builder
 	for _, p := range slices.Concat(c.Controllers, c.Agents) {
@@ -325,7 +321,7 @@ func (c *Cluster) Process(name string) *Process {
 	return nil
 }
 
-// Stop ends all daemons: agents first. It returns what did not end in time.
+// Stop stops the agents and then the controllers. The error names those that did not stop in time.
 func (c *Cluster) Stop() error {
 	var errs []error
 	for _, list := range [][]*Process{c.Agents, c.Controllers} {
@@ -349,10 +345,10 @@ func (c *Cluster) KillAll() {
 
 type fatalError struct{ error }
 
-// Fatal marks an error that polling can't mend.
+// Fatal wraps an error so that Poll stops retrying.
 func Fatal(err error) error { return fatalError{err} }
 
-// Check is nil when something is as it should be; otherwise the error says how it is.
+// Check returns nil if ok, and the formatted error otherwise.
 func Check(ok bool, format string, args ...any) error {
 	if ok {
 		return nil
@@ -360,7 +356,7 @@ func Check(ok bool, format string, args ...any) error {
 	return fmt.Errorf(format, args...)
 }
 
-// Poll calls fn until it returns nil, a Fatal error, or ctx ends; then the last error tells why.
+// Poll calls fn until it returns nil or a Fatal error, or ctx ends. On timeout it reports fn's last error.
 func Poll(ctx context.Context, what string, fn func() error) error {
 	for {
 		err := fn()
@@ -377,8 +373,8 @@ func Poll(ctx context.Context, what string, fn func() error) error {
 	}
 }
 
-// Main runs a package's tests with binaries that are built once for all: release, and faults, which has fault points,
-// unless it is nil. The environment may name them (make cluster does).
+// Main builds the release binary and, unless faults is nil, the one with fault points, and then runs a package's tests.
+// See Build for using prebuilt binaries.
 func Main(m interface{ Run() int }, release, faults *string) int {
 	dir, err := os.MkdirTemp("", "naradctl-plane-test-")
 	if err == nil {
@@ -411,7 +407,7 @@ func Build(dir, tag string) (string, error) {
 	return binary, nil
 }
 
-// Binaries makes paths of files absolute; empty ones are left out.
+// Binaries makes each non-empty path absolute and checks that it exists.
 func Binaries(paths ...*string) error {
 	for _, p := range paths {
 		if *p == "" {

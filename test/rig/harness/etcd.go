@@ -15,22 +15,21 @@ import (
 	"time"
 )
 
-// Etcd is an etcd cluster on loopback, for what stands on one. Each member is a process that can be killed and started
-// again, or held by a signal.
+// Etcd is an etcd cluster on loopback. Each member is a process that can be killed, paused and restarted.
 type Etcd struct {
 	Members []*Process
 	// Endpoints are the members' URLs for clients.
 	Endpoints []string
-	// Certificates are the files of the members' own ones, with AutoTLS.
+	// Certificates are the paths of the members' self-signed certificates, with AutoTLS.
 	Certificates []string
 	health       *http.Client
 }
 
-// AutoTLS among the arguments has each member serve TLS with a certificate that it makes itself.
+// AutoTLS is the argument that makes each member serve TLS with a self-signed certificate.
 const AutoTLS = "--auto-tls"
 
-// BuildEtcd makes the server, unless it is there, and returns its path. It comes from a module of its own,
-// test/bench/rivals. CLUSTER_TEST_ETCD names a server to use instead.
+// BuildEtcd builds the server from the module test/bench/rivals if necessary, and returns its path. CLUSTER_TEST_ETCD
+// names a server to use instead.
 func BuildEtcd() (string, error) {
 	if binary := os.Getenv("CLUSTER_TEST_ETCD"); binary != "" {
 		return binary, nil
@@ -44,7 +43,7 @@ func BuildEtcd() (string, error) {
 	if err := os.MkdirAll(filepath.Dir(bin), 0o755); err != nil {
 		return "", err
 	}
-	// The tests of several packages may want it at once.
+	// Tests of several packages may build it concurrently.
 	lock, err := os.Create(bin + ".lock")
 	if err != nil {
 		return "", err
@@ -63,7 +62,7 @@ func BuildEtcd() (string, error) {
 
 // StartEtcd runs n members in dir, and waits until all of them have a leader. args are added to every command line.
 func StartEtcd(ctx context.Context, binary, dir string, n int, args ...string) (*Etcd, error) {
-	// Whether a member is well is not worth a check of who it is.
+	// Health checks do not need to verify the server's certificate.
 	c := &Etcd{health: &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}}}
@@ -98,7 +97,7 @@ func StartEtcd(ctx context.Context, binary, dir string, n int, args ...string) (
 	return c, nil
 }
 
-// WaitHealthy waits until all members that run serve, which they do once they know a leader.
+// WaitHealthy waits until the members are healthy, which requires a leader.
 func (c *Etcd) WaitHealthy(ctx context.Context) error {
 	for i, m := range c.Members {
 		if err := m.waitFor(ctx, c.health, c.Endpoints[i]+"/health?exclude=NOSPACE"); err != nil {

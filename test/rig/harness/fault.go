@@ -14,7 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/faults"
 )
 
-// Arm is a fault to come in one process.
+// Arm describes a fault to inject into one process.
 type Arm = faults.Arm
 
 // ArmFault arms a fault in a process, which must run the binary with fault points.
@@ -31,7 +31,7 @@ func DisarmFaults(ctx context.Context, p *Process) error {
 	return debugFaults(ctx, p, http.MethodDelete, nil)
 }
 
-// SetClock makes a process's wall clock differ from the machine's. Its binary must be one whose clock can be set.
+// SetClock offsets a process's wall clock. It needs the binary that test/cluster/chaos/clock.sh builds.
 func SetClock(ctx context.Context, p *Process, by time.Duration) error {
 	body, err := json.Marshal(map[string]int64{"wall_step_seconds": int64(by / time.Second)})
 	if err != nil {
@@ -58,8 +58,8 @@ func debugFaults(ctx context.Context, p *Process, method string, body []byte) er
 	return nil
 }
 
-// Struck reads the first event that an armed fault recorded; os.ErrNotExist when it has not struck. The process may
-// be about to write the event; until its line is whole, the fault has not struck.
+// Struck returns the first event that an armed fault recorded. It returns os.ErrNotExist until a complete line has been
+// written.
 func Struck(record string) (faults.Event, error) {
 	var e faults.Event
 	b, err := os.ReadFile(record)

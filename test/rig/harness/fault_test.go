@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The process that a fault strikes writes its event while somebody looks for it.
+// Struck may read the file while the process is still writing the event.
 func TestStruckReadsWholeEvents(t *testing.T) {
 	record := filepath.Join(t.TempDir(), "kill.json")
 	line := `{"point":"move.file_staged","index":3}` + "\n"

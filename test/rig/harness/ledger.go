@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// headerSize is what each record's value begins with: the producer's number and the record's.
+// headerSize is the size of the header of each value: a producer id and a sequence number.
 const headerSize = 12
 
 // Ledger knows every record that was acknowledged and every delivery. It is safe for concurrent use.
@@ -38,7 +38,7 @@ func (a *account) missing(seq uint64) bool {
 	return a.acked[seq] && a.delivered[seq] == 0 && !a.taken[seq]
 }
 
-// flow tells whether a topic's consumers make progress.
+// flow tracks the delivery progress of one topic.
 type flow struct {
 	outstanding int
 	since       time.Time
@@ -103,8 +103,7 @@ func (l *Ledger) ProduceFailed(why string) {
 	l.mu.failed = append(l.mu.failed, why)
 }
 
-// TakenAway notes that the only disk with a topic's record was taken away, by the head of the record's value: it need
-// not be delivered any more.
+// TakenAway excuses a record whose only copy the test destroyed. value must contain the record's header.
 func (l *Ledger) TakenAway(topic string, value []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,7 +120,7 @@ func (l *Ledger) TakenAway(topic string, value []byte) {
 	a.taken[seq] = true
 }
 
-// find returns whose record a value is, and its number; nil when nobody's.
+// find returns the producer and the sequence number of a value, or nil if it is unknown.
 func (l *Ledger) find(value []byte) (*account, uint64) {
 	if len(value) < headerSize {
 		return nil, 0
@@ -135,7 +134,7 @@ func (l *Ledger) find(value []byte) (*account, uint64) {
 	return a, seq
 }
 
-// Delivered notes a delivery by the head of its value.
+// Delivered records the delivery of a value.
 func (l *Ledger) Delivered(value []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -156,16 +155,15 @@ func (l *Ledger) Delivered(value []byte) {
 	a.delivered[seq]++
 }
 
-// Measured is what clients have felt for a while.
+// Measured holds the latencies that clients saw during an interval.
 type Measured struct {
-	// Produce is how long each request took that was acknowledged.
+	// Produce has the latency of each acknowledged request.
 	Produce []time.Duration
-	// ConsumeGap is the longest time in which a topic's consumers got nothing while there was something.
+	// ConsumeGap is the longest time without a delivery while a topic had undelivered records.
 	ConsumeGap time.Duration
 }
 
-// Measure returns what was measured since it was called last, and begins anew: latencies and gaps from before are
-// forgotten, records are not.
+// Measure returns the latencies since the previous call, and resets them. The record accounts are kept.
 func (l *Ledger) Measure() Measured {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -178,7 +176,7 @@ func (l *Ledger) Measure() Measured {
 	return m
 }
 
-// gap is the longest one, the present one included.
+// gap returns the longest delivery gap, including the current one.
 func (f *flow) gap() time.Duration {
 	if f.outstanding == 0 {
 		return f.maxGap
@@ -197,7 +195,7 @@ func (l *Ledger) Outstanding() int {
 	return n
 }
 
-// of returns a ledger of a topic's acknowledged records that should still be there, none of which is delivered.
+// of returns a new ledger with a topic's acknowledged and unexcused records, all undelivered.
 func (l *Ledger) of(topic string) *Ledger {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -213,8 +211,8 @@ func (l *Ledger) of(topic string) *Ledger {
 	return out
 }
 
-// AuditCopy reads a topic that follows another, once the producers of that one have ended, until it has found every
-// record that was acknowledged there.
+// AuditCopy consumes a following topic until it has seen every record acknowledged in its parent. The parent's
+// producers must have stopped.
 func (l *Load) AuditCopy(ctx context.Context, topic, follower string) (Tally, error) {
 	audit := NewLoad(l.Ledger.of(topic), *l.agents.Load())
 	reading, stop := context.WithCancel(ctx)
@@ -230,7 +228,7 @@ func (l *Load) AuditCopy(ctx context.Context, topic, follower string) (Tally, er
 // Tally is the ledger's sum.
 type Tally struct {
 	Acknowledged, Delivered, Lost, Duplicates int
-	// Taken are those that were not delivered because their disk was taken away.
+	// Taken counts undelivered records that TakenAway excused.
 	Taken int
 	// Unknown are deliveries of records that nobody produced.
 	Unknown       int
@@ -242,7 +240,7 @@ type Tally struct {
 	FirstLost []string
 }
 
-// Faults says what no fault of processes, disks or links excuses.
+// Faults returns the violations that no injected fault can excuse.
 func (t Tally) Faults() (out []string) {
 	if t.Acknowledged == 0 {
 		out = append(out, "nothing was acknowledged: this has shown nothing")
@@ -257,7 +255,7 @@ func (t Tally) Faults() (out []string) {
 	return out
 }
 
-// Refused says that requests to produce failed, which they may only when all agents can't be reached.
+// Refused reports failed produce requests. They are acceptable only if all agents were unreachable.
 func (t Tally) Refused() []string {
 	if len(t.ProduceFailed) == 0 {
 		return nil
@@ -271,7 +269,7 @@ func (l *Ledger) Tally() Tally {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t := Tally{Unknown: l.mu.unknown, ProduceFailed: slices.Clone(l.mu.failed)}
-	for _, f := range l.mu.topics { // before the count, for which deliveries wait
+	for _, f := range l.mu.topics { // read the gaps first, because counting blocks deliveries
 		t.ConsumeGapMax = max(t.ConsumeGapMax, f.gap())
 	}
 	for id, a := range l.mu.producers {
@@ -302,7 +300,7 @@ func (l *Ledger) Tally() Tally {
 	return t
 }
 
-// Quantile returns the q-quantile of ds, 0 ≤ q ≤ 1; zero of nothing.
+// Quantile returns the q-quantile of ds for 0 ≤ q ≤ 1, or zero if ds is empty.
 func Quantile(ds []time.Duration, q float64) time.Duration {
 	if len(ds) == 0 {
 		return 0

@@ -45,16 +45,15 @@ type Producer struct {
 	Topic string
 	// Batch is the number of records of a request; Size that of a value, at least 12 bytes.
 	Batch, Size int
-	// Pause is the wait between requests; Every instead is the time from the begin of one to that of the next, when
-	// they are faster than that.
+	// Pause is the wait between requests. Every is an alternative: the minimum interval between their starts.
 	Pause, Every time.Duration
-	// Keys is how many keys there are, in turn; zero sends none.
+	// Keys is the number of keys to cycle through; zero sends none.
 	Keys uint64
-	// Records bounds the records; zero goes on until StopProducers.
+	// Records limits the number of records; with zero the producer runs until StopProducers.
 	Records uint64
 	// Start is the index of the first agent to try.
 	Start int
-	// Patient waits where an agent has no room for now, as its answer asks for. Otherwise that is a failure, too.
+	// Patient retries after backpressure, with the delay that the agent asks for, instead of counting a failure.
 	Patient bool
 }
 
@@ -76,7 +75,7 @@ func (l *Load) produce(ctx context.Context, p Producer) {
 		for i := range n {
 			r := &nodev1.ProduceRecord{Value: Value(block[int(i)*p.Size:int(i+1)*p.Size:int(i+1)*p.Size], id, seq+i)}
 			if p.Keys > 0 {
-				// Which partition is large in docs/bad-day.md follows from them.
+				// The partition sizes in docs/bad-day.md depend on these keys.
 				r.Key = fmt.Appendf(nil, "fill-%d", (seq+i)%p.Keys)
 			}
 			req.Records = append(req.Records, r)
@@ -103,7 +102,7 @@ func (l *Load) produce(ctx context.Context, p Producer) {
 	}
 }
 
-// sendPatiently is send, again and again as long as agents ask for patience if patient.
+// sendPatiently calls send. If patient is set, it retries as long as the error has a retry delay.
 func (l *Load) sendPatiently(ctx context.Context, agent int, req *nodev1.ProduceRequest, patient bool) (int, error) {
 	for {
 		next, err := l.send(ctx, agent, req)
@@ -137,7 +136,7 @@ func (l *Load) send(ctx context.Context, agent int, req *nodev1.ProduceRequest) 
 	return agent, last
 }
 
-// Consume runs a consumer of a topic until ctx ends or StopConsumers is called.
+// Consume runs a consumer of a topic until ctx ends.
 func (l *Load) Consume(ctx context.Context, topic, group string, start int) {
 	l.consumers.Go(func() {
 		agent := start
@@ -169,7 +168,7 @@ func (l *Load) consumeOnce(ctx context.Context, address, topic, group string) er
 	if len(receipts) == 0 {
 		return nil
 	}
-	// A receipt that is refused means another delivery, which the ledger counts.
+	// A refused receipt causes a redelivery, which the ledger counts.
 	_, err = data.Ack(attempt, &nodev1.AckRequest{Topic: topic, Receipts: receipts})
 	return err
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/history"
 )
 
-// Owners follows the watch streams of all controllers and checks their promises, those of a watch, and that every
-// controller names the same owner for an epoch.
+// Owners watches all controllers. It checks the watch guarantees, and that they agree on the owner of each epoch.
 type Owners struct {
 	wg      sync.WaitGroup
 	watches history.Watches
@@ -102,7 +101,7 @@ func (o *Owners) note(address string, changes []*planev1.Change) {
 	}
 }
 
-// content is what a revision changes, alike on every stream.
+// content encodes a delta deterministically, for comparison between streams.
 func content(d *planev1.Delta) string {
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(d)
 	if err != nil {
@@ -111,7 +110,7 @@ func content(d *planev1.Delta) string {
 	return string(b)
 }
 
-// Violations returns what broke a promise so far.
+// Violations returns the violations so far.
 func (o *Owners) Violations() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

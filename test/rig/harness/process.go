@@ -41,11 +41,11 @@ type Process struct {
 	last     atomic.Pointer[run]
 }
 
-// run is one life of a process.
+// run is one execution of a process.
 type run struct {
 	cmd  *exec.Cmd
 	done chan struct{}
-	err  error // once it is done
+	err  error // valid once done is closed
 }
 
 func (r *run) over() bool {
@@ -84,7 +84,7 @@ func (p *Process) Start() error {
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, contextVariable+"=") })
 	cmd.Env = append(cmd.Env, p.Env...)
 	cmd.Stdout, cmd.Stderr = logFile, logFile
-	// A process group of its own: Ctrl-C at the terminal is the harness's to handle.
+	// Use a separate process group, so that Ctrl-C reaches only the harness.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	spawn := p.Spawn
 	if spawn == nil {
@@ -103,7 +103,7 @@ func (p *Process) Start() error {
 	return nil
 }
 
-// Partition is where an agent has its copy of a partition.
+// Partition returns the directory of an agent's copy of a log partition.
 func (p *Process) Partition(topicID uint64, index uint32) string {
 	return filepath.Join(p.DataDir, "store", "partitions", fmt.Sprint(topicID), fmt.Sprint(index))
 }
@@ -140,7 +140,7 @@ func (p *Process) Done() <-chan struct{} {
 	return never
 }
 
-// Err is how the last run ended; nil after exit code 0 and while it runs.
+// Err returns the last run's exit error. It is nil while the process runs and after exit code 0.
 func (p *Process) Err() error {
 	if r := p.last.Load(); r != nil && r.over() {
 		return r.err
@@ -176,7 +176,7 @@ func (p *Process) Kill() error {
 	return nil
 }
 
-// Stop asks the process to end by SIGTERM, and kills it after a grace.
+// Stop sends SIGTERM, and kills the process after the grace period.
 func (p *Process) Stop(grace time.Duration) error {
 	r := p.last.Load()
 	if r == nil {
@@ -210,9 +210,8 @@ func (p *Process) LogTail(n int64) string {
 	return string(b)
 }
 
-// Suspend stops a process as if its whole host were suspended: when the returned function has it go on, its monotonic
-// clock has not counted the time, and its wall clock has. Only time.Time sees that; timers and the kernel's own clocks
-// count on.
+// Suspend simulates a host suspend. After resume, the process's wall clock has advanced but its monotonic clock has
+// not. This affects only time.Time values, not timers or the kernel's clocks.
 func (p *Process) Suspend() (resume func() error, err error) {
 	at, err := epochOf(p.Binary)
 	if err != nil {
@@ -227,7 +226,7 @@ func (p *Process) Suspend() (resume func() error, err error) {
 	}, nil
 }
 
-// epochOf is where a Go program keeps the moment from which its monotonic times count.
+// epochOf returns the address of the variable from which a Go binary counts monotonic time.
 func epochOf(binary string) (int64, error) {
 	f, err := elf.Open(binary)
 	if err != nil {
@@ -246,7 +245,7 @@ func epochOf(binary string) (int64, error) {
 	return 0, fmt.Errorf("%s does not say where its clock begins", binary)
 }
 
-// later moves the number at an address of a process that is stopped.
+// later adds a duration to the integer at an address in a stopped process.
 func later(pid int, at int64, by time.Duration) error {
 	f, err := os.OpenFile(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR, 0)
 	if err != nil {

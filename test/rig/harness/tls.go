@@ -15,13 +15,13 @@ import (
 	"time"
 )
 
-// Authority signs the certificates of a cluster on loopback.
+// Authority is the CA of a test cluster.
 type Authority struct {
 	Cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// NewAuthority makes an authority.
+// NewAuthority creates a self-signed CA.
 func NewAuthority(name string) (*Authority, error) {
 	cert, key, err := sign(&x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
@@ -57,7 +57,7 @@ func (a *Authority) Issue(dir, name string, changes ...func(*x509.Certificate)) 
 	return tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key}, err
 }
 
-// Trust writes the certificates of authorities to ca.pem in a directory, and returns them as a pool.
+// Trust writes CA certificates to ca.pem in dir, and returns them as a pool.
 func Trust(dir string, authorities ...*Authority) (*x509.CertPool, error) {
 	pool, ders := x509.NewCertPool(), [][]byte(nil)
 	for _, a := range authorities {
@@ -67,14 +67,14 @@ func Trust(dir string, authorities ...*Authority) (*x509.CertPool, error) {
 	return pool, writePEM(filepath.Join(dir, "ca.pem"), "CERTIFICATE", ders...)
 }
 
-// TLSArgs are the arguments of a daemon that uses the files of a directory.
+// TLSArgs returns the daemon flags for the TLS files in dir.
 func TLSArgs(dir string) []string {
 	return []string{"--tls-cert", filepath.Join(dir, "cert.pem"), "--tls-key", filepath.Join(dir, "key.pem"),
 		"--tls-ca", filepath.Join(dir, "ca.pem")}
 }
 
-// SecureWith makes an authority and one certificate that all parts share, turns the harness to TLS with it, as Secure
-// does, Reach included, and returns the arguments of daemons.
+// SecureWith creates a CA and one shared certificate, switches the harness and Reach to TLS, and returns the daemon
+// flags.
 func SecureWith(dir string, changes ...func(*x509.Certificate)) ([]string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
@@ -103,14 +103,14 @@ func writePEM(path, kind string, ders ...[]byte) error {
 	for _, der := range ders {
 		b = append(b, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})...)
 	}
-	// Whoever reads a pair again must not find half of it.
+	// Replace the file atomically, because daemons reload it.
 	if err := os.WriteFile(path+".new", b, 0o600); err != nil {
 		return err
 	}
 	return os.Rename(path+".new", path)
 }
 
-// sign makes a certificate of a template, signed by an authority, or by itself without one.
+// sign signs a template with a CA, or self-signs it if by is nil.
 func sign(template *x509.Certificate, by *Authority) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -1,17 +1,14 @@
-// Package history records what callers were told, of a simulated cluster or a real one, and judges whether it can be
-// true.
+// Package history records and checks the histories that clients of a simulated or real cluster observe.
 //
-// Watches hold each stream of changes against what a watch promises, and the streams against each other.
+// Watches checks each change stream against the watch guarantees and against the other streams.
 //
-// Assignments are what callers did with the assignments of partitions. Porcupine says whether all of it can have
-// happened one after the other, each operation at some instant between its call and its return. An assignment is a
-// register: owner, target, move, and an epoch that each change raises. It is read, and changed by compare-and-swap: a
-// target is set where owner, target and epoch are as expected, a move is cancelled or flipped where it is current. An
-// operation whose outcome is unknown may take effect at any later instant, or never. A refusal that names the
-// assignment is a read. It does not know who may write: refusals without an assignment are not judged, and the rules of
-// a flip (grants, nonces) are the business of others.
+// Assignments checks operations on assignments for linearizability, with Porcupine. The model is a register of owner,
+// target, move and an epoch that each change increments. Writes are compare-and-swap: setting a target requires the
+// expected owner, target and epoch, and a cancel or flip requires the current move. An operation with an unknown
+// outcome may take effect at any later time, or never. A refusal that returns the assignment counts as a read. Other
+// refusals, and the preconditions of a flip (grants, nonces), are not checked.
 //
-// Times come from the caller, virtual or real.
+// The caller supplies all times, which may be virtual.
 package history
 
 import (
@@ -32,20 +29,20 @@ type Assignments struct {
 	ops    map[string][]*Pending
 }
 
-// Pending is an operation that was called. Without a further word its outcome is unknown.
+// Pending is an invoked operation. Its outcome is unknown until Done, Refused or Drop is called.
 type Pending struct {
 	r       *Assignments
 	op      porcupine.Operation
 	dropped bool
 }
 
-// NewAssignments returns an empty recorder. Closed says that everything that changes owner, target or move is recorded;
-// otherwise others may change them at any time, and only epochs tell what is newer.
+// NewAssignments returns an empty recorder. Set closed if every change of owner, target or move is recorded. Otherwise
+// unrecorded writers may interleave, and only epochs order the values.
 func NewAssignments(closed bool) *Assignments {
 	return &Assignments{closed: closed, ops: map[string][]*Pending{}}
 }
 
-// Call records that o was called on a partition. Of times, only the order matters.
+// Call records the invocation of o on a partition. Only the order of times matters.
 func (r *Assignments) Call(partition string, o Op, at time.Duration) *Pending {
 	p := &Pending{
 		r: r, op: porcupine.Operation{Input: o, Output: answer{unknown: true}, Call: int64(at), Return: math.MaxInt64},
@@ -56,10 +53,10 @@ func (r *Assignments) Call(partition string, o Op, at time.Duration) *Pending {
 	return p
 }
 
-// Done records that the operation took effect, or has before, and left seen behind.
+// Done records that the operation succeeded, possibly as a duplicate, and returned seen.
 func (p *Pending) Done(seen Value, at time.Duration) { p.end(answer{seen: seen}, at) }
 
-// Refused records that the operation changed nothing where seen was found.
+// Refused records that the operation changed nothing and returned seen.
 func (p *Pending) Refused(seen Value, at time.Duration) { p.end(answer{refused: true, seen: seen}, at) }
 
 func (p *Pending) end(a answer, at time.Duration) {
@@ -68,7 +65,7 @@ func (p *Pending) end(a answer, at time.Duration) {
 	p.op.Output, p.op.Return = a, int64(at)
 }
 
-// Drop takes back an operation that certainly had no effect and told nothing.
+// Drop removes an operation that had no effect and returned no value.
 func (p *Pending) Drop() {
 	p.r.mu.Lock()
 	defer p.r.mu.Unlock()
@@ -93,8 +90,8 @@ func (r *Assignments) Len() (all, unknown int) {
 	return all, unknown
 }
 
-// Check says of each partition whose history is not linearizable which; and how many of them could not be decided
-// within limit, which is zero for as long as it takes.
+// Check describes each partition whose history is not linearizable, and counts those that could not be decided within
+// limit. Zero means no limit.
 func (r *Assignments) Check(limit time.Duration) (faults []string, undecided int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -118,7 +115,7 @@ func (r *Assignments) Check(limit time.Duration) (faults []string, undecided int
 				all = append(all, p.op)
 			}
 		}
-		// Mostly, what is unknown never took effect: then it need not be tried everywhere.
+		// Operations with unknown outcomes rarely took effect, so try the cheaper history without them first.
 		if porcupine.CheckOperationsTimeout(m, known, limit) == porcupine.Ok {
 			continue
 		}
@@ -133,7 +130,7 @@ func (r *Assignments) Check(limit time.Duration) (faults []string, undecided int
 	return faults, undecided
 }
 
-// shortest describes the end of the shortest beginning of a history that is not linearizable.
+// shortest describes the last operations of the shortest prefix that is not linearizable.
 func shortest(m porcupine.Model, ops []porcupine.Operation) string {
 	ends := make([]int64, 0, len(ops))
 	for _, o := range ops {
@@ -196,21 +193,19 @@ type Kind uint8
 
 // The kinds.
 const (
-	// Read changes nothing. Everything that is answered with the assignment and leaves owner, target and move alone is
-	// one.
+	// Read is any operation that returns the assignment without changing its owner, target or move.
 	Read Kind = iota
-	// SetTarget makes To the target where owner, target and epoch are those of Expect; of whatever is there if that is
-	// zero.
+	// SetTarget sets the target to To if owner, target and epoch match Expect, or unconditionally if Expect is zero.
 	SetTarget
-	// Cancel takes the target away where the move is Move, or any for zero.
+	// Cancel clears the target if the current move is Move. Zero matches any move.
 	Cancel
-	// Flip makes the target the owner where the move is Move.
+	// Flip makes the target the owner if the current move is Move.
 	Flip
-	// Forget makes To the owner where that is Expect's, and takes the target away where that is the same node.
+	// Forget removes the node Expect.Owner: To replaces it as the owner, and it is cleared as the target.
 	Forget
 )
 
-// Op is what is asked for.
+// Op is the input of an operation.
 type Op struct {
 	Kind   Kind
 	Expect Value
@@ -244,7 +239,7 @@ func (v Value) String() string {
 	return fmt.Sprintf("%s->%s(%d)@%d", v.Owner, v.Target, v.Move, v.Epoch)
 }
 
-// answer is how an operation ended.
+// answer is the output of an operation.
 type answer struct {
 	unknown bool
 	// refused says that it changed nothing.
@@ -263,10 +258,10 @@ func (a answer) String() string {
 	return a.seen.String()
 }
 
-// anyMove is the move of a target that somebody set without learning of it.
+// anyMove stands for the id of a move whose creator never received it.
 const anyMove = ^uint64(0)
 
-// register is what is known of the assignment at an instant. The zero value knows nothing. Its epoch is a lower bound.
+// register is the model's state. The zero value is an unknown assignment. Its epoch is a lower bound.
 type register struct {
 	Value
 	known bool
@@ -275,7 +270,7 @@ type register struct {
 // apply returns the register after o, and whether o took effect.
 func (r register) apply(o Op) (register, bool) {
 	if !r.known {
-		return r, o.Kind != SetTarget // nothing can be said
+		return r, o.Kind != SetTarget // the state stays unknown
 	}
 	moving := r.Target != ""
 	next := r
@@ -299,8 +294,8 @@ func (r register) apply(o Op) (register, bool) {
 	return next, true
 }
 
-// sees returns the register after somebody was shown v; false if it can't have been v. Unless closed, writers that are
-// not recorded may have changed it since.
+// sees returns the register after a client observed v, or false if that is impossible. Unless closed, unrecorded
+// writers may have changed the assignment.
 func (r register) sees(v Value, closed bool) (register, bool) {
 	switch {
 	case !r.known:
@@ -329,11 +324,11 @@ func model(closed bool) porcupine.Model {
 				if a.seen.Target != o.To || r.known && a.seen.Epoch <= r.Epoch {
 					return false, r
 				}
-				if !closed { // the owner may be another than the last one seen
+				if !closed { // an unrecorded writer may have changed the owner
 					return true, register{Value: a.seen, known: true}
 				}
 			case o.Kind == SetTarget:
-				// Whoever is not recorded may have made it as expected.
+				// An unrecorded writer may have produced the expected value.
 				if r.known && (r.Epoch > o.Expect.Epoch || a.seen.Epoch != o.Expect.Epoch+1) {
 					return false, r
 				}
@@ -344,10 +339,10 @@ func model(closed bool) porcupine.Model {
 					return false, r
 				}
 			}
-			// A move that is over already is cancelled or flipped by an answer alone.
+			// Cancelling or flipping a finished move succeeds without a change.
 			next, took := r.apply(o)
 			next, ok := next.sees(a.seen, closed)
-			if !ok && took && r.Move == anyMove { // the target's move is another than this one
+			if !ok && took && r.Move == anyMove { // the unknown move id may differ from o.Move
 				next, ok = r.sees(a.seen, closed)
 			}
 			return ok, next

@@ -12,7 +12,7 @@ var (
 	b3 = Value{Owner: "b", Epoch: 3}
 )
 
-// step is one operation: its end is left out when nobody learned of it.
+// step is one operation. seen is nil if its outcome is unknown.
 type step struct {
 	o        Op
 	from, to int
@@ -52,7 +52,7 @@ func TestHistories(t *testing.T) {
 	for name, c := range map[string]struct {
 		steps []step
 		bad   bool
-		// open says that it is judged otherwise when not all writers are recorded.
+		// open is set if the result is the opposite when unrecorded writers are allowed.
 		open bool
 	}{
 		"in order":   {steps: append(begin, read(6, 7, b3))},
@@ -134,7 +134,7 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// TestFaultNamesTheRead has the report end with the operation that can't be.
+// TestFaultNamesTheRead checks that the report ends with the offending operation.
 func TestFaultNamesTheRead(t *testing.T) {
 	r := NewAssignments(true)
 	r.Call("t/0", Op{}, at(0)).Done(a1, at(1))

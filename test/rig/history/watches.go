@@ -6,17 +6,17 @@ import (
 	"sync"
 )
 
-// What a watch promises.
+// The guarantees of a watch.
 const (
 	Ordered      = "ordered"      // revisions never go back within a stream
 	Unique       = "unique"       // no revision comes twice within a stream
-	Atomic       = "atomic"       // a revision comes whole, in one message, and alike on every stream
-	Reliable     = "reliable"     // no revision between two that came is left out
-	Resumable    = "resumable"    // a stream that is resumed after a revision goes on with the next one
-	Bookmarkable = "bookmarkable" // what is told to be passed, by progress or a snapshot, came before it or is in it
+	Atomic       = "atomic"       // a revision arrives in one message and is the same on every stream
+	Reliable     = "reliable"     // no revision is skipped
+	Resumable    = "resumable"    // a resumed stream continues with the next revision
+	Bookmarkable = "bookmarkable" // a bookmark or snapshot covers every revision up to its own
 )
 
-// Violation is a promise that was broken.
+// Violation is a broken guarantee.
 type Violation struct {
 	Promise string
 	Stream  string
@@ -28,9 +28,8 @@ func (v Violation) String() string {
 	return fmt.Sprintf("watch is not %s: %s: %s", v.Promise, v.Stream, v.Text)
 }
 
-// Watches collects streams that show the same changes, those with the same filter. It is safe for concurrent use; each
-// Stream belongs to one goroutine. Revisions that were missed show when the streams are compared: Check does that. Call
-// it at the end. The zero value is ready.
+// Watches collects streams that have the same filter. Call Check at the end to find skipped revisions by comparing
+// them. The zero value is ready. It is safe for concurrent use, but each Stream belongs to one goroutine.
 type Watches struct {
 	mu struct {
 		sync.Mutex
@@ -41,10 +40,10 @@ type Watches struct {
 	}
 }
 
-// span says that a stream showed everything above after, up to upTo.
+// span is a range of revisions, (after, upTo], that a stream claims to have delivered completely.
 type span struct {
 	after, upTo uint64
-	// begun is why the first revision above after may not be left out.
+	// begun is the guarantee that is violated if the span's first revision is missing.
 	begun string
 	seen  []uint64
 }
@@ -53,7 +52,7 @@ type span struct {
 type Stream struct {
 	log  *Watches
 	name string
-	// at is the position: everything up to it was shown.
+	// at is the revision up to which everything was delivered.
 	at      uint64
 	partial bool
 	partRev uint64
@@ -69,15 +68,15 @@ func (l *Watches) Stream(name string) *Stream {
 	return s
 }
 
-// Commit tells the content of a revision from elsewhere than a stream, such as the state machine. A revision without
-// content for the watchers is not to be told.
+// Commit records a revision's content from an authoritative source, such as the state machine. Omit revisions that
+// watchers do not see.
 func (l *Watches) Commit(rev uint64, content string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.content("the state", rev, content)
 }
 
-// content notes or compares; the lock is held.
+// content records a revision's content, or compares it with the recorded one. The caller holds mu.
 func (l *Watches) content(stream string, rev uint64, content string) {
 	if l.mu.history == nil {
 		l.mu.history = map[uint64]string{}
@@ -93,7 +92,7 @@ func (l *Watches) violate(stream, promise, format string, args ...any) {
 	l.mu.violations = append(l.mu.violations, Violation{promise, stream, fmt.Sprintf(format, args...)})
 }
 
-// Open begins a connection that goes on after a revision; zero asks for a snapshot.
+// Open records a connection that resumes after a revision; zero requests a snapshot.
 func (s *Stream) Open(after uint64) {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
@@ -108,10 +107,10 @@ func (s *Stream) Open(after uint64) {
 	s.begin(Resumable)
 }
 
-// begin begins a span at the position.
+// begin starts a span at the current position.
 func (s *Stream) begin(why string) {
 	if n := len(s.spans); n > 0 && s.spans[n-1].upTo == s.at && why == Resumable {
-		return // the last one goes on
+		return // the last span continues
 	}
 	s.spans = append(s.spans, span{after: s.at, upTo: s.at, begun: why})
 }
@@ -135,7 +134,7 @@ func (s *Stream) Snapshot(rev uint64, first, last bool) {
 	}
 }
 
-// Delta takes a revision. content is what it changes, in a form that is alike on every stream.
+// Delta records a revision. content must encode its changes identically on every stream.
 func (s *Stream) Delta(rev uint64, content string) {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
@@ -158,7 +157,7 @@ func (s *Stream) Delta(rev uint64, content string) {
 	x.seen, x.upTo, s.at = append(x.seen, rev), rev, rev
 }
 
-// Progress takes a bookmark: everything up to rev was shown.
+// Progress records a bookmark: everything up to rev was delivered.
 func (s *Stream) Progress(rev uint64) {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
@@ -176,7 +175,7 @@ func (s *Stream) Progress(rev uint64) {
 	s.spans[len(s.spans)-1].upTo, s.at = rev, rev
 }
 
-// Check compares the streams with what all of them showed, and returns every violation.
+// Check compares each stream with the union of all streams, and returns every violation.
 func (l *Watches) Check() []Violation {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -2,8 +2,7 @@ package history
 
 import "testing"
 
-// TestEachPromiseCanBeBroken: streams that break one promise each, and the name that comes out; and streams that break
-// none.
+// TestEachPromiseCanBeBroken checks that each violated guarantee is reported by name, and that valid streams pass.
 func TestEachPromiseCanBeBroken(t *testing.T) {
 	for _, tt := range []struct {
 		name, want string

@@ -1,14 +1,14 @@
-// Package memdisk is a disk in memory, for code that takes a vfs.FS and tests within one process. For processes there
-// is package mounts.
+// Package memdisk is an in-memory disk for in-process tests of code that takes a vfs.FS. For separate processes, use
+// package mounts.
 //
-// Above it is a page cache as Linux has one. A sync that fails says so once: the pages stay readable, count as written,
-// and are not, so that later syncs succeed without them and a power cut takes them away. What was not synced when a
-// process died is readable for the next one, and as lost after a power cut.
+// It models the Linux page cache. A failed sync is reported once and marks its pages clean: they stay readable, later
+// syncs succeed without writing them, and a power cut loses them. Unsynced data survives a process restart, but not a
+// later power cut.
 //
-// Directories are those of a file system with a journal: their entries are durable after the next sync that succeeds.
-// After the restart of a process they count as durable.
+// Directories behave as on a journaling file system: entries are durable after the next successful sync, and also after
+// a process restart.
 //
-// It is safe for concurrent use, and replays: nothing in it is left to chance or to the order of maps.
+// It is deterministic and safe for concurrent use.
 package memdisk
 
 import (
@@ -27,23 +27,22 @@ import (
 // FS is the file system.
 type FS struct {
 	vfs.FS
-	// Fail is asked at each sync of a file, and says why it fails; nil is a good disk. Set it before the first use.
+	// Fail returns the error for each sync of a file; nil means no faults. Set it before the first use.
 	Fail func(path string) error
-	// Page is how many bytes are written together; 4 KiB unless it is set before the first use. Small ones suit small
-	// files.
+	// Page is the page size, 4 KiB by default. Set it before the first use.
 	Page int64
 
 	mem *vfs.MemFS
 	mu  sync.Mutex
-	// inodes has the files of which pages are readable and not on the disk, but for those that mem knows of.
+	// inodes tracks pages that are readable but not on disk, in addition to the unsynced data that mem tracks.
 	inodes map[string]*inode
 }
 
-// inode is one file's pages, by number, that are not on the disk as they can be read.
+// inode holds a file's pages whose cached content differs from the disk, by page number.
 type inode struct{ behind map[int64]*page }
 
 type page struct {
-	// disk is what the disk has.
+	// disk is the page's content on disk.
 	disk []byte
 	// dirty says that the next sync writes the page.
 	dirty bool
@@ -54,14 +53,14 @@ func New(mem *vfs.MemFS) *FS {
 	return &FS{FS: mem, Page: 4 << 10, mem: mem, inodes: map[string]*inode{}}
 }
 
-// next is the same disk with another content.
+// next returns a file system with the same settings over mem.
 func (f *FS) next(mem *vfs.MemFS) *FS {
 	out := New(mem)
 	out.Fail, out.Page = f.Fail, f.Page
 	return out
 }
 
-// PowerCut returns what the disk has. cut says what becomes of the writes that no sync was asked for; nil loses them.
+// PowerCut returns the file system after a power cut. cut decides which unsynced writes survive; nil loses them all.
 func (f *FS) PowerCut(cut func(*vfs.MemFS) *vfs.MemFS) *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -88,7 +87,7 @@ func settled(mem *vfs.MemFS) *vfs.MemFS {
 	return mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(0, 0))})
 }
 
-// revert gives a file the pages that the disk has.
+// revert restores a file's pages to their content on disk.
 func (in *inode) revert(mem *vfs.MemFS, path string, pageSize int64) error {
 	size := int64(len(content(mem, path)))
 	if size == 0 || len(in.behind) == 0 {
@@ -111,8 +110,7 @@ func (in *inode) revert(mem *vfs.MemFS, path string, pageSize int64) error {
 	return errors.Join(err, w.Close())
 }
 
-// Restart returns what a new process finds when the one before was killed: everything that was written. What was not
-// synced still is not.
+// Restart returns the file system after a process kill. All writes are readable, and unsynced ones remain unsynced.
 func (f *FS) Restart() *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -126,7 +124,7 @@ func (f *FS) Restart() *FS {
 	return out
 }
 
-// fall notes the pages that are not on the disk as they are in memory.
+// fall records the pages whose cached content differs from the disk.
 func (in *inode) fall(now, disk []byte, pageSize int, dirty bool) {
 	for at := 0; at < len(now); at += pageSize {
 		n := int64(at / pageSize)
@@ -319,7 +317,7 @@ func (f *File) sync(do func() error) error {
 	return nil
 }
 
-// Lose does to the file what a sync does that fails.
+// Lose applies the effect of a failed sync: the file's dirty pages are marked clean without being written.
 func (f *File) Lose() {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

@@ -1,9 +1,9 @@
-// Package memgroup is a consensus group in one process for tests of what stands on consensus.Backend: the
-// members share a log in memory, and the test decides who leads, what is committed, and who is cut off.
+// Package memgroup is an in-process consensus.Backend for testing its callers. The members share one log in memory, and
+// the test decides which member leads, when entries commit, and which members lag.
 //
-// It is no consensus: there is no vote and no disk. What it keeps are the contract's rules that callers
-// rely on: one order for all, proposals at the leader only, unknown outcomes where a proposal was not
-// committed in time, barriers that wait for what is committed, and a new term's first entry.
+// There are no elections and no disk, but it keeps the contract that callers rely on: a total order, proposals only at
+// the leader, unknown outcomes for proposals that do not commit in time, barriers that wait for committed entries, and
+// a first entry in each term.
 //
 // All methods are safe for concurrent use.
 package memgroup
@@ -133,7 +133,7 @@ func (g *Group) Held() int {
 	return len(g.mu.log) - g.mu.committed
 }
 
-// Holds says whether a command with text in it is in the log and not committed.
+// Holds reports whether an uncommitted command contains text.
 func (g *Group) Holds(text string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -142,7 +142,7 @@ func (g *Group) Holds(text string) bool {
 	})
 }
 
-// SetActive says whether the leader hears of a member.
+// SetActive sets whether the leader reports member i as active.
 func (g *Group) SetActive(i int, active bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -161,7 +161,7 @@ func (g *Group) CatchUp(id consensus.ID) {
 	g.mu.ready[id] = true
 }
 
-// Lag keeps member i from applying, as a slow follower; Catch lets it go on.
+// Lag stops member i from applying entries until Catch is called.
 func (g *Group) Lag(i int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -432,7 +432,7 @@ func Must(tb testing.TB, err error) {
 	}
 }
 
-// OK is Must for the group's test and a call, whatever else was answered.
+// OK is Must for calls that also return a value.
 func (g *Group) OK(_ any, err error) {
 	g.tb.Helper()
 	Must(g.tb, err)

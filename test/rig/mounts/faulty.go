@@ -1,13 +1,11 @@
-// Package mounts has disks that get worse below whatever uses files: daemons, databases, the operating system's own
-// calls. They are mounted, which needs the rights to do so. Code that takes a vfs.FS is tried on package memdisk, which
-// needs none and can be replayed.
+// Package mounts provides mounted file systems with faults, for testing daemons and databases. Mounting needs
+// privileges. For code that takes a vfs.FS, package memdisk needs none and is deterministic.
 //
-// Mount shows a directory a second time through a disk that is full, slow or unable to sync when it is told to, or
-// loses its power: a FUSE file system in the test's process (faulty.go). NewSmall is one that gets full (small.go).
-// NewThin loses what is written while it is full, and the page cache above it is the kernel's (thin.go): it shows that
-// the two others, and memdisk, are like the real thing.
+// Mount is a FUSE overlay that can be full, be slow, fail syncs or lose power. NewSmall is a small tmpfs that really
+// fills up. NewThin is ext4 on a thin device that loses writes while it is full; it uses the kernel's page cache, and
+// so validates the models in Mount and memdisk.
 //
-// It knows nothing of the product.
+// The package does not depend on the product.
 package mounts
 
 import (
@@ -26,13 +24,13 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// Faults says what is wrong with a disk. The zero value is a good one.
+// Faults selects a disk's faults. The zero value is a healthy disk.
 type Faults struct {
-	// Full refuses whatever needs space, and reports that none is left.
+	// Full fails every operation that needs space with ENOSPC.
 	Full bool
 	// SyncFails refuses every sync.
 	SyncFails bool
-	// SyncFailsOnceIn refuses one of so many syncs; none when it is zero.
+	// SyncFailsOnceIn fails every nth sync; zero disables it.
 	SyncFailsOnceIn uint64
 	// SyncDelay is added to each sync.
 	SyncDelay time.Duration
@@ -76,7 +74,7 @@ func Mount(dir, mountpoint string) (*FS, error) {
 	return f, nil
 }
 
-// Unavailable says why nothing can be mounted here; nil when it can.
+// Unavailable returns the reason why FUSE cannot be mounted here, or nil.
 func Unavailable() error {
 	dir, err := os.MkdirTemp("", "faultfs-")
 	if err != nil {
@@ -91,7 +89,7 @@ func Unavailable() error {
 	return f.Unmount()
 }
 
-// Set replaces what is wrong. Syncs that wait go on waiting.
+// Set replaces the faults. It does not wake syncs that are already delayed.
 func (f *FS) Set(x Faults) { f.faults.Store(&x) }
 
 // Hang blocks all syncs until it is called with false. It is independent of Set.
@@ -100,7 +98,7 @@ func (f *FS) Hang(on bool) { f.hung.Store(on) }
 // Unmount ends the file system. Nothing may be open in it.
 func (f *FS) Unmount() error { return f.server.Unmount() }
 
-// room refuses what needs space.
+// room returns ENOSPC while the disk is full.
 func (f *FS) room() syscall.Errno {
 	if f.faults.Load().Full {
 		return syscall.ENOSPC
@@ -108,7 +106,7 @@ func (f *FS) room() syscall.Errno {
 	return 0
 }
 
-// sync waits, and refuses. A signal does not end it, as on a local disk: programs rely on that.
+// sync applies the sync faults. As on a local disk, signals do not interrupt it; programs rely on that.
 func (f *FS) sync() syscall.Errno {
 	for f.hung.Load() {
 		time.Sleep(10 * time.Millisecond)
@@ -128,7 +126,7 @@ type node struct {
 
 var _ fs.NodeWrapChilder = (*node)(nil)
 
-// WrapChild gives what is below the same faults.
+// WrapChild applies the same faults to child nodes.
 func (n *node) WrapChild(_ context.Context, ops fs.InodeEmbedder) fs.InodeEmbedder {
 	if l, ok := ops.(*fs.LoopbackNode); ok {
 		return &node{LoopbackNode: l, fs: n.fs}
@@ -188,15 +186,15 @@ func (n *node) Setattr(ctx context.Context, h fs.FileHandle, in *fuse.SetAttrIn,
 	return errno
 }
 
-// file is an open file. Its reads and writes do not pass this process by.
+// file is an open file. Passthrough is disabled, so that all its I/O goes through this process.
 type file struct {
 	*fs.LoopbackFile
 	fs    *FS
 	cache *cache
-	heard int // how many of the cache's failures were told
+	heard int // the number of the cache's sync failures that this handle has reported
 }
 
-// open gives what the library has opened the faults of its disk.
+// open wraps a loopback file handle with fault injection.
 func (f *FS) open(h fs.FileHandle, errno syscall.Errno) (fs.FileHandle, syscall.Errno) {
 	l, ok := h.(*fs.LoopbackFile)
 	if !ok || errno != 0 {
@@ -246,7 +244,7 @@ func (h *file) Fsync(ctx context.Context, flags uint32) syscall.Errno {
 	})
 }
 
-// directory is what the library's handle of an open directory does.
+// directory is the method set of go-fuse's directory handle.
 type directory interface {
 	fs.FileReaddirenter
 	fs.FileReleasedirer
@@ -269,17 +267,17 @@ func (d *dir) Fsyncdir(ctx context.Context, flags uint32) syscall.Errno {
 // pageSize is how many bytes are written to the disk together.
 const pageSize = 4096
 
-// cache is one file's part of the page cache: what the disk has where something else can be read. As on Linux, pages
-// whose sync failed stay readable and count as written, so that later syncs succeed without them.
+// cache models one file's page cache: it keeps the on-disk content of pages that differ from the readable content. As
+// on Linux, a failed sync marks its pages clean, so they stay readable and later syncs succeed without them.
 type cache struct {
 	ino   uint64
 	users int // open handles; guarded by the file system's mutex
 
 	mu sync.Mutex
-	// f is open for as long as the file is known here, so that its number is not given to another one.
+	// f keeps the file open, so that its inode number is not reused.
 	f           *os.File
-	dirty, lost map[int64][]byte // by number of the page; nil where the file had none
-	// failures is how often a sync has failed. Each handle hears of it once.
+	dirty, lost map[int64][]byte // on-disk content by page number; nil for new pages
+	// failures counts failed syncs. Each handle reports a failure once.
 	failures int
 }
 
@@ -306,7 +304,7 @@ func (f *FS) use(fd int) (*cache, int, error) {
 	return c, c.failures, nil
 }
 
-// leave is the end of use. What the disk lacks is remembered.
+// leave undoes use. The cache is kept while it has unwritten pages.
 func (f *FS) leave(c *cache) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -319,7 +317,7 @@ func (f *FS) leave(c *cache) error {
 	return c.f.Close()
 }
 
-// touch notes what the disk has where something is about to be written.
+// touch saves the on-disk content of the pages that a write is about to change.
 func (c *cache) touch(off int64, n int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -362,7 +360,7 @@ func (c *cache) sync(heard *int, do func() syscall.Errno) syscall.Errno {
 	return errno
 }
 
-// truncate takes away what the disk has beyond size.
+// truncate cuts the saved pages to the file's new size.
 func (c *cache) truncate(size int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -373,7 +371,7 @@ func (c *cache) truncate(size int64) {
 	}
 }
 
-// cut leaves what the disk has.
+// cut reverts the file to its on-disk content.
 func (c *cache) cut() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -382,7 +380,7 @@ func (c *cache) cut() error {
 		return err
 	}
 	for p, disk := range c.lost {
-		c.dirty[p] = disk // it is the older one
+		c.dirty[p] = disk // the lost page's saved content is older
 	}
 	for p, disk := range c.dirty {
 		b := make([]byte, max(0, min(pageSize, fi.Size()-p*pageSize)))
@@ -396,7 +394,7 @@ func (c *cache) cut() error {
 	return nil
 }
 
-// PowerCut takes away what no sync has brought to the disk; files keep their names and sizes. Nobody may use them.
+// PowerCut discards all unsynced writes; files keep their names and sizes. No file may be in use.
 func (f *FS) PowerCut() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -404,7 +402,7 @@ func (f *FS) PowerCut() error {
 		if err := c.cut(); err != nil {
 			return fmt.Errorf("power cut: %w", err)
 		}
-		if c.users == 0 { // the kernel may tell late that a file was closed
+		if c.users == 0 { // the kernel may report a close late
 			delete(f.caches, ino)
 			if err := c.f.Close(); err != nil {
 				return fmt.Errorf("power cut: %w", err)

@@ -36,7 +36,7 @@ func write(at, name string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// TestFaultsBite: each fault is seen by who writes, and is gone when it is taken back.
+// TestFaultsBite checks that a writer sees each fault, and no longer sees it once it is removed.
 func TestFaultsBite(t *testing.T) {
 	f, at := mount(t)
 	if f == nil {
@@ -91,8 +91,8 @@ func TestFaultsBite(t *testing.T) {
 	}
 }
 
-// TestPowerCut: what a sync failed to write can be read until the power is cut, and later syncs do not bring it back
-// unless it is written again.
+// TestPowerCut checks that data whose sync failed stays readable until a power cut, and is then lost unless it was
+// rewritten.
 func TestPowerCut(t *testing.T) {
 	f, at := mount(t)
 	if f == nil {
@@ -166,7 +166,7 @@ func TestSignalsDoNotEndASync(t *testing.T) {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		tid <- syscall.Gettid()
-		synced <- syscall.Fdatasync(int(open.Fd())) // the call itself: (*os.File).Sync tries again
+		synced <- syscall.Fdatasync(int(open.Fd())) // (*os.File).Sync would retry on EINTR
 	}()
 	id := <-tid
 	for {
@@ -177,7 +177,7 @@ func TestSignalsDoNotEndASync(t *testing.T) {
 			}
 			return
 		case <-time.After(time.Millisecond):
-			// The runtime sends this one itself, whenever it likes.
+			// The Go runtime sends SIGURG at any time, for preemption.
 			if err := syscall.Tgkill(os.Getpid(), id, syscall.SIGURG); err != nil {
 				t.Fatal(err)
 			}

@@ -39,7 +39,7 @@ func newSmall(t testing.TB, size int64) (*Small, error) {
 	return &Small{dir, t}, nil
 }
 
-// Fill leaves nothing free. Again, it takes what has become free since.
+// Fill uses up all free space. It can be called repeatedly.
 func (s *Small) Fill() {
 	s.t.Helper()
 	f, err := os.OpenFile(s.ballast(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)

@@ -11,12 +11,12 @@ import (
 	"testing"
 )
 
-// Thin is a real file system, with the kernel's own page cache, on a disk that promises more room than it has. While it
-// is full, what is written to new places of it is lost, as on a disk that fails.
+// Thin is ext4 on a thin-provisioned loop device. While the backing store is full, writes to unallocated blocks fail
+// below the kernel's page cache, as on a failing disk.
 type Thin struct {
 	// Dir is where it is mounted.
 	Dir string
-	// Small has what there is of the disk.
+	// Small is the backing store.
 	*Small
 	device string
 }
@@ -51,7 +51,7 @@ func (t *Thin) mount() error {
 	if err := errors.Join(f.Truncate(thinSize), f.Close()); err != nil {
 		return err
 	}
-	// Without a journal: it would be lost, too, and the file system would refuse everything.
+	// Disable the journal, because a failed journal write would make the file system refuse everything.
 	if _, err := run("mkfs.ext4", "-q", "-O", "^has_journal", "-E", "lazy_itable_init=0", image); err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func run(name string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// PowerCut forgets what only the page cache has. Nothing may be open.
+// PowerCut drops the page cache by remounting. No file may be open.
 func (t *Thin) PowerCut() {
 	t.t.Helper()
 	if err := errors.Join(syscall.Unmount(t.Dir, 0), syscall.Mount(t.device, t.Dir, "ext4", 0, "")); err != nil {

@@ -1,25 +1,24 @@
-// Package must is for programs that are a story, such as demos and measurements: each step has to succeed, and the
-// first that does not ends the story. Do and Get say so beside the step, and Catch is where the story ends. It works
-// within one goroutine.
+// Package must shortens error handling in sequential programs such as demos and benchmarks. Do and Get panic on an
+// error, and Catch recovers it in the same goroutine.
 package must
 
-// failure is what a step ends the story with.
+// failure is the panic value of Do.
 type failure struct{ error }
 
-// Do ends the story when there is an error.
+// Do panics if err is not nil.
 func Do(err error) {
 	if err != nil {
 		panic(failure{err})
 	}
 }
 
-// Get returns v, or ends the story like Do.
+// Get returns v, or panics like Do.
 func Get[T any](v T, err error) T {
 	Do(err)
 	return v
 }
 
-// Catch tells a story, and returns what ended it.
+// Catch runs a function and returns the error with which Do or Get panicked, if any.
 func Catch(story func()) (err error) {
 	defer func() {
 		switch r := recover().(type) {

@@ -1,5 +1,4 @@
-// Package steps is what the tests of a step function share: events that are written as text, and the table of
-// transitions as people read it.
+// Package steps has helpers for testing state machines: a text form for events, and a Markdown transition table.
 package steps
 
 import (
@@ -12,9 +11,8 @@ import (
 	"time"
 )
 
-// Event reads a line such as "Begun inc=3 missing=100 at=5s": the name of one of events, and keys with which names of
-// its fields begin. A flag has no value, a field without a key is as in events, and at, of which every event may have
-// one, is when it happens.
+// Event parses a line such as "Begun inc=3 missing=100 at=5s". The first word selects one of events, which supplies the
+// defaults. Each key is a prefix of a field name, and booleans need no value. "at" is the event's time.
 func Event[E any](t *testing.T, line string, name func(E) string, events ...E) (e E, at time.Duration) {
 	t.Helper()
 	words := strings.Fields(line)
@@ -62,7 +60,7 @@ func Row[P fmt.Stringer](from P, event string, to []P, why string) string {
 	return fmt.Sprintf("| %s | %s | %s | %s |\n", from, event, strings.Join(next, ", "), why)
 }
 
-// Table keeps testdata/transitions.md equal to rows, which are the code's. REWRITE=1 writes it.
+// Table checks that testdata/transitions.md matches rows. With REWRITE=1 it updates the file.
 func Table(t *testing.T, rows ...string) {
 	t.Helper()
 	const path = "testdata/transitions.md"

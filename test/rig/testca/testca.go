@@ -31,7 +31,7 @@ func New(t *testing.T) *CA {
 	return &CA{a, filepath.Join(dir, "ca.pem")}
 }
 
-// Reissue writes a certificate for loopback, with a serial number, over what files named before.
+// Reissue overwrites files with a new loopback certificate that has the given serial number.
 func (a *CA) Reissue(t *testing.T, files config.TLS, serial int64, changes ...func(*x509.Certificate)) {
 	t.Helper()
 	changes = append(changes, func(c *x509.Certificate) { c.SerialNumber = big.NewInt(serial) })
