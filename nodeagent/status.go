@@ -119,7 +119,7 @@ func (a *Agent) measure() (measurement, error) {
 	m.down = a.partitionsDown(owned, copies)
 	for _, c := range copies {
 		switch {
-		case a.isUnlisted(c), c.Place == store.Quarantined:
+		case a.isUnlisted(c), c.Place == store.Quarantined && !a.holds.settled(c):
 			m.quarantined++
 		case c.Place == store.Active && owned[c.Partition]:
 			m.sizes[c.Partition] = extent{c.Bytes, c.HWM}
