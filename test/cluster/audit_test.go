@@ -81,6 +81,20 @@ func TestAuditRepairsSilentDamageOfStagedData(t *testing.T) {
 	e.wants(0, "300 intact records", "cluster", "partition", "verify", "orders/0")
 }
 
+// The log takes two steps. An audit that started again would die at the same point once more.
+func TestAuditResumesAfterACrash(t *testing.T) {
+	e := start(t, 1, 2, patient...)
+	topic := e.topic("orders", 1)
+	e.fill("orders", 80<<20)
+	from, to := e.way("orders", 0)
+	advanced := e.arm(from, faults.AuditAdvanced, "kill", 0)
+	e.armNext(from, faults.AuditAdvanced, 0)
+	move := e.begin("orders", 0, to)
+	e.diesAt(from, advanced)
+	e.auditIs(move, planev1.AuditState_AUDIT_STATE_PASSED)
+	e.reclaimed(topic, 0)
+}
+
 func TestDrainWaitsForTheAudit(t *testing.T) {
 	e := startWithRecords(t, 2)
 	e.does("cluster", "settings", "set", "reclaim_after=1h")
@@ -120,7 +134,9 @@ func TestRemediesForAFailedAuditOfADirectory(t *testing.T) {
 			e := start(t, 1, 0, patient...)
 			e.pause()
 			driver := filepath.Join(t.TempDir(), "files.yaml")
-			commands := "start: test -e \"{directory}\"/table || echo original > \"{directory}\"/table\nstop: 'true'\n"
+			const table = `"{directory}"/table`
+			commands := "version: echo 1\nstop: 'true'\ncheck: 'true'\n" +
+				"start: test -e " + table + " || echo original > " + table + "\n"
 			e.must(os.WriteFile(driver, []byte(commands), 0o600))
 			dirs := map[string]string{"agent-1": t.TempDir(), "agent-2": t.TempDir()}
 			for name, dir := range dirs {
@@ -153,7 +169,7 @@ func TestRemediesForAFailedAuditOfADirectory(t *testing.T) {
 				e.does(append(e.advice(replace, "DIRECTORY", restored), "--yes")...)
 				e.moved("files", 0, from)
 			} else {
-				e.follow(problem.GetText())
+				e.does(append(e.advice(problem.GetText()), "--yes")...)
 			}
 			problem.resolved()
 		})

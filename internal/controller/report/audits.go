@@ -34,7 +34,8 @@ func (s status) checkAudits() {
 			p := wire.PartitionFromProto(problem.GetPartition())
 			subject := fmt.Sprintf("the audit of the move of %s from %s to %s",
 				s.Name(p), n.ID, problem.GetDestination())
-			discard := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s", s.Name(p), n.ID)
+			discard := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s --copy %d",
+				s.Name(p), n.ID, problem.GetIdentity())
 			kept := "the source's copy is kept in " + cmp.Or(problem.GetDirectory(), "its store")
 			if !problem.GetFailed() {
 				s.note("warning: %s has stalled and is being retried: %s; %s until the audit passes, or until %q",

@@ -1,0 +1,23 @@
+package nodeagent
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer"
+)
+
+// Running and failed audits hold a drain. Stalled ones must not, and must not crowd out failures.
+func TestAuditReportCountsNoStalledAudits(t *testing.T) {
+	pending := transfer.Marker{Audit: cluster.AuditPending}
+	audits := append(slices.Repeat([]transfer.OpenAudit{{Marker: pending, Stalled: "the owner is dead"}}, 20),
+		transfer.OpenAudit{Marker: pending},
+		transfer.OpenAudit{Marker: transfer.Marker{Audit: cluster.AuditFailed, AuditDetail: "f: differs"}})
+	report := AuditReport(audits)
+	problems := report.GetProblems()
+	if report.GetRunning() != 1 || report.GetFailed() != 1 || len(problems) != maxAuditProblems ||
+		problems[0].GetDetail() != "f: differs" || problems[1].GetFailed() {
+		t.Errorf("the report is %v", report)
+	}
+}
