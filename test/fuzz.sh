@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Fuzzes every target for a time and says how long each ran: fuzz.sh [TIME [PATTERN]], such as fuzz.sh 60s 'FuzzFrame|FuzzState'.
-# What is found stays in the package's testdata/fuzz, where go test finds it again.
+# fuzz.sh [TIME [PATTERN]] fuzzes each matching target, for example fuzz.sh 60s 'FuzzFrame|FuzzState'.
+# Failing inputs are saved in the package's testdata/fuzz, where go test replays them.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 time=${1:-60s} pattern=${2:-.} go=${GO:-go} failed=0 total=0
@@ -8,10 +8,10 @@ while IFS=: read -r file line; do
   target=$(sed -E 's/func (Fuzz[A-Za-z0-9]+)\(.*/\1/' <<<"$line")
   grep -qE "$pattern" <<<"$target" || continue
   package=./$(dirname "$file") log=$(mktemp) began=$SECONDS
-  # Making interesting inputs small would take most of the time; what fails is still made small.
+  # Limit minimization, which would otherwise take most of the time.
   nice -n 19 "$go" test -run='^$' -fuzz="^$target\$" -fuzztime="$time" -fuzzminimizetime=50x -parallel="${PARALLEL:-2}" "$package" >"$log" 2>&1
   status=$?
-  # The fuzzer calls it a failure when its own time is up in the middle of something; a real one leaves its input, or a trace.
+  # The fuzzer can report its own deadline as a failure. A real failure leaves an input or a stack trace.
   if [ $status -ne 0 ] && grep -q '^ *context deadline exceeded$' "$log" && ! grep -qE 'Failing input|panic|goroutine ' "$log"; then
     status=0
   fi

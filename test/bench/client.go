@@ -14,31 +14,31 @@ import (
 )
 
 const (
-	// clientMiB is what the topic holds, in all, whose drain clients see.
+	// clientMiB is the total size of the drained topic.
 	clientMiB = 2048
-	// clientDrains is how many nodes are drained of each kind.
+	// clientDrains is the number of drains of each kind.
 	clientDrains = 3
-	// settled is how long nothing moves before clients are measured without a move.
+	// settled is the quiet time before each measurement.
 	settled = time.Second
 )
 
-// felt is what clients saw, in several parts.
+// felt holds client latencies from several measurement intervals.
 type felt struct {
 	produce []time.Duration // of all requests
-	gaps    []time.Duration // the longest of each part
+	gaps    []time.Duration // the longest of each interval
 }
 
 func (f *felt) add(m harness.Measured) {
 	f.produce, f.gaps = append(f.produce, m.Produce...), append(f.gaps, m.ConsumeGap)
 }
 
-// drainKind is a way to drain, and what clients saw of it.
+// drainKind is a drain's rate limit, its goals and its results.
 type drainKind struct {
 	name string
 	// rate limits what each of the two destinations copies, in bytes per second.
 	rate         uint64
 	produce, gap goal
-	// still is without a move, bare beside a bare loop that copies the same files as fast.
+	// Latencies without a move, during a bare copy of the same files at the same rate, and during the drain.
 	still, bare, drain felt
 	freezes            []time.Duration // the longest of each drain
 	moves              int
@@ -46,14 +46,13 @@ type drainKind struct {
 	took               time.Duration
 }
 
-// clients measures produce latency and the longest gap of consumers while nodes with a third of the data are drained.
-// Each drain is compared with as much time without a move, right after it, since what else the machine does may change,
-// and with a bare loop that copies the same files as fast, right before it: what that costs clients is the disk's,
-// whoever copies.
+// clients measures produce latency and the longest consumer gap while a node with a third of the data is drained. Each
+// drain has two baselines, measured close to it because the machine's load varies: an equally long interval without a
+// move, and a bare copy of the same files, which shows the cost that is due to the disk.
 func clients(ctx context.Context, e *env, c *harness.Cluster) {
 	t := must.Get(c.API.CreateTopic(ctx, "served", 9))
 	must.Do(c.API.AwaitOpen(ctx, "served"))
-	// Consumers first work off what was filled in.
+	// Let the consumers work off the backlog first.
 	ledger := harness.NewLedger()
 	consuming, end := context.WithCancel(ctx)
 	defer end()
@@ -94,8 +93,7 @@ func clients(ctx context.Context, e *env, c *harness.Cluster) {
 	}
 }
 
-// drainOnce measures without a move, beside a bare copy, and while a node is drained, and puts the next one in its
-// place.
+// drainOnce measures one drain and its two baselines, and then replaces the drained node.
 func (e *env) drainOnce(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, node int, k *drainKind) {
 	leaving, next := fmt.Sprintf("agent-%d", node), fmt.Sprintf("agent-%d", node+1)
 	before := must.Get(c.API.Assignments(ctx, "served"))
@@ -134,7 +132,7 @@ func (e *env) drainOnce(ctx context.Context, c *harness.Cluster, ledger *harness
 	part("still", &k.still, func() { backoff.Sleep(ctx, k.took/time.Duration(len(k.freezes))) })
 }
 
-// replace gives a new node what one that was drained had before.
+// replace adds a node and gives it the partitions that a drained node had.
 func replace(ctx context.Context, c *harness.Cluster, before []*planev1.Assignment, left, next string) {
 	var unlimited uint64
 	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{RebalancePaused: new(true), CopyRatePerNode: &unlimited}))
@@ -182,7 +180,7 @@ func decommission(ctx context.Context, c *harness.Cluster, node string) {
 	must.Do(harness.Poll(ctx, node+" owns nothing", func() error {
 		members, err := c.API.Members(ctx)
 		if err == nil && members[node].GetOwned() > 0 {
-			backoff.Sleep(ctx, 200*time.Millisecond) // each look costs the leader a pass over all partitions
+			backoff.Sleep(ctx, 200*time.Millisecond) // each poll makes the leader scan all partitions
 			err = fmt.Errorf("it owns %d", members[node].GetOwned())
 		}
 		return err

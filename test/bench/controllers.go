@@ -17,7 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// leaders kills the leader again and again and measures until the next proposal succeeds.
+// leaders measures the time from killing the leader to the next successful proposal.
 func leaders(ctx context.Context, e *env, c *harness.Cluster) {
 	const election = time.Second // the default of election_ticks and tick
 	took := e.killLeaders(ctx, c)
@@ -30,7 +30,7 @@ func leaders(ctx context.Context, e *env, c *harness.Cluster) {
 // leaderKills is how often a leader is killed.
 const leaderKills = 7
 
-// killLeaders returns how long it took each time until another controller committed a change.
+// killLeaders returns the failover time of each kill.
 func (e *env) killLeaders(ctx context.Context, c *harness.Cluster) (took []time.Duration) {
 	for range leaderKills {
 		name := must.Get(c.API.Leader(ctx))
@@ -46,7 +46,7 @@ func (e *env) killLeaders(ctx context.Context, c *harness.Cluster) (took []time.
 	return took
 }
 
-// proposeSoon asks all but one controller in turn until one commits a change.
+// proposeSoon tries the controllers other than but in turn, until one commits a change.
 func proposeSoon(ctx context.Context, c *harness.Cluster, but string, n uint32) {
 	addresses := slices.DeleteFunc(c.ControllerAddresses(), func(a string) bool { return a == but })
 	passes := 100 + n
@@ -68,8 +68,8 @@ func proposeSoon(ctx context.Context, c *harness.Cluster, but string, n uint32) 
 	must.Do(fmt.Errorf("no proposal succeeds: %w", last))
 }
 
-// restarts measures how long a controller takes to come back with a large state, and a new one to receive it, and the
-// memory of both.
+// restarts measures the time and memory that a controller needs to restart with a large state, and a new one to receive
+// that state.
 func restarts(ctx context.Context, e *env, c *harness.Cluster) {
 	ns := registerNodes(ctx, c, "node", 100)
 	defer ns.keepAlive(ctx)()
@@ -87,7 +87,7 @@ func restarts(ctx context.Context, e *env, c *harness.Cluster) {
 	e.restore(ctx, c, follower, c.Process(name))
 }
 
-// assign creates topics with the wanted number of partitions in all.
+// assign creates topics with e.assignments partitions in total.
 func (e *env) assign(ctx context.Context, c *harness.Cluster) {
 	const topic = 50_000
 	began := time.Now()
@@ -124,7 +124,7 @@ func (e *env) restart(ctx context.Context, c *harness.Cluster, p *harness.Proces
 		row(name+", peak memory", peak/(1<<30), "GiB", valueAtMost(1), ""))
 }
 
-// current waits until a controller answers a linearizable read, which it does with all that was committed.
+// current waits until a controller answers a linearizable read, which proves that it has caught up.
 func current(ctx context.Context, c *harness.Cluster, p *harness.Process) {
 	must.Do(c.WaitReady(ctx, p))
 	must.Do(harness.Poll(ctx, p.Name+" is current", func() error {
@@ -160,7 +160,7 @@ func (e *env) restore(ctx context.Context, c *harness.Cluster, old, leader *harn
 			valueAtMost(1), "in topics of 50,000 partitions"))
 }
 
-// heartbeats measures how many heartbeats the leader answers, against how many the agents of a large cluster send.
+// heartbeats compares the leader's heartbeat throughput with the rate that a large cluster sends.
 func heartbeats(ctx context.Context, e *env, c *harness.Cluster) {
 	ns := registerNodes(ctx, c, "node", e.agents)
 	defer ns.http.CloseIdleConnections()

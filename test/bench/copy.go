@@ -17,7 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// copies measures the throughput of whole moves: begun, copied, synced, verified, flipped.
+// copies measures the throughput of whole moves, including syncs, verification and the flip.
 func copies(ctx context.Context, e *env, _ *harness.Cluster) {
 	plain, bareRate := e.copyOnce(ctx, harness.Options{}, 1)
 	eight, bareEight := e.copyOnce(ctx, harness.Options{}, 8)
@@ -32,16 +32,16 @@ func copies(ctx context.Context, e *env, _ *harness.Cluster) {
 		"against the same without"))
 }
 
-// copyOnce moves n partitions that hold the size in all to and fro. It returns the medians of the moves and of the bare
-// loop, in megabytes per second.
+// copyOnce moves n partitions of e.sizeMiB in total back and forth. It returns the median MB/s of the moves and of the
+// bare loop.
 func (e *env) copyOnce(ctx context.Context, opts harness.Options, n int) (moved, limit float64) {
 	c, topicID := e.filled(ctx, opts, n, e.sizeMiB)
 	defer c.KillAll()
 	return e.against(ctx, c, topicID, n, func(files [][]string) float64 { return bare(ctx, e.dir, files) })
 }
 
-// against moves all partitions of "copied" to and fro, and has something else read the same files before each time. It
-// returns the medians of both, in megabytes per second.
+// against moves all partitions of "copied" back and forth, and runs the baseline other on the same files before each
+// move. It returns the median MB/s of both.
 func (e *env) against(
 	ctx context.Context, c *harness.Cluster, topicID uint64, n int, other func(files [][]string) float64,
 ) (moved, rival float64) {
@@ -70,7 +70,7 @@ func (e *env) filled(ctx context.Context, opts harness.Options, n, mib int) (*ha
 	return c, t.GetTopicId()
 }
 
-// fill writes a number of MiB to a topic, all of which its owners have appended on return.
+// fill writes mib MiB to a topic and waits until the owners have appended them.
 func fill(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, topic string, mib int) {
 	var direct []string // not across the delayed link
 	for _, agent := range c.Agents {
@@ -106,8 +106,8 @@ func evictAll(streams [][]string) {
 	}
 }
 
-// moveAll moves all partitions of a topic to the other agent at once and returns bytes per second, from the first
-// target to the last flip.
+// moveAll moves all partitions of a topic to the other agent concurrently. It returns the rate from the first target to
+// the last flip.
 func (e *env) moveAll(ctx context.Context, c *harness.Cluster, topic string, topicID uint64, n int) float64 {
 	defer e.profile(ctx, fmt.Sprintf("copy-%d", n), c.Agents...)()
 	moves := make([]uint64, n)

@@ -15,7 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// drains takes an agent away while it owns partitions that were never written: what a move costs beside its bytes.
+// drains decommissions an agent with empty partitions, to measure the fixed cost of a move.
 func drains(ctx context.Context, e *env, _ *harness.Cluster) {
 	rates, costs := map[bool][]float64{}, map[bool][]float64{}
 	e.alternate(ctx, 2, func(c *harness.Cluster, current bool) {
@@ -50,16 +50,16 @@ func drainOnce(ctx context.Context, e *env, c *harness.Cluster) (rate, cost floa
 }
 
 const (
-	// estimateMiB is what the topic holds whose drain is estimated, in all; a third of it is drained.
+	// estimateMiB is the total size of the topic, a third of which is drained.
 	estimateMiB = 384
-	// estimateRate is what each destination may copy, in bytes per second: the drain then takes about a minute.
+	// estimateRate limits each destination, in bytes per second, so that the drain takes about a minute.
 	estimateRate = 1 << 20
 )
 
-// told is one estimate: how long the drain had taken, and how long it was said to take from there.
+// told is one estimate: the elapsed time, and the predicted remaining time.
 type told struct{ at, eta time.Duration }
 
-// estimates asks how long a drain will take while it runs under load, and compares with how long it took.
+// estimates compares a drain's ETAs under load with its actual duration.
 func estimates(ctx context.Context, e *env, c *harness.Cluster) {
 	must.Get(c.API.CreateTopic(ctx, "estimated", 24))
 	must.Do(c.API.AwaitOpen(ctx, "estimated"))
@@ -90,7 +90,7 @@ func estimates(ctx context.Context, e *env, c *harness.Cluster) {
 	}
 }
 
-// judgeEstimates adds a row for what was told last before a tenth, half and nine tenths of the time.
+// judgeEstimates adds a row for the last estimate before 10, 50 and 90 % of the drain's duration.
 func (e *env) judgeEstimates(heard []told, took time.Duration) {
 	for _, percent := range []int{10, 50, 90} {
 		var last *told

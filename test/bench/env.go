@@ -18,7 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// env is what groups are given.
+// env holds the options and the state that benchmark groups share.
 type env struct {
 	release, etcd, rivals   string
 	work, profiles          string
@@ -32,10 +32,10 @@ type env struct {
 	sink                    sink
 	transferOptions
 
-	// Of the group that runs.
+	// The running group.
 	name  string
 	dir   string
-	atEnd []func() // ends its processes
+	atEnd []func() // stop the group's processes
 	said  struct {
 		sync.Mutex
 		last string
@@ -43,10 +43,10 @@ type env struct {
 	}
 }
 
-// sayEvery is after which silence the last step is told again.
+// sayEvery is the interval at which a long step is reported again.
 const sayEvery = 15 * time.Second
 
-// group runs one group in a directory of its own. What goes wrong there ends it by package must.
+// group runs one group in its own directory, and returns any error raised through package must.
 func (e *env) group(ctx context.Context, g group) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
@@ -83,7 +83,7 @@ func (e *env) group(ctx context.Context, g group) error {
 	return nil
 }
 
-// log tells of the progress.
+// log prints a progress message.
 func (e *env) log(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	e.said.Lock()
@@ -96,7 +96,7 @@ func (e *env) print(text string) {
 	fmt.Fprintf(os.Stderr, "%s %-9s %s (load %.1f)\n", time.Now().Format("15:04:05"), e.name, text, load())
 }
 
-// remind says that a long step is still under way, so that nobody takes it for stuck.
+// remind repeats the last progress message during long steps.
 func (e *env) remind(over <-chan struct{}) {
 	tick := time.NewTicker(sayEvery)
 	defer tick.Stop()
@@ -134,8 +134,8 @@ func load() float64 {
 	return v
 }
 
-// cluster runs three controllers and some agents with default settings, but that nothing is rebalanced and that stale
-// copies go at once. It ends with the group.
+// cluster runs three controllers and some agents until the group ends. Settings are the defaults, except that
+// rebalancing is paused and stale copies are reclaimed immediately.
 func (e *env) cluster(ctx context.Context, opts harness.Options, agents int) *harness.Cluster {
 	opts.Release, opts.Debug = cmp.Or(opts.Release, e.release), e.profiles != ""
 	if opts.Dir == "" {
@@ -151,7 +151,7 @@ func (e *env) cluster(ctx context.Context, opts harness.Options, agents int) *ha
 	return c
 }
 
-// start begins the move of a partition to the agent of the two that does not own it.
+// start moves a partition to whichever of a and b does not own it.
 func start(ctx context.Context, c *harness.Cluster, topic string, index uint32, a, b string) (move uint64, err error) {
 	as, err := c.API.Assignments(ctx, topic)
 	if err != nil {
@@ -176,7 +176,7 @@ func ended(ctx context.Context, c *harness.Cluster, topicID uint64, index uint32
 	})
 }
 
-// stats returns what was measured of a topic's flipped moves, the oldest first.
+// stats returns the statistics of a topic's flipped moves, oldest first.
 func stats(ctx context.Context, c *harness.Cluster, topic string) []*planev1.MoveStats {
 	moves := must.Get(c.API.Moves(ctx, true))
 	var out []*planev1.MoveStats
@@ -188,7 +188,7 @@ func stats(ctx context.Context, c *harness.Cluster, topic string) []*planev1.Mov
 	return out
 }
 
-// memory returns a process's resident bytes now and at their highest.
+// memory returns a process's current and peak resident bytes.
 func memory(pid int) (now, peak float64) {
 	b := must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))
 	for line := range strings.Lines(string(b)) {

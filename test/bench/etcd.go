@@ -20,20 +20,20 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// proposeRounds is how often each number of clients is measured, in turn with the other side.
+// proposeRounds is the number of alternating rounds for each client count.
 const proposeRounds = 3
 
 var proposeClients = []int{1, 16, 64, 256}
 
-// side takes proposals. Of what is measured it has one for each round.
+// side is a system under test, with one result per round.
 type side struct {
 	members []*harness.Process
 	propose func(ctx context.Context, clients int) workload.Result
-	// cpus are the processor time of all members for each proposal, in microseconds.
+	// cpus is the CPU time of all members per proposal, in microseconds.
 	rates, p50s, p99s, cpus []float64
 }
 
-// proposing has the agents of a cluster propose; clients call the leader.
+// proposing returns a side whose clients send agents' commands to the cluster's leader.
 func (e *env) proposing(ctx context.Context, c *harness.Cluster) (s *side, stop func()) {
 	h := newHandoffs(ctx, c, slices.Max(proposeClients))
 	return &side{members: c.Controllers, propose: func(ctx context.Context, clients int) workload.Result {
@@ -41,7 +41,7 @@ func (e *env) proposing(ctx context.Context, c *harness.Cluster) (s *side, stop 
 	}}, h.stop
 }
 
-// inTurn measures sides with a number of clients.
+// inTurn measures the sides alternately with the given number of clients.
 func (e *env) inTurn(ctx context.Context, clients int, sides ...*side) {
 	e.log("%d clients, %d rounds of %s each", clients, proposeRounds, e.round)
 	for _, s := range sides {
@@ -83,8 +83,7 @@ func proposals(ctx context.Context, e *env, c *harness.Cluster) {
 	}
 }
 
-// backends compares what keeps the controllers' log: the three of them by raft, and an etcd with three members beside
-// them.
+// backends compares three controllers on Raft with three on a three-member etcd.
 func backends(ctx context.Context, e *env, _ *harness.Cluster) {
 	const failover = "leader killed to the next proposal on etcd, p50"
 	etcd, why := e.startEtcd(ctx)
@@ -117,7 +116,7 @@ type etcdCluster struct {
 	client string
 }
 
-// startEtcd runs etcd. Nil says that it is not there, and why.
+// startEtcd starts etcd. If it is not installed, it returns nil and the reason.
 func (e *env) startEtcd(ctx context.Context) (c *etcdCluster, why string) {
 	for _, b := range []string{e.etcd, e.rivals} {
 		if _, err := os.Stat(b); err != nil {
@@ -133,13 +132,13 @@ func (e *env) startEtcd(ctx context.Context) (c *etcdCluster, why string) {
 
 func (c *etcdCluster) stop() { _ = c.Stop() }
 
-// put puts values from a number of clients to the leader for a while.
+// put sends puts to the leader from concurrent clients for d.
 func (c *etcdCluster) put(ctx context.Context, clients int, d time.Duration) workload.Result {
 	return ask(ctx, c.client, "put", "-clients", strconv.Itoa(clients), "-for", d.String(),
 		"-endpoints", strings.Join(c.Endpoints, ","))
 }
 
-// ask has a rival's client measure.
+// ask runs a measurement in the rivals binary and returns its result.
 func ask(ctx context.Context, client string, args ...string) (r workload.Result) {
 	cmd := exec.CommandContext(ctx, client, args...)
 	cmd.Stderr = os.Stderr
@@ -151,7 +150,7 @@ func ask(ctx context.Context, client string, args ...string) (r workload.Result)
 	return r
 }
 
-// watchEtcd is watchOurs for etcd; nil when it is not there.
+// watchEtcd is watchOurs for etcd. If etcd is not installed, it returns nil and the reason.
 func (e *env) watchEtcd(ctx context.Context, n int) (*fanOut, string) {
 	c, why := e.startEtcd(ctx)
 	if c == nil {
@@ -181,7 +180,7 @@ func startPutter(ctx context.Context, c *etcdCluster) *putter {
 	return &putter{cmd, in, bufio.NewReader(out)}
 }
 
-// put returns the revision that it made.
+// put writes the watched key and returns the new revision.
 func (p *putter) put() uint64 {
 	must.Get(fmt.Fprintln(p.in))
 	line := must.Get(p.out.ReadString('\n'))

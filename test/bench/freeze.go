@@ -14,14 +14,13 @@ import (
 type frozenCase struct {
 	size string
 	mib  int
-	// writes is the write rate as a share of the copy rate, which is limited to copyRate then; zero is no writes.
+	// writes is the write rate as a fraction of copyRate; zero means no writes and no copy limit.
 	writes float64
 	// moves divides the number of moves.
 	moves int
 }
 
-// copyRate is what copies are limited to, in bytes per second, when writes are to keep up with them. The limit does
-// not apply inside a freeze.
+// copyRate limits copies under writes, in bytes per second. It does not apply during a freeze.
 const copyRate = 64 << 20
 
 var frozenCases = []frozenCase{
@@ -48,7 +47,7 @@ func freezes(ctx context.Context, e *env, c *harness.Cluster) {
 }
 
 func (e *env) frozen(ctx context.Context, c *harness.Cluster, topic string, k frozenCase) {
-	// What a freeze is made of depends on what else the machine does, so it is measured each time.
+	// The costs of a sync and a commit vary with the machine's load, so measure them for each case.
 	parts := measureCosts(ctx, e, c)
 	var rate uint64
 	if k.writes > 0 {
@@ -77,7 +76,7 @@ func (e *env) frozen(ctx context.Context, c *harness.Cluster, topic string, k fr
 	e.add(compared(name, milli(p99), milli(bound), "ms", ratioAtMost(1), note))
 }
 
-// frozenOnce moves a partition of its own: one that is written to grows with every move, and its moves with it.
+// frozenOnce moves a new partition, because a reused one would grow with each move under writes.
 func (e *env) frozenOnce(ctx context.Context, c *harness.Cluster, topic string, k frozenCase) *planev1.MoveStats {
 	t := must.Get(c.API.CreateTopic(ctx, topic, 1))
 	must.Do(c.API.AwaitOpen(ctx, topic))
@@ -100,8 +99,8 @@ func (e *env) frozenOnce(ctx context.Context, c *harness.Cluster, topic string, 
 	return got[0]
 }
 
-// tailRate is the copy rate of a tail inside a freeze, where no limit applies: a low guess in bytes per second, which
-// makes the bound harder the higher it is.
+// tailRate is a conservative estimate of the unthrottled copy rate during a freeze, in bytes per second. A higher value
+// tightens the budget.
 const tailRate = 400e6
 
 // write produces at about a rate in bytes per second until the load's producers are stopped.

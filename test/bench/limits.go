@@ -22,7 +22,7 @@ import (
 
 const (
 	bareBuffer = 1 << 20
-	// pacedStep is what a bare loop with a limit reads, and hands to the disk, at a time.
+	// pacedStep is the read and writeback size of a throttled bare copy.
 	pacedStep = 256 << 10
 )
 
@@ -32,8 +32,8 @@ func bare(ctx context.Context, dir string, streams [][]string) float64 {
 	return paced(ctx, dir, streams, 0)
 }
 
-// paced is bare with a limit for each stream, in bytes per second, unless that is zero. What is written then goes to
-// the disk evenly, not with the sync at the end.
+// paced is bare with a limit per stream, in bytes per second; zero means none. With a limit, writeback is spread over
+// the copy instead of left to the final sync.
 func paced(ctx context.Context, dir string, streams [][]string, rate uint64) float64 {
 	dir = must.Get(os.MkdirTemp(dir, "bare-"))
 	defer os.RemoveAll(dir)
@@ -99,7 +99,7 @@ func (p *pacer) Write(b []byte) (int, error) {
 	return p.to.Write(b)
 }
 
-// evenly hands what is written to a file to the disk at once, and waits for what was written before.
+// evenly starts the writeback of each write, and waits for that of earlier ones.
 type evenly struct {
 	*os.File
 	at int64
@@ -142,7 +142,7 @@ func bareReceive(l net.Listener, name string, size int64, even bool) error {
 	return errors.Join(err, f.Close())
 }
 
-// evict makes the next reading of files go to the disk.
+// evict drops files from the page cache.
 func evict(files []string) {
 	for _, name := range files {
 		f := must.Get(os.Open(name))
@@ -177,10 +177,10 @@ func commitTimes(ctx context.Context, c *harness.Cluster, n int) []time.Duration
 	return out
 }
 
-// costs are what a freeze is made of.
+// costs are the durations of a freeze's components.
 type costs struct{ sync, commit time.Duration }
 
-// sum is one sync at each of both sides and one commit.
+// sum is the cost of a sync on each agent and one commit.
 func (c costs) sum() time.Duration { return 2*c.sync + c.commit }
 
 func measureCosts(ctx context.Context, e *env, c *harness.Cluster) costs {
@@ -199,7 +199,7 @@ func parts(ctx context.Context, e *env, c *harness.Cluster) {
 			"against a synced write"))
 }
 
-// median is zero of nothing.
+// median returns zero for an empty slice.
 func median(v []float64) float64 {
 	if len(v) == 0 {
 		return 0

@@ -22,15 +22,15 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// logRounds is how often each row is measured, in turn with the other system.
+// logRounds is the number of alternating rounds for each row.
 const logRounds = 3
 
-// logRow is a measurement and what is to be reached.
+// logRow is a measurement and its goal.
 type logRow struct {
 	name string
 	spec workload.Spec
 	goal goal
-	// plain is by HTTP requests of JSON instead of the Go client; delay compares the median delay instead of the rate.
+	// plain uses HTTP and JSON instead of the Go client. delay compares the median latency instead of the rate.
 	plain, delay bool
 }
 
@@ -102,7 +102,7 @@ func (e *env) logRow(ctx context.Context, c *harness.Cluster, topic string, r lo
 type benchLog struct {
 	*client.Client
 	topic string
-	// agents are asked in turn by plain requests; empty for the client's.
+	// agents receive plain HTTP requests in turn. If it is empty, the Go client is used.
 	agents []string
 	turn   atomic.Uint64
 }
@@ -120,7 +120,7 @@ func openLog(ctx context.Context, c *harness.Cluster, topic string, plain bool) 
 }
 
 func (l *benchLog) close() {
-	// The next one has a topic of its own; what this one leaves behind only takes space.
+	// Best effort: each row has its own topic, so this only frees disk space.
 	_, _ = l.Topics().DeleteTopic(context.Background(), &planev1.DeleteTopicRequest{Name: l.topic})
 	l.Close()
 }
@@ -211,7 +211,7 @@ jetstream {
 }
 `
 
-// startNATS runs it. Nil says that it is not there, and why.
+// startNATS starts a server. If NATS is not installed, it returns nil and the reason.
 func (e *env) startNATS() (*natsServer, string) {
 	server := filepath.Join(filepath.Dir(e.rivals), "nats-server")
 	for _, b := range []string{server, e.rivals} {

@@ -1,17 +1,12 @@
-// Command bench measures the product on real processes and prints one table. Every row is a ratio against something
-// that was measured in the same run: absolute figures mean little on shared machines. Goals stand beside, and a row
-// whose goal is missed says so. `make bench` runs it, `make bench-json` prints one JSON object for each row.
+// Command bench measures the product on real processes. `make bench` prints a table, and `make bench-json` one JSON
+// object per row. Absolute results mean little on shared machines, so most rows are ratios to a baseline from the same
+// run. Rows that miss their goal are marked.
 //
-// The daemons are the release binary with its defaults; what a row changes, and it is never a default that speeds
-// it up, is beside it. The comparisons with etcd and NATS need binaries that come from the module in rivals/, which the
-// product does not depend on; without them, or without rsync, the rows say that they were skipped.
+// The daemons run the release binary with default settings, unless a row says otherwise. Comparisons with etcd and NATS
+// use binaries from the separate module in rivals/. Rows are skipped if those or rsync are missing.
 //
-// Groups of rows: copy.go, freeze.go, drain.go, client.go (what clients see of a drain), log.go (against NATS), etcd.go
-// (proposals, against etcd), watch.go, controllers.go (elections, heartbeats, restarts), planner.go (by a model, also
-// for `make scale`).
-//
-// Beside them: main.go (flags), row.go (a row, its goal and the table), env.go (clusters), process.go (profiles),
-// nodes.go (agents without data, played by this program), limits.go (what the machine can do).
+// groups lists the benchmarks. row.go formats results, env.go starts clusters, process.go takes profiles, nodes.go
+// simulates agents, and limits.go measures the machine's baselines.
 package main
 
 import (
@@ -35,14 +30,14 @@ import (
 type group struct {
 	name string
 	what string
-	// agents are how many the cluster has that run is given; without is for none at all.
+	// agents is the number of agents in the cluster passed to run. The constant without means no cluster.
 	agents int
 	run    func(context.Context, *env, *harness.Cluster)
 }
 
 const without = -1
 
-// groups are all there are, in the order in which they run.
+// groups lists all groups in the order in which they run.
 var groups = []group{
 	{"parts", "a synced write, a commit", 0, parts},
 	{"copy", "copying 2 GiB: one partition, eight at once, with TLS", without, copies},
@@ -154,7 +149,7 @@ func run() error {
 	return errors.Join(append(errs, e.sink.end(), closeLink())...)
 }
 
-// choose returns the groups that are named, in their own order.
+// choose returns the named groups, in the order of groups.
 func choose(only string) ([]group, error) {
 	if only == "" {
 		return groups, nil

@@ -21,16 +21,16 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// nodes are agents without data, played by this program: they register, beat, and ask as agents do.
+// nodes are simulated agents without data. They register, send heartbeats and propose commands.
 type nodes struct {
 	rpc   planev1connect.NodeServiceClient
 	http  *http.Transport
 	names []string
-	// door answers when the leader dials the nodes back; they share it.
+	// door answers the leader's reachability checks for all nodes.
 	door *http.Server
 }
 
-// incarnation is the one that every played node is in.
+// incarnation is the incarnation of every simulated node.
 const incarnation = 1
 
 // registerNodes registers n nodes at the leader, over HTTP/1.1 as agents do.
@@ -91,7 +91,7 @@ func (n *nodes) keepAlive(ctx context.Context) (stop func()) {
 		for ctx.Err() == nil {
 			began := time.Now()
 			for i := range n.names {
-				_ = n.beat(ctx, i) // a node that is declared dead fails what is measured
+				_ = n.beat(ctx, i) // a node that is declared dead fails the measurement
 			}
 			backoff.Sleep(ctx, 2*time.Second-time.Since(began))
 		}
@@ -119,7 +119,7 @@ type handoffMove struct {
 	nonce   uint64
 }
 
-// newHandoffs makes a partition with a move under way for each of n clients.
+// newHandoffs creates a partition with a move in flight for each of n clients.
 func newHandoffs(ctx context.Context, c *harness.Cluster, n int) *handoffs {
 	from := registerNodes(ctx, c, "from", 1)
 	rest := from.keepAlive(ctx)

@@ -20,7 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// plans measures the planner by a model of nodes and assignments without data, by the processor time of its thread.
+// plans measures the planner's CPU time on a synthetic cluster.
 func plans(ctx context.Context, e *env, _ *harness.Cluster) {
 	for _, nodes := range []int{100, 10_000} {
 		e.incremental(nodes)
@@ -42,7 +42,7 @@ func (e *env) incremental(nodes int) {
 	e.add(row("first targets when a node joins, "+of, milli(f.Join), "ms", valueAtMost(50), ""))
 }
 
-// whole reports a plan of all moves: its time, how it grows, and its moves.
+// whole reports the time, the scaling and the number of moves of a full plan.
 func (e *env) whole(s planShape, nodes int) {
 	small := must.Get(measureWhole(s, nodes, e.assignments/10))
 	w := must.Get(measureWhole(s, nodes, e.assignments))
@@ -55,34 +55,33 @@ func (e *env) whole(s planShape, nodes int) {
 		"against the fewest that balance"))
 }
 
-// planFigures is what was measured of one size of cluster.
+// planFigures holds the results for one cluster size.
 type planFigures struct {
 	Nodes, Partitions int
-	// BytesEach is what the kept view takes in memory for one partition, its plan included.
+	// BytesEach is the memory per partition of the cached view and its plan.
 	BytesEach float64
-	// Build is the view made from the assignments, as a new leader does it.
+	// Build is the time to build the view from the assignments, as a new leader does.
 	Build time.Duration
 	// Drain and Join are from the event to the first targets: one node begins to drain, one joins.
 	Drain, Join time.Duration
 	// Refill is from the end of one move to the next target.
 	Refill time.Duration
-	// Leave is a plan of all moves when one node of twenty leaves at once; Moves are its moves, Least the fewest there
-	// could be.
+	// Leave is the time of a full plan when 5 % of the nodes drain. Moves counts its moves, and Least is the minimum
+	// possible.
 	Leave        time.Duration
 	Moves, Least int
-	// Left is how many moves a plan of the outcome still has.
+	// Left counts the moves that a new plan contains after that plan was carried out.
 	Left int
 }
 
-// limits are the default settings'.
+// limits are those of the default settings.
 var limits = planner.LimitsOf(cluster.DefaultSettings())
 
 const runs = 3
 
-// measurePlanner measures the planner and the view that a controller keeps for it, by a model of a cluster without
-// data: it is in balance, and half of its topics are children of the others. parts should be a multiple of nodes. Times
-// are processor time of the calling thread, the least of a few runs, so that other load on the machine matters little.
-// Memory is measured by the whole heap: nothing else may run meanwhile.
+// measurePlanner measures the incremental planner on a balanced synthetic cluster in which half of the topics have a
+// parent. parts should be a multiple of nodes. Times are the calling thread's CPU time, the minimum of a few runs, so
+// other load matters little. Memory is measured on the whole heap, so nothing may run concurrently.
 func measurePlanner(nodes, parts, pools int) (planFigures, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -114,7 +113,7 @@ func measurePlanner(nodes, parts, pools int) (planFigures, error) {
 		}
 		one, moved := refill(b, r.Moves)
 		f.Refill = least(run, f.Refill, one)
-		for _, m := range moved { // everything back as it was
+		for _, m := range moved { // undo the moves
 			b.Set(owned(m, m.From))
 		}
 		leaver.Draining = false
@@ -192,7 +191,7 @@ func (f *planFigures) leave(b *pooled, v planner.View) {
 	f.Left = len(r.Moves) + r.Waiting + len(r.Blocked)
 }
 
-// refill starts moves, ends one after the other, and returns what the plan of the next one costs.
+// refill starts moves and completes them one at a time. It returns the cost of planning each replacement.
 func refill(b *pooled, moves []planner.Move) (time.Duration, []planner.Move) {
 	const times = 50
 	start := func(m planner.Move) {
@@ -217,7 +216,7 @@ func refill(b *pooled, moves []planner.Move) (time.Duration, []planner.Move) {
 	return d / times, moves
 }
 
-// owned is the partition of m, stable at a node.
+// owned returns m's partition with the given owner and no target.
 func owned(m planner.Move, at cluster.NodeID) planner.Partition {
 	return planner.Partition{
 		ID: m.Partition, Owner: at, Epoch: m.Epoch, Parent: parent(m.Partition.Topic), Bytes: m.Bytes,
@@ -233,7 +232,7 @@ func parent(t cluster.TopicID) cluster.TopicID {
 	return 0
 }
 
-// partition is number k: topics of topicSize partitions in turn over the nodes, shifted with every turn.
+// partition returns partition k. Topics of topicSize partitions are spread round-robin, shifted on each round.
 func partition(v planner.View, k int) planner.Partition {
 	n := len(v.Nodes)
 	id := cluster.PartitionID{Topic: cluster.TopicID(k/topicSize + 1), Index: uint32(k % topicSize)}
@@ -253,7 +252,7 @@ func model(nodes int) []planner.Node {
 	return out
 }
 
-// spent is the processor time of fn on this thread.
+// spent returns the CPU time of fn on this thread.
 func spent(fn func()) time.Duration {
 	start := threadTime()
 	fn()
@@ -282,15 +281,14 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-// planShape is a placement that a whole plan begins with.
+// planShape is the initial placement for a full plan.
 type planShape struct {
 	Name string
-	// where says which of n nodes has partition k.
+	// where returns a function from partition k to its node, out of n.
 	where func(n int) func(k int) int
 }
 
-// planShapes are a node that joins, half of the nodes without partitions, and a placement at random, the same in each
-// run.
+// planShapes are deterministic, including the random one.
 var planShapes = []planShape{
 	{"one node joins", func(n int) func(int) int { return func(k int) int { return k % (n - 1) } }},
 	{"half the nodes empty", func(n int) func(int) int { return func(k int) int { return k % (n / 2) } }},
@@ -300,7 +298,7 @@ var planShapes = []planShape{
 	}},
 }
 
-// wholePlan is what a plan of all moves costs, from a view that nobody kept.
+// wholePlan holds the cost of a full plan without a cached view.
 type wholePlan struct {
 	Time time.Duration
 	// Bytes and Allocations are what one plan allocates.
@@ -355,8 +353,7 @@ func leastMoves(counts []int, parts int) int {
 	return moves
 }
 
-// scale prints what planning costs as a cluster grows, by a model of up to 10,000 nodes and 10 million partitions
-// without data.
+// scale prints planning costs for synthetic clusters of up to 10,000 nodes and 10 million partitions.
 func scale(args []string) error {
 	f := flag.NewFlagSet("scale", flag.ExitOnError)
 	most := f.Int("most", 10_000_000, "the largest number of partitions")

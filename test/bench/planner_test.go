@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-// TestModelIsMeasured: the model is in balance, everything that leaves moves once, and nothing is left to do.
+// TestModelIsMeasured checks that the synthetic cluster is balanced, and that a drain moves each partition once.
 func TestModelIsMeasured(t *testing.T) {
 	checkModel(t, 1)
 	checkModel(t, 10)
@@ -22,7 +22,7 @@ func checkModel(t *testing.T, pools int) {
 	}
 }
 
-// TestWholePlansAreMeasured: every shape needs moves, and gets no more than it needs.
+// TestWholePlansAreMeasured checks that every shape gets the minimum number of moves, and at least one.
 func TestWholePlansAreMeasured(t *testing.T) {
 	for _, s := range planShapes {
 		w, err := measureWhole(s, 10, 2003)

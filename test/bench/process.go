@@ -18,12 +18,12 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// cpuTime is what all daemons of a cluster have used of the processors since they began.
+// cpuTime returns the total CPU time of a cluster's daemons.
 func cpuTime(c *harness.Cluster) time.Duration { return cpuOf(slices.Concat(c.Agents, c.Controllers)) }
 
-// cpuOf is what processes have used of the processors since they began; one that has gone counts for nothing.
+// cpuOf returns the total CPU time of the processes that are still running.
 func cpuOf(ps []*harness.Process) time.Duration {
-	const hz = 100 // of /proc, on every Linux that Go runs on
+	const hz = 100 // clock ticks per second in /proc
 	var ticks int64
 	for _, p := range ps {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
@@ -44,8 +44,8 @@ func cpuOf(ps []*harness.Process) time.Duration {
 	return time.Duration(ticks) * time.Second / hz
 }
 
-// profile takes CPU and allocation profiles of daemons until the returned function is called, and a trace of their
-// first second, if profiles are asked for.
+// profile collects CPU and heap profiles of daemons until stop is called, and a trace of the first second. It does
+// nothing without -profiles.
 func (e *env) profile(ctx context.Context, name string, ps ...*harness.Process) (stop func()) {
 	if e.profiles == "" {
 		return func() {}
@@ -54,7 +54,7 @@ func (e *env) profile(ctx context.Context, name string, ps ...*harness.Process) 
 	var wg sync.WaitGroup
 	for _, p := range ps {
 		if p.Debug == "" {
-			continue // not ours
+			continue // not a daemon of the product
 		}
 		wg.Go(func() { e.fetchProfile(ctx, fmt.Sprintf("%s-%s.trace", name, p.Name), p, "trace?seconds=1") })
 		wg.Go(func() {
@@ -98,7 +98,7 @@ func fetch(ctx context.Context, path, url string) error {
 	return os.WriteFile(path, b, 0o600)
 }
 
-// forgetPeak makes the peak memory of a process begin anew.
+// forgetPeak resets a process's peak resident size.
 func forgetPeak(pid int) {
 	const peak = "5" // proc(5), /proc/pid/clear_refs
 	must.Do(os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte(peak), 0))

@@ -9,7 +9,7 @@ import (
 
 // Row is one line of the table. Against, Ratio and OK are nil when there is nothing to compare with, or no goal.
 type Row struct {
-	// Name says what was measured; Unit is Value's and Against's.
+	// Name describes the measurement. Unit applies to Value and Against.
 	Name    string   `json:"row"`
 	Value   float64  `json:"value"`
 	Unit    string   `json:"unit"`
@@ -17,15 +17,15 @@ type Row struct {
 	Ratio   *float64 `json:"ratio"`
 	Goal    string   `json:"goal"`
 	OK      *bool    `json:"ok"`
-	// Note says against what, and what else belongs to the figure.
+	// Note names the baseline and adds details.
 	Note string `json:"note,omitempty"`
 	// Load is the one-minute load average when the row was measured.
 	Load float64 `json:"load"`
-	// Skipped says that nothing was measured; Note says why.
+	// Skipped is set if nothing was measured; Note gives the reason.
 	Skipped bool `json:"skipped,omitempty"`
 }
 
-// goal is what a row is to reach.
+// goal is a row's target.
 type goal struct {
 	text string
 	met  func(Row) bool
@@ -49,13 +49,13 @@ func valueAtMost(x float64) goal {
 	return goal{fmt.Sprintf("<= %g", x), func(r Row) bool { return r.Value <= x }}
 }
 
-// row makes a row of a value alone.
+// row returns a row without a baseline.
 func row(name string, value float64, unit string, g goal, note string) Row {
 	r := Row{Name: name, Value: value, Unit: unit, Note: note}
 	return r.judged(g)
 }
 
-// compared makes a row of a value and what it is compared with.
+// compared returns a row with a baseline.
 func compared(name string, value, against float64, unit string, g goal, note string) Row {
 	r := Row{Name: name, Value: value, Unit: unit, Against: &against, Note: note}
 	if against != 0 {
@@ -65,7 +65,8 @@ func compared(name string, value, against float64, unit string, g goal, note str
 	return r.judged(g)
 }
 
-// against compares medians with a rival's. Without them the row is of ours alone, and says why.
+// against compares our median with a rival's. If the rival has no samples, the row has no baseline and gives the
+// reason.
 func against(name string, ours, theirs []float64, unit string, g goal, why, note string) Row {
 	if len(theirs) == 0 {
 		return row(name, median(ours), unit, reported, "not compared with "+why)
@@ -87,7 +88,7 @@ func (r Row) judged(g goal) Row {
 	return r
 }
 
-// verdict is the table's last word on a row.
+// verdict returns the table's result column.
 func (r Row) verdict() string {
 	switch {
 	case r.Skipped:
@@ -100,15 +101,14 @@ func (r Row) verdict() string {
 	return "MISSED"
 }
 
-// sink takes rows as they come.
+// sink receives rows as they are measured.
 type sink interface {
 	add(r Row) error
 	// end is called once, after the last row.
 	end() error
 }
 
-// table prints each row as it comes, in columns that fit what rows usually have, so that a run that is cut short has
-// shown what it measured.
+// table prints each row immediately, in fixed-width columns, so that an interrupted run keeps its results.
 type table struct {
 	w            io.Writer
 	rows, missed int
@@ -141,7 +141,7 @@ func (t *table) end() error {
 	return err
 }
 
-// figure prints three significant digits, and a dash for nothing.
+// figure formats a number with three significant digits, or nil as a dash.
 func figure(v *float64) string {
 	switch {
 	case v == nil:
@@ -155,7 +155,7 @@ func figure(v *float64) string {
 	return fmt.Sprintf("%.*f", min(max(digits, 0), 6), *v)
 }
 
-// lines prints each row at once, as JSON.
+// lines prints each row immediately as a line of JSON.
 type lines struct{ enc *json.Encoder }
 
 func (l lines) add(r Row) error { return l.enc.Encode(r) }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A row says that its goal was missed when it was, and only then; what was not measured says neither.
+// A row is marked as missed exactly when it misses its goal. A skipped row neither passes nor fails.
 func TestRowsAreJudged(t *testing.T) {
 	for _, k := range []struct {
 		row  Row
@@ -30,7 +30,7 @@ func TestRowsAreJudged(t *testing.T) {
 	}
 }
 
-// The table counts what was missed, and JSON has the fields that are promised, each row on a line.
+// The table counts missed goals, and the JSON output has one row per line.
 func TestRowsArePrinted(t *testing.T) {
 	rows := []Row{
 		compared("copy", 450.5, 500, "MB/s", ratioAtLeast(0.9), "against a loop"), row("drain", 31.25, "moves/s",
@@ -79,7 +79,7 @@ func TestRowsArePrinted(t *testing.T) {
 	}
 }
 
-// Groups that are named run, and a name that is none is refused.
+// Named groups are selected, and an unknown name is an error.
 func TestGroupsAreChosen(t *testing.T) {
 	got, err := choose("drain,copy")
 	if err != nil || len(got) != 2 || got[0].name != "copy" || got[1].name != "drain" {

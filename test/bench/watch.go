@@ -27,22 +27,22 @@ import (
 )
 
 const (
-	// watchCommits is how many commits are followed to the last watcher.
+	// watchCommits is the number of commits whose fan-out is timed.
 	watchCommits = 30
 	// watchesPerProcess bounds the watches of one client process.
 	watchesPerProcess = 5000
 )
 
-// watches measures how long it takes from the request of a commit until the last of many agents has it, and what a
-// stream costs the controllers in memory. Both sides have one stream for each watcher, many of which share a
-// connection, from processes of their own, spread over the members.
+// watches measures the time from requesting a commit until the last watcher receives it, and the servers' memory per
+// stream. For both systems, separate client processes open one stream per watcher, multiplexed on connections to all
+// members.
 func watches(ctx context.Context, e *env, _ *harness.Cluster) {
 	for _, n := range []int{e.agents / 10, e.agents} {
 		ours := e.watchOurs(ctx, n)
 		theirs, why := e.watchEtcd(ctx, n)
 		name, memory := fmt.Sprintf("watch fan-out to %d agents, p99", n), fmt.Sprintf("memory of a stream, %d agents",
 			n)
-		// Time is better when it is less: the ratio is of speeds.
+		// The ratio compares speeds, so that higher is better.
 		if theirs == nil {
 			e.add(row(name, ours.p99, "ms", reported, "not compared with etcd: "+why),
 				row(memory, ours.perStream/1024, "KiB", valueAtMost(32), ""))
@@ -57,7 +57,7 @@ func watches(ctx context.Context, e *env, _ *harness.Cluster) {
 	}
 }
 
-// fanOut is what was measured of one side.
+// fanOut holds the results of one system.
 type fanOut struct {
 	p50, p99  float64 // milliseconds
 	perStream float64 // bytes
@@ -75,9 +75,8 @@ func (e *env) watchOurs(ctx context.Context, n int) fanOut {
 	return e.fan(ctx, n, commit, c.Controllers, self, "client", strings.Join(c.ControllerAddresses(), ","))
 }
 
-// fan opens n streams to servers by client processes, which are given args and their number of streams, and measures
-// commits. It first commits as often without them: what commits cost is not what streams do. Nor is what the first
-// tenth of the streams brings about once.
+// fan opens n streams through client processes, which receive args and their number of streams, and times commits. To
+// isolate the memory per stream, its baseline is taken after warm-up commits and after the first tenth of the streams.
 func (e *env) fan(
 	ctx context.Context, n int, commit func(i int) uint64, servers []*harness.Process, client string, args ...string,
 ) fanOut {
@@ -107,9 +106,8 @@ func resident(ps []*harness.Process) (sum float64) {
 	return sum
 }
 
-// watchers are client processes, each with a share of the streams. A process prints "open" when all of its streams are,
-// and then, for each revision that all of them have, "<revision> <Unix nanoseconds of the last>". It ends with its
-// input.
+// watchers are client processes that share the streams. Each prints the lines of workload.Streams, and exits when its
+// input is closed.
 type watchers struct {
 	cmds   []*exec.Cmd
 	inputs []io.Closer
@@ -117,7 +115,7 @@ type watchers struct {
 	wg     sync.WaitGroup
 }
 
-// arrival is a revision at all streams of one process; revision zero says that they are open.
+// arrival is the time at which all streams of one process had a revision. Revision zero means that they are open.
 type arrival struct {
 	revision uint64
 	at       time.Time
@@ -184,7 +182,7 @@ func (w *watchers) next(ctx context.Context) arrival {
 	return arrival{}
 }
 
-// follow commits again and again, and returns how long each took from the request to the last watcher of all.
+// follow makes watchCommits commits, and returns the time from each request to its last watcher.
 func (w *watchers) follow(ctx context.Context, commit func(i int) uint64) []time.Duration {
 	var out []time.Duration
 	for i := range watchCommits {
@@ -208,7 +206,7 @@ func (w *watchers) follow(ctx context.Context, commit func(i int) uint64) []time
 // stop ends the processes.
 func (w *watchers) stop() {
 	for _, in := range w.inputs {
-		_ = in.Close() // ends the process, which is what matters
+		_ = in.Close() // this makes the process exit
 	}
 	done := make(chan struct{})
 	go func() {

@@ -1,9 +1,6 @@
-// Demo shows the product at work on real parts and judges it: separate processes on loopback, real disks, and kills by
-// SIGKILL at named points inside moves. `make demo` moves topics and keeps a ledger of every record. `make demo-stores`
-// moves Redis, PostgreSQL and tenants in SQLite files while clients write, and judges what those saw. See the usage for
-// the flags.
-//
-// Files: demo.go (flags, stages, kills and the end, of both), records.go, services.go (with the same moves by hand).
+// Demo runs the product with real processes and disks, kills processes at named points inside moves, and checks the
+// result. `make demo` moves log topics and keeps a ledger of every record (records.go). `make demo-stores` moves Redis,
+// PostgreSQL and SQLite databases while clients write (services.go).
 package main
 
 import (
@@ -37,12 +34,12 @@ func main() {
 	os.Exit(playRecords(args))
 }
 
-// demo is what the demos have in common: a cluster in a directory of their own, stages, kills inside moves, and a
-// verdict as the last line.
+// demo is the state that both demos share: a cluster in its own directory, the armed kills, and the failures for the
+// verdict.
 type demo struct {
 	release, faults, dir string
 	keep, secured        bool
-	kills                bool             // whether there are any
+	kills                bool             // enables the kills
 	cluster              *harness.Cluster // nil until it was started
 	armed                []*kill
 	failures             []string
@@ -51,23 +48,23 @@ type demo struct {
 
 // kill is one kill -9 at a named point inside a move.
 type kill struct {
-	// process dies at point. who says it in words; empty is its name.
+	// process is killed at point. who describes it in the output, and defaults to its name.
 	process, point, who string
-	topic               string // whose moves count; empty is any
-	// instead kills and restarts something else, while the process waits at the point; nil for the process itself.
+	topic               string // restricts the kill to this topic's moves, if set
+	// instead, if set, kills and restarts another process while this one is blocked at the point.
 	instead func() error
 	// leader moves the kill to the new leader if there is an election before it strikes.
 	leader bool
 	arm    harness.Arm
-	// left says that it is not armed: a demo that leaves one out has to fail.
+	// left leaves the kill unarmed, to check that the demo then fails.
 	left   bool
 	record string
-	// struck says in which move; nil until then.
+	// struck is the recorded hit; nil until then.
 	struck *faults.Event
 }
 
-// run understands the command line, plays a demo to its end, or until it is interrupted, and returns the exit code. The
-// files have to be there. play returns the figures of the verdict, end stops what the demo has beside the cluster.
+// run parses the flags, runs a demo until it ends or is interrupted, and returns the exit code. play returns the
+// results for the verdict line, end stops any processes outside the cluster, and files are paths that must exist.
 func (d *demo) run(args []string, play func(context.Context) (string, error), end func() error, files ...*string) int {
 	flag.StringVar(&d.release, "release", "bin/naradctl-plane", "the release `binary`")
 	flag.StringVar(&d.faults, "faults", "bin/naradctl-plane-faults", "the `binary` with fault points")
@@ -75,19 +72,19 @@ func (d *demo) run(args []string, play func(context.Context) (string, error), en
 	flag.BoolVar(&d.secured, "secured", false,
 		"run with TLS and access control, each daemon on its own loopback address")
 	flag.StringVar(&d.dir, "dir", "", "work in `directory` instead of a temporary one; it must not exist")
-	_ = flag.CommandLine.Parse(args) // it ends the process when something is wrong
+	_ = flag.CommandLine.Parse(args) // exits on an error
 	err := harness.Binaries(append(files, &d.release, &d.faults)...)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
 	}
 	if d.dir == "" {
-		d.dir, err = os.MkdirTemp("", "demo") // the names of sockets are short
+		d.dir, err = os.MkdirTemp("", "demo") // socket paths must be short
 	} else {
 		err = os.Mkdir(d.dir, 0o755)
 	}
 	if err == nil {
-		err = os.Chmod(d.dir, 0o711) // users of stores have to get through
+		err = os.Chmod(d.dir, 0o711) // the databases' users need to traverse it
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -125,7 +122,7 @@ func (d *demo) run(args []string, play func(context.Context) (string, error), en
 	return 0
 }
 
-// sayf tells what happens.
+// sayf prints a timestamped progress line.
 func (d *demo) sayf(format string, args ...any) {
 	fmt.Printf("%6.1fs  %s\n", time.Since(d.began).Seconds(), fmt.Sprintf(format, args...))
 }
@@ -135,13 +132,13 @@ func (d *demo) failf(format string, args ...any) {
 	d.failures = append(d.failures, fmt.Sprintf(format, args...))
 }
 
-// stage is a part of a demo. It ends by package must when something goes wrong.
+// stage is one step of a demo. It reports errors through package must.
 type stage struct {
 	name string
 	do   func(context.Context)
 }
 
-// perform performs stages, each within a time that none takes a half of when nothing is wrong.
+// perform runs stages in order, each with the given timeout.
 func (d *demo) perform(ctx context.Context, timeout time.Duration, stages []stage) error {
 	for _, s := range stages {
 		d.sayf("%s", s.name)
@@ -200,7 +197,7 @@ func (d *demo) arm(ctx context.Context, kills ...*kill) {
 	}
 }
 
-// tend looks for kills that have struck, tells of them, and starts again who died.
+// tend reports the kills that have occurred and restarts their victims.
 func (d *demo) tend(ctx context.Context) {
 	for _, k := range d.armed {
 		if k.struck != nil {
@@ -254,7 +251,7 @@ func (d *demo) followLeader(ctx context.Context, k *kill) {
 	must.Do(harness.ArmFault(ctx, d.cluster.Process(leader), k.arm))
 }
 
-// missed says which kill that is armed has not struck.
+// missed returns an error if an armed kill has not occurred.
 func (d *demo) missed() error {
 	for _, k := range d.armed {
 		if k.struck == nil && !k.left {
@@ -264,7 +261,7 @@ func (d *demo) missed() error {
 	return nil
 }
 
-// settled waits until the members are as placed wants them, nothing has moved for a while, and all kills have struck.
+// settled waits until placed accepts the members, all kills have occurred, and nothing has moved for rest.
 func (d *demo) settled(ctx context.Context, rest time.Duration, placed func(map[string]*planev1.Member) error) {
 	said, moved := time.Now(), time.Now()
 	must.Do(harness.Poll(ctx, "the partitions are where they belong", func() error {
@@ -292,7 +289,7 @@ func (d *demo) settled(ctx context.Context, rest time.Duration, placed func(map[
 	}))
 }
 
-// drain decommissions agent-1. When it returns, the process may go. See settled.
+// drain decommissions agent-1 and waits as settled does.
 func (d *demo) drain(ctx context.Context, rest time.Duration, placed func(map[string]*planev1.Member) error) {
 	ended := make(chan error, 1)
 	go func() {
@@ -302,7 +299,7 @@ func (d *demo) drain(ctx context.Context, rest time.Duration, placed func(map[st
 	must.Do(<-ended)
 }
 
-// judgeMoves wants so many kills, each of which has struck in a move that has ended. It returns the moves that flipped.
+// judgeMoves checks the number of kills, and that each occurred in a move that has ended. It returns the flipped moves.
 func (d *demo) judgeMoves(ctx context.Context, kills int) []*planev1.MoveRecord {
 	if d.cluster == nil || ctx.Err() != nil {
 		return nil
@@ -331,7 +328,7 @@ func (d *demo) judgeMoves(ctx context.Context, kills int) []*planev1.MoveRecord 
 	})
 }
 
-// figure is a part of some times, in milliseconds.
+// figure formats a quantile in milliseconds.
 func figure(times []time.Duration, q float64) string {
 	return fmt.Sprintf("%.1f", float64(harness.Quantile(times, q))/1e6)
 }

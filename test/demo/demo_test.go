@@ -15,8 +15,8 @@ import (
 var verdictLine = regexp.MustCompile(`(?m)^verdict: (PASS|FAIL) acknowledged=(\d+) delivered=(\d+) lost=(\d+) duplicates=\d+ moves=\d+ ` +
 	`freeze_p50_ms=[\d.]+ freeze_p99_ms=[\d.]+ produce_p99_ms=[\d.]+ produce_max_ms=[\d.]+ consume_gap_max_ms=[\d.]+\n\z`)
 
-// TestVerdict: the demo says PASS when all is well, and FAIL when one acknowledged record is dropped from a log, and
-// when a kill is left out. Its exit code says the same, and its directory is gone.
+// TestVerdict checks that the demo passes normally, and fails if a record is dropped or a kill is skipped. The exit
+// code must agree, and the directory must be removed.
 func TestVerdict(t *testing.T) {
 	need.Slow(t)
 	bin := t.TempDir()

@@ -38,7 +38,7 @@ const bulkSize = 4 << 10
 
 type records struct {
 	demo
-	server     string // etcd's; empty when the controllers keep the log themselves
+	server     string // path of the etcd binary; empty for Raft
 	loadMiB    int
 	minRecords int
 	sabotage   string
@@ -72,7 +72,7 @@ func playRecords(args []string) int {
 	}, &d.server)
 }
 
-// play plays all stages. The verdict is whole even when a stage fails.
+// play runs all stages. It returns the results even if a stage fails.
 func (d *records) play(ctx context.Context) (string, error) {
 	watchCtx, stopWatch := context.WithCancel(ctx)
 	defer stopWatch()
@@ -117,7 +117,7 @@ func (d *records) startCluster(ctx context.Context) {
 	}
 	d.start(ctx, harness.Options{
 		Etcd: endpoints,
-		// Whoever is killed at a fault point runs the binary that has them.
+		// These processes are killed at fault points.
 		FaultsFor: func(name string) bool {
 			return strings.HasPrefix(name, "ctl-") || name == "agent-2" || name == "agent-3"
 		},
@@ -196,7 +196,7 @@ func (d *records) decommission(ctx context.Context) {
 	d.sayf("  agent-1 is gone, its process has ended")
 }
 
-// produceEnough lets the producers go on until enough records were acknowledged for the verdict.
+// produceEnough waits until enough records were acknowledged for a pass.
 func (d *records) produceEnough(ctx context.Context) error {
 	limit, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -224,7 +224,7 @@ func (d *records) settle(ctx, consumeCtx context.Context) {
 	}
 }
 
-// judge prints the table of moves, decides, and returns the figures.
+// judge prints the moves, records any failures, and returns the results for the verdict line.
 func (d *records) judge(ctx context.Context) string {
 	t := d.ledger.Tally()
 	if t.Acknowledged < d.minRecords {
@@ -290,7 +290,7 @@ func table(moves []*planev1.MoveRecord) (freezes []time.Duration) {
 	return freezes
 }
 
-// evenly checks that the partitions are spread over n nodes by floor and ceil.
+// evenly checks that there are n nodes, whose partition counts differ by at most one.
 func evenly(members map[string]*planev1.Member, n int) error {
 	total := 0
 	for _, p := range topics {
@@ -310,17 +310,17 @@ func evenly(members map[string]*planev1.Member, n int) error {
 	return harness.Check(owned == total, "%d of %d partitions have a member as owner", owned, total)
 }
 
-// The ways to make the demo fail. Its own test uses them: a verdict that can't be FAIL is worth nothing.
+// Sabotage modes, with which the demo's test checks that it can fail.
 const (
 	sabotageDropRecord = "drop-record"
 	sabotageSkipKill   = "skip-kill"
 )
 
-// answered is how long an owner's answer to an append takes at the most.
+// answered bounds the time that an owner needs to acknowledge an append.
 const answered = time.Second
 
-// dropRecord produces one record that no consumer sees yet, then cuts its last byte off the log of its
-// partition while the owner is down, as a disk would that lied about a sync.
+// dropRecord simulates a disk that lied about a sync. It produces one record that is not consumed, and truncates it
+// while its owner is down.
 func (d *records) dropRecord(ctx context.Context) {
 	single := harness.NewLoad(d.ledger, d.cluster.AgentAddresses()[1:])
 	single.Produce(ctx, harness.Producer{Topic: topicEmpty, Batch: 1, Size: 100, Records: 1, Keys: 1})
@@ -339,8 +339,7 @@ func (d *records) dropRecord(ctx context.Context) {
 		file = files[i]
 		return nil
 	}))
-	// That it is written does not say that the agent which accepted it knows: it would send it again, and nothing would
-	// be lost.
+	// Wait until the accepting agent has the owner's acknowledgement. Otherwise it would resend the record.
 	backoff.Sleep(ctx, answered)
 	must.Do(harness.Poll(ctx, "no agent has it queued", func() error { return d.cluster.API.QueuesEmpty(ctx) }))
 	rel := must.Get(filepath.Rel(d.dir, file))

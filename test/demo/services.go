@@ -44,12 +44,12 @@ func (k kind) names() []string {
 	return out
 }
 
-// older is a Redis that is there before the cluster knows of it.
+// older is the topic for a Redis that runs before it is adopted.
 const older = "older"
 
 type services struct {
 	demo
-	examples     string // the directory with the drivers that ship
+	examples     string // the directory of the example drivers
 	mib          int
 	phasesOnly   bool
 	kinds        []kind
@@ -57,8 +57,8 @@ type services struct {
 
 	stores  map[string]stores.Store    // by node and kind, such as "agent-1/redis"
 	clients map[string]*stores.Load    // by kind
-	alone   map[string][]time.Duration // the pauses of moves one at a time, by kind
-	hand    map[string][]time.Duration // and of those by hand
+	alone   map[string][]time.Duration // pauses of single moves, by kind
+	hand    map[string][]time.Duration // pauses of manual moves, by kind
 }
 
 func playServices(args []string) int {
@@ -71,7 +71,7 @@ func playServices(args []string) int {
 		"kill -9 source, destination, driver and leader inside moves; without, pauses are those of undisturbed moves")
 	flag.StringVar(&d.examples, "examples", "deploy/stores", "the `directory` with the drivers that ship")
 	flag.IntVar(&d.mib, "load-mib", 32, "how much each Redis and PostgreSQL holds before anything moves")
-	return d.run(args, d.play, func() error { // services go on without their agents
+	return d.run(args, d.play, func() error { // services outlive their agents
 		var errs []error
 		for _, s := range d.stores {
 			errs = append(errs, s.Stop())
@@ -133,7 +133,7 @@ func (d *services) startCluster(ctx, writing context.Context) {
 	}
 }
 
-// addNode starts a node with all stores, and clients that try them.
+// addNode starts a node with all stores, and clients for them.
 func (d *services) addNode(ctx, writing context.Context, name string) {
 	var kept []string
 	for _, k := range d.kinds {
@@ -158,7 +158,7 @@ func (d *services) newStore(node, kind string) stores.Store {
 	return must.Get(stores.NewBuiltin(kind, filepath.Join(d.dir, node+"-stores")))
 }
 
-// adopt has the cluster take over a Redis that runs and is written to already.
+// adopt adopts a running Redis that is already taking writes.
 func (d *services) adopt(ctx context.Context) {
 	s, dir := d.stores["agent-1/redis"], filepath.Join(d.dir, "agent-1-stores", older)
 	service, end := driverOf(s)
@@ -193,7 +193,7 @@ func (d *services) written(ctx context.Context) {
 	}
 }
 
-// restart kills the driver of SQLite files beside an agent, which is a process of its own, and starts it again.
+// restart returns a function that kills and restarts a node's external SQLite driver.
 func (d *services) restart(node string) func() error {
 	t := d.stores[node+"/tenants"].(*stores.Tenants)
 	return func() error { return errors.Join(t.Stop(), t.Start()) }
@@ -224,10 +224,10 @@ func (d *services) decommission(ctx context.Context) {
 	must.Do(d.cluster.Process("agent-1").Stop(15 * time.Second))
 }
 
-// rest is how long nothing moves when all partitions are where they belong.
+// rest is how long nothing must move before the placement counts as final.
 const rest = 3 * time.Second
 
-// busy wants so many members, each of which has partitions.
+// busy returns a check that there are n members and each owns a partition.
 func busy(n int) func(map[string]*planev1.Member) error {
 	return func(members map[string]*planev1.Member) error {
 		for id, m := range members {
@@ -242,11 +242,11 @@ func busy(n int) func(map[string]*planev1.Member) error {
 // single is how many partitions of each kind are moved one at a time, by the product and by hand.
 const single = 4
 
-// compare moves partitions one at a time, then others by hand, as one does without the product: stop the service, rsync
-// its files, start it there. Clients, servers, commands and data are alike, and the clients of all other partitions go
-// on meanwhile.
+// compare moves partitions one at a time, and then moves others manually for a baseline: stop the service, rsync its
+// files, and start it on the destination. Both use the same clients, servers, commands and data, under the same
+// background load.
 func (d *services) compare(ctx context.Context) {
-	// Nothing is moved back.
+	// Keep the planner from moving them back.
 	must.Do(d.cluster.API.UpdateSettings(ctx, &planev1.Settings{RebalanceDelay: durationpb.New(time.Hour)}))
 	for _, k := range d.kinds {
 		for i := range single {
@@ -305,7 +305,7 @@ func (d *services) moveByHand(ctx context.Context, k kind, name string) []time.D
 	return pauses
 }
 
-// driverOf is a store's driver, to be asked beside the agent.
+// driverOf returns a store's driver for direct calls, bypassing the agent.
 func driverOf(s stores.Store) (d driver.Driver, end func()) {
 	if host, ok := s.(*stores.Builtin); ok {
 		return must.Get(host.NewDriver()), func() {}
@@ -318,7 +318,8 @@ func quantiles(d []time.Duration) string {
 	return figure(d, 0.5) + ", " + figure(d, 0.99)
 }
 
-// judge reads every partition, prints what the clients saw, decides, and returns the figures.
+// judge reads every partition, prints the clients' results, records any failures, and returns the results for the
+// verdict line.
 func (d *services) judge(ctx context.Context) string {
 	var acknowledged, lost, ownersAtOnce int
 	p99 := map[string]string{}

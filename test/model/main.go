@@ -1,8 +1,8 @@
-// Command model searches every state of the move protocol's model, move.pml, with spin: the protocol has to hold, and
-// without any one of its rules an invariant has to break.
+// Command model checks the move protocol's model, move.pml, exhaustively with spin. The protocol must keep its
+// invariants, and removing any one of its rules must break one.
 //
-// cases.txt has what is searched. A search is breadth first, so that a counterexample is a shortest one, and keeps a
-// hash of 64 bits or more of each state; -v shows the counterexamples. Needs spin and gcc.
+// cases.txt lists the searches. Safety searches are breadth-first, so counterexamples are minimal, and store a hash of
+// at least 64 bits per state. -v prints the counterexamples. It needs spin and gcc.
 package main
 
 import (
@@ -116,7 +116,7 @@ func run(ctx context.Context, jobs int, only string, short bool, limit time.Dura
 
 const (
 	kindHolds    = "holds"    // no reachable state breaks an invariant
-	kindSettles  = "settles"  // and once faults end, the partition is served for ever by its owner alone
+	kindSettles  = "settles"  // also, once faults end, only the owner serves the partition, permanently
 	kindMutation = "mutation" // a rule is removed: Invariant breaks
 )
 

@@ -30,7 +30,7 @@ func TestPageHasEveryMutation(t *testing.T) {
 	}
 }
 
-// TestFlagsAreOfTheModel finds a flag that removes nothing because the model does not know it.
+// TestFlagsAreOfTheModel checks that the model uses every flag in cases.txt. An unknown flag would remove no rule.
 func TestFlagsAreOfTheModel(t *testing.T) {
 	all, err := parse(cases)
 	if err != nil {

@@ -1,19 +1,27 @@
-/* The move protocol (docs/move-protocol.md) in Promela: one partition, its source A, destination B and perhaps a third node C.
+/* The move protocol (docs/move-protocol.md) in Promela: one partition, its source A, its destination B, and
+ * optionally a third node C.
  *
- * The replicated state machine is one atomic object. A request, once sent, stays in the network for ever: it may be applied at any
- * later time, or never, and grants also more than once. An answer is a fact that its receiver may learn at any later time, or
- * never. So each step below is "may happen", and a split network needs no state of its own.
+ * The replicated state machine is one atomic object. A request stays in the network forever: it may be applied at
+ * any later time or never, and a grant more than once. Likewise, a reply may arrive at any later time or never.
+ * Every step is optional, so network partitions need no state of their own.
  *
- * A log is packed base 8: slot k (offset k) holds a record 1..7; 0 is nothing. Without -D flags that name a rule (cases.txt) it is the
- * protocol; such a flag removes the rule. The other flags say how much happens:
- *   N nodes, R records that producers append, H handoffs and nonces for each move, MM moves, TG1..TG3 their targets,
- *   CRA CRB CRC crashes of each node, VMAX verdicts, LCH leader changes; FORCE leases, verdicts and forced promotion of A;
- *   OFFSETS a consumer group; RETENTION; HAND an operator who proposes flips without a nonce; PAUSE a process that stops between
- *   the lease check and the acknowledgement (I10 leaves that to the dispatcher); STORE a service in a process of its own, which outlives its
- *   agent and is fenced by that only if it was frozen; WARM (with STORE) the copy is a standby: it receives unsynced writes,
- *   resynchronizes when the source's history changes, and is proven by position and history instead of digests;
- *   FAILED_START (with STORE) the service may fail to start after the flip, see failed_start.pml;
- *   LIVE faults end, everything settles. */
+ * A log is packed in base 8: digit k holds the record (1..7) at offset k, or 0.
+ *
+ * Each mutation flag in cases.txt removes one rule of the protocol. These flags set the scope of a search:
+ *   N, R, MM, H    nodes, appended records, moves, and handoffs and nonces per move
+ *   TG1..TG3       the target of each move
+ *   CRA, CRB, CRC  crashes of each node
+ *   VMAX, LCH      death verdicts and leader changes
+ *   FORCE          leases, death verdicts, and forced promotion away from A
+ *   OFFSETS        a consumer group
+ *   RETENTION      deletion of old records
+ *   HAND           an operator who proposes flips without a nonce
+ *   PAUSE          a process pause between the lease check and the acknowledgement (I10 leaves it to the dispatcher)
+ *   STORE          a separate service process, which outlives its agent and is fenced only if it was frozen
+ *   WARM           with STORE: the copy is a standby. It receives unsynced writes, resynchronizes when the source's
+ *                  history changes, and is proven by position and history instead of digests
+ *   FAILED_START   with STORE: the service may fail to start after the flip; see failed_start.pml
+ *   LIVE           faults end, and the system must settle */
 #ifndef N
 #define N 2
 #endif
@@ -77,7 +85,7 @@ bit forced=0;
 /* ---- the network ---- */
 byte rgs[3];                        /* highest Register(incarnation) sent */
 byte grq[16];                       /* GrantHandoff(move, nonce) sent: incarnation of the source */
-byte gra[16];                       /* granted to it: bit h */
+byte gra[16];                       /* handoffs granted to that request: bit h */
 byte cmp[16];                       /* CompleteMove(move, h) sent: nonce */
 byte crj[4];                        /* CompleteMove(move, h) refused: bit h */
 byte rq[4], ra[4];                  /* RevokeHandoff(move, h) sent, answered: bit h */
@@ -91,7 +99,7 @@ short st[3]; byte sd[3], sm[3];                     /* staging: log, synced slot
 short q[3]; byte qm[3];                             /* quarantine, and the move that forced it out */
 byte myi[3];                                        /* incarnation */
 /* ---- nodes, volatile ---- */
-bit up[3], reg[3], bel[3], rc[3];                   /* bel: opens and serves what it has; rc: confirmed for deletion */
+bit up[3], reg[3], bel[3], rc[3];                   /* bel: believes that it is the owner; rc: confirmed for deletion */
 byte fz[3], gm[3], gh[3], ga[3];                    /* 0 serves, 1 frozen for (gm,gh), 2 fenced; nonce of the latest grant of gm */
 byte cst[3], cid[3];                                /* append: 1 written, 2 synced, 3 lease checked; its record */
 byte ph[3], bh[3], bg[3], dhw[3]; short dl[3];      /* destination: 1 copies, 2 asked, 3 has the manifest (bh,bg,dl,dhw),
@@ -101,11 +109,11 @@ byte nid=1, acked=0;
 bit calm=0;
 #ifdef FORCE
 bit dead; bit lease=1;              /* of A */
-byte vd=0, vh=0, dh=0, nv=0;        /* verdict under way: incarnation, HWM that it records (7: unknown); the applied one's HWM */
+byte vd=0, vh=0, dh=0, nv=0;        /* pending verdict: incarnation, HWM (7: unknown); applied HWM */
 byte fci[4], fcl[4];                /* ForceCompleteMove(move): source incarnation+1, staged LEO */
 bit ldr=1;                          /* the leader has applied its own term's first entry */
-byte hb=0, vk=0, lc=0;              /* what the leader knows: A's HWM (7: never heard), its own verdict; leader changes */
-byte told=0;                        /* ghost: the highest HWM that any leader was told */
+byte hb=0, vk=0, lc=0;              /* leader: A's reported HWM (7: none), own verdict; leader changes */
+byte told=0;                        /* ghost: the highest HWM reported to any leader */
 #define LEASED(n) ((n)!=0 || lease)
 #define ALIVE(n) ((n)!=0 || !dead)
 #else
@@ -183,7 +191,7 @@ short original;                     /* A's copy, quarantined by a move back */
 #define WRITABLE(n) (bel[n] && fz[n]==0 && pfm[n]==0 && !STOPPED(n))
 #endif
 
-/* ---- what must hold. "0==rule" is false; it is there so that the assertion that fails names the rule: I1 to I10, or case C21 ---- */
+/* ---- invariants. "0==rule" is always false; it makes a failed assertion name its rule: I1 to I10, or C21 ---- */
 #define MUST(rule,e) assert((e)||0==rule)
 #define ASIDE(i,m) (endk[m]==2 && ex[msrc[m]] && HAS(lg[msrc[m]],i))
 #define KEPT(i) (!(acked&BITM(i)) || GONE(i) || IN_ORIGINAL(i) || (ex[owner] && HAS(lg[owner],i)) || (forced && \
@@ -213,7 +221,7 @@ bit kept=1;                         /* keeps the assertion short: spin truncates
 
 #define LOSE(n) fz[n]=0; gm[n]=0; gh[n]=0; ga[n]=0
 #ifdef STORE
-bit fr[3];                          /* durable: a freeze was asked for, and no thaw since */
+bit fr[3];                          /* durable: a freeze was requested and not thawed */
 #define NOTE(n,v) fr[n]=v
 #define FENCED(n) (fr[n]->2:0)
 #else
@@ -244,7 +252,7 @@ bit fr[3];                          /* durable: a freeze was asked for, and no t
 #define OFS_RAISE(n) skip
 #endif
 
-/* n has learned for certain that it is not the owner any more. */
+/* n has confirmed that it is no longer the owner. */
 inline moved_away(n) {
   bel[n]=0; LOSE(n);
 #ifdef CLOSE_FORGETS_FREEZE
@@ -307,7 +315,7 @@ inline roll_back(n) {
 #endif
 #define FREEDIR(n) (!ex[n] || (!bel[n] && fz[n]==0))       /* no copy, or a stale one */
 
-/* PrepareHandoff at the source: it has a grant committed with a nonce never used before, and then freezes. */
+/* PrepareHandoff at the source: it commits a grant with a fresh nonce, and then freezes. */
 #define FRESH(m) (grq[IX(m,1)]==0->1:(grq[IX(m,2)]==0&&H>1->2:0))
 #define ASK(m) :: atomic { up[n] && msrc[m]==n && prp[m] && bel[n] && ex[n] && pfm[n]==0 && fz[n]==0 && MARKED(n,m) && ANSWERS(n) \
      && endk[m]==0 && FRESH(m)!=0 && (gm[n]<m || ga[n]==0) -> gm[n]=m; ga[n]=FRESH(m); grq[IX(m,ga[n])]=myi[n]; \
@@ -346,12 +354,12 @@ proctype Node(byte n) {
     true -> printf("%d START\n",n); up[n]=1; myi[n]++;
     if
     :: pfm[n]!=0 -> ph[n]=6; bh[n]=pfh[n]
-    :: pfm[n]==0 && ex[n] && mk[n]==0 -> bel[n]=1           /* no marker: nobody can have taken it over */
+    :: pfm[n]==0 && ex[n] && mk[n]==0 -> bel[n]=1           /* no marker: ownership cannot have moved */
     :: pfm[n]==0 && ex[n] && mk[n]!=0 -> bel[n]=1; fz[n]=FENCED(n)  /* I7 */
     :: else -> skip
     fi }
 #ifdef STORE
- /* The agent restarts, and the service beside it goes on with the append in progress. */
+ /* The agent restarts, while its service continues the append in progress. */
  :: atomic { up[n] && cr[n]<CRMAX(n) && !calm -> printf("%d AGENT RESTARTS\n",n);
     RESTARTED(n) cr[n]++; reg[n]=0; rc[n]=0; LOSE(n); ph[n]=0; FORGET(n); myi[n]++;
 #ifdef FREEZE_FORGOTTEN
@@ -384,7 +392,7 @@ proctype Node(byte n) {
 #endif
       }
 #endif
- /* ---------- producers: append, sync, look at the lease, acknowledge ---------- */
+ /* ---------- producers: append, sync, check the lease, acknowledge ---------- */
  :: atomic { SERVES(n) && cst[n]==0 && nid<=R && LEN(lg[n])<4 && !calm &&
 #ifdef LEASE_BEFORE_SYNC
       (mk[n]==0 || LEASED(n)) &&
@@ -405,7 +413,7 @@ proctype Node(byte n) {
  :: atomic { up[n] && cst[n]==3 -> if :: true ->
 #endif
        printf("%d ack r%d\n",n,cid[n]); acked=acked|BITM(cid[n]); hw[n]=LEN(lg[n]); cst[n]=0; cid[n]=0;
-#ifndef LATE_ACKS   /* the dispatcher counts a late one as unknown; here it counts, so that only I1 breaks */
+#ifndef LATE_ACKS   /* the product treats a late ack as unknown; here it counts, so that only I1 breaks */
        MUST(1, owner==n)
 #endif
     fi; CHECK }
@@ -528,7 +536,7 @@ proctype Node(byte n) {
  :: atomic { up[n] && ph[n]>=5 && (endk[pfm[n]]==1 || endk[pfm[n]]==2) -> printf("%d learns that it flipped, opens\n",n);
       pfm[n]=0; pfh[n]=0; bel[n]=1; fz[n]=0; ph[n]=0; FORGET(n); sm[n]=0; CHECK }
  :: atomic { up[n] && ph[n]==5 && pfh[n]!=7 && (crj[pfm[n]]&BITM(pfh[n])) && endk[pfm[n]]!=1 -> printf("%d flip refused: rolls back\n",n); roll_back(n) }
- /* An unknown outcome, or a start with a pending-flip marker: what resolves it is a write, not a read. */
+ /* An unknown flip outcome, or a restart with a pending-flip marker, must be resolved by a write, not a read. */
  :: atomic { up[n] && (ph[n]==5 || ph[n]==6) && pfh[n]!=7 && endk[pfm[n]]==0 && (rq[pfm[n]]&BITM(pfh[n]))==0 ->
       rq[pfm[n]]=rq[pfm[n]]|BITM(pfh[n]); printf("%d outcome unknown: send RevokeHandoff(%d,%d)\n",n,pfm[n],pfh[n]) }
  :: atomic { up[n] && (ph[n]==5 || ph[n]==6) && pfh[n]!=7 && (endk[pfm[n]]==3 || (endk[pfm[n]]==0 && (ra[pfm[n]]&BITM(pfh[n])))) ->
@@ -578,7 +586,7 @@ proctype Node(byte n) {
  od
 }
 
-/* The state machine applies what is in the network for move m. */
+/* The state machine applies the requests in the network for move m. */
 #ifdef FLIP_OF_ANY_MOVE
  #define MOVEOK(m) (mv!=0)
 #else

@@ -22,7 +22,7 @@ type result struct {
 	Depth int
 	Trace string
 	Took  time.Duration
-	// Err says why the search is not complete.
+	// Err is set if the search is incomplete.
 	Err error
 }
 
@@ -62,7 +62,7 @@ func search(ctx context.Context, tmp string, i int, c testCase, limit time.Durat
 	}
 	compile := []string{"-w", "-DNOREDUCE", "-DMEMLIM=3000", "-o", "pan", "pan.c"}
 	verify := []string{"-E"}
-	if c.Kind == kindMutation { // a short search: the compiler would take longer
+	if c.Kind == kindMutation { // these searches are shorter than an optimized build
 		compile, verify = append(compile, "-O0"), append(verify, "-w20")
 	} else {
 		compile, verify = append(compile, "-O1"), append(verify, "-w24")

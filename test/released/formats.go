@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Formats are the constants that say in which form something is stored, as package.constant. A version that changes one
-// needs a set of its own: `make golden`.
+// Formats lists the constants that version stored data, as package.constant. Changing one requires a new golden set:
+// `make golden`.
 var Formats = []string{
 	"fsm.NewestLevel",         // which fields and commands the state has
 	"fsm.formatVersion",       // the state's key space
@@ -28,13 +28,13 @@ var Formats = []string{
 	aheadFormat,
 	"consensus/etcd.format",  // keys and records in etcd
 	"transfer.markerVersion", // outbound markers
-	"transfer.metaVersion",   // what a promotion needs of a manifest
+	"transfer.metaVersion",   // the part of a manifest that a promotion needs
 }
 
-// aheadFormat came with what is acknowledged above a group's committed offset; versions without it forget that.
+// aheadFormat was added to store acknowledgements above a group's committed offset. Versions without it lose them.
 const aheadFormat = "nodeagent/partitionlog.progressHeader"
 
-// FormatsOf reads the constants from a source tree, each as it is written there. An old tree may lack some.
+// FormatsOf reads the source text of each constant from a tree. An old tree may lack some.
 func FormatsOf(root string) (map[string]string, error) {
 	out := map[string]string{}
 	for _, name := range Formats {

@@ -21,8 +21,7 @@ import (
 
 const sets = "testdata"
 
-// TestEveryFormatHasASet: whoever changes how something is stored makes a set with the new version's binary, so that
-// later ones have to open it.
+// TestEveryFormatHasASet requires a golden set for the current formats, so that later versions are tested against them.
 func TestEveryFormatHasASet(t *testing.T) {
 	present, err := FormatsOf("../..")
 	if err != nil {
@@ -57,7 +56,7 @@ func TestEveryFormatHasASet(t *testing.T) {
 	}
 }
 
-// opened is a set that the present version has opened.
+// opened is a golden set running on the current version.
 type opened struct {
 	*testing.T
 	ctx      context.Context
@@ -67,9 +66,9 @@ type opened struct {
 	services services
 }
 
-// TestReleasedDataOpensWhole: the present version opens what each released one left when it was killed: the controllers
-// have the same state, every record is where it was, groups go on from their offsets, the moves go on to their end, and
-// a backup becomes a cluster.
+// TestReleasedDataOpensWhole opens the data that each release left when it was killed. The controllers' state, every
+// record's offset and the groups' positions must be intact, the interrupted moves must finish, and the backup must
+// restore.
 func TestReleasedDataOpensWhole(t *testing.T) {
 	need.Slow(t)
 	names, err := Names(sets)
@@ -137,7 +136,7 @@ func (o *opened) must(err error) {
 	}
 }
 
-// state starts the controllers alone and compares what they have with what they had.
+// state starts only the controllers, and compares their state with the recorded one.
 func (o *opened) state() {
 	o.Helper()
 	o.must(o.cluster.Start(o.ctx))
@@ -175,7 +174,7 @@ func (o *opened) agents() {
 	}))
 }
 
-// audit reads everything as the group of before and as a new one.
+// audit reads all records, both as the existing group and as a new one.
 func (o *opened) audit() {
 	o.Helper()
 	fresh := o.consume(topic, "audit", func(seen map[uint64]bool) bool {
@@ -214,7 +213,7 @@ type spot struct {
 	offset    uint64
 }
 
-// consume reads a group's records until those seen are enough.
+// consume reads a group's records until enough returns true.
 func (o *opened) consume(topic, group string, enough func(map[uint64]bool) bool) map[spot]uint64 {
 	o.Helper()
 	out, seen := map[spot]uint64{}, map[uint64]bool{}
@@ -236,7 +235,7 @@ func (o *opened) consume(topic, group string, enough func(map[uint64]bool) bool)
 	return out
 }
 
-// movesEnd waits until each partition is where it was to go, and nowhere else.
+// movesEnd waits until only each partition's intended owner has a copy.
 func (o *opened) movesEnd() {
 	o.Helper()
 	o.must(harness.Poll(o.ctx, "the moves end", func() error {
@@ -261,7 +260,7 @@ func (o *opened) movesEnd() {
 	}))
 }
 
-// sameFiles demands that opening has not raised the databases to a form that no set was written with.
+// sameFiles checks that opening the set did not raise Pebble's format version.
 func (o *opened) sameFiles() {
 	o.Helper()
 	form, err := databaseForm(o.dir)
@@ -271,7 +270,7 @@ func (o *opened) sameFiles() {
 	}
 }
 
-// backup makes a new cluster of the backup, at an address of before.
+// backup restores the set's backup at the first controller's address.
 func (o *opened) backup() {
 	o.Helper()
 	p := o.cluster.Controllers[0]

@@ -13,7 +13,7 @@ import (
 	"strconv"
 )
 
-// sizeKey keeps a file's size when zeros were cut from its end: logs are preallocated.
+// sizeKey stores a file's original size. Trailing zeros are not archived, because logs are preallocated.
 const sizeKey = "NARADCTL.size"
 
 // pack writes the named entries of a directory as an archive.

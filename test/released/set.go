@@ -21,16 +21,16 @@ const (
 	backupFile = "backup"
 )
 
-// Set says what is in the directories of one version.
+// Set describes the content of a golden set.
 type Set struct {
-	// Formats are the numbers that the version wrote, by Format.
+	// Formats holds the version's value of each constant in the package's Formats list.
 	Formats map[string]string `json:"formats"`
-	// DatabaseForm is that of Pebble's files.
+	// DatabaseForm is Pebble's format version.
 	DatabaseForm string `json:"database_form"`
 	// Revision and StateHash are the controllers' when they were killed.
 	Revision  uint64 `json:"revision"`
 	StateHash string `json:"state_hash"`
-	// Acknowledged is how many records the producer has an acknowledgement for: numbers 0 to Acknowledged-1.
+	// Acknowledged is the number of acknowledged records. They are numbered from 0.
 	Acknowledged uint64 `json:"acknowledged"`
 	// Partitions are those of the topic.
 	Partitions []Partition `json:"partitions"`
@@ -43,14 +43,14 @@ type Set struct {
 
 // Partition is one partition of a set.
 type Partition struct {
-	// Story is what happened to it when all were killed.
+	// Story describes the partition's state at the kill.
 	Story string `json:"story"`
 	Owner string `json:"owner"`
-	// Target is where it was on its way to; empty for one that was not.
+	// Target is the destination of its move in flight, if any.
 	Target string `json:"target,omitempty"`
 	// Committed is the group's offset.
 	Committed uint64 `json:"committed"`
-	// Ahead says that the last one of Records is acknowledged, too, and that the version keeps that.
+	// Ahead is set if the last of Records was acknowledged too, and the version stores such acknowledgements.
 	Ahead bool `json:"ahead,omitempty"`
 	// Records are the numbers of the records at offsets 0, 1 and so on.
 	Records []uint64 `json:"records"`
@@ -65,7 +65,7 @@ func Names(dir string) ([]string, error) {
 	return files, err
 }
 
-// Read reads what is written beside a set.
+// Read reads a set's description.
 func Read(dir, name string) (*Set, error) {
 	b, err := os.ReadFile(filepath.Join(dir, name+".json"))
 	if err != nil {
@@ -80,7 +80,7 @@ func (s *Set) write(dir, name string) error {
 	if err != nil {
 		return err
 	}
-	// A line for each partition is short enough to review.
+	// One line per partition keeps the file reviewable.
 	text := strings.NewReplacer(`{"story"`, "\n{\"story\"", `,"revision"`, ",\n\"revision\"").Replace(string(b))
 	return os.WriteFile(filepath.Join(dir, name+".json"), []byte(text+"\n"), 0o644)
 }
@@ -104,7 +104,7 @@ func reserve() (release func() error, err error) {
 	return f.Close, unix.Flock(int(f.Fd()), unix.LOCK_EX)
 }
 
-// number is a record's, from its value.
+// number returns the sequence number in a record's value.
 func number(value []byte) uint64 {
 	if len(value) < 12 {
 		return ^uint64(0)
@@ -112,7 +112,7 @@ func number(value []byte) uint64 {
 	return binary.BigEndian.Uint64(value[4:])
 }
 
-// databaseForm reads which form the databases of all daemons have.
+// databaseForm returns the Pebble format version that all daemons' databases share.
 func databaseForm(dir string) (string, error) {
 	form := ""
 	for _, pattern := range []string{"ctl-*/state/*/marker.format-version.*",

@@ -18,8 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// stories are what happens to the partitions, by index. Where a point is named, the destination of the partition's move
-// stops there; the owner, where there is no move.
+// stories lists the state in which each partition is left, by index. If a point is named, the move's destination blocks
+// there, or the owner if there is no move.
 var stories = []struct {
 	text, point string
 	moves       bool
@@ -34,17 +34,17 @@ var stories = []struct {
 }
 
 const (
-	// settled records are in the logs when the stories begin; late ones come after that, and some can't leave the
+	// settled records are written before the stories start, and late ones afterwards. Some late ones stay in the
 	// ingress queues.
 	settled, late = 700, 140
 	recordSize    = 100
 )
 
-// Stage is what a set is made with.
+// Stage records a golden set.
 type Stage struct {
 	// Release and Faults are the version's binaries, Source is its source.
 	Release, Faults, Source string
-	// Dir is where it works, and Out where the set goes, under Name.
+	// Dir is the working directory. The set is written to Out, under Name.
 	Dir, Out, Name string
 	// Etcd selects the etcd backend.
 	Etcd bool
@@ -62,7 +62,7 @@ func makeSet(ctx context.Context, args []string) (err error) {
 	flags.StringVar(&s.Out, "out", "test/released/testdata", "`directory` for the set")
 	flags.StringVar(&s.Name, "name", "", "name of the set: the version's commit")
 	flags.BoolVar(&s.Etcd, "etcd", false, "use the etcd backend")
-	_ = flags.Parse(args) // it exits itself
+	_ = flags.Parse(args) // exits on an error
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	if s.Dir, err = os.MkdirTemp("", "naradctl-plane-golden-"); err != nil {
@@ -75,7 +75,7 @@ func makeSet(ctx context.Context, args []string) (err error) {
 	return os.RemoveAll(s.Dir)
 }
 
-// Make runs a cluster, brings its partitions into their stories, kills everything and packs what is left.
+// Make runs a cluster, brings each partition into its story's state, kills all daemons and archives their directories.
 func (s *Stage) Make(ctx context.Context) (err error) {
 	release, err := reserve()
 	if err != nil {
@@ -198,7 +198,7 @@ func (s *Stage) settle(ctx context.Context) error {
 	return nil
 }
 
-// tell brings the partitions into their stories.
+// tell brings each partition into its story's state.
 func (s *Stage) tell(ctx context.Context) error {
 	as, err := s.cluster.API.Assignments(ctx, topic)
 	if err != nil {
@@ -245,7 +245,7 @@ func (s *Stage) tell(ctx context.Context) error {
 	return nil
 }
 
-// add produces the late records and waits until those have left the queues that can.
+// add produces the late records and waits until the ingress queues hold only those that cannot be delivered.
 func (s *Stage) add(ctx context.Context) error {
 	if err := s.produce(ctx, settled, settled+late); err != nil {
 		return err
@@ -280,7 +280,7 @@ func (s *Stage) command(ctx context.Context, args ...string) error {
 	return err
 }
 
-// note writes down what the controllers say last.
+// note records the controllers' final state.
 func (s *Stage) note(ctx context.Context) error {
 	as, err := s.cluster.API.Assignments(ctx, topic)
 	if err != nil {

@@ -22,9 +22,9 @@ import (
 
 const (
 	partitions = 9
-	// patience bounds every wait; it is long because machines are slow, and is never waited out.
+	// patience is the timeout of every wait. It is generous, for slow machines.
 	patience = 60 * time.Second
-	// noHistory is how build.sh ends in a clone without the released commit.
+	// noHistory is the exit code of build.sh in a clone without the released commit.
 	noHistory = 3
 	// refused is the exit code of a command that the cluster declined without changing anything.
 	refused = 3
@@ -42,7 +42,7 @@ func upgradeAll(ctx context.Context, args []string) error {
 	old := flags.String("released", "", "the released version's `binary`, instead of one from history")
 	keep := flags.Bool("keep", false, "keep the directories, for a look")
 	secured := flags.Bool("tls", false, "use TLS with the leader last, too")
-	_ = flags.Parse(args) // it exits itself
+	_ = flags.Parse(args) // exits on an error
 	dir, err := os.MkdirTemp("", "naradctl-plane-upgrade-")
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func upgradeFrom(ctx context.Context, old, present, dir string, secured bool) er
 	return nil
 }
 
-// upgrade is one cluster's way from the released version to the present one.
+// upgrade is the rolling upgrade of one cluster from a release to the current version.
 type upgrade struct {
 	old, present, dir string
 	leaderFirst       bool
@@ -159,7 +159,7 @@ func (u *upgrade) start(ctx context.Context) error {
 		return err
 	}
 	err = u.cluster.API.UpdateSettings(ctx, &planev1.Settings{
-		// the moves are this program's
+		// This program starts all moves itself.
 		RebalancePaused: new(true), RebalanceDelay: durationpb.New(100 * time.Millisecond),
 		ReclaimAfter: durationpb.New(200 * time.Millisecond),
 	})
@@ -172,7 +172,7 @@ func (u *upgrade) start(ctx context.Context) error {
 	return u.cluster.API.AwaitOpen(ctx, topic)
 }
 
-// underLoad upgrades while clients and moves go on, and waits for the end of both.
+// underLoad runs the upgrade with concurrent clients and moves, and then waits for both to stop.
 func (u *upgrade) underLoad(ctx context.Context) error {
 	u.ledger = harness.NewLedger()
 	u.load = harness.NewLoad(u.ledger, u.cluster.AgentAddresses())
@@ -187,7 +187,7 @@ func (u *upgrade) underLoad(ctx context.Context) error {
 	moving, rest := context.WithCancel(ctx)
 	moved := make(chan struct{})
 	go func() { defer close(moved); u.move(moving) }()
-	// Operators' programs are replaced before the daemons or after them.
+	// The CLI may be upgraded before or after the daemons, so test both.
 	err := u.commands(ctx, u.present)
 	if err == nil {
 		err = u.replaceAll(ctx)
@@ -213,7 +213,7 @@ func (u *upgrade) underLoad(ctx context.Context) error {
 	return err
 }
 
-// commands runs what operators use at a cluster whose daemons all have the other version.
+// commands runs common CLI commands against daemons of the other version.
 func (u *upgrade) commands(ctx context.Context, binary string) error {
 	for _, line := range []string{
 		"cluster status", "cluster members", "cluster moves --history", "cluster plan", "cluster settings get",
@@ -259,7 +259,7 @@ func (u *upgrade) replaceAll(ctx context.Context) error {
 		if err := u.useLevelTwo(ctx, p); err != nil {
 			return err
 		}
-		// One step back, where others of its kind are old still or all are new already.
+		// Also downgrade and upgrade again, once in a mixed tier and once in a fully upgraded one.
 		if i == 1 || i == 4 {
 			if err := errors.Join(u.replace(ctx, p, u.old), u.replace(ctx, p, u.present)); err != nil {
 				return err
@@ -315,7 +315,7 @@ func (u *upgrade) runPresent(ctx context.Context, line string) error {
 	})
 }
 
-// versions asks a new controller which versions there are, whoever leads.
+// versions checks that "cluster upgrade" works at an upgraded controller, whichever version leads.
 func (u *upgrade) versions(ctx context.Context, p *harness.Process) error {
 	if !slices.Contains(u.cluster.Controllers, p) {
 		return nil
@@ -328,7 +328,7 @@ func (u *upgrade) versions(ctx context.Context, p *harness.Process) error {
 	return nil
 }
 
-// replace stops a daemon, starts it with another version, and waits until it serves and moves go on.
+// replace restarts a daemon with another binary, and waits until it serves and moves complete again.
 func (u *upgrade) replace(ctx context.Context, p *harness.Process, binary string) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -352,7 +352,7 @@ func (u *upgrade) replace(ctx context.Context, p *harness.Process, binary string
 		return nil
 	})
 	if err == nil {
-		// Controllers of both versions make the same state of the same commands.
+		// Both versions must derive the same state from the same commands.
 		_, _, differ := harness.OneState(ctx, u.cluster.Controllers)
 		err = errors.Join(differ, u.noAlarm(ctx))
 	}
@@ -361,7 +361,7 @@ func (u *upgrade) replace(ctx context.Context, p *harness.Process, binary string
 	return err
 }
 
-// noAlarm waits until the status calls for nobody: two versions side by side are no fault.
+// noAlarm waits until the status is OK or MOVING. Mixed versions are not a problem.
 func (u *upgrade) noAlarm(ctx context.Context) error {
 	return harness.Poll(ctx, "the status is calm", func() error {
 		s, err := u.cluster.API.Status(ctx)
@@ -375,7 +375,7 @@ func (u *upgrade) noAlarm(ctx context.Context) error {
 	})
 }
 
-// move moves one partition after the other to the next agent until ctx ends.
+// move moves each partition in turn to the next agent until ctx ends.
 func (u *upgrade) move(ctx context.Context) {
 	for n := 0; ctx.Err() == nil; n++ {
 		index := uint32(n % partitions)
@@ -415,7 +415,7 @@ func (u *upgrade) atRest(ctx context.Context) error {
 	})
 }
 
-// verdict sums up.
+// verdict is the result of an upgrade.
 type verdict struct {
 	acknowledged, lost, duplicates, moves int
 	problems                              []string

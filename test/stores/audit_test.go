@@ -22,7 +22,7 @@ func newPair(t *testing.T, kind string) (a, b *side) {
 	return a, b
 }
 
-// keepRunning repeats statements in a session of their own until one fails, which the cutover brings about.
+// keepRunning repeats statements in a separate session until one fails, as it does at the cutover.
 func (s *side) keepRunning(statements ...string) {
 	conn, err := s.PostgreSQL(s.ctx, db)
 	must(s.t, err)

@@ -58,7 +58,7 @@ func (b *Builtin) Driver() string {
 	return address
 }
 
-// NewDriver returns a driver with no memory of earlier ones, as a restarted agent has it.
+// NewDriver returns a fresh driver, as after an agent restart.
 func (b *Builtin) NewDriver() (builtin.Driver, error) {
 	return builtin.New(b.Driver(), b.Host, filepath.Join(b.Dir, "notes"))
 }

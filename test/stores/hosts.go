@@ -1,6 +1,5 @@
-// Package stores has stores as they are on the hosts of a cluster: real servers behind the drivers that ship, and
-// clients that speak the servers' own protocols. Several hosts fit on one machine. Without systemd, the examples'
-// commands start and end servers by pid files.
+// Package stores runs real database servers behind the shipped drivers, with clients that speak the servers' protocols.
+// Several hosts can share one machine. The example drivers' systemd commands are replaced with ones that use pid files.
 package stores
 
 import (
@@ -18,9 +17,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Store is one store on one host. Stop ends what serves it.
+// Store is one store on one host. Stop stops its servers.
 type Store interface {
-	// Driver is the address of its driver, as an agent's configuration has it.
+	// Driver returns the driver's address for the agent's configuration.
 	Driver() string
 	// Dial connects to the server of a partition, such as "tenants/3".
 	Dial(ctx context.Context, partition string) (Conn, error)
@@ -29,28 +28,29 @@ type Store interface {
 
 // Conn is a client's connection. After an error close it.
 type Conn interface {
-	// Write adds a number, and returns when the server says that it is on disk.
+	// Write adds a number and returns once the server reports it as durable.
 	Write(ctx context.Context, n int) error
 	// Read returns all numbers.
 	Read(ctx context.Context) ([]int, error)
 	Close() error
 }
 
-// Filler is a connection to a store that may be large.
+// Filler is a Conn that can add bulk data.
 type Filler interface {
-	// Fill adds data beside the numbers.
+	// Fill adds mib MiB of data that Read does not return.
 	Fill(ctx context.Context, mib int) error
 }
 
-// ErrRefused says that a server answered, and did not write.
+// ErrRefused means that a server answered but refused the write.
 var ErrRefused = errors.New("the server refuses")
 
-// Kinds are the stores whose drivers ship. Each is made in a directory of its own with a short name.
+// Kinds maps each example driver to its constructor, which needs a private directory with a short path.
 var Kinds = map[string]func(Examples, string) (Store, error){
 	"redis": NewRedis, "postgresql": NewPostgreSQL, "tenants": NewTenants,
 }
 
-// ShortDir is a test's directory whose sockets have names that are short enough, and that a store's user can reach.
+// ShortDir returns a temporary directory whose path is short enough for Unix sockets, and that a database's user can
+// reach.
 func ShortDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "s")
@@ -61,11 +61,10 @@ func ShortDir(t testing.TB) string {
 	return dir
 }
 
-// Examples is where the drivers that ship are.
+// Examples is the directory of the example drivers.
 type Examples string
 
-// without writes an example's commands to a file in dir, with others for start and stop, and returns the driver's
-// address.
+// without copies an example driver to dir with its start and stop commands replaced, and returns the driver's address.
 func (e Examples) without(dir, name, start, stop string) (string, error) {
 	text, err := os.ReadFile(filepath.Join(string(e), name))
 	if err != nil {
@@ -76,7 +75,7 @@ func (e Examples) without(dir, name, start, stop string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		// Clients here run as somebody else than the database's user. Nobody else can reach the socket.
+		// Clients do not run as the database's user, so peer authentication would fail. The socket is private.
 		text = []byte(strings.NewReplacer(debianPostgreSQL, installed,
 			"--auth peer", "--auth trust").Replace(string(text)))
 	}
@@ -94,7 +93,7 @@ func (e Examples) without(dir, name, start, stop string) (string, error) {
 	return "exec:" + path, os.WriteFile(path, text, 0o600)
 }
 
-// endAll ends the servers whose pid files match, as far as they are those that use dir, and waits for it.
+// endAll signals the servers whose pid files match pattern and that use dir, and waits until they exit.
 func endAll(dir, pattern string, signal syscall.Signal) error {
 	files, err := filepath.Glob(filepath.Join(dir, pattern))
 	for _, file := range files {
@@ -129,7 +128,7 @@ func numbers(texts []string) ([]int, error) {
 	return out, nil
 }
 
-// as is a command's beginning that makes it run as a store's user, where there is a choice.
+// as returns a command prefix that switches to user, or "" without root.
 func as(user string) string {
 	if os.Geteuid() != 0 {
 		return ""
@@ -137,7 +136,7 @@ func as(user string) string {
 	return fmt.Sprintf("setpriv --reuid %s --regid %s --init-groups ", user, user)
 }
 
-// private makes a directory for sockets that a store's user, and root, can reach. Its name should be short.
+// private creates a socket directory that only user and root can reach. Its path should be short.
 func private(dir, user string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil || os.Geteuid() != 0 {
 		return err

@@ -13,21 +13,20 @@ import (
 )
 
 const (
-	// patience ends a call that nobody answers.
+	// patience is the timeout of a call.
 	patience = 15 * time.Second
-	// seek is how often each host is asked while nobody serves a partition, and probe how often the others are while
-	// somebody does.
+	// seek is the retry interval while no host serves a partition. probe is the interval for the other hosts while one
+	// does.
 	seek  = 5 * time.Millisecond
 	probe = 500 * time.Millisecond
 )
 
-// Load writes to partitions while they move, and judges what its clients saw: whether anything that was acknowledged is
-// gone, whether two servers ever acknowledged writes of one partition at the same time, and how long nobody did.
+// Load writes to partitions while they move. It detects lost writes and concurrent owners, and measures pauses.
 //
-// Its clients are told nothing about moves. For each partition one client for each host writes there, all the time
-// where it is served, and now and then where it is refused.
+// Its clients know nothing about moves. Each partition has one client per host, which writes continuously while it
+// succeeds and retries periodically otherwise.
 type Load struct {
-	// pace is how often a client writes.
+	// pace is the interval between a client's writes.
 	pace       time.Duration
 	partitions []*partition
 	hosts      []Store
@@ -40,21 +39,21 @@ type partition struct {
 	mu    sync.Mutex
 	next  int
 	acked []int
-	// owner acknowledged last, at the time last.
+	// owner is the host that sent the latest acknowledgement, and last is its time.
 	owner  int
 	last   time.Time
 	runs   []run
 	pauses []time.Duration
 }
 
-// run is a row of writes that one host acknowledged, with no refusal in between. So the host has served from first, or
-// earlier, to last, or later.
+// run is a series of writes that one host acknowledged without a failure in between. The host served at least from
+// first to last.
 type run struct {
 	host        int
 	first, last time.Time // when the first was acknowledged, and the last was sent
 }
 
-// NewLoad prepares clients; each writes once in pace, or as soon as it is answered.
+// NewLoad returns a load whose clients write at most once per pace.
 func NewLoad(pace time.Duration, partitions ...string) *Load {
 	l := &Load{pace: pace}
 	for _, name := range partitions {
@@ -90,7 +89,7 @@ func (l *Load) write(ctx context.Context, p *partition, n int, host Store) {
 			backoff.Sleep(ctx, time.Until(sent.Add(l.pace)))
 			continue
 		}
-		// While another host serves the partition, this one is asked now and then.
+		// While another host serves the partition, retry only every probe interval.
 		for next := time.Now().Add(probe); ctx.Err() == nil; {
 			if at := p.missing(l.pace); at.After(time.Now()) && next.After(time.Now()) {
 				backoff.Sleep(ctx, time.Until(at))
@@ -105,7 +104,7 @@ func (l *Load) write(ctx context.Context, p *partition, n int, host Store) {
 	}
 }
 
-// once writes one number, on a connection that is made when there is none.
+// once writes one number, connecting first if necessary.
 func once(ctx context.Context, conn *Conn, host Store, partition string, number int) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -146,14 +145,14 @@ func (p *partition) acknowledged(host, number, serves int, sent time.Time) int {
 	return serves
 }
 
-// missing is when the next write should have been acknowledged at the latest, if somebody serves the partition.
+// missing returns the time at which the next acknowledgement is overdue.
 func (p *partition) missing(pace time.Duration) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.last.Add(2 * pace)
 }
 
-// Acknowledged counts the writes of the partition that has the fewest, and of all.
+// Acknowledged returns the lowest count of acknowledged writes of any partition, and the total.
 func (l *Load) Acknowledged() (least, all int) {
 	for i, p := range l.partitions {
 		p.mu.Lock()
@@ -167,7 +166,7 @@ func (l *Load) Acknowledged() (least, all int) {
 	return least, all
 }
 
-// More waits until each partition has so many more writes.
+// More waits until the lowest count of acknowledged writes has grown by more.
 func (l *Load) More(ctx context.Context, more int) error {
 	before, _ := l.Acknowledged()
 	return harness.Poll(ctx, "clients write to every partition", func() error {
@@ -176,8 +175,8 @@ func (l *Load) More(ctx context.Context, more int) error {
 	})
 }
 
-// Pauses are the times from the last acknowledgement of one host to the first of the next, of all partitions or of
-// those that are named.
+// Pauses returns the gaps between one host's last acknowledgement and the next host's first, for the named partitions
+// or else for all.
 func (l *Load) Pauses(names ...string) []time.Duration {
 	var out []time.Duration
 	for _, p := range l.partitions {
@@ -216,8 +215,8 @@ func together(runs []run) int {
 	return most
 }
 
-// Lost reads every partition where it is served, and names what was acknowledged and is gone. The clients must have
-// ended.
+// Lost reads every partition from its owner and returns the acknowledged writes that are missing. The clients must have
+// stopped.
 func (l *Load) Lost(ctx context.Context) (lost []string, err error) {
 	for _, p := range l.partitions {
 		have, err := l.read(ctx, p.name)
@@ -258,7 +257,7 @@ func (l *Load) read(ctx context.Context, name string) ([]int, error) {
 	return have, nil
 }
 
-// Fill gives every partition so much data beside what clients write, where the store is one for that.
+// Fill adds mib MiB to every partition whose store supports it.
 func (l *Load) Fill(ctx context.Context, mib int) error {
 	for _, p := range l.partitions {
 		p.mu.Lock()

@@ -13,7 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// TestWhatIsWrongIsSeen: two hosts serve one partition, and one of them forgets a write.
+// TestWhatIsWrongIsSeen checks that Load detects two concurrent owners and a lost write.
 func TestWhatIsWrongIsSeen(t *testing.T) {
 	need.Programs(t, "python3")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -44,7 +44,7 @@ func TestWhatIsWrongIsSeen(t *testing.T) {
 	if _, err := l.Lost(ctx); err == nil || !strings.Contains(err.Error(), "served by 2 hosts") {
 		t.Errorf("got %v", err)
 	}
-	// What the other host has acknowledged is not here, and neither is what is deleted now.
+	// This host lacks the other's writes. Deleting a row loses one more.
 	must(t, drivers["b"].Close(ctx, at("b")))
 	before, err := l.Lost(ctx)
 	must(t, err)

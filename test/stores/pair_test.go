@@ -128,7 +128,7 @@ func (s *side) offer() driver.Offer {
 	return offer
 }
 
-// blockers returns what either host has against a move to s.
+// blockers returns both hosts' blockers for a move to s.
 func (s *side) blockers(offer driver.Offer) string {
 	s.t.Helper()
 	plan, err := s.driver.Preflight(s.ctx, s.p, offer)

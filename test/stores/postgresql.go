@@ -15,10 +15,10 @@ import (
 	"syscall"
 )
 
-// debianPostgreSQL is where the example has the server's programs.
+// debianPostgreSQL is the installation directory that the example driver uses.
 const debianPostgreSQL = "/usr/lib/postgresql/15/"
 
-// postgresql is where Debian has the version that is installed here.
+// postgresql returns the directory of the installed Debian version.
 func postgresql() (string, error) {
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
@@ -50,8 +50,7 @@ func NewPostgreSQL(examples Examples, dir string) (Store, error) {
 		return nil, err
 	}
 	name, ctl := dir+"/{topic}-{index}", as("postgres")+installed+`bin/pg_ctl --wait --silent --pgdata "{directory}" `
-	// Each server has a directory for its socket, as in the example. What the file of its process has first is the
-	// process's id.
+	// As in the example, each server has its own socket directory. The socket's lock file starts with the server's pid.
 	driver, err := examples.without(dir, "postgresql.yaml",
 		ctl+"status >/dev/null || {\n  "+as("postgres")+"mkdir -p "+name+"\n  "+
 			ctl+"--log "+name+`/log --options "-c listen_addresses= -c unix_socket_directories=`+name+`" start`+"\n}",
@@ -72,7 +71,7 @@ func (p *PostgreSQL) Dial(ctx context.Context, partition string) (Conn, error) {
 		return nil, err
 	}
 	c := &postgresConn{raw, bufio.NewReader(raw)}
-	// The version of the protocol, and who asks for what.
+	// The startup message: protocol version, user and database.
 	if _, err = c.call(ctx, 0, "\x00\x03\x00\x00user\x00postgres\x00database\x00postgres\x00\x00"); err == nil {
 		_, err = c.call(ctx, 'Q', "set client_min_messages = error; create table if not exists notes (n int)\x00")
 	}
@@ -88,8 +87,8 @@ type postgresConn struct {
 	in *bufio.Reader
 }
 
-// call sends a message, and returns the first column of all rows when the server is ready for the next one. The first
-// message has no kind.
+// call sends a message, waits until the server is ready, and returns the first column of each row. The startup message
+// has kind 0.
 func (c *postgresConn) call(ctx context.Context, kind byte, text string) (rows []string, err error) {
 	if err := limit(ctx, c.Conn); err != nil {
 		return nil, err

@@ -30,8 +30,8 @@ type ProxyResult struct {
 	Reconnects int
 }
 
-// UnderLoad calls act while clients write through the proxy, and then audits the data. The argument of act waits for
-// further writes. PostgreSQL's client is pgbench, and Redis's is go-redis.
+// UnderLoad calls act while clients write through the proxy, and then audits the data. act can call more to wait for
+// further writes. The clients are pgbench for PostgreSQL and go-redis for Redis.
 func (p *Proxy) UnderLoad(ctx context.Context, clients int, act func(more func() error)) (ProxyResult, error) {
 	if p.host.Kind == "redis" {
 		return p.underRedisLoad(ctx, clients, act)

@@ -32,8 +32,8 @@ func NewRedis(examples Examples, dir string) (Store, error) {
 	return &Redis{dir, driver}, err
 }
 
-// runs is a test for sh: the pid file's process is there and is the one that was started. After a crash the number may
-// be somebody else's, and the command line of a process that has ended is empty until its parent has heard of it.
+// runs returns a shell test that the pid file names the live server. It matches the command line, because a pid can be
+// reused after a crash and a zombie's command line is empty.
 func runs(name, server string) string {
 	return fmt.Sprintf(`grep -qs "%s.*%s" /proc/$(cat %s.pid 2>/dev/null || echo none)/cmdline`, server, name, name)
 }
@@ -41,7 +41,7 @@ func runs(name, server string) string {
 // Driver implements Store.
 func (r *Redis) Driver() string { return r.driver }
 
-// Stop implements Store. Services go on without their agent.
+// Stop implements Store.
 func (r *Redis) Stop() error { return endAll(r.dir, "*.pid", syscall.SIGTERM) }
 
 // Dial implements Store.
@@ -64,7 +64,7 @@ func dial(ctx context.Context, socket string) (net.Conn, error) {
 	return d.DialContext(ctx, "unix", socket)
 }
 
-// limit ends a connection's calls with ctx.
+// limit applies ctx's deadline to a connection.
 func limit(ctx context.Context, c net.Conn) error {
 	at, _ := ctx.Deadline()
 	return c.SetDeadline(at)

@@ -31,7 +31,7 @@ func storeTest(t *testing.T, args ...string) (string, error) {
 	return string(text), err
 }
 
-// TestTenants tries the example in Python, which is killed and started again in between.
+// TestTenants runs "store test" on the Python example driver, including a kill and a restart.
 func TestTenants(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "python3")
@@ -70,7 +70,7 @@ func await(t *testing.T, ready func() bool) {
 	must(t, err)
 }
 
-// TestExamples tries the drivers that ship, with the stores' own clients.
+// TestExamples runs "store test" on the exec examples, with the databases' own clients.
 func TestExamples(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "redis-server", "psql")

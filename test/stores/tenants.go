@@ -57,7 +57,7 @@ func (t *Tenants) Start() error {
 	})
 }
 
-// Stop implements Store. It is kill -9: whatever was answered is on disk.
+// Stop implements Store. It uses SIGKILL, because acknowledged writes are already durable.
 func (t *Tenants) Stop() error { return t.service.Kill() }
 
 // Driver implements Store.

@@ -24,7 +24,7 @@ const (
 	valueBytes = 100
 	keys       = 256
 	watchedKey = "bench/watched"
-	// streamsPerConnection is what the bench's own client puts on a connection.
+	// streamsPerConnection matches the benchmark's own watch client.
 	streamsPerConnection = 200
 )
 
@@ -34,7 +34,7 @@ func dial(endpoints ...string) *clientv3.Client {
 	}))
 }
 
-// leader waits for one and returns its endpoint.
+// leader waits for a leader and returns its endpoint.
 func leader(ctx context.Context, endpoints []string) string {
 	c := dial(endpoints...)
 	defer c.Close()
@@ -65,7 +65,7 @@ func value() string {
 	return string(b)
 }
 
-// put asks the leader, as the bench asks the product's: each client on a connection of its own.
+// put sends puts to the leader with one connection per client, as the benchmark does for the product.
 func put(ctx context.Context, endpoints []string, clients int, d time.Duration) {
 	e, v := leader(ctx, endpoints), value()
 	cs := make([]*clientv3.Client, clients)
@@ -81,7 +81,7 @@ func put(ctx context.Context, endpoints []string, clients int, d time.Duration) 
 	must.Do(json.NewEncoder(os.Stdout).Encode(r))
 }
 
-// watch opens a stream for each watcher: the client shares one among those of one context metadata.
+// watch opens one stream per watcher. Each needs distinct context metadata, or the etcd client would share a stream.
 func watch(ctx context.Context, endpoints []string, n int) error {
 	all := workload.NewStreams(n)
 	failed := make(chan error, n+1)

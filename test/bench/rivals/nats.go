@@ -103,7 +103,7 @@ func (s *server) Produce(ctx context.Context, worker int, records [][]byte) erro
 	return nil
 }
 
-// Consume acknowledges each record, and waits for the last acknowledgement alone.
+// Consume acknowledges every record, but waits only for the last acknowledgement.
 func (s *server) Consume(_ context.Context, worker, most int) ([][]byte, func(context.Context) error, error) {
 	b, err := s.streams[worker%streams].consumer.Fetch(most, jetstream.FetchMaxWait(200*time.Millisecond))
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package workload produces to and consumes from a log, whichever, and counts. The bench and its clients for other
-// systems share it, so that all are measured by the same loops.
+// Package workload runs produce and consume benchmarks against any log. The product and its rivals share it, so that
+// the same code measures all of them.
 package workload
 
 import (
@@ -14,11 +14,11 @@ import (
 	"time"
 )
 
-// Log is what is measured. Its methods are called by many goroutines; worker is the caller's number.
+// Log is the system under test. Its methods are called concurrently; worker identifies the caller.
 type Log interface {
 	// Produce returns when the records are durable.
 	Produce(ctx context.Context, worker int, records [][]byte) error
-	// Consume waits for up to max records and returns how to acknowledge them.
+	// Consume waits for up to max records, and returns them with a function that acknowledges them.
 	Consume(ctx context.Context, worker, max int) (records [][]byte, ack func(context.Context) error, err error)
 }
 
@@ -30,18 +30,18 @@ type Spec struct {
 	Producers, Batch, Size int
 	// Consumers consume up to Fetch records at a time.
 	Consumers, Fetch int
-	// For is how long it takes; a backlog has Records instead.
+	// For is the duration of the measurement. A backlog uses Records instead.
 	For     time.Duration
 	Records int
 }
 
 const (
-	// window bounds the records on their way in a flow.
+	// window limits the unconsumed records in a flow.
 	window = 10_000
-	// delayEvery is the time between two records of a delay.
+	// delayEvery is the interval between records in a delay measurement.
 	delayEvery = 5 * time.Millisecond
 	warmUp     = 500 * time.Millisecond
-	stamp      = 16 // bytes that say when the record was made
+	stamp      = 16 // size of the timestamp that starts each record
 )
 
 type run struct {
@@ -55,7 +55,7 @@ type run struct {
 	errs []error
 }
 
-// Run measures.
+// Run performs one measurement.
 func Run(ctx context.Context, s Spec, l Log) (Result, error) {
 	r := &run{Spec: s, log: l}
 	switch s.Kind {
@@ -77,7 +77,7 @@ func Run(ctx context.Context, s Spec, l Log) (Result, error) {
 	return Result{}, fmt.Errorf("%q is none of produce, flow, backlog, delay", s.Kind)
 }
 
-// within runs fn for a while and says how long it took.
+// within runs fn with a timeout and returns the elapsed time.
 func within(ctx context.Context, d time.Duration, fn func(context.Context)) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -112,7 +112,7 @@ func (r *run) note(took []time.Duration) {
 	r.took = append(r.took, took...)
 }
 
-// record is text that begins with the time.
+// record returns random text that starts with a timestamp.
 func record(size int) []byte {
 	b := fmt.Appendf(make([]byte, 0, size), "%0*x", stamp, time.Now().UnixNano())
 	for n := rand.Uint64(); len(b) < size; n = n*6364136223846793005 + 1442695040888963407 {
@@ -129,8 +129,8 @@ func age(record []byte) time.Duration {
 	return time.Since(time.Unix(0, n))
 }
 
-// produce runs the producers until ctx ends or total records were sent; zero is no bound. counts says that they are
-// what is measured.
+// produce runs the producers until ctx ends or total records were sent; zero means no limit. If counts is set, their
+// requests are the measured operations.
 func (r *run) produce(ctx context.Context, total int, counts bool) {
 	var claimed atomic.Int64
 	var wg sync.WaitGroup
@@ -219,8 +219,8 @@ func (r *run) consume(ctx context.Context, total int) {
 	wg.Wait()
 }
 
-// Result counts calls, or records: produced ones, or consumed and acknowledged ones where there are consumers.
-// Latencies are in milliseconds: of a call, or from the request to produce a record to its consumer.
+// Result counts calls or records. With consumers it counts acknowledged records, and otherwise produced ones. Latencies
+// are in milliseconds, per call or from producer to consumer.
 type Result struct {
 	Count     int     `json:"count"`
 	PerSecond float64 `json:"per_second"`
@@ -245,7 +245,7 @@ func Hammer(
 	began := time.Now()
 	for i := range clients {
 		wg.Go(func() {
-			// The last call is not cut off: what becomes of it would not be known.
+			// Let the last call finish, because a cancelled call has an unknown outcome.
 			for time.Since(began) < d {
 				start := time.Now()
 				if err := fn(ctx, i); err != nil {
@@ -268,8 +268,8 @@ func Hammer(
 	return resultOf(len(all), elapsed, all), nil
 }
 
-// Streams counts the watches of one process that are open, and those that have each revision. It prints "open" when all
-// are, and then, for each revision that all of them have, "<revision> <Unix nanoseconds of the last>".
+// Streams tracks the watches of one process. It prints "open" once all are open, and "<revision> <Unix nanoseconds>"
+// when the last of them receives a revision.
 type Streams struct {
 	n  int
 	mu sync.Mutex
@@ -278,10 +278,10 @@ type Streams struct {
 	have map[uint64]int
 }
 
-// NewStreams is for n streams.
+// NewStreams returns a tracker for n streams.
 func NewStreams(n int) *Streams { return &Streams{n: n, have: map[uint64]int{}} }
 
-// Opened notes that one more is open.
+// Opened records that a stream is open.
 func (s *Streams) Opened() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -290,7 +290,7 @@ func (s *Streams) Opened() {
 	}
 }
 
-// Arrived notes that one more has a revision.
+// Arrived records that a stream has received a revision.
 func (s *Streams) Arrived(revision uint64) {
 	now := time.Now()
 	s.mu.Lock()

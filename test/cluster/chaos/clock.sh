@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the binary with fault points, and with a wall clock that can be set: clock.sh OUT. Nothing of the product is changed
-# for it; the standard library of this one binary is, in the function that reads the clock.
+# clock.sh OUT builds the binary with fault points and a settable wall clock. It leaves the product's code alone,
+# and patches the standard library function that reads the clock.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 go=${GO:-go} out=$1 work=$(mktemp -d)

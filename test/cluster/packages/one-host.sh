@@ -1,5 +1,5 @@
 #!/bin/bash
-# What an administrator does with the package on one host, in a Debian that systemd has booted. run.sh puts it there; its last line is the verdict.
+# Tests the package on a single Debian host with systemd. run.sh runs it there; its last line is the verdict.
 set -u
 export TERM=dumb PAGER=cat
 say() { echo "--- $*"; }

@@ -1,7 +1,7 @@
 #!/bin/bash
-# run.sh PACKAGE.deb [ROOT]: boots Debians with their real systemd, on a network of their own, and does there what administrators do: one-host.sh on
-# a host by itself, three-hosts.sh on node-1 of three. FROM=released begins the cluster of three with the released version. ROOT, a folder, keeps the
-# Debian for the next time. Needs root, debootstrap, systemd-nspawn and ip.
+# run.sh PACKAGE.deb [ROOT] boots Debian containers with systemd on a private network. It runs one-host.sh on a
+# single host, and three-hosts.sh on node-1 of three. FROM=released starts those three on the latest release.
+# ROOT is a directory that caches the Debian image. Needs root, debootstrap, systemd-nspawn and ip.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 package=$(realpath "$1")
@@ -28,7 +28,7 @@ if [ "${FROM:-}" = released ]; then
   (cd "$here/../../.." && test/released/build.sh "$work/released/naradctl-plane" "" && git archive "${RELEASE:-$(tail -n 1 test/released/RELEASES)}" deploy/systemd | tar x -C "$work/released" --strip-components=2)
 fi
 
-host() { # host NAME ADDRESS [STORY]: a host that boots now, and goes through the story
+host() { # host NAME ADDRESS [STORY]: boots a host and runs the script STORY on it
   local root=$work/$1
   cp -a "$base/." "$root"
   echo "$1" >"$root/etc/hostname"
@@ -59,7 +59,7 @@ UNIT
   boot "$1" </dev/null >"$work/$1.console" 2>&1 &
 }
 
-boot() { # boot NAME: until it is switched off; 133 is how a machine ends that is restarted
+boot() { # boot NAME: runs it until power-off; exit code 133 means a reboot
   local code=133
   while [ $code = 133 ]; do
     code=0

@@ -1,19 +1,19 @@
 #!/bin/bash
-# docs/installing.md, done as it stands by an administrator on node-1 of three hosts, with what happens to such a cluster later: a reboot, an upgrade, Redis servers
-# that are moved, a host that goes. Clients write all the while. run.sh puts it there; its last line is the verdict.
+# Runs the commands of the installation guide on node-1 of three hosts. Then, while clients write, it tests a
+# reboot, an upgrade, Redis moves and a decommission. run.sh runs it; its last line is the verdict.
 set -eEu
 export TERM=dumb PAGER=cat
 say() { echo "--- $*"; }
 fails() { ! "$@"; } # set -e ignores a command that is negated in place
 trap 'echo "verdict: FAIL in line $LINENO"; journalctl -n 30 --no-pager' ERR
 trap 'for h in node-2 node-3; do ssh "$h" systemctl poweroff || true; done >/dev/null 2>&1' EXIT
-manual() { # manual HEADING: what the page has below it
+manual() { # manual HEADING: runs the shell commands below a heading
   awk -v heading="## $1" '/^## / {on = $0 == heading} /^```/ {code = on && $0 == "```sh"; next} code' /installing.md >/tmp/commands
   [ -s /tmp/commands ]
   sed 's/^/$ /' /tmp/commands
   . /tmp/commands
 }
-write() { # until /tmp/stop is there: one record after the other, each acknowledged or refused
+write() { # produces one record at a time until /tmp/stop exists
   local i=0
   until [ -e /tmp/stop ]; do
     i=$((i + 1))
@@ -78,7 +78,7 @@ for h in node-1 node-3; do
   ready "$h:7500"
 done
 naradctl-plane topic create sessions --partitions 2 --store redis
-redis() { # redis PARTITION COMMAND…: where the partition is served
+redis() { # redis PARTITION COMMAND…: runs a command on the partition's owner
   local h
   for h in node-1 node-3; do ssh "$h" "redis-cli -e -s /run/redis-sessions-$1/redis.sock ${*:2}" 2>/dev/null && return; done
   return 1
