@@ -146,7 +146,7 @@ func (s *Store) forget(sl *slot, r record) error {
 	}
 	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name),
 		zap.String("directory", s.files(sl, r).data))
-	s.freeName(sl, r)
+	s.names.release(r.Name, sl.p)
 	sl.view.Lock()
 	defer sl.view.Unlock()
 	delete(sl.view.copies, activeSpot)

@@ -24,9 +24,7 @@ type listeners struct {
 // Listeners returns the TCP addresses of the process that serves a partition, as the kernel reports them. It returns
 // none if the partition is frozen or about to be. It never waits for the driver.
 func (s *Store) Listeners(p cluster.PartitionID) (addresses []netip.AddrPort, frozen bool, err error) {
-	s.mu.Lock()
-	sl := s.mu.slots[p]
-	s.mu.Unlock()
+	sl := s.slots.find(p)
 	if !s.opts.Starts {
 		return nil, false, errors.New("its driver is external, so its port is unknown: use .Host in the template")
 	}

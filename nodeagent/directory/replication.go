@@ -123,7 +123,7 @@ func (s *Store) undoReplication(sl *slot) error {
 		return nil
 	}
 	// If the store was reconfigured with a file-only driver, nothing can be undone.
-	if d, ok := s.opts.Driver.(driver.Replicator); ok && !s.nameTaken(sl, r.Name) {
+	if d, ok := s.opts.Driver.(driver.Replicator); ok && !s.names.heldByOther(r.Name, sl.p) {
 		ctx, cancel := context.WithTimeout(s.life, undoTimeout)
 		defer cancel()
 		if err := d.StopReplication(ctx, s.partition(sl, *r)); err != nil {
@@ -135,14 +135,6 @@ func (s *Store) undoReplication(sl *slot) error {
 	}
 	r.Replicating = 0
 	return s.set(sl, *r)
-}
-
-// nameTaken reports whether the driver uses the name for a partition of another topic.
-func (s *Store) nameTaken(sl *slot, name string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	other, taken := s.mu.served[name]
-	return taken && other != sl.p
 }
 
 // expireReplication undoes a preparation whose move has ended or whose destination is silent. The caller holds

@@ -64,13 +64,7 @@ func (s *Store) servable(sl *slot) (*record, bool, error) {
 
 // serve has the driver open the copy, then clears Fresh and Frozen in its record. It is idempotent.
 func (s *Store) serve(sl *slot, r record) error {
-	s.mu.Lock()
-	other, taken := s.mu.served[r.Name]
-	if !taken {
-		s.mu.served[r.Name] = sl.p
-	}
-	s.mu.Unlock()
-	if taken && other != sl.p {
+	if !s.names.claim(r.Name, sl.p) {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is still in use by a deleted topic", r.Name)
 	}
 	if r.Released || r.Stranded != nil {
@@ -82,7 +76,7 @@ func (s *Store) serve(sl *slot, r record) error {
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	begun := time.Now()
-	driver, _ := s.driverStatus()
+	driver, _ := s.driver.status()
 	runs, err := s.alreadyRunning(ctx, r)
 	if err == nil && !runs {
 		err = s.start(sl, r)
@@ -91,9 +85,7 @@ func (s *Store) serve(sl *slot, r record) error {
 		return err
 	}
 	sl.service = service{driver: driver, opened: time.Now(), exits: sl.service.exits}
-	s.mu.Lock()
-	s.mu.heard = time.Now() // a successful open shows that the driver is alive
-	s.mu.Unlock()
+	s.driver.noteAlive()
 	took := time.Since(begun) / time.Second * time.Second
 	if runs {
 		took = r.Opening
@@ -146,10 +138,7 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 	defer func() { sl.finish(&sl.view.closing, err) }()
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	s.mu.Lock()
-	other, taken := s.mu.served[r.Name]
-	s.mu.Unlock()
-	if !taken || other == sl.p {
+	if !s.names.heldByOther(r.Name, sl.p) {
 		if err := s.exposeIfServed(s.files(sl, *r)); err != nil {
 			return fmt.Errorf("close partition %s: %w", sl.p, err)
 		}
@@ -160,19 +149,10 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 	if err := s.fenceAndVerify(ctx, sl, *r, whyClosed); err != nil {
 		return fmt.Errorf("close partition %s: %w", sl.p, err)
 	}
-	s.freeName(sl, *r)
+	s.names.release(r.Name, sl.p)
 	sl.setOpen(false, nil)
 	sl.listing = listing{} // free the listing, which grows with the number of files
 	return nil
-}
-
-// freeName releases the copy's name, so that another partition can be served under it.
-func (s *Store) freeName(sl *slot, r record) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.served[r.Name] == sl.p {
-		delete(s.mu.served, r.Name)
-	}
 }
 
 // fenceAndVerify fences the copy's files and verifies that no process can still write to them.
@@ -226,9 +206,7 @@ func blockIfUsed(uses []openfiles.Use, err error) error {
 // SetOutbound implements store.PartitionStore. This store needs no lease: a copy is promoted without its source only by
 // an operator, who confirms that the source is powered off.
 func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if sl := s.mu.slots[p]; sl != nil {
+	if sl := s.slots.find(p); sl != nil {
 		sl.replication.outbound.Store(outbound)
 	}
 }

@@ -78,7 +78,7 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.nameTaken(sl, name) {
+	if s.names.heldByOther(name, sl.p) {
 		return nil, blocked("%s is still in use by a deleted topic, whose partition must be closed first", name)
 	}
 	if err := s.retireStandby(sl); err != nil {
@@ -106,9 +106,7 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 }
 
 func (s *Store) addStandby(sl *slot, sb *standby, size cluster.Bytes) {
-	s.mu.Lock()
-	s.mu.served[sb.Name] = sl.p
-	s.mu.Unlock()
+	s.names.assign(sb.Name, sl.p)
 	sl.standby.Store(sb)
 	sl.view.Lock()
 	defer sl.view.Unlock()
@@ -151,7 +149,7 @@ func (s *Store) retireStandby(sl *slot) error {
 	if err := rename(s.activeDir(sl.p), dir); err != nil {
 		return err
 	}
-	s.freeName(sl, sb.record())
+	s.names.release(sb.Name, sl.p)
 	sl.standby.Store(nil)
 	return removeStandbyMarker(dir)
 }

@@ -5,12 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -67,18 +64,9 @@ type Store struct {
 	opts Options
 	log  *zap.Logger
 
-	mu struct {
-		sync.Mutex
-		slots map[cluster.PartitionID]*slot
-		fits  string // see Fits; empty while the driver does not answer
-		// served maps each name that the driver may have open to its partition. A topic that is deleted and created
-		// again reuses the names, but not the partition IDs.
-		served map[string]cluster.PartitionID
-		// started identifies the driver's latest start, and heard is when the driver last answered.
-		started string
-		heard   time.Time
-	}
-
+	slots    slotTable
+	names    nameTable
+	driver   driverState
 	problems health.Set // found by probeServices
 
 	life context.Context
@@ -90,70 +78,6 @@ var (
 	_ store.Restoring = (*Store)(nil)
 	_ store.Opening   = (*staging)(nil)
 )
-
-// slot holds the state of one partition.
-type slot struct {
-	p cluster.PartitionID
-
-	// structure is held while a copy changes state or place, including during slow driver calls.
-	structure sync.Mutex
-	// listing is empty unless a move has listed the active copy. Guarded by structure.
-	listing listing
-	// service is guarded by structure.
-	service service
-	// startError is the result of the last start of the active copy. Guarded by structure.
-	startError error
-	calls      interrupter
-
-	freezing    atomic.Int32 // calls of Freeze in progress
-	listeners   atomic.Pointer[listeners]
-	heldFiles   atomic.Pointer[heldFiles]
-	replication replicationState
-	// standby is nil unless the active directory holds a standby. Writers hold structure.
-	standby atomic.Pointer[standby]
-
-	// view is the state that Copies reports. Writers of open, ended and token hold both structure and this lock, so
-	// either is enough to read them.
-	view struct {
-		sync.Mutex
-		copies map[spot]*copyInfo
-		open   bool
-		ended  bool // open and not frozen, but the service has exited
-		token  *store.FreezeToken
-		held   map[cluster.MoveID]bool // moves that have an open Staging
-
-		thaw, closing attempt
-	}
-}
-
-// spot is the location of one of a partition's copies. There is at most one active copy, so its spot has no id; its
-// identity is in its record.
-type spot struct {
-	place store.Place
-	id    store.Identity
-}
-
-var activeSpot = spot{place: store.Active}
-
-func spotOf(place store.Place, id store.Identity) spot {
-	if place == store.Active {
-		return activeSpot
-	}
-	return spot{place, id}
-}
-
-// at returns the copy at a spot, or nil.
-func (sl *slot) at(where spot) *copyInfo {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return sl.view.copies[where]
-}
-
-// copyInfo is a copy's record and size. It is immutable: updates replace it.
-type copyInfo struct {
-	record
-	bytes cluster.Bytes
-}
 
 // Open opens the store in opts.Dir and lists its copies. It does not open any copy, or start or stop any service.
 func Open(opts Options) (*Store, error) {
@@ -176,8 +100,6 @@ func Open(opts Options) (*Store, error) {
 		opts.Maintenance = func() bool { return false }
 	}
 	s := &Store{opts: opts, log: opts.Log}
-	s.mu.slots = map[cluster.PartitionID]*slot{}
-	s.mu.served = map[string]cluster.PartitionID{}
 	s.life, s.end = context.WithCancel(context.Background())
 	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("open the store in %s: %w", opts.Dir, err)
@@ -200,9 +122,8 @@ func (s *Store) Shutdown() error {
 // Fits returns the driver's version and requirements, which another host must match to serve this store's data. It
 // returns false while the driver does not answer.
 func (s *Store) Fits() (string, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.fits, s.mu.fits != ""
+	fits := s.driver.currentFits()
+	return fits, fits != ""
 }
 
 // measure refreshes the sizes of open copies. Closed copies do not change.
@@ -225,18 +146,7 @@ func (s *Store) measure() {
 	}
 }
 
-func (s *Store) slot(p cluster.PartitionID) *slot {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sl := s.mu.slots[p]
-	if sl == nil {
-		sl = &slot{p: p}
-		sl.view.copies = map[spot]*copyInfo{}
-		sl.view.held = map[cluster.MoveID]bool{}
-		s.mu.slots[p] = sl
-	}
-	return sl
-}
+func (s *Store) slot(p cluster.PartitionID) *slot { return s.slots.ensure(p) }
 
 // locked returns a slot with its structure locked.
 func (s *Store) locked(p cluster.PartitionID) *slot {
@@ -245,23 +155,7 @@ func (s *Store) locked(p cluster.PartitionID) *slot {
 	return sl
 }
 
-func (s *Store) allSlots() []*slot {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.SortedFunc(maps.Values(s.mu.slots), func(a, b *slot) int { return a.p.Compare(b.p) })
-}
-
-// active returns the active copy's record, or nil if there is none, and whether the copy is open.
-func (sl *slot) active() (*record, bool) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	c := sl.view.copies[activeSpot]
-	if c == nil {
-		return nil, false
-	}
-	r := c.record
-	return &r, sl.view.open
-}
+func (s *Store) allSlots() []*slot { return s.slots.all() }
 
 // set replaces the active copy's record on disk and in memory.
 func (s *Store) set(sl *slot, r record) error {
@@ -278,12 +172,6 @@ func (s *Store) set(sl *slot, r record) error {
 	return nil
 }
 
-func (sl *slot) setOpen(open bool, token *store.FreezeToken) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.open, sl.view.ended, sl.view.token = open, false, token
-}
-
 // Copies implements store.PartitionStore. It answers from memory.
 func (s *Store) Copies() ([]store.Copy, error) {
 	var out []store.Copy
@@ -295,9 +183,7 @@ func (s *Store) Copies() ([]store.Copy, error) {
 
 // CopiesOf is Copies of one partition.
 func (s *Store) CopiesOf(p cluster.PartitionID) ([]store.Copy, error) {
-	s.mu.Lock()
-	sl := s.mu.slots[p]
-	s.mu.Unlock()
+	sl := s.slots.find(p)
 	if sl == nil {
 		return nil, nil
 	}
@@ -315,24 +201,6 @@ func (s *Store) Where(c store.Copy) string {
 		dir = s.activeDir(c.Partition)
 	}
 	return shown.files(dir).current()
-}
-
-func (sl *slot) copies() []store.Copy {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	var out []store.Copy
-	for where, c := range sl.view.copies {
-		active := where == activeSpot
-		out = append(out, store.Copy{
-			Partition: sl.p, Place: where.place, Identity: c.Identity, Pending: c.Pending,
-			Open: active && sl.view.open && c.Stranded == nil, Ended: active && sl.view.ended, Bytes: c.bytes,
-			Stranded: c.Stranded, AdoptedAs: c.adoptedAs(),
-		})
-	}
-	slices.SortFunc(out, func(a, b store.Copy) int {
-		return cmp.Or(cmp.Compare(a.Place, b.Place), cmp.Compare(a.Identity, b.Identity))
-	})
-	return out
 }
 
 func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
@@ -486,7 +354,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 		s.slot(p).view.open = true // readable for a move, but not served
 	}
 	if where == activeSpot && !r.Fresh {
-		s.mu.served[r.Name] = p // services keep running while the agent is down
+		s.names.assign(r.Name, p) // services keep running while the agent is down
 	}
 	return nil
 }

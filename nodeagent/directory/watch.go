@@ -95,31 +95,18 @@ func (s *Store) describe() (driver.Description, error) {
 	if err != nil {
 		fits = ""
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err != nil && s.mu.fits != "" && s.life.Err() == nil {
+	if previous := s.driver.swapFits(fits); err != nil && previous != "" && s.life.Err() == nil {
 		s.log.Warn("store driver does not answer", zap.String("dir", s.opts.Dir), zap.Error(err))
 	}
-	s.mu.fits = fits
 	return d, err
 }
 
 // noteAnswer records an answer from the driver, and reports whether the driver has restarted since the previous one.
 func (s *Store) noteAnswer(d driver.Description) (again bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if again = s.mu.started != "" && s.mu.started != d.Started; again {
+	if again = s.driver.noteStart(d.Started); again {
 		s.log.Warn("store driver restarted, reopening its partitions", zap.String("dir", s.opts.Dir))
 	}
-	s.mu.started, s.mu.heard = d.Started, time.Now()
 	return again
-}
-
-// driverStatus returns the identifier of the driver's latest start, and the time since it last answered.
-func (s *Store) driverStatus() (started string, silent time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.started, time.Since(s.mu.heard)
 }
 
 // hasEnded reports whether the service of an open partition has exited since the last check, and marks it if so. The
@@ -132,7 +119,7 @@ func (s *Store) hasEnded(sl *slot, until time.Time) bool {
 	if s.opts.Starts && !s.serviceExited(sl, *r, until) {
 		return false
 	}
-	if started, silent := s.driverStatus(); !s.opts.Starts {
+	if started, silent := s.driver.status(); !s.opts.Starts {
 		if sl.service.driver == "" {
 			sl.service.driver = started // the partition was opened before the first Describe
 		}

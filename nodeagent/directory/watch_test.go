@@ -225,7 +225,7 @@ func TestADriverThatIsGoneServesNothing(t *testing.T) {
 	if ended() {
 		t.Error("a brief silence counts as an exit")
 	}
-	s.mu.heard = time.Now().Add(-driverSilenceLimit)
+	s.driver.heard = time.Now().Add(-driverSilenceLimit)
 	if !ended() {
 		t.Error("a lasting silence is not noticed")
 	}

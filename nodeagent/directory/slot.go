@@ -1,0 +1,150 @@
+package directory
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// slotTable holds a slot for each partition that the store has dealt with. The zero value is empty, and it is safe for
+// concurrent use.
+type slotTable struct {
+	mu    sync.Mutex
+	slots map[cluster.PartitionID]*slot
+}
+
+// find returns nil if the partition has no slot.
+func (t *slotTable) find(p cluster.PartitionID) *slot {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.slots[p]
+}
+
+// ensure returns the partition's slot, which it creates if necessary.
+func (t *slotTable) ensure(p cluster.PartitionID) *slot {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.slots == nil {
+		t.slots = map[cluster.PartitionID]*slot{}
+	}
+	sl := t.slots[p]
+	if sl == nil {
+		sl = &slot{p: p}
+		sl.view.copies = map[spot]*copyInfo{}
+		sl.view.held = map[cluster.MoveID]bool{}
+		t.slots[p] = sl
+	}
+	return sl
+}
+
+// all returns the slots in the order of their partitions.
+func (t *slotTable) all() []*slot {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.SortedFunc(maps.Values(t.slots), func(a, b *slot) int { return a.p.Compare(b.p) })
+}
+
+// slot holds the state of one partition.
+type slot struct {
+	p cluster.PartitionID
+
+	// structure is held while a copy changes state or place, including during slow driver calls.
+	structure sync.Mutex
+	// listing is empty unless a move has listed the active copy. Guarded by structure.
+	listing listing
+	// service is guarded by structure.
+	service service
+	// startError is the result of the last start of the active copy. Guarded by structure.
+	startError error
+	calls      interrupter
+
+	freezing    atomic.Int32 // calls of Freeze in progress
+	listeners   atomic.Pointer[listeners]
+	heldFiles   atomic.Pointer[heldFiles]
+	replication replicationState
+	// standby is nil unless the active directory holds a standby. Writers hold structure.
+	standby atomic.Pointer[standby]
+
+	// view is the state that Copies reports. Writers of open, ended and token hold both structure and this lock, so
+	// either is enough to read them.
+	view struct {
+		sync.Mutex
+		copies map[spot]*copyInfo
+		open   bool
+		ended  bool // open and not frozen, but the service has exited
+		token  *store.FreezeToken
+		held   map[cluster.MoveID]bool // moves that have an open Staging
+
+		thaw, closing attempt
+	}
+}
+
+// spot is the location of one of a partition's copies. There is at most one active copy, so its spot has no id; its
+// identity is in its record.
+type spot struct {
+	place store.Place
+	id    store.Identity
+}
+
+var activeSpot = spot{place: store.Active}
+
+func spotOf(place store.Place, id store.Identity) spot {
+	if place == store.Active {
+		return activeSpot
+	}
+	return spot{place, id}
+}
+
+// at returns the copy at a spot, or nil.
+func (sl *slot) at(where spot) *copyInfo {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	return sl.view.copies[where]
+}
+
+// copyInfo is a copy's record and size. It is immutable: updates replace it.
+type copyInfo struct {
+	record
+	bytes cluster.Bytes
+}
+
+// active returns the active copy's record, or nil if there is none, and whether the copy is open.
+func (sl *slot) active() (*record, bool) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	c := sl.view.copies[activeSpot]
+	if c == nil {
+		return nil, false
+	}
+	r := c.record
+	return &r, sl.view.open
+}
+
+func (sl *slot) setOpen(open bool, token *store.FreezeToken) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	sl.view.open, sl.view.ended, sl.view.token = open, false, token
+}
+
+func (sl *slot) copies() []store.Copy {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	var out []store.Copy
+	for where, c := range sl.view.copies {
+		active := where == activeSpot
+		out = append(out, store.Copy{
+			Partition: sl.p, Place: where.place, Identity: c.Identity, Pending: c.Pending,
+			Open: active && sl.view.open && c.Stranded == nil, Ended: active && sl.view.ended, Bytes: c.bytes,
+			Stranded: c.Stranded, AdoptedAs: c.adoptedAs(),
+		})
+	}
+	slices.SortFunc(out, func(a, b store.Copy) int {
+		return cmp.Or(cmp.Compare(a.Place, b.Place), cmp.Compare(a.Identity, b.Identity))
+	})
+	return out
+}
