@@ -3,17 +3,16 @@ package users
 import (
 	"errors"
 	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 func TestGetentAgreesWithTheStandardLibrary(t *testing.T) {
-	if _, err := exec.LookPath("getent"); err != nil {
-		t.Skip("this host has no getent")
-	}
+	need.Programs(t, "getent")
 	want, err := user.LookupId("0")
 	if err != nil {
 		t.Fatal(err)
