@@ -313,6 +313,10 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 			r = c
 		}
 	}
+	if r == nil && st.lacksCopies(p) && st.nodes[id].Status == cluster.NodeAlive {
+		// The owner then reports the missing copy, and only a repair that accepts the loss recreates it.
+		r = &storagev1.ClaimRecord{NodeId: string(id)}
+	}
 	if r == nil {
 		err := cluster.Errorf(cluster.ReasonBlocked, "node %s has not reported a copy of partition %s",
 			id, st.partitionName(p))
@@ -328,4 +332,10 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 	st.confirm(a, id, r)
 	after, _ := st.assignment(p)
 	return Result{Assignment: &after}
+}
+
+// lacksCopies reports whether all nodes have reported since the restore, and none has an active copy of a log's
+// partition.
+func (st *state) lacksCopies(p cluster.PartitionID) bool {
+	return st.level >= 4 && st.topics[p.Topic].Store == "" && !st.awaitsClaims() && st.newestActiveClaim(p) == nil
 }

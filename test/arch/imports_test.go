@@ -23,6 +23,7 @@ var allowed = map[string][]string{
 	// The vocabulary, and what stands on nothing.
 	"internal/cluster":           {},
 	"internal/faults":            {},
+	"internal/lineage":           {"internal/cluster"},
 	"internal/health":            {"internal/cluster"},
 	"consensus":                  {},
 	"internal/config":            {"internal/host/textfile", "internal/cluster"},
@@ -80,7 +81,8 @@ var allowed = map[string][]string{
 		"transfer/store", nodev1, nodeRPC},
 	"nodeagent/dataplane": {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/host/diskspace", "internal/rpc/access", "internal/health", "nodeagent/stores",
+	"nodeagent": {"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
+		"nodeagent/stores",
 		"internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover",
 		"internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer",
 		"transfer/store", "transfer/move", "transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},

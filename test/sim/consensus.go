@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	leading "github.com/naradctl/naradctl-plane/internal/controller"
 )
 
@@ -59,7 +61,11 @@ type controller struct {
 	lockHolder *proc
 	// removed is set once the member was removed and has stopped.
 	removed bool
+	// cluster is set in a restored cluster.
+	cluster cluster.ClusterID
 }
+
+func (c *controller) clusterID() cluster.ClusterID { return cmp.Or(c.cluster, "sim") }
 
 func (c *controller) up() bool { return c.life != nil && c.life.alive }
 
@@ -116,8 +122,10 @@ func (c *controller) start() (err error) {
 	c.waiting, c.reads = map[etcdraft.ProposalID]func(etcdraft.AppliedEntry){}, map[string]func(uint64){}
 	c.heard, c.leaderSince = map[uint64]time.Duration{}, c.w.now
 	c.driver, err = etcdraft.NewDriver(etcdraft.DriverConfig{
-		ID: consensus.ID(c.id), Log: c.log, StateMachine: leading.StateMachine{Machine: c.machine}, ClusterID: "sim",
-		Incoming: c, ElectionTicks: electionTicks, HeartbeatTicks: 2, MaxMessageBytes: 4 << 10, MaxInflightMessages: 16,
+		ID: consensus.ID(c.id), Log: c.log, StateMachine: leading.StateMachine{Machine: c.machine},
+		ClusterID: string(c.clusterID()),
+		Incoming:  c, ElectionTicks: electionTicks, HeartbeatTicks: 2, MaxMessageBytes: 4 << 10,
+		MaxInflightMessages: 16,
 	})
 	if err != nil {
 		return err

@@ -118,7 +118,13 @@ func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, m cluster.
 				v.Outcome = &o
 			}
 			v.Current = ok && a.Moving() && a.MoveID == m
+			if c.n.distrusts(ctl, v.Assignment, p.Topic, r.Absence(p.Topic)) {
+				err = errUnconfirmed
+			}
 		})
+		if err != nil {
+			return transfer.MoveView{}, err
+		}
 		if v.Assignment != nil {
 			read.Done(valueOf(*v.Assignment), c.n.w.now)
 		}

@@ -53,6 +53,10 @@
 //     deleted topics remain, queues are empty, and the controllers' states are equal. Every acknowledged record was
 //     delivered, unless it was on a permanently lost disk.
 //
+// Every fourth seed also runs a shorter scenario (restores.go; -sim.restores runs it alone), in which backups are
+// restored repeatedly and out of order while nodes are down and retentions change. An acknowledged record must stay on
+// some disk unless the latest commands that could have reached its agent allow its deletion (survival.go).
+//
 // The patches in planted/ show that these checks can fail. Each adds a known bug, which some seed must catch (make
 // planted).
 //

@@ -21,7 +21,7 @@ const (
 // backend times out in virtual time.
 func (c *controller) config() leading.Config {
 	cfg := leading.DefaultConfig()
-	cfg.Name, cfg.ClusterID = cluster.ControllerName(c.host), "sim"
+	cfg.Name, cfg.ClusterID = cluster.ControllerName(c.host), c.clusterID()
 	cfg.LeaseTTL, cfg.DeadAfter = leaseTTL, deadAfter
 	cfg.ProposeTimeout, cfg.BarrierTimeout = time.Hour, time.Hour
 	cfg.Start = func(propose func(context.Context)) { c.life.spawn(func(p *proc) { propose(p.ctx()) }) }

@@ -68,6 +68,8 @@ type node struct {
 	refusedSince time.Duration
 	refusedBy    cluster.Revision
 
+	evidence evidence
+
 	view    *nodeagent.View
 	stream  *history.Stream
 	synced  bool
@@ -115,11 +117,12 @@ func (n *node) boot() {
 	n.view, n.stream = nodeagent.NewView(), n.w.watches.Stream(fmt.Sprintf("%s incarnation %d", n.id, n.inc))
 	n.epochs, n.confirmed = map[cluster.PartitionID]cluster.Epoch{}, map[cluster.PartitionID]nodeagent.Confirmed{}
 	n.reclaimAt = map[moveKey]time.Duration{}
-	cached, _, err := n.db.LoadView()
+	cached, revision, err := n.db.LoadView()
 	if err != nil {
 		n.w.violated("I7", "%s: cached view: %v", n.id, err)
 	}
 	n.view.Fold(true, 0, cached)
+	n.loadEvidence(revision)
 	n.router.Apply(true, 0, cached)
 	n.life = n.w.newLife(string(n.id))
 	n.w.log("%s boots as incarnation %d", n.id, n.inc)
@@ -134,6 +137,7 @@ func (n *node) boot() {
 	n.life.spawn(n.reconcile)
 	n.life.spawn(n.reclaimAll)
 	n.life.spawn(n.retention)
+	n.life.spawn(n.resolveMissingTopics)
 	n.life.spawn(n.follow)
 	n.life.spawn(n.restore)
 	n.life.spawn(n.monitorService)
@@ -242,6 +246,7 @@ func (n *node) leave() {
 	n.shut()
 	n.registered = false
 	n.mem, n.dbmem, n.misplaced = emptyDisk(), emptyDisk(), nil
+	n.evidence = evidence{}
 	n.emptyFiles()
 	n.w.after(n.w.between(time.Second, 5*time.Second), n.boot)
 }
@@ -252,9 +257,13 @@ func (n *node) session(p *proc) {
 		reg := &planev1.RegisterNodeRequest{
 			NodeId: string(n.id), StoreId: string(n.db.StoreID()), Incarnation: uint64(n.inc), Address: n.address(),
 		}
-		_, err := ask(p, n, func(p *proc, c *controller) (*planev1.RegisterNodeResponse, error) {
+		n.describeLineage(reg)
+		res, err := ask(p, n, func(p *proc, c *controller) (*planev1.RegisterNodeResponse, error) {
 			return c.lead.RegisterNode(p.ctx(), reg)
 		})
+		if err == nil {
+			err = n.join(p, res)
+		}
 		switch {
 		case err == nil:
 			n.w.log("%s registered as %d", n.id, n.inc)
@@ -286,6 +295,7 @@ func (n *node) beat(p *proc) (removed bool) {
 	for {
 		sent := n.clk.now()
 		rep := n.report()
+		rep.ClusterId = string(n.evidence.memory.Cluster)
 		rep.NodeId, rep.Incarnation, rep.Address, rep.Stores = string(n.id), uint64(inc), n.address(),
 			wire.StoresToProto(n.all.Keeps())
 		_, err := ask(p, n, func(p *proc, c *controller) (*planev1.HeartbeatResponse, error) {
@@ -400,7 +410,8 @@ func (n *node) watch(p *proc) {
 		case a.compacted:
 			reset = true
 		case a.reset:
-			if a.revision < n.view.Revision {
+			leased := n.registered && n.clk.now() < n.lease
+			if a.revision < n.view.Revision || !n.evidence.memory.Accepts(n.view.Lineage(), a.changes, leased) {
 				continue
 			}
 			reset = false
@@ -427,6 +438,9 @@ func (c *controller) watched(after cluster.Revision, whole bool) watchAnswer {
 	a := watchAnswer{reset: true}
 	c.machine.Read(func(r fsm.Reader) {
 		a.revision = r.Revision()
+		if from := r.Restored(); from.Base != 0 {
+			a.changes = append(a.changes, cluster.Change{Restored: &from})
+		}
 		s := r.Settings()
 		a.changes = append(a.changes, cluster.Change{Settings: &s})
 		for _, x := range r.Nodes() {
@@ -450,7 +464,7 @@ func (c *controller) watched(after cluster.Revision, whole bool) watchAnswer {
 
 // applyView applies a revision to the view and the router, and notifies both sides of moves.
 func (n *node) applyView(reset bool, rev cluster.Revision, changes []cluster.Change) {
-	n.view.Fold(reset, rev, changes)
+	n.fold(reset, rev, changes)
 	n.router.Apply(reset, rev, changes)
 	n.synced, n.dirty = true, true
 	n.moves.Tell(n.moves.News(n.view, reset, changes, n.id, n.db.StoreID()))
@@ -515,11 +529,13 @@ func (n *node) retention(p *proc) {
 		for _, c := range copies {
 			if t, ok := n.view.Topics[c.Partition.Topic]; ok && c.Open {
 				if l, err := n.store.Log(c.Partition); err == nil {
-					l.SetRetention(t.Retention)
+					l.SetRetention(n.enforcedRetention(t.ID))
 				}
 			}
 		}
+		checkExpiry := n.w.restores.watchExpiry(n, copies)
 		_ = n.store.EnforceRetention() // may fail on a full disk; retried in the next round
+		checkExpiry()
 		for _, c := range copies {
 			n.w.ledger.expire(n, c.Partition)
 		}

@@ -16,6 +16,7 @@ func (n *node) newPerformer() *nodeagent.Performer {
 		Self: n.id, Store: checkedStore{n.all, n}, Control: control{n}, Moves: n.moves, Log: zap.NewNop(), Now: n.now,
 		Resync:       time.Second,
 		ReclaimAfter: func() time.Duration { return n.view.Settings.ReclaimAfter }, Situation: n.situation,
+		Absence: n.absence,
 		Opened: func(p cluster.PartitionID, epoch cluster.Epoch) {
 			n.epochs[p] = max(n.epochs[p], epoch)
 			n.w.checkOpened(n, p)

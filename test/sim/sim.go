@@ -22,6 +22,8 @@ type Options struct {
 	Bound time.Duration
 	// Trace receives every trace line. If nil, only the last lines are kept.
 	Trace io.Writer
+	// OnlyRestores runs the restore scenario alone, whatever the seed.
+	OnlyRestores bool
 
 	segment cluster.Bytes
 	pace    time.Duration
@@ -52,13 +54,29 @@ type Result struct {
 	RuleChanges int
 	// Undecided counts the assignment histories whose linearizability check timed out.
 	Undecided int
+	// Restores counts the restores of the controllers.
+	Restores  int
 	Violation *Violation
 	Tail      []string
 }
 
 // Run simulates one cluster from a seed. The caller must seed crypto/rand with the same value, because raft uses it for
 // election timeouts.
-func Run(seed uint64, opts Options) Result {
+func Run(seed uint64, opts Options) (res Result) {
+	if !opts.OnlyRestores {
+		res = runScenario(seed, opts, (*World).run)
+	}
+	if res.Violation != nil || seed%restoresEvery != 1 && !opts.OnlyRestores {
+		return res
+	}
+	more := runScenario(seed, opts, (*World).runRestores)
+	res.Seed, res.Hash, res.Events, res.Restores = seed, res.Hash+more.Hash, res.Events+more.Events, more.Restores
+	res.Violation, res.Tail = more.Violation, more.Tail
+	return res
+}
+
+// runScenario runs a scenario in a new world.
+func runScenario(seed uint64, opts Options, scenario func(*World)) Result {
 	w := &World{Seed: seed, opts: opts, rng: rand.New(rand.NewPCG(seed, 0x6e61726164))}
 	w.trace.hash.Reset()
 	w.flippedTo = map[ownership]bool{}
@@ -85,7 +103,7 @@ func Run(seed uint64, opts Options) Result {
 	for i := range 3 + w.rng.IntN(2) {
 		w.addNode(cluster.NodeID(fmt.Sprintf("n%d", i+1)))
 	}
-	w.run()
+	scenario(w)
 	for _, c := range w.ctls {
 		if c.up() {
 			c.life.end()
@@ -107,6 +125,7 @@ func Run(seed uint64, opts Options) Result {
 		Resets: w.ledger.positions.count(), Carried: w.directoryFlips,
 		Damages: w.damages, Repairs: w.repairs,
 		Warm: w.warm, Undecided: w.undecided, Violation: w.violation, Tail: w.Tail(),
+		Restores: w.restores.count(),
 	}
 }
 

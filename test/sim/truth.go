@@ -45,6 +45,9 @@ func newTruth(w *World) *truth {
 func (t *truth) owner(p cluster.PartitionID) cluster.NodeID { return t.view.Assignments[p].Owner }
 
 func (t *truth) observe(c *controller) {
+	if t.w.restores != nil {
+		return
+	}
 	var rev cluster.Revision
 	c.machine.Read(func(r fsm.Reader) { rev = r.Revision() })
 	if rev <= t.view.Revision {
@@ -345,8 +348,8 @@ func (w *World) checkConfirm(n *node, k moveKey) {
 	if c, _ := n.activeCopy(k.p); c.Pending == nil {
 		return // already confirmed
 	}
-	if w.ledger.deleted[k.p.Topic] {
-		return // the outcome was deleted with its topic
+	if w.ledger.deleted[k.p.Topic] || w.restores != nil {
+		return // the outcome was deleted with its topic, or truth is not maintained
 	}
 	if a := w.truth.view.Assignments[k.p]; !w.mineByTruth(n, k) && (a.Owner != n.id || a.MoveID == k.m) {
 		w.violated("I8", "%s confirms the flip of %s by move %d, which is not committed", n.id, k.p, k.m)

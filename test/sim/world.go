@@ -25,12 +25,14 @@ type World struct {
 	order  uint64
 	count  uint64
 
-	net    *network
-	ctls   []*controller
-	nodes  []*node
-	ops    *operator
-	truth  *truth
-	ledger *ledger
+	net   *network
+	ctls  []*controller
+	nodes []*node
+	ops   *operator
+	truth *truth
+	// restores is set in the restore scenario.
+	restores *restores
+	ledger   *ledger
 	// stored holds the keys that services have acknowledged. Their files are under dir.
 	stored map[cluster.PartitionID][]string
 	dir    string

@@ -82,6 +82,9 @@ func (s status) checkRestore() {
 	if len(silent) == 0 {
 		next = s.adoptCommand(first)
 		unheard = "none; first start any agent that joined after the backup, because it may have a newer copy"
+		if s.NewestCopies[first] == "" {
+			unheard += "; no node has reported a copy of it, so if its topic was deleted, delete it again"
+		}
 	}
 	s.add(degraded, causeUnconfirmed, next,
 		"%s, such as %s, await confirmation after the restore; nodes that have not reported: %s",
