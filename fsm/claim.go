@@ -315,7 +315,10 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 	}
 	if r == nil && st.lacksCopies(p) && st.nodes[id].Status == cluster.NodeAlive {
 		// The owner then reports the missing copy, and only a repair that accepts the loss recreates it.
-		r = &storagev1.ClaimRecord{NodeId: string(id)}
+		after := stable(a)
+		after.Owner, after.OwnerEpoch, after.Opened, after.Unconfirmed, after.Fresh = id, after.Epoch, true, false, 0
+		st.putAssignment(after)
+		return Result{Assignment: &after}
 	}
 	if r == nil {
 		err := cluster.Errorf(cluster.ReasonBlocked, "node %s has not reported a copy of partition %s",
@@ -334,8 +337,7 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 	return Result{Assignment: &after}
 }
 
-// lacksCopies reports whether all nodes have reported since the restore, and none has an active copy of a log's
-// partition.
+// lacksCopies reports whether all nodes have reported since the restore, and none has a copy of a log's partition.
 func (st *state) lacksCopies(p cluster.PartitionID) bool {
-	return st.level >= 4 && st.topics[p.Topic].Store == "" && !st.awaitsClaims() && st.newestActiveClaim(p) == nil
+	return st.level >= 4 && st.topics[p.Topic].Store == "" && !st.awaitsClaims() && len(st.claims[p]) == 0
 }

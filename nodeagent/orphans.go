@@ -23,8 +23,8 @@ import (
 // It is kept and reported until the topic is recovered or an operator discards it.
 
 const (
-	// queueIdentity names a partition's ingress queue in lists of copies. No copy has it: identities are revisions of
-	// topics and moves, and revision 1 precedes the first topic.
+	// queueIdentity names a partition's ingress queue in lists of copies. Revision 1 precedes the first topic, and so
+	// the identities of its copies.
 	queueIdentity store.Identity = 1
 	// maxReportedOrphans bounds the orphans that a heartbeat names.
 	maxReportedOrphans = 5

@@ -75,12 +75,12 @@ func TestI9RetentionAcrossRestores(t *testing.T) {
 	want("at startup", Conditions{NearlyFull: true}, time.Hour, true)
 	want("registered", current, time.Hour, false)
 
-	for i, backup := range []time.Duration{time.Second, 0, time.Minute} {
+	longest := time.Hour
+	for i, backup := range []time.Duration{time.Second, 2 * time.Hour, time.Minute} {
 		restoreWith(cluster.Revision(1000*(i+1)), backup)
 		want("restored", current, 0, false)
-		if backup != 0 {
-			want("restored", full, time.Hour, true)
-		}
+		longest = max(longest, backup)
+		want("restored", full, longest, true)
 	}
 
 	shorter := cluster.Topic{ID: id, Retention: time.Second}

@@ -192,6 +192,8 @@ func TestLongerRetentionWinsInAnyStartOrder(t *testing.T) {
 	e.hasNumbered("orders", 10)
 
 	e.starts(other)
+	e.confirmed("later")
+	e.does("topic", "delete", "later") // the restore has lost the label that it requires
 	e.awaitOK()
 	e.expires("canary", owner)
 	e.hasNumbered("orders", 10)
@@ -263,7 +265,7 @@ func TestDataWithoutATombstoneIsKeptUntilDiscarded(t *testing.T) {
 	e.numbered("orders", agent, 0, 10)
 	e.does("topic", "delete", "orders")
 	e.says("its topic was deleted", "cluster", "partition", "copies")
-	e.must(agent.Kill())
+	e.must(agent.Stop(time.Minute))
 	e.disaster(file)
 	e.starts(agent)
 
