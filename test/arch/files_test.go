@@ -200,8 +200,8 @@ func TestEveryPackageIsInTheArchitecture(t *testing.T) {
 	}
 }
 
-// TestTheTestsOfTheInvariantTableExist: docs/architecture.md and test/README.md name tests; they must be there.
-func TestTheTestsOfTheInvariantTableExist(t *testing.T) {
+// TestDocumentedTestsExist: docs/architecture.md and test/README.md name tests; they must be there.
+func TestDocumentedTestsExist(t *testing.T) {
 	names := map[string]bool{}
 	for _, f := range loadFiles(t) {
 		for _, d := range f.tree.Decls {
@@ -247,8 +247,8 @@ func TestCasesHaveTheirTests(t *testing.T) {
 	}
 }
 
-// TestLinksInDocumentsLead checks that the file and the heading of each relative link exist.
-func TestLinksInDocumentsLead(t *testing.T) {
+// TestDocumentLinksResolve checks that the file and the heading of each relative link exist.
+func TestDocumentLinksResolve(t *testing.T) {
 	docs, err := filepath.Glob(root + "/docs/*.md")
 	if err != nil {
 		t.Fatal(err)

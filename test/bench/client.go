@@ -22,13 +22,13 @@ const (
 	settled = time.Second
 )
 
-// felt holds client latencies from several measurement intervals.
-type felt struct {
+// clientLatencies holds client latencies from several measurement intervals.
+type clientLatencies struct {
 	produce []time.Duration // of all requests
 	gaps    []time.Duration // the longest of each interval
 }
 
-func (f *felt) add(m harness.Measured) {
+func (f *clientLatencies) add(m harness.Measured) {
 	f.produce, f.gaps = append(f.produce, m.Produce...), append(f.gaps, m.ConsumeGap)
 }
 
@@ -39,7 +39,7 @@ type drainKind struct {
 	rate         uint64
 	produce, gap goal
 	// Latencies without a move, during a bare copy of the same files at the same rate, and during the drain.
-	still, bare, drain felt
+	still, bare, drain clientLatencies
 	freezes            []time.Duration // the longest of each drain
 	moves              int
 	bytes              uint64
@@ -97,7 +97,7 @@ func clients(ctx context.Context, e *env, c *harness.Cluster) {
 func (e *env) drainOnce(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, node int, k *drainKind) {
 	leaving, next := fmt.Sprintf("agent-%d", node), fmt.Sprintf("agent-%d", node+1)
 	before := must.Get(c.API.Assignments(ctx, "served"))
-	part := func(name string, f *felt, fn func()) {
+	part := func(name string, f *clientLatencies, fn func()) {
 		backoff.Sleep(ctx, settled)
 		stop := e.profile(ctx, fmt.Sprintf("client-%s-%d", name, k.rate), c.Agents...)
 		defer stop()
@@ -156,7 +156,7 @@ func (e *env) addFelt(k *drainKind) {
 	at := func(ds []time.Duration, q float64) float64 { return milli(harness.Quantile(ds, q)) }
 	for _, row := range []struct {
 		name string
-		f    *felt
+		f    *clientLatencies
 		g    goal
 	}{{"in a drain", &k.drain, k.produce}, {"beside a bare copy", &k.bare, reported}} {
 		note := fmt.Sprintf("against without; %d requests against %d; p50 %.1f against %.1f",

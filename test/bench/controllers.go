@@ -116,7 +116,7 @@ func (e *env) restart(ctx context.Context, c *harness.Cluster, p *harness.Proces
 	must.Do(p.Kill())
 	began := time.Now()
 	must.Do(p.Start())
-	current(ctx, c, p)
+	awaitCaughtUp(ctx, c, p)
 	took := time.Since(began)
 	_, peak := memory(p.PID())
 	name := fmt.Sprintf("controller restart, %d assignments", e.assignments)
@@ -124,8 +124,8 @@ func (e *env) restart(ctx context.Context, c *harness.Cluster, p *harness.Proces
 		row(name+", peak memory", peak/(1<<30), "GiB", valueAtMost(1), ""))
 }
 
-// current waits until a controller answers a linearizable read, which proves that it has caught up.
-func current(ctx context.Context, c *harness.Cluster, p *harness.Process) {
+// awaitCaughtUp waits until a controller answers a linearizable read, which proves that it has caught up.
+func awaitCaughtUp(ctx context.Context, c *harness.Cluster, p *harness.Process) {
 	must.Do(c.WaitReady(ctx, p))
 	must.Do(harness.Poll(ctx, p.Name+" is current", func() error {
 		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -143,10 +143,10 @@ func (e *env) restore(ctx context.Context, c *harness.Cluster, old, leader *harn
 	must.Get(harness.Call(ctx, c.API, harness.Clients.RemoveController,
 		&planev1.RemoveControllerRequest{Name: old.Name}))
 	_, made := memory(leader.PID())
-	forgetPeak(leader.PID())
+	resetPeakMemory(leader.PID())
 	began := time.Now()
 	p := must.Get(c.AddController("ctl-4"))
-	current(ctx, c, p)
+	awaitCaughtUp(ctx, c, p)
 	took := time.Since(began)
 	_, peak := memory(p.PID())
 	_, leaderPeak := memory(leader.PID())

@@ -56,8 +56,8 @@ const (
 	estimateRate = 1 << 20
 )
 
-// told is one estimate: the elapsed time, and the predicted remaining time.
-type told struct{ at, eta time.Duration }
+// etaSample is one estimate: the elapsed time, and the predicted remaining time.
+type etaSample struct{ at, eta time.Duration }
 
 // estimates compares a drain's ETAs under load with its actual duration.
 func estimates(ctx context.Context, e *env, c *harness.Cluster) {
@@ -74,7 +74,7 @@ func estimates(ctx context.Context, e *env, c *harness.Cluster) {
 
 	began := time.Now()
 	must.Get(harness.Call(ctx, c.API, harness.Clients.Decommission, &planev1.DecommissionRequest{Id: "agent-3"}))
-	var heard []told
+	var heard []etaSample
 	for {
 		members := must.Get(c.API.Members(ctx))
 		m := members["agent-3"]
@@ -84,16 +84,16 @@ func estimates(ctx context.Context, e *env, c *harness.Cluster) {
 			return
 		}
 		if d := m.GetDrain().GetEta(); d != nil {
-			heard = append(heard, told{at, d.AsDuration()})
+			heard = append(heard, etaSample{at, d.AsDuration()})
 		}
 		backoff.Sleep(ctx, 250*time.Millisecond)
 	}
 }
 
 // judgeEstimates adds a row for the last estimate before 10, 50 and 90 % of the drain's duration.
-func (e *env) judgeEstimates(heard []told, took time.Duration) {
+func (e *env) judgeEstimates(heard []etaSample, took time.Duration) {
 	for _, percent := range []int{10, 50, 90} {
-		var last *told
+		var last *etaSample
 		for i := range heard {
 			if heard[i].at <= took*time.Duration(percent)/100 {
 				last = &heard[i]

@@ -60,7 +60,7 @@ func (e *env) group(ctx context.Context, g group) error {
 	e.log("begins")
 	over := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() { e.remind(over) })
+	wg.Go(func() { e.reportProgress(over) })
 	defer wg.Wait()
 	defer close(over)
 	defer func() {
@@ -71,7 +71,7 @@ func (e *env) group(ctx context.Context, g group) error {
 	}()
 	err = must.Catch(func() {
 		var c *harness.Cluster
-		if g.agents != without {
+		if g.agents != noCluster {
 			c = e.cluster(ctx, harness.Options{}, g.agents)
 		}
 		g.run(ctx, e, c)
@@ -96,8 +96,8 @@ func (e *env) print(text string) {
 	fmt.Fprintf(os.Stderr, "%s %-9s %s (load %.1f)\n", time.Now().Format("15:04:05"), e.name, text, load())
 }
 
-// remind repeats the last progress message during long steps.
-func (e *env) remind(over <-chan struct{}) {
+// reportProgress repeats the last progress message during long steps.
+func (e *env) reportProgress(over <-chan struct{}) {
 	tick := time.NewTicker(sayEvery)
 	defer tick.Stop()
 	for {
@@ -119,7 +119,7 @@ func (e *env) remind(over <-chan struct{}) {
 func (e *env) add(rows ...Row) {
 	for _, r := range rows {
 		r.Load = load()
-		e.log("%s: %s %s, ratio %s %s", r.Name, figure(&r.Value), r.Unit, figure(r.Ratio), r.verdict())
+		e.log("%s: %s %s, ratio %s %s", r.Name, formatNumber(&r.Value), r.Unit, formatNumber(r.Ratio), r.verdict())
 		must.Do(e.sink.add(r))
 	}
 }

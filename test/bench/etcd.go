@@ -41,8 +41,8 @@ func (e *env) proposing(ctx context.Context, c *harness.Cluster) (s *side, stop 
 	}}, h.stop
 }
 
-// inTurn measures the sides alternately with the given number of clients.
-func (e *env) inTurn(ctx context.Context, clients int, sides ...*side) {
+// measureAlternately measures the sides alternately with the given number of clients.
+func (e *env) measureAlternately(ctx context.Context, clients int, sides ...*side) {
 	e.log("%d clients, %d rounds of %s each", clients, proposeRounds, e.round)
 	for _, s := range sides {
 		s.rates, s.p50s, s.p99s, s.cpus = nil, nil, nil, nil
@@ -73,7 +73,7 @@ func proposals(ctx context.Context, e *env, c *harness.Cluster) {
 		sides = append(sides, theirs)
 	}
 	for _, n := range proposeClients {
-		e.inTurn(ctx, n, sides...)
+		e.measureAlternately(ctx, n, sides...)
 		e.add(against(fmt.Sprintf("proposals, %d clients", n), ours.rates, theirs.rates, "/s", ratioAtLeast(1),
 			"etcd: "+why,
 			fmt.Sprintf("against puts to etcd with 3 members; processor time of all members %.0f against %.0f us each",
@@ -98,7 +98,7 @@ func backends(ctx context.Context, e *env, _ *harness.Cluster) {
 	on, stopEtcd := e.proposing(ctx, onEtcd)
 	defer stopEtcd()
 	for _, n := range proposeClients {
-		e.inTurn(ctx, n, raft, on)
+		e.measureAlternately(ctx, n, raft, on)
 		e.add(compared(fmt.Sprintf("proposals on etcd, %d clients", n), median(on.rates), median(raft.rates),
 			"/s", reported,
 			fmt.Sprintf("against backend raft; p50 %.1f against %.1f ms", median(on.p50s), median(raft.p50s))))
@@ -134,12 +134,12 @@ func (c *etcdCluster) stop() { _ = c.Stop() }
 
 // put sends puts to the leader from concurrent clients for d.
 func (c *etcdCluster) put(ctx context.Context, clients int, d time.Duration) workload.Result {
-	return ask(ctx, c.client, "put", "-clients", strconv.Itoa(clients), "-for", d.String(),
+	return runRival(ctx, c.client, "put", "-clients", strconv.Itoa(clients), "-for", d.String(),
 		"-endpoints", strings.Join(c.Endpoints, ","))
 }
 
-// ask runs a measurement in the rivals binary and returns its result.
-func ask(ctx context.Context, client string, args ...string) (r workload.Result) {
+// runRival runs a measurement in the rivals binary and returns its result.
+func runRival(ctx context.Context, client string, args ...string) (r workload.Result) {
 	cmd := exec.CommandContext(ctx, client, args...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()

@@ -99,13 +99,13 @@ func (p *pacer) Write(b []byte) (int, error) {
 	return p.to.Write(b)
 }
 
-// evenly starts the writeback of each write, and waits for that of earlier ones.
-type evenly struct {
+// writebackFile starts the writeback of each write, and waits for that of earlier ones.
+type writebackFile struct {
 	*os.File
 	at int64
 }
 
-func (e *evenly) Write(b []byte) (int, error) {
+func (e *writebackFile) Write(b []byte) (int, error) {
 	n, err := e.File.Write(b)
 	if err == nil {
 		err = unix.SyncFileRange(int(e.Fd()), e.at, int64(n), unix.SYNC_FILE_RANGE_WRITE)
@@ -130,7 +130,7 @@ func bareReceive(l net.Listener, name string, size int64, even bool) error {
 	}
 	to, buf := io.Writer(struct{ io.Writer }{f}), make([]byte, bareBuffer)
 	if even {
-		to, buf = struct{ io.Writer }{&evenly{File: f}}, buf[:pacedStep]
+		to, buf = struct{ io.Writer }{&writebackFile{File: f}}, buf[:pacedStep]
 	}
 	n, err := io.CopyBuffer(to, struct{ io.Reader }{c}, buf)
 	if err == nil && n != size {

@@ -230,5 +230,5 @@ func (e *env) startNATS() (*natsServer, string) {
 }
 
 func (n *natsServer) run(ctx context.Context, s workload.Spec) workload.Result {
-	return ask(ctx, n.client, "log", n.server.Address, string(must.Get(json.Marshal(s))))
+	return runRival(ctx, n.client, "log", n.server.Address, string(must.Get(json.Marshal(s))))
 }

@@ -30,39 +30,39 @@ import (
 type group struct {
 	name string
 	what string
-	// agents is the number of agents in the cluster passed to run. The constant without means no cluster.
+	// agents is the number of agents in the cluster passed to run. noCluster means no cluster.
 	agents int
 	run    func(context.Context, *env, *harness.Cluster)
 }
 
-const without = -1
+const noCluster = -1
 
 // groups lists all groups in the order in which they run.
 var groups = []group{
 	{"parts", "a synced write, a commit", 0, parts},
-	{"copy", "copying 2 GiB: one partition, eight at once, with TLS", without, copies},
-	{"rsync", "the same against rsync", without, rsync},
-	{"remote-copy", "copying 500 MB at 20 ms RTT, against bare TCP and TLS streams", without, remoteCopies},
-	{"tree", "a file move of 5,000 small files at 0, 2 and 20 ms RTT, against rsync", without, smallTrees},
-	{"large-tree", "the same with 200,000 files at 20 ms RTT", without, largeTrees},
-	{"sparse", "a file move of a nearly empty file of 379 GiB", without, sparseFiles},
-	{"postgresql-files", "the write pause of a PostgreSQL file move", without, postgresFileMoves},
+	{"copy", "copying 2 GiB: one partition, eight at once, with TLS", noCluster, copies},
+	{"rsync", "the same against rsync", noCluster, rsync},
+	{"remote-copy", "copying 500 MB at 20 ms RTT, against bare TCP and TLS streams", noCluster, remoteCopies},
+	{"tree", "a file move of 5,000 small files at 0, 2 and 20 ms RTT, against rsync", noCluster, smallTrees},
+	{"large-tree", "the same with 200,000 files at 20 ms RTT", noCluster, largeTrees},
+	{"sparse", "a file move of a nearly empty file of 379 GiB", noCluster, sparseFiles},
+	{"postgresql-files", "the write pause of a PostgreSQL file move", noCluster, postgresFileMoves},
 	{"freeze", "how long a partition is frozen, by size and write rate", 2, freezes},
-	{"redis", "the write pause of a Redis move, against a scripted switchover", without, redisPauses},
-	{"postgresql", "the same for PostgreSQL", without, postgresPauses},
-	{"sqlite", "the write pause of a large SQLite tenant, against a small one", without, sqlitePauses},
-	{"pgbouncer", "failed transactions while PostgreSQL moves behind PgBouncer", without, throughPgBouncer},
-	{"haproxy", "lost writes and reconnects while Redis moves behind HAProxy", without, throughHAProxy},
+	{"redis", "the write pause of a Redis move, against a scripted switchover", noCluster, redisPauses},
+	{"postgresql", "the same for PostgreSQL", noCluster, postgresPauses},
+	{"sqlite", "the write pause of a large SQLite tenant, against a small one", noCluster, sqlitePauses},
+	{"pgbouncer", "failed transactions while PostgreSQL moves behind PgBouncer", noCluster, throughPgBouncer},
+	{"haproxy", "lost writes and reconnects while Redis moves behind HAProxy", noCluster, throughHAProxy},
 	{"client", "what clients see of a drain", 3, clients},
 	{"log", "producing and consuming against NATS JetStream", 3, logs},
 	{"propose", "proposals against etcd", 0, proposals},
-	{"backend", "controllers on etcd against those with raft", without, backends},
-	{"watch", "watch fan-out against etcd", without, watches},
+	{"backend", "controllers on etcd against those with raft", noCluster, backends},
+	{"watch", "watch fan-out against etcd", noCluster, watches},
 	{"heartbeat", "heartbeats of many agents", 0, heartbeats},
-	{"plan", "what planning costs with a million partitions", without, plans},
+	{"plan", "what planning costs with a million partitions", noCluster, plans},
 	{"restart", "restart, snapshot and restore with a million partitions", 0, restarts},
-	{"drain", "empty partitions drained off a node, against the previous release", without, drains},
-	{"idle", "the cost of idle consumers for 50 agents", without, idleConsumers},
+	{"drain", "empty partitions drained off a node, against the previous release", noCluster, drains},
+	{"idle", "the cost of idle consumers for 50 agents", noCluster, idleConsumers},
 	{"leader", "a killed leader", 0, leaders},
 	{"estimate", "how far the estimate of a drain is off", 3, estimates},
 }

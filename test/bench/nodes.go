@@ -26,8 +26,8 @@ type nodes struct {
 	rpc   planev1connect.NodeServiceClient
 	http  *http.Transport
 	names []string
-	// door answers the leader's reachability checks for all nodes.
-	door *http.Server
+	// server answers the leader's reachability checks for all nodes.
+	server *http.Server
 }
 
 // incarnation is the incarnation of every simulated node.
@@ -40,11 +40,11 @@ func registerNodes(ctx context.Context, c *harness.Cluster, prefix string, n int
 	rpc := planev1connect.NewNodeServiceClient(connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: t},
 		"http://"+address, connecthttp.WithCompressors())))
 	ln := must.Get(net.Listen("tcp", "127.0.0.1:0"))
-	out := &nodes{rpc: rpc, http: t, names: make([]string, n), door: &http.Server{
+	out := &nodes{rpc: rpc, http: t, names: make([]string, n), server: &http.Server{
 		ReadHeaderTimeout: 5 * time.Second,
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"status":"ok"}`)) }),
 	}}
-	go func() { _ = out.door.Serve(ln) }() // until keepAlive is stopped
+	go func() { _ = out.server.Serve(ln) }() // until keepAlive is stopped
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(64)
 	for i := range n {
@@ -100,7 +100,7 @@ func (n *nodes) keepAlive(ctx context.Context) (stop func()) {
 		cancel()
 		wg.Wait()
 		n.http.CloseIdleConnections()
-		_ = n.door.Close()
+		_ = n.server.Close()
 	}
 }
 

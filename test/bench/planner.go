@@ -55,8 +55,8 @@ func (e *env) whole(s planShape, nodes int) {
 		"against the fewest that balance"))
 }
 
-// planFigures holds the results for one cluster size.
-type planFigures struct {
+// planResults holds the results for one cluster size.
+type planResults struct {
 	Nodes, Partitions int
 	// BytesEach is the memory per partition of the cached view and its plan.
 	BytesEach float64
@@ -82,14 +82,14 @@ const runs = 3
 // measurePlanner measures the incremental planner on a balanced synthetic cluster in which half of the topics have a
 // parent. parts should be a multiple of nodes. Times are the calling thread's CPU time, the minimum of a few runs, so
 // other load matters little. Memory is measured on the whole heap, so nothing may run concurrently.
-func measurePlanner(nodes, parts, pools int) (planFigures, error) {
+func measurePlanner(nodes, parts, pools int) (planResults, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	f := planFigures{Nodes: nodes, Partitions: parts}
+	f := planResults{Nodes: nodes, Partitions: parts}
 	v := planner.View{Nodes: model(nodes)}
 	before := heap()
 	b := newPooled(v.Nodes, pools)
-	f.Build = spent(func() {
+	f.Build = threadCPU(func() {
 		for k := range parts {
 			b.Set(b.partition(v, k))
 		}
@@ -104,7 +104,7 @@ func measurePlanner(nodes, parts, pools int) (planFigures, error) {
 	for run := range runs {
 		leaver.Draining = true
 		var r planner.Result
-		f.Drain = least(run, f.Drain, spent(func() {
+		f.Drain = least(run, f.Drain, threadCPU(func() {
 			b.SetNode(leaver)
 			r = b.Plan(limits)
 		}))
@@ -119,7 +119,7 @@ func measurePlanner(nodes, parts, pools int) (planFigures, error) {
 		leaver.Draining = false
 		b.SetNode(leaver)
 		b.Plan(limits)
-		f.Join = least(run, f.Join, spent(func() {
+		f.Join = least(run, f.Join, threadCPU(func() {
 			b.SetNodes(joined, nil)
 			r = b.Plan(limits)
 		}))
@@ -169,7 +169,7 @@ func (p *pooled) partition(v planner.View, k int) planner.Partition {
 }
 
 // leave drains one node of twenty and carries the whole plan out.
-func (f *planFigures) leave(b *pooled, v planner.View) {
+func (f *planResults) leave(b *pooled, v planner.View) {
 	gone := 0
 	for i := range v.Nodes {
 		if i%20 == 0 {
@@ -179,7 +179,7 @@ func (f *planFigures) leave(b *pooled, v planner.View) {
 	}
 	f.Least = gone * (f.Partitions / f.Nodes)
 	var r planner.Result
-	f.Leave = spent(func() {
+	f.Leave = threadCPU(func() {
 		b.SetNodes(v.Nodes, nil)
 		r = b.Plan(planner.Limits{HighDiskPercent: limits.HighDiskPercent})
 	})
@@ -202,7 +202,7 @@ func refill(b *pooled, moves []planner.Move) (time.Duration, []planner.Move) {
 	for _, m := range moves {
 		start(m)
 	}
-	d := spent(func() {
+	d := threadCPU(func() {
 		for i := range times {
 			b.Set(owned(moves[i], moves[i].To))
 			r := b.Plan(limits)
@@ -252,8 +252,8 @@ func model(nodes int) []planner.Node {
 	return out
 }
 
-// spent returns the CPU time of fn on this thread.
-func spent(fn func()) time.Duration {
+// threadCPU returns the CPU time of fn on this thread.
+func threadCPU(fn func()) time.Duration {
 	start := threadTime()
 	fn()
 	return threadTime() - start
@@ -326,7 +326,7 @@ func measureWhole(shape planShape, nodes, parts int) (wholePlan, error) {
 		runtime.GC()
 		runtime.ReadMemStats(&before)
 		w.Time = least(run, w.Time,
-			spent(func() { r = planner.Plan(v, planner.Limits{HighDiskPercent: limits.HighDiskPercent}) }))
+			threadCPU(func() { r = planner.Plan(v, planner.Limits{HighDiskPercent: limits.HighDiskPercent}) }))
 		runtime.ReadMemStats(&after)
 		w.Bytes, w.Allocations = after.TotalAlloc-before.TotalAlloc, after.Mallocs-before.Mallocs
 		w.Moves = len(r.Moves)

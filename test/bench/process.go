@@ -98,8 +98,8 @@ func fetch(ctx context.Context, path, url string) error {
 	return os.WriteFile(path, b, 0o600)
 }
 
-// forgetPeak resets a process's peak resident size.
-func forgetPeak(pid int) {
+// resetPeakMemory resets a process's peak resident size.
+func resetPeakMemory(pid int) {
 	const peak = "5" // proc(5), /proc/pid/clear_refs
 	must.Do(os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte(peak), 0))
 }

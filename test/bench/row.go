@@ -127,12 +127,12 @@ func (t *table) add(r Row) error {
 	if r.verdict() == "MISSED" {
 		t.missed++
 	}
-	value := figure(&r.Value)
+	value := formatNumber(&r.Value)
 	if r.Skipped {
 		value = "-"
 	}
-	_, err := fmt.Fprintf(t.w, columns, r.Name, value, figure(r.Against), r.Unit, figure(r.Ratio), r.Goal, r.verdict(),
-		fmt.Sprintf("%.1f", r.Load), r.Note)
+	_, err := fmt.Fprintf(t.w, columns, r.Name, value, formatNumber(r.Against), r.Unit, formatNumber(r.Ratio), r.Goal,
+		r.verdict(), fmt.Sprintf("%.1f", r.Load), r.Note)
 	return err
 }
 
@@ -141,8 +141,8 @@ func (t *table) end() error {
 	return err
 }
 
-// figure formats a number with three significant digits, or nil as a dash.
-func figure(v *float64) string {
+// formatNumber formats a number with three significant digits, or nil as a dash.
+func formatNumber(v *float64) string {
 	switch {
 	case v == nil:
 		return "-"

@@ -66,8 +66,8 @@ func TestBadDay(t *testing.T) {
 	})
 	e.trafficEvery("orders", 50*time.Millisecond)
 
-	d.led("ctl-1")
-	play(t, badDay, player{command: d.command, event: d.event, again: again, passing: passing})
+	d.setLeader("ctl-1")
+	play(t, badDay, player{command: d.command, event: d.event, again: retryReadOnly, passing: passing})
 	e.verdict()
 }
 
@@ -92,8 +92,9 @@ func (d *day) command(line string) (string, int) {
 	return string(out), code
 }
 
-// again reports whether to rerun a read-only command whose output does not match yet. It waits before returning true.
-func again(line string, attempt int) bool {
+// retryReadOnly reports whether to rerun a read-only command whose output does not match yet. It waits before returning
+// true.
+func retryReadOnly(line string, attempt int) bool {
 	only := strings.Contains(line, "--dry-run")
 	for _, reads := range []string{"status", "members", "moves", "plan", "controllers", "events"} {
 		only = only || strings.HasPrefix(line, "naradctl-plane cluster "+reads)
@@ -144,7 +145,7 @@ func (d *day) event(text string) error {
 		d.starts(ctl(2))
 	case "ctl-2 follows, and ctl-3 has been away for a moment":
 		d.voters("ctl-1", "ctl-2")
-		d.led("ctl-1")
+		d.setLeader("ctl-1")
 		d.voters("ctl-1", "ctl-2") // a new leader initially treats every member as active
 	case "the disk of ctl-3 is gone; its host starts ctl-4 with --join, which catches up":
 		d.must(os.RemoveAll(ctl(3).DataDir))
@@ -194,7 +195,7 @@ func (d *day) voters(names ...string) {
 	})
 }
 
-// led transfers leadership, so that every run prints the same leader.
-func (d *day) led(name string) {
+// setLeader transfers leadership, so that every run prints the same leader.
+func (d *day) setLeader(name string) {
 	d.wants(0, "", "cluster", "controllers", "transfer-leader", name)
 }

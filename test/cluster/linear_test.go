@@ -16,8 +16,9 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/history"
 )
 
-// clerks are clients that set targets and read assignments, each through one controller, and record the history.
-type clerks struct {
+// historyClients are clients that set targets and read assignments, each through one controller, and record the
+// history.
+type historyClients struct {
 	*env
 	topic    *planev1.Topic
 	register *history.Assignments
@@ -26,20 +27,20 @@ type clerks struct {
 	moves    atomic.Int64
 }
 
-func (c *clerks) now() time.Duration { return time.Since(c.began) }
+func (c *historyClients) now() time.Duration { return time.Since(c.began) }
 
 func valueOf(a *planev1.Assignment) history.Value {
 	return history.Value{Owner: a.GetOwner(), Target: a.GetTarget(), Move: a.GetMoveId(), Epoch: a.GetEpoch()}
 }
 
 // read reads the partitions in turn through one controller.
-func (c *clerks) read(ctx context.Context, address string) {
+func (c *historyClients) read(ctx context.Context, address string) {
 	for i := uint32(0); ctx.Err() == nil; i++ {
 		c.readOne(ctx, address, i%c.topic.GetPartitions())
 	}
 }
 
-func (c *clerks) readOne(ctx context.Context, address string, index uint32) bool {
+func (c *historyClients) readOne(ctx context.Context, address string, index uint32) bool {
 	p := c.register.Call(fmt.Sprint(index), history.Op{}, c.now())
 	attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -55,7 +56,7 @@ func (c *clerks) readOne(ctx context.Context, address string, index uint32) bool
 }
 
 // move moves the partitions to each agent in turn.
-func (c *clerks) move(ctx context.Context, address string, agents []string) {
+func (c *historyClients) move(ctx context.Context, address string, agents []string) {
 	for i := 0; ctx.Err() == nil; i++ {
 		if !c.readOne(ctx, address, uint32(i)%c.topic.GetPartitions()) {
 			continue // writes to an unreachable controller would add many unknown outcomes
@@ -78,7 +79,7 @@ func (c *clerks) move(ctx context.Context, address string, agents []string) {
 }
 
 // more waits for further reads and moves.
-func (c *clerks) more(reads, moves int64) {
+func (c *historyClients) more(reads, moves int64) {
 	c.Helper()
 	reads, moves = reads+c.reads.Load(), moves+c.moves.Load()
 	c.until("operators go on", func() error {
@@ -91,7 +92,9 @@ func (c *clerks) more(reads, moves int64) {
 // election, resumed and killed. The recorded history must be linearizable.
 func TestI1AssignmentsAreLinearizable(t *testing.T) {
 	e := start(t, 3, 3)
-	c := &clerks{env: e, topic: e.topic("orders", 3), register: history.NewAssignments(false), began: time.Now()}
+	c := &historyClients{
+		env: e, topic: e.topic("orders", 3), register: history.NewAssignments(false), began: time.Now(),
+	}
 	ctx, stop := context.WithCancel(e.ctx)
 	defer stop()
 	var wg sync.WaitGroup

@@ -17,8 +17,9 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// over routes the daemons' traffic through a network with injectable link faults. host maps a daemon to its host.
-func over(t *testing.T, o *harness.Options, host func(daemon string) string) *fabric.Proxies {
+// withFaultyLinks routes the daemons' traffic through a network with injectable link faults. host maps a daemon to its
+// host.
+func withFaultyLinks(t *testing.T, o *harness.Options, host func(daemon string) string) *fabric.Proxies {
 	net := fabric.NewProxies(1)
 	t.Cleanup(func() { _ = net.Close() })
 	o.Place = func(name string) (harness.Placement, error) {
@@ -45,7 +46,7 @@ func startSplit(t *testing.T, controllerArgs ...string) *split {
 	s := &split{}
 	s.env = startWith(t, 3, 2, func(o *harness.Options) {
 		o.ControllerArgs = slices.Concat(o.ControllerArgs, controllerArgs)
-		s.net = over(t, o, func(daemon string) string { return daemon })
+		s.net = withFaultyLinks(t, o, func(daemon string) string { return daemon })
 	})
 	s.topic = s.env.topic("orders", 2)
 	s.fill("orders", 1<<20)
@@ -170,7 +171,9 @@ func TestC65CopiesSaturateTheLink(t *testing.T) {
 	var net *fabric.Proxies
 	e := startWith(t, 3, 3, func(o *harness.Options) {
 		o.ControllerArgs = append(o.ControllerArgs, patient...)
-		net = over(t, o, func(daemon string) string { return "host-" + daemon[strings.LastIndex(daemon, "-")+1:] })
+		net = withFaultyLinks(t, o, func(daemon string) string {
+			return "host-" + daemon[strings.LastIndex(daemon, "-")+1:]
+		})
 	})
 	e.topic("orders", 3)
 	e.fill("orders", 48<<20)

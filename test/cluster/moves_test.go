@@ -306,9 +306,9 @@ func (e *env) stagedBytes(node string) (n int64) {
 	return n
 }
 
-// TestC27ThrottledCopyGoesOn kills the destination, the source and the leader in turn during a copy at 1 MB/s. The copy
-// must resume: staged data and reported progress may shrink only by unsynced data and the block being written.
-func TestC27ThrottledCopyGoesOn(t *testing.T) {
+// TestC27ThrottledCopyResumes kills the destination, the source and the leader in turn during a copy at 1 MB/s. The
+// copy must resume: staged data and reported progress may shrink only by unsynced data and the block being written.
+func TestC27ThrottledCopyResumes(t *testing.T) {
 	e := start(t, 3, 2)
 	// Disable forced promotion, which other tests cover.
 	e.set(&settings{CopyRatePerNode: new(uint64(1 << 20)), ForcePromoteAfter: durationpb.New(0)})

@@ -205,8 +205,8 @@ func play(t *testing.T, file string, r player) {
 	}
 }
 
-// TestPagesArePlayed checks that playText reports real mismatches only, and returns the updated page.
-func TestPagesArePlayed(t *testing.T) {
+// TestTranscriptReplay checks that playText reports real mismatches only, and returns the updated page.
+func TestTranscriptReplay(t *testing.T) {
 	const node = "1 node of 12.5 MiB at 10.0.0.1:7400"
 	const page = "Some prose.\n\n```console\n$ count\n" + node + "\n\n# it breaks\n$ count\nnone\n…\nlast 1\n" +
 		"(exit code 3)\n```\n\n```sh\n$ not run\n```\n"
@@ -252,7 +252,7 @@ func TestTutorial(t *testing.T) {
 	// Which of two nodes gets which partition follows from their sizes, which differ from run to run.
 	passing := regexp.MustCompile(`^\d{4}-\S+Z  node-\d: owns |^orders/\d +node-3 |^revision `)
 	play(t, "../../docs/tutorial.md", player{
-		command: s.run, again: again, passing: passing,
+		command: s.run, again: retryReadOnly, passing: passing,
 		event: func(text string) error {
 			until, known := map[string]string{
 				"some seconds later": "naradctl-plane cluster status | grep '3 alive'",

@@ -102,9 +102,9 @@ func TestRestoreAfterTheLossOfAllControllers(t *testing.T) {
 	e.verdict()
 }
 
-// TestTopicComesBackThoughItsNameIsTaken restores a backup that predates a topic whose only node is down, and reuses
+// TestTopicIsRecoveredUnderAnotherName restores a backup that predates a topic whose only node is down, and reuses
 // the topic's name. When the node returns, its records are recovered under another name.
-func TestTopicComesBackThoughItsNameIsTaken(t *testing.T) {
+func TestTopicIsRecoveredUnderAnotherName(t *testing.T) {
 	e := start(t, 1, 2, patient...)
 	file := filepath.Join(t.TempDir(), "plane.snap")
 	e.does("cluster", "snapshot", "save", file)

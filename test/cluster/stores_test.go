@@ -198,9 +198,9 @@ func TestStoresMoveWhileClientsWrite(t *testing.T) {
 	}
 }
 
-// TestAFileThatIsKeptOpen checks that a process with an open data file blocks the handoff. The move names the process,
-// clients are served between attempts, and a retry succeeds once the file is closed.
-func TestAFileThatIsKeptOpen(t *testing.T) {
+// TestOpenFileBlocksTheHandoff checks that a process with an open data file blocks the handoff. The move names the
+// process, clients are served between attempts, and a retry succeeds once the file is closed.
+func TestOpenFileBlocksTheHandoff(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	load := e.notes([]string{"redis/0"})
 	dir := load.shipped("agent-1", "redis")
@@ -429,9 +429,9 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	load.kept()
 }
 
-// TestAServiceIsServed checks that a killed Redis is restarted with its data, unless its node is in maintenance. A port
-// conflict is reported, and the other server is left alone.
-func TestAServiceIsServed(t *testing.T) {
+// TestServiceSupervision checks that a killed Redis is restarted with its data, unless its node is in maintenance. A
+// port conflict is reported, and the other server is left alone.
+func TestServiceSupervision(t *testing.T) {
 	e := start(t, 1, 0, patient...)
 	r := newRedis(t)
 	r.begin()

@@ -56,9 +56,9 @@ type kill struct {
 	// leader moves the kill to the new leader if there is an election before it strikes.
 	leader bool
 	arm    harness.Arm
-	// left leaves the kill unarmed, to check that the demo then fails.
-	left   bool
-	record string
+	// skipped leaves the kill unarmed, to check that the demo then fails.
+	skipped bool
+	record  string
 	// struck is the recorded hit; nil until then.
 	struck *faults.Event
 }
@@ -182,7 +182,7 @@ func (d *demo) arm(ctx context.Context, kills ...*kill) {
 			k.who = k.process
 		}
 		d.armed = append(d.armed, k)
-		if k.left {
+		if k.skipped {
 			continue
 		}
 		a := harness.Arm{Point: k.point, Action: "kill", Record: k.record}
@@ -197,8 +197,8 @@ func (d *demo) arm(ctx context.Context, kills ...*kill) {
 	}
 }
 
-// tend reports the kills that have occurred and restarts their victims.
-func (d *demo) tend(ctx context.Context) {
+// restartVictims reports the kills that have occurred and restarts their victims.
+func (d *demo) restartVictims(ctx context.Context) {
 	for _, k := range d.armed {
 		if k.struck != nil {
 			continue
@@ -254,7 +254,7 @@ func (d *demo) followLeader(ctx context.Context, k *kill) {
 // missed returns an error if an armed kill has not occurred.
 func (d *demo) missed() error {
 	for _, k := range d.armed {
-		if k.struck == nil && !k.left {
+		if k.struck == nil && !k.skipped {
 			return fmt.Errorf("the kill of %s at %s has not struck", k.who, k.point)
 		}
 	}
@@ -265,7 +265,7 @@ func (d *demo) missed() error {
 func (d *demo) settled(ctx context.Context, rest time.Duration, placed func(map[string]*planev1.Member) error) {
 	said, moved := time.Now(), time.Now()
 	must.Do(harness.Poll(ctx, "the partitions are where they belong", func() error {
-		d.tend(ctx)
+		d.restartVictims(ctx)
 		members, moves := must.Get(d.cluster.API.Members(ctx)), must.Get(d.cluster.API.Moves(ctx, true))
 		why := errors.Join(d.missed(), placed(members))
 		if len(moves.GetMoves()) > 0 || why != nil {
@@ -328,7 +328,7 @@ func (d *demo) judgeMoves(ctx context.Context, kills int) []*planev1.MoveRecord 
 	})
 }
 
-// figure formats a quantile in milliseconds.
-func figure(times []time.Duration, q float64) string {
+// formatQuantile formats a quantile in milliseconds.
+func formatQuantile(times []time.Duration, q float64) string {
 	return fmt.Sprintf("%.1f", float64(harness.Quantile(times, q))/1e6)
 }

@@ -89,7 +89,7 @@ func (d *services) moveWithKill(ctx context.Context, topic, point string, v vict
 	d.arm(ctx, k)
 	must.Get(d.cluster.API.StartMove(ctx, topic, 0, to))
 	must.Do(harness.Poll(ctx, "the move survives the kill of "+v.name, func() error {
-		d.tend(ctx)
+		d.restartVictims(ctx)
 		owner := must.Get(d.cluster.API.Assignments(ctx, topic))[0].GetOwner()
 		moves := must.Get(d.cluster.API.Moves(ctx, false)).GetMoves()
 		return errors.Join(d.missed(), harness.Check(owner == to && len(moves) == 0, "owner %s, moves %v",

@@ -174,7 +174,7 @@ func (d *records) loadTopics(ctx, consumeCtx context.Context) {
 
 func (d *records) rebalance(ctx context.Context) {
 	d.arm(ctx, &kill{
-		process: "agent-2", point: faults.HandoffFrozen, topic: topicOrders, left: d.sabotage == sabotageSkipKill,
+		process: "agent-2", point: faults.HandoffFrozen, topic: topicOrders, skipped: d.sabotage == sabotageSkipKill,
 	})
 	must.Get(d.cluster.AddAgent(ctx, "agent-4"))
 	d.load.SetAgents(d.cluster.AgentAddresses())
@@ -243,11 +243,11 @@ func (d *records) judge(ctx context.Context) string {
 	if err := d.judgeMembers(ctx); err != nil {
 		d.failf("%v", err)
 	}
-	one := func(took time.Duration) string { return figure([]time.Duration{took}, 1) }
+	one := func(took time.Duration) string { return formatQuantile([]time.Duration{took}, 1) }
 	return fmt.Sprintf("acknowledged=%d delivered=%d lost=%d duplicates=%d moves=%d freeze_p50_ms=%s "+
 		"freeze_p99_ms=%s produce_p99_ms=%s produce_max_ms=%s consume_gap_max_ms=%s",
-		t.Acknowledged, t.Delivered, t.Lost, t.Duplicates, len(moves), figure(freezes, 0.5), figure(freezes, 0.99),
-		one(t.ProduceP99), one(t.ProduceMax), one(t.ConsumeGapMax))
+		t.Acknowledged, t.Delivered, t.Lost, t.Duplicates, len(moves), formatQuantile(freezes, 0.5),
+		formatQuantile(freezes, 0.99), one(t.ProduceP99), one(t.ProduceMax), one(t.ConsumeGapMax))
 }
 
 func (d *records) judgeMembers(ctx context.Context) error {
@@ -283,7 +283,8 @@ func table(moves []*planev1.MoveRecord) (freezes []time.Duration) {
 		}
 		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%.2f\t%.1f\t%s\t%t\n",
 			r.GetPartition().GetTopic(), r.GetPartition().GetIndex(), r.GetSource(),
-			r.GetDestination(), humanize.IBytes(s.GetBytes()), seconds, rate, figure([]time.Duration{freeze}, 1),
+			r.GetDestination(), humanize.IBytes(s.GetBytes()), seconds, rate, formatQuantile([]time.Duration{freeze},
+				1),
 			s.GetConverged())
 	}
 	_ = w.Flush()
@@ -316,8 +317,8 @@ const (
 	sabotageSkipKill   = "skip-kill"
 )
 
-// answered bounds the time that an owner needs to acknowledge an append.
-const answered = time.Second
+// maxAckDelay bounds the time that an owner needs to acknowledge an append.
+const maxAckDelay = time.Second
 
 // dropRecord simulates a disk that lied about a sync. It produces one record that is not consumed, and truncates it
 // while its owner is down.
@@ -340,7 +341,7 @@ func (d *records) dropRecord(ctx context.Context) {
 		return nil
 	}))
 	// Wait until the accepting agent has the owner's acknowledgement. Otherwise it would resend the record.
-	backoff.Sleep(ctx, answered)
+	backoff.Sleep(ctx, maxAckDelay)
 	must.Do(harness.Poll(ctx, "no agent has it queued", func() error { return d.cluster.API.QueuesEmpty(ctx) }))
 	rel := must.Get(filepath.Rel(d.dir, file))
 	owner := d.cluster.Process(rel[:len("agent-N")])

@@ -209,7 +209,7 @@ func (d *services) join(ctx, writing context.Context) {
 	d.arm(ctx,
 		&kill{who: "the destination of a Redis, before the flip", process: "agent-4", point: faults.MoveInstalled,
 			topic: "redis"})
-	d.settled(ctx, rest, busy(4))
+	d.settled(ctx, quietPeriod, busy(4))
 }
 
 func (d *services) decommission(ctx context.Context) {
@@ -219,13 +219,13 @@ func (d *services) decommission(ctx context.Context) {
 		&kill{who: "a destination while it copies", process: "agent-2", point: faults.MoveFileStaged, topic: "tenants"},
 		&kill{who: "the driver of SQLite files at the destination, before the flip", process: "agent-3",
 			point: faults.MoveInstalled, topic: "tenants", instead: d.restart("agent-3")})
-	d.drain(ctx, rest, busy(3))
+	d.drain(ctx, quietPeriod, busy(3))
 	d.written(ctx)
 	must.Do(d.cluster.Process("agent-1").Stop(15 * time.Second))
 }
 
-// rest is how long nothing must move before the placement counts as final.
-const rest = 3 * time.Second
+// quietPeriod is how long nothing must move before the placement counts as final.
+const quietPeriod = 3 * time.Second
 
 // busy returns a check that there are n members and each owns a partition.
 func busy(n int) func(map[string]*planev1.Member) error {
@@ -315,7 +315,7 @@ func driverOf(s stores.Store) (d driver.Driver, end func()) {
 }
 
 func quantiles(d []time.Duration) string {
-	return figure(d, 0.5) + ", " + figure(d, 0.99)
+	return formatQuantile(d, 0.5) + ", " + formatQuantile(d, 0.99)
 }
 
 // judge reads every partition, prints the clients' results, records any failures, and returns the results for the
@@ -344,7 +344,7 @@ func (d *services) judge(ctx context.Context) string {
 			d.failf("no partition of %s has moved", k.name)
 		}
 		acknowledged, lost, ownersAtOnce = acknowledged+n, lost+len(gone), max(ownersAtOnce, c.OwnersAtOnce())
-		p99[k.name] = figure(pauses, 0.99)
+		p99[k.name] = formatQuantile(pauses, 0.99)
 		fmt.Fprintf(table, "%s\t%d\t%d\t%s\t%s\t%s\n", k.name, n, len(pauses), quantiles(pauses),
 			quantiles(d.alone[k.name]), quantiles(d.hand[k.name]))
 	}

@@ -30,8 +30,8 @@ func TestPageHasEveryMutation(t *testing.T) {
 	}
 }
 
-// TestFlagsAreOfTheModel checks that the model uses every flag in cases.txt. An unknown flag would remove no rule.
-func TestFlagsAreOfTheModel(t *testing.T) {
+// TestModelUsesEveryFlag checks that the model uses every flag in cases.txt. An unknown flag would remove no rule.
+func TestModelUsesEveryFlag(t *testing.T) {
 	all, err := parse(cases)
 	if err != nil {
 		t.Fatal(err)

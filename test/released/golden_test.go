@@ -182,7 +182,7 @@ func (o *opened) audit() {
 	})
 	for i, p := range o.set.Partitions {
 		for offset, want := range p.Records {
-			if got, ok := fresh[spot{uint32(i), uint64(offset)}]; !ok || got != want {
+			if got, ok := fresh[position{uint32(i), uint64(offset)}]; !ok || got != want {
 				o.Fatalf("partition %d (%s): offset %d has record %d (%t), had %d", i, p.Story, offset, got, ok, want)
 			}
 		}
@@ -207,23 +207,23 @@ func (o *opened) audit() {
 	}
 }
 
-// spot is where a record is.
-type spot struct {
+// position is where a record is.
+type position struct {
 	partition uint32
 	offset    uint64
 }
 
 // consume reads a group's records until enough returns true.
-func (o *opened) consume(topic, group string, enough func(map[uint64]bool) bool) map[spot]uint64 {
+func (o *opened) consume(topic, group string, enough func(map[uint64]bool) bool) map[position]uint64 {
 	o.Helper()
-	out, seen := map[spot]uint64{}, map[uint64]bool{}
+	out, seen := map[position]uint64{}, map[uint64]bool{}
 	o.must(harness.Poll(o.ctx, "group "+group+" gets every record", func() error {
 		resp, err := harness.Data(o.cluster.Agents[0].Address).Consume(o.ctx, &nodev1.ConsumeRequest{
 			Topic: topic, Group: group, MaxRecords: 1000, MaxBytes: 1 << 20, Wait: durationpb.New(time.Second),
 			VisibilityTimeout: durationpb.New(time.Hour),
 		})
 		for _, r := range resp.GetRecords() {
-			out[spot{r.GetPartition(), r.GetOffset()}] = number(r.GetValue())
+			out[position{r.GetPartition(), r.GetOffset()}] = number(r.GetValue())
 			seen[number(r.GetValue())] = true
 		}
 		if !enough(seen) {

@@ -105,7 +105,8 @@ func (s *Stage) Make(ctx context.Context) (err error) {
 	}
 	defer s.cluster.KillAll()
 	for _, step := range []func(context.Context) error{
-		s.start, s.settle, s.addGrants, s.addFollower, s.addTenants, s.tell, s.add, s.backup, s.note,
+		s.start, s.settle, s.addGrants, s.addFollower, s.addTenants, s.applyStories, s.produceLate, s.backup,
+		s.recordState,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -198,8 +199,8 @@ func (s *Stage) settle(ctx context.Context) error {
 	return nil
 }
 
-// tell brings each partition into its story's state.
-func (s *Stage) tell(ctx context.Context) error {
+// applyStories brings each partition into its story's state.
+func (s *Stage) applyStories(ctx context.Context) error {
 	as, err := s.cluster.API.Assignments(ctx, topic)
 	if err != nil {
 		return err
@@ -245,8 +246,8 @@ func (s *Stage) tell(ctx context.Context) error {
 	return nil
 }
 
-// add produces the late records and waits until the ingress queues hold only those that cannot be delivered.
-func (s *Stage) add(ctx context.Context) error {
+// produceLate produces the late records and waits until the ingress queues hold only those that cannot be delivered.
+func (s *Stage) produceLate(ctx context.Context) error {
 	if err := s.produce(ctx, settled, settled+late); err != nil {
 		return err
 	}
@@ -280,8 +281,8 @@ func (s *Stage) command(ctx context.Context, args ...string) error {
 	return err
 }
 
-// note records the controllers' final state.
-func (s *Stage) note(ctx context.Context) error {
+// recordState records the controllers' final state.
+func (s *Stage) recordState(ctx context.Context) error {
 	as, err := s.cluster.API.Assignments(ctx, topic)
 	if err != nil {
 		return err

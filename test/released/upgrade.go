@@ -22,8 +22,8 @@ import (
 
 const (
 	partitions = 9
-	// patience is the timeout of every wait. It is generous, for slow machines.
-	patience = 60 * time.Second
+	// waitTimeout is the timeout of every wait. It is generous, for slow machines.
+	waitTimeout = 60 * time.Second
 	// noHistory is the exit code of build.sh in a clone without the released commit.
 	noHistory = 3
 	// refused is the exit code of a command that the cluster declined without changing anything.
@@ -293,14 +293,14 @@ func (u *upgrade) finish(ctx context.Context) error {
 	if err := u.runPresent(ctx, "cluster upgrade --finish"); err != nil {
 		return err
 	}
-	return u.noAlarm(ctx)
+	return u.awaitHealthy(ctx)
 }
 
 // runPresent runs a command and repeats it while it is refused: a new leader refuses features until every daemon has
 // reported its version.
 func (u *upgrade) runPresent(ctx context.Context, line string) error {
 	args := append(strings.Fields(line), harness.Reach(u.cluster.ControllerAddresses()...)...)
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	return harness.Poll(ctx, line, func() error {
 		out, err := exec.CommandContext(ctx, u.present, args...).CombinedOutput()
@@ -330,7 +330,7 @@ func (u *upgrade) versions(ctx context.Context, p *harness.Process) error {
 
 // replace restarts a daemon with another binary, and waits until it serves and moves complete again.
 func (u *upgrade) replace(ctx context.Context, p *harness.Process, binary string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	version := map[string]string{u.old: "released", u.present: "present"}[binary]
 	began := time.Now()
@@ -354,15 +354,15 @@ func (u *upgrade) replace(ctx context.Context, p *harness.Process, binary string
 	if err == nil {
 		// Both versions must derive the same state from the same commands.
 		_, _, differ := harness.OneState(ctx, u.cluster.Controllers)
-		err = errors.Join(differ, u.noAlarm(ctx))
+		err = errors.Join(differ, u.awaitHealthy(ctx))
 	}
 	u.sayf("%s runs the %s version after %s; %d moves so far",
 		p.Name, version, time.Since(began).Round(100*time.Millisecond), u.moves.Load())
 	return err
 }
 
-// noAlarm waits until the status is OK or MOVING. Mixed versions are not a problem.
-func (u *upgrade) noAlarm(ctx context.Context) error {
+// awaitHealthy waits until the status is OK or MOVING. Mixed versions are not a problem.
+func (u *upgrade) awaitHealthy(ctx context.Context) error {
 	return harness.Poll(ctx, "the status is calm", func() error {
 		s, err := u.cluster.API.Status(ctx)
 		if err != nil {

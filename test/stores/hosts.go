@@ -64,8 +64,9 @@ func ShortDir(t testing.TB) string {
 // Examples is the directory of the example drivers.
 type Examples string
 
-// without copies an example driver to dir with its start and stop commands replaced, and returns the driver's address.
-func (e Examples) without(dir, name, start, stop string) (string, error) {
+// withCommands copies an example driver to dir with its start and stop commands replaced, and returns the driver's
+// address.
+func (e Examples) withCommands(dir, name, start, stop string) (string, error) {
 	text, err := os.ReadFile(filepath.Join(string(e), name))
 	if err != nil {
 		return "", err
@@ -93,8 +94,8 @@ func (e Examples) without(dir, name, start, stop string) (string, error) {
 	return "exec:" + path, os.WriteFile(path, text, 0o600)
 }
 
-// endAll signals the servers whose pid files match pattern and that use dir, and waits until they exit.
-func endAll(dir, pattern string, signal syscall.Signal) error {
+// stopServers signals the servers whose pid files match pattern and that use dir, and waits until they exit.
+func stopServers(dir, pattern string, signal syscall.Signal) error {
 	files, err := filepath.Glob(filepath.Join(dir, pattern))
 	for _, file := range files {
 		text, _ := os.ReadFile(file)

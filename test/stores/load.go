@@ -91,7 +91,7 @@ func (l *Load) write(ctx context.Context, p *partition, n int, host Store) {
 		}
 		// While another host serves the partition, retry only every probe interval.
 		for next := time.Now().Add(probe); ctx.Err() == nil; {
-			if at := p.missing(l.pace); at.After(time.Now()) && next.After(time.Now()) {
+			if at := p.overdueAt(l.pace); at.After(time.Now()) && next.After(time.Now()) {
 				backoff.Sleep(ctx, time.Until(at))
 				continue
 			}
@@ -145,8 +145,8 @@ func (p *partition) acknowledged(host, number, serves int, sent time.Time) int {
 	return serves
 }
 
-// missing returns the time at which the next acknowledgement is overdue.
-func (p *partition) missing(pace time.Duration) time.Time {
+// overdueAt returns the time at which the next acknowledgement is overdue.
+func (p *partition) overdueAt(pace time.Duration) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.last.Add(2 * pace)

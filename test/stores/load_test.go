@@ -13,8 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// TestWhatIsWrongIsSeen checks that Load detects two concurrent owners and a lost write.
-func TestWhatIsWrongIsSeen(t *testing.T) {
+// TestLoadDetectsLossAndTwoOwners checks that Load detects two concurrent owners and a lost write.
+func TestLoadDetectsLossAndTwoOwners(t *testing.T) {
 	need.Programs(t, "python3")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

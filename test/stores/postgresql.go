@@ -51,7 +51,7 @@ func NewPostgreSQL(examples Examples, dir string) (Store, error) {
 	}
 	name, ctl := dir+"/{topic}-{index}", as("postgres")+installed+`bin/pg_ctl --wait --silent --pgdata "{directory}" `
 	// As in the example, each server has its own socket directory. The socket's lock file starts with the server's pid.
-	driver, err := examples.without(dir, "postgresql.yaml",
+	driver, err := examples.withCommands(dir, "postgresql.yaml",
 		ctl+"status >/dev/null || {\n  "+as("postgres")+"mkdir -p "+name+"\n  "+
 			ctl+"--log "+name+`/log --options "-c listen_addresses= -c unix_socket_directories=`+name+`" start`+"\n}",
 		"! "+ctl+"status >/dev/null || "+ctl+"--mode fast stop")
@@ -62,7 +62,7 @@ func NewPostgreSQL(examples Examples, dir string) (Store, error) {
 func (p *PostgreSQL) Driver() string { return p.driver }
 
 // Stop implements Store.
-func (p *PostgreSQL) Stop() error { return endAll(p.dir, "*/.s.PGSQL.5432.lock", syscall.SIGQUIT) }
+func (p *PostgreSQL) Stop() error { return stopServers(p.dir, "*/.s.PGSQL.5432.lock", syscall.SIGQUIT) }
 
 // Dial implements Store.
 func (p *PostgreSQL) Dial(ctx context.Context, partition string) (Conn, error) {

@@ -22,7 +22,7 @@ func NewRedis(examples Examples, dir string) (Store, error) {
 	}
 	// The options are those of the example.
 	name := dir + "/{topic}-{index}"
-	driver, err := examples.without(dir, "redis.yaml",
+	driver, err := examples.withCommands(dir, "redis.yaml",
 		runs(name, "redis-server")+" || {\n"+
 			`  `+as("redis")+`redis-server --dir "{directory}" --appendonly yes --appendfsync always --save "" --port 0 --daemonize yes \`+"\n"+
 			"    --unixsocket "+name+".sock --pidfile "+name+".pid --logfile "+name+".log\n"+
@@ -42,7 +42,7 @@ func runs(name, server string) string {
 func (r *Redis) Driver() string { return r.driver }
 
 // Stop implements Store.
-func (r *Redis) Stop() error { return endAll(r.dir, "*.pid", syscall.SIGTERM) }
+func (r *Redis) Stop() error { return stopServers(r.dir, "*.pid", syscall.SIGTERM) }
 
 // Dial implements Store.
 func (r *Redis) Dial(ctx context.Context, partition string) (Conn, error) {

@@ -17,8 +17,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// TestChaosForAWhile is a short run that needs no privileges: kills, pauses, bad links and operator commands.
-func TestChaosForAWhile(t *testing.T) {
+// TestShortChaosRun is a short run that needs no privileges: kills, pauses, bad links and operator commands.
+func TestShortChaosRun(t *testing.T) {
 	const seed = 250 // this schedule has some of everything
 	shortRun(t, Options{Seed: seed, Duration: 15 * time.Second, Network: fabric.NewProxies(seed)})
 }
@@ -65,9 +65,9 @@ func shortRun(t *testing.T, o Options) *Verdict {
 	return v
 }
 
-// TestPlanIsOfItsSeed checks that the seed determines the schedule, that every kind occurs, and that no fault outlasts
-// the run.
-func TestPlanIsOfItsSeed(t *testing.T) {
+// TestSeedDeterminesThePlan checks that the seed determines the schedule, that every kind occurs, and that no fault
+// outlasts the run.
+func TestSeedDeterminesThePlan(t *testing.T) {
 	const d = 20 * time.Minute
 	everything := make([]*kind, len(kinds))
 	for i := range kinds {
@@ -136,8 +136,8 @@ func TestVerdictFails(t *testing.T) {
 	}
 }
 
-// TestOnlyWhatWasTakenAwayIsExcused checks that a disk rollback excuses only the records that were on that disk.
-func TestOnlyWhatWasTakenAwayIsExcused(t *testing.T) {
+// TestRollbackExcusesOnlyItsOwnRecords checks that a disk rollback excuses only the records that were on that disk.
+func TestRollbackExcusesOnlyItsOwnRecords(t *testing.T) {
 	r := quietRun()
 	id := r.ledger.Open("orders")
 	r.ledger.Acknowledged(id, 0, 3, time.Millisecond)
@@ -147,7 +147,7 @@ func TestOnlyWhatWasTakenAwayIsExcused(t *testing.T) {
 	}
 	older := content{records: map[record]bool{of(1, 0): true}}
 	newer := content{records: map[record]bool{of(1, 0): true, of(1, 1): true, of(2, 2): true}}
-	r.takeAway(older, newer)
+	r.excuseMissing(older, newer)
 	r.ledger.Delivered(harness.Value(make([]byte, headSize), id, 0))
 	if v := r.judge(); v.Pass() || v.Tally.Lost != 1 || v.Tally.Taken != 1 || r.ledger.Outstanding() != 1 {
 		t.Errorf("%s, %d outstanding: want one taken and one lost", v, r.ledger.Outstanding())
@@ -158,9 +158,9 @@ func TestOnlyWhatWasTakenAwayIsExcused(t *testing.T) {
 	}
 }
 
-// TestEndsAreJudged checks that an unexpected exit is a violation, unless the daemon was removed or its disk was
-// failing.
-func TestEndsAreJudged(t *testing.T) {
+// TestUnexpectedExitIsAViolation checks that an unexpected exit is a violation, unless the daemon was removed or its
+// disk was failing.
+func TestUnexpectedExitIsAViolation(t *testing.T) {
 	for name, tc := range map[string]struct {
 		command string
 		prepare func(*daemon)
@@ -184,12 +184,12 @@ func TestEndsAreJudged(t *testing.T) {
 			d := &daemon{Process: p}
 			tc.prepare(d)
 			r.mu.daemons = []*daemon{d}
-			r.tend()
+			r.supervise()
 			if got := len(r.violations()) > 0; got != tc.bad {
 				t.Errorf("a violation: %t (%v), want %t", got, r.violations(), tc.bad)
 			}
 			d.startAt = time.Now().Add(-time.Second)
-			if r.tend(); !d.startAt.IsZero() {
+			if r.supervise(); !d.startAt.IsZero() {
 				t.Error("it was not started again")
 			}
 			<-p.Done()
@@ -197,13 +197,13 @@ func TestEndsAreJudged(t *testing.T) {
 	}
 }
 
-// TestLeaksAreSeen checks the leak threshold and the measurement of a process's usage.
-func TestLeaksAreSeen(t *testing.T) {
+// TestLeakDetection checks the leak threshold and the measurement of a process's usage.
+func TestLeakDetection(t *testing.T) {
 	fresh := usage{goroutines: 60, files: 40}
-	if (usage{goroutines: 150, files: 100}).beyond(fresh) {
+	if (usage{goroutines: 150, files: 100}).exceeds(fresh) {
 		t.Error("some kept connections are a leak")
 	}
-	if !(usage{goroutines: 400, files: 40}).beyond(fresh) || !(usage{goroutines: 60, files: 400}).beyond(fresh) {
+	if !(usage{goroutines: 400, files: 40}).exceeds(fresh) || !(usage{goroutines: 60, files: 400}).exceeds(fresh) {
 		t.Error("hundreds of goroutines, or files, are no leak")
 	}
 	if _, err := os.ReadDir("/proc/self/fd"); err != nil {

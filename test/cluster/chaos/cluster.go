@@ -180,7 +180,7 @@ func (r *run) retire(d *daemon) {
 	r.mu.Lock()
 	r.mu.daemons = slices.DeleteFunc(r.mu.daemons, func(x *daemon) bool { return x == d })
 	r.mu.Unlock()
-	r.addresses()
+	r.updateAddresses()
 }
 
 // daemons returns the daemons that match want, including those that are down. nil matches all.
@@ -202,15 +202,15 @@ func isController(d *daemon) bool { return !d.agent }
 // isStaying reports whether d is an agent that is not being decommissioned.
 func isStaying(d *daemon) bool { return d.agent && !d.leaving }
 
-// leaves sets d.leaving.
-func (r *run) leaves(d *daemon, is bool) {
+// setLeaving sets d.leaving.
+func (r *run) setLeaving(d *daemon, is bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	d.leaving = is
 }
 
-// addresses gives the clients the current daemon addresses.
-func (r *run) addresses() {
+// updateAddresses gives the clients the current daemon addresses.
+func (r *run) updateAddresses() {
 	r.load.SetAgents(addressesOf(r.daemons(isAgent)))
 	r.cluster.API.SetAddresses(addressesOf(r.daemons(isController)))
 }
@@ -268,7 +268,7 @@ func (r *run) start(ctx, life context.Context) error {
 	}
 	r.load = harness.NewLoad(r.ledger, r.cluster.AgentAddresses())
 	r.owners = harness.WatchOwners(life, r.cluster.ControllerAddresses())
-	if err := r.cluster.API.UpdateSettings(ctx, usual()); err != nil {
+	if err := r.cluster.API.UpdateSettings(ctx, defaultSettings()); err != nil {
 		return err
 	}
 	for name, n := range r.writable() {
@@ -303,16 +303,16 @@ func (r *run) start(ctx, life context.Context) error {
 	})
 }
 
-// lasting returns the topics that exist for the whole run.
-func (r *run) lasting() []string {
+// permanentTopics returns the topics that exist for the whole run.
+func (r *run) permanentTopics() []string {
 	if r.Released != "" {
 		return []string{"orders", "single"}
 	}
 	return []string{"orders", "single", copyOfOrders}
 }
 
-// usual returns the settings with which a run starts and ends.
-func usual() *planev1.Settings {
+// defaultSettings returns the settings with which a run starts and ends.
+func defaultSettings() *planev1.Settings {
 	return &planev1.Settings{
 		RebalancePaused: new(false), MaxInFlightMoves: new(uint32(8)), MaxMovesPerNode: new(uint32(4)),
 		LagBytes: new(uint64(4 << 20)), CopyRatePerNode: new(uint64(0)),

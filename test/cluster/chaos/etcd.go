@@ -48,7 +48,7 @@ func (r *run) restoreEtcd(ctx context.Context) {
 	first := all[0]
 	must.Get(r.cluster.CLI(ctx, "cluster", "snapshot", "restore", newest, "--backend", "etcd",
 		"--data-dir", first.DataDir, "--name", first.Name, "--advertise", first.Address))
-	starting, cancel := context.WithTimeout(ctx, settling)
+	starting, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	for _, d := range all {
 		must.Do(r.cluster.StartAgain(starting, d.Process))

@@ -62,7 +62,7 @@ func (r *run) kill(d *daemon) func() {
 	return func() {
 		r.mu.Lock()
 		d.held--
-		r.mu.Unlock() // tend restarts it
+		r.mu.Unlock() // supervise restarts it
 	}
 }
 
@@ -86,7 +86,7 @@ func (r *run) suspend(d *daemon, s Step) (string, func()) {
 		}
 		select {
 		case <-exited: // another fault killed it, and it may have been restarted since
-		case <-time.After(patience):
+		case <-time.After(requestTimeout):
 			r.violate("%s does not wake up: %v", d.Name, err)
 		}
 	}
@@ -102,19 +102,19 @@ func (r *run) version(d *daemon, _ Step) (string, func()) {
 func (r *run) point(d *daemon, s Step) (string, func()) {
 	points := faults.Points()
 	point := points[s.Choice%len(points)]
-	if soon(func(ctx context.Context) error {
+	if callBriefly(func(ctx context.Context) error {
 		return harness.ArmFault(ctx, d.Process, harness.Arm{Point: point, Action: "kill"})
 	}) != nil {
 		return "", nil
 	}
 	return fmt.Sprintf("%s of %s, within %s", point, d.Name, seconds(s.For)), func() {
 		// the daemon may be dead
-		_ = soon(func(ctx context.Context) error { return harness.DisarmFaults(ctx, d.Process) })
+		_ = callBriefly(func(ctx context.Context) error { return harness.DisarmFaults(ctx, d.Process) })
 	}
 }
 
-// soon runs a call with a timeout of one second.
-func soon(call func(context.Context) error) error {
+// callBriefly runs a call with a timeout of one second.
+func callBriefly(call func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	return call(ctx)
@@ -126,20 +126,20 @@ func (r *run) clock(d *daemon, s Step) (string, func()) {
 		step = -time.Hour
 	}
 	set := func(by time.Duration) error {
-		return soon(func(ctx context.Context) error { return harness.SetClock(ctx, d.Process, by) })
+		return callBriefly(func(ctx context.Context) error { return harness.SetClock(ctx, d.Process, by) })
 	}
 	if set(step) != nil {
 		return "", nil
 	}
 	// Confirm through the daemon's reported time that the step took effect.
-	if off, err := clockOff(d); err == nil && (off-step).Abs() > time.Minute {
+	if off, err := clockOffset(d); err == nil && (off-step).Abs() > time.Minute {
 		r.violate("the clock of %s was set by %s and is off by %s", d.Name, step, off)
 	}
 	return fmt.Sprintf("of %s by %s, back after %s", d.Name, step, seconds(s.For)), func() { _ = set(0) }
 }
 
-// clockOff returns the offset of a daemon's wall clock from that of this process.
-func clockOff(d *daemon) (time.Duration, error) {
+// clockOffset returns the offset of a daemon's wall clock from that of this process.
+func clockOffset(d *daemon) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	resp, err := harness.Get(ctx, d.Address, "/healthz")
@@ -179,7 +179,7 @@ func (r *run) renumber(d *daemon, _ Step) (string, func()) {
 	}
 	d.Address, d.Listen = at.Advertise, at.Listen
 	r.mu.Unlock()
-	r.addresses()
+	r.updateAddresses()
 	return fmt.Sprintf("%s goes on at %s", d.Name, d.Address), undo
 }
 
@@ -257,11 +257,11 @@ func diskFault(fails bool, how func(Step) (mounts.Faults, string)) func(*run, St
 
 func hasDisk(d *daemon) bool { return d.disk != nil }
 
-// excuse allows a daemon to exit during a step and for afterTrouble after it.
+// excuse allows a daemon to exit during a step and for diskFaultGrace after it.
 func (r *run) excuse(d *daemon, s Step) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	d.mayEndUntil = time.Now().Add(s.For + afterTrouble)
+	d.mayEndUntil = time.Now().Add(s.For + diskFaultGrace)
 }
 
 func full(Step) (mounts.Faults, string) { return mounts.Faults{Full: true}, "" }

@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// patience is the timeout of an operator's request.
-	patience = 10 * time.Second
-	// joining is how long a new daemon may take to join.
-	joining   = 60 * time.Second
-	minAgents = 3
-	maxAgents = 5
+	// requestTimeout is the timeout of an operator's request.
+	requestTimeout = 10 * time.Second
+	// joinTimeout is how long a new daemon may take to join.
+	joinTimeout = 60 * time.Second
+	minAgents   = 3
+	maxAgents   = 5
 )
 
 // operator queues an action for the goroutine that runs operator actions one at a time, or drops it if the queue is
@@ -39,17 +39,17 @@ func operator(action func(*run, context.Context, Step) string) func(*run, Step) 
 	}
 }
 
-// call calls the controllers with a timeout of patience.
+// call calls the controllers with requestTimeout.
 func call[Q, R any](
 	ctx context.Context, r *run, method func(harness.Clients, context.Context, *Q) (*R, error), req *Q,
 ) (*R, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return harness.Call(ctx, r.cluster.API, method, req)
 }
 
-// said formats an action and its error for the log.
-func said(what string, err error) string {
+// describeOutcome formats an action and its error for the log.
+func describeOutcome(what string, err error) string {
 	if err != nil {
 		return fmt.Sprintf("%s: %v", what, err)
 	}
@@ -82,7 +82,7 @@ func (r *run) moves(ctx context.Context, s Step) string {
 func (r *run) cancel(ctx context.Context, _ Step) string {
 	list, err := call(ctx, r, harness.Clients.ListMoves, &planev1.ListMovesRequest{})
 	if err != nil {
-		return said("list moves", err)
+		return describeOutcome("list moves", err)
 	}
 	done := 0
 	for _, m := range list.GetMoves() {
@@ -108,22 +108,22 @@ func (r *run) drain(ctx context.Context, s Step) string {
 	text := ""
 	if len(r.daemons(isAgent)) < maxAgents {
 		name := r.name("agent")
-		wait, cancel := context.WithTimeout(ctx, joining)
+		wait, cancel := context.WithTimeout(ctx, joinTimeout)
 		p, err := r.addAgent(wait, name)
 		cancel()
 		if p != nil {
 			r.admit(p, true)
 		}
-		text = said(name+" came; ", err)
-		r.addresses()
+		text = describeOutcome(name+" came; ", err)
+		r.updateAddresses()
 	}
 	if len(staying) < minAgents {
 		return text + "nobody can go"
 	}
 	gone := staying[s.Target%len(staying)]
 	// The drain may start even if the reply is lost, and the agent then exits.
-	r.leaves(gone, true)
-	return text + said(gone.Name+" is to go", r.decommission(ctx, gone.Name))
+	r.setLeaving(gone, true)
+	return text + describeOutcome(gone.Name+" is to go", r.decommission(ctx, gone.Name))
 }
 
 // undrain starts a decommission and cancels it.
@@ -133,20 +133,21 @@ func (r *run) undrain(ctx context.Context, s Step) string {
 		return ""
 	}
 	d := staying[s.Target%len(staying)]
-	r.leaves(d, true)
-	text := said(d.Name+" is to go", r.decommission(ctx, d.Name))
+	r.setLeaving(d, true)
+	text := describeOutcome(d.Name+" is to go", r.decommission(ctx, d.Name))
 	backoff.Sleep(ctx, min(s.For, 2*time.Second))
 	_, err := call(ctx, r, harness.Clients.CancelDecommission, &planev1.CancelDecommissionRequest{Id: d.Name})
 	if err != nil {
-		return text + "; " + said("and may not stay", err) // the drain may continue, so expect the agent to exit
+		// the drain may continue, so expect the agent to exit
+		return text + "; " + describeOutcome("and may not stay", err)
 	}
-	r.leaves(d, false)
+	r.setLeaving(d, false)
 	return text + "; and stays"
 }
 
 // settings changes cluster settings at random.
 func (r *run) settings(ctx context.Context, s Step) string {
-	set := usual()
+	set := defaultSettings()
 	switch s.Choice % 6 {
 	case 0:
 		set.HandoffTtl = durationpb.New(500*time.Millisecond + time.Duration(s.Amount*float64(4*time.Second)))
@@ -164,7 +165,7 @@ func (r *run) settings(ctx context.Context, s Step) string {
 		set.ReclaimAfter = durationpb.New(0)
 	}
 	_, err := call(ctx, r, harness.Clients.UpdateSettings, &planev1.UpdateSettingsRequest{Settings: set})
-	return said(fmt.Sprintf("kind %d", s.Choice%6), err)
+	return describeOutcome(fmt.Sprintf("kind %d", s.Choice%6), err)
 }
 
 // topics creates a topic, writes to it and deletes it. Its records are not in the run's ledger.
@@ -174,7 +175,7 @@ func (r *run) topics(ctx context.Context, s Step) string {
 		Name: name, Partitions: uint32(1 + s.Choice%6),
 	})
 	if err != nil {
-		return said("make "+name, err)
+		return describeOutcome("make "+name, err)
 	}
 	written := harness.NewLedger()
 	load := harness.NewLoad(written, addressesOf(r.daemons(isAgent)))
@@ -185,12 +186,12 @@ func (r *run) topics(ctx context.Context, s Step) string {
 	load.WaitProducers()
 	cancel()
 	_, err = call(ctx, r, harness.Clients.DeleteTopic, &planev1.DeleteTopicRequest{Name: name})
-	return said(fmt.Sprintf("%s made, %d records written, deleted", name, written.Tally().Acknowledged), err)
+	return describeOutcome(fmt.Sprintf("%s made, %d records written, deleted", name, written.Tally().Acknowledged), err)
 }
 
 func (r *run) transfer(ctx context.Context, _ Step) string {
 	resp, err := call(ctx, r, harness.Clients.TransferLeadership, &planev1.TransferLeadershipRequest{})
-	return said("to "+resp.GetLeader(), err)
+	return describeOutcome("to "+resp.GetLeader(), err)
 }
 
 // stopRemoved stops removed controllers in a secured run, where they may lose access before they learn of it.
@@ -221,13 +222,13 @@ func (r *run) replace(ctx context.Context, s Step) string {
 		name := r.name("ctl")
 		p, err := r.cluster.AddController(name)
 		if p == nil {
-			return said("add "+name, err)
+			return describeOutcome("add "+name, err)
 		}
 		r.admit(p, false)
-		r.addresses()
+		r.updateAddresses()
 		text = name + " came; "
 	}
-	wait, cancel := context.WithTimeout(ctx, joining)
+	wait, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	err := harness.Poll(wait, "the new controller votes", func() error {
 		st, err := r.cluster.API.Status(wait)
@@ -235,14 +236,14 @@ func (r *run) replace(ctx context.Context, s Step) string {
 			"%d voters, %d learners", st.GetVoters(), st.GetLearners()))
 	})
 	if err != nil {
-		return text + said("and waits", err)
+		return text + describeOutcome("and waits", err)
 	}
 	all := r.daemons(func(d *daemon) bool { return !d.agent && !d.leaving })
 	if len(all) == 0 {
 		return text + "the removal of every controller was already requested"
 	}
 	gone := all[s.Target%len(all)]
-	r.leaves(gone, true)
+	r.setLeaving(gone, true)
 	_, err = call(ctx, r, harness.Clients.RemoveController, &planev1.RemoveControllerRequest{Name: gone.Name})
-	return text + said(gone.Name+" is to go", err)
+	return text + describeOutcome(gone.Name+" is to go", err)
 }

@@ -103,7 +103,7 @@ func (r *run) damage(ctx context.Context, s Step) error {
 	if err := flipBit(segments[s.Choice%(len(segments)-1)], s.Amount); err != nil {
 		return err
 	}
-	replay, cancel := context.WithTimeout(ctx, patience)
+	replay, cancel := context.WithTimeout(ctx, requestTimeout)
 	for range 3 {
 		_, _ = harness.Data(d.Address).Consume(replay, // it is meant to fail
 			&nodev1.ConsumeRequest{

@@ -41,7 +41,7 @@ var kinds = []kind{
 	{"power-cut", 5, hasDisks, (*run).powerCut},
 	{"clock", 4, hasClock, daemonFault((*run).clock)}, // the wall clock jumps
 	// an agent's directory is replaced by an earlier copy of it
-	{"set-back", 3, oneVersion, operator((*run).setBack)},
+	{"set-back", 3, oneVersion, operator((*run).rollBack)},
 	{"moves", 14, nil, operator((*run).moves)},                // manual moves
 	{"cancel", 5, nil, operator((*run).cancel)},               // moves in flight are cancelled
 	{"drain", 3, nil, operator((*run).drain)},                 // a node is decommissioned, and another one added

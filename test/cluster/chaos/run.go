@@ -48,10 +48,10 @@ func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 	r.sayf("cluster of %d controllers and %d agents over %s, %d steps",
 		controllers, o.Agents, o.Network.Kind(), len(steps))
 	tending, enough := context.WithCancel(life)
-	var tender sync.WaitGroup
-	tender.Go(func() {
+	var supervisor sync.WaitGroup
+	supervisor.Go(func() {
 		for tending.Err() == nil {
-			r.tend()
+			r.supervise()
 			backoff.Sleep(tending, 50*time.Millisecond)
 		}
 	})
@@ -62,7 +62,7 @@ func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 	}
 	stopProber()
 	enough()
-	tender.Wait() // before the load is read
+	supervisor.Wait() // before the load is read
 	stopConsumers()
 	r.load.StopProducers()
 	r.load.WaitConsumers()
@@ -86,8 +86,8 @@ type due struct {
 
 // perform starts and ends each step on schedule. When it returns, all faults and operator actions have ended.
 func (r *run) perform(ctx context.Context, steps []Step) {
-	var office sync.WaitGroup
-	office.Go(func() {
+	var worker sync.WaitGroup
+	worker.Go(func() {
 		for act := range r.operators {
 			act(ctx)
 		}
@@ -120,7 +120,7 @@ func (r *run) perform(ctx context.Context, steps []Step) {
 		}
 	}
 	close(r.operators)
-	office.Wait()
+	worker.Wait()
 	r.outages.Wait()
 }
 
@@ -157,15 +157,15 @@ func (r *run) pick(n int, want func(*daemon) bool) *daemon {
 	return all[n%len(all)]
 }
 
-// afterTrouble is how long after a disk fault a daemon may still exit because of it.
-const afterTrouble = 10 * time.Second
+// diskFaultGrace is how long after a disk fault a daemon may still exit because of it.
+const diskFaultGrace = 10 * time.Second
 
 // restartAfter is the restart delay of the simulated service manager.
 const restartAfter = 300 * time.Millisecond
 
-// tend restarts exited daemons, as a service manager would, and checks why they exited. Kills and exits during disk
-// faults are expected, and a removed daemon is retired. Any other exit is a violation.
-func (r *run) tend() {
+// supervise restarts exited daemons, as a service manager would, and checks why they exited. Kills and exits during
+// disk faults are expected, and a removed daemon is retired. Any other exit is a violation.
+func (r *run) supervise() {
 	for _, d := range r.daemons(func(d *daemon) bool { return d.held == 0 }) {
 		if !d.Running() {
 			r.ended(d)
@@ -174,7 +174,7 @@ func (r *run) tend() {
 }
 
 func (r *run) ended(d *daemon) {
-	if known, err := r.startsAgain(d); known {
+	if known, err := r.restartWhenDue(d); known {
 		if err != nil {
 			r.violate("start %s: %v", d.Name, err)
 		}
@@ -197,9 +197,9 @@ func (r *run) ended(d *daemon) {
 	}
 }
 
-// startsAgain schedules a restart and returns false when it first sees an exit. On later calls it restarts the daemon
-// once that is due and no fault keeps it down.
-func (r *run) startsAgain(d *daemon) (known bool, err error) {
+// restartWhenDue schedules a restart and returns false when it first sees an exit. On later calls it restarts the
+// daemon once that is due and no fault keeps it down.
+func (r *run) restartWhenDue(d *daemon) (known bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if d.startAt.IsZero() {

@@ -22,8 +22,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// settling is the timeout of each final check.
-const settling = 180 * time.Second
+// settleTimeout is the timeout of each final check.
+const settleTimeout = 180 * time.Second
 
 // settle ends the load and waits for convergence: every node is alive or removed, every partition has one open copy,
 // shares are even, all records are delivered, and the controllers' states are equal.
@@ -43,7 +43,7 @@ func (r *run) settle(ctx context.Context, stopProber func()) {
 	}
 	r.poll(ctx, "no fault point is armed", r.disarm)
 	r.poll(ctx, "the settings are as usual", func(ctx context.Context) error {
-		settings := usual()
+		settings := defaultSettings()
 		settings.MoveCooldown = durationpb.New(time.Second) // the default can delay balancing by two minutes
 		return r.cluster.API.UpdateSettings(ctx, settings)
 	})
@@ -64,7 +64,7 @@ func (r *run) settle(ctx context.Context, stopProber func()) {
 	r.poll(ctx, "acknowledged records are delivered", r.load.Drain)
 	r.poll(ctx, "ingress queues are empty", r.cluster.API.QueuesEmpty)
 	if r.Released == "" && ctx.Err() == nil {
-		limit, cancel := context.WithTimeout(ctx, settling)
+		limit, cancel := context.WithTimeout(ctx, settleTimeout)
 		t, err := r.load.AuditCopy(limit, "orders", copyOfOrders)
 		cancel()
 		if r.sayf("the copy has %d of %d records, %d of them twice",
@@ -89,7 +89,7 @@ func (r *run) disarm(ctx context.Context) (err error) {
 
 // poll waits for a condition and records a violation on timeout.
 func (r *run) poll(ctx context.Context, what string, fn func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(ctx, settling)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	err := harness.Poll(ctx, what, func() error {
 		attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -97,7 +97,7 @@ func (r *run) poll(ctx context.Context, what string, fn func(context.Context) er
 		return fn(attempt)
 	})
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-		r.violate("not within %s: %v", settling, err)
+		r.violate("not within %s: %v", settleTimeout, err)
 	}
 }
 
@@ -143,7 +143,7 @@ func (r *run) atRest(ctx context.Context) error {
 	if len(moves.GetMoves()) > 0 {
 		return fmt.Errorf("%d moves, the first one %v", len(moves.GetMoves()), moves.GetMoves()[0])
 	}
-	for _, topic := range r.lasting() {
+	for _, topic := range r.permanentTopics() {
 		as, err := r.cluster.API.Assignments(ctx, topic)
 		if err != nil {
 			return err
@@ -169,7 +169,7 @@ func blockers(members map[string]*planev1.Member) string {
 
 // oneCopy checks on the agents' disks that only the owner has a copy of each partition.
 func (r *run) oneCopy(ctx context.Context) error {
-	for _, topic := range r.lasting() {
+	for _, topic := range r.permanentTopics() {
 		as, err := r.cluster.API.Assignments(ctx, topic)
 		if err != nil {
 			return err
@@ -206,15 +206,15 @@ type usage struct{ goroutines, files int }
 
 func (u usage) String() string { return fmt.Sprintf("%d goroutines, %d files", u.goroutines, u.files) }
 
-// beyond reports whether u exceeds a fresh daemon's usage by more than pooled connections and open tables explain.
-func (u usage) beyond(fresh usage) bool {
+// exceeds reports whether u exceeds a fresh daemon's usage by more than pooled connections and open tables explain.
+func (u usage) exceeds(fresh usage) bool {
 	return u.goroutines > fresh.goroutines*2+100 || u.files > fresh.files*2+100
 }
 
 // leaks compares each idle daemon's usage at the end of the run with its usage after a restart.
 func (r *run) leaks(ctx context.Context) {
 	for _, d := range r.daemons(nil) {
-		old, err := r.quiet(ctx, d)
+		old, err := r.idleUsage(ctx, d)
 		if err == nil {
 			err = d.Stop(20 * time.Second)
 		}
@@ -228,21 +228,21 @@ func (r *run) leaks(ctx context.Context) {
 			r.violate("leaks of %s: %v", d.Name, err)
 			continue
 		}
-		fresh, err := r.quiet(ctx, d)
+		fresh, err := r.idleUsage(ctx, d)
 		if err != nil {
 			r.violate("leaks of %s: %v", d.Name, err)
 			continue
 		}
 		r.sayf("%s held %s; just started it holds %s", d.Name, old, fresh)
-		if old.beyond(fresh) {
+		if old.exceeds(fresh) {
 			r.violate("%s leaks: it held %s, and just started it holds %s", d.Name, old, fresh)
 		}
 	}
 }
 
-// quiet returns the lowest of several samples, to ignore short-lived goroutines and files.
-func (r *run) quiet(ctx context.Context, d *daemon) (usage, error) {
-	ctx, cancel := context.WithTimeout(ctx, settling)
+// idleUsage returns the lowest of several samples, to ignore short-lived goroutines and files.
+func (r *run) idleUsage(ctx context.Context, d *daemon) (usage, error) {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	var least usage
 	for i := range 20 {

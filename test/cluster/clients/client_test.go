@@ -39,8 +39,8 @@ func TestLostReplyIsAppliedOnce(t *testing.T) {
 	}
 }
 
-// TestNobodyAnswers checks that the error names each address, and is immediate unless Patience is set.
-func TestNobodyAnswers(t *testing.T) {
+// TestUnreachableCluster checks that the error names each address, and is immediate unless Patience is set.
+func TestUnreachableCluster(t *testing.T) {
 	c := dial(t, client.Options{Controllers: []string{"127.0.0.1:1"}})
 	var nobody *client.UnreachableError
 	for what, call := range map[string]func(context.Context) error{
@@ -123,8 +123,8 @@ func quiet(ctx context.Context, d time.Duration) {
 	<-ctx.Done()
 }
 
-// TestC55WatchFromNowhere checks that a watch from an unknown revision starts with a snapshot.
-func TestC55WatchFromNowhere(t *testing.T) {
+// TestC55WatchFromUnknownRevision checks that a watch from an unknown revision starts with a snapshot.
+func TestC55WatchFromUnknownRevision(t *testing.T) {
 	c := dial(t, client.Options{})
 	for e, err := range c.WatchRoutes(within(t, 20*time.Second), client.WatchOptions{After: 1 << 60}) {
 		must(t, err)

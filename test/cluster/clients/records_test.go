@@ -82,9 +82,9 @@ func produceAndConsume(t *testing.T, flow string) {
 	}
 }
 
-// TestConsumerKeepsWhatIsWorkedOn checks that a consumer holds a record beyond the visibility timeout, and releases it
+// TestConsumerExtendsReservations checks that a consumer holds a record beyond the visibility timeout, and releases it
 // on Close.
-func TestConsumerKeepsWhatIsWorkedOn(t *testing.T) {
+func TestConsumerExtendsReservations(t *testing.T) {
 	ctx := within(t, time.Minute)
 	c := dial(t, client.Options{})
 	create(t, c, "slow", 1)
@@ -112,8 +112,8 @@ func TestConsumerKeepsWhatIsWorkedOn(t *testing.T) {
 	}
 }
 
-// TestConsumerOfNoTopic checks that a missing topic is an immediate error.
-func TestConsumerOfNoTopic(t *testing.T) {
+// TestConsumerOfMissingTopic checks that a missing topic is an immediate error.
+func TestConsumerOfMissingTopic(t *testing.T) {
 	ctx := within(t, 20*time.Second)
 	k := dial(t, client.Options{}).Consumer("nothing", client.ConsumerOptions{Group: "g"})
 	if _, err := k.Next(ctx); client.ReasonOf(err) != planev1.ErrorReason_ERROR_REASON_NOT_FOUND {
@@ -122,9 +122,9 @@ func TestConsumerOfNoTopic(t *testing.T) {
 	must(t, k.Close(context.WithoutCancel(ctx)))
 }
 
-// TestProducedTogether checks that calls made while a request is in flight are batched, and that a refused record fails
-// only its own call.
-func TestProducedTogether(t *testing.T) {
+// TestConcurrentProducesAreBatched checks that calls made while a request is in flight are batched, and that a refused
+// record fails only its own call.
+func TestConcurrentProducesAreBatched(t *testing.T) {
 	ctx := within(t, time.Minute)
 	c := dial(t, client.Options{})
 	create(t, c, "together", 1)

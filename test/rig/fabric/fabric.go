@@ -99,8 +99,8 @@ func (r *rules) between(from, to string) Rule {
 	return sum
 }
 
-// fate returns the delay of each delivered copy of a packet. It is empty if the packet is lost.
-func (r *rules) fate(from, to string) []time.Duration {
+// deliveries returns the delay of each delivered copy of a packet. It is empty if the packet is lost.
+func (r *rules) deliveries(from, to string) []time.Duration {
 	rule := r.between(from, to)
 	if rule == (Rule{}) {
 		return now

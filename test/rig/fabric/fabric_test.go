@@ -132,8 +132,8 @@ func newLab(t *testing.T, n Network) *lab {
 	}}
 }
 
-// faultsBite checks that each fault takes effect and can be removed.
-func (l *lab) faultsBite() {
+// checkFaults checks that each fault takes effect and can be removed.
+func (l *lab) checkFaults() {
 	expect := func(what string, a, clients bool) {
 		l.Helper()
 		if got := l.ask(); got != a {
@@ -184,13 +184,13 @@ func (l *lab) faultsBite() {
 	}
 }
 
-// TestFaultsBiteOverProxies needs no privileges.
-func TestFaultsBiteOverProxies(t *testing.T) { newLab(t, NewProxies(1)).faultsBite() }
+// TestProxyFaults needs no privileges.
+func TestProxyFaults(t *testing.T) { newLab(t, NewProxies(1)).checkFaults() }
 
-// TestFaultsBiteInNamespaces reruns itself in a private network namespace, if permitted.
-func TestFaultsBiteInNamespaces(t *testing.T) {
+// TestNamespaceFaults reruns itself in a private network namespace, if permitted.
+func TestNamespaceFaults(t *testing.T) {
 	if !Isolated() {
-		code, err := Isolate("-test.run=^TestFaultsBiteInNamespaces$", "-test.v")
+		code, err := Isolate("-test.run=^TestNamespaceFaults$", "-test.v")
 		if err != nil {
 			t.Logf("NOT SHOWN HERE: %v", err)
 		} else if code != 0 {
@@ -206,7 +206,7 @@ func TestFaultsBiteInNamespaces(t *testing.T) {
 		}
 		t.Fatal(err)
 	}
-	newLab(t, n).faultsBite()
+	newLab(t, n).checkFaults()
 }
 
 // TestPacketsAreReordered checks that jitter reorders packets and that duplicates occur.
@@ -216,7 +216,7 @@ func TestPacketsAreReordered(t *testing.T) {
 	reordered, twice := false, false
 	last := time.Duration(0)
 	for range 100 {
-		fate := r.fate("a", "b")
+		fate := r.deliveries("a", "b")
 		reordered = reordered || fate[0] < last
 		twice = twice || len(fate) == 2
 		last = fate[0]
@@ -224,7 +224,7 @@ func TestPacketsAreReordered(t *testing.T) {
 	if !reordered || !twice {
 		t.Errorf("of 100 packets some came out of order: %t, some twice: %t", reordered, twice)
 	}
-	if fate := r.fate("b", "a"); len(fate) != 1 || fate[0] != 0 {
+	if fate := r.deliveries("b", "a"); len(fate) != 1 || fate[0] != 0 {
 		t.Errorf("the way back: %v", fate)
 	}
 }

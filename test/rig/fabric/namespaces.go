@@ -245,7 +245,7 @@ func (n *Namespaces) forward(from *host, packet []byte) {
 	if to == nil {
 		return
 	}
-	for _, after := range n.rules.fate(from.name, to.name) {
+	for _, after := range n.rules.deliveries(from.name, to.name) {
 		if after == 0 {
 			_, _ = to.tun.Write(packet) // a full interface loses packets
 			continue

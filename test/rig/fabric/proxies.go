@@ -114,7 +114,7 @@ func (n *Proxies) dialler(c net.Conn) string {
 	n.mu.Lock()
 	pids := maps.Clone(n.mu.pids)
 	n.mu.Unlock()
-	return pids[holder(local, remote, slices.Sorted(maps.Keys(pids)))]
+	return pids[socketOwner(local, remote, slices.Sorted(maps.Keys(pids)))]
 }
 
 // track registers a connection, so that Close ends it; false when the network is closed.
@@ -213,8 +213,8 @@ func (n *Proxies) Close() error {
 const (
 	// pieceSize is the size of a proxy's reads.
 	pieceSize = 32 << 10
-	// repetition is the delay that a lost packet adds: the kernel's minimum retransmission timeout.
-	repetition = 200 * time.Millisecond
+	// retransmitDelay is the delay that a lost packet adds: the kernel's minimum retransmission timeout.
+	retransmitDelay = 200 * time.Millisecond
 	// inFlight bounds the pieces that a delayed link holds.
 	inFlight = 64
 )
@@ -239,7 +239,7 @@ func (n *Proxies) pipe(from, to string, in, out net.Conn) {
 			if l := n.limiter(from); l != nil {
 				_ = l.WaitN(context.Background(), k)
 			}
-			late <- piece{buf[:k], time.Now().Add(n.lateness(from, to))}
+			late <- piece{buf[:k], time.Now().Add(n.pieceDelay(from, to))}
 		}
 		if err != nil {
 			if err != io.EOF {
@@ -253,15 +253,15 @@ func (n *Proxies) pipe(from, to string, in, out net.Conn) {
 	_, _ = in.Close(), out.Close()
 }
 
-// lateness returns the delay of one piece, including simulated retransmissions.
-func (n *Proxies) lateness(from, to string) time.Duration {
+// pieceDelay returns the delay of one piece, including simulated retransmissions.
+func (n *Proxies) pieceDelay(from, to string) time.Duration {
 	rule := n.rules.between(from, to)
 	rule.Cut = false
 	var sum time.Duration
 	n.rules.mu.Lock()
 	defer n.rules.mu.Unlock()
 	for rule.Loss > 0 && n.rules.rng.Float64() < min(rule.Loss, 0.9) {
-		sum += repetition
+		sum += retransmitDelay
 	}
 	if rule.Jitter > 0 {
 		sum += time.Duration(n.rules.rng.Int64N(int64(rule.Jitter)))
@@ -289,8 +289,8 @@ func (n *Proxies) deliver(from, to string, in, out net.Conn, late <-chan piece) 
 	}
 }
 
-// holder returns the process among pids that owns the socket with these addresses, or zero.
-func holder(local, remote netip.AddrPort, pids []int) int {
+// socketOwner returns the process among pids that owns the socket with these addresses, or zero.
+func socketOwner(local, remote netip.AddrPort, pids []int) int {
 	inode := inodeOf(local, remote)
 	if inode == "" {
 		return 0

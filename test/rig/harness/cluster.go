@@ -83,7 +83,7 @@ func New(opts Options) (*Cluster, error) {
 		c.Controllers = append(c.Controllers, p)
 	}
 	for _, p := range c.Controllers {
-		p.Args = c.controllerArgs(p, c.finds("--peers", peers)...)
+		p.Args = c.controllerArgs(p, c.discoveryArgs("--peers", peers)...)
 	}
 	c.API = NewAPI(c.ControllerAddresses())
 	return c, nil
@@ -120,8 +120,8 @@ func (c *Cluster) place(name string) (p Placement, err error) {
 	return p, err
 }
 
-// where returns a daemon's address and directory flags.
-func where(p *Process) []string {
+// placementArgs returns a daemon's address and directory flags.
+func placementArgs(p *Process) []string {
 	args := []string{"--listen", p.Listen, "--data-dir", p.DataDir}
 	if p.Listen != p.Address {
 		args = append(args, "--advertise", p.Address)
@@ -132,8 +132,8 @@ func where(p *Process) []string {
 	return args
 }
 
-// finds returns the flags with which a controller finds its peers or etcd.
-func (c *Cluster) finds(flag string, others []string) []string {
+// discoveryArgs returns the flags with which a controller finds its peers or etcd.
+func (c *Cluster) discoveryArgs(flag string, others []string) []string {
 	if len(c.Etcd) > 0 {
 		return []string{"--backend", "etcd", "--etcd-endpoints", strings.Join(c.Etcd, ",")}
 	}
@@ -141,7 +141,8 @@ func (c *Cluster) finds(flag string, others []string) []string {
 }
 
 func (c *Cluster) controllerArgs(p *Process, extra ...string) []string {
-	return slices.Concat([]string{"controller", "--name", p.Name}, where(p), c.tlsArgs(p), extra, c.ControllerArgs)
+	return slices.Concat([]string{"controller", "--name", p.Name}, placementArgs(p), c.tlsArgs(p), extra,
+		c.ControllerArgs)
 }
 
 // ControllerAddresses lists the controllers' addresses.
@@ -188,7 +189,7 @@ func (c *Cluster) AddController(name string) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Args = c.controllerArgs(p, c.finds("--join", c.ControllerAddresses())...)
+	p.Args = c.controllerArgs(p, c.discoveryArgs("--join", c.ControllerAddresses())...)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := c.Admit(ctx, p); err != nil {
@@ -208,7 +209,7 @@ func (c *Cluster) PrepareAgent(name string, extra ...string) (*Process, error) {
 	if !slices.Contains(extra, "--controllers") {
 		extra = append(extra, "--controllers", strings.Join(c.ControllerAddresses(), ","))
 	}
-	p.Args = slices.Concat([]string{"agent", "--node-id", name}, where(p), c.tlsArgs(p), extra, c.AgentArgs)
+	p.Args = slices.Concat([]string{"agent", "--node-id", name}, placementArgs(p), c.tlsArgs(p), extra, c.AgentArgs)
 	c.Agents = append(c.Agents, p)
 	return p, nil
 }

@@ -222,7 +222,7 @@ func (p *Process) Suspend() (resume func() error, err error) {
 	}
 	began, pid := time.Now(), p.PID()
 	return func() error {
-		return errors.Join(later(pid, at, time.Since(began)), p.Signal(syscall.SIGCONT))
+		return errors.Join(addAtAddress(pid, at, time.Since(began)), p.Signal(syscall.SIGCONT))
 	}, nil
 }
 
@@ -245,8 +245,8 @@ func epochOf(binary string) (int64, error) {
 	return 0, fmt.Errorf("%s does not say where its clock begins", binary)
 }
 
-// later adds a duration to the integer at an address in a stopped process.
-func later(pid int, at int64, by time.Duration) error {
+// addAtAddress adds a duration to the integer at an address in a stopped process.
+func addAtAddress(pid int, at int64, by time.Duration) error {
 	f, err := os.OpenFile(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR, 0)
 	if err != nil {
 		return err

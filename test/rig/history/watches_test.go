@@ -2,8 +2,8 @@ package history
 
 import "testing"
 
-// TestEachPromiseCanBeBroken checks that each violated guarantee is reported by name, and that valid streams pass.
-func TestEachPromiseCanBeBroken(t *testing.T) {
+// TestEachViolationIsDetected checks that each violated guarantee is reported by name, and that valid streams pass.
+func TestEachViolationIsDetected(t *testing.T) {
 	for _, tt := range []struct {
 		name, want string
 		run        func(s *Stream)

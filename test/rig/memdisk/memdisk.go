@@ -39,7 +39,7 @@ type FS struct {
 }
 
 // inode holds a file's pages whose cached content differs from the disk, by page number.
-type inode struct{ behind map[int64]*page }
+type inode struct{ unwritten map[int64]*page }
 
 type page struct {
 	// disk is the page's content on disk.
@@ -90,14 +90,14 @@ func settled(mem *vfs.MemFS) *vfs.MemFS {
 // revert restores a file's pages to their content on disk.
 func (in *inode) revert(mem *vfs.MemFS, path string, pageSize int64) error {
 	size := int64(len(content(mem, path)))
-	if size == 0 || len(in.behind) == 0 {
+	if size == 0 || len(in.unwritten) == 0 {
 		return nil
 	}
 	w, err := mem.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	for n, p := range in.behind {
+	for n, p := range in.unwritten {
 		b := make([]byte, max(0, min(pageSize, size-n*pageSize)))
 		copy(b, p.disk)
 		if len(b) > 0 {
@@ -116,26 +116,26 @@ func (f *FS) Restart() *FS {
 	defer f.mu.Unlock()
 	out, disk := f.next(settled(f.mem)), f.onDisk(nil)
 	for path, in := range f.inodes {
-		out.inodes[path] = &inode{behind: maps.Clone(in.behind)}
+		out.inodes[path] = &inode{unwritten: maps.Clone(in.unwritten)}
 	}
 	for _, path := range files(f.mem, "/") {
-		out.inode(path).fall(content(f.mem, path), content(disk, path), int(f.Page), true)
+		out.inode(path).recordUnwritten(content(f.mem, path), content(disk, path), int(f.Page), true)
 	}
 	return out
 }
 
-// fall records the pages whose cached content differs from the disk.
-func (in *inode) fall(now, disk []byte, pageSize int, dirty bool) {
+// recordUnwritten records the pages whose cached content differs from the disk.
+func (in *inode) recordUnwritten(now, disk []byte, pageSize int, dirty bool) {
 	for at := 0; at < len(now); at += pageSize {
 		n := int64(at / pageSize)
 		have := disk[min(at, len(disk)):min(at+pageSize, len(disk))]
 		if bytes.Equal(now[at:min(at+pageSize, len(now))], have) {
 			continue
 		}
-		if p := in.behind[n]; p != nil {
-			in.behind[n] = &page{p.disk, p.dirty && dirty}
+		if p := in.unwritten[n]; p != nil {
+			in.unwritten[n] = &page{p.disk, p.dirty && dirty}
 		} else {
-			in.behind[n] = &page{slices.Clone(have), dirty}
+			in.unwritten[n] = &page{slices.Clone(have), dirty}
 		}
 	}
 }
@@ -175,7 +175,7 @@ func (f *FS) inode(path string) *inode {
 	path = clean(path)
 	in := f.inodes[path]
 	if in == nil {
-		in = &inode{behind: map[int64]*page{}}
+		in = &inode{unwritten: map[int64]*page{}}
 		f.inodes[path] = in
 	}
 	return in
@@ -274,7 +274,7 @@ func (f *File) wrote(at int64, n int) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	for p := at / f.fs.Page; n > 0 && p <= (at+int64(n)-1)/f.fs.Page; p++ {
-		if b := f.in.behind[p]; b != nil {
+		if b := f.in.unwritten[p]; b != nil {
 			b.dirty = true
 		}
 	}
@@ -313,7 +313,7 @@ func (f *File) sync(do func() error) error {
 	}
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	maps.DeleteFunc(f.in.behind, func(_ int64, p *page) bool { return p.dirty })
+	maps.DeleteFunc(f.in.unwritten, func(_ int64, p *page) bool { return p.dirty })
 	return nil
 }
 
@@ -327,5 +327,5 @@ func (f *File) Lose() {
 			path = p
 		}
 	}
-	f.in.fall(content(f.fs.mem, path), content(f.fs.onDisk(nil), path), int(f.fs.Page), false)
+	f.in.recordUnwritten(content(f.fs.mem, path), content(f.fs.onDisk(nil), path), int(f.fs.Page), false)
 }

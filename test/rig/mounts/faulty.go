@@ -98,8 +98,8 @@ func (f *FS) Hang(on bool) { f.hung.Store(on) }
 // Unmount ends the file system. Nothing may be open in it.
 func (f *FS) Unmount() error { return f.server.Unmount() }
 
-// room returns ENOSPC while the disk is full.
-func (f *FS) room() syscall.Errno {
+// checkSpace returns ENOSPC while the disk is full.
+func (f *FS) checkSpace() syscall.Errno {
 	if f.faults.Load().Full {
 		return syscall.ENOSPC
 	}
@@ -137,7 +137,7 @@ func (n *node) WrapChild(_ context.Context, ops fs.InodeEmbedder) fs.InodeEmbedd
 func (n *node) Create(
 	ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut,
 ) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
-	if errno := n.fs.room(); errno != 0 {
+	if errno := n.fs.checkSpace(); errno != 0 {
 		return nil, nil, 0, errno
 	}
 	in, h, ff, errno := n.LoopbackNode.Create(ctx, name, flags, mode, out)
@@ -160,7 +160,7 @@ func (n *node) OpendirHandle(ctx context.Context, flags uint32) (fs.FileHandle, 
 }
 
 func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
-	if errno := n.fs.room(); errno != 0 {
+	if errno := n.fs.checkSpace(); errno != 0 {
 		return nil, errno
 	}
 	return n.LoopbackNode.Mkdir(ctx, name, mode, out)
@@ -168,7 +168,7 @@ func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.En
 
 func (n *node) Statfs(ctx context.Context, out *fuse.StatfsOut) syscall.Errno {
 	errno := n.LoopbackNode.Statfs(ctx, out)
-	if n.fs.room() != 0 {
+	if n.fs.checkSpace() != 0 {
 		out.Bfree, out.Bavail = 0, 0
 	}
 	return errno
@@ -189,9 +189,9 @@ func (n *node) Setattr(ctx context.Context, h fs.FileHandle, in *fuse.SetAttrIn,
 // file is an open file. Passthrough is disabled, so that all its I/O goes through this process.
 type file struct {
 	*fs.LoopbackFile
-	fs    *FS
-	cache *cache
-	heard int // the number of the cache's sync failures that this handle has reported
+	fs               *FS
+	cache            *cache
+	reportedFailures int // the number of the cache's sync failures that this handle has reported
 }
 
 // open wraps a loopback file handle with fault injection.
@@ -206,11 +206,11 @@ func (f *FS) open(h fs.FileHandle, errno syscall.Errno) (fs.FileHandle, syscall.
 		l.Release(context.Background())
 		return nil, fs.ToErrno(err)
 	}
-	return &file{LoopbackFile: l, fs: f, cache: c, heard: failures}, 0
+	return &file{LoopbackFile: l, fs: f, cache: c, reportedFailures: failures}, 0
 }
 
 func (h *file) Release(ctx context.Context) syscall.Errno {
-	if err := h.fs.leave(h.cache); err != nil {
+	if err := h.fs.release(h.cache); err != nil {
 		return fs.ToErrno(err)
 	}
 	return h.LoopbackFile.Release(ctx)
@@ -219,7 +219,7 @@ func (h *file) Release(ctx context.Context) syscall.Errno {
 func (h *file) PassthroughFd() (int, bool) { return 0, false }
 
 func (h *file) Write(ctx context.Context, data []byte, off int64) (uint32, syscall.Errno) {
-	if errno := h.fs.room(); errno != 0 {
+	if errno := h.fs.checkSpace(); errno != 0 {
 		return 0, errno
 	}
 	if err := h.cache.touch(off, len(data)); err != nil {
@@ -229,14 +229,14 @@ func (h *file) Write(ctx context.Context, data []byte, off int64) (uint32, sysca
 }
 
 func (h *file) Allocate(ctx context.Context, off, size uint64, mode uint32) syscall.Errno {
-	if errno := h.fs.room(); errno != 0 {
+	if errno := h.fs.checkSpace(); errno != 0 {
 		return errno
 	}
 	return h.LoopbackFile.Allocate(ctx, off, size, mode)
 }
 
 func (h *file) Fsync(ctx context.Context, flags uint32) syscall.Errno {
-	return h.cache.sync(&h.heard, func() syscall.Errno {
+	return h.cache.sync(&h.reportedFailures, func() syscall.Errno {
 		if errno := h.fs.sync(); errno != 0 {
 			return errno
 		}
@@ -304,8 +304,8 @@ func (f *FS) use(fd int) (*cache, int, error) {
 	return c, c.failures, nil
 }
 
-// leave undoes use. The cache is kept while it has unwritten pages.
-func (f *FS) leave(c *cache) error {
+// release undoes use. The cache is kept while it has unwritten pages.
+func (f *FS) release(c *cache) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c.mu.Lock()

@@ -36,8 +36,8 @@ func write(at, name string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// TestFaultsBite checks that a writer sees each fault, and no longer sees it once it is removed.
-func TestFaultsBite(t *testing.T) {
+// TestDiskFaults checks that a writer sees each fault, and no longer sees it once it is removed.
+func TestDiskFaults(t *testing.T) {
 	f, at := mount(t)
 	if f == nil {
 		return

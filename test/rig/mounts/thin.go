@@ -22,15 +22,15 @@ type Thin struct {
 }
 
 const (
-	thinRoom = 192 << 20
-	thinSize = 1 << 30
+	thinBackingSize = 192 << 20
+	thinSize        = 1 << 30
 )
 
 // NewThin makes and mounts one until the test ends; nothing may be open in it then. It needs root, loop devices and
 // mkfs.ext4. Where one of them is missing the test's log says so, and the result is nil: nothing can be shown here.
 func NewThin(t testing.TB) *Thin {
 	t.Helper()
-	pool, err := newSmall(t, thinRoom)
+	pool, err := newSmall(t, thinBackingSize)
 	thin := &Thin{Dir: t.TempDir(), Small: pool}
 	if err == nil {
 		err = thin.mount()

@@ -19,7 +19,7 @@ func Get[T any](v T, err error) T {
 }
 
 // Catch runs a function and returns the error with which Do or Get panicked, if any.
-func Catch(story func()) (err error) {
+func Catch(fn func()) (err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
@@ -29,6 +29,6 @@ func Catch(story func()) (err error) {
 			panic(r)
 		}
 	}()
-	story()
+	fn()
 	return nil
 }

@@ -24,7 +24,7 @@ import (
 // rollBack replaces an agent's directory with a copy taken seconds earlier, like the restore of a VM snapshot. The node
 // is in maintenance meanwhile, so that no partition moves. Only records missing from the copy may be lost. The agent
 // must report the rollback and start an unused incarnation.
-func (r *run) setBack(ctx context.Context, s Step) (what string) {
+func (r *run) rollBack(ctx context.Context, s Step) (what string) {
 	d := r.pick(s.Target, isStaying)
 	if d == nil {
 		return ""
@@ -34,9 +34,9 @@ func (r *run) setBack(ctx context.Context, s Step) (what string) {
 		return ""
 	}
 	defer release()
-	err := must.Catch(func() { what = r.setBackOne(ctx, d, s) })
+	err := must.Catch(func() { what = r.rollBackAgent(ctx, d, s) })
 	if errors.Is(err, errArriving) {
-		return said(d.Name+" is not at rest", err)
+		return describeOutcome(d.Name+" is not at rest", err)
 	}
 	if err != nil {
 		r.violate("the directory of %s can't be set back: %v", d.Name, err)
@@ -44,22 +44,22 @@ func (r *run) setBack(ctx context.Context, s Step) (what string) {
 	return what
 }
 
-func (r *run) setBackOne(ctx context.Context, d *daemon, s Step) string {
+func (r *run) rollBackAgent(ctx context.Context, d *daemon, s Step) string {
 	defer r.maintain(ctx, d.Name, false)
 	if err := r.maintain(ctx, d.Name, true); err != nil {
-		return said("maintenance of "+d.Name, err)
+		return describeOutcome("maintenance of "+d.Name, err)
 	}
-	if err := r.resting(ctx, d.Name); err != nil {
-		return said(d.Name+" is not at rest", err)
+	if err := r.awaitNoMoves(ctx, d.Name); err != nil {
+		return describeOutcome(d.Name+" is not at rest", err)
 	}
 	images := filepath.Join(r.Dir, "images", r.name(d.Name))
 	defer os.RemoveAll(images)
 	start := r.kill(d)
-	before, err := take(d, filepath.Join(images, "older"))
+	before, err := snapshotDir(d, filepath.Join(images, "older"))
 	start()
 	must.Do(err)
-	if _, err := r.registered(ctx, d.Name, before.incarnation+1); err != nil {
-		return said(d.Name+" has not come back", err)
+	if _, err := r.awaitIncarnation(ctx, d.Name, before.incarnation+1); err != nil {
+		return describeOutcome(d.Name+" has not come back", err)
 	}
 	if !backoff.Sleep(ctx, s.For) {
 		return ""
@@ -67,11 +67,11 @@ func (r *run) setBackOne(ctx context.Context, d *daemon, s Step) string {
 
 	start = r.kill(d)
 	defer start()
-	last, err := r.registered(ctx, d.Name, 0)
+	last, err := r.awaitIncarnation(ctx, d.Name, 0)
 	if err != nil {
-		return said("nobody knows "+d.Name, err)
+		return describeOutcome("nobody knows "+d.Name, err)
 	}
-	newer := must.Get(take(d, filepath.Join(images, "newer")))
+	newer := must.Get(snapshotDir(d, filepath.Join(images, "newer")))
 	if !maps.Equal(newer.copies, before.copies) {
 		return fmt.Sprintf("%s holds other partitions than before: %v, %v", d.Name, newer.copies, before.copies)
 	}
@@ -79,9 +79,9 @@ func (r *run) setBackOne(ctx context.Context, d *daemon, s Step) string {
 		d.disk.Set(mounts.Faults{})
 	}
 	replace(d.DataDir, filepath.Join(images, "older"))
-	taken := r.takeAway(before, newer)
+	taken := r.excuseMissing(before, newer)
 	must.Do(d.Start())
-	if err := r.noticed(ctx, d, last); errors.Is(err, errEnded) {
+	if err := r.awaitRollbackEvent(ctx, d, last); errors.Is(err, errEnded) {
 		return d.Name + " was set back, and ended before it could say so"
 	} else if err != nil {
 		r.violate("%s runs on an older copy of its directory: %v", d.Name, err)
@@ -97,9 +97,9 @@ func (r *run) maintain(ctx context.Context, id string, on bool) error {
 	return err
 }
 
-// resting waits until no move involves a node and none of its copies awaits reclaim.
-func (r *run) resting(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// awaitNoMoves waits until no move involves a node and none of its copies awaits reclaim.
+func (r *run) awaitNoMoves(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return harness.Poll(ctx, "no move has to do with "+id, func() error {
 		members, err := r.cluster.API.Members(ctx)
@@ -119,18 +119,18 @@ func (r *run) resting(ctx context.Context, id string) error {
 	})
 }
 
-// errArriving means that the agent was killed between a flip and its confirmation. resting cannot see that, because
-// the controllers stop listing a move at the flip.
+// errArriving means that the agent was killed between a flip and its confirmation. awaitNoMoves cannot see that,
+// because the controllers stop listing a move at the flip.
 var errArriving = errors.New("a move is still completing on it")
 
 // errEnded means that another fault stopped a daemon that was being waited for.
 var errEnded = errors.New("it has ended")
 
-// registered waits until a node's registered incarnation is at least least, and returns it.
-func (r *run) registered(
+// awaitIncarnation waits until a node's registered incarnation is at least least, and returns it.
+func (r *run) awaitIncarnation(
 	ctx context.Context, id string, least cluster.Incarnation,
 ) (now cluster.Incarnation, err error) {
-	ctx, cancel := context.WithTimeout(ctx, joining)
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	err = harness.Poll(ctx, id+" has registered", func() error {
 		members, err := r.cluster.API.Members(ctx)
@@ -142,9 +142,9 @@ func (r *run) registered(
 	return now, err
 }
 
-// noticed waits for the event that reports a node's rollback. last is its incarnation before the rollback.
-func (r *run) noticed(ctx context.Context, d *daemon, last cluster.Incarnation) error {
-	ctx, cancel := context.WithTimeout(ctx, joining)
+// awaitRollbackEvent waits for the event that reports a node's rollback. last is its incarnation before the rollback.
+func (r *run) awaitRollbackEvent(ctx context.Context, d *daemon, last cluster.Incarnation) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	return harness.Poll(ctx, "an event says so", func() error {
 		if !d.Running() {
@@ -183,9 +183,9 @@ type record struct {
 
 const headSize = 12
 
-// take copies a stopped daemon's directory and returns its content. It reads a second copy, because opening the files
-// modifies them.
-func take(d *daemon, to string) (c content, err error) {
+// snapshotDir copies a stopped daemon's directory and returns its content. It reads a second copy, because opening the
+// files modifies them.
+func snapshotDir(d *daemon, to string) (c content, err error) {
 	read := to + "-read"
 	defer os.RemoveAll(read)
 	err = must.Catch(func() {
@@ -228,8 +228,8 @@ func contentOf(dir string, id cluster.NodeID) content {
 	return c
 }
 
-// takeAway excuses the records that only the newer directory had, and returns their number.
-func (r *run) takeAway(older, newer content) (n int) {
+// excuseMissing excuses the records that only the newer directory had, and returns their number.
+func (r *run) excuseMissing(older, newer content) (n int) {
 	for x := range newer.records {
 		if name := r.topicNames[x.topic]; name != "" && !older.records[x] {
 			n++
