@@ -7,14 +7,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// slots counts the moves in flight. Stuck moves, moves whose target is dead and moves whose owner is
-// dead hold no slot: they may take for ever, and must not hold up the others.
+// slots counts the moves in flight. A move that is stuck, or whose owner or target is dead, holds no slot: it may never
+// finish and must not delay the others.
 type slots struct {
 	all      int
 	src, dst []int32
 }
 
-// holds reports whether the current move of partition i holds a slot.
+// holdsSlot reports whether the current move of partition i counts against the concurrency limits.
 func (f *facts) holds(i int32) bool {
 	t := f.target[i]
 	return t != none && f.marks[i]&stuck == 0 && f.nodes[f.owner[i]].Alive && f.nodes[t].Alive
@@ -55,7 +55,7 @@ func (s *state) classOf(i int32) class {
 	return rebalancing
 }
 
-// round is the admission of one plan: what is taken up, and what is left of slots and room.
+// admission selects the planned moves that may start now, and tracks the slots and free space that they use.
 type round struct {
 	*state
 	Result
@@ -65,8 +65,8 @@ type round struct {
 	reasons []string
 }
 
-// admit takes up of the plan what the limits allow now. ok is false when something does not fit where it was
-// planned to go, since disks have changed: then the plan has to be made anew.
+// admit returns the part of the plan that the limits allow now. ok is false if a partition no longer fits on its
+// planned destination, in which case the caller must replan.
 func (m *memo) admit(lim Limits) (r Result, ok bool) {
 	r = Result{Blocked: m.blocked, Cooling: m.cooling, Separable: m.separable}
 	if m.planned == 0 && len(m.moving) == 0 {
@@ -90,7 +90,7 @@ func (m *memo) admit(lim Limits) (r Result, ok bool) {
 	for c := retargeted; c < classes; c++ {
 		backlog := a.Waiting > 0 && !lim.Paused
 		for _, i := range m.todo[c] {
-			// What was taken up since the plan was made has another class now.
+			// Skip moves that have started since the plan was made.
 			if m.classOf(i) != c {
 				continue
 			}
@@ -130,7 +130,7 @@ func (a *round) wait(i int32, why string) {
 	a.hold(i, why)
 }
 
-// postpone defers a balancing move until the window opens. A move that has lost its target does not wait that long.
+// postpone defers a balancing move until the window opens. A move that has lost its target is cancelled instead.
 func (a *round) postpone(i int32) {
 	if a.unsettled[i] && !a.lim.Paused {
 		a.cancel(i)
@@ -140,7 +140,7 @@ func (a *round) postpone(i int32) {
 	a.hold(i, heldWindow)
 }
 
-// count takes the slots and the room of what is in a move already.
+// countInFlight reserves the slots and disk space of the moves in flight, and prunes finished moves from moving.
 func (a *round) count() {
 	n := len(a.nodes)
 	a.slots = slots{src: make([]int32, n), dst: make([]int32, n)}
@@ -170,8 +170,8 @@ func (a *round) count() {
 	a.moving = kept
 }
 
-// fits takes the slots for the planned move of partition i when they are free. A retarget gives back
-// those of the move that it replaces, and may use them even when limits were lowered meanwhile.
+// takeSlots reserves slots for the planned move of partition i and reports whether they were free. A retarget reuses
+// the cluster and source slots of the move that it replaces, even if the limits have been lowered since.
 func (a *round) fits(i int32) bool {
 	sl, from, to := &a.slots, a.owner[i], a.dest[i]
 	all, per := a.lim.MaxInFlight, int32(min(a.lim.MaxPerNode, math.MaxInt32))
@@ -239,7 +239,7 @@ func (a *round) move(i int32) Move {
 	return m
 }
 
-// plight explains why a partition should not be on node n.
+// whyUnsuitable explains why a partition should not be on node n.
 func (s *state) plight(n int32) string {
 	name := string(s.nodes[n].ID)
 	switch {

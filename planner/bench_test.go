@@ -11,8 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// largeView has nodes nodes and parts partitions in topics of 1000, each with a child topic; where
-// says which node owns the k-th.
+// largeView returns a view with parts partitions in topics of 1000. Every second topic is a child of the previous one.
+// where returns the owner of the k-th partition.
 func largeView(nodes, parts int, where func(k int) int) View {
 	v := View{}
 	for i := range nodes {
@@ -36,7 +36,7 @@ func largeView(nodes, parts int, where func(k int) int) View {
 	return v
 }
 
-// hash spreads k like a random placement would, the same in every run.
+// hash is a deterministic pseudo-random function of k.
 func hash(k int) int {
 	x := uint64(k)*0x9e3779b97f4a7c15 + 0x632be59bd9b4e019
 	x ^= x >> 31
@@ -55,7 +55,7 @@ var shapes = []struct {
 	{"random", func(n int) func(int) int { return func(k int) int { return hash(k) % n } }},
 }
 
-// BenchmarkPlan plans a whole placement, with all moves admitted. It reports moves ÷ minimum.
+// BenchmarkPlan computes and admits a complete plan, and checks that the number of moves is minimal.
 func BenchmarkPlan(b *testing.B) {
 	for _, nodes := range []int{100, 10_000} {
 		for _, parts := range []int{100_000, 1_000_000} {
@@ -77,8 +77,8 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// BenchmarkBoard is what a controller does when one node changes, from the change to the first moves: with a board that
-// is kept. refill is what it does whenever a move has ended.
+// BenchmarkBoard measures a long-lived Board, as the controller uses it. drain and join measure the time from a node
+// change to the first moves, and refill measures admitting more moves after one has ended.
 func BenchmarkBoard(b *testing.B) {
 	lim := Limits{MaxInFlight: 8, MaxPerNode: 4, HighDiskPercent: 90}
 	for _, nodes := range []int{100, 10_000} {
@@ -158,7 +158,7 @@ func BenchmarkBoard(b *testing.B) {
 	}
 }
 
-// cpuTime is the processor time of this thread: what a plan costs on a machine that does other things as well.
+// cpuTime returns the CPU time of this thread, which other load on the machine does not distort.
 func cpuTime(b *testing.B) time.Duration {
 	const thisThread = 1 // RUSAGE_THREAD
 	var u syscall.Rusage
@@ -168,7 +168,7 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// parentOf is the parent of a partition's topic in a large view.
+// parentOf returns the parent of p's topic in a largeView.
 func parentOf(p cluster.PartitionID) cluster.TopicID {
 	if p.Topic%2 == 0 {
 		return p.Topic - 1
@@ -198,7 +198,7 @@ func leastMovesOf(v View) int {
 	return moves
 }
 
-// BenchmarkPlanByBytes is BenchmarkPlan with bytes balanced; moves are those that it planned.
+// BenchmarkPlanByBytes is like BenchmarkPlan, but balances by bytes.
 func BenchmarkPlanByBytes(b *testing.B) {
 	for _, nodes := range []int{100, 10_000} {
 		for _, shape := range shapes {

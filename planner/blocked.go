@@ -21,7 +21,7 @@ const (
 	CauseBalanceOff Cause = "balance_off"
 )
 
-// hindered lists the partitions that should move but cannot.
+// findBlocked lists the partitions that should move but cannot.
 func (s *state) hindered() []Blocked {
 	if s.leaving == 0 && s.surplus == 0 && !s.stranded {
 		return nil
@@ -39,8 +39,8 @@ func (s *state) hindered() []Blocked {
 		case kind == fixed && s.stranded && s.ownerDeadBlocks(i):
 			cause, reason = CauseOwnerDead, BlockedOwnerDead
 		case kind == home && s.dest[i] == none && s.surplus > 0 && s.excess[s.pos[i]] > 0:
-			// The rounds ran out before the shares fit the free space. Which of the node's partitions are reported
-			// is arbitrary; their number is not.
+			// maxRounds was reached before the shares fitted the free space. The number of partitions reported for the
+			// node is exact, but the choice among them is arbitrary.
 			s.excess[s.pos[i]]--
 			s.surplus--
 			cause, reason = s.whyUnplaced(i, s.accepts)
@@ -65,7 +65,7 @@ func (s *state) ownerDeadBlocks(i int32) bool {
 	return t != none || int(o) >= s.members || s.nodes[o].Draining
 }
 
-// whyUnplaced explains why none of the receivers that would take another partition can take partition i.
+// whyUnplaced explains why partition i fits on none of the receivers for which takes returns true.
 func (s *state) whyUnplaced(i int32, takes func(n int32) bool) (Cause, string) {
 	best := none
 	for _, n := range s.recv {

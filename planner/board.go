@@ -7,17 +7,16 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Board is a view that is kept, and the plan made from it. Whoever plans again and again keeps one and tells it
-// what changed: a plan then costs what changed, not what there is.
+// Board is an incrementally updated view with a cached plan. A caller that plans repeatedly keeps a Board and reports
+// each change to it, so that the cost of planning depends on the changes rather than on the size of the cluster.
 //
-// It plans anew only when something changed that its plan does not account for. As long as what changes is
-// what it asked for (targets set as planned, moves that flipped), the rest of the plan stands, and Plan only
-// admits what the limits allow now. It is a memo, not a decision: a board that was made from the present view
-// makes as many moves.
+// The cached plan stays valid while the cluster follows it, that is, while targets are set as planned and moves flip.
+// Plan then only admits what the limits allow. Any other change causes a replan. The cache does not affect the number
+// of moves: a new Board of the same view plans as many.
 //
-// All its partitions are in one pool: see [Stores].
+// All partitions of a Board are in one pool; see [Stores].
 //
-// A Board is not safe for concurrent use. What it returns is the caller's.
+// A Board is not safe for concurrent use. The caller owns the values that it returns.
 type Board struct {
 	facts
 	memo memo
@@ -25,7 +24,7 @@ type Board struct {
 	staleNodes bool
 }
 
-// NewBoard returns a board of v, which it does not keep.
+// NewBoard returns a board of v. It does not retain v.
 func NewBoard(v View) *Board {
 	b := &Board{facts: facts{byID: map[cluster.NodeID]int32{}, staged: map[cluster.PartitionID]cluster.Bytes{}}}
 	b.SetNodes(v.Nodes)
@@ -40,7 +39,7 @@ func NewBoard(v View) *Board {
 // Len is the number of partitions.
 func (b *Board) Len() int { return len(b.owner) }
 
-// View returns what the board knows, for plans that are not carried out.
+// View returns a copy of the current state, for dry runs.
 func (b *Board) View() View {
 	v := View{Nodes: slices.Clone(b.nodes[:b.members]), Partitions: make([]Partition, 0, len(b.owner))}
 	for _, t := range b.topics {
@@ -59,17 +58,17 @@ func (b *Board) View() View {
 	return v
 }
 
-// Plan decides what should move, like the function of this name.
+// Plan decides what should move. See the function [Plan].
 func (b *Board) Plan(lim Limits) Result {
 	if r, ok := b.recall(lim); ok && !b.memo.maySeparateMore(r) {
 		return r
 	}
 	b.remake(lim)
-	r, _ := b.recall(lim) // of a plan that was made this moment all stands
+	r, _ := b.recall(lim) // cannot fail for a fresh plan
 	return r
 }
 
-// SetNodes replaces what is known of the nodes.
+// SetNodes replaces all nodes.
 func (b *Board) SetNodes(nodes []Node) {
 	nodes = sortedBy(nodes, func(a, b Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	if !slices.EqualFunc(nodes, b.nodes[:b.members], func(a, b Node) bool { return a.ID == b.ID }) {
@@ -82,7 +81,8 @@ func (b *Board) SetNodes(nodes []Node) {
 	}
 }
 
-// setNode replaces what is known of one node, by its index.
+// setNode replaces the node at index i. A change of disk usage alone keeps the cached plan, unless free space
+// constrained that plan.
 func (b *Board) setNode(i int, n Node) {
 	old := &b.nodes[i]
 	if *old == n {
@@ -96,7 +96,7 @@ func (b *Board) setNode(i int, n Node) {
 	*old = n
 }
 
-// SetNode replaces what is known of one member; it reports false for any other node, and changes nothing then.
+// SetNode replaces one node. If the node is not a member, it changes nothing and returns false.
 func (b *Board) SetNode(n Node) bool {
 	i, ok := b.byID[n.ID]
 	if !ok || int(i) >= b.members {
@@ -137,7 +137,7 @@ func (b *Board) set(p *Partition) {
 	}
 }
 
-// DropTopic forgets a topic and its partitions; it costs a pass over all.
+// DropTopic removes a topic and its partitions. It takes time linear in the number of partitions on the board.
 func (b *Board) DropTopic(id cluster.TopicID) {
 	k := b.findTopic(id)
 	if k == none {
@@ -162,7 +162,7 @@ func (b *Board) DropTopic(id cluster.TopicID) {
 	b.recount()
 }
 
-// locate returns the index of a partition, which it adds when there is none.
+// locate returns the index of partition p, adding it if necessary.
 func (b *Board) locate(p *Partition) int32 {
 	k, known := b.searchTopic(p.ID.Topic)
 	if !known {
@@ -181,7 +181,7 @@ func (b *Board) locate(p *Partition) int32 {
 	if ok {
 		return i
 	}
-	// New topics have the highest ids, so this is nearly always the end.
+	// New topics have the highest IDs, so this is nearly always an append.
 	b.index, b.owner, b.target = insert(b.index, i, p.ID.Index), insert(b.owner, i, none), insert(b.target, i, none)
 	b.epoch, b.bytes, b.marks = insert(b.epoch, i, 0), insert(b.bytes, i, 0), insert(b.marks, i, 0)
 	last := int(i) == len(b.owner)-1
@@ -196,7 +196,7 @@ func (b *Board) locate(p *Partition) int32 {
 	return i
 }
 
-// insert is slices.Insert, and quick at the end.
+// insert is slices.Insert with a fast path for appending.
 func insert[T any](s []T, i int32, v T) []T {
 	if int(i) == len(s) {
 		return append(s, v)
@@ -209,7 +209,7 @@ func (b *Board) grow(n int) {
 	b.epoch, b.bytes, b.marks = slices.Grow(b.epoch, n), slices.Grow(b.bytes, n), slices.Grow(b.marks, n)
 }
 
-// recount finds what moves after indices have shifted.
+// reindexMoves rebuilds the list of moving partitions after indices have shifted.
 func (b *Board) recount() {
 	b.moving = b.moving[:0]
 	for i, t := range b.target {
@@ -223,8 +223,7 @@ func (b *Board) recount() {
 	b.forget()
 }
 
-// intern returns the index of a node. One that is no member gets a place behind them, as a dead node that
-// receives nothing.
+// intern returns the index of a node. An unknown node is appended after the members and treated as dead.
 func (b *Board) intern(id cluster.NodeID) int32 {
 	if i, ok := b.byID[id]; ok {
 		return i
@@ -236,7 +235,7 @@ func (b *Board) intern(id cluster.NodeID) int32 {
 	return i
 }
 
-// renumber replaces the members. What owns or receives something and is no member any more stays behind them.
+// renumber replaces the members. Former members that are still an owner or a target are appended after them.
 func (b *Board) renumber(nodes []Node) {
 	old := b.nodes
 	b.nodes, b.members = slices.Clone(nodes), len(nodes)

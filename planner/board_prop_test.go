@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestBoardPlansLikeItsView: a board that is told of every change plans as many moves as the plan of the same view
-// does, and no other kind of moves, whatever happens meanwhile.
+// After any sequence of changes, an incrementally updated Board plans the same number of moves of each kind as a fresh
+// plan of the same view.
 func TestBoardPlansLikeItsView(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{inFlight: true, draining: true, dead: true, settling: true, weights: true})
@@ -45,8 +45,7 @@ func TestBoardPlansLikeItsView(t *testing.T) {
 	})
 }
 
-// TestBoardKeepsEveryRule: with disks and cool-downs as well, nothing that a board plans breaks a limit, whatever
-// happens meanwhile.
+// A Board's plans respect all limits, including disk space and cooldowns, after any sequence of changes.
 func TestBoardKeepsEveryRule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, anything)
@@ -59,7 +58,7 @@ func TestBoardKeepsEveryRule(t *testing.T) {
 	})
 }
 
-// tally sums a plan up: cancellations, what leaves, what moves for balance.
+// tally summarizes a plan as counts of cancelled, moved, held and blocked partitions.
 func tally(r Result) string {
 	cancels := 0
 	for _, m := range r.Moves {
@@ -71,7 +70,7 @@ func tally(r Result) string {
 		cancels, len(r.Moves)-cancels+r.Waiting, r.OnHold, len(r.Blocked))
 }
 
-// carryOut checks a plan and sets its targets in both.
+// execute checks a plan and sets its targets in both the world and the board.
 func carryOut(t *rapid.T, w *world, b *Board, lim Limits, r Result) {
 	checkAllowed(t, w, lim, r)
 	was := w.clone()
@@ -82,7 +81,7 @@ func carryOut(t *rapid.T, w *world, b *Board, lim Limits, r Result) {
 	checkSlots(t, was, w, lim)
 }
 
-// disturb changes something and tells the board.
+// disturb makes a random change to the world and reports it to the board.
 func disturb(t *rapid.T, w *world, b *Board, disks bool) {
 	node := func() *Node { return &w.Nodes[rapid.IntRange(0, len(w.Nodes)-1).Draw(t, "node")] }
 	switch rapid.IntRange(0, 9).Draw(t, "what") {
@@ -108,7 +107,7 @@ func disturb(t *rapid.T, w *world, b *Board, disks bool) {
 	case 4:
 		id := w.Partitions[rapid.IntRange(0, len(w.Partitions)-1).Draw(t, "dropped")].ID.Topic
 		if id == w.Partitions[0].ID.Topic && id == w.Partitions[len(w.Partitions)-1].ID.Topic {
-			return // the last one
+			return // keep the last topic
 		}
 		w.Partitions = slices.DeleteFunc(w.Partitions, func(p Partition) bool { return p.ID.Topic == id })
 		b.DropTopic(id)

@@ -9,8 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestWeightedPlanIsMinimalByBruteForce: of all placements in which every node has floor or ceil of its quota, none is
-// nearer than the plan's. All of them are tried.
+// The plan needs no more moves than the best balanced placement found by exhaustive search.
 func TestWeightedPlanIsMinimalByBruteForce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := &world{}

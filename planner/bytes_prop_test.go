@@ -10,7 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// drawLargeWorld is drawWorld with partitions of MiB.
+// drawLargeWorld is drawWorld with sizes in MiB instead of bytes.
 func drawLargeWorld(t *rapid.T, o options) *world {
 	w := drawWorld(t, o)
 	for i := range w.Nodes {
@@ -23,13 +23,13 @@ func drawLargeWorld(t *rapid.T, o options) *world {
 	return w
 }
 
-// fill is how full a receiver is: weight of what it holds, by its own weight.
+// fill is a receiver's mass relative to its weight, as a fraction.
 type fill struct{ held, weight int64 }
 
 func (f fill) compare(g fill) int { return cmp.Compare(f.held*g.weight, g.held*f.weight) }
 
-// fills are the receivers' fills, by a count that knows nothing of the planner. A partition in a
-// move is at its target, unless that is to be turned away.
+// fills computes the receivers' fills independently of the planner. A moving partition counts at its target, unless the
+// target is dead or draining.
 func (w *world) fills() map[cluster.NodeID]fill {
 	out := map[cluster.NodeID]fill{}
 	for _, id := range w.receivers() {
@@ -71,8 +71,8 @@ func uneven(fills map[cluster.NodeID]fill, percent int64) bool {
 	return false
 }
 
-// TestBytesPlanImproves: a plan that empties no node lowers the list of fills, the fullest first. So planning again
-// ends, and nothing moves in circles.
+// Without drains, a plan lexicographically lowers the list of fills, sorted fullest first. Replanning therefore
+// terminates and cannot cycle.
 func TestBytesPlanImproves(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawLargeWorld(t,
@@ -94,8 +94,7 @@ func TestBytesPlanImproves(t *testing.T) {
 	})
 }
 
-// TestBytesEndEvenOrAsEvenAsCanBe: when all moves have ended nodes are near their shares, or no single move makes them
-// so.
+// Once all moves have ended, the nodes are near their shares or no worthwhile move remains.
 func TestBytesEndEvenOrAsEvenAsCanBe(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawLargeWorld(t, options{draining: true, weights: true, inFlight: true})
@@ -135,7 +134,7 @@ func TestBytesEndEvenOrAsEvenAsCanBe(t *testing.T) {
 	})
 }
 
-// TestBytesBoardKeepsUp: a board that is told what is written plans like one made anew, once that is much.
+// A Board replans after partition sizes have changed substantially.
 func TestBytesBoardKeepsUp(t *testing.T) {
 	lim := Limits{ByBytes: true}
 	w := &world{View{Nodes: []Node{{ID: "a", Alive: true}, {ID: "b", Alive: true}}}}

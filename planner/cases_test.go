@@ -9,8 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestC30FlapsMoveNothing: in a balanced cluster a node that dies and comes back causes no move, at no
-// point of its way, however often it does so.
+// In a balanced cluster, a node that repeatedly dies and returns never causes a move.
 func TestC30FlapsMoveNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{})
@@ -31,8 +30,7 @@ func TestC30FlapsMoveNothing(t *testing.T) {
 	})
 }
 
-// TestC30FlapsWithMovesUnderWay: however often a node that has joined dies and comes back while moves
-// towards it run, no partition returns to a node that it has left.
+// If a new node flaps while moves to it are in flight, no partition returns to a node that it has left.
 func TestC30FlapsWithMovesUnderWay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{})
@@ -68,7 +66,7 @@ func TestC30FlapsWithMovesUnderWay(t *testing.T) {
 	})
 }
 
-// TestC31TargetsGone: when targets die or drain, no move stays pointed at them unless its owner is dead.
+// A move whose target dies or drains is retargeted or cancelled, unless its owner is dead.
 func TestC31TargetsGone(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{inFlight: true})
@@ -90,7 +88,7 @@ func TestC31TargetsGone(t *testing.T) {
 	})
 }
 
-// TestC39NoReceivers: with every node draining or dead nothing is placed, silently or otherwise.
+// If every node is draining or dead, Plan reports blocked partitions and Place fails.
 func TestC39NoReceivers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{})
@@ -118,8 +116,7 @@ func TestC39NoReceivers(t *testing.T) {
 	})
 }
 
-// TestC41StuckHoldsNothingUp: moves that never end do not keep the others from ending, even when one
-// move at a time is allowed.
+// Stuck moves do not block other moves, even with a limit of one move at a time.
 func TestC41StuckHoldsNothingUp(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{inFlight: true, draining: true})
@@ -133,8 +130,7 @@ func TestC41StuckHoldsNothingUp(t *testing.T) {
 	})
 }
 
-// TestC42NeverAboveTheHighMark: whatever is carried out, in whatever steps, no destination gets fuller
-// than the mark.
+// No destination exceeds the disk high watermark at any step of a plan.
 func TestC42NeverAboveTheHighMark(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{disks: true, draining: true})

@@ -1,24 +1,23 @@
 package planner
 
-// How near a related partition is, by how much it matters.
+// The proximity of a node to a related partition (a parent or child with the same index), from best to worst.
 const (
-	// apart: no related partition is or will be there.
+	// apart: no related partition is or will be on the node.
 	apart int32 = iota
-	// passing: a related partition is there, but is on its way to another node. For a new follower, its
-	// parent is in the same zone.
+	// passing: a related partition is on the node but is moving away, or a new follower's parent is in the same zone.
 	passing
-	// together: a related partition is there to stay, or will be there.
+	// together: a related partition will be on the node when the plan is complete.
 	together
 )
 
-// exactScan is the number of open receivers up to which every one is looked at; beyond it a moving
-// window of probeScan is, which bounds the cost of a plan.
+// With up to exactScan open receivers, a choice examines all of them. With more, it examines a rotating window of
+// probeScan receivers, which bounds the cost of a plan.
 const (
 	exactScan = 128
 	probeScan = 40
 )
 
-// relate fills rel with the partitions related to partition i of topic t.
+// loadRelated records the partitions related to partition i of topic t, for use by proximity.
 func (s *state) relate(t, i int32) {
 	s.rel = s.rel[:0]
 	tp := &s.topics[t]
@@ -38,7 +37,7 @@ func (s *state) relate(t, i int32) {
 	}
 }
 
-// beside says how near the nearest of rel is to node n.
+// proximity returns the worst proximity of node n to the partitions recorded by loadRelated.
 func (s *state) beside(n int32) int32 {
 	near := apart
 	for _, j := range s.rel {
@@ -58,7 +57,7 @@ func (s *state) beside(n int32) int32 {
 	return near
 }
 
-// enter loads the spread of topic t over nodes and zones; leave unloads it.
+// enter counts topic t's partitions by node and zone in s.spread. leave clears the counts.
 func (s *state) enter(t *topic) {
 	most := t.most
 	for _, n := range s.pos[t.begin:t.end] {
@@ -85,26 +84,25 @@ func (s *state) leave(t *topic) {
 	}
 }
 
-// wish narrows the destinations of one choice.
+// criteria restricts the destinations that choose may return.
 type wish struct {
 	size int64
-	// below: only nodes with fewer partitions of the topic than their part of it.
+	// below requires that the node hold fewer partitions of the topic than this quota.
 	below part
-	// near: only nodes where related partitions are no nearer than this.
+	// near is the worst acceptable proximity to related partitions.
 	near int32
 }
 
-// found is what a choice came to.
+// outcome is the result of choosing a destination.
 type found uint8
 
 const (
 	chosen  found = iota
-	crowded       // no open receiver is below the wish's count
-	unfit         // some are, but near a related partition or without room
+	crowded       // no open receiver is below the topic quota
+	unfit         // those below it lack space or are too close to a related partition
 )
 
-// choose returns the best open receiver for the partition whose relations are in rel, among those the
-// wish allows.
+// choose returns the best open receiver that meets the criteria. The caller must have called loadRelated.
 func (s *state) choose(w wish) (int32, found) {
 	n := len(s.open)
 	if n <= exactScan {
@@ -125,7 +123,7 @@ func (s *state) choose(w wish) (int32, found) {
 	return best, res
 }
 
-// scan looks at open[from:to], and closes those that are full by count on its way.
+// scan examines open[from:to]. It removes receivers that have reached their share from the open list.
 func (s *state) scan(w wish, from, to int) (int32, found) {
 	best, bestNear, res := none, together, crowded
 	for k := from; k < to && k < len(s.open); {
@@ -160,11 +158,11 @@ func (s *state) scan(w wish, from, to int) (int32, found) {
 	return best, res
 }
 
-// part is how many of a topic's partitions a node should have: its weight's part of count, rounded down or up. The
-// zero value bounds nothing.
+// topicQuota limits a node to its weighted fraction of a topic's count partitions, rounded down or up. The zero value
+// means no limit.
 type part struct {
 	count int64
-	round int64 // weight of all receivers to round down, 1 to round up, 0 for no bound
+	round int64 // the total weight to round down, 1 to round up, 0 for no limit
 }
 
 func (p part) bounded() bool { return p.round != 0 }
@@ -174,8 +172,9 @@ func (s *state) isBelow(n int32, p part) bool {
 	return p.round == 0 || int64(s.tcnt[n])*s.weighs+p.round <= p.count*s.weight[n]
 }
 
-// prefer orders two destinations that are equal in anti-affinity: topic spread, zone spread, bytes,
-// count, key. What counts is each in proportion to the node's weight.
+// prefer reports whether a is a better destination than b, given equal proximity. It compares the topic's spread over
+// nodes, its spread over zones, bytes, partition count, partitions in other pools and ID. Node totals are relative to
+// weight.
 func (s *state) prefer(a, b int32) bool {
 	wa, wb := s.weight[a], s.weight[b]
 	if x, y := int64(s.tcnt[a])*wb, int64(s.tcnt[b])*wa; x != y {
@@ -198,7 +197,7 @@ func (s *state) prefer(a, b int32) bool {
 	return a < b && !s.lighter(b, a)
 }
 
-// place plans partition i onto node n. The partition's topic must be entered.
+// place plans a move of partition i to node n. The caller must have entered the partition's topic.
 func (s *state) place(i, n int32) {
 	size := s.size(i)
 	if old := s.pos[i]; old != none {

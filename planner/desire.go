@@ -5,32 +5,32 @@ import (
 	"slices"
 )
 
-// maxRounds bounds how often shares are recomputed because a node had room for fewer partitions than
-// assumed. After the last one the plan is what it is, and the rest is reported as blocked.
+// maxRounds bounds how often the shares are recomputed because a node had space for fewer partitions than assumed.
+// Partitions that are still unplaced after the last round are reported as blocked.
 const maxRounds = 4
 
-// maxMisses bounds the crowded choices after which a topic is given up for a stage.
+// maxMisses is the number of consecutive crowded outcomes after which a stage skips the rest of a topic.
 const maxMisses = 8
 
-// packBudget bounds the destinations looked at when leaving partitions are packed by size.
+// packBudget bounds the partition-destination pairs examined when leaving partitions are bin-packed.
 const packBudget = 50_000_000
 
-// source says which partitions a stage considers.
+// source selects the partitions that a stage may take from nodes above their share.
 type source uint8
 
 const (
-	// anyOf: every partition that may be picked at a node above its share.
+	// anyOf selects every movable partition.
 	anyOf source = iota
-	// besideRelated: those that sit beside a related partition.
+	// besideRelated selects partitions that share a node with a related partition.
 	besideRelated
-	// strayed: those whose target died or drains; they are being copied anyway.
+	// lostTarget selects partitions whose target died or is draining. They are being copied anyway.
 	strayed
-	// aboveCeil and aboveFloor: those of topics with more than a fair share on the node.
+	// aboveCeil and aboveFloor select partitions of topics that exceed their quota on the node, rounded up or down.
 	aboveCeil
 	aboveFloor
 )
 
-// sink says how many partitions of the topic a destination may hold before it takes another.
+// sink restricts a stage's destinations by how many partitions of the topic they already hold.
 type sink uint8
 
 const (
@@ -39,9 +39,8 @@ const (
 	belowFloor
 )
 
-// stage is one sweep over all topics. The sweeps go from the most to the least wanted choice; each
-// takes what it can and leaves the rest to the next, so that preferences shape the plan and never
-// its size.
+// stage is one sweep over all topics. Stages run from the strictest preferences to the loosest. Each places what it can
+// and leaves the rest to the next, so preferences affect which moves are chosen but never how many.
 type stage struct {
 	from source
 	to   sink
@@ -68,7 +67,7 @@ var surplusStages = []stage{
 	{from: anyOf, to: anywhere, near: together},
 }
 
-// desire computes the whole desired placement: dest of every partition that should move.
+// computePlacement computes the complete desired placement: it sets dest for every partition that should move.
 func (s *state) desire() {
 	if len(s.recv) == 0 {
 		return
@@ -80,8 +79,8 @@ func (s *state) desire() {
 	}
 	attempt(false)
 	if blocked := s.leaving; blocked > 0 && blocked*len(s.recv) <= packBudget {
-		// Something could not leave for lack of room: large ones first, each where it leaves the least room, may fit
-		// better.
+		// Some partitions found no space. Try best-fit decreasing bin packing, and keep the result only if it places
+		// more of them.
 		s.rewind()
 		if attempt(true); s.leaving >= blocked {
 			s.rewind()
@@ -94,7 +93,8 @@ func (s *state) desire() {
 	s.separate()
 }
 
-// attempt makes a plan from scratch. To pack is to place leaving partitions by size and room alone.
+// balanceByCount plans from scratch, balancing partition counts. With pack, it first places leaving partitions by size
+// and free space alone.
 func (s *state) attempt(pack bool) {
 	s.boundByRoom()
 	for round := 1; ; round++ {
@@ -116,7 +116,7 @@ func (s *state) attempt(pack bool) {
 	s.overflow()
 }
 
-// sweepLeaving places partitions of draining nodes.
+// sweepLeaving runs one stage for the partitions that must leave their owner.
 func (s *state) sweepLeaving(st stage) {
 	for ti := range s.topics {
 		if s.leaving == 0 || len(s.open) == 0 {
@@ -142,14 +142,14 @@ func (s *state) sweepLeaving(st stage) {
 	}
 }
 
-// pointless reports whether so many choices in a row were crowded that the topic is given up for this
-// stage: all open receivers were looked at, or a good sample of them.
+// shouldSkipTopic reports whether a stage should give up on a topic after this many consecutive crowded outcomes. It
+// should once all open receivers, or a large enough sample, have been examined.
 func (s *state) pointless(misses int) bool {
 	return misses >= maxMisses || len(s.open) <= exactScan || misses*probeScan >= len(s.open)
 }
 
-// sweepSurplus takes partitions from nodes above their share. A topic is entered at its first partition that comes into
-// question: with many nodes most topics have none.
+// sweepSurplus runs one stage for the nodes above their share. It enters a topic only at its first candidate partition,
+// because in a large cluster most topics have none.
 func (s *state) sweepSurplus(st stage) {
 	for ti := range s.topics {
 		if s.surplus == 0 || len(s.open) == 0 || st.from == strayed && s.unsettles == 0 {
@@ -193,7 +193,7 @@ func (s *state) sweepSurplus(st stage) {
 	}
 }
 
-// try places partition i of topic t when there is a destination as wished.
+// try places partition i of topic t if a destination meets the quota and proximity limits.
 func (s *state) try(t, i int32, below part, near int32) found {
 	s.relate(t, i)
 	n, res := s.choose(wish{size: s.size(i), below: below, near: near})
@@ -203,7 +203,7 @@ func (s *state) try(t, i int32, below part, near int32) found {
 	return res
 }
 
-// ceiling returns how much of topic t a destination has at the most before it takes another.
+// ceiling returns the quota of topic t that a destination must be below.
 func (s *state) ceiling(t *topic, to sink) part {
 	switch to {
 	case belowFloor:
@@ -214,14 +214,14 @@ func (s *state) ceiling(t *topic, to sink) part {
 	return part{}
 }
 
-// isIdle reports whether no partition of topic t comes into question for a stage, as far as can be told without looking
-// at all. Nodes above their share receive nothing, so that what they have of a topic only gets less.
+// isIdle is a constant-time check that stage st cannot move any partition of topic t. It relies on t.most staying an
+// upper bound, which holds because nodes above their share receive nothing.
 func (s *state) isIdle(t *topic, st stage) bool {
 	return st.from == aboveCeil && t.most > 0 && int64(t.most-1)*s.weighs < int64(t.counted)*s.lightest ||
 		st.from >= aboveCeil && st.to == belowFloor && int64(t.counted)*s.heaviest < s.weighs
 }
 
-// isAbove reports whether node n has more of topic t than a node above its share keeps.
+// isAbove reports whether node n holds enough of topic t for the source to select it.
 func (s *state) isAbove(n int32, t *topic, from source) bool {
 	has, quota := int64(s.tcnt[n]), int64(t.counted)*s.weight[n]
 	switch from {
@@ -233,8 +233,8 @@ func (s *state) isAbove(n int32, t *topic, from source) bool {
 	return has > 0
 }
 
-// learnBounds lowers the bound of receivers that stayed below their share although partitions were
-// left over, and reports whether there were any: they have no room for what is left.
+// tightenBounds handles receivers that stayed below their share although partitions were left over. They must lack
+// space, so it caps their share at their current count. It reports whether it capped any.
 func (s *state) learnBounds() bool {
 	if s.leaving == 0 && (s.surplus == 0 || !s.sheddable()) {
 		return false
@@ -249,8 +249,8 @@ func (s *state) learnBounds() bool {
 	return learnt
 }
 
-// sheddable reports whether a node above its share still holds a partition that may be picked. If
-// not, what is above its share is in a move and is dealt with when that has ended.
+// canShed reports whether a node above its share still holds a movable partition. If none does, the surplus is moving
+// or cooling down, and a later plan deals with it.
 func (s *state) sheddable() bool {
 	for i, k := range s.kinds {
 		if k == home && s.dest[i] == none && s.excess[s.pos[i]] > 0 {
@@ -260,7 +260,7 @@ func (s *state) sheddable() bool {
 	return false
 }
 
-// rewind forgets the planned moves.
+// rewind discards the planned moves.
 func (s *state) rewind() {
 	copy(s.cnt, s.start.cnt)
 	copy(s.room, s.start.room)
@@ -280,8 +280,8 @@ func (s *state) rewind() {
 	}
 }
 
-// overflow places what is still leaving on any receiver with room, whatever its share: leaving a
-// draining node is worth more than balance.
+// overflow places the remaining leaving partitions on any receiver with space, ignoring shares, because completing a
+// drain matters more than balance.
 func (s *state) overflow() {
 	noRoom := unlimited
 	for ti := range s.topics {
@@ -326,7 +326,7 @@ func (s *state) lighter(a, b int32) bool {
 	return int64(s.cnt[a])*s.weight[b] < int64(s.cnt[b])*s.weight[a]
 }
 
-// largestLeaving lists the leaving partitions that are not placed yet, by falling size.
+// largestLeaving lists the unplaced leaving partitions, largest first.
 func (s *state) largestLeaving() []int32 {
 	var all []int32
 	for i, k := range s.kinds {
@@ -338,8 +338,8 @@ func (s *state) largestLeaving() []int32 {
 	return all
 }
 
-// pack places leaving partitions by falling size, each where it leaves the least room; within the
-// shares where possible.
+// pack places leaving partitions by best-fit decreasing: largest first, each on the node with the least sufficient free
+// space. It prefers nodes that are below their share.
 func (s *state) pack() {
 	for _, i := range s.largestLeaving() {
 		size, best, bestIn := s.size(i), none, false

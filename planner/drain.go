@@ -4,14 +4,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// DrainPlan says what draining some nodes would do.
+// DrainPlan is the result of a dry run of a drain.
 type DrainPlan struct {
-	// Moves are all moves that would leave the nodes, or be turned away from them, in order and not
-	// bounded by limits on concurrency.
+	// Moves lists, in order, all moves off the nodes and all retargets and cancellations of moves onto them. It ignores
+	// concurrency limits.
 	Moves []Move
-	// Blocked is what could not leave, and why. The drain can finish when it is empty.
+	// Blocked lists the partitions that cannot leave. The drain can finish only if it is empty.
 	Blocked []Blocked
-	// Destinations sums up Moves by destination, by node id.
+	// Destinations summarizes Moves per destination, sorted by node ID.
 	Destinations []Destination
 	// Bytes is the size of all Moves.
 	Bytes cluster.Bytes
@@ -22,15 +22,14 @@ type Destination struct {
 	Node  cluster.NodeID
 	Moves int
 	Bytes cluster.Bytes
-	// Unlimited says that the node's disk size is unknown. Otherwise Room is what it may receive before
-	// the drain, moves in flight already counted.
+	// Unlimited is set if the node's disk size is unknown. Otherwise Room is the space available before the drain,
+	// after subtracting moves in flight.
 	Unlimited bool
 	Room      cluster.Bytes
 }
 
-// Drain plans as if the nodes ids were draining, without limits on concurrency, without pause and hold. [Foresee] does
-// it; this picks what is about those nodes. The error is nil or a *cluster.Error with ReasonNotFound for an unknown
-// node.
+// Drain plans as if the given nodes were draining, ignoring concurrency limits, Paused and HoldRebalancing. It returns
+// the part of the [Foresee] result that concerns those nodes. An unknown node yields an *Error with ReasonNotFound.
 func Drain(v View, lim Limits, ids []cluster.NodeID) (DrainPlan, error) {
 	lim.MaxInFlight, lim.MaxPerNode, lim.Paused, lim.HoldRebalancing = 0, 0, false, false
 	f, err := Foresee(v, lim, WhatIf{Drain: ids})
@@ -60,7 +59,7 @@ func Drain(v View, lim Limits, ids []cluster.NodeID) (DrainPlan, error) {
 	return out, nil
 }
 
-// Drain is the function of this name for what the board knows.
+// Drain calls the function [Drain] on the board's view.
 func (b *Board) Drain(lim Limits, ids []cluster.NodeID) (DrainPlan, error) {
 	return Drain(b.View(), lim, ids)
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// none is the index of no node.
+// none is the null index of a node, partition or topic.
 const none int32 = -1
 
-// unlimited is the room of a node whose disk size is unknown.
+// unlimited is the free space of a node whose disk size is unknown.
 const unlimited int64 = math.MaxInt64
 
 // mark is a set of flags of a partition.
@@ -20,9 +20,9 @@ type mark uint8
 const (
 	// stuck moves hold no slot.
 	stuck mark = 1 << iota
-	// cooling partitions moved a moment ago.
+	// cooling partitions are in their post-move cooldown.
 	cooling
-	// listed partitions are in moving.
+	// listed partitions have an entry in facts.moving.
 	listed
 	pinned
 	balanceOff
@@ -39,10 +39,10 @@ func (m mark) when(set bool) mark {
 	return 0
 }
 
-// facts are a view as arrays. Node and partition indices follow the order of keys, so that ties that are broken by
-// index are broken by key. The arrays are apart, so that a pass reads no more than it needs.
+// facts is a View stored as parallel arrays, so that a pass reads only the fields that it needs. Nodes and partitions
+// are indexed in key order, so breaking a tie by index breaks it by key.
 type facts struct {
-	nodes   []Node // the members by id, then those that are none but own or receive something
+	nodes   []Node // the members sorted by ID, then non-members that are an owner or a target
 	members int
 	byID    map[cluster.NodeID]int32 // looked up, never iterated
 
@@ -54,11 +54,11 @@ type facts struct {
 	bytes  []cluster.Bytes
 	marks  []mark
 	staged map[cluster.PartitionID]cluster.Bytes // looked up, never iterated
-	// moving holds all partitions in a move, and some that were: target decides.
+	// moving lists every moving partition. It may also list finished ones, so check target.
 	moving []int32
 
 	topics   []topic
-	children []int32 // of topics, indexed by topic.kids
+	children []int32 // indices of child topics; topic.kids is a range in it
 	linked   bool    // children and the topics' relations are up to date
 
 	pool pool
@@ -68,7 +68,7 @@ type facts struct {
 	remote          map[cluster.TopicID][]remoteTopic
 }
 
-// topic is one topic's run of partitions.
+// topic describes one topic, whose partitions have the indices begin to end-1.
 type topic struct {
 	id         cluster.TopicID
 	parentID   cluster.TopicID
@@ -77,10 +77,10 @@ type topic struct {
 	kids       [2]int32
 	related    bool
 	follows    bool
-	// Of the plan being made.
-	counted int32 // movable partitions
+	// The remaining fields belong to the current plan.
+	counted int32 // partitions that count toward the shares
 	leaving int32
-	// most is no less than what any node above its share has of the topic; zero while nobody looked.
+	// most is an upper bound on the topic's partitions on any node above its share, or zero if not computed yet.
 	most int32
 }
 
@@ -118,7 +118,7 @@ func (f *facts) topicOf(i int32) int32 {
 
 func (f *facts) searchTopic(id cluster.TopicID) (int, bool) {
 	if n := len(f.topics); n > 0 && f.topics[n-1].id <= id {
-		// The newest topic, or a newer one.
+		// Fast path: the newest topic or a new one.
 		if f.topics[n-1].id == id {
 			return n - 1, true
 		}
@@ -138,7 +138,7 @@ func (f *facts) findTopic(id cluster.TopicID) int32 {
 	return int32(i)
 }
 
-// search returns where the partition of t with an index is, or would be.
+// search returns the position, or insertion point, of t's partition with the given index.
 func (f *facts) search(t *topic, index uint32) (int32, bool) {
 	n := uint32(t.end - t.begin)
 	if index < n {
@@ -152,7 +152,7 @@ func (f *facts) search(t *topic, index uint32) (int32, bool) {
 	return t.begin + int32(i), ok
 }
 
-// at returns the partition of topic t with an index, or none.
+// at returns the position of topic t's partition with the given index, or none.
 func (f *facts) at(t int32, index uint32) int32 {
 	i, ok := f.search(&f.topics[t], index)
 	if !ok {
@@ -161,7 +161,7 @@ func (f *facts) at(t int32, index uint32) int32 {
 	return i
 }
 
-// link finds parents and children.
+// link resolves the parent and child relations between topics.
 func (f *facts) link() {
 	if f.linked {
 		return
@@ -178,7 +178,7 @@ func (f *facts) link() {
 			f.topics[p].kids[1]++
 		}
 	}
-	// Children lie side by side, in the order of their topics.
+	// Store the children of each topic contiguously, in topic order.
 	var at int32
 	for i := range f.topics {
 		t := &f.topics[i]
@@ -196,7 +196,7 @@ func (f *facts) link() {
 	}
 }
 
-// room returns how many bytes may come to node i, before what is on its way from this board.
+// freeSpace returns how many bytes node i can receive. It subtracts incoming moves of other pools, but not of this one.
 func (f *facts) room(i, percent int) int64 {
 	room := roomOf(&f.nodes[i], percent)
 	if u := f.elsewhere.nodes[f.nodes[i].ID]; u != nil && u.incoming > 0 && room != unlimited {
@@ -211,7 +211,7 @@ func (f *facts) budgetShare(budget int) int {
 	return max(int(share), budget/20)
 }
 
-// roomOf returns how many bytes may be added to nd before its disk passes percent.
+// freeSpaceOf returns how many bytes can be added to nd before its disk usage exceeds percent. It may be negative.
 func roomOf(nd *Node, percent int) int64 {
 	if nd.DiskTotal == 0 {
 		return unlimited
@@ -220,7 +220,7 @@ func roomOf(nd *Node, percent int) int64 {
 	if percent > 0 && percent < 100 {
 		p = cluster.Bytes(percent)
 	}
-	// Hundredths first, so that no product overflows.
+	// Divide first to avoid overflow.
 	high := nd.DiskTotal/100*p + nd.DiskTotal%100*p/100
 	used := nd.DiskTotal - min(nd.DiskFree, nd.DiskTotal)
 	if used > high {

@@ -9,10 +9,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Held is a move that should be made and that the limits hold back for now.
+// Held is a planned move that a limit currently delays.
 type Held struct {
 	Move Move
-	// Why names the limit, with its number.
+	// Why names the limit and its value.
 	Why string
 }
 
@@ -23,7 +23,7 @@ const (
 	heldCompensation = "drains and separating moves start first"
 )
 
-// hold lists what the limits hold back, when that is asked for. Without a reason one of the limits is it.
+// hold records a delayed move if explanations are enabled. An empty why is derived from the limits.
 func (a *round) hold(i int32, why string) {
 	if !a.explain {
 		return
@@ -40,7 +40,7 @@ func (a *round) hold(i int32, why string) {
 	a.Held = append(a.Held, h)
 }
 
-// limit says why the planned move of partition i does not fit.
+// whyDelayed names the limit that delays the planned move of partition i.
 func (a *round) limit(i int32) string {
 	from, to := a.owner[i], a.dest[i]
 	all, per := a.lim.MaxInFlight, int32(min(a.lim.MaxPerNode, math.MaxInt32))
@@ -58,12 +58,12 @@ func (a *round) limit(i int32) string {
 		a.name(to), a.slots.dst[to], a.lim.MaxPerNode)
 }
 
-// WhatIf changes the view before it is planned. The zero value changes nothing.
+// WhatIf describes hypothetical changes to a view. The zero value changes nothing.
 type WhatIf struct {
-	// Drain are nodes that drain, beside those that do already.
+	// Drain lists nodes to treat as draining, in addition to those that already are.
 	Drain []cluster.NodeID
-	// Add is how many empty nodes join. They are alike: with the smallest disk of those that are known, each in
-	// one of the present zones in turn.
+	// Add is the number of empty nodes to add. Each has the smallest known disk size, and they are assigned to the
+	// existing zones round-robin.
 	Add int
 	// AddLabels are the labels of the added nodes.
 	AddLabels Labels
@@ -74,41 +74,40 @@ type WhatIf struct {
 // MaxAdd bounds WhatIf.Add.
 const MaxAdd = 1000
 
-// Foresight is a plan with everything that it leads to.
+// Foresight is a simulated plan and its effect on each node.
 type Foresight struct {
-	// Moves would be proposed now, in this order. Held come after them, as slots get free.
+	// Moves would be proposed now, in this order. Held would follow as slots become free.
 	Moves []Move
 	Held  []Held
-	// Blocked is what should move and can't.
+	// Blocked lists the partitions that should move but cannot.
 	Blocked []Blocked
-	// Nodes are all nodes by id, those that were added included.
+	// Nodes lists all nodes, including added ones, by ID.
 	Nodes []NodeForesight
-	// Bytes is the size of Moves and Held; cancellations move nothing.
+	// Bytes is the total size of Moves and Held, excluding cancellations.
 	Bytes cluster.Bytes
-	// Paused and Settling say what keeps the planner from making moves that this plan may therefore lack:
-	// the setting, and nodes that joined too recently to receive.
+	// Paused and Settling explain why the plan may lack moves: rebalancing is paused, or these nodes are settling or
+	// silent and cannot receive yet.
 	Paused   bool
 	Settling []cluster.NodeID
 }
 
-// NodeForesight is one node before and after a plan and the moves in flight.
+// NodeForesight describes a node now and after all planned and in-flight moves.
 type NodeForesight struct {
 	Node cluster.NodeID
-	// Added says that the node does not exist, but for WhatIf.Add.
+	// Added marks a hypothetical node created by WhatIf.Add.
 	Added, Alive, Draining bool
-	// Before counts what the node owns, After what it owns when all moves have ended.
+	// Before is the number of partitions that the node owns now, and After the number once all moves have ended.
 	Before, After           int
 	BytesBefore, BytesAfter cluster.Bytes
 	// In and Out count planned moves; Inbound and Outbound moves in flight.
 	In, Out           int
 	Inbound, Outbound int
-	// DiskTotal is zero when it is unknown. DiskAfter is what is used when all moves have ended and old
-	// copies are reclaimed.
+	// DiskTotal is zero if unknown. DiskAfter is the usage once all moves have ended and the old copies are reclaimed.
 	DiskTotal, DiskBefore, DiskAfter cluster.Bytes
 }
 
-// Foresee plans a what-if and sums it up. The error is nil or a *cluster.Error: ReasonNotFound for an unknown
-// node, ReasonInvalid for too many to add.
+// Foresee simulates the plan for v with the changes in w applied. An error is an *Error with ReasonNotFound for an
+// unknown node, or ReasonInvalid if w.Add is out of range.
 func Foresee(v View, lim Limits, w WhatIf) (Foresight, error) {
 	changed, err := w.apply(v)
 	if err != nil {
@@ -129,7 +128,7 @@ func Foresee(v View, lim Limits, w WhatIf) (Foresight, error) {
 	return out, nil
 }
 
-// size is that of all moves, which is nothing for cancellations.
+// size returns the total size of all moves, excluding cancellations.
 func (f Foresight) size() (sum cluster.Bytes) {
 	for _, m := range f.Moves {
 		if !m.Cancel() {
@@ -144,8 +143,8 @@ func (f Foresight) size() (sum cluster.Bytes) {
 	return sum
 }
 
-// About returns the part that is about some nodes: what would leave them, or be turned away from them, and what can't.
-// Nodes stays whole.
+// About keeps only the moves and blocked partitions whose owner or current target is one of ids. It does not filter
+// Nodes.
 func (f Foresight) About(ids []cluster.NodeID) Foresight {
 	about := func(owner, target cluster.NodeID) bool {
 		return slices.Contains(ids, owner) || slices.Contains(ids, target)
@@ -166,7 +165,7 @@ func those[T any](list []T, meant func(T) bool) (out []T) {
 	return out
 }
 
-// foresee plans, and lists what the limits hold back.
+// simulate plans v with Result.Held filled in.
 func foresee(v View, lim Limits) (*Stores, Result) {
 	s := NewStores(v)
 	for _, b := range s.boards {
@@ -175,7 +174,7 @@ func foresee(v View, lim Limits) (*Stores, Result) {
 	return s, s.Plan(lim)
 }
 
-// addUp adds what another store foresees of the nodes.
+// mergeNodeTotals adds another pool's per-node results to sum.
 func addUp(sum, more []NodeForesight) []NodeForesight {
 	index := make(map[NodeID]int, len(sum))
 	for i, n := range sum {
@@ -200,7 +199,7 @@ func addUp(sum, more []NodeForesight) []NodeForesight {
 	return sum
 }
 
-// apply returns the view with what is asked for. Nodes that are added keep every store.
+// apply returns a copy of v with the changes applied. Added nodes have every store.
 func (w WhatIf) apply(v View) (View, error) {
 	nodes := v.Nodes
 	out := slices.Clone(nodes)
@@ -252,9 +251,9 @@ func (w WhatIf) apply(v View) (View, error) {
 	return v, nil
 }
 
-// foreseen sums up the desired placement by node.
+// nodeTotals summarizes the desired placement per node. present lists the nodes that really exist.
 func (s *state) foreseen(present []Node) []NodeForesight {
-	// Who is no member owns something all the same, and is shown.
+	// Include non-members, because they can still own partitions.
 	out := make([]NodeForesight, len(s.nodes))
 	known := map[cluster.NodeID]bool{}
 	for _, n := range present {
@@ -299,21 +298,21 @@ func (s *state) foreseen(present []Node) []NodeForesight {
 	return out
 }
 
-// Placement says why a partition is where it is.
+// Placement classifies why a partition is on its current node.
 type Placement uint8
 
 const (
-	// Settled: it is where it should be.
+	// Settled means that the partition does not need to move.
 	Settled Placement = iota + 1
-	// Moving: a move is in flight.
+	// Moving means that a move is in flight.
 	Moving
-	// Planned: the planner would begin a move now.
+	// Planned means that the planner would start a move now.
 	Planned
-	// HeldBack: it should move, and a limit holds it back for now.
+	// HeldBack means that a limit delays the partition's move.
 	HeldBack
-	// Stuck: it should move and can't.
+	// Stuck means that the partition should move but cannot.
 	Stuck
-	// Pinned: a rule or the state of its owner keeps it in place.
+	// Pinned means that a rule or the state of its owner keeps the partition in place.
 	Pinned
 )
 
@@ -322,13 +321,13 @@ type Explanation struct {
 	Placement Placement
 	// Why is a sentence, without the partition's name.
 	Why string
-	// Move is the planned or held one; nil otherwise.
+	// Move is set when Placement is Planned or HeldBack.
 	Move *Move
 	// Cause is set when Placement is Stuck.
 	Cause Cause
 }
 
-// Explain says why a partition does not move, or that it does; false when the view does not have it.
+// Explain reports why partition p moves or stays. It returns false if p is not in the view.
 func Explain(v View, lim Limits, p cluster.PartitionID) (Explanation, bool) {
 	k := slices.IndexFunc(v.Partitions, func(a Partition) bool { return a.ID == p })
 	if k < 0 {

@@ -7,15 +7,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestIdleTopicsHaveNothing: a topic that a stage passes over has nothing for it: no node above its share has as much
-// of the topic as the stage takes from, or no receiver as little as it gives to.
+// isIdle is sound: if a stage skips a topic, the topic has no eligible source or no eligible destination.
 func TestIdleTopicsHaveNothing(t *testing.T) {
 	passed := 0
 	check := func(t *rapid.T) {
 		w := drawWorld(t, options{inFlight: true, draining: true, dead: true, weights: true})
 		b, lim := NewBoard(w.View), drawLimits(t)
 		for range 5 {
-			b.Plan(lim) // what is known of topics is not known of another plan's
+			b.Plan(lim) // leaves per-topic state that the next plan must reset
 			disturb(t, w, b, false)
 		}
 		s := newState(&b.facts, lim)

@@ -6,17 +6,17 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// kind says what the planner may do with a partition.
+// kind classifies a partition by what the planner may do with it.
 type kind uint8
 
 const (
-	// fixed partitions stay where they are and are not counted: owner dead, or on a settling node.
+	// fixed partitions stay in place and are not counted, for example because their owner is dead or settling.
 	fixed kind = iota
-	// inFlight partitions are in a move; they count at the target and can't be picked.
+	// inFlight partitions are moving. They count at their target and cannot be chosen for another move.
 	inFlight
-	// resting partitions moved a moment ago; they count at their owner and can't be picked.
+	// resting partitions are in their cooldown. They count at their owner and cannot be chosen.
 	resting
-	// home partitions count at their owner and may be picked.
+	// home partitions count at their owner and may be chosen for balancing.
 	home
 	// leaving partitions are on a draining or excluded node and must go.
 	leaving
@@ -116,7 +116,7 @@ func newState(f *facts, lim Limits) *state {
 	return s
 }
 
-// reset begins a plan of f, in the arrays of the plan before.
+// reset starts a new plan for f, reusing the arrays of the previous plan.
 func (s *state) reset(f *facts, lim Limits) {
 	f.link()
 	s.facts, s.lim, s.noRoom, s.cursor, s.tight = f, lim, unlimited, 0, false
@@ -126,7 +126,7 @@ func (s *state) reset(f *facts, lim Limits) {
 	s.start = counts{slices.Clone(s.cnt), slices.Clone(s.room), slices.Clone(s.load)}
 }
 
-// room returns an array of n anythings, in the memory of old where that is large enough.
+// resized returns a slice of length n with arbitrary contents, reusing old if it is large enough.
 func room[T any](old []T, n int) []T {
 	if cap(old) < n {
 		return make([]T, n, n+n/8)
@@ -134,7 +134,7 @@ func room[T any](old []T, n int) []T {
 	return old[:n]
 }
 
-// sized returns an array of n zeros, in the memory of old where that is large enough.
+// zeroed is like resized, but clears the slice.
 func sized[T any](old []T, n int) []T {
 	old = room(old, n)
 	clear(old)
@@ -185,10 +185,10 @@ func (s *state) indexNodes() {
 	}
 }
 
-// indexPartitions classifies and counts everything in one pass: with millions of partitions, each pass costs.
+// indexPartitions classifies and counts all partitions. It uses a single pass because there may be millions.
 func (s *state) indexPartitions() {
 	n := len(s.owner)
-	s.pos, s.dest, s.kinds = room(s.pos, n), room(s.dest, n), room(s.kinds, n) // all of it is written below
+	s.pos, s.dest, s.kinds = room(s.pos, n), room(s.dest, n), room(s.kinds, n) // every element is set below
 	s.unsettled = sized(s.unsettled, n)
 	s.total, s.leaving, s.unsettles, s.smallest, s.stranded = 0, 0, 0, unlimited, s.strandedNodes()
 	for ti := range s.topics {
@@ -253,7 +253,8 @@ func (s *state) restrict(i int32, k kind, n int32) kind {
 	return k
 }
 
-// strandedNodes reports whether a node may hold what can neither stay nor leave.
+// hasStrandedNodes reports whether a dead node is draining or is no longer a member. Its partitions should leave but
+// cannot.
 func (s *state) strandedNodes() bool {
 	for i := range s.nodes {
 		if nd := &s.nodes[i]; !nd.Alive && (nd.Draining || i >= s.members) {
@@ -263,8 +264,8 @@ func (s *state) strandedNodes() bool {
 	return false
 }
 
-// inMove returns kind and place of partition i, which is in a move, and takes the room of what is on its way. k is
-// the kind of what its owner has.
+// classifyMoving returns the kind of moving partition i and the node at which it counts, and reserves space on its
+// target. k is the kind that the partition would have on its owner.
 func (s *state) inMove(i int32, k kind) (kind, int32) {
 	o, target := s.owner[i], s.target[i]
 	ownerAlive := s.nodes[o].Alive
@@ -276,8 +277,8 @@ func (s *state) inMove(i int32, k kind) (kind, int32) {
 			s.room[target] = saturatingSub(s.room[target], more)
 		}
 		if !s.nodes[target].Draining && !s.nodes[target].Excluded || !ownerAlive || s.marks[i]&held != 0 {
-			// A dead owner's move is left alone even when the target drains: the target promotes its copy
-			// and sheds it afterwards.
+			// If the owner is dead, keep the move even if the target is draining: the target promotes its copy, and a
+			// later plan moves it off.
 			if s.isRecv[target] {
 				return inFlight, target
 			}
@@ -288,7 +289,7 @@ func (s *state) inMove(i int32, k kind) (kind, int32) {
 	return k, o
 }
 
-// coming is how much of partition i is still to be written at its target.
+// remainingBytes returns how many bytes of partition i have yet to be written to its target.
 func (f *facts) coming(i int32) int64 {
 	size := f.bytes[i]
 	if len(f.staged) > 0 && size > 0 {

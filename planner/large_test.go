@@ -6,7 +6,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestLargeClusterIsBalancedMinimalAndSpread plans with more receivers than are looked at one by one.
+// This test has more than exactScan receivers, so destinations are sampled.
 func TestLargeClusterIsBalancedMinimalAndSpread(t *testing.T) {
 	for _, shape := range shapes {
 		t.Run(shape.name, func(t *testing.T) {
@@ -26,8 +26,8 @@ func TestLargeClusterIsBalancedMinimalAndSpread(t *testing.T) {
 	}
 }
 
-// TestLargeDrain drains a third of 450 nodes: everything leaves, spread as evenly as the topics allow and
-// apart from its relations, with destinations of which half have little room.
+// TestLargeDrain drains a third of 450 nodes while half of the nodes have little free space. Every partition must
+// leave, topics must stay evenly spread, and related partitions must stay apart.
 func TestLargeDrain(t *testing.T) {
 	const nodes, parts = 450, 18_000
 	w := &world{largeView(nodes, parts, shapes[0].where(nodes))}
@@ -60,7 +60,7 @@ func TestLargeDrain(t *testing.T) {
 		if i%1000 == 0 {
 			clear(perTopic)
 		}
-		// 1000 partitions over 300 nodes: four each at the most.
+		// 1000 partitions over 300 nodes is at most four each.
 		if perTopic[w.Partitions[i].Owner]++; perTopic[w.Partitions[i].Owner] > 4 {
 			crowded++
 		}

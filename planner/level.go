@@ -10,43 +10,45 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Balance by bytes: nodes share what partitions weigh instead of how many they are. Everything here is greedy: largest
-// first to the emptiest node (Graham's LPT rule, Bounds on Multiprocessing Timing Anomalies, 1969), then single moves
-// from a node above its share to one below, each of which leaves the latter less full than the former was.
-// Who gives takes nothing in the same plan, so any part of the plan improves things on its own: the sorted list of
-// what nodes hold falls with each move, planning again comes to an end, and nothing moves in circles.
+// Balancing by bytes evens out the mass of the nodes: the size of their partitions plus a fixed overhead for each. The
+// algorithm is greedy. It first places leaving partitions, largest first, on the emptiest node (Graham's LPT rule,
+// Bounds on Multiprocessing Timing Anomalies, 1969). It then moves single partitions from nodes above their share to
+// nodes below it, provided that the destination ends up less full than the source was.
+//
+// No node both gives and receives in one plan, so any subset of the plan is an improvement. Each move lexicographically
+// lowers the sorted list of node fills, so replanning terminates and cannot cycle.
 
 const (
-	// kib is the unit in which weights are counted, so that products with a node's weight do not overflow.
+	// kib is the unit of mass. Counting in KiB keeps products with a node's weight from overflowing.
 	kib = 1 << 10
-	// ownWeight is what a partition weighs beside its bytes, in KiB: empty ones are spread too.
+	// overheadKiB is added to the size of every partition, so that empty partitions are spread too.
 	ownWeight = 1 << 10
-	// unevenPercent is how far a node may be from its share before levelling begins, and evenPercent how near all are
-	// brought then: what grows a little does not move something each time.
+	// Levelling starts when a node is more than unevenPercent from its share, and stops when all are within
+	// evenPercent. This hysteresis keeps slow growth from causing constant moves.
 	unevenPercent = 10
 	evenPercent   = 5
-	// levelScan bounds the emptiest nodes that are looked at for one partition, when they have room.
+	// levelScan is how many of the emptiest nodes are considered as the destination of one partition.
 	levelScan = 8
-	// levelPicks bounds the partitions that are looked at for one move.
+	// levelPicks bounds the partitions examined for one move.
 	levelPicks = 16
-	// manyPartitions is a share without bound.
+	// manyPartitions stands for an unlimited share.
 	manyPartitions = math.MaxInt32
-	// worthShare is the part of what a node has too much that those of its partitions that may go have to make up:
-	// beside one of 100 GiB the empty ones stay.
+	// A node sheds only if its movable partitions add up to at least 1/worthShare of its excess. This keeps empty
+	// partitions from being moved off a node that one huge partition overloads.
 	worthShare = 20
-	// driftShare is the part of all weight that may be written before a kept plan is made anew.
+	// A cached plan is dropped once sizes have changed by more than 1/driftShare of the total mass.
 	driftShare = 32
 )
 
-// heft is what partition i weighs, in KiB.
+// mass returns the size of partition i plus the fixed overhead, in KiB.
 func (f *facts) heft(i int32) int64 { return heftOf(f.size(i)) }
 
 func heftOf(size int64) int64 { return size/kib + ownWeight }
 
-// held is what node n weighs, in KiB, planned moves included.
+// nodeMass returns the mass of node n's partitions, including planned moves.
 func (s *state) held(n int32) int64 { return s.load[n]/kib + int64(s.cnt[n])*ownWeight }
 
-// openAll lets every receiver take as many partitions as it has room for.
+// openAll lifts the limits on partition counts, leaving only free space, and computes the total mass.
 func (s *state) openAll() {
 	for i := range s.nodes {
 		s.low[i], s.excess[i], s.plus[i], s.capac[i] = none, 0, false, manyPartitions
@@ -65,19 +67,19 @@ func (s *state) openAll() {
 	}
 }
 
-// shareOf is what node n should hold when bytes are balanced, in KiB.
+// shareOf returns the mass that node n should hold.
 func (s *state) shareOf(n int32) int64 { return s.fair / s.weighs * s.weight[n] }
 
-// byteShare is the share of node n for people: without what partitions weigh beside their bytes.
+// byteShare returns node n's share for display, without the per-partition overhead.
 func (s *state) byteShare(n int32) cluster.Bytes {
 	return cluster.Bytes(max(0, s.fair-int64(s.total)*ownWeight)/s.weighs*s.weight[n]) * kib
 }
 
-// byFill is a heap of nodes by how full they are.
+// byFill is a heap of nodes ordered by mass relative to weight.
 type byFill struct {
 	*state
 	nodes []int32
-	down  bool // the fullest on top, else the emptiest
+	down  bool // fullest first rather than emptiest first
 }
 
 func (h *byFill) Len() int { return len(h.nodes) }
@@ -97,8 +99,7 @@ func (h *byFill) Pop() any {
 	return last
 }
 
-// levelOut makes a plan when bytes are balanced: it places what leaves draining nodes and then evens out what nodes
-// hold.
+// balanceByBytes plans from scratch: it places the leaving partitions and then levels the nodes.
 func (s *state) levelOut(pack bool) {
 	s.openAll()
 	if pack {
@@ -106,14 +107,15 @@ func (s *state) levelOut(pack bool) {
 	}
 	leaving := s.leaving
 	s.placeLargestFirst()
-	// Draining comes first: what is above its share may be so by what has yet to come.
+	// Level only if no leaving partition was just placed. Otherwise a node could be above its share because of data
+	// that has not arrived yet.
 	if s.uneven = !s.within(unevenPercent); s.uneven && s.leaving == leaving {
 		s.level()
 	}
 }
 
-// placeLargestFirst places what leaves, each on the emptiest node with room; off related partitions where one of
-// the next emptiest allows that.
+// placeLargestFirst puts each leaving partition on the emptiest node with enough space, or on one of the next emptiest
+// if that keeps it away from related partitions.
 func (s *state) placeLargestFirst() {
 	if s.leaving == 0 {
 		return
@@ -151,7 +153,7 @@ func (s *state) placeLargestFirst() {
 	}
 }
 
-// transfer plans partition i onto node n. Spread over nodes and zones is not kept here.
+// transfer is like place for callers that have not entered the partition's topic.
 func (s *state) transfer(i, n int32) {
 	s.place(i, n)
 	s.tcnt[n], s.zcnt[s.zone[n]] = 0, 0
@@ -160,7 +162,7 @@ func (s *state) transfer(i, n int32) {
 	}
 }
 
-// level moves from full to empty nodes until all are near their share, or nothing makes it better.
+// level moves partitions from full to empty nodes until all are near their share or no move helps.
 func (s *state) level() {
 	full, empty := &byFill{state: s, down: true}, &byFill{state: s}
 	for _, n := range s.recv {
@@ -209,7 +211,7 @@ func (s *state) near(n int32, percent int64) bool {
 	return abs(s.held(n)-share) <= share/100*percent
 }
 
-// pickable lists by node the partitions that may be picked, the lightest first.
+// pickable lists the movable partitions of the given nodes, by node and smallest first.
 func (s *state) pickable(nodes []int32) [][]int32 {
 	out := s.homesOf(nodes, manyPartitions)
 	for _, n := range nodes {
@@ -218,7 +220,8 @@ func (s *state) pickable(nodes []int32) [][]int32 {
 	return out
 }
 
-// worth reports whether what may go from a node to one of the emptiest makes up some of what it has too much.
+// worthShedding reports whether the partitions that node from can usefully give to the emptiest nodes add up to a
+// significant part of its excess. See worthShare.
 func (s *state) worth(from int32, empty *byFill, first []int, mine []int32) bool {
 	much, sum := s.held(from)-s.shareOf(from), int64(0)
 	for _, i := range mine {
@@ -229,14 +232,14 @@ func (s *state) worth(from int32, empty *byFill, first []int, mine []int32) bool
 	return sum >= much/worthShare
 }
 
-// better reports whether partition i leaves node to less full than from was. Rounding to KiB may be off by one on each
-// side.
+// improvesBalance reports whether moving partition i leaves node to less full than node from is now. It allows for a
+// rounding error of 1 KiB on each side.
 func (s *state) better(i, from, to int32) bool {
 	return (s.held(to)+s.heft(i)+2)*s.weight[from] < s.held(from)*s.weight[to]
 }
 
-// pick chooses what node from gives away, as an index in mine, and who gets it, as one in empty: of the emptiest the
-// first with which it goes, and what comes nearest to making both equally full. It returns -1 when there is nothing.
+// pick chooses a move off node from. It returns an index in mine, the node's movable partitions, and the heap index of
+// the emptiest node that can take one of them. at is -1 if there is no such move.
 func (s *state) pick(from int32, empty *byFill, mine []int32) (at, k int) {
 	for _, k := range empty.first(levelScan) {
 		if at := s.fitting(from, empty.nodes[k], mine); at >= 0 {
@@ -269,8 +272,8 @@ func (h *byFill) first(n int) []int {
 	return out
 }
 
-// fitting chooses a partition of from for node to, as an index in mine, or -1: one that is not beside a related
-// partition there, if one of those looked at is such.
+// bestFit returns the index in mine of the partition whose move would most nearly equalize the two nodes, or -1. It
+// prefers a partition that has no related partition on the destination.
 func (s *state) fitting(from, to int32, mine []int32) int {
 	hf, ht, wf, wt := s.held(from), s.held(to), s.weight[from], s.weight[to]
 	ideal := (hf*wt - ht*wf) / (wf + wt)

@@ -2,20 +2,20 @@ package planner
 
 import "github.com/naradctl/naradctl-plane/internal/cluster"
 
-// memo is the plan that a board remembers.
+// cachedPlan is the plan that a Board keeps between calls.
 type memo struct {
 	state
 	valid bool
-	// todo lists what was planned by class, in order; planned is how many that are. An entry that was taken up
-	// has another class since.
+	// todo lists the planned changes by class, in order, and planned is their number. Entries are not removed when they
+	// start; their class changes instead.
 	todo    [classes][]int32
 	planned int
 	blocked []Blocked
 	cooling int
-	// short says that some node keeps more than its share, since none of it may be picked now.
+	// unbalanced is set if some node stays above its share because none of its partitions can move yet.
 	short bool
-	// drift is by how much partitions were found lighter or heavier since the plan was made, in KiB. Only counted when
-	// bytes are balanced.
+	// drift is the total change in partition sizes since the plan was made, in KiB. It is tracked only when balancing
+	// by bytes.
 	drift int64
 	// progressed is set when a move or a cooldown has ended since the plan was made.
 	progressed bool
@@ -27,10 +27,10 @@ func (m *memo) maySeparateMore(r Result) bool {
 	return m.progressed && (m.unseparated || len(m.remote) > 0) && len(r.Moves)+r.Waiting+r.OnHold+r.Deferred == 0
 }
 
-// forget makes the next plan a new one.
+// invalidate drops the cached plan.
 func (b *Board) forget() { b.memo.valid = false }
 
-// remake plans.
+// replan computes and caches a new plan.
 func (b *Board) remake(lim Limits) {
 	m := &b.memo
 	m.reset(&b.facts, lim)
@@ -52,7 +52,7 @@ func (b *Board) remake(lim Limits) {
 	m.valid = true
 }
 
-// kept counts what should move and rests.
+// countCooling counts the partitions that would move for balance if they were not in their cooldown.
 func (s *state) kept() int {
 	n := 0
 	for i := 0; s.surplus > 0 && i < len(s.kinds); i++ {
@@ -65,7 +65,7 @@ func (s *state) kept() int {
 	return n
 }
 
-// recall returns what of the plan fits the limits; ok is false when there is no plan, or none that stands.
+// admitCached returns the part of the cached plan that the limits allow. ok is false if there is no valid plan.
 func (b *Board) recall(lim Limits) (r Result, ok bool) {
 	m := &b.memo
 	if !m.valid || m.lim.HighDiskPercent != lim.HighDiskPercent || m.lim.ByBytes != lim.ByBytes {
@@ -77,7 +77,7 @@ func (b *Board) recall(lim Limits) (r Result, ok bool) {
 	return r, ok
 }
 
-// weighAnew makes the next plan a new one when so much was written that the present one evens out something else.
+// trackSize records a new size of partition i, and drops the plan once sizes have drifted too far.
 func (b *Board) weighAnew(i int32, bytes cluster.Bytes) {
 	m := &b.memo
 	if !m.lim.ByBytes || bytes == b.bytes[i] {
@@ -88,7 +88,8 @@ func (b *Board) weighAnew(i int32, bytes cluster.Bytes) {
 	}
 }
 
-// follow carries a change of partition i over to the plan, or forgets it.
+// trackAssignment applies a change of partition i to the cached plan, or drops the plan if it did not expect the
+// change.
 func (b *Board) follow(i, owner, target int32, cools bool) {
 	m := &b.memo
 	was, had := b.owner[i], b.target[i]
@@ -96,7 +97,7 @@ func (b *Board) follow(i, owner, target int32, cools bool) {
 	switch {
 	case owner == was && target == had:
 	case owner == was && target != none && target == m.dest[i]:
-		// It was started as planned: from now on it is a move in flight.
+		// The move started as planned.
 		m.kinds[i], m.dest[i], m.unsettled[i] = inFlight, none, false
 	case owner == was && target == none && m.classOf(i) == cancelled:
 		m.unsettled[i] = false
@@ -104,7 +105,7 @@ func (b *Board) follow(i, owner, target int32, cools bool) {
 		m.kinds[i], m.progressed = anchored, true
 	case owner == had && target == none && k == inFlight:
 		m.progressed = true
-		// It flipped, and counts where it counted. Now it may be picked.
+		// The move flipped. The partition already counted at its target, but can now be chosen again.
 		if m.kinds[i] = home; m.short {
 			b.forget()
 			return

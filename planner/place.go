@@ -15,16 +15,16 @@ type Request struct {
 	Count int
 	// Parent is the parent topic; zero when there is none.
 	Parent cluster.TopicID
-	// Store is what will keep the topic.
+	// Store is the name of the topic's store.
 	Store string
-	// OnSettling lets settling nodes receive as well: a new topic moves nothing.
+	// OnSettling makes settling nodes eligible too. That is cheap, because placing a new topic moves no data.
 	OnSettling bool
 	// Require and Follows are as in [Partition].
 	Require Constraints
 	Follows bool
 }
 
-// Place returns the owners of a new topic's partitions; see the function of this name.
+// Place returns the owners of a new topic's partitions. See the function [Place].
 func (b *Board) Place(lim Limits, req Request) ([]cluster.NodeID, error) {
 	return b.placeAmong([]*Board{b}, lim, req)
 }
@@ -46,7 +46,7 @@ func (b *Board) placeAmong(boards []*Board, lim Limits, req Request) ([]cluster.
 		return nil, s.noReceivers()
 	}
 	if lim.ByBytes {
-		s.openAll() // nobody knows what they will hold: spread, then to those that hold the least
+		s.openAll() // sizes are unknown: spread the topic, then prefer the emptiest nodes
 	} else {
 		s.raise(req.Count)
 	}
@@ -122,19 +122,19 @@ func (s *state) noReceivers() *cluster.Error {
 	return err
 }
 
-// raise sets the shares up to which count new partitions fill the receivers: those with the least in proportion
-// to their weight first, and none beyond what it would have to give away again.
+// allotNewPartitions sets the shares for placing count new partitions. Receivers that are emptiest relative to their
+// weight fill first, and none gets partitions that the next plan would move away.
 func (s *state) raise(count int) {
 	for i := range s.nodes {
 		s.low[i], s.plus[i], s.capac[i] = none, false, math.MaxInt32
 	}
 	s.weighs = 0
-	held := int64(count + s.leaving) // what drains will come as well
+	held := int64(count + s.leaving) // leaving partitions will arrive too
 	for _, n := range s.recv {
 		s.weighs += s.weight[n]
 		held += int64(s.cnt[n])
 	}
-	// What each will have to hold at the least when all is balanced is filled first.
+	// Fill each node to its minimum balanced share first.
 	missing := int64(0)
 	for _, n := range s.recv {
 		missing += max(0, held*s.weight[n]/s.weighs-int64(s.cnt[n]))
@@ -150,7 +150,7 @@ func (s *state) raise(count int) {
 		s.low[n] = max(s.cnt[n], min(most(n), int32(level.height*s.weight[n]/level.width)))
 		rest -= int64(s.low[n] - s.cnt[n])
 	}
-	// What is left over goes to some of those that are below the line, or else of those below the most.
+	// Give the remainder to nodes below the fill level, and failing that to nodes below their maximum.
 	below := func(n int32) bool {
 		return s.low[n] < most(n) && int64(s.low[n])*level.width < level.height*s.weight[n]
 	}
@@ -178,10 +178,10 @@ func (s *state) raise(count int) {
 	s.open = append(s.open[:0], s.recv...)
 }
 
-// line is a height in partitions for each unit of weight, as a fraction.
+// fillLevel is a number of partitions per unit of weight, as the fraction height/width.
 type line struct{ height, width int64 }
 
-// waterline is the line up to which count partitions more fill the receivers that are below it.
+// waterline returns the level reached by adding count partitions to the emptiest receivers (water-filling).
 func (s *state) waterline(count int64) line {
 	slices.SortFunc(s.recv, func(a, b int32) int {
 		return cmp.Or(cmp.Compare(int64(s.cnt[a])*s.weight[b], int64(s.cnt[b])*s.weight[a]), cmp.Compare(a, b))
@@ -200,7 +200,7 @@ func (s *state) waterline(count int64) line {
 	return l
 }
 
-// placeTopic chooses the owners of the new topic by index.
+// placeTopic returns the owner of each partition of the new topic.
 func (s *state) placeTopic(req Request, followed []remoteTopic) []int32 {
 	parent := s.findTopic(req.Parent)
 	owners := make([]int32, req.Count)
@@ -226,8 +226,8 @@ func (s *state) placeTopic(req Request, followed []remoteTopic) []int32 {
 		s.tcnt[n]++
 		s.zcnt[s.zone[n]]++
 	}
-	// A swap within the topic changes neither counts nor spread, so it may still part a partition from
-	// its parent's when the last nodes left were the wrong ones.
+	// The last partitions may have had no choice but their parent's node. Fix that with swaps within the topic, which
+	// change neither counts nor spread.
 	budget := repairBudget
 	for k := range owners {
 		relate(k)

@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// options steers what a drawn cluster contains.
+// options selects the features of a generated cluster.
 type options struct {
 	disks, inFlight, draining, dead, settling, weights, cooling bool
 }
@@ -44,7 +44,7 @@ func drawWorld(t *rapid.T, o options) *world {
 		w.Nodes = append(w.Nodes, n)
 	}
 	topics := rapid.IntRange(1, 6).Draw(t, "topics")
-	// A few favourites make skewed clusters.
+	// Favouring one node produces skewed clusters.
 	favourite := rapid.IntRange(0, nodes-1).Draw(t, "favourite")
 	skew := rapid.IntRange(0, 3).Draw(t, "skew")
 	node := func(label string) cluster.NodeID {
@@ -108,10 +108,9 @@ func (w *world) receivers() []cluster.NodeID {
 	return all
 }
 
-// leastMoves is the smallest number of moves after which T movable partitions over receivers are floor or ceil of
-// their quota each (T times their part of all weight), by a formula that knows nothing of the planner: what drains, and
-// what is above floor, less one for each of the ceil slots that a node above its floor may keep. That many more
-// partitions count as placed where they need no move.
+// leastMoves is an independent oracle for the fewest moves that bring every receiver to the floor or ceiling of its
+// quota. It is the number of draining partitions, plus those above a floor, minus one for each ceil slot that a node
+// above its floor can keep. more is a number of additional partitions, assumed to be placed ideally.
 func (w *world) leastMoves(more int) int {
 	recv := w.receivers()
 	if len(recv) == 0 {
@@ -141,7 +140,7 @@ func (w *world) leastMoves(more int) int {
 	return moves - min(slots, keep)
 }
 
-// quotas returns floor and ceil of each receiver's part of total.
+// quotas returns each receiver's weighted share of total, rounded down and up.
 func (w *world) quotas(total int) (floors, ceils []int) {
 	recv, weighs := w.receivers(), 0
 	for _, id := range recv {
@@ -236,7 +235,7 @@ func TestPlanKeepsLimits(t *testing.T) {
 	})
 }
 
-// checkSlots checks the limits on moves after a plan was taken up.
+// checkSlots checks the concurrency limits after a plan has been applied.
 func checkSlots(t *rapid.T, was, is *world, lim Limits) {
 	t.Helper()
 	all0, per0 := was.inFlight()
@@ -251,7 +250,7 @@ func checkSlots(t *rapid.T, was, is *world, lim Limits) {
 	}
 }
 
-// inFlight counts moves that hold a slot, in all and by role and node.
+// inFlight counts the moves that hold a slot, in total and per role and node.
 func (w *world) inFlight() (int, map[string]int) {
 	all, per := 0, make(map[string]int)
 	for _, p := range w.Partitions {
@@ -361,8 +360,7 @@ func TestPlanIgnoresOrderOfInput(t *testing.T) {
 	})
 }
 
-// TestSpreadIsKept: where every topic is spread evenly, it still is after nodes join or drain, at
-// least as far as one greedy pass with repair can see in a small cluster.
+// In a small cluster, topics that were evenly spread remain so after a node joins.
 func TestSpreadIsKept(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(2, 6).Draw(t, "nodes")
@@ -398,8 +396,7 @@ func TestSpreadIsKept(t *testing.T) {
 	})
 }
 
-// TestAntiAffinityIsKept: a child whose partitions are apart from its parent's stays so through a
-// drain and a join, when there are nodes enough.
+// Given enough nodes, child partitions stay off their parents' nodes through a drain and a join.
 func TestAntiAffinityIsKept(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(4, 8).Draw(t, "nodes")
@@ -434,7 +431,7 @@ func TestPlaceIsBalancedAndAllowed(t *testing.T) {
 		w := drawWorld(t, options{draining: true, dead: true, settling: true, weights: true})
 		recv := w.receivers()
 		count := rapid.IntRange(0, 30).Draw(t, "count")
-		// With weights one more partition may change who is above his share, wherever it is placed.
+		// With weights, adding partitions can change which nodes are above their share, wherever they are placed.
 		before := max(w.leastMoves(0), w.leastMoves(count))
 		owners, err := Place(w.View, Limits{}, Request{Count: count, Parent: 1})
 		if len(recv) == 0 {

@@ -4,16 +4,16 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// View is what the planner knows about the cluster. Both slices should be sorted by key (Nodes by ID,
-// Partitions by ID); a slice that is not is copied and sorted. Keys are unique. Nothing is written to.
+// View is the planner's input. IDs must be unique. Both slices should be sorted by ID; otherwise the planner sorts a
+// copy. It never modifies a View.
 type View struct {
 	Nodes      []Node
 	Partitions []Partition
-	// Keepers says which nodes keep which store; nil when there is but the one that all keep.
+	// Keepers lists the nodes that have each store. It may be nil if all partitions use the default store.
 	Keepers Keepers
 }
 
-// MaxWeight is the largest weight of a node; a larger one counts as this.
+// MaxWeight is the largest node weight. Larger weights are clamped to it.
 const MaxWeight = 1000
 
 // Node is a data node as the planner sees it.
@@ -22,24 +22,25 @@ type Node struct {
 	Alive bool
 	// Draining nodes receive nothing and shed all they own.
 	Draining bool
-	// Maintenance nodes receive nothing, and what they own stays.
+	// Maintenance nodes receive nothing and keep their partitions.
 	Maintenance bool
-	// Settling nodes joined, or came back, too recently to receive. What they own stays.
+	// Settling nodes joined or returned too recently to receive partitions. They keep those that they own.
 	Settling bool
-	// Silent nodes have not been heard of for a lease. They are treated like settling ones, by placements too.
+	// Silent nodes have sent no heartbeat for a lease period. They are treated like settling nodes, except that
+	// Request.OnSettling does not apply to them.
 	Silent bool
-	// Unreachable nodes can't be dialled by those who would use them. They receive nothing, placements included, and
-	// what they own stays.
+	// Unreachable nodes cannot be dialled by their peers. They receive nothing, not even new topics, and keep their
+	// partitions.
 	Unreachable bool
-	// Lacking nodes don't keep the store that is planned for. They receive nothing, and what they own of it stays.
-	// [Stores] sets it from Keepers.
+	// Lacking nodes do not have the store being planned for. They receive nothing and keep their partitions. [Stores]
+	// derives it from Keepers.
 	Lacking bool
 	// Zone is the failure domain; nodes with an equal zone share it. Empty is a zone like any other.
 	Zone string
-	// Weight is how much of everything the node should hold beside the others, 1 to MaxWeight; zero means 1.
-	// A node of weight 3 gets three times the partitions of a node of weight 1.
+	// Weight is the node's relative capacity, from 1 to MaxWeight; zero means 1. A node of weight 3 gets three times
+	// the partitions of a node of weight 1.
 	Weight int
-	// DiskTotal is the size of the data disk; zero means unknown, and room is then not checked.
+	// DiskTotal is the size of the data disk. Zero means unknown and disables the free space check.
 	DiskTotal cluster.Bytes
 	// DiskFree is what is left of DiskTotal.
 	DiskFree cluster.Bytes
@@ -58,22 +59,20 @@ type Partition struct {
 	Owner cluster.NodeID
 	// Target is empty when the partition is stable.
 	Target cluster.NodeID
-	// Epoch is handed through to Move.Epoch, for the compare-and-swap.
+	// Epoch is copied to Move.Epoch, for the compare-and-swap.
 	Epoch cluster.Epoch
 	// Parent is the parent topic; zero when there is none. It is equal for all partitions of a topic.
 	Parent cluster.TopicID
-	// Store is what keeps the partition, equal for all partitions of a topic that may move among the same nodes. Empty
-	// for one that every node keeps.
+	// Store names the partition's store, which determines the nodes that can hold it. It is equal for all partitions of
+	// a topic. Empty is the default store, which every node has.
 	Store string
 	// Bytes is the size of the partition's data; zero when unknown or empty.
 	Bytes cluster.Bytes
 	// Staged is how much of Bytes is on the target's disk already.
 	Staged cluster.Bytes
-	// Cooling says that the partition moved a moment ago: it is not picked for balance, only to leave a draining
-	// node.
+	// Cooling marks a partition that moved recently. It is exempt from balancing, but still leaves a draining node.
 	Cooling bool
-	// Stuck says that the destination of the current move reports that it waits or is blocked. A stuck
-	// move holds no slot.
+	// Stuck is set if the destination reports the current move as waiting or blocked. A stuck move holds no slot.
 	Stuck bool
 	// Follows marks a copy of the parent's partition with the same index, which is kept on another node and in
 	// another zone even if that takes extra moves. It is equal for all partitions of a topic.
@@ -97,12 +96,11 @@ type Limits struct {
 	MaxPerNode int
 	// HighDiskPercent is how full a destination's disk may get; zero means 100.
 	HighDiskPercent int
-	// HoldRebalancing stops the moves that only serve balance, retargets among them. Drains and cancellations go
-	// on.
+	// HoldRebalancing stops moves and retargets that only serve balance. Drains and cancellations continue.
 	HoldRebalancing bool
-	// ByBytes balances what nodes hold by bytes instead of by number of partitions.
+	// ByBytes balances nodes by bytes instead of by partition count.
 	ByBytes bool
-	// Paused stops all new targets, retargets and cancellations; everything is Waiting then.
+	// Paused stops all new moves, retargets and cancellations. They are counted in Result.Waiting.
 	Paused bool
 	// WindowClosed defers balancing and follower separation. Drains and moves required by constraints continue. A
 	// balancing move that loses its target is cancelled.
@@ -120,20 +118,20 @@ func LimitsOf(s cluster.Settings) Limits {
 	}
 }
 
-// Result is a plan: what should be proposed now, and what can't be.
+// Result is a plan: the moves to propose now, and a summary of those that must wait or are impossible.
 type Result struct {
 	// Moves is to be proposed in this order: cancellations, retargets, drains, follower separation,
 	// rebalancing; by partition within each.
 	Moves []Move
-	// Blocked lists, by partition, what should move and can't, whatever the limits.
+	// Blocked lists, by partition, those that should move but cannot, regardless of the concurrency limits.
 	Blocked []Blocked
-	// Waiting counts the moves that should be made and don't fit the limits now, and WaitingBytes is
-	// their size. Plan again when a move ends.
+	// Waiting counts the planned moves that exceed the current limits, and WaitingBytes is their size. Plan again when
+	// a move ends.
 	Waiting      int
 	WaitingBytes cluster.Bytes
-	// OnHold counts what HoldRebalancing keeps; it is not in Waiting.
+	// OnHold counts the moves that HoldRebalancing delays. They are not in Waiting.
 	OnHold int
-	// Cooling counts partitions that should move for balance and don't since they moved a moment ago.
+	// Cooling counts the partitions that would move for balance if they were not in their cooldown.
 	Cooling int
 	// Held lists what is waiting or on hold, in the order in which it will be admitted. Only [Foresee] fills it.
 	Held []Held
@@ -151,13 +149,13 @@ type Move struct {
 	From cluster.NodeID
 	// To is the new target. Empty cancels the current move: the partition stays with its owner.
 	To cluster.NodeID
-	// Retarget says that a current target is replaced. OldTarget names it, for cancellations too.
+	// Retarget is set if the move replaces a current target. OldTarget is that target; cancellations set it too.
 	Retarget  bool
 	OldTarget cluster.NodeID
 	// Epoch is the assignment's epoch in the view; owner, OldTarget and Epoch are the precondition.
 	Epoch cluster.Epoch
 	Bytes cluster.Bytes
-	// Reason is a phrase for people, such as "drain agent-1".
+	// Reason is a human-readable phrase, such as "drain agent-1".
 	Reason string
 }
 
@@ -183,15 +181,16 @@ type Blocked struct {
 	Cause  Cause
 }
 
-// Plan decides what should move. It never fails: what can't be placed is in Result.Blocked. Places in
-// a new topic come from [Place], the dry run of a drain from [Drain]. Who plans often keeps [Stores].
+// Plan decides what should move. It never fails: partitions that cannot be placed are in Result.Blocked. Use [Place]
+// for a new topic and [Drain] for a dry run of a drain. Callers that plan often should keep a [Stores].
 func Plan(v View, lim Limits) Result { return NewStores(v).Plan(lim) }
 
-// Place returns the owners of a new topic's partitions by index, by the rules of planning: no dead,
-// draining, silent, settling or full node (settling ones when there is no other), the emptiest nodes first
-// so that the cluster stays as balanced as can be without moving anything, then the preferences. The
-// error is nil or a *cluster.Error: ReasonInvalid for a negative count, ReasonBlocked with one blocker
-// for each node when no node may receive.
+// Place returns the owners of a new topic's partitions, by index. It follows the same rules as [Plan]: it skips dead,
+// draining and full nodes, and uses silent or settling nodes only if there are no others. It fills the emptiest nodes
+// first, so that the cluster is as balanced as possible without moves, and then applies the preferences.
+//
+// An error is an *Error with ReasonInvalid for a negative count, or ReasonBlocked, with the reason for each node, if no
+// node can receive partitions.
 func Place(v View, lim Limits, req Request) ([]cluster.NodeID, error) {
 	return NewStores(v).Place(lim, req)
 }

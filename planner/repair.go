@@ -5,15 +5,14 @@ import (
 	"slices"
 )
 
-// The stages place partitions one after the other, so the last ones may find only poor places left.
-// repair improves single moves by exchanges that keep every node's count: another destination of the
-// same rank, another partition from the same source, or two moves that swap destinations.
+// The stages are greedy, so the last partitions placed may get poor destinations. Repair is a local search that
+// improves single moves without affecting balance or the number of moves. It tries an equivalent destination, another
+// partition from the same source, and swapping the destinations of two moves.
 
 const (
-	// repairBudget bounds the steps of all repairs; each looks at one partition. When it is used up the
-	// plan is kept as it is.
+	// repairBudget bounds the work of the repair phase, in partitions examined.
 	repairBudget = 2_000_000
-	// stepsPerExchange is what weighing an exchange costs apart from counting its topics.
+	// stepsPerExchange is the fixed cost of evaluating an exchange, in addition to scanning its topics.
 	stepsPerExchange = 16
 	// maxCandidates bounds the exchanges tried for one move.
 	maxCandidates = 256
@@ -21,12 +20,12 @@ const (
 	maxHomes = 100_000
 )
 
-// exchange is a pair of new positions. With j none, only i changes.
+// exchange assigns new positions to partitions i and j. If j is none, only i changes.
 type exchange struct {
 	i, j       int32
 	posI, posJ int32
-	// How much better it makes things, by falling importance: nearness to related partitions, spread of
-	// topics, difference in bytes between the two nodes, bytes that move.
+	// The gains, most important first: proximity to related partitions, topic spread, byte difference between the two
+	// nodes, and bytes moved.
 	near, spread, bytes, moved int64
 }
 
@@ -63,8 +62,7 @@ func (s *state) moved() []int32 {
 	return out
 }
 
-// homesOfSources lists, for each node that sheds something, some of the partitions that it keeps and might shed
-// instead.
+// homesOfSources lists, for each node that sheds partitions, some that it keeps and could shed instead.
 func (s *state) homesOfSources() [][]int32 {
 	var sources []int32
 	for _, n := range s.recv {
@@ -75,7 +73,8 @@ func (s *state) homesOfSources() [][]int32 {
 	return s.homesOf(sources, min(maxCandidates, s.budgetShare(maxHomes)/max(1, len(sources))))
 }
 
-// homesOf lists by node the partitions that some nodes might shed and keep, up to a number for each.
+// homesOf lists, by node, the movable partitions of the given nodes that have no planned move. It returns at most the
+// given number per node.
 func (s *state) homesOf(nodes []int32, most int) [][]int32 {
 	out := make([][]int32, len(s.nodes))
 	wanted := make([]bool, len(s.nodes))
@@ -90,8 +89,8 @@ func (s *state) homesOf(nodes []int32, most int) [][]int32 {
 	return out
 }
 
-// byNeed lists the moves: those that end beside a related partition, then those that end where their
-// topic is crowded, then the others, which may only even out bytes.
+// byNeed orders moves for repair: first those that end next to a related partition, then those that exceed the topic's
+// quota, then the rest, where only bytes can improve.
 func (s *state) byNeed(moved []int32) []int32 {
 	var near, crowd, rest []int32
 	for at := 0; at < len(moved); {
@@ -114,7 +113,7 @@ func (s *state) byNeed(moved []int32) []int32 {
 	return slices.Concat(near, crowd, rest)
 }
 
-// improve makes the best exchange for move i that is better than none.
+// improve applies the best exchange for the move of partition i, if any is an improvement.
 func (s *state) improve(i int32, moved []int32, homes [][]int32) {
 	var best exchange
 	consider := func(e exchange) {
@@ -141,7 +140,7 @@ func (s *state) improve(i int32, moved []int32, homes [][]int32) {
 			}
 		}
 	}
-	// Neighbours in the order of moves first: moves far away are as good as any.
+	// Try only nearby entries of the move list, to bound the cost. Distant ones are no more promising.
 	mid, _ := slices.BinarySearch(moved, i)
 	for k := max(0, mid-maxCandidates); k < min(len(moved), mid+maxCandidates); k++ {
 		if j := moved[k]; j != i && s.dest[j] != none && s.dest[j] != d && s.dest[j] != from && s.owner[j] != d {
@@ -153,19 +152,19 @@ func (s *state) improve(i int32, moved []int32, homes [][]int32) {
 	}
 }
 
-// roomFor reports whether both partitions of e fit where they would go.
+// hasSpaceFor reports whether both partitions of e fit on their new nodes.
 func (s *state) roomFor(e exchange) bool {
 	i := s.size(e.i)
 	if e.j == none {
 		return s.room[e.posI] >= i
 	}
 	j := s.size(e.j)
-	// What goes home needs no room; what leaves a destination makes some.
+	// A partition that stays on its owner needs no space, and one that leaves a destination frees space there.
 	return (e.posI == s.owner[e.i] || s.room[e.posI] == unlimited || s.room[e.posI] >= i-j) &&
 		(s.room[e.posJ] == unlimited || s.room[e.posJ] >= j-i)
 }
 
-// weigh computes what e improves.
+// evaluate computes the gains of e.
 func (s *state) weigh(e *exchange) {
 	oldI, oldJ := s.pos[e.i], none
 	ti, tj := s.topicOf(e.i), none
@@ -182,7 +181,7 @@ func (s *state) weigh(e *exchange) {
 	s.set(e.i, e.j, oldI, oldJ)
 	e.near, e.spread = before-after, spread
 	if ti == tj || s.zone[oldI] == s.zone[e.posI] {
-		// Otherwise the spread over zones might suffer, which matters more than bytes.
+		// Count bytes only if the spread over zones, which matters more, is unaffected.
 		s.weighBytes(e, oldI)
 	}
 }
@@ -208,7 +207,7 @@ func (s *state) set(i, j, posI, posJ int32) {
 	}
 }
 
-// cost is how near the partitions of e are to related ones.
+// cost sums the proximity of e's partitions to their related partitions.
 func (s *state) cost(e *exchange, ti, tj int32) int64 {
 	s.relate(ti, e.i)
 	c := int64(s.beside(s.pos[e.i]))
@@ -219,7 +218,7 @@ func (s *state) cost(e *exchange, ti, tj int32) int64 {
 	return c
 }
 
-// squares sums the squared counts of e's topics at the nodes that e touches: less is a better spread.
+// squares sums the squared partition counts of e's topics on the affected nodes. Lower means a more even spread.
 func (s *state) squares(e *exchange, ti, tj, oldI, oldJ int32) int64 {
 	if ti == tj {
 		return 0 // the counts are the same before and after
@@ -246,7 +245,7 @@ func (s *state) topicSquares(t, a, b int32) int64 {
 	return na*na + nb*nb
 }
 
-// commit carries e out.
+// commit applies e to the plan.
 func (s *state) commit(e exchange, homes [][]int32) {
 	shift := func(i, to int32) {
 		s.relocate(i, to)

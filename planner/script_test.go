@@ -10,7 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestScripts runs the stories in testdata. Its verbs are documented above their cases.
+// TestScripts runs the scripts in testdata. The commands are documented in run.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		w := &world{}
@@ -27,7 +27,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.Nodes = parseNodes(t, d.Input)
 		return ""
 
-	// keep STORE ID… says which nodes keep a store.
+	// keep STORE ID… sets the nodes that have a store.
 	case "keep":
 		if w.Keepers == nil {
 			w.Keepers = Keepers{}
@@ -57,7 +57,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		return ""
 
-	// plan shows the plan without carrying it out. Limits: max, per, high, paused, hold, bytes.
+	// plan prints the plan without applying it. Limits: max, per, high, paused, hold, bytes.
 	case "plan":
 		return formatResult(Plan(w.View, scanLimits(t, d)))
 
@@ -67,7 +67,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.apply(t, r)
 		return formatResult(r)
 
-	// cool lets all partitions of a topic be such as moved a moment ago, or not with "cool TOPIC off".
+	// cool TOPIC [off] starts or ends the cooldown of a topic's partitions.
 	case "cool":
 		topic := topicID(t, d.CmdArgs[0].Key)
 		for i := range w.Partitions {
@@ -82,7 +82,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.flipAll()
 		return w.summary()
 
-	// settle plans and carries out until nothing is left to do.
+	// settle plans and executes moves until none remain.
 	case "settle":
 		plans := 0
 		var last Result

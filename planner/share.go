@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// boundByRoom sets how many partitions each receiver can hold at most, judged by the smallest
-// partition that may have to go anywhere. Later rounds lower the bound to what really fitted.
+// boundBySpace caps each receiver's share by its free space, optimistically assuming that all incoming partitions are
+// as small as the smallest movable one. tightenBounds corrects this in later rounds.
 func (s *state) boundByRoom() {
 	for _, n := range s.recv {
 		switch {
@@ -25,8 +25,8 @@ func (s *state) boundByRoom() {
 	}
 }
 
-// shares fixes how many partitions each receiver should hold: low, and one more for extra of those
-// with plus. Nodes above their share get excess.
+// computeShares decides how many partitions each receiver should hold and how many each must shed, and lists the
+// receivers that can accept more.
 func (s *state) shares() {
 	for i := range s.nodes {
 		s.low[i], s.excess[i], s.plus[i] = none, 0, false
@@ -100,7 +100,7 @@ func (s *state) divideAmong(byBound []int32, left, weighs int64) {
 			weighs -= s.weight[n]
 			continue
 		}
-		// From here on no bound is reached: what is left is shared out by weight.
+		// None of the remaining nodes reaches its bound, so divide the rest by weight.
 		rest := left
 		for _, n := range byBound[k:] {
 			quota := left * s.weight[n]
@@ -112,9 +112,9 @@ func (s *state) divideAmong(byBound []int32, left, weighs int64) {
 	}
 }
 
-// keepCeil lets as many of the nodes above their share keep a ceil slot as there are: first those that could not shed
-// what is above, then those that hold the most. Among equals a node keeps less often when it holds a related
-// pair, then when it holds more bytes: shedding does more good there.
+// keepCeil gives the spare ceil slots to nodes above their share, because each such slot saves a move. Priority goes to
+// nodes that cannot shed their excess, then to those with the largest excess. Ties go to the node with fewer related
+// pairs and then fewer bytes, since shedding helps it less.
 func (s *state) keepCeil(above []int32) {
 	may := 0
 	for _, n := range above {
@@ -145,11 +145,11 @@ func (s *state) keepCeil(above []int32) {
 	}
 }
 
-// pairsUpTo is the number of partitions up to which related pairs are counted; beyond it that would cost more than
-// all the rest of a plan.
+// pairsUpTo is the cluster size, in partitions, above which related pairs are not counted. Counting them would cost
+// more than the rest of the plan.
 const pairsUpTo = 200_000
 
-// relatedPairs counts by node the partitions that may be picked and sit beside a related one.
+// relatedPairs counts, by node, the movable partitions that share their node with a related partition.
 func (s *state) relatedPairs() []int32 {
 	pairs := make([]int32, len(s.nodes))
 	if len(s.owner)+s.otherPartitions > pairsUpTo {

@@ -9,8 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// TestEachStoreByItself plans clusters with several stores to their end: nothing goes where its store is not kept, and
-// the limits hold over all stores.
+// With several stores, partitions move only to nodes that have their store, and the limits hold across all stores.
 func TestEachStoreByItself(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, anything)

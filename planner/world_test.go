@@ -15,7 +15,7 @@ type fataler interface {
 	Fatalf(format string, args ...any)
 }
 
-// world is a cluster that carries plans out: targets are set, moves flip, disks fill.
+// world is a model cluster that executes plans: it sets targets, flips moves and tracks disk usage.
 type world struct {
 	View
 }
@@ -39,7 +39,7 @@ func (w *world) partition(id cluster.PartitionID) *Partition {
 	return &w.Partitions[i]
 }
 
-// apply sets the targets that r asks for, with the precondition checked.
+// apply checks the precondition of each move in r and sets its target.
 func (w *world) apply(t fataler, r Result) {
 	t.Helper()
 	for _, m := range r.Moves {
@@ -52,8 +52,8 @@ func (w *world) apply(t fataler, r Result) {
 	}
 }
 
-// flip ends the current move of p, if there is one and its nodes live. The source keeps its copy on
-// disk until the reclaim, which happens at once here.
+// flip completes p's current move if it is not stuck and both nodes are alive. The source's copy is reclaimed
+// immediately.
 func (w *world) flip(p *Partition) bool {
 	if p.Target == "" || p.Stuck {
 		return false
@@ -73,7 +73,7 @@ func (w *world) flip(p *Partition) bool {
 	return true
 }
 
-// flipAll ends all moves that can end, and says whether there were any.
+// flipAll completes every move that can complete, and reports whether there was one.
 func (w *world) flipAll() (any bool) {
 	for i := range w.Partitions {
 		any = w.flip(&w.Partitions[i]) || any
@@ -248,8 +248,8 @@ func formatResult(r Result) string {
 	return b.String()
 }
 
-// settle plans and carries out until nothing is left to do, and returns the number of moves per
-// partition order. It fails when that takes more plans than there can be moves.
+// settle plans and executes until no moves remain, and returns the number of moves. It fails the test if planning does
+// not converge.
 func (w *world) settle(t fataler, lim Limits, each func(Result)) (moves int) {
 	t.Helper()
 	for round := 0; ; round++ {
