@@ -15,7 +15,7 @@ type slots struct {
 }
 
 // holdsSlot reports whether the current move of partition i counts against the concurrency limits.
-func (f *facts) holds(i int32) bool {
+func (f *facts) holdsSlot(i int32) bool {
 	t := f.target[i]
 	return t != none && f.marks[i]&stuck == 0 && f.nodes[f.owner[i]].Alive && f.nodes[t].Alive
 }
@@ -56,24 +56,24 @@ func (s *state) classOf(i int32) class {
 }
 
 // admission selects the planned moves that may start now, and tracks the slots and free space that they use.
-type round struct {
+type admission struct {
 	*state
 	Result
-	lim     Limits
-	slots   slots
-	room    []int64
-	reasons []string
+	lim       Limits
+	slots     slots
+	available []int64
+	reasons   []string
 }
 
 // admit returns the part of the plan that the limits allow now. ok is false if a partition no longer fits on its
 // planned destination, in which case the caller must replan.
-func (m *memo) admit(lim Limits) (r Result, ok bool) {
+func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 	r = Result{Blocked: m.blocked, Cooling: m.cooling, Separable: m.separable}
 	if m.planned == 0 && len(m.moving) == 0 {
 		return r, true
 	}
-	a := round{Result: r, state: &m.state, lim: lim, reasons: make([]string, len(m.nodes))}
-	a.count()
+	a := admission{Result: r, state: &m.state, lim: lim, reasons: make([]string, len(m.nodes))}
+	a.countInFlight()
 	if lim.MaxInFlight == 0 && !lim.Paused {
 		a.Moves = make([]Move, 0, m.planned)
 	}
@@ -108,15 +108,15 @@ func (m *memo) admit(lim Limits) (r Result, ok bool) {
 				a.wait(i, heldCompensation)
 				continue
 			}
-			if lim.Paused || !a.fits(i) {
+			if lim.Paused || !a.takeSlots(i) {
 				a.wait(i, "")
 				continue
 			}
-			if size, d := m.size(i), m.dest[i]; a.room[d] != unlimited {
-				if a.room[d] < size {
+			if size, d := m.size(i), m.dest[i]; a.available[d] != unlimited {
+				if a.available[d] < size {
 					return Result{}, false
 				}
-				a.room[d] -= size
+				a.available[d] -= size
 			}
 			a.Moves = append(a.Moves, a.move(i))
 		}
@@ -124,14 +124,14 @@ func (m *memo) admit(lim Limits) (r Result, ok bool) {
 	return a.Result, true
 }
 
-func (a *round) wait(i int32, why string) {
+func (a *admission) wait(i int32, why string) {
 	a.Waiting++
 	a.WaitingBytes += a.bytes[i]
 	a.hold(i, why)
 }
 
 // postpone defers a balancing move until the window opens. A move that has lost its target is cancelled instead.
-func (a *round) postpone(i int32) {
+func (a *admission) postpone(i int32) {
 	if a.unsettled[i] && !a.lim.Paused {
 		a.cancel(i)
 		return
@@ -141,16 +141,16 @@ func (a *round) postpone(i int32) {
 }
 
 // countInFlight reserves the slots and disk space of the moves in flight, and prunes finished moves from moving.
-func (a *round) count() {
+func (a *admission) countInFlight() {
 	n := len(a.nodes)
 	a.slots = slots{src: make([]int32, n), dst: make([]int32, n)}
-	a.room = make([]int64, n)
+	a.available = make([]int64, n)
 	a.slots.all = a.elsewhere.moves
 	for i := range a.nodes {
 		if u := a.elsewhere.nodes[a.nodes[i].ID]; u != nil {
 			a.slots.src[i], a.slots.dst[i] = u.src, u.dst
 		}
-		a.room[i] = a.facts.room(i, a.lim.HighDiskPercent)
+		a.available[i] = a.facts.freeSpace(i, a.lim.HighDiskPercent)
 	}
 	kept := a.moving[:0]
 	for _, i := range a.moving {
@@ -160,10 +160,10 @@ func (a *round) count() {
 			continue
 		}
 		kept = append(kept, i)
-		if more := a.coming(i); a.nodes[t].Alive && a.room[t] != unlimited && more > 0 {
-			a.room[t] = saturatingSub(a.room[t], more)
+		if more := a.remainingBytes(i); a.nodes[t].Alive && a.available[t] != unlimited && more > 0 {
+			a.available[t] = saturatingSub(a.available[t], more)
 		}
-		if a.holds(i) {
+		if a.holdsSlot(i) {
 			a.slots.add(a.owner[i], t, 1)
 		}
 	}
@@ -172,10 +172,10 @@ func (a *round) count() {
 
 // takeSlots reserves slots for the planned move of partition i and reports whether they were free. A retarget reuses
 // the cluster and source slots of the move that it replaces, even if the limits have been lowered since.
-func (a *round) fits(i int32) bool {
+func (a *admission) takeSlots(i int32) bool {
 	sl, from, to := &a.slots, a.owner[i], a.dest[i]
 	all, per := a.lim.MaxInFlight, int32(min(a.lim.MaxPerNode, math.MaxInt32))
-	held := a.holds(i)
+	held := a.holdsSlot(i)
 	if !held {
 		if all > 0 && sl.all >= all || per > 0 && sl.src[from] >= per {
 			return false
@@ -191,21 +191,21 @@ func (a *round) fits(i int32) bool {
 	return true
 }
 
-func (a *round) cancel(i int32) {
-	if a.holds(i) {
+func (a *admission) cancel(i int32) {
+	if a.holdsSlot(i) {
 		a.slots.add(a.owner[i], a.target[i], -1)
 	}
 	a.Moves = append(a.Moves, a.cancellation(i))
 }
 
-func (a *round) cancellation(i int32) Move {
+func (a *admission) cancellation(i int32) Move {
 	return Move{
 		Partition: a.id(i), From: a.name(a.owner[i]), OldTarget: a.name(a.target[i]), Epoch: a.epoch[i],
-		Bytes: a.bytes[i], Reason: "cancel: target " + a.plight(a.target[i]),
+		Bytes: a.bytes[i], Reason: "cancel: target " + a.whyUnsuitable(a.target[i]),
 	}
 }
 
-func (a *round) move(i int32) Move {
+func (a *admission) move(i int32) Move {
 	from, target := a.owner[i], a.target[i]
 	m := Move{
 		Partition: a.id(i), From: a.name(from), To: a.name(a.dest[i]), Retarget: target != none,
@@ -213,7 +213,7 @@ func (a *round) move(i int32) Move {
 	}
 	switch {
 	case m.Retarget:
-		m.Reason = "retarget: " + a.plight(target)
+		m.Reason = "retarget: " + a.whyUnsuitable(target)
 	case a.purposes[i] == leaveSharedNode:
 		m.Reason = "separate: follower and parent share node " + string(m.From)
 	case a.purposes[i] == leaveSharedZone:
@@ -223,15 +223,15 @@ func (a *round) move(i int32) Move {
 	case a.reasons[from] != "":
 		m.Reason = a.reasons[from]
 	case a.kinds[i] == leaving && !a.nodes[from].Draining:
-		m.Reason = "constraint: " + a.plight(from)
+		m.Reason = "constraint: " + a.whyUnsuitable(from)
 	case a.kinds[i] == leaving:
 		m.Reason = "drain " + string(m.From)
 	case a.lim.ByBytes:
 		m.Reason = "rebalance: " + string(m.From) + " has " + formatBytes(cluster.Bytes(a.start.load[from])) +
 			", share is " + formatBytes(a.byteShare(from))
 	default:
-		m.Reason = "rebalance: " + string(m.From) + " has " + strconv.Itoa(int(a.start.cnt[from])) +
-			", share is " + strconv.Itoa(int(a.share[from]))
+		m.Reason = "rebalance: " + string(m.From) + " has " + strconv.Itoa(int(a.start.count[from])) +
+			", share is " + strconv.Itoa(int(a.keep[from]))
 	}
 	if !m.Retarget && a.purposes[i] == 0 {
 		a.reasons[from] = m.Reason
@@ -240,7 +240,7 @@ func (a *round) move(i int32) Move {
 }
 
 // whyUnsuitable explains why a partition should not be on node n.
-func (s *state) plight(n int32) string {
+func (s *state) whyUnsuitable(n int32) string {
 	name := string(s.nodes[n].ID)
 	switch {
 	case int(n) >= s.members:

@@ -22,7 +22,7 @@ const (
 )
 
 // findBlocked lists the partitions that should move but cannot.
-func (s *state) hindered() []Blocked {
+func (s *state) findBlocked() []Blocked {
 	if s.leaving == 0 && s.surplus == 0 && !s.stranded {
 		return nil
 	}
@@ -68,16 +68,16 @@ func (s *state) ownerDeadBlocks(i int32) bool {
 // whyUnplaced explains why partition i fits on none of the receivers for which takes returns true.
 func (s *state) whyUnplaced(i int32, takes func(n int32) bool) (Cause, string) {
 	best := none
-	for _, n := range s.recv {
-		if takes(n) && (best == none || s.room[n] > s.room[best]) {
+	for _, n := range s.receivers {
+		if takes(n) && (best == none || s.free[n] > s.free[best]) {
 			best = n
 		}
 	}
 	switch {
 	case best != none:
 		return CauseNoSpace, fmt.Sprintf("%s: needs %s, %s has %s", BlockedNoSpace, formatBytes(s.bytes[i]),
-			s.nodes[best].ID, formatBytes(Bytes(max(s.room[best], 0))))
-	case len(s.recv) > 0 || s.pool.require == "":
+			s.nodes[best].ID, formatBytes(Bytes(max(s.free[best], 0))))
+	case len(s.receivers) > 0 || s.pool.require == "":
 		return CauseNoReceivers, BlockedNoReceivers
 	case s.pool.store != "":
 		return CauseNoEligibleNode, "no available node has a compatible store and satisfies " + string(s.pool.require)
@@ -87,7 +87,7 @@ func (s *state) whyUnplaced(i int32, takes func(n int32) bool) (Cause, string) {
 
 func (s *state) whyRestrained(i int32) (Cause, string) {
 	if s.marks[i]&pinned != 0 {
-		return CausePinned, s.plight(s.owner[i]) + ", but the partition is pinned"
+		return CausePinned, s.whyUnsuitable(s.owner[i]) + ", but the partition is pinned"
 	}
-	return CauseBalanceOff, s.plight(s.owner[i]) + ", but balancing is off for the topic"
+	return CauseBalanceOff, s.whyUnsuitable(s.owner[i]) + ", but balancing is off for the topic"
 }

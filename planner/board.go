@@ -19,7 +19,7 @@ import (
 // A Board is not safe for concurrent use. The caller owns the values that it returns.
 type Board struct {
 	facts
-	memo memo
+	cache cachedPlan
 	// staleNodes tells Stores to recompute which nodes the board needs.
 	staleNodes bool
 }
@@ -60,11 +60,11 @@ func (b *Board) View() View {
 
 // Plan decides what should move. See the function [Plan].
 func (b *Board) Plan(lim Limits) Result {
-	if r, ok := b.recall(lim); ok && !b.memo.maySeparateMore(r) {
+	if r, ok := b.admitCached(lim); ok && !b.cache.maySeparateMore(r) {
 		return r
 	}
-	b.remake(lim)
-	r, _ := b.recall(lim) // cannot fail for a fresh plan
+	b.replan(lim)
+	r, _ := b.admitCached(lim) // cannot fail for a fresh plan
 	return r
 }
 
@@ -73,7 +73,7 @@ func (b *Board) SetNodes(nodes []Node) {
 	nodes = sortedBy(nodes, func(a, b Node) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	if !slices.EqualFunc(nodes, b.nodes[:b.members], func(a, b Node) bool { return a.ID == b.ID }) {
 		b.renumber(nodes)
-		b.forget()
+		b.invalidate()
 		return
 	}
 	for i := range nodes {
@@ -90,8 +90,8 @@ func (b *Board) setNode(i int, n Node) {
 	}
 	disk := *old
 	disk.DiskTotal, disk.DiskFree = n.DiskTotal, n.DiskFree
-	if disk != n || b.memo.tight {
-		b.forget()
+	if disk != n || b.cache.spaceLimited {
+		b.invalidate()
 	}
 	*old = n
 }
@@ -118,11 +118,11 @@ func (b *Board) set(p *Partition) {
 	marks := stuck.when(p.Stuck) | cooling.when(p.Cooling) |
 		pinned.when(p.Pinned) | balanceOff.when(p.BalanceOff) | held.when(p.Held)
 	if (marks^b.marks[i])&immobile != 0 {
-		b.forget()
+		b.invalidate()
 	}
-	if b.memo.valid {
-		b.follow(i, owner, target, p.Cooling)
-		b.weighAnew(i, p.Bytes)
+	if b.cache.valid {
+		b.trackAssignment(i, owner, target, p.Cooling)
+		b.trackSize(i, p.Bytes)
 	}
 	if target != none && b.marks[i]&listed == 0 {
 		b.marks[i] |= listed
@@ -159,7 +159,7 @@ func (b *Board) DropTopic(id cluster.TopicID) {
 		b.topics[j].begin -= int32(to - from)
 		b.topics[j].end -= int32(to - from)
 	}
-	b.recount()
+	b.reindexMoves()
 }
 
 // locate returns the index of partition p, adding it if necessary.
@@ -175,7 +175,7 @@ func (b *Board) locate(p *Partition) int32 {
 	t := &b.topics[k]
 	if t.parentID != p.Parent || t.follows != p.Follows || !known {
 		t.parentID, t.follows, b.linked = p.Parent, p.Follows, false
-		b.forget()
+		b.invalidate()
 	}
 	i, ok := b.search(t, p.ID.Index)
 	if ok {
@@ -190,8 +190,8 @@ func (b *Board) locate(p *Partition) int32 {
 		b.topics[j].begin++
 		b.topics[j].end++
 	}
-	if b.forget(); !last {
-		b.recount()
+	if b.invalidate(); !last {
+		b.reindexMoves()
 	}
 	return i
 }
@@ -210,7 +210,7 @@ func (b *Board) grow(n int) {
 }
 
 // reindexMoves rebuilds the list of moving partitions after indices have shifted.
-func (b *Board) recount() {
+func (b *Board) reindexMoves() {
 	b.moving = b.moving[:0]
 	for i, t := range b.target {
 		b.marks[i] &^= listed
@@ -220,7 +220,7 @@ func (b *Board) recount() {
 		}
 	}
 	b.linked = false
-	b.forget()
+	b.invalidate()
 }
 
 // intern returns the index of a node. An unknown node is appended after the members and treated as dead.
@@ -231,7 +231,7 @@ func (b *Board) intern(id cluster.NodeID) int32 {
 	i := int32(len(b.nodes))
 	b.nodes = append(b.nodes, Node{ID: id})
 	b.byID[id] = i
-	b.forget()
+	b.invalidate()
 	return i
 }
 

@@ -14,7 +14,7 @@ import (
 
 // After any sequence of changes, an incrementally updated Board plans the same number of moves of each kind as a fresh
 // plan of the same view.
-func TestBoardPlansLikeItsView(t *testing.T) {
+func TestBoardMatchesFreshPlan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{inFlight: true, draining: true, dead: true, settling: true, weights: true})
 		b := NewBoard(w.View)
@@ -30,7 +30,7 @@ func TestBoardPlansLikeItsView(t *testing.T) {
 				t.Fatalf("the board plans %s, its view %s:\n%s%s%s",
 					g, n, w.show(), formatResult(got), formatResult(want))
 			}
-			carryOut(t, w, b, lim, got)
+			execute(t, w, b, lim, got)
 		}
 		lim.HoldRebalancing = false
 		for range 4 * (len(w.Partitions) + 2) {
@@ -39,7 +39,7 @@ func TestBoardPlansLikeItsView(t *testing.T) {
 				w.flip(&w.Partitions[i])
 				b.Set(w.Partitions[i])
 			}
-			carryOut(t, w, b, lim, b.Plan(lim))
+			execute(t, w, b, lim, b.Plan(lim))
 		}
 		assertNothingToDo(t, w, lim)
 	})
@@ -53,7 +53,7 @@ func TestBoardKeepsEveryRule(t *testing.T) {
 		lim := drawLimits(t)
 		for range rapid.IntRange(1, 25).Draw(t, "steps") {
 			disturb(t, w, b, true)
-			carryOut(t, w, b, lim, b.Plan(lim))
+			execute(t, w, b, lim, b.Plan(lim))
 		}
 	})
 }
@@ -71,7 +71,7 @@ func tally(r Result) string {
 }
 
 // execute checks a plan and sets its targets in both the world and the board.
-func carryOut(t *rapid.T, w *world, b *Board, lim Limits, r Result) {
+func execute(t *rapid.T, w *world, b *Board, lim Limits, r Result) {
 	checkAllowed(t, w, lim, r)
 	was := w.clone()
 	w.apply(t, r)

@@ -95,7 +95,7 @@ func TestBytesPlanImproves(t *testing.T) {
 }
 
 // Once all moves have ended, the nodes are near their shares or no worthwhile move remains.
-func TestBytesEndEvenOrAsEvenAsCanBe(t *testing.T) {
+func TestBytesConvergeToLocalOptimum(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawLargeWorld(t, options{draining: true, weights: true, inFlight: true})
 		lim := drawLimits(t)
@@ -114,20 +114,20 @@ func TestBytesEndEvenOrAsEvenAsCanBe(t *testing.T) {
 		list := sorted(fills)
 		emptiest := list[len(list)-1]
 		for id, from := range fills {
-			much := from.held - held/weight*from.weight
-			if much <= 0 || !far(from) && !far(emptiest) {
+			excess := from.held - held/weight*from.weight
+			if excess <= 0 || !far(from) && !far(emptiest) {
 				continue
 			}
 			sum := int64(0)
 			for _, p := range w.Partitions {
-				heft := int64(p.Bytes>>10) + 1<<10
+				mass := int64(p.Bytes>>10) + 1<<10
 				if p.Owner == id && p.Target == "" && slices.ContainsFunc(list, func(to fill) bool {
-					return to.held <= held/weight*to.weight && fill{to.held + heft + 2, to.weight}.compare(from) < 0
+					return to.held <= held/weight*to.weight && fill{to.held + mass + 2, to.weight}.compare(from) < 0
 				}) {
-					sum += heft
+					sum += mass
 				}
 			}
-			if sum > 0 && sum >= much/worthShare {
+			if sum > 0 && sum >= excess/worthShare {
 				t.Fatalf("%s could give %d KiB to others: %v\n%s", id, sum, fills, w.show())
 			}
 		}
@@ -135,7 +135,7 @@ func TestBytesEndEvenOrAsEvenAsCanBe(t *testing.T) {
 }
 
 // A Board replans after partition sizes have changed substantially.
-func TestBytesBoardKeepsUp(t *testing.T) {
+func TestBoardReplansAfterGrowth(t *testing.T) {
 	lim := Limits{ByBytes: true}
 	w := &world{View{Nodes: []Node{{ID: "a", Alive: true}, {ID: "b", Alive: true}}}}
 	for i := range uint32(8) {

@@ -31,7 +31,7 @@ func TestC30FlapsMoveNothing(t *testing.T) {
 }
 
 // If a new node flaps while moves to it are in flight, no partition returns to a node that it has left.
-func TestC30FlapsWithMovesUnderWay(t *testing.T) {
+func TestC30FlapsWithMovesInFlight(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{})
 		left := make(map[cluster.PartitionID]map[cluster.NodeID]bool)
@@ -117,7 +117,7 @@ func TestC39NoReceivers(t *testing.T) {
 }
 
 // Stuck moves do not block other moves, even with a limit of one move at a time.
-func TestC41StuckHoldsNothingUp(t *testing.T) {
+func TestC41StuckMovesBlockNoOthers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{inFlight: true, draining: true})
 		for i := range w.Partitions {
@@ -151,7 +151,7 @@ func TestC42NeverAboveTheHighMark(t *testing.T) {
 	})
 }
 
-func TestRoomDoesNotOverflow(t *testing.T) {
+func TestFreeSpaceDoesNotOverflow(t *testing.T) {
 	huge := cluster.Bytes(1<<64 - 1)
 	v := View{
 		Nodes: []Node{

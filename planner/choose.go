@@ -18,8 +18,8 @@ const (
 )
 
 // loadRelated records the partitions related to partition i of topic t, for use by proximity.
-func (s *state) relate(t, i int32) {
-	s.rel = s.rel[:0]
+func (s *state) loadRelated(t, i int32) {
+	s.related = s.related[:0]
 	tp := &s.topics[t]
 	if !tp.related {
 		return
@@ -27,20 +27,20 @@ func (s *state) relate(t, i int32) {
 	index := s.index[i]
 	if tp.parent != none {
 		if j := s.at(tp.parent, index); j != none {
-			s.rel = append(s.rel, j)
+			s.related = append(s.related, j)
 		}
 	}
 	for _, c := range s.children[tp.kids[0]:tp.kids[1]] {
 		if j := s.at(c, index); j != none {
-			s.rel = append(s.rel, j)
+			s.related = append(s.related, j)
 		}
 	}
 }
 
 // proximity returns the worst proximity of node n to the partitions recorded by loadRelated.
-func (s *state) beside(n int32) int32 {
+func (s *state) proximity(n int32) int32 {
 	near := apart
-	for _, j := range s.rel {
+	for _, j := range s.related {
 		if s.pos[j] == n {
 			return together
 		}
@@ -62,48 +62,48 @@ func (s *state) enter(t *topic) {
 	most := t.most
 	for _, n := range s.pos[t.begin:t.end] {
 		if n != none {
-			s.tcnt[n]++
-			most = max(most, s.tcnt[n])
-			s.zcnt[s.zone[n]]++
+			s.byNode[n]++
+			most = max(most, s.byNode[n])
+			s.byZone[s.zone[n]]++
 		}
 	}
 	t.most = most
 }
 
 func (s *state) leave(t *topic) {
-	if int(t.end-t.begin) >= len(s.tcnt)+len(s.zcnt) {
-		clear(s.tcnt)
-		clear(s.zcnt)
+	if int(t.end-t.begin) >= len(s.byNode)+len(s.byZone) {
+		clear(s.byNode)
+		clear(s.byZone)
 		return
 	}
 	for _, n := range s.pos[t.begin:t.end] {
 		if n != none {
-			s.tcnt[n] = 0
-			s.zcnt[s.zone[n]] = 0
+			s.byNode[n] = 0
+			s.byZone[s.zone[n]] = 0
 		}
 	}
 }
 
 // criteria restricts the destinations that choose may return.
-type wish struct {
+type criteria struct {
 	size int64
 	// below requires that the node hold fewer partitions of the topic than this quota.
-	below part
+	below topicQuota
 	// near is the worst acceptable proximity to related partitions.
 	near int32
 }
 
 // outcome is the result of choosing a destination.
-type found uint8
+type outcome uint8
 
 const (
-	chosen  found = iota
-	crowded       // no open receiver is below the topic quota
-	unfit         // those below it lack space or are too close to a related partition
+	chosen  outcome = iota
+	crowded         // no open receiver is below the topic quota
+	unfit           // those below it lack space or are too close to a related partition
 )
 
 // choose returns the best open receiver that meets the criteria. The caller must have called loadRelated.
-func (s *state) choose(w wish) (int32, found) {
+func (s *state) choose(w criteria) (int32, outcome) {
 	n := len(s.open)
 	if n <= exactScan {
 		return s.scan(w, 0, n)
@@ -114,17 +114,17 @@ func (s *state) choose(w wish) (int32, found) {
 	from := s.cursor
 	s.cursor += probeScan
 	best, res := s.scan(w, from, min(from+probeScan, n))
-	if res == chosen || w.below.bounded() || w.size >= s.noRoom {
+	if res == chosen || w.below.bounded() || w.size >= s.tooLarge {
 		return best, res
 	}
 	if best, res = s.scan(w, 0, len(s.open)); res == unfit && w.near == together {
-		s.noRoom = w.size
+		s.tooLarge = w.size
 	}
 	return best, res
 }
 
 // scan examines open[from:to]. It removes receivers that have reached their share from the open list.
-func (s *state) scan(w wish, from, to int) (int32, found) {
+func (s *state) scan(w criteria, from, to int) (int32, outcome) {
 	best, bestNear, res := none, together, crowded
 	for k := from; k < to && k < len(s.open); {
 		n := s.open[k]
@@ -141,13 +141,13 @@ func (s *state) scan(w wish, from, to int) (int32, found) {
 		if res == crowded {
 			res = unfit
 		}
-		if s.room[n] < w.size {
-			s.tight = true
+		if s.free[n] < w.size {
+			s.spaceLimited = true
 			continue
 		}
 		near := apart
-		if len(s.rel)+len(s.parents) > 0 {
-			if near = s.beside(n); near > w.near {
+		if len(s.related)+len(s.parents) > 0 {
+			if near = s.proximity(n); near > w.near {
 				continue
 			}
 		}
@@ -160,16 +160,16 @@ func (s *state) scan(w wish, from, to int) (int32, found) {
 
 // topicQuota limits a node to its weighted fraction of a topic's count partitions, rounded down or up. The zero value
 // means no limit.
-type part struct {
+type topicQuota struct {
 	count int64
 	round int64 // the total weight to round down, 1 to round up, 0 for no limit
 }
 
-func (p part) bounded() bool { return p.round != 0 }
+func (p topicQuota) bounded() bool { return p.round != 0 }
 
 // isBelow reports whether node n has fewer partitions of the topic than p allows.
-func (s *state) isBelow(n int32, p part) bool {
-	return p.round == 0 || int64(s.tcnt[n])*s.weighs+p.round <= p.count*s.weight[n]
+func (s *state) isBelow(n int32, p topicQuota) bool {
+	return p.round == 0 || int64(s.byNode[n])*s.totalWeight+p.round <= p.count*s.weight[n]
 }
 
 // prefer reports whether a is a better destination than b, given equal proximity. It compares the topic's spread over
@@ -177,10 +177,10 @@ func (s *state) isBelow(n int32, p part) bool {
 // weight.
 func (s *state) prefer(a, b int32) bool {
 	wa, wb := s.weight[a], s.weight[b]
-	if x, y := int64(s.tcnt[a])*wb, int64(s.tcnt[b])*wa; x != y {
+	if x, y := int64(s.byNode[a])*wb, int64(s.byNode[b])*wa; x != y {
 		return x < y
 	}
-	if x, y := s.zcnt[s.zone[a]], s.zcnt[s.zone[b]]; x != y {
+	if x, y := s.byZone[s.zone[a]], s.byZone[s.zone[b]]; x != y {
 		return x < y
 	}
 	if x, y := s.load[a], s.load[b]; wa == wb && x != y {
@@ -201,29 +201,29 @@ func (s *state) prefer(a, b int32) bool {
 func (s *state) place(i, n int32) {
 	size := s.size(i)
 	if old := s.pos[i]; old != none {
-		s.cnt[old]--
+		s.count[old]--
 		s.load[old] -= size
-		s.tcnt[old]--
-		s.zcnt[s.zone[old]]--
+		s.byNode[old]--
+		s.byZone[s.zone[old]]--
 		if s.excess[old] > 0 {
 			s.excess[old]--
 			s.surplus--
 		}
 		if s.unsettled[i] {
-			s.unsettles--
+			s.unsettledHomes--
 		}
 	} else {
 		s.leaving--
 	}
-	if s.plus[n] && s.cnt[n] == s.low[n] && s.extra > 0 {
-		s.extra--
+	if s.mayRoundUp[n] && s.count[n] == s.low[n] && s.ceilSlots > 0 {
+		s.ceilSlots--
 	}
 	s.pos[i], s.dest[i] = n, n
-	s.cnt[n]++
-	s.tcnt[n]++
-	s.zcnt[s.zone[n]]++
+	s.count[n]++
+	s.byNode[n]++
+	s.byZone[s.zone[n]]++
 	s.load[n] = saturatingAdd(s.load[n], size)
-	if s.room[n] != unlimited {
-		s.room[n] = saturatingSub(s.room[n], size)
+	if s.free[n] != unlimited {
+		s.free[n] = saturatingSub(s.free[n], size)
 	}
 }

@@ -51,8 +51,8 @@ func Drain(v View, lim Limits, ids []cluster.NodeID) (DrainPlan, error) {
 		if !ok {
 			continue
 		}
-		if d.Unlimited = s.room[n] == unlimited; !d.Unlimited {
-			d.Room = cluster.Bytes(max(s.room[n], 0))
+		if d.Unlimited = s.free[n] == unlimited; !d.Unlimited {
+			d.Room = cluster.Bytes(max(s.free[n], 0))
 		}
 		out.Destinations = append(out.Destinations, d)
 	}

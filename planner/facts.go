@@ -197,8 +197,8 @@ func (f *facts) link() {
 }
 
 // freeSpace returns how many bytes node i can receive. It subtracts incoming moves of other pools, but not of this one.
-func (f *facts) room(i, percent int) int64 {
-	room := roomOf(&f.nodes[i], percent)
+func (f *facts) freeSpace(i, percent int) int64 {
+	room := freeSpaceOf(&f.nodes[i], percent)
 	if u := f.elsewhere.nodes[f.nodes[i].ID]; u != nil && u.incoming > 0 && room != unlimited {
 		return saturatingSub(room, u.incoming)
 	}
@@ -212,7 +212,7 @@ func (f *facts) budgetShare(budget int) int {
 }
 
 // freeSpaceOf returns how many bytes can be added to nd before its disk usage exceeds percent. It may be negative.
-func roomOf(nd *Node, percent int) int64 {
+func freeSpaceOf(nd *Node, percent int) int64 {
 	if nd.DiskTotal == 0 {
 		return unlimited
 	}

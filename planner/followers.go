@@ -31,12 +31,12 @@ type remoteTopic struct {
 // linkPools connects followers with parents in other pools. Linked pools are replanned together, because each plan
 // depends on the others.
 func (s *Stores) linkPools() {
-	invalid := slices.ContainsFunc(s.boards, func(b *Board) bool { return len(b.remote) > 0 && !b.memo.valid })
+	invalid := slices.ContainsFunc(s.boards, func(b *Board) bool { return len(b.remote) > 0 && !b.cache.valid })
 	if !s.linked {
 		s.linked, invalid = true, true
 		for _, b := range s.boards {
 			if len(b.remote) > 0 {
-				b.forget()
+				b.invalidate()
 			}
 			b.link()
 			b.remote = map[cluster.TopicID][]remoteTopic{}
@@ -47,7 +47,7 @@ func (s *Stores) linkPools() {
 	}
 	for _, b := range s.boards {
 		if invalid && len(b.remote) > 0 {
-			b.forget()
+			b.invalidate()
 		}
 	}
 }
@@ -111,8 +111,8 @@ func (s *state) appendRemotePeer(peers []peer, r remoteTopic, index uint32) []pe
 	}
 	n := b.owner[j]
 	switch {
-	case b.memo.valid:
-		n = b.memo.finalNode(j)
+	case b.cache.valid:
+		n = b.cache.finalNode(j)
 	case b.target[j] != none:
 		n = b.target[j]
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // isIdle is sound: if a stage skips a topic, the topic has no eligible source or no eligible destination.
-func TestIdleTopicsHaveNothing(t *testing.T) {
+func TestSkippedTopicsHaveNoCandidates(t *testing.T) {
 	passed := 0
 	check := func(t *rapid.T) {
 		w := drawWorld(t, options{inFlight: true, draining: true, dead: true, weights: true})
@@ -18,11 +18,11 @@ func TestIdleTopicsHaveNothing(t *testing.T) {
 			disturb(t, w, b, false)
 		}
 		s := newState(&b.facts, lim)
-		if len(s.recv) == 0 {
+		if len(s.receivers) == 0 {
 			return
 		}
-		s.boundByRoom()
-		s.shares()
+		s.boundBySpace()
+		s.computeShares()
 		for _, st := range leavingStages {
 			s.sweepLeaving(st)
 		}
@@ -31,10 +31,10 @@ func TestIdleTopicsHaveNothing(t *testing.T) {
 				if topic := &s.topics[ti]; s.isIdle(topic, st) {
 					passed++
 					s.enter(topic)
-					takes := slices.ContainsFunc(s.recv, func(n int32) bool {
+					takes := slices.ContainsFunc(s.receivers, func(n int32) bool {
 						return s.excess[n] > 0 && s.isAbove(n, topic, st.from)
 					})
-					gives := slices.ContainsFunc(s.recv, func(n int32) bool {
+					gives := slices.ContainsFunc(s.receivers, func(n int32) bool {
 						return s.isBelow(n, s.ceiling(topic, st.to))
 					})
 					s.leave(topic)

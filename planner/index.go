@@ -32,22 +32,22 @@ type state struct {
 	lim Limits
 
 	// By node.
-	isRecv  []bool
-	kindAt  []kind // of a partition that is here and in no move
-	zone    []int32
-	weight  []int64
-	cnt     []int32 // movable partitions counted here, planned moves included
-	homes   []int32 // partitions here that may be picked, before planning
-	room    []int64 // bytes that may still come; may be negative
-	load    []int64 // bytes counted here, planned moves included
-	low     []int32 // share without a ceil slot; none for a node that sheds or is no receiver
-	plus    []bool  // the share may have a ceil slot beyond low
-	capac   []int32 // upper bound of the share, by room
-	excess  []int32 // partitions still to shed
-	share   []int32 // share of a node that sheds, for the reason
-	floor   []int32 // share without a ceil slot, also for a node that sheds
-	anchors []int32 // partitions counted here that balancing can never move
-	start   counts  // cnt, room and load before planning
+	isReceiver []bool
+	kindAt     []kind // of a partition that is here and in no move
+	zone       []int32
+	weight     []int64
+	count      []int32 // movable partitions counted here, planned moves included
+	homes      []int32 // partitions here that may be picked, before planning
+	free       []int64 // bytes that may still come; may be negative
+	load       []int64 // bytes counted here, planned moves included
+	low        []int32 // share without a ceil slot; none for a node that sheds or is no receiver
+	mayRoundUp []bool  // the share may have a ceil slot beyond low
+	limit      []int32 // upper bound of the share, by room
+	excess     []int32 // partitions still to shed
+	keep       []int32 // share of a node that sheds, for the reason
+	floor      []int32 // share without a ceil slot, also for a node that sheds
+	anchors    []int32 // partitions counted here that balancing can never move
+	start      counts  // cnt, room and load before planning
 
 	// By partition.
 	kinds []kind
@@ -58,36 +58,36 @@ type state struct {
 	smallest  int64 // size of the smallest partition that must go, or may be picked now or when it has cooled down
 	// stranded says that a partition may be where it can't stay and can't leave.
 	stranded bool
-	// tight says that room kept something from a place.
-	tight bool
+	// spaceLimited says that room kept something from a place.
+	spaceLimited bool
 
-	recv   []int32 // receivers
-	weighs int64   // weight of all receivers
+	receivers   []int32 // receivers
+	totalWeight int64   // weight of all receivers
 	// Of one receiver, at least and at most.
-	lightest, heaviest int64
+	minWeight, maxWeight int64
 
-	total     int // movable partitions
-	extra     int // ceil slots not taken yet
-	leaving   int // leaving partitions not placed yet
-	surplus   int // partitions still to shed from nodes above their share
-	unsettles int // unsettled home partitions
-	paired    int // partitions that were found beside a related one; the first sweep for them looks at all
+	total          int // movable partitions
+	ceilSlots      int // ceil slots not taken yet
+	leaving        int // leaving partitions not placed yet
+	surplus        int // partitions still to shed from nodes above their share
+	unsettledHomes int // unsettled home partitions
+	paired         int // partitions that were found beside a related one; the first sweep for them looks at all
 
 	// Of the topic being worked on: its partitions by node and by zone.
-	tcnt []int32
-	zcnt []int32
+	byNode []int32
+	byZone []int32
 
 	open   []int32 // receivers that may accept, loosely: accepts decides
 	cursor int
-	// noRoom is the smallest size that no open receiver has room for.
-	noRoom int64
-	rel    []int32 // scratch: related partitions of the one being placed
-	budget int     // steps left for repair
+	// tooLarge is the smallest size that no open receiver has room for.
+	tooLarge int64
+	related  []int32 // scratch: related partitions of the one being placed
+	budget   int     // steps left for repair
 
 	// When bytes are balanced: what all receivers weigh in KiB, leaving partitions included, and whether some is still
 	// far from its share.
-	fair   int64
-	uneven bool
+	totalMass int64
+	uneven    bool
 
 	zoneNames []string // sorted; indexed by zone
 	multiZone bool     // the receivers span more than one zone
@@ -105,9 +105,9 @@ type state struct {
 }
 
 type counts struct {
-	cnt  []int32
-	room []int64
-	load []int64
+	count []int32
+	free  []int64
+	load  []int64
 }
 
 func newState(f *facts, lim Limits) *state {
@@ -119,15 +119,15 @@ func newState(f *facts, lim Limits) *state {
 // reset starts a new plan for f, reusing the arrays of the previous plan.
 func (s *state) reset(f *facts, lim Limits) {
 	f.link()
-	s.facts, s.lim, s.noRoom, s.cursor, s.tight = f, lim, unlimited, 0, false
+	s.facts, s.lim, s.tooLarge, s.cursor, s.spaceLimited = f, lim, unlimited, 0, false
 	s.purposes, s.separable, s.unseparated = nil, nil, false
 	s.indexNodes()
 	s.indexPartitions()
-	s.start = counts{slices.Clone(s.cnt), slices.Clone(s.room), slices.Clone(s.load)}
+	s.start = counts{slices.Clone(s.count), slices.Clone(s.free), slices.Clone(s.load)}
 }
 
 // resized returns a slice of length n with arbitrary contents, reusing old if it is large enough.
-func room[T any](old []T, n int) []T {
+func resized[T any](old []T, n int) []T {
 	if cap(old) < n {
 		return make([]T, n, n+n/8)
 	}
@@ -135,20 +135,20 @@ func room[T any](old []T, n int) []T {
 }
 
 // zeroed is like resized, but clears the slice.
-func sized[T any](old []T, n int) []T {
-	old = room(old, n)
+func zeroed[T any](old []T, n int) []T {
+	old = resized(old, n)
 	clear(old)
 	return old
 }
 
 func (s *state) indexNodes() {
 	n := len(s.nodes)
-	s.isRecv, s.kindAt, s.plus = sized(s.isRecv, n), sized(s.kindAt, n), sized(s.plus, n)
-	s.zone, s.weight = sized(s.zone, n), sized(s.weight, n)
-	s.cnt, s.homes, s.low, s.capac = sized(s.cnt, n), sized(s.homes, n), sized(s.low, n), sized(s.capac, n)
-	s.excess, s.share, s.tcnt = sized(s.excess, n), sized(s.share, n), sized(s.tcnt, n)
-	s.room, s.load = sized(s.room, n), sized(s.load, n)
-	s.floor, s.anchors = sized(s.floor, n), sized(s.anchors, n)
+	s.isReceiver, s.kindAt, s.mayRoundUp = zeroed(s.isReceiver, n), zeroed(s.kindAt, n), zeroed(s.mayRoundUp, n)
+	s.zone, s.weight = zeroed(s.zone, n), zeroed(s.weight, n)
+	s.count, s.homes, s.low, s.limit = zeroed(s.count, n), zeroed(s.homes, n), zeroed(s.low, n), zeroed(s.limit, n)
+	s.excess, s.keep, s.byNode = zeroed(s.excess, n), zeroed(s.keep, n), zeroed(s.byNode, n)
+	s.free, s.load = zeroed(s.free, n), zeroed(s.load, n)
+	s.floor, s.anchors = zeroed(s.floor, n), zeroed(s.anchors, n)
 	zones := make([]string, 0, n)
 	settled := false
 	for i := range s.nodes {
@@ -156,14 +156,14 @@ func (s *state) indexNodes() {
 		zones = append(zones, nd.Zone)
 		settled = settled || nd.Alive && !nd.Draining && !nd.Maintenance && !nd.Unreachable &&
 			!nd.Lacking && !nd.Excluded && !nd.Settling && !nd.Silent
-		s.room[i] = s.facts.room(i, s.lim.HighDiskPercent)
+		s.free[i] = s.facts.freeSpace(i, s.lim.HighDiskPercent)
 		s.weight[i] = int64(min(max(nd.Weight, 1), MaxWeight))
 	}
 	slices.Sort(zones)
 	zones = slices.Compact(zones)
 	s.zoneNames, s.multiZone = zones, false
-	s.zcnt = sized(s.zcnt, len(zones))
-	s.recv, s.weighs, s.lightest, s.heaviest = s.recv[:0], 0, MaxWeight, 1
+	s.byZone = zeroed(s.byZone, len(zones))
+	s.receivers, s.totalWeight, s.minWeight, s.maxWeight = s.receivers[:0], 0, MaxWeight, 1
 	for i := range s.nodes {
 		nd := &s.nodes[i]
 		z, _ := slices.BinarySearch(zones, nd.Zone)
@@ -176,11 +176,11 @@ func (s *state) indexNodes() {
 		case nd.Excluded:
 			s.kindAt[i] = leaving
 		case !nd.Settling && !nd.Silent || !settled:
-			s.kindAt[i], s.isRecv[i] = home, true
-			s.recv = append(s.recv, int32(i))
-			s.multiZone = s.multiZone || s.zone[i] != s.zone[s.recv[0]]
-			s.weighs += s.weight[i]
-			s.lightest, s.heaviest = min(s.lightest, s.weight[i]), max(s.heaviest, s.weight[i])
+			s.kindAt[i], s.isReceiver[i] = home, true
+			s.receivers = append(s.receivers, int32(i))
+			s.multiZone = s.multiZone || s.zone[i] != s.zone[s.receivers[0]]
+			s.totalWeight += s.weight[i]
+			s.minWeight, s.maxWeight = min(s.minWeight, s.weight[i]), max(s.maxWeight, s.weight[i])
 		}
 	}
 }
@@ -188,9 +188,9 @@ func (s *state) indexNodes() {
 // indexPartitions classifies and counts all partitions. It uses a single pass because there may be millions.
 func (s *state) indexPartitions() {
 	n := len(s.owner)
-	s.pos, s.dest, s.kinds = room(s.pos, n), room(s.dest, n), room(s.kinds, n) // every element is set below
-	s.unsettled = sized(s.unsettled, n)
-	s.total, s.leaving, s.unsettles, s.smallest, s.stranded = 0, 0, 0, unlimited, s.strandedNodes()
+	s.pos, s.dest, s.kinds = resized(s.pos, n), resized(s.dest, n), resized(s.kinds, n) // every element is set below
+	s.unsettled = zeroed(s.unsettled, n)
+	s.total, s.leaving, s.unsettledHomes, s.smallest, s.stranded = 0, 0, 0, unlimited, s.hasStrandedNodes()
 	for ti := range s.topics {
 		t := &s.topics[ti]
 		t.counted, t.leaving = 0, 0
@@ -199,7 +199,7 @@ func (s *state) indexPartitions() {
 			k := s.kindAt[at]
 			s.dest[i] = none
 			if s.target[i] != none {
-				k, at = s.inMove(i, k)
+				k, at = s.classifyMoving(i, k)
 			}
 			if s.marks[i]&immobile != 0 {
 				k = s.restrict(i, k, at)
@@ -218,13 +218,13 @@ func (s *state) indexPartitions() {
 					case s.marks[i]&cooling != 0:
 						k = resting
 					case s.unsettled[i]:
-						s.unsettles++
+						s.unsettledHomes++
 						fallthrough
 					default:
 						s.homes[at]++
 					}
 				}
-				s.cnt[at]++
+				s.count[at]++
 				s.load[at] = saturatingAdd(s.load[at], s.size(i))
 				t.counted++
 			}
@@ -255,7 +255,7 @@ func (s *state) restrict(i int32, k kind, n int32) kind {
 
 // hasStrandedNodes reports whether a dead node is draining or is no longer a member. Its partitions should leave but
 // cannot.
-func (s *state) strandedNodes() bool {
+func (s *state) hasStrandedNodes() bool {
 	for i := range s.nodes {
 		if nd := &s.nodes[i]; !nd.Alive && (nd.Draining || i >= s.members) {
 			return true
@@ -266,20 +266,20 @@ func (s *state) strandedNodes() bool {
 
 // classifyMoving returns the kind of moving partition i and the node at which it counts, and reserves space on its
 // target. k is the kind that the partition would have on its owner.
-func (s *state) inMove(i int32, k kind) (kind, int32) {
+func (s *state) classifyMoving(i int32, k kind) (kind, int32) {
 	o, target := s.owner[i], s.target[i]
 	ownerAlive := s.nodes[o].Alive
 	if !ownerAlive {
 		s.stranded = true
 	}
 	if s.nodes[target].Alive {
-		if more := s.coming(i); s.room[target] != unlimited && more > 0 {
-			s.room[target] = saturatingSub(s.room[target], more)
+		if more := s.remainingBytes(i); s.free[target] != unlimited && more > 0 {
+			s.free[target] = saturatingSub(s.free[target], more)
 		}
 		if !s.nodes[target].Draining && !s.nodes[target].Excluded || !ownerAlive || s.marks[i]&held != 0 {
 			// If the owner is dead, keep the move even if the target is draining: the target promotes its copy, and a
 			// later plan moves it off.
-			if s.isRecv[target] {
+			if s.isReceiver[target] {
 				return inFlight, target
 			}
 			return fixed, target
@@ -290,7 +290,7 @@ func (s *state) inMove(i int32, k kind) (kind, int32) {
 }
 
 // remainingBytes returns how many bytes of partition i have yet to be written to its target.
-func (f *facts) coming(i int32) int64 {
+func (f *facts) remainingBytes(i int32) int64 {
 	size := f.bytes[i]
 	if len(f.staged) > 0 && size > 0 {
 		if staged := f.staged[f.id(i)]; staged > 0 {

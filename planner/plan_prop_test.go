@@ -142,14 +142,14 @@ func (w *world) leastMoves(more int) int {
 
 // quotas returns each receiver's weighted share of total, rounded down and up.
 func (w *world) quotas(total int) (floors, ceils []int) {
-	recv, weighs := w.receivers(), 0
+	recv, weights := w.receivers(), 0
 	for _, id := range recv {
-		weighs += max(1, w.node(id).Weight)
+		weights += max(1, w.node(id).Weight)
 	}
 	for _, id := range recv {
 		q := total * max(1, w.node(id).Weight)
-		floors = append(floors, q/weighs)
-		ceils = append(ceils, (q+weighs-1)/weighs)
+		floors = append(floors, q/weights)
+		ceils = append(ceils, (q+weights-1)/weights)
 	}
 	return floors, ceils
 }

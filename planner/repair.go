@@ -65,8 +65,8 @@ func (s *state) moved() []int32 {
 // homesOfSources lists, for each node that sheds partitions, some that it keeps and could shed instead.
 func (s *state) homesOfSources() [][]int32 {
 	var sources []int32
-	for _, n := range s.recv {
-		if s.low[n] == none && s.cnt[n] < s.start.cnt[n] {
+	for _, n := range s.receivers {
+		if s.low[n] == none && s.count[n] < s.start.count[n] {
 			sources = append(sources, n)
 		}
 	}
@@ -99,8 +99,8 @@ func (s *state) byNeed(moved []int32) []int32 {
 		s.enter(t)
 		for ; at < len(moved) && moved[at] < t.end; at++ {
 			i := moved[at]
-			s.relate(ti, i)
-			if s.beside(s.dest[i]) != apart {
+			s.loadRelated(ti, i)
+			if s.proximity(s.dest[i]) != apart {
 				near = append(near, i)
 			} else if s.isAbove(s.dest[i], t, aboveCeil) {
 				crowd = append(crowd, i)
@@ -117,18 +117,18 @@ func (s *state) byNeed(moved []int32) []int32 {
 func (s *state) improve(i int32, moved []int32, homes [][]int32) {
 	var best exchange
 	consider := func(e exchange) {
-		if !s.roomFor(e) {
+		if !s.hasSpaceFor(e) {
 			return
 		}
-		s.weigh(&e)
+		s.evaluate(&e)
 		if e.better(&best) {
 			best = e
 		}
 	}
 	d, from := s.dest[i], s.owner[i]
-	if s.plus[d] && s.cnt[d] == s.low[d]+1 {
-		for _, n := range s.recv {
-			if s.plus[n] && s.cnt[n] == s.low[n] {
+	if s.mayRoundUp[d] && s.count[d] == s.low[d]+1 {
+		for _, n := range s.receivers {
+			if s.mayRoundUp[n] && s.count[n] == s.low[n] {
 				consider(exchange{i: i, j: none, posI: n})
 			}
 		}
@@ -153,19 +153,19 @@ func (s *state) improve(i int32, moved []int32, homes [][]int32) {
 }
 
 // hasSpaceFor reports whether both partitions of e fit on their new nodes.
-func (s *state) roomFor(e exchange) bool {
+func (s *state) hasSpaceFor(e exchange) bool {
 	i := s.size(e.i)
 	if e.j == none {
-		return s.room[e.posI] >= i
+		return s.free[e.posI] >= i
 	}
 	j := s.size(e.j)
 	// A partition that stays on its owner needs no space, and one that leaves a destination frees space there.
-	return (e.posI == s.owner[e.i] || s.room[e.posI] == unlimited || s.room[e.posI] >= i-j) &&
-		(s.room[e.posJ] == unlimited || s.room[e.posJ] >= j-i)
+	return (e.posI == s.owner[e.i] || s.free[e.posI] == unlimited || s.free[e.posI] >= i-j) &&
+		(s.free[e.posJ] == unlimited || s.free[e.posJ] >= j-i)
 }
 
 // evaluate computes the gains of e.
-func (s *state) weigh(e *exchange) {
+func (s *state) evaluate(e *exchange) {
 	oldI, oldJ := s.pos[e.i], none
 	ti, tj := s.topicOf(e.i), none
 	if e.j != none {
@@ -182,11 +182,11 @@ func (s *state) weigh(e *exchange) {
 	e.near, e.spread = before-after, spread
 	if ti == tj || s.zone[oldI] == s.zone[e.posI] {
 		// Count bytes only if the spread over zones, which matters more, is unaffected.
-		s.weighBytes(e, oldI)
+		s.evaluateBytes(e, oldI)
 	}
 }
 
-func (s *state) weighBytes(e *exchange, oldI int32) {
+func (s *state) evaluateBytes(e *exchange, oldI int32) {
 	shift := s.size(e.i)
 	if e.j != none {
 		shift -= s.size(e.j)
@@ -209,11 +209,11 @@ func (s *state) set(i, j, posI, posJ int32) {
 
 // cost sums the proximity of e's partitions to their related partitions.
 func (s *state) cost(e *exchange, ti, tj int32) int64 {
-	s.relate(ti, e.i)
-	c := int64(s.beside(s.pos[e.i]))
+	s.loadRelated(ti, e.i)
+	c := int64(s.proximity(s.pos[e.i]))
 	if e.j != none {
-		s.relate(tj, e.j)
-		c += int64(s.beside(s.pos[e.j]))
+		s.loadRelated(tj, e.j)
+		c += int64(s.proximity(s.pos[e.j]))
 	}
 	return c
 }

@@ -138,12 +138,12 @@ func newSeparator(s *state) *separator {
 		state: s, lower: make([]int64, n), upper: make([]int64, n),
 		arriving: make([][]int32, n), resident: make([][]int32, n),
 	}
-	for _, n := range s.recv {
+	for _, n := range s.receivers {
 		lower, upper := int64(s.floor[n]), int64(s.floor[n])
 		if s.lim.ByBytes {
 			tolerance := s.shareOf(n) / 100 * unevenPercent
 			lower, upper = s.shareOf(n)-tolerance, s.shareOf(n)+tolerance
-		} else if s.plus[n] {
+		} else if s.mayRoundUp[n] {
 			upper++
 		}
 		// A node that is already outside its share may stay there, but not get further from it.
@@ -163,9 +163,9 @@ func newSeparator(s *state) *separator {
 // fill is the quantity that is balanced.
 func (x *separator) fill(n int32) int64 {
 	if x.lim.ByBytes {
-		return x.held(n)
+		return x.nodeMass(n)
 	}
-	return int64(x.cnt[n])
+	return int64(x.count[n])
 }
 
 func (x *separator) movable(i int32) bool {
@@ -186,10 +186,10 @@ func (x *separator) sweep(partitions []int32, length int, found func()) (improve
 			continue
 		}
 		x.best, x.examined = x.best[:0], 0
-		if owner := x.owner[i]; x.isRecv[owner] {
+		if owner := x.owner[i]; x.isReceiver[owner] {
 			x.tryStep(i, []int32{owner}, score{}, length)
 		}
-		x.tryStep(i, x.recv, score{}, length)
+		x.tryStep(i, x.receivers, score{}, length)
 		x.budget -= x.examined
 		x.rotation += x.examined
 		if len(x.best) == 0 {
@@ -228,8 +228,8 @@ func (x *separator) tryStep(i int32, nodes []int32, sum score, length int) {
 		if to == from || next.sharing >= 0 {
 			continue
 		}
-		if to != x.owner[i] && x.room[to] < x.size(i) {
-			x.tight = true
+		if to != x.owner[i] && x.free[to] < x.size(i) {
+			x.spaceLimited = true
 			continue
 		}
 		x.chain = append(x.chain, relocation{i, from, to})
@@ -246,7 +246,7 @@ func (x *separator) addPosition(sum score, i, n int32, sign int) score {
 	sum.sharing += sign * x.sharingCost(peers, n)
 	if n != x.owner[i] {
 		sum.moves += sign
-		sum.bytes += int64(sign) * x.heft(i)
+		sum.bytes += int64(sign) * x.mass(i)
 		if slices.ContainsFunc(peers, func(p peer) bool { return p.owner == n }) {
 			sum.overlaps += sign
 		}
@@ -265,7 +265,7 @@ func (x *separator) complete(sum score, length int) {
 		}
 	case len(x.chain) == length:
 	case over == none:
-		for from := range x.candidates(x.recv) {
+		for from := range x.candidates(x.receivers) {
 			if from != under && (!lastStep || x.fill(from) > x.lower[from]) {
 				x.tryStepsFrom(from, []int32{under}, sum, length)
 			}
@@ -273,7 +273,7 @@ func (x *separator) complete(sum score, length int) {
 	case under != none && lastStep:
 		x.tryStepsFrom(over, []int32{under}, sum, length)
 	default:
-		x.tryStepsFrom(over, x.recv, sum, length)
+		x.tryStepsFrom(over, x.receivers, sum, length)
 	}
 }
 
@@ -301,9 +301,9 @@ func (x *separator) tradesPlaces(n, other int32, sign int64) bool {
 	for _, r := range x.chain {
 		switch other {
 		case r.from:
-			before += x.heft(r.partition)
+			before += x.mass(r.partition)
 		case r.to:
-			before -= x.heft(r.partition)
+			before -= x.mass(r.partition)
 		}
 	}
 	return sign*(x.fill(n)-before*x.weight[n]/x.weight[other]) <= x.shareOf(n)/100*evenPercent
@@ -324,16 +324,16 @@ func (x *separator) tryStepsFrom(from int32, nodes []int32, sum score, length in
 func (s *state) relocate(i, to int32) {
 	from, size := s.pos[i], s.size(i)
 	s.pos[i] = to
-	s.cnt[from]--
-	s.cnt[to]++
+	s.count[from]--
+	s.count[to]++
 	s.load[from] -= size
 	s.load[to] = saturatingAdd(s.load[to], size)
 	// The owner's disk holds the partition either way.
-	if from != s.owner[i] && s.room[from] != unlimited {
-		s.room[from] += size
+	if from != s.owner[i] && s.free[from] != unlimited {
+		s.free[from] += size
 	}
-	if to != s.owner[i] && s.room[to] != unlimited {
-		s.room[to] = saturatingSub(s.room[to], size)
+	if to != s.owner[i] && s.free[to] != unlimited {
+		s.free[to] = saturatingSub(s.free[to], size)
 	}
 }
 
@@ -357,7 +357,7 @@ func (x *separator) apply() {
 
 // aboveShare reports whether receiver n has to shed partitions for balance alone.
 func (s *state) aboveShare(n int32) bool {
-	return !s.lim.ByBytes && s.low[n] == none && s.start.cnt[n] > s.share[n]
+	return !s.lim.ByBytes && s.low[n] == none && s.start.count[n] > s.keep[n]
 }
 
 // noteSeparableLater records the pairs that the best chain could separate once cooldowns have expired.

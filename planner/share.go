@@ -8,28 +8,28 @@ import (
 
 // boundBySpace caps each receiver's share by its free space, optimistically assuming that all incoming partitions are
 // as small as the smallest movable one. tightenBounds corrects this in later rounds.
-func (s *state) boundByRoom() {
-	for _, n := range s.recv {
+func (s *state) boundBySpace() {
+	for _, n := range s.receivers {
 		switch {
-		case s.room[n] == unlimited:
-			s.capac[n] = math.MaxInt32
-		case s.room[n] < s.smallest:
-			s.capac[n] = s.cnt[n]
-			s.tight = true
+		case s.free[n] == unlimited:
+			s.limit[n] = math.MaxInt32
+		case s.free[n] < s.smallest:
+			s.limit[n] = s.count[n]
+			s.spaceLimited = true
 		case s.smallest == 0:
-			s.capac[n] = math.MaxInt32
+			s.limit[n] = math.MaxInt32
 		default:
-			more := min(s.room[n]/s.smallest, math.MaxInt32-1-int64(s.cnt[n]))
-			s.capac[n] = s.cnt[n] + int32(more)
+			more := min(s.free[n]/s.smallest, math.MaxInt32-1-int64(s.count[n]))
+			s.limit[n] = s.count[n] + int32(more)
 		}
 	}
 }
 
 // computeShares decides how many partitions each receiver should hold and how many each must shed, and lists the
 // receivers that can accept more.
-func (s *state) shares() {
+func (s *state) computeShares() {
 	for i := range s.nodes {
-		s.low[i], s.excess[i], s.plus[i] = none, 0, false
+		s.low[i], s.excess[i], s.mayRoundUp[i] = none, 0, false
 	}
 	for i := range s.topics {
 		s.topics[i].most = 0
@@ -38,17 +38,17 @@ func (s *state) shares() {
 	s.divide()
 	var above []int32
 	s.open = s.open[:0]
-	for _, n := range s.recv {
-		if s.cnt[n] > s.low[n] {
+	for _, n := range s.receivers {
+		if s.count[n] > s.low[n] {
 			above = append(above, n)
-		} else if s.low[n] > s.cnt[n] || s.plus[n] {
+		} else if s.low[n] > s.count[n] || s.mayRoundUp[n] {
 			s.open = append(s.open, n)
 		}
 	}
 	s.keepCeil(above)
 	for _, n := range above {
 		s.low[n] = none
-		s.excess[n] = s.cnt[n] - s.share[n]
+		s.excess[n] = s.count[n] - s.keep[n]
 		s.surplus += int(s.excess[n])
 	}
 }
@@ -56,16 +56,16 @@ func (s *state) shares() {
 // divide sets each receiver's share. If immobile partitions make an even division impossible, the receivers that they
 // fill keep exactly those, and the others share the rest.
 func (s *state) divide() {
-	nodes, left, weighs := slices.Clone(s.recv), int64(s.total), s.weighs
-	for s.divideAmong(nodes, left, weighs); !s.anchorsFit(nodes); s.divideAmong(nodes, left, weighs) {
+	nodes, left, weights := slices.Clone(s.receivers), int64(s.total), s.totalWeight
+	for s.divideAmong(nodes, left, weights); !s.anchorsFit(nodes); s.divideAmong(nodes, left, weights) {
 		nodes = slices.DeleteFunc(nodes, func(n int32) bool {
-			s.plus[n] = false
+			s.mayRoundUp[n] = false
 			if s.anchors[n] <= s.low[n] {
 				return false
 			}
 			s.low[n] = s.anchors[n]
 			left -= int64(s.anchors[n])
-			weighs -= s.weight[n]
+			weights -= s.weight[n]
 			return true
 		})
 	}
@@ -74,10 +74,10 @@ func (s *state) divide() {
 
 // anchorsFit reports whether the shares can be rounded so that every node keeps its immobile partitions.
 func (s *state) anchorsFit(nodes []int32) bool {
-	ceilSlots := s.extra
+	ceilSlots := s.ceilSlots
 	for _, n := range nodes {
 		switch over := s.anchors[n] - s.low[n]; {
-		case over == 1 && s.plus[n]:
+		case over == 1 && s.mayRoundUp[n]:
 			ceilSlots--
 		case over > 0:
 			return false
@@ -88,26 +88,26 @@ func (s *state) anchorsFit(nodes []int32) bool {
 
 // divideAmong distributes left partitions by weight, up to each node's bound: every node gets min(bound, floor(quota)),
 // and extra of those with a fractional quota get one more. It sorts byBound.
-func (s *state) divideAmong(byBound []int32, left, weighs int64) {
+func (s *state) divideAmong(byBound []int32, left, weights int64) {
 	slices.SortFunc(byBound, func(a, b int32) int {
-		return cmp.Or(cmp.Compare(int64(s.capac[a])*s.weight[b], int64(s.capac[b])*s.weight[a]), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(int64(s.limit[a])*s.weight[b], int64(s.limit[b])*s.weight[a]), cmp.Compare(a, b))
 	})
-	s.extra = 0
+	s.ceilSlots = 0
 	for k, n := range byBound {
-		if int64(s.capac[n])*weighs <= left*s.weight[n] {
-			s.low[n] = s.capac[n]
-			left -= int64(s.capac[n])
-			weighs -= s.weight[n]
+		if int64(s.limit[n])*weights <= left*s.weight[n] {
+			s.low[n] = s.limit[n]
+			left -= int64(s.limit[n])
+			weights -= s.weight[n]
 			continue
 		}
 		// None of the remaining nodes reaches its bound, so divide the rest by weight.
 		rest := left
 		for _, n := range byBound[k:] {
 			quota := left * s.weight[n]
-			s.low[n], s.plus[n] = int32(quota/weighs), quota%weighs != 0
+			s.low[n], s.mayRoundUp[n] = int32(quota/weights), quota%weights != 0
 			rest -= int64(s.low[n])
 		}
-		s.extra = int(rest)
+		s.ceilSlots = int(rest)
 		return
 	}
 }
@@ -118,19 +118,19 @@ func (s *state) divideAmong(byBound []int32, left, weighs int64) {
 func (s *state) keepCeil(above []int32) {
 	may := 0
 	for _, n := range above {
-		if s.share[n] = s.low[n]; s.plus[n] {
+		if s.keep[n] = s.low[n]; s.mayRoundUp[n] {
 			may++
 		}
 	}
-	if s.extra > 0 && s.extra < may {
+	if s.ceilSlots > 0 && s.ceilSlots < may {
 		pairs := s.relatedPairs()
 		needsCeil := func(n int32) int32 { return max(0, s.anchors[n]-s.low[n]) }
-		held := func(n int32) int { return int(min(0, s.homes[n]-(s.cnt[n]-s.low[n]))) }
+		held := func(n int32) int { return int(min(0, s.homes[n]-(s.count[n]-s.low[n]))) }
 		slices.SortFunc(above, func(a, b int32) int {
 			return cmp.Or(
 				cmp.Compare(needsCeil(b), needsCeil(a)),
 				cmp.Compare(held(a), held(b)),
-				cmp.Compare(s.cnt[b]-s.low[b], s.cnt[a]-s.low[a]),
+				cmp.Compare(s.count[b]-s.low[b], s.count[a]-s.low[a]),
 				cmp.Compare(pairs[a], pairs[b]),
 				cmp.Compare(s.load[a]/s.weight[a], s.load[b]/s.weight[b]),
 				cmp.Compare(a, b),
@@ -138,9 +138,9 @@ func (s *state) keepCeil(above []int32) {
 		})
 	}
 	for _, n := range above {
-		if s.plus[n] && s.extra > 0 {
-			s.share[n]++
-			s.extra--
+		if s.mayRoundUp[n] && s.ceilSlots > 0 {
+			s.keep[n]++
+			s.ceilSlots--
 		}
 	}
 }
@@ -164,8 +164,8 @@ func (s *state) relatedPairs() []int32 {
 			if s.kinds[i] != home {
 				continue
 			}
-			s.relate(int32(ti), i)
-			if s.beside(s.pos[i]) == together {
+			s.loadRelated(int32(ti), i)
+			if s.proximity(s.pos[i]) == together {
 				pairs[s.pos[i]]++
 			}
 		}
@@ -175,6 +175,6 @@ func (s *state) relatedPairs() []int32 {
 
 // accepts reports whether receiver n may take one more partition within its share.
 func (s *state) accepts(n int32) bool {
-	c := s.cnt[n]
-	return c < s.low[n] || s.extra > 0 && s.plus[n] && c == s.low[n]
+	c := s.count[n]
+	return c < s.low[n] || s.ceilSlots > 0 && s.mayRoundUp[n] && c == s.low[n]
 }

@@ -140,7 +140,7 @@ func (s *Stores) Set(p Partition) {
 	b.staleNodes = b.staleNodes || len(b.nodes) > known
 	s.linked = s.linked && b.linked
 	for _, r := range b.remote[p.ID.Topic] {
-		r.board.memo.progressed = r.board.memo.progressed || b.memo.progressed
+		r.board.cache.progressed = r.board.cache.progressed || b.cache.progressed
 	}
 }
 
@@ -216,7 +216,7 @@ func (s *Stores) Plan(lim Limits) Result {
 	drainsOnly := lim
 	drainsOnly.HoldRebalancing = true
 	for i, b := range s.boards {
-		if b.Len() > 0 || b.memo.explain {
+		if b.Len() > 0 || b.cache.explain {
 			plan(i, drainsOnly)
 		}
 	}
@@ -231,8 +231,8 @@ func (s *Stores) Plan(lim Limits) Result {
 				admitted[m.Partition] = true
 			}
 			plan(i, lim)
-			urgent = append(urgent, those(results[i].Moves, func(m Move) bool { return admitted[m.Partition] }))
-			balancing = append(balancing, those(results[i].Moves, func(m Move) bool { return !admitted[m.Partition] }))
+			urgent = append(urgent, filter(results[i].Moves, func(m Move) bool { return admitted[m.Partition] }))
+			balancing = append(balancing, filter(results[i].Moves, func(m Move) bool { return !admitted[m.Partition] }))
 		}
 		out.addBacklog(results[i])
 	}
@@ -277,8 +277,8 @@ func (s *Stores) inFlight() usage {
 // addBoard adds (sign 1) or subtracts (sign -1) a board's moves in flight and its planned moves.
 func (u *usage) addBoard(b *Board, planned []Move, sign int32) {
 	for _, i := range b.moving {
-		if b.holds(i) {
-			u.add(b.name(b.owner[i]), b.name(b.target[i]), b.coming(i), sign)
+		if b.holdsSlot(i) {
+			u.add(b.name(b.owner[i]), b.name(b.target[i]), b.remainingBytes(i), sign)
 		}
 	}
 	for _, m := range planned {

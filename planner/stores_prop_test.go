@@ -10,7 +10,7 @@ import (
 )
 
 // With several stores, partitions move only to nodes that have their store, and the limits hold across all stores.
-func TestEachStoreByItself(t *testing.T) {
+func TestStoresArePlannedSeparately(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, anything)
 		w.Keepers = Keepers{}

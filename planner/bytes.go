@@ -22,7 +22,7 @@ const (
 	// kib is the unit of mass. Counting in KiB keeps products with a node's weight from overflowing.
 	kib = 1 << 10
 	// overheadKiB is added to the size of every partition, so that empty partitions are spread too.
-	ownWeight = 1 << 10
+	overheadKiB = 1 << 10
 	// Levelling starts when a node is more than unevenPercent from its share, and stops when all are within
 	// evenPercent. This hysteresis keeps slow growth from causing constant moves.
 	unevenPercent = 10
@@ -41,38 +41,38 @@ const (
 )
 
 // mass returns the size of partition i plus the fixed overhead, in KiB.
-func (f *facts) heft(i int32) int64 { return heftOf(f.size(i)) }
+func (f *facts) mass(i int32) int64 { return massOf(f.size(i)) }
 
-func heftOf(size int64) int64 { return size/kib + ownWeight }
+func massOf(size int64) int64 { return size/kib + overheadKiB }
 
 // nodeMass returns the mass of node n's partitions, including planned moves.
-func (s *state) held(n int32) int64 { return s.load[n]/kib + int64(s.cnt[n])*ownWeight }
+func (s *state) nodeMass(n int32) int64 { return s.load[n]/kib + int64(s.count[n])*overheadKiB }
 
 // openAll lifts the limits on partition counts, leaving only free space, and computes the total mass.
 func (s *state) openAll() {
 	for i := range s.nodes {
-		s.low[i], s.excess[i], s.plus[i], s.capac[i] = none, 0, false, manyPartitions
+		s.low[i], s.excess[i], s.mayRoundUp[i], s.limit[i] = none, 0, false, manyPartitions
 	}
-	s.surplus, s.paired, s.extra = 0, 0, 0
-	s.open = append(s.open[:0], s.recv...)
-	s.fair = 0
-	for _, n := range s.recv {
+	s.surplus, s.paired, s.ceilSlots = 0, 0, 0
+	s.open = append(s.open[:0], s.receivers...)
+	s.totalMass = 0
+	for _, n := range s.receivers {
 		s.low[n] = manyPartitions
-		s.fair += s.held(n)
+		s.totalMass += s.nodeMass(n)
 	}
 	for i, k := range s.kinds {
 		if k == leaving {
-			s.fair += s.heft(int32(i))
+			s.totalMass += s.mass(int32(i))
 		}
 	}
 }
 
 // shareOf returns the mass that node n should hold.
-func (s *state) shareOf(n int32) int64 { return s.fair / s.weighs * s.weight[n] }
+func (s *state) shareOf(n int32) int64 { return s.totalMass / s.totalWeight * s.weight[n] }
 
 // byteShare returns node n's share for display, without the per-partition overhead.
 func (s *state) byteShare(n int32) cluster.Bytes {
-	return cluster.Bytes(max(0, s.fair-int64(s.total)*ownWeight)/s.weighs*s.weight[n]) * kib
+	return cluster.Bytes(max(0, s.totalMass-int64(s.total)*overheadKiB)/s.totalWeight*s.weight[n]) * kib
 }
 
 // byFill is a heap of nodes ordered by mass relative to weight.
@@ -85,7 +85,7 @@ type byFill struct {
 func (h *byFill) Len() int { return len(h.nodes) }
 func (h *byFill) Less(i, j int) bool {
 	a, b := h.nodes[i], h.nodes[j]
-	x, y := h.held(a)*h.weight[b], h.held(b)*h.weight[a]
+	x, y := h.nodeMass(a)*h.weight[b], h.nodeMass(b)*h.weight[a]
 	if x != y {
 		return x < y != h.down
 	}
@@ -100,7 +100,7 @@ func (h *byFill) Pop() any {
 }
 
 // balanceByBytes plans from scratch: it places the leaving partitions and then levels the nodes.
-func (s *state) levelOut(pack bool) {
+func (s *state) balanceByBytes(pack bool) {
 	s.openAll()
 	if pack {
 		s.pack()
@@ -120,30 +120,30 @@ func (s *state) placeLargestFirst() {
 	if s.leaving == 0 {
 		return
 	}
-	empty := &byFill{state: s, nodes: slices.Clone(s.recv)}
+	empty := &byFill{state: s, nodes: slices.Clone(s.receivers)}
 	heap.Init(empty)
-	noRoom := unlimited
+	tooLarge := unlimited
 	for _, i := range s.largestLeaving() {
-		if s.size(i) >= noRoom {
+		if s.size(i) >= tooLarge {
 			continue
 		}
-		s.relate(s.topicOf(i), i)
+		s.loadRelated(s.topicOf(i), i)
 		best, bestNear := none, together+1
 		seen, fit := []int32(nil), 0
 		for len(empty.nodes) > 0 && fit < levelScan && bestNear != apart {
 			n := heap.Pop(empty).(int32)
 			seen = append(seen, n)
-			if s.room[n] < s.size(i) {
-				s.tight = true
+			if s.free[n] < s.size(i) {
+				s.spaceLimited = true
 				continue
 			}
 			fit++
-			if near := s.beside(n); near < bestNear {
+			if near := s.proximity(n); near < bestNear {
 				best, bestNear = n, near
 			}
 		}
 		if best == none {
-			noRoom = s.size(i)
+			tooLarge = s.size(i)
 		} else {
 			s.transfer(i, best)
 		}
@@ -156,17 +156,17 @@ func (s *state) placeLargestFirst() {
 // transfer is like place for callers that have not entered the partition's topic.
 func (s *state) transfer(i, n int32) {
 	s.place(i, n)
-	s.tcnt[n], s.zcnt[s.zone[n]] = 0, 0
+	s.byNode[n], s.byZone[s.zone[n]] = 0, 0
 	if o := s.owner[i]; o != n {
-		s.tcnt[o], s.zcnt[s.zone[o]] = 0, 0
+		s.byNode[o], s.byZone[s.zone[o]] = 0, 0
 	}
 }
 
 // level moves partitions from full to empty nodes until all are near their share or no move helps.
 func (s *state) level() {
 	full, empty := &byFill{state: s, down: true}, &byFill{state: s}
-	for _, n := range s.recv {
-		if s.held(n) > s.shareOf(n) {
+	for _, n := range s.receivers {
+		if s.nodeMass(n) > s.shareOf(n) {
 			full.nodes = append(full.nodes, n)
 		} else {
 			empty.nodes = append(empty.nodes, n)
@@ -175,11 +175,13 @@ func (s *state) level() {
 	heap.Init(empty)
 	picks := s.pickable(full.nodes)
 	first := empty.first(levelScan)
-	full.nodes = slices.DeleteFunc(full.nodes, func(n int32) bool { return !s.worth(n, empty, first, picks[n]) })
+	full.nodes = slices.DeleteFunc(full.nodes, func(n int32) bool {
+		return !s.worthShedding(n, empty, first, picks[n])
+	})
 	heap.Init(full)
 	for len(full.nodes) > 0 {
 		from := full.nodes[0]
-		if s.held(from) <= s.shareOf(from) || s.near(from, evenPercent) && s.near(empty.nodes[0], evenPercent) {
+		if s.nodeMass(from) <= s.shareOf(from) || s.near(from, evenPercent) && s.near(empty.nodes[0], evenPercent) {
 			break
 		}
 		mine := picks[from]
@@ -198,7 +200,7 @@ func (s *state) level() {
 
 // within reports whether every receiver is near its share.
 func (s *state) within(percent int64) bool {
-	for _, n := range s.recv {
+	for _, n := range s.receivers {
 		if !s.near(n, percent) {
 			return false
 		}
@@ -208,7 +210,7 @@ func (s *state) within(percent int64) bool {
 
 func (s *state) near(n int32, percent int64) bool {
 	share := s.shareOf(n)
-	return abs(s.held(n)-share) <= share/100*percent
+	return abs(s.nodeMass(n)-share) <= share/100*percent
 }
 
 // pickable lists the movable partitions of the given nodes, by node and smallest first.
@@ -222,27 +224,27 @@ func (s *state) pickable(nodes []int32) [][]int32 {
 
 // worthShedding reports whether the partitions that node from can usefully give to the emptiest nodes add up to a
 // significant part of its excess. See worthShare.
-func (s *state) worth(from int32, empty *byFill, first []int, mine []int32) bool {
-	much, sum := s.held(from)-s.shareOf(from), int64(0)
+func (s *state) worthShedding(from int32, empty *byFill, first []int, mine []int32) bool {
+	excess, sum := s.nodeMass(from)-s.shareOf(from), int64(0)
 	for _, i := range mine {
-		if slices.ContainsFunc(first, func(k int) bool { return s.better(i, from, empty.nodes[k]) }) {
-			sum += s.heft(i)
+		if slices.ContainsFunc(first, func(k int) bool { return s.improvesBalance(i, from, empty.nodes[k]) }) {
+			sum += s.mass(i)
 		}
 	}
-	return sum >= much/worthShare
+	return sum >= excess/worthShare
 }
 
 // improvesBalance reports whether moving partition i leaves node to less full than node from is now. It allows for a
 // rounding error of 1 KiB on each side.
-func (s *state) better(i, from, to int32) bool {
-	return (s.held(to)+s.heft(i)+2)*s.weight[from] < s.held(from)*s.weight[to]
+func (s *state) improvesBalance(i, from, to int32) bool {
+	return (s.nodeMass(to)+s.mass(i)+2)*s.weight[from] < s.nodeMass(from)*s.weight[to]
 }
 
 // pick chooses a move off node from. It returns an index in mine, the node's movable partitions, and the heap index of
 // the emptiest node that can take one of them. at is -1 if there is no such move.
 func (s *state) pick(from int32, empty *byFill, mine []int32) (at, k int) {
 	for _, k := range empty.first(levelScan) {
-		if at := s.fitting(from, empty.nodes[k], mine); at >= 0 {
+		if at := s.bestFit(from, empty.nodes[k], mine); at >= 0 {
 			return at, k
 		}
 	}
@@ -274,15 +276,15 @@ func (h *byFill) first(n int) []int {
 
 // bestFit returns the index in mine of the partition whose move would most nearly equalize the two nodes, or -1. It
 // prefers a partition that has no related partition on the destination.
-func (s *state) fitting(from, to int32, mine []int32) int {
-	hf, ht, wf, wt := s.held(from), s.held(to), s.weight[from], s.weight[to]
+func (s *state) bestFit(from, to int32, mine []int32) int {
+	hf, ht, wf, wt := s.nodeMass(from), s.nodeMass(to), s.weight[from], s.weight[to]
 	ideal := (hf*wt - ht*wf) / (wf + wt)
-	up := sort.Search(len(mine), func(k int) bool { return s.heft(mine[k]) > ideal })
+	up := sort.Search(len(mine), func(k int) bool { return s.mass(mine[k]) > ideal })
 	down, second := up-1, -1
 	for range levelPicks {
 		at := down
-		switch upper := up < len(mine) && s.better(mine[up], from, to); {
-		case down >= 0 && (!upper || ideal-s.heft(mine[down]) <= s.heft(mine[up])-ideal):
+		switch upper := up < len(mine) && s.improvesBalance(mine[up], from, to); {
+		case down >= 0 && (!upper || ideal-s.mass(mine[down]) <= s.mass(mine[up])-ideal):
 			down--
 		case upper:
 			at = up
@@ -291,15 +293,15 @@ func (s *state) fitting(from, to int32, mine []int32) int {
 			return second
 		}
 		switch i := mine[at]; {
-		case !s.better(i, from, to):
-		case s.room[to] < s.size(i):
-			s.tight = true
+		case !s.improvesBalance(i, from, to):
+		case s.free[to] < s.size(i):
+			s.spaceLimited = true
 		case s.addsSharing(i, to):
 			if second < 0 && s.outweighsSeparation(i, from, to) {
 				second = at
 			}
 		default:
-			if s.relate(s.topicOf(i), i); s.beside(to) == apart {
+			if s.loadRelated(s.topicOf(i), i); s.proximity(to) == apart {
 				return at
 			} else if second < 0 {
 				second = at
@@ -316,5 +318,5 @@ func (s *state) outweighsSeparation(i, from, to int32) bool {
 		return false
 	}
 	tolerance := s.shareOf(to) / 100 * unevenPercent
-	return (s.held(to)+s.heft(i)+tolerance)*s.weight[from] < s.held(from)*s.weight[to]
+	return (s.nodeMass(to)+s.mass(i)+tolerance)*s.weight[from] < s.nodeMass(from)*s.weight[to]
 }

@@ -24,7 +24,7 @@ const (
 )
 
 // hold records a delayed move if explanations are enabled. An empty why is derived from the limits.
-func (a *round) hold(i int32, why string) {
+func (a *admission) hold(i int32, why string) {
 	if !a.explain {
 		return
 	}
@@ -35,16 +35,16 @@ func (a *round) hold(i int32, why string) {
 		h.Move = a.move(i)
 	}
 	if h.Why == "" {
-		h.Why = a.limit(i)
+		h.Why = a.whyDelayed(i)
 	}
 	a.Held = append(a.Held, h)
 }
 
 // whyDelayed names the limit that delays the planned move of partition i.
-func (a *round) limit(i int32) string {
+func (a *admission) whyDelayed(i int32) string {
 	from, to := a.owner[i], a.dest[i]
 	all, per := a.lim.MaxInFlight, int32(min(a.lim.MaxPerNode, math.MaxInt32))
-	has := a.holds(i)
+	has := a.holdsSlot(i)
 	switch {
 	case a.lim.Paused:
 		return heldPaused
@@ -113,14 +113,14 @@ func Foresee(v View, lim Limits, w WhatIf) (Foresight, error) {
 	if err != nil {
 		return Foresight{}, err
 	}
-	all, r := foresee(changed, lim)
+	all, r := simulate(changed, lim)
 	out := Foresight{Moves: r.Moves, Held: r.Held, Blocked: r.Blocked, Paused: lim.Paused}
 	for _, b := range all.boards {
-		out.Nodes = addUp(out.Nodes, b.memo.foreseen(v.Nodes))
+		out.Nodes = mergeNodeTotals(out.Nodes, b.cache.nodeTotals(v.Nodes))
 	}
-	s := &all.boards[0].memo.state
+	s := &all.boards[0].cache.state
 	for i := range s.nodes {
-		if n := &s.nodes[i]; (n.Settling || n.Silent) && n.Alive && !n.Draining && !s.isRecv[i] {
+		if n := &s.nodes[i]; (n.Settling || n.Silent) && n.Alive && !n.Draining && !s.isReceiver[i] {
 			out.Settling = append(out.Settling, n.ID)
 		}
 	}
@@ -149,16 +149,16 @@ func (f Foresight) About(ids []cluster.NodeID) Foresight {
 	about := func(owner, target cluster.NodeID) bool {
 		return slices.Contains(ids, owner) || slices.Contains(ids, target)
 	}
-	f.Moves = those(f.Moves, func(m Move) bool { return about(m.From, m.OldTarget) })
-	f.Held = those(f.Held, func(h Held) bool { return about(h.Move.From, h.Move.OldTarget) })
-	f.Blocked = those(f.Blocked, func(b Blocked) bool { return about(b.Owner, b.Target) })
+	f.Moves = filter(f.Moves, func(m Move) bool { return about(m.From, m.OldTarget) })
+	f.Held = filter(f.Held, func(h Held) bool { return about(h.Move.From, h.Move.OldTarget) })
+	f.Blocked = filter(f.Blocked, func(b Blocked) bool { return about(b.Owner, b.Target) })
 	f.Bytes = f.size()
 	return f
 }
 
-func those[T any](list []T, meant func(T) bool) (out []T) {
+func filter[T any](list []T, keep func(T) bool) (out []T) {
 	for _, x := range list {
-		if meant(x) {
+		if keep(x) {
 			out = append(out, x)
 		}
 	}
@@ -166,16 +166,16 @@ func those[T any](list []T, meant func(T) bool) (out []T) {
 }
 
 // simulate plans v with Result.Held filled in.
-func foresee(v View, lim Limits) (*Stores, Result) {
+func simulate(v View, lim Limits) (*Stores, Result) {
 	s := NewStores(v)
 	for _, b := range s.boards {
-		b.memo.explain = true
+		b.cache.explain = true
 	}
 	return s, s.Plan(lim)
 }
 
 // mergeNodeTotals adds another pool's per-node results to sum.
-func addUp(sum, more []NodeForesight) []NodeForesight {
+func mergeNodeTotals(sum, more []NodeForesight) []NodeForesight {
 	index := make(map[NodeID]int, len(sum))
 	for i, n := range sum {
 		index[n.Node] = i
@@ -252,7 +252,7 @@ func (w WhatIf) apply(v View) (View, error) {
 }
 
 // nodeTotals summarizes the desired placement per node. present lists the nodes that really exist.
-func (s *state) foreseen(present []Node) []NodeForesight {
+func (s *state) nodeTotals(present []Node) []NodeForesight {
 	// Include non-members, because they can still own partitions.
 	out := make([]NodeForesight, len(s.nodes))
 	known := map[cluster.NodeID]bool{}
@@ -290,7 +290,7 @@ func (s *state) foreseen(present []Node) []NodeForesight {
 		} else {
 			from.Outbound++
 			dest.Inbound++
-			add = cluster.Bytes(s.coming(i))
+			add = cluster.Bytes(s.remainingBytes(i))
 		}
 		from.DiskAfter -= min(bytes, from.DiskAfter)
 		dest.DiskAfter += add
@@ -333,7 +333,7 @@ func Explain(v View, lim Limits, p cluster.PartitionID) (Explanation, bool) {
 	if k < 0 {
 		return Explanation{}, false
 	}
-	all, r := foresee(v, lim)
+	all, r := simulate(v, lim)
 	for k := range r.Moves {
 		if r.Moves[k].Partition == p {
 			return Explanation{Placement: Planned, Why: r.Moves[k].Reason, Move: &r.Moves[k]}, true
@@ -349,7 +349,7 @@ func Explain(v View, lim Limits, p cluster.PartitionID) (Explanation, bool) {
 			return Explanation{Placement: Stuck, Why: b.Reason, Cause: b.Cause}, true
 		}
 	}
-	s := &all.board(pool{v.Partitions[k].Store, v.Partitions[k].Require}).memo.state
+	s := &all.board(pool{v.Partitions[k].Store, v.Partitions[k].Require}).cache.state
 	placement, why := s.whyStays(s.at(s.findTopic(p.Topic), p.Index))
 	return Explanation{Placement: placement, Why: why}, true
 }
@@ -379,13 +379,13 @@ func (s *state) whyStays(i int32) (Placement, string) {
 		return Settled, fmt.Sprintf("no move is needed: %s holds %s and its share is about %s; "+
 			"the nodes are balanced, or moving this partition would not improve the balance",
 			owner, formatBytes(Bytes(s.start.load[o])), formatBytes(s.byteShare(o)))
-	case s.start.cnt[o] > s.cnt[o]:
+	case s.start.count[o] > s.count[o]:
 		return Settled, fmt.Sprintf("%s holds %d and its share is %d, but other partitions were chosen to move",
-			owner, s.start.cnt[o], s.cnt[o])
+			owner, s.start.count[o], s.count[o])
 	}
 	return Settled,
 		fmt.Sprintf("no move is needed: %s holds %d and its share is %d of %d partitions on %d eligible nodes",
-			owner, s.start.cnt[o], s.cnt[o], s.total, len(s.recv))
+			owner, s.start.count[o], s.count[o], s.total, len(s.receivers))
 }
 
 // whyInactive explains why a live node takes no part in balancing.

@@ -41,14 +41,14 @@ func (b *Board) placeAmong(boards []*Board, lim Limits, req Request) ([]cluster.
 		now.nodes[i].Settling = now.nodes[i].Settling && !req.OnSettling
 	}
 	s := newState(&now, lim)
-	s.recv = slices.DeleteFunc(s.recv, func(n int32) bool { return s.room[n] <= 0 })
-	if len(s.recv) == 0 {
+	s.receivers = slices.DeleteFunc(s.receivers, func(n int32) bool { return s.free[n] <= 0 })
+	if len(s.receivers) == 0 {
 		return nil, s.noReceivers()
 	}
 	if lim.ByBytes {
 		s.openAll() // sizes are unknown: spread the topic, then prefer the emptiest nodes
 	} else {
-		s.raise(req.Count)
+		s.allotNewPartitions(req.Count)
 	}
 	var followed []remoteTopic
 	for _, other := range boards {
@@ -109,9 +109,9 @@ func (s *state) noReceivers() *cluster.Error {
 			why = "does not satisfy " + string(s.pool.require)
 		case nd.Unreachable:
 			why = "unreachable, or its disk is failing"
-		case !s.isRecv[i] && nd.Silent:
+		case !s.isReceiver[i] && nd.Silent:
 			why = "silent"
-		case !s.isRecv[i]:
+		case !s.isReceiver[i]:
 			why = "joined too recently"
 		}
 		err.Blockers = append(err.Blockers, fmt.Sprintf("%s: %s", nd.ID, why))
@@ -124,31 +124,31 @@ func (s *state) noReceivers() *cluster.Error {
 
 // allotNewPartitions sets the shares for placing count new partitions. Receivers that are emptiest relative to their
 // weight fill first, and none gets partitions that the next plan would move away.
-func (s *state) raise(count int) {
+func (s *state) allotNewPartitions(count int) {
 	for i := range s.nodes {
-		s.low[i], s.plus[i], s.capac[i] = none, false, math.MaxInt32
+		s.low[i], s.mayRoundUp[i], s.limit[i] = none, false, math.MaxInt32
 	}
-	s.weighs = 0
+	s.totalWeight = 0
 	held := int64(count + s.leaving) // leaving partitions will arrive too
-	for _, n := range s.recv {
-		s.weighs += s.weight[n]
-		held += int64(s.cnt[n])
+	for _, n := range s.receivers {
+		s.totalWeight += s.weight[n]
+		held += int64(s.count[n])
 	}
 	// Fill each node to its minimum balanced share first.
 	missing := int64(0)
-	for _, n := range s.recv {
-		missing += max(0, held*s.weight[n]/s.weighs-int64(s.cnt[n]))
+	for _, n := range s.receivers {
+		missing += max(0, held*s.weight[n]/s.totalWeight-int64(s.count[n]))
 	}
-	level := line{held, s.weighs}
+	level := fillLevel{held, s.totalWeight}
 	most := func(n int32) int32 { return math.MaxInt32 }
 	if missing > int64(count) {
 		level = s.waterline(int64(count))
-		most = func(n int32) int32 { return int32(held * s.weight[n] / s.weighs) }
+		most = func(n int32) int32 { return int32(held * s.weight[n] / s.totalWeight) }
 	}
 	rest := int64(count)
-	for _, n := range s.recv {
-		s.low[n] = max(s.cnt[n], min(most(n), int32(level.height*s.weight[n]/level.width)))
-		rest -= int64(s.low[n] - s.cnt[n])
+	for _, n := range s.receivers {
+		s.low[n] = max(s.count[n], min(most(n), int32(level.height*s.weight[n]/level.width)))
+		rest -= int64(s.low[n] - s.count[n])
 	}
 	// Give the remainder to nodes below the fill level, and failing that to nodes below their maximum.
 	below := func(n int32) bool {
@@ -156,16 +156,16 @@ func (s *state) raise(count int) {
 	}
 	for rest > 0 {
 		more := int64(0)
-		for _, n := range s.recv {
-			if s.plus[n] = below(n); s.plus[n] {
+		for _, n := range s.receivers {
+			if s.mayRoundUp[n] = below(n); s.mayRoundUp[n] {
 				more++
 			}
 		}
 		if more >= rest {
 			break
 		}
-		for _, n := range s.recv {
-			if s.plus[n] {
+		for _, n := range s.receivers {
+			if s.mayRoundUp[n] {
 				s.low[n]++
 				rest--
 			}
@@ -174,24 +174,24 @@ func (s *state) raise(count int) {
 			below = func(n int32) bool { return s.low[n] < most(n) }
 		}
 	}
-	s.extra = int(rest)
-	s.open = append(s.open[:0], s.recv...)
+	s.ceilSlots = int(rest)
+	s.open = append(s.open[:0], s.receivers...)
 }
 
 // fillLevel is a number of partitions per unit of weight, as the fraction height/width.
-type line struct{ height, width int64 }
+type fillLevel struct{ height, width int64 }
 
 // waterline returns the level reached by adding count partitions to the emptiest receivers (water-filling).
-func (s *state) waterline(count int64) line {
-	slices.SortFunc(s.recv, func(a, b int32) int {
-		return cmp.Or(cmp.Compare(int64(s.cnt[a])*s.weight[b], int64(s.cnt[b])*s.weight[a]), cmp.Compare(a, b))
+func (s *state) waterline(count int64) fillLevel {
+	slices.SortFunc(s.receivers, func(a, b int32) int {
+		return cmp.Or(cmp.Compare(int64(s.count[a])*s.weight[b], int64(s.count[b])*s.weight[a]), cmp.Compare(a, b))
 	})
-	l := line{height: count}
-	for k, n := range s.recv {
-		l.height += int64(s.cnt[n])
+	l := fillLevel{height: count}
+	for k, n := range s.receivers {
+		l.height += int64(s.count[n])
 		l.width += s.weight[n]
-		if k+1 < len(s.recv) {
-			if next := s.recv[k+1]; int64(s.cnt[next])*l.width < l.height*s.weight[next] {
+		if k+1 < len(s.receivers) {
+			if next := s.receivers[k+1]; int64(s.count[next])*l.width < l.height*s.weight[next] {
 				continue
 			}
 		}
@@ -205,44 +205,44 @@ func (s *state) placeTopic(req Request, followed []remoteTopic) []int32 {
 	parent := s.findTopic(req.Parent)
 	owners := make([]int32, req.Count)
 	relate := func(k int) {
-		s.rel, s.parents = s.rel[:0], s.parents[:0]
+		s.related, s.parents = s.related[:0], s.parents[:0]
 		for _, r := range followed {
 			s.parents = s.appendRemotePeer(s.parents, r, uint32(k))
 		}
 		if parent != none {
 			if j := s.at(parent, uint32(k)); j != none {
-				s.rel = append(s.rel, j)
+				s.related = append(s.related, j)
 			}
 		}
 	}
 	for k := range owners {
 		relate(k)
-		n, _ := s.choose(wish{near: together})
-		if s.cnt[n] >= s.low[n] {
-			s.extra--
+		n, _ := s.choose(criteria{near: together})
+		if s.count[n] >= s.low[n] {
+			s.ceilSlots--
 		}
 		owners[k] = n
-		s.cnt[n]++
-		s.tcnt[n]++
-		s.zcnt[s.zone[n]]++
+		s.count[n]++
+		s.byNode[n]++
+		s.byZone[s.zone[n]]++
 	}
 	// The last partitions may have had no choice but their parent's node. Fix that with swaps within the topic, which
 	// change neither counts nor spread.
 	budget := repairBudget
 	for k := range owners {
 		relate(k)
-		near := s.beside(owners[k])
+		near := s.proximity(owners[k])
 		for o := 0; near != apart && o < len(owners) && budget > 0; o++ {
 			budget--
 			relate(k)
-			mine := s.beside(owners[o])
+			mine := s.proximity(owners[o])
 			if owners[o] == owners[k] || mine >= near {
 				continue
 			}
 			relate(o)
-			theirs := s.beside(owners[k])
+			theirs := s.proximity(owners[k])
 			leavesParent := req.Follows && near == together && theirs != together
-			if leavesParent || theirs+mine < s.beside(owners[o])+near {
+			if leavesParent || theirs+mine < s.proximity(owners[o])+near {
 				owners[k], owners[o] = owners[o], owners[k]
 				near = mine
 			}

@@ -3,7 +3,7 @@ package planner
 import "github.com/naradctl/naradctl-plane/internal/cluster"
 
 // cachedPlan is the plan that a Board keeps between calls.
-type memo struct {
+type cachedPlan struct {
 	state
 	valid bool
 	// todo lists the planned changes by class, in order, and planned is their number. Entries are not removed when they
@@ -13,7 +13,7 @@ type memo struct {
 	blocked []Blocked
 	cooling int
 	// unbalanced is set if some node stays above its share because none of its partitions can move yet.
-	short bool
+	unbalanced bool
 	// drift is the total change in partition sizes since the plan was made, in KiB. It is tracked only when balancing
 	// by bytes.
 	drift int64
@@ -23,18 +23,18 @@ type memo struct {
 
 // maySeparateMore reports whether the plan, whose remainder is r, is used up and a new one could separate more
 // followers from their parents.
-func (m *memo) maySeparateMore(r Result) bool {
+func (m *cachedPlan) maySeparateMore(r Result) bool {
 	return m.progressed && (m.unseparated || len(m.remote) > 0) && len(r.Moves)+r.Waiting+r.OnHold+r.Deferred == 0
 }
 
 // invalidate drops the cached plan.
-func (b *Board) forget() { b.memo.valid = false }
+func (b *Board) invalidate() { b.cache.valid = false }
 
 // replan computes and caches a new plan.
-func (b *Board) remake(lim Limits) {
-	m := &b.memo
+func (b *Board) replan(lim Limits) {
+	m := &b.cache
 	m.reset(&b.facts, lim)
-	m.desire()
+	m.computePlacement()
 	m.planned = 0
 	for c := range m.todo {
 		m.todo[c] = m.todo[c][:0]
@@ -45,15 +45,15 @@ func (b *Board) remake(lim Limits) {
 			m.planned++
 		}
 	}
-	m.short = m.surplus > 0 || m.uneven
+	m.unbalanced = m.surplus > 0 || m.uneven
 	m.drift, m.progressed = 0, false
-	m.blocked = m.hindered()
-	m.cooling = m.kept()
+	m.blocked = m.findBlocked()
+	m.cooling = m.countCooling()
 	m.valid = true
 }
 
 // countCooling counts the partitions that would move for balance if they were not in their cooldown.
-func (s *state) kept() int {
+func (s *state) countCooling() int {
 	n := 0
 	for i := 0; s.surplus > 0 && i < len(s.kinds); i++ {
 		if at := s.pos[i]; s.kinds[i] == resting && s.excess[at] > 0 {
@@ -66,8 +66,8 @@ func (s *state) kept() int {
 }
 
 // admitCached returns the part of the cached plan that the limits allow. ok is false if there is no valid plan.
-func (b *Board) recall(lim Limits) (r Result, ok bool) {
-	m := &b.memo
+func (b *Board) admitCached(lim Limits) (r Result, ok bool) {
+	m := &b.cache
 	if !m.valid || m.lim.HighDiskPercent != lim.HighDiskPercent || m.lim.ByBytes != lim.ByBytes {
 		return Result{}, false
 	}
@@ -78,20 +78,20 @@ func (b *Board) recall(lim Limits) (r Result, ok bool) {
 }
 
 // trackSize records a new size of partition i, and drops the plan once sizes have drifted too far.
-func (b *Board) weighAnew(i int32, bytes cluster.Bytes) {
-	m := &b.memo
+func (b *Board) trackSize(i int32, bytes cluster.Bytes) {
+	m := &b.cache
 	if !m.lim.ByBytes || bytes == b.bytes[i] {
 		return
 	}
-	if m.drift += abs(heftOf(signed(bytes)) - b.heft(i)); m.drift > m.fair/driftShare {
-		b.forget()
+	if m.drift += abs(massOf(signed(bytes)) - b.mass(i)); m.drift > m.totalMass/driftShare {
+		b.invalidate()
 	}
 }
 
 // trackAssignment applies a change of partition i to the cached plan, or drops the plan if it did not expect the
 // change.
-func (b *Board) follow(i, owner, target int32, cools bool) {
-	m := &b.memo
+func (b *Board) trackAssignment(i, owner, target int32, cools bool) {
+	m := &b.cache
 	was, had := b.owner[i], b.target[i]
 	k := m.kinds[i]
 	switch {
@@ -106,12 +106,12 @@ func (b *Board) follow(i, owner, target int32, cools bool) {
 	case owner == had && target == none && k == inFlight:
 		m.progressed = true
 		// The move flipped. The partition already counted at its target, but can now be chosen again.
-		if m.kinds[i] = home; m.short {
-			b.forget()
+		if m.kinds[i] = home; m.unbalanced {
+			b.invalidate()
 			return
 		}
 	default:
-		b.forget()
+		b.invalidate()
 		return
 	}
 	switch k = m.kinds[i]; {
@@ -119,10 +119,10 @@ func (b *Board) follow(i, owner, target int32, cools bool) {
 		m.kinds[i] = resting
 	case !cools && k == resting:
 		m.progressed = true
-		if m.kinds[i] = home; m.short {
-			b.forget()
+		if m.kinds[i] = home; m.unbalanced {
+			b.invalidate()
 		}
 	case cools && k == home:
-		b.forget()
+		b.invalidate()
 	}
 }

@@ -24,7 +24,7 @@ const (
 	// besideRelated selects partitions that share a node with a related partition.
 	besideRelated
 	// lostTarget selects partitions whose target died or is draining. They are being copied anyway.
-	strayed
+	lostTarget
 	// aboveCeil and aboveFloor select partitions of topics that exceed their quota on the node, rounded up or down.
 	aboveCeil
 	aboveFloor
@@ -55,8 +55,8 @@ var leavingStages = []stage{
 }
 
 var surplusStages = []stage{
-	{from: strayed, to: anywhere, near: apart},
-	{from: strayed, to: anywhere, near: together},
+	{from: lostTarget, to: anywhere, near: apart},
+	{from: lostTarget, to: anywhere, near: together},
 	{from: besideRelated, to: belowFloor, near: apart},
 	{from: besideRelated, to: anywhere, near: apart},
 	{from: aboveCeil, to: belowFloor, near: apart},
@@ -68,17 +68,17 @@ var surplusStages = []stage{
 }
 
 // computePlacement computes the complete desired placement: it sets dest for every partition that should move.
-func (s *state) desire() {
-	if len(s.recv) == 0 {
+func (s *state) computePlacement() {
+	if len(s.receivers) == 0 {
 		return
 	}
 	s.uneven = false
-	attempt := s.attempt
+	attempt := s.balanceByCount
 	if s.lim.ByBytes {
-		attempt = s.levelOut
+		attempt = s.balanceByBytes
 	}
 	attempt(false)
-	if blocked := s.leaving; blocked > 0 && blocked*len(s.recv) <= packBudget {
+	if blocked := s.leaving; blocked > 0 && blocked*len(s.receivers) <= packBudget {
 		// Some partitions found no space. Try best-fit decreasing bin packing, and keep the result only if it places
 		// more of them.
 		s.rewind()
@@ -95,10 +95,10 @@ func (s *state) desire() {
 
 // balanceByCount plans from scratch, balancing partition counts. With pack, it first places leaving partitions by size
 // and free space alone.
-func (s *state) attempt(pack bool) {
-	s.boundByRoom()
+func (s *state) balanceByCount(pack bool) {
+	s.boundBySpace()
 	for round := 1; ; round++ {
-		s.shares()
+		s.computeShares()
 		if pack {
 			s.pack()
 		}
@@ -108,7 +108,7 @@ func (s *state) attempt(pack bool) {
 		for _, st := range surplusStages {
 			s.sweepSurplus(st)
 		}
-		if pack || round == maxRounds || !s.learnBounds() {
+		if pack || round == maxRounds || !s.tightenBounds() {
 			break
 		}
 		s.rewind()
@@ -134,7 +134,7 @@ func (s *state) sweepLeaving(st stage) {
 			}
 			if s.try(int32(ti), i, below, st.near) != crowded {
 				misses = 0
-			} else if misses++; s.pointless(misses) {
+			} else if misses++; s.shouldSkipTopic(misses) {
 				break
 			}
 		}
@@ -144,7 +144,7 @@ func (s *state) sweepLeaving(st stage) {
 
 // shouldSkipTopic reports whether a stage should give up on a topic after this many consecutive crowded outcomes. It
 // should once all open receivers, or a large enough sample, have been examined.
-func (s *state) pointless(misses int) bool {
+func (s *state) shouldSkipTopic(misses int) bool {
 	return misses >= maxMisses || len(s.open) <= exactScan || misses*probeScan >= len(s.open)
 }
 
@@ -152,7 +152,7 @@ func (s *state) pointless(misses int) bool {
 // because in a large cluster most topics have none.
 func (s *state) sweepSurplus(st stage) {
 	for ti := range s.topics {
-		if s.surplus == 0 || len(s.open) == 0 || st.from == strayed && s.unsettles == 0 {
+		if s.surplus == 0 || len(s.open) == 0 || st.from == lostTarget && s.unsettledHomes == 0 {
 			return
 		}
 		t := &s.topics[ti]
@@ -165,11 +165,11 @@ func (s *state) sweepSurplus(st stage) {
 				continue
 			}
 			n := s.pos[i]
-			if s.excess[n] == 0 || st.from == strayed && !s.unsettled[i] {
+			if s.excess[n] == 0 || st.from == lostTarget && !s.unsettled[i] {
 				continue
 			}
 			if st.from == besideRelated {
-				if s.relate(int32(ti), i); s.beside(n) != together {
+				if s.loadRelated(int32(ti), i); s.proximity(n) != together {
 					continue
 				}
 				s.paired++
@@ -183,7 +183,7 @@ func (s *state) sweepSurplus(st stage) {
 			}
 			if s.try(int32(ti), i, below, st.near) != crowded {
 				misses = 0
-			} else if misses++; s.pointless(misses) {
+			} else if misses++; s.shouldSkipTopic(misses) {
 				break
 			}
 		}
@@ -194,9 +194,9 @@ func (s *state) sweepSurplus(st stage) {
 }
 
 // try places partition i of topic t if a destination meets the quota and proximity limits.
-func (s *state) try(t, i int32, below part, near int32) found {
-	s.relate(t, i)
-	n, res := s.choose(wish{size: s.size(i), below: below, near: near})
+func (s *state) try(t, i int32, below topicQuota, near int32) outcome {
+	s.loadRelated(t, i)
+	n, res := s.choose(criteria{size: s.size(i), below: below, near: near})
 	if res == chosen {
 		s.place(i, n)
 	}
@@ -204,54 +204,54 @@ func (s *state) try(t, i int32, below part, near int32) found {
 }
 
 // ceiling returns the quota of topic t that a destination must be below.
-func (s *state) ceiling(t *topic, to sink) part {
+func (s *state) ceiling(t *topic, to sink) topicQuota {
 	switch to {
 	case belowFloor:
-		return part{int64(t.counted), s.weighs}
+		return topicQuota{int64(t.counted), s.totalWeight}
 	case belowCeil:
-		return part{int64(t.counted), 1}
+		return topicQuota{int64(t.counted), 1}
 	}
-	return part{}
+	return topicQuota{}
 }
 
 // isIdle is a constant-time check that stage st cannot move any partition of topic t. It relies on t.most staying an
 // upper bound, which holds because nodes above their share receive nothing.
 func (s *state) isIdle(t *topic, st stage) bool {
-	return st.from == aboveCeil && t.most > 0 && int64(t.most-1)*s.weighs < int64(t.counted)*s.lightest ||
-		st.from >= aboveCeil && st.to == belowFloor && int64(t.counted)*s.heaviest < s.weighs
+	return st.from == aboveCeil && t.most > 0 && int64(t.most-1)*s.totalWeight < int64(t.counted)*s.minWeight ||
+		st.from >= aboveCeil && st.to == belowFloor && int64(t.counted)*s.maxWeight < s.totalWeight
 }
 
 // isAbove reports whether node n holds enough of topic t for the source to select it.
 func (s *state) isAbove(n int32, t *topic, from source) bool {
-	has, quota := int64(s.tcnt[n]), int64(t.counted)*s.weight[n]
+	has, quota := int64(s.byNode[n]), int64(t.counted)*s.weight[n]
 	switch from {
 	case aboveCeil:
-		return (has-1)*s.weighs >= quota
+		return (has-1)*s.totalWeight >= quota
 	case aboveFloor:
-		return has*s.weighs > quota
+		return has*s.totalWeight > quota
 	}
 	return has > 0
 }
 
 // tightenBounds handles receivers that stayed below their share although partitions were left over. They must lack
 // space, so it caps their share at their current count. It reports whether it capped any.
-func (s *state) learnBounds() bool {
-	if s.leaving == 0 && (s.surplus == 0 || !s.sheddable()) {
+func (s *state) tightenBounds() bool {
+	if s.leaving == 0 && (s.surplus == 0 || !s.canShed()) {
 		return false
 	}
-	learnt := false
-	for _, n := range s.recv {
-		if s.low[n] != none && s.accepts(n) && s.room[n] != unlimited {
-			s.capac[n] = s.cnt[n]
-			learnt = true
+	capped := false
+	for _, n := range s.receivers {
+		if s.low[n] != none && s.accepts(n) && s.free[n] != unlimited {
+			s.limit[n] = s.count[n]
+			capped = true
 		}
 	}
-	return learnt
+	return capped
 }
 
 // canShed reports whether a node above its share still holds a movable partition. If none does, the surplus is moving
 // or cooling down, and a later plan deals with it.
-func (s *state) sheddable() bool {
+func (s *state) canShed() bool {
 	for i, k := range s.kinds {
 		if k == home && s.dest[i] == none && s.excess[s.pos[i]] > 0 {
 			return true
@@ -262,10 +262,10 @@ func (s *state) sheddable() bool {
 
 // rewind discards the planned moves.
 func (s *state) rewind() {
-	copy(s.cnt, s.start.cnt)
-	copy(s.room, s.start.room)
+	copy(s.count, s.start.count)
+	copy(s.free, s.start.free)
 	copy(s.load, s.start.load)
-	s.leaving, s.unsettles, s.noRoom, s.cursor = 0, 0, unlimited, 0
+	s.leaving, s.unsettledHomes, s.tooLarge, s.cursor = 0, 0, unlimited, 0
 	for i, k := range s.kinds {
 		if s.dest[i] != none {
 			s.dest[i], s.pos[i] = none, s.owner[i]
@@ -275,7 +275,7 @@ func (s *state) rewind() {
 			s.leaving++
 			s.pos[i] = none
 		case k == home && s.unsettled[i]:
-			s.unsettles++
+			s.unsettledHomes++
 		}
 	}
 }
@@ -283,7 +283,7 @@ func (s *state) rewind() {
 // overflow places the remaining leaving partitions on any receiver with space, ignoring shares, because completing a
 // drain matters more than balance.
 func (s *state) overflow() {
-	noRoom := unlimited
+	tooLarge := unlimited
 	for ti := range s.topics {
 		if s.leaving == 0 {
 			return
@@ -295,24 +295,24 @@ func (s *state) overflow() {
 		s.enter(t)
 		for i := t.begin; i < t.end; i++ {
 			size := s.size(i)
-			if s.kinds[i] != leaving || s.dest[i] != none || size >= noRoom {
+			if s.kinds[i] != leaving || s.dest[i] != none || size >= tooLarge {
 				continue
 			}
-			s.relate(int32(ti), i)
+			s.loadRelated(int32(ti), i)
 			best, bestNear := none, together
-			for _, n := range s.recv {
-				if s.room[n] < size {
-					s.tight = true
+			for _, n := range s.receivers {
+				if s.free[n] < size {
+					s.spaceLimited = true
 					continue
 				}
-				near := s.beside(n)
+				near := s.proximity(n)
 				if best == none || s.lighter(n, best) || !s.lighter(best, n) &&
 					(near < bestNear || near == bestNear && s.prefer(n, best)) {
 					best, bestNear = n, near
 				}
 			}
 			if best == none {
-				noRoom = size
+				tooLarge = size
 				continue
 			}
 			s.place(i, best)
@@ -323,7 +323,7 @@ func (s *state) overflow() {
 
 // lighter reports whether node a holds fewer partitions than b, in proportion to their weights.
 func (s *state) lighter(a, b int32) bool {
-	return int64(s.cnt[a])*s.weight[b] < int64(s.cnt[b])*s.weight[a]
+	return int64(s.count[a])*s.weight[b] < int64(s.count[b])*s.weight[a]
 }
 
 // largestLeaving lists the unplaced leaving partitions, largest first.
@@ -343,9 +343,9 @@ func (s *state) largestLeaving() []int32 {
 func (s *state) pack() {
 	for _, i := range s.largestLeaving() {
 		size, best, bestIn := s.size(i), none, false
-		for _, n := range s.recv {
+		for _, n := range s.receivers {
 			in := s.accepts(n)
-			if s.room[n] >= size && (best == none || in && !bestIn || in == bestIn && s.room[n] < s.room[best]) {
+			if s.free[n] >= size && (best == none || in && !bestIn || in == bestIn && s.free[n] < s.free[best]) {
 				best, bestIn = n, in
 			}
 		}
