@@ -49,7 +49,7 @@ func (s *state) classOf(i int32) class {
 		return retargeted
 	case s.kinds[i] == leaving:
 		return draining
-	case s.purposes[i] == leaveSharedNode || s.purposes[i] == leaveSharedZone:
+	case s.separation.purposes[i] == leaveSharedNode || s.separation.purposes[i] == leaveSharedZone:
 		return separating
 	}
 	return rebalancing
@@ -63,16 +63,17 @@ type admission struct {
 	slots     slots
 	available []int64
 	reasons   []string
+	explain   bool // fill in Held
 }
 
 // admit returns the part of the plan that the limits allow now. ok is false if a partition no longer fits on its
 // planned destination, in which case the caller must replan.
 func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
-	r = Result{Blocked: m.blocked, Cooling: m.cooling, Separable: m.separable}
+	r = Result{Blocked: m.blocked, Cooling: m.cooling, Separable: m.separation.separable}
 	if m.planned == 0 && len(m.moving) == 0 {
 		return r, true
 	}
-	a := admission{Result: r, state: &m.state, lim: lim, reasons: make([]string, len(m.nodes))}
+	a := admission{Result: r, state: &m.state, lim: lim, explain: m.explain, reasons: make([]string, len(m.nodes))}
 	a.countInFlight()
 	if lim.MaxInFlight == 0 && !lim.Paused {
 		a.Moves = make([]Move, 0, m.planned)
@@ -104,7 +105,7 @@ func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 				continue
 			}
 			// A compensating move must not overtake the move that it compensates, or the next plan could undo it.
-			if backlog && m.purposes[i] == restoreBalance {
+			if backlog && m.separation.purposes[i] == restoreBalance {
 				a.wait(i, heldCompensation)
 				continue
 			}
@@ -150,7 +151,7 @@ func (a *admission) countInFlight() {
 		if u := a.elsewhere.nodes[a.nodes[i].ID]; u != nil {
 			a.slots.src[i], a.slots.dst[i] = u.src, u.dst
 		}
-		a.available[i] = a.facts.freeSpace(i, a.lim.HighDiskPercent)
+		a.available[i] = a.freeSpace(i, a.lim.HighDiskPercent)
 	}
 	kept := a.moving[:0]
 	for _, i := range a.moving {
@@ -214,11 +215,11 @@ func (a *admission) move(i int32) Move {
 	switch {
 	case m.Retarget:
 		m.Reason = "retarget: " + a.whyUnsuitable(target)
-	case a.purposes[i] == leaveSharedNode:
+	case a.separation.purposes[i] == leaveSharedNode:
 		m.Reason = "separate: follower and parent share node " + string(m.From)
-	case a.purposes[i] == leaveSharedZone:
+	case a.separation.purposes[i] == leaveSharedZone:
 		m.Reason = "separate: follower and parent share zone " + strconv.Quote(a.nodes[from].Zone)
-	case a.purposes[i] == restoreBalance:
+	case a.separation.purposes[i] == restoreBalance:
 		m.Reason = "separate: keeps nodes balanced while a follower is separated from its parent"
 	case a.reasons[from] != "":
 		m.Reason = a.reasons[from]
@@ -231,9 +232,9 @@ func (a *admission) move(i int32) Move {
 			", share is " + formatBytes(a.byteShare(from))
 	default:
 		m.Reason = "rebalance: " + string(m.From) + " has " + strconv.Itoa(int(a.start.count[from])) +
-			", share is " + strconv.Itoa(int(a.keep[from]))
+			", share is " + strconv.Itoa(int(a.shares.keep[from]))
 	}
-	if !m.Retarget && a.purposes[i] == 0 {
+	if !m.Retarget && a.separation.purposes[i] == 0 {
 		a.reasons[from] = m.Reason
 	}
 	return m

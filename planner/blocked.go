@@ -23,7 +23,7 @@ const (
 
 // findBlocked lists the partitions that should move but cannot.
 func (s *state) findBlocked() []Blocked {
-	if s.leaving == 0 && s.surplus == 0 && !s.stranded {
+	if s.leaving == 0 && s.shares.surplus == 0 && !s.stranded {
 		return nil
 	}
 	var out []Blocked
@@ -38,11 +38,11 @@ func (s *state) findBlocked() []Blocked {
 			cause, reason = s.whyRestrained(i)
 		case kind == fixed && s.stranded && s.ownerDeadBlocks(i):
 			cause, reason = CauseOwnerDead, BlockedOwnerDead
-		case kind == home && s.dest[i] == none && s.surplus > 0 && s.excess[s.pos[i]] > 0:
+		case kind == home && s.dest[i] == none && s.shares.surplus > 0 && s.shares.excess[s.pos[i]] > 0:
 			// maxRounds was reached before the shares fitted the free space. The number of partitions reported for the
 			// node is exact, but the choice among them is arbitrary.
-			s.excess[s.pos[i]]--
-			s.surplus--
+			s.shares.excess[s.pos[i]]--
+			s.shares.surplus--
 			cause, reason = s.whyUnplaced(i, s.accepts)
 		default:
 			continue

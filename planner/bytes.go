@@ -51,28 +51,28 @@ func (s *state) nodeMass(n int32) int64 { return s.load[n]/kib + int64(s.count[n
 // openAll lifts the limits on partition counts, leaving only free space, and computes the total mass.
 func (s *state) openAll() {
 	for i := range s.nodes {
-		s.low[i], s.excess[i], s.mayRoundUp[i], s.limit[i] = none, 0, false, manyPartitions
+		s.shares.low[i], s.shares.excess[i], s.shares.mayRoundUp[i], s.shares.limit[i] = none, 0, false, manyPartitions
 	}
-	s.surplus, s.paired, s.ceilSlots = 0, 0, 0
-	s.open = append(s.open[:0], s.receivers...)
-	s.totalMass = 0
+	s.shares.surplus, s.choice.paired, s.shares.ceilSlots = 0, 0, 0
+	s.choice.open = append(s.choice.open[:0], s.receivers...)
+	s.byBytes.totalMass = 0
 	for _, n := range s.receivers {
-		s.low[n] = manyPartitions
-		s.totalMass += s.nodeMass(n)
+		s.shares.low[n] = manyPartitions
+		s.byBytes.totalMass += s.nodeMass(n)
 	}
 	for i, k := range s.kinds {
 		if k == leaving {
-			s.totalMass += s.mass(int32(i))
+			s.byBytes.totalMass += s.mass(int32(i))
 		}
 	}
 }
 
 // shareOf returns the mass that node n should hold.
-func (s *state) shareOf(n int32) int64 { return s.totalMass / s.totalWeight * s.weight[n] }
+func (s *state) shareOf(n int32) int64 { return s.byBytes.totalMass / s.totalWeight * s.weight[n] }
 
 // byteShare returns node n's share for display, without the per-partition overhead.
 func (s *state) byteShare(n int32) cluster.Bytes {
-	return cluster.Bytes(max(0, s.totalMass-int64(s.total)*overheadKiB)/s.totalWeight*s.weight[n]) * kib
+	return cluster.Bytes(max(0, s.byBytes.totalMass-int64(s.total)*overheadKiB)/s.totalWeight*s.weight[n]) * kib
 }
 
 // byFill is a heap of nodes ordered by mass relative to weight.
@@ -109,7 +109,7 @@ func (s *state) balanceByBytes(pack bool) {
 	s.placeLargestFirst()
 	// Level only if no leaving partition was just placed. Otherwise a node could be above its share because of data
 	// that has not arrived yet.
-	if s.uneven = !s.within(unevenPercent); s.uneven && s.leaving == leaving {
+	if s.byBytes.uneven = !s.within(unevenPercent); s.byBytes.uneven && s.leaving == leaving {
 		s.level()
 	}
 }
@@ -156,9 +156,9 @@ func (s *state) placeLargestFirst() {
 // transfer is like place for callers that have not entered the partition's topic.
 func (s *state) transfer(i, n int32) {
 	s.place(i, n)
-	s.byNode[n], s.byZone[s.zone[n]] = 0, 0
+	s.spread.byNode[n], s.spread.byZone[s.zone[n]] = 0, 0
 	if o := s.owner[i]; o != n {
-		s.byNode[o], s.byZone[s.zone[o]] = 0, 0
+		s.spread.byNode[o], s.spread.byZone[s.zone[o]] = 0, 0
 	}
 }
 
@@ -195,7 +195,7 @@ func (s *state) level() {
 		heap.Fix(full, 0)
 		heap.Fix(empty, k)
 	}
-	s.uneven = !s.within(evenPercent)
+	s.byBytes.uneven = !s.within(evenPercent)
 }
 
 // within reports whether every receiver is near its share.

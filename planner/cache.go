@@ -19,12 +19,15 @@ type cachedPlan struct {
 	drift int64
 	// progressed is set when a move or a cooldown has ended since the plan was made.
 	progressed bool
+	// explain makes admission fill in Result.Held.
+	explain bool
 }
 
 // maySeparateMore reports whether the plan, whose remainder is r, is used up and a new one could separate more
 // followers from their parents.
 func (m *cachedPlan) maySeparateMore(r Result) bool {
-	return m.progressed && (m.unseparated || len(m.remote) > 0) && len(r.Moves)+r.Waiting+r.OnHold+r.Deferred == 0
+	return m.progressed && (m.separation.unseparated || len(m.remote) > 0) &&
+		len(r.Moves)+r.Waiting+r.OnHold+r.Deferred == 0
 }
 
 // invalidate drops the cached plan.
@@ -45,7 +48,7 @@ func (b *Board) replan(lim Limits) {
 			m.planned++
 		}
 	}
-	m.unbalanced = m.surplus > 0 || m.uneven
+	m.unbalanced = m.shares.surplus > 0 || m.byBytes.uneven
 	m.drift, m.progressed = 0, false
 	m.blocked = m.findBlocked()
 	m.cooling = m.countCooling()
@@ -55,10 +58,10 @@ func (b *Board) replan(lim Limits) {
 // countCooling counts the partitions that would move for balance if they were not in their cooldown.
 func (s *state) countCooling() int {
 	n := 0
-	for i := 0; s.surplus > 0 && i < len(s.kinds); i++ {
-		if at := s.pos[i]; s.kinds[i] == resting && s.excess[at] > 0 {
-			s.excess[at]--
-			s.surplus--
+	for i := 0; s.shares.surplus > 0 && i < len(s.kinds); i++ {
+		if at := s.pos[i]; s.kinds[i] == resting && s.shares.excess[at] > 0 {
+			s.shares.excess[at]--
+			s.shares.surplus--
 			n++
 		}
 	}
@@ -83,7 +86,7 @@ func (b *Board) trackSize(i int32, bytes cluster.Bytes) {
 	if !m.lim.ByBytes || bytes == b.bytes[i] {
 		return
 	}
-	if m.drift += abs(massOf(signed(bytes)) - b.mass(i)); m.drift > m.totalMass/driftShare {
+	if m.drift += abs(massOf(signed(bytes)) - b.mass(i)); m.drift > m.byBytes.totalMass/driftShare {
 		b.invalidate()
 	}
 }

@@ -19,7 +19,7 @@ const (
 
 // loadRelated records the partitions related to partition i of topic t, for use by proximity.
 func (s *state) loadRelated(t, i int32) {
-	s.related = s.related[:0]
+	s.choice.related = s.choice.related[:0]
 	tp := &s.topics[t]
 	if !tp.related {
 		return
@@ -27,12 +27,12 @@ func (s *state) loadRelated(t, i int32) {
 	index := s.index[i]
 	if tp.parent != none {
 		if j := s.at(tp.parent, index); j != none {
-			s.related = append(s.related, j)
+			s.choice.related = append(s.choice.related, j)
 		}
 	}
 	for _, c := range s.children[tp.kids[0]:tp.kids[1]] {
 		if j := s.at(c, index); j != none {
-			s.related = append(s.related, j)
+			s.choice.related = append(s.choice.related, j)
 		}
 	}
 }
@@ -40,7 +40,7 @@ func (s *state) loadRelated(t, i int32) {
 // proximity returns the worst proximity of node n to the partitions recorded by loadRelated.
 func (s *state) proximity(n int32) int32 {
 	near := apart
-	for _, j := range s.related {
+	for _, j := range s.choice.related {
 		if s.pos[j] == n {
 			return together
 		}
@@ -48,7 +48,7 @@ func (s *state) proximity(n int32) int32 {
 			near = passing
 		}
 	}
-	switch cost := s.sharingCost(s.parents, n); {
+	switch cost := s.sharingCost(s.newTopic.parents, n); {
 	case cost >= sharedNodeCost:
 		return together
 	case cost > 0:
@@ -62,24 +62,24 @@ func (s *state) enter(t *topic) {
 	most := t.most
 	for _, n := range s.pos[t.begin:t.end] {
 		if n != none {
-			s.byNode[n]++
-			most = max(most, s.byNode[n])
-			s.byZone[s.zone[n]]++
+			s.spread.byNode[n]++
+			most = max(most, s.spread.byNode[n])
+			s.spread.byZone[s.zone[n]]++
 		}
 	}
 	t.most = most
 }
 
 func (s *state) leave(t *topic) {
-	if int(t.end-t.begin) >= len(s.byNode)+len(s.byZone) {
-		clear(s.byNode)
-		clear(s.byZone)
+	if int(t.end-t.begin) >= len(s.spread.byNode)+len(s.spread.byZone) {
+		clear(s.spread.byNode)
+		clear(s.spread.byZone)
 		return
 	}
 	for _, n := range s.pos[t.begin:t.end] {
 		if n != none {
-			s.byNode[n] = 0
-			s.byZone[s.zone[n]] = 0
+			s.spread.byNode[n] = 0
+			s.spread.byZone[s.zone[n]] = 0
 		}
 	}
 }
@@ -104,21 +104,21 @@ const (
 
 // choose returns the best open receiver that meets the criteria. The caller must have called loadRelated.
 func (s *state) choose(w criteria) (int32, outcome) {
-	n := len(s.open)
+	n := len(s.choice.open)
 	if n <= exactScan {
 		return s.scan(w, 0, n)
 	}
-	if s.cursor >= n {
-		s.cursor = 0
+	if s.choice.cursor >= n {
+		s.choice.cursor = 0
 	}
-	from := s.cursor
-	s.cursor += probeScan
+	from := s.choice.cursor
+	s.choice.cursor += probeScan
 	best, res := s.scan(w, from, min(from+probeScan, n))
-	if res == chosen || w.below.bounded() || w.size >= s.tooLarge {
+	if res == chosen || w.below.bounded() || w.size >= s.choice.tooLarge {
 		return best, res
 	}
-	if best, res = s.scan(w, 0, len(s.open)); res == unfit && w.near == together {
-		s.tooLarge = w.size
+	if best, res = s.scan(w, 0, len(s.choice.open)); res == unfit && w.near == together {
+		s.choice.tooLarge = w.size
 	}
 	return best, res
 }
@@ -126,12 +126,12 @@ func (s *state) choose(w criteria) (int32, outcome) {
 // scan examines open[from:to]. It removes receivers that have reached their share from the open list.
 func (s *state) scan(w criteria, from, to int) (int32, outcome) {
 	best, bestNear, res := none, together, crowded
-	for k := from; k < to && k < len(s.open); {
-		n := s.open[k]
+	for k := from; k < to && k < len(s.choice.open); {
+		n := s.choice.open[k]
 		if !s.accepts(n) {
-			last := len(s.open) - 1
-			s.open[k] = s.open[last]
-			s.open = s.open[:last]
+			last := len(s.choice.open) - 1
+			s.choice.open[k] = s.choice.open[last]
+			s.choice.open = s.choice.open[:last]
 			continue
 		}
 		k++
@@ -146,7 +146,7 @@ func (s *state) scan(w criteria, from, to int) (int32, outcome) {
 			continue
 		}
 		near := apart
-		if len(s.related)+len(s.parents) > 0 {
+		if len(s.choice.related)+len(s.newTopic.parents) > 0 {
 			if near = s.proximity(n); near > w.near {
 				continue
 			}
@@ -169,7 +169,7 @@ func (p topicQuota) bounded() bool { return p.round != 0 }
 
 // isBelow reports whether node n has fewer partitions of the topic than p allows.
 func (s *state) isBelow(n int32, p topicQuota) bool {
-	return p.round == 0 || int64(s.byNode[n])*s.totalWeight+p.round <= p.count*s.weight[n]
+	return p.round == 0 || int64(s.spread.byNode[n])*s.totalWeight+p.round <= p.count*s.weight[n]
 }
 
 // prefer reports whether a is a better destination than b, given equal proximity. It compares the topic's spread over
@@ -177,10 +177,10 @@ func (s *state) isBelow(n int32, p topicQuota) bool {
 // weight.
 func (s *state) prefer(a, b int32) bool {
 	wa, wb := s.weight[a], s.weight[b]
-	if x, y := int64(s.byNode[a])*wb, int64(s.byNode[b])*wa; x != y {
+	if x, y := int64(s.spread.byNode[a])*wb, int64(s.spread.byNode[b])*wa; x != y {
 		return x < y
 	}
-	if x, y := s.byZone[s.zone[a]], s.byZone[s.zone[b]]; x != y {
+	if x, y := s.spread.byZone[s.zone[a]], s.spread.byZone[s.zone[b]]; x != y {
 		return x < y
 	}
 	if x, y := s.load[a], s.load[b]; wa == wb && x != y {
@@ -191,8 +191,8 @@ func (s *state) prefer(a, b int32) bool {
 	if s.lighter(a, b) {
 		return true
 	}
-	if s.otherPools != nil && s.otherPools[a]*wb != s.otherPools[b]*wa {
-		return s.otherPools[a]*wb < s.otherPools[b]*wa && !s.lighter(b, a)
+	if s.newTopic.otherPools != nil && s.newTopic.otherPools[a]*wb != s.newTopic.otherPools[b]*wa {
+		return s.newTopic.otherPools[a]*wb < s.newTopic.otherPools[b]*wa && !s.lighter(b, a)
 	}
 	return a < b && !s.lighter(b, a)
 }
@@ -203,11 +203,11 @@ func (s *state) place(i, n int32) {
 	if old := s.pos[i]; old != none {
 		s.count[old]--
 		s.load[old] -= size
-		s.byNode[old]--
-		s.byZone[s.zone[old]]--
-		if s.excess[old] > 0 {
-			s.excess[old]--
-			s.surplus--
+		s.spread.byNode[old]--
+		s.spread.byZone[s.zone[old]]--
+		if s.shares.excess[old] > 0 {
+			s.shares.excess[old]--
+			s.shares.surplus--
 		}
 		if s.unsettled[i] {
 			s.unsettledHomes--
@@ -215,13 +215,13 @@ func (s *state) place(i, n int32) {
 	} else {
 		s.leaving--
 	}
-	if s.mayRoundUp[n] && s.count[n] == s.low[n] && s.ceilSlots > 0 {
-		s.ceilSlots--
+	if s.shares.mayRoundUp[n] && s.count[n] == s.shares.low[n] && s.shares.ceilSlots > 0 {
+		s.shares.ceilSlots--
 	}
 	s.pos[i], s.dest[i] = n, n
 	s.count[n]++
-	s.byNode[n]++
-	s.byZone[s.zone[n]]++
+	s.spread.byNode[n]++
+	s.spread.byZone[s.zone[n]]++
 	s.load[n] = saturatingAdd(s.load[n], size)
 	if s.free[n] != unlimited {
 		s.free[n] = saturatingSub(s.free[n], size)

@@ -32,7 +32,7 @@ func TestSkippedTopicsHaveNoCandidates(t *testing.T) {
 					passed++
 					s.enter(topic)
 					takes := slices.ContainsFunc(s.receivers, func(n int32) bool {
-						return s.excess[n] > 0 && s.isAbove(n, topic, st.from)
+						return s.shares.excess[n] > 0 && s.isAbove(n, topic, st.from)
 					})
 					gives := slices.ContainsFunc(s.receivers, func(n int32) bool {
 						return s.isBelow(n, s.ceiling(topic, st.to))

@@ -26,129 +26,13 @@ const (
 	restrained
 )
 
-// state is the facts and the plan being made of them.
-type state struct {
-	*facts
-	lim Limits
-
-	// By node.
-	isReceiver []bool
-	kindAt     []kind // of a partition that is here and in no move
-	zone       []int32
-	weight     []int64
-	count      []int32 // movable partitions counted here, planned moves included
-	homes      []int32 // partitions here that may be picked, before planning
-	free       []int64 // bytes that may still come; may be negative
-	load       []int64 // bytes counted here, planned moves included
-	low        []int32 // share without a ceil slot; none for a node that sheds or is no receiver
-	mayRoundUp []bool  // the share may have a ceil slot beyond low
-	limit      []int32 // upper bound of the share, by room
-	excess     []int32 // partitions still to shed
-	keep       []int32 // share of a node that sheds, for the reason
-	floor      []int32 // share without a ceil slot, also for a node that sheds
-	anchors    []int32 // partitions counted here that balancing can never move
-	start      counts  // cnt, room and load before planning
-
-	// By partition.
-	kinds []kind
-	pos   []int32 // where the partition is or will be; none while a leaving one is not placed
-	dest  []int32 // planned destination, or none
-	// unsettled marks partitions whose target died or drains: they are retargeted or cancelled.
-	unsettled []bool
-	smallest  int64 // size of the smallest partition that must go, or may be picked now or when it has cooled down
-	// stranded says that a partition may be where it can't stay and can't leave.
-	stranded bool
-	// spaceLimited says that room kept something from a place.
-	spaceLimited bool
-
-	receivers   []int32 // receivers
-	totalWeight int64   // weight of all receivers
-	// Of one receiver, at least and at most.
-	minWeight, maxWeight int64
-
-	total          int // movable partitions
-	ceilSlots      int // ceil slots not taken yet
-	leaving        int // leaving partitions not placed yet
-	surplus        int // partitions still to shed from nodes above their share
-	unsettledHomes int // unsettled home partitions
-	paired         int // partitions that were found beside a related one; the first sweep for them looks at all
-
-	// Of the topic being worked on: its partitions by node and by zone.
-	byNode []int32
-	byZone []int32
-
-	open   []int32 // receivers that may accept, loosely: accepts decides
-	cursor int
-	// tooLarge is the smallest size that no open receiver has room for.
-	tooLarge int64
-	related  []int32 // scratch: related partitions of the one being placed
-	budget   int     // steps left for repair
-
-	// When bytes are balanced: what all receivers weigh in KiB, leaving partitions included, and whether some is still
-	// far from its share.
-	totalMass int64
-	uneven    bool
-
-	zoneNames []string // sorted; indexed by zone
-	multiZone bool     // the receivers span more than one zone
-
-	// Results of follower separation.
-	purposes    map[int32]purpose
-	separable   []PartitionID
-	unseparated bool // some pair still shares a node or zone
-
-	// Only used when a new topic is placed.
-	parents    []peer  // of the follower partition being placed
-	otherPools []int64 // by node: partitions of other pools
-
-	explain bool // list what the limits hold back, and why
-}
-
-type counts struct {
-	count []int32
-	free  []int64
-	load  []int64
-}
-
-func newState(f *facts, lim Limits) *state {
-	s := &state{}
-	s.reset(f, lim)
-	return s
-}
-
-// reset starts a new plan for f, reusing the arrays of the previous plan.
-func (s *state) reset(f *facts, lim Limits) {
-	f.link()
-	s.facts, s.lim, s.tooLarge, s.cursor, s.spaceLimited = f, lim, unlimited, 0, false
-	s.purposes, s.separable, s.unseparated = nil, nil, false
-	s.indexNodes()
-	s.indexPartitions()
-	s.start = counts{slices.Clone(s.count), slices.Clone(s.free), slices.Clone(s.load)}
-}
-
-// resized returns a slice of length n with arbitrary contents, reusing old if it is large enough.
-func resized[T any](old []T, n int) []T {
-	if cap(old) < n {
-		return make([]T, n, n+n/8)
-	}
-	return old[:n]
-}
-
-// zeroed is like resized, but clears the slice.
-func zeroed[T any](old []T, n int) []T {
-	old = resized(old, n)
-	clear(old)
-	return old
-}
-
+// indexNodes builds the topology and initializes the per-node totals.
 func (s *state) indexNodes() {
 	n := len(s.nodes)
-	s.isReceiver, s.kindAt, s.mayRoundUp = zeroed(s.isReceiver, n), zeroed(s.kindAt, n), zeroed(s.mayRoundUp, n)
+	s.isReceiver, s.kindAt = zeroed(s.isReceiver, n), zeroed(s.kindAt, n)
 	s.zone, s.weight = zeroed(s.zone, n), zeroed(s.weight, n)
-	s.count, s.homes, s.low, s.limit = zeroed(s.count, n), zeroed(s.homes, n), zeroed(s.low, n), zeroed(s.limit, n)
-	s.excess, s.keep, s.byNode = zeroed(s.excess, n), zeroed(s.keep, n), zeroed(s.byNode, n)
-	s.free, s.load = zeroed(s.free, n), zeroed(s.load, n)
-	s.floor, s.anchors = zeroed(s.floor, n), zeroed(s.anchors, n)
+	s.homes, s.anchors = zeroed(s.homes, n), zeroed(s.anchors, n)
+	s.count, s.free, s.load = zeroed(s.count, n), zeroed(s.free, n), zeroed(s.load, n)
 	zones := make([]string, 0, n)
 	settled := false
 	for i := range s.nodes {
@@ -156,13 +40,12 @@ func (s *state) indexNodes() {
 		zones = append(zones, nd.Zone)
 		settled = settled || nd.Alive && !nd.Draining && !nd.Maintenance && !nd.Unreachable &&
 			!nd.Lacking && !nd.Excluded && !nd.Settling && !nd.Silent
-		s.free[i] = s.facts.freeSpace(i, s.lim.HighDiskPercent)
+		s.free[i] = s.freeSpace(i, s.lim.HighDiskPercent)
 		s.weight[i] = int64(min(max(nd.Weight, 1), MaxWeight))
 	}
 	slices.Sort(zones)
 	zones = slices.Compact(zones)
 	s.zoneNames, s.multiZone = zones, false
-	s.byZone = zeroed(s.byZone, len(zones))
 	s.receivers, s.totalWeight, s.minWeight, s.maxWeight = s.receivers[:0], 0, MaxWeight, 1
 	for i := range s.nodes {
 		nd := &s.nodes[i]

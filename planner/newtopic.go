@@ -70,8 +70,8 @@ func (b *Board) placeAmong(boards []*Board, lim Limits, req Request) ([]cluster.
 // countOtherPool adds a pool to the tie-breaker that keeps small topics with different constraints from all starting
 // on the same node.
 func (s *state) countOtherPool(other *Board) {
-	if s.otherPools == nil {
-		s.otherPools = make([]int64, len(s.nodes))
+	if s.newTopic.otherPools == nil {
+		s.newTopic.otherPools = make([]int64, len(s.nodes))
 	}
 	owned := make([]int64, len(other.nodes))
 	for _, n := range other.owner {
@@ -79,7 +79,7 @@ func (s *state) countOtherPool(other *Board) {
 	}
 	for n, count := range owned {
 		if local, ok := s.byID[other.nodes[n].ID]; ok {
-			s.otherPools[local] += count
+			s.newTopic.otherPools[local] += count
 		}
 	}
 }
@@ -126,7 +126,7 @@ func (s *state) noReceivers() *cluster.Error {
 // weight fill first, and none gets partitions that the next plan would move away.
 func (s *state) allotNewPartitions(count int) {
 	for i := range s.nodes {
-		s.low[i], s.mayRoundUp[i], s.limit[i] = none, false, math.MaxInt32
+		s.shares.low[i], s.shares.mayRoundUp[i], s.shares.limit[i] = none, false, math.MaxInt32
 	}
 	s.totalWeight = 0
 	held := int64(count + s.leaving) // leaving partitions will arrive too
@@ -147,17 +147,17 @@ func (s *state) allotNewPartitions(count int) {
 	}
 	rest := int64(count)
 	for _, n := range s.receivers {
-		s.low[n] = max(s.count[n], min(most(n), int32(level.height*s.weight[n]/level.width)))
-		rest -= int64(s.low[n] - s.count[n])
+		s.shares.low[n] = max(s.count[n], min(most(n), int32(level.height*s.weight[n]/level.width)))
+		rest -= int64(s.shares.low[n] - s.count[n])
 	}
 	// Give the remainder to nodes below the fill level, and failing that to nodes below their maximum.
 	below := func(n int32) bool {
-		return s.low[n] < most(n) && int64(s.low[n])*level.width < level.height*s.weight[n]
+		return s.shares.low[n] < most(n) && int64(s.shares.low[n])*level.width < level.height*s.weight[n]
 	}
 	for rest > 0 {
 		more := int64(0)
 		for _, n := range s.receivers {
-			if s.mayRoundUp[n] = below(n); s.mayRoundUp[n] {
+			if s.shares.mayRoundUp[n] = below(n); s.shares.mayRoundUp[n] {
 				more++
 			}
 		}
@@ -165,17 +165,17 @@ func (s *state) allotNewPartitions(count int) {
 			break
 		}
 		for _, n := range s.receivers {
-			if s.mayRoundUp[n] {
-				s.low[n]++
+			if s.shares.mayRoundUp[n] {
+				s.shares.low[n]++
 				rest--
 			}
 		}
 		if more == 0 {
-			below = func(n int32) bool { return s.low[n] < most(n) }
+			below = func(n int32) bool { return s.shares.low[n] < most(n) }
 		}
 	}
-	s.ceilSlots = int(rest)
-	s.open = append(s.open[:0], s.receivers...)
+	s.shares.ceilSlots = int(rest)
+	s.choice.open = append(s.choice.open[:0], s.receivers...)
 }
 
 // fillLevel is a number of partitions per unit of weight, as the fraction height/width.
@@ -205,26 +205,26 @@ func (s *state) placeTopic(req Request, followed []remoteTopic) []int32 {
 	parent := s.findTopic(req.Parent)
 	owners := make([]int32, req.Count)
 	relate := func(k int) {
-		s.related, s.parents = s.related[:0], s.parents[:0]
+		s.choice.related, s.newTopic.parents = s.choice.related[:0], s.newTopic.parents[:0]
 		for _, r := range followed {
-			s.parents = s.appendRemotePeer(s.parents, r, uint32(k))
+			s.newTopic.parents = s.appendRemotePeer(s.newTopic.parents, r, uint32(k))
 		}
 		if parent != none {
 			if j := s.at(parent, uint32(k)); j != none {
-				s.related = append(s.related, j)
+				s.choice.related = append(s.choice.related, j)
 			}
 		}
 	}
 	for k := range owners {
 		relate(k)
 		n, _ := s.choose(criteria{near: together})
-		if s.count[n] >= s.low[n] {
-			s.ceilSlots--
+		if s.count[n] >= s.shares.low[n] {
+			s.shares.ceilSlots--
 		}
 		owners[k] = n
 		s.count[n]++
-		s.byNode[n]++
-		s.byZone[s.zone[n]]++
+		s.spread.byNode[n]++
+		s.spread.byZone[s.zone[n]]++
 	}
 	// The last partitions may have had no choice but their parent's node. Fix that with swaps within the topic, which
 	// change neither counts nor spread.

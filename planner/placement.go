@@ -72,7 +72,7 @@ func (s *state) computePlacement() {
 	if len(s.receivers) == 0 {
 		return
 	}
-	s.uneven = false
+	s.byBytes.uneven = false
 	attempt := s.balanceByCount
 	if s.lim.ByBytes {
 		attempt = s.balanceByBytes
@@ -119,7 +119,7 @@ func (s *state) balanceByCount(pack bool) {
 // sweepLeaving runs one stage for the partitions that must leave their owner.
 func (s *state) sweepLeaving(st stage) {
 	for ti := range s.topics {
-		if s.leaving == 0 || len(s.open) == 0 {
+		if s.leaving == 0 || len(s.choice.open) == 0 {
 			return
 		}
 		t := &s.topics[ti]
@@ -145,18 +145,18 @@ func (s *state) sweepLeaving(st stage) {
 // shouldSkipTopic reports whether a stage should give up on a topic after this many consecutive crowded outcomes. It
 // should once all open receivers, or a large enough sample, have been examined.
 func (s *state) shouldSkipTopic(misses int) bool {
-	return misses >= maxMisses || len(s.open) <= exactScan || misses*probeScan >= len(s.open)
+	return misses >= maxMisses || len(s.choice.open) <= exactScan || misses*probeScan >= len(s.choice.open)
 }
 
 // sweepSurplus runs one stage for the nodes above their share. It enters a topic only at its first candidate partition,
 // because in a large cluster most topics have none.
 func (s *state) sweepSurplus(st stage) {
 	for ti := range s.topics {
-		if s.surplus == 0 || len(s.open) == 0 || st.from == lostTarget && s.unsettledHomes == 0 {
+		if s.shares.surplus == 0 || len(s.choice.open) == 0 || st.from == lostTarget && s.unsettledHomes == 0 {
 			return
 		}
 		t := &s.topics[ti]
-		if st.from == besideRelated && (!t.related || st.to != belowFloor && s.paired == 0) || s.isIdle(t, st) {
+		if st.from == besideRelated && (!t.related || st.to != belowFloor && s.choice.paired == 0) || s.isIdle(t, st) {
 			continue
 		}
 		below, misses, entered := s.ceiling(t, st.to), 0, false
@@ -165,14 +165,14 @@ func (s *state) sweepSurplus(st stage) {
 				continue
 			}
 			n := s.pos[i]
-			if s.excess[n] == 0 || st.from == lostTarget && !s.unsettled[i] {
+			if s.shares.excess[n] == 0 || st.from == lostTarget && !s.unsettled[i] {
 				continue
 			}
 			if st.from == besideRelated {
 				if s.loadRelated(int32(ti), i); s.proximity(n) != together {
 					continue
 				}
-				s.paired++
+				s.choice.paired++
 			}
 			if !entered {
 				entered = true
@@ -223,7 +223,7 @@ func (s *state) isIdle(t *topic, st stage) bool {
 
 // isAbove reports whether node n holds enough of topic t for the source to select it.
 func (s *state) isAbove(n int32, t *topic, from source) bool {
-	has, quota := int64(s.byNode[n]), int64(t.counted)*s.weight[n]
+	has, quota := int64(s.spread.byNode[n]), int64(t.counted)*s.weight[n]
 	switch from {
 	case aboveCeil:
 		return (has-1)*s.totalWeight >= quota
@@ -236,13 +236,13 @@ func (s *state) isAbove(n int32, t *topic, from source) bool {
 // tightenBounds handles receivers that stayed below their share although partitions were left over. They must lack
 // space, so it caps their share at their current count. It reports whether it capped any.
 func (s *state) tightenBounds() bool {
-	if s.leaving == 0 && (s.surplus == 0 || !s.canShed()) {
+	if s.leaving == 0 && (s.shares.surplus == 0 || !s.canShed()) {
 		return false
 	}
 	capped := false
 	for _, n := range s.receivers {
-		if s.low[n] != none && s.accepts(n) && s.free[n] != unlimited {
-			s.limit[n] = s.count[n]
+		if s.shares.low[n] != none && s.accepts(n) && s.free[n] != unlimited {
+			s.shares.limit[n] = s.count[n]
 			capped = true
 		}
 	}
@@ -253,7 +253,7 @@ func (s *state) tightenBounds() bool {
 // or cooling down, and a later plan deals with it.
 func (s *state) canShed() bool {
 	for i, k := range s.kinds {
-		if k == home && s.dest[i] == none && s.excess[s.pos[i]] > 0 {
+		if k == home && s.dest[i] == none && s.shares.excess[s.pos[i]] > 0 {
 			return true
 		}
 	}
@@ -265,7 +265,8 @@ func (s *state) rewind() {
 	copy(s.count, s.start.count)
 	copy(s.free, s.start.free)
 	copy(s.load, s.start.load)
-	s.leaving, s.unsettledHomes, s.tooLarge, s.cursor = 0, 0, unlimited, 0
+	s.leaving, s.unsettledHomes = 0, 0
+	s.choice.restart()
 	for i, k := range s.kinds {
 		if s.dest[i] != none {
 			s.dest[i], s.pos[i] = none, s.owner[i]

@@ -35,19 +35,25 @@ func (e *exchange) better(f *exchange) bool {
 		cmp.Compare(e.bytes, f.bytes), cmp.Compare(e.moved, f.moved)) > 0
 }
 
+// repairer is the state of one call of repair.
+type repairer struct {
+	*state
+	budget int // steps left
+}
+
 func (s *state) repair() {
-	s.budget = s.budgetShare(repairBudget)
+	r := repairer{state: s, budget: s.budgetShare(repairBudget)}
 	moved := s.moved()
 	if len(moved) == 0 {
 		return
 	}
 	homes := s.homesOfSources()
 	for _, i := range s.byNeed(moved) {
-		if s.budget <= 0 {
+		if r.budget <= 0 {
 			return
 		}
 		if s.dest[i] != none {
-			s.improve(i, moved, homes)
+			r.improve(i, moved, homes)
 		}
 	}
 }
@@ -66,7 +72,7 @@ func (s *state) moved() []int32 {
 func (s *state) homesOfSources() [][]int32 {
 	var sources []int32
 	for _, n := range s.receivers {
-		if s.low[n] == none && s.count[n] < s.start.count[n] {
+		if s.shares.low[n] == none && s.count[n] < s.start.count[n] {
 			sources = append(sources, n)
 		}
 	}
@@ -114,28 +120,28 @@ func (s *state) byNeed(moved []int32) []int32 {
 }
 
 // improve applies the best exchange for the move of partition i, if any is an improvement.
-func (s *state) improve(i int32, moved []int32, homes [][]int32) {
+func (r *repairer) improve(i int32, moved []int32, homes [][]int32) {
 	var best exchange
 	consider := func(e exchange) {
-		if !s.hasSpaceFor(e) {
+		if !r.hasSpaceFor(e) {
 			return
 		}
-		s.evaluate(&e)
+		r.evaluate(&e)
 		if e.better(&best) {
 			best = e
 		}
 	}
-	d, from := s.dest[i], s.owner[i]
-	if s.mayRoundUp[d] && s.count[d] == s.low[d]+1 {
-		for _, n := range s.receivers {
-			if s.mayRoundUp[n] && s.count[n] == s.low[n] {
+	d, from := r.dest[i], r.owner[i]
+	if r.shares.mayRoundUp[d] && r.count[d] == r.shares.low[d]+1 {
+		for _, n := range r.receivers {
+			if r.shares.mayRoundUp[n] && r.count[n] == r.shares.low[n] {
 				consider(exchange{i: i, j: none, posI: n})
 			}
 		}
 	}
-	if s.kinds[i] == home && !s.unsettled[i] {
+	if r.kinds[i] == home && !r.unsettled[i] {
 		for _, j := range homes[from] {
-			if s.dest[j] == none {
+			if r.dest[j] == none {
 				consider(exchange{i: i, j: j, posI: from, posJ: d})
 			}
 		}
@@ -143,12 +149,12 @@ func (s *state) improve(i int32, moved []int32, homes [][]int32) {
 	// Try only nearby entries of the move list, to bound the cost. Distant ones are no more promising.
 	mid, _ := slices.BinarySearch(moved, i)
 	for k := max(0, mid-maxCandidates); k < min(len(moved), mid+maxCandidates); k++ {
-		if j := moved[k]; j != i && s.dest[j] != none && s.dest[j] != d && s.dest[j] != from && s.owner[j] != d {
-			consider(exchange{i: i, j: j, posI: s.dest[j], posJ: d})
+		if j := moved[k]; j != i && r.dest[j] != none && r.dest[j] != d && r.dest[j] != from && r.owner[j] != d {
+			consider(exchange{i: i, j: j, posI: r.dest[j], posJ: d})
 		}
 	}
 	if best.better(&exchange{}) {
-		s.commit(best, homes)
+		r.commit(best, homes)
 	}
 }
 
@@ -165,24 +171,24 @@ func (s *state) hasSpaceFor(e exchange) bool {
 }
 
 // evaluate computes the gains of e.
-func (s *state) evaluate(e *exchange) {
-	oldI, oldJ := s.pos[e.i], none
-	ti, tj := s.topicOf(e.i), none
+func (r *repairer) evaluate(e *exchange) {
+	oldI, oldJ := r.pos[e.i], none
+	ti, tj := r.topicOf(e.i), none
 	if e.j != none {
-		oldJ, tj = s.pos[e.j], s.topicOf(e.j)
+		oldJ, tj = r.pos[e.j], r.topicOf(e.j)
 	}
-	s.budget -= stepsPerExchange
-	before, spread := s.cost(e, ti, tj), s.squares(e, ti, tj, oldI, oldJ)
-	s.set(e.i, e.j, e.posI, e.posJ)
-	after := s.cost(e, ti, tj)
+	r.budget -= stepsPerExchange
+	before, spread := r.cost(e, ti, tj), r.squares(e, ti, tj, oldI, oldJ)
+	r.set(e.i, e.j, e.posI, e.posJ)
+	after := r.cost(e, ti, tj)
 	if after <= before {
-		spread -= s.squares(e, ti, tj, oldI, oldJ)
+		spread -= r.squares(e, ti, tj, oldI, oldJ)
 	}
-	s.set(e.i, e.j, oldI, oldJ)
+	r.set(e.i, e.j, oldI, oldJ)
 	e.near, e.spread = before-after, spread
-	if ti == tj || s.zone[oldI] == s.zone[e.posI] {
+	if ti == tj || r.zone[oldI] == r.zone[e.posI] {
 		// Count bytes only if the spread over zones, which matters more, is unaffected.
-		s.evaluateBytes(e, oldI)
+		r.evaluateBytes(e, oldI)
 	}
 }
 
@@ -219,22 +225,22 @@ func (s *state) cost(e *exchange, ti, tj int32) int64 {
 }
 
 // squares sums the squared partition counts of e's topics on the affected nodes. Lower means a more even spread.
-func (s *state) squares(e *exchange, ti, tj, oldI, oldJ int32) int64 {
+func (r *repairer) squares(e *exchange, ti, tj, oldI, oldJ int32) int64 {
 	if ti == tj {
 		return 0 // the counts are the same before and after
 	}
-	sum := s.topicSquares(ti, oldI, e.posI)
+	sum := r.topicSquares(ti, oldI, e.posI)
 	if e.j != none {
-		sum += s.topicSquares(tj, oldJ, e.posJ)
+		sum += r.topicSquares(tj, oldJ, e.posJ)
 	}
 	return sum
 }
 
-func (s *state) topicSquares(t, a, b int32) int64 {
-	tp := &s.topics[t]
-	s.budget -= int(tp.end - tp.begin)
+func (r *repairer) topicSquares(t, a, b int32) int64 {
+	tp := &r.topics[t]
+	r.budget -= int(tp.end - tp.begin)
 	var na, nb int64
-	for _, n := range s.pos[tp.begin:tp.end] {
+	for _, n := range r.pos[tp.begin:tp.end] {
 		switch n {
 		case a:
 			na++

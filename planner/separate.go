@@ -52,8 +52,10 @@ func (a score) less(b score) bool {
 		cmp.Compare(a.moves, b.moves), cmp.Compare(a.topics, b.topics), cmp.Compare(a.bytes, b.bytes)) < 0
 }
 
+// separator is the state of one call of separate.
 type separator struct {
 	*state
+	budget int // candidates left to examine
 	// lower and upper bound each receiver's fill.
 	lower, upper []int64
 	// arriving and resident list relocation candidates by node. Entries can be outdated; pos is authoritative.
@@ -73,21 +75,21 @@ func (s *state) separate() {
 	if !s.hasFollowers() {
 		return
 	}
-	s.purposes = map[int32]purpose{}
+	s.separation.purposes = map[int32]purpose{}
 	if shared := s.sharing(sharedZoneCost); len(shared) > 0 {
 		x := newSeparator(s)
 		for length := 2; length <= maxChain && len(shared) > 0; length++ {
-			s.budget = s.budgetShare(chainBudget)
+			x.budget = s.budgetShare(chainBudget)
 			if length == 2 {
-				s.budget = s.budgetShare(swapBudget)
+				x.budget = s.budgetShare(swapBudget)
 			}
 			for x.sweep(shared, length, x.apply) {
 				shared = s.sharing(sharedZoneCost)
 			}
 		}
-		s.unseparated = len(shared) > 0
+		s.separation.unseparated = len(shared) > 0
 		if slices.Contains(s.kinds, resting) {
-			x.ignoreCooldown, s.budget = true, s.budgetShare(chainBudget)
+			x.ignoreCooldown, x.budget = true, s.budgetShare(chainBudget)
 			x.sweep(s.sharing(sharedNodeCost), 2, x.noteSeparableLater)
 		}
 	}
@@ -139,11 +141,11 @@ func newSeparator(s *state) *separator {
 		arriving: make([][]int32, n), resident: make([][]int32, n),
 	}
 	for _, n := range s.receivers {
-		lower, upper := int64(s.floor[n]), int64(s.floor[n])
+		lower, upper := int64(s.shares.floor[n]), int64(s.shares.floor[n])
 		if s.lim.ByBytes {
 			tolerance := s.shareOf(n) / 100 * unevenPercent
 			lower, upper = s.shareOf(n)-tolerance, s.shareOf(n)+tolerance
-		} else if s.mayRoundUp[n] {
+		} else if s.shares.mayRoundUp[n] {
 			upper++
 		}
 		// A node that is already outside its share may stay there, but not get further from it.
@@ -350,14 +352,14 @@ func (x *separator) apply() {
 		x.dest[i] = r.to
 		x.arriving[r.to] = append(x.arriving[r.to], i)
 		if x.kinds[i] == home && !x.aboveShare(x.owner[i]) {
-			x.purposes[i] = restoreBalance
+			x.separation.purposes[i] = restoreBalance
 		}
 	}
 }
 
 // aboveShare reports whether receiver n has to shed partitions for balance alone.
 func (s *state) aboveShare(n int32) bool {
-	return !s.lim.ByBytes && s.low[n] == none && s.start.count[n] > s.keep[n]
+	return !s.lim.ByBytes && s.shares.low[n] == none && s.start.count[n] > s.shares.keep[n]
 }
 
 // noteSeparableLater records the pairs that the best chain could separate once cooldowns have expired.
@@ -365,7 +367,7 @@ func (x *separator) noteSeparableLater() {
 	first := x.best[0]
 	for _, p := range x.peersOf(first.partition, nil) {
 		if p.node == first.from && x.bestScore.sharing < -sharedNodeCost/2 {
-			x.separable = append(x.separable, p.follower)
+			x.separation.separable = append(x.separation.separable, p.follower)
 		}
 	}
 }
@@ -381,16 +383,16 @@ func (s *state) explainSeparation() {
 		peers = s.peersOf(i, peers)
 		for _, p := range peers {
 			if p.owner == owner && p.node != final {
-				s.separable = append(s.separable, p.follower)
+				s.separation.separable = append(s.separation.separable, p.follower)
 			}
 		}
 		switch gain := s.sharingCost(peers, owner) - s.sharingCost(peers, final); {
 		case s.kinds[i] != home:
 		case gain > sharedNodeCost/2:
-			s.purposes[i] = leaveSharedNode
+			s.separation.purposes[i] = leaveSharedNode
 		case gain > 0:
-			s.purposes[i] = leaveSharedZone
+			s.separation.purposes[i] = leaveSharedZone
 		}
 	}
-	s.separable = sortedSet(s.separable)
+	s.separation.separable = sortedSet(s.separation.separable)
 }

@@ -12,15 +12,15 @@ func (s *state) boundBySpace() {
 	for _, n := range s.receivers {
 		switch {
 		case s.free[n] == unlimited:
-			s.limit[n] = math.MaxInt32
+			s.shares.limit[n] = math.MaxInt32
 		case s.free[n] < s.smallest:
-			s.limit[n] = s.count[n]
+			s.shares.limit[n] = s.count[n]
 			s.spaceLimited = true
 		case s.smallest == 0:
-			s.limit[n] = math.MaxInt32
+			s.shares.limit[n] = math.MaxInt32
 		default:
 			more := min(s.free[n]/s.smallest, math.MaxInt32-1-int64(s.count[n]))
-			s.limit[n] = s.count[n] + int32(more)
+			s.shares.limit[n] = s.count[n] + int32(more)
 		}
 	}
 }
@@ -29,27 +29,27 @@ func (s *state) boundBySpace() {
 // receivers that can accept more.
 func (s *state) computeShares() {
 	for i := range s.nodes {
-		s.low[i], s.excess[i], s.mayRoundUp[i] = none, 0, false
+		s.shares.low[i], s.shares.excess[i], s.shares.mayRoundUp[i] = none, 0, false
 	}
 	for i := range s.topics {
 		s.topics[i].most = 0
 	}
-	s.surplus, s.paired = 0, 0
+	s.shares.surplus, s.choice.paired = 0, 0
 	s.divide()
 	var above []int32
-	s.open = s.open[:0]
+	s.choice.open = s.choice.open[:0]
 	for _, n := range s.receivers {
-		if s.count[n] > s.low[n] {
+		if s.count[n] > s.shares.low[n] {
 			above = append(above, n)
-		} else if s.low[n] > s.count[n] || s.mayRoundUp[n] {
-			s.open = append(s.open, n)
+		} else if s.shares.low[n] > s.count[n] || s.shares.mayRoundUp[n] {
+			s.choice.open = append(s.choice.open, n)
 		}
 	}
 	s.keepCeil(above)
 	for _, n := range above {
-		s.low[n] = none
-		s.excess[n] = s.count[n] - s.keep[n]
-		s.surplus += int(s.excess[n])
+		s.shares.low[n] = none
+		s.shares.excess[n] = s.count[n] - s.shares.keep[n]
+		s.shares.surplus += int(s.shares.excess[n])
 	}
 }
 
@@ -59,25 +59,25 @@ func (s *state) divide() {
 	nodes, left, weights := slices.Clone(s.receivers), int64(s.total), s.totalWeight
 	for s.divideAmong(nodes, left, weights); !s.anchorsFit(nodes); s.divideAmong(nodes, left, weights) {
 		nodes = slices.DeleteFunc(nodes, func(n int32) bool {
-			s.mayRoundUp[n] = false
-			if s.anchors[n] <= s.low[n] {
+			s.shares.mayRoundUp[n] = false
+			if s.anchors[n] <= s.shares.low[n] {
 				return false
 			}
-			s.low[n] = s.anchors[n]
+			s.shares.low[n] = s.anchors[n]
 			left -= int64(s.anchors[n])
 			weights -= s.weight[n]
 			return true
 		})
 	}
-	copy(s.floor, s.low)
+	copy(s.shares.floor, s.shares.low)
 }
 
 // anchorsFit reports whether the shares can be rounded so that every node keeps its immobile partitions.
 func (s *state) anchorsFit(nodes []int32) bool {
-	ceilSlots := s.ceilSlots
+	ceilSlots := s.shares.ceilSlots
 	for _, n := range nodes {
-		switch over := s.anchors[n] - s.low[n]; {
-		case over == 1 && s.mayRoundUp[n]:
+		switch over := s.anchors[n] - s.shares.low[n]; {
+		case over == 1 && s.shares.mayRoundUp[n]:
 			ceilSlots--
 		case over > 0:
 			return false
@@ -90,13 +90,14 @@ func (s *state) anchorsFit(nodes []int32) bool {
 // and extra of those with a fractional quota get one more. It sorts byBound.
 func (s *state) divideAmong(byBound []int32, left, weights int64) {
 	slices.SortFunc(byBound, func(a, b int32) int {
-		return cmp.Or(cmp.Compare(int64(s.limit[a])*s.weight[b], int64(s.limit[b])*s.weight[a]), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(int64(s.shares.limit[a])*s.weight[b], int64(s.shares.limit[b])*s.weight[a]),
+			cmp.Compare(a, b))
 	})
-	s.ceilSlots = 0
+	s.shares.ceilSlots = 0
 	for k, n := range byBound {
-		if int64(s.limit[n])*weights <= left*s.weight[n] {
-			s.low[n] = s.limit[n]
-			left -= int64(s.limit[n])
+		if int64(s.shares.limit[n])*weights <= left*s.weight[n] {
+			s.shares.low[n] = s.shares.limit[n]
+			left -= int64(s.shares.limit[n])
 			weights -= s.weight[n]
 			continue
 		}
@@ -104,10 +105,10 @@ func (s *state) divideAmong(byBound []int32, left, weights int64) {
 		rest := left
 		for _, n := range byBound[k:] {
 			quota := left * s.weight[n]
-			s.low[n], s.mayRoundUp[n] = int32(quota/weights), quota%weights != 0
-			rest -= int64(s.low[n])
+			s.shares.low[n], s.shares.mayRoundUp[n] = int32(quota/weights), quota%weights != 0
+			rest -= int64(s.shares.low[n])
 		}
-		s.ceilSlots = int(rest)
+		s.shares.ceilSlots = int(rest)
 		return
 	}
 }
@@ -118,19 +119,19 @@ func (s *state) divideAmong(byBound []int32, left, weights int64) {
 func (s *state) keepCeil(above []int32) {
 	may := 0
 	for _, n := range above {
-		if s.keep[n] = s.low[n]; s.mayRoundUp[n] {
+		if s.shares.keep[n] = s.shares.low[n]; s.shares.mayRoundUp[n] {
 			may++
 		}
 	}
-	if s.ceilSlots > 0 && s.ceilSlots < may {
+	if s.shares.ceilSlots > 0 && s.shares.ceilSlots < may {
 		pairs := s.relatedPairs()
-		needsCeil := func(n int32) int32 { return max(0, s.anchors[n]-s.low[n]) }
-		held := func(n int32) int { return int(min(0, s.homes[n]-(s.count[n]-s.low[n]))) }
+		needsCeil := func(n int32) int32 { return max(0, s.anchors[n]-s.shares.low[n]) }
+		held := func(n int32) int { return int(min(0, s.homes[n]-(s.count[n]-s.shares.low[n]))) }
 		slices.SortFunc(above, func(a, b int32) int {
 			return cmp.Or(
 				cmp.Compare(needsCeil(b), needsCeil(a)),
 				cmp.Compare(held(a), held(b)),
-				cmp.Compare(s.count[b]-s.low[b], s.count[a]-s.low[a]),
+				cmp.Compare(s.count[b]-s.shares.low[b], s.count[a]-s.shares.low[a]),
 				cmp.Compare(pairs[a], pairs[b]),
 				cmp.Compare(s.load[a]/s.weight[a], s.load[b]/s.weight[b]),
 				cmp.Compare(a, b),
@@ -138,9 +139,9 @@ func (s *state) keepCeil(above []int32) {
 		})
 	}
 	for _, n := range above {
-		if s.mayRoundUp[n] && s.ceilSlots > 0 {
-			s.keep[n]++
-			s.ceilSlots--
+		if s.shares.mayRoundUp[n] && s.shares.ceilSlots > 0 {
+			s.shares.keep[n]++
+			s.shares.ceilSlots--
 		}
 	}
 }
@@ -176,5 +177,5 @@ func (s *state) relatedPairs() []int32 {
 // accepts reports whether receiver n may take one more partition within its share.
 func (s *state) accepts(n int32) bool {
 	c := s.count[n]
-	return c < s.low[n] || s.ceilSlots > 0 && s.mayRoundUp[n] && c == s.low[n]
+	return c < s.shares.low[n] || s.shares.ceilSlots > 0 && s.shares.mayRoundUp[n] && c == s.shares.low[n]
 }
