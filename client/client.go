@@ -45,7 +45,7 @@ type Options struct {
 
 const (
 	dialTimeout = 2 * time.Second
-	// maxMessageBytes bounds one answer; the largest are parts of snapshots and descriptions of topics.
+	// maxMessageBytes bounds one response. The largest are snapshot chunks and topic descriptions.
 	maxMessageBytes = 64 << 20
 	idlePerHost     = 256
 )
@@ -89,7 +89,7 @@ func New(o Options) (*Client, error) {
 	if o.AttemptTimeout <= 0 {
 		o.AttemptTimeout = 5 * time.Second
 	}
-	// HTTP/1.1: each call in flight has a connection of its own, and a stuck one holds up nothing else.
+	// With HTTP/1.1 each call in flight has its own connection, so a stuck call blocks no other.
 	by := named{o.User, o.Token, dial.HTTP1(o.TLS, dialTimeout, idlePerHost)}
 	conns := func() *failover.Conns {
 		return failover.NewConns(by, o.TLS != nil, connecthttp.WithReadMaxBytes(maxMessageBytes))
@@ -106,7 +106,7 @@ func New(o Options) (*Client, error) {
 		Name: "agent", Conns: toAgents, Timeout: c.attemptTimeout, Patience: o.Patience, Pick: c.pickAgents,
 		Attempt:  c.attemptAgent,
 		Harmless: true, // delivery is at least once
-		// One that drains takes no more records; another one does.
+		// A draining agent refuses records that another agent can accept.
 		Passing: []planev1.ErrorReason{planev1.ErrorReason_ERROR_REASON_BLOCKED,
 			planev1.ErrorReason_ERROR_REASON_NOT_OWNER},
 		Final: refusedByOwner,
@@ -130,13 +130,13 @@ func New(o Options) (*Client, error) {
 	return c, nil
 }
 
-// named says who uses the client.
+// credentialTransport adds the user name and token to each request.
 type named struct {
 	user, token string
 	*http.Transport
 }
 
-// userHeader is what the controllers read it from.
+// userHeader carries Options.User to the controllers.
 const userHeader = "Naradplane-User"
 
 // RoundTrip implements http.RoundTripper. The embedded transport's idle connections stay closable.

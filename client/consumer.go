@@ -48,11 +48,11 @@ type Consumer struct {
 		held        map[string]struct{} // receipts that are reserved and not acknowledged
 		acks        []string
 		acking      int
-		changed     chan struct{} // closed when held or acks have become fewer
-		more        chan struct{} // closed when there are acks
+		changed     chan struct{} // closed when a batch of acknowledgements completes
+		more        chan struct{} // closed when an acknowledgement is queued
 		refused     int
 		unavailable []string
-		err         error // a refusal that another attempt will not change
+		err         error // a permanent error that stopped fetching
 	}
 }
 
@@ -162,7 +162,7 @@ func (k *Consumer) Close(ctx context.Context) error {
 	return errors.Join(err, k.extend(ctx, time.Second))
 }
 
-// fetch keeps records ready.
+// fetch prefetches records into ready.
 func (k *Consumer) fetch(ctx context.Context) {
 	defer close(k.ready)
 	for wait := newBackoff(); ; {
@@ -205,7 +205,7 @@ func (k *Consumer) fetch(ctx context.Context) {
 	}
 }
 
-// room waits until a quarter of what may be reserved is free, and says how much is.
+// awaitCapacity waits until at least a quarter of Ahead is free, and returns how many records to request.
 func (k *Consumer) room(ctx context.Context) (int, bool) {
 	for {
 		k.mu.Lock()
@@ -224,7 +224,7 @@ func (k *Consumer) room(ctx context.Context) (int, bool) {
 	}
 }
 
-// acknowledge sends acknowledgements, as many together as wait.
+// acknowledge sends the queued acknowledgements in batches.
 func (k *Consumer) acknowledge(ctx context.Context) {
 	for {
 		k.mu.Lock()
@@ -249,7 +249,7 @@ func (k *Consumer) acknowledge(ctx context.Context) {
 	}
 }
 
-// ack tries until there is an answer, and says how many receipts were refused.
+// ack sends one batch, retrying until it gets a response, and returns the number of refused receipts.
 func (k *Consumer) ack(ctx context.Context, receipts []string) int {
 	for wait := newBackoff(); ; {
 		res, err := k.c.data.Ack(ctx, &nodev1.AckRequest{Topic: k.topic, Receipts: receipts})
@@ -262,10 +262,10 @@ func (k *Consumer) ack(ctx context.Context, receipts []string) int {
 	}
 }
 
-// keep extends the reservations of what is worked on.
+// keepReserved periodically extends the reservations of unacknowledged records.
 func (k *Consumer) keep(ctx context.Context) {
 	for backoff.Sleep(ctx, k.opts.Visibility/3) {
-		// One that is not extended comes again: the next turn tries it anew.
+		// The next round retries a failure. At worst the records are redelivered.
 		_ = k.extend(ctx, k.opts.Visibility)
 	}
 }

@@ -43,7 +43,7 @@ func (e *UnreachableError) Error() string {
 // applied.
 func (e *UnreachableError) Unwrap() error { return e.cause }
 
-// public returns an error as this package promises it.
+// public converts the internal UnreachableError to the exported type.
 func public(err error) error {
 	inner, ok := err.(*failover.UnreachableError)
 	if !ok {

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// requestBytes bounds a producer's request, below the 4 MiB that agents take.
+	// requestBytes bounds a producer's request. Agents accept up to 4 MiB.
 	requestBytes = 2 << 20
-	// requestRecords does the same for their number.
+	// requestRecords bounds the records in one request.
 	requestRecords = 10_000
-	// recordOverhead is what a waiting record costs besides its bytes.
+	// recordOverhead estimates the memory that a buffered record uses in addition to its key and value.
 	recordOverhead = 200
 )
 
-// newBackoff is how producers and consumers wait for better times.
+// newBackoff returns the retry backoff of producers and consumers.
 func newBackoff() *backoff.Backoff { return backoff.New(50*time.Millisecond, 2*time.Second) }
 
 // ErrClosed means that the producer or consumer is closed.
@@ -41,15 +41,15 @@ type Producer struct {
 	c     *Client
 	topic string
 	opts  ProducerOptions
-	work  chan struct{} // one pending reason to look at waiting
+	work  chan struct{} // wakes run when records are waiting
 	end   context.CancelFunc
 
 	mu struct {
 		sync.Mutex
 		waiting []*Sent
-		bytes   int           // of all that have no fate yet
-		left    int           // records without a fate
-		changed chan struct{} // closed when a record has got its fate
+		bytes   int           // size of the pending records, waiting or in flight
+		left    int           // number of pending records
+		changed chan struct{} // closed when a record completes
 		failed  int
 		err     error // the first failure since the last Flush
 		closed  bool
@@ -173,7 +173,7 @@ func (p *Producer) run(ctx context.Context) {
 	}
 }
 
-// take takes what goes with the next request.
+// take removes and returns the waiting records that fit into one request.
 func (p *Producer) take() []*Sent {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -210,7 +210,8 @@ func (p *Producer) spread(ctx context.Context, batch []*Sent) {
 	wg.Wait()
 }
 
-// deliver tries a batch until it has its fate. A refusal that is about one record is told to that one alone.
+// deliver retries a batch until it succeeds or fails permanently. It bisects an invalid batch, so that only the invalid
+// records fail.
 func (p *Producer) deliver(ctx context.Context, batch []*Sent) {
 	req := &nodev1.ProduceRequest{Topic: p.topic, Records: make([]*nodev1.ProduceRecord, len(batch))}
 	for i, s := range batch {
@@ -239,7 +240,7 @@ func (p *Producer) deliver(ctx context.Context, batch []*Sent) {
 	}
 }
 
-// settle gives records their fate.
+// settle completes the records with err, which is nil on success.
 func (p *Producer) settle(batch []*Sent, err error) {
 	if len(batch) == 0 {
 		return

@@ -14,8 +14,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// routes knows where the partitions of the topics are that calls were about: one watch for each topic, begun by its
-// first call. Safe for concurrent use.
+// routes caches the partition owners of each topic in use. The first call for a topic starts a watch for it. Safe for
+// concurrent use.
 type routes struct {
 	c    *Client
 	ctx  context.Context // of the watches
@@ -38,10 +38,10 @@ func (r *routes) close() {
 	r.wg.Wait()
 }
 
-// agents returns whom to ask about a topic: the owners of its partitions, then other living nodes, then those that
-// drain. It waits for the controllers' first answer, until ctx ends or no controller could be reached.
+// agents returns the addresses to try for a request: the topic's owners, then other live nodes, then draining nodes. It
+// waits for the first routes until ctx ends or no controller can be reached.
 //
-// The first is the node for the request's keys or partition, the node for long polls, or else the owner of a
+// The first address is the node for the request's keys or partition, the node for long polls, or else the owner of a
 // random partition.
 func (r *routes) agents(ctx context.Context, req any) ([]string, error) {
 	topic := ""
@@ -96,16 +96,16 @@ type table struct {
 
 	mu struct {
 		sync.Mutex
-		changed chan struct{} // closed by the next change of what follows
-		known   bool          // a state has arrived
-		failed  error         // why none has
+		changed chan struct{} // closed when the routes or failed change
+		known   bool          // the first snapshot has arrived
+		failed  error         // the watch's latest error
 		nodes   map[string]*planev1.Node
 		owners  map[uint32]string
 		pins    map[uint64]pin // by the key's hash
-		swept   time.Time      // when old pins were forgotten
-		ranked  [][]string     // addresses; nil when they have to be ranked anew
+		swept   time.Time      // when expired pins were last removed
+		ranked  [][]string     // addresses by preference; nil if outdated
 
-		number uint64 // of records without a key, for stickyFor after since
+		number uint64 // selects the partition for keyless records until since+stickyFor
 		since  time.Time
 	}
 }
@@ -130,7 +130,7 @@ func newTable() *table {
 	return t
 }
 
-// owner returns the owner of the partition that a number leads to. The caller holds the lock, as for the next one.
+// owner returns the owner of partition number modulo the partition count. The caller holds the lock.
 func (t *table) owner(number uint64) string {
 	if len(t.mu.owners) == 0 {
 		return ""
@@ -138,7 +138,7 @@ func (t *table) owner(number uint64) string {
 	return t.mu.owners[uint32(number%uint64(len(t.mu.owners)))]
 }
 
-// ownerUnlessDraining is like owner, but returns no draining node.
+// ownerUnlessDraining is like owner, but returns "" for a draining node.
 func (t *table) ownerUnlessDraining(number uint64) string {
 	if o := t.owner(number); !t.mu.nodes[o].GetDraining() {
 		return o
@@ -194,8 +194,8 @@ func (t *table) apply(e Event) {
 	})
 }
 
-// agents waits for the first state and orders the agents by it. While there is no leader it waits until ctx ends, while
-// no controller answers for as long as patience.
+// agents waits for the first snapshot and returns the agents in order of preference. It waits until ctx ends while
+// there is no leader, but only for patience while no controller answers.
 func (t *table) agents(ctx context.Context, patience time.Duration, first func() string) ([]string, error) {
 	start := time.Now()
 	for {
@@ -220,7 +220,8 @@ func (t *table) agents(ctx context.Context, patience time.Duration, first func()
 // ErrNoAgent means that the cluster has no live node.
 var ErrNoAgent = errors.New("no node is alive")
 
-// look returns the agents, or why there are none, and what to wait for. The node that first names comes first.
+// currentAgents returns the agents, starting with the node that first returns. If there are none, it returns the reason
+// and a channel that is closed at the next change.
 func (t *table) look(first func() string) ([]string, <-chan struct{}, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -250,7 +251,7 @@ func (t *table) look(first func() string) ([]string, <-chan struct{}, error) {
 	return list, t.mu.changed, nil
 }
 
-// rank orders the agents: owners, others, those that drain.
+// rank groups the live agents into owners, other nodes and draining nodes.
 func (t *table) rank() {
 	owners := map[string]bool{}
 	for _, o := range t.mu.owners {

@@ -28,8 +28,7 @@ func owned(index uint32, owner string) *planev1.Change {
 		Partition: &planev1.Partition{TopicId: 1, Index: index}, Owner: owner}}}
 }
 
-// TestC33DataAsksLivingNodes: owners of the topic first, draining nodes last, dead ones never; and it follows a move, a
-// drain and a removal.
+// Data calls try owners first, draining nodes last and dead nodes never. The order follows moves, drains and removals.
 func TestC33DataAsksLivingNodes(t *testing.T) {
 	tab := newTable()
 	want := func(addresses ...string) {
@@ -57,7 +56,7 @@ func TestC33DataAsksLivingNodes(t *testing.T) {
 	}
 }
 
-// TestAgentsAreWaitedFor: a call that comes before the routes waits for them, and not for ever.
+// A call made before the routes arrive waits for them, but only for its patience.
 func TestAgentsAreWaitedFor(t *testing.T) {
 	tab := newTable()
 	done := make(chan []string)
@@ -75,7 +74,7 @@ func TestAgentsAreWaitedFor(t *testing.T) {
 	}
 }
 
-// TestProduceAsksTheOwnerFirst: by key, and without one each owner as often as it has partitions.
+// The owner of the selected partition is tried first.
 func TestProduceAsksTheOwnerFirst(t *testing.T) {
 	tab := newTable()
 	tab.apply(Event{Revision: 1, Reset: true, Changes: []*planev1.Change{node("a", true, false), node("b", true, false),
@@ -88,8 +87,7 @@ func TestProduceAsksTheOwnerFirst(t *testing.T) {
 	}
 }
 
-// TestKeysStayBehindWhatWaits: records go where earlier ones of their key wait, until an answer that began later names
-// nobody.
+// A key stays pinned to the agent that queued its records, until a request sent later reports that none are queued.
 func TestKeysStayBehindWhatWaits(t *testing.T) {
 	c, err := New(Options{Controllers: []string{"127.0.0.1:1"}})
 	if err != nil {
@@ -127,7 +125,7 @@ func TestKeysStayBehindWhatWaits(t *testing.T) {
 	}
 }
 
-// TestProducerSaysWhoDoesNotAnswer: a record that nobody took names the controllers, and why they did not answer.
+// The error of an undeliverable record names the unreachable controllers.
 func TestProducerSaysWhoDoesNotAnswer(t *testing.T) {
 	c, err := New(Options{Controllers: []string{"127.0.0.1:1"}})
 	if err != nil {

@@ -42,8 +42,8 @@ func (c *Client) WatchRoutes(ctx context.Context, o WatchOptions) iter.Seq2[Even
 	return c.watchRoutes(ctx, o, nil)
 }
 
-// watchRoutes is WatchRoutes that tells each time that no controller has a stream for it. With failed set, it
-// also keeps retrying after its access was revoked.
+// watchRoutes implements WatchRoutes. If failed is set, it is called whenever no controller provides a stream, and the
+// watch keeps retrying even after its access is revoked.
 func (c *Client) watchRoutes(ctx context.Context, o WatchOptions, failed func(error)) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := failover.Watch[*planev1.Change]{

@@ -20,10 +20,10 @@ import (
 	"io"
 )
 
-// ID is a member's number; assigned once, never reused, never zero.
+// ID identifies a member. It is never zero and never reused.
 type ID uint64
 
-// Role is a member's part in the configuration.
+// Role says whether a member votes.
 type Role uint8
 
 // The values of Role.
@@ -49,17 +49,17 @@ type Member struct {
 	Role    Role
 }
 
-// MemberStatus is a member with what the leader knows of it. Lag and Active are only meaningful at the
-// leader.
+// MemberStatus is a member with its replication state. Lag is meaningful only on the leader.
 type MemberStatus struct {
 	Member
 	// Lag is how many entries of the leader's log the member has not acknowledged.
 	Lag uint64
-	// Active says that the member follows the leader's log: within an election time-out it has answered what it was
-	// sent, and it takes the entries. Elsewhere, and only without a leader, that this member has heard of it lately.
+	// Active, on the leader, means that the member has responded within an election timeout and is making progress on
+	// the log. On other members it is set only while there is no leader, and means that the member was heard from
+	// recently.
 	Active bool
-	// Outdated says that the member has found itself on an older copy of its directory, and ended. It has to be
-	// removed, and to join anew.
+	// Outdated means that the member stopped because its data directory was rolled back. It must be removed and join
+	// again.
 	Outdated bool
 }
 
@@ -73,17 +73,18 @@ type Status struct {
 	AppliedIndex uint64
 	// Members are ordered by ID.
 	Members []MemberStatus
-	// Keeper names what keeps the log when the members do not, such as "etcd". Its quorum is its own then: members only
-	// follow, each of them may lead, and all but one may be away. Empty when the members vote.
+	// Keeper names the external system that stores the log, such as "etcd". That system provides the quorum, so members
+	// do not vote and any one of them suffices. It is empty if the members replicate the log themselves.
 	Keeper string
-	// Trouble says what is wrong with the keeper, a sentence each.
+	// Trouble describes the keeper's current problems, one sentence each.
 	Trouble []string
 }
 
 // IsLeader reports whether this member believes that it leads.
 func (s Status) IsLeader() bool { return s.Leader != 0 && s.Leader == s.Self }
 
-// Errors of a Backend. Others are wrapped I/O errors and mean ErrOutcomeUnknown unless stated.
+// Errors returned by a Backend. Any other error is a wrapped I/O error and, unless documented otherwise, leaves the
+// outcome unknown.
 var (
 	// ErrNotLeader: this member does not lead; the proposal will never be applied.
 	ErrNotLeader = errors.New("consensus: not the leader")
@@ -91,11 +92,11 @@ var (
 	ErrOutcomeUnknown = errors.New("consensus: outcome unknown")
 	// ErrStopped: the backend has stopped; proposals already made have unknown outcomes.
 	ErrStopped = errors.New("consensus: stopped")
-	// ErrBusy: too many proposals wait; this one will never be applied.
+	// ErrBusy: too many proposals are pending; this one will never be applied.
 	ErrBusy = errors.New("consensus: too many proposals in flight")
 	// ErrRemoved: this member was removed from the configuration.
 	ErrRemoved = errors.New("consensus: this member was removed")
-	// ErrRefused: the log takes nothing at present, or not this; the proposal will never be applied.
+	// ErrRefused: the log store rejected the write; the proposal will never be applied.
 	ErrRefused = errors.New("consensus: refused")
 	// ErrElsewhere: the members do not vote, so there is no membership to change; see Status.Keeper.
 	ErrElsewhere = errors.New("consensus: membership is managed by the external log store")
@@ -108,8 +109,8 @@ var (
 type Entry struct {
 	Index   uint64
 	Command []byte
-	// Metadata replaces the backend's own record, which the state machine stores and snapshots with
-	// its data and hands back by Metadata.
+	// Metadata replaces the backend's own record. The state machine stores it, includes it in snapshots, and returns it
+	// from its Metadata method.
 	Metadata []byte
 }
 
@@ -126,13 +127,12 @@ type StateMachine interface {
 	DurableIndex() uint64
 	// Flush makes everything applied durable.
 	Flush() error
-	// Metadata returns the record of the last applied Entry with Metadata, or what Restore brought; nil
-	// before the first.
+	// Metadata returns the latest metadata that was applied or restored, or nil if there is none.
 	Metadata() []byte
 	// Snapshot pins the present state. The caller closes it.
 	Snapshot() (Snapshot, error)
-	// Restore replaces the whole state, durably, by a stream that Snapshot.WriteTo wrote. When it fails
-	// the old state is still whole, or the machine refuses to open until a Restore succeeds.
+	// Restore durably replaces the whole state with a stream written by Snapshot.WriteTo. If it fails, either the old
+	// state is intact or the machine refuses to open until a Restore succeeds.
 	Restore(r io.Reader) error
 }
 
@@ -149,11 +149,11 @@ type Backend interface {
 	// Propose appends command to the log and waits until this member has applied it. It returns what
 	// StateMachine.Apply returned for it, and its index.
 	Propose(ctx context.Context, command []byte) (result any, index uint64, err error)
-	// Barrier: see the package comment. It works on every member; concurrent calls share work.
+	// Barrier waits until the local state machine has applied everything committed before the call. It works on every
+	// member, and concurrent calls share work.
 	Barrier(ctx context.Context) error
-	// LeaderBarrier is Barrier for the leader only: it returns the term in which this member led
-	// when the barrier passed, having applied an entry of that term, with its leadership confirmed
-	// after the call began. ErrNotLeader otherwise.
+	// LeaderBarrier is like Barrier, but also confirms that this member led at some point after the call began and has
+	// applied an entry of its term. It returns that term, or ErrNotLeader.
 	LeaderBarrier(ctx context.Context) (term uint64, err error)
 	// Status returns a snapshot, without I/O.
 	Status() Status
@@ -164,14 +164,14 @@ type Backend interface {
 	AddLearner(ctx context.Context, m Member) error
 	// Promote makes a caught-up learner a voter; ErrNotReady when it is behind. Promoting a voter succeeds.
 	Promote(ctx context.Context, id ID) error
-	// Remove removes a member for ever. Removing an absent one succeeds.
+	// Remove permanently removes a member. Removing an absent one succeeds.
 	Remove(ctx context.Context, id ID) error
 	// TransferLeadership hands leadership to a voter; zero picks the most up-to-date other one. It
 	// returns when another member leads, or with an error.
 	TransferLeadership(ctx context.Context, to ID) error
-	// Done is closed when the backend has stopped, by Stop or by itself.
+	// Done is closed when the backend has stopped, because of Stop or a fatal error.
 	Done() <-chan struct{}
-	// Err says why it stopped; nil before, and after Stop.
+	// Err returns the fatal error that stopped the backend. It is nil while running and after a clean Stop.
 	Err() error
 	// Stop ends all work, syncs and closes the log, and returns when everything has ended.
 	Stop() error

@@ -12,8 +12,7 @@ import (
 	"testing"
 )
 
-// TestCrashedDaemonIsStartedAgain: neither a panic nor the watchdog's signal ends a daemon with a status that the units
-// do not start again.
+// A panic or the watchdog's SIGABRT terminates a daemon with a signal, so that systemd restarts it.
 func TestCrashedDaemonIsStartedAgain(t *testing.T) {
 	if dir := os.Getenv("CRASH_DIR"); dir != "" {
 		go func() {

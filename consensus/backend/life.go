@@ -14,24 +14,24 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// Life is a backend from its start to its end. A backend embeds it for Done, Err and Stop.
+// Life manages a backend's goroutines and shutdown. A backend embeds it to implement Done, Err and Stop.
 type Life struct {
-	// Stopping is done from when all work is to end.
+	// Stopping is cancelled when shutdown begins.
 	Stopping context.Context
 	end      context.CancelCauseFunc
 	done     chan struct{}
 	closeErr error
 }
 
-// NewLife returns the life of a backend that does not run yet.
+// NewLife returns a Life that has not started.
 func NewLife() Life {
 	l := Life{done: make(chan struct{})}
 	l.Stopping, l.end = context.WithCancelCause(context.Background())
 	return l
 }
 
-// Run starts the backend's goroutines, which end with Stopping. An error of one ends all. Then release gives everything
-// back.
+// Run starts the goroutines, which must return once Stopping is cancelled. An error from any of them begins shutdown.
+// release is called after all have returned.
 func (l *Life) Run(log *zap.Logger, release func() error, goroutines ...func() error) {
 	var wg sync.WaitGroup
 	for _, f := range goroutines {
@@ -52,7 +52,7 @@ func (l *Life) Run(log *zap.Logger, release func() error, goroutines ...func() e
 	}()
 }
 
-// End has all work end because of err. The first reason counts.
+// End begins shutdown with err as the cause. Only the first cause is kept.
 func (l *Life) End(err error) { l.end(err) }
 
 // Done implements consensus.Backend.
@@ -73,7 +73,7 @@ func (l *Life) Stop() error {
 	return l.closeErr
 }
 
-// StopError is what calls get once the backend has stopped.
+// StopError returns the error for calls made after the backend has stopped.
 func (l *Life) StopError() error {
 	if err := l.Err(); errors.Is(err, consensus.ErrRemoved) {
 		return err
@@ -81,8 +81,7 @@ func (l *Life) StopError() error {
 	return consensus.ErrStopped
 }
 
-// AwaitSuccessor returns when another member leads than b, which has handed leadership over. It waits no longer than
-// limit.
+// AwaitSuccessor waits, for at most limit, until a member other than b leads. Call it after transferring leadership.
 func AwaitSuccessor(ctx context.Context, b consensus.Backend, limit time.Duration) error {
 	late := time.NewTimer(limit)
 	defer late.Stop()

@@ -12,24 +12,24 @@ import (
 // maxProposals bounds proposals in flight on one member.
 const maxProposals = 4096
 
-// Proposals are a member's that are not answered yet. K tells one entry of the log from all others.
+// Proposals tracks a member's pending proposals. K uniquely identifies a log entry.
 //
-// A proposal is answered "never applied" only when it can't be: nobody took it, the log refused it, or an entry of a
-// later term was applied while it was not. Everything else is consensus.ErrOutcomeUnknown.
+// A proposal fails with a "never applied" error only if that is certain: the log writer never received it, the log
+// refused it, or an entry of a later term was applied first. Any other failure is consensus.ErrOutcomeUnknown.
 type Proposals[K comparable] struct {
-	// Offered are the commands that nobody has taken yet. Their callers stand behind them, so none is left when who
-	// takes them ends.
+	// Offered passes proposals to the log writer. It is unbuffered, so no proposal is stranded in it when the writer
+	// stops.
 	Offered chan *Proposal[K]
 
 	mu          sync.Mutex
 	open, limit int
-	// expected are those whose entries may be in the log.
+	// expected holds the proposals whose entries may be in the log.
 	expected map[K]*Proposal[K]
-	// term is the last applied entry's. Terms never fall along the log.
+	// term is the term of the last applied entry. Terms never decrease along the log.
 	term uint64
 }
 
-// Proposal is a command, and who waits for what becomes of it.
+// Proposal is a command whose caller is waiting for the result.
 type Proposal[K comparable] struct {
 	Command []byte
 	entry   K
@@ -43,7 +43,7 @@ type answer struct {
 	err    error
 }
 
-// NewProposals returns none.
+// NewProposals returns an empty set.
 func NewProposals[K comparable]() *Proposals[K] {
 	return &Proposals[K]{Offered: make(chan *Proposal[K]), expected: map[K]*Proposal[K]{}}
 }
@@ -54,7 +54,8 @@ func (ps *Proposals[K]) WithLimit(n int) *Proposals[K] {
 	return ps
 }
 
-// Propose offers a command and waits for what becomes of it. ErrNotLeader when over is done and nobody has taken it.
+// Propose sends a command on Offered and waits for its result. It returns ErrNotLeader if over is closed before the log
+// writer receives the command.
 func (ps *Proposals[K]) Propose(
 	ctx context.Context, l *Life, over <-chan struct{}, command []byte,
 ) (result any, index uint64, err error) {
@@ -73,7 +74,7 @@ func (ps *Proposals[K]) Propose(
 	})
 }
 
-// Await has hand give a proposal to who will answer it, and waits for that.
+// Await creates a proposal, calls hand to submit it, and waits for its result.
 func (ps *Proposals[K]) Await(
 	ctx context.Context, l *Life, hand func(*Proposal[K]) error,
 ) (result any, index uint64, err error) {
@@ -124,11 +125,11 @@ func (ps *Proposals[K]) drop(p *Proposal[K]) {
 	}
 }
 
-// Expect says which entry p will be, before that can be in the log.
+// Expect associates p with its log entry. Call it before the entry can reach the log.
 func (ps *Proposals[K]) Expect(p *Proposal[K], entry K, term uint64) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if term < ps.term { // who leads has not heard yet that he does not
+	if term < ps.term { // the leader has been deposed but does not know it yet
 		p.Settle(consensus.ErrNotLeader)
 		return
 	}
@@ -136,8 +137,8 @@ func (ps *Proposals[K]) Expect(p *Proposal[K], entry K, term uint64) {
 	ps.expected[entry] = p
 }
 
-// Applied answers who waits for an entry, and all whose entries are of earlier terms. It is called for each entry, in
-// order.
+// Applied delivers an entry's result to its proposal, and fails all proposals of earlier terms. Call it for every
+// entry, in order.
 func (ps *Proposals[K]) Applied(entry K, term, index uint64, result any, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -151,7 +152,7 @@ func (ps *Proposals[K]) Applied(entry K, term, index uint64, result any, err err
 	}
 }
 
-// Fail answers all that may be in the log, or those of them that which picks.
+// Fail fails the expected proposals for which the predicate returns true, or all of them if it is nil.
 func (ps *Proposals[K]) Fail(err error, which func(entry K) bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -167,10 +168,10 @@ func (ps *Proposals[K]) failLocked(err error, which func(*Proposal[K]) bool) {
 	}
 }
 
-// Settle answers a proposal that has no entry.
+// Settle completes a proposal without a log entry.
 func (p *Proposal[K]) Settle(err error) { p.tell(answer{err: err}) }
 
-// tell never blocks: the first answer counts.
+// tell delivers the result without blocking. Only the first result counts.
 func (p *Proposal[K]) tell(a answer) {
 	select {
 	case p.answer <- a:

@@ -7,7 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// Entries of a term that the log has passed never come, so nobody waits for one.
+// A proposal fails once an entry of a later term is applied, because its own entry can no longer commit.
 func TestAnEarlierTermIsOver(t *testing.T) {
 	for name, passed := range map[string]bool{"before the proposal is written": true, "after": false} {
 		l, ps := NewLife(), NewProposals[int]()

@@ -6,17 +6,19 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// Questions are what barriers ask whoever knows how far the log goes. One is under way at a time, and all that come
-// meanwhile share the next: an answer counts only for those who came before it was asked for.
+// Questions batches the commit index queries of read barriers. One query is in flight at a time. Callers that arrive
+// meanwhile share the next one, because an answer is linearizable only for callers that arrived before it was
+// requested.
 type Questions[A any] struct {
-	// offered are the channels for answers of those whose question is not under way yet.
+	// offered carries the reply channels of callers waiting for the next query.
 	offered chan chan<- A
 }
 
-// NewQuestions returns none.
+// NewQuestions returns a batcher. Call Run to serve it.
 func NewQuestions[A any]() Questions[A] { return Questions[A]{make(chan chan<- A)} }
 
-// Ask waits for the answer to a question that is asked after the call began. ErrNotLeader when over is done before.
+// Ask returns the answer to a query that was sent after the call began. It returns ErrNotLeader if over is closed
+// first.
 func (qs Questions[A]) Ask(ctx context.Context, l *Life, over <-chan struct{}) (answer A, err error) {
 	if l.Stopping.Err() != nil {
 		return answer, l.StopError()
@@ -59,7 +61,7 @@ func (qs Questions[A]) Run(l *Life, ask func(context.Context) (A, error)) error 
 	}
 }
 
-// Waiting returns first, and what else others stand behind a channel with.
+// Waiting returns first, followed by all values that can be received from offered without blocking.
 func Waiting[T any](first T, offered <-chan T) []T {
 	for all := []T{first}; ; {
 		select {

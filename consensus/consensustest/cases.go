@@ -141,8 +141,7 @@ func testNotLeader(t *testing.T, f Factory) {
 	}
 }
 
-// testDeposed: what a leader took on that was deposed meanwhile has an unknown outcome at best, and does not come after
-// what its successor wrote. Once it has seen the next term it knows that.
+// testDeposed checks that a deposed leader's proposals fail and are never applied after its successor's entries.
 func testDeposed(t *testing.T, f Factory) {
 	c := f(t, 3, never)
 	l := Leader(t, c)
@@ -173,7 +172,7 @@ func testDeposed(t *testing.T, f Factory) {
 	WantRecords(t, c, 3) // before, after and end
 }
 
-// testLeadershipChange: a new leader, and who follows it, know what its predecessor answered.
+// testLeadershipChange checks that a new leader and its followers have everything that the old leader acknowledged.
 func testLeadershipChange(t *testing.T, f Factory) {
 	c := f(t, 3, never)
 	for round := range 3 {
@@ -204,7 +203,7 @@ func testLeadershipChange(t *testing.T, f Factory) {
 	}
 }
 
-// testDurable: what was answered is there after all members have ended, one after the other.
+// testDurable checks that acknowledged commands survive stopping each member in turn with end.
 func testDurable(end func(c Cluster, i int)) func(*testing.T, Factory) {
 	return func(t *testing.T, f Factory) {
 		c := f(t, 3, 30)
@@ -276,8 +275,8 @@ func neverApplied(err error) bool {
 		errors.Is(err, consensus.ErrRefused)
 }
 
-// testOnce: clients propose while leaders are cut off, and members crash. What was answered is applied once, what was
-// refused never, and what is not known at most once.
+// testOnce proposes while leaders are isolated and members crash. An acknowledged command must be applied once, a
+// refused one never, and one with an unknown outcome at most once.
 func testOnce(t *testing.T, f Factory) {
 	c := f(t, 3, 40)
 	var mu sync.Mutex
@@ -307,7 +306,7 @@ func testOnce(t *testing.T, f Factory) {
 							continue
 						}
 					}
-					<-time.After(time.Millisecond) // The next one may lead.
+					<-time.After(time.Millisecond) // then try the next member
 				}
 			})
 		}
@@ -324,7 +323,7 @@ func testOnce(t *testing.T, f Factory) {
 		stop()
 		wg.Wait()
 	}
-	// Behind this nothing of before can come any more.
+	// Once this is applied, no earlier proposal can still commit.
 	Propose(t, c, "end")
 	Alike(t, c)
 	applied, doubtful := 0, 0
@@ -342,8 +341,8 @@ func testOnce(t *testing.T, f Factory) {
 	t.Logf("%d applied, %d with an unknown outcome", applied, doubtful)
 }
 
-// testSnapshot: a member that was away gets a snapshot when the log no longer begins where it has ended, whether it was
-// started anew meanwhile or not.
+// testSnapshot checks that an isolated member catches up from a snapshot after the log was compacted, with or without a
+// restart.
 func testSnapshot(t *testing.T, f Factory) {
 	c := f(t, 3, 20)
 	Propose(t, c, "before")
@@ -364,7 +363,7 @@ func testSnapshot(t *testing.T, f Factory) {
 	}
 }
 
-// testNothing: a member that has nothing gets everything, from the log or from a snapshot.
+// testNothing checks that a new, empty member catches up from the log or from a snapshot.
 func testNothing(t *testing.T, f Factory) {
 	for _, compactEvery := range []uint64{never, 20} {
 		c := f(t, 3, compactEvery)

@@ -25,7 +25,7 @@ type state struct {
 	Records  []Record
 }
 
-// copy shares the records: they are only appended to.
+// copy shares the records, which is safe because they are append-only.
 func (s state) copy() state {
 	s.Records = slices.Clip(s.Records)
 	return s
@@ -40,7 +40,7 @@ type Disk struct {
 	}
 }
 
-// Clone returns a disk in memory with what this one holds now.
+// Clone returns an in-memory copy of the disk.
 func (d *Disk) Clone() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -116,7 +116,7 @@ func (m *Machine) Hold() (release func()) {
 	})
 }
 
-// Records returns all applied commands in order. Not to be changed.
+// Records returns all applied commands in order. The caller must not modify them.
 func (m *Machine) Records() []Record {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -140,7 +140,7 @@ func (m *Machine) Restores() int {
 	return m.mu.restores
 }
 
-// Apply implements consensus.StateMachine. The result of a command is how many there are.
+// Apply implements consensus.StateMachine. A command's result is the number of commands applied so far.
 func (m *Machine) Apply(entries []consensus.Entry) ([]any, error) {
 	m.mu.Lock()
 	gate := m.mu.gate
@@ -225,7 +225,7 @@ func (m *Machine) Snapshot() (consensus.Snapshot, error) {
 	return &snapshot{m.mu.copy()}, nil
 }
 
-// Hash is of the whole state: of what was applied, and of the backend's own record.
+// Hash returns a hash of the whole state, including the backend's metadata.
 func (m *Machine) Hash(t testing.TB) [sha256.Size]byte {
 	t.Helper()
 	s, err := m.Snapshot()

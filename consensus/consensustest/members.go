@@ -11,7 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// atLeader repeats fn at whoever leads until it is taken.
+// atLeader calls fn on the current leader, retrying on ErrNotLeader and ErrBusy.
 func atLeader(t *testing.T, c Cluster, among []int, fn func(consensus.Backend) error) error {
 	t.Helper()
 	for {
@@ -41,7 +41,7 @@ func remove(t *testing.T, c Cluster, among []int, id consensus.ID) {
 	}
 }
 
-// roles are those that a member reports.
+// roles returns the role of each member, as b reports it.
 func roles(b consensus.Backend) map[consensus.ID]consensus.Role {
 	out := map[consensus.ID]consensus.Role{}
 	for _, m := range b.Status().Members {
@@ -50,7 +50,7 @@ func roles(b consensus.Backend) map[consensus.ID]consensus.Role {
 	return out
 }
 
-// wantVoters waits until all of the members say that they are the voters, and that there is nobody else.
+// wantVoters waits until each of the given members reports exactly those members, all as voters.
 func wantVoters(t *testing.T, c Cluster, voters ...int) {
 	t.Helper()
 	want := map[consensus.ID]consensus.Role{}
@@ -81,7 +81,7 @@ func testMembers(t *testing.T, f Factory) {
 	if role := roles(c.Backend(n))[id]; role != consensus.Learner {
 		t.Fatalf("the new member is a %v", role)
 	}
-	// The same record again is no change.
+	// Adding the same member again is a no-op.
 	var self consensus.Member
 	for _, m := range c.Backend(n).Status().Members {
 		if m.ID == id {
@@ -175,15 +175,15 @@ func testRemoveLeader(t *testing.T, f Factory) {
 	}
 }
 
-// testRemovedWhileCutOff: nobody sends to a member that was removed, and a learner sends nothing by itself, so it has
-// to ask. None of them moves the term.
+// testRemovedWhileCutOff checks that members removed during a partition find out without disturbing the term. Peers
+// send nothing to a removed member, and a learner never campaigns, so they have to ask.
 func testRemovedWhileCutOff(t *testing.T, f Factory) {
 	c := f(t, 3, never)
 	Propose(t, c, "x")
 	voter := others(c, Leader(t, c))[0]
 	learner := c.Join()
 	Alike(t, c)
-	fresh := c.Join() // It may have nothing yet.
+	fresh := c.Join() // its log may still be empty
 	gone := []int{fresh, learner, voter}
 	rest := others(c, gone...)
 	for _, i := range gone {
@@ -248,7 +248,7 @@ func testSnapshotMembers(t *testing.T, f Factory) {
 	ProposeMany(t, c, 60, others(c, lag)...)
 	before := c.Machine(lag).Restores()
 	c.Isolate(lag, false)
-	// The snapshot is on its way.
+	// The snapshot is now in flight.
 	promote(t, c, c.Join(), others(c, lag)...)
 	rest := others(c, gone)
 	remove(t, c, others(c, gone, lag), c.Backend(gone).Status().Self)

@@ -44,7 +44,7 @@ func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
 	return l, nil
 }
 
-// Cut cuts a host off, which ends its connections, or heals that.
+// Cut isolates a host and closes its connections, or reconnects it.
 func (n *Network) Cut(host string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -64,7 +64,7 @@ func (n *Network) IsCut(host string) bool {
 	return n.cut[host]
 }
 
-// Deafen has all that a host sends and is sent get lost without a word, or heals that.
+// Deafen starts or stops silently dropping all traffic to and from a host.
 func (n *Network) Deafen(host string, deaf bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -16,25 +16,25 @@ import (
 // Patience bounds every wait of the suite.
 const Patience = time.Minute
 
-// Cluster is what the cases drive: members by place, from 0.
+// Cluster is the cluster under test. Members are indexed from 0.
 type Cluster interface {
 	// Len counts all members that were ever started.
 	Len() int
 	// Backend returns a member's present backend, running or stopped.
 	Backend(i int) consensus.Backend
 	Machine(i int) *Machine
-	// Isolate cuts a member off from all others, or heals that.
+	// Isolate partitions a member from all others, or reconnects it.
 	Isolate(i int, cut bool)
 	// Restart stops a member and starts it again on its disk.
 	Restart(i int)
-	// Crash ends a member at once and starts it again with what was durable.
+	// Crash kills a member and restarts it with only its durable state.
 	Crash(i int)
-	// Join admits a new member as a learner, starts it, and returns its place.
+	// Join admits a new member as a learner, starts it, and returns its index.
 	Join() int
 }
 
-// Factory makes a running cluster of n voters that ends with the test. compactEvery is a small number of
-// entries after which logs are cut, so that a member which lags further needs a snapshot.
+// Factory starts a cluster of n voters that stops with the test. Logs are compacted every compactEvery entries, so a
+// member that lags further needs a snapshot.
 type Factory func(t *testing.T, n int, compactEvery uint64) Cluster
 
 type testCase struct {
@@ -48,7 +48,7 @@ func runAll(t *testing.T, f Factory, cases []testCase) {
 	}
 }
 
-// Run runs what every backend passes.
+// Run runs the cases that every backend must pass.
 func Run(t *testing.T, f Factory) {
 	runAll(t, f, []testCase{
 		{"OrderAlikeEverywhere", testOrder},
@@ -70,7 +70,7 @@ func Run(t *testing.T, f Factory) {
 	})
 }
 
-// RunVoters runs what a backend passes, too, whose members vote.
+// RunVoters runs the additional cases for backends whose members vote.
 func RunVoters(t *testing.T, f Factory) {
 	runAll(t, f, []testCase{
 		{"LearnerAddPromoteRemove", testMembers},
@@ -82,7 +82,7 @@ func RunVoters(t *testing.T, f Factory) {
 	})
 }
 
-// Eventually waits for cond, which is asked again and again.
+// Eventually polls cond until it is true, and fails the test after Patience.
 func Eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
 	deadline := time.NewTimer(Patience)
@@ -98,14 +98,14 @@ func Eventually(t testing.TB, what string, cond func() bool) {
 	}
 }
 
-// Context bounds one call.
+// Context returns a context that expires after Patience.
 func Context(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// Leader waits until one member of among (all when empty) leads and is followed by them, and returns its place.
+// Leader waits until the members in among (all if empty) agree that one of them leads, and returns its index.
 func Leader(t testing.TB, c Cluster, among ...int) int {
 	t.Helper()
 	if len(among) == 0 {
@@ -125,7 +125,8 @@ func Leader(t testing.TB, c Cluster, among ...int) int {
 	return leader
 }
 
-// Propose proposes at whoever leads among the members, until it is surely applied once.
+// Propose proposes command at the leader of among, retrying only after errors that mean it was not applied. It returns
+// the command's index.
 func Propose(t testing.TB, c Cluster, command string, among ...int) uint64 {
 	t.Helper()
 	for {
@@ -149,7 +150,7 @@ func ProposeMany(t testing.TB, c Cluster, n int, among ...int) {
 	}
 }
 
-// WantRecords waits until all members are alike, and have n records.
+// WantRecords waits until all members agree, and checks that they have n records.
 func WantRecords(t testing.TB, c Cluster, n int) {
 	t.Helper()
 	Leader(t, c)
@@ -158,7 +159,7 @@ func WantRecords(t testing.TB, c Cluster, n int) {
 	}
 }
 
-// wantRestore fails unless a member has restored a snapshot after it had restored before.
+// wantRestore fails the test unless member i has restored more than before snapshots.
 func wantRestore(t testing.TB, c Cluster, i, before int) {
 	t.Helper()
 	if c.Machine(i).Restores() == before {
@@ -207,7 +208,7 @@ func Alike(t testing.TB, c Cluster, among ...int) []Record {
 	return want
 }
 
-// others returns all places but some.
+// others returns the indexes of all members except those in not.
 func others(c Cluster, not ...int) []int {
 	var out []int
 	for i := range c.Len() {

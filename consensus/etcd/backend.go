@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	// attemptTimeout bounds one try of a request. Etcd gives up after 7 s with its defaults; another member may answer
-	// before.
+	// attemptTimeout bounds one attempt at a request. etcd's own default timeout is 7 s; retrying sooner may reach a
+	// healthy member.
 	attemptTimeout = 3 * time.Second
-	// retryPause is between two tries.
+	// retryPause is the delay between attempts.
 	retryPause = 100 * time.Millisecond
 )
 
@@ -40,33 +40,31 @@ type Backend struct {
 	sm       consensus.StateMachine
 	now      func() time.Time
 	metadata []byte
-	// takenSince is since when somebody else has this controller's name. It belongs to register.
+	// takenSince is when this controller's name was first found in use by another directory. Only register uses it.
 	takenSince time.Time
 
 	proposals *backend.Proposals[place]
 	questions backend.Questions[known]
-	// writing is held by who writes the log, or hands it over.
+	// writing is a one-slot semaphore that serializes log appends and leadership transfers.
 	writing chan struct{}
 
 	mu struct {
 		sync.Mutex
 		self consensus.ID
 		view view
-		// lease is this controller's, with its key in the election.
+		// lease is the lease of this controller's election key.
 		lease lease
-		// heard is when etcd answered last.
+		// heard is the time of etcd's last response.
 		heard time.Time
-		// term is that of the present leadership of this controller; zero while it does not write. over is closed when
-		// the last one has ended.
+		// term is this controller's current term as leader, or zero. over is closed when its latest term ends.
 		term uint64
 		over <-chan struct{}
-		// head is how far the log is known to go; applied is up to where it is applied, and appliedTerm of which term
-		// that record is.
+		// head is the last known index of the log. applied and appliedTerm identify the last applied entry.
 		head, applied, appliedTerm uint64
 		checkpoint                 checkpoint
 		trouble                    []string
-		// published is what Status last said of who leads; changed is closed when that changes, stirred whenever
-		// something here does.
+		// published is the state last announced through Changed. changed is closed when it changes; updated is closed
+		// when any field of mu changes.
 		published struct {
 			leader consensus.ID
 			term   uint64
@@ -94,14 +92,14 @@ func newBackend(n *Node, cli client, sm consensus.StateMachine) *Backend {
 	return b
 }
 
-// fatalError ends the controller: trying again would end the same way.
+// fatalError marks an error that retrying cannot fix. It stops the backend.
 type fatalError struct{ error }
 
 func (e fatalError) Unwrap() error { return e.error }
 
 func fatal(format string, args ...any) error { return fatalError{fmt.Errorf(format, args...)} }
 
-// repeat calls fn until the backend stops, or fn ends it. What fn does ends by itself only when something is wrong.
+// repeat calls the long-running fn again whenever it returns, until the backend stops or fn returns a fatalError.
 func (b *Backend) repeat(what string, fn func(context.Context) error) error {
 	for {
 		err := fn(b.Stopping)
@@ -117,7 +115,7 @@ func (b *Backend) repeat(what string, fn func(context.Context) error) error {
 	}
 }
 
-// try asks what may be asked twice until etcd answers it, or refuses it.
+// try retries an idempotent request until etcd answers or refuses it, or ctx ends.
 func try[T any](ctx context.Context, b *Backend, ask func(context.Context) (T, error)) (T, error) {
 	var last error
 	for {
@@ -137,12 +135,12 @@ func try[T any](ctx context.Context, b *Backend, ask func(context.Context) (T, e
 	}
 }
 
-// get reads a key, however long that takes.
+// get reads a key, retrying until ctx ends.
 func (b *Backend) get(ctx context.Context, key string) (*clientv3.GetResponse, error) {
 	return try(ctx, b, func(ctx context.Context) (*clientv3.GetResponse, error) { return b.cli.Get(ctx, key) })
 }
 
-// refused says whether an error is etcd's answer, which means that nothing was done. With all others nobody knows.
+// refused reports whether err is a definite rejection by etcd. After any other error the outcome is unknown.
 func refused(err error) bool {
 	code := status.Code(err)
 	if e := (rpctypes.EtcdError{}); errors.As(err, &e) {
@@ -156,7 +154,7 @@ func refused(err error) bool {
 	return false
 }
 
-// answered notes that etcd is there.
+// answered records that etcd has responded.
 func (b *Backend) answered() {
 	now := b.now()
 	b.mu.Lock()
@@ -164,7 +162,7 @@ func (b *Backend) answered() {
 	b.mu.heard = now
 }
 
-// stirLocked tells those who wait that something here has changed, and the callers of Changed if it is theirs to know.
+// notifyLocked wakes the callers of wait, and those of Changed if the leader, term or membership has changed.
 func (b *Backend) stirLocked() {
 	close(b.mu.stirred)
 	b.mu.stirred = make(chan struct{})
@@ -182,7 +180,7 @@ func (b *Backend) stirLocked() {
 	b.mu.changed = make(chan struct{})
 }
 
-// wait returns nil once cond holds, which is asked with the lock held, each time that something has changed.
+// wait blocks until cond returns true. It calls cond with b.mu held, after each change.
 func (b *Backend) wait(ctx context.Context, cond func() bool) error {
 	for {
 		b.mu.Lock()
@@ -201,8 +199,8 @@ func (b *Backend) wait(ctx context.Context, cond func() bool) error {
 	}
 }
 
-// leaderLocked is who leads, as far as this controller knows, and in which term; nobody when it has not heard of etcd
-// for some leases.
+// leaderLocked returns the known leader and the term. It reports no leader if etcd has been silent for three lease
+// periods, or if this controller is first in the election but lacks a valid lease or an active term.
 func (b *Backend) leaderLocked() (consensus.ID, uint64) {
 	first, ok := b.mu.view.first()
 	term := max(b.mu.published.term, b.mu.appliedTerm, first.term)
@@ -218,7 +216,7 @@ func (b *Backend) leaderLocked() (consensus.ID, uint64) {
 	return first.id, term
 }
 
-// leads says whether this controller leads, and in which term.
+// leads returns the current term and whether this controller leads.
 func (b *Backend) leads() (uint64, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -245,14 +243,14 @@ func (b *Backend) Changed() <-chan struct{} {
 	return b.mu.changed
 }
 
-// ClusterID is the cluster's name for itself.
+// ClusterID returns the cluster's ID.
 func (b *Backend) ClusterID() string { return b.dir.Cluster }
 
-// AddLearner implements consensus.Backend: there are none.
+// AddLearner implements consensus.Backend. It always fails: controllers join by starting.
 func (b *Backend) AddLearner(context.Context, consensus.Member) error { return consensus.ErrElsewhere }
 
-// Promote implements consensus.Backend: all are alike.
+// Promote implements consensus.Backend. It always fails: there are no learners.
 func (b *Backend) Promote(context.Context, consensus.ID) error { return consensus.ErrElsewhere }
 
-// Remove implements consensus.Backend: one that stays away is forgotten.
+// Remove implements consensus.Backend. It always fails: the leader removes a controller after a day of absence.
 func (b *Backend) Remove(context.Context, consensus.ID) error { return consensus.ErrElsewhere }

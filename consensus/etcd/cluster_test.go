@@ -71,7 +71,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// clock is a host's: it can jump ahead, as after a suspension.
+// clock can jump ahead, as a host's clock does after a suspend.
 type clock struct{ ahead atomic.Int64 }
 
 func (c *clock) now() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
@@ -104,7 +104,7 @@ func newCluster(t testing.TB, on *harness.Etcd, n int, compactEvery uint64) *clu
 	return newClusterWith(t, on, n, compactEvery, client(t, on), func(*etcd.Config) {})
 }
 
-// newClusterWith makes a cluster whose controllers are configured by edit, with a client of etcd's own.
+// newClusterWith starts a cluster whose configuration is adjusted by edit. cli gives the test direct access to etcd.
 func newClusterWith(
 	t testing.TB, on *harness.Etcd, n int, compactEvery uint64, cli *clientv3.Client, edit func(*etcd.Config),
 ) *cluster {
@@ -149,8 +149,8 @@ func (c *cluster) Len() int                             { return len(c.hosts) }
 func (c *cluster) Backend(i int) consensus.Backend      { return c.hosts[i].backend }
 func (c *cluster) Machine(i int) *consensustest.Machine { return c.hosts[i].machine }
 
-// Isolate cuts a controller off from etcd. When it comes back the history is compacted, so that it finds what is there
-// now and nothing else.
+// Isolate disconnects a controller from etcd. Before reconnecting it compacts etcd's history, so that the controller
+// cannot rely on missed watch events.
 func (c *cluster) Isolate(i int, cut bool) {
 	c.t.Helper()
 	if !cut {
@@ -205,7 +205,7 @@ func (c *cluster) Join() int {
 	return i
 }
 
-// client is etcd's, for what tests do behind the back of the controllers.
+// client returns an etcd client with which a test can bypass the controllers.
 func client(t testing.TB, on *harness.Etcd) *clientv3.Client {
 	t.Helper()
 	cli, err := clientv3.New(clientv3.Config{

@@ -13,27 +13,27 @@ import (
 
 // Config describes one controller. Zero values of the tunables take the defaults stated with them.
 type Config struct {
-	// Name is this controller's; unique under the prefix.
+	// Name identifies this controller. It must be unique under the prefix.
 	Name string
-	// AdvertiseAddress is the host:port that the other controllers find in its record.
+	// AdvertiseAddress is the host:port at which the other controllers reach this one.
 	AdvertiseAddress string
-	// DataDir holds who this controller is, beside its state. One process uses it at a time.
+	// DataDir holds this controller's identity. Only one process may use it at a time.
 	DataDir string
 	// Endpoints are the URLs of etcd's members, http or https.
 	Endpoints []string
-	// Prefix is what all keys begin with. Each cluster of controllers has its own.
+	// Prefix is the prefix of all keys. Each cluster needs its own.
 	Prefix string
 	// TLS is for https endpoints.
 	TLS *tls.Config
 	// User and Password are for an etcd with authentication. The user needs to read and write the prefix.
 	User, Password string
 
-	// LeaseTTL is after how long of silence a controller no longer leads; default 3 s. Shorter finds a dead leader
-	// sooner and mistakes a busy etcd for one more often. It is rounded up to seconds; etcd permits no less than 2 s by
-	// its defaults.
+	// LeaseTTL is how long a silent controller remains the leader; default 3 s. A shorter TTL fails over sooner, but
+	// causes more spurious elections when etcd is busy. It is rounded up to whole seconds, and etcd's default minimum
+	// is 2 s.
 	LeaseTTL time.Duration
-	// SnapshotEntries is how many entries the log has before it is cut behind a snapshot; more when the state is large.
-	// Default 10,000.
+	// SnapshotEntries is the minimum number of log entries between snapshots; default 10,000. The interval grows with
+	// the size of the state.
 	SnapshotEntries uint64
 	// Dial opens connections to etcd; nil is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -46,7 +46,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports all faults at once.
+// Validate returns all problems with the configuration.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	var errs []error
@@ -68,10 +68,10 @@ func (c Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Errors that say why a controller does not start, or ends. Each message carries the remedy.
+// Errors that prevent a controller from starting, or stop it. Each message includes the remedy.
 var (
-	// ErrForeign: the prefix, the data directory or the name belongs to somebody else.
+	// ErrForeign: the prefix, data directory or name belongs to another cluster or controller.
 	ErrForeign = errors.New("etcd: identity mismatch")
-	// ErrSetBack: etcd has less than this controller has applied.
+	// ErrSetBack: etcd was rolled back, and lacks entries that this controller has applied.
 	ErrSetBack = errors.New("etcd was rolled back, or its keys were deleted")
 )

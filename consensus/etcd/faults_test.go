@@ -22,7 +22,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// own starts an etcd for a test that harms it.
+// own starts a private etcd cluster for a disruptive test.
 func own(t *testing.T, args ...string) *harness.Etcd {
 	t.Helper()
 	on, err := harness.StartEtcd(consensustest.Context(t), etcdBinary(t), t.TempDir(), 3, args...)
@@ -35,7 +35,7 @@ func own(t *testing.T, args ...string) *harness.Etcd {
 	return on
 }
 
-// wantTrouble waits until all controllers say what is wrong; "" is nothing.
+// wantTrouble waits until all controllers report a problem containing text, or no problem if text is empty.
 func wantTrouble(t *testing.T, c *cluster, text string) {
 	t.Helper()
 	for i := range c.Len() {
@@ -46,7 +46,8 @@ func wantTrouble(t *testing.T, c *cluster, text string) {
 	}
 }
 
-// Without a quorum of etcd nothing is answered, nobody leads, and the reason is told. With it everything goes on.
+// While etcd has no quorum, proposals fail, there is no leader, and the status gives the reason. Service resumes with
+// the quorum.
 func TestLostQuorum(t *testing.T) {
 	on := own(t)
 	c := newCluster(t, on, 2, 1000)
@@ -70,7 +71,7 @@ func TestLostQuorum(t *testing.T) {
 	if err != nil || status.Leader != 0 {
 		t.Errorf("unprivileged status without a quorum: %v, %v", status, err)
 	}
-	// One that was here before starts all the same, to say so.
+	// A registered controller starts even so, and reports the problem.
 	c.Restart(1 - l)
 	wantTrouble(t, c, "etcd has no quorum")
 	for _, m := range on.Members[1:] {
@@ -84,7 +85,7 @@ func TestLostQuorum(t *testing.T) {
 	wantTrouble(t, c, "")
 }
 
-// While etcd elects another leader proposals wait. What was answered is there, once.
+// Proposals wait during an etcd election, and each acknowledged one is applied once.
 func TestEtcdChangesItsLeader(t *testing.T) {
 	on := own(t)
 	c := newCluster(t, on, 2, 1000)
@@ -113,7 +114,8 @@ func TestEtcdChangesItsLeader(t *testing.T) {
 	}
 }
 
-// Somebody else compacts etcd's history while a controller is away: the keys that it needs are not history.
+// Compacting etcd's history does not force a lagging controller to restore a snapshot, because the log consists of
+// current keys.
 func TestHistoryCompactedByOthers(t *testing.T) {
 	c := newCluster(t, sharedEtcd(t), 3, 1000)
 	consensustest.Propose(t, c, "before")
@@ -128,7 +130,7 @@ func TestHistoryCompactedByOthers(t *testing.T) {
 	}
 }
 
-// A leader whose lease is revoked by somebody stops leading at once, stands again, and nothing is lost.
+// A leader whose lease is revoked steps down and rejoins the election without losing an entry.
 func TestRevokedLease(t *testing.T) {
 	c := newCluster(t, sharedEtcd(t), 3, 1000)
 	consensustest.Propose(t, c, "before")
@@ -154,8 +156,8 @@ func TestRevokedLease(t *testing.T) {
 	})
 }
 
-// An etcd that has used up its space refuses what adds to it, and the reason is told. Barriers pass, and it goes on
-// when there is space.
+// When etcd is over its quota, appends are refused with the reason and barriers still pass. Appends resume once space
+// is freed.
 func TestNoSpace(t *testing.T) {
 	on := own(t, "--quota-backend-bytes", fmt.Sprint(4<<20))
 	c := newCluster(t, on, 2, 1000)
@@ -212,13 +214,13 @@ func TestNoSpace(t *testing.T) {
 	wantTrouble(t, c, "")
 }
 
-// A host that was suspended, or whose clock jumps ahead, does not take itself for the leader until etcd has said so.
+// After a suspend or a clock jump, a controller does not consider itself the leader until it has renewed its lease.
 func TestClockJump(t *testing.T) {
 	c := newCluster(t, sharedEtcd(t), 2, 1000)
 	consensustest.Propose(t, c, "before")
 	l := consensustest.Leader(t, c)
 	c.hosts[l].clock.ahead.Add(int64(time.Hour))
-	// Nothing but the clock has told it.
+	// The clock alone must end its leadership.
 	if c.Backend(l).Status().IsLeader() {
 		t.Error("it leads by a lease that is an hour old")
 	}
@@ -235,7 +237,7 @@ func TestClockJump(t *testing.T) {
 	}
 }
 
-// With TLS and authentication a user needs no more than the prefix, and one with a wrong password is told so.
+// With TLS and authentication, access to the prefix is sufficient, and a wrong password gives a clear error.
 func TestUserOfThePrefix(t *testing.T) {
 	on, err := harness.StartEtcd(consensustest.Context(t), etcdBinary(t), t.TempDir(), 1, harness.AutoTLS,
 		"--bcrypt-cost", "4")
@@ -279,8 +281,8 @@ func TestUserOfThePrefix(t *testing.T) {
 	}
 }
 
-// A controller whose disk was wiped comes back under its name, since etcd has all that was on it. While it runs nobody
-// else takes the name.
+// A wiped controller rejoins under its name and reloads its state from etcd. The name of a running controller cannot be
+// taken.
 func TestWipedController(t *testing.T) {
 	c := newCluster(t, sharedEtcd(t), 2, 20)
 	consensustest.ProposeMany(t, c, 30)

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// lookWell and lookIll are how often etcd's members are asked how they are.
+	// The intervals between health checks while etcd is healthy and unhealthy.
 	lookWell, lookIll = 10 * time.Second, time.Second
-	// nearlyFull is the share of etcd's quota from which on somebody should act.
+	// nearlyFull is the fraction of etcd's quota above which a warning is reported.
 	nearlyFull = 0.9
 )
 
-// runHealth finds out what is wrong with etcd, for people. Nothing else goes by it.
+// runHealth monitors etcd for Status.Trouble. The result is informational only.
 func (b *Backend) runHealth() error {
 	for {
 		found := b.look(b.Stopping)
@@ -42,7 +42,7 @@ func (b *Backend) runHealth() error {
 			b.log.Info("etcd is healthy again")
 		}
 		if len(found) == 0 {
-			// What fails is looked into at once.
+			// Check early if etcd stops responding.
 			ctx, cancel := context.WithTimeout(b.Stopping, lookWell)
 			_ = b.wait(ctx, func() bool { return b.now().Sub(b.mu.heard) > b.cfg.LeaseTTL })
 			cancel()
@@ -53,7 +53,7 @@ func (b *Backend) runHealth() error {
 	}
 }
 
-// look asks all endpoints at once, and says what is wrong in a sentence each.
+// checkHealth queries all endpoints concurrently and returns one sentence per problem.
 func (b *Backend) look(ctx context.Context) []string {
 	answers := make([]*clientv3.StatusResponse, len(b.cfg.Endpoints))
 	errs := make([]error, len(answers))
@@ -120,7 +120,7 @@ func (b *Backend) unprivilegedStatus(ctx context.Context, endpoint string) (*cli
 	return status, nil
 }
 
-// judge says what the members' answers mean.
+// diagnose derives the problems from the members' responses.
 func judge(endpoints []string, answers []*clientv3.StatusResponse, errs []error) []string {
 	var out, silent, leaderless []string
 	add := func(text string) {
@@ -167,7 +167,7 @@ func judge(endpoints []string, answers []*clientv3.StatusResponse, errs []error)
 	return out
 }
 
-// brief is the part of an error that says what to look at.
+// brief strips the gRPC boilerplate from an error.
 func brief(err error) string {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return "time-out"

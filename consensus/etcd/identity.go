@@ -14,28 +14,28 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
-// IdentityFile makes a data directory one of this backend.
+// IdentityFile holds the controller's identity. Its presence marks a data directory as belonging to this backend.
 const IdentityFile = "etcd-member"
 
 // FirstIndex is the index that a restored state begins with.
 const FirstIndex = 1
 
-// identity is who a controller is, as its data directory has it.
+// identity is the content of IdentityFile.
 type identity struct {
 	StoreID string `json:"store_id"`
 	// Cluster and ID are empty until the controller is registered.
 	Cluster string       `json:"cluster,omitempty"`
 	ID      consensus.ID `json:"id,omitempty"`
-	// Founds says that the state is a restored one, which this controller has to bring to etcd.
+	// Founds is set if the state was restored from a backup and this controller must upload it as a new cluster.
 	Founds bool `json:"founds,omitempty"`
 }
 
-// metadata is this backend's record in the state machine: which cluster the state is of.
+// metadata is this backend's record in the state machine. It names the cluster that the state belongs to.
 type metadata struct {
 	EtcdCluster string `json:"etcd_cluster"`
 }
 
-// Metadata is the record of a state machine that belongs to a cluster.
+// Metadata returns the state machine metadata for the given cluster.
 func Metadata(cluster string) []byte { return []byte(marshal(metadata{cluster})) }
 
 // ClusterOf returns the cluster id in a state machine's metadata, or "" if it has no metadata yet.

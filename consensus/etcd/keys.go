@@ -9,24 +9,24 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// format is the version of everything under the prefix. Version 1: as keyspace and record say.
+// format is the version of the layout under the prefix, which keyspace and record describe.
 const format = 1
 
-// maxValue bounds a value, and so a request: etcd refuses requests above 1.5 MiB unless told otherwise, and large ones
-// hold up others'.
+// maxValue bounds a value, and therefore a request. By default etcd rejects requests above 1.5 MiB, and large ones
+// delay other clients.
 const maxValue = 512 << 10
 
-// keyspace names the keys under a prefix. The ranges of elections and of controllers are neighbours, for one watch of
+// keyspace builds the keys under a prefix. controllers/ and election/ sort next to each other, so that one watch covers
 // both.
 //
-//	cluster            clusterRecord: whose prefix it is
+//	cluster            clusterRecord: the cluster that owns the prefix
 //	controllers/NAME   controllerRecord
-//	election/LEASE     a controller that lives, by its number; the oldest key leads
+//	election/LEASE     the ID of a live controller; the oldest key leads
 //	head               index of the log's last entry
 //	log/INDEX          a record, by the index of its last entry
-//	parts/INDEX/…      the values of a command that is too long for one
+//	parts/INDEX/…      the chunks of a command that exceeds maxValue
 //	state              stateRecord: the newest snapshot
-//	state/INDEX-…/…    the values of a snapshot
+//	state/INDEX-…/…    the chunks of a snapshot
 type keyspace string
 
 func (k keyspace) cluster() string     { return string(k) + "/cluster" }
@@ -47,7 +47,7 @@ func (k keyspace) stateParts(index, term uint64) string {
 	return fmt.Sprintf("%s/%s-%016x/", k.state(), formatIndex(index), term)
 }
 
-// formatIndex keeps the order of numbers in the order of keys.
+// formatIndex pads i so that keys sort in numeric order.
 func formatIndex(i uint64) string { return fmt.Sprintf("%020d", i) }
 
 func parseIndex(b []byte) (uint64, error) {
@@ -58,43 +58,43 @@ func parseIndex(b []byte) (uint64, error) {
 	return i, nil
 }
 
-// clusterRecord says whose the prefix is.
+// clusterRecord identifies the cluster that owns the prefix.
 type clusterRecord struct {
 	Format int    `json:"format"`
 	ID     string `json:"id"`
-	// Controllers is the highest number that a controller was given.
+	// Controllers is the highest controller ID assigned so far.
 	Controllers uint64 `json:"controllers"`
 }
 
-// controllerRecord is a controller that has been here. It stays while the controller is away.
+// controllerRecord describes a registered controller. It persists while the controller is down.
 type controllerRecord struct {
 	ID      uint64 `json:"id"`
 	Address string `json:"address"`
 	StoreID string `json:"store_id"`
-	// Applied is up to which index it has the log, as of a moment ago.
+	// Applied is the controller's applied index as of its last report.
 	Applied uint64 `json:"applied"`
 }
 
-// stateRecord is a snapshot of the state machine, whose stream is in values of their own.
+// stateRecord describes a snapshot of the state machine, whose data is stored in chunks under Key.
 type stateRecord struct {
 	Index uint64 `json:"index"`
 	Key   string `json:"key"` // prefix of the values
 	Parts int    `json:"parts"`
 	Bytes int64  `json:"bytes"`
 	Hash  uint64 `json:"hash,string"` // XXH3-64 of the stream
-	// Before is the prefix of the snapshot before this one. It stays for those who read it.
+	// Before is the prefix of the previous snapshot, which is kept for controllers that are still reading it.
 	Before string `json:"before,omitempty"`
 }
 
-// record is what one transaction adds to the log: the beginning of a term, or commands. It takes as many indexes as it
-// has commands, and one as a beginning.
+// record is what one transaction appends to the log: either a batch of commands, which takes one index each, or the
+// empty record that starts a term, which takes one index.
 type record struct {
-	// term is the fencing token: the revision at which the leader's key was made.
+	// term is the fencing token: the creation revision of the leader's election key.
 	term  uint64
 	first uint64
-	// commands are empty in a beginning.
+	// commands is empty in the record that starts a term.
 	commands [][]byte
-	// parts, when not zero, is how many values the one command is in; commands is empty then, too.
+	// parts, if not zero, is the number of chunks that hold the record's single large command. commands is then empty.
 	parts int
 }
 

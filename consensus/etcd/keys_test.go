@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// stored are records as format 1 has them in etcd: later versions have to read them.
+// stored holds golden records of format 1, which later versions must be able to read.
 var stored = map[string]record{
 	"01e8070a0000":                {term: 1000, first: 10},
 	"01e8070b0002026162" + "0163": {term: 1000, first: 11, commands: [][]byte{[]byte("ab"), []byte("c")}},
@@ -63,7 +63,7 @@ func TestOldestCandidateLeads(t *testing.T) {
 	}
 }
 
-// What etcd's members answer becomes a sentence that says what to do, or what to look at.
+// diagnose turns the members' responses into actionable messages.
 func TestWhatIsWrongWithEtcd(t *testing.T) {
 	type status = clientv3.StatusResponse
 	well := &status{Leader: 1, DbSize: 10, DbSizeQuota: 100}

@@ -14,23 +14,23 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// errDeposed: this leadership is over.
+// errDeposed means that this controller's term has ended.
 var errDeposed = errors.New("another controller leads")
 
-// term is one leadership of this controller. Its goroutine alone writes the log; what is fenced may be written beside
-// it.
+// term is one period of leadership by this controller. Only its goroutine appends to the log. Other goroutines may
+// write concurrently through fenced.
 type term struct {
 	b *Backend
-	// number is the revision at which key was made: the fencing token.
+	// number is the fencing token: the creation revision of key.
 	number uint64
 	key    string
-	// head is the index of the log's last entry, as this term left it.
+	// head is the index of the log's last entry.
 	head uint64
-	// next did not fit the last batch.
+	// next is a proposal that did not fit into the previous batch.
 	next *proposal
 }
 
-// holds is true in etcd as long as the leadership lasts.
+// holds returns a transaction condition that is true as long as the term lasts.
 func (t *term) holds() clientv3.Cmp {
 	return clientv3.Compare(clientv3.CreateRevision(t.key), "=", int64(t.number))
 }
@@ -50,8 +50,8 @@ func (b *Backend) runLead() error {
 	})
 }
 
-// lead writes the log until the leadership is over. While etcd is away it goes on trying: the term may have outlasted
-// that.
+// lead appends proposals until the term ends. It keeps retrying while etcd is unreachable, because the lease may
+// outlast the outage.
 func (t *term) lead(ctx context.Context) error {
 	b := t.b
 	ctx, end := context.WithCancel(ctx)
@@ -85,7 +85,7 @@ func (t *term) lead(ctx context.Context) error {
 	}
 }
 
-// over says what is worth telling of an end.
+// over returns nil if err is a normal end of the term, and err otherwise.
 func (t *term) over(ctx context.Context, err error) error {
 	if ctx.Err() != nil || errors.Is(err, errDeposed) {
 		return nil
@@ -100,7 +100,7 @@ func (b *Backend) setTerm(n uint64, over <-chan struct{}) {
 	b.stirLocked()
 }
 
-// begin writes the term's first record. Nothing of an earlier term can come after it.
+// begin appends the term's first record. No entry of an earlier term can follow it.
 func (t *term) begin(ctx context.Context) error {
 	for {
 		head, err := t.b.verifyLog(ctx)
@@ -110,20 +110,20 @@ func (t *term) begin(ctx context.Context) error {
 		t.head = head
 		err = t.append(ctx, record{term: t.number, first: t.head + 1})
 		if err == nil {
-			// Of what was written before, only what is ahead of the beginning got through.
+			// Earlier proposals that were assigned this index or a later one can no longer commit.
 			t.b.proposals.Fail(consensus.ErrNotLeader, func(p place) bool { return p.index >= t.head })
 		}
 		if !errors.Is(err, consensus.ErrRefused) {
 			return err
 		}
-		// Without space there is nothing to lead, but who leads knows when there is some again.
+		// etcd is probably out of space. Stay the leader and retry until space is freed.
 		if !backoff.Sleep(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}
 }
 
-// write adds proposals to the log. Their results come when they are applied.
+// write appends proposals to the log. They get their results when they are applied.
 func (t *term) write(ctx context.Context, ps []*proposal) error {
 	r := record{term: t.number, first: t.head + 1}
 	for i, p := range ps {
@@ -146,7 +146,7 @@ func (t *term) write(ctx context.Context, ps []*proposal) error {
 	return err
 }
 
-// writeParts writes a command that is too long for one value, and returns the record that names its parts.
+// writeParts stores a command that exceeds maxValue in chunks, and returns the record that refers to them.
 func (t *term) writeParts(ctx context.Context, r record) (record, error) {
 	prefix := t.b.keys.partsOf(r.first, t.number)
 	w := valueWriter{put: func(i int, value []byte) error {
@@ -163,8 +163,8 @@ func (t *term) writeParts(ctx context.Context, r record) (record, error) {
 	return r, err
 }
 
-// append writes one record behind the head. It returns when etcd has it, ErrRefused when it never will, errDeposed when
-// it is for the log to tell.
+// append writes one record after the head. It returns nil once etcd has committed it, and ErrRefused if etcd never
+// will. After errDeposed, only the log can show whether it was committed.
 func (t *term) append(ctx context.Context, r record) error {
 	b, last := t.b, r.last()
 	value, key := string(r.encode()), b.keys.record(last)
@@ -174,7 +174,7 @@ func (t *term) append(ctx context.Context, r record) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	doubt := false // whether an earlier try may yet get through
+	doubt := false // set once an attempt has had an unknown outcome
 	for {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		resp, err := b.cli.Txn(attempt).
@@ -188,7 +188,7 @@ func (t *term) append(ctx context.Context, r record) error {
 			if !doubt || len(kvs) == 0 || string(kvs[0].Value) != value {
 				return errDeposed
 			}
-			fallthrough // An earlier try did.
+			fallthrough // an earlier attempt committed it
 		case err == nil:
 			b.answered()
 			t.head = last
@@ -206,7 +206,7 @@ func (t *term) append(ctx context.Context, r record) error {
 	}
 }
 
-// fenced does what may be done twice, while the leadership lasts.
+// fenced commits idempotent operations, fenced by the leader key.
 func (t *term) fenced(ctx context.Context, ops ...clientv3.Op) error {
 	resp, err := try(ctx, t.b, func(ctx context.Context) (*clientv3.TxnResponse, error) {
 		return t.b.cli.Txn(ctx).If(t.holds()).Then(ops...).Commit()

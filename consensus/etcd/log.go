@@ -18,12 +18,12 @@ import (
 // page is how many records are read at once.
 const page = 64
 
-// errGap: the next record is not there.
+// errGap means that the next record is missing, normally because the log was truncated.
 var errGap = errors.New("the log has a gap")
 
 func (b *Backend) runLog() error { return b.repeat("follow the log", b.followLog) }
 
-// followLog applies the log: what is there, and then what comes.
+// followLog applies the existing records and then watches for new ones.
 func (b *Backend) followLog(ctx context.Context) error {
 	if _, err := b.verifyLog(ctx); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (b *Backend) followLog(ctx context.Context) error {
 	})
 }
 
-// catchUp applies what the log has, and returns as of which revision that is all.
+// catchUp applies the log up to its head, and returns the etcd revision at which it was caught up.
 func (b *Backend) catchUp(ctx context.Context) (revision int64, err error) {
 	for {
 		applied := b.sm.AppliedIndex()
@@ -78,7 +78,7 @@ func (b *Backend) catchUp(ctx context.Context) (revision int64, err error) {
 	}
 }
 
-// apply hands records to the state machine, as one batch. Those that it has are skipped.
+// apply applies records to the state machine as one batch, skipping those already applied.
 func (b *Backend) apply(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 	next := b.sm.AppliedIndex() + 1
 	var entries []consensus.Entry
@@ -127,7 +127,7 @@ func (b *Backend) apply(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 	for i, e := range entries {
 		at := place{terms[i], e.Index}
 		if e.Metadata != nil {
-			at = place{} // Nobody proposed a beginning, whoever wanted its place.
+			at = place{} // starts a term, so it must not match a stale proposal for this index
 		}
 		b.proposals.Applied(at, terms[i], e.Index, results[i], nil)
 	}
@@ -143,7 +143,8 @@ func (b *Backend) appliedTo(index, term uint64) {
 	b.stirLocked()
 }
 
-// restoreState replaces the state by the newest snapshot: the log was cut beyond what this controller has.
+// restoreState replaces the state with the newest snapshot. It is needed when the log was truncated past this
+// controller's position.
 func (b *Backend) restoreState(ctx context.Context) error {
 	s, err := b.newestState(ctx)
 	if err != nil {
@@ -156,7 +157,7 @@ func (b *Backend) restoreState(ctx context.Context) error {
 	b.log.Info("restoring a snapshot", zap.Uint64("applied", applied), zap.Uint64("index", s.Index),
 		zap.Int64("bytes", s.Bytes))
 	if err := b.sm.Restore(&valueReader{ctx: ctx, b: b, prefix: s.Key, parts: s.Parts, want: &s.Hash}); err != nil {
-		return fmt.Errorf("restore the snapshot of index %d: %w", s.Index, err) // The old state is whole.
+		return fmt.Errorf("restore the snapshot of index %d: %w", s.Index, err) // the old state is intact
 	}
 	if of, err := ClusterOf(b.sm.Metadata()); err != nil || of != b.dir.Cluster || b.sm.AppliedIndex() != s.Index {
 		return fatal("%w: the snapshot %s belongs to cluster %q at index %d",
@@ -167,7 +168,7 @@ func (b *Backend) restoreState(ctx context.Context) error {
 	return nil
 }
 
-// newestState is zero when there is no snapshot yet.
+// newestState returns the newest snapshot's record, or the zero value if there is none.
 func (b *Backend) newestState(ctx context.Context) (s stateRecord, err error) {
 	resp, err := b.get(ctx, b.keys.state())
 	if err != nil || len(resp.Kvs) == 0 {

@@ -11,15 +11,15 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// startTimeout bounds how long a controller that was registered before looks for etcd before it starts without.
+// startTimeout bounds how long an already registered controller waits for etcd before starting without it.
 const startTimeout = 5 * time.Second
 
-// Node is a controller before it runs: it holds the data directory.
+// Node is a controller that holds its data directory but has not started.
 type Node struct {
 	cfg Config
 	log *zap.Logger
 	dir *dataDir
-	// now is the clock of tests; nil is the host's.
+	// now overrides the host's clock in tests.
 	now func() time.Time
 }
 
@@ -36,7 +36,7 @@ func New(cfg Config, logger *zap.Logger) (*Node, error) {
 	return &Node{cfg: cfg.withDefaults(), log: logger, dir: dir}, nil
 }
 
-// Restored makes the data directory one of the first controller of a new cluster, whose restored state it brings to
+// Restored initializes dir for the first controller of a new cluster. That controller uploads its restored state to
 // etcd when it starts.
 func Restored(dir, name, cluster string, id consensus.ID) (storeID string, release func() error, err error) {
 	d, err := openDataDir(dir, name)
@@ -49,9 +49,9 @@ func Restored(dir, name, cluster string, id consensus.ID) (storeID string, relea
 	return d.StoreID, d.lock.Close, nil
 }
 
-// Start registers the controller, founds the cluster if the prefix is empty, and follows the log. A controller that was
-// registered before starts without etcd, too; a new one waits for it until ctx is done. ctx does not bound the life of
-// the Backend. sm must outlive it.
+// Start registers the controller, creates the cluster if the prefix is empty, and starts following the log. An already
+// registered controller starts even if etcd is unreachable; a new one waits for etcd until ctx is done. ctx does not
+// bound the lifetime of the Backend, and sm must outlive it.
 func (n *Node) Start(ctx context.Context, sm consensus.StateMachine) (*Backend, error) {
 	of, err := ClusterOf(sm.Metadata())
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/backend"
 )
 
-// place is an entry's in the log, and the term that writes it there.
+// entryID identifies a log entry.
 type place struct{ term, index uint64 }
 
 type proposal = backend.Proposal[place]

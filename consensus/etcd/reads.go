@@ -12,12 +12,13 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// known is what etcd answers to a barrier: the log's last index, and the term of who leads.
+// readResult is etcd's answer to a barrier: the log's last index and the leader's term.
 type known struct{ head, term uint64 }
 
 func (b *Backend) runReads() error { return b.questions.Run(&b.Life, b.read) }
 
-// read asks etcd, linearizably, how far the log goes and who leads. After an error it waits, to be asked again.
+// read performs a linearizable read of the head and the leader. It pauses after an error, because the caller retries
+// immediately.
 func (b *Backend) read(ctx context.Context) (k known, err error) {
 	defer func() {
 		if err != nil {

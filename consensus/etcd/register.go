@@ -16,13 +16,15 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// takenFor is how long a name may look taken before that is believed: the lease of an earlier run has ended by then.
+// takenFor is how long a name must stay in use before that is fatal. By then the lease of an earlier process has
+// expired.
 const takenFor = 15 * time.Second
 
-// errAgain: somebody else was quicker; look again.
+// errAgain tells the caller to reread the keys and retry.
 var errAgain = errors.New("the keys changed concurrently")
 
-// firstRegistration registers, and waits for etcd to do so unless the controller was registered before.
+// firstRegistration registers at startup. An already registered controller gives up after startTimeout and starts
+// without etcd.
 func (b *Backend) firstRegistration(ctx context.Context) error {
 	known := b.dir.ID != 0 && !b.dir.Founds
 	if known {
@@ -49,8 +51,8 @@ func (b *Backend) firstRegistration(ctx context.Context) error {
 	}
 }
 
-// register finds this controller's place under the prefix, or makes it. It is done before each session, so that keys
-// that have changed hands are noticed. A fatalError ends the controller.
+// register creates or updates this controller's record. It runs before each session, to detect that another cluster or
+// controller has taken over the keys.
 func (b *Backend) register(ctx context.Context) error {
 	self := b.keys.controllers() + b.cfg.Name
 	resp, err := try(ctx, b, func(ctx context.Context) (*clientv3.TxnResponse, error) {
@@ -109,8 +111,8 @@ func (b *Backend) register(ctx context.Context) error {
 	case have.ID == 0 || have.StoreID == want.StoreID:
 		want.ID = max(want.ID, have.ID)
 	default:
-		// Another directory under this name. It has nothing that etcd has not, so a new one takes its place once it is
-		// gone.
+		// The name is registered with another data directory. etcd has all of that directory's state, so an empty
+		// directory may take over the name once the other controller is down.
 		for _, kv := range alive.Kvs {
 			if string(kv.Value) == fmt.Sprint(have.ID) {
 				return b.taken(have)
@@ -127,7 +129,7 @@ func (b *Backend) register(ctx context.Context) error {
 	if err := b.commit(ctx, conditions, ops...); err != nil {
 		return err
 	}
-	// Where this is lost in a crash, the record is found again by the store id.
+	// If a crash loses this write, the next start recognizes the record by its store ID.
 	if id := (identity{StoreID: want.StoreID, Cluster: c.ID, ID: consensus.ID(want.ID)}); id != b.dir.identity {
 		if err := b.dir.save(id); err != nil {
 			return fatalError{err}
@@ -139,7 +141,7 @@ func (b *Backend) register(ctx context.Context) error {
 	return nil
 }
 
-// taken says that a controller of this name lives elsewhere, which is final when it does not end.
+// taken returns the error for a name that a live controller uses. The error becomes fatal after takenFor.
 func (b *Backend) taken(have controllerRecord) error {
 	if b.takenSince.IsZero() {
 		b.takenSince = time.Now()
@@ -151,8 +153,7 @@ func (b *Backend) taken(have controllerRecord) error {
 	return fmt.Errorf("controller %s still runs at %s", b.cfg.Name, have.Address)
 }
 
-// found makes the prefix that of a new cluster, which begins with nothing, or with the restored state of this
-// controller.
+// createCluster initializes an empty prefix, with this controller's restored state if it has one.
 func (b *Backend) found(ctx context.Context) error {
 	c := clusterRecord{Format: format, ID: strings.ReplaceAll(uuid.NewString(), "-", "")}
 	var ops []clientv3.Op
@@ -183,7 +184,7 @@ func (b *Backend) found(ctx context.Context) error {
 	return err
 }
 
-// commit writes ops if the conditions hold, and says errAgain when they don't.
+// commit writes ops if the conditions hold, and otherwise returns errAgain.
 func (b *Backend) commit(ctx context.Context, conditions []clientv3.Cmp, ops ...clientv3.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -197,7 +198,7 @@ func (b *Backend) commit(ctx context.Context, conditions []clientv3.Cmp, ops ...
 func marshal(v any) string {
 	raw, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // records of numbers and texts always encode
+		panic(err) // structs of numbers and strings always encode
 	}
 	return string(raw)
 }

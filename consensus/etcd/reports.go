@@ -13,18 +13,19 @@ import (
 )
 
 const (
-	// reportEvery is how often a controller tells how far it has come, if it has, and the leader looks who is away.
+	// reportEvery is how often a controller reports its applied index, and how often the leader checks for absent
+	// controllers.
 	reportEvery = 2 * time.Second
-	// forgetAfter is how long a controller may be away before its record goes. One that comes back is registered again.
+	// forgetAfter is how long a controller may be down before its record is deleted. It registers again if it returns.
 	forgetAfter = 24 * time.Hour
 )
 
-// runReports tells the others how far this controller is.
+// runReports periodically saves the checkpoint and publishes this controller's applied index.
 func (b *Backend) runReports() error {
 	key, told := b.keys.controllers()+b.cfg.Name, uint64(0)
 	for backoff.Sleep(b.Stopping, reportEvery) {
 		b.saveCheckpoint()
-		// The state keeps up with the log, so that a start needs little of it.
+		// Flush regularly, so that a restart replays little of the log.
 		if b.sm.AppliedIndex()-b.sm.DurableIndex() >= b.cfg.SnapshotEntries {
 			if err := b.sm.Flush(); err != nil {
 				return fmt.Errorf("flush the state: %w", err)
@@ -36,7 +37,7 @@ func (b *Backend) runReports() error {
 		b.mu.Unlock()
 		if ok && applied != told {
 			c.Applied = applied
-			// A failed one is repeated, and a record that is gone comes back with the next session.
+			// A failed write is retried in the next round. A deleted record is recreated by the next session.
 			there := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), ">", 0)}
 			if b.commit(b.Stopping, there, clientv3.OpPut(key, marshal(c))) == nil {
 				told = applied
@@ -46,9 +47,9 @@ func (b *Backend) runReports() error {
 	return nil
 }
 
-// runForget deletes the records of controllers that have been away for long.
+// runForget deletes the records of controllers that have been down for forgetAfter.
 func (t *term) runForget(ctx context.Context) {
-	b, away := t.b, map[string]time.Time{} // since when
+	b, away := t.b, map[string]time.Time{} // when each was first seen down
 	for backoff.Sleep(ctx, reportEvery) {
 		var gone []string
 		b.mu.Lock()

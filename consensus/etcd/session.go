@@ -10,24 +10,24 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// renewals is how often a lease is renewed while it would last.
+// renewals is the number of renewals per lease period.
 const renewals = 4
 
-// errLeaseOver: the lease has run out, or was revoked.
+// errLeaseOver means that the lease expired or was revoked.
 var errLeaseOver = errors.New("the lease has expired")
 
 // lease keeps a controller's key in the election.
 type lease struct {
 	id clientv3.LeaseID
-	// until is when it may run out at the earliest.
+	// until is the earliest time at which the lease can expire.
 	until time.Time
-	// term is the revision at which the key was made; zero while there is none.
+	// term is the creation revision of the election key, or zero if there is no key.
 	term uint64
 }
 
 func (b *Backend) runSession() error { return b.repeat("hold a lease", b.session) }
 
-// session registers, takes a lease and stands for election, until the lease is over.
+// session registers, acquires a lease and keeps an election key until the lease ends.
 func (b *Backend) session(ctx context.Context) error {
 	if err := b.register(ctx); err != nil {
 		return err
@@ -56,7 +56,7 @@ func (b *Backend) session(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if err == nil {
-			continue // The key is gone: leadership was handed over, or somebody deleted it.
+			continue // the key was deleted, for example by a leadership transfer
 		}
 		asked := b.now()
 		ttl, err := keep.renew(ctx, 2*every)
@@ -70,21 +70,21 @@ func (b *Backend) session(ctx context.Context) error {
 	}
 }
 
-// renewed notes how long the lease lasts at least: etcd counts from when the request came, which is after it was asked.
-// With no ttl nothing new is known.
+// renewed records a lower bound on the lease's expiry. It counts from asked, the send time, because etcd counts from
+// the later arrival time. A zero ttl means that the renewal failed.
 func (b *Backend) renewed(id clientv3.LeaseID, asked time.Time, ttl int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.lease.id = id
 	if ttl > 0 {
-		// The clocks of two hosts do not run alike; a tenth is far more than they differ.
+		// Allow 10% for clock drift between hosts.
 		b.mu.lease.until = asked.Add(time.Duration(ttl) * time.Second * 9 / 10)
 		b.mu.heard = asked
 	}
 	b.stirLocked()
 }
 
-// endSession gives the lease back, so that others need not wait for its end.
+// endSession revokes the lease, so that the other controllers need not wait for it to expire.
 func (b *Backend) endSession(id clientv3.LeaseID) {
 	b.mu.Lock()
 	b.mu.lease = lease{}
@@ -92,11 +92,11 @@ func (b *Backend) endSession(id clientv3.LeaseID) {
 	b.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.Stopping), time.Second)
 	defer cancel()
-	_, _ = b.cli.Revoke(ctx, id) // It ends by itself otherwise.
+	_, _ = b.cli.Revoke(ctx, id) // on failure it expires anyway
 }
 
-// renewer renews a lease. The client's own KeepAlive does not tell when it asked, and its KeepAliveOnce opens a stream
-// each time, for which a user has to show the password anew.
+// renewer renews a lease over one stream. clientv3's KeepAlive does not expose the send time, and KeepAliveOnce opens a
+// new stream, with another password check, for every renewal.
 type renewer struct {
 	b      *Backend
 	id     clientv3.LeaseID
@@ -104,7 +104,7 @@ type renewer struct {
 	cancel context.CancelFunc
 }
 
-// renew asks once, and gives the stream up with the answer that does not come in time.
+// renew sends one renewal. It closes the stream if no response arrives within timeout.
 func (r *renewer) renew(ctx context.Context, timeout time.Duration) (ttl int64, err error) {
 	if r.stream == nil {
 		ctx, r.cancel = context.WithCancel(ctx)
@@ -141,19 +141,19 @@ func (r *renewer) close() {
 	r.stream = nil
 }
 
-// standsLocked says whether this controller's key is in the election, as far as the view goes.
+// isCandidateLocked reports whether this controller's election key exists, according to the view.
 func (b *Backend) standsLocked() bool {
 	l := b.mu.lease
 	if l.term == 0 {
 		return false
 	}
 	if b.mu.view.revision < int64(l.term) {
-		return true // The view has not come to it yet.
+		return true // the view predates the key
 	}
 	return b.mu.view.candidates[b.keys.candidate(l.id)].term == l.term
 }
 
-// stand puts this controller's key at the end of the queue unless it is there.
+// campaign creates this controller's election key, at the end of the queue, unless it exists.
 func (b *Backend) stand(ctx context.Context) error {
 	b.mu.Lock()
 	l, stands, self := b.mu.lease, b.standsLocked(), b.mu.self

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// entryBytes is what an entry takes at least, with its key. By it the log may grow as large as the state before a
-	// snapshot is worth writing.
+	// entryBytes estimates the minimum size of an entry and its key. It is used to delay the next snapshot until the
+	// log is about as large as the state.
 	entryBytes = 256
-	// cutStep is how many indexes are deleted at once: others wait for etcd meanwhile.
+	// cutStep is how many entries one transaction deletes. Large deletes block etcd's other clients.
 	cutStep = 1000
 )
 
@@ -44,7 +44,8 @@ func (t *term) runSnapshots(ctx context.Context) {
 	}
 }
 
-// snapshot writes the state behind which the log is cut. The one before stays for those who read it.
+// snapshot writes a new snapshot and truncates the log. It keeps the previous snapshot, which controllers may still be
+// reading.
 func (t *term) snapshot(ctx context.Context, last stateRecord) error {
 	s, err := t.b.saveState(ctx, t.number, t.fenced)
 	if err != nil {
@@ -56,7 +57,7 @@ func (t *term) snapshot(ctx context.Context, last stateRecord) error {
 	}
 	t.b.log.Info("snapshot written", zap.Uint64("index", s.Index), zap.Int64("bytes", s.Bytes))
 	if last.Key != "" {
-		// Also what was left of attempts that were not completed.
+		// This also deletes the chunks of older, incomplete snapshots.
 		if err := t.fenced(ctx, clientv3.OpDelete(t.b.keys.state()+"/", clientv3.WithRange(last.Key))); err != nil {
 			return fmt.Errorf("delete older snapshots: %w", err)
 		}
@@ -64,7 +65,8 @@ func (t *term) snapshot(ctx context.Context, last stateRecord) error {
 	return t.cut(ctx, s.Index)
 }
 
-// cut deletes what the snapshot has of the log. Controllers that live and lag a little keep what they still need.
+// truncate deletes the log up to index upTo. It keeps up to SnapshotEntries of those entries if a live controller still
+// needs them.
 func (t *term) cut(ctx context.Context, upTo uint64) error {
 	b := t.b
 	b.mu.Lock()
@@ -95,7 +97,8 @@ func (t *term) cut(ctx context.Context, upTo uint64) error {
 	return nil
 }
 
-// saveState writes the present state in values. It counts once its record is written.
+// saveState stores the current state in chunks. The snapshot takes effect only when the caller writes the returned
+// record.
 func (b *Backend) saveState(
 	ctx context.Context, term uint64, put func(context.Context, ...clientv3.Op) error,
 ) (s stateRecord, err error) {

@@ -10,11 +10,11 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/backend"
 )
 
-// maxAhead bounds how many candidates a transfer passes over: a transaction has 128 operations at most.
+// maxAhead bounds the election keys that a transfer deletes. An etcd transaction allows at most 128 operations.
 const maxAhead = 100
 
-// TransferLeadership implements consensus.Backend: all who stand before the heir lose their keys, and stand again
-// behind it.
+// TransferLeadership implements consensus.Backend. It deletes the election keys ahead of the successor's, and their
+// controllers rejoin at the end of the queue.
 func (b *Backend) TransferLeadership(ctx context.Context, to consensus.ID) error {
 	if b.Stopping.Err() != nil {
 		return consensus.ErrStopped
@@ -26,7 +26,7 @@ func (b *Backend) TransferLeadership(ctx context.Context, to consensus.ID) error
 	case to == b.Status().Self:
 		return nil
 	}
-	// No record is under way then, so that none has to be refused.
+	// Wait for the append in flight, so that the transfer does not fail it.
 	select {
 	case b.writing <- struct{}{}:
 	case <-ctx.Done():

@@ -9,15 +9,15 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// maxParts bounds the values of one command: 128 MiB.
+// maxParts bounds the chunks of one command, which limits it to 128 MiB.
 const maxParts = 256
 
-// errPartMissing: somebody has deleted what was to be read, since there is something newer.
+// errPartMissing means that a chunk was deleted because a newer snapshot supersedes it.
 var errPartMissing = errors.New("a part is missing")
 
 func partKey(prefix string, i int) string { return fmt.Sprintf("%s%08d", prefix, i) }
 
-// valueWriter cuts what is written to it into values.
+// valueWriter splits a stream into chunks of at most maxValue bytes.
 type valueWriter struct {
 	put   func(i int, value []byte) error
 	buf   []byte
@@ -41,7 +41,7 @@ func (w *valueWriter) Write(p []byte) (int, error) {
 	return total, nil
 }
 
-// flush writes what is left.
+// flush writes the buffered data as a chunk.
 func (w *valueWriter) flush() error {
 	if len(w.buf) == 0 {
 		return nil
@@ -55,7 +55,7 @@ func (w *valueWriter) flush() error {
 	return nil
 }
 
-// valueReader reads them again, one after the other.
+// valueReader reads the chunks written by a valueWriter as one stream.
 type valueReader struct {
 	ctx    context.Context
 	b      *Backend
@@ -63,7 +63,7 @@ type valueReader struct {
 	parts  int
 	next   int
 	rest   []byte
-	// want is the digest of all values; nil when nobody knows it.
+	// If want is set, hash must equal it at the end of the stream.
 	hash xxh3.Hasher
 	want *uint64
 }

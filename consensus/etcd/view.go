@@ -15,15 +15,15 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// view is what is known of the controllers: who there are, who live, and who leads.
+// view is the local copy of the controller records and election keys.
 type view struct {
 	controllers map[string]controllerRecord // by name
 	candidates  map[string]candidate        // by key
-	// revision is as of when in etcd; members counts changes that others than this package care for.
+	// revision is the etcd revision that the view reflects. members counts the changes that Changed must announce.
 	revision, members int64
 }
 
-// candidate is a controller that lives. Its term is the revision at which its key was made: the oldest leads.
+// candidate is a live controller's election key. Its term is the key's creation revision, and the lowest term leads.
 type candidate struct {
 	key  string
 	id   consensus.ID
@@ -40,7 +40,7 @@ func (v view) first() (first candidate, ok bool) {
 	return first, ok
 }
 
-// lives says whether a controller has a key in the election.
+// lives reports whether a controller has an election key.
 func (v view) lives(id consensus.ID) bool {
 	for _, c := range v.candidates {
 		if c.id == id {
@@ -50,7 +50,7 @@ func (v view) lives(id consensus.ID) bool {
 	return false
 }
 
-// list returns the controllers by id. They are voters in that each of them may lead.
+// list returns the controllers sorted by ID. All are reported as voters, because any of them may lead.
 func (v view) list(self consensus.ID, head, applied uint64) []consensus.MemberStatus {
 	var out []consensus.MemberStatus
 	for name, c := range v.controllers {
@@ -70,7 +70,7 @@ func (v view) list(self consensus.ID, head, applied uint64) []consensus.MemberSt
 	return out
 }
 
-// put takes a key into the view; one that makes no sense is somebody else's.
+// put adds a key to the view. It ignores values that it cannot parse.
 func (v *view) put(keys keyspace, kv *mvccpb.KeyValue) {
 	key := string(kv.Key)
 	if name, ok := strings.CutPrefix(key, keys.controllers()); ok {

@@ -8,11 +8,11 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// The configuration has the address at which a member was admitted. A member may be started with another one later: it
-// tells it with every stream that it opens, and it opens streams to all when it hears nothing. So the others, which
-// fail where it was, find it again without a change of the configuration.
+// The configuration records the address at which a member was admitted, but the member may later restart at another. It
+// announces its address on every stream that it opens, and opens streams to all peers when it hears nothing. The peers
+// therefore find it without a configuration change.
 
-// address is where a member is now, as far as this one knows. Callers hold t.mu.
+// address returns a member's latest known address. Callers hold t.mu.
 func (t *transport) address(m consensus.Member) string {
 	if a := t.mu.moved[m.ID]; a != "" {
 		return a
@@ -20,14 +20,14 @@ func (t *transport) address(m consensus.Member) string {
 	return m.Address
 }
 
-// toldOf takes note of where a member says that it is.
+// noteAnnounced records the address that a member announced.
 func (t *transport) toldOf(id consensus.ID, address string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.told[id] = address
 }
 
-// foundAt takes note of where a member took a stream.
+// foundAt records the address at which a member accepted a stream.
 func (t *transport) foundAt(id consensus.ID, address string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,7 +68,7 @@ func (t *transport) places(id consensus.ID) []string {
 	return distinct
 }
 
-// addressOf is address for who does not hold the lock; this member's own is the one that it advertises.
+// addressOf is like address, but takes t.mu and returns the advertised address for this member.
 func (t *transport) addressOf(m consensus.Member) string {
 	if m.StoreID == t.dir.storeID {
 		return t.cfg.AdvertiseAddress

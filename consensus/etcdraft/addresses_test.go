@@ -11,7 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 )
 
-// move gives a stopped host another address, as a renumbered machine gets one.
+// move gives a stopped host a new address.
 func (c *cluster) move(h *host) {
 	c.t.Helper()
 	_ = h.server.Close()
@@ -22,7 +22,7 @@ func (c *cluster) move(h *host) {
 	go func() { _ = h.server.Serve(l) }() // ends with the cluster
 }
 
-// leading is the member that leads, and what it says of another.
+// leading returns the leader and its status of the named member.
 func (c *cluster) leading(of string) (leader *host, m consensus.MemberStatus) {
 	for _, h := range c.hosts {
 		if h.backend == nil || !h.backend.Status().IsLeader() {
@@ -37,7 +37,7 @@ func (c *cluster) leading(of string) (leader *host, m consensus.MemberStatus) {
 	return nil, m
 }
 
-// wantFollowing waits until the leader has h at its address, following.
+// wantFollowing waits until the leader reports h as active and caught up at its current address.
 func (c *cluster) wantFollowing(h *host) {
 	c.t.Helper()
 	consensustest.Eventually(c.t, h.name+" follows at its new address", func() bool {
@@ -50,8 +50,7 @@ func (c *cluster) wantFollowing(h *host) {
 	})
 }
 
-// TestMembersMoveToOtherAddresses: one that is started elsewhere tells the others by itself. So all may move, one after
-// the other.
+// A member that restarts at a new address announces it, so all members can move one at a time.
 func TestMembersMoveToOtherAddresses(t *testing.T) {
 	c := newRawCluster(t, 3, 1<<30)
 	c.recorded = map[consensus.ID]string{}
@@ -68,8 +67,7 @@ func TestMembersMoveToOtherAddresses(t *testing.T) {
 	}
 }
 
-// TestActiveMeansThatItFollows: a voter that nobody reaches, and that reaches the others, gets no entries. It asks for
-// elections, and does not count for that.
+// A voter that can send but not receive is not active, even though its vote requests arrive.
 func TestActiveMeansThatItFollows(t *testing.T) {
 	c := running(t, 3)
 	var lost *host

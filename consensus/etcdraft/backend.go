@@ -15,7 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/backend"
 )
 
-// inboxSize bounds what waits for the loop; senders wait when it is full.
+// inboxSize bounds the calls queued for the loop. Senders block when it is full.
 const inboxSize = 4096
 
 // Backend implements consensus.Backend around a Driver. Node.Start makes it.
@@ -36,27 +36,28 @@ type Backend struct {
 	flush     chan struct{}
 	proposals *backend.Proposals[ProposalID]
 	questions backend.Questions[committed]
-	// nonce keeps a restarted process from taking entries of its former life for its own.
+	// nonce distinguishes this process's proposals from those made before a restart.
 	nonce uint64
 
 	// loop is owned by the loop goroutine.
 	loop struct {
 		ticks     uint64
 		lastHeard map[uint64]uint64
-		following map[uint64]following // of the leader
-		reading   *reading             // nil while no barrier asks
+		following map[uint64]following // only on the leader
+		reading   *reading             // the read in flight, or nil
 		leaderID  uint64
 		removal   *removal
-		// older says that this member runs on an older copy of its directory, and until which tick it stays to tell.
+		// rolledBack is set once this member's directory is found to be rolled back. The member stops at tick stopAt,
+		// so that the leader has time to learn why.
 		older      error
 		olderUntil uint64
-		// outdated are the members that have said so of themselves.
+		// outdated holds the members that reported a rolled-back directory.
 		outdated map[uint64]bool
 		// seq is the last proposal's number.
 		seq uint64
-		// appends and applies are for the workers, once they are free. Raft bounds them: uncommitted bytes, in-flight
-		// messages, and committed bytes that are not applied. due says that appends have to be written now; term and
-		// vote are of the state in them.
+		// appends and applies queue work until the workers are free. Raft bounds them by its limits on uncommitted
+		// bytes, in-flight messages and unapplied bytes. due is set if appends must be written now. term and vote are
+		// the latest hard state that was queued.
 		appends    []*raftpb.Message
 		applies    []applyJob
 		due        bool
@@ -64,12 +65,13 @@ type Backend struct {
 		// appending counts appends with entries that are not synced yet.
 		appending int
 	}
-	// status is what was published last.
+	// status is the last published status.
 	status struct {
 		sync.Mutex
 		last    consensus.Status
 		members *membership
-		// changed is closed at the next change, grown when more is applied, over while this member does not lead.
+		// changed is closed at the next change of leader, term or membership, and grown when the applied index
+		// advances. over is closed while this member does not lead.
 		changed, grown, over chan struct{}
 	}
 }
@@ -107,10 +109,11 @@ func startBackend(n *Node, d *Driver) *Backend {
 	return b
 }
 
-// ClusterID is the cluster's name for itself.
+// ClusterID returns the cluster's ID.
 func (b *Backend) ClusterID() string { return b.driver.members.Load().clusterID }
 
-// post hands fn to the loop. After an error fn never runs. Without one it may not run either, when the backend stops.
+// post queues fn to run in the loop. After an error fn never runs. Even after success it may not run, if the backend
+// stops.
 func (b *Backend) post(ctx context.Context, fn func()) error {
 	select {
 	case <-b.Stopping.Done():
@@ -127,7 +130,7 @@ func (b *Backend) post(ctx context.Context, fn func()) error {
 	}
 }
 
-// ask has fn settle a proposal in the loop, or propose it, and waits for the answer.
+// ask runs fn in the loop with a new proposal, which fn must submit or settle, and waits for the result.
 func (b *Backend) ask(ctx context.Context, fn func(*proposal)) error {
 	_, _, err := b.proposals.Await(ctx, &b.Life, func(p *proposal) error { return b.post(ctx, func() { fn(p) }) })
 	return err
@@ -140,12 +143,12 @@ func (b *Backend) runLoop() error {
 	ticker := time.NewTicker(b.cfg.TickInterval)
 	defer ticker.Stop()
 	if ms := b.driver.members.Load(); len(ms.conf().GetVoters()) == 1 && ms.isVoter(b.self) {
-		// A sole voter has nobody to wait for.
+		// A sole voter need not wait for an election timeout.
 		_ = b.driver.Campaign()
 	}
 	b.process()
 	for {
-		// A nil channel takes nothing.
+		// A nil channel disables its select case.
 		var appends chan<- []*raftpb.Message
 		var applies chan<- []applyJob
 		if b.loop.due {
@@ -163,7 +166,7 @@ func (b *Backend) runLoop() error {
 			b.loop.applies = nil
 		case fn := <-b.inbox:
 			fn()
-			for range len(b.inbox) { // What else waits shares the next Ready.
+			for range len(b.inbox) { // batch the queued calls into one Ready
 				(<-b.inbox)()
 			}
 		case p := <-b.offered():
@@ -192,7 +195,7 @@ func (b *Backend) tick() {
 	b.publish(true)
 }
 
-// process hands out all work that raft has.
+// process dispatches all of raft's pending work.
 func (b *Backend) process() {
 	for {
 		w, ok := b.driver.Ready()
@@ -216,9 +219,9 @@ func (b *Backend) process() {
 	b.publish(false)
 }
 
-// append keeps m for the log worker. What only says that the commit index moved waits for what has to be synced, or for
-// the next tick: nothing depends on it, since a start takes what was applied for committed, and each such write would
-// wake the worker, the loop and, by its answer, the leader.
+// append queues m for the log worker. A message that only advances the commit index is deferred until the next write or
+// tick. That is safe because recovery treats applied entries as committed, and it avoids waking the worker, the loop
+// and the leader for each commit.
 func (b *Backend) append(m *raftpb.Message) {
 	b.loop.appends = append(b.loop.appends, m)
 	if b.onlyCommits(m) {
@@ -231,7 +234,7 @@ func (b *Backend) append(m *raftpb.Message) {
 	b.loop.appending += withEntries(m)
 }
 
-// onlyCommits says whether all that m has to write is a commit index, and all that waits for it are acknowledgements.
+// onlyCommits reports whether m writes only a commit index and delays only acknowledgements.
 func (b *Backend) onlyCommits(m *raftpb.Message) bool {
 	if len(m.GetEntries()) > 0 || m.GetSnapshot() != nil || m.Commit == nil ||
 		m.GetTerm() != b.loop.term || m.GetVote() != b.loop.vote {
@@ -252,17 +255,17 @@ func (b *Backend) leaderChanged(lead uint64) {
 	clear(b.loop.lastHeard)
 	clear(b.loop.following)
 	for id := range b.driver.members.Load().members {
-		// A new leader grants everyone a full election time-out before it calls them silent.
+		// A new leader gives every member a full election timeout before treating it as inactive.
 		b.loop.lastHeard[uint64(id)] = b.loop.ticks
 		b.loop.following[uint64(id)] = following{answered: b.loop.ticks, moved: b.loop.ticks}
 	}
 	if r := b.loop.reading; r != nil {
-		r.key = nil // The new leader is asked.
+		r.key = nil // resend to the new leader
 	}
 	b.sendReading()
 }
 
-// received is called by the transport with messages of a peer, already checked.
+// received is called by the transport with a peer's validated messages.
 func (b *Backend) received(ctx context.Context, from consensus.ID, ms []*raftpb.Message) error {
 	return b.post(ctx, func() {
 		b.loop.lastHeard[uint64(from)] = b.loop.ticks
@@ -279,7 +282,7 @@ func (b *Backend) received(ctx context.Context, from consensus.ID, ms []*raftpb.
 	})
 }
 
-// runAppends is the log worker: what piled up since the last sync is written with the next.
+// runAppends is the log worker. It writes everything queued since the last sync as one batch.
 func (b *Backend) runAppends() error {
 	for batch := range b.appends {
 		if err := b.write(func() error { return b.driver.Persist(batch, b.restoreByApplier) }); err != nil {
@@ -348,7 +351,7 @@ func (b *Backend) runApplies() error {
 	return nil
 }
 
-// applyEntries applies ms and answers those who wait.
+// applyEntries applies ms and completes their proposals.
 func (b *Backend) applyEntries(ms []*raftpb.Message) error {
 	if len(ms) == 0 {
 		return nil
@@ -372,7 +375,8 @@ func (b *Backend) applyEntries(ms []*raftpb.Message) error {
 	})
 }
 
-// restored takes note of a snapshot: entries that others wait for may be in it, or not.
+// restored handles an installed snapshot. Pending proposals may or may not be included in it, so their outcome is
+// unknown.
 func (b *Backend) restored(index uint64) {
 	b.proposals.Fail(consensus.ErrOutcomeUnknown, nil)
 	b.transport.membersChanged(b.driver.members.Load())
@@ -394,10 +398,10 @@ func (b *Backend) maybeCompact() error {
 	if durable < first+b.cfg.SnapshotEntries {
 		select {
 		case b.flush <- struct{}{}:
-		default: // One is under way.
+		default: // a flush is in progress
 		}
 	}
-	// Nothing that the state machine could lose in a crash may leave the log.
+	// Never compact entries that the state machine could lose in a crash.
 	at := min(durable, applied, b.driver.raftApplied.Load())
 	if at <= first+trail {
 		return nil
@@ -412,8 +416,8 @@ func (b *Backend) maybeCompact() error {
 	})
 }
 
-// runFlushes makes the state machine durable when the log is to be compacted. Appends go on meanwhile; a later one
-// compacts.
+// runFlushes flushes the state machine in the background when compaction needs it. The compaction itself happens after
+// a later append.
 func (b *Backend) runFlushes() error {
 	for {
 		select {

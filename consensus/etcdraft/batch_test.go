@@ -14,7 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 )
 
-// slowLog is a log whose saves wait for a word, once hold is set.
+// slowLog blocks each save until it is released, while held is set.
 type slowLog struct {
 	*MemLog
 	hold    chan struct{} // receives one value for each save that waits
@@ -34,7 +34,7 @@ func (l *slowLog) Save(hs *raftpb.HardState, entries []*raftpb.Entry) error {
 	return l.MemLog.Save(hs, entries)
 }
 
-// startOn runs a sole voter on log. Its clock stands still.
+// startOn runs a sole voter on log. It never ticks.
 func startOn(t *testing.T, log *slowLog) *Backend {
 	t.Helper()
 	n, err := New(Config{Name: "a", AdvertiseAddress: "127.0.0.1:1", DataDir: t.TempDir(), TickInterval: time.Hour},
@@ -110,7 +110,7 @@ func TestProposalsWaitForASync(t *testing.T) {
 	}
 }
 
-// What is proposed together goes to each member in one message.
+// A batch of proposals reaches each member in one message.
 func TestProposalsShareAMessage(t *testing.T) {
 	sm := consensustest.Open(&consensustest.Disk{})
 	var members []consensus.Member
@@ -147,7 +147,7 @@ func TestProposalsShareAMessage(t *testing.T) {
 		}
 		return out
 	}
-	// answer has both others agree to whatever they were asked.
+	// answer grants every vote and acknowledges every append on behalf of the peers.
 	answer := func(ms []*raftpb.Message) {
 		for _, m := range ms {
 			r := &raftpb.Message{From: m.To, To: m.From, Term: m.Term}

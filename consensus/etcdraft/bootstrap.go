@@ -23,18 +23,18 @@ import (
 
 const identityLimit = 1 << 20
 
-// findBootstrap finds the record that this first member starts from. All listed members have to be reached,
-// so that all of them make the same record, or learn it from one that has it.
+// findBootstrap returns the bootstrap record for an initial member. Either all initial members are reached and derive
+// the same record, or it is adopted from a member that already has it.
 func (n *Node) findBootstrap(ctx context.Context, sm consensus.StateMachine) (*raftv1.Bootstrap, error) {
 	if boot := n.dir.bootstrap(); boot != nil {
-		return boot, nil // Found before a crash.
+		return boot, nil // saved before a crash
 	}
 	if raw := sm.Metadata(); raw != nil && sm.AppliedIndex() == BootstrapIndex {
 		ms, err := decodeMembership(raw)
 		if err != nil {
 			return nil, err
 		}
-		return bootstrapOf(ms.clusterID, ms.sorted()), nil // Likewise.
+		return bootstrapOf(ms.clusterID, ms.sorted()), nil // applied before a crash
 	}
 	peers := n.cfg.InitialMembers
 	if len(peers) == 0 {
@@ -43,8 +43,8 @@ func (n *Node) findBootstrap(ctx context.Context, sm consensus.StateMachine) (*r
 	return n.poll(ctx, peers)
 }
 
-// poll asks all peers in rounds until one round reaches everybody and finds what the round before found. Two
-// alike rounds, since a member that is wiped between two others' rounds would give them different records.
+// poll queries all peers in rounds until two consecutive rounds yield the same record. One round is not enough: a
+// member wiped between two other members' rounds would give them different records.
 func (n *Node) poll(ctx context.Context, peers []Peer) (*raftv1.Bootstrap, error) {
 	var previous *raftv1.Bootstrap
 	var complained time.Time
@@ -68,7 +68,7 @@ func (n *Node) poll(ctx context.Context, peers []Peer) (*raftv1.Bootstrap, error
 	}
 }
 
-// identities asks all peers at once. missing says who did not answer, and why.
+// identities queries all peers concurrently. missing lists the peers that did not answer, with the errors.
 func (n *Node) identities(ctx context.Context, peers []Peer) (ids []*raftv1.Identity, missing []string) {
 	ids = make([]*raftv1.Identity, len(peers))
 	errs := make([]error, len(peers))
@@ -101,7 +101,7 @@ func (n *Node) identity(ctx context.Context, p Peer) (*raftv1.Identity, error) {
 	return id, nil
 }
 
-// conclude returns the record that follows from the answers; nil when some are missing.
+// conclude derives the bootstrap record from the peers' identities. It returns nil if some are missing.
 func (n *Node) conclude(peers []Peer, ids []*raftv1.Identity) (*raftv1.Bootstrap, error) {
 	members := make([]*raftv1.Member, 0, len(peers))
 	for i, id := range ids {
@@ -128,7 +128,7 @@ func (n *Node) conclude(peers []Peer, ids []*raftv1.Identity) (*raftv1.Bootstrap
 	return boot, nil
 }
 
-// adopt takes the record of a peer that is part of a cluster already, if it knows this store.
+// adopt accepts the bootstrap record of an already bootstrapped peer, provided that it lists this store.
 func (n *Node) adopt(boot *raftv1.Bootstrap, from string) (*raftv1.Bootstrap, error) {
 	i := slices.IndexFunc(boot.GetMembers(), func(m *raftv1.Member) bool { return m.GetName() == n.cfg.Name })
 	if i < 0 || boot.GetMembers()[i].GetStoreId() != n.dir.storeID {
@@ -137,7 +137,7 @@ func (n *Node) adopt(boot *raftv1.Bootstrap, from string) (*raftv1.Bootstrap, er
 	return boot, nil
 }
 
-// refuseForeign says why a fresh directory can't take the place of the one that the cluster knows.
+// refuseForeign returns the error for a fresh directory that is not the one that the cluster knows under this name.
 func (n *Node) refuseForeign(boot *raftv1.Bootstrap, by string) error {
 	remedy := fmt.Sprintf("run `naradctl-plane cluster controllers remove %s --force` against a running "+
 		"controller, then start this one with --join", n.cfg.Name)
@@ -158,16 +158,16 @@ func (n *Node) refuseForeign(boot *raftv1.Bootstrap, by string) error {
 		ErrForeignStore, by, boot.GetClusterId(), n.cfg.Name)
 }
 
-// misnamedError is an ErrForeignStore of which nothing is wrong but the name.
+// misnamedError is an ErrForeignStore that the operator can fix by changing the controller's name.
 type misnamedError struct{ text string }
 
-// Error says which name is right.
+// Error describes the mismatch and the remedy.
 func (e *misnamedError) Error() string { return e.text }
 
-// Is has callers treat it like any other foreign store.
+// Is matches ErrForeignStore.
 func (e *misnamedError) Is(target error) bool { return target == ErrForeignStore }
 
-// runsElsewhere asks whether the member that the cluster knows by this one's name is there.
+// runsElsewhere reports whether member m, which has this member's name, is running at another address.
 func (n *Node) runsElsewhere(m *raftv1.Member) bool {
 	if m.GetAddress() == n.cfg.AdvertiseAddress {
 		return false
@@ -176,7 +176,7 @@ func (n *Node) runsElsewhere(m *raftv1.Member) bool {
 	return err == nil && id.GetStoreId() == m.GetStoreId()
 }
 
-// identityAt asks who listens at an address. It also returns the header of the response.
+// identityAt fetches the identity of the member at address, and the response header.
 func (t *transport) identityAt(ctx context.Context, address string) (*raftv1.Identity, http.Header, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(t.cfg.electionTimeout(), time.Second))
 	defer cancel()

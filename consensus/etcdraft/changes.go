@@ -24,13 +24,13 @@ func (d *Driver) Removed(id consensus.ID) bool { return d.members.Load().removed
 // ConfState is raft's form of Members. It is not to be modified. Safe for concurrent use.
 func (d *Driver) ConfState() *raftpb.ConfState { return d.members.Load().conf() }
 
-// CheckChange says whether cc would be skipped when it is applied to the present configuration.
+// CheckChange returns an error if the current configuration would refuse cc.
 func (d *Driver) CheckChange(cc *raftpb.ConfChange) error {
 	_, err := d.members.Load().apply(cc)
 	return err
 }
 
-// LearnerChange admits m as a learner; nil when it is a member already.
+// LearnerChange returns the change that admits m as a learner, or nil if it is already a member.
 func (d *Driver) LearnerChange(m consensus.Member) (*raftpb.ConfChange, error) {
 	m.Role = consensus.Learner
 	if old, ok := d.members.Load().members[m.ID]; ok && sameMember(old, m) {
@@ -45,8 +45,8 @@ func (d *Driver) LearnerChange(m consensus.Member) (*raftpb.ConfChange, error) {
 	}, nil
 }
 
-// VoterChange makes a learner a voter; nil when it is one. ErrNotReady when it is behind, or not active: not heard of
-// within an election time-out. Only the leader can say.
+// VoterChange returns the change that promotes a learner, or nil if it is already a voter. It returns ErrNotReady if
+// the learner lags or is not active. Only the leader knows the lag.
 func (d *Driver) VoterChange(id consensus.ID, active bool) (*raftpb.ConfChange, error) {
 	m, ok := d.members.Load().members[id]
 	if ok && m.Role == consensus.Voter {
@@ -63,7 +63,7 @@ func (d *Driver) VoterChange(id consensus.ID, active bool) (*raftpb.ConfChange, 
 	return cc, nil
 }
 
-// RemoveChange removes a member; nil when it is none.
+// RemoveChange returns the change that removes a member, or nil if it is not a member.
 func (d *Driver) RemoveChange(id consensus.ID) *raftpb.ConfChange {
 	if _, ok := d.members.Load().members[id]; !ok {
 		return nil
@@ -71,8 +71,8 @@ func (d *Driver) RemoveChange(id consensus.ID) *raftpb.ConfChange {
 	return &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(id))}
 }
 
-// SnapshotMessage makes m, raft's request to send a snapshot, say what is really sent: the state as of snap, which is
-// never older than m. Safe for concurrent use.
+// SnapshotMessage rewrites m, raft's request to send a snapshot, to describe snap, the state that is actually sent.
+// snap is never older than m. Safe for concurrent use.
 func (d *Driver) SnapshotMessage(m *raftpb.Message, snap consensus.Snapshot) (*raftpb.Message, error) {
 	term, err := d.log.Term(snap.Index())
 	if err != nil {
@@ -89,8 +89,8 @@ func (d *Driver) SnapshotMessage(m *raftpb.Message, snap consensus.Snapshot) (*r
 	return out, nil
 }
 
-// ReportSnapshot says how the sending of a snapshot to a member ended. Without this report raft sends nothing to the
-// member any more, if the log was compacted beyond the snapshot meanwhile.
+// ReportSnapshot reports whether a snapshot reached a member. Without the report, raft would stop replicating to the
+// member if the log had meanwhile been compacted past the snapshot.
 func (d *Driver) ReportSnapshot(to consensus.ID, delivered bool) {
 	status := raft.SnapshotFinish
 	if !delivered {
@@ -102,7 +102,7 @@ func (d *Driver) ReportSnapshot(to consensus.ID, delivered bool) {
 // TransferLeadership asks a voter to take over. The outcome shows in Status.
 func (d *Driver) TransferLeadership(to consensus.ID) { d.rn.TransferLeader(uint64(to)) }
 
-// progress is the leader's view of the members; empty elsewhere.
+// progress returns the members' replication progress. It is empty unless this member leads.
 func (d *Driver) progress() map[uint64]tracker.Progress {
 	out := map[uint64]tracker.Progress{}
 	if !d.leads() {

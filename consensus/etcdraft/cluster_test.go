@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// host is one member's process: its address and directory last, the rest comes and goes.
+// host runs one member. Its address, directory and disk survive restarts.
 type host struct {
 	name    string
 	dir     string
@@ -160,7 +160,7 @@ func (c *cluster) config(h *host) etcdraft.Config {
 	return cfg
 }
 
-// tryStart makes a process of h.
+// tryStart starts h's member and returns any error.
 func (c *cluster) tryStart(ctx context.Context, h *host, cfg etcdraft.Config) error {
 	n, err := etcdraft.New(cfg, c.log.Named(h.name))
 	if err != nil {
@@ -216,7 +216,7 @@ func (c *cluster) Restart(i int) {
 	c.start(c.hosts[i])
 }
 
-// Crash takes the directory as it is while the process runs, cut off, and starts from that.
+// Crash isolates a running member, copies its directory, and restarts the member from the copy.
 func (c *cluster) Crash(i int) {
 	c.t.Helper()
 	h := c.hosts[i]

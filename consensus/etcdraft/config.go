@@ -10,31 +10,31 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// Peer is one of the first members, by name and host:port.
+// Peer is an initial member, by name and host:port.
 type Peer struct {
 	Name    string
 	Address string
 }
 
-// JoinInfo tells a new process the cluster it was admitted to by Backend.AddLearner.
+// JoinInfo describes the cluster to which Backend.AddLearner has admitted a new member.
 type JoinInfo struct {
 	ClusterID string
 	// Self is the record that was admitted; its StoreID is this directory's.
 	Self consensus.Member
-	// Members are those to talk to at first; the log brings later ones.
+	// Members are the peers to contact at first. Later members are learned from the log.
 	Members []consensus.Member
 }
 
 // Config describes one member. Zero values of the tunables take the defaults stated with them.
 type Config struct {
-	// Name is this member's; unique in the cluster, and for ever tied to its directory.
+	// Name identifies this member. It must be unique in the cluster and is permanently tied to the data directory.
 	Name string
 	// AdvertiseAddress is the host:port under which the others reach Handler.
 	AdvertiseAddress string
 	// DataDir holds the log and the store id. One process uses it at a time.
 	DataDir string
-	// InitialMembers are the first members, this one included, in the same order on all of them: a
-	// member's place in the list is its id. Only read while the directory is fresh.
+	// InitialMembers lists the founding members, including this one. The order determines the member IDs, so it must be
+	// the same on all of them. It is ignored once the cluster is bootstrapped, except as a source of addresses.
 	InitialMembers []Peer
 	// Join is set instead of InitialMembers for a process that joins an existing cluster. Ignored when
 	// the directory is not fresh.
@@ -42,12 +42,12 @@ type Config struct {
 	// Seeds are addresses of members. While this member cannot reach another, it asks them where that one is.
 	Seeds []string
 
-	// TickInterval is the unit of time of elections; default 100 ms. Shorter finds a dead leader sooner and
-	// mistakes a slow disk for a dead one more often. Alike on all members.
+	// TickInterval is raft's unit of time; default 100 ms. A shorter tick detects a dead leader sooner, but causes more
+	// spurious elections when a disk is slow. It must be the same on all members.
 	TickInterval time.Duration
 	// ElectionTicks is how long a follower waits for its leader; default 10. At least 3 × HeartbeatTicks.
 	ElectionTicks int
-	// HeartbeatTicks is how often a leader shows a sign of life; default 1.
+	// HeartbeatTicks is the interval between the leader's heartbeats; default 1.
 	HeartbeatTicks int
 	// SnapshotEntries is how many entries are kept before the log is compacted; default 10,000. More
 	// cost memory and start-up time.
@@ -64,8 +64,8 @@ type Config struct {
 	SegmentBytes int64
 	// Scheme is "http" (default) or "https".
 	Scheme string
-	// Locate returns the address that a member was known to have last, beside what the configuration says, which is
-	// where it was admitted; empty when there is none. It may be nil, and is called once the state machine is open.
+	// Locate returns a member's last known address, which may differ from the one in the configuration, or "". It may
+	// be nil. It is called only after the state machine is open.
 	Locate func(id consensus.ID) string
 	// RoundTripper carries requests to peers, by HTTP/1.1.
 	RoundTripper http.RoundTripper
@@ -83,7 +83,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports all faults at once.
+// Validate returns all problems with the configuration.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	var errs []error
@@ -117,7 +117,7 @@ func (c Config) electionTimeout() time.Duration {
 	return time.Duration(c.ElectionTicks) * c.TickInterval
 }
 
-// Errors that say why a member does not start. Each message carries the remedy.
+// Errors that prevent a member from starting. Each message includes the remedy.
 var (
 	// ErrForeignStore: the cluster knows this name with another store id, or the log belongs to another
 	// store, member or cluster.

@@ -21,7 +21,7 @@ const (
 	bootstrapFile = "bootstrap"
 	walFolder     = "wal"
 	spoolFile     = "incoming-snapshot"
-	// logMarkFile says that a log was created here; a log that is missing then is a loss, not a first start.
+	// logMarkFile records that a log was created, which distinguishes a lost log from a first start.
 	logMarkFile = "log-created"
 )
 
@@ -37,7 +37,7 @@ type dataDir struct {
 	}
 }
 
-// openDataDir creates the directory and its store id when absent, and holds it against other processes.
+// openDataDir locks the directory, creating it and its store ID if necessary.
 func openDataDir(dir, name string) (*dataDir, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
@@ -57,14 +57,14 @@ func openDataDir(dir, name string) (*dataDir, error) {
 }
 
 func (d *dataDir) load() error {
-	// Whoever gave the files their names may have died before that was durable.
+	// The previous process may have crashed between a rename and the directory sync.
 	if err := atomicfile.SyncDir(d.dir); err != nil {
 		return fmt.Errorf("sync the data directory: %w", err)
 	}
 	if err := d.loadStoreID(); err != nil {
 		return err
 	}
-	// Left-overs of work that was not completed; each is made anew.
+	// Remove the leftovers of interrupted operations, which will be redone.
 	for _, name := range []string{walFolder + newSuffix, walFolder + newSuffix + ".tmp", spoolFile} {
 		if err := os.RemoveAll(d.path(name)); err != nil {
 			return fmt.Errorf("remove a left-over file: %w", err)
@@ -121,7 +121,7 @@ func (d *dataDir) hasLog() bool {
 	return err == nil
 }
 
-// markLog notes that the log exists. Done after its creation and before it is used.
+// markLog records that the log exists. Call it after creating the log and before using it.
 func (d *dataDir) markLog() error {
 	if _, err := os.Stat(d.path(logMarkFile)); err == nil {
 		return nil

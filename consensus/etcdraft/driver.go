@@ -15,13 +15,13 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// SnapshotSource hands out the stream that came with a snapshot message.
+// SnapshotSource provides the data that accompanied a snapshot message.
 type SnapshotSource interface {
 	// Open returns the stream for meta. The driver closes it once it is restored.
 	Open(meta *raftpb.SnapshotMetadata) (io.ReadCloser, error)
 }
 
-// DriverConfig is what a Driver needs. All fields are required but Logger.
+// DriverConfig configures a Driver. All fields except Logger are required.
 type DriverConfig struct {
 	ID           consensus.ID
 	Log          LogStore
@@ -37,13 +37,13 @@ type DriverConfig struct {
 	Logger              *zap.Logger
 }
 
-// ProposalID ties an entry to who waits for it.
+// ProposalID matches a log entry with its proposal.
 type ProposalID struct{ Nonce, Seq uint64 }
 
 const proposalHeader = 16
 
-// Work is what raft wants done. Messages may be sent at once; Append goes to Persist and Apply to Apply, each
-// in the order in which they were handed out.
+// Work is a batch of raft's output. Messages may be sent immediately. Pass Append to Driver.Persist and Apply to
+// Driver.Apply, each in the order that Ready returned them.
 type Work struct {
 	Messages []*raftpb.Message
 	Append   *raftpb.Message
@@ -84,11 +84,11 @@ type Driver struct {
 	lastIndex   uint64
 	// raftApplied is what raft knows to be applied; the log must not be compacted beyond it.
 	raftApplied atomic.Uint64
-	// quiet counts ticks since a peer was heard; election is how many an election time-out has.
+	// quiet counts the ticks since the last message from a peer. election is the election timeout in ticks.
 	quiet, election int
 }
 
-// NewDriver continues from what log and state machine hold.
+// NewDriver returns a Driver that resumes from the given log and state machine.
 func NewDriver(cfg DriverConfig) (*Driver, error) {
 	d := &Driver{id: cfg.ID, log: cfg.Log, sm: cfg.StateMachine, incoming: cfg.Incoming, election: cfg.ElectionTicks}
 	members := emptyMembership(cfg.ClusterID)
@@ -133,12 +133,13 @@ func NewDriver(cfg DriverConfig) (*Driver, error) {
 	return d, nil
 }
 
-// quietElections is after how many election time-outs without a word from a peer a member asks what the others know of
-// it.
+// quietElections is the number of election timeouts of silence after which a member asks its peers whether it was
+// removed.
 const quietElections = 3
 
-// Tick advances raft's clock. It says, once in an election time-out, that this member hears nothing and should ask the
-// others whether it was removed: a learner sends nothing by itself, and who was removed is sent nothing.
+// Tick advances raft's clock. After a long silence it returns true once per election timeout, and the caller should
+// then ask the peers whether this member was removed. It might otherwise never find out, because peers send nothing to
+// a removed member and a learner never campaigns.
 func (d *Driver) Tick() (ask bool) {
 	d.rn.Tick()
 	if d.quiet++; d.leads() {
@@ -154,7 +155,7 @@ func (d *Driver) Campaign() error { return d.rn.Campaign() }
 func (d *Driver) Step(m *raftpb.Message) error {
 	d.quiet = 0
 	if m.GetType() == raftpb.MsgReadIndex && d.leads() && !d.OwnTermApplied() {
-		// A sole voter would answer from a commit index that may be behind. The asker repeats.
+		// A sole voter would answer with a commit index that may be stale. Drop the request; the sender retries.
 		return nil
 	}
 	if err := d.rn.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) &&
@@ -164,7 +165,7 @@ func (d *Driver) Step(m *raftpb.Message) error {
 	return nil
 }
 
-// Proposal is a command and what ties its entry to who waits for it.
+// Proposal is a command and its ID.
 type Proposal struct {
 	ID      ProposalID
 	Command []byte
@@ -201,7 +202,7 @@ func (d *Driver) canPropose() error {
 	return nil
 }
 
-// errPending: another configuration change is not applied yet; try again.
+// errPending means that an earlier configuration change has not been applied yet. The caller should retry.
 var errPending = errors.New("another configuration change is pending")
 
 // ProposeChange appends a configuration change at the leader.
@@ -223,7 +224,7 @@ func (d *Driver) ProposeChange(id ProposalID, cc *raftpb.ConfChange) error {
 	if err := d.rn.Step(m); err != nil {
 		return fmt.Errorf("%w: %w", consensus.ErrBusy, err)
 	}
-	// Raft turns a change that it can't take now into an empty entry.
+	// Raft replaces a change that it cannot accept yet with an empty entry.
 	if m.GetEntries()[0].GetType() != raftpb.EntryConfChange {
 		return errPending
 	}
@@ -232,7 +233,7 @@ func (d *Driver) ProposeChange(id ProposalID, cc *raftpb.ConfChange) error {
 
 func (d *Driver) leads() bool { return d.rn.BasicStatus().RaftState == raft.StateLeader }
 
-// Status is raft's.
+// Status returns raft's status.
 func (d *Driver) Status() raft.BasicStatus { return d.rn.BasicStatus() }
 
 // OwnTermApplied reports whether an entry of the present term was applied: only then does a new leader
@@ -264,8 +265,8 @@ func (d *Driver) Ready() (Work, bool) {
 	return w, true
 }
 
-// Persist writes what the messages carry, in order, with one sync. restore installs a snapshot into the state
-// machine on the goroutine that applies; nil means here. An error means that the log or the state is broken.
+// Persist writes the messages' entries and hard state in order, normally with one sync. restore installs a snapshot on
+// the apply goroutine; if it is nil, Persist calls Restore directly. After an error the log or the state is unusable.
 func (d *Driver) Persist(ms []*raftpb.Message, restore func(*raftpb.SnapshotMetadata) error) error {
 	if restore == nil {
 		restore = d.Restore
@@ -289,7 +290,7 @@ func (d *Driver) Persist(ms []*raftpb.Message, restore func(*raftpb.SnapshotMeta
 			}
 		}
 		if es := m.GetEntries(); len(es) > 0 {
-			// Entries that replace earlier ones make a write of their own.
+			// Entries that overwrite earlier ones need a separate write.
 			if n := len(entries); n > 0 && entries[n-1].GetIndex()+1 != es[0].GetIndex() {
 				if err := flush(); err != nil {
 					return err
@@ -305,8 +306,7 @@ func (d *Driver) Persist(ms []*raftpb.Message, restore func(*raftpb.SnapshotMeta
 }
 
 func (d *Driver) install(meta *raftpb.SnapshotMetadata, restore func(*raftpb.SnapshotMetadata) error) error {
-	// The intent is durable first: if the crash comes after the state machine took the snapshot, the next
-	// start finds why its state is ahead of the log.
+	// Persist the intent first. After a crash that follows the restore, it explains why the state is ahead of the log.
 	if err := d.log.BeginSnapshot(meta); err != nil {
 		return err
 	}
@@ -430,7 +430,8 @@ func (d *Driver) Applied(a Applied) {
 	}
 }
 
-// raftLogger adapts zap to raft. What raft tells as Info is detail; the shell logs the transitions.
+// raftLogger adapts zap to raft. It demotes raft's Info messages to Debug, because Backend logs the important
+// transitions.
 type raftLogger struct{ *zap.SugaredLogger }
 
 func (l raftLogger) Info(v ...any)                    { l.Debug(v...) }

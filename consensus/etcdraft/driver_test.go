@@ -16,8 +16,8 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 )
 
-// sim drives three Drivers by hand in one goroutine: a network that loses, delays and reorders, and
-// members that crash at any step over logs that lose what was not synced.
+// sim steps three Drivers in one goroutine. Its network drops, delays and reorders messages, and members crash at any
+// step and lose unsynced records.
 type sim struct {
 	t       *testing.T
 	rng     *rand.Rand

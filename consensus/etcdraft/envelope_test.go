@@ -57,7 +57,7 @@ func TestEnvelopeOfStrangersIsRefused(t *testing.T) {
 	consensustest.Propose(t, c, "x", l, peer)
 }
 
-// envelope is what a member of the first ones sends another one.
+// envelope returns the envelope from one initial member to another.
 func (c *cluster) envelope(from, to int) *raftv1.Envelope {
 	return &raftv1.Envelope{
 		ClusterId: c.hosts[to].backend.ClusterID(), From: uint64(from + 1), To: uint64(to + 1),
@@ -80,8 +80,8 @@ func streamRequest(t *testing.T, address string, env *raftv1.Envelope) *http.Req
 	return req
 }
 
-// A stream ends, and nothing more of it is stepped, once its sender was removed; nor when a message names another
-// sender or receiver, or is none. Until then frames are counted.
+// The receiver acknowledges valid frames. It closes the stream, without delivering more, if the sender is removed or a
+// frame is malformed or misaddressed.
 func TestStreamOfAMemberThatLeftEnds(t *testing.T) {
 	frame := func(from, to, term uint64) []byte {
 		raw, err := proto.Marshal(&raftpb.Message{
@@ -143,7 +143,7 @@ func TestStreamOfAMemberThatLeftEnds(t *testing.T) {
 	}
 }
 
-// A network that loses packets without a word: the sender finds out within an election time-out, and dials anew.
+// If the network silently drops packets, the sender notices within an election timeout and reconnects.
 func TestSilentStreamIsReplaced(t *testing.T) {
 	c := running(t, 3)
 	l := consensustest.Leader(t, c)

@@ -21,7 +21,7 @@ func fuzzMarshal(f *testing.F, m proto.Message) []byte {
 	return b
 }
 
-// FuzzStream: whatever a peer sends, what is read of it is messages that are read again as they were sent.
+// FuzzStream checks that any accepted frame round-trips.
 func FuzzStream(f *testing.F) {
 	beat := &raftpb.Message{
 		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(3)),
@@ -50,7 +50,7 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// FuzzSnapshotStream: a stream that is taken holds what was sent, and sending that again is taken too.
+// FuzzSnapshotStream checks that any accepted snapshot stream round-trips.
 func FuzzSnapshotStream(f *testing.F) {
 	var whole bytes.Buffer
 	must(f, writeSnapshot(&whole, &raftv1.Envelope{ClusterId: "c"}, textState("state"), func() {}))
@@ -70,7 +70,7 @@ func FuzzSnapshotStream(f *testing.F) {
 	})
 }
 
-// FuzzMembership: a record that is read is written the same by every replica.
+// FuzzMembership checks that any accepted membership record has a stable encoding.
 func FuzzMembership(f *testing.F) {
 	f.Add(membershipOf(&raftv1.Bootstrap{ClusterId: "c", Members: []*raftv1.Member{
 		{Name: "a", RaftId: 1, Address: "a:1", StoreId: "s"}, {
@@ -131,7 +131,7 @@ func FuzzConfChange(f *testing.F) {
 	})
 }
 
-// fuzzLog is the file of a short log, without the zeros that it is filled up with.
+// fuzzLog returns the file of a short log, without its zero padding.
 func fuzzLog(f *testing.F) []byte {
 	f.Helper()
 	dir := filepath.Join(f.TempDir(), "wal")

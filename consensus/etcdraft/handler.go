@@ -25,7 +25,7 @@ func (t *transport) handler() http.Handler {
 	return mux
 }
 
-// serveIdentity says who this is, and of which cluster, if any.
+// serveIdentity returns this member's identity and, once bootstrapped, its cluster.
 func (t *transport) serveIdentity(w http.ResponseWriter, _ *http.Request) {
 	boot := t.dir.bootstrap()
 	raw, err := proto.Marshal(&raftv1.Identity{
@@ -38,10 +38,10 @@ func (t *transport) serveIdentity(w http.ResponseWriter, _ *http.Request) {
 	}
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set(headerMembers, t.knownAddresses())
-	_, _ = w.Write(raw) // The peer asks again.
+	_, _ = w.Write(raw) // the peer retries
 }
 
-// refusal is why an envelope is not taken.
+// refusal is the HTTP error for a rejected envelope.
 type refusal struct {
 	status int
 	text   string
@@ -51,7 +51,8 @@ func refuse(status int, format string, args ...any) *refusal {
 	return &refusal{status: status, text: fmt.Sprintf(format, args...)}
 }
 
-// check decides whether messages of env may be stepped. A member that is not known yet is noted with its address.
+// check decides whether the messages in env may be passed to raft. It records the address of a sender that is not known
+// yet.
 func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refusal) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,8 +83,9 @@ func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refu
 	}
 	known, ok := t.lookup(from)
 	if !ok {
-		// The log that says who this is may still be on its way, and may come from this very member. It knows
-		// this store's id, which only members are told. The first store id seen for an id is held to.
+		// The entry that adds the sender may not have arrived yet, and may come from the sender itself. Accept it
+		// because it knows this store's ID, which only members learn, and pin the first store ID seen for its member
+		// ID.
 		if env.GetToStoreId() == "" || env.GetFromStoreId() == "" || address == "" || from == 0 {
 			return nil, refuse(http.StatusForbidden, "member %d is unknown to controller %s", from, t.cfg.Name)
 		}
@@ -105,7 +107,7 @@ func (t *transport) refuseRequest(w http.ResponseWriter, env *raftv1.Envelope, r
 	http.Error(w, r.text, r.status)
 }
 
-// addressed wants a message to be from the envelope's sender to its receiver.
+// addressed checks that m has the envelope's sender and receiver. A forwarded MsgReadIndex may have another sender.
 func addressed(m *raftpb.Message, env *raftv1.Envelope) error {
 	if m.GetTo() != env.GetTo() || (m.GetFrom() != env.GetFrom() && m.GetType() != raftpb.MsgReadIndex) {
 		return fmt.Errorf("raft message from %d to %d in an envelope from %d to %d",
@@ -153,21 +155,21 @@ func (t *transport) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// deadlineReader gives up on a stream that stands still: its sender may be gone without a word.
+// deadlineReader fails a stalled read, because the sender may have vanished without closing the connection.
 type deadlineReader struct {
 	r  io.Reader
 	rc *http.ResponseController
 }
 
 func (d *deadlineReader) Read(p []byte) (int, error) {
-	// A server without deadlines has none to set; then the connection's keep-alive is what ends it.
+	// If the server does not support deadlines, TCP keep-alive ends the connection instead.
 	_ = d.rc.SetReadDeadline(time.Now().Add(snapshotStall))
 	return d.r.Read(p)
 }
 
 func (d *deadlineReader) end() { _ = d.rc.SetReadDeadline(time.Time{}) }
 
-// stepSnapshot hands a received snapshot to raft, which may have no use for it.
+// stepSnapshot passes a received snapshot to raft, and discards the data if raft ignores it.
 func (t *transport) stepSnapshot(ctx context.Context, b *Backend, m *raftpb.Message) error {
 	err := b.post(ctx, func() {
 		b.loop.lastHeard[m.GetFrom()] = b.loop.ticks

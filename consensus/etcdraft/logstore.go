@@ -18,7 +18,7 @@ type LogStore interface {
 	LastIndex() (uint64, error)
 	// HardState returns the last one saved.
 	HardState() *raftpb.HardState
-	// SnapshotMeta stands for everything before FirstIndex; index zero when nothing was compacted.
+	// SnapshotMeta describes the compacted prefix before FirstIndex. Its index is zero if nothing was compacted.
 	SnapshotMeta() *raftpb.SnapshotMetadata
 
 	// Save appends entries, replacing those from the first one's index on, and sets the hard state unless it
@@ -40,19 +40,19 @@ type logRecord struct {
 	snap  *raftpb.SnapshotMetadata
 }
 
-// rejoinRemedy is what helps when log or state are lost.
+// rejoinRemedy is the advice for a lost log or state.
 const rejoinRemedy = "restore what is missing, or remove this controller from the cluster, " +
 	"empty its directories and start it with --join"
 
-// logView is the log that a sequence of records amounts to.
+// logView is the result of replaying a sequence of records.
 type logView struct {
 	snap    *raftpb.SnapshotMetadata
 	state   *raftpb.HardState
 	entries []*raftpb.Entry
 }
 
-// replayRecords reads a log for a state machine that durably holds everything up to applied. It errs
-// rather than return less than what was acknowledged.
+// replayRecords rebuilds the log for a state machine that is durable up to applied. It fails rather than lose an
+// acknowledged entry.
 func replayRecords(records []logRecord, applied uint64) (logView, error) {
 	v := logView{state: &raftpb.HardState{}}
 	lowest := ^uint64(0)
@@ -61,7 +61,7 @@ func replayRecords(records []logRecord, applied uint64) (logView, error) {
 			continue
 		}
 		lowest = min(lowest, r.snap.GetIndex())
-		// A snapshot above applied is one whose installation was not completed: the old log still counts.
+		// A snapshot above applied was not completely installed, so the old log remains valid.
 		if i := r.snap.GetIndex(); i <= applied && (v.snap == nil || i >= v.snap.GetIndex()) {
 			v.snap = r.snap
 		}
@@ -103,8 +103,8 @@ func replayRecords(records []logRecord, applied uint64) (logView, error) {
 			"%w: the log ends at index %d, but the state machine has applied %d: synced entries are lost; %s",
 			ErrStateMismatch, last, applied, rejoinRemedy)
 	}
-	// What was applied was committed, whether or not the commit index was synced; and a snapshot's term was
-	// seen, whether or not the crash came before it was saved (nothing was answered in that term then).
+	// Applied entries were committed, even if the commit index was not synced. Likewise adopt the snapshot's term if
+	// the crash came before it was saved; no response can have been sent in that term.
 	st := proto.Clone(v.state).(*raftpb.HardState)
 	if applied > st.GetCommit() {
 		st.Commit = new(applied)
@@ -134,13 +134,13 @@ func newMemTable(v logView) (memTable, error) {
 
 // HardState returns the last one saved.
 func (t memTable) HardState() *raftpb.HardState {
-	t.Lock() // InitialState does not.
+	t.Lock() // InitialState does not lock
 	defer t.Unlock()
 	hs, _, _ := t.InitialState() // It never fails.
 	return hs
 }
 
-// SnapshotMeta stands for everything before FirstIndex.
+// SnapshotMeta describes the compacted prefix before FirstIndex.
 func (t memTable) SnapshotMeta() *raftpb.SnapshotMetadata {
 	s, _ := t.Snapshot() // It never fails.
 	return s.GetMetadata()
@@ -158,7 +158,7 @@ func (t memTable) replace(meta *raftpb.SnapshotMetadata) error {
 }
 
 func (t memTable) compact(meta *raftpb.SnapshotMetadata) error {
-	// The metadata first: raft must find one that covers everything before FirstIndex at any time.
+	// Update the metadata first: raft must always find a snapshot that covers everything before FirstIndex.
 	if _, err := t.CreateSnapshot(meta.GetIndex(), meta.GetConfState(), nil); err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (s raftStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error
 	return s.HardState(), s.conf, nil
 }
 
-// Snapshot implements raft.Storage. It is only a mark: what is sent is the state machine's present state,
+// Snapshot implements raft.Storage. It returns only metadata. The transport sends the state machine's current state,
 // which is never older.
 func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	meta := s.SnapshotMeta()

@@ -208,7 +208,7 @@ func TestC51MissingFileRefused(t *testing.T) {
 	}
 }
 
-// A log whose synced end is lost without a trace is still refused: the state machine knows better.
+// A log whose synced tail was zeroed is refused, because the state machine's applied index reveals the loss.
 func TestC51LostEndRefused(t *testing.T) {
 	dir := filledWAL(t, 6)
 	name, raw := lastFile(t, dir)

@@ -27,8 +27,8 @@ func (b *Backend) Remove(ctx context.Context, id consensus.ID) error {
 	return b.change(ctx, func() (*raftpb.ConfChange, error) { return b.driver.RemoveChange(id), nil })
 }
 
-// change proposes what decide returns, once no other change is pending. decide runs in the loop of a
-// confirmed leader with everything applied; nil means that there is nothing to do.
+// change proposes the result of decide once no other change is pending. decide runs in the loop, after a leader
+// barrier. It returns nil if there is nothing to do.
 func (b *Backend) change(ctx context.Context, decide func() (*raftpb.ConfChange, error)) error {
 	if _, err := b.LeaderBarrier(ctx); err != nil {
 		return err
@@ -56,28 +56,28 @@ func (b *Backend) proposeChange(p *proposal, decide func() (*raftpb.ConfChange, 
 	if cc == nil || err != nil {
 		return false, err
 	}
-	// Asked here as well as at apply, to answer at once what can be.
+	// Apply checks this too, but checking here fails fast.
 	if err := b.driver.CheckChange(cc); err != nil {
 		return false, err
 	}
-	// Configuration changes have no nonce; their number alone tells them apart.
+	// Configuration changes have no nonce; the sequence number alone identifies them.
 	return true, b.driver.ProposeChange(b.expect(p, 0), cc)
 }
 
-// following is what the leader knows of how a member follows its log.
+// following is the leader's record of a member's replication activity.
 type following struct {
-	// answered is the tick of its last answer, moved that of the last one by which it was up to date, or had come
-	// nearer.
+	// answered is the tick of the member's last response. moved is the last tick at which it advanced or was up to
+	// date.
 	answered, moved uint64
 	match           uint64
 }
 
-// standsStill is after how many election time-outs a member that answers, and does not come nearer, no longer follows
-// the log: its disk hangs, or is full.
+// stallElections is the number of election timeouts without progress after which a responsive member counts as
+// inactive. Its disk is probably hung or full.
 const standsStill = 5
 
-// follows says whether the leader can count on a member: it answers what it is sent, and takes the log. That a member
-// is heard does not suffice. One that nobody reaches calls for elections.
+// follows reports whether a member responds to the leader and makes progress on the log. Merely hearing from it is not
+// enough: a member that can send but not receive keeps requesting votes.
 func (b *Backend) follows(id uint64) bool {
 	if id == uint64(b.self) {
 		return true
@@ -87,7 +87,7 @@ func (b *Backend) follows(id uint64) bool {
 	return ok && b.loop.ticks-f.answered < election && b.loop.ticks-f.moved < standsStill*election
 }
 
-// answered takes note of a message that only a member sends which got one from this leader.
+// answered records m if it is a response to this leader in the current term.
 func (b *Backend) answered(m *raftpb.Message) {
 	t := m.GetType()
 	if t != raftpb.MsgAppResp && t != raftpb.MsgHeartbeatResp || m.GetTerm() != b.driver.Status().GetTerm() ||
@@ -99,7 +99,7 @@ func (b *Backend) answered(m *raftpb.Message) {
 	b.loop.following[m.GetFrom()] = f
 }
 
-// tickFollowing sees who has come nearer.
+// tickFollowing records which members have advanced or are up to date.
 func (b *Backend) tickFollowing() {
 	for id, pr := range b.driver.progress() {
 		if f := b.loop.following[id]; pr.Match != f.match || b.driver.lag(pr) == 0 {
@@ -109,7 +109,7 @@ func (b *Backend) tickFollowing() {
 	}
 }
 
-// heardWithin says whether a member was heard of in the last so many ticks.
+// heardWithin reports whether a message from the member arrived within the given number of ticks.
 func (b *Backend) heardWithin(id, ticks uint64) bool {
 	if id == uint64(b.self) {
 		return true

@@ -13,8 +13,8 @@ import (
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
 
-// BootstrapIndex is the log position that the bootstrap record stands for: a state machine that holds BootstrapMetadata
-// and has applied this index, with a fresh directory, is a first member's.
+// BootstrapIndex is the log index of the bootstrap record. A state machine that has applied BootstrapMetadata at this
+// index can start as an initial member in a fresh directory.
 const BootstrapIndex = 1
 
 // membership is the configuration as of one applied index. Immutable: a change makes a new one.
@@ -129,11 +129,11 @@ func (ms *membership) conf() *raftpb.ConfState {
 
 func (ms *membership) isVoter(id consensus.ID) bool { return ms.members[id].Role == consensus.Voter }
 
-// errRefused marks a configuration change that every replica skips alike.
+// errRefused marks an invalid configuration change, which every replica skips.
 var errRefused = errors.New("configuration change refused")
 
-// apply returns the membership after cc. An error wraps errRefused: the change is skipped, on all replicas
-// alike, since it depends on nothing but the log.
+// apply returns the membership after cc. An error wraps errRefused. The result depends only on the log, so all replicas
+// skip the same changes.
 func (ms *membership) apply(cc *raftpb.ConfChange) (*membership, error) {
 	id := consensus.ID(cc.GetNodeId())
 	next := &membership{ms.clusterID, maps.Clone(ms.members), maps.Clone(ms.removed)}
@@ -172,7 +172,7 @@ func (ms *membership) apply(cc *raftpb.ConfChange) (*membership, error) {
 	return next, nil
 }
 
-// checkNew says whether m may be admitted. The same record again is fine.
+// checkNew returns an error if m conflicts with a member. Re-adding an identical learner is allowed.
 func (ms *membership) checkNew(m consensus.Member) error {
 	if old, ok := ms.members[m.ID]; ok {
 		if sameMember(old, m) && old.Role == consensus.Learner {

@@ -36,7 +36,7 @@ func NewMemLog(conf *raftpb.ConfState) *MemLog {
 	return m
 }
 
-// bootstrapState is how a log begins at the bootstrap record.
+// bootstrapState returns the snapshot metadata and hard state of a log that starts at the bootstrap record.
 func bootstrapState(conf *raftpb.ConfState) (*raftpb.SnapshotMetadata, *raftpb.HardState) {
 	index, term := uint64(BootstrapIndex), uint64(1)
 	return &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: conf}, &raftpb.HardState{

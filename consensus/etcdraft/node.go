@@ -39,15 +39,15 @@ func New(cfg Config, logger *zap.Logger) (*Node, error) {
 	return n, nil
 }
 
-// Handler serves peers under /raft/v1/. It works from New on; until Start has found the cluster it only
-// tells this member's identity.
+// Handler serves peers under /raft/v1/. It is usable after New, but serves only this member's identity until Start has
+// succeeded.
 func (n *Node) Handler() http.Handler { return n.transport.handler() }
 
 // StoreID is the identity of the data directory.
 func (n *Node) StoreID() string { return n.dir.storeID }
 
-// Initialized reports whether the directory has a log already. One that was to join and ended before that has to join
-// anew.
+// Initialized reports whether the directory has a log. A member that stopped while joining, before its log was created,
+// must join again.
 func (n *Node) Initialized() bool { return n.dir.hasLog() }
 
 // Start finds or continues the cluster, recovers the log and runs the member. It waits for the other

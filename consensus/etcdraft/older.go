@@ -11,25 +11,26 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 )
 
-// ErrOlderCopy: the data directory was set back to an earlier time. Who goes on with it votes twice, and lacks what it
-// has acknowledged: the others count on both.
+// ErrOlderCopy means that the data directory was rolled back. The member must not run: it could vote twice, and it
+// lacks entries that it has acknowledged.
 var ErrOlderCopy = errors.New("the data directory is an older copy of itself")
 
-// olderFile is in a directory that was found to be an older copy. The next leader has no means to find it out.
+// rollbackFile marks a directory in which a rollback was detected. The mark is needed because a later leader could not
+// detect it again.
 const olderFile = "older-copy"
 
-// lingerOlder is how many election time-outs a member waits after it was found on an older copy, so that the leader
-// learns why it ends.
+// rollbackLinger is how many election timeouts a rolled-back member waits before stopping, so that the leader learns
+// why.
 const lingerOlder = 2
 
-// forgot says whether m shows that this member has acknowledged more than it has: a leader names no entry in a
-// heartbeat that the member has not confirmed to it, in its term.
+// revealsRollback reports whether m shows that this member has lost acknowledged entries. A heartbeat's commit index
+// never exceeds what the member has acknowledged to that leader in its term.
 func (d *Driver) forgot(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgHeartbeat && m.GetTerm() >= d.Status().GetTerm() && m.GetCommit() > d.lastIndex
 }
 
-// older says whether this member runs on an older copy of its directory, which m may show. It takes no part any more
-// then. Loop only.
+// checkRollback reports whether this member is rolled back, as shown by m or an earlier message. If so, it stops taking
+// part in raft. Loop only.
 func (b *Backend) older(m *raftpb.Message) bool {
 	if b.loop.older != nil {
 		return true
@@ -48,14 +49,14 @@ func (b *Backend) older(m *raftpb.Message) bool {
 	return true
 }
 
-// rejoin is the remedy, as commands.
+// rejoin returns the commands that recover this member.
 func (n *Node) rejoin() string {
 	return fmt.Sprintf("run \"naradctl-plane cluster controllers remove %s --force\" against another controller, "+
 		"empty %s, and start this one with --join",
 		n.cfg.Name, n.cfg.DataDir)
 }
 
-// checkOlder refuses a directory that was found to be an older copy.
+// checkRollbackMark refuses a directory in which a rollback was detected earlier.
 func (n *Node) checkOlder() error {
 	if _, err := os.Stat(n.dir.path(olderFile)); err != nil {
 		return nil
@@ -63,7 +64,7 @@ func (n *Node) checkOlder() error {
 	return fmt.Errorf("%w, as detected by a leader; %s", ErrOlderCopy, n.rejoin())
 }
 
-// endInbound has the others ask anew whether they may send.
+// endInbound closes the inbound streams and refuses new ones, so that peers learn of the rollback when they reconnect.
 func (t *transport) endInbound() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

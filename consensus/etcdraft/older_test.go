@@ -10,8 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 )
 
-// TestMemberOnAnOlderCopyOfItsDirectory: the leader counts on what the member has confirmed, so it ends, says so, and
-// does not start again.
+// A member whose directory was rolled back stops, reports why, and refuses to start again.
 func TestMemberOnAnOlderCopyOfItsDirectory(t *testing.T) {
 	c := running(t, 3)
 	consensustest.Propose(t, c, "x")

@@ -21,12 +21,12 @@ const (
 	peerQueue = 1024
 	// peerBatchBytes is where a batch stops taking further messages.
 	peerBatchBytes = 2 << 20
-	// complainEvery is how often the same trouble with a peer is logged.
+	// complainEvery is the minimum interval between warnings about an unreachable peer.
 	complainEvery = 10 * time.Second
 )
 
-// peer sends to one member, on one stream at a time: that keeps messages in order, and none waits for the answer to
-// another. Those that come while a batch is written share the next.
+// peer sends messages to one member over a single stream, in order and without waiting for responses. Messages that
+// arrive while a batch is being written form the next batch.
 type peer struct {
 	t      *transport
 	member consensus.Member
@@ -34,10 +34,10 @@ type peer struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	// Of run's goroutine.
+	// Owned by the run goroutine.
 	stream     *outStream // nil while there is none
 	frames     []byte
-	turn       int // of its places, the one to try
+	turn       int // index of the candidate address to try next
 	failing    bool
 	complained time.Time
 }
@@ -48,7 +48,7 @@ func newPeer(t *transport, m consensus.Member) *peer {
 	return p
 }
 
-// offer queues m; nil asks only for the peer's opinion of this member.
+// offer queues m without blocking. A nil m is a ping, which only makes the peer check this member's envelope.
 func (p *peer) offer(m *raftpb.Message) bool {
 	select {
 	case p.queue <- m:
@@ -62,7 +62,7 @@ func (p *peer) run() {
 	defer p.cancel()
 	defer p.drop()
 	for {
-		// Without a stream there is nothing that could end.
+		// A nil channel disables its select case.
 		var ended chan struct{}
 		if p.stream != nil {
 			ended = p.stream.ended
@@ -84,7 +84,7 @@ func (p *peer) run() {
 	}
 }
 
-// send writes first and what else waits, on a fresh stream if need be.
+// send writes first and any other queued messages, opening a stream if necessary.
 func (p *peer) send(first *raftpb.Message) error {
 	if p.stream == nil {
 		places := p.t.places(p.member.ID)
@@ -111,7 +111,7 @@ func (p *peer) send(first *raftpb.Message) error {
 	return err
 }
 
-// drop ends the stream: a fresh connection is the best bet.
+// drop closes the stream, so that the next send reconnects.
 func (p *peer) drop() {
 	if p.stream != nil {
 		p.stream.close()
@@ -119,7 +119,7 @@ func (p *peer) drop() {
 	}
 }
 
-// collect makes frames of first and of what else waits.
+// collect encodes first and any other queued messages into p.frames.
 func (p *peer) collect(first *raftpb.Message) (n int, err error) {
 	if cap(p.frames) > peerBatchBytes {
 		p.frames = nil // a rare large batch does not pin its memory
@@ -140,7 +140,8 @@ func (p *peer) collect(first *raftpb.Message) (n int, err error) {
 	}
 }
 
-// judge reads a peer's answer. One that says that this member was removed is acted upon.
+// checkResponse converts a peer's HTTP response to an error. It notifies the loop if the peer reports that this member
+// was removed, or that the peer itself is rolled back.
 func (t *transport) judge(m consensus.Member, resp *http.Response) error {
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
 	err = errors.Join(err, resp.Body.Close())
@@ -157,7 +158,8 @@ func (t *transport) judge(m consensus.Member, resp *http.Response) error {
 	return fmt.Errorf("refused by peer: %s: %s", resp.Status, strings.TrimSpace(string(text)))
 }
 
-// settle logs changes of the peer's state, and after a failure drops what is stale and waits a tick.
+// settle logs changes in the peer's reachability. After a failure it waits one tick and drops the queued messages,
+// which are stale.
 func (p *peer) settle(err error) {
 	if err == nil {
 		if p.failing {

@@ -13,8 +13,8 @@ func (b *Backend) Propose(ctx context.Context, command []byte) (any, uint64, err
 	return b.proposals.Propose(ctx, &b.Life, nil, command)
 }
 
-// offered are the proposals that the loop takes. While the leader syncs an append of its own they go on waiting: what
-// comes within one sync shares the next message to each member and the next sync, at all of them.
+// offered returns the channel from which the loop takes proposals, or nil while the leader is syncing an append.
+// Proposals that arrive during a sync thus share one message and one sync on every member.
 func (b *Backend) offered() <-chan *proposal {
 	if b.loop.appending > 0 && b.driver.leads() {
 		return nil
@@ -22,7 +22,7 @@ func (b *Backend) offered() <-chan *proposal {
 	return b.proposals.Offered
 }
 
-// propose hands raft a proposal and all that are offered with it.
+// propose passes first and all other waiting proposals to raft as one batch.
 func (b *Backend) propose(first *proposal) {
 	ps := backend.Waiting(first, b.proposals.Offered)
 	batch := make([]Proposal, len(ps))

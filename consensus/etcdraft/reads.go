@@ -12,18 +12,18 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// committed is an answer to a barrier: how far the log is committed, and in which term this member leads; zero when
-// another one does.
+// committed is the result of a ReadIndex request: the commit index, and this member's term if it leads or zero
+// otherwise.
 type committed struct{ index, term uint64 }
 
-// reading is the question that is under way.
+// reading is the ReadIndex request in flight.
 type reading struct {
-	key    []byte // ties raft's answer to it; nil until it is sent
+	key    []byte // the request context; nil until sent
 	term   uint64
 	answer chan committed
 }
 
-// readRetryTicks is after how long an unanswered question is asked again: messages get lost.
+// readRetryTicks is the timeout after which a ReadIndex request is resent, in case it was lost.
 const readRetryTicks = 5
 
 // Barrier implements consensus.Backend.
@@ -52,7 +52,7 @@ func (b *Backend) LeaderBarrier(ctx context.Context) (uint64, error) {
 
 func (b *Backend) runReads() error { return b.questions.Run(&b.Life, b.read) }
 
-// read asks raft, once.
+// read performs one ReadIndex request.
 func (b *Backend) read(ctx context.Context) (committed, error) {
 	r := &reading{answer: make(chan committed, 1)}
 	if err := b.post(ctx, func() {
@@ -73,8 +73,8 @@ func (b *Backend) read(ctx context.Context) (committed, error) {
 	}
 }
 
-// sendReading sends the question unless it is sent already. Before that a leader has to be known, and a new one to have
-// applied the first entry of its term.
+// sendReading sends the pending ReadIndex request once a leader is known. A new leader first has to apply an entry of
+// its own term.
 func (b *Backend) sendReading() {
 	r, st := b.loop.reading, b.driver.Status()
 	leads := st.RaftState == raft.StateLeader
@@ -91,7 +91,7 @@ func (b *Backend) sendReading() {
 	b.driver.rn.ReadIndex(r.key)
 }
 
-// readConfirmed takes raft's answer: a quorum confirmed the leader after the question was asked.
+// readConfirmed handles raft's response, which means that a quorum confirmed the leader after the request was sent.
 func (b *Backend) readConfirmed(rs raft.ReadState) {
 	if r := b.loop.reading; r != nil && bytes.Equal(r.key, rs.RequestCtx) {
 		r.answer <- committed{rs.Index, r.term}
@@ -118,7 +118,7 @@ func (b *Backend) awaitApplied(ctx context.Context, index uint64) error {
 	}
 }
 
-// moreApplied has those look again who wait for it.
+// moreApplied wakes the callers of awaitApplied and sends a delayed read.
 func (b *Backend) moreApplied() {
 	b.status.Lock()
 	close(b.status.grown)

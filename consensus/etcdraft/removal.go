@@ -9,16 +9,16 @@ import (
 // lingerElections bounds, in election time-outs, how long a removed member waits for the others.
 const lingerElections = 5
 
-// removal is the end of a member that has applied its own removal. The others may not know yet that the
-// entry is committed, and until they do, they may need this member's vote to elect a leader. So it stays
-// until a quorum of them answers that it was removed.
+// removal is the shutdown state of a member that has applied its own removal. The others may not know yet that the
+// entry is committed, and may need this member's vote to elect a leader. It therefore keeps running until a quorum of
+// them confirms the removal.
 type removal struct {
 	deadline  uint64
 	rest      *membership
 	confirmed map[consensus.ID]bool
 }
 
-// checkOwnRemoval begins the end when this member is no longer in the configuration.
+// checkOwnRemoval begins the shutdown if this member has been removed from the configuration.
 func (b *Backend) checkOwnRemoval() {
 	ms := b.driver.members.Load()
 	if !ms.removed[b.self] || b.loop.removal != nil {
@@ -42,8 +42,8 @@ func (b *Backend) tickRemoval() {
 	b.transport.ping()
 }
 
-// toldRemoved is called when a peer answered that this member was removed. Final: a peer says so only after
-// it applied the removal.
+// toldRemoved handles a peer's report that this member was removed. The report is final, because a peer sends it only
+// after applying the removal.
 func (b *Backend) toldRemoved(by consensus.ID) {
 	r := b.loop.removal
 	if r == nil {

@@ -33,15 +33,15 @@ func TestC43RemovedMemberSaysWhyAndStops(t *testing.T) {
 // removals is how often TestC43RemoveLeaderUnderLoad removes the leader.
 var removals = flag.Int("removals", 8, "how many leaders are removed")
 
-// TestC43RemoveLeaderUnderLoad replaces the leader again and again while a client writes. Writes are never out
-// for longer than a few elections, and each removed leader says why it stops.
+// The leader is replaced repeatedly while a client writes. Writes never pause for more than a few elections, and each
+// removed leader stops with ErrRemoved.
 func TestC43RemoveLeaderUnderLoad(t *testing.T) {
 	const bound = 5 * time.Second
 	c := newRawCluster(t, 3, 200)
 	c.startAll()
 	var mu sync.Mutex
 	alive := []int{0, 1, 2}
-	// backend is that of one who is alive, in turn.
+	// backend picks a live member round-robin.
 	backend := func(n int) consensus.Backend {
 		mu.Lock()
 		defer mu.Unlock()

@@ -15,14 +15,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// roomRetry is how often a write that met a full disk is tried again.
+// diskFullRetry is the interval between retries of a write that failed with ENOSPC.
 const roomRetry = time.Second
 
-// reopener is a LogStore that can go on after a write that failed.
+// reopener is an optional interface of a LogStore that can recover from a failed write.
 type reopener interface{ reopen() error }
 
-// write runs a write of the log. On a full disk it waits for room and writes again: until then this member acknowledges
-// nothing, like one that is away, and it needs no restart to come back.
+// write runs fn, a log write, and retries it while the disk is full. The member acknowledges nothing meanwhile, and
+// recovers without a restart.
 func (b *Backend) write(fn func() error) error {
 	err := fn()
 	log, ok := b.driver.log.(reopener)
@@ -44,9 +44,8 @@ func (b *Backend) write(fn func() error) error {
 	return err
 }
 
-// reopen makes the log usable after a write that failed. What that write left is replaced by the next one, which begins
-// at the same entry: nothing of it was acknowledged. It changes nothing while there is no room for another file of the
-// log.
+// reopen makes the log usable after a failed write. The next write starts at the same entry and overwrites any partial
+// data, none of which was acknowledged. reopen changes nothing unless there is space for another log file.
 func (l *walLog) reopen() error {
 	if err := l.probe(); err != nil {
 		return err
@@ -65,8 +64,7 @@ func (l *walLog) reopen() error {
 	return nil
 }
 
-// probe allocates what opening the log does, and gives it back. A failed write is cut off at the opening, which needs
-// room, too.
+// probe checks, with a temporary file, that there is enough space to open the log and truncate a failed write.
 func (l *walLog) probe() (err error) {
 	f, err := os.CreateTemp(l.dir, "room-*.tmp")
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 )
 
-// A member whose disk is full waits for room, also when its log has come to the end of its last file, and goes on by
-// itself with everything that was acknowledged.
+// A member with a full disk waits for space, even at the end of a log file, and then resumes automatically without
+// losing an acknowledged entry.
 func TestFullDiskIsWaitedFor(t *testing.T) {
 	small := mounts.NewSmall(t, 2<<20)
 	c := newRawCluster(t, 1, 1<<30)
@@ -35,7 +35,7 @@ func TestFullDiskIsWaitedFor(t *testing.T) {
 		err := propose(short)
 		cancel()
 		if err != nil {
-			break // the preallocated files are written
+			break // the preallocated space is used up
 		}
 		if done > 1000 {
 			t.Fatal("4 MB were written to a full disk")

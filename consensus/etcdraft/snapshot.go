@@ -24,22 +24,22 @@ import (
 
 const (
 	snapshotChunk = 256 << 10
-	// snapshotStall is how long a stream may stand still before it is given up.
+	// snapshotStall is how long a snapshot stream may make no progress before it is aborted.
 	snapshotStall     = 15 * time.Second
 	maxSnapshotHeader = 1 << 20
 )
 
-// A stream is: length and SnapshotHeader; then chunks, each with its length; then length zero and the
-// XXH3-64 of all chunks. A stream that breaks off is never taken for a whole one.
+// A snapshot stream consists of a length-prefixed SnapshotHeader, length-prefixed chunks, a zero length, and the
+// XXH3-64 of all chunks. The trailer makes truncation detectable.
 
-// sendSnapshot streams the state machine's present state in place of m's, on its own goroutine. At most one
-// per receiver is under way. Only the loop calls it.
+// sendSnapshot streams the state machine's current state, in place of the snapshot in m, on a new goroutine. At most
+// one per receiver is in flight. Only the loop calls it.
 func (t *transport) sendSnapshot(id consensus.ID, m *raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	member, ok := t.lookup(id)
 	if t.mu.closed || t.mu.snapshots[id] {
-		return // The one under way will be reported.
+		return // the one in flight will report its outcome
 	}
 	if !ok {
 		t.mu.backend.driver.ReportSnapshot(id, false)
@@ -54,7 +54,7 @@ func (t *transport) sendSnapshot(id consensus.ID, m *raftpb.Message) {
 		if err != nil {
 			t.log.Warn("snapshot not delivered; it will be sent again", zap.String("peer", member.Name), zap.Error(err))
 		}
-		// Waiting is right here: nobody reports it again.
+		// Block rather than drop the report, because nothing would repeat it.
 		b := t.backend()
 		_ = b.post(t.ctx, func() { b.driver.ReportSnapshot(id, err == nil) })
 	})
@@ -222,8 +222,8 @@ func copyChunks(w io.Writer, r io.Reader) error {
 
 var errSpoolBusy = errors.New("another snapshot is being received")
 
-// spool holds one incoming snapshot on disk from its first byte until it is restored or of no use. A
-// sender that dies half-way thus never touches the state machine.
+// spool buffers one incoming snapshot on disk until it is restored or discarded, so that an interrupted transfer never
+// touches the state machine.
 type spool struct {
 	path string
 	mu   struct {

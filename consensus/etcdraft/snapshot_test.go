@@ -35,7 +35,7 @@ func receiveSnapshot(raw []byte) (string, error) {
 	return out.String(), err
 }
 
-// A stream that breaks off anywhere, or in which any bit of the state is flipped, is never taken for whole.
+// A snapshot stream that is truncated anywhere, or has a flipped bit in its data, is rejected.
 func TestSnapshotStreamWholeOrRefused(t *testing.T) {
 	text := strings.Repeat("state ", 20)
 	for _, whole := range []string{text, strings.Repeat("0123456789", 100_000)} { // The longer one has several chunks.
@@ -59,7 +59,7 @@ func TestSnapshotStreamWholeOrRefused(t *testing.T) {
 	}
 }
 
-// The pure change of membership agrees with raft's own, which the loop applies beside it.
+// membership.apply leaves its receiver unchanged and refuses invalid changes.
 func TestMembershipChanges(t *testing.T) {
 	ms := membershipOf(&raftv1.Bootstrap{ClusterId: "c", Members: []*raftv1.Member{
 		{Name: "a", RaftId: 1, Address: "a", StoreId: "a"}, {Name: "b", RaftId: 2, Address: "b", StoreId: "b"},

@@ -134,7 +134,7 @@ func TestForeignLogIsRefused(t *testing.T) {
 	h.backend = nil
 }
 
-// TestNamesakeIsToldToTakeAnotherName: and not to remove the controller that runs.
+// A second controller with a running member's name is told to change its name, not to remove that member.
 func TestNamesakeIsToldToTakeAnotherName(t *testing.T) {
 	c := running(t, 3)
 	consensustest.Propose(t, c, "x")
@@ -150,7 +150,7 @@ func TestNamesakeIsToldToTakeAnotherName(t *testing.T) {
 	_ = h.server.Close()
 }
 
-// A joining member that ended before its log was there joins again: it can't begin where the first members did.
+// A joining member that stopped before creating its log is not initialized, so it joins again instead of bootstrapping.
 func TestCrashWhileJoining(t *testing.T) {
 	c := running(t, 3)
 	h := c.hosts[c.Join()]

@@ -23,8 +23,8 @@ func (b *Backend) Changed() <-chan struct{} {
 	return b.status.changed
 }
 
-// publish renews the status. Between ticks it does the full work only when something changed that
-// others wait for.
+// publish updates the status. Unless full is set, it recomputes the members only if the leader, term or membership has
+// changed.
 func (b *Backend) publish(full bool) {
 	c := &b.status
 	c.Lock()
@@ -49,7 +49,7 @@ func (b *Backend) publish(full bool) {
 	}
 }
 
-// snapshotStatus computes the status. Loop only. A new slice each time: readers keep theirs.
+// snapshotStatus computes the status. Loop only. It allocates a new Members slice, because readers keep the old one.
 func (b *Backend) snapshotStatus() consensus.Status {
 	st := b.driver.Status()
 	s := consensus.Status{
@@ -68,7 +68,8 @@ func (b *Backend) snapshotStatus() consensus.Status {
 		} else if leads {
 			ms.Lag = b.driver.lastIndex
 		} else if st.Lead == raft.None {
-			// Whoever is there asks for votes. An election time-out is drawn up to twice as long as the shortest.
+			// Without a leader, every live voter requests votes. The randomized election timeout is up to twice the
+			// minimum.
 			ms.Active = b.heardWithin(uint64(m.ID), 3*uint64(b.cfg.ElectionTicks))
 		}
 		s.Members = append(s.Members, ms)

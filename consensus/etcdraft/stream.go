@@ -20,13 +20,13 @@ import (
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
 
-// A stream carries messages to one member, in order and without waiting for answers: a request that asks for the
-// protocol below, and its connection from then on. The request's header has the envelope, which the receiver checks
-// before it agrees, and again with every batch.
+// A stream is an upgraded HTTP connection that carries messages to one member, in order and without waiting for
+// responses. The upgrade request has the envelope in a header. The receiver checks it before upgrading and again for
+// every batch.
 //
-// The sender writes frames, each a message with its length (4 bytes, big-endian); a length of zero only asks for
-// another check. The receiver writes how many frames it has handed on since the beginning (8 bytes, big-endian), now
-// and then. A sender whose frames are not counted within an election time-out takes them for lost.
+// The sender writes frames: a 4-byte big-endian length followed by a message. An empty frame only triggers the envelope
+// check. The receiver periodically acknowledges the total number of frames that it has delivered, as 8 big-endian
+// bytes. If no acknowledgement arrives within an election timeout, the sender treats the outstanding frames as lost.
 const (
 	streamProtocol = "naradplane-raft/1"
 	headerEnvelope = "Naradplane-Raft-Envelope"
@@ -41,13 +41,13 @@ type outStream struct {
 	conn    io.ReadWriteCloser
 	cancel  context.CancelFunc
 	timeout time.Duration
-	// ended is closed when nothing more is counted; err says why then.
+	// ended is closed when the stream has ended. mu.err then holds the cause.
 	ended chan struct{}
 
 	mu struct {
 		sync.Mutex
 		sent, counted uint64
-		// silence fires when frames are under way and none is counted.
+		// silence fires if outstanding frames are not acknowledged in time.
 		silence *time.Timer
 		err     error
 	}
@@ -55,7 +55,7 @@ type outStream struct {
 
 var errSilent = errors.New("the peer accepts no messages")
 
-// openStream asks a member to take a stream. What the answer says otherwise is judged as in judge.
+// openStream opens a stream to a member. checkResponse interprets a refusal.
 func (t *transport) openStream(ctx context.Context, m consensus.Member) (*outStream, error) {
 	raw, err := proto.Marshal(t.envelope(t.backend(), m))
 	if err != nil {
@@ -97,7 +97,7 @@ func (t *transport) openStream(ctx context.Context, m consensus.Member) (*outStr
 	return s, nil
 }
 
-// fail closes the stream; the first reason is the one that counts.
+// fail closes the stream. Only the first error is kept.
 func (s *outStream) fail(err error) {
 	s.mu.Lock()
 	if s.mu.err == nil {
@@ -105,7 +105,7 @@ func (s *outStream) fail(err error) {
 	}
 	s.mu.silence.Stop()
 	s.mu.Unlock()
-	_ = s.conn.Close() // what was not counted is lost either way
+	_ = s.conn.Close() // unacknowledged frames are lost either way
 	s.cancel()
 }
 
@@ -121,7 +121,7 @@ func (s *outStream) err() error {
 	return s.mu.err
 }
 
-// count reads what the receiver has counted, until the stream ends.
+// count reads the receiver's acknowledgements until the stream ends.
 func (s *outStream) count() {
 	defer close(s.ended)
 	var b [8]byte
@@ -143,7 +143,7 @@ func (s *outStream) count() {
 	}
 }
 
-// write sends frames. An error means that any of those that were not counted may be lost.
+// write sends n frames. After an error, any unacknowledged frame may be lost.
 func (s *outStream) write(frames []byte, n int) error {
 	s.mu.Lock()
 	if s.mu.err == nil && s.mu.sent == s.mu.counted {
@@ -173,7 +173,7 @@ func appendFrame(b []byte, m *raftpb.Message) ([]byte, error) {
 	return b, nil
 }
 
-// serveStream takes a stream: it checks the envelope, agrees, and hands on what comes until either side ends it.
+// serveStream checks the envelope, upgrades the connection and delivers messages until either side closes it.
 func (t *transport) serveStream(w http.ResponseWriter, r *http.Request) {
 	env := &raftv1.Envelope{}
 	raw, err := base64.StdEncoding.DecodeString(r.Header.Get(headerEnvelope))
@@ -213,7 +213,7 @@ func (t *transport) serveStream(w http.ResponseWriter, r *http.Request) {
 	t.log.Debug("a stream ended", zap.Uint64("from", env.GetFrom()), zap.Error(err))
 }
 
-// receive hands on a stream's messages until it ends, or the sender is no longer welcome.
+// receive delivers a stream's messages until the stream ends or its envelope fails the check.
 func (t *transport) receive(b *Backend, in *inbound, from *bufio.Reader, env *raftv1.Envelope, address string) error {
 	done := make(chan struct{})
 	var reporting sync.WaitGroup
@@ -226,9 +226,9 @@ func (t *transport) receive(b *Backend, in *inbound, from *bufio.Reader, env *ra
 		if err != nil {
 			return err
 		}
-		// Members change while a stream lasts.
+		// The membership may have changed since the stream was opened.
 		if _, no := t.check(env, address); no != nil {
-			return errors.New(no.text) // the sender asks again, and is told
+			return errors.New(no.text) // the sender gets the reason when it reconnects
 		}
 		for _, m := range ms {
 			if err := addressed(m, env); err != nil {
@@ -246,7 +246,7 @@ func (t *transport) receive(b *Backend, in *inbound, from *bufio.Reader, env *ra
 	}
 }
 
-// keep notes an incoming stream, so that close ends it. False when the transport is closed.
+// keep registers an inbound stream so that close can end it. It returns false if the transport is closed.
 func (t *transport) keep(in *inbound) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -275,7 +275,7 @@ type inbound struct {
 	}
 }
 
-// report tells the sender what was taken, at most once a tick, until done.
+// report acknowledges delivered frames, at most once per interval, until done is closed.
 func (in *inbound) report(every time.Duration, done <-chan struct{}) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()

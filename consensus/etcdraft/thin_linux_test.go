@@ -11,8 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 )
 
-// TestC51ReadAfterAFailedSync: the disk can't take a batch, and the controller ends. What the next one reads of it all
-// the same counts as synced, so it is there after a power cut. The disk and its page cache are real.
+// After a failed sync, the next process may still read the batch from the page cache. It treats what it reads as
+// durable, so the batch must survive a power cut. The disk and page cache are real.
 func TestC51ReadAfterAFailedSync(t *testing.T) {
 	thin := mounts.NewThin(t)
 	if thin == nil {

@@ -24,8 +24,8 @@ const (
 	contentType   = "application/x-protobuf"
 )
 
-// transport carries raft messages between members: one queue and one stream for each peer. It may lose
-// messages, and says so to raft; it never delays the loop.
+// transport carries raft messages between members, with one queue and one stream per peer. It never blocks the loop. It
+// may drop messages, and reports that to raft.
 type transport struct {
 	cfg    Config
 	dir    *dataDir
@@ -40,13 +40,14 @@ type transport struct {
 	mu struct {
 		sync.Mutex
 		closed  bool
-		older   bool // this member runs on an older copy of its directory
+		older   bool // this member's data directory was rolled back
 		backend *Backend
 		members *membership
-		// book holds members that are not in members: those to join by, and those that the log will bring.
+		// book holds peers that may not be in members yet: those in the bootstrap record and those that have contacted
+		// this member.
 		book map[consensus.ID]consensus.Member
-		// moved are the addresses of members that are elsewhere than they were admitted, told those that members say of
-		// themselves.
+		// moved holds the last working address of members that have changed address. announced holds the addresses that
+		// members report for themselves.
 		moved, told map[consensus.ID]string
 		peers       map[consensus.ID]*peer
 		snapshots   map[consensus.ID]bool
@@ -117,7 +118,7 @@ func (t *transport) membersChanged(ms *membership) {
 		delete(t.mu.told, id)
 	}
 	for id, p := range t.mu.peers {
-		// A peer that was known by hearsay is dialled as the log says from now on.
+		// Drop a peer whose provisional record differs from the log's, so that it is redialled.
 		if m, ok := t.lookup(id); ms.removed[id] || (ok && !sameMember(m, p.member)) {
 			p.cancel()
 			delete(t.mu.peers, id)
@@ -135,8 +136,8 @@ func (t *transport) lookup(id consensus.ID) (consensus.Member, bool) {
 	return m, ok
 }
 
-// send queues messages for their receivers. It never blocks; what does not fit is dropped and reported to
-// raft at once: only the loop calls it.
+// send queues messages without blocking. It drops a message whose queue is full and reports that directly to raft, so
+// only the loop may call it.
 func (t *transport) send(ms []*raftpb.Message) {
 	for _, m := range ms {
 		id := consensus.ID(m.GetTo())
@@ -150,7 +151,7 @@ func (t *transport) send(ms []*raftpb.Message) {
 	}
 }
 
-// ping asks all whom this member knows whether they still know it.
+// ping makes every known peer check whether this member still belongs to the cluster.
 func (t *transport) ping() {
 	t.mu.Lock()
 	known := slices.AppendSeq(slices.Collect(maps.Keys(t.mu.members.members)), maps.Keys(t.mu.book))
@@ -192,7 +193,7 @@ func (t *transport) backend() *Backend {
 // unreachable tells raft that messages to id were lost.
 func (t *transport) unreachable(id consensus.ID) {
 	b := t.backend()
-	// Without waiting: a lost report only delays a probe.
+	// Do not block: a lost report only delays a probe.
 	select {
 	case b.inbox <- func() { b.driver.rn.ReportUnreachable(uint64(id)) }:
 	default:

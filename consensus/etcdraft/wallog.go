@@ -19,7 +19,7 @@ import (
 
 const newSuffix = ".new"
 
-// The size of a log file, which is preallocated, is the library's variable for the whole process.
+// The WAL library's segment size is a process-wide variable. Segments are preallocated.
 func init() { wal.SegmentSizeBytes = 16 << 20 }
 
 // walLog is the LogStore on disk: etcd's write-ahead log.
@@ -87,8 +87,8 @@ func openWALLog(dir string, applied uint64, log *zap.Logger) (*raftv1.WALMetadat
 			return nil, nil, fmt.Errorf("truncate the torn end of the log %s", dir)
 		}
 	}
-	// What is read here counts as synced from now on. Files before the last are: the next one is begun after the sync
-	// that ends them.
+	// Everything read here is treated as durable from now on, so sync the last file. Earlier files were synced before
+	// their successor was created.
 	if err := resyncTail(scan.tail, scan.end); err != nil {
 		return nil, nil, fmt.Errorf("sync the log: %w", err)
 	}
@@ -104,7 +104,7 @@ func openWALLog(dir string, applied uint64, log *zap.Logger) (*raftv1.WALMetadat
 		return nil, nil, errors.Join(err, w.Close())
 	}
 	l := &walLog{memTable: t, dir: dir, log: log, w: w}
-	// The state as replayed may say more than the last record: make it the last record before use.
+	// Replay may have advanced the hard state. Write it to the log before use.
 	if err := w.Save(v.state, nil); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("write the log: %w", err), w.Close())
 	}
@@ -129,7 +129,7 @@ func walSnapshot(meta *raftpb.SnapshotMetadata) *walpb.Snapshot {
 
 // Save implements LogStore.
 func (l *walLog) Save(hs *raftpb.HardState, entries []*raftpb.Entry) error {
-	// Each batch ends in a state record, needed or not: laterBatch tells batches apart by it.
+	// End every batch with a state record, even an unchanged one: laterBatch uses it to find batch boundaries.
 	st := hs
 	if st == nil && len(entries) > 0 {
 		st = l.HardState()
@@ -161,7 +161,7 @@ func (l *walLog) Compact(meta *raftpb.SnapshotMetadata) error {
 	if meta.GetIndex() <= l.SnapshotMeta().GetIndex() {
 		return nil
 	}
-	// The record must be durable before a file goes, else nothing says where the log begins.
+	// The snapshot record marks the start of the log, so it must be durable before any file is deleted.
 	if err := l.w.SaveSnapshot(walSnapshot(meta)); err != nil {
 		return fmt.Errorf("write the log %s: %w", l.dir, err)
 	}

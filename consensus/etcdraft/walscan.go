@@ -58,9 +58,9 @@ func walFiles(dir string) ([]walName, error) {
 	return out, nil
 }
 
-// scanWAL reads and checks every file. The library's own opening takes a zeroed stretch for the end of
-// the log and wipes what follows, and its repair cuts at the first tear wherever that is; here, a tear is only
-// accepted where nothing after it proves that it had been synced.
+// scanWAL reads and verifies every log file. The WAL library treats any zeroed region as the end of the log and wipes
+// the rest, and its repair truncates at the first torn record. scanWAL accepts a torn record only if no later data
+// proves that it had been synced.
 func scanWAL(dir string) (*walScan, error) {
 	files, err := walFiles(dir)
 	if err != nil {
@@ -147,7 +147,7 @@ func decodeLogRecord(rec *walpb.Record) (logRecord, error) {
 	}
 }
 
-// endOfFile judges why decoding stopped at off.
+// endOfFile decides whether the decoding error at off is a clean end, a torn write or corruption.
 func (s *walScan) endOfFile(f *os.File, path string, off int64, last bool, derr error) error {
 	rest, err := io.ReadAll(io.NewSectionReader(f, off, math.MaxInt64-off))
 	if err != nil {
@@ -167,7 +167,7 @@ func (s *walScan) endOfFile(f *os.File, path string, off int64, last bool, derr 
 	case laterBatch(rest, s.lastEntry()):
 		return damage("a later batch, written after this place had been synced, is intact")
 	}
-	// A zero header with unsynced remains behind it needs no repair: opening wipes them.
+	// A zero header followed by unsynced data needs no repair, because opening the log wipes that data.
 	s.torn = s.torn || errors.Is(derr, io.ErrUnexpectedEOF)
 	return nil
 }
@@ -182,11 +182,12 @@ func (s *walScan) lastEntry() uint64 {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// laterBatch reports whether rest holds the end of one batch and the beginning of the next, which proves
-// that whatever lies before was synced. Each batch is entries, then one state record; a snapshot
-// record is a batch of its own. A record counts when its checksum chains from the one before it. open is the
-// index of the last entry before rest when no state record followed: if the entry after it is intact, what is
-// damaged is the end of a batch.
+// laterBatch reports whether rest contains a batch boundary, which proves that the data before rest was synced. A batch
+// is either entries followed by one state record, or a single snapshot record. A record is valid if its checksum chains
+// from the previous one.
+//
+// open is the index of the last entry before rest, if no state record followed it. If entry open+1 is intact, the
+// damaged record is the state record that ended a batch.
 func laterBatch(rest []byte, open uint64) bool {
 	for start := 8; start+16 <= len(rest); start += 8 {
 		rec, next, ok := frameAt(rest, start)

@@ -105,7 +105,7 @@ func (b *Backend) run() {
 	}
 }
 
-// leave takes the member out of the reachable ones.
+// leave removes the member from the running set.
 func (b *Backend) leave() {
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
@@ -171,7 +171,7 @@ func (b *Backend) restore() error {
 	return err
 }
 
-// look compares what this member sees of the cluster with what it saw before.
+// noteChanges closes the Changed channel if the leader, term or membership has changed.
 func (b *Backend) look() {
 	s := b.Status()
 	members := fmt.Sprint(s.Members)
@@ -259,7 +259,7 @@ func (b *Backend) submit(make func() (command, metadata []byte, err error)) (cha
 	if err != nil {
 		return nil, 0, err
 	}
-	// The waiter first: the applier may be quicker than this.
+	// Register the waiter first, because the entry may be applied immediately.
 	ch := newResult()
 	b.mu.Lock()
 	b.mu.results[b.c.last()+1] = ch

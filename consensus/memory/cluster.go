@@ -81,7 +81,7 @@ func NewCluster(n int) *Cluster {
 	return c
 }
 
-// Isolate cuts a member off from all others, or heals that.
+// Isolate partitions a member from all others, or reconnects it.
 func (c *Cluster) Isolate(id consensus.ID, cut bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,7 +101,7 @@ func (c *Cluster) append(command, metadata []byte) uint64 {
 	return index
 }
 
-// compact cuts the log where some running member has it durably.
+// compact drops old entries that at least one reachable member has applied durably.
 func (c *Cluster) compact() {
 	if c.CompactEvery == 0 || uint64(len(c.mu.log)) < 2*c.CompactEvery {
 		return

@@ -25,7 +25,7 @@ func (b *Backend) Status() consensus.Status {
 	var cf conf
 	if raw := b.sm.Metadata(); raw != nil {
 		if err := json.Unmarshal(raw, &cf); err != nil {
-			return s // Only a foreign state machine has another record; its members are unknown here.
+			return s // another backend wrote the metadata
 		}
 	}
 	for _, m := range cf.sorted() {
@@ -55,7 +55,7 @@ func (b *Backend) Changed() <-chan struct{} {
 	return b.seen.changed
 }
 
-// change commits the configuration that edit makes of a copy.
+// change applies edit to a copy of the configuration and commits the result.
 func (b *Backend) change(ctx context.Context, edit func(*conf) error) error {
 	_, _, err := b.commit(ctx, func() ([]byte, []byte, error) {
 		cf := b.c.mu.conf.clone()

@@ -15,7 +15,7 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/timeseries"
 )
 
-// panel is one graph. Each query is preceded by its legend.
+// panel is one graph. Each query is a pair of a legend and a PromQL expression.
 type panel struct {
 	title, unit, why string
 	queries          [][2]string

@@ -179,7 +179,7 @@ func testSnapshot(t *testing.T, f *Fixture) {
 func testSnapshotNotCompleted(t *testing.T, f *Fixture) {
 	check(t, f.Store.Save(State(2, 1, 3), Entries(2, 3, 2)))
 	check(t, f.Store.BeginSnapshot(Meta(50, 4)))
-	// The crash came before the state machine took it.
+	// Crash before the state machine restored the snapshot.
 	f.reopen(t, 3)
 	f.want(t, "snapshot 1/1 state 2/1/3\n2/2 2/2\n2/3 2/3\n")
 	check(t, f.Store.Save(State(4, 0, 3), Entries(4, 5, 4)))
@@ -190,7 +190,7 @@ func testSnapshotNotCompleted(t *testing.T, f *Fixture) {
 func testSnapshotNotNoted(t *testing.T, f *Fixture) {
 	check(t, f.Store.Save(State(2, 1, 3), Entries(2, 3, 2)))
 	check(t, f.Store.BeginSnapshot(Meta(50, 4)))
-	// The crash came after the state machine took it and before the log was told.
+	// Crash after the state machine restored the snapshot, but before FinishSnapshot.
 	f.reopen(t, 50)
 	f.want(t, "snapshot 4/50 state 4/0/50\n")
 	check(t, f.Store.Save(State(4, 0, 51), Entries(51, 51, 4)))
