@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: No controller reports metrics
           description: Start the controllers, or repair metrics collection. Cluster-wide alerts cannot fire until then.
-          runbook_url: &manual https://github.com/naradctl/naradctl-plane/blob/main/docs/operations.md
+          runbook_url: &manual https://github.com/naradctl/naradctl-plane/blob/main/docs/recovery.md
       - alert: NaradplaneNoLeader
         expr: count(naradplane_revision) > 0 unless on () count(naradplane_nodes unless on (instance) naradplane_leads == 0)
         for: 1m

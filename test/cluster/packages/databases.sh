@@ -48,12 +48,13 @@ guide postgresql
 
 say "Redis moves"
 for h in node-1 node-2; do
-  ssh "$h" "sed -i '/stores:/d' /etc/naradctl-plane/agent.yaml; echo secret >/etc/naradctl-plane/redis.password"
+  ssh "$h" "echo secret >/etc/naradctl-plane/redis.password"
   block redis "Prepare the hosts" |
-    sed 's|redis=redis|pg=postgresql, "&?password_file=/etc/naradctl-plane/redis.password"|' | ssh "$h" bash -e
+    sed 's|redis=redis|&?password_file=/etc/naradctl-plane/redis.password|' | ssh "$h" bash -e
 done
 ssh node-2 systemctl stop redis-server
 eventually has_stores redis
+has_stores pg
 guide redis
 has_data node-2
 ssh node-2 'REDISCLI_AUTH=secret redis-cli -e -s /run/redis/redis.sock ping && cd / && runuser -u postgres -- psql -Atc "show ssl"'

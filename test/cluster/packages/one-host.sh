@@ -13,7 +13,7 @@ other() { [ "$(pid "$1")" != "$2" ] && [ "$(pid "$1")" != 0 ]; }
 ready() { curl -fsS "http://127.0.0.1:$1/readyz"; }
 
 say install
-dpkg -i /srv/naradctl-plane_new.deb || fail install
+dpkg -i /srv/bin/naradctl-plane_new.deb || fail install
 man=/usr/share/man/man1/naradctl-plane-cluster-decommission.1
 [ -e $man ] || [ -e $man.gz ] || fail "no manual page"
 [ "$(pid agent)" = 0 ] || fail "it was started without being asked"
@@ -51,7 +51,7 @@ within 30 ready 7500
 
 say "the package again: nothing is restarted"
 was=$(pid agent)
-dpkg -i /srv/naradctl-plane_new.deb || fail "install again"
+dpkg -i /srv/bin/naradctl-plane_new.deb || fail "install again"
 [ "$(pid agent)" = "$was" ] || fail "the agent was restarted"
 
 say "a failed upgrade is not a removal"

@@ -41,9 +41,9 @@ host() { # host NAME ADDRESS [STORY]: boots a host and runs the script STORY on 
   echo 'AuthorizedKeysFile /etc/ssh/cluster_users' >"$root/etc/ssh/sshd_config.d/cluster.conf"
   ln -sf /lib/systemd/system/systemd-networkd.service "$root/etc/systemd/system/multi-user.target.wants/"
   if [ $# -gt 2 ]; then
-    cp "$package" "$root/srv/naradctl-plane_new.deb"
+    install -D -m 644 "$package" "$root/srv/bin/naradctl-plane_new.deb"
     install -m 755 "$here/$3" "$root/story.sh"
-    cp "$here"/../../../docs/{installing,postgresql,redis}.md "$root/"
+    cp "$here"/../../../docs/{installing,upgrading,postgresql,redis}.md "$root/"
     [ ! -d "$work/released" ] || cp -r "$work/released" "$root/released"
     cat >"$root/etc/systemd/system/story.service" <<UNIT
 [Unit]

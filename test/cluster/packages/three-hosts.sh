@@ -8,7 +8,7 @@ fails() { ! "$@"; } # set -e ignores a command that is negated in place
 trap 'echo "verdict: FAIL in line $LINENO"; journalctl -n 30 --no-pager' ERR
 trap 'for h in node-2 node-3; do ssh "$h" systemctl poweroff || true; done >/dev/null 2>&1' EXIT
 manual() { # manual HEADING: runs the shell commands below a heading
-  awk -v heading="## $1" '/^## / {on = $0 == heading} /^```/ {code = on && $0 == "```sh"; next} code' /installing.md >/tmp/commands
+  awk -v heading="## $1" '/^## / {on = $0 == heading} /^```/ {code = on && $0 == "```sh"; next} code' /installing.md /upgrading.md >/tmp/commands
   [ -s /tmp/commands ]
   sed 's/^/$ /' /tmp/commands
   . /tmp/commands
@@ -33,7 +33,7 @@ if [ -d /released ]; then
       install -m 0644 naradctl-plane-*.service /etc/systemd/system/ && mkdir -p /etc/naradctl-plane && systemctl daemon-reload"
   done
   # The administrator has the current CLI, for the commands that the released one lacks.
-  dpkg -x naradctl-plane_new.deb /opt/current
+  dpkg -x bin/naradctl-plane_new.deb /opt/current
   PATH=/opt/current/usr/bin:$PATH
 else
   manual Install
@@ -47,7 +47,7 @@ writer=$!
 if [ -d /released ]; then
   say "the units of the released version make way for the package's"
   for h in $hosts; do
-    scp naradctl-plane_*.deb "$h:/tmp/package.deb"
+    scp bin/naradctl-plane_*.deb "$h:/tmp/package.deb"
     ssh "$h" "dpkg --force-confold -i /tmp/package.deb && rm /etc/systemd/system/naradctl-plane-*.service && systemctl daemon-reload"
   done
 fi
