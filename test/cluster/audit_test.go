@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -127,28 +128,47 @@ func TestRemedyForAFailedAuditOfALog(t *testing.T) {
 	e.reclaimed(&planev1.Topic{TopicId: e.assignment("orders", 0).GetPartition().GetTopicId()}, 0)
 }
 
+// idleService is a store named "files" whose service only keeps the file "table" open.
+type idleService struct {
+	storesDir string
+	stop      func()
+}
+
+// idleService adds an agent with such a store.
+func (e *env) idleService(agent string) idleService {
+	e.Helper()
+	dir := e.TempDir()
+	driver, pid := filepath.Join(dir, "files.yaml"), filepath.Join(dir, "pid")
+	stop := fmt.Sprintf("if test -e %[1]s; then kill $(cat %[1]s); rm %[1]s; fi", pid)
+	commands := fmt.Sprintf(`version: echo 1
+create: echo original > "{directory}"/table
+start: cd "{directory}"; if ! test -e %[1]s; then sleep 600 3>>table >/dev/null 2>&1 & echo $! > %[1]s; fi
+stop: %[2]s
+`, pid, stop)
+	e.must(os.WriteFile(driver, []byte(commands), 0o600))
+	s := idleService{storesDir: e.TempDir(), stop: func() { e.must(exec.Command("sh", "-c", stop).Run()) }}
+	e.Cleanup(func() {
+		e.cluster.KillAll() // an agent would start the service again
+		s.stop()
+	})
+	e.must2(e.cluster.AddAgent(e.ctx, agent, "--stores", "files=exec:"+driver, "--stores-dir", s.storesDir))
+	e.until(agent+" has the store", func() error {
+		return harness.Check(len(e.members()[agent].GetNode().GetStores()) == 1, "it has none")
+	})
+	return s
+}
+
 // A file of the frozen copy differs from the one that the destination started on.
 func TestRemediesForAFailedAuditOfADirectory(t *testing.T) {
 	for _, remedy := range []string{"discard", "replace"} {
 		t.Run(remedy, func(t *testing.T) {
 			e := start(t, 1, 0, patient...)
 			e.pause()
-			driver := filepath.Join(t.TempDir(), "files.yaml")
-			const table = `"{directory}"/table`
-			commands := "version: echo 1\nstop: 'true'\ncheck: 'true'\n" +
-				"start: test -e " + table + " || echo original > " + table + "\n"
-			e.must(os.WriteFile(driver, []byte(commands), 0o600))
-			dirs := map[string]string{"agent-1": t.TempDir(), "agent-2": t.TempDir()}
-			for name, dir := range dirs {
-				e.must2(e.cluster.AddAgent(e.ctx, name, "--stores", "files=exec:"+driver, "--stores-dir", dir))
-				e.until(name+" has the store", func() error {
-					return harness.Check(len(e.members()[name].GetNode().GetStores()) == 1, "it has none")
-				})
-			}
+			services := map[string]idleService{"agent-1": e.idleService("agent-1"), "agent-2": e.idleService("agent-2")}
 			e.does("topic", "create", "files", "--partitions", "1", "--store", "files")
 			e.confirmed("files")
 			move, from, to := e.moveUnaudited("files")
-			tables, err := filepath.Glob(filepath.Join(dirs[from], "files/active/*/*/table"))
+			tables, err := filepath.Glob(filepath.Join(services[from].storesDir, "files/active/*/*/table"))
 			if err != nil || len(tables) != 1 {
 				t.Fatalf("the frozen copy has %v: %v", tables, err)
 			}
@@ -164,6 +184,7 @@ func TestRemediesForAFailedAuditOfADirectory(t *testing.T) {
 				restored := filepath.Join(t.TempDir(), "restored")
 				e.must(os.CopyFS(restored, os.DirFS(filepath.Dir(tables[0]))))
 				e.must(e.cluster.Process(to).Kill())
+				services[to].stop()
 				e.nodeIs(to, planev1.NodeStatus_NODE_STATUS_DEAD)
 				replace := regexp.MustCompile(`"naradctl-plane store replace [^"]*"`).FindString(problem.GetText())
 				e.does(append(e.advice(replace, "DIRECTORY", restored), "--yes")...)
