@@ -38,6 +38,8 @@
 //     marks and removals. At a flip, the destination's copy must survive a power failure at that instant (truth.go).
 //   - Each log, when it is opened, must contain every acknowledged record at its offset, except for those old enough
 //     for retention (ledger.go).
+//   - Staged segments are damaged before and after a move verifies them. No deletion or decommission may destroy the
+//     only intact copy of an acknowledged record (damage.go).
 //   - The consumer group advances from its last reset only over records that were delivered and acknowledged since
 //     (reset.go).
 //   - A following topic receives its parent's records in order. It skips only records that it counts as missed, and

@@ -62,7 +62,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	start := time.Now()
 	said := start
 	var events uint64
-	warm, restored := 0, 0
+	warm, restored, damages, repairs := 0, 0, 0, 0
 	violations, acked, flips, forced, taken, returned, resets, carried, undecided := 0, 0, 0, 0, 0, 0, 0, 0, 0
 	for seed := from; seed < from+uint64(n); seed++ {
 		if *nFlag > 0 && time.Since(said) > 15*time.Second {
@@ -74,6 +74,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		events += res.Events
 		acked, flips, forced = acked+res.Acked, flips+res.Flips, forced+res.Forced
 		warm += res.Warm
+		damages, repairs = damages+res.Damages, repairs+res.Repairs
 		restored += res.Restores
 		taken, carried, undecided = taken+res.Taken, carried+res.Carried, undecided+res.Undecided
 		returned, resets = returned+res.Returned, resets+res.Resets
@@ -108,6 +109,10 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	t.Logf("%d moves were warm; the controllers were restored %d times", warm, restored)
 	if restored == 0 && n > 10 {
 		t.Error("the simulation did not cover restores")
+	}
+	t.Logf("%d staged segments were damaged, and %d audits repaired one", damages, repairs)
+	if (repairs == 0 || repairs == damages) && n >= defaultSeeds && !*restoresFlag {
+		t.Error("the simulation did not cover damage both before and after the verification")
 	}
 	if (warm == 0 || warm == carried) && n > 10 && !*restoresFlag {
 		t.Error("the simulation did not cover both warm moves and file moves")
