@@ -20,7 +20,7 @@ const (
 // allowed says which packages of the module each package may import. A key ending in "/..." covers a folder.
 // Every package must be covered.
 var allowed = map[string][]string{
-	// The vocabulary, and what stands on nothing.
+	// Shared types and leaf packages.
 	"internal/cluster":           {},
 	"internal/faults":            {},
 	"internal/lineage":           {"internal/cluster"},
@@ -87,7 +87,7 @@ var allowed = map[string][]string{
 		"internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer",
 		"transfer/store", "transfer/move", "transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
 
-	// What the leader knows, and pure functions over it.
+	// The leader's view, and pure functions over it.
 	"internal/controller/liveness": {"internal/cluster", "internal/health", "internal/rpc/wire", "fsm",
 		storagev1, planev1},
 	"internal/controller/snapshot": {"internal/cluster", "internal/controller/liveness", "internal/rpc/wire",
@@ -109,7 +109,7 @@ var allowed = map[string][]string{
 		"internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "internal/controller", "fsm",
 		"consensus", "planner", storagev1, planev1, planeRPC},
 
-	// Who asks a cluster: it stands on the contract alone.
+	// Clients depend only on the API.
 	"internal/rpc/failover": {"internal/backoff", "internal/rpc/frames", planev1},
 	// What other programs import.
 	"client": {"internal/backoff", "internal/rpc/dial", "internal/rpc/failover", planev1, planeRPC, nodev1, nodeRPC},
@@ -149,7 +149,7 @@ var allowed = map[string][]string{
 	storev1:         {},
 	storeRPC:        {storev1},
 
-	// Wiring and tests see everything but each other.
+	// Wiring and tests may import any library package.
 	"cmd/...":         {"internal/cli"},
 	"internal/cli":    {"*"},
 	"internal/daemon": {"*"},
@@ -179,7 +179,7 @@ func allowedFor(name string) ([]string, bool) {
 	return nil, false
 }
 
-// TestImportsFollowTheTable: arrows between packages only as listed.
+// TestImportsFollowTheTable checks every import against allowed.
 func TestImportsFollowTheTable(t *testing.T) {
 	for _, p := range load(t) {
 		row, ok := allowedFor(p.name())
@@ -208,13 +208,13 @@ func permitsGate(p pkg, name string) bool {
 
 func permits(row []string, name string) bool {
 	if strings.HasPrefix(name, "cmd/") {
-		return false // nobody imports a command
+		return false // commands cannot be imported
 	}
 	return slices.Contains(row, name) || slices.Contains(row, "*")
 }
 
-// TestTheTableCanFail: the check itself refuses what it should.
-func TestTheTableCanFail(t *testing.T) {
+// TestImportCheckCanFail checks that permits rejects forbidden imports.
+func TestImportCheckCanFail(t *testing.T) {
 	for _, tc := range []struct{ from, to string }{
 		{"fsm", "consensus"}, {"consensus/etcdraft", "fsm"}, {"planner", "fsm"}, {"internal/cluster",
 			"internal/rpc/wire"},
@@ -238,8 +238,8 @@ var owners = map[string][]string{
 		"nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", "internal/daemon"},
 }
 
-// TestLibrariesHaveOneHome: a library that shapes a package does not leak out of it.
-func TestLibrariesHaveOneHome(t *testing.T) {
+// TestOnlyOwnersImportALibrary checks that only its owners import a library.
+func TestOnlyOwnersImportALibrary(t *testing.T) {
 	for _, p := range load(t) {
 		if strings.HasPrefix(p.name(), "test/") {
 			continue
