@@ -13,8 +13,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// twin refuses a second agent that runs on a copy of a living agent's directory: its
-// registration would end the first one's session.
+// checkDuplicateAgent refuses an agent that runs on a copy of a live agent's data directory. Its registration would end
+// the live agent's session.
 func (c *Controller) twin(req *planev1.RegisterNodeRequest) error {
 	n, ok := c.node(cluster.NodeID(req.GetNodeId()))
 	if !ok || string(n.StoreID) != req.GetStoreId() || n.Address == req.GetAddress() || n.Status != cluster.NodeAlive {
@@ -36,16 +36,16 @@ func (c *Controller) twin(req *planev1.RegisterNodeRequest) error {
 	return err
 }
 
-// Heartbeat renews a node's lease and takes over its report, which is the controller's from then on.
-// ReasonStaleIncarnation: the node must take a new incarnation and register.
+// Heartbeat renews a node's lease and records its report. It retains req, so the caller must not modify it afterwards.
+// On ReasonStaleIncarnation the node must register with a new incarnation.
 func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
 	arrived := c.now()
 	id, inc, address := cluster.NodeID(req.GetNodeId()), cluster.Incarnation(req.GetIncarnation()), req.GetAddress()
 	if err := cluster.ValidateNodeID(id); err != nil {
 		return nil, err
 	}
-	// Invariant I10: leadership is confirmed after the heartbeat arrived, with the own term's first entry
-	// applied. Confirming it before would let a deposed leader renew leases.
+	// Invariant I10: confirm leadership after the heartbeat has arrived. An earlier confirmation would let a deposed
+	// leader renew leases.
 	if err := c.Confirm(ctx); err != nil {
 		return nil, err
 	}
@@ -75,7 +75,8 @@ func (c *Controller) Heartbeat(ctx context.Context, req *planev1.HeartbeatReques
 		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation,
 			"node %s registered at %s; the heartbeat is from %s", id, n.Address, address)
 	}
-	// Who is not registered here may be of a cluster that was restored from this one, and hears so when it registers.
+	// Check for a rollback only after the checks above. An unregistered node may have seen the revisions of a cluster
+	// restored from this one; RegisterNode handles that case.
 	if err := c.behind(id, cluster.Revision(req.GetSeenRevision())); err != nil {
 		return nil, err
 	}
