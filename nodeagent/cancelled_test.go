@@ -19,7 +19,7 @@ func TestOutcomeOfMoveCancelledBeforeBeginIsDeleted(t *testing.T) {
 	b := c.agent(t, "n2")
 	b.stop()
 	c.move(t, "orders", 0, "n2")
-	_, err := c.CancelMove(t.Context(), &planev1.CancelMoveRequest{Topic: "orders"})
+	_, err := c.Moves.CancelMove(t.Context(), &planev1.CancelMoveRequest{Topic: "orders"})
 	must(t, err)
 	eventually(t, "no outcome left", func() error {
 		if o := c.outcomes(); len(o) > 0 {

@@ -23,7 +23,7 @@ func TestC38MarkerIsDeletedWithItsTopic(t *testing.T) {
 	a.append(t, cluster.PartitionID{Topic: topic.ID}, "one")
 	b := c.agent(t, "n2")
 	b.stop()
-	started, err := c.StartMove(t.Context(), &planev1.StartMoveRequest{Topic: "orders", To: "n2"})
+	started, err := c.Moves.StartMove(t.Context(), &planev1.StartMoveRequest{Topic: "orders", To: "n2"})
 	must(t, err)
 	_, err = a.source.Begin(t.Context(), &nodev1.BeginRequest{
 		Move:        &nodev1.MoveRef{TopicId: uint64(topic.ID), MoveId: started.GetAssignment().GetMoveId()},
@@ -70,7 +70,7 @@ func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
 	})
 	first.stop()
 	c.deleteTopic(t, "orders")
-	_, err := c.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
+	_, err := c.Nodes.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
 	must(t, err)
 	eventually(t, "the source is no member", func() error {
 		if n := c.node("n1"); n.ID != "" {

@@ -21,7 +21,7 @@ func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
 	c.agent(t, "n2")
 	// The old copy delays the node's removal, so the power failure happens before the agent learns of it.
 	c.set(t, &planev1.Settings{RebalancePaused: proto.Bool(false), ReclaimAfter: durationpb.New(time.Hour)})
-	_, err := c.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
+	_, err := c.Nodes.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
 	must(t, err)
 	eventually(t, "n1 asks to be removed", func() error {
 		if closed, _ := a.ingressClosed(); !closed {

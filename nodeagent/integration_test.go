@@ -369,7 +369,7 @@ func TestC40DecommissionedAgentStops(t *testing.T) {
 	a.append(t, p, "1")
 	b := c.agent(t, "n2")
 	c.set(t, &planev1.Settings{RebalancePaused: proto.Bool(false)})
-	_, err := c.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
+	_, err := c.Nodes.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
 	must(t, err)
 	select {
 	case err := <-a.ended:

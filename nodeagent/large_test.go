@@ -42,7 +42,7 @@ func TestLargestTopicReachesAgents(t *testing.T) {
 	eventually(t, "create topic", func() (err error) {
 		// Heartbeat first: a silent node receives no partitions. The request ID makes the retries idempotent.
 		if err = beat(); err == nil {
-			made, err = c.CreateTopic(t.Context(), &planev1.CreateTopicRequest{
+			made, err = c.Topics.CreateTopic(t.Context(), &planev1.CreateTopicRequest{
 				Name: "wide", Partitions: cluster.MaxPartitions, RequestId: "once",
 			})
 		}

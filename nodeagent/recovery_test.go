@@ -148,7 +148,7 @@ func TestI9StagingOfACancelledMoveIsDeletedAfterConfirmation(t *testing.T) {
 		return errors.New("none")
 	})
 	b.stop()
-	_, err := c.CancelMove(t.Context(), &planev1.CancelMoveRequest{Topic: "orders"})
+	_, err := c.Moves.CancelMove(t.Context(), &planev1.CancelMoveRequest{Topic: "orders"})
 	must(t, err)
 	a.append(t, p, "after")
 	eventually(t, "marker removed", func() error {

@@ -108,7 +108,7 @@ func startController(t *testing.T) *testController {
 func (c *testController) set(t *testing.T, s *planev1.Settings) {
 	t.Helper()
 	eventually(t, "settings", func() error {
-		_, err := c.UpdateSettings(t.Context(), &planev1.UpdateSettingsRequest{Settings: s})
+		_, err := c.Settings.UpdateSettings(t.Context(), &planev1.UpdateSettingsRequest{Settings: s})
 		return err
 	})
 }
@@ -117,7 +117,7 @@ func (c *testController) createTopic(t *testing.T, name string, partitions uint3
 	t.Helper()
 	var made *planev1.CreateTopicResponse
 	eventually(t, "create topic", func() (err error) {
-		made, err = c.CreateTopic(t.Context(), &planev1.CreateTopicRequest{Name: name, Partitions: partitions})
+		made, err = c.Topics.CreateTopic(t.Context(), &planev1.CreateTopicRequest{Name: name, Partitions: partitions})
 		return err
 	})
 	return wire.TopicFromProto(made.GetTopic())
@@ -156,7 +156,7 @@ func (c *testController) outcomes() (out []cluster.Outcome) {
 func (c *testController) move(t *testing.T, topic string, index uint32, to cluster.NodeID) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("move %s/%d to %s", topic, index, to), func() error {
-		_, err := c.StartMove(t.Context(), &planev1.StartMoveRequest{Topic: topic, Index: index, To: string(to)})
+		_, err := c.Moves.StartMove(t.Context(), &planev1.StartMoveRequest{Topic: topic, Index: index, To: string(to)})
 		return err
 	})
 }

@@ -52,7 +52,7 @@ func TestRolledBackDataDirectory(t *testing.T) {
 					a.append(t, p, fmt.Sprint("late ", k))
 				}
 				eventually(t, "the leader knows the high watermark", func() error {
-					if r := c.Reached("n1"); len(r) != 1 || r[0].Offset != 50 {
+					if r := c.Agents.Watermarks("n1"); len(r) != 1 || r[0].Offset != 50 {
 						return fmt.Errorf("it knows %v", r)
 					}
 					return nil
@@ -77,7 +77,7 @@ func TestRolledBackDataDirectory(t *testing.T) {
 					t.Errorf("the next record has offset %d, %v; 50 were given out", off, err)
 				}
 				eventually(t, "the status says what is missing", func() error {
-					s, err := c.GetClusterStatus(t.Context(), nil)
+					s, err := c.Status.GetClusterStatus(t.Context(), nil)
 					reasons := strings.Join(s.GetReasons(), "; ")
 					if !strings.Contains(reasons, "node n1 runs on an older copy of its data directory: 30 records") ||
 						!strings.Contains(reasons, "orders/0: 30") {

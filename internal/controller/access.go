@@ -16,18 +16,20 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// accessList returns the replicated access list.
-func (c *Controller) granted() cluster.Access { return fsm.Get(c.machine, fsm.Reader.Access) }
+// AccessService manages the access list. Package internal/rpc/access enforces it.
+type AccessService struct {
+	*core
+}
 
 // ListAccess returns the grants. Any controller serves it.
-func (c *Controller) ListAccess(
+func (s *AccessService) ListAccess(
 	ctx context.Context, _ *planev1.ListAccessRequest,
 ) (*planev1.ListAccessResponse, error) {
-	if err := c.Barrier(ctx); err != nil {
+	if err := s.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	a := c.granted()
-	res := &planev1.ListAccessResponse{Enforced: a.Enforced, Warnings: c.accessWarnings()}
+	a := s.accessList()
+	res := &planev1.ListAccessResponse{Enforced: a.Enforced, Warnings: s.accessWarnings()}
 	for _, g := range a.Grants {
 		res.Grants = append(res.Grants, wire.GrantToProto(g))
 	}
@@ -35,14 +37,14 @@ func (c *Controller) ListAccess(
 }
 
 // SyncAccess returns the access list to an agent whose version differs.
-func (c *Controller) SyncAccess(
+func (s *AccessService) SyncAccess(
 	ctx context.Context, req *planev1.SyncAccessRequest,
 ) (*planev1.SyncAccessResponse, error) {
 	// A lagging follower must not bring back a revoked grant.
-	if err := c.Barrier(ctx); err != nil {
+	if err := s.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	a := c.granted()
+	a := s.accessList()
 	if uint64(a.Version) == req.GetVersion() {
 		return &planev1.SyncAccessResponse{Version: req.GetVersion()}, nil
 	}
@@ -53,7 +55,7 @@ func (c *Controller) SyncAccess(
 const tokenPrefix = "npt_"
 
 // GrantAccess creates or replaces a grant. Only the hash of a new token is stored.
-func (c *Controller) GrantAccess(
+func (s *AccessService) GrantAccess(
 	ctx context.Context, req *planev1.GrantAccessRequest,
 ) (*planev1.GrantAccessResponse, error) {
 	if req.GetGrant().GetRole() > planev1.Access_ACCESS_ADMIN {
@@ -68,7 +70,7 @@ func (c *Controller) GrantAccess(
 		res.Token = tokenPrefix + base64.RawURLEncoding.EncodeToString(b)
 		g.TokenHash = access.HashToken(res.Token)
 	}
-	return res, c.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
+	return res, s.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
 		now := time.Now()
 		previous, _ := a.Grant(g.Name)
 		g, res.Notice = inheritToken(g, previous, now)
@@ -100,10 +102,10 @@ func inheritToken(g, previous cluster.Grant, now time.Time) (_ cluster.Grant, no
 }
 
 // RevokeAccess deletes a grant.
-func (c *Controller) RevokeAccess(
+func (s *AccessService) RevokeAccess(
 	ctx context.Context, req *planev1.RevokeAccessRequest,
 ) (*planev1.RevokeAccessResponse, error) {
-	return &planev1.RevokeAccessResponse{}, c.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
+	return &planev1.RevokeAccessResponse{}, s.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
 		if _, ok := a.Grant(req.GetName()); !ok {
 			return a, cluster.NotFound("%s has no grant", req.GetName())
 		}
@@ -113,7 +115,7 @@ func (c *Controller) RevokeAccess(
 
 // EnforceAccess enables or disables access control. Enabling it also restricts wildcard certificates to the hosts
 // that still depend on one.
-func (c *Controller) EnforceAccess(
+func (s *AccessService) EnforceAccess(
 	ctx context.Context, req *planev1.EnforceAccessRequest,
 ) (*planev1.EnforceAccessResponse, error) {
 	if who := access.CallerOf(ctx); req.GetEnforced() && !who.IsAdmin() {
@@ -124,16 +126,16 @@ func (c *Controller) EnforceAccess(
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "this would lock you out; %s", step)
 	}
 	// Do not raise the feature level for the wildcard restriction, because that would prevent a downgrade.
-	restrict := req.GetEnforced() && c.Level() >= exactHostsLevel && c.cfg.Certificate != nil
+	restrict := req.GetEnforced() && s.Level() >= exactHostsLevel && s.cfg.Certificate != nil
 	var wildcards []string
 	if restrict {
-		wildcards = c.wildcardHosts(ctx)
+		wildcards = s.wildcardHosts(ctx)
 	}
-	err := c.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
+	err := s.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
 		a.Enforced, a.ExactHosts, a.WildcardHosts = req.GetEnforced(), restrict, wildcards
 		return a, nil
 	})
-	return &planev1.EnforceAccessResponse{Warnings: c.accessWarnings()}, err
+	return &planev1.EnforceAccessResponse{Warnings: s.accessWarnings()}, err
 }
 
 const (
@@ -142,20 +144,20 @@ const (
 	certificateTimeout = 3 * time.Second
 )
 
-func (c *Controller) wildcardHosts(ctx context.Context) []string {
+func (s *AccessService) wildcardHosts(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, certificateTimeout)
 	defer cancel()
-	return access.WildcardHosts(c.granted(), c.daemonAddresses(), func(address string) (*x509.Certificate, error) {
-		return c.cfg.Certificate(ctx, address)
+	return access.WildcardHosts(s.accessList(), s.daemonAddresses(), func(address string) (*x509.Certificate, error) {
+		return s.cfg.Certificate(ctx, address)
 	})
 }
 
-func (c *Controller) accessWarnings() []string {
-	return access.Warnings(c.granted(), c.daemonAddresses())
+func (s *AccessService) accessWarnings() []string {
+	return access.Warnings(s.accessList(), s.daemonAddresses())
 }
 
-func (c *Controller) daemonAddresses() (addresses []string) {
-	c.machine.Read(func(r fsm.Reader) {
+func (s *AccessService) daemonAddresses() (addresses []string) {
+	s.machine.Read(func(r fsm.Reader) {
 		for _, k := range r.Controllers() {
 			addresses = append(addresses, k.Address)
 		}
@@ -166,18 +168,18 @@ func (c *Controller) daemonAddresses() (addresses []string) {
 	return addresses
 }
 
-func (c *Controller) changeAccess(ctx context.Context, change func(cluster.Access) (cluster.Access, error)) error {
-	done, err := c.lead(ctx)
+func (s *AccessService) changeAccess(ctx context.Context, change func(cluster.Access) (cluster.Access, error)) error {
+	done, err := s.lead(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
-	was := c.granted()
+	was := s.accessList()
 	is, err := change(was)
 	if err != nil {
 		return err
 	}
-	_, err = c.do(ctx, "", &storagev1.SetAccess{
+	_, err = s.commit(ctx, "", &storagev1.SetAccess{
 		Access: fsm.AccessRecord(is), ExpectVersion: uint64(was.Version),
 	})
 	return err

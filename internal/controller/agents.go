@@ -4,72 +4,73 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// AgentService serves the agents' sessions: registration, heartbeats, and claims after a restore.
+type AgentService struct {
+	*core
+}
+
 // RegisterNode starts the session of a new incarnation of a node.
 //
 // Errors: ReasonStaleIncarnation if the incarnation is not higher than the recorded one; ReasonForeignStore if the data
 // directory belongs to another cluster, or another data directory has the node ID; ReasonBlocked if an agent with the
 // same data directory holds a lease at another address; ReasonNoLeader.
-func (c *Controller) RegisterNode(
+func (s *AgentService) RegisterNode(
 	ctx context.Context, req *planev1.RegisterNodeRequest,
 ) (*planev1.RegisterNodeResponse, error) {
 	if err := checkRegistration(req); err != nil {
 		return nil, err
 	}
-	from, id := c.restored(), cluster.ClusterID(req.GetClusterId())
-	if !c.related(req, from) {
+	from, id := s.restored(), cluster.ClusterID(req.GetClusterId())
+	if !s.isRelatedCluster(req, from) {
 		// A new controller may not have applied the restore record yet. Catch up before refusing, because the agent
 		// exits on this refusal.
-		if err := c.Barrier(ctx); err != nil {
+		if err := s.Barrier(ctx); err != nil {
 			return nil, err
 		}
-		from = c.restored()
+		from = s.restored()
 	}
-	if !c.related(req, from) {
+	if !s.isRelatedCluster(req, from) {
 		return nil, cluster.Errorf(cluster.ReasonForeignStore,
 			"the data directory of node %s belongs to cluster %s, but the controllers belong to cluster %s: "+
 				"correct agent.controllers, or use another data_dir",
-			req.GetNodeId(), id, c.cfg.ClusterID)
+			req.GetNodeId(), id, s.cfg.ClusterID)
 	}
 	node := cluster.NodeID(req.GetNodeId())
-	known := c.Reached(node)
-	if err := c.Confirm(ctx); err != nil {
+	known := s.Watermarks(node)
+	if err := s.Confirm(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.checkSuccession(req, c.restored()); err != nil {
+	if err := s.checkSuccession(req, s.restored()); err != nil {
 		return nil, err
 	}
-	if err := c.behind(node, cluster.Revision(req.GetSeenRevision())); err != nil {
+	if err := s.checkRollback(node, cluster.Revision(req.GetSeenRevision())); err != nil {
 		return nil, err
 	}
-	if err := c.twin(req); err != nil {
+	if err := s.checkDuplicateAgent(req); err != nil {
 		return nil, err
 	}
-	r, err := c.do(asAgent(ctx, node), "", &storagev1.RegisterNode{
+	r, err := s.commit(asAgent(ctx, node), "", &storagev1.RegisterNode{
 		NodeId: req.GetNodeId(), StoreId: req.GetStoreId(), Incarnation: req.GetIncarnation(),
 		Address: req.GetAddress(), Zone: req.GetZone(), Voter: req.GetVoter(), CapacityWeight: req.GetCapacityWeight(),
 	})
 	if err != nil {
 		return nil, err
 	}
-	n, _ := c.node(node)
-	c.live.Registered(n, c.now())
-	c.dialSoon()
-	c.wake()
+	n, _ := s.node(node)
+	s.live.Registered(n, s.now())
+	s.dialSoon()
+	s.wake()
 	return &planev1.RegisterNodeResponse{
-		Revision: uint64(r.Revision), ClusterId: string(c.cfg.ClusterID), Node: wire.NodeToProto(n),
+		Revision: uint64(r.Revision), ClusterId: string(s.cfg.ClusterID), Node: wire.NodeToProto(n),
 		Predecessors: wire.RestoredToProto(from).GetPredecessors(), KnownHwms: wire.PartitionOffsetsToProto(known),
 	}, nil
 }
-
-// restored returns the record of the backups that this cluster was restored from.
-func (c *Controller) restored() cluster.Restored { return fsm.Get(c.machine, fsm.Reader.Restored) }
 
 func checkRegistration(req *planev1.RegisterNodeRequest) error {
 	if err := cluster.ValidateNodeID(cluster.NodeID(req.GetNodeId())); err != nil {
@@ -103,7 +104,7 @@ func asAgent(ctx context.Context, id cluster.NodeID) context.Context {
 const maxClaims = 1000
 
 // ClaimPartitions records which copies a node holds, after a restore.
-func (c *Controller) ClaimPartitions(
+func (s *AgentService) ClaimPartitions(
 	ctx context.Context, req *planev1.ClaimPartitionsRequest,
 ) (*planev1.ClaimPartitionsResponse, error) {
 	if err := cluster.ValidateNodeID(cluster.NodeID(req.GetNodeId())); err != nil {
@@ -126,56 +127,41 @@ func (c *Controller) ClaimPartitions(
 		}
 		cmd.Claims = append(cmd.Claims, claim)
 	}
-	if err := c.Confirm(ctx); err != nil {
+	if err := s.Confirm(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.addClaimedTopics(ctx, cmd, req); err != nil {
+	if err := s.addClaimedTopics(ctx, cmd, req); err != nil {
 		return nil, err
 	}
-	r, err := c.do(ctx, "", cmd)
+	r, err := s.commit(ctx, "", cmd)
 	return &planev1.ClaimPartitionsResponse{Revision: uint64(r.Revision)}, err
 }
 
-// GetAssignment returns a partition's assignment and the state of one of its moves. Any controller serves it.
-func (c *Controller) GetAssignment(
-	ctx context.Context, req *planev1.GetAssignmentRequest,
-) (*planev1.GetAssignmentResponse, error) {
-	if req.GetTopicId() == 0 {
-		return nil, cluster.Invalid("topic_id", "is missing")
+// checkDuplicateAgent refuses an agent that runs on a copy of a live agent's data directory. Its registration would end
+// the live agent's session.
+func (s *AgentService) checkDuplicateAgent(req *planev1.RegisterNodeRequest) error {
+	n, ok := s.node(cluster.NodeID(req.GetNodeId()))
+	if !ok || string(n.StoreID) != req.GetStoreId() || n.Address == req.GetAddress() || n.Status != cluster.NodeAlive {
+		return nil
 	}
-	if err := c.Barrier(ctx); err != nil {
-		return nil, err
+	e := s.live.Session(n.ID)
+	if !e.Reported() || e.Incarnation != n.Incarnation {
+		return nil
 	}
-	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
-	move := cluster.MoveID(req.GetMoveId())
-	res := &planev1.GetAssignmentResponse{ClusterId: string(c.cfg.ClusterID)}
-	c.machine.Read(func(r fsm.Reader) {
-		res.Revision = uint64(r.Revision())
-		a, ok := r.Assignment(p)
-		if _, exists := r.Topic(p.Topic); !exists {
-			absence := r.Absence(p.Topic)
-			res.Absence = wire.AbsenceToProto(absence)
-			res.UnknownTopic = absence.Fate == cluster.FateUnrecorded &&
-				r.Restored().Predates(cluster.Revision(p.Topic))
-		}
-		if ok {
-			res.Assignment = wire.AssignmentToProto(a)
-			if n, ok := r.Node(a.Owner); ok {
-				res.Owner = wire.NodeToProto(n)
-			}
-		}
-		if move == 0 {
-			return
-		}
-		if o, ended := r.Outcome(p, move); ended {
-			res.MoveState, res.Outcome = planev1.MoveState_MOVE_STATE_ENDED, wire.OutcomeToProto(o)
-		} else if ok && a.MoveID == move {
-			res.MoveState = planev1.MoveState_MOVE_STATE_CURRENT
-		} else {
-			res.MoveState = planev1.MoveState_MOVE_STATE_FORGOTTEN
-		}
-	})
-	res.Revertible = res.Outcome != nil && c.revertible(p, move)
-	res.OwnerDamaged = res.Outcome != nil && c.live.Session(cluster.NodeID(res.GetAssignment().GetOwner())).Damaged(p)
-	return res, nil
+	left := s.cfg.LeaseTTL - s.now().Sub(e.LastSeen)
+	if left <= 0 {
+		return nil
+	}
+	err := cluster.Blocked("node "+string(n.ID)+" is alive at "+n.Address,
+		"node %s is alive at %s with the same data directory %s; stop that agent, "+
+			"or give the one at %s its own node_id and data directory",
+		n.ID, n.Address, n.StoreID, req.GetAddress())
+	err.RetryAfter = left
+	return err
+}
+
+// Watermarks returns the high watermarks that a node reported for partitions that it has owned ever since. A node that
+// restarts with less on its disk learns from them that the disk was rolled back.
+func (s *AgentService) Watermarks(id cluster.NodeID) []cluster.PartitionOffset {
+	return s.live.Watermarks(id)
 }

@@ -29,24 +29,24 @@ type board struct {
 const followLimit = 1000
 
 // updateBoard applies new revisions and reports to the board. The caller holds the leader lock.
-func (c *Controller) follow(w snapshot.State, now time.Time) error {
-	b := &c.board
-	term := c.live.Term()
+func (pl *planning) updateBoard(w snapshot.State, now time.Time) error {
+	b := &pl.board
+	term := pl.live.Term()
 	if b.planner == nil || b.term != term || b.cooldown != w.Settings.MoveCooldown ||
 		!b.stores.equal(storesOf(w.Nodes)) {
-		c.rebuild(w, term, now)
+		pl.rebuild(w, term, now)
 	}
-	c.putNodes(w, now)
-	changed, err := c.changedPartitions()
-	if cluster.ReasonOf(err) == cluster.ReasonRevisionCompacted || errors.Is(err, errOtherKind) {
-		c.rebuild(w, term, now)
-		c.putNodes(w, now)
-		changed, err = c.changedPartitions()
+	pl.putNodes(w, now)
+	changed, err := pl.changedPartitions()
+	if cluster.ReasonOf(err) == cluster.ReasonRevisionCompacted || errors.Is(err, errPlacementChanged) {
+		pl.rebuild(w, term, now)
+		pl.putNodes(w, now)
+		changed, err = pl.changedPartitions()
 	}
 	if err != nil {
 		return err
 	}
-	changed = slices.Concat(changed, c.live.TakeChanged(), c.plans.takeChanged())
+	changed = slices.Concat(changed, pl.live.TakeChanged(), pl.plans.takeChanged())
 	for len(b.cools) > 0 && !b.cools[0].until.After(now) {
 		changed = append(changed, heap.Pop(&b.cools).(cooling).partition)
 	}
@@ -54,56 +54,56 @@ func (c *Controller) follow(w snapshot.State, now time.Time) error {
 		return nil
 	}
 	slices.SortFunc(changed, cluster.PartitionID.Compare)
-	c.putPartitions(slices.Compact(changed), now)
+	pl.putPartitions(slices.Compact(changed), now)
 	return nil
 }
 
 // rebuild creates the board from the state. It reads one topic at a time, so that it never blocks Apply for long. The
 // caller then applies the revisions committed meanwhile.
-func (c *Controller) rebuild(w snapshot.State, term uint64, now time.Time) {
-	b := &c.board
+func (pl *planning) rebuild(w snapshot.State, term uint64, now time.Time) {
+	b := &pl.board
 	*b = board{planner: planner.NewStores(planner.View{}), term: term, cooldown: w.Settings.MoveCooldown,
 		stores: storesOf(w.Nodes)}
 	b.topics = map[cluster.TopicID]cluster.Topic{}
 	var topics []cluster.Topic
-	c.machine.Read(func(r fsm.Reader) { b.revision, topics = r.Revision(), r.Topics() })
+	pl.machine.Read(func(r fsm.Reader) { b.revision, topics = r.Revision(), r.Topics() })
 	slices.SortFunc(topics, func(a, b cluster.Topic) int { return int(int64(a.ID) - int64(b.ID)) })
 	// Every partition is read below, so earlier changes can be dropped.
-	c.live.TakeChanged()
-	c.plans.takeChanged()
-	c.putNodes(w, now)
+	pl.live.TakeChanged()
+	pl.plans.takeChanged()
+	pl.putNodes(w, now)
 	for _, t := range topics {
 		var as []cluster.Assignment
-		c.machine.Read(func(r fsm.Reader) { as = r.TopicAssignments(t.ID) })
+		pl.machine.Read(func(r fsm.Reader) { as = r.TopicAssignments(t.ID) })
 		for _, a := range as {
-			c.take(a, t, now)
+			pl.putPartition(a, t, now)
 		}
 	}
 }
 
 // errPlacementChanged means that the board must be rebuilt: a topic's placement rules changed, or a lost or restored
 // partition has a new owner with a different version of its store.
-var errOtherKind = errors.New("the placement rules of a partition have changed")
+var errPlacementChanged = errors.New("the placement rules of a partition have changed")
 
 func samePlacement(a, b cluster.Topic) bool {
 	return a.Require == b.Require && a.BalanceOff == b.BalanceOff && a.Parent == b.Parent && a.Follows == b.Follows
 }
 
-func (c *Controller) changedKind(ch cluster.Change) bool {
-	if len(c.board.stores) == 0 || ch.Before == nil || ch.Before.Owner == ch.Assignment.Owner {
+func (pl *planning) changedKind(ch cluster.Change) bool {
+	if len(pl.board.stores) == 0 || ch.Before == nil || ch.Before.Owner == ch.Assignment.Owner {
 		return false
 	}
 	var t cluster.Topic
-	c.machine.Read(func(r fsm.Reader) { t, _ = r.Topic(ch.Assignment.Partition.Topic) })
-	return c.board.stores.kind(t.Store, ch.Before.Owner) != c.board.stores.kind(t.Store, ch.Assignment.Owner)
+	pl.machine.Read(func(r fsm.Reader) { t, _ = r.Topic(ch.Assignment.Partition.Topic) })
+	return pl.board.stores.kind(t.Store, ch.Before.Owner) != pl.board.stores.kind(t.Store, ch.Assignment.Owner)
 }
 
 // changedPartitions advances the board's revision, drops deleted topics, and returns the partitions that changed.
-func (c *Controller) changedPartitions() ([]cluster.PartitionID, error) {
-	b := &c.board
+func (pl *planning) changedPartitions() ([]cluster.PartitionID, error) {
+	b := &pl.board
 	var out []cluster.PartitionID
 	for {
-		revisions, err := c.machine.Changes(b.revision, followLimit)
+		revisions, err := pl.machine.Changes(b.revision, followLimit)
 		if err != nil || len(revisions) == 0 {
 			return out, err
 		}
@@ -111,22 +111,22 @@ func (c *Controller) changedPartitions() ([]cluster.PartitionID, error) {
 			for _, ch := range rc.Changes {
 				switch {
 				case ch.Assignment != nil:
-					if c.changedKind(ch) {
-						return nil, errOtherKind
+					if pl.changedKind(ch) {
+						return nil, errPlacementChanged
 					}
 					out = append(out, ch.Assignment.Partition)
 					if was := ch.Before; was != nil && was.Moving() && was.Target == ch.Assignment.Owner {
-						c.live.Flipped(*was)
+						pl.live.Flipped(*was)
 					}
 				case ch.Topic != nil:
 					if old, known := b.topics[ch.Topic.ID]; known && !samePlacement(old, *ch.Topic) {
-						return nil, errOtherKind
+						return nil, errPlacementChanged
 					}
 				case ch.TopicRemoved != 0:
 					delete(b.topics, ch.TopicRemoved)
 					b.planner.DropTopic(ch.TopicRemoved)
 				case ch.AssignmentRemoved != nil:
-					c.live.RemovePartition(*ch.AssignmentRemoved)
+					pl.live.RemovePartition(*ch.AssignmentRemoved)
 				}
 			}
 		}
@@ -135,10 +135,10 @@ func (c *Controller) changedPartitions() ([]cluster.PartitionID, error) {
 }
 
 // putPartitions copies the current state of the partitions to the board, in order.
-func (c *Controller) putPartitions(ids []cluster.PartitionID, now time.Time) {
+func (pl *planning) putPartitions(ids []cluster.PartitionID, now time.Time) {
 	as := make([]cluster.Assignment, 0, len(ids))
 	topics := make([]cluster.Topic, 0, len(ids))
-	c.machine.Read(func(r fsm.Reader) {
+	pl.machine.Read(func(r fsm.Reader) {
 		for _, p := range ids {
 			// A deleted partition is dropped with its topic.
 			if a, ok := r.Assignment(p); ok {
@@ -148,18 +148,18 @@ func (c *Controller) putPartitions(ids []cluster.PartitionID, now time.Time) {
 		}
 	})
 	for i, a := range as {
-		c.take(a, topics[i], now)
+		pl.putPartition(a, topics[i], now)
 	}
 }
 
 // putPartition adds or updates one partition on the board.
-func (c *Controller) take(a cluster.Assignment, t cluster.Topic, now time.Time) {
-	b := &c.board
+func (pl *planning) putPartition(a cluster.Assignment, t cluster.Topic, now time.Time) {
+	b := &pl.board
 	// t can be newer than the board's revision. Using it before the rebuild would put the topic into two pools.
 	if _, known := b.topics[t.ID]; !known {
 		b.topics[t.ID] = t
 	}
-	p := c.plannerPartition(a, b.topics[t.ID], b.stores, b.cooldown, now)
+	p := pl.plannerPartition(a, b.topics[t.ID], b.stores, b.cooldown, now)
 	if p.Cooling {
 		heap.Push(&b.cools, cooling{a.Partition, coolUntil(a, b.cooldown)})
 	}
@@ -167,8 +167,8 @@ func (c *Controller) take(a cluster.Assignment, t cluster.Topic, now time.Time) 
 }
 
 // putNodes updates the planner's nodes.
-func (c *Controller) putNodes(w snapshot.State, now time.Time) {
-	c.board.planner.SetNodes(c.plannerNodes(w, now), c.board.stores.keepers())
+func (pl *planning) putNodes(w snapshot.State, now time.Time) {
+	pl.board.planner.SetNodes(pl.plannerNodes(w, now), pl.board.stores.keepers())
 }
 
 // cooling is a partition in its cooldown after a move.

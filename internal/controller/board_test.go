@@ -78,12 +78,12 @@ func TestNoPingPongWithinTheCooldown(t *testing.T) {
 		l.topic("t", 8)
 		drain := func(id cluster.NodeID) {
 			t.Helper()
-			l.g.OK(l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: string(id)}))
+			l.g.OK(l.leader().Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{Id: string(id)}))
 			for range 4 {
 				synctest.Wait()
 				l.flipAll()
 			}
-			l.g.OK(l.leader().CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: string(id)}))
+			l.g.OK(l.leader().Nodes.CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: string(id)}))
 		}
 		// All eight are on b then, and all of them have moved or none: four had been there.
 		drain("a")
@@ -138,7 +138,7 @@ func TestRebalancingHoldsWhileTooManyAreAway(t *testing.T) {
 		l.wantMoves(1, "with two of five away, which is 40 percent")
 		l.flip(l.moving()[0], true)
 		l.settings(func(s *cluster.Settings) { s.MaxAwayPercent = 35 })
-		l.g.OK(l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a"}))
+		l.g.OK(l.leader().Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a"}))
 		l.pass(time.Second)
 		if n := len(l.moving()); n != l.state().Holdings["a"].Owned || n == 0 {
 			t.Fatalf("%d moves, want those of the drain, %d", n, l.state().Holdings["a"].Owned)
@@ -166,7 +166,7 @@ func TestWhatHasArrivedCountsBeforeItIsReported(t *testing.T) {
 		if len(mine["a"]) != 10 || topic.Partitions != 20 {
 			t.Fatalf("a owns %d", len(mine["a"]))
 		}
-		l.g.OK(l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a"}))
+		l.g.OK(l.leader().Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a"}))
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = false })
 		free, moves := uint64(25), 0
 		for range 8 {

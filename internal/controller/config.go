@@ -41,7 +41,7 @@ type Config struct {
 	// Certificate returns the certificate that the daemon at an address serves. It may be nil.
 	Certificate func(ctx context.Context, address string) (*x509.Certificate, error)
 	// CheckDiskSpace returns an error if this controller's disk is too full for new topics and moves.
-	Room func() error
+	CheckDiskSpace func() error
 	// DiskHealth returns the result of probing this controller's disk. It may be nil.
 	DiskHealth func() health.Report
 	// Meter creates the metrics. It may be nil.
@@ -65,6 +65,6 @@ func DefaultConfig() Config {
 	return Config{
 		LeaseTTL: 10 * time.Second, DeadAfter: 30 * time.Second, SlowTick: 5 * time.Second,
 		ProposeTimeout: 10 * time.Second, BarrierTimeout: 3 * time.Second,
-		Room: func() error { return nil }, Now: time.Now,
+		CheckDiskSpace: func() error { return nil }, Now: time.Now,
 	}
 }

@@ -72,11 +72,11 @@ func TestNothingGoesWhereNobodyCanDial(t *testing.T) {
 		}
 		says(t, l.status(), degraded, "controller ctl-1 can't reach node b at "+address("b")+": connection refused",
 			nextMembers)
-		_, err := l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
+		_, err := l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
 		if e := l.wants(cluster.ReasonBlocked, err); !strings.Contains(e.Message, "connection refused") {
 			t.Errorf("the refusal does not say why: %v", e)
 		}
-		lease, err := l.leader().Heartbeat(l.ctx, heartbeat("b", 1))
+		lease, err := l.leader().Agents.Heartbeat(l.ctx, heartbeat("b", 1))
 		if err != nil || !strings.Contains(lease.Unreachable, "connection refused") {
 			t.Errorf("the node is not told: %+v, %v", lease, err)
 		}
@@ -181,7 +181,7 @@ func TestMostOthersDecide(t *testing.T) {
 		if got := l.owners(); got["b"] != 2 {
 			t.Errorf("partitions go to a node that most others do not reach: %v", got)
 		}
-		_, err := l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
+		_, err := l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
 		if e := l.wants(cluster.ReasonBlocked, err); !strings.Contains(e.Message, "most other agents do not reach it") {
 			t.Errorf("the refusal does not say why: %v", e)
 		}

@@ -1,113 +1,78 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"go.opentelemetry.io/otel/metric/noop"
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 )
 
-// Controller is one controller's part in leading. See the package comment.
+// Controller runs the leader loop and owns the services that handle the API. See the package comment.
 type Controller struct {
-	cfg     Config
-	backend consensus.Backend
-	machine *fsm.Machine
-	log     *zap.Logger
-	metrics *instruments
-	kick    chan struct{} // one pending reason to plan
-	dial    chan struct{} // one pending reason to look whom to dial
+	*core
 
-	// work serializes rounds, placements, drains, settings and membership changes, so that each decides
-	// on a state that the others do not change under it. It is a mutex that gives up with its caller.
-	work  chan struct{}
-	board board // with work
-	live  *liveness.Tracker
-	plans planState
-	ahead atomic.Pointer[witness] // set when the controllers' directories were put back to an earlier time
+	// Services for operators.
+	Topics      *TopicService
+	Directories *DirectoryService
+	Copies      *CopyService
+	Nodes       *NodeService
+	Moves       *MoveService
+	Membership  *MembershipService
+	Upgrade     *UpgradeService
+	Access      *AccessService
+	Settings    *SettingsService
+	Status      *StatusService
+
+	// Services for agents.
+	Agents   *AgentService
+	Handoffs *HandoffService
+
+	planning *planning
+	dialer   *dialer
 
 	// refillEnd is closed when the current refill window ends. It is nil outside a window.
 	refillEnd atomic.Pointer[chan struct{}]
 
-	// proposals counts the goroutines that propose moves, and those that dial; Run waits for them.
-	proposals sync.WaitGroup
+	// background tracks the dialer and the proposals of planned moves. Run waits for them.
+	background sync.WaitGroup
 }
 
-// New returns a controller that does nothing until Run is called; its other methods work at once. It does
-// not own backend and machine. cfg must be valid. The logger may be nil.
+// New returns a controller whose services are ready for use. The leader loop starts with Run. cfg must be valid, and
+// logger may be nil. The caller closes backend and machine.
 func New(cfg Config, backend consensus.Backend, machine *fsm.Machine, logger *zap.Logger) *Controller {
-	if logger == nil {
-		logger = zap.NewNop()
-	}
-	if cfg.Meter == nil {
-		cfg.Meter = noop.Meter{}
-	}
-	c := &Controller{cfg: cfg, backend: backend, machine: machine, log: logger, kick: make(chan struct{},
-		1), dial: make(chan struct{}, 1), work: make(chan struct{}, 1)}
-	c.live = liveness.NewTracker(liveness.Config{
-		LeaseTTL: cfg.LeaseTTL, DeadAfter: cfg.DeadAfter, DialBack: cfg.Dial != nil,
-	}, machine)
-	c.metrics = newInstruments(c)
+	shared := newCore(cfg, backend, machine, logger)
+	c := &Controller{core: shared, planning: &planning{core: shared}, dialer: &dialer{shared}}
+	checks := &preflight{shared}
+
+	c.Topics = &TopicService{core: shared, planning: c.planning, dialer: c.dialer}
+	c.Directories = &DirectoryService{core: shared, topics: c.Topics}
+	c.Copies = &CopyService{shared}
+	c.Nodes = &NodeService{core: shared, planning: c.planning, dialer: c.dialer, preflight: checks}
+	c.Moves = &MoveService{core: shared, planning: c.planning, dialer: c.dialer, preflight: checks}
+	c.Membership = &MembershipService{shared}
+	c.Upgrade = &UpgradeService{shared}
+	c.Access = &AccessService{shared}
+	c.Settings = &SettingsService{shared}
+	c.Status = &StatusService{core: shared, access: c.Access, membership: c.Membership}
+	c.Agents = &AgentService{shared}
+	c.Handoffs = &HandoffService{core: shared, refillEnd: &c.refillEnd}
 	return c
-}
-
-// Config returns the controller's configuration.
-func (c *Controller) Config() Config { return c.cfg }
-
-func (c *Controller) now() time.Time { return c.cfg.Now() }
-
-// lock acquires the leader lock, or fails if ctx ends first.
-func (c *Controller) lock(ctx context.Context) error {
-	select {
-	case c.work <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return unavailable(cluster.CauseBusy, "controller %s is busy: %v", c.cfg.Name, ctx.Err())
-	}
-}
-
-func (c *Controller) unlock() { <-c.work }
-
-// lead acquires the leader lock and confirms leadership. done releases the lock. invalid holds the results of request
-// validation: the first error among them is returned immediately.
-func (c *Controller) lead(ctx context.Context, wrong ...error) (done func(), err error) {
-	if err := cmp.Or(wrong...); err != nil {
-		return nil, err
-	}
-	if err := c.lock(ctx); err != nil {
-		return nil, err
-	}
-	if err := c.Confirm(ctx); err != nil {
-		c.unlock()
-		return nil, err
-	}
-	return c.unlock, nil
-}
-
-// wake requests a round. It never blocks.
-func (c *Controller) wake() {
-	select {
-	case c.kick <- struct{}{}:
-	default:
-	}
 }
 
 // Run runs the leader loop whenever this member leads. It returns nil when ctx ends, and the backend's error when the
 // backend stops. It waits for all of its goroutines.
 func (c *Controller) Run(ctx context.Context) error {
 	defer c.metrics.close()
-	defer c.proposals.Wait()
+	defer c.background.Wait()
 	if c.cfg.Dial != nil {
-		c.proposals.Go(func() { c.dialBack(ctx) })
+		c.background.Go(func() { c.dialer.run(ctx) })
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -118,9 +83,9 @@ func (c *Controller) Run(ctx context.Context) error {
 		changed, updated := c.backend.Changed(), c.machine.Updated()
 		wait := c.cfg.SlowTick
 		if c.backend.Status().IsLeader() {
-			if matters := c.matters(&seen); due || matters {
-				wait = c.turn(ctx)
-				if matters && c.plans.result().Waiting > 0 {
+			if inputsChanged := c.planInputsChanged(&seen); due || inputsChanged {
+				wait = c.runRound(ctx)
+				if inputsChanged && c.plans.result().Waiting > 0 {
 					c.refillWindow(ctx, min(wait, maxRefillWindow), changed, &seen)
 					c.wake()
 					updated = nil // the next round is due in any case
@@ -135,7 +100,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		case <-c.backend.Done():
 			return c.backend.Err()
 		case <-changed:
-		case <-c.kick:
+		case <-c.wakeup:
 		case <-timer.C:
 		case <-updated:
 			due = false
@@ -144,8 +109,8 @@ func (c *Controller) Run(ctx context.Context) error {
 }
 
 // runRound runs one round, logs its error, and returns the longest time to wait for the next.
-func (c *Controller) turn(ctx context.Context) time.Duration {
-	if c.ahead.Load() != nil {
+func (c *Controller) runRound(ctx context.Context) time.Duration {
+	if c.rollback.Load() != nil {
 		return c.cfg.SlowTick // the state was rolled back: make no more decisions
 	}
 	next, err := c.Round(ctx)
@@ -161,7 +126,7 @@ func (c *Controller) turn(ctx context.Context) time.Duration {
 }
 
 // planInputsChanged reports whether a revision after *seen affects planning, and advances *seen.
-func (c *Controller) matters(seen *cluster.Revision) bool {
+func (c *Controller) planInputsChanged(seen *cluster.Revision) bool {
 	now := fsm.Get(c.machine, fsm.Reader.Revision)
 	if now == *seen {
 		return false
@@ -170,12 +135,12 @@ func (c *Controller) matters(seen *cluster.Revision) bool {
 	changes, err := c.machine.Changes(*seen, limit)
 	*seen = now
 	return err != nil || len(changes) == limit || slices.ContainsFunc(changes, func(rc cluster.RevisionChanges) bool {
-		return slices.ContainsFunc(rc.Changes, relevant)
+		return slices.ContainsFunc(rc.Changes, affectsPlan)
 	})
 }
 
 // affectsPlan is false for grants and revocations of handoffs, which make up most changes during a move.
-func relevant(ch cluster.Change) bool {
+func affectsPlan(ch cluster.Change) bool {
 	a, b := ch.Assignment, ch.Before
 	return a == nil || b == nil || a.Owner != b.Owner || a.Target != b.Target || a.MoveID != b.MoveID ||
 		a.Opened != b.Opened ||

@@ -14,6 +14,12 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// DirectoryService adopts, releases and replaces the directories of stores' partitions.
+type DirectoryService struct {
+	*core
+	topics *TopicService
+}
+
 // Agent is the API of an agent for the files on its host.
 type Agent struct {
 	nodev1connect.DirectoryServiceClient
@@ -23,10 +29,10 @@ type Agent struct {
 
 // inspect asks a node which processes use a directory and what would prevent a move. It fails if the directory cannot
 // become a partition.
-func (c *Controller) inspect(
+func (s *DirectoryService) inspect(
 	ctx context.Context, n cluster.Node, req *nodev1.InspectDirectoryRequest,
 ) (users, hindrances []string, err error) {
-	res, err := c.cfg.Agent(n.Address).InspectDirectory(ctx, req)
+	res, err := s.cfg.Agent(n.Address).InspectDirectory(ctx, req)
 	if err != nil {
 		return nil, nil, fmt.Errorf("node %s: %w", n.ID, wire.ErrorFromConnect(err))
 	}
@@ -37,7 +43,7 @@ func (c *Controller) inspect(
 //
 // Errors: ReasonInvalid; ReasonNotFound for the node; ReasonAlreadyExists if a different topic has the name;
 // ReasonBlocked.
-func (c *Controller) AdoptDirectory(
+func (s *DirectoryService) AdoptDirectory(
 	ctx context.Context, req *planev1.AdoptDirectoryRequest,
 ) (*planev1.AdoptDirectoryResponse, error) {
 	id, bad := requestID(ctx, req)
@@ -45,7 +51,7 @@ func (c *Controller) AdoptDirectory(
 	at := cluster.AdoptedDirectory{
 		Node: cluster.NodeID(req.GetNodeId()), Path: cluster.CleanDirectory(req.GetDirectory()),
 	}
-	if err := c.Confirm(ctx, cluster.ValidateTopicName(topic), cluster.ValidateStoreName(store),
+	if err := s.Confirm(ctx, cluster.ValidateTopicName(topic), cluster.ValidateStoreName(store),
 		CheckNode("node_id", req.GetNodeId()), cluster.ValidateDirectory(at.Path), bad); err != nil {
 		return nil, err
 	}
@@ -55,7 +61,7 @@ func (c *Controller) AdoptDirectory(
 	var t cluster.Topic
 	var known, exists bool
 	var moved cluster.NodeID
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		revision = r.Revision()
 		n, known = r.Node(at.Node)
 		nodes = r.Nodes()
@@ -86,17 +92,17 @@ func (c *Controller) AdoptDirectory(
 	case err != nil:
 		return nil, err
 	case exists && wanted != t:
-		return nil, c.topicExists(t, wanted)
+		return nil, s.topics.topicExists(t, wanted)
 	case !exists && violation != nil:
 		return nil, violation
 	}
 	res := &planev1.AdoptDirectoryResponse{Topic: wire.TopicToProto(wanted)}
-	if res.Users, res.Hindrances, err = c.inspect(ctx, n, &nodev1.InspectDirectoryRequest{
+	if res.Users, res.Hindrances, err = s.inspect(ctx, n, &nodev1.InspectDirectoryRequest{
 		Store: store, Topic: topic, Directory: at.Path,
 	}); err != nil {
 		return nil, err
 	}
-	if why := alone(nodes, n, store); why != "" {
+	if why := noDestinationReason(nodes, n, store); why != "" {
 		res.Hindrances = append(res.Hindrances, why)
 	}
 	switch {
@@ -110,13 +116,13 @@ func (c *Controller) AdoptDirectory(
 	case req.GetDryRun():
 		return res, nil
 	}
-	r, err := c.do(ctx, id, createCommand(wanted, "", []string{string(at.Node)}))
+	r, err := s.commit(ctx, id, createCommand(wanted, "", []string{string(at.Node)}))
 	res.Revision, res.Topic.TopicId = uint64(r.Revision), r.Value
 	return res, err
 }
 
 // noDestinationReason explains why no other node can receive a store's partition from n. It returns "" if one can.
-func alone(nodes []cluster.Node, n cluster.Node, store string) string {
+func noDestinationReason(nodes []cluster.Node, n cluster.Node, store string) string {
 	has, _ := n.Keeps(store)
 	var differ []string
 	for _, o := range nodes {
@@ -141,12 +147,12 @@ func alone(nodes []cluster.Node, n cluster.Node, store string) string {
 //
 // Errors: ReasonNotFound; ReasonInvalid for a log topic; ReasonBlocked while a partition is moving or its owner is
 // unavailable.
-func (c *Controller) ReleaseDirectory(
+func (s *DirectoryService) ReleaseDirectory(
 	ctx context.Context, req *planev1.ReleaseDirectoryRequest,
 ) (*planev1.ReleaseDirectoryResponse, error) {
 	id, bad := requestID(ctx, req)
 	topic := req.GetTopic()
-	if err := c.Confirm(ctx, cluster.ValidateTopicName(topic), bad); err != nil {
+	if err := s.Confirm(ctx, cluster.ValidateTopicName(topic), bad); err != nil {
 		return nil, err
 	}
 	var t cluster.Topic
@@ -154,7 +160,7 @@ func (c *Controller) ReleaseDirectory(
 	var as []cluster.Assignment
 	nodes := map[cluster.NodeID]cluster.Node{}
 	was := ""
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		if t, ok = r.TopicByName(topic); !ok {
 			gone, _, _ := r.Events(0, 0, func(e cluster.Event) bool {
 				return e.Kind == cluster.EventDirectoryReleased && e.Subject == topic
@@ -184,7 +190,7 @@ func (c *Controller) ReleaseDirectory(
 	res := &planev1.ReleaseDirectoryResponse{}
 	var text []string
 	for _, a := range as {
-		left, err := c.cfg.Agent(nodes[a.Owner].Address).ReleasePartition(ctx, &nodev1.ReleasePartitionRequest{
+		left, err := s.cfg.Agent(nodes[a.Owner].Address).ReleasePartition(ctx, &nodev1.ReleasePartitionRequest{
 			TopicId: uint64(a.Partition.Topic), Index: a.Partition.Index,
 		})
 		if err != nil {
@@ -195,7 +201,7 @@ func (c *Controller) ReleaseDirectory(
 		})
 		text = append(text, left.GetDirectory()+" on "+string(a.Owner))
 	}
-	r, err := c.do(ctx, id, &storagev1.DeleteTopic{TopicId: uint64(t.ID), Released: strings.Join(text, ", ")})
+	r, err := s.commit(ctx, id, &storagev1.DeleteTopic{TopicId: uint64(t.ID), Released: strings.Join(text, ", ")})
 	res.Revision = uint64(r.Revision)
 	return res, err
 }

@@ -50,7 +50,7 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 		l.has("a", "7")
 		at := cluster.AdoptedDirectory{Node: "a", Path: "/var/lib/redis"}
 		adopt := func(topic string, at cluster.AdoptedDirectory, dryRun bool) (*planev1.AdoptDirectoryResponse, error) {
-			return l.leader().AdoptDirectory(l.ctx, &planev1.AdoptDirectoryRequest{
+			return l.leader().Directories.AdoptDirectory(l.ctx, &planev1.AdoptDirectoryRequest{
 				Topic: topic, Store: "redis", NodeId: string(at.Node), Directory: at.Path, DryRun: dryRun,
 			})
 		}
@@ -87,7 +87,7 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 		l.refused(cluster.ReasonAlreadyExists)(adopt("orders", at, false))
 
 		release := func(topic string) (string, error) {
-			res, err := l.leader().ReleaseDirectory(l.ctx, &planev1.ReleaseDirectoryRequest{Topic: topic})
+			res, err := l.leader().Directories.ReleaseDirectory(l.ctx, &planev1.ReleaseDirectoryRequest{Topic: topic})
 			if len(res.GetDirectories()) != 1 {
 				return "", err
 			}
@@ -100,7 +100,7 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 				l.open(a, 0)
 			}
 		}
-		l.g.OK(l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "main", To: "b"}))
+		l.g.OK(l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "main", To: "b"}))
 		l.refused(cluster.ReasonBlocked)(release("main"))
 		if h.released > 0 {
 			t.Error("an agent was asked to release what moves")
@@ -134,7 +134,7 @@ func TestADirectoryThatNobodyUses(t *testing.T) {
 		l.pass(time.Minute)
 		l.has("a", "7")
 		adopt := func(dryRun, start bool) (*planev1.AdoptDirectoryResponse, error) {
-			return l.leader().AdoptDirectory(l.ctx, &planev1.AdoptDirectoryRequest{
+			return l.leader().Directories.AdoptDirectory(l.ctx, &planev1.AdoptDirectoryRequest{
 				Topic: "main", Store: "redis", NodeId: "a", Directory: "/var/backups/redis", DryRun: dryRun,
 				Start: start,
 			})

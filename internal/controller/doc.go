@@ -1,7 +1,14 @@
 // Package controller implements the leader: the reconciliation loop, decommissioning, controller membership, and the
 // API calls of operators and agents. It writes desired state only and never copies partition data.
 //
-// Each unary API call is a Controller method of the same name. The subpackages have one job each:
+// The package has three layers, and each uses only those below it:
+//
+//   - Controller runs the leader loop and wires the rest together.
+//   - The services (TopicService, NodeService, MoveService, MembershipService and so on) implement the unary RPCs, one
+//     method each. A service's fields name the collaborators it needs, such as planning, dialer and preflight.
+//   - core reads the state, proposes commands, confirms leadership, and holds the leader lock and in-memory state.
+//
+// The subpackages have one job each:
 //
 //   - api forwards requests to the leader and serves streams.
 //   - liveness tracks heartbeats, leases and reachability, in memory.
@@ -34,5 +41,5 @@
 // # Concurrency
 //
 // All methods are safe for concurrent use. Rounds, placements, drains, settings and membership changes are serialized
-// by Controller.work. Up to maxProposals proposals run concurrently with the rounds, and Run waits for them.
+// by the leader lock. Up to maxProposals proposals run concurrently with the rounds, and Run waits for them.
 package controller

@@ -15,7 +15,7 @@ import (
 
 func (l *lab) drain(ids ...string) (*planev1.DecommissionResponse, error) {
 	l.t.Helper()
-	d, err := l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: ids[0], OtherIds: ids[1:]})
+	d, err := l.leader().Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{Id: ids[0], OtherIds: ids[1:]})
 	synctest.Wait()
 	return d, err
 }
@@ -27,7 +27,7 @@ func (l *lab) blockers(id cluster.NodeID) []string {
 
 func (l *lab) member(id cluster.NodeID) *planev1.Member {
 	l.t.Helper()
-	res, err := l.leader().ListMembers(l.ctx, nil)
+	res, err := l.leader().Nodes.ListMembers(l.ctx, nil)
 	must(l.t, err)
 	for _, m := range res.GetMembers() {
 		if m.GetNode().GetNodeId() == string(id) {
@@ -126,7 +126,7 @@ func TestI2LateReportOfAnEarlierDrainDoesNotCount(t *testing.T) {
 			return l.node("a").DrainRevision
 		}
 		first := drain()
-		l.g.OK(l.leader().CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: "a"}))
+		l.g.OK(l.leader().Nodes.CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: "a"}))
 		second := drain()
 		l.agent("a", func(a *agent) { a.report.IngressClosed, a.report.ClosedDrainRevision = true, uint64(first) })
 		l.pass(10 * time.Second)
@@ -151,11 +151,11 @@ func TestIngressReportOfAnEarlierDrainDoesNotCount(t *testing.T) {
 		l.agent("a", func(a *agent) { a.report.IngressClosed, a.report.Quarantined = true, 1 })
 		l.g.OK(l.drain("a"))
 		l.pass(5 * time.Second)
-		l.g.OK(l.leader().CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: "a"}))
+		l.g.OK(l.leader().Nodes.CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: "a"}))
 		l.agent("a", func(a *agent) { a.silent, a.report.Quarantined = true, 0 })
 		last := proto.CloneOf(l.leader().live.Session("a").Report)
 		last.Quarantined = 0
-		l.g.OK(l.leader().Heartbeat(l.ctx, last))
+		l.g.OK(l.leader().Agents.Heartbeat(l.ctx, last))
 		l.g.OK(l.drain("a"))
 		l.pass(6 * time.Second)
 		if l.gone("a") {
@@ -185,7 +185,7 @@ func TestGuardsRefuseAndChangeNothing(t *testing.T) {
 		refused(cluster.ReasonNotFound, "nobody", "a", "nobody")
 		refused(cluster.ReasonBlocked, "min_voters=3, voters=3, removing ctl-2 leaves 2", "v")
 		refused(cluster.ReasonBlocked, "no receivers", "a", "b", "v")
-		d, err := l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{
+		d, err := l.leader().Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{
 			Id: "a", OtherIds: []string{"b", "v"}, DryRun: true,
 		})
 		if err != nil || d.Accepted || !slices.Contains(d.Blockers, "no receivers") ||
@@ -206,7 +206,7 @@ func TestDryRunChangesNothing(t *testing.T) {
 		l.topic("t", 9)
 		l.pass(10 * time.Second)
 		before := l.state().Revision
-		d, err := l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", DryRun: true})
+		d, err := l.leader().Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", DryRun: true})
 		if err != nil || len(d.Moves) != 3 || len(d.Blockers) != 0 {
 			t.Fatalf("dry run: %+v %v", d, err)
 		}
@@ -228,7 +228,8 @@ func TestDrainOfADeadNodeSaysWhy(t *testing.T) {
 		l.topic("orders", 4)
 		l.agent("a", func(a *agent) { a.silent = true })
 		l.pass(40 * time.Second)
-		if d, err := l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", DryRun: true}); err != nil ||
+		if d, err := l.leader().Nodes.Decommission(l.ctx,
+			&planev1.DecommissionRequest{Id: "a", DryRun: true}); err != nil ||
 			!d.Accepted || len(d.Blockers) == 0 {
 			t.Errorf("dry run: %+v %v; want blockers, and a drain that begins", d, err)
 		}
@@ -281,7 +282,7 @@ func TestGuardHoldsWhenItMatters(t *testing.T) {
 		l.start("a")
 		l.pass(4 * time.Second)
 		l.g.OK(l.drain("a"))
-		l.g.OK(l.leader().RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-3"}))
+		l.g.OK(l.leader().Membership.RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-3"}))
 		l.agent("a", func(a *agent) { a.report.IngressClosed = true })
 		l.pass(10 * time.Second)
 		if l.gone("a") {

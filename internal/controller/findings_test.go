@@ -244,7 +244,7 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 		l.pass(8 * time.Second)
 		l.settings(func(s *cluster.Settings) { s.MaxInFlightMoves = 3 })
 		before := l.state().Revision
-		f, err := l.leader().PlanMoves(l.ctx, &planev1.PlanMovesRequest{Drain: []string{"a"}, AddNodes: 1})
+		f, err := l.leader().Moves.PlanMoves(l.ctx, &planev1.PlanMovesRequest{Drain: []string{"a"}, AddNodes: 1})
 		must(t, err)
 		if len(f.Moves) != 4 || f.Moves[2].Waits != "" ||
 			!strings.Contains(f.Moves[3].Waits, "max_in_flight_moves=3") || len(f.Blocked) != 0 {
@@ -260,21 +260,23 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 		if l.state().Revision != before || len(l.moving()) != 0 {
 			t.Error("it changed something")
 		}
-		l.refused(cluster.ReasonNotFound)(l.leader().PlanMoves(l.ctx, &planev1.PlanMovesRequest{Drain: []string{"z"}}))
-		l.refused(cluster.ReasonInvalid)(l.leader().PlanMoves(l.ctx,
+		l.refused(cluster.ReasonNotFound)(l.leader().Moves.PlanMoves(l.ctx,
+			&planev1.PlanMovesRequest{Drain: []string{"z"}}))
+		l.refused(cluster.ReasonInvalid)(l.leader().Moves.PlanMoves(l.ctx,
 			&planev1.PlanMovesRequest{AddNodes: planner.MaxAdd + 1}))
 
-		e, err := l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t"})
+		e, err := l.leader().Moves.ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t"})
 		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_SETTLED ||
 			!strings.Contains(e.Reasons[0], "share is 4 of 8") {
 			t.Errorf("explanation %+v, %v", e, err)
 		}
-		l.refused(cluster.ReasonNotFound)(l.leader().ExplainPartition(l.ctx,
+		l.refused(cluster.ReasonNotFound)(l.leader().Moves.ExplainPartition(l.ctx,
 			&planev1.ExplainPartitionRequest{Topic: "t", Index: 99}))
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
 		l.g.OK(l.drain("a"))
 		a := slices.IndexFunc(l.state().Assignments, func(a cluster.Assignment) bool { return a.Owner == "a" })
-		e, err = l.leader().ExplainPartition(l.ctx, &planev1.ExplainPartitionRequest{Topic: "t", Index: uint32(a)})
+		e, err = l.leader().Moves.ExplainPartition(l.ctx,
+			&planev1.ExplainPartitionRequest{Topic: "t", Index: uint32(a)})
 		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_HELD_BACK || !strings.Contains(e.Reasons[0],
 			"rebalancing is paused") || !strings.Contains(e.NextCommand, "rebalance resume") {
 			t.Errorf("explanation %+v, %v", e, err)
@@ -286,7 +288,7 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 			Partition: moving.Partition, MoveID: moving.MoveID, Phase: cluster.PhaseBlocked,
 			LastError: "not enough room",
 		})
-		e, err = l.leader().ExplainPartition(l.ctx,
+		e, err = l.leader().Moves.ExplainPartition(l.ctx,
 			&planev1.ExplainPartitionRequest{Topic: "t", Index: moving.Partition.Index})
 		if err != nil || e.State != planev1.PlacementState_PLACEMENT_STATE_MOVING ||
 			!slices.Contains(e.Reasons, "the move is blocked: not enough room") {
@@ -294,7 +296,7 @@ func TestPlanMovesChangesNothing(t *testing.T) {
 		}
 		l.agent("a", func(a *agent) { a.silent = true })
 		l.pass(40 * time.Second)
-		e, err = l.leader().ExplainPartition(l.ctx,
+		e, err = l.leader().Moves.ExplainPartition(l.ctx,
 			&planev1.ExplainPartitionRequest{Topic: "t", Index: moving.Partition.Index})
 		if err != nil || !slices.ContainsFunc(e.Reasons, func(r string) bool {
 			return strings.Contains(r, "its source a is dead")

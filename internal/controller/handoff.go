@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 
 	"connectrpc.com/connect/v2"
 
@@ -14,15 +15,22 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// HandoffService serves the steps of the move protocol that a source and a destination request. The state machine
+// decides each step; this service only validates and proposes.
+type HandoffService struct {
+	*core
+	refillEnd *atomic.Pointer[chan struct{}] // see Controller.refillEnd
+}
+
 // GrantHandoff starts a handoff, during which the source is frozen and the destination may flip.
-func (c *Controller) GrantHandoff(
+func (s *HandoffService) GrantHandoff(
 	ctx context.Context, req *planev1.GrantHandoffRequest,
 ) (*planev1.GrantHandoffResponse, error) {
 	ref, err := moveOf(req)
 	if err != nil {
 		return nil, err
 	}
-	r, err := c.do(ctx, "", &storagev1.GrantHandoff{
+	r, err := s.commit(ctx, "", &storagev1.GrantHandoff{
 		Partition: ref, MoveId: req.GetMoveId(), NodeId: req.GetNodeId(), Incarnation: req.GetIncarnation(),
 		NonceHash: req.GetNonceHash(),
 	})
@@ -35,7 +43,7 @@ func (c *Controller) GrantHandoff(
 
 // RevokeHandoff ends a handoff, or returns the outcome if the move has already ended. With OpenFailure, it reports that
 // the destination could not open the partition after the flip.
-func (c *Controller) RevokeHandoff(
+func (s *HandoffService) RevokeHandoff(
 	ctx context.Context, req *planev1.RevokeHandoffRequest,
 ) (*planev1.RevokeHandoffResponse, error) {
 	ref, err := moveOf(req)
@@ -43,13 +51,13 @@ func (c *Controller) RevokeHandoff(
 		return nil, err
 	}
 	if f := req.GetOpenFailure(); f != nil {
-		r, err := c.do(asAgent(ctx, cluster.NodeID(f.GetNodeId())), "", &storagev1.ReportOpenFailed{
+		r, err := s.commit(asAgent(ctx, cluster.NodeID(f.GetNodeId())), "", &storagev1.ReportOpenFailed{
 			Partition: ref, MoveId: req.GetMoveId(), NodeId: f.GetNodeId(), ExpectEpoch: f.GetExpectEpoch(),
 			Cause: req.GetReason(), Unchanged: f.GetUnchanged(), Complete: f.GetComplete(),
 		})
 		return &planev1.RevokeHandoffResponse{Revision: uint64(r.Revision), Outcome: outcomeOf(r)}, err
 	}
-	r, err := c.do(ctx, "", &storagev1.RevokeHandoff{
+	r, err := s.commit(ctx, "", &storagev1.RevokeHandoff{
 		Partition: ref, MoveId: req.GetMoveId(), Handoff: req.GetHandoff(), Reason: req.GetReason(),
 	})
 	// Invariant I6: accepted without an outcome means that this handoff is not live and never flipped.
@@ -70,7 +78,7 @@ func outcomeOf(r fsm.Result) *planev1.Outcome {
 }
 
 // CompleteMove flips a partition to its destination.
-func (c *Controller) CompleteMove(
+func (s *HandoffService) CompleteMove(
 	ctx context.Context, req *planev1.CompleteMoveRequest,
 ) (*planev1.CompleteMoveResponse, error) {
 	ref, err := moveOf(req)
@@ -80,7 +88,7 @@ func (c *Controller) CompleteMove(
 	if err := hitFlip(faults.LeaderFlipAsked, req); err != nil {
 		return nil, err
 	}
-	r, err := c.do(ctx, "", &storagev1.CompleteMove{
+	r, err := s.commit(ctx, "", &storagev1.CompleteMove{
 		Partition: ref, MoveId: req.GetMoveId(), Handoff: req.GetHandoff(), Nonce: req.GetNonce(),
 	})
 	if err == nil {
@@ -90,7 +98,7 @@ func (c *Controller) CompleteMove(
 }
 
 // ForceCompleteMove promotes the destination's copy of a partition whose source is dead.
-func (c *Controller) ForceCompleteMove(
+func (s *HandoffService) ForceCompleteMove(
 	ctx context.Context, req *planev1.ForceCompleteMoveRequest,
 ) (*planev1.ForceCompleteMoveResponse, error) {
 	ref, err := moveOf(req)
@@ -98,10 +106,10 @@ func (c *Controller) ForceCompleteMove(
 		return nil, err
 	}
 	var a cluster.Assignment
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		a, _ = r.Assignment(cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()})
 	})
-	r, err := c.do(asAgent(ctx, a.Target), "", &storagev1.ForceCompleteMove{
+	r, err := s.commit(asAgent(ctx, a.Target), "", &storagev1.ForceCompleteMove{
 		Partition: ref, MoveId: req.GetMoveId(), SourceIncarnation: req.GetSourceIncarnation(),
 		StagedLeo: req.GetStagedLeo(), ReadHwm: req.GetReadHwm(), AcceptLoss: req.GetAcceptLoss(),
 	})
@@ -123,7 +131,7 @@ func hitFlip(point string, req moveRequest) error {
 }
 
 // ReportOpened records that a partition's owner serves it, along with the statistics of its move.
-func (c *Controller) ReportOpened(
+func (s *HandoffService) ReportOpened(
 	ctx context.Context, req *planev1.ReportOpenedRequest,
 ) (*planev1.ReportOpenedResponse, error) {
 	ref, err := refOf(req)
@@ -140,27 +148,89 @@ func (c *Controller) ReportOpened(
 			Passes: m.GetPasses(), Attempts: m.GetAttempts(), Converged: m.GetConverged(),
 			FrozenReadBytes: m.GetFrozenReadBytes(),
 		}
-		if c.Level() >= revertLevel {
+		if s.Level() >= revertLevel {
 			cmd.Stats.Downtime, cmd.Stats.Warm = int64(m.GetDowntime().AsDuration()), m.GetWarm()
 		}
 	}
 	if req.GetMoveId() != 0 {
-		c.batchReport(ctx, cluster.TopicID(req.GetTopicId()))
+		s.batchReport(ctx, cluster.TopicID(req.GetTopicId()))
 	}
-	r, err := c.do(ctx, "", cmd)
+	r, err := s.commit(ctx, "", cmd)
 	return &planev1.ReportOpenedResponse{Revision: uint64(r.Revision)}, err
 }
 
 // ReportReclaimed records that a move's source has released its old copy.
-func (c *Controller) ReportReclaimed(
+func (s *HandoffService) ReportReclaimed(
 	ctx context.Context, req *planev1.ReportReclaimedRequest,
 ) (*planev1.ReportReclaimedResponse, error) {
 	ref, err := moveOf(req)
 	if err != nil {
 		return nil, err
 	}
-	r, err := c.do(ctx, "", &storagev1.ReportReclaimed{
+	r, err := s.commit(ctx, "", &storagev1.ReportReclaimed{
 		Partition: ref, MoveId: req.GetMoveId(), NodeId: req.GetNodeId(),
 	})
 	return &planev1.ReportReclaimedResponse{Revision: uint64(r.Revision)}, err
+}
+
+// GetAssignment returns a partition's assignment and the state of one of its moves. Any controller serves it.
+func (s *HandoffService) GetAssignment(
+	ctx context.Context, req *planev1.GetAssignmentRequest,
+) (*planev1.GetAssignmentResponse, error) {
+	if req.GetTopicId() == 0 {
+		return nil, cluster.Invalid("topic_id", "is missing")
+	}
+	if err := s.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
+	move := cluster.MoveID(req.GetMoveId())
+	res := &planev1.GetAssignmentResponse{ClusterId: string(s.cfg.ClusterID)}
+	s.machine.Read(func(r fsm.Reader) {
+		res.Revision = uint64(r.Revision())
+		a, ok := r.Assignment(p)
+		if _, exists := r.Topic(p.Topic); !exists {
+			absence := r.Absence(p.Topic)
+			res.Absence = wire.AbsenceToProto(absence)
+			res.UnknownTopic = absence.Fate == cluster.FateUnrecorded &&
+				r.Restored().Predates(cluster.Revision(p.Topic))
+		}
+		if ok {
+			res.Assignment = wire.AssignmentToProto(a)
+			if n, ok := r.Node(a.Owner); ok {
+				res.Owner = wire.NodeToProto(n)
+			}
+		}
+		if move == 0 {
+			return
+		}
+		if o, ended := r.Outcome(p, move); ended {
+			res.MoveState, res.Outcome = planev1.MoveState_MOVE_STATE_ENDED, wire.OutcomeToProto(o)
+		} else if ok && a.MoveID == move {
+			res.MoveState = planev1.MoveState_MOVE_STATE_CURRENT
+		} else {
+			res.MoveState = planev1.MoveState_MOVE_STATE_FORGOTTEN
+		}
+	})
+	res.Revertible = res.Outcome != nil && s.revertible(p, move)
+	res.OwnerDamaged = res.Outcome != nil && s.live.Session(cluster.NodeID(res.GetAssignment().GetOwner())).Damaged(p)
+	return res, nil
+}
+
+// batchReport holds the report of an opened log until the refill window ends, so that many reports share a commit.
+// The log is already being served. Other stores are not held, because their proxies may wait for the report.
+func (s *HandoffService) batchReport(ctx context.Context, id cluster.TopicID) {
+	end := s.refillEnd.Load()
+	if end == nil {
+		return
+	}
+	var topic cluster.Topic
+	s.machine.Read(func(r fsm.Reader) { topic, _ = r.Topic(id) })
+	if topic.Store != "" {
+		return
+	}
+	select {
+	case <-*end:
+	case <-ctx.Done():
+	}
 }

@@ -91,7 +91,7 @@ func TestNodeWithAFailingDiskReceivesNothing(t *testing.T) {
 			if got := l.owners(); got["b"] != 0 {
 				t.Errorf("%s: owners and targets are %v", cause, got)
 			}
-			_, err := l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
+			_, err := l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
 			if e := l.wants(cluster.ReasonBlocked, err); !strings.Contains(e.Message, "the underlying error") {
 				t.Errorf("%s: the refusal lacks the cause: %v", cause, e)
 			}
@@ -107,7 +107,7 @@ func TestMoveToASilentNodeHasNoRateOrETA(t *testing.T) {
 		l.join("a")
 		l.topic("t", 1)
 		l.join("b")
-		started, err := l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
+		started, err := l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -118,7 +118,7 @@ func TestMoveToASilentNodeHasNoRateOrETA(t *testing.T) {
 		for _, silent := range []bool{false, true, false} {
 			l.agent("b", func(a *agent) { a.report.Moves, a.silent = []*planev1.MoveProgress{progress}, silent })
 			l.pass(12 * time.Second)
-			list, err := l.leader().ListMoves(l.ctx, &planev1.ListMovesRequest{})
+			list, err := l.leader().Moves.ListMoves(l.ctx, &planev1.ListMovesRequest{})
 			if err != nil || len(list.Moves) != 1 {
 				t.Fatal(list, err)
 			}
@@ -137,7 +137,7 @@ func TestFailingMoveHasNoETA(t *testing.T) {
 		l.topic("t", 1)
 		l.join("b")
 		l.settings(func(s *cluster.Settings) { s.CopyRatePerNode = 1 << 20 })
-		l.accepted(l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
+		l.accepted(l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
 		a := l.moving()[0]
 		for _, p := range []cluster.MoveProgress{
 			{Phase: cluster.PhaseWaiting, Attempt: 3, LastError: "checksum mismatch"},
@@ -146,7 +146,7 @@ func TestFailingMoveHasNoETA(t *testing.T) {
 		} {
 			p.Partition, p.MoveID, p.Total, p.BytesPerSecond = a.Partition, a.MoveID, 100, 10
 			l.report("b", p)
-			list, err := l.leader().ListMoves(l.ctx, &planev1.ListMovesRequest{})
+			list, err := l.leader().Moves.ListMoves(l.ctx, &planev1.ListMovesRequest{})
 			must(t, err)
 			if failing := p.LastError != ""; (list.Estimate.Eta == nil) != failing ||
 				failing && list.Moves[0].Eta != nil {
@@ -161,7 +161,7 @@ func TestNextCommandAddressesTheCause(t *testing.T) {
 		l.join("a")
 		topic := l.topic("t", 1)
 		l.join("b")
-		l.accepted(l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
+		l.accepted(l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
 		a := l.moving()[0]
 		l.report("b", cluster.MoveProgress{
 			Partition: a.Partition, MoveID: a.MoveID, Phase: cluster.PhaseWaiting, Attempt: 3, LastError: "bad block",
@@ -190,12 +190,12 @@ func TestServiceMoveFromADownSourcePromisesNoPromotion(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
 		l.has("a", "7.0")
-		l.accepted(l.leader().CreateTopic(l.ctx,
+		l.accepted(l.leader().Topics.CreateTopic(l.ctx,
 			&planev1.CreateTopicRequest{Name: "db", Partitions: 1, Store: "redis"}))
 		l.join("b")
 		l.has("b", "7.0")
 		l.open(l.state().Assignments[0], 0)
-		l.accepted(l.leader().StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "db", To: "b"}))
+		l.accepted(l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "db", To: "b"}))
 		a := l.moving()[0]
 		l.agent("a", func(a *agent) { a.silent = true })
 		l.report("b", cluster.MoveProgress{
@@ -205,7 +205,7 @@ func TestServiceMoveFromADownSourcePromisesNoPromotion(t *testing.T) {
 		for _, silence := range []time.Duration{15 * time.Second, time.Minute} { // silent, then dead
 			l.pass(silence)
 			l.wantFinding(degraded, "the agent of a is down and may have stopped the service")
-			list, err := l.leader().ListMoves(l.ctx, &planev1.ListMovesRequest{})
+			list, err := l.leader().Moves.ListMoves(l.ctx, &planev1.ListMovesRequest{})
 			must(t, err)
 			if shown := l.status().String() + list.String(); strings.Contains(shown, "promotion after") ||
 				strings.Contains(shown, "move retry") {
@@ -213,6 +213,6 @@ func TestServiceMoveFromADownSourcePromisesNoPromotion(t *testing.T) {
 			}
 		}
 		promote := &planev1.ForcePromoteMoveRequest{Topic: "db", AcceptLoss: true}
-		l.refused(cluster.ReasonGate)(l.leader().ForcePromoteMove(l.ctx, promote))
+		l.refused(cluster.ReasonGate)(l.leader().Moves.ForcePromoteMove(l.ctx, promote))
 	})
 }

@@ -36,17 +36,17 @@ func (p *page) next() bool {
 }
 
 // ListPartitions returns one page of partitions with their sizes.
-func (c *Controller) ListPartitions(
+func (s *StatusService) ListPartitions(
 	ctx context.Context, req *planev1.ListPartitionsRequest,
 ) (*planev1.ListPartitionsResponse, error) {
 	p := page{offset: req.GetOffset(), limit: req.GetLimit()}
-	err := c.Confirm(ctx, p.validate())
+	err := s.Confirm(ctx, p.validate())
 	if err != nil {
 		return nil, err
 	}
 	owner := cluster.NodeID(req.GetNodeId())
 	var state snapshot.State
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		topic, oneTopic := r.TopicByName(req.GetTopic())
 		if !oneTopic && req.GetTopic() != "" {
 			err = cluster.NoTopic(req.GetTopic())
@@ -62,7 +62,7 @@ func (c *Controller) ListPartitions(
 	if err != nil {
 		return nil, err
 	}
-	sizes := c.snapshot(state).Live.Sizes
+	sizes := s.snapshot(state).Live.Sizes
 	res := &planev1.ListPartitionsResponse{Total: p.total}
 	for _, a := range state.Assignments {
 		res.Partitions = append(res.Partitions, &planev1.PartitionSummary{
@@ -73,17 +73,17 @@ func (c *Controller) ListPartitions(
 }
 
 // ListTopicSummaries returns one page of topics with totals over their partitions.
-func (c *Controller) ListTopicSummaries(
+func (s *StatusService) ListTopicSummaries(
 	ctx context.Context, req *planev1.ListTopicSummariesRequest,
 ) (*planev1.ListTopicSummariesResponse, error) {
 	p := page{offset: req.GetOffset(), limit: req.GetLimit()}
-	if err := c.Confirm(ctx, p.validate()); err != nil {
+	if err := s.Confirm(ctx, p.validate()); err != nil {
 		return nil, err
 	}
 	var state snapshot.State
 	var topics []*planev1.Topic
 	byName := func(a, b cluster.Topic) int { return cmp.Compare(a.Name, b.Name) }
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		state = snapshot.Summary(r)
 		for _, t := range slices.SortedFunc(maps.Values(state.Topics), byName) {
 			if strings.HasPrefix(t.Name, req.GetPrefix()) && p.next() {
@@ -95,6 +95,6 @@ func (c *Controller) ListTopicSummaries(
 			state.Assignments = append(state.Assignments, r.TopicAssignments(cluster.TopicID(t.GetTopicId()))...)
 		}
 	})
-	summaries := report.TopicSummaries(c.snapshot(state), topics)
+	summaries := report.TopicSummaries(s.snapshot(state), topics)
 	return &planev1.ListTopicSummariesResponse{Topics: summaries, Total: p.total}, nil
 }

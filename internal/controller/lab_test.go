@@ -97,16 +97,16 @@ func (l *lab) pass(d time.Duration) {
 func (l *lab) compare() {
 	l.t.Helper()
 	for i, c := range l.ctls {
-		if !l.g.Member(i+1).Status().IsLeader() || c.board.planner == nil || c.lock(l.ctx) != nil {
+		if !l.g.Member(i+1).Status().IsLeader() || c.planning.board.planner == nil || c.lock(l.ctx) != nil {
 			continue
 		}
 		w, now := c.readFull(), time.Now()
-		want := c.view(w, now, false)
-		stale := c.board.term != c.live.Term()
-		if err := c.follow(w, now); err != nil && !stale {
+		want := c.planning.view(w, now, false)
+		stale := c.planning.board.term != c.live.Term()
+		if err := c.planning.updateBoard(w, now); err != nil && !stale {
 			l.t.Errorf("follow: %v", err)
 		}
-		got := c.board.planner.View()
+		got := c.planning.board.planner.View()
 		c.unlock()
 		if diff := cmp.Diff(want, got, cmpopts.EquateEmpty()); diff != "" && !stale {
 			l.t.Errorf("%s: the board differs from the state (-state +board):\n%s", c.cfg.Name, diff)
@@ -156,7 +156,7 @@ func (l *lab) beat() {
 					r.ClosedDrainRevision = uint64(n.DrainRevision) // it is up to date
 				}
 				// Refusals are the business of the test that provokes them.
-				_, _ = c.Heartbeat(l.ctx, proto.CloneOf(r))
+				_, _ = c.Agents.Heartbeat(l.ctx, proto.CloneOf(r))
 			}
 		}
 	}
@@ -201,7 +201,7 @@ func address(id cluster.NodeID) string { return string(id) + ".example:7000" }
 
 func (l *lab) register(id cluster.NodeID, inc cluster.Incarnation, voter cluster.ControllerName) {
 	l.t.Helper()
-	_, err := l.leader().RegisterNode(l.ctx, &planev1.RegisterNodeRequest{
+	_, err := l.leader().Agents.RegisterNode(l.ctx, &planev1.RegisterNodeRequest{
 		NodeId: string(id), StoreId: "store-" + string(id), Incarnation: uint64(inc), Address: address(id),
 		Voter: string(voter),
 	})
@@ -213,7 +213,7 @@ func (l *lab) register(id cluster.NodeID, inc cluster.Incarnation, voter cluster
 // topic creates a topic.
 func (l *lab) topic(name string, partitions uint32) cluster.Topic {
 	l.t.Helper()
-	res, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: name, Partitions: partitions})
+	res, err := l.leader().Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: name, Partitions: partitions})
 	if err != nil {
 		l.t.Fatalf("create topic: %v", err)
 	}
@@ -254,7 +254,7 @@ func (l *lab) wantMoves(n int, when string) {
 
 func (l *lab) propose(what proto.Message) fsm.Result {
 	l.t.Helper()
-	r, err := l.leader().do(l.ctx, "", what)
+	r, err := l.leader().commit(l.ctx, "", what)
 	if err != nil {
 		l.t.Fatalf("propose %T: %v", what, err)
 	}
@@ -301,7 +301,8 @@ func (l *lab) settings(change func(s *cluster.Settings)) {
 	l.t.Helper()
 	s := l.state().Settings
 	change(&s)
-	_, err := l.leader().UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{Settings: wire.SettingsToProto(s)})
+	_, err := l.leader().Settings.UpdateSettings(l.ctx,
+		&planev1.UpdateSettingsRequest{Settings: wire.SettingsToProto(s)})
 	if err != nil {
 		l.t.Fatalf("settings: %v", err)
 	}
@@ -326,6 +327,6 @@ func (l *lab) refused(r cluster.Reason) func(any, error) *cluster.Error {
 func (l *lab) status() *planev1.GetClusterStatusResponse { return statusOf(l.ctx, l.leader()) }
 
 func statusOf(ctx context.Context, c *Controller) *planev1.GetClusterStatusResponse {
-	s, _ := c.GetClusterStatus(ctx, nil) // it never fails
+	s, _ := c.Status.GetClusterStatus(ctx, nil) // it never fails
 	return s
 }

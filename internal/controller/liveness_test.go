@@ -21,7 +21,7 @@ func heartbeat(id cluster.NodeID, inc cluster.Incarnation) *planev1.HeartbeatReq
 
 func (l *lab) heartbeat(id cluster.NodeID, inc cluster.Incarnation) error {
 	l.t.Helper()
-	_, err := l.leader().Heartbeat(l.ctx, heartbeat(id, inc))
+	_, err := l.leader().Agents.Heartbeat(l.ctx, heartbeat(id, inc))
 	return err
 }
 
@@ -53,7 +53,7 @@ func TestI10VerdictNamesIncarnationAndLastHWMs(t *testing.T) {
 		}
 		l.wants(cluster.ReasonStaleIncarnation, l.heartbeat("a", 1))
 		// A late registration replaces nothing.
-		l.refused(cluster.ReasonStaleIncarnation)(l.leader().RegisterNode(l.ctx, &planev1.RegisterNodeRequest{
+		l.refused(cluster.ReasonStaleIncarnation)(l.leader().Agents.RegisterNode(l.ctx, &planev1.RegisterNodeRequest{
 			NodeId: "a", StoreId: "store-a", Incarnation: 1, Address: address("a")}))
 		must(t, l.heartbeat("a", 2))
 	})
@@ -160,12 +160,12 @@ func TestI10DeposedLeaderRenewsNoLease(t *testing.T) {
 		l.join("a")
 		old := l.leader()
 		l.g.Lead(2)
-		_, err := old.Heartbeat(l.ctx, heartbeat("a", 1))
+		_, err := old.Agents.Heartbeat(l.ctx, heartbeat("a", 1))
 		l.wants(cluster.ReasonNoLeader, err)
 		// A new leader that has not applied its own first entry renews none either.
 		l.g.Lag(3)
 		l.g.Lead(3)
-		l.refused(cluster.ReasonNoLeader)(l.ctls[2].Heartbeat(l.ctx, heartbeat("a", 1)))
+		l.refused(cluster.ReasonNoLeader)(l.ctls[2].Agents.Heartbeat(l.ctx, heartbeat("a", 1)))
 		l.g.Catch(3)
 		if err := l.heartbeat("a", 1); err != nil {
 			t.Fatalf("once current: %v", err)
@@ -177,7 +177,7 @@ func TestDrainFlagSurvivesRegistrations(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.join("a", "b")
 		l.topic("t", 4)
-		l.g.OK(l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", Reason: "disk swap"}))
+		l.g.OK(l.leader().Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", Reason: "disk swap"}))
 		for i := range 50 {
 			l.register("a", cluster.Incarnation(i+2), "")
 			if i%10 == 0 {
@@ -188,7 +188,7 @@ func TestDrainFlagSurvivesRegistrations(t *testing.T) {
 		if n := l.node("a"); !n.Draining || n.DrainReason != "disk swap" {
 			t.Fatalf("after 50 registrations: %+v", n)
 		}
-		l.g.OK(l.leader().CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: "a"}))
+		l.g.OK(l.leader().Nodes.CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: "a"}))
 		if l.node("a").Draining {
 			t.Fatal("the operator's cancellation did not clear the mark")
 		}
@@ -199,7 +199,7 @@ func TestSecondAgentWithOneID(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
 		reg := func(store string, inc uint64, addr string) error {
-			_, err := l.leader().RegisterNode(l.ctx, &planev1.RegisterNodeRequest{
+			_, err := l.leader().Agents.RegisterNode(l.ctx, &planev1.RegisterNodeRequest{
 				NodeId: "a", StoreId: store, Incarnation: inc, Address: addr,
 			})
 			return err
@@ -220,7 +220,7 @@ func TestSecondAgentWithOneID(t *testing.T) {
 		// The copy's heartbeats do not count as the first one's.
 		theirs := heartbeat("a", 1)
 		theirs.Address = "elsewhere.example:7000"
-		_, herr := l.leader().Heartbeat(l.ctx, theirs)
+		_, herr := l.leader().Agents.Heartbeat(l.ctx, theirs)
 		l.wants(cluster.ReasonStaleIncarnation, herr)
 		// The first one is gone: its disk may start on another host.
 		l.agent("a", func(a *agent) { a.silent = true })

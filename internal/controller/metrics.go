@@ -18,6 +18,8 @@ import (
 // series is bounded. Only the leader reports cluster-wide gauges, so that sums over controllers are correct. Counters
 // count the commands proposed through this controller.
 type instruments struct {
+	*core
+
 	ended, bytes, nonConverged, retries metric.Int64Counter
 	freeze                              metric.Float64Histogram
 	registration                        metric.Registration
@@ -51,9 +53,9 @@ var gaugeHelp = map[string]string{
 	"naradplane_partitions_unserved":  "Partitions that are not served, by reason.",
 }
 
-func newInstruments(c *Controller) *instruments {
+func newInstruments(c *core) *instruments {
 	m := c.cfg.Meter
-	i := &instruments{}
+	i := &instruments{core: c}
 	// Creating an instrument fails only for an invalid name, and even then returns a usable instrument.
 	i.ended, _ = m.Int64Counter("naradplane_moves_total", metric.WithDescription("Ended moves by outcome."))
 	i.bytes, _ = m.Int64Counter("naradplane_move_bytes_total", metric.WithUnit("By"),
@@ -72,7 +74,7 @@ func newInstruments(c *Controller) *instruments {
 		all = append(all, gauges[name])
 	}
 	i.registration, _ = m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
-		left, leads := c.observe(func(name string, n int, label ...string) {
+		left, leads := i.observe(func(name string, n int, label ...string) {
 			var of []metric.ObserveOption
 			if len(label) == 2 {
 				of = append(of, metric.WithAttributes(attribute.String(label[0], label[1])))
@@ -107,13 +109,13 @@ const maxFollowing = 200
 
 // observe calls set for each gauge, with an optional label name and value. On the leader it also returns the estimated
 // seconds until all drains finish.
-func (c *Controller) observe(set func(name string, n int, label ...string)) (drainsLeft float64, leads bool) {
-	leads = c.backend.Status().IsLeader()
+func (i *instruments) observe(set func(name string, n int, label ...string)) (drainsLeft float64, leads bool) {
+	leads = i.backend.Status().IsLeader()
 	bit := map[bool]int{true: 1}
 	set("naradplane_leads", bit[leads])
-	set("naradplane_disk_full", bit[c.full() != nil])
+	set("naradplane_disk_full", bit[i.checkDiskSpace() != nil])
 	if !leads {
-		set("naradplane_revision", int(fsm.Get(c.machine, fsm.Reader.Revision)))
+		set("naradplane_revision", int(fsm.Get(i.machine, fsm.Reader.Revision)))
 		return 0, false
 	}
 	all := func(name, label string, counts map[string]int) {
@@ -121,8 +123,8 @@ func (c *Controller) observe(set func(name string, n int, label ...string)) (dra
 			set(name, n, label, value)
 		}
 	}
-	state := c.readUnsettled()
-	g := report.Measure(c.snapshot(state))
+	state := i.readUnsettled()
+	g := report.Measure(i.snapshot(state))
 	set("naradplane_revision", int(state.Revision))
 	for _, f := range g.Followers[:min(len(g.Followers), maxFollowing)] {
 		set("naradplane_topic_behind_records", int(f.Behind), "topic", f.Topic)

@@ -40,7 +40,7 @@ func (l *lab) wantRemedy(cause, command string) {
 
 func (l *lab) pin(topic string, pinned bool) {
 	l.t.Helper()
-	l.accepted(l.leader().PinPartition(l.ctx, &planev1.PinPartitionRequest{Topic: topic, Pinned: &pinned}))
+	l.accepted(l.leader().Moves.PinPartition(l.ctx, &planev1.PinPartitionRequest{Topic: topic, Pinned: &pinned}))
 }
 
 func TestConstraintsMovePartitionsUnlessARuleForbidsIt(t *testing.T) {
@@ -49,29 +49,29 @@ func TestConstraintsMovePartitionsUnlessARuleForbidsIt(t *testing.T) {
 		l.join("a", "b")
 		l.pass(time.Minute)
 		l.topic("t", 1)
-		l.accepted(c.UpdateTopic(l.ctx, &topicUpdate{Name: "t", Require: new("disk = nvme")}))
+		l.accepted(c.Topics.UpdateTopic(l.ctx, &topicUpdate{Name: "t", Require: new("disk = nvme")}))
 		l.wantRemedy("no available node satisfies disk=nvme", "cluster members label NODE disk=nvme")
 
 		label := &planev1.LabelNodeRequest{Id: "b", Set: map[string]string{"disk": "nvme"}, DryRun: true}
-		dry, err := c.LabelNode(l.ctx, label)
+		dry, err := c.Nodes.LabelNode(l.ctx, label)
 		l.accepted(dry, err)
 		if moves := dry.GetPlacement().GetMoves(); len(moves) != 1 || moves[0].GetTo() != "b" ||
 			l.node("b").Labels != "" {
 			t.Fatalf("dry run: %v", dry)
 		}
 		label.DryRun = false
-		l.accepted(c.LabelNode(l.ctx, label))
+		l.accepted(c.Nodes.LabelNode(l.ctx, label))
 		l.wantMoves(1, "once a node is eligible")
-		l.accepted(c.LabelNode(l.ctx, &planev1.LabelNodeRequest{Id: "b", Remove: []string{"disk"}}))
+		l.accepted(c.Nodes.LabelNode(l.ctx, &planev1.LabelNodeRequest{Id: "b", Remove: []string{"disk"}}))
 		l.wantMoves(0, "after the target lost its label")
 
 		l.pin("t", true)
-		l.accepted(c.UpdateTopic(l.ctx, &topicUpdate{Name: "t", Balance: new(false)}))
-		l.accepted(c.LabelNode(l.ctx, label))
+		l.accepted(c.Topics.UpdateTopic(l.ctx, &topicUpdate{Name: "t", Balance: new(false)}))
+		l.accepted(c.Nodes.LabelNode(l.ctx, label))
 		l.wantRemedy("pinned", "cluster partition unpin t/0")
 		l.pin("t", false)
 		l.wantRemedy("balancing is off", "cluster move start t/0 --to")
-		l.accepted(c.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
+		l.accepted(c.Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
 		l.flipAll()
 		l.pass(time.Second)
 		l.wantFinding(fine, "")
@@ -84,7 +84,7 @@ func TestPinThatBlocksADrainIsReportedOnceWithItsRemedy(t *testing.T) {
 		l.pass(time.Minute)
 		l.topic("t", 1)
 		l.pin("t", true)
-		l.accepted(l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a"}))
+		l.accepted(l.leader().Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a"}))
 		l.wantRemedy("the partition is pinned", "cluster decommission a --override-pins")
 	})
 }
@@ -116,7 +116,7 @@ func TestFollowerOnItsParentsNodeDegradesTheStatusOnlyIfAvoidable(t *testing.T) 
 		l.agent("a", func(a *agent) { a.report.Level = followLevel })
 		l.beat()
 		l.topic("t", 1)
-		l.accepted(c.CreateTopic(l.ctx, &planev1.CreateTopicRequest{
+		l.accepted(c.Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{
 			Name: "copy", Partitions: 1, Parent: "t", Follow: true,
 		}))
 		l.wantFinding(fine, "prevent separating")
@@ -135,7 +135,7 @@ func TestFollowerOnItsParentsNodeDegradesTheStatusOnlyIfAvoidable(t *testing.T) 
 		l.wantFinding(fine, "")
 
 		// A manual move back is undone after the cooldown.
-		l.accepted(c.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "copy", To: "a"}))
+		l.accepted(c.Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "copy", To: "a"}))
 		l.flipAll()
 		l.pass(time.Second)
 		l.wantFinding(degraded, "move_cooldown")
@@ -151,8 +151,8 @@ func TestInvalidRulesChangeNothing(t *testing.T) {
 		l.agent("a", func(a *agent) { a.report.Labels = map[string]string{"disk": "hdd"} })
 		l.has("a", "7")
 		hour := durationpb.New(time.Hour)
-		l.accepted(c.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "t", Partitions: 1, Retention: hour}))
-		l.accepted(c.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "db", Partitions: 1, Store: "redis"}))
+		l.accepted(c.Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "t", Partitions: 1, Retention: hour}))
+		l.accepted(c.Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "db", Partitions: 1, Store: "redis"}))
 		before := c.revision()
 		names := func(cause string) func(any, error) {
 			return func(_ any, err error) {
@@ -170,7 +170,7 @@ func TestInvalidRulesChangeNothing(t *testing.T) {
 			"only to log":       {Name: "db", Retention: hour},
 			"older version":     {Name: "t", Retention: durationpb.New(0)},
 		} {
-			names(cause)(c.UpdateTopic(l.ctx, req))
+			names(cause)(c.Topics.UpdateTopic(l.ctx, req))
 		}
 		for cause, req := range map[string]*planev1.CreateTopicRequest{
 			"topic update t --retention forever --require a=b": {Name: "t", Partitions: 1, Require: "a=b"},
@@ -178,11 +178,11 @@ func TestInvalidRulesChangeNothing(t *testing.T) {
 			"the requested configuration":                      {Name: "t", Partitions: 1, Retention: hour},
 			"no receivers":                                     {Name: "new", Partitions: 1, Require: "disk=nvme"},
 		} {
-			names(cause)(c.CreateTopic(l.ctx, req))
+			names(cause)(c.Topics.CreateTopic(l.ctx, req))
 		}
-		names("agent.labels")(c.LabelNode(l.ctx, &planev1.LabelNodeRequest{Id: "a", Remove: []string{"disk"}}))
+		names("agent.labels")(c.Nodes.LabelNode(l.ctx, &planev1.LabelNodeRequest{Id: "a", Remove: []string{"disk"}}))
 		window := &planev1.Settings{RebalanceWindow: new("Mon Europe/Atlantis")}
-		names("unknown time zone")(c.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{Settings: window}))
+		names("unknown time zone")(c.Settings.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{Settings: window}))
 	})
 }
 
@@ -194,13 +194,13 @@ func TestRulesWaitForAllControllersToBeUpgraded(t *testing.T) {
 		c, blocked := l.leader(), l.refused(cluster.ReasonBlocked)
 		l.join("a", "b")
 		l.topic("t", 1)
-		blocked(c.UpdateTopic(l.ctx, &topicUpdate{Name: "t", Balance: new(false)}))
-		blocked(c.LabelNode(l.ctx, &planev1.LabelNodeRequest{Id: "a", Set: map[string]string{"a": "b"}}))
-		blocked(c.PinPartition(l.ctx, &planev1.PinPartitionRequest{Topic: "t", Pinned: new(true)}))
-		blocked(c.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b", Pin: true}))
-		blocked(c.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", OverridePins: true}))
-		blocked(c.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "u", Partitions: 1, Require: "a!=b"}))
-		blocked(c.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{
+		blocked(c.Topics.UpdateTopic(l.ctx, &topicUpdate{Name: "t", Balance: new(false)}))
+		blocked(c.Nodes.LabelNode(l.ctx, &planev1.LabelNodeRequest{Id: "a", Set: map[string]string{"a": "b"}}))
+		blocked(c.Moves.PinPartition(l.ctx, &planev1.PinPartitionRequest{Topic: "t", Pinned: new(true)}))
+		blocked(c.Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b", Pin: true}))
+		blocked(c.Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "a", OverridePins: true}))
+		blocked(c.Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "u", Partitions: 1, Require: "a!=b"}))
+		blocked(c.Settings.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{
 			Settings: &planev1.Settings{RebalanceWindow: new("Mon")},
 		}))
 		l.agent("a", func(a *agent) { a.report.Labels = map[string]string{"a": "b"} })

@@ -18,125 +18,22 @@ import (
 // maxProposals bounds the planned moves whose proposals are in flight.
 const maxProposals = 64
 
-// memberTick is the interval between rounds while a learner is joining.
-const memberTick = 500 * time.Millisecond
-
-// Round runs one iteration of the leader loop: it declares silent nodes dead, reconciles the membership, plans moves
-// and removes drained nodes. It returns the longest time to wait for the next round. An error ends the round early; the
-// next one starts again from the state. It is exported for the simulation, which does not use Run.
-func (c *Controller) Round(ctx context.Context) (time.Duration, error) {
-	done, err := c.lead(ctx)
-	if err != nil {
-		return c.cfg.SlowTick, err
-	}
-	defer done()
-	c.live.RoundStarted(c.now())
-	next, err := c.confirmed(ctx)
-	c.live.ExpectRound(c.now().Add(next))
-	return next, err
-}
-
-// readMembers returns the state without topics and partitions.
-func (c *Controller) readMembers() (w snapshot.State) {
-	c.machine.Read(func(r fsm.Reader) {
-		w = snapshot.State{
-			Revision: r.Revision(), Nodes: r.Nodes(), Settings: r.Settings(), Controllers: r.Controllers(),
-		}
-	})
-	return w
-}
-
-// reconcile is the body of Round. The caller holds the leader lock and has confirmed leadership.
-func (c *Controller) confirmed(ctx context.Context) (time.Duration, error) {
-	w, now := c.readMembers(), c.now()
-	c.live.Sync(w.Nodes, now)
-	if err := c.expireNodes(ctx, w, now); err != nil {
-		return c.cfg.SlowTick, err
-	}
-	if err := c.noteOlderCopies(ctx); err != nil {
-		return c.cfg.SlowTick, err
-	}
-	if err := c.begin(ctx, w); err != nil {
-		return c.cfg.SlowTick, err
-	}
-	busy, err := c.converge(ctx, w)
-	if err != nil {
-		return c.cfg.SlowTick, err
-	}
-	if !c.live.WarmingUp(w.Nodes, now) {
-		if err := c.plan(ctx, w, now); err != nil {
-			return c.cfg.SlowTick, err
-		}
-	}
-	if err := c.departures(ctx, w.Nodes); err != nil {
-		return c.cfg.SlowTick, err
-	}
-	next := c.due(w, now)
-	if busy {
-		next = min(next, memberTick)
-	}
-	return next, nil
-}
-
-// expireNodes declares nodes dead that have missed their heartbeat deadline.
-func (c *Controller) expireNodes(ctx context.Context, w snapshot.State, now time.Time) error {
-	var failed error
-	for _, v := range c.live.Expire(w.Nodes, now) {
-		r, err := c.Propose(ctx, fsm.Command(v))
-		switch reason := cluster.ReasonOf(err); {
-		case reason == cluster.ReasonNoLeader || reason == cluster.ReasonLimit:
-			c.live.CancelExpiry(v) // definitely never applied
-			failed = err
-		case err != nil:
-			failed = err // invariant I10: it may still be applied, so the death stays pending
-		case r.Err != nil:
-			c.log.Info("node not declared dead: its state has changed", zap.String("node", v.GetNodeId()),
-				zap.Error(r.Err))
-		default:
-			c.log.Warn("node declared dead", zap.String("node", v.GetNodeId()),
-				zap.Uint64("incarnation", v.GetIncarnation()), zap.Duration("silence", c.cfg.DeadAfter),
-				zap.Uint64("revision", uint64(r.Revision)))
-			c.wake()
-		}
-	}
-	return failed
-}
-
-// untilNextDeadline returns the time until the next deadline that requires a round.
-func (c *Controller) due(w snapshot.State, now time.Time) time.Duration {
-	deadlines := append(c.live.Deadlines(w.Nodes, w.Settings.RebalanceDelay), c.plans.backoffUntil())
-	plan := c.plans.result()
-	if plan.Deferred > 0 {
-		deadlines = append(deadlines, nextMinute(now))
-	}
-	if plan.Cooling+len(plan.Separable) > 0 && len(c.board.cools) > 0 {
-		deadlines = append(deadlines, c.board.cools[0].until)
-	}
-	next := c.cfg.SlowTick
-	for _, t := range deadlines {
-		if t.After(now) {
-			next = min(next, t.Sub(now))
-		}
-	}
-	return next
-}
-
 // plan runs the planner and proposes its moves without waiting for the results. Later rounds treat the proposals in
 // flight as applied.
 func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) error {
-	if err := c.follow(w, now); err != nil {
+	if err := c.planning.updateBoard(w, now); err != nil {
 		return err
 	}
 	if c.plans.backoffUntil().After(now) {
 		return nil
 	}
-	unavailable := c.unavailableNodes(w, now)
-	p := c.board.planner.Plan(limitsFor(w, unavailable, now))
+	unavailable := c.planning.unavailableNodes(w, now)
+	p := c.planning.board.planner.Plan(limitsFor(w, unavailable, now))
 	// Partitions that are unconfirmed after a restore have no owner in the view. The status reports them separately.
 	p.Blocked = slices.DeleteFunc(p.Blocked, func(b planner.Blocked) bool { return b.Owner == "" })
 	c.plans.setResult(snapshot.Plan{Result: p, Unavailable: unavailable})
 	moves := p.Moves[:min(len(p.Moves), c.plans.freeSlots())]
-	if len(moves) == 0 || c.full() != nil {
+	if len(moves) == 0 || c.checkDiskSpace() != nil {
 		return nil
 	}
 	if err := faults.Hit(event(faults.LeaderPlanned, moves[0].Partition, 0)); err != nil {
@@ -144,18 +41,18 @@ func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) 
 	}
 	for i := range moves {
 		c.plans.beginProposal(&moves[i])
-		c.start(ctx, func(ctx context.Context) { c.proposeMove(ctx, &moves[i]) })
+		c.startProposal(ctx, func(ctx context.Context) { c.proposeMove(ctx, &moves[i]) })
 	}
 	return nil
 }
 
 // startProposal runs a proposal concurrently with the rounds.
-func (c *Controller) start(ctx context.Context, propose func(context.Context)) {
+func (c *Controller) startProposal(ctx context.Context, propose func(context.Context)) {
 	if c.cfg.Start != nil {
 		c.cfg.Start(propose)
 		return
 	}
-	c.proposals.Go(func() { propose(ctx) })
+	c.background.Go(func() { propose(ctx) })
 }
 
 // proposeMove proposes one planned move. A failure or refusal does not affect the other proposals in flight.
@@ -229,24 +126,4 @@ func partitionRef(p cluster.PartitionID) *storagev1.PartitionRef {
 
 func event(point string, p cluster.PartitionID, move cluster.MoveID) faults.Event {
 	return faults.Event{Point: point, TopicID: uint64(p.Topic), Index: p.Index, MoveID: uint64(move)}
-}
-
-// unavailableNodes counts the nodes that are dead or silent.
-func (c *Controller) unavailableNodes(w snapshot.State, now time.Time) (count int) {
-	live := c.live.Snapshot(w.Nodes, nil, now)
-	for _, n := range w.Nodes {
-		if n.Status != cluster.NodeAlive || live.Silent(n.ID) {
-			count++
-		}
-	}
-	return count
-}
-
-// limitsFor returns the planner's limits. Rebalancing is suspended while many nodes are unavailable, because that is
-// usually a short network failure.
-func limitsFor(w snapshot.State, unavailable int, now time.Time) planner.Limits {
-	limits := planner.LimitsOf(w.Settings)
-	limits.HoldRebalancing = unavailable*100 > int(w.Settings.MaxAwayPercent)*len(w.Nodes)
-	limits.WindowClosed = windowAt(w.Settings, now).Closed()
-	return limits
 }

@@ -104,7 +104,7 @@ func TestFreshLeaderWaitsForItsBarrier(t *testing.T) {
 		l.join("b", "c")
 		var before cluster.Revision = l.state().Revision
 		l.g.Lead(2)
-		l.refused(cluster.ReasonNoLeader)(l.ctls[1].CreateTopic(l.ctx,
+		l.refused(cluster.ReasonNoLeader)(l.ctls[1].Topics.CreateTopic(l.ctx,
 			&planev1.CreateTopicRequest{Name: "u", Partitions: 3}))
 		l.pass(20 * time.Second)
 		if now := l.ctls[0].readFull().Revision; now != before {
@@ -123,14 +123,14 @@ func TestInitialPlacementIsACompareAndSwap(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
 		first := l.topic("t", 3)
-		_, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "t", Partitions: 3})
+		_, err := l.leader().Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "t", Partitions: 3})
 		l.wants(cluster.ReasonAlreadyExists, err)
 		// The same request again is answered like the first time.
-		u1, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{
+		u1, err := l.leader().Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{
 			Name: "u", Partitions: 3, RequestId: "request-1",
 		})
 		must(t, err)
-		u2, err := l.leader().CreateTopic(l.ctx, &planev1.CreateTopicRequest{
+		u2, err := l.leader().Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{
 			Name: "u", Partitions: 3, RequestId: "request-1",
 		})
 		if err != nil || u1.Topic.TopicId != u2.Topic.TopicId || u1.Topic.TopicId == uint64(first.ID) {
@@ -145,7 +145,7 @@ func TestNewTopicsAvoidDrainingDeadAndFullNodes(t *testing.T) {
 		l.agent("full", func(a *agent) { a.report.DiskFreeBytes = disk / 50 })
 		l.agent("dead", func(a *agent) { a.silent = true })
 		l.pass(40 * time.Second)
-		l.g.OK(l.leader().Decommission(l.ctx, &planev1.DecommissionRequest{Id: "draining"}))
+		l.g.OK(l.leader().Nodes.Decommission(l.ctx, &planev1.DecommissionRequest{Id: "draining"}))
 		topic := l.topic("t", 20)
 		for _, a := range l.state().Assignments {
 			if a.Partition.Topic == topic.ID && a.Owner != "good-1" && a.Owner != "good-2" {
@@ -228,20 +228,21 @@ func TestManualMoves(t *testing.T) {
 		l.join("a", "b")
 		l.topic("t", 2)
 		ctl := l.leader()
-		_, err := ctl.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "nope", To: "a"})
+		_, err := ctl.Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "nope", To: "a"})
 		l.wants(cluster.ReasonNotFound, err)
-		l.refused(cluster.ReasonNotFound)(ctl.StartMove(l.ctx,
+		l.refused(cluster.ReasonNotFound)(ctl.Moves.StartMove(l.ctx,
 			&planev1.StartMoveRequest{Topic: "t", Index: 2, To: "a"}))
-		l.refused(cluster.ReasonNotFound)(ctl.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "nobody"}))
-		l.refused(cluster.ReasonNotFound)(ctl.CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: "t"}))
+		l.refused(cluster.ReasonNotFound)(ctl.Moves.StartMove(l.ctx,
+			&planev1.StartMoveRequest{Topic: "t", To: "nobody"}))
+		l.refused(cluster.ReasonNotFound)(ctl.Moves.CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: "t"}))
 		a := l.state().Assignments[0]
 		to := map[cluster.NodeID]cluster.NodeID{"a": "b", "b": "a"}[a.Owner]
-		r, err := ctl.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: string(to)})
+		r, err := ctl.Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: string(to)})
 		must(t, err)
 		l.flip(wire.AssignmentFromProto(r.Assignment), true)
 		// Too late: the answer says how it ended, whether the move is named or not.
 		for _, move := range []uint64{r.Assignment.MoveId, 0} {
-			c, err := ctl.CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: "t", MoveId: move})
+			c, err := ctl.Moves.CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: "t", MoveId: move})
 			if err != nil || c.Outcome == nil || c.Outcome.Kind != planev1.OutcomeKind_OUTCOME_KIND_FLIPPED ||
 				c.Outcome.Destination != string(to) || c.Outcome.MoveId != r.Assignment.MoveId {
 				t.Errorf("cancel of move %d after the flip: %+v %v", move, c, err)
@@ -269,7 +270,7 @@ func TestStatusVerdicts(t *testing.T) {
 		}
 		// What is worth knowing and moves nothing is no MOVING.
 		for _, on := range []bool{true, false} {
-			l.g.OK(l.leader().SetMaintenance(l.ctx, &planev1.SetMaintenanceRequest{
+			l.g.OK(l.leader().Nodes.SetMaintenance(l.ctx, &planev1.SetMaintenanceRequest{
 				Id: "a", Maintenance: on, Reason: "new memory",
 			}))
 			if on {

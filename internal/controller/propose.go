@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -23,45 +21,23 @@ func unavailable(cause cluster.Cause, format string, args ...any) *cluster.Error
 	return cluster.Unavailable(cause, format, args...).RetryIn(retryAfter)
 }
 
-// ConsensusCause returns the cause to report while no leader can be confirmed.
-func ConsensusCause(st consensus.Status) cluster.Cause {
-	if st.Keeper != "" {
-		return cluster.CauseEtcdUnavailable
-	}
-	return cluster.CauseNoQuorum
-}
-
-// notConfirmed converts a failed barrier to an API error. If there is no leader, it names the unreachable members.
-func (c *Controller) notConfirmed(ctx context.Context, err error) error {
-	st := c.backend.Status()
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case st.Leader == 0 || st.Keeper != "" && len(st.Trouble) > 0:
-		return unavailable(ConsensusCause(st), "no leader%s", report.NoLeaderDetail(st))
-	case errors.Is(err, consensus.ErrNotLeader):
-		return unavailable(cluster.CauseLeaderChanged, "controller %s is not the leader", c.cfg.Name)
-	}
-	return unavailable(ConsensusCause(st), "no leader could be confirmed: %v", err)
-}
-
 // Propose commits cmd and waits until this member has applied it. A refusal by the state machine is returned in
 // Result.Err. After ReasonNoLeader, ReasonLimit or ReasonBlocked the command will never be applied. After any other
 // error, including consensus.ErrOutcomeUnknown, it may have been applied or may be later (invariant I8).
 //
 // If cmd needs a higher feature level, Propose raises the level first, and fails unless all controllers support it.
-func (c *Controller) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.Result, error) {
+func (c *core) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.Result, error) {
 	if need := fsm.LevelOf(cmd); need > c.Level() && cmd.GetRaiseLevel() == nil {
-		if err := c.raise(ctx, need); err != nil {
+		if err := c.raiseLevel(ctx, need); err != nil {
 			return fsm.Result{}, err
 		}
 	}
-	if w := c.ahead.Load(); w != nil {
+	if w := c.rollback.Load(); w != nil {
 		return fsm.Result{}, w.refusal()
 	}
 	// Refuse only new work on a full disk. Other commands finish work or free space, and may use the reserve.
 	if cmd.GetCreateTopic() != nil || cmd.GetSetTarget() != nil {
-		if err := c.full(); err != nil {
+		if err := c.checkDiskSpace(); err != nil {
 			return fsm.Result{}, err
 		}
 	}
@@ -94,21 +70,21 @@ func (c *Controller) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.R
 	}
 	if r.Err == nil && r.Changed {
 		c.metrics.applied(cmd)
-		c.trace(cmd)
+		c.metrics.trace(cmd)
 	}
 	return r, nil
 }
 
 // checkDiskSpace returns ReasonLimit if the disk is too full for new topics and moves.
-func (c *Controller) full() error {
-	if err := c.cfg.Room(); err != nil {
+func (c *core) checkDiskSpace() error {
+	if err := c.cfg.CheckDiskSpace(); err != nil {
 		return cluster.Limit("disk", retryAfter, "controller %s: %v", c.cfg.Name, err)
 	}
 	return nil
 }
 
 // commit proposes a command and returns a refusal as an error. A non-empty id deduplicates retries.
-func (c *Controller) do(ctx context.Context, id string, what proto.Message) (fsm.Result, error) {
+func (c *core) commit(ctx context.Context, id string, what proto.Message) (fsm.Result, error) {
 	cmd := fsm.Command(what)
 	cmd.RequestId = id
 	r, err := c.Propose(ctx, cmd)
@@ -116,37 +92,6 @@ func (c *Controller) do(ctx context.Context, id string, what proto.Message) (fsm
 		err = r.Err
 	}
 	return r, err
-}
-
-// Confirm checks that this member leads and that its state is current as of the call, and returns ReasonNoLeader
-// otherwise. In a new term it resets the leader's in-memory state. For invalid, see lead.
-func (c *Controller) Confirm(ctx context.Context, wrong ...error) error {
-	if err := cmp.Or(wrong...); err != nil {
-		return err
-	}
-	bctx, cancel := context.WithTimeout(ctx, c.cfg.BarrierTimeout)
-	defer cancel()
-	term, err := c.backend.LeaderBarrier(bctx)
-	if err != nil {
-		return c.notConfirmed(ctx, err)
-	}
-	c.plans.beginTerm(term)
-	if c.live.BeginTerm(term, c.now()) {
-		c.dialSoon()
-		c.wake()
-	}
-	return nil
-}
-
-// Barrier waits until this member's state is current as of the call. It also works on followers. It returns
-// ReasonNoLeader if no leader confirms the commit index.
-func (c *Controller) Barrier(ctx context.Context) error {
-	bctx, cancel := context.WithTimeout(ctx, c.cfg.BarrierTimeout)
-	defer cancel()
-	if err := c.backend.Barrier(bctx); err != nil {
-		return c.notConfirmed(ctx, err)
-	}
-	return nil
 }
 
 // StateMachine adapts fsm.Machine to consensus.StateMachine, so that neither package imports the other.
@@ -180,4 +125,11 @@ func (s StateMachine) Snapshot() (consensus.Snapshot, error) {
 		return nil, err
 	}
 	return snap, nil
+}
+
+func (c *core) actor(ctx context.Context) cluster.Actor {
+	if a, ok := ActorOf(ctx); ok {
+		return a
+	}
+	return cluster.Actor{Kind: cluster.ActorLeader, Name: string(c.cfg.Name)}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
@@ -35,7 +34,7 @@ func (c *Controller) refillWindow(
 		case <-ctx.Done():
 		case <-timer.C:
 		case <-consensusChanged:
-		case <-c.kick:
+		case <-c.wakeup:
 		}
 		return
 	}
@@ -66,28 +65,10 @@ func (c *Controller) refill(ctx context.Context) bool {
 		return false
 	}
 	defer c.unlock()
-	if st := c.backend.Status(); !st.IsLeader() || st.Term != c.board.term || c.ahead.Load() != nil {
+	if st := c.backend.Status(); !st.IsLeader() || st.Term != c.planning.board.term || c.rollback.Load() != nil {
 		return false
 	}
 	w, now := c.readMembers(), c.now()
 	c.live.Sync(w.Nodes, now)
 	return c.plan(ctx, w, now) == nil && c.plans.result().Waiting > 0 // the round that follows reports an error
-}
-
-// batchReport holds the report of an opened log until the refill window ends, so that many reports share a commit.
-// The log is already being served. Other stores are not held, because their proxies may wait for the report.
-func (c *Controller) batchReport(ctx context.Context, id cluster.TopicID) {
-	end := c.refillEnd.Load()
-	if end == nil {
-		return
-	}
-	var topic cluster.Topic
-	c.machine.Read(func(r fsm.Reader) { topic, _ = r.Topic(id) })
-	if topic.Store != "" {
-		return
-	}
-	select {
-	case <-*end:
-	case <-ctx.Done():
-	}
 }

@@ -76,7 +76,7 @@ func TestReportsOfOpenedLogsWaitForTheRefillWindow(t *testing.T) {
 				MoveId: uint64(a.MoveID), Epoch: uint64(l.state().Assignments[a.Partition.Index].OwnerEpoch),
 			}
 			wg.Go(func() {
-				_, err := l.leader().ReportOpened(l.ctx, req)
+				_, err := l.leader().Handoffs.ReportOpened(l.ctx, req)
 				if at := time.Since(began); err != nil || at != maxRefillWindow {
 					l.t.Errorf("reported after %s of simulated time: %v", at, err)
 				}

@@ -135,9 +135,8 @@ func ActorOf(ctx context.Context) (cluster.Actor, bool) {
 	return a, ok
 }
 
-func (c *Controller) actor(ctx context.Context) cluster.Actor {
-	if a, ok := ActorOf(ctx); ok {
-		return a
-	}
-	return cluster.Actor{Kind: cluster.ActorLeader, Name: string(c.cfg.Name)}
+// partitionRequest is an operator's request, which names a partition by topic name and index.
+type partitionRequest interface {
+	GetTopic() string
+	GetIndex() uint32
 }

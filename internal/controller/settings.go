@@ -14,37 +14,42 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// SettingsService reads and updates the cluster settings.
+type SettingsService struct {
+	*core
+}
+
 // GetSettings returns the cluster settings. Any controller serves it.
-func (c *Controller) GetSettings(
+func (s *SettingsService) GetSettings(
 	ctx context.Context, _ *planev1.GetSettingsRequest,
 ) (*planev1.GetSettingsResponse, error) {
-	if err := c.Barrier(ctx); err != nil {
+	if err := s.Barrier(ctx); err != nil {
 		return nil, err
 	}
 	res := &planev1.GetSettingsResponse{}
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		res.Revision, res.Settings = uint64(r.Revision()), wire.SettingsToProto(r.Settings())
 	})
 	return res, nil
 }
 
 // UpdateSettings changes the settings that are present in the request.
-func (c *Controller) UpdateSettings(
+func (s *SettingsService) UpdateSettings(
 	ctx context.Context, req *planev1.UpdateSettingsRequest,
 ) (*planev1.UpdateSettingsResponse, error) {
 	id, bad := requestID(ctx, req)
-	done, err := c.lead(ctx, checkSettings(req.GetSettings()), bad)
+	done, err := s.lead(ctx, checkSettings(req.GetSettings()), bad)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	old := fsm.Get(c.machine, fsm.Reader.Settings)
+	old := fsm.Get(s.machine, fsm.Reader.Settings)
 	set := wire.ApplySettings(old, req.GetSettings())
 	set.RebalanceWindow = withCanonicalZone(set.RebalanceWindow)
-	if err := cmp.Or(set.Validate(), windowAt(set, c.now()).Err); err != nil {
+	if err := cmp.Or(set.Validate(), windowAt(set, s.now()).Err); err != nil {
 		return nil, err
 	}
-	r, err := c.do(ctx, id, &storagev1.SetSettings{Settings: fsm.SettingsRecord(set)})
+	r, err := s.commit(ctx, id, &storagev1.SetSettings{Settings: fsm.SettingsRecord(set)})
 	return &planev1.UpdateSettingsResponse{
 		Revision: uint64(r.Revision), Settings: wire.SettingsToProto(set), Previous: wire.SettingsToProto(old),
 	}, err

@@ -12,25 +12,32 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// StatusService reports the cluster's health and inventory. It changes nothing.
+type StatusService struct {
+	*core
+	access     *AccessService
+	membership *MembershipService
+}
+
 // GetClusterStatus reports the cluster's health. It never fails: without a leader it answers from the local state.
-func (c *Controller) GetClusterStatus(
+func (s *StatusService) GetClusterStatus(
 	ctx context.Context, _ *planev1.GetClusterStatusRequest,
 ) (*planev1.GetClusterStatusResponse, error) {
-	in := report.StatusInput{ControllerProblems: c.controllerProblems(ctx)}
-	in.Leading = c.Confirm(ctx) == nil
-	in.AccessWarnings = c.accessWarnings()
+	in := report.StatusInput{ControllerProblems: s.membership.controllerProblems(ctx)}
+	in.Leading = s.Confirm(ctx) == nil
+	in.AccessWarnings = s.access.accessWarnings()
 	var state snapshot.State
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		state = snapshot.Unsettled(r)
 		in.Colocated = colocatedFollowers(r)
 		in.NewestCopies = newestCopies(r, state.Assignments)
 	})
-	in.Cluster = c.snapshot(state)
-	if ahead := c.ahead.Load(); ahead != nil {
-		in.RolledBack = ahead.String()
+	in.Cluster = s.snapshot(state)
+	if evidence := s.rollback.Load(); evidence != nil {
+		in.RolledBack = evidence.String()
 	}
 	res := report.Status(in)
-	res.ClusterId = string(c.cfg.ClusterID)
+	res.ClusterId = string(s.cfg.ClusterID)
 	return res, nil
 }
 
@@ -45,16 +52,6 @@ func newestCopies(r fsm.Reader, assignments []cluster.Assignment) map[cluster.Pa
 		}
 	}
 	return holders
-}
-
-// ListMembers lists the nodes by ID, with their latest reports.
-func (c *Controller) ListMembers(
-	ctx context.Context, _ *planev1.ListMembersRequest,
-) (*planev1.ListMembersResponse, error) {
-	if err := c.Confirm(ctx); err != nil {
-		return nil, err
-	}
-	return report.Members(c.snapshot(c.readFull())), nil
 }
 
 func partitions(n int) string { return english.Plural(n, "partition", "") }

@@ -1,36 +1,13 @@
 package controller
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"strings"
 
-	"go.uber.org/zap"
-
-	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/planner"
-	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
-
-// recordStores replicates the stores in a heartbeat if they have changed. A failure, for example because a controller
-// is too old to support stores, does not fail the heartbeat; the next one retries.
-func (c *Controller) keepStores(
-	ctx context.Context, id cluster.NodeID, inc cluster.Incarnation, stores []cluster.NodeStore,
-) {
-	if n, _ := c.node(id); slices.Equal(n.Stores, stores) {
-		return
-	}
-	_, err := c.do(ctx, "", &storagev1.SetNodeStores{
-		NodeId: string(id), Incarnation: uint64(inc), Stores: fsm.StoreRecords(stores),
-	})
-	if err != nil {
-		c.log.Info("failed to record the node's stores, retrying", zap.String("node", string(id)), zap.Error(err))
-		return
-	}
-	c.wake()
-}
 
 // storeTable holds the stores of each node that has any.
 type storeTable map[cluster.NodeID][]cluster.NodeStore

@@ -14,13 +14,13 @@ func TestPartitionsStayWithinTheirStore(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c", "d")
 		l.pass(time.Minute)
-		_, err := l.leader().CreateTopic(l.ctx,
+		_, err := l.leader().Topics.CreateTopic(l.ctx,
 			&planev1.CreateTopicRequest{Name: "cache", Partitions: 4, Store: "redis"})
 		l.wants(cluster.ReasonBlocked, err)
 		l.has("a", "redis 7")
 		l.has("b", "redis 7")
 		l.has("c", "redis 8")
-		made, err := l.leader().CreateTopic(l.ctx,
+		made, err := l.leader().Topics.CreateTopic(l.ctx,
 			&planev1.CreateTopicRequest{Name: "cache", Partitions: 4, Store: "redis"})
 		if err != nil || made.Topic.Store != "redis" {
 			t.Fatalf("%+v: %v", made, err)
@@ -42,7 +42,7 @@ func TestPartitionsStayWithinTheirStore(t *testing.T) {
 		}
 		at(map[cluster.NodeID]int{"a": 2, "b": 2})
 		for _, to := range []cluster.NodeID{"c", "d"} {
-			l.refused(cluster.ReasonBlocked)(l.leader().StartMove(l.ctx,
+			l.refused(cluster.ReasonBlocked)(l.leader().Moves.StartMove(l.ctx,
 				&planev1.StartMoveRequest{Topic: "cache", To: string(to)}))
 		}
 

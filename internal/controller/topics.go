@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -14,6 +15,13 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// TopicService creates, updates, describes and deletes topics.
+type TopicService struct {
+	*core
+	planning *planning
+	dialer   *dialer
+}
+
 // placeAttempts bounds how often a placement is repeated after a concurrent change of the state.
 const placeAttempts = 3
 
@@ -21,34 +29,34 @@ const placeAttempts = 3
 //
 // Errors: ReasonInvalid; ReasonAlreadyExists; ReasonNotFound for the parent; ReasonBlocked if no node can receive
 // partitions.
-func (c *Controller) CreateTopic(
+func (s *TopicService) CreateTopic(
 	ctx context.Context, req *planev1.CreateTopicRequest,
 ) (*planev1.CreateTopicResponse, error) {
 	id, bad := requestID(ctx, req)
 	if err := cmp.Or(checkTopic(req), bad); err != nil {
 		return nil, err
 	}
-	if err := c.lock(ctx); err != nil {
+	if err := s.lock(ctx); err != nil {
 		return nil, err
 	}
-	defer c.unlock()
+	defer s.unlock()
 	for attempt := 1; ; attempt++ {
 		// A new leader must apply the first entry of its term before it places partitions.
-		if err := c.Confirm(ctx); err != nil {
+		if err := s.Confirm(ctx); err != nil {
 			return nil, err
 		}
-		wanted, err := c.requestedTopic(req)
+		wanted, err := s.requestedTopic(req)
 		if err != nil {
 			return nil, err
 		}
 		var r fsm.Result
-		owners, err := c.place(ctx, wanted)
+		owners, err := s.place(ctx, wanted)
 		if err == nil {
-			r, err = c.do(ctx, id, createCommand(wanted, req.GetParent(), owners))
+			r, err = s.commit(ctx, id, createCommand(wanted, req.GetParent(), owners))
 		}
 		if reason := cluster.ReasonOf(err); reason == cluster.ReasonAlreadyExists || reason == cluster.ReasonBlocked {
-			if existing, ok := c.topicByName(wanted.Name); ok {
-				return nil, c.topicExists(existing, wanted)
+			if existing, ok := s.topicByName(wanted.Name); ok {
+				return nil, s.topicExists(existing, wanted)
 			}
 		}
 		if r.Err != nil && r.Err.Reason == cluster.ReasonBlocked && attempt < placeAttempts {
@@ -59,7 +67,7 @@ func (c *Controller) CreateTopic(
 		}
 		var t cluster.Topic
 		var ok bool
-		c.machine.Read(func(rd fsm.Reader) { t, ok = rd.Topic(cluster.TopicID(r.Value)) })
+		s.machine.Read(func(rd fsm.Reader) { t, ok = rd.Topic(cluster.TopicID(r.Value)) })
 		if !ok {
 			return nil, cluster.NotFound("topic %s was deleted immediately after it was created", req.GetName())
 		}
@@ -98,8 +106,8 @@ func checkTopic(req *planev1.CreateTopicRequest) error {
 }
 
 // requestedTopic returns the topic that a request describes, with its store's defaults.
-func (c *Controller) requestedTopic(req *planev1.CreateTopicRequest) (cluster.Topic, error) {
-	parent, ok := c.topicByName(req.GetParent())
+func (s *TopicService) requestedTopic(req *planev1.CreateTopicRequest) (cluster.Topic, error) {
+	parent, ok := s.topicByName(req.GetParent())
 	if req.GetParent() != "" && !ok {
 		e := cluster.NoTopic(req.GetParent())
 		e.Message = "parent " + e.Message
@@ -109,7 +117,7 @@ func (c *Controller) requestedTopic(req *planev1.CreateTopicRequest) (cluster.To
 		Name: req.GetName(), Partitions: req.GetPartitions(), Parent: parent.ID, Follows: req.GetFollow(),
 		Retention: req.GetRetention().AsDuration(), Store: storeName(req.GetStore()),
 	}
-	t.BalanceOff = balanceOffByDefault(fsm.Get(c.machine, fsm.Reader.Nodes), t.Store)
+	t.BalanceOff = balanceOffByDefault(fsm.Get(s.machine, fsm.Reader.Nodes), t.Store)
 	return withRules(t, req, req.Balance)
 }
 
@@ -122,31 +130,32 @@ func createCommand(t cluster.Topic, parent string, owners []string) *storagev1.C
 }
 
 // place chooses the owner of each partition. The caller holds the leader lock.
-func (c *Controller) place(ctx context.Context, t cluster.Topic) ([]string, error) {
-	w, now := c.readSummary(), c.now()
+func (s *TopicService) place(ctx context.Context, t cluster.Topic) ([]string, error) {
+	w, now := s.readSummary(), s.now()
 	if t.Follows {
-		if err := c.checkFollowers(w); err != nil {
+		if err := s.checkFollowers(w); err != nil {
 			return nil, err
 		}
 	}
-	c.awaitDials(ctx, w.Nodes)
-	c.live.Sync(w.Nodes, now)
-	if err := c.follow(w, now); err != nil {
+	s.dialer.awaitDials(ctx, w.Nodes)
+	s.live.Sync(w.Nodes, now)
+	if err := s.planning.updateBoard(w, now); err != nil {
 		return nil, err
 	}
-	ids, err := c.board.planner.Place(planner.LimitsOf(w.Settings), placementRequest(w.Nodes, t, int(t.Partitions)))
+	ids, err := s.planning.board.planner.Place(planner.LimitsOf(w.Settings),
+		placementRequest(w.Nodes, t, int(t.Partitions)))
 	return cluster.Names[string](ids), err
 }
 
 // ListTopics returns all topics. Any controller serves it.
-func (c *Controller) ListTopics(
+func (s *TopicService) ListTopics(
 	ctx context.Context, _ *planev1.ListTopicsRequest,
 ) (*planev1.ListTopicsResponse, error) {
-	if err := c.Barrier(ctx); err != nil {
+	if err := s.Barrier(ctx); err != nil {
 		return nil, err
 	}
 	res := &planev1.ListTopicsResponse{}
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		res.Revision = uint64(r.Revision())
 		for _, t := range r.Topics() {
 			res.Topics = append(res.Topics, topicToProto(r, t))
@@ -164,15 +173,15 @@ func topicToProto(r fsm.Reader, t cluster.Topic) *planev1.Topic {
 }
 
 // DescribeTopic returns a topic's assignments, its followers, and its lag if it is a follower.
-func (c *Controller) DescribeTopic(
+func (s *TopicService) DescribeTopic(
 	ctx context.Context, req *planev1.DescribeTopicRequest,
 ) (*planev1.DescribeTopicResponse, error) {
-	if err := c.Confirm(ctx, cluster.ValidateTopicName(req.GetName())); err != nil {
+	if err := s.Confirm(ctx, cluster.ValidateTopicName(req.GetName())); err != nil {
 		return nil, err
 	}
 	res := &planev1.DescribeTopicResponse{}
 	var w snapshot.State
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		w, res.Revision = snapshot.Summary(r), uint64(r.Revision())
 		t, ok := r.TopicByName(req.GetName())
 		if !ok {
@@ -186,7 +195,7 @@ func (c *Controller) DescribeTopic(
 	if res.Topic == nil {
 		return nil, cluster.NoTopic(req.GetName())
 	}
-	for _, f := range report.Followers(c.snapshot(w)) {
+	for _, f := range report.Followers(s.snapshot(w)) {
 		switch req.GetName() {
 		case f.Topic:
 			res.Following = f.Following
@@ -199,16 +208,16 @@ func (c *Controller) DescribeTopic(
 
 // DeleteTopic deletes a topic and ends its moves. For an unknown name it still proposes the command, with the unused
 // topic ID zero, so that the state machine can recognize a retry of a successful request.
-func (c *Controller) DeleteTopic(
+func (s *TopicService) DeleteTopic(
 	ctx context.Context, req *planev1.DeleteTopicRequest,
 ) (*planev1.DeleteTopicResponse, error) {
 	id, bad := requestID(ctx, req)
-	if err := c.Confirm(ctx, cluster.ValidateTopicName(req.GetName()), bad); err != nil {
+	if err := s.Confirm(ctx, cluster.ValidateTopicName(req.GetName()), bad); err != nil {
 		return nil, err
 	}
 	var t cluster.Topic
-	c.machine.Read(func(r fsm.Reader) { t, _ = r.TopicByName(req.GetName()) })
-	r, err := c.do(ctx, id, &storagev1.DeleteTopic{TopicId: uint64(t.ID), Detach: req.GetDetach()})
+	s.machine.Read(func(r fsm.Reader) { t, _ = r.TopicByName(req.GetName()) })
+	r, err := s.commit(ctx, id, &storagev1.DeleteTopic{TopicId: uint64(t.ID), Detach: req.GetDetach()})
 	if cluster.ReasonOf(err) == cluster.ReasonNotFound {
 		err = cluster.NoTopic(req.GetName())
 	}
@@ -217,4 +226,12 @@ func (c *Controller) DeleteTopic(
 		res.Topic = wire.TopicToProto(t)
 	}
 	return res, err
+}
+
+// balanceOffByDefault reports whether any node asks for new topics of a store to be exempt from balancing.
+func balanceOffByDefault(nodes []cluster.Node, store string) bool {
+	return slices.ContainsFunc(nodes, func(n cluster.Node) bool {
+		s, _ := n.Keeps(store)
+		return s.BalanceOff
+	})
 }

@@ -13,37 +13,38 @@ import (
 
 // trace records a span for the whole move when its destination opens the partition or it is cancelled. A second span,
 // recorded at the reclaim, shows how long the source kept its copy.
-func (c *Controller) trace(cmd *storagev1.Command) {
+func (i *instruments) trace(cmd *storagev1.Command) {
 	if !tracing.On() {
 		return
 	}
 	switch v := cmd.GetCommand().(type) {
 	case *storagev1.Command_ReportOpened:
 		if m := v.ReportOpened.GetMoveId(); m != 0 {
-			c.traceMove(m, false)
+			i.traceMove(m, false)
 		}
 	case *storagev1.Command_CancelMove:
-		c.traceMove(v.CancelMove.GetMoveId(), false)
+		i.traceMove(v.CancelMove.GetMoveId(), false)
 	case *storagev1.Command_ReportReclaimed:
-		c.traceMove(v.ReportReclaimed.GetMoveId(), true)
+		i.traceMove(v.ReportReclaimed.GetMoveId(), true)
 	}
 }
 
-func (c *Controller) traceMove(id uint64, reclaimed bool) {
+func (i *instruments) traceMove(id uint64, reclaimed bool) {
 	var m cluster.MoveRecord
 	var name string
-	c.machine.Read(func(r fsm.Reader) {
+	i.machine.Read(func(r fsm.Reader) {
 		newest, _ := r.NewestMoves(1000)
-		if i := slices.IndexFunc(newest, func(e cluster.MoveRecord) bool { return uint64(e.MoveID) == id }); i >= 0 {
-			m, name = newest[i], r.PartitionName(newest[i].Partition)
+		at := slices.IndexFunc(newest, func(e cluster.MoveRecord) bool { return uint64(e.MoveID) == id })
+		if at >= 0 {
+			m, name = newest[at], r.PartitionName(newest[at].Partition)
 		}
 	})
-	now := c.now()
+	now := i.now()
 	switch {
 	case m.MoveID == 0: // no longer among the newest moves
 		return
 	case reclaimed:
-		tracing.Phase(string(c.cfg.ClusterID), id, "source keeps its copy", m.EndedAt, now,
+		tracing.Phase(string(i.cfg.ClusterID), id, "source keeps its copy", m.EndedAt, now,
 			attribute.String("node", string(m.Source)))
 		return
 	}
@@ -51,7 +52,7 @@ func (c *Controller) traceMove(id uint64, reclaimed bool) {
 	if m.Kind == cluster.OutcomeCancelled {
 		failure = "cancelled"
 	}
-	tracing.Whole(string(c.cfg.ClusterID), id, m.StartedAt, now, failure,
+	tracing.Whole(string(i.cfg.ClusterID), id, m.StartedAt, now, failure,
 		attribute.String("partition", name), attribute.String("source", string(m.Source)),
 		attribute.String("destination", string(m.Destination)),
 		attribute.String("reason", m.Reason), attribute.String("outcome", m.Kind.String()),

@@ -2,151 +2,63 @@ package controller
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
-	"strings"
-	"sync"
-	"time"
-
-	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
-	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// versionTimeout bounds fetching the versions of all controllers.
-const askTimeout = 2 * time.Second
-
-// Level returns the feature level, which determines the commands and fields that the controllers may use. The leader
-// does not raise it for a feature that no operator has asked for.
-func (c *Controller) Level() fsm.Level { return fsm.Get(c.machine, fsm.Reader.Level) }
-
-// controllerVersions fetches the version of every controller, including learners and those that only have a record.
-func (c *Controller) programs(ctx context.Context) (out []*planev1.ControllerVersion) {
-	st := c.backend.Status()
-	addresses := map[string]string{}
-	add := func(name, address string) {
-		if _, known := addresses[name]; !known {
-			addresses[name], out = address, append(out, &planev1.ControllerVersion{Name: name})
-		}
-	}
-	for _, m := range st.Members {
-		add(m.Name, m.Address)
-	}
-	for _, k := range c.readSummary().Controllers {
-		add(string(k.Name), k.Address)
-	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	self, _ := memberByID(st, st.Self)
-	var wg sync.WaitGroup
-	for _, p := range out {
-		if c.cfg.Ask == nil || p.Name == self.Name {
-			p.Version, p.Level = c.cfg.Version, uint32(fsm.NewestLevel)
-			continue
-		}
-		wg.Go(func() {
-			s, err := c.cfg.Ask(ctx, addresses[p.Name])
-			if err != nil {
-				p.Error = err.Error()
-				return
-			}
-			// The first release reports no level.
-			p.Version, p.Level = s.GetVersion(), max(uint32(fsm.FirstLevel), s.GetLevel())
-		})
-	}
-	wg.Wait()
-	return out
+// UpgradeService reports the controllers' versions and raises the feature level.
+type UpgradeService struct {
+	*core
 }
 
 // GetUpgrade returns the controllers' versions and the feature level. Any controller serves it, because during an
 // upgrade the leader may be too old to have this RPC.
-func (c *Controller) GetUpgrade(
+func (s *UpgradeService) GetUpgrade(
 	ctx context.Context, _ *planev1.GetUpgradeRequest,
 ) (*planev1.GetUpgradeResponse, error) {
-	if err := c.Barrier(ctx); err != nil {
+	if err := s.Barrier(ctx); err != nil {
 		return nil, err
 	}
 	return &planev1.GetUpgradeResponse{
-		Level: uint32(c.Level()), Newest: uint32(fsm.NewestLevel), Controllers: c.programs(ctx),
+		Level: uint32(s.Level()), Newest: uint32(fsm.NewestLevel), Controllers: s.controllerVersions(ctx),
 	}, nil
 }
 
-// raiseLevel raises the feature level if every controller supports it. Otherwise it returns ReasonBlocked and names
-// those that do not.
-func (c *Controller) raise(ctx context.Context, to fsm.Level) error {
-	var names, behind []string
-	for _, p := range c.programs(ctx) {
-		names = append(names, p.GetName())
-		switch {
-		case p.GetError() != "":
-			behind = append(behind, fmt.Sprintf("%s does not answer (%s): start it, or remove it",
-				p.GetName(), p.GetError()))
-		case p.GetLevel() < uint32(to):
-			behind = append(behind, fmt.Sprintf("upgrade %s first: it runs %s",
-				p.GetName(), versionText(p.GetVersion())))
-		}
-	}
-	if len(behind) > 0 {
-		return cluster.Errorf(cluster.ReasonBlocked, "not all controllers support this yet: %s",
-			strings.Join(behind, "; ")).By(behind...)
-	}
-	r, err := c.Propose(ctx, fsm.Command(&storagev1.RaiseLevel{Level: uint32(to), Controllers: names}))
-	switch {
-	case errors.Is(err, consensus.ErrOutcomeUnknown):
-		// Report a definite, retryable error: the caller's command was not proposed, and raising is idempotent.
-		return unavailable(cluster.CauseLeaderChanged, "the feature level change was not confirmed: %v", err)
-	case err != nil:
-		return err
-	case r.Err != nil:
-		return r.Err
-	}
-	c.log.Info("feature level raised; older controller versions can no longer start", zap.Uint32("level", uint32(to)))
-	return nil
-}
-
-func versionText(v string) string {
-	if v == "" {
-		return "an older version"
-	}
-	return "version " + v
-}
-
 // FinishUpgrade raises the feature level to the newest. ReasonBlocked names the controllers that do not support it.
-func (c *Controller) FinishUpgrade(
+func (s *UpgradeService) FinishUpgrade(
 	ctx context.Context, _ *planev1.FinishUpgradeRequest,
 ) (*planev1.FinishUpgradeResponse, error) {
-	if err := c.Confirm(ctx); err != nil {
+	if err := s.Confirm(ctx); err != nil {
 		return nil, err
 	}
-	if c.Level() < fsm.NewestLevel {
-		if err := c.raise(ctx, fsm.NewestLevel); err != nil {
+	if s.Level() < fsm.NewestLevel {
+		if err := s.raiseLevel(ctx, fsm.NewestLevel); err != nil {
 			return nil, err
 		}
 	}
-	return &planev1.FinishUpgradeResponse{Level: uint32(c.Level())}, nil
+	return &planev1.FinishUpgradeResponse{Level: uint32(s.Level())}, nil
 }
 
 // initFeatureLevel raises the level of a cluster that has no nodes yet, and so no data that a downgrade would need.
-func (c *Controller) begin(ctx context.Context, w snapshot.State) error {
-	away := func(m consensus.MemberStatus) bool { return !m.Active && m.ID != c.backend.Status().Self }
-	if len(w.Nodes) > 0 || c.Level() >= fsm.NewestLevel || slices.ContainsFunc(c.backend.Status().Members, away) {
+func (s *UpgradeService) initFeatureLevel(ctx context.Context, w snapshot.State) error {
+	away := func(m consensus.MemberStatus) bool { return !m.Active && m.ID != s.backend.Status().Self }
+	if len(w.Nodes) > 0 || s.Level() >= fsm.NewestLevel || slices.ContainsFunc(s.backend.Status().Members, away) {
 		return nil
 	}
 	// With older controllers in the cluster, settle for the highest level that all of them support.
 	common := fsm.NewestLevel
-	for _, p := range c.programs(ctx) {
+	for _, p := range s.controllerVersions(ctx) {
 		common = min(common, fsm.Level(p.GetLevel()))
 	}
-	if common <= c.Level() {
+	if common <= s.Level() {
 		return nil
 	}
-	err := c.raise(ctx, common)
+	err := s.raiseLevel(ctx, common)
 	if cluster.ReasonOf(err) == cluster.ReasonBlocked {
 		return nil // a controller has become unreachable; the next round retries
 	}

@@ -40,7 +40,7 @@ func TestNewCommandsWaitForAllControllers(t *testing.T) {
 			if cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), name) {
 				t.Errorf("want a refusal that names %s, got %v", name, err)
 			}
-			if _, err := c.FinishUpgrade(l.ctx, nil); cluster.ReasonOf(err) != cluster.ReasonBlocked {
+			if _, err := c.Upgrade.FinishUpgrade(l.ctx, nil); cluster.ReasonOf(err) != cluster.ReasonBlocked {
 				t.Errorf("finished: %v", err)
 			}
 			if c.Level() != fsm.FirstLevel {
@@ -48,7 +48,7 @@ func TestNewCommandsWaitForAllControllers(t *testing.T) {
 			}
 		}
 		refused("upgrade ctl-2 first")
-		if _, err := c.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{
+		if _, err := c.Settings.UpdateSettings(l.ctx, &planev1.UpdateSettingsRequest{
 			Settings: &planev1.Settings{MaxPasses: proto.Uint32(7)},
 		}); err != nil {
 			t.Errorf("what all know is refused: %v", err)
@@ -101,7 +101,7 @@ func TestLevelTwoWorksWithOlderControllers(t *testing.T) {
 			if r, err := c.Propose(l.ctx, note); err != nil || !r.Changed {
 				t.Errorf("a level 2 command at level %d: %+v, %v", initial, r, err)
 			}
-			_, err := c.FinishUpgrade(l.ctx, nil)
+			_, err := c.Upgrade.FinishUpgrade(l.ctx, nil)
 			if cluster.ReasonOf(err) != cluster.ReasonBlocked || c.Level() != 2 {
 				t.Errorf("finish: %v, level %d", err, c.Level())
 			}

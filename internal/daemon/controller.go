@@ -178,7 +178,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 	wg.Go(func() { _ = lead.Run(life) })
 	wg.Go(func() { n.discoverLeader(life, backend) })
 	wg.Go(func() { diskspace.Probe(life, vfs.Default, n.cfg.DataDir, &n.health) })
-	wg.Go(func() { n.disk.Watch(life, func() { lead.StandBack(life) }) })
+	wg.Go(func() { n.disk.Watch(life, func() { lead.Membership.StepDownIfUnhealthy(life) }) })
 	select {
 	case <-ctx.Done():
 		handOver(ctx, backend, n.log)
@@ -225,7 +225,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Version = buildinfo.Version
 	cfg.Certificate = n.creds.PeerCertificate
 	cfg.Dial = dialer(n.creds, n.addresses)
-	cfg.Room = n.disk.Check
+	cfg.CheckDiskSpace = n.disk.Check
 	cfg.DiskHealth = n.health.Report
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
 		return planev1connect.NewClusterServiceClient(at(address)).GetControllerState(ctx,

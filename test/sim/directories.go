@@ -155,7 +155,7 @@ func (o *operator) createDirectories(p *proc, name string) {
 	o.w.log("operator: topic %s of directories", name)
 	for range 50 {
 		err := o.onLeader(p, func(ctx context.Context, c *leading.Controller) error {
-			_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{
+			_, err := c.Topics.CreateTopic(ctx, &planev1.CreateTopicRequest{
 				Name: name, Partitions: uint32(1 + o.w.rng.IntN(2)), Store: filesStore,
 			})
 			return err

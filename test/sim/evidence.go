@@ -88,7 +88,7 @@ func (n *node) join(p *proc, res *planev1.RegisterNodeResponse) error {
 		return err
 	}
 	_, err = ask(p, n, func(p *proc, c *controller) (*planev1.ClaimPartitionsResponse, error) {
-		return c.lead.ClaimPartitions(p.ctx(), req)
+		return c.lead.Agents.ClaimPartitions(p.ctx(), req)
 	})
 	return err
 }
@@ -143,7 +143,7 @@ func (n *node) enforcedRetention(id cluster.TopicID) time.Duration {
 func (n *node) lookUp(ctx context.Context, p cluster.PartitionID) (*planev1.GetAssignmentResponse, error) {
 	req := &planev1.GetAssignmentRequest{TopicId: uint64(p.Topic), Index: p.Index}
 	res, err := ask(procOf(ctx), n, func(p *proc, c *controller) (*planev1.GetAssignmentResponse, error) {
-		return c.lead.GetAssignment(p.ctx(), req)
+		return c.lead.Handoffs.GetAssignment(p.ctx(), req)
 	})
 	if err == nil && res.GetClusterId() != string(n.evidence.memory.Cluster) {
 		err = errUnconfirmed

@@ -23,7 +23,7 @@ func (o *operator) forget(p *proc, id cluster.NodeID) {
 	w.log("operator: forget %s", id)
 	for try := 0; ; try++ {
 		err := o.onLeader(p, func(ctx context.Context, c *leading.Controller) error {
-			_, err := c.ForgetMember(ctx, &planev1.ForgetMemberRequest{Id: string(id), AcceptLoss: true})
+			_, err := c.Nodes.ForgetMember(ctx, &planev1.ForgetMemberRequest{Id: string(id), AcceptLoss: true})
 			return err
 		})
 		if _, member := w.truth.view.Nodes[id]; !member {

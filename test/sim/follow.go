@@ -21,7 +21,7 @@ func (o *operator) follow(p *proc, name, parent string) {
 		err := o.onLeader(p, func(ctx context.Context, c *leading.Controller) error {
 			for _, t := range o.w.topics() {
 				if t.Name == parent {
-					_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{
+					_, err := c.Topics.CreateTopic(ctx, &planev1.CreateTopicRequest{
 						Name: name, Partitions: t.Partitions, Parent: parent, Follow: true,
 					})
 					return err

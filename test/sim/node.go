@@ -259,7 +259,7 @@ func (n *node) session(p *proc) {
 		}
 		n.describeLineage(reg)
 		res, err := ask(p, n, func(p *proc, c *controller) (*planev1.RegisterNodeResponse, error) {
-			return c.lead.RegisterNode(p.ctx(), reg)
+			return c.lead.Agents.RegisterNode(p.ctx(), reg)
 		})
 		if err == nil {
 			err = n.join(p, res)
@@ -299,7 +299,7 @@ func (n *node) beat(p *proc) (removed bool) {
 		rep.NodeId, rep.Incarnation, rep.Address, rep.Stores = string(n.id), uint64(inc), n.address(),
 			wire.StoresToProto(n.all.Keeps())
 		_, err := ask(p, n, func(p *proc, c *controller) (*planev1.HeartbeatResponse, error) {
-			return c.lead.Heartbeat(p.ctx(), proto.CloneOf(rep)) // Heartbeat retains the request
+			return c.lead.Agents.Heartbeat(p.ctx(), proto.CloneOf(rep)) // Heartbeat retains the request
 		})
 		switch reason := cluster.ReasonOf(err); {
 		case reason == cluster.ReasonNotFound && n.drained():

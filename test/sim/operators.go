@@ -105,7 +105,7 @@ func (o *operator) begin(p *proc) {
 func (o *operator) settings() func(context.Context, *leading.Controller) error {
 	set := simSettings(o.w)
 	return func(ctx context.Context, c *leading.Controller) error {
-		_, err := c.UpdateSettings(ctx, &planev1.UpdateSettingsRequest{Settings: wire.SettingsToProto(set)})
+		_, err := c.Settings.UpdateSettings(ctx, &planev1.UpdateSettingsRequest{Settings: wire.SettingsToProto(set)})
 		return err
 	}
 }
@@ -122,7 +122,7 @@ func (o *operator) create(p *proc, name string) {
 		return
 	}
 	_ = o.retryOnLeader(p, func(ctx context.Context, c *leading.Controller) error {
-		_, err := c.CreateTopic(ctx, &planev1.CreateTopicRequest{
+		_, err := c.Topics.CreateTopic(ctx, &planev1.CreateTopicRequest{
 			Name: name, Partitions: n, Retention: durationpb.New(retention),
 		})
 		return err
@@ -217,7 +217,7 @@ func (o *operator) membership(p *proc) {
 		c := pick(w, members)
 		w.log("operator: remove controller %s", c.host)
 		_ = o.onLeader(p, func(ctx context.Context, l *leading.Controller) error {
-			_, err := l.RemoveController(ctx, &planev1.RemoveControllerRequest{Name: string(c.host)})
+			_, err := l.Membership.RemoveController(ctx, &planev1.RemoveControllerRequest{Name: string(c.host)})
 			return err
 		})
 		return
@@ -229,7 +229,7 @@ func (o *operator) membership(p *proc) {
 	w.log("operator: add controller %s", name)
 	var id uint64
 	err := o.retryOnLeader(p, func(ctx context.Context, l *leading.Controller) error {
-		added, err := l.AddController(ctx, &planev1.AddControllerRequest{
+		added, err := l.Membership.AddController(ctx, &planev1.AddControllerRequest{
 			Name: name, Address: name + ":1", StoreId: name,
 		})
 		if err == nil { // an earlier attempt may fail after the successful one
@@ -290,10 +290,10 @@ func (o *operator) drain(p *proc, id cluster.NodeID, on bool) {
 	o.w.log("operator: draining of %s %t", id, on)
 	_ = o.onLeader(p, func(ctx context.Context, c *leading.Controller) error {
 		if !on {
-			_, err := c.CancelDecommission(ctx, &planev1.CancelDecommissionRequest{Id: string(id)})
+			_, err := c.Nodes.CancelDecommission(ctx, &planev1.CancelDecommissionRequest{Id: string(id)})
 			return err
 		}
-		_, err := c.Decommission(ctx, &planev1.DecommissionRequest{Id: string(id), Reason: "operator"})
+		_, err := c.Nodes.Decommission(ctx, &planev1.DecommissionRequest{Id: string(id), Reason: "operator"})
 		return err
 	})
 }
@@ -492,7 +492,7 @@ func (o *operator) endFaults() {
 	o.at.life.spawn(func(p *proc) {
 		for _, n := range w.nodes {
 			_ = o.retryOnLeader(p, func(ctx context.Context, c *leading.Controller) error {
-				_, err := c.CancelDecommission(ctx, &planev1.CancelDecommissionRequest{Id: string(n.id)})
+				_, err := c.Nodes.CancelDecommission(ctx, &planev1.CancelDecommissionRequest{Id: string(n.id)})
 				return err
 			})
 		}

@@ -176,13 +176,13 @@ func (r *restores) act(p *proc) error {
 		w.log("operator: retention of %s, %d: %s", t.Name, t.ID, retention)
 		_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {
 			req := &planev1.UpdateTopicRequest{Name: t.Name, Retention: durationpb.New(retention)}
-			_, err := c.UpdateTopic(ctx, req)
+			_, err := c.Topics.UpdateTopic(ctx, req)
 			return err
 		})
 	default:
 		t := pick(w, topics)
 		_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {
-			_, err := c.StartMove(ctx, &planev1.StartMoveRequest{
+			_, err := c.Moves.StartMove(ctx, &planev1.StartMoveRequest{
 				Topic: t.Name, Index: w.rng.Uint32N(t.Partitions), To: string(pick(w, w.nodes).id),
 			})
 			return err
@@ -211,7 +211,7 @@ func (r *restores) createTopic(p *proc) {
 	}
 	r.w.log("operator: topic %s, retention %s", req.Name, req.Retention.AsDuration())
 	_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {
-		_, err := c.CreateTopic(ctx, req)
+		_, err := c.Topics.CreateTopic(ctx, req)
 		return err
 	})
 }

@@ -40,18 +40,20 @@ func (o *operator) changeRule(p *proc, a cluster.Assignment) {
 	err := o.onLeader(p, func(ctx context.Context, c *leading.Controller) (err error) {
 		switch kind {
 		case 0, 1:
-			_, err = c.UpdateTopic(ctx, &planev1.UpdateTopicRequest{Name: name, Retention: durationpb.New(retention)})
+			_, err = c.Topics.UpdateTopic(ctx, &planev1.UpdateTopicRequest{
+				Name: name, Retention: durationpb.New(retention),
+			})
 		case 2:
-			_, err = c.UpdateTopic(ctx, &planev1.UpdateTopicRequest{Name: name, Require: &require, Balance: &on})
+			_, err = c.Topics.UpdateTopic(ctx, &planev1.UpdateTopicRequest{Name: name, Require: &require, Balance: &on})
 		case 3:
-			_, err = c.LabelNode(ctx, &planev1.LabelNodeRequest{Id: node, Set: labels})
+			_, err = c.Nodes.LabelNode(ctx, &planev1.LabelNodeRequest{Id: node, Set: labels})
 		case 4:
-			_, err = c.PinPartition(ctx, &planev1.PinPartitionRequest{
+			_, err = c.Moves.PinPartition(ctx, &planev1.PinPartitionRequest{
 				Topic: name, Index: a.Partition.Index, Pinned: &on,
 			})
 		default:
 			settings := &planev1.Settings{RebalanceWindow: &window}
-			_, err = c.UpdateSettings(ctx, &planev1.UpdateSettingsRequest{Settings: settings})
+			_, err = c.Settings.UpdateSettings(ctx, &planev1.UpdateSettingsRequest{Settings: settings})
 		}
 		return err
 	})

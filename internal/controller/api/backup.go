@@ -15,10 +15,10 @@ import (
 const snapshotPartBytes = 256 << 10
 
 // SaveSnapshot streams a backup of this controller's state, which is current as of the call.
-func (s service) SaveSnapshot(
+func (s *Server) SaveSnapshot(
 	ctx context.Context, _ *planev1.SaveSnapshotRequest, stream planev1connect.ClusterServiceSaveSnapshotServerStream,
 ) (err error) {
-	if err := s.Barrier(ctx); err != nil {
+	if err := s.deps.Controller.Barrier(ctx); err != nil {
 		return err
 	}
 	snap, err := s.deps.Machine.Snapshot()
@@ -32,7 +32,7 @@ func (s service) SaveSnapshot(
 		}
 		return stream.Send(&planev1.SaveSnapshotResponse{Data: b})
 	}}, snapshotPartBytes)
-	cfg := s.Config()
+	cfg := s.deps.Controller.Config()
 	if err := snap.WriteBackup(out, fsm.BackupHeader{
 		ClusterID: cfg.ClusterID, CreatedAt: time.Now(), Controller: cfg.Name, Version: cfg.Version,
 	}); err != nil {

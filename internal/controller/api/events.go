@@ -28,7 +28,7 @@ func eventFilter(node string, since time.Time) (func(cluster.Event) bool, error)
 }
 
 // ListEvents answers on any controller.
-func (s service) ListEvents(ctx context.Context, req *planev1.ListEventsRequest) (*planev1.ListEventsResponse, error) {
+func (s *Server) ListEvents(ctx context.Context, req *planev1.ListEventsRequest) (*planev1.ListEventsResponse, error) {
 	var since time.Time
 	if t := req.GetSince(); t != nil {
 		if err := t.CheckValid(); err != nil {
@@ -47,7 +47,7 @@ func (s service) ListEvents(ctx context.Context, req *planev1.ListEventsRequest)
 	case limit > fsm.EventLimit:
 		return nil, cluster.Invalid("limit", "must be at most %d, is %d", fsm.EventLimit, limit)
 	}
-	if err := s.Barrier(ctx); err != nil {
+	if err := s.deps.Controller.Barrier(ctx); err != nil {
 		return nil, err
 	}
 	res := &planev1.ListEventsResponse{KeptLimit: fsm.EventLimit}
@@ -68,7 +68,7 @@ func (s service) ListEvents(ctx context.Context, req *planev1.ListEventsRequest)
 }
 
 // WatchEvents is served by any controller, within the bounds of the other watches.
-func (s service) WatchEvents(
+func (s *Server) WatchEvents(
 	ctx context.Context, req *planev1.WatchEventsRequest, stream planev1connect.ClusterServiceWatchEventsServerStream,
 ) error {
 	match, err := eventFilter(req.GetNode(), time.Time{})
@@ -80,10 +80,10 @@ func (s service) WatchEvents(
 		return err
 	}
 	defer release()
-	if err := s.Barrier(ctx); err != nil {
+	if err := s.deps.Controller.Barrier(ctx); err != nil {
 		return err
 	}
-	w := &watcher{Server: s.Server}
+	w := &watcher{Server: s}
 	tick := time.NewTicker(s.deps.KeepAlive)
 	defer tick.Stop()
 	after := req.GetAfterId()

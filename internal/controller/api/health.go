@@ -61,14 +61,14 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 }
 
 // GetControllerState answers for this controller alone, whether it leads or not.
-func (s service) GetControllerState(
+func (s *Server) GetControllerState(
 	_ context.Context, req *planev1.GetControllerStateRequest,
 ) (*planev1.GetControllerStateResponse, error) {
 	st := s.deps.Backend.Status()
 	res := &planev1.GetControllerStateResponse{
-		Name: string(s.Config().Name), AppliedIndex: s.deps.Machine.AppliedIndex(), Term: st.Term,
-		StartedAt: timestamppb.New(s.started), Version: s.Config().Version, Level: uint32(fsm.NewestLevel),
-		Problems: s.Problems(),
+		Name: string(s.deps.Controller.Config().Name), AppliedIndex: s.deps.Machine.AppliedIndex(), Term: st.Term,
+		StartedAt: timestamppb.New(s.started), Version: s.deps.Controller.Config().Version,
+		Level: uint32(fsm.NewestLevel), Problems: s.deps.Controller.Problems(),
 	}
 	for _, m := range st.Members {
 		if m.ID == st.Leader {

@@ -86,15 +86,7 @@ func New(d Deps) (*Server, error) {
 		hub: newHub(d.Machine), shared: &messageCache{}}
 
 	rpc := connect.NewServer(append(slices.Clone(d.Interceptors), answers)...)
-	planev1connect.RegisterNodeServiceHandler(rpc, service{d.Controller, s})
-	planev1connect.RegisterClusterServiceHandler(rpc, service{d.Controller, s})
-	planev1connect.RegisterMoveAuditServiceHandler(rpc, d.Controller)
-	planev1connect.RegisterTopicServiceHandler(rpc, d.Controller)
-	planev1connect.RegisterPlacementServiceHandler(rpc, d.Controller)
-	planev1connect.RegisterUpgradeServiceHandler(rpc, d.Controller)
-	planev1connect.RegisterInventoryServiceHandler(rpc, d.Controller)
-	planev1connect.RegisterAccessServiceHandler(rpc, d.Controller)
-	planev1connect.RegisterDirectoryServiceHandler(rpc, d.Controller)
+	s.register(rpc)
 	s.leaderRoutes = leaderRoutes(rpc)
 	services, err := rest.NewHandler(rest.Options{
 		Server: rpc, MaxBytes: maxMessageBytes, Ready: s.notReady, Admit: s.admitFrame,
@@ -125,12 +117,6 @@ func (s *Server) Close() {
 	s.stopOnce.Do(func() { close(s.stopping) })
 }
 
-// service answers what the controller does, the streams, and what is asked of this process alone.
-type service struct {
-	*controller.Controller
-	*Server
-}
-
 // answers turns what handlers return into what callers get.
 func answers(next connect.ServerFunc) connect.ServerFunc {
 	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
@@ -145,7 +131,7 @@ func answer(err error) error {
 		return connect.NewError(connect.CodeDeadlineExceeded,
 			"the outcome of the request is unknown: "+err.Error()).WithCause(err)
 	}
-	if errors.Is(err, controller.ErrNotTaken) {
+	if errors.Is(err, controller.ErrTransferTimeout) {
 		return connect.NewError(connect.CodeDeadlineExceeded, err.Error()).WithCause(err)
 	}
 	return wire.ErrorToConnect(err)

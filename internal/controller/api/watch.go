@@ -20,7 +20,7 @@ const watchBatch = 256
 // election, short enough for a watcher of a controller that is cut off.
 const leaderlessLimit = 10 * time.Second
 
-func (s service) WatchNode(
+func (s *Server) WatchNode(
 	ctx context.Context, req *planev1.WatchNodeRequest, stream planev1connect.NodeServiceWatchNodeServerStream,
 ) error {
 	id := cluster.NodeID(req.GetNodeId())
@@ -32,7 +32,7 @@ func (s service) WatchNode(
 	})
 }
 
-func (s service) WatchRoutes(
+func (s *Server) WatchRoutes(
 	ctx context.Context, req *planev1.WatchRoutesRequest, stream planev1connect.NodeServiceWatchRoutesServerStream,
 ) error {
 	for _, name := range req.GetTopics() {

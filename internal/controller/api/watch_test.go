@@ -437,4 +437,4 @@ func TestWatchLimitsAndRefusals(t *testing.T) {
 	l.refused(cluster.ReasonNoLeader, l.watchNode(f, 1, "a", 0, 0))
 }
 
-var _ planev1connect.NodeServiceHandler = service{}
+var _ planev1connect.NodeServiceHandler = handlers{}

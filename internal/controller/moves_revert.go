@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -16,24 +15,13 @@ import (
 // revertLevel is the first level, of both the state and the agents, that rolls a move back after its flip.
 const revertLevel = 3
 
-// revertible reports whether the source of a flipped move could take the partition back now.
-func (c *Controller) revertible(p cluster.PartitionID, move cluster.MoveID) (ok bool) {
-	c.machine.Read(func(r fsm.Reader) {
-		a, _ := r.Assignment(p)
-		o, _ := r.Outcome(p, move)
-		source, _ := r.Node(o.Source)
-		ok = r.Level() >= revertLevel && r.Revertible(a, o) && source.Status == cluster.NodeAlive
-	})
-	return ok
-}
-
 // interruptStart tells a destination that is still starting the service to give the partition back.
-func (c *Controller) interruptStart(o cluster.Outcome) bool {
-	level := min(c.live.Session(o.Source).Report.GetLevel(), c.live.Session(o.Destination).Report.GetLevel())
-	if level < revertLevel || !c.revertible(o.Partition, o.MoveID) {
+func (s *MoveService) interruptStart(o cluster.Outcome) bool {
+	level := min(s.live.Session(o.Source).Report.GetLevel(), s.live.Session(o.Destination).Report.GetLevel())
+	if level < revertLevel || !s.revertible(o.Partition, o.MoveID) {
 		return false
 	}
-	c.live.QueueOrder(o.Destination, &planev1.MoveOrder{
+	s.live.QueueOrder(o.Destination, &planev1.MoveOrder{
 		Partition: wire.PartitionToProto(o.Partition), MoveId: uint64(o.MoveID), Interrupt: true,
 	})
 	return true
@@ -41,34 +29,34 @@ func (c *Controller) interruptStart(o cluster.Outcome) bool {
 
 // retryFailed starts a stranded partition again where it is, or repeats a move that was rolled back. If the
 // destination cannot receive partitions any more, the choice is left to the planner.
-func (c *Controller) retryFailed(ctx context.Context, req *planev1.RetryMoveRequest,
+func (s *MoveService) retryFailed(ctx context.Context, req *planev1.RetryMoveRequest,
 	a cluster.Assignment,
 ) (*planev1.RetryMoveResponse, error) {
 	ref := partitionRef(a.Partition)
 	var cmd proto.Message = &storagev1.ResolveFailedMove{Partition: ref, ExpectEpoch: uint64(a.Epoch)}
-	to, _ := c.node(a.Failure.Destination)
+	to, _ := s.node(a.Failure.Destination)
 	if !a.Failure.Stranded && to.Status == cluster.NodeAlive && !to.Draining && !to.Maintenance {
 		cmd = &storagev1.SetTarget{
 			Partition: ref, ExpectOwner: string(a.Owner), ExpectEpoch: uint64(a.Epoch),
 			Target: string(to.ID), Reason: "operator",
 		}
 	}
-	r, err := c.do(ctx, "", cmd)
+	r, err := s.commit(ctx, "", cmd)
 	if err != nil {
 		return nil, err
 	}
 	if r.Assignment != nil {
 		a = *r.Assignment
 	}
-	return &planev1.RetryMoveResponse{Move: report.Move(a, req.GetTopic(), c.live.Session(to.ID))}, nil
+	return &planev1.RetryMoveResponse{Move: report.Move(a, req.GetTopic(), s.live.Session(to.ID))}, nil
 }
 
 // cancelFailed returns a stranded partition to its original copy, or dismisses a move that was rolled back.
-func (c *Controller) cancelFailed(ctx context.Context, id string, req *planev1.CancelMoveRequest,
+func (s *MoveService) cancelFailed(ctx context.Context, id string, req *planev1.CancelMoveRequest,
 	a cluster.Assignment,
 ) (*planev1.CancelMoveResponse, error) {
 	f, name := a.Failure, cluster.FormatPartition(req.GetTopic(), req.GetIndex())
-	owner, _ := c.node(a.Owner)
+	owner, _ := s.node(a.Owner)
 	switch {
 	case f.Stranded && !req.GetAcceptLoss():
 		return nil, cluster.Blocked("",
@@ -78,7 +66,7 @@ func (c *Controller) cancelFailed(ctx context.Context, id string, req *planev1.C
 		return nil, cluster.Blocked("", "%s is back on %s, whose drain would move it again: pick a node with "+
 			`"cluster move start %[1]s --to NODE", or run "cluster decommission %[2]s --cancel" first`, name, a.Owner)
 	}
-	r, err := c.do(ctx, id, &storagev1.ResolveFailedMove{
+	r, err := s.commit(ctx, id, &storagev1.ResolveFailedMove{
 		Partition: partitionRef(a.Partition), ExpectEpoch: uint64(a.Epoch), Revert: f.Stranded,
 	})
 	outcome := wire.OutcomeToProto(cluster.Outcome{

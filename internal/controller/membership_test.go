@@ -20,7 +20,7 @@ func TestFirstLeaderRecordsTheMembers(t *testing.T) {
 		if len(got) != 3 || got[0].Name != "ctl-1" || got[2].RaftID != 3 || got[1].Learner {
 			t.Fatalf("recorded %+v", got)
 		}
-		list, err := l.leader().ListControllers(l.ctx, &planev1.ListControllersRequest{})
+		list, err := l.leader().Membership.ListControllers(l.ctx, &planev1.ListControllersRequest{})
 		if err != nil || len(list.Controllers) != 3 || !list.Controllers[0].Leader || list.FailureTolerance != 1 {
 			t.Fatalf("listed %v %v", list, err)
 		}
@@ -35,7 +35,7 @@ func TestFirstLeaderRecordsTheMembers(t *testing.T) {
 
 func TestNewControllerIsALearnerUntilCaughtUp(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
-		added, err := l.leader().AddController(l.ctx, &planev1.AddControllerRequest{
+		added, err := l.leader().Membership.AddController(l.ctx, &planev1.AddControllerRequest{
 			Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4",
 		})
 		if err != nil || added.Controller.RaftId != 4 || !added.Controller.Learner || len(added.Controllers) != 4 ||
@@ -43,13 +43,13 @@ func TestNewControllerIsALearnerUntilCaughtUp(t *testing.T) {
 			t.Fatalf("add: %+v %v", added, err)
 		}
 		// Asking again gets the same id; another disk under the name gets none.
-		again, err := l.leader().AddController(l.ctx, &planev1.AddControllerRequest{
+		again, err := l.leader().Membership.AddController(l.ctx, &planev1.AddControllerRequest{
 			Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4",
 		})
 		if err != nil || !proto.Equal(again.Controller, added.Controller) {
 			t.Fatalf("again: %+v %v", again, err)
 		}
-		_, err = l.leader().AddController(l.ctx, &planev1.AddControllerRequest{
+		_, err = l.leader().Membership.AddController(l.ctx, &planev1.AddControllerRequest{
 			Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-other",
 		})
 		l.wants(cluster.ReasonForeignStore, err)
@@ -57,14 +57,14 @@ func TestNewControllerIsALearnerUntilCaughtUp(t *testing.T) {
 		if m, ok := memberByName(l.g.Member(1).Status(), "ctl-4"); !ok || m.Role != consensus.Learner {
 			t.Fatalf("before it caught up: %+v", m)
 		}
-		l.refused(cluster.ReasonBlocked)(l.leader().TransferLeadership(l.ctx,
+		l.refused(cluster.ReasonBlocked)(l.leader().Membership.TransferLeadership(l.ctx,
 			&planev1.TransferLeadershipRequest{To: "ctl-4"}))
 		l.g.CatchUp(4)
 		l.pass(2 * time.Second)
 		if m, _ := memberByName(l.g.Member(1).Status(), "ctl-4"); m.Role != consensus.Voter {
 			t.Fatal("not promoted once caught up")
 		}
-		if k, _ := recorded(l.state().Controllers, 4); k.Learner {
+		if k, _ := recordByID(l.state().Controllers, 4); k.Learner {
 			t.Fatal("its record still says learner")
 		}
 	})
@@ -74,7 +74,7 @@ func TestNewControllerIsALearnerUntilCaughtUp(t *testing.T) {
 func TestHalfDoneMembershipIsFinished(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		// Added to the record, not to the configuration.
-		l.g.OK(l.leader().put(l.ctx, cluster.Controller{
+		l.g.OK(l.leader().Membership.putRecord(l.ctx, cluster.Controller{
 			Name: "ctl-4", Address: "10.0.0.4:7000", StoreID: "store-4", Learner: true,
 		}, ""))
 		// Removed from the configuration, not from the record.
@@ -86,7 +86,7 @@ func TestHalfDoneMembershipIsFinished(t *testing.T) {
 		if _, ok := memberByID(st, 4); !ok {
 			t.Error("the recorded learner was not added")
 		}
-		if _, ok := recorded(l.state().Controllers, 3); ok {
+		if _, ok := recordByID(l.state().Controllers, 3); ok {
 			t.Error("the removed voter is still recorded")
 		}
 	})
@@ -94,35 +94,36 @@ func TestHalfDoneMembershipIsFinished(t *testing.T) {
 
 func TestRemovingTheLeaderTransfersFirst(t *testing.T) {
 	inLab(t, 4, func(l *lab) {
-		_, err := l.leader().RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-1"})
+		_, err := l.leader().Membership.RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-1"})
 		if e := l.wants(cluster.ReasonNoLeader, err); e.RetryAfter <= 0 {
 			t.Fatal("no retry_after: the caller should ask the new leader")
 		}
 		if l.g.Member(1).Status().IsLeader() {
 			t.Fatal("still leads")
 		}
-		if _, err := l.leader().RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-1"}); err != nil {
+		if _, err := l.leader().Membership.RemoveController(l.ctx,
+			&planev1.RemoveControllerRequest{Name: "ctl-1"}); err != nil {
 			t.Fatalf("at the new leader: %v", err)
 		}
 		if _, ok := memberByName(l.leader().backend.Status(), "ctl-1"); ok {
 			t.Fatal("still a member")
 		}
-		e := l.refused(cluster.ReasonBlocked)(l.leader().RemoveController(l.ctx,
+		e := l.refused(cluster.ReasonBlocked)(l.leader().Membership.RemoveController(l.ctx,
 			&planev1.RemoveControllerRequest{Name: "ctl-2"}))
 		if e.Message != "min_voters=3, voters=3, removing ctl-2 leaves 2 (override: --force)" {
 			t.Fatalf("refusal %q", e.Message)
 		}
-		l.refused(cluster.ReasonNotFound)(l.leader().RemoveController(l.ctx,
+		l.refused(cluster.ReasonNotFound)(l.leader().Membership.RemoveController(l.ctx,
 			&planev1.RemoveControllerRequest{Name: "ctl-9"}))
 	})
 }
 
 func TestRemoveLearner(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
-		l.g.OK(l.leader().AddController(l.ctx, &planev1.AddControllerRequest{
+		l.g.OK(l.leader().Membership.AddController(l.ctx, &planev1.AddControllerRequest{
 			Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4",
 		}))
-		l.g.OK(l.leader().RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-4"}))
+		l.g.OK(l.leader().Membership.RemoveController(l.ctx, &planev1.RemoveControllerRequest{Name: "ctl-4"}))
 		l.pass(10 * time.Second)
 		if _, ok := memberByID(l.g.Member(1).Status(), 4); ok {
 			t.Fatal("the learner came back")
@@ -132,13 +133,14 @@ func TestRemoveLearner(t *testing.T) {
 
 func TestTransferLeadership(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
-		to, err := l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-3"})
+		to, err := l.leader().Membership.TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-3"})
 		if err != nil || to.Leader != "ctl-3" || !l.g.Member(3).Status().IsLeader() {
 			t.Fatalf("transferred to %s: %v", to, err)
 		}
-		l.refused(cluster.ReasonNotFound)(l.leader().TransferLeadership(l.ctx,
+		l.refused(cluster.ReasonNotFound)(l.leader().Membership.TransferLeadership(l.ctx,
 			&planev1.TransferLeadershipRequest{To: "ctl-9"}))
-		l.refused(cluster.ReasonNoLeader)(l.ctls[0].TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{}))
+		l.refused(cluster.ReasonNoLeader)(l.ctls[0].Membership.TransferLeadership(l.ctx,
+			&planev1.TransferLeadershipRequest{}))
 	})
 }
 
@@ -163,12 +165,13 @@ func TestToleranceCountsWhoIsAway(t *testing.T) {
 func TestTransferToWhoHangs(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.SetActive(2, false)
-		_, err := l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-2"})
-		if !errors.Is(err, ErrNotTaken) ||
+		_, err := l.leader().Membership.TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-2"})
+		if !errors.Is(err, ErrTransferTimeout) ||
 			!strings.Contains(err.Error(), "ctl-2 did not answer in time; ctl-1 is still the leader") {
 			t.Errorf("got %v", err)
 		}
-		if to, err := l.leader().TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{}); err != nil ||
+		if to, err := l.leader().Membership.TransferLeadership(l.ctx,
+			&planev1.TransferLeadershipRequest{}); err != nil ||
 			to.Leader != "ctl-3" {
 			t.Errorf("without a name: %s, %v", to, err)
 		}

@@ -12,13 +12,9 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-func (c *Controller) Reached(id cluster.NodeID) []cluster.PartitionOffset {
-	return c.live.Watermarks(id)
-}
-
 // recordRollbacks writes an event for each node and controller that started on an older copy of its data directory.
-func (c *Controller) noteOlderCopies(ctx context.Context) error {
-	for _, cmd := range c.olderCopies() {
+func (c *Controller) recordRollbacks(ctx context.Context) error {
+	for _, cmd := range c.rollbackEvents() {
 		if c.Level() < fsm.LevelOf(cmd) {
 			return nil // some controller may not support the event
 		}
@@ -30,7 +26,7 @@ func (c *Controller) noteOlderCopies(ctx context.Context) error {
 }
 
 // rollbackEvents returns the events that have not been written yet.
-func (c *Controller) olderCopies() []*storagev1.Command {
+func (c *Controller) rollbackEvents() []*storagev1.Command {
 	var out []*storagev1.Command
 	rollbacks := c.live.Rollbacks()
 	members := c.backend.Status().Members // outside Read: the backend may be waiting to apply
@@ -62,7 +58,7 @@ func (c *Controller) olderCopies() []*storagev1.Command {
 // rollbackEvidence identifies a node that has seen a later revision than the controllers have, which means that a
 // majority of their data directories were rolled back. Only the nodes know the lost decisions, and a new decision could
 // contradict them.
-type witness struct {
+type rollbackEvidence struct {
 	node       cluster.NodeID
 	seen, have cluster.Revision
 	// other is set if the node saw that revision in another restore of this cluster.
@@ -70,7 +66,7 @@ type witness struct {
 }
 
 // String describes the problem and its remedy.
-func (w *witness) String() string {
+func (w *rollbackEvidence) String() string {
 	if w.other != "" {
 		return fmt.Sprintf("node %s has joined cluster %s, another restore of this one, and has seen revision %d; "+
 			"these controllers began at %d. They refuse all changes, and agents keep serving. If that cluster is in "+
@@ -84,23 +80,23 @@ func (w *witness) String() string {
 		"into an empty directory: the agents then report their partitions", w.node, w.seen, w.have)
 }
 
-func (w *witness) refusal() error {
+func (w *rollbackEvidence) refusal() error {
 	return cluster.Blocked("", "%s", w)
 }
 
 // checkRollback refuses a node that has seen a later revision than this state. From then on the controller refuses all
 // changes. The caller must have confirmed leadership, so that the state is current.
-func (c *Controller) behind(id cluster.NodeID, seen cluster.Revision) error {
-	if w := c.ahead.Load(); w != nil {
+func (s *AgentService) checkRollback(id cluster.NodeID, seen cluster.Revision) error {
+	if w := s.rollback.Load(); w != nil {
 		return w.refusal()
 	}
-	have := fsm.Get(c.machine, fsm.Reader.Revision)
+	have := fsm.Get(s.machine, fsm.Reader.Revision)
 	if seen <= have {
 		return nil
 	}
-	w := &witness{node: id, seen: seen, have: have}
-	if c.ahead.CompareAndSwap(nil, w) {
-		c.log.Error("the controllers' state was rolled back; refusing all changes", zap.Stringer("reason", w))
+	w := &rollbackEvidence{node: id, seen: seen, have: have}
+	if s.rollback.CompareAndSwap(nil, w) {
+		s.log.Error("the controllers' state was rolled back; refusing all changes", zap.Stringer("reason", w))
 	}
 	return w.refusal()
 }

@@ -11,25 +11,32 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// CopyService lists, deletes and recovers the copies that nodes retain but do not serve.
+type CopyService struct {
+	*core
+}
+
 const (
 	// agentCallTimeout bounds a query to an agent, and maxAgentCalls limits how many run concurrently.
-	askTime   = 3 * time.Second
-	askAtOnce = 32
+	agentCallTimeout = 3 * time.Second
+	maxAgentCalls    = 32
 )
 
 // ListCopies lists the retained copies on one node, or on all, sorted by partition and node. Nodes that are dead or do
 // not answer are listed in Unheard.
-func (c *Controller) ListCopies(
+func (s *CopyService) ListCopies(
 	ctx context.Context, req *planev1.ListCopiesRequest,
 ) (*planev1.ListCopiesResponse, error) {
 	id := cluster.NodeID(req.GetNodeId())
@@ -38,13 +45,13 @@ func (c *Controller) ListCopies(
 			return nil, err
 		}
 	}
-	if err := c.Confirm(ctx); err != nil {
+	if err := s.Confirm(ctx); err != nil {
 		return nil, err
 	}
 	var nodes []cluster.Node
 	topics := map[uint64]string{}
 	moves := map[cluster.PartitionID][]cluster.MoveRecord{}
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		nodes = r.Nodes()
 		for _, m := range r.MoveHistory() {
 			moves[m.Partition] = append(moves[m.Partition], m)
@@ -61,7 +68,7 @@ func (c *Controller) ListCopies(
 	res := &planev1.ListCopiesResponse{}
 	var mu sync.Mutex
 	var asked sync.WaitGroup
-	slots := make(chan struct{}, askAtOnce)
+	slots := make(chan struct{}, maxAgentCalls)
 	for _, n := range nodes {
 		if n.Status != cluster.NodeAlive {
 			res.Unheard = append(res.Unheard, string(n.ID))
@@ -70,9 +77,9 @@ func (c *Controller) ListCopies(
 		slots <- struct{}{}
 		asked.Go(func() {
 			defer func() { <-slots }()
-			ctx, cancel := context.WithTimeout(ctx, askTime)
+			ctx, cancel := context.WithTimeout(ctx, agentCallTimeout)
 			defer cancel()
-			found, err := c.cfg.Agent(n.Address).ListCopies(ctx, &nodev1.ListCopiesRequest{})
+			found, err := s.cfg.Agent(n.Address).ListCopies(ctx, &nodev1.ListCopiesRequest{})
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -117,14 +124,14 @@ func supersededAt(k *planev1.SetAsideCopy, moves []cluster.MoveRecord) time.Time
 //
 // Errors: ReasonNotFound; ReasonInvalid if there are several copies; ReasonBlocked if the copy is reclaimed
 // automatically or is in use, or while the owner does not serve the partition.
-func (c *Controller) RemoveCopy(
+func (s *CopyService) RemoveCopy(
 	ctx context.Context, req *planev1.RemoveCopyRequest,
 ) (*planev1.RemoveCopyResponse, error) {
 	if err := cmp.Or(cluster.ValidateTopicName(req.GetTopic()), CheckNode("node_id", req.GetNodeId())); err != nil {
 		return nil, err
 	}
 	id := cluster.NodeID(req.GetNodeId())
-	aside, err := c.ListCopies(ctx, &planev1.ListCopiesRequest{NodeId: req.GetNodeId()})
+	aside, err := s.ListCopies(ctx, &planev1.ListCopiesRequest{NodeId: req.GetNodeId()})
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +145,7 @@ func (c *Controller) RemoveCopy(
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "node %s does not answer: start its agent", id)
 	case len(list) == 0:
 		// Look up the partition only if no copy matches: an adopted directory outlives its topic.
-		if _, err := c.partition(req); err != nil {
+		if _, err := s.partition(req); err != nil {
 			return nil, err
 		}
 		return nil, cluster.NotFound("no such copy of %s is quarantined on node %s "+
@@ -151,21 +158,54 @@ func (c *Controller) RemoveCopy(
 		return nil, cluster.Invalid("identity", "node %s has several copies of %s: specify one of %s",
 			id, name, strings.Join(ids, ", "))
 	}
-	n, _ := c.node(id)
+	n, _ := s.node(id)
 	gone := list[0]
 	discard := &nodev1.RemoveCopyRequest{
 		TopicId: gone.GetPartition().GetTopicId(), Index: req.GetIndex(), Identity: gone.GetIdentity(),
 	}
-	if _, err := c.cfg.Agent(n.Address).RemoveCopy(ctx, discard); err != nil {
+	if _, err := s.cfg.Agent(n.Address).RemoveCopy(ctx, discard); err != nil {
 		return nil, wire.ErrorFromConnect(err)
 	}
 	note := &storagev1.NoteEvent{
 		Kind: uint32(cluster.EventCopyDiscarded), Subject: name, Nodes: []string{string(id)}, Reason: gone.GetReason(),
 		Result: fmt.Sprintf("%s in %s removed from %s", humanize.IBytes(gone.GetBytes()), gone.GetDirectory(), id),
 	}
-	if _, err := c.Propose(ctx, fsm.Command(note)); err != nil {
-		c.log.Warn("failed to record the event for a discarded copy", zap.String("partition", name),
+	if _, err := s.Propose(ctx, fsm.Command(note)); err != nil {
+		s.log.Warn("failed to record the event for a discarded copy", zap.String("partition", name),
 			zap.String("node", string(id)), zap.Error(err))
 	}
 	return &planev1.RemoveCopyResponse{Copy: gone}, nil
+}
+
+// AdoptPartition recovers a copy that a node holds. If the partition is unconfirmed after a restore, the node becomes
+// its owner and the response has Owner set. Otherwise a move appends the copy's records to the topic as new records.
+func (s *CopyService) AdoptPartition(
+	ctx context.Context, req *planev1.AdoptPartitionRequest,
+) (*planev1.AdoptPartitionResponse, error) {
+	id, bad := requestID(ctx, req)
+	done, err := s.lead(ctx, cluster.ValidateTopicName(req.GetTopic()), CheckNode("from", req.GetFrom()), bad)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	a, err := s.partition(req)
+	if err != nil {
+		return nil, err
+	}
+	var t cluster.Topic
+	s.machine.Read(func(r fsm.Reader) { t, _ = r.TopicByName(req.GetTopic()) })
+	if t.Store != "" && !a.Unconfirmed {
+		return nil, cluster.Invalid("topic", "%s is not a log topic, so its copies cannot be merged: "+
+			"restore one with %q", req.GetTopic(),
+			report.ReplaceCommand(cluster.FormatPartition(t.Name, req.GetIndex())))
+	}
+	var what proto.Message = &storagev1.AdoptCopy{Partition: partitionRef(a.Partition), NodeId: req.GetFrom()}
+	if a.Unconfirmed {
+		what = &storagev1.SettlePartition{Partition: partitionRef(a.Partition), NodeId: req.GetFrom()}
+	}
+	r, err := s.commit(ctx, id, what)
+	return &planev1.AdoptPartitionResponse{
+		Revision: uint64(r.Revision), Owner: a.Unconfirmed, MoveId: r.Value,
+		Partition: wire.PartitionWithTopic(a.Partition, req.GetTopic()),
+	}, err
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // checkOwnMembership refuses membership changes if an external system, such as etcd, keeps the log.
-func (c *Controller) voteElsewhere() error {
-	keeper := c.backend.Status().Keeper
+func (s *MembershipService) checkOwnMembership() error {
+	keeper := s.backend.Status().Keeper
 	if keeper == "" {
 		return nil
 	}
@@ -47,8 +47,8 @@ func memberByID(st consensus.Status, id consensus.ID) (consensus.MemberStatus, b
 }
 
 // find returns the first element that matches.
-func find[T any](list []T, meant func(T) bool) (none T, ok bool) {
-	if i := slices.IndexFunc(list, meant); i >= 0 {
+func find[T any](list []T, match func(T) bool) (none T, ok bool) {
+	if i := slices.IndexFunc(list, match); i >= 0 {
 		return list[i], true
 	}
 	return none, false

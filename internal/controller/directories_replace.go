@@ -23,12 +23,13 @@ const readOnlyLevel = 3
 // Errors: ReasonNotFound; ReasonInvalid for a log partition or an unsuitable directory; ReasonBlocked, with nothing
 // changed, if the owner is alive or still serves the partition, or the request is not confirmed; ReasonStaleEpoch if
 // the assignment changed concurrently.
-func (c *Controller) ReplacePartition(
+func (s *DirectoryService) ReplacePartition(
 	ctx context.Context, req *planev1.ReplacePartitionRequest,
 ) (*planev1.ReplacePartitionResponse, error) {
 	id, bad := requestID(ctx, req)
 	by, dir := cluster.NodeID(req.GetNodeId()), cluster.CleanDirectory(req.GetDirectory())
-	a, err := c.find(ctx, req, CheckNode("node_id", req.GetNodeId()), bad, checkReplacement(req.GetFresh(), dir))
+	a, err := s.confirmedPartition(ctx, req, CheckNode("node_id", req.GetNodeId()), bad,
+		checkReplacement(req.GetFresh(), dir))
 	if err != nil {
 		return nil, err
 	}
@@ -40,15 +41,15 @@ func (c *Controller) ReplacePartition(
 	res := &planev1.ReplacePartitionResponse{
 		Partition: wire.PartitionWithTopic(a.Partition, req.GetTopic()), PreviousOwner: string(a.Owner),
 	}
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		t, _ = r.TopicByName(req.GetTopic())
 		nodes = r.Nodes()
 		owner, _ = r.Node(a.Owner)
 		to, known = r.Node(by)
 		res.EarlierOwners = earlierOwners(r)[a.Partition]
 	})
-	res.Bytes = uint64(c.live.Load(a).Bytes)
-	silence := time.Since(c.live.Session(a.Owner).LastSeen)
+	res.Bytes = uint64(s.live.Load(a).Bytes)
+	silence := time.Since(s.live.Session(a.Owner).LastSeen)
 	switch {
 	case t.Store == "":
 		return nil, cluster.Invalid("topic", "%s is a log partition: "+
@@ -60,7 +61,7 @@ func (c *Controller) ReplacePartition(
 		return nil, cluster.Blocked("",
 			"%s is on node %s, which is alive (last heartbeat %.1fs ago): move it, "+
 				"or restore the backup on that node; a node that is gone is declared dead after %s",
-			name, a.Owner, silence.Seconds(), c.cfg.DeadAfter)
+			name, a.Owner, silence.Seconds(), s.cfg.DeadAfter)
 	case to.Status != cluster.NodeAlive:
 		return nil, cluster.Blocked("", "node %s is dead: specify the node that has the restored backup", by)
 	}
@@ -72,13 +73,13 @@ func (c *Controller) ReplacePartition(
 		Store: t.Store, Topic: req.GetTopic(), Index: req.GetIndex(), Directory: dir, Restored: true,
 	}
 	backup.ReadOnly = req.GetDryRun() || !req.GetConfirmed()
-	if backup.ReadOnly && dir != "" && c.live.Session(by).Report.GetLevel() < readOnlyLevel {
+	if backup.ReadOnly && dir != "" && s.live.Session(by).Report.GetLevel() < readOnlyLevel {
 		backup.Restored = false // an older agent would run the check regardless
 	}
-	if res.Users, res.Hindrances, err = c.inspect(ctx, to, backup); err != nil {
+	if res.Users, res.Hindrances, err = s.inspect(ctx, to, backup); err != nil {
 		return nil, err
 	}
-	if why := alone(nodes, to, t.Store); why != "" {
+	if why := noDestinationReason(nodes, to, t.Store); why != "" {
 		res.Hindrances = append(res.Hindrances, why)
 	}
 	switch {
@@ -90,14 +91,14 @@ func (c *Controller) ReplacePartition(
 				"running: power it off first (override: --yes)",
 			a.Owner, name, sizeOrUnknown(res.Bytes))
 	}
-	r, err := c.do(ctx, id, &storagev1.ReplacePartition{
+	r, err := s.commit(ctx, id, &storagev1.ReplacePartition{
 		Partition: partitionRef(a.Partition), ExpectEpoch: uint64(a.Epoch), Incarnation: uint64(owner.Incarnation),
 		Owner: string(by), Directory: dir,
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.log.Warn("a lost partition was replaced", zap.String("partition", name), zap.String("lost", string(a.Owner)),
+	s.log.Warn("a lost partition was replaced", zap.String("partition", name), zap.String("lost", string(a.Owner)),
 		zap.String("node", string(by)), zap.String("directory", dir), zap.Uint64("revision", uint64(r.Revision)))
 	res.Revision = uint64(r.Revision)
 	return res, nil

@@ -28,9 +28,9 @@ const followLevel = 2
 
 // checkFollowers fails if any node might let clients produce to a follower topic, because it runs an older version or
 // has not reported. A partition can move to any node later.
-func (c *Controller) checkFollowers(w snapshot.State) error {
+func (s *TopicService) checkFollowers(w snapshot.State) error {
 	for _, n := range w.Nodes {
-		if n.Status != cluster.NodeAlive || c.live.Session(n.ID).Report.GetLevel() < followLevel {
+		if n.Status != cluster.NodeAlive || s.live.Session(n.ID).Report.GetLevel() < followLevel {
 			return cluster.Blocked("node "+string(n.ID),
 				"follower topics require support on all nodes: node %s is dead, silent, or runs an older version", n.ID)
 		}

@@ -17,6 +17,11 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+// preflight runs the agents' checks for the moves of a dry run.
+type preflight struct {
+	*core
+}
+
 const (
 	// forecastTimeout bounds the preflight checks of a dry run whose caller has set no deadline.
 	forecastTimeout = time.Minute
@@ -24,37 +29,10 @@ const (
 	forecastConcurrency = 8
 )
 
-// planRequestedMove is the dry run of StartMove.
-func (c *Controller) planRequestedMove(
-	ctx context.Context, req *planev1.PlanMovesRequest,
-) (*planev1.PlanMovesResponse, error) {
-	if len(req.GetDrain()) > 0 || req.GetAddNodes() > 0 {
-		return nil, cluster.Invalid("to", "cannot be combined with drain or add_nodes")
-	}
-	a, err := c.find(ctx, req, CheckNode("to", req.GetTo()))
-	if err != nil {
-		return nil, err
-	}
-	to := cluster.NodeID(req.GetTo())
-	if err := c.checkTarget(ctx, to); err != nil {
-		return nil, err
-	}
-	if err := fsm.Get(c.machine, func(r fsm.Reader) *cluster.Error { return r.MoveRefusal(a, to) }); err != nil {
-		return nil, err
-	}
-	snap := c.snapshot(c.readFull())
-	move := &planev1.PlannedMove{
-		Partition: snap.Partition(a.Partition), From: string(a.Owner), To: string(to), OldTarget: string(a.Target),
-		Bytes: uint64(snap.Live.Sizes[a.Partition]), Reason: "operator",
-	}
-	c.forecastMoves(ctx, []*planev1.PlannedMove{move})
-	return &planev1.PlanMovesResponse{Revision: uint64(snap.Revision), Requested: move, Bytes: move.GetBytes()}, nil
-}
-
 // forecastMoves has the agents run the preflight checks of planned moves, and returns all blockers. Log partitions have
 // no such checks. The caller must not hold the leader lock.
-func (c *Controller) forecastMoves(ctx context.Context, moves []*planev1.PlannedMove) (blockers []string) {
-	if c.cfg.DryRun == nil {
+func (pf *preflight) forecastMoves(ctx context.Context, moves []*planev1.PlannedMove) (blockers []string) {
+	if pf.cfg.DryRun == nil {
 		return nil
 	}
 	timeout := forecastTimeout
@@ -67,10 +45,10 @@ func (c *Controller) forecastMoves(ctx context.Context, moves []*planev1.Planned
 	group.SetLimit(forecastConcurrency)
 	for _, m := range moves {
 		var topic cluster.Topic
-		c.machine.Read(func(r fsm.Reader) { topic, _ = r.TopicByName(m.GetPartition().GetTopic()) })
+		pf.machine.Read(func(r fsm.Reader) { topic, _ = r.TopicByName(m.GetPartition().GetTopic()) })
 		if topic.Store != "" && m.GetTo() != "" {
 			group.Go(func() error {
-				m.Forecast = c.forecast(ctx, m)
+				m.Forecast = pf.forecast(ctx, m)
 				return nil
 			})
 		}
@@ -86,13 +64,14 @@ func (c *Controller) forecastMoves(ctx context.Context, moves []*planev1.Planned
 }
 
 // forecast passes the source's offer to the destination. The offer may contain secrets and is not retained.
-func (c *Controller) forecast(ctx context.Context, m *planev1.PlannedMove) *planev1.MoveForecast {
+func (pf *preflight) forecast(ctx context.Context, m *planev1.PlannedMove) *planev1.MoveForecast {
 	topic, index := m.GetPartition().GetTopicId(), m.GetPartition().GetIndex()
-	from, _ := c.node(cluster.NodeID(m.GetFrom()))
-	to, _ := c.node(cluster.NodeID(m.GetTo()))
-	source, err := c.cfg.DryRun(from.Address).CheckSource(ctx, &nodev1.CheckSourceRequest{TopicId: topic, Index: index})
+	from, _ := pf.node(cluster.NodeID(m.GetFrom()))
+	to, _ := pf.node(cluster.NodeID(m.GetTo()))
+	source, err := pf.cfg.DryRun(from.Address).CheckSource(ctx,
+		&nodev1.CheckSourceRequest{TopicId: topic, Index: index})
 	if err != nil {
-		return c.failedSourceForecast(m, err)
+		return pf.failedSourceForecast(m, err)
 	}
 	if source.GetOffer() == nil {
 		return &planev1.MoveForecast{Unchecked: "the service is stopped"}
@@ -100,7 +79,7 @@ func (c *Controller) forecast(ctx context.Context, m *planev1.PlannedMove) *plan
 	// Heartbeats carry no size for a service that has only just been adopted.
 	m.Bytes = cmp.Or(m.GetBytes(), source.GetOffer().GetBytes())
 	req := &nodev1.CheckDestinationRequest{TopicId: topic, Index: index, Offer: source.GetOffer()}
-	destination, err := c.cfg.DryRun(to.Address).CheckDestination(ctx, req)
+	destination, err := pf.cfg.DryRun(to.Address).CheckDestination(ctx, req)
 	if err != nil {
 		return failedForecast(m.GetTo(), err)
 	}
@@ -109,9 +88,9 @@ func (c *Controller) forecast(ctx context.Context, m *planev1.PlannedMove) *plan
 
 // failedSourceForecast is failedForecast for the source. If the partition is also unhealthy, a timeout is a blocker:
 // a real move would not get an answer either.
-func (c *Controller) failedSourceForecast(m *planev1.PlannedMove, err error) *planev1.MoveForecast {
+func (pf *preflight) failedSourceForecast(m *planev1.PlannedMove, err error) *planev1.MoveForecast {
 	if connect.CodeOf(err) == connect.CodeDeadlineExceeded {
-		owner := c.snapshot(c.readUnsettled()).Live.Sessions[cluster.NodeID(m.GetFrom())]
+		owner := pf.snapshot(pf.readUnsettled()).Live.Sessions[cluster.NodeID(m.GetFrom())]
 		for _, p := range owner.Report.GetHealth().GetProblems() {
 			if wire.PartitionFromProto(p.GetPartition()) == wire.PartitionFromProto(m.GetPartition()) {
 				text := fmt.Sprintf("%s reports %s: %s (see: naradctl-plane cluster status)",

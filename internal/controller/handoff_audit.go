@@ -14,7 +14,7 @@ import (
 const auditLevel fsm.Level = 4
 
 // ReportAudit records the result of an audit. It never raises the feature level.
-func (c *Controller) ReportAudit(
+func (s *HandoffService) ReportAudit(
 	ctx context.Context, req *planev1.ReportAuditRequest,
 ) (*planev1.ReportAuditResponse, error) {
 	ref, err := moveOf(req)
@@ -29,10 +29,10 @@ func (c *Controller) ReportAudit(
 	if len(result.Detail) > cluster.MaxAuditDetail {
 		return nil, cluster.Invalid("audit", "the detail is longer than %d bytes", cluster.MaxAuditDetail)
 	}
-	if c.Level() < auditLevel {
+	if s.Level() < auditLevel {
 		return &planev1.ReportAuditResponse{}, nil
 	}
-	_, err = c.do(ctx, "", &storagev1.ReportAudit{
+	_, err = s.commit(ctx, "", &storagev1.ReportAudit{
 		Partition: ref, MoveId: req.GetMoveId(), NodeId: req.GetNodeId(),
 		State: uint32(result.State), Detail: result.Detail,
 	})

@@ -15,37 +15,37 @@ import (
 
 // isRelatedCluster reports whether a node's data directory is new, or belongs to this cluster or to one with the same
 // origin.
-func (c *Controller) related(req *planev1.RegisterNodeRequest, from cluster.Restored) bool {
+func (s *AgentService) isRelatedCluster(req *planev1.RegisterNodeRequest, from cluster.Restored) bool {
 	id := cluster.ClusterID(req.GetClusterId())
-	return id == "" || id == c.cfg.ClusterID || slices.Contains(from.Predecessors, id) ||
+	return id == "" || id == s.cfg.ClusterID || slices.Contains(from.Predecessors, id) ||
 		slices.Contains(from.Predecessors, cluster.ClusterID(req.GetOriginClusterId()))
 }
 
 // checkSuccession refuses a node from a related cluster that has reached this cluster's revisions. Either a later
 // restore has superseded this cluster, or it was restored with a wrong clock and would issue IDs a second time.
-func (c *Controller) checkSuccession(req *planev1.RegisterNodeRequest, from cluster.Restored) error {
+func (s *AgentService) checkSuccession(req *planev1.RegisterNodeRequest, from cluster.Restored) error {
 	id, prior := cluster.ClusterID(req.GetClusterId()), cluster.Revision(req.GetPriorRevision())
-	if id == "" || id == c.cfg.ClusterID || prior < from.Base {
+	if id == "" || id == s.cfg.ClusterID || prior < from.Base {
 		return nil
 	}
-	w := &witness{
+	w := &rollbackEvidence{
 		node: cluster.NodeID(req.GetNodeId()), seen: max(prior, cluster.Revision(req.GetSeenRevision())),
 		have: from.Base, other: id,
 	}
-	if c.ahead.CompareAndSwap(nil, w) {
-		c.log.Error("another restore has superseded this cluster; refusing all changes", zap.Stringer("reason", w))
+	if s.rollback.CompareAndSwap(nil, w) {
+		s.log.Error("another restore has superseded this cluster; refusing all changes", zap.Stringer("reason", w))
 	}
 	return w.refusal()
 }
 
 // addClaimedTopics puts a node's topics into its claim, after raising the feature level if an old backup's level
 // would lose one of them or its retention.
-func (c *Controller) addClaimedTopics(
+func (s *AgentService) addClaimedTopics(
 	ctx context.Context, cmd *storagev1.ClaimPartitions, req *planev1.ClaimPartitionsRequest,
 ) error {
 	var seen cluster.Revision
 	need := fsm.FirstLevel
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		for _, revision := range req.GetSeenRevisions() {
 			if r.Restored().Predates(cluster.Revision(revision)) {
 				seen = max(seen, cluster.Revision(revision))
@@ -64,13 +64,13 @@ func (c *Controller) addClaimedTopics(
 			}
 		}
 	})
-	if c.Level() < need {
+	if s.Level() < need {
 		// A claim is accepted only once, so the node retries until all controllers support the level.
-		if err := c.raise(ctx, need); err != nil {
+		if err := s.raiseLevel(ctx, need); err != nil {
 			return err
 		}
 	}
-	if c.Level() >= fsm.LevelOf(fsm.Command(&storagev1.ClaimPartitions{SeenRevision: 1})) {
+	if s.Level() >= fsm.LevelOf(fsm.Command(&storagev1.ClaimPartitions{SeenRevision: 1})) {
 		cmd.SeenRevision = uint64(seen)
 	}
 	return nil

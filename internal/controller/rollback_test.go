@@ -42,12 +42,12 @@ func TestNothingIsDecidedOnAnOlderState(t *testing.T) {
 		beat := func(seen uint64) error {
 			b := heartbeat("a", 1)
 			b.SeenRevision = seen
-			_, err := l.leader().Heartbeat(l.ctx, b)
+			_, err := l.leader().Agents.Heartbeat(l.ctx, b)
 			return err
 		}
 		must(t, beat(now))
 		l.wants(cluster.ReasonBlocked, beat(now+1))
-		l.refused(cluster.ReasonBlocked)(l.leader().CreateTopic(l.ctx,
+		l.refused(cluster.ReasonBlocked)(l.leader().Topics.CreateTopic(l.ctx,
 			&planev1.CreateTopicRequest{Name: "new", Partitions: 1}))
 		l.pass(time.Minute)
 		s := l.status()

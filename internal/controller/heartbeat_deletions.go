@@ -22,13 +22,13 @@ const (
 
 // recordDeletions writes an event for each copy that a node has deleted, and reports whether the node may forget them.
 // Below level 4 they appear only in the agent's log.
-func (c *Controller) recordDeletions(ctx context.Context, req *planev1.HeartbeatRequest) bool {
+func (s *AgentService) recordDeletions(ctx context.Context, req *planev1.HeartbeatRequest) bool {
 	deletions := req.GetDeletions()
 	if len(deletions) == 0 {
 		return true
 	}
 	notes := &storagev1.NoteEvents{}
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		names := map[uint64]string{}
 		for _, d := range deletions[:min(len(deletions), maxReportedCopies)] {
 			topic := d.GetPartition().GetTopicId()
@@ -38,15 +38,15 @@ func (c *Controller) recordDeletions(ctx context.Context, req *planev1.Heartbeat
 			notes.Events = append(notes.Events, deletionEvent(req.GetNodeId(), names[topic], d))
 		}
 	})
-	if c.Level() < fsm.LevelOf(fsm.Command(notes)) {
+	if s.Level() < fsm.LevelOf(fsm.Command(notes)) {
 		return true
 	}
 	// A slow log must not cost the node its lease.
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.LeaseTTL/20)
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.LeaseTTL/20)
 	defer cancel()
-	_, err := c.do(ctx, "", notes)
+	_, err := s.commit(ctx, "", notes)
 	if err != nil {
-		c.log.Info("cannot record deleted copies yet", zap.String("node", req.GetNodeId()), zap.Error(err))
+		s.log.Info("cannot record deleted copies yet", zap.String("node", req.GetNodeId()), zap.Error(err))
 	}
 	return err == nil
 }
@@ -80,17 +80,4 @@ func topicName(r fsm.Reader, id cluster.TopicID) string {
 	}
 	name, _, _ := strings.Cut(created[0].Subject, "/")
 	return name
-}
-
-// removeNodeCommand names the old copies that the node leaves behind, if all controllers can record them.
-func (c *Controller) removeNodeCommand(n cluster.Node) *storagev1.Command {
-	remove := &storagev1.RemoveNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
-	dirs := c.live.Session(n.ID).Report.GetRetainedCopies()
-	for _, dir := range dirs[:min(len(dirs), maxReportedCopies)] {
-		remove.RetainedCopies = append(remove.RetainedCopies, clipReported(dir))
-	}
-	if c.Level() < fsm.LevelOf(fsm.Command(remove)) {
-		remove.RetainedCopies = nil
-	}
-	return fsm.Command(remove)
 }

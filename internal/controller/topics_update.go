@@ -29,61 +29,56 @@ const (
 )
 
 // UpdateTopic changes a topic's retention and placement rules, and reports what that deletes and moves.
-func (c *Controller) UpdateTopic(
+func (s *TopicService) UpdateTopic(
 	ctx context.Context, req *planev1.UpdateTopicRequest,
 ) (*planev1.UpdateTopicResponse, error) {
 	id, badID := requestID(ctx, req)
 	patch, badPatch := topicPatch(req)
-	if err := c.Confirm(ctx, cluster.ValidateTopicName(req.GetName()), badPatch, badID); err != nil {
+	if err := s.Confirm(ctx, cluster.ValidateTopicName(req.GetName()), badPatch, badID); err != nil {
 		return nil, err
 	}
-	old, ok := c.topicByName(req.GetName())
+	old, ok := s.topicByName(req.GetName())
 	if !ok {
 		return nil, cluster.NoTopic(req.GetName())
 	}
 	patch.TopicId = uint64(old.ID)
 	updated := fsm.UpdatedTopic(old, patch)
-	if err := c.checkRetention(old, updated); err != nil {
+	if err := s.checkRetention(old, updated); err != nil {
 		return nil, err
 	}
-	res := &planev1.UpdateTopicResponse{Revision: c.revision(), DryRun: req.GetDryRun()}
-	c.machine.Read(func(r fsm.Reader) { res.Previous, res.Topic = topicToProto(r, old), topicToProto(r, updated) })
+	res := &planev1.UpdateTopicResponse{Revision: s.revision(), DryRun: req.GetDryRun()}
+	s.machine.Read(func(r fsm.Reader) { res.Previous, res.Topic = topicToProto(r, old), topicToProto(r, updated) })
 	if old.RetainsLongerThan(updated) {
-		res.Retention = c.previewRetention(ctx, updated)
+		res.Retention = s.previewRetention(ctx, updated)
 	}
 	var err error
 	if old.Require != updated.Require || old.BalanceOff != updated.BalanceOff {
-		res.Placement, err = c.placementEffect(func(w snapshot.State) { w.Topics[old.ID] = updated })
+		res.Placement, err = s.planning.placementEffect(func(w snapshot.State) { w.Topics[old.ID] = updated })
 	}
 	if err != nil || req.GetDryRun() {
 		return res, err
 	}
-	res.Revision, err = c.commitTopicUpdate(ctx, id, req.GetName(), patch)
+	res.Revision, err = s.commitTopicUpdate(ctx, id, req.GetName(), patch)
 	return res, err
 }
 
 // commitTopicUpdate holds the leader's lock, so that the caller is authorized against the retention being replaced.
-func (c *Controller) commitTopicUpdate(
+func (s *TopicService) commitTopicUpdate(
 	ctx context.Context, requestID, name string, patch *storagev1.UpdateTopic,
 ) (revision uint64, err error) {
-	done, err := c.lead(ctx)
+	done, err := s.lead(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer done()
-	if current, _ := c.topicByName(name); current.RetainsLongerThan(fsm.UpdatedTopic(current, patch)) {
+	if current, _ := s.topicByName(name); current.RetainsLongerThan(fsm.UpdatedTopic(current, patch)) {
 		if err := access.RequireAdmin(ctx, "shortening a retention deletes records and"); err != nil {
 			return 0, err
 		}
 	}
-	r, err := c.do(ctx, requestID, patch)
-	c.wake()
+	r, err := s.commit(ctx, requestID, patch)
+	s.wake()
 	return uint64(r.Revision), err
-}
-
-func (c *Controller) topicByName(name string) (t cluster.Topic, ok bool) {
-	c.machine.Read(func(r fsm.Reader) { t, ok = r.TopicByName(name) })
-	return t, ok
 }
 
 // topicPatch validates a request and converts it to a command without a topic ID.
@@ -142,15 +137,15 @@ func checkDuration(field string, d *durationpb.Duration) error {
 }
 
 // checkRetention refuses a change of retention that would not take effect.
-func (c *Controller) checkRetention(old, updated cluster.Topic) error {
+func (s *TopicService) checkRetention(old, updated cluster.Topic) error {
 	if old.Retention == updated.Retention {
 		return nil
 	}
 	if old.Store != "" {
 		return cluster.Invalid("retention", "applies only to log topics, and %s uses the store %s", old.Name, old.Store)
 	}
-	for _, n := range fsm.Get(c.machine, fsm.Reader.Nodes) {
-		outdated := n.Status == cluster.NodeAlive && c.live.Session(n.ID).Report.GetLevel() < retentionLevel
+	for _, n := range fsm.Get(s.machine, fsm.Reader.Nodes) {
+		outdated := n.Status == cluster.NodeAlive && s.live.Session(n.ID).Report.GetLevel() < retentionLevel
 		if outdated && updated.Retention == 0 {
 			return cluster.Blocked("node "+string(n.ID), "node %s runs an older version, which would keep deleting "+
 				"records, or has not reported yet: upgrade it, or set a long retention such as 3650d", n.ID)
@@ -160,24 +155,24 @@ func (c *Controller) checkRetention(old, updated cluster.Topic) error {
 }
 
 // previewRetention asks the owners what t's retention deletes. Owners that do not answer are listed in the result.
-func (c *Controller) previewRetention(ctx context.Context, t cluster.Topic) *planev1.RetentionEffect {
+func (s *TopicService) previewRetention(ctx context.Context, t cluster.Topic) *planev1.RetentionEffect {
 	owned := map[cluster.NodeID][]uint32{}
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		for _, a := range r.TopicAssignments(t.ID) {
 			owned[a.Owner] = append(owned[a.Owner], a.Partition.Index)
 		}
 	})
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, agentCallTimeout)
 	defer cancel()
 	sum := &planev1.RetentionEffect{UnknownPartitions: t.Partitions}
 	var mu sync.Mutex
 	var calls sync.WaitGroup
-	slots := make(chan struct{}, askAtOnce)
+	slots := make(chan struct{}, maxAgentCalls)
 	for id, indexes := range owned {
 		slots <- struct{}{}
 		calls.Go(func() {
 			defer func() { <-slots }()
-			res, err := c.previewRetentionOn(ctx, id, &nodev1.PreviewRetentionRequest{
+			res, err := s.previewRetentionOn(ctx, id, &nodev1.PreviewRetentionRequest{
 				TopicId: uint64(t.ID), Indexes: indexes, Retention: durationpb.New(t.Retention),
 			})
 			mu.Lock()
@@ -198,17 +193,17 @@ func (c *Controller) previewRetention(ctx context.Context, t cluster.Topic) *pla
 	return sum
 }
 
-func (c *Controller) previewRetentionOn(
+func (s *TopicService) previewRetentionOn(
 	ctx context.Context, id cluster.NodeID, req *nodev1.PreviewRetentionRequest,
 ) (*nodev1.PreviewRetentionResponse, error) {
-	n, _ := c.node(id)
+	n, _ := s.node(id)
 	switch {
-	case n.Status != cluster.NodeAlive || c.cfg.Agent == nil:
+	case n.Status != cluster.NodeAlive || s.cfg.Agent == nil:
 		return nil, fmt.Errorf("node %s is unreachable", id)
-	case c.live.Session(id).Report.GetLevel() < retentionLevel:
+	case s.live.Session(id).Report.GetLevel() < retentionLevel:
 		return nil, fmt.Errorf("node %s runs an older version or has not reported yet", id)
 	}
-	res, err := c.cfg.Agent(n.Address).PreviewRetention(ctx, req)
+	res, err := s.cfg.Agent(n.Address).PreviewRetention(ctx, req)
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", id, wire.ErrorFromConnect(err))
 	}
@@ -216,7 +211,7 @@ func (c *Controller) previewRetentionOn(
 }
 
 // topicExists returns the error for creating wanted when existing has its name. It names what differs.
-func (c *Controller) topicExists(existing, wanted cluster.Topic) error {
+func (s *TopicService) topicExists(existing, wanted cluster.Topic) error {
 	var differences, flags []string
 	note := func(has, want cluster.Property) bool {
 		if has != want {
@@ -225,8 +220,8 @@ func (c *Controller) topicExists(existing, wanted cluster.Topic) error {
 		return has != want
 	}
 	immutable := false
-	for i, has := range c.fixedProperties(existing) {
-		immutable = note(has, c.fixedProperties(wanted)[i]) || immutable
+	for i, has := range s.fixedProperties(existing) {
+		immutable = note(has, s.fixedProperties(wanted)[i]) || immutable
 	}
 	for i, has := range existing.Config() {
 		if want := wanted.Config()[i]; note(has, want) {
@@ -245,9 +240,9 @@ func (c *Controller) topicExists(existing, wanted cluster.Topic) error {
 }
 
 // fixedProperties lists the properties of a topic that cannot be updated.
-func (c *Controller) fixedProperties(t cluster.Topic) []cluster.Property {
+func (s *TopicService) fixedProperties(t cluster.Topic) []cluster.Property {
 	var parent cluster.Topic
-	c.machine.Read(func(r fsm.Reader) { parent, _ = r.Topic(t.Parent) })
+	s.machine.Read(func(r fsm.Reader) { parent, _ = r.Topic(t.Parent) })
 	if t.Follows {
 		parent.Name += " (followed)"
 	}

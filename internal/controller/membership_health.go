@@ -2,14 +2,12 @@ package controller
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/consensus"
-	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -18,11 +16,11 @@ import (
 const peerTimeout = time.Second
 
 // askPeers fetches the state of all other active members concurrently.
-func (c *Controller) askPeers(
+func (s *MembershipService) askPeers(
 	ctx context.Context, st consensus.Status,
 ) map[consensus.ID]*planev1.GetControllerStateResponse {
 	out := map[consensus.ID]*planev1.GetControllerStateResponse{}
-	if c.cfg.Ask == nil {
+	if s.cfg.Ask == nil {
 		return out
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
@@ -34,7 +32,7 @@ func (c *Controller) askPeers(
 			continue
 		}
 		wg.Go(func() {
-			if res, err := c.cfg.Ask(ctx, m.Address); err == nil {
+			if res, err := s.cfg.Ask(ctx, m.Address); err == nil {
 				mu.Lock()
 				out[m.ID] = res
 				mu.Unlock()
@@ -45,26 +43,11 @@ func (c *Controller) askPeers(
 	return out
 }
 
-// Problems returns what is wrong with this controller's disk.
-func (c *Controller) Problems() []string {
-	if c.cfg.DiskHealth != nil {
-		for _, p := range c.cfg.DiskHealth().Node {
-			if p.Cause != health.DiskFull { // CheckDiskSpace gives a better message
-				return []string{fmt.Sprintf("%s: %s; check the device and the kernel log", p.Cause, p.Detail)}
-			}
-		}
-	}
-	if err := c.cfg.Room(); err != nil {
-		return []string{err.Error()}
-	}
-	return nil
-}
-
 // controllerProblems collects the problems of all controllers, including this one.
-func (c *Controller) controllerProblems(ctx context.Context) map[consensus.ID][]string {
-	st := c.backend.Status()
-	out := map[consensus.ID][]string{st.Self: c.Problems()}
-	for id, peer := range c.askPeers(ctx, st) {
+func (s *MembershipService) controllerProblems(ctx context.Context) map[consensus.ID][]string {
+	st := s.backend.Status()
+	out := map[consensus.ID][]string{st.Self: s.Problems()}
+	for id, peer := range s.askPeers(ctx, st) {
 		out[id] = peer.GetProblems()
 	}
 	return out
@@ -73,19 +56,19 @@ func (c *Controller) controllerProblems(ctx context.Context) map[consensus.ID][]
 // StepDownIfUnhealthy transfers leadership to a healthy voter if this controller's disk is full or failing. Call it
 // periodically. If there is no healthy voter, this controller keeps leading; a full disk blocks only new topics and
 // moves.
-func (c *Controller) StandBack(ctx context.Context) {
-	st := c.backend.Status()
-	why := c.Problems()
+func (s *MembershipService) StepDownIfUnhealthy(ctx context.Context) {
+	st := s.backend.Status()
+	why := s.Problems()
 	if len(why) == 0 || !st.IsLeader() {
 		return
 	}
-	well := c.askPeers(ctx, st)
+	peers := s.askPeers(ctx, st)
 	for _, m := range st.Members {
-		if m.Role != consensus.Voter || well[m.ID] == nil || len(well[m.ID].GetProblems()) > 0 {
+		if m.Role != consensus.Voter || peers[m.ID] == nil || len(peers[m.ID].GetProblems()) > 0 {
 			continue
 		}
-		err := c.backend.TransferLeadership(ctx, m.ID)
-		c.log.Warn("transferred leadership", zap.String("to", m.Name), zap.Strings("because", why), zap.Error(err))
+		err := s.backend.TransferLeadership(ctx, m.ID)
+		s.log.Warn("transferred leadership", zap.String("to", m.Name), zap.Strings("because", why), zap.Error(err))
 		if err == nil {
 			return
 		}

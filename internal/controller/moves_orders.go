@@ -15,15 +15,17 @@ import (
 // RetryMove retries a move immediately, skipping its backoff.
 //
 // Errors: ReasonNotFound if there is no move; ReasonBlocked if the destination is unavailable; ReasonNoLeader.
-func (c *Controller) RetryMove(ctx context.Context, req *planev1.RetryMoveRequest) (*planev1.RetryMoveResponse, error) {
-	a, err := c.find(ctx, req)
+func (s *MoveService) RetryMove(
+	ctx context.Context, req *planev1.RetryMoveRequest,
+) (*planev1.RetryMoveResponse, error) {
+	a, err := s.confirmedPartition(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if a.Failed() && !a.Moving() {
-		return c.retryFailed(ctx, req, a)
+		return s.retryFailed(ctx, req, a)
 	}
-	m, _, err := c.orderMove(ctx, req, false, false)
+	m, _, err := s.orderMove(ctx, req, false, false)
 	return &planev1.RetryMoveResponse{Move: m}, err
 }
 
@@ -31,10 +33,10 @@ func (c *Controller) RetryMove(ctx context.Context, req *planev1.RetryMoveReques
 // complete; it reports that in the move's progress and outcome.
 //
 // Errors: those of RetryMove, and ReasonGate if the source is alive or in maintenance.
-func (c *Controller) ForcePromoteMove(
+func (s *MoveService) ForcePromoteMove(
 	ctx context.Context, req *planev1.ForcePromoteMoveRequest,
 ) (*planev1.ForcePromoteMoveResponse, error) {
-	m, owner, err := c.orderMove(ctx, req, true, req.GetAcceptLoss())
+	m, owner, err := s.orderMove(ctx, req, true, req.GetAcceptLoss())
 	res := &planev1.ForcePromoteMoveResponse{Move: m}
 	for _, h := range owner.DeadHWMs {
 		if h.Partition == wire.PartitionFromProto(m.GetAssignment().GetPartition()) {
@@ -46,10 +48,10 @@ func (c *Controller) ForcePromoteMove(
 
 // orderMove queues an order for the next heartbeat response to a move's destination. It returns the move and its
 // source.
-func (c *Controller) orderMove(
+func (s *MoveService) orderMove(
 	ctx context.Context, req partitionRequest, promote, acceptLoss bool,
 ) (m *planev1.Move, owner cluster.Node, err error) {
-	a, err := c.find(ctx, req)
+	a, err := s.confirmedPartition(ctx, req)
 	if err != nil {
 		return nil, owner, err
 	}
@@ -59,7 +61,7 @@ func (c *Controller) orderMove(
 	}
 	var target cluster.Node
 	var topic cluster.Topic
-	c.machine.Read(func(r fsm.Reader) {
+	s.machine.Read(func(r fsm.Reader) {
 		topic, _ = r.TopicByName(req.GetTopic())
 		owner, _ = r.Node(a.Owner)
 		target, _ = r.Node(a.Target)
@@ -74,14 +76,14 @@ func (c *Controller) orderMove(
 	case promote && topic.Store != "":
 		err = gate("store", "the copy of a service is never promoted without its source: restart the agent of %s, "+
 			"or restore a backup with %q", a.Owner, report.ReplaceCommand(name))
-	case target.Status != cluster.NodeAlive || !c.live.Session(target.ID).Reported():
+	case target.Status != cluster.NodeAlive || !s.live.Session(target.ID).Reported():
 		err = cluster.Blocked("node "+string(a.Target)+" is unavailable",
 			"the destination of %s, node %s, is unavailable: start it, or cancel the move", name, a.Target)
 	case promote && owner.Status != cluster.NodeDead:
 		err = gate("source_dead",
 			"its owner %s is alive (last heartbeat %.1fs ago): it would keep acknowledging writes; "+
 				"it is declared dead after %s of silence",
-			owner.ID, time.Since(c.live.Session(owner.ID).LastSeen).Seconds(), c.cfg.DeadAfter)
+			owner.ID, time.Since(s.live.Session(owner.ID).LastSeen).Seconds(), s.cfg.DeadAfter)
 	case promote && owner.Maintenance:
 		err = gate("maintenance", "its owner %s is in maintenance (override: cluster maintenance stop %s)",
 			owner.ID, owner.ID)
@@ -93,8 +95,8 @@ func (c *Controller) orderMove(
 		if !promote {
 			order.Id = rand.Uint64() // without an ID, each redelivery would allow another outage
 		}
-		c.live.QueueOrder(a.Target, order)
-		return report.Move(a, req.GetTopic(), c.live.Session(a.Target)), owner, nil
+		s.live.QueueOrder(a.Target, order)
+		return report.Move(a, req.GetTopic(), s.live.Session(a.Target)), owner, nil
 	}
 	return nil, owner, err
 }

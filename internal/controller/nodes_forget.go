@@ -23,32 +23,32 @@ import (
 //
 // Errors: ReasonNotFound; ReasonNoLeader; ReasonBlocked, with nothing changed, if the node is alive, AcceptLoss is
 // unset, a destination holds a partial copy that could be promoted, or no node can receive the partitions.
-func (c *Controller) ForgetMember(
+func (s *NodeService) ForgetMember(
 	ctx context.Context, req *planev1.ForgetMemberRequest,
 ) (*planev1.ForgetMemberResponse, error) {
 	id, bad := requestID(ctx, req)
-	done, err := c.lead(ctx, CheckNode("id", req.GetId()), bad)
+	done, err := s.lead(ctx, CheckNode("id", req.GetId()), bad)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	w := c.readFull()
+	w := s.readFull()
 	n, ok := w.Node(cluster.NodeID(req.GetId()))
 	if !ok {
 		return nil, cluster.NoNode(cluster.NodeID(req.GetId()))
 	}
-	lost, blockers := c.lost(w, n)
+	lost, blockers := s.lostPartitions(w, n)
 	var bytes uint64
 	for _, l := range lost {
 		bytes += l.GetBytes()
 	}
 	switch {
 	case n.Status != cluster.NodeDead:
-		silence := time.Since(c.live.Session(n.ID).LastSeen)
+		silence := time.Since(s.live.Session(n.ID).LastSeen)
 		return nil, cluster.Blocked(fmt.Sprintf("node %s is alive", n.ID),
 			"node %s is alive (last heartbeat %.1fs ago) and owns %s, %s: decommission it; "+
 				"a node that is gone is declared dead after %s",
-			n.ID, silence.Seconds(), partitions(len(lost)), humanize.IBytes(bytes), c.cfg.DeadAfter)
+			n.ID, silence.Seconds(), partitions(len(lost)), humanize.IBytes(bytes), s.cfg.DeadAfter)
 	case req.GetDryRun():
 		return &planev1.ForgetMemberResponse{Revision: uint64(w.Revision), Lost: lost}, nil
 	case len(blockers) > 0:
@@ -61,8 +61,8 @@ func (c *Controller) ForgetMember(
 	}
 	cmd := &storagev1.ForgetNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
 	if len(lost) > 0 {
-		c.awaitDials(ctx, w.Nodes)
-		if err := c.replace(w, lost); err != nil {
+		s.dialer.awaitDials(ctx, w.Nodes)
+		if err := s.placeLostPartitions(w, lost); err != nil {
 			return nil, err
 		}
 		for _, l := range lost {
@@ -72,14 +72,14 @@ func (c *Controller) ForgetMember(
 			})
 		}
 	}
-	r, err := c.do(ctx, id, cmd)
+	r, err := s.commit(ctx, id, cmd)
 	if err != nil {
 		return nil, err
 	}
-	c.live.Remove(n.ID)
-	c.log.Warn("node forgotten; its data is lost", zap.String("node", string(n.ID)), zap.Int("partitions", len(lost)),
+	s.live.Remove(n.ID)
+	s.log.Warn("node forgotten; its data is lost", zap.String("node", string(n.ID)), zap.Int("partitions", len(lost)),
 		zap.Uint64("bytes", bytes), zap.Uint64("revision", uint64(r.Revision)))
-	c.wake()
+	s.wake()
 	return &planev1.ForgetMemberResponse{Revision: uint64(r.Revision), Lost: lost}, nil
 }
 
@@ -101,8 +101,8 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 
 // placeLostPartitions chooses new owners for the lost partitions, pool by pool. Constraints that no remaining node
 // satisfies do not block the recovery; the status reports them afterwards.
-func (c *Controller) replace(w snapshot.State, all []*planev1.LostPartition) error {
-	view, limits := c.view(w, c.now(), true), planner.LimitsOf(w.Settings)
+func (s *NodeService) placeLostPartitions(w snapshot.State, all []*planev1.LostPartition) error {
+	view, limits := s.planning.view(w, s.now(), true), planner.LimitsOf(w.Settings)
 	byPool := map[cluster.Topic][]*planev1.LostPartition{}
 	for _, l := range all {
 		t := w.Topics[cluster.TopicID(l.GetPartition().GetTopicId())]
@@ -140,9 +140,11 @@ func earlierOwners(r fsm.Reader) map[cluster.PartitionID][]string {
 
 // lostPartitions lists the partitions that are lost with a node's disk. blockers names the partial copies that should
 // be promoted first.
-func (c *Controller) lost(w snapshot.State, n cluster.Node) (lost []*planev1.LostPartition, blockers []string) {
-	earlier := fsm.Get(c.machine, earlierOwners)
-	snap := c.snapshot(w)
+func (s *NodeService) lostPartitions(
+	w snapshot.State, n cluster.Node,
+) (lost []*planev1.LostPartition, blockers []string) {
+	earlier := fsm.Get(s.machine, earlierOwners)
+	snap := s.snapshot(w)
 	following := report.Followers(snap)
 	for _, a := range w.Assignments {
 		if a.Owner != n.ID {

@@ -1,0 +1,44 @@
+package api
+
+import (
+	"connectrpc.com/connect/v2"
+
+	"github.com/naradctl/naradctl-plane/internal/controller"
+	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
+)
+
+// handlers has a method for every RPC. The protobuf services are fixed by earlier releases and cut across the
+// controller's services, so all of them are served by this union. Server adds the streams and this process's state.
+type handlers struct {
+	*controller.TopicService
+	*controller.DirectoryService
+	*controller.CopyService
+	*controller.NodeService
+	*controller.MoveService
+	*controller.MembershipService
+	*controller.UpgradeService
+	*controller.AccessService
+	*controller.SettingsService
+	*controller.StatusService
+	*controller.AgentService
+	*controller.HandoffService
+	*Server
+}
+
+// register adds all protobuf services to rpc.
+func (s *Server) register(rpc *connect.Server) {
+	c := s.deps.Controller
+	h := handlers{
+		c.Topics, c.Directories, c.Copies, c.Nodes, c.Moves, c.Membership, c.Upgrade, c.Access, c.Settings, c.Status,
+		c.Agents, c.Handoffs, s,
+	}
+	planev1connect.RegisterNodeServiceHandler(rpc, h)
+	planev1connect.RegisterClusterServiceHandler(rpc, h)
+	planev1connect.RegisterMoveAuditServiceHandler(rpc, h)
+	planev1connect.RegisterTopicServiceHandler(rpc, h)
+	planev1connect.RegisterPlacementServiceHandler(rpc, h)
+	planev1connect.RegisterUpgradeServiceHandler(rpc, h)
+	planev1connect.RegisterInventoryServiceHandler(rpc, h)
+	planev1connect.RegisterAccessServiceHandler(rpc, h)
+	planev1connect.RegisterDirectoryServiceHandler(rpc, h)
+}
