@@ -12,9 +12,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestI8ProposedTargetsCountAsDone: targets that are proposed and not answered hold their slots and are not planned
-// once more, though rounds go on. When their outcome is unknown they are planned again, and the compare-and-swap keeps
-// each from being set twice.
+// Targets whose proposals are in flight hold their slots, and later rounds do not plan them again. After a proposal
+// times out they are replanned, and the compare-and-swap prevents setting one twice.
 func TestI8ProposedTargetsCountAsDone(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
@@ -44,7 +43,7 @@ func TestI8ProposedTargetsCountAsDone(t *testing.T) {
 	})
 }
 
-// TestI8LostProposalsArePlannedAgain: the leader loses what it had proposed, and its successor plans from the state.
+// If a leader's proposals are lost, its successor replans from the state.
 func TestI8LostProposalsArePlannedAgain(t *testing.T) {
 	inLab(t, 2, func(l *lab) {
 		l.join("a")
@@ -69,8 +68,8 @@ func TestI8LostProposalsArePlannedAgain(t *testing.T) {
 	})
 }
 
-// TestNoPingPongWithinTheCooldown: what a drain brought does not go back when the drain is cancelled, until
-// move_cooldown has passed. Another drain does not wait for it.
+// Partitions moved by a cancelled drain do not move back until move_cooldown has passed. Another drain ignores the
+// cooldown.
 func TestNoPingPongWithinTheCooldown(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
@@ -85,7 +84,7 @@ func TestNoPingPongWithinTheCooldown(t *testing.T) {
 			}
 			l.g.OK(l.leader().Nodes.CancelDecommission(l.ctx, &planev1.CancelDecommissionRequest{Id: string(id)}))
 		}
-		// All eight are on b then, and all of them have moved or none: four had been there.
+		// After the drain b owns all eight partitions. Four were there already and have no cooldown.
 		drain("a")
 		l.pass(time.Minute)
 		moved := map[cluster.PartitionID]bool{}
@@ -113,8 +112,8 @@ func TestNoPingPongWithinTheCooldown(t *testing.T) {
 	})
 }
 
-// TestRebalancingHoldsWhileTooManyAreAway: with more than max_away_percent of the nodes dead or silent nothing moves
-// for balance, drains go on, and the status says so.
+// While more than max_away_percent of the nodes are dead or silent, rebalancing stops, drains continue, and the status
+// reports it.
 func TestRebalancingHoldsWhileTooManyAreAway(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c", "d")
@@ -146,8 +145,7 @@ func TestRebalancingHoldsWhileTooManyAreAway(t *testing.T) {
 	})
 }
 
-// TestWhatHasArrivedCountsBeforeItIsReported: between a flip and the next report of the destination its disk looks
-// emptier than it is.
+// The planner charges flipped moves to the destination's disk before its heartbeats show them.
 func TestWhatHasArrivedCountsBeforeItIsReported(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
@@ -176,7 +174,7 @@ func TestWhatHasArrivedCountsBeforeItIsReported(t *testing.T) {
 				moves, free = moves+1, free-10
 			}
 			if moves == 1 {
-				l.pass(2 * time.Second) // the report that comes next was on its way
+				l.pass(2 * time.Second) // the next report was already in flight at the flip
 				l.agent("b", func(a *agent) { a.report.DiskFreeBytes = free })
 				l.pass(10 * time.Second)
 			}

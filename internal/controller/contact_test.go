@@ -13,7 +13,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// phone is the network as the leader finds it when it dials.
+// fakeNetwork answers the leader's dials.
 type phone struct {
 	mu      sync.Mutex
 	dead    map[string]bool // by address
@@ -37,7 +37,7 @@ func (p *phone) cut(id cluster.NodeID, on bool) {
 	p.dead[address(id)] = on
 }
 
-// inDialledLab is inLab with leaders that dial.
+// inDialledLab is inLab with Config.Dial set.
 func inDialledLab(t *testing.T, n int, fn func(l *lab, p *phone)) {
 	t.Helper()
 	p := &phone{dead: map[string]bool{}, expires: map[string]time.Time{}}
@@ -55,14 +55,13 @@ func (l *lab) owners() map[cluster.NodeID]int {
 	return out
 }
 
-// TestNothingGoesWhereNobodyCanDial: a node that reaches the leader, and that the leader does not reach at the address
-// that it advertises, gets nothing, by a new topic, for balance or by hand; the status says why, and so does the node.
-// When it is reached, it gets its share.
+// A node that the leader cannot dial at its advertised address receives no partitions from placement, rebalancing or
+// manual moves. The status and the heartbeat response give the reason. Once reachable, the node gets its share.
 func TestNothingGoesWhereNobodyCanDial(t *testing.T) {
 	inDialledLab(t, 1, func(l *lab, p *phone) {
 		p.cut("b", true)
 		l.join("a", "b")
-		l.topic("t", 6) // at once: it waits for the first dial
+		l.topic("t", 6) // placement waits for the first dial
 		if got := l.owners(); got["b"] != 0 {
 			t.Errorf("placed on a node that was never reached: %v", got)
 		}
@@ -91,8 +90,8 @@ func TestNothingGoesWhereNobodyCanDial(t *testing.T) {
 	})
 }
 
-// TestOneLostPacketIsNoReason: a healthy node that fails to answer once goes on as before; one that fails again and
-// again keeps what it has, gets nothing more, and is named.
+// One failed dial changes nothing. After repeated failures the node keeps its partitions, receives no more, and appears
+// in the status.
 func TestOneLostPacketIsNoReason(t *testing.T) {
 	inDialledLab(t, 1, func(l *lab, p *phone) {
 		l.join("a", "b")
@@ -117,7 +116,7 @@ func TestOneLostPacketIsNoReason(t *testing.T) {
 	})
 }
 
-// TestNewLeaderDialsBeforeItPlaces: what an earlier leader found is not known to the next one.
+// Dial results do not survive an election, so a new leader must dial before it places partitions.
 func TestNewLeaderDialsBeforeItPlaces(t *testing.T) {
 	inDialledLab(t, 3, func(l *lab, p *phone) {
 		p.cut("b", true)
@@ -131,7 +130,7 @@ func TestNewLeaderDialsBeforeItPlaces(t *testing.T) {
 	})
 }
 
-// TestCertificatesAreNamedDaysBefore they expire, and after: of agents and of controllers.
+// The status reports certificates that are about to expire or have expired.
 func TestCertificatesAreNamedDaysBefore(t *testing.T) {
 	inDialledLab(t, 1, func(l *lab, p *phone) {
 		p.expires[address("a")] = time.Now().Add(8 * 24 * time.Hour)
@@ -151,8 +150,8 @@ func TestCertificatesAreNamedDaysBefore(t *testing.T) {
 	})
 }
 
-// TestMostOthersDecide: agents tell whom they do not reach. One complaint is named; a node that most others do not
-// reach gets nothing, and the one that reaches nobody does not take the others along.
+// Agents report the peers that they cannot reach. A single report appears in the status. A node that most peers cannot
+// reach receives no partitions, but one agent that reaches no peer does not disqualify them all.
 func TestMostOthersDecide(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c", "d")

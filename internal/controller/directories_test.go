@@ -13,7 +13,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// hosts answers for all agents.
+// hosts fakes the API of all agents.
 type hosts struct {
 	nodev1connect.CopyServiceClient
 	released int
@@ -39,8 +39,7 @@ func (h *hosts) ReleasePartition(
 	return &nodev1.ReleasePartitionResponse{Directory: "/var/lib/redis"}, h.err
 }
 
-// TestADirectoryIsAdoptedAndReleased: each may be asked for again after an answer was lost, and neither happens
-// halfway.
+// Adopting and releasing a directory are idempotent and atomic.
 func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 	h := &hosts{}
 	inLabWith(t, 1, func(c *Config) { c.Agent = h.agent }, func(l *lab) {
@@ -126,7 +125,8 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 	})
 }
 
-// TestADirectoryThatNobodyUses may be an old copy: the next move would end the service that runs, and serve the copy.
+// An unused directory is adopted only with --start. It may be an old copy, which the next move would serve in place of
+// the running service's data.
 func TestADirectoryThatNobodyUses(t *testing.T) {
 	h := &hosts{stopped: true}
 	inLabWith(t, 1, func(c *Config) { c.Agent = h.agent }, func(l *lab) {
@@ -149,7 +149,7 @@ func TestADirectoryThatNobodyUses(t *testing.T) {
 		if a, err := adopt(true, true); err != nil || a.Revision != 0 || len(l.state().Topics) > 0 {
 			t.Errorf("%+v, %v, and %d topics", a, err, len(l.state().Topics))
 		}
-		// Repeated, it is adopted already, whether its service has started or not.
+		// Repeating the request succeeds, whether or not the service has started.
 		var first uint64
 		for i, start := range []bool{true, true, false} {
 			a, err := adopt(false, start)

@@ -44,7 +44,7 @@ func (l *lab) gone(id cluster.NodeID) bool {
 	return !ok
 }
 
-// TestDrainedNodeLeavesWhenNothingIsLeft goes through all conditions one after the other.
+// A draining node is removed only after each blocker in turn has cleared.
 func TestDrainedNodeLeavesWhenNothingIsLeft(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c")
@@ -94,7 +94,7 @@ func TestDrainedNodeLeavesWhenNothingIsLeft(t *testing.T) {
 	})
 }
 
-// TestTargetIsNotRemoved: it owns nothing, but something is on its way to it.
+// A draining node that owns nothing stays while it is the target of a move.
 func TestTargetIsNotRemoved(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
@@ -115,8 +115,8 @@ func TestTargetIsNotRemoved(t *testing.T) {
 	})
 }
 
-// TestI2LateReportOfAnEarlierDrainDoesNotCount: a node whose watch is behind says that it is closed for a drain that
-// was cancelled, when another one has begun. It is about to hear of the cancellation, and to accept records.
+// A node with a lagging watch reports its ingress closed for a cancelled drain after a new drain has begun. That must
+// not count: the node is about to see the cancellation and accept records.
 func TestI2LateReportOfAnEarlierDrainDoesNotCount(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c")
@@ -143,7 +143,7 @@ func TestI2LateReportOfAnEarlierDrainDoesNotCount(t *testing.T) {
 	})
 }
 
-// TestIngressReportOfAnEarlierDrainDoesNotCount: taken back, the node accepted records again.
+// A report from a cancelled drain does not count, because the node has accepted records since.
 func TestIngressReportOfAnEarlierDrainDoesNotCount(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c")
@@ -192,14 +192,14 @@ func TestGuardsRefuseAndChangeNothing(t *testing.T) {
 			!slices.Contains(d.Blockers, "min_voters=3, voters=3, removing ctl-2 leaves 2") {
 			t.Fatalf("dry run: %+v %v", d, err)
 		}
-		// One after the other: the last receiver stays.
+		// Draining nodes one at a time cannot remove the last receiver either.
 		l.g.OK(l.drain("a"))
 		l.agent("a", func(a *agent) { a.silent = false })
 		l.refused(cluster.ReasonBlocked)(l.drain("b", "v"))
 	})
 }
 
-// TestDryRunChangesNothing and names what would move where.
+// A dry run lists the moves and changes nothing.
 func TestDryRunChangesNothing(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c")
@@ -248,8 +248,7 @@ func TestDrainOfADeadNodeSaysWhy(t *testing.T) {
 	})
 }
 
-// TestCoLocatedVoterLeavesBehindTheGuards: it leads, so leadership goes first; the new leader
-// finishes both removals.
+// If the drained node's colocated voter is the leader, it transfers leadership, and the new leader removes both.
 func TestCoLocatedVoterLeavesBehindTheGuards(t *testing.T) {
 	inLab(t, 4, func(l *lab) {
 		l.join("b", "c")
@@ -274,7 +273,7 @@ func TestCoLocatedVoterLeavesBehindTheGuards(t *testing.T) {
 	})
 }
 
-// TestGuardHoldsWhenItMatters: it was fine when asked, but a voter left since.
+// The voter guard is checked again at removal, because another voter may have left since the drain began.
 func TestGuardHoldsWhenItMatters(t *testing.T) {
 	inLab(t, 4, func(l *lab) {
 		l.join("b", "c")

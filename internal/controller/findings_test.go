@@ -16,7 +16,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// says fails unless a finding with these words has the verdict and points to the command.
+// wantStatus fails the test unless a finding contains words, has verdict v and suggests the command next.
 func says(t *testing.T, s *planev1.GetClusterStatusResponse, v planev1.ClusterVerdict, words, next string) {
 	t.Helper()
 	for _, f := range s.Findings {
@@ -31,7 +31,7 @@ func says(t *testing.T, s *planev1.GetClusterStatusResponse, v planev1.ClusterVe
 	t.Errorf("no finding says %q: %+v", words, s.Findings)
 }
 
-// report makes an agent say how its moves stand.
+// report sets the move progress in an agent's heartbeats.
 func (l *lab) report(id cluster.NodeID, moves ...cluster.MoveProgress) {
 	l.agent(id, func(a *agent) {
 		a.report.Moves = nil
@@ -42,8 +42,7 @@ func (l *lab) report(id cluster.NodeID, moves ...cluster.MoveProgress) {
 	l.beat()
 }
 
-// inMeasuredLab is inLab with one controller, whose metrics measure returns by series; of histograms how much is in
-// them.
+// inMeasuredLab is inLab with one controller and a meter. measure returns each series' value, or a histogram's count.
 func inMeasuredLab(t *testing.T, fn func(l *lab, measure func() map[string]int64)) {
 	t.Helper()
 	reader := metric.NewManualReader()
@@ -82,7 +81,7 @@ func seriesOf(rm metricdata.ResourceMetrics) map[string]int64 {
 	return got
 }
 
-// twoLeave has node a of two drained, with two moves under way, and returns them.
+// startDrain drains node a of two, and returns the two moves in flight.
 func twoLeave(l *lab, partitions uint32) []cluster.Assignment {
 	l.join("a", "b")
 	l.topic("t", partitions)
@@ -97,8 +96,7 @@ func twoLeave(l *lab, partitions uint32) []cluster.Assignment {
 	return moving
 }
 
-// TestStuckDrainIsNamed: each partition that keeps a draining node is named with its reason, in the list of members,
-// the status and the metric, while the others have gone.
+// The member list, the status and the metrics report each partition that blocks a drain, with its reason.
 func TestStuckDrainIsNamed(t *testing.T) {
 	inMeasuredLab(t, func(l *lab, measure func() map[string]int64) {
 		moving := twoLeave(l, 4)
@@ -143,7 +141,7 @@ func TestStuckDrainIsNamed(t *testing.T) {
 				t.Errorf("%s is %d (%t), want %d", series, v, ok, n)
 			}
 		}
-		// The stuck moves hold no slot, so that others go on; once the disk has room, the drain ends.
+		// Stuck moves hold no slot, so the others proceed. The drain finishes once the disk has space.
 		l.report("b")
 		l.flipAll()
 		l.pass(2 * time.Second)
@@ -153,8 +151,8 @@ func TestStuckDrainIsNamed(t *testing.T) {
 	})
 }
 
-// TestDrainOfADeadNodeIsNamed: each partition that a dead node keeps is named: where it goes, how much of it is there,
-// and what it waits for; one that goes nowhere as well.
+// Each partition of a dead, draining node is reported with its target, its progress and what it waits for, including
+// those without a target.
 func TestDrainOfADeadNodeIsNamed(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		moving := twoLeave(l, 6)
@@ -196,7 +194,7 @@ func TestDrainOfADeadNodeIsNamed(t *testing.T) {
 	})
 }
 
-// TestStatusNamesEachTrouble, with the command to run next.
+// The status reports each problem with the command to run next.
 func TestStatusNamesEachTrouble(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c")
@@ -236,7 +234,7 @@ func TestStatusNamesEachTrouble(t *testing.T) {
 	})
 }
 
-// TestPlanMovesChangesNothing: a what-if says what would come of it, and leaves everything as it is.
+// PlanMoves reports the effect of a hypothetical change without applying it.
 func TestPlanMovesChangesNothing(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")

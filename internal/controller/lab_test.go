@@ -34,8 +34,8 @@ const (
 
 var must = memgroup.Must
 
-// lab is a group of controllers, with agents that only send heartbeats. It lives in a bubble: its time
-// passes when everything waits.
+// lab is a group of controllers with fake agents that only send heartbeats. It runs in a synctest bubble, so time
+// advances only when all goroutines are blocked.
 type lab struct {
 	t    *testing.T
 	ctx  context.Context
@@ -57,7 +57,7 @@ func inLab(t *testing.T, n int, fn func(l *lab)) {
 	inLabWith(t, n, func(*Config) {}, fn)
 }
 
-// inLabWith is inLab with controllers whose configuration was changed.
+// inLabWith is inLab with a modified configuration.
 func inLabWith(t *testing.T, n int, change func(*Config), fn func(l *lab)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -85,7 +85,7 @@ func inLabWith(t *testing.T, n int, change func(*Config), fn func(l *lab)) {
 	})
 }
 
-// pass lets d go by.
+// pass advances the clock by d and checks the board.
 func (l *lab) pass(d time.Duration) {
 	l.t.Helper()
 	<-time.After(d)
@@ -93,7 +93,7 @@ func (l *lab) pass(d time.Duration) {
 	l.compare()
 }
 
-// compare fails when a leader's board is not what its state and reports say.
+// compare fails the test if a leader's incrementally updated board differs from a fresh view.
 func (l *lab) compare() {
 	l.t.Helper()
 	for i, c := range l.ctls {
@@ -114,7 +114,6 @@ func (l *lab) compare() {
 	}
 }
 
-// leader is the controller that leads.
 func (l *lab) leader() *Controller {
 	l.t.Helper()
 	for i, c := range l.ctls {
@@ -153,9 +152,9 @@ func (l *lab) beat() {
 		for i, c := range l.ctls {
 			if l.g.Member(i + 1).Status().IsLeader() {
 				if n, ok := c.node(cluster.NodeID(r.NodeId)); ok && r.ClosedDrainRevision == 0 {
-					r.ClosedDrainRevision = uint64(n.DrainRevision) // it is up to date
+					r.ClosedDrainRevision = uint64(n.DrainRevision) // the agent's watch is current
 				}
-				// Refusals are the business of the test that provokes them.
+				// Tests that expect a refusal send their own heartbeats.
 				_, _ = c.Agents.Heartbeat(l.ctx, proto.CloneOf(r))
 			}
 		}
@@ -180,7 +179,7 @@ func (l *lab) start(id cluster.NodeID) {
 	}}
 }
 
-// has gives a node the store redis, in a version.
+// has makes a node report the redis store with the given compatibility key.
 func (l *lab) has(id cluster.NodeID, fits string) {
 	l.agent(id, func(a *agent) { a.report.Stores = []*planev1.NodeStore{{Name: "redis", Fits: fits}} })
 	l.beat()
@@ -210,7 +209,6 @@ func (l *lab) register(id cluster.NodeID, inc cluster.Incarnation, voter cluster
 	}
 }
 
-// topic creates a topic.
 func (l *lab) topic(name string, partitions uint32) cluster.Topic {
 	l.t.Helper()
 	res, err := l.leader().Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: name, Partitions: partitions})
@@ -232,7 +230,7 @@ func (l *lab) node(id cluster.NodeID) cluster.Node {
 	return n
 }
 
-// moving lists the partitions in a move.
+// moving returns the assignments with a move in flight.
 func (l *lab) moving() []cluster.Assignment {
 	l.t.Helper()
 	var out []cluster.Assignment
@@ -244,7 +242,7 @@ func (l *lab) moving() []cluster.Assignment {
 	return out
 }
 
-// wantMoves fails unless so many moves are in flight.
+// wantMoves fails the test unless exactly n moves are in flight.
 func (l *lab) wantMoves(n int, when string) {
 	l.t.Helper()
 	if got := len(l.moving()); got != n {
@@ -261,7 +259,7 @@ func (l *lab) propose(what proto.Message) fsm.Result {
 	return r
 }
 
-// flip carries a move through: grant, flip, and open unless told otherwise.
+// flip grants a handoff and completes the move. With open, it also reports the partition as opened.
 func (l *lab) flip(a cluster.Assignment, open bool) {
 	l.t.Helper()
 	nonce := cluster.Nonce{byte(a.MoveID), 1}
@@ -279,7 +277,7 @@ func (l *lab) flip(a cluster.Assignment, open bool) {
 	}
 }
 
-// flipAll carries all moves through.
+// flipAll completes all moves in flight.
 func (l *lab) flipAll() {
 	l.t.Helper()
 	for _, a := range l.moving() {
@@ -318,12 +316,12 @@ func (l *lab) wants(r cluster.Reason, err error) *cluster.Error {
 	return cluster.AsError(err)
 }
 
-// refused is wants for a call, whatever else was answered.
+// refused is like wants, for a call that returns a response and an error.
 func (l *lab) refused(r cluster.Reason) func(any, error) *cluster.Error {
 	return func(_ any, err error) *cluster.Error { l.t.Helper(); return l.wants(r, err) }
 }
 
-// status is what the leader says of the cluster.
+// status returns the leader's cluster status.
 func (l *lab) status() *planev1.GetClusterStatusResponse { return statusOf(l.ctx, l.leader()) }
 
 func statusOf(ctx context.Context, c *Controller) *planev1.GetClusterStatusResponse {

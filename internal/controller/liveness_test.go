@@ -52,15 +52,15 @@ func TestI10VerdictNamesIncarnationAndLastHWMs(t *testing.T) {
 			t.Fatalf("after registering anew: %v", err)
 		}
 		l.wants(cluster.ReasonStaleIncarnation, l.heartbeat("a", 1))
-		// A late registration replaces nothing.
+		// A delayed registration of the old incarnation is refused.
 		l.refused(cluster.ReasonStaleIncarnation)(l.leader().Agents.RegisterNode(l.ctx, &planev1.RegisterNodeRequest{
 			NodeId: "a", StoreId: "store-a", Incarnation: 1, Address: address("a")}))
 		must(t, l.heartbeat("a", 2))
 	})
 }
 
-// TestLeaderChangesDeclareNobodyDead: a hundred leaders in turn, each gone before dead_after, with no
-// heartbeat at all: silence that no leader has lived through is no silence.
+// Each election resets the heartbeat deadlines. With a hundred leaders that each last less than dead_after, no node is
+// declared dead, even without heartbeats.
 func TestLeaderChangesDeclareNobodyDead(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.join("a", "b")
@@ -82,8 +82,8 @@ func TestLeaderChangesDeclareNobodyDead(t *testing.T) {
 	})
 }
 
-// TestStalledLeaderDeclaresNobodyDead: a leader that nobody confirms for longer than dead_after, and that still leads
-// afterwards, has heard of no node meanwhile. Who stays silent then is declared dead all the same.
+// A leader that had no quorum for longer than dead_after could not accept heartbeats, so it declares no node dead when
+// it recovers. A node that stays silent afterwards is declared dead.
 func TestStalledLeaderDeclaresNobodyDead(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
@@ -106,7 +106,7 @@ func TestStalledLeaderDeclaresNobodyDead(t *testing.T) {
 	})
 }
 
-// TestI10NoLeaseWhileAVerdictIsOutstanding: the verdict is in the log, not applied; a heartbeat arrives.
+// A heartbeat is refused while MarkDead is in the log but not yet applied.
 func TestI10NoLeaseWhileAVerdictIsOutstanding(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.join("a")
@@ -120,7 +120,7 @@ func TestI10NoLeaseWhileAVerdictIsOutstanding(t *testing.T) {
 			t.Fatal("the verdict is applied already")
 		}
 		l.wants(cluster.ReasonStaleIncarnation, l.heartbeat("a", 1))
-		// The proposal times out: its outcome is unknown, so it stays outstanding.
+		// The proposal times out with an unknown outcome, so the death stays pending.
 		l.pass(15 * time.Second)
 		l.wants(cluster.ReasonStaleIncarnation, l.heartbeat("a", 1))
 		l.g.Release()
@@ -132,7 +132,7 @@ func TestI10NoLeaseWhileAVerdictIsOutstanding(t *testing.T) {
 	})
 }
 
-// TestVerdictLostWithItsLeader: the next leader knows that it can't be applied any more.
+// If MarkDead is lost in a leader change, it can no longer be applied, and the next leader accepts heartbeats.
 func TestVerdictLostWithItsLeader(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.join("a")
@@ -146,7 +146,7 @@ func TestVerdictLostWithItsLeader(t *testing.T) {
 		if err := l.heartbeat("a", 1); err != nil {
 			t.Fatalf("the new leader refused a living node: %v", err)
 		}
-		// Leading again, the old one starts anew too.
+		// The old leader also resets its state when it is elected again.
 		l.g.Lead(1)
 		synctest.Wait()
 		if err := l.heartbeat("a", 1); err != nil {
@@ -162,7 +162,7 @@ func TestI10DeposedLeaderRenewsNoLease(t *testing.T) {
 		l.g.Lead(2)
 		_, err := old.Agents.Heartbeat(l.ctx, heartbeat("a", 1))
 		l.wants(cluster.ReasonNoLeader, err)
-		// A new leader that has not applied its own first entry renews none either.
+		// A new leader renews no lease before it has applied the first entry of its term.
 		l.g.Lag(3)
 		l.g.Lead(3)
 		l.refused(cluster.ReasonNoLeader)(l.ctls[2].Agents.Heartbeat(l.ctx, heartbeat("a", 1)))
@@ -204,12 +204,12 @@ func TestSecondAgentWithOneID(t *testing.T) {
 			})
 			return err
 		}
-		// Another disk: refused for ever, with the command to run.
+		// A different data directory is refused permanently, with a remedy.
 		err := l.wants(cluster.ReasonForeignStore, reg("store-other", 9, address("a")))
 		if err.Message == "" {
 			t.Fatal("the refusal says nothing")
 		}
-		// A copy of the disk elsewhere: refused while the first one lives.
+		// A copy of the data directory is refused while the first agent holds its lease.
 		e := l.wants(cluster.ReasonBlocked, reg("store-a", 9, "elsewhere.example:7000"))
 		if e.RetryAfter <= 0 || e.RetryAfter > 10*time.Second {
 			t.Fatalf("retry after %s", e.RetryAfter)
@@ -217,12 +217,12 @@ func TestSecondAgentWithOneID(t *testing.T) {
 		if err := l.heartbeat("a", 1); err != nil {
 			t.Fatalf("the first agent lost its session: %v", err)
 		}
-		// The copy's heartbeats do not count as the first one's.
+		// The copy's heartbeats do not renew the first agent's lease.
 		theirs := heartbeat("a", 1)
 		theirs.Address = "elsewhere.example:7000"
 		_, herr := l.leader().Agents.Heartbeat(l.ctx, theirs)
 		l.wants(cluster.ReasonStaleIncarnation, herr)
-		// The first one is gone: its disk may start on another host.
+		// Once the first agent's lease has expired, its data directory may start on another host.
 		l.agent("a", func(a *agent) { a.silent = true })
 		l.pass(12 * time.Second)
 		if err := reg("store-a", 9, "elsewhere.example:7000"); err != nil {
@@ -231,7 +231,7 @@ func TestSecondAgentWithOneID(t *testing.T) {
 	})
 }
 
-// TestRegistrationDuringARoundKeepsItsSession: the round's copy of the state is older than the node.
+// A round whose copy of the state predates a registration does not drop the new session.
 func TestRegistrationDuringARoundKeepsItsSession(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
@@ -245,7 +245,7 @@ func TestRegistrationDuringARoundKeepsItsSession(t *testing.T) {
 	})
 }
 
-// TestI8UnknownOutcomeIsNoAnswer: a proposal that was not committed in time is no refusal.
+// A proposal that times out has an unknown outcome and is not reported as a refusal.
 func TestI8UnknownOutcomeIsNoAnswer(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.Hold()
@@ -259,7 +259,7 @@ func TestI8UnknownOutcomeIsNoAnswer(t *testing.T) {
 		if !errors.Is(err, consensus.ErrOutcomeUnknown) || cluster.AsError(err) != nil {
 			t.Fatalf("after the caller's: %v", err)
 		}
-		// Where it can never be applied, that is an answer.
+		// A follower can never commit the proposal, so its error is definite.
 		l.refused(cluster.ReasonNoLeader)(l.ctls[1].Propose(l.ctx, fsm.Command(&storagev1.Noop{})))
 	})
 }

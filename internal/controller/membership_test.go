@@ -42,7 +42,7 @@ func TestNewControllerIsALearnerUntilCaughtUp(t *testing.T) {
 			added.ClusterId == "" {
 			t.Fatalf("add: %+v %v", added, err)
 		}
-		// Asking again gets the same id; another disk under the name gets none.
+		// A retry gets the same ID. Another data directory with the same name is refused.
 		again, err := l.leader().Membership.AddController(l.ctx, &planev1.AddControllerRequest{
 			Name: "ctl-4", Address: "10.0.0.4:7000", StoreId: "store-4",
 		})
@@ -70,14 +70,14 @@ func TestNewControllerIsALearnerUntilCaughtUp(t *testing.T) {
 	})
 }
 
-// TestHalfDoneMembershipIsFinished: the leader died between the record and the configuration.
+// A new leader finishes membership changes that were interrupted between the record and the consensus configuration.
 func TestHalfDoneMembershipIsFinished(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
-		// Added to the record, not to the configuration.
+		// ctl-4 has a record but is not in the configuration.
 		l.g.OK(l.leader().Membership.putRecord(l.ctx, cluster.Controller{
 			Name: "ctl-4", Address: "10.0.0.4:7000", StoreID: "store-4", Learner: true,
 		}, ""))
-		// Removed from the configuration, not from the record.
+		// ctl-3 has left the configuration but still has a record.
 		must(t, l.g.Member(1).Remove(l.ctx, 3))
 		l.g.Lead(2)
 		synctest.Wait()
@@ -144,7 +144,7 @@ func TestTransferLeadership(t *testing.T) {
 	})
 }
 
-// TestToleranceCountsWhoIsAway: what may still fail, not what might if all were there.
+// The failure tolerance takes unreachable voters into account.
 func TestToleranceCountsWhoIsAway(t *testing.T) {
 	for _, tc := range []struct{ voters, away, want int }{{1, 0, 0}, {3, 0, 1}, {3, 1, 0}, {5, 0, 2}, {5, 1, 1},
 		{5, 3, 0}, {4, 0, 1}} {
@@ -160,8 +160,8 @@ func TestToleranceCountsWhoIsAway(t *testing.T) {
 	}
 }
 
-// TestTransferToWhoHangs is no refusal: it says who did not answer, and may be tried again. Without a name another
-// voter takes over.
+// A transfer to a hung voter times out with a retryable error that names it. Without a named target, another voter
+// takes over.
 func TestTransferToWhoHangs(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.SetActive(2, false)

@@ -38,7 +38,7 @@ func TestRebalanceAfterTheDelayAndRefill(t *testing.T) {
 	})
 }
 
-// TestFlappingNodeDrawsNoMoves: it comes and goes faster than rebalance_delay.
+// A node that fails and recovers faster than rebalance_delay receives no moves.
 func TestFlappingNodeDrawsNoMoves(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
@@ -56,7 +56,7 @@ func TestFlappingNodeDrawsNoMoves(t *testing.T) {
 			l.agent("b", func(a *agent) { a.silent, a.report.Incarnation = false, uint64(inc) })
 		}
 		l.wantMoves(0, "to a flapping node")
-		// It died six times, five of them soon after it had come back: 32 times the delay.
+		// Five of its six deaths came soon after a recovery, so the delay has doubled five times.
 		l.pass(30 * time.Minute)
 		l.wantMoves(0, "to a node that has flapped five times, before it has stayed 32 times rebalance_delay")
 		l.pass(3 * time.Minute)
@@ -95,7 +95,7 @@ func TestDeadTargetIsRetargeted(t *testing.T) {
 	})
 }
 
-// TestFreshLeaderWaitsForItsBarrier: a leader whose state is behind neither plans nor places.
+// A new leader that is still applying the log neither plans moves nor places partitions.
 func TestFreshLeaderWaitsForItsBarrier(t *testing.T) {
 	inLab(t, 2, func(l *lab) {
 		l.join("a")
@@ -118,14 +118,14 @@ func TestFreshLeaderWaitsForItsBarrier(t *testing.T) {
 	})
 }
 
-// TestInitialPlacementIsACompareAndSwap: a name that exists is not placed again.
+// Creating an existing topic does not place its partitions again.
 func TestInitialPlacementIsACompareAndSwap(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
 		first := l.topic("t", 3)
 		_, err := l.leader().Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "t", Partitions: 3})
 		l.wants(cluster.ReasonAlreadyExists, err)
-		// The same request again is answered like the first time.
+		// A retry with the same request ID gets the original response.
 		u1, err := l.leader().Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{
 			Name: "u", Partitions: 3, RequestId: "request-1",
 		})
@@ -155,7 +155,7 @@ func TestNewTopicsAvoidDrainingDeadAndFullNodes(t *testing.T) {
 	})
 }
 
-// TestStuckMoveFreesItsSlot: what can't go on holds up nobody, and gets its slot back by going on.
+// A stuck move releases its slot, and takes it back when it makes progress again.
 func TestStuckMoveFreesItsSlot(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")
@@ -240,7 +240,7 @@ func TestManualMoves(t *testing.T) {
 		r, err := ctl.Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: string(to)})
 		must(t, err)
 		l.flip(wire.AssignmentFromProto(r.Assignment), true)
-		// Too late: the answer says how it ended, whether the move is named or not.
+		// After the flip, CancelMove returns the actual outcome, with or without a move ID.
 		for _, move := range []uint64{r.Assignment.MoveId, 0} {
 			c, err := ctl.Moves.CancelMove(l.ctx, &planev1.CancelMoveRequest{Topic: "t", MoveId: move})
 			if err != nil || c.Outcome == nil || c.Outcome.Kind != planev1.OutcomeKind_OUTCOME_KIND_FLIPPED ||
@@ -268,7 +268,7 @@ func TestStatusVerdicts(t *testing.T) {
 			s.NodesAlive != 2 {
 			t.Fatalf("status %+v", s)
 		}
-		// What is worth knowing and moves nothing is no MOVING.
+		// A purely informational finding leaves the verdict OK.
 		for _, on := range []bool{true, false} {
 			l.g.OK(l.leader().Nodes.SetMaintenance(l.ctx, &planev1.SetMaintenanceRequest{
 				Id: "a", Maintenance: on, Reason: "new memory",

@@ -10,8 +10,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestReachedOutlivesALeadership: who has heard a node's high watermarks knows them still when another controller has
-// led meanwhile.
+// A controller keeps a node's high watermarks while another controller leads.
 func TestReachedOutlivesALeadership(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.Lead(1)
@@ -32,8 +31,8 @@ func TestReachedOutlivesALeadership(t *testing.T) {
 	})
 }
 
-// TestNothingIsDecidedOnAnOlderState: a node that has seen a later revision than there is ends all decisions, and the
-// status says why.
+// After a node reports a revision that is ahead of the state, the controller refuses all changes and the status gives
+// the reason.
 func TestNothingIsDecidedOnAnOlderState(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")

@@ -8,8 +8,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestPartitionsStayWithinTheirStore: a topic of a store lives on nodes that have it, in a version that fits, and moves
-// among them.
+// A store's partitions are placed and moved only among nodes that have a compatible version of the store.
 func TestPartitionsStayWithinTheirStore(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c", "d")
@@ -56,7 +55,7 @@ func TestPartitionsStayWithinTheirStore(t *testing.T) {
 		settle()
 		at(map[cluster.NodeID]int{"b": 4})
 
-		// An upgraded node takes part as soon as the owner fits.
+		// An upgraded node becomes eligible once it is compatible with the owner.
 		l.has("b", "redis 8")
 		settle()
 		at(map[cluster.NodeID]int{"b": 2, "c": 2})

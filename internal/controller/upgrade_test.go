@@ -16,8 +16,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestNewCommandsWaitForAllControllers: one controller is of an older version, another one is away for a while. What
-// they would not know is refused with their names, and everything else goes on.
+// While one controller is older and another is unreachable, new commands are refused with their names. Other commands
+// still work.
 func TestNewCommandsWaitForAllControllers(t *testing.T) {
 	var old, away atomic.Bool
 	old.Store(true)
@@ -73,7 +73,7 @@ func TestNewCommandsWaitForAllControllers(t *testing.T) {
 	})
 }
 
-// TestNewClusterHasTheNewestLevel: nobody has used an older version there.
+// A new cluster starts at the newest feature level.
 func TestNewClusterHasTheNewestLevel(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		if got := l.leader().Level(); got != fsm.NewestLevel {

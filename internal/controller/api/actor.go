@@ -14,18 +14,18 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 )
 
-// UserHeader is by which an operator's client says who uses it. Nothing proves it; a name in the client
-// certificate comes first.
+// UserHeader carries the user name that an operator's client reports. It is not authenticated, and an authenticated
+// name takes precedence.
 const UserHeader = "Naradplane-User"
 
 // actorHeader carries a forwarded request's actor to the leader.
 const actorHeader = "Naradplane-Actor"
 
-// maxUser bounds what a client may call its user.
+// maxUser bounds the length of a client-supplied user name.
 const maxUser = 100
 
-// withContext says on whose behalf a request's commands are proposed, and keeps the response's controller, so that
-// watches can set deadlines by message.
+// withContext adds the request's actor to its context, and the http.ResponseController that watches use to set write
+// deadlines.
 func withContext(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx := context.WithValue(r.Context(), writerKey{}, http.NewResponseController(w))
@@ -49,7 +49,7 @@ func actorOf(r *http.Request) cluster.Actor {
 		a.Address = host
 	}
 	if a.Kind == cluster.ActorAgent {
-		return a // its requests name the node
+		return a // the handler takes the agent's name from the request
 	}
 	a.Name = printable(r.Header.Get(UserHeader))
 	proven := ""
@@ -64,7 +64,7 @@ func actorOf(r *http.Request) cluster.Actor {
 	return a
 }
 
-// printable keeps what can be shown in a line.
+// printable removes unprintable characters and limits the length.
 func printable(s string) string {
 	s = strings.Map(func(c rune) rune {
 		if !unicode.IsPrint(c) {

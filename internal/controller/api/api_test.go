@@ -24,7 +24,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// TestEveryControllerAnswers: whoever is asked, it works.
+// Requests succeed on the leader and on both followers.
 func TestEveryControllerAnswers(t *testing.T) {
 	l := newLab(t, 3, fsm.Options{}, nil)
 	l.join(3, "a", "b")
@@ -44,14 +44,14 @@ func TestEveryControllerAnswers(t *testing.T) {
 			t.Fatalf("state of %d: %v %v", i, st, err)
 		}
 	}
-	// A refusal crosses the forward with its reason.
+	// A forwarded refusal keeps its reason.
 	_, err := l.topics(2).CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "t", Partitions: 1})
 	l.refused(cluster.ReasonAlreadyExists, err)
 	_, err = l.nodes(3).Heartbeat(l.ctx, &planev1.HeartbeatRequest{NodeId: "nobody", Incarnation: 1})
 	l.refused(cluster.ReasonNotFound, err)
 }
 
-// TestProtocols: Connect in binary and JSON, gRPC and gRPC-Web, at a follower.
+// A follower serves Connect (binary and JSON), gRPC and gRPC-Web.
 func TestProtocols(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	for name, opt := range map[string]connecthttp.Option{
@@ -150,8 +150,7 @@ func TestBadInputIsRefusedByField(t *testing.T) {
 	}
 }
 
-// TestI8RepeatedMoveHasItsFirstAnswer: who repeats a request, since no answer came, hears of the move that it began,
-// and not of a later one.
+// A retried StartMove returns the move that it started, even if a later request has replaced that move.
 func TestI8RepeatedMoveHasItsFirstAnswer(t *testing.T) {
 	l := newLab(t, 1, fsm.Options{}, nil)
 	l.join(1, "a", "b", "c")
@@ -173,7 +172,7 @@ func TestI8RepeatedMoveHasItsFirstAnswer(t *testing.T) {
 	}
 }
 
-// TestFlipByHandIsRefused: nothing was copied, so there is nothing to flip with.
+// CompleteMove is refused without a granted handoff.
 func TestFlipByHandIsRefused(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	l.join(1, "a", "b")
@@ -205,7 +204,7 @@ func TestFlipByHandIsRefused(t *testing.T) {
 	if got := get(move + 1000); got.GetMoveState() != planev1.MoveState_MOVE_STATE_FORGOTTEN {
 		t.Fatalf("a move that never was: %v", got)
 	}
-	// The whole way: grant, revoke, grant, flip, open.
+	// Run the whole protocol: grant, revoke, grant, flip, open.
 	nonce := cluster.Nonce{7}
 	hash := nonce.Hash()
 	grant := func() uint32 {
@@ -229,7 +228,7 @@ func TestFlipByHandIsRefused(t *testing.T) {
 	_, err = flip(h)
 	l.refused(cluster.ReasonHandoffRevoked, err)
 	h = grant()
-	for range 2 { // repeating it is answered alike
+	for range 2 { // a retry gets the same response
 		res, err := flip(h)
 		if err != nil || res.GetOutcome().GetKind() != planev1.OutcomeKind_OUTCOME_KIND_FLIPPED {
 			t.Fatalf("flip: %v %v", res, err)
@@ -259,12 +258,12 @@ func TestFlipByHandIsRefused(t *testing.T) {
 	}
 }
 
-// TestTopicRecreatedUnderItsNameSharesNothing: its id differs, and so does everything under it.
+// A topic recreated under the same name gets a new ID, and so new partition IDs.
 func TestTopicRecreatedUnderItsNameSharesNothing(t *testing.T) {
 	l := newLab(t, 1, fsm.Options{}, nil)
 	l.join(1, "a")
 	first := l.topic(1, "t", 2)
-	for range 2 { // a repeated request is answered alike
+	for range 2 { // a retry gets the same response
 		l.g.OK(l.topics(1).DeleteTopic(l.ctx, &planev1.DeleteTopicRequest{Name: "t", RequestId: "r1"}))
 	}
 	_, err := l.topics(1).DeleteTopic(l.ctx, &planev1.DeleteTopicRequest{Name: "t"})
@@ -294,7 +293,7 @@ func (l *lab) rest(method, path, body string) (int, string) {
 	return res.StatusCode, string(b)
 }
 
-// TestREST: the routes that operators call with curl, at a follower and at the leader.
+// The REST routes work on the leader and on a follower.
 func TestREST(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	l.join(1, "a", "b")
@@ -315,7 +314,7 @@ func TestREST(t *testing.T) {
 			{"POST", "/v1/cluster/members/a/decommission", `{"other_ids":["b"]}`, 400, "noreceivers"},
 			{"POST", "/v1/cluster/members/a/decommission", `{"reason":"disk"}`, 200, ""},
 			{"DELETE", "/v1/cluster/members/a/decommission", "", 200, ""},
-			// A controller has no data, and says who has.
+			// A controller refuses data requests and names the agents.
 			{"POST", "/v1/topics/t/produce", `{}`, 400, "a.example:7000"},
 			{"POST", "/v1/topics/t/produce", `{}`, 400, "NOT_OWNER"},
 			{"POST", "/naradnode.v1.DataService/Produce", `{}`, 400, "failed_precondition"},
@@ -350,8 +349,7 @@ func TestREST(t *testing.T) {
 	}
 }
 
-// TestI8BrokenForwardIsNoAnswer: a leader that was never reached is NO_LEADER, a connection that broke is
-// not.
+// A forward that never reached the leader fails with NO_LEADER. One whose connection broke has an unknown outcome.
 func TestI8BrokenForwardIsNoAnswer(t *testing.T) {
 	cut := make(chan struct{}, 1)
 	l := newLab(t, 2, fsm.Options{}, func(d *Deps) {
@@ -378,7 +376,7 @@ func TestI8BrokenForwardIsNoAnswer(t *testing.T) {
 	if _, err := l.topics(2).DescribeTopic(l.ctx, &planev1.DescribeTopicRequest{Name: "t"}); err != nil {
 		t.Fatalf("it had been applied: %v", err)
 	}
-	// The address of the leader answers no more.
+	// Elect a leader whose address refuses connections.
 	must(t, l.g.Member(1).AddLearner(l.ctx, consensus.Member{ID: 9, Name: "ctl-9", Address: "127.0.0.1:1"}))
 	l.g.Lead(9)
 	_, err = l.topics(2).CreateTopic(l.ctx, &planev1.CreateTopicRequest{Name: "u", Partitions: 1})
@@ -391,7 +389,7 @@ type roundTrip func(*http.Request) (*http.Response, error)
 
 func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// TestForwardsEnd: two controllers that take each other for the leader send nothing round in circles.
+// The hop limit stops a forwarding loop between two controllers that each consider the other the leader.
 func TestForwardsEnd(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	req, err := http.NewRequestWithContext(l.ctx, http.MethodPost,
@@ -408,17 +406,17 @@ func TestForwardsEnd(t *testing.T) {
 	}
 }
 
-// TestI8DeadlineIsNoAnswer: the caller gave up first.
+// A request that times out has an unknown outcome, so its error carries no reason.
 func TestI8DeadlineIsNoAnswer(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	l.join(1, "a")
-	// The leader proposes these by itself, and only the topic is to be held.
+	// Wait for the leader's own proposals, so that only the topic's is held.
 	l.until("the controllers are recorded", func() (ok bool) {
 		l.g.Member(1).Machine.Read(func(r fsm.Reader) { ok = len(r.Controllers()) == 2 })
 		return ok
 	})
 	l.g.Hold()
-	// A busy machine needs longer than others to bring the request into the log.
+	// Double the timeout until the request reaches the log, which can take a while on a busy machine.
 	for patience := 100 * time.Millisecond; !l.g.Holds("unanswered"); patience *= 2 {
 		ctx, cancel := context.WithTimeout(l.ctx, patience)
 		_, err := l.topics(2).CreateTopic(ctx, &planev1.CreateTopicRequest{Name: "unanswered", Partitions: 1})

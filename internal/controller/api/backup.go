@@ -41,7 +41,7 @@ func (s *Server) SaveSnapshot(
 	return out.Flush()
 }
 
-// parts sends what is written in messages of a bounded size.
+// parts is an io.Writer that sends messages of at most snapshotPartBytes.
 type parts struct{ send func([]byte) error }
 
 func (p parts) Write(b []byte) (int, error) {

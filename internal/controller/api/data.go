@@ -9,10 +9,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 )
 
-// maxNamedAgents bounds how many agents an answer names.
+// maxNamedAgents bounds the agent addresses in an error message.
 const maxNamedAgents = 20
 
-// data answers requests for records: the agents serve them.
+// data refuses data plane requests and names the agents, which serve them.
 func (s *Server) data(w http.ResponseWriter, r *http.Request) {
 	var addrs []string
 	for _, n := range fsm.Get(s.deps.Machine, fsm.Reader.Nodes) {

@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// defaultEvents is how many events are listed unless a number is asked for.
+// defaultEvents is the default limit of ListEvents.
 const defaultEvents = 100
 
 func eventFilter(node string, since time.Time) (func(cluster.Event) bool, error) {
@@ -27,7 +27,7 @@ func eventFilter(node string, since time.Time) (func(cluster.Event) bool, error)
 	}, nil
 }
 
-// ListEvents answers on any controller.
+// ListEvents returns the newest matching events. Any controller serves it.
 func (s *Server) ListEvents(ctx context.Context, req *planev1.ListEventsRequest) (*planev1.ListEventsResponse, error) {
 	var since time.Time
 	if t := req.GetSince(); t != nil {
@@ -67,7 +67,7 @@ func (s *Server) ListEvents(ctx context.Context, req *planev1.ListEventsRequest)
 	return res, nil
 }
 
-// WatchEvents is served by any controller, within the bounds of the other watches.
+// WatchEvents streams events. Any controller serves it, and it counts towards MaxWatchers.
 func (s *Server) WatchEvents(
 	ctx context.Context, req *planev1.WatchEventsRequest, stream planev1connect.ClusterServiceWatchEventsServerStream,
 ) error {
@@ -94,7 +94,7 @@ func (s *Server) WatchEvents(
 		return stream.Send(m)
 	}
 	for {
-		// The channel before the events, so that nothing falls between.
+		// Get the channel before reading the events, so that none is missed.
 		updated := s.deps.Machine.Updated()
 		list, newest, err := s.eventsAfter(after)
 		if err != nil {

@@ -17,7 +17,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// lines are events in short.
+// lines formats each event as one line.
 func lines(list []*planev1.Event) []string {
 	var out []string
 	for _, e := range list {
@@ -27,8 +27,8 @@ func lines(list []*planev1.Event) []string {
 	return out
 }
 
-// TestEventsNameWhoAsked, whichever controller was asked: an operator by its address and what it calls itself, an agent
-// by its node, the leader by its name. What was refused is no event, and a repeated request is one.
+// Events name their actor, whichever controller received the request: an operator by address and user name, an agent by
+// node ID, and the leader by its name. A refused request writes no event, and a retried one writes only one.
 func TestEventsNameWhoAsked(t *testing.T) {
 	l := newLab(t, 3, fsm.Options{}, nil)
 	l.join(2, "a", "b", "c")
@@ -61,7 +61,7 @@ func TestEventsNameWhoAsked(t *testing.T) {
 	if list.GetOldestId() != 1 || list.GetNewestId() != uint64(len(got)) || list.GetKeptLimit() != fsm.EventLimit {
 		t.Errorf("kept: %d to %d of at most %d", list.GetOldestId(), list.GetNewestId(), list.GetKeptLimit())
 	}
-	// By node, by time, by number.
+	// Filter by node, by time and by count.
 	some, err := l.cluster(1).ListEvents(l.ctx, &planev1.ListEventsRequest{Node: "a"})
 	if err != nil || len(some.GetEvents()) != 2 {
 		t.Errorf("of node a: %q, %v", lines(some.GetEvents()), err)
@@ -86,8 +86,8 @@ func TestEventsNameWhoAsked(t *testing.T) {
 	l.refused(cluster.ReasonInvalid, err)
 }
 
-// TestWatchEventsMissesNothing: it begins where it is told to, goes on with what comes, and says so when that is not
-// kept.
+// A watch starts at the requested event, continues with new ones, and fails if the requested event is no longer
+// retained.
 func TestWatchEventsMissesNothing(t *testing.T) {
 	l := newLab(t, 1, fsm.Options{}, nil)
 	l.join(1, "a", "b")
@@ -131,8 +131,8 @@ func TestWatchEventsMissesNothing(t *testing.T) {
 	l.refused(cluster.ReasonRevisionCompacted, err)
 }
 
-// TestActorOfARequest: a client's claim is a claim; what it forges of a forwarded one is not believed of a direct one;
-// what can't be printed is left out.
+// A client's user name is recorded as unverified, the actor header is ignored on a direct request, and unprintable
+// characters are removed.
 func TestActorOfARequest(t *testing.T) {
 	req := func(path string, header ...string) *http.Request {
 		r := httptest.NewRequest(http.MethodPost, path, nil)

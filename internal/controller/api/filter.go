@@ -7,17 +7,17 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// filter says what one watcher may see. It may remember what it has seen; it belongs to one stream.
+// filter selects the changes that one watcher receives. It may keep state, so each stream has its own.
 type filter interface {
-	// snapshot lists the state that the watcher sees, as changes.
+	// snapshot returns the watcher's part of the state as a list of changes.
 	snapshot(r fsm.Reader) []cluster.Change
-	// begin prepares for going on after a revision, from the present state.
+	// begin initializes the filter from the current state, for a watch that resumes without a snapshot.
 	begin(r fsm.Reader)
-	// pass says whether the watcher sees a change. It is called for every change, in order.
+	// pass reports whether the watcher receives a change. It is called for every change, in order.
 	pass(c cluster.Change) bool
 }
 
-// restored says what the state was made from; nothing when it was not restored.
+// restored returns the restore record as a change, or nil if the cluster was never restored.
 func restored(r fsm.Reader) []cluster.Change {
 	if from := r.Restored(); from.Base != 0 {
 		if from.Repeated() {
@@ -29,7 +29,7 @@ func restored(r fsm.Reader) []cluster.Change {
 	return nil
 }
 
-// nodeFilter is what an agent must act on.
+// nodeFilter selects the changes that one agent must act on.
 type nodeFilter struct{ node cluster.NodeID }
 
 func (f nodeFilter) snapshot(r fsm.Reader) []cluster.Change {
@@ -46,7 +46,7 @@ func (f nodeFilter) snapshot(r fsm.Reader) []cluster.Change {
 	}
 	for a := range r.Assignments() {
 		if f.holds(&a) {
-			kept := a // what is not kept is not allocated
+			kept := a // copy here, so that skipped assignments are not allocated
 			out = append(out, cluster.Change{Assignment: &kept})
 		}
 	}
@@ -61,14 +61,14 @@ func (f nodeFilter) snapshot(r fsm.Reader) []cluster.Change {
 func (nodeFilter) begin(fsm.Reader) {}
 
 func (f nodeFilter) holds(a *cluster.Assignment) bool {
-	// Who owns an unconfirmed one is not known: all nodes must know that they can't judge it.
+	// Any node may hold a copy of an unconfirmed partition, and must learn that its owner is undecided.
 	return a != nil && (a.Owner == f.node || a.Target == f.node || a.Unconfirmed)
 }
 
 func (f nodeFilter) pass(c cluster.Change) bool {
 	switch {
 	case c.Assignment != nil, c.AssignmentRemoved != nil:
-		// The revision in which the node loses a partition is the one it must see.
+		// Match the previous assignment too, so that a node learns when it loses a partition.
 		return f.holds(c.Assignment) || f.holds(c.Before)
 	case c.Outcome != nil:
 		return c.Outcome.Source == f.node || c.Outcome.Destination == f.node
@@ -78,7 +78,7 @@ func (f nodeFilter) pass(c cluster.Change) bool {
 	return true
 }
 
-// routesFilter is what a router needs: nodes, and topics with their assignments.
+// routesFilter selects what a router needs: nodes, topics and assignments.
 type routesFilter struct {
 	names []string // empty: all topics
 	ids   map[cluster.TopicID]bool
@@ -129,11 +129,10 @@ func (f *routesFilter) pass(c cluster.Change) bool {
 		}
 		return false
 	case c.Assignment != nil:
-		// A topic that was deleted between the watcher's revision and now is not known any more; its
-		// assignments are of no use without it.
+		// ids lacks a topic that was deleted after the watcher's revision. Its assignments can be skipped.
 		return len(f.names) == 0 || f.ids[c.Assignment.Partition.Topic]
 	case c.TopicRemoved != 0, c.AssignmentRemoved != nil:
-		return true // removing what the watcher does not have changes nothing
+		return true // the watcher ignores the removal of an unknown record
 	}
 	return false
 }

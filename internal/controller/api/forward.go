@@ -32,11 +32,11 @@ import (
 // hopHeader counts how often a request was forwarded.
 const hopHeader = access.ForwardedHeader
 
-// leaderHeader is on what came back from a forward: the leader's address, so that who calls often can go there.
+// leaderHeader carries the leader's address in a forwarded response, so that frequent callers can connect directly.
 const leaderHeader = "Naradplane-Leader"
 
-// maxHops bounds the forwards of one request. Two controllers that take each other for the leader answer
-// NO_LEADER instead of sending a request round in circles.
+// maxHops bounds the forwards of one request, so that two controllers that each consider the other the leader return
+// NO_LEADER instead of looping.
 const maxHops = 2
 
 // forwardDialTimeout bounds the connection to the leader.
@@ -57,17 +57,17 @@ func leaderRoutes(rpc *connect.Server) *http.ServeMux {
 	return mux
 }
 
-// needsLeader says whether only the leader can answer a request.
+// needsLeader reports whether only the leader can serve a request.
 func (s *Server) needsLeader(r *http.Request) bool {
 	_, pattern := s.leaderRoutes.Handler(r)
 	return pattern != ""
 }
 
-// forward sends what needs the leader to the leader, when that is another controller and known. Everything
-// else goes to next, which answers NO_LEADER where it needs one.
+// forward proxies leader-only requests to the leader, if that is another, known controller. All other requests go to
+// next, which returns NO_LEADER if it needs a leader.
 //
-// A leader that hangs would never answer. So a forward ends when another one leads, and is repeated there, under the
-// same request id.
+// A hung leader would never respond. When another controller is elected, the forward is therefore cancelled and sent to
+// the new leader with the same request ID.
 func (s *Server) forward(next http.Handler) http.Handler {
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -91,7 +91,7 @@ func (s *Server) forward(next http.Handler) http.Handler {
 			if r.Header.Get(access.ForwarderRefusedHeader) != "" {
 				return errNotMember
 			}
-			// Not found by a handler is an answer in the caller's protocol; not found by the listener is text.
+			// A handler's NotFound is encoded in the caller's protocol. Plain text means that the route is unknown.
 			if r.StatusCode == http.StatusNotFound && strings.HasPrefix(r.Header.Get("Content-Type"), "text/plain") {
 				return errOlderLeader
 			}
@@ -125,10 +125,10 @@ func (s *Server) forward(next http.Handler) http.Handler {
 	})
 }
 
-// attempt is one forward.
+// attempt is the state of one forward.
 type attempt struct {
 	to consensus.Member
-	// again says that another controller leads since, and that nothing was answered yet.
+	// again is set if the leader changed before any response was written.
 	again bool
 }
 
@@ -139,26 +139,26 @@ func attemptOf(r *http.Request) *attempt {
 	return a
 }
 
-// errOlderLeader says that the leader's version lacks what was asked for.
+// errOlderLeader means that the leader's version lacks the requested route.
 var errOlderLeader = errors.New("the leader does not know the request")
 
 // errNotMember means that the leader refused this controller, usually because it was removed.
 var errNotMember = errors.New("it does not accept this controller as a member; use another controller")
 
-// errDeposed ends a forward.
+// errDeposed cancels a forward after a leader change.
 var errDeposed = errors.New("another controller leads")
 
-// lastWords is how long a leader that was deposed has to answer: most do so at once.
+// deposedGrace is how long a deposed leader may take to respond. Most respond immediately.
 const lastWords = 500 * time.Millisecond
 
-// attempt forwards a request to a leader, and says whether it has to be repeated since another one leads.
+// attempt forwards a request to a leader, and reports whether it must be repeated because the leader changed.
 func (s *Server) attempt(proxy http.Handler, w http.ResponseWriter, r *http.Request, to consensus.Member) (again bool) {
 	a := &attempt{to: to}
 	ctx, end := context.WithCancelCause(context.WithValue(r.Context(), attemptKey{}, a))
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	defer end(nil)
-	// Who hands leadership over would be asked to do so once more.
+	// Never repeat a leadership transfer: the new leader would transfer leadership again.
 	if r.URL.Path != planev1connect.ClusterServiceTransferLeadershipProcedure {
 		watch.Go(func() {
 			if s.deposed(ctx, to.ID) {
@@ -170,7 +170,7 @@ func (s *Server) attempt(proxy http.Handler, w http.ResponseWriter, r *http.Requ
 	return a.again
 }
 
-// deposed returns true when another controller than id has led for a moment, and false when ctx ends before.
+// deposed waits until a controller other than id has led for deposedGrace. It returns false if ctx ends first.
 func (s *Server) deposed(ctx context.Context, id consensus.ID) bool {
 	for {
 		changed := s.deps.Backend.Changed()
@@ -192,8 +192,8 @@ func (s *Server) deposed(ctx context.Context, id consensus.ID) bool {
 	}
 }
 
-// keepBody reads a request's body, so that it can be sent again. One that is too large stays with the request, whose
-// handler refuses it.
+// bufferBody reads a request's body, so that it can be resent. An oversized body is left in the request for the handler
+// to refuse.
 func keepBody(r *http.Request) (body []byte, whole bool) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxMessageBytes+1))
 	if err == nil && len(body) <= maxMessageBytes {
@@ -212,10 +212,10 @@ func withBody(r *http.Request, body []byte) *http.Request {
 	return r
 }
 
-// requestHeader carries the id under which the leader remembers a request whose message has none.
+// requestHeader carries the deduplication ID of a forwarded request whose message has none.
 const requestHeader = "Naradplane-Request-Id"
 
-// withRequestID gives a request the id that it has on its way, however often it is forwarded.
+// withRequestID assigns an ID that the request keeps across forwards and retries.
 func withRequestID(r *http.Request) *http.Request {
 	id := r.Header.Get(requestHeader)
 	if hops(r) == 0 || id == "" || len(id) > controller.MaxRequestID {
@@ -224,7 +224,7 @@ func withRequestID(r *http.Request) *http.Request {
 	return r.WithContext(controller.WithRequestID(r.Context(), id))
 }
 
-// hops is how often a request was forwarded already. Nonsense counts as too often.
+// hops returns how often a request has been forwarded. A malformed header counts as maxHops.
 func hops(r *http.Request) int {
 	v := r.Header.Get(hopHeader)
 	if v == "" {
@@ -257,7 +257,7 @@ func (s *Server) otherLeader() (consensus.Member, bool) {
 	return to, to.Address != ""
 }
 
-// forwardFailed answers a request that did not reach the leader, or whose answer did not come back.
+// forwardFailed writes the error for a request that did not reach the leader, or whose response was lost.
 func (s *Server) forwardFailed(w http.ResponseWriter, r *http.Request, err error) {
 	a := attemptOf(r)
 	if errors.Is(context.Cause(r.Context()), errDeposed) {
@@ -281,7 +281,7 @@ func (s *Server) forwardFailed(w http.ResponseWriter, r *http.Request, err error
 			"the leader at %s can't be reached: %v", to, err).RetryIn(500*time.Millisecond))
 		return
 	}
-	// Invariant I8: it may have been applied. No detail.
+	// Invariant I8: the request may have been applied, so the error has no ErrorDetail.
 	rest.WriteError(w, r, connect.NewError(connect.CodeUnavailable,
 		"the connection to the leader broke: the outcome of the request is unknown"))
 }

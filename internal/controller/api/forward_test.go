@@ -27,10 +27,10 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// TestForwardIsRepeatedToTheNextLeader: a leader that hangs after it was asked holds up nobody once another one leads.
-// What it may have applied is not done twice, though the request had no id.
+// A request forwarded to a leader that then hangs is resent to the next leader. It is applied only once, although the
+// client gave it no ID.
 func TestForwardIsRepeatedToTheNextLeader(t *testing.T) {
-	var hung atomic.Value // the address of who answers nobody
+	var hung atomic.Value // the address of the hung controller
 	hung.Store("")
 	asked := make(chan struct{}, 10)
 	l := newLab(t, 3, fsm.Options{}, func(d *Deps) {
@@ -87,8 +87,8 @@ func TestForwardIsRepeatedToTheNextLeader(t *testing.T) {
 	}
 }
 
-// TestOlderLeaderIsNamed: a leader whose version lacks a request answers that there is no such page. Who asked another
-// controller learns what to do, and sees the versions all the same.
+// An older leader returns 404 for an RPC that it lacks. A follower turns that into advice to upgrade the leader, and
+// still serves GetUpgrade itself.
 func TestOlderLeaderIsNamed(t *testing.T) {
 	l := newLab(t, 3, fsm.Options{}, func(d *Deps) {
 		d.Forward = roundTrip(func(r *http.Request) (*http.Response, error) {
@@ -132,8 +132,7 @@ func TestRefusedForwarderAnswersNoLeader(t *testing.T) {
 	}
 }
 
-// TestEveryCallSaysWhetherItNeedsTheLeader: a follower that may not forward refuses just those calls that are declared
-// to need the leader.
+// A follower that cannot forward refuses exactly the RPCs that are declared to need the leader.
 func TestEveryCallSaysWhetherItNeedsTheLeader(t *testing.T) {
 	l := newLab(t, 3, fsm.Options{}, nil)
 	l.join(1, "a")
@@ -155,7 +154,7 @@ func TestEveryCallSaysWhetherItNeedsTheLeader(t *testing.T) {
 				}
 				calls++
 				res, err := ask(t, follower, m)
-				// The status says it in its answer, whoever is asked.
+				// GetClusterStatus reports a missing leader in its response, not as an error.
 				refused := cluster.ReasonOf(wire.ErrorFromConnect(err)) == cluster.ReasonNoLeader ||
 					strings.Contains(fmt.Sprint(res), planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER.String())
 				if refused != needs.GetLeader() {
@@ -171,7 +170,7 @@ func TestEveryCallSaysWhetherItNeedsTheLeader(t *testing.T) {
 	}
 }
 
-// ask calls a method with a request that has all its fields, and returns its first answer.
+// ask calls a method with all request fields set, and returns the first response.
 func ask(t *testing.T, c *connect.Client, m protoreflect.MethodDescriptor) (res proto.Message, err error) {
 	t.Helper()
 	message := func(d protoreflect.MessageDescriptor) proto.Message {
@@ -199,7 +198,7 @@ func fill(m protoreflect.Message) {
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
 		switch {
-		case f.IsList() || f.IsMap() || f.Name() == "cluster_id": // another cluster's node is refused by everybody
+		case f.IsList() || f.IsMap() || f.Name() == "cluster_id": // every controller refuses a foreign cluster ID
 		case f.Kind() == protoreflect.MessageKind:
 			fill(m.Mutable(f).Message())
 		case f.Kind() == protoreflect.StringKind && f.Name() == "address":

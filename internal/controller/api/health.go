@@ -14,12 +14,12 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// healthz says that the process serves; it does not ask whether it is useful.
+// healthz is the liveness probe. It succeeds as long as the process serves HTTP.
 func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, map[string]any{"status": "ok", "controller": s.deps.Controller.Config().Name})
 }
 
-// notReady says why this controller can't answer requests; nothing when it can.
+// notReady returns the reasons why this controller cannot serve requests, if any.
 func (s *Server) notReady() []string {
 	reasons := []string{}
 	select {
@@ -42,7 +42,7 @@ func (s *Server) notReady() []string {
 	return append(reasons, s.deps.Controller.Problems()...)
 }
 
-// readyz says whether this controller can answer requests, and why not.
+// readyz is the readiness probe. Its response lists the reasons for a failure.
 func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	reasons := s.notReady()
 	status, code := "ready", http.StatusOK
@@ -57,10 +57,10 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 func writeJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(v) // the client has gone when this fails
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }
 
-// GetControllerState answers for this controller alone, whether it leads or not.
+// GetControllerState returns this controller's local state, whether or not it leads.
 func (s *Server) GetControllerState(
 	_ context.Context, req *planev1.GetControllerStateRequest,
 ) (*planev1.GetControllerStateResponse, error) {
@@ -76,7 +76,7 @@ func (s *Server) GetControllerState(
 		}
 	}
 	if req.GetStateHash() {
-		// The hash names its revision: the state may have gone on since.
+		// Report the hash's own revision: the state may have advanced since the read above.
 		hash, rev, err := s.deps.Machine.StateHash()
 		if err != nil {
 			return nil, fmt.Errorf("hash the state: %w", err)

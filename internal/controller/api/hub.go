@@ -8,14 +8,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// hubBatch bounds the revisions that the hub reads from the history at once.
+// hubBatch bounds the revisions that the hub reads in one batch.
 const hubBatch = 1024
 
-// hub follows the history for all watches of a controller, so that a commit wakes those that it concerns and no others:
-// most commits are about one partition, and there is a watch of each agent. Its goroutine runs while there are watches.
+// hub reads the history on behalf of all watches and wakes only those that a commit affects. That matters because every
+// agent has a watch, while most commits affect one partition. Its goroutine runs only while there are watches.
 type hub struct {
 	machine *fsm.Machine
-	// seen is the revision up to which everybody concerned was called.
+	// seen is the last revision for which all affected watches have been woken.
 	seen atomic.Uint64
 
 	mu struct {
@@ -28,10 +28,10 @@ type hub struct {
 	}
 }
 
-// subscription is a watch's place in the hub.
+// subscription is one watch's registration with the hub.
 type subscription struct {
 	node cluster.NodeID // empty for a watch of routes
-	// due says that there is something in the history for the watch, or may be; wake has a value after it was set.
+	// due is set when the history may have changes for the watch. wake is signalled afterwards.
 	due  atomic.Bool
 	wake chan struct{}
 }
@@ -42,7 +42,7 @@ func newHub(m *fsm.Machine) *hub {
 	return h
 }
 
-// join subscribes a watch of a node, or of routes when id is empty. It is due from the start.
+// join subscribes a node's watch, or a routes watch if id is empty. The subscription starts out due.
 func (h *hub) join(id cluster.NodeID) *subscription {
 	s := &subscription{node: id, wake: make(chan struct{}, 1)}
 	s.due.Store(true)
@@ -58,7 +58,7 @@ func (h *hub) join(id cluster.NodeID) *subscription {
 	}
 	if h.mu.count++; h.mu.count == 1 {
 		h.mu.stop, h.mu.done = make(chan struct{}), make(chan struct{})
-		// The position before the watch reads anything: what comes later is told.
+		// Take the position before the watch reads the state, so that every later revision wakes it.
 		at := fsm.Get(h.machine, fsm.Reader.Revision)
 		h.seen.Store(uint64(at))
 		go h.run(at, h.mu.stop, h.mu.done)
@@ -66,7 +66,7 @@ func (h *hub) join(id cluster.NodeID) *subscription {
 	return s
 }
 
-// leave ends a subscription; with the last one it waits for the hub's goroutine.
+// leave ends a subscription. The last one also stops the hub's goroutine and waits for it.
 func (h *hub) leave(s *subscription) {
 	h.mu.Lock()
 	if s.node == "" {
@@ -88,16 +88,16 @@ func (h *hub) leave(s *subscription) {
 func (h *hub) run(at cluster.Revision, stop, done chan struct{}) {
 	defer close(done)
 	for {
-		// The channel before the history, so that nothing falls between.
+		// Get the channel before reading the history, so that no revision is missed.
 		updated := h.machine.Updated()
 		revisions, err := h.machine.Changes(at, hubBatch)
 		switch {
 		case cluster.ReasonOf(err) == cluster.ReasonRevisionCompacted:
-			// The state was replaced by one that is far ahead: each watch finds out what that means for it.
+			// A snapshot replaced the state. Wake all watches, so that each handles the gap itself.
 			at = fsm.Get(h.machine, fsm.Reader.Revision)
 			h.call(concern{all: true, routes: true})
 		case err != nil:
-			h.call(concern{all: true, routes: true}) // they get the same answer
+			h.call(concern{all: true, routes: true}) // the watches will hit the same error
 			return
 		default:
 			c := concern{}
@@ -126,7 +126,7 @@ func (h *hub) run(at cluster.Revision, stop, done chan struct{}) {
 	}
 }
 
-// call wakes who is concerned.
+// notify wakes the watches in an audience.
 func (h *hub) call(c concern) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -154,8 +154,8 @@ func call(set map[*subscription]struct{}) {
 	}
 }
 
-// concern says whom changes concern: the watches of some nodes or of all, and those of routes. It may name more than
-// the filters let pass, never less.
+// audience is the set of watches that some changes affect. It must include every watch whose filter passes one of them,
+// and may include more.
 type concern struct {
 	all, routes bool
 	nodes       map[cluster.NodeID]struct{}

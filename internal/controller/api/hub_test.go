@@ -9,7 +9,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// Whoever's filter lets a change pass is among those whom the hub calls for it: nobody misses a revision.
+// The hub wakes every watch whose filter passes a change, so that none misses a revision.
 func TestHubCallsWhomItConcerns(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	ids := []cluster.NodeID{"a", "b", "c"}
@@ -66,7 +66,7 @@ func TestHubCallsWhomItConcerns(t *testing.T) {
 	}
 }
 
-// A commit about one partition wakes the watches of its nodes, and not those of others; one about settings wakes all.
+// A commit about one partition wakes only the watches of its nodes. A settings change wakes all.
 func TestHubWakesNobodyElse(t *testing.T) {
 	l := newLab(t, 1, fsm.Options{}, nil)
 	l.join(1, "n1")
@@ -77,7 +77,7 @@ func TestHubWakesNobodyElse(t *testing.T) {
 	for _, id := range []cluster.NodeID{"n1", "n2", "n3"} {
 		subs[id] = h.join(id)
 	}
-	// woken lets the hub see a commit, and says whom it called.
+	// woken runs a commit and reports which watches the hub woke.
 	woken := func(commit func() (uint64, error)) (n1, n2, n3 bool) {
 		for _, s := range subs {
 			s.due.Store(false)
@@ -117,7 +117,7 @@ func TestHubWakesNobodyElse(t *testing.T) {
 	}
 }
 
-// Watches that see the same get one message.
+// Watches that receive the same changes share one message.
 func TestWatchesShareMessages(t *testing.T) {
 	passes := cluster.DefaultSettings()
 	rc := cluster.RevisionChanges{Revision: 9, Changes: []cluster.Change{{Settings: &passes}}}
@@ -128,7 +128,7 @@ func TestWatchesShareMessages(t *testing.T) {
 	if x == nil || x != y {
 		t.Errorf("two agents get %+v and %+v", x, y)
 	}
-	// One that sees a part gets a message of its own, and only with that part.
+	// A watch that receives only some of the changes gets its own message.
 	rc.Revision = 10
 	rc.Changes = append(rc.Changes, cluster.Change{Assignment: &cluster.Assignment{Owner: "b"}},
 		cluster.Change{NodeRemoved: "z"})

@@ -146,7 +146,7 @@ func (l *lab) topic(i int, name string, partitions uint32) *planev1.Topic {
 	return res.GetTopic()
 }
 
-// refused fails unless err is a domain error of reason r.
+// refused fails the test unless err is a domain error with reason r.
 func (l *lab) refused(r cluster.Reason, err error) *cluster.Error {
 	l.t.Helper()
 	e := cluster.AsError(wire.ErrorFromConnect(err))

@@ -9,8 +9,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestForeignClusterIsJudgedByWhatIsCurrent: a new leader whose state is behind does not know yet what its cluster was
-// restored from; to call an agent foreign would end it.
+// A lagging new leader must not refuse an agent as foreign: it may not have applied the restore record yet, and the
+// agent would exit.
 func TestForeignClusterIsJudgedByWhatIsCurrent(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	l.join(1, "b")

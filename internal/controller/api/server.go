@@ -23,42 +23,42 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// Deps is what the API stands on. Controller, Backend and Machine are required.
+// Deps holds a Server's dependencies and limits. Controller, Backend and Machine are required.
 type Deps struct {
 	Controller *controller.Controller
 	Backend    consensus.Backend
 	Machine    *fsm.Machine
 	// Logger may be nil.
 	Logger *zap.Logger
-	// Forward carries requests to the leader. It must speak HTTP/2 (gRPC needs trailers), with the
-	// client credentials that controllers have. Nil is HTTP/2 without TLS.
+	// Forward carries requests to the leader, with the controllers' client credentials. It must use HTTP/2, because
+	// gRPC needs trailers. The default is HTTP/2 without TLS.
 	Forward http.RoundTripper
-	// Scheme is what Forward dials; empty is "http".
+	// Scheme is the URL scheme of forwarded requests. The default is "http".
 	Scheme string
 	// Interceptors wrap every call, the first one outermost. They see the errors that callers get.
 	Interceptors []connect.ServerInterceptor
 	// Admit authorizes a call that arrives in a frame, and returns its context. Nil refuses all such calls.
 	Admit func(*http.Request) (context.Context, error)
-	// KeepAlive is how often an idle watch says how far it is; zero is 2 s.
+	// KeepAlive is the interval of an idle watch's progress messages. The default is 2 s.
 	KeepAlive time.Duration
-	// WriteTimeout bounds the writing of one watch message; zero is 30 s.
+	// WriteTimeout bounds writing one watch message. The default is 30 s.
 	WriteTimeout time.Duration
-	// MaxWatchers bounds concurrent watches; zero is 20,000.
+	// MaxWatchers bounds concurrent watches. The default is 20,000.
 	MaxWatchers int
-	// SnapshotPart is how many changes one part of a snapshot holds; zero is 1000.
+	// SnapshotPart is the number of changes in one part of a snapshot. The default is 1000.
 	SnapshotPart int
 }
 
 // maxMessageBytes bounds one request. The largest is a heartbeat with the sizes of all partitions.
 const maxMessageBytes = 32 << 20
 
-// Server is the handler.
+// Server is a controller's http.Handler.
 type Server struct {
 	deps    Deps
 	log     *zap.Logger
 	started time.Time
 	handler http.Handler
-	// leaderRoutes matches what is forwarded of REST.
+	// leaderRoutes matches the requests that are forwarded to the leader.
 	leaderRoutes *http.ServeMux
 
 	watchers atomic.Int64
@@ -111,23 +111,23 @@ func New(d Deps) (*Server, error) {
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.handler.ServeHTTP(w, r) }
 
-// Close ends all watches, with an error that sends them to another controller, and makes health and
-// readiness say so. Requests are still served; the HTTP server's Shutdown waits for them.
+// Close ends all watches with an error that makes them fail over, and marks the controller as not ready. Other requests
+// are still served; the HTTP server's Shutdown waits for them.
 func (s *Server) Close() {
 	s.stopOnce.Do(func() { close(s.stopping) })
 }
 
-// answers turns what handlers return into what callers get.
+// convertErrors is an interceptor that applies toAPIError.
 func answers(next connect.ServerFunc) connect.ServerFunc {
 	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
 		return answer(next(ctx, spec, stream))
 	}
 }
 
-// answer is the error that a caller gets for err. Nil stays nil.
+// toAPIError converts a handler's error to the one that the caller receives. Nil stays nil.
 func answer(err error) error {
 	if err != nil && cluster.AsError(err) == nil && errors.Is(err, consensus.ErrOutcomeUnknown) {
-		// Invariant I8: without a detail, so that nobody takes it for an answer.
+		// Invariant I8: omit the ErrorDetail, which would mark the error as a definite refusal.
 		return connect.NewError(connect.CodeDeadlineExceeded,
 			"the outcome of the request is unknown: "+err.Error()).WithCause(err)
 	}

@@ -8,10 +8,10 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// sharedRevisions is how many revisions' messages are kept for the watches that come to them after the first.
+// sharedRevisions is the number of recent revisions whose messages are cached.
 const sharedRevisions = 64
 
-// messages are one event of the watches, for those of nodes and for those of routes. Nobody changes them.
+// messages holds one watch event in both wire forms. It is shared between watches and must not be modified.
 type messages struct {
 	revision cluster.Revision
 	node     *planev1.WatchNodeResponse
@@ -30,7 +30,7 @@ func snapshotPart(at cluster.Revision, part *planev1.Snapshot) *messages {
 	}
 }
 
-// delta returns nil when the changes have no message.
+// delta converts a revision's changes. It returns nil if none of them has a wire form.
 func delta(at cluster.Revision, changes []cluster.Change) *messages {
 	d := &planev1.Delta{}
 	for _, c := range changes {
@@ -62,16 +62,16 @@ func progress(at cluster.Revision) *messages {
 	}
 }
 
-// messageCache has the messages of the newest revisions. Safe for concurrent use.
+// messageCache caches the messages of the newest revisions. It is safe for concurrent use.
 type messageCache [sharedRevisions]atomic.Pointer[messages]
 
-// of returns the messages of a revision with all its changes.
+// of returns the messages for all changes of a revision.
 func (c *messageCache) of(rc cluster.RevisionChanges) *messages {
 	slot := &c[uint64(rc.Revision)%sharedRevisions]
 	if m := slot.Load(); m != nil && m.revision == rc.Revision {
 		return m
 	}
 	m := delta(rc.Revision, rc.Changes)
-	slot.Store(m) // of several that are made at once any will do
+	slot.Store(m) // concurrent callers store equal values
 	return m
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// watchBatch bounds the revisions that are read from the history at once.
+// watchBatch bounds the revisions that a watch reads in one batch.
 const watchBatch = 256
 
-// leaderlessLimit is how long a watch goes on while this controller knows no leader: long enough for an
-// election, short enough for a watcher of a controller that is cut off.
+// leaderlessLimit is how long a watch stays open while this controller knows no leader. It outlasts an election, but
+// soon moves watchers off a partitioned controller.
 const leaderlessLimit = 10 * time.Second
 
 func (s *Server) WatchNode(
@@ -44,7 +44,7 @@ func (s *Server) WatchRoutes(
 		func(m *messages) error { return stream.Send(m.routes) })
 }
 
-// watch serves one stream, of a node or of routes when id is empty, until it ends; the error is the handler's.
+// watch serves a node's stream, or a routes stream if id is empty, until it ends.
 func (s *Server) watch(
 	ctx context.Context, after cluster.Revision, id cluster.NodeID, f filter, send func(*messages) error,
 ) error {
@@ -53,8 +53,8 @@ func (s *Server) watch(
 		return err
 	}
 	defer release()
-	// The barrier comes first: a snapshot of a follower that lags could take back what the watcher has
-	// seen elsewhere.
+	// Wait for the barrier first: a lagging follower's snapshot could be older than what the watcher has already
+	// received from another controller.
 	if err := s.deps.Controller.Barrier(ctx); err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (s *Server) watch(
 	defer s.hub.leave(sub)
 	var extended time.Time
 	w := &watcher{Server: s, after: after, f: f, sub: sub, send: func(m *messages) error {
-		// A message has at least three quarters of the time: to set a deadline costs about as much as to send.
+		// Setting a deadline costs about as much as a send, so extend it only after a quarter of the timeout.
 		if now := time.Now(); now.Sub(extended) > s.deps.WriteTimeout/4 {
 			if err := extendWrite(ctx, s.deps.WriteTimeout); err != nil {
 				return err
@@ -93,11 +93,11 @@ func (s *Server) admitWatch() (release func(), err error) {
 
 type watcher struct {
 	*Server
-	after cluster.Revision // everything up to it was sent, or does not concern the watcher
+	after cluster.Revision // revisions up to this one have been sent or filtered out
 	f     filter
 	sub   *subscription
 	send  func(*messages) error
-	// leaderless is since when no leader is known; zero when one is.
+	// leaderless is when this controller lost its leader, or zero if it has one.
 	leaderless time.Time
 }
 
@@ -122,7 +122,7 @@ func (w *watcher) snapshot() error {
 	return nil
 }
 
-// follow sends whole revisions as they come, and progress.
+// follow streams new revisions and progress messages.
 func (w *watcher) follow(ctx context.Context) error {
 	tick := time.NewTicker(w.deps.KeepAlive)
 	defer tick.Stop()
@@ -165,9 +165,10 @@ func (w *watcher) follow(ctx context.Context) error {
 	}
 }
 
-// advance sends what is due and says whether there may be more. Without anything due the watch is as far as the hub.
+// advance sends pending revisions and reports whether there may be more. If none are pending, the watch skips ahead to
+// the hub's position.
 func (w *watcher) advance() (more bool, err error) {
-	// The position before the mark: whom a revision concerns is marked before the position says that it was seen.
+	// Read the position before the flag. The hub sets due before it advances seen, so no revision is skipped.
 	seen := cluster.Revision(w.hub.seen.Load())
 	if !w.sub.due.Swap(false) {
 		w.after = max(w.after, seen)
@@ -179,7 +180,7 @@ func (w *watcher) advance() (more bool, err error) {
 	return more, err
 }
 
-// drain sends one batch of the history and says whether there may be more.
+// drain sends one batch of the history and reports whether there may be more.
 func (w *watcher) drain() (more bool, err error) {
 	revisions, err := w.deps.Machine.Changes(w.after, watchBatch)
 	if err != nil {
@@ -196,11 +197,11 @@ func (w *watcher) drain() (more bool, err error) {
 	return len(revisions) == watchBatch, nil
 }
 
-// delta is what the watcher sees of a revision; nil when that is nothing.
+// delta returns the watcher's messages for a revision, or nil if the filter passes nothing.
 func (w *watcher) delta(rc cluster.RevisionChanges) *messages {
 	var seen []cluster.Change
 	for i, c := range rc.Changes {
-		// Until one is left out, the list of all serves; from then on seen is shorter than i and a copy.
+		// seen aliases rc.Changes until a change is filtered out. Appending to it after that makes a copy.
 		switch pass := w.f.pass(c); {
 		case !pass && len(seen) == i:
 			seen = rc.Changes[:i:i]
@@ -219,7 +220,7 @@ func (w *watcher) delta(rc cluster.RevisionChanges) *messages {
 	return delta(rc.Revision, seen)
 }
 
-// checkLeader ends the watch of a controller that has been without a leader for long.
+// checkLeader ends the watch if this controller has had no leader for leaderlessLimit.
 func (w *watcher) checkLeader(now time.Time) error {
 	if w.deps.Backend.Status().Leader != 0 {
 		w.leaderless = time.Time{}
@@ -242,7 +243,7 @@ func stopping() error {
 
 type writerKey struct{}
 
-// extendWrite gives the next message d to be written. A watcher that stopped reading is ended by it.
+// extendWrite sets the write deadline to d from now, which disconnects a watcher that has stopped reading.
 func extendWrite(ctx context.Context, d time.Duration) error {
 	rc, ok := ctx.Value(writerKey{}).(*http.ResponseController)
 	if !ok {

@@ -18,7 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// message is what both watches stream.
+// message is the common interface of node and routes watch responses.
 type message interface {
 	GetRevision() uint64
 	GetSnapshot() *planev1.Snapshot
@@ -26,10 +26,10 @@ type message interface {
 	GetProgress() *planev1.Progress
 }
 
-// fold is a watcher's state, with the rules of the stream checked on the way.
+// fold rebuilds a watcher's state from a stream, and checks the stream's ordering rules.
 type fold struct {
 	t           *testing.T
-	rev         uint64 // everything up to it is folded
+	rev         uint64 // last revision applied
 	inSnapshot  bool
 	parts       int
 	snapshots   int
@@ -126,7 +126,7 @@ func (f *fold) apply(in []*planev1.Change) {
 	}
 }
 
-// mine is what an agent keeps of what it was told: the partitions that it owns or is to own.
+// mine returns the assignments of which the node is the owner or the target.
 func (f *fold) mine(id cluster.NodeID) map[cluster.PartitionID]cluster.Assignment {
 	out := map[cluster.PartitionID]cluster.Assignment{}
 	for p, a := range f.assignments {
@@ -154,7 +154,7 @@ func (l *lab) watchRoutes(f *fold, i int, topics []string, after, until uint64) 
 	return follow(f, until, s, err)
 }
 
-// follow feeds f from a stream that was opened.
+// follow feeds f from an open stream.
 func follow[M message](f *fold, until uint64, s interface {
 	Receive() (M, error)
 	Close() error
@@ -181,7 +181,7 @@ func (l *lab) revision() uint64 {
 	return uint64(rev)
 }
 
-// churn makes revisions of all kinds: topics come and go, moves begin, are cancelled and flip.
+// churn commits all kinds of changes: it creates and deletes topics, and starts, cancels and completes moves.
 func (l *lab) churn(rounds int) {
 	l.t.Helper()
 	for i := range rounds {
@@ -226,7 +226,7 @@ func (l *lab) carry(a *planev1.Assignment) {
 		TopicId: p.GetTopicId(), Index: p.GetIndex(), MoveId: a.GetMoveId(), Handoff: g.GetHandoff(), Nonce: nonce[:]}))
 }
 
-// equal compares what was folded with the state at the same revision.
+// equal compares the folded state with the state machine's at the same revision.
 func (l *lab) equal(f *fold, id cluster.NodeID) {
 	l.t.Helper()
 	if f.rev != l.revision() {
@@ -241,7 +241,7 @@ func (l *lab) equal(f *fold, id cluster.NodeID) {
 			want.topics[t.ID] = t
 		}
 		for a := range r.Assignments() {
-			// What the API keeps to itself.
+			// The API does not expose these fields.
 			a.NonceHash, a.GrantIncarnation = cluster.NonceHash{}, 0
 			want.assignments[a.Partition] = a
 		}
@@ -280,8 +280,7 @@ func (l *lab) pause() {
 	}))
 }
 
-// TestFoldedStateEqualsTheState: watchers that are cut off and resume, at both controllers, deletions
-// included.
+// Watchers that disconnect and resume on alternating controllers end up with the exact state, including deletions.
 func TestFoldedStateEqualsTheState(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, func(d *Deps) { d.SnapshotPart = 2 })
 	l.join(1, "a", "b")
@@ -302,7 +301,7 @@ func TestFoldedStateEqualsTheState(t *testing.T) {
 	}
 }
 
-// TestFollowingWhileItChanges: one stream, open all the time.
+// A single stream stays consistent while the state changes.
 func TestFollowingWhileItChanges(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	l.join(1, "a", "b")
@@ -331,7 +330,7 @@ func TestFollowingWhileItChanges(t *testing.T) {
 	l.equal(f, "b")
 }
 
-// TestWatcherThatWasAwayTooLong is told so, and starts from a snapshot.
+// A watcher that is behind the retained history gets REVISION_COMPACTED and restarts from a snapshot.
 func TestWatcherThatWasAwayTooLong(t *testing.T) {
 	l := newLab(t, 1, fsm.Options{HistoryLimit: 10}, nil)
 	l.join(1, "a", "b")
@@ -345,11 +344,11 @@ func TestWatcherThatWasAwayTooLong(t *testing.T) {
 	}
 	must(t, l.watchNode(f, 1, "a", 0, l.revision()))
 	l.equal(f, "a")
-	// One that claims to be ahead has seen another history.
+	// A watcher that is ahead of the state must have followed a different history.
 	l.refused(cluster.ReasonRevisionCompacted, l.watchNode(f, 1, "a", l.revision()+1000, l.revision()))
 }
 
-// TestSnapshotOfALaggingFollowerWaits: it never takes back what the watcher has seen elsewhere.
+// A lagging follower delays its snapshot, so that a watcher never moves backwards.
 func TestSnapshotOfALaggingFollowerWaits(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	l.join(1, "a", "b")
@@ -390,7 +389,7 @@ func TestWatchKeepsAliveAndTellsProgress(t *testing.T) {
 	for f.progress < 3 {
 		next()
 	}
-	// What does not concern the watcher moves its progress on.
+	// Changes that are filtered out still advance the watcher's progress.
 	l.topic(1, "other", 2)
 	rev := l.revision()
 	for f.rev < rev {
@@ -403,7 +402,7 @@ func TestWatchKeepsAliveAndTellsProgress(t *testing.T) {
 	for len(f.assignments) < 2 {
 		next()
 	}
-	// A stopping controller says so instead of hanging.
+	// A stopping controller ends the watch with an error.
 	l.srv[0].Close()
 	for {
 		m, err := s.Receive()

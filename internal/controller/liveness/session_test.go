@@ -11,8 +11,8 @@ import (
 
 const mib = 1 << 20
 
-// TestDestinationsRateFollows: two reports show it; what ended in between was copied; an interval in which nothing
-// copied before says nothing.
+// The rate comes from two consecutive reports. A move that ended between them counts as fully copied, and an interval
+// that began idle is ignored.
 func TestDestinationsRateFollows(t *testing.T) {
 	m := func(id cluster.MoveID, done cluster.Bytes) cluster.MoveProgress {
 		return cluster.MoveProgress{MoveID: id, Done: done * mib, Total: 100 * mib, Phase: cluster.PhaseCatchingUp}
@@ -30,7 +30,7 @@ func TestDestinationsRateFollows(t *testing.T) {
 	if r := step([]cluster.MoveProgress{m(1, 10)}, []cluster.MoveProgress{m(1, 30)}); r != 10 {
 		t.Errorf("20 MiB in 2 s: %g MiB/s", r)
 	}
-	// The first ended with 70 left, the second one began.
+	// The first move finished its remaining 70 MiB, and the second began.
 	if r := step([]cluster.MoveProgress{m(1, 30)}, []cluster.MoveProgress{m(2, 10)}); r <= 10 || r >= 40 {
 		t.Errorf("80 MiB in 2 s after 10 MiB/s, smoothed: %g MiB/s", r)
 	}
@@ -45,8 +45,8 @@ func TestDestinationsRateFollows(t *testing.T) {
 	}
 }
 
-// TestRatesAreKnownDuringTheFirstPass: two heartbeats of one attempt are enough; another attempt or phase says
-// nothing, and a heartbeat without progress keeps the last figure.
+// Two heartbeats of the same attempt give a rate. A change of attempt or phase gives none, and a heartbeat without
+// progress keeps the previous rate.
 func TestRatesAreKnownDuringTheFirstPass(t *testing.T) {
 	m := func(done, rate cluster.Bytes, attempt uint32, phase cluster.MovePhase) []cluster.MoveProgress {
 		return []cluster.MoveProgress{

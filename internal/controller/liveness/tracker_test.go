@@ -11,8 +11,7 @@ import (
 
 const deadAfter = 30 * time.Second
 
-// stepped returns t as it would read if the wall clock had been set meanwhile: another date, the same monotonic
-// reading.
+// stepped returns at with its wall clock reading shifted and its monotonic reading unchanged.
 func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 	t.Helper()
 	out := at
@@ -24,8 +23,7 @@ func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 	return out
 }
 
-// TestVerdictIgnoresTheWallClock: the leader's clock is set by an hour, either way. Nobody who sends heartbeats is
-// declared dead, and who is silent still is, in time.
+// Stepping the leader's wall clock by an hour in either direction does not change when a node is declared dead.
 func TestVerdictIgnoresTheWallClock(t *testing.T) {
 	now := time.Now()
 	for _, step := range []time.Duration{-time.Hour, 0, time.Hour} {
@@ -41,7 +39,7 @@ func TestVerdictIgnoresTheWallClock(t *testing.T) {
 	}
 }
 
-// TestI10ObservationNeverGoesBack: a record that was read before a newer one changes nothing.
+// A stale node record does not change the session.
 func TestI10ObservationNeverGoesBack(t *testing.T) {
 	now := time.Now()
 	s := NewTracker(Config{}, nil)
@@ -61,7 +59,7 @@ func TestI10ObservationNeverGoesBack(t *testing.T) {
 	}
 }
 
-// TestDialsAreFew: a thousand agents are some thirty dials a second.
+// Reachable daemons are dialled rarely: about thirty dials per second for a thousand agents.
 func TestDialsAreFew(t *testing.T) {
 	k, now := &Contact{}, time.Now()
 	for range 100 {

@@ -25,7 +25,7 @@ const (
 	assumedOverhead = 100 * time.Millisecond
 )
 
-// work is what is left for one node.
+// work is the remaining work of one node.
 type work struct {
 	bytes cluster.Bytes
 	moves int
@@ -62,7 +62,7 @@ type history struct {
 	// rate is the throughput of one destination in bytes per second, or zero if only small moves were measured.
 	// overhead is the time that a move takes in addition to its copy.
 	rate     float64
-	moves    int // that rate is from
+	moves    int // number of moves that rate was measured from
 	overhead time.Duration
 }
 
@@ -126,7 +126,7 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 		left[id] = work{w.bytes + l.spread.bytes/cluster.Bytes(n), w.moves + (l.spread.moves+n-1)/n}
 	}
 	limit, common := float64(set.CopyRatePerNode), p.rate
-	// A limit may have been set since the rate was seen.
+	// The limit may be newer than the measured rate.
 	rate := func(x liveness.Session) float64 {
 		if r := x.CopyRate(c.Live.Now); limit == 0 || r < limit {
 			return r

@@ -13,7 +13,7 @@ import (
 
 const mib = 1 << 20
 
-// TestEstimates: the slowest destination counts, at the best known rate.
+// The slowest destination determines the estimate, at its best known rate.
 func TestEstimates(t *testing.T) {
 	now := time.Unix(1000, 0)
 	ended := func(to cluster.NodeID, bytes cluster.Bytes, from, until int) cluster.MoveRecord {
@@ -26,7 +26,7 @@ func TestEstimates(t *testing.T) {
 	load.inFlight = 2
 	spread := newWorkload()
 	spread.spread, spread.receivers, spread.waiting = work{400 * mib, 4}, []cluster.NodeID{"b", "c"}, 4
-	// Two moves at once are one destination's rate together: 40 MiB in 4 s.
+	// Concurrent moves to one destination add up: 40 MiB in 4 s.
 	history := []cluster.MoveRecord{ended("b", 20*mib, -10, -6), ended("b", 20*mib, -10, -6)}
 	copying := map[cluster.NodeID]liveness.Session{
 		"b": {Rate: 30 * mib, RateAt: now}, "c": {Rate: 5 * mib, RateAt: now.Add(-time.Minute)},
@@ -45,7 +45,7 @@ func TestEstimates(t *testing.T) {
 		"the setting":          {load, nil, nil, 10 * mib, true, 30 * time.Second, "copy_rate_per_node=10 MiB"},
 		"the past":             {load, history, nil, 0, true, 30 * time.Second, "2 recent moves, 10 MiB/s"},
 		"the past, but slowed": {load, history, nil, 5 * mib, true, 60 * time.Second, "copy_rate_per_node=5.0 MiB"},
-		// c is not copying now: what b does is the best guess for it.
+		// c is idle, so b's rate is used for it.
 		"the present": {load, history, copying, 0, true, 10 * time.Second, "1 destination, 30 MiB/s per node"},
 		"spread":      {spread, history, nil, 0, true, 20 * time.Second, "recent moves"},
 		"only small ones": {spread, []cluster.MoveRecord{ended("b", 10, -4, -2)}, nil, 100 * mib, true,
@@ -66,7 +66,7 @@ func TestEstimates(t *testing.T) {
 				State: snapshot.State{Settings: set, RecentMoves: tc.ended},
 				Live:  liveness.Snapshot{Now: now, Sessions: tc.sessions},
 			}, tc.load)
-			// Beside the copy each move costs a little.
+			// Allow for the overhead per move.
 			if (e.Eta != nil) != tc.known || !strings.Contains(e.Basis, tc.basis) ||
 				math.Abs((e.Eta.AsDuration()-tc.eta).Seconds()) > 0.1 {
 				t.Errorf("got %+v, want %t, %s, %q", e, tc.known, tc.eta, tc.basis)
