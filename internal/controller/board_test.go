@@ -114,7 +114,7 @@ func TestNoPingPongWithinTheCooldown(t *testing.T) {
 
 // While more than max_away_percent of the nodes are dead or silent, rebalancing stops, drains continue, and the status
 // reports it.
-func TestRebalancingHoldsWhileTooManyAreAway(t *testing.T) {
+func TestRebalancingStopsWhileManyNodesAreDown(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c", "d")
 		l.pass(10 * time.Second)
@@ -146,7 +146,7 @@ func TestRebalancingHoldsWhileTooManyAreAway(t *testing.T) {
 }
 
 // The planner charges flipped moves to the destination's disk before its heartbeats show them.
-func TestWhatHasArrivedCountsBeforeItIsReported(t *testing.T) {
+func TestFlippedBytesCountBeforeTheyAreReported(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
 		l.agent("b", func(a *agent) { a.report.DiskTotalBytes, a.report.DiskFreeBytes = 100, 25 })

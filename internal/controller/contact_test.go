@@ -14,14 +14,14 @@ import (
 )
 
 // fakeNetwork answers the leader's dials.
-type phone struct {
+type fakeNetwork struct {
 	mu      sync.Mutex
 	dead    map[string]bool // by address
 	expires map[string]time.Time
 	calls   int
 }
 
-func (p *phone) dial(ctx context.Context, d Daemon) (time.Time, error) {
+func (p *fakeNetwork) dial(ctx context.Context, d Daemon) (time.Time, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.calls++
@@ -31,16 +31,16 @@ func (p *phone) dial(ctx context.Context, d Daemon) (time.Time, error) {
 	return p.expires[d.Address], nil
 }
 
-func (p *phone) cut(id cluster.NodeID, on bool) {
+func (p *fakeNetwork) cut(id cluster.NodeID, on bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.dead[address(id)] = on
 }
 
 // inDialledLab is inLab with Config.Dial set.
-func inDialledLab(t *testing.T, n int, fn func(l *lab, p *phone)) {
+func inDialledLab(t *testing.T, n int, fn func(l *lab, p *fakeNetwork)) {
 	t.Helper()
-	p := &phone{dead: map[string]bool{}, expires: map[string]time.Time{}}
+	p := &fakeNetwork{dead: map[string]bool{}, expires: map[string]time.Time{}}
 	inLabWith(t, n, func(c *Config) { c.Dial = p.dial }, func(l *lab) { fn(l, p) })
 }
 
@@ -57,8 +57,8 @@ func (l *lab) owners() map[cluster.NodeID]int {
 
 // A node that the leader cannot dial at its advertised address receives no partitions from placement, rebalancing or
 // manual moves. The status and the heartbeat response give the reason. Once reachable, the node gets its share.
-func TestNothingGoesWhereNobodyCanDial(t *testing.T) {
-	inDialledLab(t, 1, func(l *lab, p *phone) {
+func TestUnreachableNodeReceivesNoPartitions(t *testing.T) {
+	inDialledLab(t, 1, func(l *lab, p *fakeNetwork) {
 		p.cut("b", true)
 		l.join("a", "b")
 		l.topic("t", 6) // placement waits for the first dial
@@ -69,8 +69,8 @@ func TestNothingGoesWhereNobodyCanDial(t *testing.T) {
 		if got := l.owners(); got["b"] != 0 {
 			t.Errorf("moved to a node that was never reached: %v", got)
 		}
-		says(t, l.status(), degraded, "controller ctl-1 can't reach node b at "+address("b")+": connection refused",
-			nextMembers)
+		wantStatus(t, l.status(), degraded,
+			"controller ctl-1 can't reach node b at "+address("b")+": connection refused", nextMembers)
 		_, err := l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"})
 		if e := l.wants(cluster.ReasonBlocked, err); !strings.Contains(e.Message, "connection refused") {
 			t.Errorf("the refusal does not say why: %v", e)
@@ -92,8 +92,8 @@ func TestNothingGoesWhereNobodyCanDial(t *testing.T) {
 
 // One failed dial changes nothing. After repeated failures the node keeps its partitions, receives no more, and appears
 // in the status.
-func TestOneLostPacketIsNoReason(t *testing.T) {
-	inDialledLab(t, 1, func(l *lab, p *phone) {
+func TestSingleFailedDialIsTolerated(t *testing.T) {
+	inDialledLab(t, 1, func(l *lab, p *fakeNetwork) {
 		l.join("a", "b")
 		l.pass(10 * time.Second)
 		p.cut("b", true)
@@ -112,13 +112,13 @@ func TestOneLostPacketIsNoReason(t *testing.T) {
 		if got := l.owners(); got["b"] != 3 || got["a"] != 9 {
 			t.Errorf("owners are %v; b should keep its 3 and get nothing", got)
 		}
-		says(t, l.status(), degraded, "the 3 partitions that it owns", nextMembers)
+		wantStatus(t, l.status(), degraded, "the 3 partitions that it owns", nextMembers)
 	})
 }
 
 // Dial results do not survive an election, so a new leader must dial before it places partitions.
 func TestNewLeaderDialsBeforeItPlaces(t *testing.T) {
-	inDialledLab(t, 3, func(l *lab, p *phone) {
+	inDialledLab(t, 3, func(l *lab, p *fakeNetwork) {
 		p.cut("b", true)
 		l.join("a", "b")
 		l.pass(time.Minute)
@@ -131,13 +131,13 @@ func TestNewLeaderDialsBeforeItPlaces(t *testing.T) {
 }
 
 // The status reports certificates that are about to expire or have expired.
-func TestCertificatesAreNamedDaysBefore(t *testing.T) {
-	inDialledLab(t, 1, func(l *lab, p *phone) {
+func TestExpiringCertificatesAreReported(t *testing.T) {
+	inDialledLab(t, 1, func(l *lab, p *fakeNetwork) {
 		p.expires[address("a")] = time.Now().Add(8 * 24 * time.Hour)
 		p.expires[address("b")] = time.Now().Add(3 * 24 * time.Hour)
 		l.join("a", "b")
 		l.pass(10 * time.Second)
-		says(t, l.status(), degraded, "the certificate of node b expires at", "tls issue NAME --renew")
+		wantStatus(t, l.status(), degraded, "the certificate of node b expires at", "tls issue NAME --renew")
 		if s := strings.Join(l.status().Reasons, "\n"); strings.Contains(s, "certificate of node a") {
 			t.Errorf("eight days before: %s", s)
 		}
@@ -146,13 +146,13 @@ func TestCertificatesAreNamedDaysBefore(t *testing.T) {
 		p.mu.Unlock()
 		p.cut("b", true)
 		l.pass(time.Minute)
-		says(t, l.status(), degraded, "the certificate of node b expired at", "tls issue NAME --renew")
+		wantStatus(t, l.status(), degraded, "the certificate of node b expired at", "tls issue NAME --renew")
 	})
 }
 
 // Agents report the peers that they cannot reach. A single report appears in the status. A node that most peers cannot
 // reach receives no partitions, but one agent that reaches no peer does not disqualify them all.
-func TestMostOthersDecide(t *testing.T) {
+func TestNodeIsIsolatedOnlyByAMajorityOfPeers(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c", "d")
 		complain := func(about string, by ...cluster.NodeID) {
@@ -173,7 +173,7 @@ func TestMostOthersDecide(t *testing.T) {
 		if got := l.owners(); got["b"] != 2 {
 			t.Errorf("one complaint keeps partitions away: %v", got)
 		}
-		says(t, l.status(), degraded, "1 of 3 other agents do not reach node b", nextMembers)
+		wantStatus(t, l.status(), degraded, "1 of 3 other agents do not reach node b", nextMembers)
 		complain("b", "c")
 		l.pass(10 * time.Second)
 		l.topic("u", 6)

@@ -127,7 +127,7 @@ func TestADirectoryIsAdoptedAndReleased(t *testing.T) {
 
 // An unused directory is adopted only with --start. It may be an old copy, which the next move would serve in place of
 // the running service's data.
-func TestADirectoryThatNobodyUses(t *testing.T) {
+func TestAdoptingAnUnusedDirectory(t *testing.T) {
 	h := &hosts{stopped: true}
 	inLabWith(t, 1, func(c *Config) { c.Agent = h.agent }, func(l *lab) {
 		l.join("a")

@@ -274,7 +274,7 @@ func TestCoLocatedVoterLeavesBehindTheGuards(t *testing.T) {
 }
 
 // The voter guard is checked again at removal, because another voter may have left since the drain began.
-func TestGuardHoldsWhenItMatters(t *testing.T) {
+func TestVoterGuardIsRecheckedAtRemoval(t *testing.T) {
 	inLab(t, 4, func(l *lab) {
 		l.join("b", "c")
 		l.register("a", 1, "ctl-4")

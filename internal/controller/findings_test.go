@@ -17,7 +17,7 @@ import (
 )
 
 // wantStatus fails the test unless a finding contains words, has verdict v and suggests the command next.
-func says(t *testing.T, s *planev1.GetClusterStatusResponse, v planev1.ClusterVerdict, words, next string) {
+func wantStatus(t *testing.T, s *planev1.GetClusterStatusResponse, v planev1.ClusterVerdict, words, next string) {
 	t.Helper()
 	for _, f := range s.Findings {
 		if strings.Contains(f.Text, words) {
@@ -82,7 +82,7 @@ func seriesOf(rm metricdata.ResourceMetrics) map[string]int64 {
 }
 
 // startDrain drains node a of two, and returns the two moves in flight.
-func twoLeave(l *lab, partitions uint32) []cluster.Assignment {
+func startDrain(l *lab, partitions uint32) []cluster.Assignment {
 	l.join("a", "b")
 	l.topic("t", partitions)
 	l.pass(8 * time.Second)
@@ -99,7 +99,7 @@ func twoLeave(l *lab, partitions uint32) []cluster.Assignment {
 // The member list, the status and the metrics report each partition that blocks a drain, with its reason.
 func TestStuckDrainIsNamed(t *testing.T) {
 	inMeasuredLab(t, func(l *lab, measure func() map[string]int64) {
-		moving := twoLeave(l, 4)
+		moving := startDrain(l, 4)
 		stuck, failing := moving[0], moving[1]
 		l.report("b",
 			cluster.MoveProgress{Partition: stuck.Partition, MoveID: stuck.MoveID, Phase: cluster.PhaseBlocked,
@@ -130,7 +130,7 @@ func TestStuckDrainIsNamed(t *testing.T) {
 		if s.Verdict != stalled {
 			t.Errorf("verdict %d: %+v", s.Verdict, s.Findings)
 		}
-		says(t, s, stalled, "node a can't leave: "+want["move_blocked"],
+		wantStatus(t, s, stalled, "node a can't leave: "+want["move_blocked"],
 			fmt.Sprintf("cluster move retry t/%d", stuck.Partition.Index))
 		g := measure()
 		for series, n := range map[string]int64{
@@ -155,7 +155,7 @@ func TestStuckDrainIsNamed(t *testing.T) {
 // those without a target.
 func TestDrainOfADeadNodeIsNamed(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
-		moving := twoLeave(l, 6)
+		moving := startDrain(l, 6)
 		l.agent("a", func(a *agent) { a.silent = true })
 		l.pass(time.Minute)
 		copied := moving[0]
@@ -195,14 +195,14 @@ func TestDrainOfADeadNodeIsNamed(t *testing.T) {
 }
 
 // The status reports each problem with the command to run next.
-func TestStatusNamesEachTrouble(t *testing.T) {
+func TestStatusNamesEachProblem(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b", "c")
 		topic := l.topic("t", 6)
 		l.pass(8 * time.Second)
 		l.agent("b", func(a *agent) { a.report.DiskFreeBytes = disk / 100 })
 		l.pass(3 * time.Second)
-		says(t, l.status(), degraded, "node b's disk is 99 % full (high_disk_percent=90)", "cluster plan --add 1")
+		wantStatus(t, l.status(), degraded, "node b's disk is 99 % full (high_disk_percent=90)", "cluster plan --add 1")
 		l.agent("b", func(a *agent) {
 			a.report.DiskFreeBytes = disk / 2
 			a.report.Unserved = []*planev1.PartitionProblem{
@@ -213,24 +213,24 @@ func TestStatusNamesEachTrouble(t *testing.T) {
 		})
 		l.pass(3 * time.Second)
 		s := l.status()
-		says(t, s, degraded, `partition t/1 is not served: its owner b reports open_failed: state file is damaged`,
+		wantStatus(t, s, degraded, `partition t/1 is not served: its owner b reports open_failed: state file is damaged`,
 			"cluster members")
-		says(t, s, degraded, "node b reports open_failed for 2 more partitions", "cluster members")
+		wantStatus(t, s, degraded, "node b reports open_failed for 2 more partitions", "cluster members")
 		l.agent("b", func(a *agent) { a.report.Unserved, a.report.UnservedCount, a.report.OpeningCount = nil, 0, 0 })
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
 		l.g.OK(l.drain("a"))
 		l.pass(6 * time.Second)
 		s = l.status()
-		says(t, s, stalled, "rebalancing is paused: 2 moves are waiting", "rebalance resume")
-		says(t, s, stalled, "node a can't leave: rebalancing is paused", "rebalance resume")
+		wantStatus(t, s, stalled, "rebalancing is paused: 2 moves are waiting", "rebalance resume")
+		wantStatus(t, s, stalled, "node a can't leave: rebalancing is paused", "rebalance resume")
 		if s.Verdict != stalled || s.NextCommand == "" || s.Estimate == nil || s.Estimate.MovesWaiting != 2 {
 			t.Errorf("status %+v, estimate %+v", s, s.Estimate)
 		}
 		l.agent("c", func(a *agent) { a.silent = true })
 		l.pass(15 * time.Second)
-		says(t, l.status(), degraded, "node c has been silent", "cluster members")
+		wantStatus(t, l.status(), degraded, "node c has been silent", "cluster members")
 		l.pass(30 * time.Second)
-		says(t, l.status(), degraded, "node c is dead and owns 2 partitions", "cluster members")
+		wantStatus(t, l.status(), degraded, "node c is dead and owns 2 partitions", "cluster members")
 	})
 }
 

@@ -70,7 +70,7 @@ func TestPartitionThatNoReportCoversIsUnhealthy(t *testing.T) {
 			t.Fatalf("an agent that lags but follows the state: %v", s)
 		}
 		l.pass(12 * time.Second)
-		says(t, l.status(), degraded, "node a has not picked up 2 partitions", nextMembers)
+		wantStatus(t, l.status(), degraded, "node a has not picked up 2 partitions", nextMembers)
 		l.agent("a", func(a *agent) { a.silent = true })
 		l.pass(12 * time.Second)
 		g := measure()

@@ -25,7 +25,7 @@ func (l *lab) heartbeat(id cluster.NodeID, inc cluster.Incarnation) error {
 	return err
 }
 
-func TestI10VerdictNamesIncarnationAndLastHWMs(t *testing.T) {
+func TestI10MarkDeadNamesIncarnationAndLastHWMs(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
 		p := cluster.PartitionID{Topic: l.topic("t", 1).ID}
@@ -107,7 +107,7 @@ func TestStalledLeaderDeclaresNobodyDead(t *testing.T) {
 }
 
 // A heartbeat is refused while MarkDead is in the log but not yet applied.
-func TestI10NoLeaseWhileAVerdictIsOutstanding(t *testing.T) {
+func TestI10NoLeaseWhileMarkDeadIsPending(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.join("a")
 		l.agent("a", func(a *agent) { a.silent = true })
@@ -133,7 +133,7 @@ func TestI10NoLeaseWhileAVerdictIsOutstanding(t *testing.T) {
 }
 
 // If MarkDead is lost in a leader change, it can no longer be applied, and the next leader accepts heartbeats.
-func TestVerdictLostWithItsLeader(t *testing.T) {
+func TestMarkDeadLostInALeaderChange(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.join("a")
 		l.agent("a", func(a *agent) { a.silent = true })
@@ -246,7 +246,7 @@ func TestRegistrationDuringARoundKeepsItsSession(t *testing.T) {
 }
 
 // A proposal that times out has an unknown outcome and is not reported as a refusal.
-func TestI8UnknownOutcomeIsNoAnswer(t *testing.T) {
+func TestI8UnknownOutcomeIsNotARefusal(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.Hold()
 		_, err := l.leader().Propose(l.ctx, fsm.Command(&storagev1.Noop{}))

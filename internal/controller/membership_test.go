@@ -145,7 +145,7 @@ func TestTransferLeadership(t *testing.T) {
 }
 
 // The failure tolerance takes unreachable voters into account.
-func TestToleranceCountsWhoIsAway(t *testing.T) {
+func TestFailureToleranceCountsUnreachableVoters(t *testing.T) {
 	for _, tc := range []struct{ voters, away, want int }{{1, 0, 0}, {3, 0, 1}, {3, 1, 0}, {5, 0, 2}, {5, 1, 1},
 		{5, 3, 0}, {4, 0, 1}} {
 		var members []consensus.MemberStatus
@@ -162,7 +162,7 @@ func TestToleranceCountsWhoIsAway(t *testing.T) {
 
 // A transfer to a hung voter times out with a retryable error that names it. Without a named target, another voter
 // takes over.
-func TestTransferToWhoHangs(t *testing.T) {
+func TestTransferToAHungVoter(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.SetActive(2, false)
 		_, err := l.leader().Membership.TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{To: "ctl-2"})

@@ -274,7 +274,7 @@ func TestStatusVerdicts(t *testing.T) {
 				Id: "a", Maintenance: on, Reason: "new memory",
 			}))
 			if on {
-				says(t, verdict(fine), fine, "node a is in maintenance: new memory", "")
+				wantStatus(t, verdict(fine), fine, "node a is in maintenance: new memory", "")
 			}
 		}
 		l.join("c")
@@ -282,8 +282,8 @@ func TestStatusVerdicts(t *testing.T) {
 		verdict(moving)
 		l.g.SetActive(3, false)
 		s := verdict(degraded)
-		says(t, s, degraded, "controller ctl-3 is unreachable", "controllers list")
-		says(t, s, degraded, "of 3 voters 2 are active and 2 are needed", "controllers list")
+		wantStatus(t, s, degraded, "controller ctl-3 is unreachable", "controllers list")
+		wantStatus(t, s, degraded, "of 3 voters 2 are active and 2 are needed", "controllers list")
 		l.g.SetActive(3, true)
 		l.agent("c", func(a *agent) { a.silent = true })
 		l.pass(40 * time.Second)

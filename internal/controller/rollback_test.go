@@ -11,7 +11,7 @@ import (
 )
 
 // A controller keeps a node's high watermarks while another controller leads.
-func TestReachedOutlivesALeadership(t *testing.T) {
+func TestWatermarksSurviveElections(t *testing.T) {
 	inLab(t, 3, func(l *lab) {
 		l.g.Lead(1)
 		l.join("a")
@@ -33,7 +33,7 @@ func TestReachedOutlivesALeadership(t *testing.T) {
 
 // After a node reports a revision that is ahead of the state, the controller refuses all changes and the status gives
 // the reason.
-func TestNothingIsDecidedOnAnOlderState(t *testing.T) {
+func TestRolledBackStateRefusesChanges(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a", "b")
 		l.topic("t", 1)

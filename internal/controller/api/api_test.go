@@ -173,7 +173,7 @@ func TestI8RepeatedMoveHasItsFirstAnswer(t *testing.T) {
 }
 
 // CompleteMove is refused without a granted handoff.
-func TestFlipByHandIsRefused(t *testing.T) {
+func TestFlipWithoutHandoffIsRefused(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	l.join(1, "a", "b")
 	topic := l.topic(1, "t", 1)
@@ -350,7 +350,7 @@ func TestREST(t *testing.T) {
 }
 
 // A forward that never reached the leader fails with NO_LEADER. One whose connection broke has an unknown outcome.
-func TestI8BrokenForwardIsNoAnswer(t *testing.T) {
+func TestI8BrokenForwardHasUnknownOutcome(t *testing.T) {
 	cut := make(chan struct{}, 1)
 	l := newLab(t, 2, fsm.Options{}, func(d *Deps) {
 		next := dial.HTTP2(nil, forwardDialTimeout)
@@ -390,7 +390,7 @@ type roundTrip func(*http.Request) (*http.Response, error)
 func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 // The hop limit stops a forwarding loop between two controllers that each consider the other the leader.
-func TestForwardsEnd(t *testing.T) {
+func TestForwardingLoopIsBounded(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	req, err := http.NewRequestWithContext(l.ctx, http.MethodPost,
 		"http://"+l.addr[1]+"/naradplane.v1.ClusterService/ListMembers", strings.NewReader("{}"))
@@ -407,7 +407,7 @@ func TestForwardsEnd(t *testing.T) {
 }
 
 // A request that times out has an unknown outcome, so its error carries no reason.
-func TestI8DeadlineIsNoAnswer(t *testing.T) {
+func TestI8TimeoutHasUnknownOutcome(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	l.join(1, "a")
 	// Wait for the leader's own proposals, so that only the topic's is held.

@@ -29,7 +29,7 @@ func lines(list []*planev1.Event) []string {
 
 // Events name their actor, whichever controller received the request: an operator by address and user name, an agent by
 // node ID, and the leader by its name. A refused request writes no event, and a retried one writes only one.
-func TestEventsNameWhoAsked(t *testing.T) {
+func TestEventsNameTheirActor(t *testing.T) {
 	l := newLab(t, 3, fsm.Options{}, nil)
 	l.join(2, "a", "b", "c")
 	l.until("the leader has recorded the controllers", func() bool {

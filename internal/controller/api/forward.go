@@ -111,7 +111,7 @@ func (s *Server) forward(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		body, whole := keepBody(r)
+		body, whole := bufferBody(r)
 		for ok && whole {
 			if !s.attempt(proxy, w, withBody(r, body), to) {
 				return
@@ -149,7 +149,7 @@ var errNotMember = errors.New("it does not accept this controller as a member; u
 var errDeposed = errors.New("another controller leads")
 
 // deposedGrace is how long a deposed leader may take to respond. Most respond immediately.
-const lastWords = 500 * time.Millisecond
+const deposedGrace = 500 * time.Millisecond
 
 // attempt forwards a request to a leader, and reports whether it must be repeated because the leader changed.
 func (s *Server) attempt(proxy http.Handler, w http.ResponseWriter, r *http.Request, to consensus.Member) (again bool) {
@@ -175,7 +175,7 @@ func (s *Server) deposed(ctx context.Context, id consensus.ID) bool {
 	for {
 		changed := s.deps.Backend.Changed()
 		if now := s.deps.Backend.Status().Leader; now != 0 && now != id {
-			grace := time.NewTimer(lastWords)
+			grace := time.NewTimer(deposedGrace)
 			defer grace.Stop()
 			select {
 			case <-grace.C:
@@ -194,7 +194,7 @@ func (s *Server) deposed(ctx context.Context, id consensus.ID) bool {
 
 // bufferBody reads a request's body, so that it can be resent. An oversized body is left in the request for the handler
 // to refuse.
-func keepBody(r *http.Request) (body []byte, whole bool) {
+func bufferBody(r *http.Request) (body []byte, whole bool) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxMessageBytes+1))
 	if err == nil && len(body) <= maxMessageBytes {
 		return body, true

@@ -95,19 +95,19 @@ func (h *hub) run(at cluster.Revision, stop, done chan struct{}) {
 		case cluster.ReasonOf(err) == cluster.ReasonRevisionCompacted:
 			// A snapshot replaced the state. Wake all watches, so that each handles the gap itself.
 			at = fsm.Get(h.machine, fsm.Reader.Revision)
-			h.call(concern{all: true, routes: true})
+			h.notify(audience{all: true, routes: true})
 		case err != nil:
-			h.call(concern{all: true, routes: true}) // the watches will hit the same error
+			h.notify(audience{all: true, routes: true}) // the watches will hit the same error
 			return
 		default:
-			c := concern{}
+			c := audience{}
 			for _, rc := range revisions {
 				for _, change := range rc.Changes {
 					c.add(change)
 				}
 				at = rc.Revision
 			}
-			h.call(c)
+			h.notify(c)
 		}
 		h.seen.Store(uint64(at))
 		if len(revisions) == hubBatch {
@@ -127,24 +127,24 @@ func (h *hub) run(at cluster.Revision, stop, done chan struct{}) {
 }
 
 // notify wakes the watches in an audience.
-func (h *hub) call(c concern) {
+func (h *hub) notify(c audience) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if c.all {
 		for _, set := range h.mu.nodes {
-			call(set)
+			wakeAll(set)
 		}
 	} else {
 		for id := range c.nodes {
-			call(h.mu.nodes[id])
+			wakeAll(h.mu.nodes[id])
 		}
 	}
 	if c.routes {
-		call(h.mu.routes)
+		wakeAll(h.mu.routes)
 	}
 }
 
-func call(set map[*subscription]struct{}) {
+func wakeAll(set map[*subscription]struct{}) {
 	for s := range set {
 		s.due.Store(true)
 		select {
@@ -156,12 +156,12 @@ func call(set map[*subscription]struct{}) {
 
 // audience is the set of watches that some changes affect. It must include every watch whose filter passes one of them,
 // and may include more.
-type concern struct {
+type audience struct {
 	all, routes bool
 	nodes       map[cluster.NodeID]struct{}
 }
 
-func (c *concern) add(ch cluster.Change) {
+func (c *audience) add(ch cluster.Change) {
 	switch {
 	case ch.Assignment != nil, ch.AssignmentRemoved != nil:
 		c.routes = true
@@ -180,7 +180,7 @@ func (c *concern) add(ch cluster.Change) {
 	}
 }
 
-func (c *concern) name(ids ...cluster.NodeID) {
+func (c *audience) name(ids ...cluster.NodeID) {
 	if c.nodes == nil {
 		c.nodes = map[cluster.NodeID]struct{}{}
 	}

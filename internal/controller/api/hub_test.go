@@ -10,7 +10,7 @@ import (
 )
 
 // The hub wakes every watch whose filter passes a change, so that none misses a revision.
-func TestHubCallsWhomItConcerns(t *testing.T) {
+func TestHubWakesAffectedWatches(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	ids := []cluster.NodeID{"a", "b", "c"}
 	id := func() cluster.NodeID { return ids[rng.IntN(len(ids))] }
@@ -48,7 +48,7 @@ func TestHubCallsWhomItConcerns(t *testing.T) {
 	narrow := 0
 	for range 5000 {
 		change := kinds[rng.IntN(len(kinds))]()
-		var c concern
+		var c audience
 		c.add(change)
 		for _, n := range ids {
 			if _, named := c.nodes[n]; (nodeFilter{n}).pass(change) && !named && !c.all {
@@ -67,7 +67,7 @@ func TestHubCallsWhomItConcerns(t *testing.T) {
 }
 
 // A commit about one partition wakes only the watches of its nodes. A settings change wakes all.
-func TestHubWakesNobodyElse(t *testing.T) {
+func TestHubSkipsUnaffectedWatches(t *testing.T) {
 	l := newLab(t, 1, fsm.Options{}, nil)
 	l.join(1, "n1")
 	l.topic(1, "t", 1)

@@ -11,7 +11,7 @@ import (
 
 // A lagging new leader must not refuse an agent as foreign: it may not have applied the restore record yet, and the
 // agent would exit.
-func TestForeignClusterIsJudgedByWhatIsCurrent(t *testing.T) {
+func TestForeignClusterCheckUsesCurrentState(t *testing.T) {
 	l := newLab(t, 2, fsm.Options{}, nil)
 	l.join(1, "b")
 	l.g.Lag(2)

@@ -85,7 +85,7 @@ func New(d Deps) (*Server, error) {
 	s := &Server{deps: d, log: d.Logger, started: time.Now(), stopping: make(chan struct{}),
 		hub: newHub(d.Machine), shared: &messageCache{}}
 
-	rpc := connect.NewServer(append(slices.Clone(d.Interceptors), answers)...)
+	rpc := connect.NewServer(append(slices.Clone(d.Interceptors), convertErrors)...)
 	s.register(rpc)
 	s.leaderRoutes = leaderRoutes(rpc)
 	services, err := rest.NewHandler(rest.Options{
@@ -118,14 +118,14 @@ func (s *Server) Close() {
 }
 
 // convertErrors is an interceptor that applies toAPIError.
-func answers(next connect.ServerFunc) connect.ServerFunc {
+func convertErrors(next connect.ServerFunc) connect.ServerFunc {
 	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
-		return answer(next(ctx, spec, stream))
+		return toAPIError(next(ctx, spec, stream))
 	}
 }
 
 // toAPIError converts a handler's error to the one that the caller receives. Nil stays nil.
-func answer(err error) error {
+func toAPIError(err error) error {
 	if err != nil && cluster.AsError(err) == nil && errors.Is(err, consensus.ErrOutcomeUnknown) {
 		// Invariant I8: omit the ErrorDetail, which would mark the error as a definite refusal.
 		return connect.NewError(connect.CodeDeadlineExceeded,

@@ -331,7 +331,7 @@ func TestFollowingWhileItChanges(t *testing.T) {
 }
 
 // A watcher that is behind the retained history gets REVISION_COMPACTED and restarts from a snapshot.
-func TestWatcherThatWasAwayTooLong(t *testing.T) {
+func TestWatcherBehindTheHistory(t *testing.T) {
 	l := newLab(t, 1, fsm.Options{HistoryLimit: 10}, nil)
 	l.join(1, "a", "b")
 	l.pause()

@@ -13,7 +13,7 @@ const mib = 1 << 20
 
 // The rate comes from two consecutive reports. A move that ended between them counts as fully copied, and an interval
 // that began idle is ignored.
-func TestDestinationsRateFollows(t *testing.T) {
+func TestDestinationRateFromReports(t *testing.T) {
 	m := func(id cluster.MoveID, done cluster.Bytes) cluster.MoveProgress {
 		return cluster.MoveProgress{MoveID: id, Done: done * mib, Total: 100 * mib, Phase: cluster.PhaseCatchingUp}
 	}

@@ -24,7 +24,7 @@ func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 }
 
 // Stepping the leader's wall clock by an hour in either direction does not change when a node is declared dead.
-func TestVerdictIgnoresTheWallClock(t *testing.T) {
+func TestExpiryIgnoresTheWallClock(t *testing.T) {
 	now := time.Now()
 	for _, step := range []time.Duration{-time.Hour, 0, time.Hour} {
 		for _, silence := range []time.Duration{0, deadAfter - time.Millisecond, deadAfter} {

@@ -43,9 +43,9 @@ func (s status) checkAudits() {
 				continue
 			}
 			unlisted--
-			wayBack, next := s.wayBack(p, n.ID)
+			advice, next := s.recoveryAdvice(p, n.ID)
 			s.add(degraded, Cause(drain.AuditFailed), next, "%s failed: %s; %s; %s; %q deletes it",
-				subject, problem.GetDetail(), kept, wayBack, discard)
+				subject, problem.GetDetail(), kept, advice, discard)
 		}
 		if unlisted > 0 {
 			s.add(degraded, Cause(drain.AuditFailed), copiesCommand(n.ID),
@@ -54,8 +54,8 @@ func (s status) checkAudits() {
 	}
 }
 
-// wayBack explains how to recover a source's copy, and returns the command to run next.
-func (s status) wayBack(p cluster.PartitionID, source cluster.NodeID) (text, next string) {
+// recoveryAdvice explains how to recover a source's copy, and returns the command to run next.
+func (s status) recoveryAdvice(p cluster.PartitionID, source cluster.NodeID) (text, next string) {
 	if s.Topics[p.Topic].Store == "" {
 		adopt := fmt.Sprintf("naradctl-plane cluster partition adopt %s --from %s", s.Name(p), source)
 		return fmt.Sprintf("%q appends its records to the topic again", adopt), adopt
