@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// Backoff is a wait that doubles from one time to the next, up to a bound. It is for one goroutine.
+// Backoff is a capped exponential backoff. It is not safe for concurrent use.
 type Backoff struct{ min, max, next time.Duration }
 
 // New returns a Backoff whose first wait is min.
 func New(min, max time.Duration) *Backoff { return &Backoff{min: min, max: max, next: min} }
 
-// Reset begins with min again.
+// Reset restarts the backoff at its minimum.
 func (b *Backoff) Reset() { b.next = b.min }
 
-// Wait waits, and returns false when ctx ended first.
+// Wait sleeps for the next interval. It returns false if ctx ends first.
 func (b *Backoff) Wait(ctx context.Context) bool {
 	d := Jitter(b.next)
 	b.next = min(2*b.next, b.max)
 	return Sleep(ctx, d)
 }
 
-// Jitter returns d less up to a quarter, so that those who failed together don't come back in step.
+// Jitter shortens d by a random amount of up to a quarter, so that callers that failed together do not retry together.
 func Jitter(d time.Duration) time.Duration {
 	if d < 4 {
 		return d
@@ -31,7 +31,7 @@ func Jitter(d time.Duration) time.Duration {
 	return d - time.Duration(rand.Int64N(int64(d/4)))
 }
 
-// Sleep waits for d, and returns false when ctx ended first.
+// Sleep waits for d. It returns false if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -178,7 +178,7 @@ joined stays a member after the admission expires.`,
 	return cmd
 }
 
-// endOf takes a time or a duration from now.
+// parseExpiry parses a time, or a duration from now.
 func endOf(s string, now time.Time) (time.Time, error) {
 	if d, err := config.ParseDuration(s); err == nil {
 		if d <= 0 {

@@ -20,8 +20,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/testca"
 )
 
-// TestEveryCallIsGuarded runs a secured cluster and makes every call with each kind of credentials, at every
-// controller: what is refused follows from what the call is declared to need, and from nothing else.
+// TestEveryCallIsGuarded makes every call with each kind of credentials at every controller of a secured cluster. A
+// call must be refused exactly if its declared access requires it.
 func TestEveryCallIsGuarded(t *testing.T) {
 	ca := testca.New(t)
 	person := func(name string) config.TLS {
@@ -93,8 +93,8 @@ func TestEveryCallIsGuarded(t *testing.T) {
 			for _, n := range c.may {
 				may = may || n == need
 			}
-			// An agent hands on what an operator asked it, and names topics by their ids then. Who may end all this
-			// would.
+			// Skip FillTopic for agents, which forward it with topic IDs, and a permitted EnforceAccess, which would
+			// turn access control off.
 			if c.name == "an agent" && m.Name() == "FillTopic" || may && m.Name() == "EnforceAccess" {
 				continue
 			}
@@ -108,7 +108,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 		}
 	}
 
-	// Topics, and what an agent says of other nodes.
+	// Check topic grants, and that an agent cannot act for another node.
 	run(t, "x\n", append([]string{"produce", "orders", "--agent", at}, flagsOf(carl)...)...).is(t, codeRefused,
 		"--produce orders")
 	ok(t, "", append([]string{"consume", "orders", "--group", "g", "--agent", at}, flagsOf(carl)...)...)
@@ -126,7 +126,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 		t.Errorf("an agent registers a node of another host: %s", text)
 	}
 
-	// Revoked at once; the command line takes the token from a file.
+	// A revocation takes effect immediately. The CLI reads the token from a file.
 	file := filepath.Join(t.TempDir(), "token")
 	must(t, os.WriteFile(file, []byte(token+"\n"), 0o600))
 	ci := []string{"cluster", "members", "--addr", all, "--tls-ca", ca.File, "--token-file", file}
@@ -151,7 +151,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	})
 }
 
-// refuses makes a call with an empty request.
+// refuses makes a call with an empty request and reports whether access was denied.
 func refuses(t *testing.T, client *http.Client, address, procedure string, stream bool, token string) bool {
 	t.Helper()
 	kind, body := "application/json", []byte("{}")
@@ -170,7 +170,7 @@ func refuses(t *testing.T, client *http.Client, address, procedure string, strea
 	if err != nil {
 		if _, handshake := err.(interface{ Timeout() bool }); handshake && strings.Contains(err.Error(),
 			tls.AlertError(116).Error()) {
-			return true // no certificate, and nobody has a token
+			return true // without any token grant, the handshake requires a certificate
 		}
 		t.Fatalf("%s at %s: %v", procedure, address, err)
 	}

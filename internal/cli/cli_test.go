@@ -36,7 +36,7 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-// TestHelpIsGolden keeps the first screen and the tree of commands as they are.
+// The root help and the command tree match their golden files.
 func TestHelpIsGolden(t *testing.T) {
 	t.Setenv("NARADPLANE_ADDR", "")
 	var tree strings.Builder
@@ -56,8 +56,7 @@ func TestHelpIsGolden(t *testing.T) {
 	golden(t, "help-decommission.txt", run(t, "", "cluster", "decommission", "--help").stdout)
 }
 
-// TestEveryCommandExplainsItself: each one that does something has a short help, and those with arguments or
-// flags of their own have an example or a long help.
+// Every runnable command has a short help. One with its own arguments or flags also has an example or a long help.
 func TestEveryCommandExplainsItself(t *testing.T) {
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -152,7 +151,7 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// TestMisspeltNamesGetAProposal: of what exists, by kind, and with the command that lists it.
+// A misspelled name gets a suggestion of the same kind, and the command that lists the valid names.
 func TestMisspeltNamesGetAProposal(t *testing.T) {
 	a := serveAnswers(t)
 	a.says(members(member("node-1", false, 1), member("node-21", false, 1)))
@@ -189,7 +188,7 @@ func TestMisspeltNamesGetAProposal(t *testing.T) {
 	}
 }
 
-// TestEachAddressIsTried: a dead address and one without a leader do not hide the one that answers.
+// The CLI skips an unreachable address and a leaderless controller, and uses the one that works.
 func TestEachAddressIsTried(t *testing.T) {
 	lost, good := serveAnswers(t), serveAnswers(t)
 	lost.err = refusal(cluster.ReasonNoLeader, "no leader")
@@ -220,8 +219,7 @@ func TestUnreachableNamesAddressAndRemedy(t *testing.T) {
 	run(t, "", "cluster", "members", "--addr", address).is(t, codeError, address, "--addr")
 }
 
-// TestI8RepeatedMutationsHaveOneRequestID: whichever address is asked first, what is repeated elsewhere is the same
-// request.
+// A mutation that is retried at another address keeps its request ID.
 func TestI8RepeatedMutationsHaveOneRequestID(t *testing.T) {
 	a, b := serveAnswers(t), serveAnswers(t)
 	a.err, b.err = refusal(cluster.ReasonNoLeader, "no leader"), refusal(cluster.ReasonNoLeader, "no leader")
@@ -270,7 +268,7 @@ func TestStatusSaysWhyAndWhatNext(t *testing.T) {
 	}
 }
 
-// TestOutputFormats: JSON is the API's message, YAML the same, and both can be read back.
+// JSON and YAML output both contain the API message and can be parsed back.
 func TestOutputFormats(t *testing.T) {
 	a := serveAnswers(t)
 	m := member("node-1", true, 3, "no receivers")
@@ -295,7 +293,7 @@ func TestOutputFormats(t *testing.T) {
 	}
 }
 
-// TestUnderstandingInFourFormats: each of the commands that explain prints the API's message and two tables.
+// Each diagnostic command supports JSON, YAML, table and wide output.
 func TestUnderstandingInFourFormats(t *testing.T) {
 	a := serveAnswers(t)
 	p := func(i uint32) *planev1.Partition { return &planev1.Partition{TopicId: 7, Topic: "orders", Index: i} }
@@ -380,7 +378,7 @@ func TestUnderstandingInFourFormats(t *testing.T) {
 	}
 }
 
-// TestMembersByName: with ids, every single thing that keeps a node; an unknown one is not found.
+// Given node IDs, the command lists every blocker of each. An unknown ID is an error.
 func TestMembersByName(t *testing.T) {
 	a := serveAnswers(t)
 	m := member("node-1", true, 3, "partition t/0: no receivers", "and 1 more partitions")
@@ -416,7 +414,7 @@ func TestSinceIsADurationOrATime(t *testing.T) {
 	run(t, "", "cluster", "events", "--since", "yesterday").is(t, codeUsage, "--since")
 }
 
-// TestDecommissionWaitsUntilTheNodeIsGone: an owner of nothing is still a member, and not done.
+// The wait continues while the node is a member, even if it owns nothing.
 func TestDecommissionWaitsUntilTheNodeIsGone(t *testing.T) {
 	a := serveAnswers(t)
 	a.says(&planev1.DecommissionResponse{
@@ -456,7 +454,7 @@ func TestDecommissionThatSomebodyCancelledEnds(t *testing.T) {
 	run(t, "", "cluster", "decommission", "node-1", "--wait", "--addr", a.address).is(t, codeError, "cancelled")
 }
 
-// TestDryRunWithBlockersIsARefusal: scripts see it in the exit code, people in the text.
+// A dry run with blockers prints them and exits with the refusal code.
 func TestDryRunWithBlockersIsARefusal(t *testing.T) {
 	a := serveAnswers(t)
 	drain := &planev1.DecommissionResponse{DryRun: true, Blockers: []string{"no receivers"}}
@@ -542,7 +540,7 @@ func TestProduceFromStandardInput(t *testing.T) {
 	}
 }
 
-// TestProduceNamesTheLineThatIsTooLong, and how much was accepted before it.
+// The error names the oversized line and the number of records accepted before it.
 func TestProduceNamesTheLineThatIsTooLong(t *testing.T) {
 	a := serveAnswers(t)
 	longest := strings.Repeat("x", cluster.MaxRecordBytes)
@@ -555,7 +553,8 @@ func TestProduceNamesTheLineThatIsTooLong(t *testing.T) {
 	}
 }
 
-// TestMovesWatchGoesOn: an answer that does not come is told once, and a move too short to be seen is seen at its end.
+// The watch survives failed polls and reports the failure once. A move that starts and ends between two polls is still
+// shown.
 func TestMovesWatchGoesOn(t *testing.T) {
 	a := serveAnswers(t)
 	fails := func(err error) {
@@ -586,7 +585,7 @@ func TestMovesWatchGoesOn(t *testing.T) {
 	}
 }
 
-// TestConfigShow: the same value by file, variable and flag, through the program.
+// "config show" prints a value set by file, environment variable or flag.
 func TestConfigShow(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yaml")
 	must(t, os.WriteFile(file, []byte("agent:\n  zone: by-file\n"), 0o600))

@@ -23,7 +23,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// clients are the services of the controllers and of the agents, whichever of them answers.
+// clients combines the service clients of controllers and agents.
 type clients struct {
 	planev1connect.ClusterServiceClient
 	planev1connect.TopicServiceClient
@@ -38,8 +38,7 @@ type clients struct {
 	nodev1connect.LogServiceClient
 }
 
-// connect returns the client of the cluster, or of the agents that --agent names. It is kept for the life of the
-// command.
+// connect returns the client for the cluster, or for the agents that --agent names. It is created once per command.
 func (a *app) connect() (*client.Client, error) {
 	if a.client != nil {
 		return a.client, nil
@@ -61,7 +60,7 @@ func (a *app) connect() (*client.Client, error) {
 	return c, nil
 }
 
-// addresses returns a flag's list as it was meant.
+// addresses splits and validates a flag's list of addresses.
 func addresses(flag string, list []string, check func(string) error) ([]string, error) {
 	list, err := config.ParseList(list)
 	for _, address := range list {
@@ -105,8 +104,8 @@ func (a *app) limit(ctx context.Context, waits bool) (context.Context, context.C
 	return context.WithTimeout(ctx, a.timeout)
 }
 
-// call asks the controllers or the agents until one answers with a result or a refusal, or --timeout has passed. Each
-// mutation gets an id, so that repeating it elsewhere after an unknown outcome does nothing twice.
+// call makes an API call, failing over until it gets a result or a refusal, or --timeout expires. Each mutation gets a
+// request ID, so that a retry after an unknown outcome is deduplicated.
 func call[Q, R any](
 	ctx context.Context, a *app, method func(clients, context.Context, *Q) (*R, error), req *Q,
 ) (*R, error) {
@@ -132,7 +131,7 @@ func callWithin[Q, R any](
 	return res, a.explain(err)
 }
 
-// explain returns the refusal that err carries, or says what to do when nobody answered.
+// explain returns the refusal in err, or adds a remedy if no server was reachable.
 func (a *app) explain(err error) error {
 	var nobody *client.UnreachableError
 	switch {
@@ -175,7 +174,7 @@ func (a *app) explain(err error) error {
 	return answer
 }
 
-// remedy says what to do when nobody answered. flag names other addresses.
+// remedy returns advice for when no server was reachable. flag is the flag that selects other addresses.
 func (a *app) remedy(nobody *client.UnreachableError, flag string) string {
 	said := func(words string) bool {
 		return slices.ContainsFunc(nobody.Attempts, func(t client.Attempt) bool {
@@ -183,7 +182,7 @@ func (a *app) remedy(nobody *client.UnreachableError, flag string) string {
 		})
 	}
 	switch {
-	// A listener with TLS says so to who comes without, before it knows what is asked.
+	// A TLS listener answers plain HTTP with a 400 response.
 	case a.creds == nil && (said("400 Bad Request") || said("HTTP request to an HTTPS server")):
 		return "the server requires TLS: set --tls-cert, --tls-key and --tls-ca"
 	case a.creds != nil && (said("HTTP response to HTTPS client") || said("does not look like a TLS handshake")):

@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/testca"
 )
 
-// TestWithoutTheRightCredentials the error says what to give, or to leave out, and does not ask whether the daemon
-// runs.
+// With missing or superfluous TLS credentials, the error names the flags to change and does not suggest that the daemon
+// is down.
 func TestWithoutTheRightCredentials(t *testing.T) {
 	ca := testca.New(t)
 	creds := flagsOf(ca.Files(t, 1))
@@ -35,7 +35,7 @@ func TestWithoutTheRightCredentials(t *testing.T) {
 	plain.end(t)
 }
 
-// TestOneDeadOwnerIsOneSentence, however many partitions it has.
+// A dead owner is reported once, however many partitions it has.
 func TestOneDeadOwnerIsOneSentence(t *testing.T) {
 	var o obstacles
 	for i := range 100 {

@@ -80,13 +80,13 @@ func statusTable(w io.Writer, m *planev1.GetClusterStatusResponse) {
 	}
 	data := fmt.Sprintf("%s, %s", plural(int(m.GetTopics()), "topic"), plural(int(m.GetPartitions()), "partition"))
 	if m.GetBytes() > 0 {
-		data += ", " + size(m.GetBytes()) // the leader's agents say so
+		data += ", " + size(m.GetBytes()) // as reported to the leader by the agents
 	}
 	row(w, "data", data)
 	row(w, "revision", m.GetRevision())
 }
 
-// findings prints reasons, and after those with the same remedy the command to run next.
+// findings prints the findings. Consecutive ones with the same remedy share one line with the next command.
 func findings(w io.Writer, list []*planev1.StatusFinding) {
 	for i, f := range list {
 		fmt.Fprintln(w, "  "+f.GetText())

@@ -13,11 +13,11 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// completeWithin bounds the question that a press of the tab key asks.
+// completeWithin bounds the API call that a shell completion makes.
 const completeWithin = 2 * time.Second
 
-// complete has the shell offer topics, nodes, partitions, controllers and settings where the use line of a command, or
-// the name of a flag, asks for one. A cluster that does not answer offers nothing.
+// complete registers shell completion for the arguments and flags that take a topic, node, partition, controller or
+// setting. If the cluster is unreachable, nothing is offered.
 func (a *app) complete(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		a.complete(c)
@@ -35,7 +35,7 @@ func (a *app) complete(cmd *cobra.Command) {
 	}
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
 		if word := wordOfFlag[f.Name]; word != "" {
-			// It fails where a flag has its own already.
+			// This fails, harmlessly, if the flag already has a completion.
 			_ = cmd.RegisterFlagCompletionFunc(
 				f.Name, func(cmd *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
 					return a.offer(cmd, word, nil, begun)
@@ -44,7 +44,7 @@ func (a *app) complete(cmd *cobra.Command) {
 	})
 }
 
-// wordOfFlag is what a use line would call a flag's value.
+// wordOfFlag maps a flag to the placeholder that a use line would have for its value.
 var wordOfFlag = map[string]string{
 	"parent": "TOPIC", "follow": "TOPIC", "produce": "TOPIC", "consume": "TOPIC", "to": "NODE", "node": "NODE",
 	"drain": "NODE", "from": "NODE", "role": "ROLE",
@@ -71,7 +71,7 @@ func (a *app) offer(cmd *cobra.Command, word string, args []string, begun string
 	return out, more
 }
 
-// names are what there is of something.
+// names returns the completion candidates for a placeholder such as TOPIC.
 func (a *app) names(cmd *cobra.Command, word string, args []string, begun string) (out []string) {
 	switch word {
 	case "ROLE":
@@ -79,7 +79,7 @@ func (a *app) names(cmd *cobra.Command, word string, args []string, begun string
 	case "on|off":
 		return []string{"on", "off"}
 	}
-	// The flags that say how to reach the cluster were not looked at yet.
+	// Cobra skips the pre-run hook during completion, so load the connection flags here.
 	if a.prepare(cmd) != nil {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestShellsOfferWhatThereIs asks as the shells' scripts do.
+// TestCompletionOffersExistingNames invokes completion as the shell scripts do.
 func TestShellsOfferWhatThereIs(t *testing.T) {
 	a := serveAnswers(t)
 	a.says(&planev1.ListTopicsResponse{Topics: []*planev1.Topic{{Name: "orders"}, {Name: "returns"}}})

@@ -12,7 +12,7 @@ import (
 // maxAnswerBytes bounds the answer to a question.
 const maxAnswerBytes = 1024
 
-// interactive reports whether a person can be asked.
+// interactive reports whether both input and output are terminals.
 func interactive(in io.Reader, out io.Writer) bool {
 	for _, f := range []any{in, out} {
 		file, ok := f.(*os.File)
@@ -26,7 +26,7 @@ func interactive(in io.Reader, out io.Writer) bool {
 	return true
 }
 
-// confirm asks a person, and fails without a yes.
+// confirm prompts the user, and fails unless the answer is yes.
 func confirm(in io.Reader, out io.Writer, question string) error {
 	fmt.Fprint(out, question, " [y/N] ")
 	line, err := bufio.NewReader(io.LimitReader(in, maxAnswerBytes)).ReadString('\n')

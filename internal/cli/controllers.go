@@ -45,7 +45,7 @@ func controllersTable(w io.Writer, m *planev1.ListControllersResponse) {
 		row(w, c.GetName(), role, yes(s.GetLeader()), yes(s.GetActive()), s.GetLagEntries(), c.GetAddress(),
 			c.GetRaftId())
 	}
-	// Controllers of version 0.1 count those that are away as well.
+	// Controllers of version 0.1 count unreachable voters as active.
 	spare := max(0, min(int(m.GetFailureTolerance()), active-(voters/2+1)))
 	fmt.Fprintf(w, "term %d; %d of %s active, %d more may fail\n", m.GetTerm(), active, plural(voters, "voter"), spare)
 }

@@ -30,7 +30,7 @@ func (a *app) credentialsFlags(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("context", completeContexts) // the flag was just added
 }
 
-// dialCredentials loads what the flags name.
+// dialCredentials loads the token and the TLS files that the flags name.
 func (a *app) dialCredentials() error {
 	if a.tokenFile != "" {
 		b, err := textfile.Read(a.tokenFile)

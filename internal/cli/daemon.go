@@ -41,7 +41,7 @@ Every flag is also a configuration key and an environment variable: naradctl-pla
 	}, config.Config.ValidateAgent, func(c config.Config) string { return c.Agent.NodeID }, daemon.Agent)
 }
 
-// daemonCommand runs a daemon with its section of the configuration, of which cmd has the flags.
+// daemonCommand completes cmd so that it loads and validates the configuration and runs a daemon.
 func (a *app) daemonCommand(cmd *cobra.Command, validate func(config.Config) error, name func(config.Config) string,
 	run daemon.Main) *cobra.Command {
 	var file string

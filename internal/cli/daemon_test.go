@@ -18,10 +18,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// patience bounds every wait for a daemon; it is long because machines are slow, and is never waited out.
+// patience bounds every wait for a daemon. It is generous, because only a failing test waits that long.
 const patience = 60 * time.Second
 
-// buffer is a bytes.Buffer for a daemon that writes and a test that reads.
+// buffer is a bytes.Buffer that is safe for concurrent use.
 type buffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -39,7 +39,7 @@ func (b *buffer) String() string {
 	return b.b.String()
 }
 
-// process is the program, run in this one.
+// process is an invocation of the program that runs inside the test process.
 type process struct {
 	args           []string
 	stdout, stderr buffer
@@ -60,7 +60,7 @@ func start(t testing.TB, args ...string) *process {
 	return p
 }
 
-// startThree starts the first controllers of a cluster.
+// startThree bootstraps a cluster of three controllers.
 func startThree(t *testing.T, creds []string) (daemons []*process, addrs []string) {
 	t.Helper()
 	var peers []string
@@ -76,7 +76,7 @@ func startThree(t *testing.T, creds []string) (daemons []*process, addrs []strin
 	return daemons, addrs
 }
 
-// end stops the daemon and returns what it left behind.
+// end stops the daemon and returns its result.
 func (p *process) end(t testing.TB) result {
 	t.Helper()
 	p.stop()
@@ -143,7 +143,7 @@ func ask(req *http.Request) (int, string) {
 	return resp.StatusCode, string(b)
 }
 
-// ok runs the program and fails the test unless it ends well.
+// ok runs the program and fails the test unless it exits with 0.
 func ok(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
 	r := run(t, stdin, args...)
@@ -159,7 +159,7 @@ func TestQuickStart(t *testing.T) {
 	dir := t.TempDir()
 	d := start(t, "dev", "--data-dir", dir)
 	addr := "--addr=" + d.address(t, "ctl-1")
-	// Whoever reads "Ready" types on at once.
+	// A user runs the next command as soon as "Ready" appears.
 	eventually(t, "the greeting", func() bool { return strings.Contains(d.stdout.String(), "Ready.") })
 	ok(t, "", "topic", "create", "orders", "--partitions", "6", addr)
 	var lines strings.Builder
@@ -178,7 +178,7 @@ func TestQuickStart(t *testing.T) {
 	eventually(t, "node-1 stops by itself", func() bool {
 		return strings.Contains(d.stdout.String(), "node-1 was decommissioned")
 	})
-	// There are more than those of the drain when the topic came before a node was ready for it.
+	// There may also be rebalancing moves, if the topic was created before all nodes were ready.
 	out = ok(t, "", "cluster", "moves", "--history", addr)
 	flipped := strings.Count(out, "flipped")
 	if flipped < 2 {
@@ -206,7 +206,7 @@ func TestQuickStart(t *testing.T) {
 		return fmt.Sprintf("rpc_server_call_failures_total{rpc_method=%q,rpc_response_status_code=%q} %s",
 			method, code, number)
 	}
-	// Each part has its own metrics, as a daemon has, and what did not happen yet is a zero.
+	// Each controller and agent serves its own metrics, and counters start at zero.
 	for name, series := range map[string][]string{
 		"ctl-1": {fmt.Sprintf(`naradplane_moves_total{outcome="flipped"} %d`, flipped), `naradplane_moves_total{outcome="forced"} 0`,
 			`naradplane_moves_in_flight{phase="frozen"} 0`, "naradplane_move_bytes_total ",
@@ -233,7 +233,7 @@ func TestQuickStart(t *testing.T) {
 	}
 	d.end(t).is(t, codeDone)
 
-	// The data is found again; the node that left stays away.
+	// After a restart the data is still there, and the decommissioned node does not rejoin.
 	d = start(t, "dev", "--data-dir", dir)
 	addr = "--addr=" + d.address(t, "ctl-1")
 	eventually(t, "the topic is there after a restart", func() bool {
@@ -276,8 +276,8 @@ func notifySocket(t *testing.T, watchdog time.Duration) *buffer {
 	return got
 }
 
-// TestFirstControllerOfThreeIsReady: alone it has no leader, and yet it is READY, feeds the watchdog, answers,
-// says what it waits for, and stops in an orderly way.
+// A lone controller of three has no leader. It still reports READY, feeds the watchdog, says what it is waiting for,
+// and stops cleanly.
 func TestFirstControllerOfThreeIsReady(t *testing.T) {
 	sent := notifySocket(t, 300*time.Millisecond)
 	self := nobody(t)
@@ -306,7 +306,7 @@ func TestFirstControllerOfThreeIsReady(t *testing.T) {
 	eventually(t, "STOPPING", func() bool { return strings.Contains(sent.String(), "STOPPING=1") })
 }
 
-// TestUnspecifiedListenAddress: daemons on all addresses are dialled by what they advertise.
+// Daemons that listen on all interfaces are dialled at their advertised addresses.
 func TestUnspecifiedListenAddress(t *testing.T) {
 	t.Setenv("NARADPLANE_INSECURE", "true")
 	_, port, err := net.SplitHostPort(nobody(t))
@@ -329,7 +329,7 @@ func TestUnspecifiedListenAddress(t *testing.T) {
 	}
 }
 
-// TestRefusedStartsSayWhyAndHow: the exit code keeps a service manager from trying for ever.
+// A refused start gives the cause and a remedy. Its exit code stops a service manager from retrying.
 func TestRefusedStartsSayWhyAndHow(t *testing.T) {
 	dir := t.TempDir()
 	ctl := start(t, "controller", "--name", "ctl-1", "--listen", "127.0.0.1:0", "--data-dir", filepath.Join(dir, "ctl"))
@@ -364,7 +364,7 @@ func TestRefusedStartsSayWhyAndHow(t *testing.T) {
 	ctl.end(t)
 }
 
-// TestRESTTakesWhatCurlSends: JSON without a type is JSON, but not from a browser's form.
+// REST treats a body without a JSON content type as JSON, unless it comes from a browser.
 func TestRESTTakesWhatCurlSends(t *testing.T) {
 	d := start(t, "dev", "--agents", "1", "--data-dir", t.TempDir())
 	addr, node := d.address(t, "ctl-1"), d.address(t, "node-1")

@@ -221,14 +221,14 @@ func (c *consume) warn(m *nodev1.ConsumeResponse) {
 	}
 }
 
-// repeats tells records that come again, since nobody acknowledges them, from those that are new.
+// repeats distinguishes new records from redeliveries of unacknowledged ones.
 type repeats struct {
 	seen map[uint32]cluster.OffsetRanges // by partition
-	// count is how many were seen, since how many came again after the last new one.
+	// count is the number of distinct records, and since the number of repeats after the last new one.
 	count, since int
 }
 
-// drop returns the records that are new.
+// drop filters out the repeats and returns the new records.
 func (r *repeats) drop(records []*nodev1.ConsumedRecord) []*nodev1.ConsumedRecord {
 	if r.seen == nil {
 		r.seen = map[uint32]cluster.OffsetRanges{}
@@ -247,7 +247,7 @@ func (r *repeats) drop(records []*nodev1.ConsumedRecord) []*nodev1.ConsumedRecor
 	return out
 }
 
-// over says that as many came again as there were: nothing new is left.
+// over reports whether a full cycle of repeats has passed, so that no new record is left.
 func (r *repeats) over() bool { return r.since > 0 && r.since >= r.count }
 
 func (c *consume) show(m *nodev1.ConsumeResponse) error {
@@ -261,7 +261,7 @@ func (c *consume) show(m *nodev1.ConsumeResponse) error {
 	return nil
 }
 
-// confirm acknowledges what was printed. A receipt that is refused is no failure: the record comes again.
+// confirm acknowledges the printed records. A refused receipt is not an error: the record is redelivered.
 func (c *consume) confirm(ctx context.Context, m *nodev1.ConsumeResponse) error {
 	if !c.ack || len(m.GetRecords()) == 0 {
 		return nil
@@ -270,7 +270,7 @@ func (c *consume) confirm(ctx context.Context, m *nodev1.ConsumeResponse) error 
 	for _, r := range m.GetRecords() {
 		req.Receipts = append(req.Receipts, r.GetReceipt())
 	}
-	// Records that were printed are acknowledged even when Ctrl-C came in between.
+	// Acknowledge printed records even after Ctrl-C.
 	res, err := call(context.WithoutCancel(ctx), c.app, clients.Ack, req)
 	if err != nil {
 		return fmt.Errorf("acknowledge %s (they may be delivered again): %w", plural(len(req.Receipts), "record"), err)

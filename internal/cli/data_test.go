@@ -9,8 +9,7 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// TestProduceSendsWhenTheInputPauses: what was read leaves while the input is open, and Ctrl-C ends the command after
-// it, with the count.
+// Records are sent while the input is still open. Ctrl-C then ends the command, which prints the count.
 func TestProduceSendsWhenTheInputPauses(t *testing.T) {
 	a := serveAnswers(t)
 	in, typed := io.Pipe()
@@ -40,11 +39,10 @@ func TestProduceSendsWhenTheInputPauses(t *testing.T) {
 	}
 }
 
-// TestConsumeEndsWhenRecordsComeAgain: without --ack they do, after --visibility, and the command says that it shows
-// what is there.
+// Without --ack, records are redelivered after --visibility. The command stops when it sees only repeats, and says so.
 func TestConsumeEndsWhenRecordsComeAgain(t *testing.T) {
 	a := serveAnswers(t)
-	a.consumed = func(n int) []*nodev1.ConsumedRecord { // four records, which are offered two by two, for ever
+	a.consumed = func(n int) []*nodev1.ConsumedRecord { // redeliver the same four records forever, two at a time
 		return []*nodev1.ConsumedRecord{{Offset: uint64((n + 1) % 2 * 2), Value: []byte("x")},
 			{Offset: uint64((n+1)%2*2 + 1), Value: []byte("x")}}
 	}

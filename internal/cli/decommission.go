@@ -164,7 +164,7 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 	case err != nil:
 		return err
 	case d.wait:
-		// The answer that counts comes at the end; progress is for people.
+		// Progress goes to stderr, so that stdout has only the final result.
 		fmt.Fprintf(d.stderr, "draining %s; Ctrl-C stops waiting, and the drain continues\n", names)
 		blocked(d.stderr, m)
 		return d.waitGone(ctx, names)
@@ -195,7 +195,7 @@ func (d *decommission) printRetained(ctx context.Context, w io.Writer) {
 	}
 }
 
-// waitGone returns when none of the nodes is a member any more.
+// waitGone waits until all of the nodes have left the cluster.
 func (d *decommission) waitGone(ctx context.Context, names string) error {
 	started, shown, but := time.Now(), newProgress(d.stderr), ""
 	defer shown.end()
@@ -247,8 +247,8 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 	})
 }
 
-// standing is how much draining nodes have to give away, in bytes, in words that fit into a line of a terminal, and in
-// a line with all.
+// drainProgress returns the bytes left on the draining nodes, a short summary for the progress bar, and a detailed
+// line.
 func standing(left []*planev1.Member) (bytes int64, words, line string) {
 	var parts []string
 	owned, blocked := 0, 0
@@ -290,10 +290,10 @@ func standing(left []*planev1.Member) (bytes int64, words, line string) {
 	return bytes, words, strings.Join(parts, " | ")
 }
 
-// shownBlockers bounds how many are printed in one line; -o json has all.
+// shownBlockers bounds the blockers printed on one line. JSON output has all of them.
 const shownBlockers = 10
 
-// few is a list in a line of text.
+// joinCapped joins up to shownBlockers items and counts the rest.
 func few(list []string) string {
 	if n := len(list) - shownBlockers; n > 0 {
 		return strings.Join(list[:shownBlockers], "; ") + fmt.Sprintf("; and %d more (-o json has all)", n)

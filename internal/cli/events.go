@@ -68,10 +68,10 @@ func (a *app) eventsCommand() *cobra.Command {
 	return cmd
 }
 
-// idleLimit is how long nothing may arrive on a stream before another controller is asked.
+// idleLimit is how long a stream may be silent before the CLI switches to another controller.
 const idleLimit = 15 * time.Second
 
-// parseSince understands how long ago, and when.
+// parseSince parses a time, or a duration before now.
 func parseSince(s string, now time.Time) (time.Time, error) {
 	if d, err := config.ParseDuration(s); err == nil {
 		if d < 0 {
@@ -108,7 +108,7 @@ func (e *events) cells(v *planev1.Event) []any {
 	}, e.more(v.GetId(), v.GetRevision(), strings.Join(v.GetNodes(), ","))...)
 }
 
-// runFollow prints what is there, and then what comes.
+// runFollow prints the existing events and then streams new ones.
 func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) error {
 	ctx, stop := e.watching(ctx, true)
 	defer stop()
@@ -132,7 +132,7 @@ func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) 
 		case errors.As(err, &gone):
 			return gone.err
 		case cluster.ReasonOf(err) == cluster.ReasonRevisionCompacted:
-			// Others came faster than they could be read.
+			// The history was compacted faster than this command could read it.
 			fmt.Fprintf(e.stderr, "events after %d have been discarded; continuing with the oldest retained event\n",
 				after)
 			after = 0
@@ -151,12 +151,12 @@ func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) 
 	return nil
 }
 
-// printError is that nobody reads the output any more.
+// printError wraps a failure to write the output, which a retry cannot fix.
 type printError struct{ err error }
 
 func (e *printError) Error() string { return e.err.Error() }
 
-// stream follows at one controller until that ends, and moves *after on.
+// stream prints events from one controller until the stream ends, and advances *after.
 func (e *events) stream(ctx context.Context, address string, after *uint64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -172,7 +172,7 @@ func (e *events) stream(ctx context.Context, address string, after *uint64) erro
 	if err != nil {
 		return wire.ErrorFromConnect(err)
 	}
-	defer func() { _ = s.Close() }() // it has nothing to report that Receive has not
+	defer func() { _ = s.Close() }() // Receive has already returned any error
 	for {
 		m, err := s.Receive()
 		if err != nil {

@@ -26,15 +26,15 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// answers is a server whose answers a test sets, for what is hard to bring about in a live cluster: refusals,
-// no leader, a drain that ends at a certain moment.
+// answers is a fake server with scripted responses. It covers cases that are hard to produce in a real cluster:
+// refusals, a missing leader, or a drain that ends at a given moment.
 type answers struct {
 	address string
 	mu      sync.Mutex
 	err     error
-	// notFound answers everything but lists.
+	// notFound, if set, is returned by every call except lists.
 	notFound error
-	said     map[protoreflect.FullName][]proto.Message // by type; see says
+	said     map[protoreflect.FullName][]proto.Message // responses by message type; see script
 	consumed func(call int) []*nodev1.ConsumedRecord
 	got      []proto.Message
 }
@@ -56,14 +56,14 @@ func serveAnswers(t *testing.T) *answers {
 	return a
 }
 
-// says sets the answers of one type: one for each call, and the last one from then on.
+// script sets the responses of one type, one per call. The last one repeats.
 func (a *answers) says(ms ...proto.Message) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.said[ms[0].ProtoReflect().Descriptor().FullName()] = ms
 }
 
-// answer records each request, and sends what was set for it, or an empty answer.
+// answer is an interceptor that records each request and sends the scripted response, or an empty one.
 func (a *answers) answer(connect.ServerFunc) connect.ServerFunc {
 	return func(_ context.Context, spec connect.Spec, stream connect.ServerStream) error {
 		method := spec.Schema.(protoreflect.MethodDescriptor)
@@ -119,7 +119,7 @@ func (a *answers) requests() []proto.Message {
 	return slices.Clone(a.got)
 }
 
-// result is what a run of the program left behind.
+// result is the exit code and output of one run of the program.
 type result struct {
 	args           []string
 	code           int
@@ -137,7 +137,7 @@ func (r result) String() string {
 	return fmt.Sprintf("exit code %d\n--- stdout\n%s--- stderr\n%s", r.code, r.stdout, r.stderr)
 }
 
-// is demands an exit code and what is said: an answer on standard output, or an error on the other one.
+// is checks the exit code, and that the texts appear in stdout on success or in stderr on failure.
 func (r result) is(t testing.TB, code int, texts ...string) {
 	t.Helper()
 	said := r.stderr
@@ -156,7 +156,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// nobody is an address at which nothing listens.
+// unusedAddress returns a loopback address on which nothing listens.
 func nobody(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

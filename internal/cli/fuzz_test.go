@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// FuzzHTTP: no request makes a daemon panic, end, or blame itself for what the client sent.
+// FuzzHTTP checks that no request makes a daemon panic, exit or return an internal error.
 func FuzzHTTP(f *testing.F) {
 	d := start(f, "dev", "--data-dir", f.TempDir(), "--agents", "1", "--log-level", "error")
 	targets := []string{d.address(f, "ctl-1"), d.address(f, "node-1")}
@@ -56,7 +56,7 @@ func FuzzHTTP(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, method, path, kind string, body []byte, to uint8) {
 		if strings.Contains(path, "Watch") {
-			return // a stream has no end to wait for
+			return // streams never end
 		}
 		req, err := http.NewRequestWithContext(t.Context(), method, "http://"+targets[to%2], bytes.NewReader(body))
 		if err != nil {

@@ -110,7 +110,7 @@ at the oldest record of each partition. Use --dry-run to see how long it has bee
 	return cmd
 }
 
-// wouldDelete shows the group that a deletion is about.
+// wouldDelete prints the group that would be deleted.
 func (a *app) wouldDelete(ctx context.Context, topic, group string) error {
 	m, err := call(ctx, a, clients.ListGroups, &nodev1.ListGroupsRequest{Topic: topic})
 	if err != nil {
@@ -167,13 +167,13 @@ unless they precede the new position. A group that does not exist is created at 
 	f.StringVar(&to, "to", "", "new position: start, end, an offset, a time in RFC 3339, or a duration ago, such as 2h")
 	f.IntSliceVarP(&partitions, "partition", "p", nil, "only these partitions, such as 0,3")
 	f.BoolVar(&dryRun, "dry-run", false, "show how many records would be repeated or skipped")
-	// The flag is there: it can't fail.
+	// This cannot fail, because the flag exists.
 	_ = cmd.RegisterFlagCompletionFunc("to",
 		cobra.FixedCompletions([]string{"start", "end"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
-// setPosition understands --to.
+// setPosition parses --to into req.
 func setPosition(req *nodev1.ResetGroupRequest, to string, now time.Time) error {
 	switch strings.ToLower(to) {
 	case "":
@@ -253,7 +253,7 @@ func (a *app) resetGroup(ctx context.Context, req *nodev1.ResetGroupRequest) err
 	return nil
 }
 
-// reasonNamed returns the reason of that name; a bug's for one that this version does not know.
+// reasonNamed returns the reason with that name. An unknown name is treated as an internal error.
 func reasonNamed(name string) cluster.Reason {
 	for _, r := range cluster.Reasons() {
 		if r.String() == name {

@@ -18,8 +18,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestReferenceFollowsTheProgram: docs/reference.md has all commands, calls and settings as they are. With -update it
-// gets them.
+// docs/reference.md lists the current commands, calls and settings. The -update flag regenerates them.
 func TestReferenceFollowsTheProgram(t *testing.T) {
 	const file = "../../docs/reference.md"
 	text, err := os.ReadFile(file)
@@ -47,7 +46,7 @@ func TestReferenceFollowsTheProgram(t *testing.T) {
 	}
 }
 
-// TestReferenceHasEachReason: the table of errors has each reason beside its code.
+// The error table in docs/reference.md lists each reason with its code.
 func TestReferenceHasEachReason(t *testing.T) {
 	text, err := os.ReadFile("../../docs/reference.md")
 	must(t, err)
@@ -67,7 +66,7 @@ func commandRows() string {
 		if c.Hidden || c.Name() == "help" {
 			return
 		}
-		// What only holds others has no example.
+		// Skip pure command groups, which have no example.
 		if !c.HasSubCommands() || c.Example != "" {
 			fmt.Fprintf(&out, "| `%s` | %s |\n", strings.ReplaceAll(path+c.Use, "|", `\|`), c.Short)
 		}
@@ -116,7 +115,7 @@ var (
 	value  = regexp.MustCompile(`(?m)^narad\w+\{.*(?:outcome|phase|reason|status)="(\w+)"`)
 )
 
-// inReference: docs/reference.md explains each metric that a daemon has, and the values of its labels.
+// inReference checks that docs/reference.md documents each metric and its label values.
 func inReference(t *testing.T, metrics string) {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/reference.md")

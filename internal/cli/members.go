@@ -54,7 +54,7 @@ func (a *app) members(ctx context.Context) (*planev1.ListMembersResponse, error)
 	return call(ctx, a, clients.ListMembers, &planev1.ListMembersRequest{})
 }
 
-// deadNodes is for a table that goes without it, if need be.
+// deadNodes returns the dead nodes. It ignores errors, because callers only use it to annotate a table.
 func (a *app) deadNodes(ctx context.Context) map[string]bool {
 	dead := map[string]bool{}
 	m, _ := a.members(ctx)
@@ -116,7 +116,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 	}
 }
 
-// keeps names the stores of a node.
+// storeNames lists the stores of a node.
 func keeps(n *planev1.Node) string {
 	out := "log"
 	for _, s := range n.GetStores() {
@@ -184,7 +184,7 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 	fmt.Fprintf(w, "%s is forgotten; %s recreated\n", id, plural(len(m.GetLost()), "partition"))
 }
 
-// copiesLines names the commands that bring back what is lost from the topics that follow.
+// copiesLines prints the commands that restore lost partitions from their follower topics.
 func copiesLines(w io.Writer, lost []*planev1.LostPartition) {
 	told := map[string]bool{}
 	for _, l := range lost {
@@ -197,7 +197,7 @@ func copiesLines(w io.Writer, lost []*planev1.LostPartition) {
 	}
 }
 
-// withBlockers prints a refusal with all that it lists.
+// withBlockers appends a refusal's blockers to its message.
 func withBlockers(err error) error {
 	e := cluster.AsError(err)
 	if e == nil || len(e.Blockers) == 0 || (len(e.Blockers) == 1 && strings.Contains(e.Message, e.Blockers[0])) {

@@ -147,7 +147,7 @@ the service did not start on the destination.`,
 	}
 }
 
-// onPartition runs a command whose argument is a partition.
+// onPartition adapts a command whose argument is TOPIC/INDEX.
 func onPartition(run func(*cobra.Command, *planev1.Partition) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		i := strings.LastIndexByte(args[0], '/')
@@ -210,7 +210,7 @@ func (p *promotion) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// What became of it: the outcome, or the gate that is shut.
+	// Wait for the move's outcome, or for the destination to report why it cannot promote.
 	as := asked.GetMove().GetAssignment()
 	began := time.Now()
 	var last *planev1.MoveProgress
@@ -219,7 +219,7 @@ func (p *promotion) run(ctx context.Context) error {
 		if err == nil && m.GetMoveState() != planev1.MoveState_MOVE_STATE_CURRENT {
 			return true, p.ended(as, m, asked.GetKnownHwm())
 		}
-		// A gate that was shut before the order arrived says nothing about it.
+		// Ignore blockers reported before the order could have arrived.
 		if moves, err := p.moves(ctx, false, 0); err == nil && time.Since(began) > 2*pollInterval {
 			for _, v := range moves.GetMoves() {
 				if v.GetAssignment().GetMoveId() == as.GetMoveId() {

@@ -148,8 +148,8 @@ func (a *app) historyTable(w io.Writer, list []*planev1.MoveRecord) {
 	}
 }
 
-// watchMoves prints a line when a move appears, changes or ends. With -o json or yaml it prints the whole answer
-// at each change. It goes on through the election of a leader.
+// watchMoves prints a line when a move appears, changes or ends. With -o json or yaml it prints the whole response at
+// each change. It continues through leader elections.
 func (a *app) watchMoves(ctx context.Context, history bool) error {
 	ctx, stop := a.watching(ctx, true)
 	defer stop()
@@ -180,19 +180,19 @@ func (a *app) watchMoves(ctx context.Context, history bool) error {
 	}
 }
 
-// watchedHistory is how many ended moves a watch looks back over at each poll.
+// watchedHistory is the number of ended moves that each poll fetches.
 const watchedHistory = 1000
 
-// movesWatch is what a watch has printed.
+// movesWatch remembers what a watch has printed.
 type movesWatch struct {
 	*app
 	begun bool
-	seen  string            // the last whole answer
+	seen  string            // the last response, encoded
 	last  map[string]string // rows by partition and move
 	ended map[uint64]bool   // moves in the history, which is bounded
 }
 
-// whole prints the answer unless it is the last one.
+// whole prints the response if it has changed.
 func (w *movesWatch) whole(m *planev1.ListMovesResponse) error {
 	b, err := encode(m)
 	if err != nil || string(b) == w.seen {
@@ -203,7 +203,7 @@ func (w *movesWatch) whole(m *planev1.ListMovesResponse) error {
 	return err
 }
 
-// watchRow pads columns to usual widths: later rows are not known when one is printed.
+// watchRow pads columns to fixed widths, because later rows are not known yet.
 func watchRow(w io.Writer, cells ...any) {
 	widths := []int{20, 14, 10, 10, 13, 17, 11, 8, 7, 7, 7}
 	for i, c := range cells {
@@ -217,7 +217,7 @@ func watchRow(w io.Writer, cells ...any) {
 	fmt.Fprintln(w)
 }
 
-// changed prints the rows that differ from those before, and the moves that ended since.
+// changed prints the rows that have changed and the moves that have ended since the last poll.
 func (w *movesWatch) changed(m *planev1.ListMovesResponse) {
 	now := time.Now().UTC().Format(time.RFC3339)
 	if !w.begun {
@@ -239,7 +239,7 @@ func (w *movesWatch) changed(m *planev1.ListMovesResponse) {
 	for _, v := range m.GetMoves() {
 		key := fmt.Sprintf("%s@%d", partitionName(v.GetAssignment().GetPartition()), v.GetAssignment().GetMoveId())
 		present[key] = true
-		// The time alone is no change.
+		// Compare without the timestamp.
 		cells := w.moveCells(v)
 		if text := fmt.Sprintln(cells...); w.last[key] != text {
 			w.last[key] = text

@@ -38,7 +38,7 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 			if from == "" {
 				return withCode(codeUsage, errors.New("--from must name a node (see: naradctl-plane cluster members)"))
 			}
-			lacks := a.lacksCopy(cmd.Context(), from, p) // before it goes
+			lacks := a.lacksCopy(cmd.Context(), from, p) // check first: adopting removes the copy
 			req := &planev1.AdoptPartitionRequest{Topic: p.GetTopic(), Index: p.GetIndex(), From: from}
 			m, err := call(cmd.Context(), a, clients.AdoptPartition, req)
 			if err != nil {
@@ -74,7 +74,7 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 	return cmd
 }
 
-// lacksCopy says that a node has answered which copies lie aside there, and that none is of a partition.
+// lacksCopy reports whether a node has confirmed that it retains no copy of a partition.
 func (a *app) lacksCopy(ctx context.Context, node string, p *planev1.Partition) bool {
 	m, err := call(ctx, a, clients.ListCopies, &planev1.ListCopiesRequest{NodeId: node})
 	return err == nil && len(m.GetUnheard()) == 0 &&
@@ -83,7 +83,7 @@ func (a *app) lacksCopy(ctx context.Context, node string, p *planev1.Partition) 
 		})
 }
 
-// waitReclaimed returns when a move's source has nothing left of it.
+// waitReclaimed waits until a move's source has released its copy.
 func (a *app) waitReclaimed(ctx context.Context, p *planev1.Partition, move uint64) error {
 	return a.await(ctx, func(ctx context.Context) (bool, error) {
 		m, err := a.readMove(ctx, p, move)

@@ -135,7 +135,7 @@ func nodesTable(w io.Writer, nodes []*planev1.NodeForesight) {
 	}
 }
 
-// diskUsed is how full a disk is; empty when its size is unknown.
+// diskUsed formats a disk's usage, or returns "" if its size is unknown.
 func diskUsed(used, total uint64) string {
 	if total == 0 {
 		return ""
@@ -143,7 +143,7 @@ func diskUsed(used, total uint64) string {
 	return fmt.Sprintf("%s (%.1f%%)", size(used), float64(used)/float64(total)*100)
 }
 
-// estimateLine says how long it takes and why one thinks so.
+// estimateLine formats a time estimate and its basis.
 func estimateLine(e *planev1.Estimate) string {
 	if e.GetMovesInFlight()+e.GetMovesWaiting() == 0 {
 		return "nothing is left to move"

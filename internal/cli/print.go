@@ -28,7 +28,7 @@ import (
 // wide reports whether tables show every column.
 func (a *app) wide() bool { return a.output == "wide" }
 
-// more are the cells that only the wide tables have.
+// more returns the cells if the output is wide, and otherwise none.
 func (a *app) more(cells ...any) []any {
 	if a.wide() {
 		return cells
@@ -36,7 +36,7 @@ func (a *app) more(cells ...any) []any {
 	return nil
 }
 
-// print writes m as -o asks: as the API's message, or as a table that the function prints.
+// print writes m in the format that -o selects. table renders the table formats.
 func (a *app) print(m proto.Message, table func(w io.Writer)) error {
 	switch a.output {
 	case "json":
@@ -48,14 +48,14 @@ func (a *app) print(m proto.Message, table func(w io.Writer)) error {
 	if width := terminalWidth(a.stdout); width > 0 && !a.wide() {
 		var all bytes.Buffer
 		table(&all)
-		_, _ = io.WriteString(tw, fit(all.String(), width)) // Flush says what went wrong
+		_, _ = io.WriteString(tw, fit(all.String(), width)) // Flush returns the error
 	} else {
 		table(tw)
 	}
 	return tw.Flush()
 }
 
-// show calls the controllers and prints their answer: see print.
+// show makes an API call and prints the response with print.
 func show[Q, R any](
 	ctx context.Context, a *app, method func(clients, context.Context, *Q) (*R, error), req *Q,
 	table func(io.Writer, *R),
@@ -94,8 +94,8 @@ func writeJSON(w io.Writer, m proto.Message) error {
 	return err
 }
 
-// streamed writes one message of a stream as -o asks: JSON on a line, or a YAML document. It does nothing, and says
-// so, when a table is wanted.
+// streamed writes one message of a stream as a line of JSON or a YAML document. For table formats it writes nothing and
+// returns false.
 func (a *app) streamed(m proto.Message) (bool, error) {
 	switch a.output {
 	case "json":
@@ -132,7 +132,7 @@ func writeYAML(w io.Writer, m proto.Message) error {
 	return e.Close()
 }
 
-// blockStyle drops JSON's style; strings that would read as something else are quoted by the encoder.
+// blockStyle switches from JSON's flow style to block style. The encoder still quotes ambiguous strings.
 func blockStyle(n *yaml.Node) {
 	n.Style = 0
 	for _, c := range n.Content {
@@ -149,7 +149,7 @@ func row(w io.Writer, cells ...any) {
 	fmt.Fprintln(w, strings.Join(text, "\t"))
 }
 
-// size is for people: powers of 1024.
+// size formats bytes in binary units.
 func size(n uint64) string { return humanize.IBytes(n) }
 
 // partitionName is topic/index, with the topic's id when its name is not known.
@@ -160,7 +160,7 @@ func partitionName(p *planev1.Partition) string {
 	return fmt.Sprintf("%s/%d", p.GetTopic(), p.GetIndex())
 }
 
-// duration is d rounded for people; empty when absent.
+// duration formats a rounded duration, or returns "" for nil.
 func duration(d *durationpb.Duration) string {
 	if d == nil {
 		return ""
@@ -183,7 +183,7 @@ func timestamp(t *timestamppb.Timestamp) string {
 	return t.AsTime().UTC().Format(time.RFC3339)
 }
 
-// orDash is s, or a dash for nothing.
+// orDash returns s, or "-" if it is empty.
 func orDash(s string) string { return cmp.Or(s, "-") }
 
 // yes is "yes" or "-".
@@ -206,10 +206,10 @@ func plural(n int, one string) string {
 	return fmt.Sprintf("%d %ss", n, one)
 }
 
-// obstacles are partitions for which something was not done, with the reason of each.
+// obstacles groups the partitions for which an operation failed by reason.
 type obstacles []obstacle
 
-// obstacle is one reason and its partitions, in the order in which they came.
+// obstacle is one reason and its partitions, in order of occurrence.
 type obstacle struct {
 	why        string
 	partitions []string
@@ -224,7 +224,7 @@ func (o *obstacles) add(partition, why string) {
 	(*o)[i].partitions = append((*o)[i].partitions, partition)
 }
 
-// String says each reason once, with the first of its partitions.
+// String lists each reason once, with its first partitions.
 func (o obstacles) String() string {
 	var out []string
 	for _, x := range o {
@@ -237,16 +237,16 @@ func (o obstacles) String() string {
 	return strings.Join(out, "; ")
 }
 
-// A terminal that is narrower than a table breaks its lines, and nobody can read them. So long cells are cut, and then
-// the last columns are left out, which matter least. "-o wide" and everything that is no terminal has all.
+// A table that wraps is unreadable. To fit a narrow terminal, long cells are truncated first, and then the last
+// columns, which matter least, are dropped. This does not apply to "-o wide" or to redirected output.
 
-// narrowest is what a long cell is cut to at most, and gap what stands between two columns.
+// narrowest is the minimum width of a truncated cell, and gap the space between columns.
 const (
 	narrowest = 24
 	gap       = 2
 )
 
-// terminalWidth is zero where nothing has to fit.
+// terminalWidth returns the terminal's width, or zero if w is not a terminal.
 func terminalWidth(w io.Writer) int {
 	f, ok := w.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {

@@ -2,7 +2,7 @@ package cli
 
 import "testing"
 
-// TestTablesFitTheTerminal: first the longest cells are cut, then the last columns go; sentences stay as they are.
+// The longest cells are truncated first, and then the last columns are dropped. Text outside tables is unchanged.
 func TestTablesFitTheTerminal(t *testing.T) {
 	const table = "NODE\tSTATUS\tWHY\tZONE\nnode-1\talive\tsomebody wrote a long sentence about it\track-1\n" +
 		"a sentence below that is longer than the terminal\n"

@@ -20,7 +20,7 @@ const (
 	// batchRecords and batchBytes bound one produce request, well under the API's 4 MiB.
 	batchRecords = 500
 	batchBytes   = 1 << 20
-	// producePause is how long the input may pause before what was read is sent.
+	// producePause is how long the input may be idle before a partial batch is sent.
 	producePause = 10 * time.Millisecond
 )
 
@@ -75,7 +75,7 @@ and an optional "key". A string is sent as its text, and any other type as JSON.
 	return cmd
 }
 
-// understand checks what the flags mean together.
+// checkFlags validates the combination of flags and derives the input format.
 func (p *produce) understand(cmd *cobra.Command, values []string) (err error) {
 	given := func(name string) bool { return cmd.Flags().Changed(name) }
 	p.json = p.format == "json"
@@ -101,10 +101,10 @@ func (p *produce) understand(cmd *cobra.Command, values []string) (err error) {
 func (p *produce) run(ctx context.Context, values []string, in io.Reader) error {
 	ctx, stop := interruptible(ctx)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
+	context.AfterFunc(ctx, stop) // a second Ctrl-C kills the process immediately
 	total := &nodev1.ProduceResponse{}
 	b := &batcher{send: func(batch []*nodev1.ProduceRecord) error {
-		// What was read is sent even when Ctrl-C came in between.
+		// Send the records that were read even after Ctrl-C.
 		m, err := call(context.WithoutCancel(ctx), p.app, clients.Produce,
 			&nodev1.ProduceRequest{Topic: p.topic, Records: batch})
 		total.Accepted += m.GetAccepted()
@@ -120,7 +120,7 @@ func (p *produce) run(ctx context.Context, values []string, in io.Reader) error 
 		err = b.stream(ctx, func(fn func(*nodev1.ProduceRecord) error) error { return p.read(in, fn) })
 	}
 	if !b.failed {
-		err = errors.Join(b.flush(), err) // what comes before a record that can't be sent is sent
+		err = errors.Join(b.flush(), err) // send the records that precede an invalid one
 	}
 	switch {
 	case err != nil && total.Accepted > 0:
@@ -163,12 +163,12 @@ func (p *produce) read(in io.Reader, fn func(*nodev1.ProduceRecord) error) error
 	})
 }
 
-// stream adds the records that read finds until ctx ends, and sends them when no other comes for a moment.
+// stream batches the records from read until ctx ends, and flushes whenever the input pauses.
 func (b *batcher) stream(ctx context.Context, read func(func(*nodev1.ProduceRecord) error) error) error {
 	records, done := make(chan *nodev1.ProduceRecord, 16), make(chan struct{})
 	defer close(done)
 	ended := make(chan error, 1)
-	go func() { // it ends with done, or with the process while it waits for input
+	go func() { // exits when done is closed; if blocked on input, with the process
 		defer close(records)
 		ended <- read(func(r *nodev1.ProduceRecord) error {
 			select {
@@ -213,8 +213,8 @@ type batcher struct {
 	send  func([]*nodev1.ProduceRecord) error
 	batch []*nodev1.ProduceRecord
 	bytes int
-	count int // of all batches
-	// failed says that a request was not answered with success. Nothing is sent after it.
+	count int // records in all batches
+	// failed is set after a failed request. No further batch is sent.
 	failed bool
 }
 

@@ -16,8 +16,8 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// eachLine calls fn with each line of in, of up to longest bytes, and its number. The end of a line is a line feed and,
-// unless raw, a carriage return before it.
+// eachLine calls fn with each line of in and its number. A line has at most longest bytes and ends in a line feed.
+// Unless raw is set, a carriage return before that is removed too.
 func eachLine(in io.Reader, longest int, raw bool, fn func(number int, line []byte) error) error {
 	s := bufio.NewScanner(in)
 	s.Buffer(make([]byte, 64<<10), longest+2) // with the line ending
@@ -51,21 +51,21 @@ func eachLine(in io.Reader, longest int, raw bool, fn func(number int, line []by
 	return nil
 }
 
-// lineFormat says how a line is a record.
+// lineFormat describes how an input line is parsed into a record.
 type lineFormat struct {
 	key, separator string
 	json           bool
 }
 
-// longest is how long the line of a record may be.
+// longest returns the maximum length of an input line.
 func (f lineFormat) longest() int {
 	if f.json {
-		return 7 * cluster.MaxRecordBytes // a byte takes up to six, as \u0000
+		return 7 * cluster.MaxRecordBytes // an escaped byte takes up to six, as in \u0000
 	}
 	return cluster.MaxRecordBytes + len(f.separator)
 }
 
-// record returns the record of a line; nil for one that has none.
+// record parses a line into a record. It returns nil for a line that holds none.
 func (f lineFormat) record(line []byte) (*nodev1.ProduceRecord, error) {
 	if f.separator != "" {
 		key, value, ok := bytes.Cut(line, []byte(f.separator))
@@ -80,8 +80,8 @@ func (f lineFormat) record(line []byte) (*nodev1.ProduceRecord, error) {
 	return &nodev1.ProduceRecord{Key: []byte(f.key), Value: bytes.Clone(line)}, nil
 }
 
-// jsonRecord is a record as a line of JSON, for both directions. Bytes that are no text are in base64. Where and when
-// it was is of no account to produce.
+// jsonRecord is the JSON form of a record, for both produce and consume. Binary data is in base64. Produce ignores the
+// position and the time.
 type jsonRecord struct {
 	Partition     uint32          `json:"partition"`
 	Offset        uint64          `json:"offset"`
@@ -128,7 +128,7 @@ type recordFormat func(r *nodev1.ConsumedRecord) ([]byte, error)
 
 const formatHelp = "%k key, %v value, %p partition, %o offset, %t topic, %d time, %c delivery count, %% percent sign"
 
-// parseRecordFormat understands consume's --format.
+// parseRecordFormat parses the --format flag of consume.
 func parseRecordFormat(topic, format string) (recordFormat, error) {
 	if format == "json" {
 		return jsonOfRecord, nil
@@ -137,7 +137,7 @@ func parseRecordFormat(topic, format string) (recordFormat, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--format %q: %w", format, err)
 	}
-	text = strings.TrimSuffix(text, "\n") // a record ends its line in any case
+	text = strings.TrimSuffix(text, "\n") // a newline is always appended
 	if !strings.Contains(text, "%") {
 		return nil, fmt.Errorf("--format %q: must be json, or a template with %s", format, formatHelp)
 	}
@@ -172,7 +172,7 @@ func parseRecordFormat(topic, format string) (recordFormat, error) {
 	}, nil
 }
 
-// unescape understands \t and the like, which shells pass on as they are typed.
+// unescape expands escapes such as \t, which shells pass through literally.
 func unescape(s string) (string, error) {
 	out, err := strconv.Unquote(`"` + strings.NewReplacer(`"`, `\"`, "\n", `\n`).Replace(s) + `"`)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// TestProduceReadsLines as people and Windows save them.
+// Input lines are read correctly with any line ending and encoding.
 func TestProduceReadsLines(t *testing.T) {
 	utf16 := func(s string, high, low int) string {
 		var b []byte
@@ -66,7 +66,7 @@ func TestProduceReadsLines(t *testing.T) {
 	}
 }
 
-// TestProduceNamesTheLineThatIsNoRecord: what comes before it is sent.
+// An invalid line is reported by its number, and the records before it are sent.
 func TestProduceNamesTheLineThatIsNoRecord(t *testing.T) {
 	for flag, in := range map[string]string{
 		"--key-separator=:": "k:a\nno key\n", "--format=json": `{"value":"a"}` + "\n" + `{"vlaue":"b"}`, "--format=json ": `{"value":1}` + "\n" + `{"key":"b"}`,
@@ -86,7 +86,7 @@ func TestProduceNamesTheLineThatIsNoRecord(t *testing.T) {
 	}
 }
 
-// TestConsumeFormats: what is printed as JSON can be produced again.
+// The JSON output of consume is valid input for produce.
 func TestConsumeFormats(t *testing.T) {
 	a := serveAnswers(t)
 	a.consumed = func(int) []*nodev1.ConsumedRecord {

@@ -21,14 +21,13 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// releasedSurface has a line for each name that scripts, dashboards and configuration files rely on, as the released
-// version had them.
+// releasedSurface lists the released names that scripts, dashboards and configuration files rely on, one per line.
 const releasedSurface = "../../test/released/surface/names.txt"
 
 var release = flag.Bool("release", false, "write down what the present version offers, for a release only")
 
-// TestReleasedNamesRemain: no command, flag, exit code, key, variable, setting, route, reason or metric of the release
-// is gone or has another type. What is renamed keeps its old name as an alias.
+// No released command, flag, exit code, key, variable, setting, route, reason or metric has been removed or has changed
+// its type. A renamed one must keep its old name as an alias.
 func TestReleasedNamesRemain(t *testing.T) {
 	t.Setenv("NARADPLANE_ADDR", "")
 	present := slices.Concat(commandNames(), exitCodes(), keyNames(), variables(t), settingNamesAndTypes(), routes(),
@@ -52,12 +51,12 @@ func commandNames() []string {
 	var out []string
 	var walk func(c *cobra.Command, path string)
 	walk = func(c *cobra.Command, path string) {
-		c.InheritedFlags() // merges those of the parents
+		c.InheritedFlags() // merges the parents' flags into Flags
 		out = append(out, "command "+path)
 		c.Flags().VisitAll(func(f *pflag.Flag) {
 			takes := "=VALUE"
 			if f.NoOptDefVal != "" {
-				takes = "" // it may stand alone
+				takes = "" // the value is optional
 			}
 			out = append(out, fmt.Sprintf("flag %s --%s%s", path, f.Name, takes))
 			if f.Shorthand != "" {
@@ -75,7 +74,7 @@ func commandNames() []string {
 	return out
 }
 
-// exitCodes lists what a command ends with, by the reason of its failure.
+// exitCodes lists the exit code for each error reason.
 func exitCodes() []string {
 	out := []string{fmt.Sprintf("exit %d usage", codeUsage), fmt.Sprintf("exit %d timeout", codeTimeout)}
 	for _, r := range cluster.Reasons() {

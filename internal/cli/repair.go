@@ -170,7 +170,7 @@ func (r *partitionRepair) run(cmd *cobra.Command, p *planev1.Partition) error {
 	return r.print(m, func(w io.Writer) { r.report(w, name, m) })
 }
 
-// describeLoss returns what a repair gives up; empty if nothing.
+// describeLoss describes the data that a repair discards, or returns "" if there is none.
 func describeLoss(m *nodev1.RepairPartitionResponse) string {
 	switch {
 	case m.GetStateLost() && len(m.GetLost()) > 0 && m.GetLost()[0].GetFirst() > 0:

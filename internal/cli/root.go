@@ -20,7 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 )
 
-// app is what all commands share. It is filled by the flags before a command runs.
+// app holds the state that all commands share. Flag parsing fills it before a command runs.
 type app struct {
 	stdout, stderr io.Writer
 	output         string
@@ -32,10 +32,10 @@ type app struct {
 	tokenFile      string
 	token          string
 	toAgents       bool              // the command has the flag --agent
-	joining        bool              // a new controller asks, not a person
-	notices        []string          // what may surprise in a daemon's configuration
+	joining        bool              // the caller is a joining controller, not an operator
+	notices        []string          // warnings about a daemon's configuration
 	creds          *mtls.Credentials // nil for plain HTTP
-	client         *client.Client    // made by the first call
+	client         *client.Client    // created by the first call
 }
 
 // Execute runs the program and returns its exit code. Errors are printed once, here.
@@ -52,7 +52,7 @@ func Execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	return exitCode(err)
 }
 
-// errorWord tells a refusal, which is an answer, from a fault.
+// errorWord returns the prefix of an error line, which distinguishes a refusal from a failure.
 func errorWord(err error) string {
 	if e, ok := errors.AsType[*exitError](err); ok && e.word != "" {
 		return e.word
@@ -77,7 +77,7 @@ Try it on this host, without configuration:
 Exit codes: 0 success, 1 error, 2 usage, 3 refused by a safety check, 4 timeout,
 5 not found, 6 no leader or temporarily unavailable.`
 
-// close ends what the command has open.
+// close releases the command's connections.
 func (a *app) close() {
 	if a.client != nil {
 		a.client.Close()
@@ -115,7 +115,7 @@ func (a *app) root() *cobra.Command {
 	return root
 }
 
-// clientFlags adds the flags of commands that ask the daemons.
+// clientFlags adds the flags of commands that call the daemons.
 func (a *app) clientFlags(cmd *cobra.Command) {
 	addrs := []string{"127.0.0.1:7400"}
 	if env := os.Getenv("NARADPLANE_ADDR"); env != "" {
@@ -130,7 +130,7 @@ func (a *app) clientFlags(cmd *cobra.Command) {
 	a.outputFlag(cmd)
 }
 
-// agentFlag is for commands that ask the agents.
+// agentFlag adds --agent to a command that calls the agents.
 func (a *app) agentFlag(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&a.agents, "agent", nil,
 		"host:port of agents; by default they are discovered through the controllers")
@@ -170,11 +170,11 @@ const (
 	codeNoLeader = 6
 )
 
-// exitError is an error with the code that it ends the program with.
+// exitError is an error with an exit code.
 type exitError struct {
 	code int
 	err  error
-	word string // that begins the line; empty for the code's own
+	word string // prefix of the error line; empty for the code's default
 }
 
 func (e *exitError) Error() string { return e.err.Error() }
@@ -183,7 +183,7 @@ func (e *exitError) Unwrap() error { return e.err }
 // withCode gives err an exit code.
 func withCode(code int, err error) error { return &exitError{code: code, err: err} }
 
-// exitCode returns the code that err ends the program with.
+// exitCode returns the exit code for err.
 func exitCode(err error) int {
 	if err == nil {
 		return codeDone

@@ -77,7 +77,7 @@ func settingsTable(w io.Writer, s *planev1.Settings) {
 	}
 }
 
-// settingsChanged prints what is different, old → new.
+// settingsChanged prints the old and new value of each changed setting.
 func settingsChanged(w io.Writer, old, s *planev1.Settings) {
 	before, m := old.ProtoReflect(), s.ProtoReflect()
 	fields := m.Descriptor().Fields()
@@ -94,7 +94,7 @@ func settingsChanged(w io.Writer, old, s *planev1.Settings) {
 	}
 }
 
-// settingText is a setting with its unit.
+// settingText formats a setting with its unit.
 func settingText(m protoreflect.Message, f protoreflect.FieldDescriptor) string {
 	switch {
 	case f.Kind() == protoreflect.MessageKind:
@@ -118,7 +118,7 @@ func settingText(m protoreflect.Message, f protoreflect.FieldDescriptor) string 
 	return fmt.Sprint(m.Get(f).Interface())
 }
 
-// choiceName is an enum's value as operators write it: BALANCE_BY_BYTES of balance_by is bytes.
+// choiceName returns the name that operators use for an enum value, such as "bytes" for BALANCE_BY_BYTES.
 func choiceName(f protoreflect.FieldDescriptor, v protoreflect.EnumValueDescriptor) string {
 	if v == nil || v.Number() == 0 {
 		return "-"
@@ -126,7 +126,7 @@ func choiceName(f protoreflect.FieldDescriptor, v protoreflect.EnumValueDescript
 	return strings.ToLower(strings.TrimPrefix(string(v.Name()), strings.ToUpper(string(f.Name()))+"_"))
 }
 
-// parseChoice is the opposite of choiceName. It takes the API's name, too, as JSON has it.
+// parseChoice is the inverse of choiceName. It also accepts the API name, as printed in JSON.
 func parseChoice(f protoreflect.FieldDescriptor, text string) (protoreflect.Value, error) {
 	var names []string
 	values := f.Enum().Values()
@@ -146,7 +146,7 @@ const unlimited = "unlimited"
 // always is how operators write an empty rebalance window.
 const always = "always"
 
-// isBytes reports whether a field counts bytes, isRate whether it does so in a second.
+// isBytes reports whether a field is in bytes, and isRate whether it is per second.
 func isBytes(f protoreflect.FieldDescriptor) bool { return f.Kind() == protoreflect.Uint64Kind }
 func isRate(f protoreflect.FieldDescriptor) bool  { return strings.Contains(string(f.Name()), "_rate_") }
 
@@ -154,7 +154,7 @@ func isPercent(f protoreflect.FieldDescriptor) bool {
 	return strings.HasSuffix(string(f.Name()), "_percent")
 }
 
-// exactSize is a size for people that can be typed back: rounded only where nothing is lost.
+// exactSize formats a size so that it parses back to the same value. It uses a unit only if that is exact.
 func exactSize(n uint64) string {
 	for _, text := range []string{size(n), humanize.Bytes(n)} {
 		if back, err := config.ParseSize(text); err == nil && back == n {
@@ -164,8 +164,8 @@ func exactSize(n uint64) string {
 	return strconv.FormatUint(n, 10) + " B"
 }
 
-// parseSettings turns KEY=VALUE arguments into a patch. The message's own fields are the keys, so a new
-// setting needs no code here. It takes what the get command prints, in each format.
+// parseSettings converts KEY=VALUE arguments to a patch. The keys are the message's fields, so a new setting needs no
+// code here. It accepts the values that "settings get" prints in any format.
 func parseSettings(args []string) (*planev1.Settings, error) {
 	s := &planev1.Settings{}
 	m := s.ProtoReflect()
@@ -190,7 +190,7 @@ func parseSettings(args []string) (*planev1.Settings, error) {
 	return s, nil
 }
 
-// settingOf finds a setting by its name, or by the one that it has in JSON.
+// settingOf finds a setting by its protobuf or JSON name.
 func settingOf(fields protoreflect.FieldDescriptors, name string) (protoreflect.FieldDescriptor, error) {
 	var names []string
 	for i := range fields.Len() {
@@ -204,7 +204,7 @@ func settingOf(fields protoreflect.FieldDescriptors, name string) (protoreflect.
 		name, config.DidYouMean(name, names), strings.Join(names, ", "))
 }
 
-// assignment proposes KEY=VALUE for a key that stands alone, with the value that follows it, if one does.
+// assignment suggests KEY=VALUE for a key without "=", using the next argument as the value if there is one.
 func assignment(f protoreflect.FieldDescriptor, rest []string) string {
 	for len(rest) > 0 && (rest[0] == "=" || rest[0] == ":") {
 		rest = rest[1:]

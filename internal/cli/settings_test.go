@@ -16,7 +16,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// withEverySetting returns settings of which each is n, in its kind.
+// withEverySetting returns settings in which every field is derived from n.
 func withEverySetting(n uint64) *planev1.Settings {
 	s := &planev1.Settings{}
 	m := s.ProtoReflect()
@@ -45,7 +45,7 @@ func withEverySetting(n uint64) *planev1.Settings {
 	return s
 }
 
-// TestPrintedSettingsCanBeSet: every setting, as each output format shows it, is taken back as what it was.
+// Every setting can be set back to the value printed in any output format.
 func TestPrintedSettingsCanBeSet(t *testing.T) {
 	for _, n := range []uint64{0, 1, 90, 1536, 4 << 20, 4_300_000, 50<<20 + 1, 3 << 30} {
 		want := withEverySetting(n)
@@ -85,7 +85,7 @@ func TestPrintedSettingsCanBeSet(t *testing.T) {
 	}
 }
 
-// TestSettingsSayWhatToWrite: each refusal names the setting, the value and the remedy.
+// Each refusal names the setting, the value and the remedy.
 func TestSettingsSayWhatToWrite(t *testing.T) {
 	for args, want := range map[string]string{
 		"max_in_flight=4":           `there is no setting "max_in_flight"; did you mean max_in_flight_moves? (the settings are max_in_flight_moves, `,

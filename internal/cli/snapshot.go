@@ -62,7 +62,7 @@ after an etcd rollback. If that controller crashed, its most recent changes may 
 	return cmd
 }
 
-// saveSnapshot streams a backup into a file beside the named one, verifies it, and gives it the name.
+// saveSnapshot writes a backup to a temporary file, verifies it, and renames it to file.
 func (a *app) saveSnapshot(ctx context.Context, file, dir string) (h fsm.BackupHeader, size int64, err error) {
 	ctx, cancel := a.limit(ctx, true)
 	defer cancel()
@@ -131,7 +131,7 @@ func receiveSnapshot(ctx context.Context, c planev1connect.ClusterServiceClient,
 	}
 }
 
-// eachController asks one controller after the other: what a stream is made of comes from one.
+// eachController calls fn with one controller at a time until it succeeds, because a stream cannot fail over midway.
 func (a *app) eachController(
 	ctx context.Context, fn func(context.Context, planev1connect.ClusterServiceClient) error,
 ) error {

@@ -28,7 +28,7 @@ func (a *app) storeCommand() *cobra.Command {
 	return cmd
 }
 
-// storeTest are the flags of store test.
+// storeTest holds the flags of "store test".
 type storeTest struct {
 	dir, topic           string
 	write, read, restart string
@@ -73,7 +73,7 @@ func (a *app) testStore(ctx context.Context, address string, s storeTest) error 
 		return err
 	}
 	defer os.RemoveAll(state)
-	// Later runs have higher numbers than earlier ones, as the driver wants it.
+	// The driver contract requires higher call numbers than in any earlier run.
 	node := drivers.Node{After: uint64(time.Now().UnixNano()), Host: "127.0.0.1", StateDir: state}
 	handle, err := drivers.Open(address, node)
 	if err != nil {
@@ -142,13 +142,13 @@ func (a *app) showCheck(r drivertest.Result) {
 	}
 }
 
-// directory returns an empty one, and how to remove what was made.
+// directory returns an empty directory for the test, and a function that cleans it up.
 func (s storeTest) directory() (dir string, remove func() error, err error) {
 	if s.dir == "" {
 		if dir, err = os.MkdirTemp("", "naradctl-plane-store-test-"); err != nil {
 			return "", nil, err
 		}
-		// A service that runs as somebody else must get through.
+		// A service that runs as another user must be able to enter the directory.
 		return dir, func() error { return os.RemoveAll(dir) }, os.Chmod(dir, 0o755)
 	}
 	if dir, err = filepath.Abs(s.dir); err != nil {
@@ -263,7 +263,7 @@ To stop the services instead, use "topic delete".`,
 	return cmd
 }
 
-// openWait bounds how long a store looks at a backup, and then opens it, unless --timeout was given.
+// openWait bounds the inspection of a backup, and then the start of its service, unless --timeout was given.
 const openWait = 5 * time.Minute
 
 type replacement struct {
@@ -316,7 +316,7 @@ func (r *replacement) name() string {
 	return cluster.FormatPartition(r.req.GetTopic(), r.req.GetIndex())
 }
 
-// what takes the partition's place.
+// what describes the data that replaces the partition.
 func (r *replacement) what() string {
 	if r.req.GetFresh() {
 		return "an empty directory"
@@ -370,7 +370,7 @@ func (r *replacement) confirm(ctx context.Context, in io.Reader) error {
 	return confirm(in, r.stderr, question)
 }
 
-// foresee says what a replacement would mean.
+// printConsequences describes what the replacement would do.
 func (r *replacement) foresee(w io.Writer, m *planev1.ReplacePartitionResponse) {
 	had := ""
 	if m.GetBytes() > 0 {
@@ -394,7 +394,7 @@ func (r *replacement) foresee(w io.Writer, m *planev1.ReplacePartitionResponse) 
 	r.later(w, m)
 }
 
-// later is what to know beside that.
+// printNotes prints what else the operator should know about the replacement.
 func (r *replacement) later(w io.Writer, m *planev1.ReplacePartitionResponse) {
 	for _, n := range m.GetEarlierOwners() {
 		fmt.Fprintf(w, "%s still has a copy from before %s moved off it\n", n, r.name())
@@ -404,7 +404,7 @@ func (r *replacement) later(w io.Writer, m *planev1.ReplacePartitionResponse) {
 	}
 }
 
-// opened returns when the new owner serves the partition.
+// opened waits until the new owner serves the partition.
 func (r *replacement) opened(ctx context.Context, p *planev1.Partition) error {
 	return r.await(ctx, func(ctx context.Context) (bool, error) {
 		m, err := r.readMove(ctx, p, 0)

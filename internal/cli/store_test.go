@@ -14,7 +14,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// careless opens whatever it is told to open, and freezes nothing.
+// careless is a faulty driver that opens any directory and never freezes.
 type careless struct{ down bool }
 
 func (c careless) Describe(context.Context) (driver.Description, error) {
@@ -89,7 +89,7 @@ func TestStoreTestOfNothing(t *testing.T) {
 	}
 }
 
-// TestAdoptSaysWhatTheDirectoryIs: a dry run, too, when it is a partition already.
+// Adoption, including a dry run, reports if the directory is already a partition.
 func TestAdoptSaysWhatTheDirectoryIs(t *testing.T) {
 	a := serveAnswers(t)
 	redis := []string{"redis-server (process 812)"}

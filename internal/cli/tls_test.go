@@ -12,8 +12,8 @@ func flagsOf(f config.TLS) []string {
 	return []string{"--tls-cert", f.Cert, "--tls-key", f.Key, "--tls-ca", f.CA}
 }
 
-// TestMutualTLSBetweenAllParts runs three controllers and two agents over TLS: raft, forwarding, watches, appends
-// from agent to agent, moves and the command line. Without a certificate nobody gets an answer.
+// Three controllers and two agents use TLS for Raft, forwarding, watches, appends between agents, moves and the CLI.
+// Requests without a certificate are refused.
 func TestMutualTLSBetweenAllParts(t *testing.T) {
 	ca := testca.New(t)
 	creds := flagsOf(ca.Files(t, 7))
@@ -48,7 +48,7 @@ func TestMutualTLSBetweenAllParts(t *testing.T) {
 	}
 }
 
-// TestCertificateMustNameTheAdvertisedHost: a daemon that nobody could connect to does not start, and says what to do.
+// A daemon whose certificate does not name its advertised host refuses to start, and gives a remedy.
 func TestCertificateMustNameTheAdvertisedHost(t *testing.T) {
 	ca := testca.New(t)
 	creds := flagsOf(ca.Files(t, 1))

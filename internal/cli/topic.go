@@ -92,13 +92,13 @@ index if that takes no extra moves. No records are copied.
 	return cmd
 }
 
-// partitionsOf is how many partitions a topic has.
+// partitionsOf returns a topic's partition count.
 func (a *app) partitionsOf(ctx context.Context, topic string) (uint32, error) {
 	m, err := call(ctx, a, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: topic})
 	return m.GetTopic().GetPartitions(), err
 }
 
-// followingLine says how far a topic is behind.
+// followingLine describes a follower topic's lag.
 func followingLine(f *planev1.Following) string {
 	line := fmt.Sprintf("%s follows %s and is %s behind",
 		f.GetTopic(), f.GetParent(), plural(int(f.GetBehind()), "record"))
@@ -206,7 +206,7 @@ that keep the records they have replicated.`,
 	return cmd
 }
 
-// confirmDeletion asks before records go, or services end.
+// confirmDeletion prompts before records are deleted or services are stopped.
 func (a *app) confirmDeletion(cmd *cobra.Command, topic string) error {
 	m, err := call(cmd.Context(), a, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: topic})
 	if err != nil {

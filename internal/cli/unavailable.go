@@ -8,7 +8,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// retryAdvice says what to do about each cause of a NO_LEADER error that outlasted the command's own retries.
+// retryAdvice has the remedy for each cause of a NO_LEADER error that outlasted the command's own retries.
 var retryAdvice = map[cluster.Cause]string{
 	cluster.CauseNoQuorum:          "a quorum of controllers must be up and connected",
 	cluster.CauseLeaderUnreachable: "check the network between the controllers",

@@ -16,8 +16,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// usageErrors has each command take the arguments that its use line names, and end with the usage code and what is
-// meant for others and for unknown sub-commands. A group without a sub-command prints its help.
+// usageErrors makes each command check its arguments against its use line. Wrong arguments and unknown subcommands exit
+// with the usage code and a suggestion. A group without a subcommand prints its help.
 func usageErrors(cmd *cobra.Command) {
 	cmd.SuggestionsMinimumDistance = 2
 	for _, c := range cmd.Commands() {
@@ -38,8 +38,8 @@ func usageErrors(cmd *cobra.Command) {
 	}
 }
 
-// arguments are the words of a use line before its flags: in brackets those that may be left out, with dots the last
-// one if there may be more.
+// arguments returns the placeholders of a use line that precede its flags. Optional ones are in brackets, and a
+// repeatable last one ends in dots.
 func arguments(cmd *cobra.Command) (out []string) {
 	for _, word := range strings.Fields(cmd.Use)[1:] {
 		if strings.HasPrefix(word, "-") {
@@ -50,11 +50,10 @@ func arguments(cmd *cobra.Command) (out []string) {
 	return out
 }
 
-// bare is an argument's word alone.
+// bare strips the brackets and dots from a placeholder.
 func bare(word string) string { return strings.Trim(word, "[]….") }
 
-// wrongArguments names the arguments that are missing, or the first that is too many; it is empty when they are as
-// words want them.
+// wrongArguments names the missing arguments or the first extra one. It returns "" if args match the placeholders.
 func wrongArguments(words, args []string) string {
 	var missing []string
 	for _, word := range words[min(len(args), len(words)):] {
@@ -71,12 +70,12 @@ func wrongArguments(words, args []string) string {
 	return ""
 }
 
-// more says that the last of the words may come again.
+// isVariadic reports whether the last placeholder may repeat.
 func more(words []string) bool {
 	return len(words) > 0 && strings.ContainsAny(words[len(words)-1], "….")
 }
 
-// unknownCommand proposes a sub-command of cmd, or else one of that name elsewhere.
+// unknownCommand suggests a similar subcommand of cmd, or else a command of that name in another group.
 func unknownCommand(cmd *cobra.Command, name string) error {
 	meant := cmd.SuggestionsFor(name)
 	if len(meant) == 0 {
@@ -90,7 +89,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 		name, cmd.CommandPath(), hint, cmd.CommandPath()))
 }
 
-// elsewhere returns the commands below cmd that are called name, with all of their words: those nearest to the root.
+// commandsNamed returns the full paths of the shallowest commands below cmd that are called name.
 func elsewhere(cmd *cobra.Command, name string) []string {
 	called := func(other string) bool { return strings.EqualFold(other, name) }
 	for level := cmd.Commands(); len(level) > 0; {
@@ -110,7 +109,7 @@ func elsewhere(cmd *cobra.Command, name string) []string {
 	return nil
 }
 
-// helpCommand is cobra's, but refuses what does not exist.
+// helpCommand is like cobra's help command, but fails for an unknown topic.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [COMMAND…]",
@@ -145,7 +144,7 @@ func namesUnknownCommand(cmd *cobra.Command) bool {
 	return cmd.HasSubCommands() && len(arguments(cmd)) == 0 && cmd.Flags().NArg() > 0
 }
 
-// flagError says what is wrong with a flag, and which one or what value may be meant.
+// flagError explains an invalid flag and suggests a flag or value.
 func flagError(cmd *cobra.Command, err error) error {
 	if namesUnknownCommand(cmd) {
 		// The flag belongs to a subcommand that does not exist.
@@ -165,7 +164,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	return withCode(codeUsage, fmt.Errorf("%w (see: %s --help)", err, cmd.CommandPath()))
 }
 
-// wrongValue says what is wrong with a flag's value.
+// wrongValue explains why a flag's value is invalid.
 func wrongValue(kind, value string, cause error) string {
 	var err error
 	switch kind {
@@ -182,10 +181,10 @@ func wrongValue(kind, value string, cause error) string {
 	return fmt.Sprintf("%q is not a valid %s", value, kind)
 }
 
-// suggestTimeout bounds the look for a name that was meant. The error can wait for so long, and no longer.
+// suggestTimeout bounds how long fetching suggestions may delay an error.
 const suggestTimeout = 2 * time.Second
 
-// whatExists proposes the name that was meant by one that does not exist, and names the command that lists them.
+// suggestName suggests a similar existing name for a not-found error, and the command that lists the names.
 func (a *app) whatExists(ctx context.Context, err error) string {
 	ctx, cancel := context.WithTimeout(ctx, suggestTimeout)
 	defer cancel()
@@ -218,7 +217,7 @@ func (a *app) whatExists(ctx context.Context, err error) string {
 	return meant + " (see: naradctl-plane " + list + ")"
 }
 
-// topicNames, nodeNames and controllerNames are what there is; nothing when nobody answers.
+// topicNames, nodeNames and controllerNames list the existing names. They return nil on error.
 func (a *app) topicNames(ctx context.Context) (out []string) {
 	m, _ := call(ctx, a, clients.ListTopics, &planev1.ListTopicsRequest{})
 	for _, t := range m.GetTopics() {

@@ -22,7 +22,7 @@ func (a *app) versionCommand() *cobra.Command {
 	}
 }
 
-// manCommand is for who makes packages.
+// manCommand generates the man pages, for packagers.
 func (a *app) manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "man DIRECTORY",

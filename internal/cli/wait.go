@@ -21,18 +21,18 @@ func interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 }
 
-// watching is limit for commands that an interrupt ends, too.
+// watching is like limit, but an interrupt also cancels the context.
 func (a *app) watching(ctx context.Context, waits bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := a.limit(ctx, waits)
 	ctx, stop := interruptible(ctx)
 	return ctx, func() { stop(); cancel() }
 }
 
-// pollInterval is how often commands that wait or follow ask again.
+// pollInterval is the polling interval of commands that wait or follow.
 const pollInterval = 500 * time.Millisecond
 
-// await asks again and again until ask says that it is done, also while there is no leader or nobody answers. When
-// --timeout has passed or somebody interrupts, it returns what late says.
+// await polls ask until it reports done, and ignores transient errors. After --timeout or an interrupt it returns the
+// result of late.
 func (a *app) await(
 	ctx context.Context, ask func(context.Context) (done bool, err error), late func(context.Context) error,
 ) error {
@@ -51,21 +51,21 @@ func (a *app) await(
 	}
 }
 
-// transient reports whether asking again may help: a leader is being elected, or nobody answered.
+// transient reports whether a retry may succeed: there is no leader, a limit was hit, or no server answered.
 func transient(err error) bool {
 	r := cluster.ReasonOf(err)
 	return r == 0 || r == cluster.ReasonNoLeader || r == cluster.ReasonLimit
 }
 
-// progress shows how far something is that takes long: on a terminal as one line that is drawn anew, elsewhere as a
-// line for each change. It is not safe for concurrent use.
+// progress displays a long operation: as a progress bar on a terminal, and otherwise as one line per change. It is not
+// safe for concurrent use.
 type progress struct {
 	news
 	bar   *progressbar.ProgressBar
 	total int64
 }
 
-// news prints lines with their time, each once until there is another.
+// statusLog prints timestamped lines and skips consecutive duplicates.
 type news struct {
 	w    io.Writer
 	last string
@@ -88,7 +88,8 @@ func newProgress(w io.Writer) *progress {
 	return p
 }
 
-// step says what is left, in bytes, and in a few words or in a whole line how things are. What is left may grow.
+// step reports the remaining bytes, which may grow. words is the short text for the bar, and line the text for other
+// outputs.
 func (p *progress) step(left int64, words, line string) {
 	if p.bar == nil {
 		p.say(line)
@@ -99,10 +100,10 @@ func (p *progress) step(left int64, words, line string) {
 		p.bar.ChangeMax64(max(1, left))
 	}
 	p.bar.Describe(words)
-	_ = p.bar.Set64(p.total - left) // a terminal that can't be written to shows nothing
+	_ = p.bar.Set64(p.total - left) // a failed redraw is harmless
 }
 
-// waiting says that nothing is known for the moment.
+// waiting reports that an error prevents progress updates for now.
 func (p *progress) waiting(err error) {
 	text := "waiting: " + err.Error()
 	if p.bar == nil {
@@ -112,7 +113,7 @@ func (p *progress) waiting(err error) {
 	p.bar.Describe(text)
 }
 
-// end leaves the terminal to what comes next.
+// end clears the progress bar.
 func (p *progress) end() {
 	if p.bar != nil {
 		_ = p.bar.Clear()

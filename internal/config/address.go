@@ -8,19 +8,19 @@ import (
 	"strings"
 )
 
-// The ports that daemons listen on by default; they are proposed for an address that has none.
+// The daemons' default ports, which errors suggest for an address without one.
 const (
 	controllerPort = "7400"
 	agentPort      = "7500"
 )
 
-// CheckController says what is wrong with the address of a controller, and how it is written.
+// CheckController validates a controller's address. The error suggests a correction.
 func CheckController(text string) error { return checkAddress(text, controllerPort) }
 
-// CheckAgent says what is wrong with the address of an agent, and how it is written.
+// CheckAgent validates an agent's address. The error suggests a correction.
 func CheckAgent(text string) error { return checkAddress(text, agentPort) }
 
-// checkAddress is for an address to dial. On its own host a daemon that listens on 0.0.0.0 is reached there, too.
+// checkAddress validates an address to dial. It accepts 0.0.0.0, which reaches a daemon on the same host.
 func checkAddress(text, usual string) error {
 	host, port, err := splitAddress(text, usual)
 	switch {
@@ -32,7 +32,7 @@ func checkAddress(text, usual string) error {
 	return nil
 }
 
-// checkPeerAddress is for the address of a controller that others dial as well.
+// checkPeerAddress validates a controller address that other hosts dial too.
 func checkPeerAddress(text string) error {
 	if err := CheckController(text); err != nil {
 		return err
@@ -44,7 +44,7 @@ func checkPeerAddress(text string) error {
 	return nil
 }
 
-// splitAddress takes host:port apart. What a person may mean who wrote something else is told.
+// splitAddress splits host:port. For malformed input, the error suggests the likely intent.
 func splitAddress(text, usual string) (host, port string, err error) {
 	host, port, err = net.SplitHostPort(text)
 	if err == nil && validPort(port) && validHost(host) {
@@ -57,7 +57,7 @@ func splitAddress(text, usual string) (host, port string, err error) {
 	bare, _, _ = strings.Cut(bare, "/")
 	meant := []string{bare, net.JoinHostPort(bare, usual)}
 	if i := strings.LastIndexByte(bare, ':'); i > 0 {
-		// ::1:7400 is an address without a port as well, and hardly the one that was meant.
+		// ::1:7400 is a valid IPv6 address, but [::1]:7400 was probably intended.
 		meant = append([]string{net.JoinHostPort(bare[:i], bare[i+1:])}, meant...)
 	}
 	for _, m := range meant {
@@ -73,7 +73,7 @@ func validPort(s string) bool {
 	return err == nil
 }
 
-// validHost refuses what no resolver finds, such as 10.0.0.300: it would be asked again and again.
+// validHost rejects hosts that can never resolve, such as 10.0.0.300, so that they are not retried forever.
 func validHost(host string) bool {
 	if strings.ContainsAny(host, " \t/@,;=") {
 		return false

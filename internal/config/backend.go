@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// backend checks what keeps the log, and that nothing is set which only the other one uses.
+// backend validates controller.backend, and rejects keys that only the other backend uses.
 func (c Config) backend(f *faults) {
 	cc := c.Controller
 	switch cc.Backend {

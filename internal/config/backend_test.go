@@ -2,7 +2,7 @@ package config
 
 import "testing"
 
-// TestBackend: what does not fit together is refused with what to change, and the example of docs/etcd.md is right.
+// Incompatible backend keys are rejected with a remedy, and the example in docs/etcd.md is valid.
 func TestBackend(t *testing.T) {
 	wants(t, "deploy/etcd/controller.yaml",
 		loaded(t, Sources{File: "../../deploy/etcd/controller.yaml"}).ValidateController(), "")

@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Config is everything that is read at start. Each field's tags are its key and its description; the
-// description ends up in the sample file and in the help of its flag.
+// Config is the startup configuration. Each field's tags give its key and its description, which appears in the sample
+// file and in the flag's help.
 type Config struct {
 	AllowedHosts []string `mapstructure:"allowed_hosts" desc:"Host names of reverse proxies. They are accepted as the Host of plain HTTP requests on loopback, and as the Origin of browser requests."`
 
@@ -22,7 +22,7 @@ type Config struct {
 	Agent      Agent      `mapstructure:"agent" desc:"Used by naradctl-plane agent."`
 }
 
-// TLS names the files of a part's credentials.
+// TLS names a daemon's credential files.
 type TLS struct {
 	Cert string `mapstructure:"cert" desc:"PEM certificate for server and client use. Must name the advertised host. Reloaded when it changes."`
 	Key  string `mapstructure:"key" desc:"PEM private key of the certificate. Reloaded when it changes."`
@@ -31,16 +31,16 @@ type TLS struct {
 	Optional bool `mapstructure:"optional" desc:"Also accept and use plain HTTP. Only for enabling TLS on a running cluster with a rolling restart."`
 }
 
-// Enabled reports whether TLS is asked for.
+// Enabled reports whether any TLS key is set.
 func (t TLS) Enabled() bool { return t != TLS{} }
 
-// Log says what is logged and how.
+// Log configures logging.
 type Log struct {
 	Level  string `mapstructure:"level" desc:"debug, info, warn or error. Debug logs every message; enable it briefly and on one host."`
 	Format string `mapstructure:"format" desc:"json or console."`
 }
 
-// Telemetry says where metrics and traces go.
+// Telemetry configures the export of metrics and traces.
 type Telemetry struct {
 	OTLPEndpoint  string        `mapstructure:"otlp_endpoint" desc:"URL of an OTLP collector, such as http://127.0.0.1:4318. If empty, the standard OTEL_ environment variables apply."`
 	OTLPProtocol  string        `mapstructure:"otlp_protocol" desc:"Protocol of otlp_endpoint: http/protobuf or grpc."`
@@ -49,7 +49,7 @@ type Telemetry struct {
 	Traces        bool          `mapstructure:"traces" desc:"Also push traces to otlp_endpoint."`
 }
 
-// Debug says where profiles are served.
+// Debug configures the profiling endpoint.
 type Debug struct {
 	Listen string `mapstructure:"listen" desc:"Loopback host:port that serves /debug/pprof/ without authentication. Empty disables it."`
 }
@@ -76,7 +76,7 @@ type Controller struct {
 	PlanInterval   time.Duration `mapstructure:"plan_interval" desc:"Interval of periodic planning. The leader also plans immediately after each change."`
 }
 
-// Etcd says where the etcd cluster is that keeps the log.
+// Etcd configures the external etcd cluster that stores the log.
 type Etcd struct {
 	Endpoints    []string `mapstructure:"endpoints" desc:"URLs of the etcd members, such as https://10.0.0.1:2379. List all of them for failover."`
 	Prefix       string   `mapstructure:"prefix" desc:"Key prefix. Each control plane that shares an etcd needs its own."`
@@ -111,7 +111,7 @@ type Agent struct {
 	MinDiskFree       Size          `mapstructure:"min_disk_free" desc:"Free disk space below which produce requests are refused, so that queued records can still be appended. 0 disables the check."`
 }
 
-// DefaultConfig returns the value of every key that nobody sets.
+// DefaultConfig returns the defaults of all keys.
 func DefaultConfig() Config {
 	return Config{
 		AllowedHosts: []string{},
@@ -156,14 +156,13 @@ const (
 	BackendEtcd = "etcd"
 )
 
-// Peer is one of the first controllers.
+// Peer is one of the initial controllers.
 type Peer struct {
 	Name    cluster.ControllerName
 	Address string
 }
 
-// ParsePeers splits a peers list. Faults are found by Validate; here a malformed element is kept with an
-// empty address.
+// ParsePeers splits the peers list without validating it. A malformed element gets an empty address.
 func (c Controller) ParsePeers() []Peer {
 	out := make([]Peer, 0, len(c.Peers))
 	for _, p := range c.Peers {
@@ -173,10 +172,10 @@ func (c Controller) ParsePeers() []Peer {
 	return out
 }
 
-// Store is a store beside the log.
+// Store is an entry of agent.stores.
 type Store struct{ Name, Address string }
 
-// ParseStores splits the stores list. Faults are found by Validate.
+// ParseStores splits the stores list without validating it.
 func (a Agent) ParseStores() []Store {
 	out := make([]Store, 0, len(a.Stores))
 	for _, s := range a.Stores {
@@ -193,7 +192,7 @@ type key struct {
 	index []int // path for reflect's FieldByIndex
 }
 
-// section is the part before the dot; empty at the top.
+// section returns the part of the name before the dot, or "" for a top-level key.
 func (k key) section() string {
 	if i := strings.IndexByte(k.name, '.'); i >= 0 {
 		return k.name[:i]
@@ -206,7 +205,8 @@ func (k key) env() string {
 	return EnvPrefix + strings.ToUpper(strings.ReplaceAll(k.name, ".", "_"))
 }
 
-// flag is the flag that sets k. Sections that a command shows alone drop their prefix.
+// flag returns the name of k's flag. The controller and agent sections have no prefix, because each has its own
+// command.
 func (k key) flag() string {
 	name := k.name
 	switch k.section() {

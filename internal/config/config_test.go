@@ -18,7 +18,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite deploy/naradctl-plane.yaml")
 
-// loaded is the configuration of src.
+// loaded loads src and fails the test on an error.
 func loaded(t *testing.T, src Sources) Config {
 	t.Helper()
 	c, err := Load(src)
@@ -28,7 +28,7 @@ func loaded(t *testing.T, src Sources) Config {
 	return c
 }
 
-// wants checks that err says want, or that there is none where that is empty.
+// wants checks that err contains want, or is nil if want is empty.
 func wants(t *testing.T, what any, err error, want string) {
 	t.Helper()
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -36,7 +36,7 @@ func wants(t *testing.T, what any, err error, want string) {
 	}
 }
 
-// other returns a value for k that differs from its default, as the program and as a person would write it.
+// other returns a non-default value for k, both parsed and as text.
 func other(t *testing.T, k key) (value any, text string) {
 	t.Helper()
 	switch d := reflect.ValueOf(DefaultConfig()).FieldByIndex(k.index).Interface().(type) {
@@ -67,7 +67,7 @@ func writeFile(t *testing.T, text string) string {
 	return path
 }
 
-// fileWith is a configuration file that sets one key.
+// fileWith writes a configuration file that sets one key.
 func fileWith(t *testing.T, name string, value any) string {
 	t.Helper()
 	if d, ok := value.(time.Duration); ok {
@@ -98,7 +98,7 @@ func flagsWith(t *testing.T, k key, text string) *pflag.FlagSet {
 	return fs
 }
 
-// TestEachKeyByFileEnvironmentAndFlag sets every key in each way, and sees nothing else change.
+// Each key can be set by file, environment variable and flag without affecting any other key.
 func TestEachKeyByFileEnvironmentAndFlag(t *testing.T) {
 	base := loaded(t, Sources{})
 	for _, k := range keys() {
@@ -122,14 +122,14 @@ func TestEachKeyByFileEnvironmentAndFlag(t *testing.T) {
 	}
 }
 
-// TestOrderOfSources: flag over environment over file over default, for every key.
+// For every key the precedence is flag, environment, file, default.
 func TestOrderOfSources(t *testing.T) {
 	for _, k := range keys() {
 		value, text := other(t, k)
 		def := reflect.ValueOf(DefaultConfig()).FieldByIndex(k.index).Interface()
 		defText := strings.Trim(fmt.Sprint(def), "[]")
 		if k.name == "controller.name" || k.name == "agent.node_id" {
-			continue // an empty name becomes the host's
+			continue // an empty name defaults to the host name
 		}
 		get := func(src Sources) any {
 			t.Helper()
@@ -178,7 +178,7 @@ func TestDefaultsAreValid(t *testing.T) {
 	wants(t, "agent", c.ValidateAgent(), "")
 }
 
-// TestProfilesStayOnLoopback: they are served without credentials.
+// Profiles are restricted to loopback, because they are served without authentication.
 func TestProfilesStayOnLoopback(t *testing.T) {
 	const no = "debug.listen"
 	for listen, want := range map[string]string{
@@ -228,7 +228,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// TestPeersNeverDialThemselves: no list may lead a daemon to itself.
+// No peer or join list may make a controller dial itself.
 func TestPeersNeverDialThemselves(t *testing.T) {
 	for _, tc := range []struct {
 		peers, join []string
@@ -268,7 +268,7 @@ func TestValidateReturnsEveryFault(t *testing.T) {
 	}
 }
 
-// TestSampleIsGolden keeps the sample file and the structs alike, and loads it: it holds the defaults.
+// The sample file matches the structs and loads as the defaults.
 func TestSampleIsGolden(t *testing.T) {
 	const path = "../../deploy/naradctl-plane.yaml"
 	var b bytes.Buffer
@@ -325,13 +325,13 @@ func FuzzLoadFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := Load(Sources{File: writeFile(t, text)})
 		if err == nil {
-			// Whatever was read, checking it must not panic.
+			// Validation must not panic on any configuration that loads.
 			_, _ = c.ValidateController(), c.ValidateAgent()
 		}
 	})
 }
 
-// FuzzEnviron: whatever an environment holds, it is read or refused by name.
+// FuzzEnviron checks that any variable is either accepted or rejected with its name.
 func FuzzEnviron(f *testing.F) {
 	f.Add("NARADPLANE_CONTROLLER_DEAD_AFTER", "1h")
 	f.Add("NARADPLANE_AGENT_CONTROLLERS", "a:1,b:2,")

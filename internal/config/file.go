@@ -15,25 +15,25 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
-// given is what one source says of a key: one text, or one for each element of a list.
+// given is a key's unparsed value from one source: one text, or one per list element.
 type given struct {
 	texts []string
 	where string
-	// unclear is why the texts can't be taken, when the source itself leaves that open.
+	// unclear is set if the source's value is ambiguous and must be rejected.
 	unclear error
 }
 
-// file is what a YAML file says.
+// file is a parsed YAML configuration file.
 type file struct {
 	path   string
 	keys   []key
 	given  map[string]given
-	line   map[string]int // of each key that was seen, also of those without a value
+	line   map[string]int // line numbers by key, including keys without a value
 	faults []error
-	empty  []string // what to say of keys without a value
+	empty  []string // warnings about keys without a value
 }
 
-// readFile reads a YAML file. The error is about the file as a whole; what is wrong with single keys is in faults.
+// readFile reads a YAML file. It returns an error only for the file as a whole; errors in single keys are in faults.
 func readFile(path string) (*file, error) {
 	f := &file{path: path, keys: keys(), given: map[string]given{}, line: map[string]int{}}
 	root, err := textfile.ReadYAML(path)
@@ -58,11 +58,11 @@ func (f *file) layer() (*viper.Viper, error) {
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-// maxMerges bounds how deep merged mappings may be nested: one may contain itself.
+// maxMerges bounds the nesting of merged mappings, because a mapping can include itself.
 const maxMerges = 8
 
-// section reads a mapping. Names may be written in any case, and with dots instead of nesting. A key that has no value
-// is as good as absent.
+// section reads a mapping. Names are case-insensitive and may use dots instead of nesting. A key without a value is
+// treated as absent.
 func (f *file) section(n *yaml.Node, prefix string, merges int) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -88,7 +88,7 @@ func (f *file) section(n *yaml.Node, prefix string, merges int) {
 	}
 }
 
-// merge reads what << names. What the mapping itself says comes first.
+// merge reads the mappings that << refers to. The including mapping's own keys take precedence.
 func (f *file) merge(n *yaml.Node, prefix string, merges int) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -144,7 +144,7 @@ func (f *file) entry(k, v *yaml.Node, name string, merges int) {
 	f.given[name] = g
 }
 
-// scalars returns values as they are typed.
+// scalars returns the literal text of each node.
 func (f *file) scalars(kind reflect.Type, nodes ...*yaml.Node) ([]string, error) {
 	out := []string{}
 	for _, n := range nodes {
@@ -167,8 +167,8 @@ func (f *file) scalars(kind reflect.Type, nodes ...*yaml.Node) ([]string, error)
 	return out, nil
 }
 
-// scalar returns a value as it is typed. YAML takes some of what is typed without quotes for something else, such as
-// 012 for the number 10 and 1.10 for 1.1: where either may be meant, it is refused.
+// scalar returns a node's literal text. It rejects unquoted text that YAML would reinterpret, such as 012 as 10 or 1.10
+// as 1.1, if both readings are plausible.
 func scalar(kind reflect.Type, n *yaml.Node) (string, error) {
 	const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	typed := n.Value
@@ -199,8 +199,8 @@ func scalar(kind reflect.Type, n *yaml.Node) (string, error) {
 	return typed, nil
 }
 
-// nanoseconds gives a duration its unit that a program wrote as Go's number. No smaller one is taken for that: a person
-// who writes 10 means seconds, or something else.
+// nanoseconds accepts a bare integer as nanoseconds, which is how programs serialize a time.Duration. It requires at
+// least a millisecond, because a person who writes 10 means some other unit.
 func nanoseconds(typed, read string) string {
 	if ns, err := strconv.ParseInt(read, 10, 64); err == nil && ns >= int64(time.Millisecond) {
 		return time.Duration(ns).String()
@@ -219,7 +219,7 @@ func (f *file) called(prefix string) string {
 	return strings.TrimSuffix(prefix, ".")
 }
 
-// example is a key of a section, as it is written there.
+// example returns one key of a section, without the section's prefix.
 func (f *file) example(prefix string) string {
 	i := slices.IndexFunc(f.keys, func(k key) bool { return strings.HasPrefix(k.name, prefix) })
 	return f.keys[i].name[len(prefix):]
@@ -229,8 +229,7 @@ func (f *file) fault(n *yaml.Node, format string, args ...any) {
 	f.faults = append(f.faults, fmt.Errorf("%s, line %d: %s", f.path, n.Line, fmt.Sprintf(format, args...)))
 }
 
-// meantKey says which key a name that is none was meant to be: one in another section, or one that is spelled nearly
-// so.
+// meantKey suggests a key for an unknown name: the same name in another section, or a similar one.
 func meantKey(name string, keys []key) string {
 	var names, same []string
 	last := name[strings.LastIndexByte(name, '.')+1:]

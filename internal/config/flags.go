@@ -7,11 +7,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// keyAnnotation marks a flag with the key that it sets, since two sections may have a key of one name.
+// keyAnnotation marks a flag with the key that it sets, because two sections may have keys of the same name.
 const keyAnnotation = "naradplane_key"
 
-// AddFlags adds one flag for each key of the named section, "controller" or "agent", and of the sections
-// that all daemons share. Defaults are only shown; Load looks at flags that were set.
+// AddFlags adds a flag for each key of section, "controller" or "agent", and of the shared sections. The flags'
+// defaults are only for the help: Load uses only flags that were set.
 func AddFlags(fs *pflag.FlagSet, section string) {
 	def := reflect.ValueOf(DefaultConfig())
 	for _, k := range keys() {

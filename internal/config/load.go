@@ -19,24 +19,23 @@ const EnvPrefix = "NARADPLANE_"
 // notKeys are variables with the prefix that other parts of the program read.
 var notKeys = []string{"NARADPLANE_FAULTS", "NARADPLANE_ADDR", "NARADPLANE_CONTEXT", "NARADPLANE_TOKEN_FILE"}
 
-// serviceLink matches what Kubernetes tells each container of a service that is called naradplane.
+// serviceLink matches the variables that Kubernetes injects for a service named naradplane.
 var serviceLink = regexp.MustCompile(`^NARADPLANE_(SERVICE_HOST|SERVICE_PORT|PORT)(_|$)`)
 
-// Sources says where values come from besides the defaults.
+// Sources lists the sources of values that override the defaults.
 type Sources struct {
 	// File is a YAML file; empty for none.
 	File string
-	// Flags were made by AddFlags; nil for none. Only flags that were set count.
+	// Flags is a set created by AddFlags, or nil. Only flags that were set are used.
 	Flags *pflag.FlagSet
 	// Environ lists "NAME=value"; os.Environ in the program.
 	Environ []string
-	// Notice is told what is no fault and may surprise, such as a value in the file that a variable overrides. It may
-	// be nil.
+	// Notice receives warnings, such as when a variable overrides a value in the file. It may be nil.
 	Notice func(text string)
 }
 
-// Load merges the sources and fills what depends on the host. It returns every fault at once. It does not call
-// Validate: a daemon validates the part that it uses.
+// Load merges the sources, fills in host-dependent defaults, and returns all errors together. It does not validate:
+// each daemon validates the sections that it uses.
 func Load(src Sources) (Config, error) {
 	c := DefaultConfig()
 	f := &file{}
@@ -56,7 +55,7 @@ func Load(src Sources) (Config, error) {
 	env := environment(src.Environ)
 	faults := f.faults
 	for _, k := range keys() {
-		// What is set is above what the file says, and the later one counts: flags come after variables.
+		// Each Set overrides the file and earlier calls, so apply variables before flags.
 		if value, set := env[k.env()]; set {
 			delete(env, k.env())
 			variable := given{texts: []string{value}, where: k.env()}
@@ -101,7 +100,7 @@ func environment(environ []string) map[string]string {
 	return env
 }
 
-// flag returns what a flag says of k, if it was set.
+// flag returns the value of k's flag, if it was set.
 func (src Sources) flag(k key) (given, bool) {
 	if src.Flags == nil {
 		return given{}, false
@@ -119,8 +118,8 @@ func (src Sources) notice(format string, args ...any) {
 	}
 }
 
-// noteOverride tells of a value in the file that is not used since a variable sets the key. A file that was made by
-// "config show" has every default, and those are nobody's wish.
+// noteOverride warns when a variable overrides a value in the file. Default values are exempt, because a file generated
+// by "config show" contains all of them.
 func (src Sources) noteOverride(k key, inFile, variable given) {
 	was, now, def := DefaultConfig(), DefaultConfig(), DefaultConfig()
 	at := func(c *Config) reflect.Value { return reflect.ValueOf(c).Elem().FieldByIndex(k.index) }
@@ -134,7 +133,7 @@ func (src Sources) noteOverride(k key, inFile, variable given) {
 	}
 }
 
-// unknownEnv refuses variables that look like a key and are none, and tells of those that miss the prefix.
+// unknownEnv rejects prefixed variables that match no key, and warns about those that match a key but lack the prefix.
 func (src Sources) unknownEnv(left map[string]string) []error {
 	var names []string
 	for _, k := range keys() {
@@ -162,7 +161,7 @@ func (src Sources) unknownEnv(left map[string]string) []error {
 	return out
 }
 
-// resolve fills names from the host.
+// resolve defaults the controller name and the node ID to the host name.
 func (c *Config) resolve() error {
 	if c.Controller.Name != "" && c.Agent.NodeID != "" {
 		return nil

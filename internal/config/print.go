@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// tree builds a nested document of a Config in the structs' order, with comments when asked for.
+// tree converts a Config to a YAML tree in field order, optionally with comments.
 func tree(v reflect.Value, comments bool) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.MappingNode}
 	for i := range v.NumField() {
@@ -47,7 +47,7 @@ func leafNode(value any) *yaml.Node {
 	return n
 }
 
-// FormatDuration writes d as a person would: 1m, not 1m0s.
+// FormatDuration formats d without zero units: 1m rather than 1m0s.
 func FormatDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {

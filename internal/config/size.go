@@ -27,13 +27,13 @@ func (s *Size) Set(text string) error {
 	return nil
 }
 
-// grouped is a number of whole bytes in groups of three digits, which can be nothing else.
+// grouped matches a byte count with thousands separators, which is unambiguous without a unit.
 var grouped = regexp.MustCompile(`^[0-9]{1,3}(,[0-9]{3})+$`)
 
 var sizePattern = regexp.MustCompile(`^([0-9]+\.?[0-9]*|\.[0-9]+) ?([A-Za-z]*)$`)
 
-// ParseSize reads a number of bytes as people write it. A comma before a unit is refused: it separates thousands for
-// some and decimals for others.
+// ParseSize parses a number of bytes with an optional unit. A comma in a number with a unit is rejected, because it may
+// be a thousands or a decimal separator.
 func ParseSize(text string) (uint64, error) {
 	t := trim(text)
 	if t == "" {
@@ -66,10 +66,10 @@ func ParseSize(text string) (uint64, error) {
 	return n.Uint64(), nil
 }
 
-// Type implements pflag.Value: how help calls the value.
+// Type implements pflag.Value.
 func (*Size) Type() string { return "size" }
 
-// String writes the largest binary unit that is exact.
+// String formats the size in the largest binary unit that is exact.
 func (s Size) String() string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
 		if u := Size(1) << (40 - 10*i); s != 0 && s%u == 0 {

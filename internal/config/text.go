@@ -9,16 +9,16 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// trim removes what nobody sees around a value: spaces of every width, line ends, and marks without a width.
+// trim removes surrounding Unicode whitespace and zero-width characters.
 func trim(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
 }
 
-// quotes are what programs and people put around a value, typographic ones included.
+// quotes lists ASCII and typographic quotation marks.
 const quotes = "\"'`“”„‟‘’‚«»"
 
-// checkPlain refuses a value with the quotes that were meant to be around it, such as those of an environment file
-// whose reader keeps them. No value of a key has any.
+// checkPlain rejects a value enclosed in literal quotes, which some readers of environment files keep. No key has valid
+// values with quotes.
 func checkPlain(s string) error {
 	if bare := strings.Trim(s, quotes); bare != s {
 		return fmt.Errorf("%s includes literal quotes: write %s", s, bare)
@@ -26,8 +26,8 @@ func checkPlain(s string) error {
 	return nil
 }
 
-// CheckPath refuses what only a shell would replace: taken as it is, it would be a directory of that name in the
-// working directory.
+// CheckPath rejects a path that starts with ~ or $. Only a shell expands those, so the path would name a literal
+// directory in the working directory.
 func CheckPath(path string) error {
 	if strings.HasPrefix(path, "~") || strings.HasPrefix(path, "$") {
 		return fmt.Errorf("%q is not expanded here: write the whole path, or ./%s for a file of that name", path, path)
@@ -35,15 +35,15 @@ func CheckPath(path string) error {
 	return nil
 }
 
-// nearest returns those of names that typed was meant to be: they differ by a letter or some, or have it as a part. It
-// returns nothing when none is near, or so many are that it would be a guess, or typed is one of them.
+// nearest returns the names that are within a small edit distance of typed, or contain it. It returns nil if typed is
+// itself a name, or if too many names match.
 func nearest(typed string, names []string) []string {
 	if typed == "" || slices.Contains(names, typed) {
 		return nil
 	}
 	var near, longer []string
 	lower := strings.ToLower(typed)
-	allowed := 1 + min(2, len(typed)/4) // two letters that changed places are two
+	allowed := 1 + min(2, len(typed)/4) // a transposition counts as two edits
 	for _, name := range names {
 		switch d := levenshtein.ComputeDistance(lower, strings.ToLower(name)); {
 		case d < allowed:
@@ -63,10 +63,10 @@ func nearest(typed string, names []string) []string {
 	return near
 }
 
-// maxMeant bounds how many names are proposed.
+// maxMeant bounds the number of suggestions.
 const maxMeant = 3
 
-// DidYouMean proposes what typed was meant to be, as a part of a sentence; it is empty when nothing is near.
+// DidYouMean returns a "; did you mean …?" suffix for an error message, or "" if no name is close to typed.
 func DidYouMean(typed string, names []string) string {
 	if near := nearest(typed, names); len(near) > 0 {
 		return "; did you mean " + strings.Join(near, " or ") + "?"

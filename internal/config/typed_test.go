@@ -29,7 +29,7 @@ func encoded(t *testing.T, order xunicode.Endianness, text string) string {
 	return out
 }
 
-// TestAFileMeansTheSameHoweverItIsSaved: by which editor, in which notation, with which care.
+// A file has the same meaning in any encoding, line ending and YAML notation.
 func TestAFileMeansTheSameHoweverItIsSaved(t *testing.T) {
 	want := loaded(t, Sources{File: writeFile(t, clean)})
 	replaced := func(old, text string) string {
@@ -69,7 +69,7 @@ func TestAFileMeansTheSameHoweverItIsSaved(t *testing.T) {
 	}
 }
 
-// TestWhatMayMeanTwoThingsIsRefused: with the key, the value, the place, and what to write.
+// An ambiguous value is rejected with its key, value, location and a suggestion.
 func TestWhatMayMeanTwoThingsIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		"agent: {segment_bytes: '1,5GiB'}":        `agent.segment_bytes: "1,5GiB" is not a size: the comma may separate thousands or decimals; write 1.5GiB or 15GiB (FILE, line 1)`,
@@ -114,7 +114,7 @@ func TestWhatMayMeanTwoThingsIsRefused(t *testing.T) {
 	}
 }
 
-// TestSurprisesAreNoticed: what is no fault and not what somebody may expect.
+// Valid but surprising input produces a warning.
 func TestSurprisesAreNoticed(t *testing.T) {
 	inFile := func(text string) string { return writeFile(t, "agent:\n  data_dir: "+text+"\n") }
 	for name, tc := range map[string]struct {
@@ -143,7 +143,7 @@ func TestSurprisesAreNoticed(t *testing.T) {
 	}
 }
 
-// TestAddressesAsTheyAreTyped: each refusal says what to write.
+// Each rejected address comes with a suggestion.
 func TestAddressesAsTheyAreTyped(t *testing.T) {
 	for text, want := range map[string]string{
 		"10.0.0.1:7400": "", "[fe80::1%eth0]:7400": "", "ctl_1.example:7400": "", "rack.12:7400": "",
@@ -159,7 +159,7 @@ func TestAddressesAsTheyAreTyped(t *testing.T) {
 	}
 }
 
-// TestNamesAndPathsAsTheyAreTyped: what is checked when a daemon starts.
+// Names and paths are validated when a daemon starts.
 func TestNamesAndPathsAsTheyAreTyped(t *testing.T) {
 	for env, want := range map[string]string{
 		"NARADPLANE_AGENT_NODE_ID=Node 1":                  "write node-1",

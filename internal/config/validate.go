@@ -15,14 +15,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// faults collects what is wrong, each beginning with its key.
+// faults collects validation errors, each prefixed with its key.
 type faults []error
 
 func (f *faults) add(key, format string, args ...any) {
 	*f = append(*f, cluster.Invalid(key, format, args...))
 }
 
-// ValidateController returns every fault of what a controller uses.
+// ValidateController returns all errors in the keys that a controller uses.
 func (c Config) ValidateController() error {
 	var f faults
 	c.common(&f)
@@ -60,8 +60,8 @@ func (c Config) ValidateController() error {
 	return errors.Join(f...)
 }
 
-// peers checks the lists of other controllers. A controller finds itself in peers by name, and by address
-// it must not find itself anywhere else, so that it never dials itself.
+// peers validates the lists of other controllers. A controller must appear in peers under its name, and its address
+// must not appear anywhere else, so that it never dials itself.
 func (cc Controller) peers(f *faults) {
 	if len(cc.Peers) > 0 && len(cc.Join) > 0 {
 		f.add("controller.join",
@@ -103,7 +103,7 @@ func (cc Controller) peers(f *faults) {
 	}
 }
 
-// checkPeer says what is wrong with an element of controller.peers.
+// checkPeer validates an element of controller.peers.
 func checkPeer(p Peer) error {
 	switch err := checkPeerAddress(p.Address); {
 	case p.Address == "":
@@ -117,7 +117,7 @@ func checkPeer(p Peer) error {
 	return nil
 }
 
-// legalName proposes a name for one that is not legal; nothing when there is none near.
+// legalName suggests a valid name for an invalid one, or returns "" if none is close.
 func legalName(name string) string {
 	legal := strings.Trim(illegal.ReplaceAllString(strings.ToLower(name), "-"), ".-")
 	if legal == "" || legal == name || cluster.ValidateNodeID(cluster.NodeID(legal)) != nil {
@@ -138,7 +138,7 @@ func (f *faults) path(key, path string, needed bool) {
 	}
 }
 
-// ValidateAgent returns every fault of what an agent uses.
+// ValidateAgent returns all errors in the keys that an agent uses.
 func (c Config) ValidateAgent() error {
 	var f faults
 	c.common(&f)
@@ -250,7 +250,7 @@ func (c Config) common(f *faults) {
 	}
 }
 
-// addresses checks where a daemon listens and what it tells others to dial.
+// addresses validates a daemon's listen and advertised addresses.
 func (c Config) addresses(f *faults, section, listen, advertise string) {
 	usual := map[string]string{"controller": controllerPort, "agent": agentPort}[section]
 	host, port, err := splitAddress(listen, usual)
@@ -283,10 +283,10 @@ func (c Config) addresses(f *faults, section, listen, advertise string) {
 	}
 }
 
-// AdvertiseAddress is what others dial.
+// AdvertiseAddress returns the address that peers dial.
 func (cc Controller) AdvertiseAddress() string { return cmp.Or(cc.Advertise, cc.Listen) }
 
-// AdvertiseAddress is what others dial.
+// AdvertiseAddress returns the address that peers dial.
 func (a Agent) AdvertiseAddress() string { return cmp.Or(a.Advertise, a.Listen) }
 
 // ParseLabels returns agent.labels in canonical form.

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// set puts what a source says of a key into its field. A list is one text for each element, anything else is one text.
+// set parses texts into a key's field. A list has one text per element, and any other type exactly one.
 func set(field reflect.Value, texts []string) error {
 	if list, ok := field.Addr().Interface().(*[]string); ok {
 		var err error
@@ -31,7 +31,7 @@ func set(field reflect.Value, texts []string) error {
 		*p = text
 	case *bool:
 		*p = false
-		if text != "" { // an empty variable switches off
+		if text != "" { // an empty variable means false
 			*p, err = ParseBool(text)
 		}
 	case *int:
@@ -46,8 +46,8 @@ func set(field reflect.Value, texts []string) error {
 	return err
 }
 
-// ParseList splits each text at its commas, so that a list means the same as YAML's list, as one text, and as a list of
-// texts that have commas. What is empty, as after a last comma, is no element.
+// ParseList splits each text at commas, so that a YAML list, a comma-separated string and a mix of both are equivalent.
+// Empty elements, such as after a trailing comma, are dropped.
 func ParseList(texts []string) ([]string, error) {
 	list := []string{}
 	for _, text := range texts {
@@ -68,10 +68,10 @@ func ParseList(texts []string) ([]string, error) {
 	return list, nil
 }
 
-// besideEquals is the space that some put around the sign in name = host:port.
+// aroundEquals matches an equals sign with surrounding space, as in "name = host:port".
 var besideEquals = regexp.MustCompile(`\s*=\s*`)
 
-// ParseBool reads a truth value in any of YAML's words, since people use them everywhere.
+// ParseBool parses a boolean in any of YAML's spellings, such as yes or off.
 func ParseBool(text string) (bool, error) {
 	switch strings.ToLower(trim(text)) {
 	case "true", "t", "1", "yes", "y", "on":
@@ -116,7 +116,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	return 0, fmt.Errorf("%q is not a duration, such as 250ms, 10s or 1h30m", text)
 }
 
-// spelled are units as people write them, and how often which of Go's they are.
+// unitSpellings maps other spellings of units to a multiple of a supported unit.
 var spelled = []struct {
 	names []string
 	unit  string
@@ -132,7 +132,7 @@ var spelled = []struct {
 
 var oneUnit = regexp.MustCompile(`^([0-9]+(?:[.,][0-9]+)?)(\pL+)$`)
 
-// respell says what a duration of another spelling is in ours; nothing when that is not clear.
+// respell converts a duration with a spelled-out unit to the accepted syntax. It returns "" if that is ambiguous.
 func respell(t string) string {
 	m := oneUnit.FindStringSubmatch(t)
 	if m == nil {

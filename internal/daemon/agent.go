@@ -173,7 +173,7 @@ func (n *agentNode) following() []*planev1.FollowReport {
 	return out
 }
 
-// handler mounts everything on the agent's one listener.
+// handler returns the handler for all routes of the agent's listener.
 func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	mux := http.NewServeMux()
 	measured, err := agentCalls.Server(n.meter)

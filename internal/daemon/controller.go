@@ -112,7 +112,7 @@ func (n *controllerNode) recorded(id consensus.ID) string {
 	return ""
 }
 
-// handler mounts everything on the controller's one listener.
+// handler returns the handler for all routes of the controller's listener.
 func (n *controllerNode) handler(metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mountCommon(mux, metrics)
@@ -306,7 +306,7 @@ func Controller(ctx context.Context, d *Env, c config.Config) error {
 	case errors.Is(err, etcdraft.ErrOlderCopy), errors.Is(err, etcd.ErrSetBack):
 		return permanent(fmt.Errorf("controller %s is exiting: %w", c.Controller.Name, err))
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
-		return nil // asked to stop before the cluster was found
+		return nil // stopped before it had joined the cluster
 	}
 	return err
 }

@@ -43,7 +43,7 @@ type dev struct {
 	DevOptions
 
 	addresses []string // of the controllers
-	agentsAt  []string // what to print of the agents
+	agentsAt  []string // the agents' entries in the greeting
 	parts     []devPart
 	nodes     []*agentNode
 	lastNode  string // the node that the greeting decommissions, so that port 7500 keeps serving
@@ -55,7 +55,7 @@ type devPart struct {
 	run  func(ctx context.Context, started func()) error
 }
 
-// run opens everything, runs it until ctx ends or a part fails, and waits for all.
+// run starts all controllers and agents, and waits until ctx ends or one of them fails.
 func (d *dev) run(ctx context.Context) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
@@ -119,7 +119,7 @@ func (d *dev) awaitAgents(ctx context.Context) {
 	}
 }
 
-// listenNear binds a port, or a free one when it is taken and may differ.
+// listenNear binds a port. If it is taken and fixed is false, it binds a free one.
 func listenNear(port int, fixed bool) (net.Listener, error) {
 	ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err == nil || fixed {

@@ -19,8 +19,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 )
 
-// controllersHeader tells an agent that is dialled back where the controllers are, in case that all of them moved since
-// it heard of them.
+// controllersHeader sends the controllers' addresses to a dialled agent, in case all addresses that it knows are
+// outdated.
 const controllersHeader = "Naradplane-Controllers"
 
 // dialer returns a probe that calls a daemon at its advertised address as a peer would: on a new connection,
@@ -63,7 +63,7 @@ func withoutAddress(err error) error {
 	return err
 }
 
-// certificateEnd is when the first certificate of a peer's chain expires; zero without TLS.
+// certificateEnd returns the earliest expiry in a peer's certificate chain, or zero without TLS.
 func certificateEnd(s *tls.ConnectionState) (end time.Time) {
 	if s == nil || len(s.VerifiedChains) == 0 {
 		return end
@@ -80,7 +80,7 @@ func certificateEnd(s *tls.ConnectionState) (end time.Time) {
 type healthResponse struct {
 	Status  string   `json:"status"`
 	Reasons []string `json:"reasons"`
-	// Node or Controller is its name.
+	// Either Node or Controller names the daemon.
 	Node       cluster.NodeID         `json:"node,omitempty"`
 	Controller cluster.ControllerName `json:"controller,omitempty"`
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/testca"
 )
 
-// TestDialerKnowsWhoAnswers: that something answers at the address does not do, but for an agent of the first version,
-// which does not say who it is.
+// The dialer checks the identity of the daemon that answers. Only agents of the first release, which send no name, are
+// exempt.
 func TestDialerKnowsWhoAnswers(t *testing.T) {
 	dial := dialer(nil, func() []string { return []string{"10.0.0.1:7400", "10.0.0.2:7400"} })
 	for _, tc := range []struct {
@@ -54,7 +54,7 @@ func TestDialerKnowsWhoAnswers(t *testing.T) {
 	}
 }
 
-// TestDialerSeesWhenCertificatesEnd, those that are refused for it included.
+// The dialer returns a certificate's expiry, even if it rejects the certificate as expired.
 func TestDialerSeesWhenCertificatesEnd(t *testing.T) {
 	ca := testca.New(t)
 	mine, err := mtls.Load(ca.Files(t, 1))

@@ -18,7 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 )
 
-// maxGroups bounds the consumer groups of a node that have series of their own.
+// maxGroups bounds the consumer groups of a node that have their own series.
 const maxGroups = 100
 
 // observe registers an agent's metrics. Only those of consumer groups have labels, so that their number does not grow

@@ -28,7 +28,7 @@ const (
 	drainTimeout = 3 * time.Second
 )
 
-// listen binds a daemon's one listener. The error names the address and what to do.
+// listen binds a daemon's listener. Its error names the address and a remedy.
 func listen(key, address string) (net.Listener, error) {
 	ln, err := net.Listen("tcp", address)
 	switch {
@@ -41,8 +41,7 @@ func listen(key, address string) (net.Listener, error) {
 	return ln, nil
 }
 
-// advertised is the address that others dial: what was configured, or what was bound when a free port was
-// asked for.
+// advertised returns the address that peers dial: the configured one, with port 0 replaced by the bound port.
 func advertised(configured string, ln net.Listener) string {
 	host, port, err := net.SplitHostPort(configured)
 	if err != nil || port != "0" {
@@ -83,7 +82,7 @@ func mountHealth(mux *http.ServeMux, node cluster.NodeID, notReady func() []stri
 	answer := func(w http.ResponseWriter, code int, status string, reasons []string) {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(code)
-		// The client has gone when this fails.
+		// Encoding fails only if the client has disconnected.
 		_ = json.NewEncoder(w).Encode(healthResponse{
 			Status: status, Reasons: append([]string{}, reasons...), Node: node,
 		})
@@ -154,11 +153,11 @@ func (s *httpService) stop(ctx context.Context) {
 // the rest is headroom for the encoding.
 const maxRequestBytes = 8 << 20
 
-// bodyMethods are those of requests that may have a body.
+// bodyMethods are the HTTP methods whose requests may have a body.
 var bodyMethods = []string{http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
 
-// jsonByDefault lets curl -d work: what a command line sends without naming a type is JSON. A browser
-// names itself by one of two headers and gets no such help, since a foreign page may send forms, but not JSON.
+// jsonByDefault treats an untyped or form body as JSON, so that "curl -d" works. Browser requests, recognized by their
+// headers, are exempt: a foreign page may post forms but not JSON, so this would allow request forgery.
 func jsonByDefault(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := r.Header
@@ -182,7 +181,7 @@ const maxStreams = 2 * maxCalls
 
 type callsKey struct{}
 
-// countCalls gives a connection its counter.
+// countCalls adds a call counter to a connection's context.
 func countCalls(ctx context.Context, _ net.Conn) context.Context {
 	return context.WithValue(ctx, callsKey{}, new(atomic.Int64))
 }

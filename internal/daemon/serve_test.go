@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// A thousand calls wait on one connection, and one more is answered. Past the limit there is an error.
+// With a thousand calls pending on one connection, another is still served. A call beyond the limit gets an error.
 func TestCallsOnOneConnection(t *testing.T) {
 	const waiting = 1000
 	release := make(chan struct{})
@@ -76,7 +76,7 @@ func TestCallsOnOneConnection(t *testing.T) {
 	}
 }
 
-// TestProfilesAreServed: by a listener of their own, which ends with the daemon; an address in use is named.
+// Profiles have their own listener, which stops with the daemon. If its address is in use, the error names it.
 func TestProfilesAreServed(t *testing.T) {
 	stop, err := serveDebug("", zap.NewNop())
 	must(t, err)

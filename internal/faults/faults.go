@@ -6,7 +6,7 @@
 // them, so a point that is removed from the code fails that test.
 package faults
 
-// Event says where a process is and about what.
+// Event identifies the fault point that was reached, and the partition and move concerned.
 type Event struct {
 	Point   string `json:"point"`
 	TopicID uint64 `json:"topic_id,omitempty"`
@@ -15,9 +15,9 @@ type Event struct {
 	Handoff uint32 `json:"handoff,omitempty"`
 }
 
-// Arm is a fault to come.
+// Arm describes a fault to inject.
 type Arm struct {
-	// Point is a name of Points.
+	// Point is one of Points.
 	Point string `json:"point"`
 	// Action is "kill" (record, then SIGKILL the own process), "block" (wait until disarmed) or
 	// "error" (Hit returns an error).
@@ -25,14 +25,14 @@ type Arm struct {
 	// TopicID, when not zero, restricts the fault to one topic; Index, when set as well, to one partition.
 	TopicID uint64  `json:"topic_id,omitempty"`
 	Index   *uint32 `json:"index,omitempty"`
-	// Times bounds how often it strikes; zero is once.
+	// Times limits how often the fault triggers. Zero means once.
 	Times int `json:"times,omitempty"`
-	// Record is a file that the event is written to, synced, before the action.
+	// Record names a file to which the event is written and synced before the action.
 	Record string `json:"record,omitempty"`
 }
 
-// Points at the destination of a move, in their order, at the source, and at the leader. "After" means
-// that the effect is complete (durable where it says so) and nothing later has begun.
+// The fault points, in protocol order for each role. Each comment describes the state at that point: the steps that it
+// names are complete, and no later step has begun.
 const (
 	MoveBegun         = "move.begun"          // destination: Begin was answered and journaled
 	MoveFileStaged    = "move.file_staged"    // destination: during catch-up, after a file's bytes were staged
@@ -68,7 +68,7 @@ const (
 	LeaderProposed    = "leader.proposed"     // leader: a target is committed
 )
 
-// Points returns every name.
+// Points returns the names of all fault points.
 func Points() []string {
 	return []string{
 		MoveBegun, MoveFileStaged, MoveSealedSynced, MoveConverged, MoveFrozen, MoveTailStaged,

@@ -4,7 +4,7 @@ package faults
 
 import "net/http"
 
-// Enabled says whether this binary has fault points.
+// Enabled reports whether this binary has fault points.
 const Enabled = false
 
 // Hit does nothing in this binary.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// Enabled says whether this binary has fault points.
+// Enabled reports whether this binary has fault points.
 const Enabled = true
 
 // trap is an armed fault.
@@ -66,7 +66,7 @@ func add(a Arm) error {
 // ErrInjected is what an "error" fault returns.
 var ErrInjected = errors.New("injected fault")
 
-// Hit strikes when a fault is armed for e.
+// Hit triggers the fault that is armed for e, if any.
 func Hit(e Event) error {
 	armed.Lock()
 	armed.hits[e.Point]++
@@ -115,11 +115,11 @@ func record(path string, e Event) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// setWallStep makes the wall clock differ from the machine's; nil in binaries whose clock can't.
+// setWallStep offsets the wall clock. It is nil unless the binary was built with the clock tag.
 var setWallStep func(seconds int64)
 
-// Handler serves /debug/faults: GET lists hits by point, POST arms one Arm, DELETE disarms everything
-// and releases what is blocked. PUT sets the wall clock, {"wall_step_seconds": N}, where it can be set.
+// Handler serves /debug/faults. GET lists the hits by point, POST arms one fault, and DELETE disarms all faults and
+// releases blocked calls. PUT offsets the wall clock, if supported, with {"wall_step_seconds": N}.
 func Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method {

@@ -29,12 +29,12 @@ type savedRoute struct {
 	Down bool
 }
 
-// beside returns a hidden file next to the output file.
+// hiddenSibling returns the path of a hidden file next to the output file.
 func beside(output, suffix string) string {
 	return filepath.Join(filepath.Dir(output), "."+filepath.Base(output)+suffix)
 }
 
-// maxStateBytes is room for several hundred thousand routes.
+// maxStateBytes allows for several hundred thousand routes.
 const maxStateBytes = 256 << 20
 
 func loadState(output string) (*state, error) {

@@ -37,7 +37,7 @@ func (r Route) Endpoint() string {
 
 func (r Route) partition() string { return cluster.FormatPartition(r.Topic, r.Index) }
 
-// Table folds the events of a watch. Safe for concurrent use.
+// Table builds the routes from the events of a watch. It is safe for concurrent use.
 type Table struct {
 	mu          sync.Mutex
 	addresses   map[string]string
@@ -87,7 +87,7 @@ func (t *Table) Apply(e client.Event) []Route {
 		}
 	}
 	var changed []Route
-	if all { // an address is of many partitions
+	if all { // a node's address affects all of its partitions
 		for p, r := range t.routes {
 			if _, named := owners[p]; named {
 				continue

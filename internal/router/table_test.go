@@ -26,7 +26,7 @@ func ownedBy(topic uint64, index uint32, node string, unconfirmed bool) *planev1
 	}}}
 }
 
-// TestRoutesAreWhatChanged folds events of a watch, with what each shows.
+// Each watch event returns exactly the routes that it changed.
 func TestRoutesAreWhatChanged(t *testing.T) {
 	a0 := Route{Topic: "a", Node: "n1", Host: "h1", Address: "h1:7500"}
 	a1 := Route{Topic: "a", Index: 1, Node: "n2", Host: "h2", Address: "h2:7500"}
@@ -65,8 +65,8 @@ func TestRoutesAreWhatChanged(t *testing.T) {
 	}
 }
 
-// TestRouteFileIsReplaced keeps mode and link of the file, leaves it alone when nothing changes, and runs a command
-// that failed again.
+// Replacing the file preserves its mode and a symbolic link to it. An unchanged file is not rewritten, and a failed
+// command is retried.
 func TestRouteFileIsReplaced(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }

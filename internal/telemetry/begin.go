@@ -7,17 +7,16 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Histogram describes a histogram, as its instrument does, and the series that it has from the start.
+// Histogram describes a histogram instrument and the series to export from startup.
 type Histogram struct {
 	Name, Help string
 	Bounds     []float64
-	// Series are the labels of each; nil is one without labels.
+	// Series has the labels of each series. Nil means a single series without labels.
 	Series []prometheus.Labels
 }
 
-// begin adds the series that have seen nothing yet, which OpenTelemetry leaves out: one that appears with its first
-// value hides that value from Prometheus' rate() and increase(). What is pushed by OTLP says when a series began, and
-// needs none of it.
+// begin is a Gatherer that adds empty series, which OpenTelemetry omits. Without them, Prometheus' rate() and
+// increase() would miss a series' first observation. OTLP carries start times and does not need this.
 type begin struct {
 	prometheus.Gatherer
 	empty []*dto.MetricFamily

@@ -16,10 +16,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// Calls are the requests that a daemon measures: those for the services of a package of proto/.
+// Calls selects the RPCs that a daemon measures: those of the services in one protobuf package.
 type Calls struct {
 	Package protoreflect.FullName
-	// Without are services that are called for each record.
+	// Without lists services to skip, because they are called for every record.
 	Without []string
 }
 
@@ -30,8 +30,8 @@ func callBounds() []float64 {
 	return []float64{0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10}
 }
 
-// Server returns an interceptor that measures requests by method, counts those that fail by method and code, and makes
-// each a part of the caller's trace. A nil meter measures nothing.
+// Server returns an interceptor that times requests by method, counts failures by method and code, and joins the
+// caller's trace. The meter may be nil.
 func (c Calls) Server(m metric.Meter) (connect.ServerInterceptor, error) {
 	if m == nil {
 		m = noop.Meter{}
@@ -58,8 +58,8 @@ func (c Calls) Server(m metric.Meter) (connect.ServerInterceptor, error) {
 
 const keyMethod, keyCode = attribute.Key("rpc.method"), attribute.Key("rpc.response.status_code")
 
-// failures returns an interceptor that counts errors. Each method has a number for each code from the start. These are
-// not the histogram's, which has a line for each of its bounds.
+// failures returns an interceptor that counts errors, starting at zero for every method and code. It is a separate
+// counter because a code label on the histogram would multiply its series.
 func (c Calls) failures(m metric.Meter) (connect.ServerInterceptor, error) {
 	failed, err := m.Int64Counter("rpc_server_call_failures_total",
 		metric.WithDescription("Incoming Remote Procedure Calls (RPC) that failed."))
@@ -87,7 +87,7 @@ func (c Calls) failures(m metric.Meter) (connect.ServerInterceptor, error) {
 	}, nil
 }
 
-// methods are the names of what is measured: "naradplane.v1.TopicService/CreateTopic".
+// methods returns the measured methods, such as "naradplane.v1.TopicService/CreateTopic".
 func (c Calls) methods() (all []string) {
 	protoregistry.GlobalFiles.RangeFilesByPackage(c.Package, func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
@@ -103,7 +103,7 @@ func (c Calls) methods() (all []string) {
 	return all
 }
 
-// Histogram describes what Server measures, with each method.
+// Histogram describes the duration histogram of Server, with a series per method.
 func (c Calls) Histogram() Histogram {
 	h := Histogram{
 		Name: "rpc_server_call_duration_seconds",
@@ -115,7 +115,7 @@ func (c Calls) Histogram() Histogram {
 	return h
 }
 
-// one is a provider of one meter.
+// singleMeter is a MeterProvider that always returns the same meter.
 type one struct {
 	embedded.MeterProvider
 	meter metric.Meter

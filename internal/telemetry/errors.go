@@ -7,7 +7,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// errorLog logs the exporters' errors, one each minute: a collector that is away fails at every push.
+// errorLog logs at most one exporter error per minute, because an unreachable collector fails every push.
 type errorLog struct {
 	log   *zap.Logger
 	limit *rate.Limiter

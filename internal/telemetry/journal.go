@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// InJournal says whether systemd's journal reads a file: it names device and inode of what it has connected
+// InJournal reports whether f is connected to systemd's journal, by comparing its device and inode with JOURNAL_STREAM
 // (systemd.exec(5)).
 func InJournal(f *os.File) bool {
 	info, err := f.Stat()
@@ -23,7 +23,7 @@ func InJournal(f *os.File) bool {
 	return ok && os.Getenv("JOURNAL_STREAM") == fmt.Sprintf("%d:%d", st.Dev, st.Ino)
 }
 
-// prioritized begins each line with its priority, which the journal takes off and keeps (sd-daemon(3)).
+// prioritized prefixes each line with its syslog priority, which the journal parses (sd-daemon(3)).
 type prioritized struct{ zapcore.Encoder }
 
 var (
@@ -45,14 +45,14 @@ func (p prioritized) EncodeEntry(e zapcore.Entry, fields []zapcore.Field) (*buff
 	}
 	defer line.Free()
 	out := lines.Get()
-	for part := range strings.Lines(line.String()) { // a stack has several
+	for part := range strings.Lines(line.String()) { // a stack trace has several lines
 		out.AppendString(priority[e.Level])
 		out.AppendString(part)
 	}
 	return out, nil
 }
 
-// prioritize registers the encoders under names that a zap.Config can have.
+// prioritize registers the prioritized encoders with zap, once.
 var prioritize = sync.OnceValue(func() error {
 	for name, make := range map[string]func(zapcore.EncoderConfig) zapcore.Encoder{
 		"json": zapcore.NewJSONEncoder, "console": zapcore.NewConsoleEncoder,

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestJournalGetsPriorities: where the journal reads standard error each line has its priority, and nowhere else.
+// Log lines have a priority prefix only if standard error is connected to the journal.
 func TestJournalGetsPriorities(t *testing.T) {
 	stderr := os.Stderr
 	defer func() { os.Stderr = stderr }()

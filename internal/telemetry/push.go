@@ -20,11 +20,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// GRPC is the Config.Protocol of collectors that are asked by gRPC; all others are by HTTP.
+// GRPC is the Config.Protocol that selects OTLP over gRPC. Any other value selects HTTP.
 const GRPC = "grpc"
 
-// asked says whether OpenTelemetry's standard variables name a collector, or another exporter, for a signal: METRICS or
-// TRACES.
+// exportConfigured reports whether the standard OTEL_ variables configure an exporter for a signal, METRICS or TRACES.
 func asked(signal string) bool {
 	for _, name := range []string{"OTEL_" + signal + "_EXPORTER", "OTEL_EXPORTER_OTLP_ENDPOINT",
 		"OTEL_EXPORTER_OTLP_" + signal + "_ENDPOINT"} {
@@ -113,5 +112,5 @@ func (c Config) pushTraces(ctx context.Context, log *zap.Logger) (_ []sdktrace.S
 	return []sdktrace.SpanExporter{push}, nil
 }
 
-// signalURL is where a collector takes a signal by HTTP; a base URL alone would be used as it is.
+// signalURL appends a signal's path to the collector's URL, which the HTTP exporter would otherwise use unchanged.
 func signalURL(base, path string) string { return strings.TrimSuffix(base, "/") + path }

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// collector keeps what is pushed by HTTP.
+// collector records the OTLP requests that it receives over HTTP.
 type collector struct {
 	mu     sync.Mutex
 	bodies map[string][]byte
@@ -31,8 +31,8 @@ func (c *collector) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	c.bodies[r.URL.Path] = append(c.bodies[r.URL.Path], b...)
 }
 
-// TestStandardVariables: without a key of our own OpenTelemetry's say where metrics and traces go, what the service is
-// called, and that nothing goes anywhere. The Go runtime's metrics go along.
+// Without otlp_endpoint, the standard OTEL_ variables select the collector and the service name, or disable the export.
+// The Go runtime's metrics are pushed too.
 func TestStandardVariables(t *testing.T) {
 	for _, c := range []struct {
 		name string

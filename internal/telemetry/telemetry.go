@@ -30,14 +30,13 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 )
 
-// Config says what to set up.
+// Config configures telemetry.
 type Config struct {
 	// Level is debug, info, warn or error.
 	Level string
 	// Format is json or console.
 	Format string
-	// OTLPEndpoint is the URL of an OTLP collector. Where it is empty OpenTelemetry's standard variables say whether
-	// something is pushed.
+	// OTLPEndpoint is the URL of an OTLP collector. If it is empty, the standard OTEL_ variables apply.
 	OTLPEndpoint string
 	// Protocol is GRPC, or else HTTP.
 	Protocol string
@@ -47,9 +46,9 @@ type Config struct {
 	Traces bool
 	// Service and Instance name the process: "controller", "ctl-1".
 	Service, Instance string
-	// Version is the program's.
+	// Version is the version of this binary.
 	Version string
-	// Histograms are on the page before they have seen anything.
+	// Histograms are exported before their first observation.
 	Histograms []Histogram
 }
 
@@ -61,7 +60,7 @@ func (c Config) instanceID() string {
 	return c.Instance
 }
 
-// Telemetry is what New set up. Shutdown ends it.
+// Telemetry holds a process's logger and providers. Call Shutdown to flush and stop them.
 type Telemetry struct {
 	// Log writes to standard error.
 	Log *zap.Logger
@@ -102,13 +101,13 @@ func NewLogger(level, format string) (*zap.Logger, error) {
 	return c.Build()
 }
 
-// New sets everything up and makes the providers global.
+// New creates the logger and the providers, and installs the providers globally.
 func New(ctx context.Context, c Config) (*Telemetry, error) {
 	log, err := NewLogger(c.Level, c.Format)
 	if err != nil {
 		return nil, err
 	}
-	// What the environment says of the service comes last and counts.
+	// Attributes from the environment come last, so they take precedence.
 	res, err := resource.New(ctx, resource.WithAttributes(
 		attribute.String("service.name", "naradplane-"+c.Service),
 		attribute.String("service.instance.id", c.instanceID()),
@@ -149,8 +148,8 @@ func New(ctx context.Context, c Config) (*Telemetry, error) {
 	return t, nil
 }
 
-// newPage returns a page with the metrics of who gets the reader, and with what libraries register for the whole
-// process: the Go runtime, the process, and the log's sync times.
+// newPage returns a metrics reader and the handler that serves its metrics. The handler also serves the process-wide
+// metrics that libraries register: the Go runtime, the process, and the log's sync times.
 func newPage(begun []Histogram) (sdkmetric.Reader, http.Handler, error) {
 	own := prometheus.NewRegistry()
 	read, err := otelprom.New(otelprom.WithRegisterer(own), otelprom.WithoutTargetInfo(), otelprom.WithoutScopeInfo())
@@ -165,15 +164,14 @@ func newPage(begun []Histogram) (sdkmetric.Reader, http.Handler, error) {
 		promhttp.HandlerOpts{}), nil
 }
 
-// NewPage returns a meter provider of its own and the page with its metrics and the process's. It is for several
-// daemons in one process, whose metrics have the same names. Nothing needs to be shut down: a page is read, never
-// pushed.
+// NewPage returns a separate meter provider and its /metrics handler, so that daemons in one process can use the same
+// metric names. It pushes nothing, so it needs no shutdown.
 func NewPage(begun ...Histogram) (*sdkmetric.MeterProvider, http.Handler, error) {
 	read, page, err := newPage(begun)
 	return sdkmetric.NewMeterProvider(sdkmetric.WithReader(read)), page, err
 }
 
-// Shutdown pushes what is left and ends everything. It returns when that is done or ctx is.
+// Shutdown flushes and stops the exporters. It returns early if ctx ends.
 func (t *Telemetry) Shutdown(ctx context.Context) error {
 	err := t.Meters.Shutdown(ctx)
 	if t.traces != nil {

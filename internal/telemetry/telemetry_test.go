@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-// TestMetricsPageAndPush: a counter shows up on the page, and is pushed to the collector by Shutdown.
+// A counter appears on /metrics, and Shutdown pushes it to the collector.
 func TestMetricsPageAndPush(t *testing.T) {
 	var metrics, traces atomic.Int32
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

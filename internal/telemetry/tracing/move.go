@@ -31,7 +31,7 @@ func Move(cluster string, move uint64) trace.SpanContext {
 	})
 }
 
-// WithMove makes what is begun with the context a part of a move.
+// WithMove returns a context whose spans belong to a move's trace.
 func WithMove(ctx context.Context, cluster string, move uint64) context.Context {
 	if !On() {
 		return ctx
@@ -39,17 +39,17 @@ func WithMove(ctx context.Context, cluster string, move uint64) context.Context 
 	return trace.ContextWithSpanContext(ctx, Move(cluster, move))
 }
 
-// On says whether traces go anywhere.
+// On reports whether traces are exported.
 func On() bool { return on.Load() }
 
 var on atomic.Bool
 
-// Begin has to be called once traces go somewhere.
+// Begin enables tracing. Call it once an exporter is installed.
 func Begin() { on.Store(true) }
 
 func tracer() trace.Tracer { return otel.Tracer("github.com/naradctl/naradctl-plane") }
 
-// Phase notes a part of a move that has ended.
+// Phase records a span for a finished phase of a move.
 func Phase(cluster string, move uint64, name string, from, to time.Time, attributes ...attribute.KeyValue) {
 	if !On() {
 		return
@@ -59,8 +59,8 @@ func Phase(cluster string, move uint64, name string, from, to time.Time, attribu
 	span.End(trace.WithTimestamp(to))
 }
 
-// Step begins a part of the move that the context is of, on a node. What is done with the context it returns belongs to
-// the part; end has the reason when it failed.
+// Step starts a span on a node, within the move that ctx belongs to. end finishes it, and marks it as failed if failure
+// is not empty.
 func Step(ctx context.Context, name, node string) (_ context.Context, end func(failure string)) {
 	if !On() {
 		return ctx, func(string) {}
@@ -74,7 +74,7 @@ func Step(ctx context.Context, name, node string) (_ context.Context, end func(f
 	}
 }
 
-// Whole notes the move itself, which all of its parts are below.
+// Whole records a move's root span.
 func Whole(cluster string, move uint64, from, to time.Time, failure string, attributes ...attribute.KeyValue) {
 	if !On() {
 		return
@@ -90,7 +90,7 @@ func Whole(cluster string, move uint64, from, to time.Time, failure string, attr
 
 type wholeMove struct{}
 
-// IDs gives a move's own span its ids, and random ones to all others.
+// IDs generates the derived IDs for a move's root span, and random IDs for all other spans.
 type IDs struct{}
 
 // NewIDs implements sdktrace.IDGenerator.
@@ -111,7 +111,7 @@ func (IDs) NewSpanID(context.Context, trace.TraceID) trace.SpanID {
 	return id
 }
 
-// ID is the trace that the context is of, for a log line.
+// ID returns the context's trace ID as a log field.
 func ID(ctx context.Context) zap.Field {
 	if id := trace.SpanContextFromContext(ctx).TraceID(); id.IsValid() {
 		return zap.String("trace_id", id.String())
@@ -119,12 +119,12 @@ func ID(ctx context.Context) zap.Field {
 	return zap.Skip()
 }
 
-// Carry sends the trace that a request belongs to along with it.
+// Carry propagates the trace context in outgoing requests.
 func Carry(next http.RoundTripper) http.RoundTripper { return carrier{next} }
 
 type carrier struct{ next http.RoundTripper }
 
-// CloseIdleConnections is what an http.Client of that name asks for.
+// CloseIdleConnections forwards http.Client.CloseIdleConnections to the wrapped transport.
 func (c carrier) CloseIdleConnections() { (&http.Client{Transport: c.next}).CloseIdleConnections() }
 
 // RoundTrip implements http.RoundTripper.

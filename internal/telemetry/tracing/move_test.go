@@ -13,8 +13,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 )
 
-// TestAMoveHasOneTrace: what processes that know nothing of each other say of a move is one tree, and requests for it
-// carry its id.
+// Spans that independent processes record for a move form one tree, and the move's requests carry its trace ID.
 func TestAMoveHasOneTrace(t *testing.T) {
 	spans := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(spans), sdktrace.WithIDGenerator(IDs{}))

@@ -133,8 +133,8 @@ func load(dir string) (module string, out []*types.Package, err error) {
 	return module, out, err
 }
 
-// save writes each package as its path, its length and its export data, all of it compressed. What the packages share
-// is in each of them; the compressor finds it.
+// save writes each package's path, length and export data to one compressed file. The packages repeat the types that
+// they share, which compresses well.
 func save(file string, list []*types.Package) error {
 	f, err := os.Create(file)
 	if err != nil {
@@ -176,7 +176,7 @@ func read(file string) ([]*types.Package, error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
-		// Each package brings what it refers to, so each is read by itself.
+		// Each package's export data is self-contained, so read it with an empty import map.
 		p, err := gcexportdata.Read(io.LimitReader(r, n), token.NewFileSet(), map[string]*types.Package{}, path)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %s: %w", file, path, err)
