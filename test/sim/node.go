@@ -141,6 +141,7 @@ func (n *node) boot() {
 	n.life.spawn(n.follow)
 	n.life.spawn(n.restore)
 	n.life.spawn(n.monitorService)
+	n.plane.DriveDirect(directRuntime{n, n.life})
 	n.plane.Drive(func(p cluster.PartitionID) { n.life.spawn(func(q *proc) { n.deliver(q, p) }) })
 }
 

@@ -237,6 +237,7 @@ func (r *restores) produce(p *proc) {
 		t, key := pick(w, routed), fmt.Sprintf("<%d>", len(r.acked))
 		req := &nodev1.ProduceRequest{
 			Topic: t.Name, Records: []*nodev1.ProduceRecord{{Key: []byte(key), Value: make([]byte, 100)}},
+			Queue: true, // a direct append would have to run in a proc of the node
 		}
 		if _, err := n.plane.Data().Produce(context.Background(), req); err == nil {
 			r.acked = append(r.acked, acknowledged{key, t, r.clusterAt(n.router.Revision()), n.id})
