@@ -26,6 +26,8 @@ const (
 	deletionPrefix = "deletion/"
 	// copiesPerHeartbeat limits the deleted and the held copies in one heartbeat.
 	copiesPerHeartbeat = 100
+	// failuresPerHeartbeat is the limit of HeartbeatRequest.failed_deletions.
+	failuresPerHeartbeat = 10
 )
 
 // deletionLog passes the deletions of copies to the leader, which records them as events. A deletion needs a
@@ -37,7 +39,15 @@ type deletionLog struct {
 		unreported map[string]*planev1.CopyDeletion
 		// reported holds the journal keys that prune has yet to delete.
 		reported []string
+		failing  map[string]failedDeletion
 	}
+}
+
+// failedDeletion is a deletion whose attempts have all failed.
+type failedDeletion struct {
+	*planev1.CopyDeletion
+	since time.Time
+	text  string
 }
 
 func deletionKey(d *planev1.CopyDeletion) string {
@@ -50,6 +60,7 @@ func deletionKey(d *planev1.CopyDeletion) string {
 func loadDeletionLog(a *Agent) (*deletionLog, error) {
 	l := &deletionLog{a: a}
 	l.mu.unreported = map[string]*planev1.CopyDeletion{}
+	l.mu.failing = map[string]failedDeletion{}
 	entries, err := a.db.Journal().Load(deletionPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("load unreported deletions: %w", err)
@@ -95,10 +106,15 @@ func (l *deletionLog) RecordDeletion(
 		}
 	}
 	err = remove()
-	if l.gone(d) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.mu.unreported[deletionKey(d)] = d
+	key, gone := deletionKey(d), l.gone(d)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case gone:
+		l.mu.unreported[key] = d
+		delete(l.mu.failing, key)
+	case err != nil:
+		l.mu.failing[key] = failedDeletion{d, cmp.Or(l.mu.failing[key].since, time.Now()), oneLine(err.Error())}
 	}
 	return err
 }
@@ -107,7 +123,7 @@ func (l *deletionLog) RecordDeletion(
 func (l *deletionLog) heartbeat(
 	ctx context.Context, timeout time.Duration, req *planev1.HeartbeatRequest,
 ) (*planev1.HeartbeatResponse, error) {
-	req.Deletions = l.next()
+	req.Deletions, req.FailedDeletions = l.next(), l.failures()
 	res, err := l.a.control.heartbeat(ctx, timeout, req)
 	if err == nil && !res.GetResendDeletions() {
 		l.recorded(req.GetDeletions())
@@ -126,6 +142,19 @@ func (l *deletionLog) next() (out []*planev1.CopyDeletion) {
 	return out
 }
 
+// failures returns the lasting errors for a heartbeat.
+func (l *deletionLog) failures() (out []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, f := range l.mu.failing {
+		if time.Since(f.since) >= ProblemAfter {
+			out = append(out, f.text)
+		}
+	}
+	slices.Sort(out)
+	return out[:min(len(out), failuresPerHeartbeat)]
+}
+
 // recorded forgets deletions that the leader has taken. It does no I/O, which could delay the next heartbeat.
 func (l *deletionLog) recorded(deletions []*planev1.CopyDeletion) {
 	l.mu.Lock()
@@ -136,12 +165,21 @@ func (l *deletionLog) recorded(deletions []*planev1.CopyDeletion) {
 	}
 }
 
-// prune deletes the journal entries of recorded deletions. One that remains is reported again after a restart.
+// prune drops outdated failures, and the journal entries of recorded deletions. An entry that remains is reported
+// again after a restart.
 func (l *deletionLog) prune() (err error) {
 	l.mu.Lock()
 	keys := l.mu.reported
 	l.mu.reported = nil
+	failing := maps.Clone(l.mu.failing)
 	l.mu.Unlock()
+	for key, f := range failing {
+		if l.gone(f.CopyDeletion) { // an operator has discarded it
+			l.mu.Lock()
+			delete(l.mu.failing, key)
+			l.mu.Unlock()
+		}
+	}
 	for _, key := range keys {
 		err = cmp.Or(err, l.a.db.Journal().Delete(key))
 	}

@@ -24,6 +24,7 @@ const (
 	causeServiceLost          Cause = "service_lost"
 	causeNotSalvaged          Cause = "not_salvaged"
 	causeUnconfirmed          Cause = "unconfirmed"
+	causeDeletionFailed       Cause = "deletion_failed"
 	causeOrphaned             Cause = "orphaned"
 	causeRetentionUnconfirmed Cause = "retention_unconfirmed"
 	causeFollowerStalled      Cause = "follower_stalled"

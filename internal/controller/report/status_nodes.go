@@ -116,6 +116,7 @@ func (s status) checkLiveNodes() {
 		s.addOutages(n)
 		s.checkDiskUsage(n, s.Live.Sessions[n.ID].Report)
 		s.checkRollback(n, s.Live.Sessions[n.ID].Report)
+		s.checkDeletions(n, s.Live.Sessions[n.ID].Report)
 		s.checkOrphans(n, s.Live.Sessions[n.ID].Report)
 		s.checkRetention(n, s.Live.Sessions[n.ID].Report)
 	}

@@ -829,8 +829,10 @@ type HeartbeatRequest struct {
 	RetainedCopies []string `protobuf:"bytes,81,rep,name=retained_copies,json=retainedCopies,proto3" json:"retained_copies,omitempty"`
 	// The part of the used disk space that the node frees when a move needs it.
 	DiskReclaimableBytes uint64 `protobuf:"varint,82,opt,name=disk_reclaimable_bytes,json=diskReclaimableBytes,proto3" json:"disk_reclaimable_bytes,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The errors of up to 10 deletions of copies that have been failing for ten seconds.
+	FailedDeletions []string `protobuf:"bytes,83,rep,name=failed_deletions,json=failedDeletions,proto3" json:"failed_deletions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -1099,6 +1101,13 @@ func (x *HeartbeatRequest) GetDiskReclaimableBytes() uint64 {
 		return x.DiskReclaimableBytes
 	}
 	return 0
+}
+
+func (x *HeartbeatRequest) GetFailedDeletions() []string {
+	if x != nil {
+		return x.FailedDeletions
+	}
+	return nil
 }
 
 // CopyDeletion describes a copy that an agent has deleted.
@@ -3612,7 +3621,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xda\f\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\x85\r\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -3650,7 +3659,8 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x06audits\x18< \x01(\v2\x1a.naradplane.v1.AuditReportR\x06audits\x129\n" +
 	"\tdeletions\x18P \x03(\v2\x1b.naradplane.v1.CopyDeletionR\tdeletions\x12'\n" +
 	"\x0fretained_copies\x18Q \x03(\tR\x0eretainedCopies\x124\n" +
-	"\x16disk_reclaimable_bytes\x18R \x01(\x04R\x14diskReclaimableBytes\x1a9\n" +
+	"\x16disk_reclaimable_bytes\x18R \x01(\x04R\x14diskReclaimableBytes\x12)\n" +
+	"\x10failed_deletions\x18S \x03(\tR\x0ffailedDeletions\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb2\x01\n" +
