@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// keepAlive is after how much silence a connection is probed.
+// keepAlive is the idle time after which TCP probes a connection.
 const keepAlive = 5 * time.Second
 
-// HTTP1 returns a transport by which each call in flight has a connection of its own, so that a stuck one holds up
-// nothing else and is closed. timeout bounds the dialling, and again the TLS handshake. t is nil without TLS.
+// HTTP1 returns a transport that gives each call in flight its own connection, so that a stuck call blocks no other.
+// timeout applies separately to dialling and to the TLS handshake. t is nil without TLS.
 func HTTP1(t *tls.Config, timeout time.Duration, idlePerHost int) *http.Transport {
 	return orPlain(&http.Transport{
 		DialContext:         (&net.Dialer{Timeout: timeout, KeepAlive: keepAlive}).DialContext,
@@ -29,8 +29,8 @@ func HTTP1(t *tls.Config, timeout time.Duration, idlePerHost int) *http.Transpor
 	})
 }
 
-// HTTP2 returns a transport by which all calls to a host share a connection, which survives those that are given up. A
-// dead one is found by pings. The rest is as with HTTP1.
+// HTTP2 returns a transport in which all calls to a host share one connection, which outlives cancelled calls. Pings
+// detect a dead connection. The parameters are as for HTTP1.
 func HTTP2(t *tls.Config, timeout time.Duration) *http.Transport {
 	p := new(http.Protocols)
 	p.SetHTTP1(t != nil && OrPlain.Load())
@@ -47,8 +47,8 @@ func HTTP2(t *tls.Config, timeout time.Duration) *http.Transport {
 	})
 }
 
-// OrPlain makes transports with TLS speak plain HTTP with daemons that do not speak TLS yet. It is for the whole
-// process, and set before any transport is made.
+// OrPlain makes TLS transports fall back to plain HTTP for daemons that do not use TLS yet. It is process-wide and must
+// be set before any transport is created.
 var OrPlain atomic.Bool
 
 func orPlain(t *http.Transport) *http.Transport {

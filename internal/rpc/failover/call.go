@@ -20,53 +20,54 @@ import (
 )
 
 const (
-	// pause is the time between two rounds over the addresses, unless an answer asks for another one.
+	// pause is the delay between rounds, unless a response has a retry delay.
 	pause = 200 * time.Millisecond
-	// maxPause bounds what an answer may ask for.
+	// maxPause caps the retry delay that a response can request.
 	maxPause = 2 * time.Second
 )
 
-// LeaderHeader is on an answer that a controller had from the leader: the leader's address.
+// LeaderHeader carries the leader's address in a response that a controller forwarded from the leader.
 const LeaderHeader = "Naradplane-Leader"
 
-// Party is several addresses, of which any one can answer a call.
+// Party is a set of interchangeable servers, such as the controllers or the agents.
 type Party struct {
-	// Name is what an error calls one of them.
+	// Name is the kind of server, for error messages.
 	Name  string
 	Conns *Conns
-	// Pick lists whom to ask, the best one first. It is asked before each round.
+	// Pick returns the addresses to try, best first. It is called before each round.
 	Pick func(ctx context.Context, req proto.Message) ([]string, error)
-	// Pool is told who answers; nil when the party are no controllers.
+	// Pool, if set, is told the result of each attempt. It is used only for controllers.
 	Pool *Pool
 	// Timeout bounds one attempt at one address, so that a silent host does not use up a call's time.
 	Timeout func(req proto.Message) time.Duration
 	// Attempt, if set, performs each attempt instead of Conns. last marks the final address of a round.
 	Attempt func(ctx context.Context, address string, last bool, spec connect.Spec, req, res proto.Message) error
-	// Patience is how long a call goes on while nobody answers at all. Each address is asked once in any case.
+	// Patience is how long a call is retried while no address responds. Every address is tried at least once.
 	Patience time.Duration
-	// Rounds bounds how often each address is asked. Zero leaves it to the context, and to Patience.
+	// Rounds bounds the attempts per address. With zero, only the context and Patience end the call.
 	Rounds int
-	// Passing are refusals that speak for one address alone, besides "no leader".
+	// Passing lists the refusals, in addition to NO_LEADER, after which the next address is tried.
 	Passing []planev1.ErrorReason
 	// Final, if set, reports whether a reason in Passing nevertheless ends this request.
 	Final func(req proto.Message, reason planev1.ErrorReason) bool
-	// Harmless says that nobody minds whether a call is applied once more. Known says that the cluster knows
-	// repetitions even without a request id. What is neither, and may have been applied, is not repeated.
+	// Harmless means that applying a call twice is acceptable. Known means that the cluster deduplicates calls even
+	// without a request ID. Otherwise a mutation without a request ID is not retried after an unknown outcome.
 	Harmless, Known bool
 }
 
-// call is one call of a party.
+// call is the state of one Party.Call.
 type call struct {
 	*Party
 	ctx  context.Context
 	spec connect.Spec
 	req  proto.Message
 
-	tried   []Attempt // who did not answer, by address
+	tried   []Attempt // the addresses that did not respond in this round
 	unknown error     // the first attempt that may have been applied
 }
 
-// Call asks until there is an answer, which may be a refusal. A request that has a field for a request id gets one.
+// Call retries until it gets a response or a final refusal. It fills in the request's request_id field if that is
+// empty.
 func (p *Party) Call(ctx context.Context, spec connect.Spec, req, res proto.Message) error {
 	c := &call{Party: p, ctx: ctx, spec: spec, req: withRequestID(req)}
 	start := time.Now()
@@ -89,8 +90,8 @@ func (p *Party) Call(ctx context.Context, spec connect.Spec, req, res proto.Mess
 	}
 }
 
-// round asks each address once. It is final with an answer, good or bad; otherwise passed is a refusal that another
-// time, or another address, may not repeat, and nil when nobody answered.
+// round tries each address once. If final is set, err is the call's result. Otherwise passed is the last retryable
+// refusal, or nil if no address responded.
 func (c *call) round(addresses []string, res proto.Message) (passed, err error, final bool) {
 	c.tried = nil
 	for i := 0; i < len(addresses); i++ {
@@ -120,7 +121,7 @@ func (c *call) round(addresses []string, res proto.Message) (passed, err error, 
 				addresses = append(slices.Clone(addresses), a)
 			}
 		case detail.GetReason() == planev1.ErrorReason_ERROR_REASON_LIMIT:
-			return nil, c.ended(err), true // it speaks for this attempt alone
+			return nil, c.ended(err), true // an earlier attempt may have been applied
 		default:
 			return nil, err, true
 		}
@@ -141,7 +142,7 @@ func (c *call) attempt(address string, last bool, res proto.Message) error {
 		return err
 	}
 	switch detail := DetailOf(err); {
-	case errors.Is(c.ctx.Err(), context.Canceled): // who asked has left, which says nothing about the address
+	case errors.Is(c.ctx.Err(), context.Canceled): // cancelled by the caller, so the address is not at fault
 	case err != nil && detail == nil:
 		c.Pool.Silent(address)
 	case err != nil && c.passes(detail):
@@ -156,7 +157,7 @@ func (c *call) attempt(address string, last bool, res proto.Message) error {
 	return err
 }
 
-// passes says whether a refusal speaks for one address, or for one moment.
+// retryable reports whether a refusal is temporary or specific to one address.
 func (c *call) passes(d *planev1.ErrorDetail) bool {
 	switch d.GetReason() {
 	case planev1.ErrorReason_ERROR_REASON_NO_LEADER:
@@ -167,14 +168,14 @@ func (c *call) passes(d *planev1.ErrorDetail) bool {
 	return slices.Contains(c.Passing, d.GetReason()) && (c.Final == nil || !c.Final(c.req, d.GetReason()))
 }
 
-// lost notes an attempt that may have been applied.
+// lost records an attempt whose outcome is unknown.
 func (c *call) lost(err error) {
 	if c.mutates() && c.unknown == nil {
 		c.unknown = err
 	}
 }
 
-// mutates says whether it matters that a call may have been applied.
+// mutates reports whether an unknown outcome matters for this call.
 func (c *call) mutates() bool {
 	if c.Harmless {
 		return false
@@ -191,8 +192,8 @@ func (c *call) mutates() bool {
 // repeatable says whether a call may be repeated after an unknown outcome.
 func (c *call) repeatable() bool { return c.Known || !c.mutates() || requestIDField(c.req) != nil }
 
-// ended is the error of a call that is given up. passed is the last refusal, or nil when nobody answered. Invariant I8:
-// what may have been applied by an earlier attempt is not reported as refused.
+// ended returns the error of an abandoned call. passed is the last refusal, or nil if no address responded. Invariant
+// I8: if an earlier attempt may have been applied, the call is not reported as refused.
 func (c *call) ended(passed error) error {
 	switch {
 	case passed != nil && c.unknown != nil:
@@ -207,15 +208,14 @@ func (c *call) ended(passed error) error {
 	return e
 }
 
-// neverApplied says whether a request certainly did nothing: it did not leave, or came to somebody who does not know
-// it.
+// neverApplied reports whether a request certainly had no effect: the dial failed, or the server does not implement it.
 func neverApplied(err error) bool {
 	var op *net.OpError
 	var ce *connect.Error
 	return errors.As(err, &op) && op.Op == "dial" || errors.As(err, &ce) && ce.Code() == connect.CodeUnimplemented
 }
 
-// requestIDField returns the field of a request by which the cluster knows its repetition; nil when it has none.
+// requestIDField returns the request_id field, by which the cluster deduplicates a request, or nil if there is none.
 func requestIDField(m proto.Message) protoreflect.FieldDescriptor {
 	f := m.ProtoReflect().Descriptor().Fields().ByName("request_id")
 	if f == nil || f.Kind() != protoreflect.StringKind || f.IsList() {
@@ -238,11 +238,11 @@ func withRequestID(m proto.Message) proto.Message {
 // Transport lets generated clients call a party.
 type Transport struct {
 	*Party
-	// Perform is the party's Call when it is nil.
+	// Perform sends a unary call. Nil means Party.Call.
 	Perform func(ctx context.Context, spec connect.Spec, req, res proto.Message) error
 }
 
-// NewClientStream implements connect.Transport. A stream of several messages stays with one address.
+// NewClientStream implements connect.Transport. Streaming calls use the first address and do not fail over.
 func (t Transport) NewClientStream(ctx context.Context, spec connect.Spec) (connect.ClientStream, error) {
 	if spec.StreamType != connect.StreamTypeUnary {
 		addresses, err := t.Pick(ctx, nil)

@@ -11,21 +11,21 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/frames"
 )
 
-// Conns are connections to any number of addresses, all made in the same way. Safe for concurrent use.
+// Conns caches one transport per address, all with the same configuration. Safe for concurrent use.
 type Conns struct {
 	http    *http.Client
 	scheme  string
 	options []connecthttp.Option
 
-	// Frames is how large an answer may be of those that are asked by frames; zero for others.
+	// Frames is the maximum size of a response over the frames protocol. Zero disables that protocol.
 	Frames int
 
 	mu sync.Mutex
 	to map[string]*frames.Transport
 }
 
-// NewConns returns connections by a transport, which should give each call in flight one of its own: then a stuck one
-// holds up nothing else.
+// NewConns returns a Conns that uses the given HTTP transport. The transport should give each call its own connection,
+// so that a stuck call blocks no other.
 func NewConns(by http.RoundTripper, tls bool, options ...connecthttp.Option) *Conns {
 	c := &Conns{
 		http: &http.Client{Transport: by}, scheme: "http://", options: options, to: map[string]*frames.Transport{},
@@ -36,7 +36,7 @@ func NewConns(by http.RoundTripper, tls bool, options ...connecthttp.Option) *Co
 	return c
 }
 
-// At leads to one address. It dials nothing.
+// At returns the transport for an address. It does not dial.
 func (c *Conns) At(address string) *frames.Transport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,7 +67,8 @@ func (c *Conns) Hangs(ctx context.Context, address string, timeout time.Duration
 	return false
 }
 
-// CloseIdle drops the connections that are not in use. One that was kept may lead nowhere without ever reporting it.
+// CloseIdle closes the idle connections. Call it after a failure, because they may be dead without having reported an
+// error.
 func (c *Conns) CloseIdle() {
 	c.http.CloseIdleConnections()
 	c.mu.Lock()

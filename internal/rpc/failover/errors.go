@@ -15,8 +15,7 @@ import (
 // ErrOutcomeUnknown marks a mutation that may be applied now, later or never.
 var ErrOutcomeUnknown = errors.New("the outcome is unknown")
 
-// DetailOf returns the cluster's detail of an error; nil when it has none, because nobody answered or the answer was
-// lost.
+// DetailOf returns the cluster's error detail, or nil if there is none, for example because no response arrived.
 func DetailOf(err error) *planev1.ErrorDetail {
 	var ce *connect.Error
 	if !errors.As(err, &ce) {
@@ -46,7 +45,7 @@ type UnreachableError struct {
 	Cause error
 }
 
-// Error names each address with its fault.
+// Error lists each address with its error.
 func (e *UnreachableError) Error() string {
 	var each []string
 	for _, a := range e.Attempts {
@@ -62,7 +61,7 @@ func (e *UnreachableError) Error() string {
 // Unwrap returns the cause.
 func (e *UnreachableError) Unwrap() error { return e.Cause }
 
-// shorten drops what a person does not need of a network error.
+// shorten reduces a network error to its cause.
 func shorten(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// shunFor is how long an address that did not answer is asked last.
+// shunFor is how long an unresponsive address is tried last.
 const shunFor = 30 * time.Second
 
 // Pool orders the addresses of a cluster's controllers. Safe for concurrent use.
@@ -16,26 +16,26 @@ type Pool struct {
 	mu    struct {
 		sync.Mutex
 		addresses []string
-		current   string // where watches are, and calls while no leader is known
-		leader    string // empty when it is not known, or not by an address of the pool
+		current   string // first choice for watches, and for calls while the leader is unknown
+		leader    string // empty if unknown
 		shunned   map[string]time.Time
 	}
 }
 
-// NewPool returns a pool of addresses that are kept whatever Learn says.
+// NewPool returns a pool of the given addresses. Learn never removes them.
 func NewPool(addresses []string) *Pool {
 	p := &Pool{given: slices.Clone(addresses)}
 	p.mu.shunned = map[string]time.Time{}
 	if len(addresses) > 0 {
-		// Those who start together spread over the controllers.
+		// Start at a random address, to spread clients over the controllers.
 		p.mu.current = addresses[rand.IntN(len(addresses))]
 	}
 	p.Learn(nil)
 	return p
 }
 
-// Learn replaces what the cluster said of its controllers' addresses. They are asked besides those that were given, so
-// that controllers are followed when all of them are replaced, one by one.
+// Learn replaces the addresses that were learned from the cluster. The pool uses them in addition to the configured
+// ones, so that it keeps working after all controllers have been replaced.
 func (p *Pool) Learn(addresses []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -47,11 +47,11 @@ func (p *Pool) Learn(addresses []string) {
 	}
 }
 
-// ForCalls lists all addresses: the leader first, since it answers without asking another one, then as ForWatches.
+// ForCalls returns all addresses like ForWatches, but with the leader first, to save a forwarding hop.
 func (p *Pool) ForCalls() []string { return p.order(true) }
 
-// ForWatches lists all addresses: first where this pool is at, so that those who watch stay spread over the
-// controllers.
+// ForWatches returns all addresses, starting with the current one so that watches stay spread over the controllers.
+// Unresponsive addresses come last.
 func (p *Pool) ForWatches() []string { return p.order(false) }
 
 func (p *Pool) order(leader bool) []string {
@@ -72,25 +72,25 @@ func (p *Pool) order(leader bool) []string {
 	return out
 }
 
-// Answered notes who answered, and whom it named as the leader; empty when it named nobody.
+// Answered records a response from address, and the leader that it named, if any.
 func (p *Pool) Answered(address, leader string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.mu.shunned, address)
-	// Who reaches the leader through others alone must not try it in vain before each call.
+	// Ignore a leader that is reachable only through other controllers, or every call would first time out on it.
 	if leader != "" && !time.Now().Before(p.mu.shunned[leader]) {
 		p.mu.leader = leader
 	}
 }
 
-// Passed turns away from an address whose answer another one may not repeat.
+// Passed moves on from an address that returned a retryable refusal.
 func (p *Pool) Passed(address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.leave(address)
 }
 
-// Silent turns away from an address that did not answer.
+// Silent moves on from an address that did not respond, and tries it last for shunFor.
 func (p *Pool) Silent(address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -107,5 +107,5 @@ func (p *Pool) leave(address string) {
 	}
 }
 
-// at is the place of the current address. It may have been replaced.
+// at returns the index of the current address, or zero if Learn has removed it.
 func (p *Pool) at() int { return max(0, slices.Index(p.mu.addresses, p.mu.current)) }

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestLearnedControllers: learned addresses come besides those that were given, and go when the cluster does not name
-// them any more; a pool stays where it is.
+// Learned addresses supplement the configured ones until the cluster stops naming them, and do not change the current
+// address.
 func TestLearnedControllers(t *testing.T) {
 	p := NewPool([]string{"a:1"})
 	check := func(learn []string, want ...string) {
@@ -23,7 +23,7 @@ func TestLearnedControllers(t *testing.T) {
 	check(nil, "a:1")
 }
 
-// TestSilentControllersComeLast: also when the others take one for the leader.
+// An unresponsive controller is tried last, even if the others name it as the leader.
 func TestSilentControllersComeLast(t *testing.T) {
 	p := NewPool([]string{"a:1"})
 	p.Learn([]string{"b:1", "c:1"})

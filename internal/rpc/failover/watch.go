@@ -22,7 +22,7 @@ type Event[C any] struct {
 	Changes []C
 }
 
-// Message is what the streams of all watches bring.
+// Message is the common interface of watch responses.
 type Message interface {
 	GetRevision() uint64
 	GetSnapshot() *planev1.Snapshot
@@ -37,38 +37,37 @@ func StreamOf[M Message](s interface{ Receive() (M, error) }, err error) (Stream
 	return func() (Message, error) { return s.Receive() }, err
 }
 
-// Watch follows the state: first the whole of it, then each revision, whole and in order. It goes on over broken
-// connections, and over controllers that stop; when the history does not reach back to where it was, it goes on with a
-// Reset. Run runs it, once.
+// Watch delivers a snapshot and then every revision, complete and in order. It resumes after a broken connection or a
+// controller failure, with a Reset if its revision has been compacted. Call Run once.
 type Watch[C any] struct {
 	Pool  *Pool
 	Conns *Conns
-	// Open begins a stream that goes on after a revision; zero begins with a snapshot.
+	// Open opens a stream that resumes after a revision. Zero requests a snapshot.
 	Open func(ctx context.Context, at *connect.Client, after uint64) (Stream, error)
-	// Convert returns changes as events have them.
+	// Convert converts changes to the event's type.
 	Convert func([]*planev1.Change) ([]C, error)
 	// Revision is that of the last event that was handled.
 	Revision uint64
 	// Idle is how long a stream may be silent before another one is opened.
 	Idle time.Duration
-	// Failed is told each time that no controller has a stream for it, and when it begins anew since the history is
-	// gone.
+	// Failed is called after each round in which no controller provided a stream, and when the watch restarts because
+	// its revision was compacted.
 	Failed func(error)
 	// EndOnRevocation makes Run return, instead of retrying, when the caller loses access to an open stream.
 	EndOnRevocation bool
 
-	partial *Event[C] // a snapshot that is not whole yet
+	partial *Event[C] // an incomplete snapshot
 	mu      struct {
 		sync.Mutex
 		cancel context.CancelFunc // of the stream in progress
-		heard  time.Time          // its last message, or its beginning
+		heard  time.Time          // time of its last message, or of its start
 	}
 }
 
-// maxSnapshotChanges bounds what is held of an unfinished snapshot.
+// maxSnapshotChanges bounds the changes buffered for one snapshot.
 const maxSnapshotChanges = 4_000_000
 
-// errLeft ends a stream whose watcher has left.
+// errLeft ends a stream after yield has returned false.
 var errLeft = errors.New("the watcher stopped")
 
 // Run opens one stream after the other until yield returns false (nil), ctx ends, or the request is refused.
@@ -96,7 +95,7 @@ func (w *Watch[C]) Run(ctx context.Context, yield func(Event[C]) bool) error {
 	}
 }
 
-// round asks one controller after the other for a stream, until one has brought something.
+// round tries the controllers in turn until one delivers a message.
 func (w *Watch[C]) round(ctx context.Context, yield func(Event[C]) bool) (progressed bool, err error) {
 	nobody := &UnreachableError{Party: "controller"}
 	addresses := w.Pool.ForWatches()
@@ -135,7 +134,7 @@ func (w *Watch[C]) stream(ctx context.Context, address string, yield func(Event[
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	w.heard(cancel)
-	// A connection whose packets are dropped reports no error: the context's end does.
+	// A connection that silently drops packets never fails, so cancel an idle stream.
 	idle := time.AfterFunc(w.Idle, cancel)
 	defer idle.Stop()
 	w.partial = nil
@@ -152,7 +151,7 @@ func (w *Watch[C]) stream(ctx context.Context, address string, yield func(Event[
 			return progressed, err
 		}
 		progressed = true
-		// The watcher may take its time; the stream's silence does not count meanwhile.
+		// Time spent in yield does not count as idle.
 		idle.Stop()
 		e, err := w.fold(m)
 		if err != nil {
@@ -176,7 +175,7 @@ func (w *Watch[C]) heard(cancel context.CancelFunc) {
 	w.mu.cancel, w.mu.heard = cancel, time.Now()
 }
 
-// Suspect ends the stream in progress when nothing arrived on it for so long. Safe for concurrent use.
+// Suspect cancels the current stream if it has been silent for the given duration. Safe for concurrent use.
 func (w *Watch[C]) Suspect(silent time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -201,7 +200,7 @@ func (w *Watch[C]) fold(m Message) (*Event[C], error) {
 		return nil, fmt.Errorf("watch: revision %d inside a snapshot of revision %d",
 			m.GetRevision(), w.partial.Revision)
 	case m.GetRevision() <= w.Revision:
-		// A controller that lags repeats what another one sent.
+		// A lagging controller may repeat revisions that another one has sent.
 		return nil, nil
 	}
 	return &Event[C]{Revision: m.GetRevision(), Changes: changes}, nil

@@ -19,13 +19,13 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// script is a stream that brings messages, then ends; without an error it is silent.
+// script describes a stream that delivers messages and then fails with end, or hangs if end is nil.
 type script struct {
 	messages []*planev1.WatchRoutesResponse
 	end      error
 }
 
-// follow runs a watch over streams, one after the other, and records what it asks for and what it brings.
+// follow runs a watch over scripted streams, and records the requested revisions and the delivered events.
 type follow struct {
 	*Watch[*planev1.Change]
 	mu    sync.Mutex
@@ -78,10 +78,10 @@ func start(t *testing.T, streams ...script) *follow {
 	return f
 }
 
-// after lets d pass, and compares.
+// after waits for d and checks what was recorded.
 func (f *follow) after(t *testing.T, d time.Duration, opens, folds string) {
 	t.Helper()
-	backoff.Sleep(t.Context(), d) // of the test's own clock
+	backoff.Sleep(t.Context(), d) // uses the fake clock
 	synctest.Wait()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -137,7 +137,7 @@ func TestC55WatchThatFellBehindStartsFromASnapshot(t *testing.T) {
 	})
 }
 
-// Half a snapshot never replaces a view: its absent half would read as deleted.
+// An incomplete snapshot is never delivered, because the missing records would look deleted.
 func TestC55HalfASnapshotIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t,
@@ -149,8 +149,7 @@ func TestC55HalfASnapshotIsDropped(t *testing.T) {
 	})
 }
 
-// A stream whose packets are dropped reports no error; silence ends it, at the latest after the idle time,
-// at once when the leader is silent too.
+// A silent stream is reopened after the idle time, or sooner if the caller suspects it.
 func TestC60SilentWatchIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t, script{messages{part(5, true, true)}, nil})

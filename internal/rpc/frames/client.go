@@ -21,30 +21,30 @@ import (
 const (
 	// unusedFor is how long a connection is kept without a call. It is shorter than what servers allow.
 	unusedFor = time.Minute
-	// httpFor is how long somebody who does not speak frames is asked by HTTP.
+	// httpFor is how long an address that refused the upgrade is called over HTTP.
 	httpFor = time.Minute
 )
 
 // Transport sends calls to one address.
 type Transport struct {
-	// HTTP begins connections; URL is the address with its scheme. MaxBytes bounds an answer; without it nothing goes
-	// by frames.
+	// HTTP performs the upgrade requests, and URL is the address with its scheme. MaxBytes bounds a response; zero
+	// disables frames.
 	HTTP     connecthttp.HTTPClient
 	URL      string
 	MaxBytes int
-	// Next is for streams, for calls with headers, and for an address that does not speak frames.
+	// Next carries streams, calls with headers, and calls to a server without frames.
 	Next connect.Transport
 
 	mu struct {
 		sync.Mutex
-		idle   []*conn // the one that was used last at the end
+		idle   []*conn // most recently used last
 		byHTTP time.Time
 		// reaper runs closeUnused. It is set whenever idle is not empty.
 		reaper *time.Timer
 	}
 }
 
-// conn is a connection without a call under way, or with one.
+// conn is an upgraded connection. It carries at most one call at a time.
 type conn struct {
 	io.ReadWriteCloser
 	socket net.Conn
@@ -60,8 +60,8 @@ func (t *Transport) NewClientStream(ctx context.Context, spec connect.Spec) (con
 	return Unary(func(req, res proto.Message) error { return t.Call(ctx, noTimeout, spec, req, res) }), nil
 }
 
-// noTimeout leaves it to the context. Where there is a timeout it costs less here than in the context, which starts a
-// timer for each call.
+// noTimeout leaves the deadline to the context. An explicit timeout is cheaper than a context deadline, which allocates
+// a timer for each call.
 const noTimeout time.Duration = 0
 
 // Call performs a call, for as long as timeout and the context allow.
@@ -77,7 +77,7 @@ func (t *Transport) Call(ctx context.Context, timeout time.Duration, spec connec
 	return connect.NewClient(t.Next).CallUnary(ctx, spec, req, res)
 }
 
-// frame is Call by frames. It does nothing and returns false when that has to go by HTTP.
+// frame performs a call over frames. If it returns false, the call had no effect and must be sent over HTTP.
 func (t *Transport) frame(
 	ctx context.Context, timeout time.Duration, spec connect.Spec, req, res proto.Message,
 ) (spoken bool, err error) {
@@ -92,7 +92,7 @@ func (t *Transport) frame(
 	if c == nil {
 		return err != nil, err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = c.Close() }) // reading ends, and says why
+	stop := context.AfterFunc(ctx, func() { _ = c.Close() }) // unblocks the read
 	var answer error
 	if err = write(c, spec.Procedure, req); err == nil {
 		err = read(c.in, t.MaxBytes, func(head string, message []byte) error {
@@ -105,7 +105,7 @@ func (t *Transport) frame(
 		})
 	}
 	if !stop() || err != nil {
-		_ = c.Close() // it is of no use any more
+		_ = c.Close() // its state is unknown
 	} else {
 		t.give(c)
 	}
@@ -116,7 +116,7 @@ func (t *Transport) frame(
 	return answer == nil || connect.CodeOf(answer) != connect.CodeUnimplemented, answer
 }
 
-// lost is the error of a call without an answer: nobody knows what became of it.
+// lost returns the error for a call that got no response, and whose outcome is therefore unknown.
 func lost(ctx context.Context, err error) error {
 	if ce := (*connect.Error)(nil); errors.As(err, &ce) {
 		return ce
@@ -133,7 +133,7 @@ func lost(ctx context.Context, err error) error {
 	return connect.NewError(code, err.Error()).WithCause(err)
 }
 
-// take returns a connection for a call that ends at a time, if that is set; nil when the address does not speak frames.
+// take returns an idle or new connection whose deadline is end, or nil if the server does not support frames.
 func (t *Transport) take(ctx context.Context, end time.Time) (*conn, error) {
 	for {
 		t.mu.Lock()
@@ -152,11 +152,11 @@ func (t *Transport) take(ctx context.Context, end time.Time) (*conn, error) {
 		if c.socket.SetDeadline(end) == nil && silent(c.socket) {
 			return c, nil
 		}
-		_ = c.Close() // the server has left
+		_ = c.Close() // the server has closed it
 	}
 }
 
-// give puts a connection back.
+// give returns a connection to the idle pool.
 func (t *Transport) give(c *conn) {
 	c.used = time.Now()
 	t.mu.Lock()
@@ -188,7 +188,7 @@ func (t *Transport) CloseIdle() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.mu.idle {
-		_ = c.Close() // nobody uses it
+		_ = c.Close() // it is idle
 	}
 	t.mu.idle = nil
 }
@@ -223,7 +223,7 @@ func (t *Transport) dial(ctx context.Context, end time.Time) (*conn, error) {
 	return nil, res.Body.Close()
 }
 
-// Unary is a call of one message each way as a stream.
+// Unary adapts a unary call to connect.ClientStream.
 func Unary(perform func(req, res proto.Message) error) connect.ClientStream {
 	return &unary{perform: perform}
 }

@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	// Path is where connections begin.
+	// Path is the endpoint of the upgrade request.
 	Path = "/frames/v1"
-	// protocol is what they ask for.
+	// protocol is the value of the Upgrade header.
 	protocol = "naradnode-frames"
 )
 
-// A frame is its length, the length of its head, the head, and a message. A request's head is the call's name. An
-// answer's says whether the message is the call's or a google.rpc.Status.
+// A frame consists of a 4-byte length, a 1-byte head length, the head and a message. A request's head is the procedure
+// name. A response's head says whether the message is the result or a google.rpc.Status.
 const (
 	lengthBytes = 4
 	maxHead     = 255
@@ -37,8 +37,8 @@ const (
 )
 
 const (
-	// firstBytes is what a frame gets before it has sent anything; the rest of what its length promises comes as it
-	// does.
+	// firstBytes is the initial buffer size for a frame. The buffer grows only as data arrives, so that a false length
+	// cannot force a large allocation.
 	firstBytes = 64 << 10
 	// maxPooled keeps a rare large frame from pinning its memory.
 	maxPooled = 1 << 20
@@ -67,7 +67,7 @@ func write(w io.Writer, head string, m proto.Message) error {
 	return err
 }
 
-// errTooLarge is a frame that is longer than it may be. It was skipped.
+// errTooLarge means that an oversized frame was skipped.
 var errTooLarge = errors.New("the message exceeds the size limit")
 
 // read waits for a frame with a message of up to limit bytes and gives it to use, which must not keep the message.
@@ -110,7 +110,7 @@ func read(r *bufio.Reader, limit int, use func(head string, message []byte) erro
 	return use(string(b[1:at]), b[at:])
 }
 
-// statusOf is an error as a frame has it.
+// statusOf encodes an error for a response frame.
 func statusOf(err error) *spb.Status {
 	st := &spb.Status{Code: int32(connect.CodeOf(err))}
 	if ce := (*connect.Error)(nil); errors.As(err, &ce) && !ce.IsRemote() {
@@ -122,7 +122,7 @@ func statusOf(err error) *spb.Status {
 	return st
 }
 
-// errorOf is the error that a frame has.
+// errorOf decodes the error in a response frame.
 func errorOf(message []byte) error {
 	var st spb.Status
 	if err := proto.Unmarshal(message, &st); err != nil {

@@ -25,7 +25,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// log answers calls as its functions do.
+// log is a DataService that delegates to its functions.
 type log struct {
 	nodev1connect.DataServiceHandler
 	produce func(context.Context, *nodev1.ProduceRequest) (*nodev1.ProduceResponse, error)
@@ -40,7 +40,7 @@ func (l *log) Produce(ctx context.Context, r *nodev1.ProduceRequest) (*nodev1.Pr
 	return l.produce(ctx, r)
 }
 
-// site is a server and a client of it, with counts of what came by HTTP and how many connections were begun.
+// site is a server and its client. It counts HTTP calls and upgrade requests.
 type site struct {
 	*httptest.Server
 	*log
@@ -96,7 +96,7 @@ func request(value string) *nodev1.ProduceRequest {
 	return &nodev1.ProduceRequest{Topic: "t", Records: []*nodev1.ProduceRecord{{Value: []byte(value)}}}
 }
 
-// count answers how long the value is.
+// count responds with the length of the first value.
 func count(_ context.Context, r *nodev1.ProduceRequest) (*nodev1.ProduceResponse, error) {
 	return &nodev1.ProduceResponse{Accepted: uint32(len(r.GetRecords()[0].GetValue()))}, nil
 }
@@ -185,7 +185,7 @@ func TestCallsWithHeadersGoByHTTP(t *testing.T) {
 	}
 }
 
-// Records that were reserved for a client that has gone are free again because its call ends.
+// A disconnect cancels the handler, so that it can release the records that it reserved.
 func TestGoneClientEndsItsCall(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan struct{})
 	s := newSite(t, true, false, nil)
@@ -204,7 +204,7 @@ func TestGoneClientEndsItsCall(t *testing.T) {
 	<-ended
 }
 
-// A call that waited, so that somebody looked for its client, leaves a connection that works.
+// A connection remains usable after a call that started the disconnect watcher.
 func TestWaitingCallKeepsItsConnection(t *testing.T) {
 	s := newSite(t, true, false, count)
 	s.consume = func(ctx context.Context, _ *nodev1.ConsumeRequest) (*nodev1.ConsumeResponse, error) {
@@ -248,7 +248,7 @@ func TestDeadline(t *testing.T) {
 	}
 }
 
-// A connection whose server has left is not used for a call, which would fail.
+// An idle connection that the server has closed is not reused.
 func TestServerThatStopsIsNoticed(t *testing.T) {
 	s := newSite(t, true, false, count)
 	if _, err := s.data.Produce(t.Context(), request("x")); err != nil {
@@ -262,7 +262,7 @@ func TestServerThatStopsIsNoticed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for tick := time.NewTicker(time.Millisecond); silent(idle.socket); {
-		<-tick.C // its end is on the way
+		<-tick.C // wait for the close to arrive
 	}
 	_, err := s.data.Produce(t.Context(), request("x"))
 	var op *net.OpError
@@ -280,13 +280,13 @@ func TestTooLarge(t *testing.T) {
 	if _, err := s.data.Produce(t.Context(), request("x")); err != nil || s.begun.Load() != 1 {
 		t.Errorf("after it: %v, %d connections", err, s.begun.Load())
 	}
-	s.transport.MaxBytes = -maxHead // no answer is as small
+	s.transport.MaxBytes = -maxHead // smaller than any response
 	if _, err := s.data.Produce(t.Context(), request("x")); connect.CodeOf(err) != connect.CodeResourceExhausted {
 		t.Errorf("a large answer: %v", err)
 	}
 }
 
-// Whoever may not call any more may not do so on a connection that is there already.
+// Access is checked for every call, not only when the connection is opened.
 func TestEachCallIsAdmitted(t *testing.T) {
 	s := newSite(t, true, false, count)
 	if _, err := s.data.Produce(t.Context(), request("x")); err != nil {

@@ -33,18 +33,18 @@ const (
 type Handler struct {
 	Calls *connect.Server
 	Codec connect.Codec
-	// MaxBytes bounds a message; TooLarge is what a larger one is answered.
+	// MaxBytes bounds a request. TooLarge is the error returned for a larger one.
 	MaxBytes int
 	TooLarge error
-	// Admit judges a call as if it had come as an HTTP request, and returns its context.
+	// Admit authorizes a call as if it were an HTTP request, and returns its context.
 	Admit func(*http.Request) (context.Context, error)
 	// WriteTimeout bounds writing one response. Zero means 30 seconds.
 	WriteTimeout time.Duration
 
 	mu      sync.Mutex
 	streams map[string]bool       // streaming procedures; read-only after the first connection
-	servers map[*http.Server]bool // that say when they stop
-	conns   map[net.Conn]bool     // true while a call is under way
+	servers map[*http.Server]bool // those with a registered shutdown hook
+	conns   map[net.Conn]bool     // true while a call is in flight
 	stopped bool
 }
 
@@ -60,7 +60,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, protocol+" requires HTTP/1.1", http.StatusHTTPVersionNotSupported)
 		return
 	}
-	defer func() { _ = conn.Close() }() // nobody is left to tell
+	defer func() { _ = conn.Close() }() // there is no one to report an error to
 	defer h.leave(conn)
 	if !h.enter(conn, r) || !h.limitWrite(conn) {
 		return
@@ -69,8 +69,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		"\r\n\r\n")); err != nil {
 		return
 	}
-	// The reader of the HTTP server ends the request's context with the first read that fails. It is empty: a client
-	// waits for the answer.
+	// Bypass the HTTP server's reader, which cancels the request's context on any failed read. It holds no data,
+	// because the client waits for the upgrade response.
 	s := &served{Handler: h, conn: conn, in: bufio.NewReader(conn), base: r}
 	for s.next() {
 	}
@@ -90,7 +90,7 @@ func (h *Handler) enter(conn net.Conn, r *http.Request) bool {
 			h.streams[spec.Procedure] = spec.StreamType != connect.StreamTypeUnary
 		}
 	}
-	// A server does not know the connections that were taken from it.
+	// Server.Shutdown does not close hijacked connections.
 	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && !h.servers[s] {
 		h.servers[s] = true
 		s.RegisterOnShutdown(h.stop)
@@ -105,19 +105,19 @@ func (h *Handler) leave(conn net.Conn) {
 	delete(h.conns, conn)
 }
 
-// stop ends the connections that have nothing to do, and the others after their call.
+// stop closes the idle connections. Busy ones close after their current call.
 func (h *Handler) stop() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.stopped = true
 	for conn, busy := range h.conns {
 		if !busy {
-			_ = conn.Close() // its client finds out
+			_ = conn.Close() // the client reconnects
 		}
 	}
 }
 
-// busy notes whether a call is under way. It is false when the connection is to end.
+// busy records whether conn has a call in flight. It returns false if the handler has stopped.
 func (h *Handler) busy(conn net.Conn, is bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -125,21 +125,21 @@ func (h *Handler) busy(conn net.Conn, is bool) bool {
 	return !h.stopped
 }
 
-// served is a connection.
+// served is the server's state for one connection.
 type served struct {
 	*Handler
 	conn net.Conn
 	in   *bufio.Reader
 	base *http.Request
-	// idleEnd is when reading ends without a call.
+	// idleEnd is the current read deadline.
 	idleEnd time.Time
 	// staleCertificate closes the connection after a refusal, so that the peer can present a renewed certificate.
 	staleCertificate bool
 }
 
-// next serves one call. It is false when there is none after it.
+// next serves one call. It returns false if the connection must be closed.
 func (s *served) next() bool {
-	// It is moved now and then, not for each call.
+	// Extend the deadline only occasionally, to save the cost on most calls.
 	if now := time.Now(); s.idleEnd.Sub(now) < idleFor/2 {
 		s.idleEnd = now.Add(idleFor)
 		if s.conn.SetReadDeadline(s.idleEnd) != nil {
@@ -166,7 +166,7 @@ func (s *served) next() bool {
 	return err == nil && !s.staleCertificate && s.busy(s.conn, false)
 }
 
-// call performs a call.
+// call authorizes and runs one request.
 func (s *served) call(name string, message []byte) (proto.Message, error) {
 	r := *s.base
 	r.Method, r.URL = http.MethodPost, &url.URL{Path: name}

@@ -4,5 +4,5 @@ package frames
 
 import "net"
 
-// silent does not know.
+// silent cannot check the socket on this platform, and assumes that it is open.
 func silent(net.Conn) bool { return true }

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// silent reports whether a connection without a call is open and has nothing to read, as it should. One whose server
-// has left does.
+// silent reports whether an idle connection is open and has nothing to read. A connection that the server has closed is
+// readable.
 func silent(c net.Conn) bool {
 	if t, ok := c.(*tls.Conn); ok {
 		c = t.NetConn()

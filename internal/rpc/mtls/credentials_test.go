@@ -21,7 +21,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// TestCertificatesAreReadAgain: a new pair is used by new connections; half a rotation leaves the old one.
+// New connections use a rotated pair. A half-finished rotation leaves the old pair in use.
 func TestCertificatesAreReadAgain(t *testing.T) {
 	ca := testca.New(t)
 	files := ca.Files(t, 1)
@@ -53,7 +53,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	}
 }
 
-// TestCertificatesAsEditorsSaveThem: a mark before the first line would hide the first certificate of a bundle.
+// A byte order mark and CRLF line endings are accepted.
 func TestCertificatesAsEditorsSaveThem(t *testing.T) {
 	files := testca.New(t).Files(t, 7)
 	for _, path := range []string{files.Cert, files.Key, files.CA} {
@@ -66,7 +66,7 @@ func TestCertificatesAsEditorsSaveThem(t *testing.T) {
 	}
 }
 
-// TestRotationToAnotherHostIsNotTaken: the certificate in use stays until there is one that others accept.
+// A reloaded certificate that does not name the advertised host is ignored.
 func TestRotationToAnotherHostIsNotTaken(t *testing.T) {
 	ca := testca.New(t)
 	files := ca.Files(t, 1)

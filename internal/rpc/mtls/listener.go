@@ -44,7 +44,7 @@ func (s *sorter) sort(secure, plain chan<- net.Conn) {
 		}
 		go func() {
 			c := &peeked{conn, bufio.NewReader(conn)}
-			// it fails on a closed connection, as reading does
+			// If this fails, the connection is closed and the read fails too.
 			_ = conn.SetReadDeadline(time.Now().Add(firstByteWithin))
 			first, err := c.r.Peek(1)
 			_ = conn.SetReadDeadline(time.Time{})

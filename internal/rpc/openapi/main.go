@@ -53,7 +53,7 @@ func run(plugin []string, in io.Reader, out io.Writer) error {
 	return err
 }
 
-// roles says what each call needs, by the name of its operation.
+// roles maps each operation ID to the role that it requires.
 func roles(req *pluginpb.CodeGeneratorRequest) map[string]string {
 	out := map[string]string{}
 	for _, f := range req.GetProtoFile() {
@@ -70,8 +70,7 @@ func roles(req *pluginpb.CodeGeneratorRequest) map[string]string {
 	return out
 }
 
-// schemes begins the document's components. Certificates, and roles of what is not OAuth, are known from version 3.1
-// on.
+// schemes starts the document's components section. Mutual TLS, and roles outside OAuth, require OpenAPI 3.1.
 const schemes = `components:
     securitySchemes:
         certificate:

@@ -14,7 +14,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// strictJSON is vanguard's JSON with unknown fields refused and errors that say whose fault they are.
+// strictJSON is vanguard's JSON codec, except that it rejects unknown fields and reports malformed input as INVALID.
 type strictJSON struct{ vanguard.JSONCodec }
 
 func newCodec(res vanguard.TypeResolver) vanguard.Codec {
@@ -41,7 +41,7 @@ func invalidBody(err error) error {
 	if err == nil {
 		return nil
 	}
-	// Protobuf's messages have a random space, so that nobody compares them.
+	// The protobuf library randomly uses non-breaking spaces in its error messages.
 	text := strings.TrimSpace(strings.TrimPrefix(strings.ReplaceAll(err.Error(), "\u00a0", " "), "proto:"))
 	if strings.Contains(text, "for bytes field") {
 		text += ", which is not base64"

@@ -9,8 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// TestWhichAnswersAreCompressed, for a client that accepts it, whatever it speaks: large ones, unless they carry
-// records.
+// Large responses are compressed over both Connect and REST, unless they carry records.
 func TestWhichAnswersAreCompressed(t *testing.T) {
 	for _, tc := range []struct {
 		records bool

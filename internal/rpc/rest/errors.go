@@ -28,7 +28,7 @@ var rpcErrors = connecthttp.NewErrorWriter()
 func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	err = wire.ErrorToConnect(err)
 	if !strings.HasPrefix(r.URL.Path, "/v1/") {
-		// What can fail is the client's connection.
+		// A failure means that the client has disconnected.
 		_ = rpcErrors.Write(w, r, err)
 		return
 	}
@@ -56,7 +56,7 @@ func writeStatus(w http.ResponseWriter, code int, st *spb.Status) {
 	}
 	raw, err := protojson.Marshal(st)
 	var b bytes.Buffer
-	// Protobuf's JSON has random spaces, so that nobody compares it; people do.
+	// protojson inserts random whitespace. Remove it for stable output.
 	if err == nil {
 		err = json.Compact(&b, raw)
 	}
@@ -99,11 +99,11 @@ func httpStatus(c connect.Code) int {
 	return http.StatusInternalServerError
 }
 
-// maxErrorBytes bounds what is kept of an error that is written anew. None that is made here comes near.
+// maxErrorBytes bounds the buffered body of an error response. Real errors are far smaller.
 const maxErrorBytes = 1 << 20
 
-// errorRewriter passes a good answer through, and holds back one that is an error, so that it can be written as
-// this package writes errors.
+// errorRewriter passes successful responses through. It buffers error responses, so that finish can rewrite them in
+// this package's format.
 type errorRewriter struct {
 	http.ResponseWriter
 	contentType string // of the request
@@ -114,7 +114,7 @@ type errorRewriter struct {
 // Unwrap lets http.ResponseController reach the connection.
 func (w *errorRewriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// Flush implements http.Flusher. An answer is one message, so it leaves as a whole, with its length.
+// Flush implements http.Flusher. It does nothing, so that the response is sent in one piece with a Content-Length.
 func (*errorRewriter) Flush() {}
 
 // WriteHeader implements http.ResponseWriter.
@@ -149,8 +149,7 @@ func (w *errorRewriter) finish(r *http.Request) {
 	if protojson.Unmarshal(w.body.Bytes(), &st) == nil && st.GetCode() != 0 {
 		if code := connect.Code(st.GetCode()); len(st.GetDetails()) == 0 &&
 			(code == connect.CodeInvalidArgument || code == connect.CodeUnknown) {
-			// The translation's own: a query or a path that does not fit the request. It never reached the service,
-			// whose errors of these codes have a detail.
+			// The transcoder rejected the query or path. A service's errors with these codes have a detail.
 			writeRefusal(w.ResponseWriter, http.StatusBadRequest, cluster.Invalid("request", "%s", st.GetMessage()))
 			return
 		}
@@ -160,7 +159,7 @@ func (w *errorRewriter) finish(r *http.Request) {
 	writeRefusal(w.ResponseWriter, w.code, refusal(w, r))
 }
 
-// refusal says in our words what the translation refused in a line of text.
+// refusal converts a plain-text error of the transcoder to a domain error.
 func refusal(w *errorRewriter, r *http.Request) *cluster.Error {
 	switch w.code {
 	case http.StatusMethodNotAllowed:
@@ -172,7 +171,7 @@ func refusal(w *errorRewriter, r *http.Request) *cluster.Error {
 	return cluster.Invalid("request", "%s", strings.TrimSpace(w.body.String()))
 }
 
-// writeRefusal answers with e under an HTTP status that says more than the one of e's code.
+// writeRefusal writes e with a more specific HTTP status than its code implies.
 func writeRefusal(w http.ResponseWriter, code int, e *cluster.Error) {
 	st := &spb.Status{Code: int32(wire.CodeOf(e.Reason)), Message: e.Message}
 	if d, err := connectproto.NewErrorDetail(wire.ErrorToProto(e)); err == nil {
@@ -181,7 +180,7 @@ func writeRefusal(w http.ResponseWriter, code int, e *cluster.Error) {
 	writeStatus(w, code, st)
 }
 
-// tooLarge is the refusal of a body.
+// tooLarge returns the error for an oversized body.
 func tooLarge(limit int64) *cluster.Error {
 	e := cluster.Errorf(cluster.ReasonLimit, "the request body is larger than %d bytes; split it into smaller requests",
 		limit)

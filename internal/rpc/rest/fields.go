@@ -15,14 +15,14 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// maxElements bounds the lists of one request. Each element takes memory and time, however small it is, so they are
-// counted before the request is decoded.
+// maxElements bounds the repeated fields of one request. Even empty elements cost memory and time to decode, so they
+// are counted first.
 const maxElements = 100_000
 
-// maxFields leaves room for what a request has beside its list.
+// maxFields also allows for the request's other fields.
 const maxFields = maxElements + 100
 
-// maxCommas is for JSON, where an element has up to four fields of its own.
+// maxCommas is the equivalent bound for JSON, allowing four fields per element.
 const maxCommas = 4 * maxElements
 
 func tooMany() error {
@@ -30,7 +30,7 @@ func tooMany() error {
 		"repeated fields have more than %d elements; send several requests", maxElements))
 }
 
-// codecs are the usual ones with these bounds.
+// codecs returns the standard codecs with these bounds applied.
 func codecs() []connect.Codec {
 	return []connect.Codec{binary{connectproto.NewBinaryCodec()}, text{connectproto.NewJSONCodec()}}
 }
@@ -43,10 +43,10 @@ func (c binary) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error
 		if b := whole.Bytes(); prefix(b, maxFields) < len(b) {
 			switch msg.(type) {
 			case *planev1.HeartbeatRequest, *planev1.ClaimPartitionsRequest:
-				// They are about all partitions of an agent.
+				// These may list every partition of an agent.
 			case *nodev1.ProduceRequest, *nodev1.AckRequest, *nodev1.ExtendRequest, *planev1.PlanMovesRequest,
 				*planev1.DecommissionRequest:
-				// Their handlers refuse less than this, with a reason that clients understand.
+				// Decode only a prefix. It still exceeds the handler's own limit, which gives a clearer error.
 				src = bytes.NewReader(b[:prefix(b, maxFields)])
 			default:
 				return tooMany()
@@ -56,8 +56,8 @@ func (c binary) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error
 	return c.BinaryCodec.UnmarshalRead(ctx, src, msg)
 }
 
-// prefix is how many bytes of an encoded message its first n fields take. An element of a list is a field. What is
-// damaged is left to the decoder.
+// prefix returns the encoded size of a message's first n fields, counting each element of a repeated field. It leaves
+// malformed input to the decoder.
 func prefix(b []byte, n int) int {
 	at := 0
 	for ; n > 0 && at < len(b); n-- {

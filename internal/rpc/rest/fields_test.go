@@ -11,7 +11,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// A request of a few megabytes with a million elements is not decoded whole: its handler gets as many as it refuses.
+// A request with a million elements is refused, or decoded only far enough for its handler to refuse it.
 func TestElementsAreCounted(t *testing.T) {
 	const many = 1_000_000
 	receipts, records := &nodev1.AckRequest{Topic: "t", Receipts: make([]string, many)},

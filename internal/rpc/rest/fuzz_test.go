@@ -34,7 +34,7 @@ func requests() []proto.Message {
 	return out
 }
 
-// FuzzBody: a body is taken for a request, or refused as INVALID; what is taken is the same when it is written again.
+// FuzzBody checks that a body is either refused as INVALID or round-trips.
 func FuzzBody(f *testing.F) {
 	n := len(requests())
 	if n < 20 {

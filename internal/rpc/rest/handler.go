@@ -21,11 +21,10 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/openapi"
 )
 
-// compressFrom is from how many bytes on an answer is compressed for clients that accept it. Less than a packet costs
-// more than it saves.
+// compressFrom is the minimum size of a compressed response. Compressing less than a packet costs more than it saves.
 const compressFrom = 1 << 10
 
-// Options say what is served.
+// Options configure NewHandler.
 type Options struct {
 	// Server has the services' handlers registered.
 	Server *connect.Server
@@ -33,17 +32,16 @@ type Options struct {
 	REST []string
 	// MaxBytes bounds one message, and a REST body.
 	MaxBytes int
-	// Records says that answers carry clients' records. They are sent as they are, whoever would accept them
-	// compressed: that takes several times the processor time of everything else that an answer costs.
+	// Records disables response compression, for services that return records. Compressing those would take several
+	// times the CPU of the rest of the call.
 	Records bool
-	// Admit judges a call that comes without an HTTP request of its own, as if it had one, and returns its context. Nil
-	// lets none come.
+	// Admit authorizes a call that arrives over frames, and returns its context. Nil disables frames.
 	Admit func(*http.Request) (context.Context, error)
-	// Ready returns why the process does not serve as it should; nothing when it does. It must not block.
+	// Ready returns the reasons why the process is not ready, or nothing if it is. It must not block.
 	Ready func() []string
 }
 
-// NewHandler returns a handler of all that the package is about. Reflection is registered with the server.
+// NewHandler returns the handler for all protocols. It registers reflection with o.Server.
 func NewHandler(o Options) (http.Handler, error) {
 	grpcreflect.Register(o.Server)
 	services := map[string]bool{}
@@ -84,11 +82,11 @@ func NewHandler(o Options) (http.Handler, error) {
 	return mux, nil
 }
 
-// envelope is what a protocol adds to a message at most.
+// envelope bounds a protocol's framing overhead per message.
 const envelope = 1 << 10
 
-// boundRPC refuses a request that says itself that it is too large, with the reason that the protocols' own bound
-// lacks.
+// boundRPC refuses a request whose Content-Length is too large. Unlike the protocols' own limit, its error has a
+// reason.
 func boundRPC(next http.Handler, limit int64) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength > limit+envelope {
@@ -109,7 +107,7 @@ func newRoutes(rpc http.Handler, o Options) (http.Handler, error) {
 	var services []*vanguard.Service
 	for _, name := range o.REST {
 		services = append(services, vanguard.NewService("/"+name+"/", rpc,
-			// JSON is decoded here, strictly, and never passed on as it is.
+			// Transcode to binary, so that JSON is always decoded by the strict codec.
 			vanguard.WithTargetCodecs(vanguard.CodecProto), vanguard.WithMaxMessageBufferBytes(uint32(o.MaxBytes))))
 	}
 	t, err := vanguard.NewTranscoder(services, vanguard.WithCodec(newCodec),

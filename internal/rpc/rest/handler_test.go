@@ -19,7 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
 
-// topics refuses what is named "busy" and lists nothing.
+// topics is a TopicService that refuses to create a topic named "busy".
 type topics struct {
 	planev1connect.UnimplementedTopicServiceHandler
 }
@@ -57,7 +57,7 @@ func serveWith(t *testing.T, o Options) string {
 	return s.URL
 }
 
-// TestRefusals: whoever refuses, the answer is a google.rpc.Status with one detail that has a reason and nothing empty.
+// Every refusal, from any layer, is a google.rpc.Status with one detail that has a reason and no empty fields.
 func TestRefusals(t *testing.T) {
 	url := serve(t)
 	long := `{"name":"` + strings.Repeat("x", 2*limit) + `"}`
@@ -122,7 +122,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestAnswersLeaveAsAWhole: in one write, with their length.
+// A response has a Content-Length instead of being chunked.
 func TestAnswersLeaveAsAWhole(t *testing.T) {
 	res, err := http.Post(serve(t)+"/v1/topics", "application/json", strings.NewReader(`{"name":"t"}`))
 	if err != nil {
@@ -135,7 +135,7 @@ func TestAnswersLeaveAsAWhole(t *testing.T) {
 	}
 }
 
-// TestTooLargeByConnect: the Connect protocol's own status, with the reason.
+// An oversized Connect request gets that protocol's status and an error detail.
 func TestTooLargeByConnect(t *testing.T) {
 	res, err := http.Post(serve(t)+planev1connect.TopicServiceCreateTopicProcedure, "application/json", strings.NewReader(`{"name":"`+strings.Repeat("x", 2*limit)+`"}`))
 	if err != nil {
@@ -149,7 +149,7 @@ func TestTooLargeByConnect(t *testing.T) {
 	}
 }
 
-// TestOperatorsMethodsHaveRoutes: what the command line can do, HTTP can.
+// Every unary operator RPC has a REST route.
 func TestOperatorsMethodsHaveRoutes(t *testing.T) {
 	for _, f := range []protoreflect.FileDescriptor{
 		planev1.File_naradplane_v1_cluster_service_proto, planev1.File_naradplane_v1_topic_service_proto,

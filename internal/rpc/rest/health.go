@@ -10,8 +10,8 @@ import (
 	"connectrpc.com/grpchealth"
 )
 
-// NewHealth returns gRPC's health service and its path. The services, and the process as a whole, which has the empty
-// name, serve while ready returns no reason against it, like /readyz.
+// NewHealth returns the gRPC health service and its path. Like /readyz, it reports the named services and the whole
+// process (the empty name) as serving while ready returns no reasons.
 func NewHealth(ready func() []string, services ...string) (string, http.Handler) {
 	return grpchealth.NewHandler(health{ready, services})
 }

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Patterns returns the patterns, as http.ServeMux takes them, of a method's REST routes; none when it has no routes.
+// Patterns returns the http.ServeMux patterns of a method's REST routes, if it has any.
 func Patterns(m protoreflect.MethodDescriptor) []string {
 	rule, ok := proto.GetExtension(m.Options(), annotations.E_Http).(*annotations.HttpRule)
 	if !ok || rule == nil {

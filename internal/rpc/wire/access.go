@@ -13,7 +13,7 @@ func GrantToProto(g cluster.Grant) *planev1.Grant {
 	}
 }
 
-// GrantFromProto is the way back.
+// GrantFromProto is the inverse of GrantToProto.
 func GrantFromProto(g *planev1.Grant) cluster.Grant {
 	return cluster.Grant{
 		Name: g.GetName(), Role: cluster.Role(g.GetRole()), Produce: g.GetProduce(), Consume: g.GetConsume(),
@@ -21,7 +21,7 @@ func GrantFromProto(g *planev1.Grant) cluster.Grant {
 	}
 }
 
-// AccessToProto converts who may do what, for agents.
+// AccessToProto converts the access list for agents, including token hashes.
 func AccessToProto(a cluster.Access) *planev1.SyncAccessResponse {
 	out := &planev1.SyncAccessResponse{Version: uint64(a.Version), Enforced: a.Enforced}
 	out.ExactHosts, out.WildcardHosts = a.ExactHosts, a.WildcardHosts
@@ -32,7 +32,7 @@ func AccessToProto(a cluster.Access) *planev1.SyncAccessResponse {
 	return out
 }
 
-// AccessFromProto is the way back.
+// AccessFromProto is the inverse of AccessToProto.
 func AccessFromProto(m *planev1.SyncAccessResponse) cluster.Access {
 	a := cluster.Access{Version: cluster.Revision(m.GetVersion()), Enforced: m.GetEnforced()}
 	a.ExactHosts, a.WildcardHosts = m.GetExactHosts(), m.GetWildcardHosts()

@@ -7,8 +7,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// ChangeToProto returns nil for a change that says nothing. What an assignment replaced (Before) and the
-// nodes of a removed outcome serve the server's filters and are not sent.
+// ChangeToProto returns nil for an empty change. It omits Before and the nodes of a removed outcome, which only the
+// server's filters use.
 func ChangeToProto(c cluster.Change) *planev1.Change {
 	switch {
 	case c.Node != nil:
@@ -89,7 +89,7 @@ func changeFromProto(c *planev1.Change) (cluster.Change, error) {
 	return cluster.Change{}, fmt.Errorf("convert change: unknown kind %T", c.GetChange())
 }
 
-// ChangesFromProto converts a list, or none of it.
+// ChangesFromProto converts a list. It fails if any change is invalid.
 func ChangesFromProto(in []*planev1.Change) ([]cluster.Change, error) {
 	out := make([]cluster.Change, 0, len(in))
 	for _, c := range in {

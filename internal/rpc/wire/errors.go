@@ -35,7 +35,7 @@ var codes = map[cluster.Reason]connect.Code{
 	cluster.ReasonForbidden:         connect.CodePermissionDenied,
 }
 
-// known returns r, or that of a bug.
+// known returns r if it has a code, and ReasonBug otherwise.
 func known(r cluster.Reason) cluster.Reason {
 	if _, ok := codes[r]; ok {
 		return r
@@ -70,7 +70,7 @@ func ErrorToConnect(err error) error {
 	return domain(cluster.Errorf(cluster.ReasonBug, "%v", err), err.Error()).WithCause(err)
 }
 
-// Errors is an interceptor that gives callers what ErrorToConnect makes of the errors that handlers return.
+// Errors is an interceptor that applies ErrorToConnect to handlers' errors.
 func Errors(next connect.ServerFunc) connect.ServerFunc {
 	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
 		return ErrorToConnect(next(ctx, spec, stream))
@@ -135,7 +135,7 @@ func ErrorFromConnect(err error) error {
 		if !ok {
 			continue
 		}
-		// A reason that this version does not know says nothing.
+		// Ignore a reason that this version does not know, so that the outcome stays unknown.
 		if r := cluster.Reason(d.GetReason()); r == known(r) && planev1.ErrorReason(r) == d.GetReason() {
 			return errorFromProto(r, ce.Message(), d)
 		}

@@ -106,7 +106,7 @@ func TestOtherErrorsAreBugs(t *testing.T) {
 	if connect.CodeOf(err) != connect.CodeInternal || cluster.ReasonOf(ErrorFromConnect(err)) != cluster.ReasonBug {
 		t.Fatalf("got %v", err)
 	}
-	// A peer's verdict is not this handler's own: its code must not leak through.
+	// The code of a remote error must not be passed on as this handler's own.
 	remote := connect.NewError(connect.CodeNotFound, "elsewhere").WithRemote()
 	if got := connect.CodeOf(ErrorToConnect(fmt.Errorf("ask: %w", remote))); got != connect.CodeInternal {
 		t.Fatalf("a remote error was forwarded as %v", got)

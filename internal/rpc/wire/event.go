@@ -5,7 +5,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// ActorToProto returns nil for nobody.
+// ActorToProto returns nil for the zero Actor.
 func ActorToProto(a cluster.Actor) *planev1.Actor {
 	if a.Kind == 0 {
 		return nil
@@ -20,7 +20,7 @@ func ActorFromProto(a *planev1.Actor) cluster.Actor {
 	}
 }
 
-// EventToProto converts a line of the audit. The numbers of kinds are the same on both sides.
+// EventToProto converts an audit log entry. Kinds have the same numbers in both types.
 func EventToProto(e cluster.Event) *planev1.Event {
 	return &planev1.Event{
 		Id: e.ID, Revision: uint64(e.Revision), At: TimeToProto(e.At), Actor: ActorToProto(e.Actor),

@@ -9,7 +9,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// TestNamesHaveOneNumber: what enumerations say is converted by number, so each must have the same name on both sides.
+// Enums are converted by number, so each number must have the same name in the API and the domain types.
 func TestNamesHaveOneNumber(t *testing.T) {
 	for number, name := range map[fmt.Stringer]string{
 		planev1.NodeStatus(cluster.NodeAlive):          "NODE_STATUS_ALIVE",

@@ -9,7 +9,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// FuzzChange: a change off a watch stream is refused, or is sent on as the same change.
+// FuzzChange checks that a change from a watch stream is either refused or round-trips.
 func FuzzChange(f *testing.F) {
 	s := cluster.DefaultSettings()
 	for _, c := range []cluster.Change{

@@ -123,7 +123,7 @@ func MoveStatsToProto(s cluster.MoveStats) *planev1.MoveStats {
 	return out
 }
 
-// MoveRecordToProto converts a line of the move history.
+// MoveRecordToProto converts an entry of the move history.
 func MoveRecordToProto(r cluster.MoveRecord) *planev1.MoveRecord {
 	return &planev1.MoveRecord{
 		Partition:   PartitionToProto(r.Partition),
@@ -190,8 +190,8 @@ func MoveProgressFromProto(p *planev1.MoveProgress) cluster.MoveProgress {
 	}
 }
 
-// movePhases has the numbers of phases. All other enumerations have one number on both sides. What is not in the table
-// is unspecified in messages, and empty in the vocabulary.
+// movePhases maps phases to their API values. It is the only enum that is not converted by number. Unknown phases
+// convert to the zero value.
 var movePhases = map[cluster.MovePhase]planev1.MovePhase{
 	cluster.PhasePending:    planev1.MovePhase_MOVE_PHASE_PENDING,
 	cluster.PhaseCatchingUp: planev1.MovePhase_MOVE_PHASE_CATCHING_UP,
@@ -211,7 +211,7 @@ func phaseFromProto(p planev1.MovePhase) cluster.MovePhase {
 	return ""
 }
 
-// SetAsideToProto converts a copy that lies aside. topic is its topic's name, which may be empty.
+// SetAsideToProto converts a quarantined copy. topic is its topic's name, which may be empty.
 func SetAsideToProto(c cluster.SetAside, topic string) *planev1.SetAsideCopy {
 	return &planev1.SetAsideCopy{
 		Partition: PartitionWithTopic(c.Partition, topic), NodeId: string(c.Node), Identity: c.Identity,

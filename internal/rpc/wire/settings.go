@@ -61,7 +61,7 @@ func ApplySettings(base cluster.Settings, patch *planev1.Settings) cluster.Setti
 		case *string:
 			*v = m.Get(f).String()
 		case *cluster.BalanceBy:
-			// what is unknown does not validate
+			// Clamp, so that an unknown value fails validation instead of wrapping to a valid one.
 			*v = cluster.BalanceBy(min(uint32(patch.GetBalanceBy()), math.MaxUint8))
 		}
 	}

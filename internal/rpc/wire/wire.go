@@ -3,15 +3,11 @@
 // It does not validate: a client's message is checked where it is used. Fields that are hidden from clients (a
 // handoff's nonce hash and incarnation) are not part of the messages and convert back as zero.
 //
-// A domain error travels as a Connect code and one ErrorDetail; clients branch on the detail's reason, never
-// on text. An error without a detail (a broken connection, a deadline, a cancelled call) never becomes a domain
-// error: for a mutation it means that the outcome is unknown (invariant I8), while a domain error is a
-// definite answer.
+// A domain error travels as a Connect code and one ErrorDetail; clients branch on the detail's reason, never on text.
+// An error without a detail (a broken connection, a deadline, a cancelled call) never becomes a domain error: for a
+// mutation it means that the outcome is unknown (invariant I8), while a domain error is a definite answer.
 //
 // All functions are pure and safe for concurrent use. A nil message converts to a zero value.
-//
-// Files: wire.go (scalars, partitions, nodes, topics, controllers), moves.go (assignments, outcomes,
-// progress, history, copies that lie aside), settings.go, change.go, event.go, access.go, errors.go.
 package wire
 
 import (
@@ -24,8 +20,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// MaxMessageBytes bounds one message that a client of the controllers reads. The largest is a revision on a watch:
-// creating a topic of cluster.MaxPartitions partitions is one.
+// MaxMessageBytes bounds one message that a client of the controllers reads. The largest is the watch event for
+// creating a topic with cluster.MaxPartitions partitions.
 const MaxMessageBytes = 64 << 20
 
 // TimeToProto returns nil for the zero time.
@@ -57,7 +53,7 @@ func PartitionToProto(p cluster.PartitionID) *planev1.Partition {
 	return &planev1.Partition{TopicId: uint64(p.Topic), Index: p.Index}
 }
 
-// PartitionWithTopic adds the topic's name, for people.
+// PartitionWithTopic includes the topic's name, for display.
 func PartitionWithTopic(p cluster.PartitionID, topic string) *planev1.Partition {
 	return &planev1.Partition{TopicId: uint64(p.Topic), Index: p.Index, Topic: topic}
 }
@@ -114,7 +110,7 @@ func NodeToProto(n cluster.Node) *planev1.Node {
 	}
 }
 
-// StoresToProto converts what a node can keep.
+// StoresToProto converts a node's stores.
 func StoresToProto(stores []cluster.NodeStore) []*planev1.NodeStore {
 	var out []*planev1.NodeStore
 	for _, s := range stores {
@@ -123,7 +119,7 @@ func StoresToProto(stores []cluster.NodeStore) []*planev1.NodeStore {
 	return out
 }
 
-// StoresFromProto converts what a node can keep.
+// StoresFromProto converts a node's stores.
 func StoresFromProto(stores []*planev1.NodeStore) []cluster.NodeStore {
 	var out []cluster.NodeStore
 	for _, s := range stores {
@@ -220,13 +216,13 @@ func ControllerFromProto(c *planev1.Controller) cluster.Controller {
 	}
 }
 
-// RestoredToProto converts what a restored state was made from.
+// RestoredToProto converts the record of a restore.
 func RestoredToProto(r cluster.Restored) *planev1.Restored {
 	return &planev1.Restored{FromRevision: uint64(r.From), BaseRevision: uint64(r.Base), At: TimeToProto(r.At),
 		Predecessors: cluster.Names[string](r.Predecessors)}
 }
 
-// RestoredFromProto converts what a restored state was made from.
+// RestoredFromProto converts the record of a restore.
 func RestoredFromProto(r *planev1.Restored) cluster.Restored {
 	return cluster.Restored{
 		From: cluster.Revision(r.GetFromRevision()), Base: cluster.Revision(r.GetBaseRevision()),

@@ -17,7 +17,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// vocabulary draws every field of a value, without what the API keeps to itself.
+// vocabulary generates domain values with every field set, except those that the API omits.
 func vocabulary[V any]() *rapid.Generator[V] {
 	at := rapid.Custom(func(t *rapid.T) time.Time {
 		if rapid.Bool().Draw(t, "zero") {
@@ -94,7 +94,7 @@ func TestRoundTrip(t *testing.T) {
 	carries(t, ControllerToProto, ControllerFromProto)
 }
 
-// TestChangesRoundTrip: a change has one of its fields, so each that was drawn goes by itself.
+// A change has exactly one field set, so each generated field is sent separately.
 func TestChangesRoundTrip(t *testing.T) {
 	whole := vocabulary[cluster.Change]()
 	rapid.Check(t, func(t *rapid.T) {
@@ -113,7 +113,7 @@ func TestChangesRoundTrip(t *testing.T) {
 	})
 }
 
-// TestMoveRecordIsWhole: nobody reads a move's record back, so each field of the message has to be set.
+// MoveRecord has no inverse conversion to round-trip through, so check that every field of the message is set.
 func TestMoveRecordIsWhole(t *testing.T) {
 	whole := MoveRecordToProto(cluster.MoveRecord{
 		Partition: cluster.PartitionID{Topic: 1, Index: 1}, MoveID: 1, Kind: cluster.OutcomeForced, Source: "a",
