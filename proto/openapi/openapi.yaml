@@ -64,7 +64,9 @@ paths:
         put:
             tags:
                 - AccessService
-            description: EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full access.
+            description: |-
+                EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full
+                 access.
             summary: Enforce access
             operationId: AccessService_EnforceAccess
             security:
@@ -898,7 +900,7 @@ paths:
         get:
             tags:
                 - ClusterService
-            description: GetSettings is linearizable.
+            description: GetSettings returns the settings. The read is linearizable.
             summary: Get settings
             operationId: ClusterService_GetSettings
             security:
@@ -1298,7 +1300,7 @@ paths:
         get:
             tags:
                 - TopicService
-            description: ListTopics is linearizable; ordered by name.
+            description: ListTopics lists topics in name order. The read is linearizable.
             summary: List topics
             operationId: TopicService_ListTopics
             security:
@@ -1349,7 +1351,7 @@ paths:
         get:
             tags:
                 - TopicService
-            description: DescribeTopic is linearizable.
+            description: DescribeTopic returns a topic and its assignments. The read is linearizable.
             summary: Describe topic
             operationId: TopicService_DescribeTopic
             security:
@@ -2252,7 +2254,7 @@ components:
                          all owners; otherwise the other partitions stay empty.
                 queue:
                     type: boolean
-                    description: Queue the records at this agent without trying their owners first. Clients set it after an owner stopped responding.
+                    description: Queue the records at this agent without trying their owners first. Clients set it after an owner stops responding.
             description: ProduceRequest holds at most 4 MiB and 100,000 records.
         naradnode.v1.ProduceResponse:
             type: object
@@ -2663,7 +2665,7 @@ components:
                     $ref: '#/components/schemas/naradplane.v1.Outcome'
                 returning:
                     type: boolean
-                    description: The move had flipped but the service is not up yet. The destination was told to stop it and give the partition back.
+                    description: The move had flipped but the service is not up yet. The destination was told to stop it and return the partition.
             description: CancelMoveResponse answers CancelMove.
         naradplane.v1.Controller:
             type: object
@@ -2866,7 +2868,7 @@ components:
                 count:
                     type: string
                     description: The number of partitions, copies or records.
-            description: DrainBlocker is one thing that a draining node waits for.
+            description: DrainBlocker is a condition that keeps a draining node from being removed.
         naradplane.v1.EnforceAccessRequest:
             type: object
             properties:
@@ -3928,7 +3930,7 @@ components:
                     type: string
                 index:
                     type: integer
-                    description: From 0, exclusive of the topic's partition count.
+                    description: From 0 to the topic's partition count minus one.
                     format: uint32
                 topic:
                     type: string

@@ -422,7 +422,7 @@ func (x *SourceRecord) GetValue() []byte {
 	return nil
 }
 
-// GetArrivalRequest names a move to the node that is asked.
+// GetArrivalRequest names a move whose destination is the receiving node.
 type GetArrivalRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Move          *MoveRef               `protobuf:"bytes,1,opt,name=move,proto3" json:"move,omitempty"`

@@ -88,7 +88,7 @@ type ProduceRequest struct {
 	// Prefer this agent's own partitions for unkeyed records. Set it only if the client spreads its requests over
 	// all owners; otherwise the other partitions stay empty.
 	Near bool `protobuf:"varint,3,opt,name=near,proto3" json:"near,omitempty"`
-	// Queue the records at this agent without trying their owners first. Clients set it after an owner stopped responding.
+	// Queue the records at this agent without trying their owners first. Clients set it after an owner stops responding.
 	Queue         bool `protobuf:"varint,4,opt,name=queue,proto3" json:"queue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

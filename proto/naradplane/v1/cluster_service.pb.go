@@ -695,7 +695,7 @@ func (x *Member) GetDrain() *Estimate {
 	return nil
 }
 
-// DrainBlocker is one thing that a draining node waits for.
+// DrainBlocker is a condition that keeps a draining node from being removed.
 type DrainBlocker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent when it is not about one partition.
@@ -1746,7 +1746,7 @@ type CancelMoveResponse struct {
 	// False if the move had already ended; see outcome.
 	Cancelled bool     `protobuf:"varint,2,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
 	Outcome   *Outcome `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// The move had flipped but the service is not up yet. The destination was told to stop it and give the partition back.
+	// The move had flipped but the service is not up yet. The destination was told to stop it and return the partition.
 	Returning     bool `protobuf:"varint,30,opt,name=returning,proto3" json:"returning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -371,7 +371,7 @@ type CopyClaim struct {
 	Active bool `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
 	// The copy came from a forced promotion.
 	Forced bool `protobuf:"varint,4,opt,name=forced,proto3" json:"forced,omitempty"`
-	// Moves that may have taken it over, oldest first.
+	// Moves that may have superseded the copy, oldest first.
 	Markers       []*OutboundMove `protobuf:"bytes,5,rep,name=markers,proto3" json:"markers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -784,7 +784,7 @@ type HeartbeatRequest struct {
 	Sizes []*PartitionSize `protobuf:"bytes,10,rep,name=sizes,proto3" json:"sizes,omitempty"`
 	// Whether sizes is complete.
 	SizesComplete bool `protobuf:"varint,11,opt,name=sizes_complete,json=sizesComplete,proto3" json:"sizes_complete,omitempty"`
-	// The address in use, so that two agents with one id are told apart.
+	// The agent's advertised address, which distinguishes two agents with the same ID.
 	Address string `protobuf:"bytes,12,opt,name=address,proto3" json:"address,omitempty"`
 	// The node is draining, owns nothing and refuses producers, and it counted ingress_records after it began
 	// refusing. An empty queue then stays empty, which is a precondition for removing the node.
@@ -1626,7 +1626,7 @@ func (x *FollowReport) GetAhead() uint64 {
 	return 0
 }
 
-// LostPeer is an agent that another one can't reach.
+// LostPeer is an agent that the reporting agent cannot reach.
 type LostPeer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
@@ -1732,7 +1732,7 @@ func (x *PartitionProblem) GetText() string {
 	return ""
 }
 
-// HeartbeatResponse grants a lease. It counts from when the request was sent.
+// HeartbeatResponse grants a lease, measured from when the request was sent.
 type HeartbeatResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	LeaseTtl *durationpb.Duration   `protobuf:"bytes,1,opt,name=lease_ttl,json=leaseTtl,proto3" json:"lease_ttl,omitempty"`

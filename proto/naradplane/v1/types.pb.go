@@ -276,7 +276,7 @@ const (
 	BalanceBy_BALANCE_BY_UNSPECIFIED BalanceBy = 0
 	// The number of partitions.
 	BalanceBy_BALANCE_BY_PARTITIONS BalanceBy = 1
-	// The bytes of partitions; each weighs 1 MiB more than it holds, so that empty ones are spread too.
+	// The size of partitions, plus 1 MiB each so that empty ones are spread too.
 	BalanceBy_BALANCE_BY_BYTES BalanceBy = 2
 )
 
@@ -325,7 +325,7 @@ func (BalanceBy) EnumDescriptor() ([]byte, []int) {
 type Partition struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// From 0, exclusive of the topic's partition count.
+	// From 0 to the topic's partition count minus one.
 	Index uint32 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// The topic's name, for display; may be empty.
 	Topic         string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`

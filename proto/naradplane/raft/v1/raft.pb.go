@@ -21,8 +21,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Envelope carries raft messages between two members. The receiver refuses an envelope of another
-// cluster, for another store, or from a store that it does not know under that id.
+// Envelope carries Raft messages between two members. The receiver refuses it if the cluster ID or either store ID
+// differs from what it expects.
 type Envelope struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -30,9 +30,9 @@ type Envelope struct {
 	To        uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
 	// The sender's store id.
 	FromStoreId string `protobuf:"bytes,4,opt,name=from_store_id,json=fromStoreId,proto3" json:"from_store_id,omitempty"`
-	// The store id that the sender knows the receiver by; empty when it does not know it yet.
+	// The receiver's store ID, as the sender knows it; empty if unknown.
 	ToStoreId string `protobuf:"bytes,5,opt,name=to_store_id,json=toStoreId,proto3" json:"to_store_id,omitempty"`
-	// raftpb.Message each, marshalled.
+	// Each is an encoded raftpb.Message.
 	Messages      [][]byte `protobuf:"bytes,6,rep,name=messages,proto3" json:"messages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -110,7 +110,7 @@ func (x *Envelope) GetMessages() [][]byte {
 	return nil
 }
 
-// Identity is what a controller says of itself while a cluster is bootstrapped.
+// Identity describes a controller to its peers, for bootstrap and address discovery.
 type Identity struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -267,7 +267,7 @@ func (x *Member) GetLearner() bool {
 	return false
 }
 
-// Bootstrap is the record that every first member starts from, alike on all of them.
+// Bootstrap is the initial configuration. It is identical on all founding members.
 type Bootstrap struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -479,15 +479,14 @@ func (x *MemberContext) GetMember() *Member {
 	return nil
 }
 
-// Membership is what a backend keeps in its state machine's metadata record: the configuration as of
-// the applied index, and the members.
+// Membership is the configuration as of the applied index. The backend stores it as the state machine's metadata.
 type Membership struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// raftpb.ConfState, marshalled.
 	ConfState []byte    `protobuf:"bytes,1,opt,name=conf_state,json=confState,proto3" json:"conf_state,omitempty"`
 	Members   []*Member `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 	ClusterId string    `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Members that were removed; their ids never come back.
+	// The IDs of removed members, which are never reused.
 	Removed       []uint64 `protobuf:"varint,4,rep,packed,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

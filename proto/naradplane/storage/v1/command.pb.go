@@ -21,15 +21,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Command is one log entry. It is persisted: only ever add to it. A process that does not know the
-// command that is set stops; it never skips an entry.
+// Command is one log entry. It is persisted, so fields may only be added. A process that does not know a command stops
+// rather than skip the entry.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identifies the request across retries; empty when it needs no memory.
+	// Identifies the request across retries; empty if it needs no deduplication.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The proposer's clock, Unix nanoseconds. Never compared for safety.
+	// The proposer's clock, in Unix nanoseconds. Safety never depends on it.
 	NowUnixNano int64 `protobuf:"varint,2,opt,name=now_unix_nano,json=nowUnixNano,proto3" json:"now_unix_nano,omitempty"`
-	// Who asked for it. Commands of earlier versions have none, and leave no event.
+	// The caller. Commands from earlier versions have none, and create no event.
 	Actor *ActorRecord `protobuf:"bytes,3,opt,name=actor,proto3" json:"actor,omitempty"`
 	// What to do.
 	//
@@ -846,11 +846,11 @@ func (x *RegisterNode) GetCapacityWeight() uint32 {
 	return 0
 }
 
-// SetAccess replaces who may do what.
+// SetAccess replaces the access list.
 type SetAccess struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Access *AccessRecord          `protobuf:"bytes,1,opt,name=access,proto3" json:"access,omitempty"`
-	// The version that it was made from.
+	// The version of the list that was edited.
 	ExpectVersion uint64 `protobuf:"varint,2,opt,name=expect_version,json=expectVersion,proto3" json:"expect_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -900,7 +900,7 @@ func (x *SetAccess) GetExpectVersion() uint64 {
 	return 0
 }
 
-// SetNodeStores says which stores an incarnation of a node has beside the log.
+// SetNodeStores records the stores, other than the log, that an incarnation of a node has.
 type SetNodeStores struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -961,13 +961,13 @@ func (x *SetNodeStores) GetStores() []*NodeStoreRecord {
 	return nil
 }
 
-// MarkDead is the verdict on one incarnation.
+// MarkDead declares one incarnation of a node dead.
 type MarkDead struct {
 	state       protoimpl.MessageState   `protogen:"open.v1"`
 	NodeId      string                   `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Incarnation uint64                   `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Hwms        []*PartitionOffsetRecord `protobuf:"bytes,3,rep,name=hwms,proto3" json:"hwms,omitempty"`
-	// The proposer never heard a report of this incarnation, so that hwms says nothing.
+	// The proposer never received a report from this incarnation; ignore hwms.
 	HwmsUnknown   bool `protobuf:"varint,4,opt,name=hwms_unknown,json=hwmsUnknown,proto3" json:"hwms_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1105,9 +1105,9 @@ func (x *SetDraining) GetOverridePins() bool {
 type RemoveNode struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Must be the recorded one.
+	// Must equal the node's recorded incarnation.
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The directories of adopted data's old copies that stay on its host.
+	// The directories of old copies of adopted data that remain on the node's host.
 	RetainedCopies []string `protobuf:"bytes,3,rep,name=retained_copies,json=retainedCopies,proto3" json:"retained_copies,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1172,11 +1172,11 @@ type CreateTopic struct {
 	RetentionNanos int64                  `protobuf:"varint,3,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"`
 	// The owner of each partition, by index.
 	Owners []string `protobuf:"bytes,4,rep,name=owners,proto3" json:"owners,omitempty"`
-	// What keeps the partitions; empty for the log. Each owner must have it.
+	// The partitions' store; empty for the log. Each owner must have it.
 	Store string `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
-	// The partitions take the records of their parent's.
+	// The topic replicates its parent, partition by partition.
 	Follows bool `protobuf:"varint,6,opt,name=follows,proto3" json:"follows,omitempty"`
-	// Where the files of its one partition are already.
+	// The existing directory that becomes the topic's only partition.
 	Adopted *AdoptedRecord `protobuf:"bytes,7,opt,name=adopted,proto3" json:"adopted,omitempty"`
 	// Placement constraints in canonical form.
 	Require       string `protobuf:"bytes,8,opt,name=require,proto3" json:"require,omitempty"`
@@ -1483,9 +1483,9 @@ func (x *SetPinned) GetPinned() bool {
 type DeleteTopic struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Topics that follow it keep their records, and follow nothing from now on. Without it they refuse the deletion.
+	// Turn the topic's followers into independent topics. Without it, a followed topic cannot be deleted.
 	Detach bool `protobuf:"varint,2,opt,name=detach,proto3" json:"detach,omitempty"`
-	// Where its files stay, for the event; empty when they are to be removed.
+	// If the topic is released, where its files remain, for the event. Empty if the files are to be deleted.
 	Released      string `protobuf:"bytes,3,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1843,7 +1843,7 @@ func (x *RevokeHandoff) GetReason() string {
 	return ""
 }
 
-// CompleteMove flips.
+// CompleteMove flips ownership to the target under a granted handoff.
 type CompleteMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -1912,7 +1912,7 @@ func (x *CompleteMove) GetNonce() []byte {
 	return nil
 }
 
-// ForceCompleteMove flips away from a dead source.
+// ForceCompleteMove flips ownership away from a dead source, without a handoff.
 type ForceCompleteMove struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Partition         *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -1997,7 +1997,7 @@ func (x *ForceCompleteMove) GetAcceptLoss() bool {
 	return false
 }
 
-// ReportOpened says that the owner serves.
+// ReportOpened records that the owner serves the partition.
 type ReportOpened struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -2231,7 +2231,7 @@ func (x *ResolveFailedMove) GetRevert() bool {
 	return false
 }
 
-// ReportReclaimed says that the source has nothing left of an ended move.
+// ReportReclaimed records that the source has deleted its copy after a move.
 type ReportReclaimed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -2536,7 +2536,8 @@ func (x *RemoveController) GetName() string {
 	return ""
 }
 
-// ClaimPartitions says which copies a node holds, after a restore. In parts; the node has claimed with the last.
+// ClaimPartitions records the copies that a node holds, after a restore. A node may send several parts, and its claims
+// are complete with the last.
 type ClaimPartitions struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	NodeId      string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -2623,7 +2624,7 @@ func (x *ClaimPartitions) GetSeenRevision() uint64 {
 	return 0
 }
 
-// SettlePartition makes a node the owner of a partition that waits for its confirmation after a restore.
+// SettlePartition confirms a node as the owner of a partition that is unconfirmed after a restore.
 type SettlePartition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -2737,7 +2738,7 @@ func (x *Replacement) GetOwner() string {
 	return ""
 }
 
-// ForgetNode removes a dead node whose disk is gone. What it owned begins anew, empty, elsewhere.
+// ForgetNode removes a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes.
 type ForgetNode struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	NodeId      string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -2799,15 +2800,15 @@ func (x *ForgetNode) GetReplacements() []*Replacement {
 	return nil
 }
 
-// ReplacePartition gives a store's partition, whose owner's copy is lost, a new beginning.
+// ReplacePartition replaces a store's lost partition with a restored backup or an empty directory.
 type ReplacePartition struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Partition   *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	ExpectEpoch uint64                 `protobuf:"varint,2,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"`
-	// The incarnation of the present owner that is dead.
+	// The incarnation of the current owner.
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Owner       string `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
-	// Where the files are on its host; empty to begin with nothing.
+	// The restored directory on the new owner's host; empty to start without data.
 	Directory     string `protobuf:"bytes,5,opt,name=directory,proto3" json:"directory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2878,7 +2879,7 @@ func (x *ReplacePartition) GetDirectory() string {
 	return ""
 }
 
-// AdoptCopy has a node put the records of a copy, that it holds of a partition, into the topic as new ones.
+// AdoptCopy orders a node to salvage its copy of a partition, by appending the records to the topic as new ones.
 type AdoptCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -2992,11 +2993,11 @@ func (x *SetMaintenance) GetReason() string {
 	return ""
 }
 
-// RaiseLevel lets commands and records use what a level brought. It never goes back.
+// RaiseLevel raises the feature level, which enables that level's commands and fields. The level never decreases.
 type RaiseLevel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Level uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
-	// The controllers that have said that they know it. Refused when another one is recorded.
+	// The controllers that confirmed support for the level. The command is refused if any recorded controller is missing.
 	Controllers   []string `protobuf:"bytes,2,rep,name=controllers,proto3" json:"controllers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3046,7 +3047,7 @@ func (x *RaiseLevel) GetControllers() []string {
 	return nil
 }
 
-// NoteEvent writes an event about what the leader has seen and no command tells.
+// NoteEvent records an event that the leader observed and that no other command implies.
 type NoteEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`

@@ -34,8 +34,8 @@ var file_naradplane_storage_v1_level_proto_extTypes = []protoimpl.ExtensionInfo{
 
 // Extension fields to descriptorpb.FieldOptions.
 var (
-	// The first level of the state that has the field; absent for level 1. A command that sets it is proposed only
-	// after every controller has said that it knows the level, and the cluster has committed that.
+	// The feature level that introduced the field; absent for level 1. A command that sets the field is proposed only
+	// after every controller supports that level and the cluster has committed it.
 	//
 	// optional uint32 since = 50000;
 	E_Since = &file_naradplane_storage_v1_level_proto_extTypes[0]

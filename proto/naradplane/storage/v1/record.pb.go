@@ -37,20 +37,20 @@ type NodeRecord struct {
 	DeadAt      int64                    `protobuf:"varint,10,opt,name=dead_at,json=deadAt,proto3" json:"dead_at,omitempty"`
 	DeadHwms    []*PartitionOffsetRecord `protobuf:"bytes,11,rep,name=dead_hwms,json=deadHwms,proto3" json:"dead_hwms,omitempty"`
 	JoinedAt    int64                    `protobuf:"varint,12,opt,name=joined_at,json=joinedAt,proto3" json:"joined_at,omitempty"`
-	// After a restore: the node has not said yet which copies it holds.
+	// After a restore: the node has not yet reported which copies it holds.
 	Unclaimed         bool   `protobuf:"varint,13,opt,name=unclaimed,proto3" json:"unclaimed,omitempty"`
 	Maintenance       bool   `protobuf:"varint,14,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	MaintenanceReason string `protobuf:"bytes,15,opt,name=maintenance_reason,json=maintenanceReason,proto3" json:"maintenance_reason,omitempty"`
-	// The leader that proposed the verdict had never heard what the node acknowledged.
+	// The leader that declared the node dead had no report of its high watermarks.
 	DeadHwmsUnknown bool   `protobuf:"varint,16,opt,name=dead_hwms_unknown,json=deadHwmsUnknown,proto3" json:"dead_hwms_unknown,omitempty"`
 	CapacityWeight  uint32 `protobuf:"varint,17,opt,name=capacity_weight,json=capacityWeight,proto3" json:"capacity_weight,omitempty"`
-	// Verdicts in a row that each came soon after the return from the one before.
+	// Consecutive failures that each occurred soon after the previous recovery.
 	Flaps uint32 `protobuf:"varint,18,opt,name=flaps,proto3" json:"flaps,omitempty"`
-	// When it joined, or came back from the last verdict.
+	// When it joined or last recovered.
 	AliveSince int64 `protobuf:"varint,19,opt,name=alive_since,json=aliveSince,proto3" json:"alive_since,omitempty"`
-	// By which the present drain began; zero when the node is not draining.
+	// The revision at which the current drain began; zero if the node is not draining.
 	DrainRevision uint64 `protobuf:"varint,20,opt,name=drain_revision,json=drainRevision,proto3" json:"drain_revision,omitempty"`
-	// The stores that the node has beside the log, by name.
+	// The node's stores other than the log, sorted by name.
 	Stores []*NodeStoreRecord `protobuf:"bytes,21,rep,name=stores,proto3" json:"stores,omitempty"`
 	// Labels in canonical form: those set by operators, and those from the agent's configuration.
 	Labels             string `protobuf:"bytes,22,opt,name=labels,proto3" json:"labels,omitempty"`
@@ -262,7 +262,8 @@ func (x *NodeRecord) GetDrainOverridesPins() bool {
 type NodeStoreRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Its partitions move only between nodes that say the same here: version, architecture and what else the data needs.
+	// A compatibility key: version, architecture and other requirements. Partitions move only between nodes with equal
+	// keys.
 	Fits string `protobuf:"bytes,2,opt,name=fits,proto3" json:"fits,omitempty"`
 	// New topics of this store default to balancing off.
 	BalanceOff    bool `protobuf:"varint,3,opt,name=balance_off,json=balanceOff,proto3" json:"balance_off,omitempty"`
@@ -382,11 +383,11 @@ func (x *PartitionOffsetRecord) GetOffset() uint64 {
 	return 0
 }
 
-// AccessRecord says who may do what.
+// AccessRecord is the access list.
 type AccessRecord struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Enforced bool                   `protobuf:"varint,1,opt,name=enforced,proto3" json:"enforced,omitempty"`
-	// By name.
+	// Sorted by name.
 	Grants []*GrantRecord `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
 	// The revision of the last change.
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
@@ -462,7 +463,7 @@ func (x *AccessRecord) GetWildcardHosts() []string {
 	return nil
 }
 
-// GrantRecord is what a name may do. Role is the number of internal/cluster; expires_at is zero for never.
+// GrantRecord holds the permissions of one name. role is a cluster.Role, and expires_at is zero for never.
 type GrantRecord struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -470,7 +471,7 @@ type GrantRecord struct {
 	Produce   []string               `protobuf:"bytes,3,rep,name=produce,proto3" json:"produce,omitempty"`
 	Consume   []string               `protobuf:"bytes,4,rep,name=consume,proto3" json:"consume,omitempty"`
 	ExpiresAt int64                  `protobuf:"varint,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
-	// SHA-256 of the token; empty when the name stands in a certificate.
+	// SHA-256 of the token; empty if the name is a certificate's common name.
 	TokenHash []byte `protobuf:"bytes,6,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"`
 	// The host from which the named daemon may join; empty for the grant of a client.
 	Host          string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
@@ -566,11 +567,11 @@ type TopicRecord struct {
 	ParentId       uint64                 `protobuf:"varint,4,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
 	RetentionNanos int64                  `protobuf:"varint,5,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"`
 	CreatedAt      int64                  `protobuf:"varint,6,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
-	// What keeps its partitions; empty for the log.
+	// The store of its partitions; empty for the log.
 	Store string `protobuf:"bytes,7,opt,name=store,proto3" json:"store,omitempty"`
-	// Its partitions take the records of their parent's.
+	// The topic replicates its parent, partition by partition.
 	Follows bool `protobuf:"varint,8,opt,name=follows,proto3" json:"follows,omitempty"`
-	// Where the files of its one partition were before it.
+	// The directory from which the topic's only partition was adopted.
 	Adopted *AdoptedRecord `protobuf:"bytes,9,opt,name=adopted,proto3" json:"adopted,omitempty"`
 	// Placement constraints in canonical form.
 	Require       string `protobuf:"bytes,10,opt,name=require,proto3" json:"require,omitempty"`
@@ -764,13 +765,13 @@ type AssignmentRecord struct {
 	Reason           string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`
 	MoveStartedAt    int64                  `protobuf:"varint,13,opt,name=move_started_at,json=moveStartedAt,proto3" json:"move_started_at,omitempty"`
 	OwnerEpoch       uint64                 `protobuf:"varint,14,opt,name=owner_epoch,json=ownerEpoch,proto3" json:"owner_epoch,omitempty"`
-	// After a restore: who owns the partition is not settled; owner is what the backup says.
+	// After a restore: owner comes from the backup and is not confirmed yet.
 	Unconfirmed bool `protobuf:"varint,15,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	// Identity with which the owner makes an empty copy in place of a lost one; zero for the topic's id.
+	// The identity of the copy that the owner creates to replace a lost one; zero means the topic's ID.
 	Fresh uint64 `protobuf:"varint,16,opt,name=fresh,proto3" json:"fresh,omitempty"`
-	// When it became the owner by a move; zero before the first.
+	// When the partition last moved; zero if it never has.
 	MovedAt int64 `protobuf:"varint,17,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`
-	// Where the copy that fresh names is already, on the owner's host; empty for one that is to be made.
+	// The existing directory of the copy that fresh names, on the owner's host; empty if it must be created.
 	Directory     string             `protobuf:"bytes,18,opt,name=directory,proto3" json:"directory,omitempty"`
 	Pinned        bool               `protobuf:"varint,19,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	Failure       *MoveFailureRecord `protobuf:"bytes,30,opt,name=failure,proto3" json:"failure,omitempty"`
@@ -1159,7 +1160,7 @@ func (x *OutcomeRecord) GetKeepOriginal() bool {
 	return false
 }
 
-// MoveStatsRecord is what the destination measured. Durations are nanoseconds.
+// MoveStatsRecord holds the destination's measurements of a move. Durations are nanoseconds.
 type MoveStatsRecord struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Bytes           uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -1669,15 +1670,15 @@ func (x *ControllerRecord) GetLearner() bool {
 	return false
 }
 
-// RestoredRecord says that this state was made from a backup. What was numbered between the two revisions
-// is unknown here, not deleted.
+// RestoredRecord records that the state was restored from a backup. Topics and moves with IDs between the two revisions
+// are unknown to the cluster, not deleted.
 type RestoredRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The backup's revision.
 	FromRevision uint64 `protobuf:"varint,1,opt,name=from_revision,json=fromRevision,proto3" json:"from_revision,omitempty"`
 	// The revision that this cluster began with; later ids are above it.
 	BaseRevision uint64 `protobuf:"varint,2,opt,name=base_revision,json=baseRevision,proto3" json:"base_revision,omitempty"`
-	// The clusters that this one goes on for, oldest first.
+	// IDs of the clusters that this one was restored from, oldest first.
 	Predecessors  []string `protobuf:"bytes,3,rep,name=predecessors,proto3" json:"predecessors,omitempty"`
 	At            int64    `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1829,7 +1830,7 @@ type BackupHeader struct {
 	CreatedAt     int64                  `protobuf:"varint,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	// The controller that wrote it.
 	Controller string `protobuf:"bytes,5,opt,name=controller,proto3" json:"controller,omitempty"`
-	// Of the program that wrote it.
+	// The version of the program that wrote it.
 	Version       string `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1960,19 +1961,19 @@ func (x *ClaimMarker) GetDestination() string {
 	return ""
 }
 
-// ClaimRecord is a copy that a node says it holds, after a restore.
+// ClaimRecord is a copy that a node reported after a restore.
 type ClaimRecord struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	Index   uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	NodeId  string                 `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Names the copy: the move that brought it, or the topic's id.
+	// The copy's identity: the ID of the move that created it, or the topic's ID.
 	Identity uint64 `protobuf:"varint,4,opt,name=identity,proto3" json:"identity,omitempty"`
-	// In its real place, with its flip confirmed.
+	// The copy is in the active location and its flip is confirmed.
 	Active bool `protobuf:"varint,5,opt,name=active,proto3" json:"active,omitempty"`
-	// It came by a forced promotion.
+	// The copy came from a forced promotion.
 	Forced bool `protobuf:"varint,6,opt,name=forced,proto3" json:"forced,omitempty"`
-	// Moves that may have taken it over, oldest first.
+	// Moves that may have superseded the copy, oldest first.
 	Markers []*ClaimMarker `protobuf:"bytes,7,rep,name=markers,proto3" json:"markers,omitempty"`
 	// This copy of a store's partition was chosen. The claim is kept to detect a newer copy that is reported late.
 	Confirmed     bool `protobuf:"varint,8,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
@@ -2162,7 +2163,7 @@ type ChangeRecord struct {
 	//	*ChangeRecord_Controller
 	//	*ChangeRecord_ControllerRemoved
 	Change isChangeRecord_Change `protobuf_oneof:"change"`
-	// What assignment replaced; absent when it was created.
+	// The previous value of assignment; absent if it was just created.
 	Before        *AssignmentRecord `protobuf:"bytes,12,opt,name=before,proto3" json:"before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2381,7 +2382,7 @@ func (*ChangeRecord_Controller) isChangeRecord_Change() {}
 
 func (*ChangeRecord_ControllerRemoved) isChangeRecord_Change() {}
 
-// RevisionRecord is one line of the history that watches read.
+// RevisionRecord is one entry of the history that watches read.
 type RevisionRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -2434,7 +2435,7 @@ func (x *RevisionRecord) GetChanges() []*ChangeRecord {
 	return nil
 }
 
-// ResultRecord is what a request id is answered with again.
+// ResultRecord is a command's stored result, which is returned again if the request is retried.
 type ResultRecord struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -2529,12 +2530,12 @@ func (x *ResultRecord) GetRequestId() string {
 	return ""
 }
 
-// ActorRecord is who asked for a command, as far as it is known.
+// ActorRecord identifies the caller of a command.
 type ActorRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The name stands in the client certificate.
+	// The name is authenticated.
 	Verified      bool   `protobuf:"varint,3,opt,name=verified,proto3" json:"verified,omitempty"`
 	Address       string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2599,7 +2600,7 @@ func (x *ActorRecord) GetAddress() string {
 	return ""
 }
 
-// EventRecord is one line of the audit, under its id.
+// EventRecord is one entry of the audit log. Its key holds its ID.
 type EventRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`

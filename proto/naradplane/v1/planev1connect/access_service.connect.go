@@ -84,7 +84,8 @@ type AccessServiceClient interface {
 	GrantAccess(context.Context, *v1.GrantAccessRequest) (*v1.GrantAccessResponse, error)
 	// RevokeAccess deletes a grant and ends the open calls that depend on it.
 	RevokeAccess(context.Context, *v1.RevokeAccessRequest) (*v1.RevokeAccessResponse, error)
-	// EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full access.
+	// EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full
+	// access.
 	EnforceAccess(context.Context, *v1.EnforceAccessRequest) (*v1.EnforceAccessResponse, error)
 	// SyncAccess returns the access list to an agent.
 	SyncAccess(context.Context, *v1.SyncAccessRequest) (*v1.SyncAccessResponse, error)
@@ -105,7 +106,8 @@ type AccessServiceHandler interface {
 	GrantAccess(context.Context, *v1.GrantAccessRequest) (*v1.GrantAccessResponse, error)
 	// RevokeAccess deletes a grant and ends the open calls that depend on it.
 	RevokeAccess(context.Context, *v1.RevokeAccessRequest) (*v1.RevokeAccessResponse, error)
-	// EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full access.
+	// EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full
+	// access.
 	EnforceAccess(context.Context, *v1.EnforceAccessRequest) (*v1.EnforceAccessResponse, error)
 	// SyncAccess returns the access list to an agent.
 	SyncAccess(context.Context, *v1.SyncAccessRequest) (*v1.SyncAccessResponse, error)

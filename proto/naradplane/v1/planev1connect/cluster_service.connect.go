@@ -295,7 +295,7 @@ type ClusterServiceClient interface {
 	StartMove(context.Context, *v1.StartMoveRequest) (*v1.StartMoveResponse, error)
 	// CancelMove cancels a move, or reports that it has already ended.
 	CancelMove(context.Context, *v1.CancelMoveRequest) (*v1.CancelMoveResponse, error)
-	// GetSettings is linearizable.
+	// GetSettings returns the settings. The read is linearizable.
 	GetSettings(context.Context, *v1.GetSettingsRequest) (*v1.GetSettingsResponse, error)
 	// UpdateSettings changes the fields that are present.
 	UpdateSettings(context.Context, *v1.UpdateSettingsRequest) (*v1.UpdateSettingsResponse, error)
@@ -398,7 +398,7 @@ type ClusterServiceHandler interface {
 	StartMove(context.Context, *v1.StartMoveRequest) (*v1.StartMoveResponse, error)
 	// CancelMove cancels a move, or reports that it has already ended.
 	CancelMove(context.Context, *v1.CancelMoveRequest) (*v1.CancelMoveResponse, error)
-	// GetSettings is linearizable.
+	// GetSettings returns the settings. The read is linearizable.
 	GetSettings(context.Context, *v1.GetSettingsRequest) (*v1.GetSettingsResponse, error)
 	// UpdateSettings changes the fields that are present.
 	UpdateSettings(context.Context, *v1.UpdateSettingsRequest) (*v1.UpdateSettingsResponse, error)

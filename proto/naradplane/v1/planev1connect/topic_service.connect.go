@@ -69,9 +69,9 @@ var (
 type TopicServiceClient interface {
 	// CreateTopic places all partitions by the planner's rules and creates the topic in one entry.
 	CreateTopic(context.Context, *v1.CreateTopicRequest) (*v1.CreateTopicResponse, error)
-	// ListTopics is linearizable; ordered by name.
+	// ListTopics lists topics in name order. The read is linearizable.
 	ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error)
-	// DescribeTopic is linearizable.
+	// DescribeTopic returns a topic and its assignments. The read is linearizable.
 	DescribeTopic(context.Context, *v1.DescribeTopicRequest) (*v1.DescribeTopicResponse, error)
 	// DeleteTopic removes the topic and ends its moves. Its data is quarantined and removed later.
 	DeleteTopic(context.Context, *v1.DeleteTopicRequest) (*v1.DeleteTopicResponse, error)
@@ -87,9 +87,9 @@ func NewTopicServiceClient(client *connect.Client) TopicServiceClient {
 type TopicServiceHandler interface {
 	// CreateTopic places all partitions by the planner's rules and creates the topic in one entry.
 	CreateTopic(context.Context, *v1.CreateTopicRequest) (*v1.CreateTopicResponse, error)
-	// ListTopics is linearizable; ordered by name.
+	// ListTopics lists topics in name order. The read is linearizable.
 	ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error)
-	// DescribeTopic is linearizable.
+	// DescribeTopic returns a topic and its assignments. The read is linearizable.
 	DescribeTopic(context.Context, *v1.DescribeTopicRequest) (*v1.DescribeTopicResponse, error)
 	// DeleteTopic removes the topic and ends its moves. Its data is quarantined and removed later.
 	DeleteTopic(context.Context, *v1.DeleteTopicRequest) (*v1.DeleteTopicResponse, error)
