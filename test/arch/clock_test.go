@@ -35,6 +35,7 @@ var wallUses = map[string][]string{
 	"nodeagent/dataplane/peek.go":  {"AsTime", "UnixMilli"}, // compared with record times
 	// derives an offset above all earlier ones
 	"nodeagent/partitionlog/recreate.go": {"UnixMicro"},
+	"nodeagent/partitionlog/gaps.go":     {"UnixMilli"}, // compared with record times
 	"nodeagent/partitionlog/scrub.go":    {"UnixMilli"}, // compared with record times
 	"nodeagent/dataplane/produce.go":     {"UnixMilli"}, // a record's time
 	// compared with record times
