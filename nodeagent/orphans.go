@@ -45,7 +45,9 @@ type unroutedIngress interface {
 type lookup struct {
 	cluster.Absence
 	exists bool
-	at     time.Time
+	// dropsQueue is set if the evidence also covers queued records.
+	dropsQueue bool
+	at         time.Time
 }
 
 // lookUpTopic asks the controllers about a topic with a linearizable read.
@@ -61,7 +63,10 @@ func (a *Agent) lookUpTopic(ctx context.Context, id cluster.TopicID) (lookup, er
 	if res.GetAbsence() == nil && !res.GetUnknownTopic() && a.mu.snapshotApplied && a.mu.view.Restored.Base == 0 {
 		absence.Fate = cluster.FatePresumedDeleted
 	}
-	return lookup{Absence: absence.Of(a.rememberedTopicLocked(id)), at: time.Now()}, nil
+	absence = absence.Of(a.rememberedTopicLocked(id))
+	current := a.mu.view.Revision >= a.mu.lineage.Joined // otherwise the view describes an earlier restore
+	dropsQueue := current && absence.AllowsDroppingQueue(a.mu.view.Restored)
+	return lookup{Absence: absence, dropsQueue: dropsQueue, at: time.Now()}, nil
 }
 
 // absence implements Performer.Absence.
@@ -119,13 +124,11 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 			return err
 		}
 		lookups[id] = found
-		a.applyAbsence(id, found.Absence)
+		a.applyEvidence(id, found)
 	}
 	var orphans []*planev1.OrphanedData
 	for _, d := range data {
-		found := lookups[d.Partition.Topic]
-		// An active copy with a tombstone is about to be quarantined, or to be left to its service.
-		if !found.exists && !found.AllowsDeletion() && (found.Fate == cluster.FateUnrecorded || !d.active) {
+		if found := lookups[d.Partition.Topic]; found.orphans(d) {
 			orphans = append(orphans, a.describeOrphan(d, found.Absence))
 		}
 	}
@@ -133,13 +136,26 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 	return nil
 }
 
-// applyAbsence lets the reconciler and the data plane act on evidence about a topic.
-func (a *Agent) applyAbsence(id cluster.TopicID, absence cluster.Absence) {
-	if absence.Fate == cluster.FateUnrecorded {
+// orphans reports whether the answer leaves data of the topic to an operator.
+func (l lookup) orphans(d missingData) bool {
+	switch {
+	case l.exists:
+		return false
+	case d.queue:
+		return !l.dropsQueue
+	case d.active:
+		return l.Fate == cluster.FateUnrecorded // otherwise it is about to be quarantined, or left to its service
+	}
+	return !l.AllowsDeletion()
+}
+
+// applyEvidence lets the reconciler and the data plane act on evidence about a topic.
+func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {
+	if found.Fate == cluster.FateUnrecorded {
 		return
 	}
-	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok && absence.AllowsDeletion() {
-		ingress.ConfirmDeleted(id, absence.String())
+	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok && found.dropsQueue {
+		ingress.ConfirmDeleted(id, found.String())
 	}
 	a.forgetUnlisted(id)
 	a.rec.touchAll()
@@ -148,8 +164,8 @@ func (a *Agent) applyAbsence(id cluster.TopicID, absence cluster.Absence) {
 // missingData is a copy or a queue whose topic the view does not list.
 type missingData struct {
 	cluster.SetAside
-	active    bool
-	adoptedAs string
+	active, queue bool
+	adoptedAs     string
 }
 
 // dataOfMissingTopics lists the served or quarantined copies and the queues of such topics, in order. It also drops the
@@ -177,7 +193,7 @@ func (a *Agent) dataOfMissingTopics() ([]missingData, error) {
 	}
 	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok {
 		for p, size := range ingress.UnroutedQueues() {
-			out = append(out, missingData{SetAside: cluster.SetAside{
+			out = append(out, missingData{queue: true, SetAside: cluster.SetAside{
 				Partition: p, Identity: uint64(queueIdentity), Bytes: size, Directory: "the ingress queue",
 			}})
 		}

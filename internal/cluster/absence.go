@@ -32,6 +32,12 @@ type Absence struct {
 // AllowsDeletion reports whether the topic's data may be deleted without an operator's command.
 func (a Absence) AllowsDeletion() bool { return a.Fate == FateDeleted || a.Fate == FatePresumedDeleted }
 
+// AllowsDroppingQueue is AllowsDeletion for queued records. A tombstone from a backup does not cover them: they may
+// have been accepted while an earlier restore had undone the deletion, by a node that kept no record of the topic.
+func (a Absence) AllowsDroppingQueue(r Restored) bool {
+	return a.AllowsDeletion() && !r.Predates(a.Revision)
+}
+
 // Of returns a if it applies to the topic that a node remembers, and otherwise the zero value. Controllers that were
 // rolled back can give one ID to two topics. A zero t means that the node remembers only the ID.
 func (a Absence) Of(t Topic) Absence {

@@ -183,7 +183,9 @@ func (n *node) resolveMissingTopics(p *proc) {
 		maps.DeleteFunc(missing, func(id cluster.TopicID, _ bool) bool { return n.view.Lists(id) || !n.registered })
 		for _, id := range sortedKeys(missing, cmp.Compare[cluster.TopicID]) {
 			if absence, err := n.absence(p.ctx(), id); err == nil && absence.AllowsDeletion() {
-				n.plane.ConfirmDeleted(id, absence.String())
+				if absence.AllowsDroppingQueue(n.view.Restored) && n.view.Revision >= n.evidence.memory.Joined {
+					n.plane.ConfirmDeleted(id, absence.String())
+				}
 				if n.view.Forget(id) {
 					delete(n.evidence.topics, id)
 				}

@@ -3,6 +3,7 @@ package sim
 import (
 	"io"
 	"maps"
+	"math"
 	"regexp"
 	"slices"
 	"time"
@@ -135,9 +136,10 @@ func (r *restores) checkExpired(n *node, id cluster.TopicID, record store.Record
 	if r.clusterAt(n.view.Revision) == len(r.bases)-1 {
 		first = max(first, r.reportable[id])
 	}
-	allowed := r.retentions[first]
+	name := r.acked[slices.IndexFunc(r.acked, func(a acknowledged) bool { return a.topic.ID == id })].topic.Name
+	allowed := time.Duration(math.MaxInt64)
 	for i := first; i < len(r.retentions); i++ {
-		if r.retentionOf[i] == n.view.Topics[id].Name {
+		if r.retentionOf[i] == name {
 			allowed = min(allowed, r.retentions[i])
 		}
 	}
