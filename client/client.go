@@ -90,7 +90,7 @@ func New(o Options) (*Client, error) {
 		o.AttemptTimeout = 5 * time.Second
 	}
 	// With HTTP/1.1 each call in flight has its own connection, so a stuck call blocks no other.
-	by := named{o.User, o.Token, dial.HTTP1(o.TLS, dialTimeout, idlePerHost)}
+	by := credentialTransport{o.User, o.Token, dial.HTTP1(o.TLS, dialTimeout, idlePerHost)}
 	conns := func() *failover.Conns {
 		return failover.NewConns(by, o.TLS != nil, connecthttp.WithReadMaxBytes(maxMessageBytes))
 	}
@@ -131,7 +131,7 @@ func New(o Options) (*Client, error) {
 }
 
 // credentialTransport adds the user name and token to each request.
-type named struct {
+type credentialTransport struct {
 	user, token string
 	*http.Transport
 }
@@ -140,7 +140,7 @@ type named struct {
 const userHeader = "Naradplane-User"
 
 // RoundTrip implements http.RoundTripper. The embedded transport's idle connections stay closable.
-func (n named) RoundTrip(r *http.Request) (*http.Response, error) {
+func (n credentialTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if n.user != "" {
 		r = r.Clone(r.Context())
 		r.Header.Set(userHeader, n.user)

@@ -85,7 +85,7 @@ func (c *Client) Consumer(topic string, o ConsumerOptions) *Consumer {
 	k.mu.changed, k.mu.more = make(chan struct{}), make(chan struct{})
 	k.wg.Go(func() { k.fetch(ctx) })
 	k.wg.Go(func() { k.acknowledge(ctx) })
-	k.wg.Go(func() { k.keep(ctx) })
+	k.wg.Go(func() { k.keepReserved(ctx) })
 	return k
 }
 
@@ -166,12 +166,12 @@ func (k *Consumer) Close(ctx context.Context) error {
 func (k *Consumer) fetch(ctx context.Context) {
 	defer close(k.ready)
 	for wait := newBackoff(); ; {
-		room, ok := k.room(ctx)
+		capacity, ok := k.awaitCapacity(ctx)
 		if !ok {
 			return
 		}
 		res, err := k.c.data.Consume(ctx,
-			&nodev1.ConsumeRequest{Topic: k.topic, Group: k.opts.Group, MaxRecords: uint32(room),
+			&nodev1.ConsumeRequest{Topic: k.topic, Group: k.opts.Group, MaxRecords: uint32(capacity),
 				Wait: durationpb.New(consumeWait), VisibilityTimeout: durationpb.New(k.opts.Visibility)})
 		if err != nil {
 			if r := ReasonOf(err); r == planev1.ErrorReason_ERROR_REASON_INVALID ||
@@ -206,16 +206,16 @@ func (k *Consumer) fetch(ctx context.Context) {
 }
 
 // awaitCapacity waits until at least a quarter of Ahead is free, and returns how many records to request.
-func (k *Consumer) room(ctx context.Context) (int, bool) {
+func (k *Consumer) awaitCapacity(ctx context.Context) (int, bool) {
 	for {
 		k.mu.Lock()
-		room, changed := k.opts.Ahead-len(k.mu.held)-len(k.mu.acks)-k.mu.acking, k.mu.changed
+		capacity, changed := k.opts.Ahead-len(k.mu.held)-len(k.mu.acks)-k.mu.acking, k.mu.changed
 		k.mu.Unlock()
 		if ctx.Err() != nil {
 			return 0, false
 		}
-		if room > 0 && 4*room >= k.opts.Ahead {
-			return min(room, maxReceipts), true
+		if capacity > 0 && 4*capacity >= k.opts.Ahead {
+			return min(capacity, maxReceipts), true
 		}
 		select {
 		case <-changed:
@@ -263,7 +263,7 @@ func (k *Consumer) ack(ctx context.Context, receipts []string) int {
 }
 
 // keepReserved periodically extends the reservations of unacknowledged records.
-func (k *Consumer) keep(ctx context.Context) {
+func (k *Consumer) keepReserved(ctx context.Context) {
 	for backoff.Sleep(ctx, k.opts.Visibility/3) {
 		// The next round retries a failure. At worst the records are redelivered.
 		_ = k.extend(ctx, k.opts.Visibility)

@@ -199,7 +199,7 @@ func (t *table) apply(e Event) {
 func (t *table) agents(ctx context.Context, patience time.Duration, first func() string) ([]string, error) {
 	start := time.Now()
 	for {
-		list, wait, err := t.look(first)
+		list, wait, err := t.currentAgents(first)
 		switch {
 		case list != nil:
 			return list, nil
@@ -222,7 +222,7 @@ var ErrNoAgent = errors.New("no node is alive")
 
 // currentAgents returns the agents, starting with the node that first returns. If there are none, it returns the reason
 // and a channel that is closed at the next change.
-func (t *table) look(first func() string) ([]string, <-chan struct{}, error) {
+func (t *table) currentAgents(first func() string) ([]string, <-chan struct{}, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.mu.known {

@@ -88,7 +88,7 @@ func TestProduceAsksTheOwnerFirst(t *testing.T) {
 }
 
 // A key stays pinned to the agent that queued its records, until a request sent later reports that none are queued.
-func TestKeysStayBehindWhatWaits(t *testing.T) {
+func TestKeysStayPinnedWhileQueued(t *testing.T) {
 	c, err := New(Options{Controllers: []string{"127.0.0.1:1"}})
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func TestKeysStayBehindWhatWaits(t *testing.T) {
 }
 
 // The error of an undeliverable record names the unreachable controllers.
-func TestProducerSaysWhoDoesNotAnswer(t *testing.T) {
+func TestProducerNamesUnreachableControllers(t *testing.T) {
 	c, err := New(Options{Controllers: []string{"127.0.0.1:1"}})
 	if err != nil {
 		t.Fatal(err)

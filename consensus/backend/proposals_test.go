@@ -8,7 +8,7 @@ import (
 )
 
 // A proposal fails once an entry of a later term is applied, because its own entry can no longer commit.
-func TestAnEarlierTermIsOver(t *testing.T) {
+func TestLaterTermFailsPendingProposals(t *testing.T) {
 	for name, passed := range map[string]bool{"before the proposal is written": true, "after": false} {
 		l, ps := NewLife(), NewProposals[int]()
 		later := func() { ps.Applied(1, 5, 1, nil, nil) }

@@ -43,8 +43,8 @@ type Backend struct {
 	// takenSince is when this controller's name was first found in use by another directory. Only register uses it.
 	takenSince time.Time
 
-	proposals *backend.Proposals[place]
-	questions backend.Questions[known]
+	proposals *backend.Proposals[entryID]
+	questions backend.Questions[readResult]
 	// writing is a one-slot semaphore that serializes log appends and leadership transfers.
 	writing chan struct{}
 
@@ -70,7 +70,7 @@ type Backend struct {
 			term   uint64
 			view   int64
 		}
-		changed, stirred chan struct{}
+		changed, updated chan struct{}
 	}
 }
 
@@ -80,7 +80,7 @@ func newBackend(n *Node, cli client, sm consensus.StateMachine) *Backend {
 	b := &Backend{
 		Life: backend.NewLife(), cfg: n.cfg, keys: keyspace(n.cfg.Prefix), log: n.log, dir: n.dir, cli: cli,
 		leases: clientv3.RetryLeaseClient(cli.Client), sm: sm, now: new(hostclock.Clock).Now,
-		proposals: backend.NewProposals[place](), questions: backend.NewQuestions[known](),
+		proposals: backend.NewProposals[entryID](), questions: backend.NewQuestions[readResult](),
 		writing: make(chan struct{}, 1),
 	}
 	if n.now != nil {
@@ -88,7 +88,7 @@ func newBackend(n *Node, cli client, sm consensus.StateMachine) *Backend {
 	}
 	b.mu.self, b.mu.head, b.mu.applied = n.dir.ID, sm.AppliedIndex(), sm.AppliedIndex()
 	b.mu.checkpoint = n.dir.checkpoint
-	b.mu.changed, b.mu.stirred = make(chan struct{}), make(chan struct{})
+	b.mu.changed, b.mu.updated = make(chan struct{}), make(chan struct{})
 	return b
 }
 
@@ -163,9 +163,9 @@ func (b *Backend) answered() {
 }
 
 // notifyLocked wakes the callers of wait, and those of Changed if the leader, term or membership has changed.
-func (b *Backend) stirLocked() {
-	close(b.mu.stirred)
-	b.mu.stirred = make(chan struct{})
+func (b *Backend) notifyLocked() {
+	close(b.mu.updated)
+	b.mu.updated = make(chan struct{})
 	leader, term := b.leaderLocked()
 	p := &b.mu.published
 	if leader == p.leader && term == p.term && b.mu.view.members == p.view {
@@ -184,13 +184,13 @@ func (b *Backend) stirLocked() {
 func (b *Backend) wait(ctx context.Context, cond func() bool) error {
 	for {
 		b.mu.Lock()
-		ok, stirred := cond(), b.mu.stirred
+		ok, updated := cond(), b.mu.updated
 		b.mu.Unlock()
 		if ok {
 			return nil
 		}
 		select {
-		case <-stirred:
+		case <-updated:
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-b.Stopping.Done():

@@ -192,8 +192,8 @@ func (c *cluster) Join() int {
 	i := len(c.hosts)
 	h := &host{disk: &consensustest.Disk{}}
 	h.cfg = etcd.Config{
-		Name: fmt.Sprintf("c%d", i+1), AdvertiseAddress: fmt.Sprintf("host-%d:1",
-			i+1), DataDir: filepath.Join(c.dir, fmt.Sprint(i)),
+		Name: fmt.Sprintf("c%d", i+1), AdvertiseAddress: fmt.Sprintf("host-%d:1", i+1),
+		DataDir:   filepath.Join(c.dir, fmt.Sprint(i)),
 		Endpoints: c.endpoints, Prefix: c.prefix, SnapshotEntries: c.snapshots,
 		Dial: func(ctx context.Context, to string) (net.Conn, error) { return c.net.Dial(ctx, h.cfg.Name, to) },
 	}

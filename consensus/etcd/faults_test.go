@@ -238,7 +238,7 @@ func TestClockJump(t *testing.T) {
 }
 
 // With TLS and authentication, access to the prefix is sufficient, and a wrong password gives a clear error.
-func TestUserOfThePrefix(t *testing.T) {
+func TestUserRestrictedToThePrefix(t *testing.T) {
 	on, err := harness.StartEtcd(consensustest.Context(t), etcdBinary(t), t.TempDir(), 1, harness.AutoTLS,
 		"--bcrypt-cost", "4")
 	must(t, err)

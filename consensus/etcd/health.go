@@ -20,7 +20,7 @@ import (
 
 const (
 	// The intervals between health checks while etcd is healthy and unhealthy.
-	lookWell, lookIll = 10 * time.Second, time.Second
+	healthyInterval, unhealthyInterval = 10 * time.Second, time.Second
 	// nearlyFull is the fraction of etcd's quota above which a warning is reported.
 	nearlyFull = 0.9
 )
@@ -28,7 +28,7 @@ const (
 // runHealth monitors etcd for Status.Trouble. The result is informational only.
 func (b *Backend) runHealth() error {
 	for {
-		found := b.look(b.Stopping)
+		found := b.checkHealth(b.Stopping)
 		if b.Stopping.Err() != nil {
 			return nil
 		}
@@ -43,24 +43,24 @@ func (b *Backend) runHealth() error {
 		}
 		if len(found) == 0 {
 			// Check early if etcd stops responding.
-			ctx, cancel := context.WithTimeout(b.Stopping, lookWell)
+			ctx, cancel := context.WithTimeout(b.Stopping, healthyInterval)
 			_ = b.wait(ctx, func() bool { return b.now().Sub(b.mu.heard) > b.cfg.LeaseTTL })
 			cancel()
 		}
-		if !backoff.Sleep(b.Stopping, lookIll) {
+		if !backoff.Sleep(b.Stopping, unhealthyInterval) {
 			return nil
 		}
 	}
 }
 
 // checkHealth queries all endpoints concurrently and returns one sentence per problem.
-func (b *Backend) look(ctx context.Context) []string {
+func (b *Backend) checkHealth(ctx context.Context) []string {
 	answers := make([]*clientv3.StatusResponse, len(b.cfg.Endpoints))
 	errs := make([]error, len(answers))
 	var wg sync.WaitGroup
 	for i, e := range b.cfg.Endpoints {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, lookIll)
+			ctx, cancel := context.WithTimeout(ctx, unhealthyInterval)
 			defer cancel()
 			answers[i], errs[i] = b.memberStatus(ctx, e)
 		})
@@ -72,12 +72,12 @@ func (b *Backend) look(ctx context.Context) []string {
 			"etcd denies access to %s/ (%s): check the controller's etcd user, password and role",
 			b.keys, brief(denied))}
 	}
-	return judge(b.cfg.Endpoints, answers, errs)
+	return diagnose(b.cfg.Endpoints, answers, errs)
 }
 
 // checkAccess returns an error if etcd rejects this controller's credentials or permissions.
 func (b *Backend) checkAccess(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, lookIll)
+	ctx, cancel := context.WithTimeout(ctx, unhealthyInterval)
 	defer cancel()
 	if _, err := b.cli.Get(ctx, b.keys.head(), clientv3.WithSerializable()); refused(err) {
 		return err
@@ -121,7 +121,7 @@ func (b *Backend) unprivilegedStatus(ctx context.Context, endpoint string) (*cli
 }
 
 // diagnose derives the problems from the members' responses.
-func judge(endpoints []string, answers []*clientv3.StatusResponse, errs []error) []string {
+func diagnose(endpoints []string, answers []*clientv3.StatusResponse, errs []error) []string {
 	var out, silent, leaderless []string
 	add := func(text string) {
 		if !slices.Contains(out, text) {

@@ -64,7 +64,7 @@ func TestOldestCandidateLeads(t *testing.T) {
 }
 
 // diagnose turns the members' responses into actionable messages.
-func TestWhatIsWrongWithEtcd(t *testing.T) {
+func TestDiagnose(t *testing.T) {
 	type status = clientv3.StatusResponse
 	well := &status{Leader: 1, DbSize: 10, DbSizeQuota: 100}
 	full := &status{Leader: 1, Errors: []string{
@@ -85,7 +85,7 @@ func TestWhatIsWrongWithEtcd(t *testing.T) {
 		"nearly full": {[]*status{well, {Leader: 1, DbSize: 95, DbSizeQuota: 100}, well}, make([]error, 3),
 			[]string{"nearly used up"}},
 	} {
-		got := judge([]string{"a", "b", "c"}, tc.answers, tc.errs)
+		got := diagnose([]string{"a", "b", "c"}, tc.answers, tc.errs)
 		if !slices.EqualFunc(got, tc.want, strings.Contains) {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
 		}

@@ -66,7 +66,7 @@ func (t *term) lead(ctx context.Context) error {
 		}
 	}()
 	wg.Go(func() {
-		_ = b.wait(ctx, func() bool { return b.mu.lease.term != t.number || !b.standsLocked() })
+		_ = b.wait(ctx, func() bool { return b.mu.lease.term != t.number || !b.isCandidateLocked() })
 		end()
 	})
 	if err := t.begin(ctx); err != nil {
@@ -97,7 +97,7 @@ func (b *Backend) setTerm(n uint64, over <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.term, b.mu.over = n, over
-	b.stirLocked()
+	b.notifyLocked()
 }
 
 // begin appends the term's first record. No entry of an earlier term can follow it.
@@ -111,7 +111,7 @@ func (t *term) begin(ctx context.Context) error {
 		err = t.append(ctx, record{term: t.number, first: t.head + 1})
 		if err == nil {
 			// Earlier proposals that were assigned this index or a later one can no longer commit.
-			t.b.proposals.Fail(consensus.ErrNotLeader, func(p place) bool { return p.index >= t.head })
+			t.b.proposals.Fail(consensus.ErrNotLeader, func(p entryID) bool { return p.index >= t.head })
 		}
 		if !errors.Is(err, consensus.ErrRefused) {
 			return err
@@ -128,7 +128,7 @@ func (t *term) write(ctx context.Context, ps []*proposal) error {
 	r := record{term: t.number, first: t.head + 1}
 	for i, p := range ps {
 		r.commands = append(r.commands, p.Command)
-		t.b.proposals.Expect(p, place{t.number, r.first + uint64(i)}, t.number)
+		t.b.proposals.Expect(p, entryID{t.number, r.first + uint64(i)}, t.number)
 	}
 	var err error
 	if len(ps) == 1 && len(ps[0].Command) > maxValue {
@@ -174,7 +174,7 @@ func (t *term) append(ctx context.Context, r record) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	doubt := false // set once an attempt has had an unknown outcome
+	maybeCommitted := false // set once an attempt has had an unknown outcome
 	for {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		resp, err := b.cli.Txn(attempt).
@@ -185,7 +185,7 @@ func (t *term) append(ctx context.Context, r record) error {
 		switch {
 		case err == nil && !resp.Succeeded:
 			kvs := resp.Responses[0].GetResponseRange().Kvs
-			if !doubt || len(kvs) == 0 || string(kvs[0].Value) != value {
+			if !maybeCommitted || len(kvs) == 0 || string(kvs[0].Value) != value {
 				return errDeposed
 			}
 			fallthrough // an earlier attempt committed it
@@ -193,11 +193,11 @@ func (t *term) append(ctx context.Context, r record) error {
 			b.answered()
 			t.head = last
 			return nil
-		case refused(err) && !doubt:
+		case refused(err) && !maybeCommitted:
 			b.answered()
 			return fmt.Errorf("%w: etcd: %w", consensus.ErrRefused, err)
 		case !refused(err):
-			doubt = true
+			maybeCommitted = true
 		}
 		b.log.Debug("retrying a log append", zap.Uint64("index", last), zap.Error(err))
 		if !backoff.Sleep(ctx, retryPause) {

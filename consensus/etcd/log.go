@@ -105,12 +105,12 @@ func (b *Backend) apply(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 			r.commands = [][]byte{command}
 		}
 		for i, c := range r.commands {
-			entries, terms = append(entries, consensus.Entry{Index: r.first + uint64(i), Command: c}),
-				append(terms, r.term)
+			entries = append(entries, consensus.Entry{Index: r.first + uint64(i), Command: c})
+			terms = append(terms, r.term)
 		}
 		if len(r.commands) == 0 {
-			entries, terms = append(entries, consensus.Entry{Index: r.first, Metadata: b.metadata}),
-				append(terms, r.term)
+			entries = append(entries, consensus.Entry{Index: r.first, Metadata: b.metadata})
+			terms = append(terms, r.term)
 		}
 	}
 	if len(entries) == 0 {
@@ -125,9 +125,9 @@ func (b *Backend) apply(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 	}
 	b.advanceCheckpoint(next-1, kvs[len(kvs)-1].Value)
 	for i, e := range entries {
-		at := place{terms[i], e.Index}
+		at := entryID{terms[i], e.Index}
 		if e.Metadata != nil {
-			at = place{} // starts a term, so it must not match a stale proposal for this index
+			at = entryID{} // starts a term, so it must not match a stale proposal for this index
 		}
 		b.proposals.Applied(at, terms[i], e.Index, results[i], nil)
 	}
@@ -140,7 +140,7 @@ func (b *Backend) appliedTo(index, term uint64) {
 	defer b.mu.Unlock()
 	b.mu.applied, b.mu.head = index, max(b.mu.head, index)
 	b.mu.appliedTerm = max(b.mu.appliedTerm, term)
-	b.stirLocked()
+	b.notifyLocked()
 }
 
 // restoreState replaces the state with the newest snapshot. It is needed when the log was truncated past this

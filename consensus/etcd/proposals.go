@@ -8,9 +8,9 @@ import (
 )
 
 // entryID identifies a log entry.
-type place struct{ term, index uint64 }
+type entryID struct{ term, index uint64 }
 
-type proposal = backend.Proposal[place]
+type proposal = backend.Proposal[entryID]
 
 // Propose implements consensus.Backend.
 func (b *Backend) Propose(ctx context.Context, command []byte) (any, uint64, error) {

@@ -13,13 +13,13 @@ import (
 )
 
 // readResult is etcd's answer to a barrier: the log's last index and the leader's term.
-type known struct{ head, term uint64 }
+type readResult struct{ head, term uint64 }
 
 func (b *Backend) runReads() error { return b.questions.Run(&b.Life, b.read) }
 
 // read performs a linearizable read of the head and the leader. It pauses after an error, because the caller retries
 // immediately.
-func (b *Backend) read(ctx context.Context) (k known, err error) {
+func (b *Backend) read(ctx context.Context) (k readResult, err error) {
 	defer func() {
 		if err != nil {
 			backoff.Sleep(ctx, retryPause)

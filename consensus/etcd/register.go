@@ -62,13 +62,13 @@ func (b *Backend) register(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	whose, mine, alive := resp.Responses[0].GetResponseRange(), resp.Responses[1].GetResponseRange(),
+	owner, mine, alive := resp.Responses[0].GetResponseRange(), resp.Responses[1].GetResponseRange(),
 		resp.Responses[2].GetResponseRange()
-	if len(whose.Kvs) == 0 {
-		return b.found(ctx)
+	if len(owner.Kvs) == 0 {
+		return b.createCluster(ctx)
 	}
 	var c clusterRecord
-	if err := json.Unmarshal(whose.Kvs[0].Value, &c); err != nil || c.ID == "" {
+	if err := json.Unmarshal(owner.Kvs[0].Value, &c); err != nil || c.ID == "" {
 		return fatal("%w: %s in etcd was not written by naradctl-plane: choose another prefix",
 			ErrForeign, b.keys.cluster())
 	}
@@ -107,7 +107,7 @@ func (b *Backend) register(ctx context.Context) error {
 		want.ID = c.Controllers
 		ops = append(ops, clientv3.OpPut(b.keys.cluster(), marshal(c)))
 		conditions = append(conditions,
-			clientv3.Compare(clientv3.ModRevision(b.keys.cluster()), "=", whose.Kvs[0].ModRevision))
+			clientv3.Compare(clientv3.ModRevision(b.keys.cluster()), "=", owner.Kvs[0].ModRevision))
 	case have.ID == 0 || have.StoreID == want.StoreID:
 		want.ID = max(want.ID, have.ID)
 	default:
@@ -154,7 +154,7 @@ func (b *Backend) taken(have controllerRecord) error {
 }
 
 // createCluster initializes an empty prefix, with this controller's restored state if it has one.
-func (b *Backend) found(ctx context.Context) error {
+func (b *Backend) createCluster(ctx context.Context) error {
 	c := clusterRecord{Format: format, ID: strings.ReplaceAll(uuid.NewString(), "-", "")}
 	var ops []clientv3.Op
 	switch {

@@ -46,11 +46,11 @@ func (b *Backend) session(ctx context.Context) error {
 	defer keep.close()
 	every := time.Duration(granted.TTL) * time.Second / renewals
 	for {
-		if err := b.stand(ctx); err != nil {
+		if err := b.campaign(ctx); err != nil {
 			return fmt.Errorf("stand for election: %w", err)
 		}
 		next, cancel := context.WithTimeout(ctx, every)
-		err := b.wait(next, func() bool { return !b.standsLocked() })
+		err := b.wait(next, func() bool { return !b.isCandidateLocked() })
 		cancel()
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -81,14 +81,14 @@ func (b *Backend) renewed(id clientv3.LeaseID, asked time.Time, ttl int64) {
 		b.mu.lease.until = asked.Add(time.Duration(ttl) * time.Second * 9 / 10)
 		b.mu.heard = asked
 	}
-	b.stirLocked()
+	b.notifyLocked()
 }
 
 // endSession revokes the lease, so that the other controllers need not wait for it to expire.
 func (b *Backend) endSession(id clientv3.LeaseID) {
 	b.mu.Lock()
 	b.mu.lease = lease{}
-	b.stirLocked()
+	b.notifyLocked()
 	b.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.Stopping), time.Second)
 	defer cancel()
@@ -142,7 +142,7 @@ func (r *renewer) close() {
 }
 
 // isCandidateLocked reports whether this controller's election key exists, according to the view.
-func (b *Backend) standsLocked() bool {
+func (b *Backend) isCandidateLocked() bool {
 	l := b.mu.lease
 	if l.term == 0 {
 		return false
@@ -154,9 +154,9 @@ func (b *Backend) standsLocked() bool {
 }
 
 // campaign creates this controller's election key, at the end of the queue, unless it exists.
-func (b *Backend) stand(ctx context.Context) error {
+func (b *Backend) campaign(ctx context.Context) error {
 	b.mu.Lock()
-	l, stands, self := b.mu.lease, b.standsLocked(), b.mu.self
+	l, stands, self := b.mu.lease, b.isCandidateLocked(), b.mu.self
 	b.mu.Unlock()
 	if stands {
 		return nil
@@ -178,6 +178,6 @@ func (b *Backend) stand(ctx context.Context) error {
 	defer b.mu.Unlock()
 	l.until = b.mu.lease.until
 	b.mu.lease = l
-	b.stirLocked()
+	b.notifyLocked()
 	return nil
 }

@@ -17,8 +17,8 @@ const (
 	// entryBytes estimates the minimum size of an entry and its key. It is used to delay the next snapshot until the
 	// log is about as large as the state.
 	entryBytes = 256
-	// cutStep is how many entries one transaction deletes. Large deletes block etcd's other clients.
-	cutStep = 1000
+	// truncateStep is how many entries one transaction deletes. Large deletes block etcd's other clients.
+	truncateStep = 1000
 )
 
 // runSnapshots keeps the log short while this controller leads.
@@ -62,12 +62,12 @@ func (t *term) snapshot(ctx context.Context, last stateRecord) error {
 			return fmt.Errorf("delete older snapshots: %w", err)
 		}
 	}
-	return t.cut(ctx, s.Index)
+	return t.truncate(ctx, s.Index)
 }
 
 // truncate deletes the log up to index upTo. It keeps up to SnapshotEntries of those entries if a live controller still
 // needs them.
-func (t *term) cut(ctx context.Context, upTo uint64) error {
+func (t *term) truncate(ctx context.Context, upTo uint64) error {
 	b := t.b
 	b.mu.Lock()
 	bound := upTo - min(upTo, b.cfg.SnapshotEntries)
@@ -86,7 +86,7 @@ func (t *term) cut(ctx context.Context, upTo uint64) error {
 		return err
 	}
 	for at := first; at <= upTo; {
-		at = min(at+cutStep, upTo+1)
+		at = min(at+truncateStep, upTo+1)
 		if err := t.fenced(ctx,
 			clientv3.OpDelete(b.keys.log(), clientv3.WithRange(b.keys.record(at))),
 			clientv3.OpDelete(b.keys.parts(), clientv3.WithRange(b.keys.parts()+formatIndex(at))),

@@ -34,7 +34,7 @@ func (b *Backend) TransferLeadership(ctx context.Context, to consensus.ID) error
 	case <-b.Stopping.Done():
 		return consensus.ErrStopped
 	}
-	err := b.passOn(ctx, term, to)
+	err := b.transferTo(ctx, term, to)
 	<-b.writing
 	if err != nil {
 		return err
@@ -42,34 +42,34 @@ func (b *Backend) TransferLeadership(ctx context.Context, to consensus.ID) error
 	return backend.AwaitSuccessor(ctx, b, 3*b.cfg.LeaseTTL)
 }
 
-func (b *Backend) passOn(ctx context.Context, term uint64, to consensus.ID) error {
+func (b *Backend) transferTo(ctx context.Context, term uint64, to consensus.ID) error {
 	b.mu.Lock()
 	self, v, head := b.mu.self, b.mu.view, b.mu.head
 	own := b.keys.candidate(b.mu.lease.id)
-	var heir candidate
+	var successor candidate
 	lag := uint64(0)
 	for _, m := range v.list(self, head, head) {
 		for _, c := range v.candidates {
-			if c.id == m.ID && m.ID != self && (to == 0 && (heir.id == 0 || m.Lag < lag) || to == m.ID) {
-				heir, lag = c, m.Lag
+			if c.id == m.ID && m.ID != self && (to == 0 && (successor.id == 0 || m.Lag < lag) || to == m.ID) {
+				successor, lag = c, m.Lag
 			}
 		}
 	}
 	ops := []clientv3.Op{clientv3.OpDelete(own)}
 	for key, c := range v.candidates {
-		if c.term < heir.term && key != own && len(ops) < maxAhead {
+		if c.term < successor.term && key != own && len(ops) < maxAhead {
 			ops = append(ops, clientv3.OpDelete(key))
 		}
 	}
 	b.mu.Unlock()
-	if heir.id == 0 {
+	if successor.id == 0 {
 		return fmt.Errorf("no other controller is running: %w", consensus.ErrNotReady)
 	}
 	attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	resp, err := b.cli.Txn(attempt).If(
 		clientv3.Compare(clientv3.CreateRevision(own), "=", int64(term)),
-		clientv3.Compare(clientv3.CreateRevision(heir.key), "=", int64(heir.term)),
+		clientv3.Compare(clientv3.CreateRevision(successor.key), "=", int64(successor.term)),
 	).Then(ops...).Commit()
 	switch {
 	case err != nil:

@@ -117,7 +117,7 @@ func (b *Backend) watchView(ctx context.Context) error {
 	for _, kv := range resp.Kvs {
 		b.mu.view.put(b.keys, kv)
 	}
-	b.stirLocked()
+	b.notifyLocked()
 	b.mu.Unlock()
 	request := &etcdserverpb.WatchCreateRequest{
 		Key: []byte(from), RangeEnd: []byte(to), StartRevision: resp.Header.Revision + 1,
@@ -133,7 +133,7 @@ func (b *Backend) watchView(ctx context.Context) error {
 			}
 			b.mu.view.revision = max(b.mu.view.revision, e.Kv.ModRevision)
 		}
-		b.stirLocked()
+		b.notifyLocked()
 		return nil
 	})
 }

@@ -21,10 +21,10 @@ func (t *transport) address(m consensus.Member) string {
 }
 
 // noteAnnounced records the address that a member announced.
-func (t *transport) toldOf(id consensus.ID, address string) {
+func (t *transport) noteAnnounced(id consensus.ID, address string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.told[id] = address
+	t.mu.announced[id] = address
 }
 
 // foundAt records the address at which a member accepted a stream.
@@ -40,13 +40,13 @@ func (t *transport) foundAt(id consensus.ID, address string) {
 	t.mu.moved[id] = address
 }
 
-// places returns the addresses to try for a member, most likely first: the last one that worked, the one it announced,
-// the one it joined with, hints from other members, the recorded one, and the one in InitialMembers. The receiver's
-// store ID is always verified.
-func (t *transport) places(id consensus.ID) []string {
+// candidateAddresses returns the addresses to try for a member, most likely first: the last one that worked, the one it
+// announced, the one it joined with, hints from other members, the recorded one, and the one in InitialMembers. The
+// receiver's store ID is always verified.
+func (t *transport) candidateAddresses(id consensus.ID) []string {
 	t.mu.Lock()
 	m, _ := t.lookup(id)
-	out := []string{m.Address, t.mu.told[id], t.mu.members.members[id].Address}
+	out := []string{m.Address, t.mu.announced[id], t.mu.members.members[id].Address}
 	for _, hint := range t.mu.hints {
 		out = append(out, hint.Get(memberKey(id)))
 	}

@@ -68,7 +68,7 @@ func TestMembersMoveToOtherAddresses(t *testing.T) {
 }
 
 // A voter that can send but not receive is not active, even though its vote requests arrive.
-func TestActiveMeansThatItFollows(t *testing.T) {
+func TestSendOnlyVoterIsNotActive(t *testing.T) {
 	c := running(t, 3)
 	var lost *host
 	consensustest.Eventually(t, "a leader", func() bool {

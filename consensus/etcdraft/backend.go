@@ -49,8 +49,8 @@ type Backend struct {
 		removal   *removal
 		// rolledBack is set once this member's directory is found to be rolled back. The member stops at tick stopAt,
 		// so that the leader has time to learn why.
-		older      error
-		olderUntil uint64
+		rolledBack error
+		stopAt     uint64
 		// outdated holds the members that reported a rolled-back directory.
 		outdated map[uint64]bool
 		// seq is the last proposal's number.
@@ -180,9 +180,9 @@ func (b *Backend) runLoop() error {
 
 func (b *Backend) tick() {
 	b.loop.ticks++
-	if b.loop.older != nil {
-		if b.loop.ticks >= b.loop.olderUntil {
-			b.End(b.loop.older)
+	if b.loop.rolledBack != nil {
+		if b.loop.ticks >= b.loop.stopAt {
+			b.End(b.loop.rolledBack)
 		}
 		return
 	}
@@ -271,7 +271,7 @@ func (b *Backend) received(ctx context.Context, from consensus.ID, ms []*raftpb.
 		b.loop.lastHeard[uint64(from)] = b.loop.ticks
 		delete(b.loop.outdated, uint64(from))
 		for _, m := range ms {
-			if b.older(m) {
+			if b.checkRollback(m) {
 				return
 			}
 			b.answered(m)

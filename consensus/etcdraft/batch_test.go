@@ -72,8 +72,10 @@ func startOn(t *testing.T, log *slowLog) *Backend {
 }
 
 func newSlowLog(voters ...uint64) *slowLog {
-	return &slowLog{MemLog: NewMemLog(&raftpb.ConfState{Voters: voters}), hold: make(chan struct{},
-		64), release: make(chan struct{})}
+	return &slowLog{
+		MemLog: NewMemLog(&raftpb.ConfState{Voters: voters}),
+		hold:   make(chan struct{}, 64), release: make(chan struct{}),
+	}
 }
 
 // Proposals that come while the leader syncs an earlier one wait, to share the next append.

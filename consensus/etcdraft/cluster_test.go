@@ -122,8 +122,10 @@ func (c *cluster) addHost() *host {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(c.t, err)
 	c.made++
-	h := &host{name: fmt.Sprintf("c%d", c.made), dir: filepath.Join(c.t.TempDir(),
-		"raft"), address: l.Addr().String(), disk: &consensustest.Disk{}}
+	h := &host{
+		name: fmt.Sprintf("c%d", c.made), dir: filepath.Join(c.t.TempDir(), "raft"),
+		address: l.Addr().String(), disk: &consensustest.Disk{},
+	}
 	h.rt = &http.Transport{DialContext: func(ctx context.Context, _, to string) (net.Conn, error) {
 		return c.net.Dial(ctx, h.address, to)
 	}}

@@ -72,7 +72,7 @@ func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refu
 		return nil, refuse(http.StatusConflict,
 			"controller %s is member %d, not %d; check that addresses lead to the right hosts",
 			t.cfg.Name, b.self, env.GetTo())
-	case t.mu.older:
+	case t.mu.rolledBack:
 		return nil, refuse(http.StatusPreconditionFailed,
 			"controller %s runs on an older copy of its directory and is stopping", t.cfg.Name)
 	case env.GetToStoreId() != "" && env.GetToStoreId() != t.dir.storeID:

@@ -74,7 +74,7 @@ type following struct {
 
 // stallElections is the number of election timeouts without progress after which a responsive member counts as
 // inactive. Its disk is probably hung or full.
-const standsStill = 5
+const stallElections = 5
 
 // follows reports whether a member responds to the leader and makes progress on the log. Merely hearing from it is not
 // enough: a member that can send but not receive keeps requesting votes.
@@ -84,7 +84,7 @@ func (b *Backend) follows(id uint64) bool {
 	}
 	election := uint64(b.cfg.ElectionTicks)
 	f, ok := b.loop.following[id]
-	return ok && b.loop.ticks-f.answered < election && b.loop.ticks-f.moved < standsStill*election
+	return ok && b.loop.ticks-f.answered < election && b.loop.ticks-f.moved < stallElections*election
 }
 
 // answered records m if it is a response to this leader in the current term.

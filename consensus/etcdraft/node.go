@@ -54,7 +54,7 @@ func (n *Node) Initialized() bool { return n.dir.hasLog() }
 // first members when the directory is fresh, until ctx is done; it does not wait for a leader. ctx does not
 // bound the life of the Backend. sm must outlive it.
 func (n *Node) Start(ctx context.Context, sm consensus.StateMachine) (*Backend, error) {
-	if err := errors.Join(n.dir.checkLost(), n.checkOlder()); err != nil {
+	if err := errors.Join(n.dir.checkLost(), n.checkRollbackMark()); err != nil {
 		return nil, err
 	}
 	if !n.dir.hasLog() {

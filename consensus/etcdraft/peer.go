@@ -87,7 +87,7 @@ func (p *peer) run() {
 // send writes first and any other queued messages, opening a stream if necessary.
 func (p *peer) send(first *raftpb.Message) error {
 	if p.stream == nil {
-		places := p.t.places(p.member.ID)
+		places := p.t.candidateAddresses(p.member.ID)
 		if len(places) == 0 {
 			return errors.New("its only known address is this member's own")
 		}
@@ -142,7 +142,7 @@ func (p *peer) collect(first *raftpb.Message) (n int, err error) {
 
 // checkResponse converts a peer's HTTP response to an error. It notifies the loop if the peer reports that this member
 // was removed, or that the peer itself is rolled back.
-func (t *transport) judge(m consensus.Member, resp *http.Response) error {
+func (t *transport) checkResponse(m consensus.Member, resp *http.Response) error {
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
 	err = errors.Join(err, resp.Body.Close())
 	if resp.StatusCode < 300 {

@@ -32,7 +32,7 @@ func (t *transport) knownAddresses() string {
 	defer t.mu.Unlock()
 	known := url.Values{seedKey: t.cfg.Seeds}
 	for id, m := range t.mu.members.members {
-		address := t.mu.told[id]
+		address := t.mu.announced[id]
 		if address == "" {
 			address = t.address(m)
 		}
@@ -49,7 +49,7 @@ func (t *transport) locateMembers() {
 		return
 	}
 	t.mu.locating = true
-	sources := slices.Concat(t.cfg.Seeds, slices.Collect(maps.Values(t.mu.told)))
+	sources := slices.Concat(t.cfg.Seeds, slices.Collect(maps.Values(t.mu.announced)))
 	sources = slices.AppendSeq(sources, maps.Values(t.mu.moved))
 	for _, hint := range t.mu.hints {
 		sources = append(sources, hint[seedKey]...)
@@ -88,7 +88,7 @@ func (t *transport) hintsFrom(address string) url.Values {
 	}
 	for id, m := range t.mu.members.members {
 		if m.StoreID == identity.GetStoreId() {
-			t.mu.told[id] = identity.GetAddress()
+			t.mu.announced[id] = identity.GetAddress()
 		}
 	}
 	return known

@@ -91,7 +91,7 @@ func (t *transport) streamSnapshot(to consensus.Member, m *raftpb.Message) (err 
 	if err != nil {
 		return fmt.Errorf("post a snapshot: %w", err)
 	}
-	return t.judge(to, resp)
+	return t.checkResponse(to, resp)
 }
 
 func (t *transport) snapshotEnvelope(

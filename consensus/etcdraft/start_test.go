@@ -135,7 +135,7 @@ func TestForeignLogIsRefused(t *testing.T) {
 }
 
 // A second controller with a running member's name is told to change its name, not to remove that member.
-func TestNamesakeIsToldToTakeAnotherName(t *testing.T) {
+func TestDuplicateNameIsRefused(t *testing.T) {
 	c := running(t, 3)
 	consensustest.Propose(t, c, "x")
 	h := c.addHost()
@@ -167,7 +167,7 @@ func TestCrashWhileJoining(t *testing.T) {
 	must(t, n.Close())
 }
 
-func TestOneMemberADirectory(t *testing.T) {
+func TestDataDirectoryIsLocked(t *testing.T) {
 	cfg := etcdraft.Config{Name: "a", AdvertiseAddress: "127.0.0.1:1", DataDir: filepath.Join(t.TempDir(), "raft")}
 	first, err := etcdraft.New(cfg, zap.NewNop())
 	must(t, err)

@@ -79,7 +79,7 @@ func (t *transport) openStream(ctx context.Context, m consensus.Member) (*outStr
 	}
 	conn, ok := resp.Body.(io.ReadWriteCloser)
 	if resp.StatusCode != http.StatusSwitchingProtocols || !ok {
-		err := t.judge(m, resp)
+		err := t.checkResponse(m, resp)
 		cancel()
 		if err == nil {
 			err = fmt.Errorf("refused by peer: it answers a stream with %s", resp.Status)
@@ -190,7 +190,7 @@ func (t *transport) serveStream(w http.ResponseWriter, r *http.Request) {
 		t.refuseRequest(w, env, no)
 		return
 	}
-	t.toldOf(consensus.ID(env.GetFrom()), r.Header.Get(headerAddress))
+	t.noteAnnounced(consensus.ID(env.GetFrom()), r.Header.Get(headerAddress))
 	conn, rw, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)

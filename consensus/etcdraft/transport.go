@@ -39,19 +39,19 @@ type transport struct {
 
 	mu struct {
 		sync.Mutex
-		closed  bool
-		older   bool // this member's data directory was rolled back
-		backend *Backend
-		members *membership
+		closed     bool
+		rolledBack bool // this member's data directory was rolled back
+		backend    *Backend
+		members    *membership
 		// book holds peers that may not be in members yet: those in the bootstrap record and those that have contacted
 		// this member.
 		book map[consensus.ID]consensus.Member
 		// moved holds the last working address of members that have changed address. announced holds the addresses that
 		// members report for themselves.
-		moved, told map[consensus.ID]string
-		peers       map[consensus.ID]*peer
-		snapshots   map[consensus.ID]bool
-		inbound     map[*inbound]bool
+		moved, announced map[consensus.ID]string
+		peers            map[consensus.ID]*peer
+		snapshots        map[consensus.ID]bool
+		inbound          map[*inbound]bool
 		// hints holds the answers of the latest locateMembers, which is running if locating is set.
 		hints    []url.Values
 		locating bool
@@ -67,7 +67,7 @@ func newTransport(cfg Config, dir *dataDir, log *zap.Logger) *transport {
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.mu.members = emptyMembership("")
 	t.mu.book = map[consensus.ID]consensus.Member{}
-	t.mu.moved, t.mu.told = map[consensus.ID]string{}, map[consensus.ID]string{}
+	t.mu.moved, t.mu.announced = map[consensus.ID]string{}, map[consensus.ID]string{}
 	t.mu.peers = map[consensus.ID]*peer{}
 	t.mu.snapshots = map[consensus.ID]bool{}
 	t.mu.inbound = map[*inbound]bool{}
@@ -115,7 +115,7 @@ func (t *transport) membersChanged(ms *membership) {
 	for id := range ms.removed {
 		delete(t.mu.book, id)
 		delete(t.mu.moved, id)
-		delete(t.mu.told, id)
+		delete(t.mu.announced, id)
 	}
 	for id, p := range t.mu.peers {
 		// Drop a peer whose provisional record differs from the log's, so that it is redialled.

@@ -79,7 +79,7 @@ func (b *Backend) run() {
 		}
 		cut := b.c.mu.cut[b.id]
 		b.c.mu.Unlock()
-		b.look()
+		b.noteChanges()
 		switch {
 		case behind:
 			if err := b.restore(); err != nil {
@@ -172,7 +172,7 @@ func (b *Backend) restore() error {
 }
 
 // noteChanges closes the Changed channel if the leader, term or membership has changed.
-func (b *Backend) look() {
+func (b *Backend) noteChanges() {
 	s := b.Status()
 	members := fmt.Sprint(s.Members)
 	b.seen.Lock()

@@ -68,8 +68,8 @@ func NewCluster(n int) *Cluster {
 	for i := 1; i <= n; i++ {
 		id := consensus.ID(i)
 		cf.Members[id] = consensus.Member{
-			ID: id, Name: fmt.Sprintf("c%d", i), Address: fmt.Sprintf("memory:%d", i), StoreID: fmt.Sprintf("store-%d",
-				i), Role: consensus.Voter,
+			ID: id, Name: fmt.Sprintf("c%d", i), Address: fmt.Sprintf("memory:%d", i),
+			StoreID: fmt.Sprintf("store-%d", i), Role: consensus.Voter,
 		}
 	}
 	c.mu.conf = cf

@@ -77,8 +77,10 @@ func (c *cluster) Join() int {
 	i := len(c.backends)
 	c.add()
 	id := consensus.ID(i + 1)
-	m := consensus.Member{ID: id, Name: fmt.Sprintf("c%d", id), Address: fmt.Sprintf("memory:%d",
-		id), StoreID: fmt.Sprintf("store-%d", id)}
+	m := consensus.Member{
+		ID: id, Name: fmt.Sprintf("c%d", id), Address: fmt.Sprintf("memory:%d", id),
+		StoreID: fmt.Sprintf("store-%d", id),
+	}
 	for _, b := range c.backends[:i] {
 		if b.Status().IsLeader() {
 			if err := b.AddLearner(consensustest.Context(c.t), m); err != nil {

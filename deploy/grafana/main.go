@@ -167,8 +167,8 @@ func write(dir string, b board) error {
 }
 
 func build(b board) (dashboard.Dashboard, error) {
-	d := dashboard.NewDashboardBuilder("naradctl-plane: "+b.title).Uid("naradctl-plane-"+b.name).Tags(
-		[]string{"naradctl-plane"}).
+	d := dashboard.NewDashboardBuilder("naradctl-plane: "+b.title).Uid("naradctl-plane-"+b.name).
+		Tags([]string{"naradctl-plane"}).
 		Refresh("30s").Time("now-1h", "now").
 		WithVariable(dashboard.NewDatasourceVariableBuilder("datasource").Type("prometheus").Label("Prometheus"))
 	source := common.DataSourceRef{Type: ptr("prometheus"), Uid: ptr("${datasource}")}
@@ -178,12 +178,12 @@ func build(b board) (dashboard.Dashboard, error) {
 			Query(dashboard.StringOrMap{String: &query}).Refresh(dashboard.VariableRefreshOnTimeRangeChanged))
 	}
 	for _, p := range b.panels {
-		t := timeseries.NewPanelBuilder().Title(p.title).Description(p.why).Unit(p.unit).Min(0).Datasource(source).Span(
-			12).Height(8)
+		t := timeseries.NewPanelBuilder().Title(p.title).Description(p.why).Unit(p.unit).Min(0).Datasource(source).
+			Span(12).Height(8)
 		t.Legend(common.NewVizLegendOptionsBuilder().ShowLegend(true).
 			DisplayMode(common.LegendDisplayModeList).Placement(common.LegendPlacementBottom))
-		t.Tooltip(common.NewVizTooltipOptionsBuilder().Mode(common.TooltipDisplayModeMulti).Sort(
-			common.SortOrderDescending))
+		t.Tooltip(common.NewVizTooltipOptionsBuilder().Mode(common.TooltipDisplayModeMulti).
+			Sort(common.SortOrderDescending))
 		for i, q := range p.queries {
 			t.WithTarget(prometheus.NewDataqueryBuilder().RefId(string(rune('A' + i))).LegendFormat(q[0]).
 				Expr(fromCurrentLeader(q[1])))

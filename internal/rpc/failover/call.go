@@ -112,7 +112,7 @@ func (c *call) round(addresses []string, res proto.Message) (passed, err error, 
 			if !c.repeatable() {
 				return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err), true
 			}
-		case c.passes(detail):
+		case c.retryable(detail):
 			passed = err
 			if detail.GetReason() == planev1.ErrorReason_ERROR_REASON_BUG {
 				c.lost(err)
@@ -145,7 +145,7 @@ func (c *call) attempt(address string, last bool, res proto.Message) error {
 	case errors.Is(c.ctx.Err(), context.Canceled): // cancelled by the caller, so the address is not at fault
 	case err != nil && detail == nil:
 		c.Pool.Silent(address)
-	case err != nil && c.passes(detail):
+	case err != nil && c.retryable(detail):
 		c.Pool.Passed(address)
 	default:
 		leader := ""
@@ -158,7 +158,7 @@ func (c *call) attempt(address string, last bool, res proto.Message) error {
 }
 
 // retryable reports whether a refusal is temporary or specific to one address.
-func (c *call) passes(d *planev1.ErrorDetail) bool {
+func (c *call) retryable(d *planev1.ErrorDetail) bool {
 	switch d.GetReason() {
 	case planev1.ErrorReason_ERROR_REASON_NO_LEADER:
 		return true

@@ -119,7 +119,7 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-func TestCallsAtOnce(t *testing.T) {
+func TestConcurrentCalls(t *testing.T) {
 	s := newSite(t, true, false, count)
 	var wg sync.WaitGroup
 	for i := range 32 {
@@ -164,7 +164,7 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-func TestWhoDoesNotSpeakFramesIsAskedByHTTP(t *testing.T) {
+func TestFallbackToHTTP(t *testing.T) {
 	s := newSite(t, false, false, count)
 	for range 3 {
 		if res, err := s.data.Produce(t.Context(), request("four")); err != nil || res.GetAccepted() != 4 {

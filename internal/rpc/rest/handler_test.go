@@ -123,7 +123,7 @@ func TestRefusals(t *testing.T) {
 }
 
 // A response has a Content-Length instead of being chunked.
-func TestAnswersLeaveAsAWhole(t *testing.T) {
+func TestResponsesHaveContentLength(t *testing.T) {
 	res, err := http.Post(serve(t)+"/v1/topics", "application/json", strings.NewReader(`{"name":"t"}`))
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 )
 
 // A member whose directory was rolled back stops, reports why, and refuses to start again.
-func TestMemberOnAnOlderCopyOfItsDirectory(t *testing.T) {
+func TestRolledBackMemberStops(t *testing.T) {
 	c := running(t, 3)
 	consensustest.Propose(t, c, "x")
 	consensustest.Alike(t, c)

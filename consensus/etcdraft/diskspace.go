@@ -16,7 +16,7 @@ import (
 )
 
 // diskFullRetry is the interval between retries of a write that failed with ENOSPC.
-const roomRetry = time.Second
+const diskFullRetry = time.Second
 
 // reopener is an optional interface of a LogStore that can recover from a failed write.
 type reopener interface{ reopen() error }
@@ -31,7 +31,7 @@ func (b *Backend) write(fn func() error) error {
 	}
 	b.log.Error("cannot write the log; waiting for free disk space", zap.Error(err))
 	for errors.Is(err, syscall.ENOSPC) {
-		if !backoff.Sleep(b.Stopping, roomRetry) {
+		if !backoff.Sleep(b.Stopping, diskFullRetry) {
 			return consensus.ErrStopped
 		}
 		if err = log.reopen(); err == nil {
