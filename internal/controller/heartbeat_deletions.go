@@ -42,7 +42,7 @@ func (s *AgentService) recordDeletions(ctx context.Context, req *planev1.Heartbe
 		return true
 	}
 	// A slow log must not cost the node its lease.
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.LeaseTTL/20)
+	ctx, cancel := context.WithTimeout(asAgent(ctx, cluster.NodeID(req.GetNodeId())), s.cfg.LeaseTTL/20)
 	defer cancel()
 	_, err := s.commit(ctx, "", notes)
 	if err != nil {
