@@ -100,7 +100,7 @@ unexpired token of NAME stays valid, and keeps its expiry unless you pass --unti
 				g.Role = planev1.Access(r)
 			}
 			if until != "" {
-				end, err := endOf(until, time.Now())
+				end, err := parseExpiry(until, time.Now())
 				if err != nil {
 					return withCode(codeUsage, fmt.Errorf("--until: %w", err))
 				}
@@ -152,7 +152,7 @@ joined stays a member after the admission expires.`,
 			if host == "" {
 				return withCode(codeUsage, errors.New("--host is required"))
 			}
-			end, err := endOf(until, time.Now())
+			end, err := parseExpiry(until, time.Now())
 			if err != nil {
 				return withCode(codeUsage, fmt.Errorf("--until: %w", err))
 			}
@@ -179,7 +179,7 @@ joined stays a member after the admission expires.`,
 }
 
 // parseExpiry parses a time, or a duration from now.
-func endOf(s string, now time.Time) (time.Time, error) {
+func parseExpiry(s string, now time.Time) (time.Time, error) {
 	if d, err := config.ParseDuration(s); err == nil {
 		if d <= 0 {
 			return now, fmt.Errorf("%s is in the past", s)

@@ -31,7 +31,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	agent := ca.Files(t, 8, func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 2)} })
 	daemons, addrs := startThree(t, daemon)
 	all := strings.Join(addrs, ",")
-	at := strings.Replace(nobody(t), "127.0.0.1", "127.0.0.2", 1)
+	at := strings.Replace(unusedAddress(t), "127.0.0.1", "127.0.0.2", 1)
 	node := start(t, append([]string{"agent", "--node-id", "node-1", "--listen", at, "--data-dir", t.TempDir(),
 		"--controllers", all}, flagsOf(agent)...)...)
 	for _, p := range append(daemons, node) {
@@ -56,8 +56,14 @@ func TestEveryCallIsGuarded(t *testing.T) {
 		as(alice, "cluster", "access", "grant", "ci", "--role", "viewer", "--token", "--until", "1h")...))
 	ok(t, "", as(alice, "cluster", "access", "enforce", "on")...)
 
-	const viewer, operator, admin, agents, produce, consume = planev1.Access_ACCESS_VIEWER, planev1.Access_ACCESS_OPERATOR, planev1.Access_ACCESS_ADMIN,
-		planev1.Access_ACCESS_NODE, planev1.Access_ACCESS_PRODUCE, planev1.Access_ACCESS_CONSUME
+	const (
+		viewer   = planev1.Access_ACCESS_VIEWER
+		operator = planev1.Access_ACCESS_OPERATOR
+		admin    = planev1.Access_ACCESS_ADMIN
+		agents   = planev1.Access_ACCESS_NODE
+		produce  = planev1.Access_ACCESS_PRODUCE
+		consume  = planev1.Access_ACCESS_CONSUME
+	)
 	callers := []struct {
 		name  string
 		files config.TLS

@@ -152,10 +152,10 @@ func TestExitCodes(t *testing.T) {
 }
 
 // A misspelled name gets a suggestion of the same kind, and the command that lists the valid names.
-func TestMisspeltNamesGetAProposal(t *testing.T) {
+func TestMisspelledNamesGetASuggestion(t *testing.T) {
 	a := serveAnswers(t)
-	a.says(members(member("node-1", false, 1), member("node-21", false, 1)))
-	a.says(&planev1.ListTopicsResponse{Topics: []*planev1.Topic{{Name: "orders"}, {Name: "audit"}}})
+	a.script(members(member("node-1", false, 1), member("node-21", false, 1)))
+	a.script(&planev1.ListTopicsResponse{Topics: []*planev1.Topic{{Name: "orders"}, {Name: "audit"}}})
 	for _, tc := range []struct {
 		err  error
 		args []string
@@ -192,7 +192,7 @@ func TestMisspeltNamesGetAProposal(t *testing.T) {
 func TestEachAddressIsTried(t *testing.T) {
 	lost, good := serveAnswers(t), serveAnswers(t)
 	lost.err = refusal(cluster.ReasonNoLeader, "no leader")
-	got := run(t, "", "topic", "list", "--addr", nobody(t)+","+lost.address+","+good.address)
+	got := run(t, "", "topic", "list", "--addr", unusedAddress(t)+","+lost.address+","+good.address)
 	if got.code != codeDone || len(good.requests()) != 1 {
 		t.Errorf("got %s", got)
 	}
@@ -202,8 +202,8 @@ func TestTopicDescribeSaysWhichOwnersAreDead(t *testing.T) {
 	a := serveAnswers(t)
 	dead := member("node-2", false, 1)
 	dead.Node.Status = planev1.NodeStatus_NODE_STATUS_DEAD
-	a.says(members(member("node-1", false, 1), dead))
-	a.says(&planev1.DescribeTopicResponse{
+	a.script(members(member("node-1", false, 1), dead))
+	a.script(&planev1.DescribeTopicResponse{
 		Topic: &planev1.Topic{Name: "orders", Partitions: 2}, Assignments: []*planev1.Assignment{{Owner: "node-1"},
 			{Owner: "node-2"}},
 	})
@@ -215,7 +215,7 @@ func TestTopicDescribeSaysWhichOwnersAreDead(t *testing.T) {
 }
 
 func TestUnreachableNamesAddressAndRemedy(t *testing.T) {
-	address := nobody(t)
+	address := unusedAddress(t)
 	run(t, "", "cluster", "members", "--addr", address).is(t, codeError, address, "--addr")
 }
 
@@ -240,7 +240,7 @@ func TestI8RepeatedMutationsHaveOneRequestID(t *testing.T) {
 
 func TestStatusSaysWhyAndWhatNext(t *testing.T) {
 	a := serveAnswers(t)
-	a.says(&planev1.GetClusterStatusResponse{
+	a.script(&planev1.GetClusterStatusResponse{
 		Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Reasons: []string{"node-2 is dead"},
 		NextCommand: "naradctl-plane cluster members", Findings: []*planev1.StatusFinding{
 			{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_DEGRADED, Text: "node-2 is dead",
@@ -261,7 +261,7 @@ func TestStatusSaysWhyAndWhatNext(t *testing.T) {
 	got := run(t, "", "cluster", "status", "--addr", a.address)
 	golden(t, "status.txt", got.stdout)
 	got.is(t, codeDone)
-	a.says(&planev1.GetClusterStatusResponse{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER})
+	a.script(&planev1.GetClusterStatusResponse{Verdict: planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER})
 	if got := run(t, "", "cluster", "status", "--addr", a.address); got.code != codeNoLeader ||
 		!strings.HasPrefix(got.stdout, "NO LEADER") {
 		t.Errorf("without a leader: got %s", got)
@@ -273,7 +273,7 @@ func TestOutputFormats(t *testing.T) {
 	a := serveAnswers(t)
 	m := member("node-1", true, 3, "no receivers")
 	m.Bytes = 5 << 30
-	a.says(members(m))
+	a.script(members(m))
 	for _, format := range []string{"table", "wide", "json", "yaml"} {
 		got := run(t, "", "cluster", "members", "--addr", a.address, "-o", format)
 		if got.code != codeDone {
@@ -294,7 +294,7 @@ func TestOutputFormats(t *testing.T) {
 }
 
 // Each diagnostic command supports JSON, YAML, table and wide output.
-func TestUnderstandingInFourFormats(t *testing.T) {
+func TestDiagnosticCommandsInAllFormats(t *testing.T) {
 	a := serveAnswers(t)
 	p := func(i uint32) *planev1.Partition { return &planev1.Partition{TopicId: 7, Topic: "orders", Index: i} }
 	estimate := &planev1.Estimate{
@@ -313,17 +313,17 @@ func TestUnderstandingInFourFormats(t *testing.T) {
 		{Partition: p(2), From: "node-1", OldTarget: "node-9", Reason: "cancel: target node-9 is dead"},
 	}
 	blocked := []*planev1.BlockedMove{{Partition: p(3), Owner: "node-4", Bytes: 1 << 30, Reason: "owner dead"}}
-	a.says(&planev1.PlanMovesResponse{Revision: 9, Moves: planned, Bytes: 9 << 20, Blocked: blocked, Nodes: nodes,
+	a.script(&planev1.PlanMovesResponse{Revision: 9, Moves: planned, Bytes: 9 << 20, Blocked: blocked, Nodes: nodes,
 		Estimate: estimate, Notes: []string{"rebalancing is paused"}})
-	a.says(&planev1.ExplainPartitionResponse{Revision: 9, Partition: p(1), Owner: "node-1", Bytes: 5 << 20,
+	a.script(&planev1.ExplainPartitionResponse{Revision: 9, Partition: p(1), Owner: "node-1", Bytes: 5 << 20,
 		State:   planev1.PlacementState_PLACEMENT_STATE_HELD_BACK,
 		Reasons: []string{"drain node-1; waits: 1 moves are in flight (max_in_flight_moves=1)"}, Planned: planned[1],
 		NextCommand: "naradctl-plane cluster moves"})
-	a.says(&planev1.DecommissionResponse{
+	a.script(&planev1.DecommissionResponse{
 		DryRun: true, Moves: planned[:2], Bytes: 9 << 20, Nodes: nodes, Estimate: estimate,
 	})
 	at := timestamppb.New(time.Unix(1_800_000_000, 0))
-	a.says(&planev1.ListMovesResponse{Revision: 9, HistoryKept: 1, HistoryKeptLimit: 10000, Estimate: estimate,
+	a.script(&planev1.ListMovesResponse{Revision: 9, HistoryKept: 1, HistoryKeptLimit: 10000, Estimate: estimate,
 		Blocked: blocked,
 		Moves: []*planev1.Move{{Assignment: &planev1.Assignment{
 			Partition: p(0), Owner: "node-1", Target: "node-2", MoveId: 5, Reason: "drain node-1", MoveStartedAt: at,
@@ -337,7 +337,7 @@ func TestUnderstandingInFourFormats(t *testing.T) {
 			Reason: "drain node-1", StartedAt: at, EndedAt: at, Stats: &planev1.MoveStats{
 				Bytes: 4 << 20, Duration: durationpb.New(4e9), Freeze: durationpb.New(8e6), Passes: 1, Attempts: 1,
 			}}}})
-	a.says(&planev1.ListEventsResponse{Revision: 9, OldestId: 1, NewestId: 2, KeptLimit: 10000,
+	a.script(&planev1.ListEventsResponse{Revision: 9, OldestId: 1, NewestId: 2, KeptLimit: 10000,
 		Events: []*planev1.Event{
 			{Id: 1, Revision: 4, At: at, Kind: planev1.EventKind_EVENT_KIND_DRAIN_BEGUN, Subject: "node-1",
 				Nodes: []string{"node-1"}, Reason: "disk", Result: "it owns 2 partitions",
@@ -387,13 +387,13 @@ func TestMembersByName(t *testing.T) {
 			Reason: "no_receivers", Act: true, Count: 1, Text: fmt.Sprintf("partition t/%d: no receivers", i),
 		})
 	}
-	a.says(members(m, member("node-2", false, 1)))
+	a.script(members(m, member("node-2", false, 1)))
 	got := run(t, "", "cluster", "members", "node-1", "--addr", a.address)
 	if got.code != codeDone || !strings.Contains(got.stdout, "node-1 is draining: partition t/1: no receivers") ||
 		strings.Contains(got.stdout, "node-2") {
 		t.Errorf("got %s", got)
 	}
-	a.says(members(member("node-2", false, 1)))
+	a.script(members(member("node-2", false, 1)))
 	run(t, "", "cluster", "members", "node-7", "--addr", a.address).is(t, codeNotFound, "node node-7 is not a member")
 }
 
@@ -414,86 +414,9 @@ func TestSinceIsADurationOrATime(t *testing.T) {
 	run(t, "", "cluster", "events", "--since", "yesterday").is(t, codeUsage, "--since")
 }
 
-// The wait continues while the node is a member, even if it owns nothing.
-func TestDecommissionWaitsUntilTheNodeIsGone(t *testing.T) {
-	a := serveAnswers(t)
-	a.says(&planev1.DecommissionResponse{
-		Moves: []*planev1.PlannedMove{{From: "node-1", To: "node-2", Bytes: 7}}, Bytes: 7,
-	})
-	a.says(
-		members(member("node-1", true, 2), member("node-2", false, 1)),
-		members(member("node-1", true, 0, "1 copy is not opened yet"), member("node-2", false, 3)),
-		members(member("node-2", false, 3)),
-	)
-	got := run(t, "", "cluster", "decommission", "node-1", "--wait", "--addr", a.address)
-	if got.code != codeDone || len(a.said["naradplane.v1.ListMembersResponse"]) != 1 {
-		t.Errorf("it did not wait for the node to be gone: got %s", got)
-	}
-	for _, want := range []string{"owns 2", "1 copy is not opened yet"} {
-		if !strings.Contains(got.stderr, want) {
-			t.Errorf("no progress line with %q: got %s", want, got)
-		}
-	}
-	if !strings.Contains(got.stdout, "node-1 has left the cluster") {
-		t.Errorf("got %s", got)
-	}
-}
-
-func TestDecommissionTimesOutAndSaysThatTheDrainGoesOn(t *testing.T) {
-	a := serveAnswers(t)
-	a.says(&planev1.DecommissionResponse{})
-	a.says(members(member("node-1", true, 2, "no receivers")))
-	run(t, "", "cluster", "decommission", "node-1", "--wait", "--timeout", "300ms", "--addr", a.address).is(t,
-		codeTimeout, "continues", "--cancel node-1")
-}
-
-func TestDecommissionThatSomebodyCancelledEnds(t *testing.T) {
-	a := serveAnswers(t)
-	a.says(&planev1.DecommissionResponse{})
-	a.says(members(member("node-1", true, 2)), members(member("node-1", false, 2)))
-	run(t, "", "cluster", "decommission", "node-1", "--wait", "--addr", a.address).is(t, codeError, "cancelled")
-}
-
-// A dry run with blockers prints them and exits with the refusal code.
-func TestDryRunWithBlockersIsARefusal(t *testing.T) {
-	a := serveAnswers(t)
-	drain := &planev1.DecommissionResponse{DryRun: true, Blockers: []string{"no receivers"}}
-	a.says(drain)
-	got := run(t, "", "cluster", "decommission", "a", "b", "--dry-run", "--reason", "rack", "--addr", a.address)
-	if got.code != codeRefused || !strings.Contains(got.stderr, "no receivers") ||
-		!strings.Contains(got.stdout, "nothing was changed") {
-		t.Errorf("got %s", got)
-	}
-	if !strings.HasPrefix(got.stderr, "refused: ") {
-		t.Errorf("a drain that would be refused: got %s", got)
-	}
-	drain.Accepted = true
-	if got := run(t, "", "cluster", "decommission", "a", "--dry-run", "--addr", a.address); got.code != codeRefused ||
-		!strings.HasPrefix(got.stderr, "blocked: the drain of a would start") {
-		t.Errorf("a drain that would wait: got %s", got)
-	}
-	drain.Accepted = false
-	for i := range 1000 {
-		drain.Blockers = append(drain.Blockers, fmt.Sprintf("partition t/%d: no receivers", i))
-	}
-	if long := run(t, "", "cluster", "decommission", "a",
-		"--dry-run", "--addr", a.address); !strings.Contains(long.stderr, "; and 991 more (-o json has all)") {
-		t.Errorf("many blockers: got %s", long)
-	}
-	want := &planev1.DecommissionRequest{Id: "a", OtherIds: []string{"b"}, DryRun: true, Reason: "rack"}
-	req, ok := a.requests()[0].(*planev1.DecommissionRequest)
-	if !ok {
-		t.Fatalf("got request %T", a.requests()[0])
-	}
-	if req.GetId() != want.GetId() || !cmp.Equal(req.GetOtherIds(), want.GetOtherIds()) || !req.GetDryRun() ||
-		req.GetReason() != want.GetReason() {
-		t.Errorf("got request %v, want %v", req, want)
-	}
-}
-
 func TestCancelThatIsTooLateIsARefusal(t *testing.T) {
 	a := serveAnswers(t)
-	a.says(&planev1.CancelMoveResponse{Outcome: &planev1.Outcome{
+	a.script(&planev1.CancelMoveResponse{Outcome: &planev1.Outcome{
 		MoveId: 9, Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED, Source: "a", Destination: "b",
 	}})
 	run(t, "", "cluster", "move", "cancel", "orders/3", "--addr", a.address).is(t, codeRefused,
@@ -555,7 +478,7 @@ func TestProduceNamesTheLineThatIsTooLong(t *testing.T) {
 
 // The watch survives failed polls and reports the failure once. A move that starts and ends between two polls is still
 // shown.
-func TestMovesWatchGoesOn(t *testing.T) {
+func TestMovesWatchSurvivesErrors(t *testing.T) {
 	a := serveAnswers(t)
 	fails := func(err error) {
 		a.mu.Lock()
@@ -568,12 +491,12 @@ func TestMovesWatchGoesOn(t *testing.T) {
 			Destination: "node-2", Kind: planev1.OutcomeKind_OUTCOME_KIND_FLIPPED, Reason: "drain node-1"}
 	}
 	old := record(1, 1)
-	a.says(&planev1.ListMovesResponse{History: []*planev1.MoveRecord{old}})
+	a.script(&planev1.ListMovesResponse{History: []*planev1.MoveRecord{old}})
 	w := start(t, "cluster", "moves", "--watch", "--addr", a.address)
 	eventually(t, "the head", func() bool { return strings.Contains(w.stdout.String(), "PARTITION") })
 	fails(refusal(cluster.ReasonLimit, "busy"))
 	eventually(t, "the complaint", func() bool { return strings.Contains(w.stderr.String(), "waiting: busy") })
-	a.says(&planev1.ListMovesResponse{History: []*planev1.MoveRecord{old, record(2, 2)}})
+	a.script(&planev1.ListMovesResponse{History: []*planev1.MoveRecord{old, record(2, 2)}})
 	fails(nil)
 	eventually(t, "the end of a move", func() bool { return strings.Contains(w.stdout.String(), "orders/2") })
 	w.end(t).is(t, codeDone)

@@ -24,7 +24,7 @@ func TestWithoutTheRightCredentials(t *testing.T) {
 		{[]string{"--addr", secure.address(t, "ctl-1")}, "requires TLS: set --tls-cert"},
 		{append([]string{"--addr", plain.address(t, "ctl-2")}, creds...), "does not use TLS"},
 		{append([]string{"--addr", secure.address(t, "ctl-1")}, stranger...), "by the same CA"},
-		{[]string{"--addr", nobody(t)}, "is it running?"},
+		{[]string{"--addr", unusedAddress(t)}, "is it running?"},
 	} {
 		r := run(t, "", append([]string{"cluster", "members", "--timeout", "1s"}, tc.args...)...)
 		if r.code == codeDone || !strings.Contains(r.stderr, tc.want) {

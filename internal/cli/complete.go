@@ -27,7 +27,7 @@ func (a *app) complete(cmd *cobra.Command) {
 			cmd *cobra.Command, args []string, begun string,
 		) ([]string, cobra.ShellCompDirective) {
 			word := words[min(len(args), len(words)-1)]
-			if len(args) >= len(words) && !more(words) {
+			if len(args) >= len(words) && !isVariadic(words) {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
 			return a.offer(cmd, bare(word), args, begun)

@@ -8,10 +8,10 @@ import (
 )
 
 // TestCompletionOffersExistingNames invokes completion as the shell scripts do.
-func TestShellsOfferWhatThereIs(t *testing.T) {
+func TestCompletionOffersExistingNames(t *testing.T) {
 	a := serveAnswers(t)
-	a.says(&planev1.ListTopicsResponse{Topics: []*planev1.Topic{{Name: "orders"}, {Name: "returns"}}})
-	a.says(members(member("node-1", false, 3), member("node-2", false, 3)))
+	a.script(&planev1.ListTopicsResponse{Topics: []*planev1.Topic{{Name: "orders"}, {Name: "returns"}}})
+	a.script(members(member("node-1", false, 3), member("node-2", false, 3)))
 	for _, c := range []struct {
 		args []string
 		want string

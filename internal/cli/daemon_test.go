@@ -65,7 +65,7 @@ func startThree(t *testing.T, creds []string) (daemons []*process, addrs []strin
 	t.Helper()
 	var peers []string
 	for i := range 3 {
-		addrs = append(addrs, nobody(t))
+		addrs = append(addrs, unusedAddress(t))
 		peers = append(peers, fmt.Sprintf("ctl-%d=%s", i+1, addrs[i]))
 	}
 	for i, a := range addrs {
@@ -280,9 +280,9 @@ func notifySocket(t *testing.T, watchdog time.Duration) *buffer {
 // and stops cleanly.
 func TestFirstControllerOfThreeIsReady(t *testing.T) {
 	sent := notifySocket(t, 300*time.Millisecond)
-	self := nobody(t)
+	self := unusedAddress(t)
 	p := start(t, "controller", "--name", "ctl-1", "--listen", self, "--data-dir", t.TempDir(),
-		"--peers", "ctl-1="+self+",ctl-2="+nobody(t)+",ctl-3="+nobody(t))
+		"--peers", "ctl-1="+self+",ctl-2="+unusedAddress(t)+",ctl-3="+unusedAddress(t))
 	eventually(t, "READY and a fed watchdog", func() bool {
 		return strings.Contains(sent.String(), "READY=1") && strings.Count(sent.String(), "WATCHDOG=1") >= 2
 	})
@@ -309,7 +309,7 @@ func TestFirstControllerOfThreeIsReady(t *testing.T) {
 // Daemons that listen on all interfaces are dialled at their advertised addresses.
 func TestUnspecifiedListenAddress(t *testing.T) {
 	t.Setenv("NARADPLANE_INSECURE", "true")
-	_, port, err := net.SplitHostPort(nobody(t))
+	_, port, err := net.SplitHostPort(unusedAddress(t))
 	must(t, err)
 	ctl := start(t, "controller", "--name", "ctl-1", "--listen", "0.0.0.0:"+port, "--advertise", "127.0.0.1:"+port,
 		"--data-dir", t.TempDir())

@@ -40,7 +40,7 @@ func TestProduceSendsWhenTheInputPauses(t *testing.T) {
 }
 
 // Without --ack, records are redelivered after --visibility. The command stops when it sees only repeats, and says so.
-func TestConsumeEndsWhenRecordsComeAgain(t *testing.T) {
+func TestConsumeStopsAtRedeliveries(t *testing.T) {
 	a := serveAnswers(t)
 	a.consumed = func(n int) []*nodev1.ConsumedRecord { // redeliver the same four records forever, two at a time
 		return []*nodev1.ConsumedRecord{{Offset: uint64((n + 1) % 2 * 2), Value: []byte("x")},

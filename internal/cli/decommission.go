@@ -108,7 +108,7 @@ func (d *decommission) runDry(ctx context.Context) error {
 	if err := d.print(m, func(w io.Writer) { dryRunTable(w, m) }); err != nil {
 		return err
 	}
-	names, blockers := strings.Join(d.ids, ", "), few(m.GetBlockers())
+	names, blockers := strings.Join(d.ids, ", "), joinCapped(m.GetBlockers())
 	switch {
 	case blockers == "":
 		return preflightTimeout(m.GetMoves()...)
@@ -221,7 +221,7 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			}
 		}
 		if len(left) > 0 {
-			shown.step(standing(left))
+			shown.step(drainProgress(left))
 			return false, nil
 		}
 		shown.end()
@@ -249,7 +249,7 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 
 // drainProgress returns the bytes left on the draining nodes, a short summary for the progress bar, and a detailed
 // line.
-func standing(left []*planev1.Member) (bytes int64, words, line string) {
+func drainProgress(left []*planev1.Member) (bytes int64, words, line string) {
 	var parts []string
 	owned, blocked := 0, 0
 	var eta time.Duration
@@ -262,7 +262,7 @@ func standing(left []*planev1.Member) (bytes int64, words, line string) {
 			p += fmt.Sprintf(", %d in quarantine", e.GetQuarantined())
 		}
 		if len(e.GetBlockers()) > 0 {
-			p += "; " + few(e.GetBlockers())
+			p += "; " + joinCapped(e.GetBlockers())
 		}
 		if e.GetDrain().GetBytesPerSecond() > 0 {
 			p += "; " + estimateLine(e.GetDrain())
@@ -294,7 +294,7 @@ func standing(left []*planev1.Member) (bytes int64, words, line string) {
 const shownBlockers = 10
 
 // joinCapped joins up to shownBlockers items and counts the rest.
-func few(list []string) string {
+func joinCapped(list []string) string {
 	if n := len(list) - shownBlockers; n > 0 {
 		return strings.Join(list[:shownBlockers], "; ") + fmt.Sprintf("; and %d more (-o json has all)", n)
 	}

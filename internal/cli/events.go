@@ -121,7 +121,7 @@ func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) 
 			return err
 		}
 	}
-	after, trouble := m.GetNewestId(), news{w: e.stderr}
+	after, trouble := m.GetNewestId(), statusLog{w: e.stderr}
 	for at := 0; ctx.Err() == nil; at++ {
 		got := after
 		err := e.stream(ctx, e.addrs[at%len(e.addrs)], &after)

@@ -57,7 +57,7 @@ func serveAnswers(t *testing.T) *answers {
 }
 
 // script sets the responses of one type, one per call. The last one repeats.
-func (a *answers) says(ms ...proto.Message) {
+func (a *answers) script(ms ...proto.Message) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.said[ms[0].ProtoReflect().Descriptor().FullName()] = ms
@@ -157,7 +157,7 @@ func must(t testing.TB, err error) {
 }
 
 // unusedAddress returns a loopback address on which nothing listens.
-func nobody(t *testing.T) string {
+func unusedAddress(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

@@ -12,7 +12,7 @@ func TestJoinIsDeniedOnlyByAllControllers(t *testing.T) {
 	lagging.mu.Lock()
 	lagging.err = cluster.Errorf(cluster.ReasonForbidden, "ctl-4 has no grant")
 	lagging.mu.Unlock()
-	current.says(&planev1.AddControllerResponse{ClusterId: "joined"})
+	current.script(&planev1.AddControllerResponse{ClusterId: "joined"})
 	req := &planev1.AddControllerRequest{Name: "ctl-4"}
 
 	res, err := joinCluster(t.Context(), []string{lagging.address, current.address}, nil, req)

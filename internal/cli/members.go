@@ -84,7 +84,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 		}, a.more(n.GetAddress(), n.GetIncarnation(),
 			fmt.Sprintf("%d (%s)", e.GetIngressRecords(), size(e.GetIngressBytes())),
 			e.GetQuarantined(), e.GetUnopened(), n.GetVoter(), timestamp(n.GetJoinedAt()), n.GetStoreId(),
-			keeps(n))...)...)
+			storeNames(n))...)...)
 	}
 	for _, e := range m.GetMembers() {
 		if n := e.GetNode(); len(n.GetLabels())+len(n.GetAgentLabels()) > 0 {
@@ -117,7 +117,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 }
 
 // storeNames lists the stores of a node.
-func keeps(n *planev1.Node) string {
+func storeNames(n *planev1.Node) string {
 	out := "log"
 	for _, s := range n.GetStores() {
 		out += " " + s.GetName()

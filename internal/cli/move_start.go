@@ -35,7 +35,7 @@ func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string) e
 		fmt.Fprintln(w, "dry run: nothing was changed")
 	})
 	if err == nil && len(blockers) > 0 {
-		cause := fmt.Errorf("%s cannot move to %s: %s", partitionName(p), to, few(blockers))
+		cause := fmt.Errorf("%s cannot move to %s: %s", partitionName(p), to, joinCapped(blockers))
 		return &exitError{code: codeRefused, word: "blocked", err: cause}
 	}
 	return cmp.Or(err, preflightTimeout(move))

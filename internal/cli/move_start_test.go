@@ -30,8 +30,8 @@ func TestMoveWaitJoinsAnActiveMove(t *testing.T) {
 		{ended(&planev1.MoveFailure{MoveId: 7, Stranded: true}), history, 1, "on b and is down"},
 	} {
 		a := serveAnswers(t)
-		a.says(blocked(1, "fixed since"), blocked(1, "fixed since"), tc.list)
-		a.says(current, tc.state)
+		a.script(blocked(1, "fixed since"), blocked(1, "fixed since"), tc.list)
+		a.script(current, tc.state)
 		run(t, "", "cluster", "move", "start", "db/0", "--to", "b", "--wait", "--addr", a.address).is(t,
 			tc.code, tc.want)
 		for _, req := range a.requests() {
@@ -51,8 +51,8 @@ func TestDryRunFailsIfItsChecksTimeOut(t *testing.T) {
 		move := &planev1.PlannedMove{
 			Partition: &planev1.Partition{Topic: "db"}, Forecast: &planev1.MoveForecast{Unchecked: note},
 		}
-		server.says(&planev1.PlanMovesResponse{Requested: move})
-		server.says(&planev1.DecommissionResponse{Moves: []*planev1.PlannedMove{move}})
+		server.script(&planev1.PlanMovesResponse{Requested: move})
+		server.script(&planev1.DecommissionResponse{Moves: []*planev1.PlannedMove{move}})
 		for _, line := range []string{"cluster move start db/0 --to b", "cluster decommission a"} {
 			typed(t, line+" --dry-run --addr "+server.address).is(t, code, note)
 		}

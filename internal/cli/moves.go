@@ -153,7 +153,7 @@ func (a *app) historyTable(w io.Writer, list []*planev1.MoveRecord) {
 func (a *app) watchMoves(ctx context.Context, history bool) error {
 	ctx, stop := a.watching(ctx, true)
 	defer stop()
-	w, trouble := &movesWatch{app: a, last: map[string]string{}}, news{w: a.stderr}
+	w, trouble := &movesWatch{app: a, last: map[string]string{}}, statusLog{w: a.stderr}
 	table := a.output == "table" || a.output == "wide"
 	answered := false
 	for {

@@ -57,7 +57,7 @@ and an optional "key". A string is sent as its text, and any other type as JSON.
   naradctl-plane produce orders --format json <orders.jsonl            # {"key":"customer-7","value":{"item":1}}
   tail -f access.log | naradctl-plane produce requests`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := p.understand(cmd, args[1:]); err != nil {
+			if err := p.checkFlags(cmd, args[1:]); err != nil {
 				return withCode(codeUsage, err)
 			}
 			p.topic = args[0]
@@ -76,7 +76,7 @@ and an optional "key". A string is sent as its text, and any other type as JSON.
 }
 
 // checkFlags validates the combination of flags and derives the input format.
-func (p *produce) understand(cmd *cobra.Command, values []string) (err error) {
+func (p *produce) checkFlags(cmd *cobra.Command, values []string) (err error) {
 	given := func(name string) bool { return cmd.Flags().Changed(name) }
 	p.json = p.format == "json"
 	switch {

@@ -67,7 +67,7 @@ func TestProduceReadsLines(t *testing.T) {
 }
 
 // An invalid line is reported by its number, and the records before it are sent.
-func TestProduceNamesTheLineThatIsNoRecord(t *testing.T) {
+func TestProduceNamesAnInvalidLine(t *testing.T) {
 	for flag, in := range map[string]string{
 		"--key-separator=:": "k:a\nno key\n", "--format=json": `{"value":"a"}` + "\n" + `{"vlaue":"b"}`, "--format=json ": `{"value":1}` + "\n" + `{"key":"b"}`,
 		"  --format=json": `{"value":1}` + "\n{\n\"value\": 2\n",
@@ -82,7 +82,7 @@ func TestProduceNamesTheLineThatIsNoRecord(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{{"--key=a", "--key-separator=:"}, {"--format=json", "--key=a"}, {"--format=xml"}, {"--raw", "value"}, {`--key-separator=\`}} {
-		run(t, "x:y\n", append([]string{"produce", "orders", "--agent", nobody(t)}, args...)...).is(t, codeUsage)
+		run(t, "x:y\n", append([]string{"produce", "orders", "--agent", unusedAddress(t)}, args...)...).is(t, codeUsage)
 	}
 }
 

@@ -47,7 +47,7 @@ func Execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	root.SetIn(stdin)
 	err := root.ExecuteContext(ctx)
 	if err != nil {
-		fmt.Fprintf(stderr, "%s: %s%s\n", errorWord(err), strings.TrimSpace(err.Error()), a.whatExists(ctx, err))
+		fmt.Fprintf(stderr, "%s: %s%s\n", errorWord(err), strings.TrimSpace(err.Error()), a.suggestName(ctx, err))
 	}
 	return exitCode(err)
 }

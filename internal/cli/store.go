@@ -343,7 +343,7 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 	}
 	return r.print(m, func(w io.Writer) {
 		if m.GetRevision() == 0 {
-			r.foresee(w, m)
+			r.printConsequences(w, m)
 			fmt.Fprintln(w, "dry run: nothing was changed")
 			return
 		}
@@ -351,7 +351,7 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 		if m.GetPreviousOwner() != r.req.GetNodeId() {
 			fmt.Fprintf(w, "when %s returns, its copy will be quarantined\n", m.GetPreviousOwner())
 		}
-		r.later(w, m)
+		r.printNotes(w, m)
 	})
 }
 
@@ -362,7 +362,7 @@ func (r *replacement) confirm(ctx context.Context, in io.Reader) error {
 	if err != nil {
 		return withBlockers(err)
 	}
-	r.foresee(r.stderr, m)
+	r.printConsequences(r.stderr, m)
 	question := "Is the host of " + m.GetPreviousOwner() + " powered off, and may its copy be abandoned?"
 	if m.GetPreviousOwner() == r.req.GetNodeId() {
 		question = "Abandon the current copy on " + m.GetPreviousOwner() + "?"
@@ -371,7 +371,7 @@ func (r *replacement) confirm(ctx context.Context, in io.Reader) error {
 }
 
 // printConsequences describes what the replacement would do.
-func (r *replacement) foresee(w io.Writer, m *planev1.ReplacePartitionResponse) {
+func (r *replacement) printConsequences(w io.Writer, m *planev1.ReplacePartitionResponse) {
 	had := ""
 	if m.GetBytes() > 0 {
 		had = ", " + size(m.GetBytes())
@@ -391,11 +391,11 @@ func (r *replacement) foresee(w io.Writer, m *planev1.ReplacePartitionResponse) 
 		fmt.Fprintf(w, "two services will accept writes if the host of %s still runs: switch it off first\n",
 			m.GetPreviousOwner())
 	}
-	r.later(w, m)
+	r.printNotes(w, m)
 }
 
 // printNotes prints what else the operator should know about the replacement.
-func (r *replacement) later(w io.Writer, m *planev1.ReplacePartitionResponse) {
+func (r *replacement) printNotes(w io.Writer, m *planev1.ReplacePartitionResponse) {
 	for _, n := range m.GetEarlierOwners() {
 		fmt.Fprintf(w, "%s still has a copy from before %s moved off it\n", n, r.name())
 	}

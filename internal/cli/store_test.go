@@ -59,7 +59,7 @@ func TestStoreTestSaysWhatIsWrongAndWhy(t *testing.T) {
 	}
 }
 
-func TestStoreTestOfNothing(t *testing.T) {
+func TestStoreTestRefusesToStart(t *testing.T) {
 	s := httptest.NewServer(driver.Handler(careless{down: true}))
 	defer s.Close()
 	address, full := strings.TrimPrefix(s.URL, "http://"), t.TempDir()
@@ -106,7 +106,7 @@ func TestAdoptSaysWhatTheDirectoryIs(t *testing.T) {
 		{"--start", &planev1.AdoptDirectoryResponse{Revision: 7},
 			"is the partition main/0; the agent starts its service"},
 	} {
-		a.says(tc.answer)
+		a.script(tc.answer)
 		got := run(t, "", "store", "adopt", "main", "--store", "redis", "--node", "n1", "--dir", "/var/lib/redis/",
 			tc.flag, "--addr", a.address)
 		if got.code != codeDone || got.stdout != "/var/lib/redis on n1 "+tc.want+"\n" {

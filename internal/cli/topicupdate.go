@@ -100,7 +100,7 @@ func printRetentionEffect(w io.Writer, m *planev1.UpdateTopicResponse) {
 	}
 	if n := effect.GetUnknownPartitions(); n > 0 {
 		fmt.Fprintf(w, "warning: %s could not be counted%s\n",
-			plural(int(n), "partition"), because(few(effect.GetErrors())))
+			plural(int(n), "partition"), because(joinCapped(effect.GetErrors())))
 	}
 }
 

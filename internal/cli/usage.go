@@ -64,14 +64,14 @@ func wrongArguments(words, args []string) string {
 	switch {
 	case len(missing) > 0:
 		return strings.Join(missing, " and ") + " is missing"
-	case len(args) > len(words) && !more(words):
+	case len(args) > len(words) && !isVariadic(words):
 		return fmt.Sprintf("unexpected argument %q; quote values that contain spaces", args[len(words)])
 	}
 	return ""
 }
 
 // isVariadic reports whether the last placeholder may repeat.
-func more(words []string) bool {
+func isVariadic(words []string) bool {
 	return len(words) > 0 && strings.ContainsAny(words[len(words)-1], "….")
 }
 
@@ -79,7 +79,7 @@ func more(words []string) bool {
 func unknownCommand(cmd *cobra.Command, name string) error {
 	meant := cmd.SuggestionsFor(name)
 	if len(meant) == 0 {
-		meant = elsewhere(cmd.Root(), name)
+		meant = commandsNamed(cmd.Root(), name)
 	}
 	hint := ""
 	if len(meant) > 0 {
@@ -90,7 +90,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 }
 
 // commandsNamed returns the full paths of the shallowest commands below cmd that are called name.
-func elsewhere(cmd *cobra.Command, name string) []string {
+func commandsNamed(cmd *cobra.Command, name string) []string {
 	called := func(other string) bool { return strings.EqualFold(other, name) }
 	for level := cmd.Commands(); len(level) > 0; {
 		var found []string
@@ -185,7 +185,7 @@ func wrongValue(kind, value string, cause error) string {
 const suggestTimeout = 2 * time.Second
 
 // suggestName suggests a similar existing name for a not-found error, and the command that lists the names.
-func (a *app) whatExists(ctx context.Context, err error) string {
+func (a *app) suggestName(ctx context.Context, err error) string {
 	ctx, cancel := context.WithTimeout(ctx, suggestTimeout)
 	defer cancel()
 	e := cluster.AsError(err)

@@ -60,18 +60,18 @@ func transient(err error) bool {
 // progress displays a long operation: as a progress bar on a terminal, and otherwise as one line per change. It is not
 // safe for concurrent use.
 type progress struct {
-	news
+	statusLog
 	bar   *progressbar.ProgressBar
 	total int64
 }
 
 // statusLog prints timestamped lines and skips consecutive duplicates.
-type news struct {
+type statusLog struct {
 	w    io.Writer
 	last string
 }
 
-func (n *news) say(line string) {
+func (n *statusLog) say(line string) {
 	if line != n.last {
 		n.last = line
 		fmt.Fprintf(n.w, "%s  %s\n", time.Now().UTC().Format(time.RFC3339), line)
@@ -79,7 +79,7 @@ func (n *news) say(line string) {
 }
 
 func newProgress(w io.Writer) *progress {
-	p := &progress{news: news{w: w}}
+	p := &progress{statusLog: statusLog{w: w}}
 	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb" {
 		p.bar = progressbar.NewOptions64(1, progressbar.OptionSetWriter(w), progressbar.OptionSetWidth(24),
 			progressbar.OptionSetPredictTime(false), progressbar.OptionSetElapsedTime(false),

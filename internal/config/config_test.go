@@ -164,7 +164,7 @@ func TestUnknownKeysAreRefusedByName(t *testing.T) {
 	}
 }
 
-func TestVariablesOfOthersPass(t *testing.T) {
+func TestUnrelatedVariablesAreIgnored(t *testing.T) {
 	env := []string{"NARADPLANE_FAULTS=[]", "NARADPLANE_ADDR=x:1", "NARAD_OTHER=1", "PATH=/bin",
 		"NARADPLANE_SERVICE_HOST=10.0.0.1",
 		"NARADPLANE_SERVICE_PORT_API=7400", "NARADPLANE_PORT=tcp://10.0.0.1:7400",

@@ -52,7 +52,7 @@ func ParseList(texts []string) ([]string, error) {
 	list := []string{}
 	for _, text := range texts {
 		for part := range strings.SplitSeq(text, ",") {
-			part = besideEquals.ReplaceAllString(trim(part), "=")
+			part = aroundEquals.ReplaceAllString(trim(part), "=")
 			if err := checkPlain(part); err != nil {
 				return nil, err
 			}
@@ -69,7 +69,7 @@ func ParseList(texts []string) ([]string, error) {
 }
 
 // aroundEquals matches an equals sign with surrounding space, as in "name = host:port".
-var besideEquals = regexp.MustCompile(`\s*=\s*`)
+var aroundEquals = regexp.MustCompile(`\s*=\s*`)
 
 // ParseBool parses a boolean in any of YAML's spellings, such as yes or off.
 func ParseBool(text string) (bool, error) {
@@ -117,7 +117,7 @@ func ParseDuration(text string) (time.Duration, error) {
 }
 
 // unitSpellings maps other spellings of units to a multiple of a supported unit.
-var spelled = []struct {
+var unitSpellings = []struct {
 	names []string
 	unit  string
 	times float64
@@ -145,7 +145,7 @@ func respell(t string) string {
 	if _, err := time.ParseDuration("1" + m[2]); err == nil {
 		return strconv.FormatFloat(n, 'f', -1, 64) + m[2]
 	}
-	for _, s := range spelled {
+	for _, s := range unitSpellings {
 		if slices.Contains(s.names, strings.ToLower(m[2])) {
 			return strconv.FormatFloat(n*s.times, 'f', -1, 64) + s.unit
 		}

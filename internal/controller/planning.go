@@ -114,6 +114,15 @@ func (pl *planning) placementEffect(change func(snapshot.State)) (*planev1.Place
 	return report.PlacementEffect(pl.snapshot(w), before, after), cmp.Or(errBefore, errAfter)
 }
 
+// placeTopic chooses the owners of a new topic's partitions. The caller holds the leader lock.
+func (pl *planning) placeTopic(w snapshot.State, t cluster.Topic, now time.Time) ([]cluster.NodeID, error) {
+	pl.live.Sync(w.Nodes, now)
+	if err := pl.updateBoard(w, now); err != nil {
+		return nil, err
+	}
+	return pl.board.planner.Place(planner.LimitsOf(w.Settings), placementRequest(w.Nodes, t, int(t.Partitions)))
+}
+
 // placementRequest asks the planner for the owners of count new partitions of t.
 func placementRequest(nodes []cluster.Node, t cluster.Topic, count int) planner.Request {
 	matching := slices.DeleteFunc(slices.Clone(nodes), func(n cluster.Node) bool {

@@ -10,7 +10,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
-	"github.com/naradctl/naradctl-plane/planner"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -138,12 +137,7 @@ func (s *TopicService) place(ctx context.Context, t cluster.Topic) ([]string, er
 		}
 	}
 	s.dialer.awaitDials(ctx, w.Nodes)
-	s.live.Sync(w.Nodes, now)
-	if err := s.planning.updateBoard(w, now); err != nil {
-		return nil, err
-	}
-	ids, err := s.planning.board.planner.Place(planner.LimitsOf(w.Settings),
-		placementRequest(w.Nodes, t, int(t.Partitions)))
+	ids, err := s.planning.placeTopic(w, t, now)
 	return cluster.Names[string](ids), err
 }
 

@@ -18,7 +18,7 @@ import (
 
 // The dialer checks the identity of the daemon that answers. Only agents of the first release, which send no name, are
 // exempt.
-func TestDialerKnowsWhoAnswers(t *testing.T) {
+func TestDialerChecksIdentity(t *testing.T) {
 	dial := dialer(nil, func() []string { return []string{"10.0.0.1:7400", "10.0.0.2:7400"} })
 	for _, tc := range []struct {
 		answer string
@@ -55,7 +55,7 @@ func TestDialerKnowsWhoAnswers(t *testing.T) {
 }
 
 // The dialer returns a certificate's expiry, even if it rejects the certificate as expired.
-func TestDialerSeesWhenCertificatesEnd(t *testing.T) {
+func TestDialerReportsCertificateExpiry(t *testing.T) {
 	ca := testca.New(t)
 	mine, err := mtls.Load(ca.Files(t, 1))
 	must(t, err)

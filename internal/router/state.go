@@ -30,7 +30,7 @@ type savedRoute struct {
 }
 
 // hiddenSibling returns the path of a hidden file next to the output file.
-func beside(output, suffix string) string {
+func hiddenSibling(output, suffix string) string {
 	return filepath.Join(filepath.Dir(output), "."+filepath.Base(output)+suffix)
 }
 
@@ -38,7 +38,7 @@ func beside(output, suffix string) string {
 const maxStateBytes = 256 << 20
 
 func loadState(output string) (*state, error) {
-	s := &state{path: beside(output, ".state")}
+	s := &state{path: hiddenSibling(output, ".state")}
 	text, err := textfile.ReadBytes(s.path, maxStateBytes)
 	if err == nil {
 		err = json.Unmarshal(text, s)
@@ -70,7 +70,7 @@ var errLocked = errors.New("another router maintains it")
 
 // lock excludes other routers from an output file until the result is closed.
 func lock(ctx context.Context, output string, patience time.Duration) (*os.File, error) {
-	f, err := os.OpenFile(beside(output, ".lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := os.OpenFile(hiddenSibling(output, ".lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("--write needs a writable directory: %w", err)
 	}

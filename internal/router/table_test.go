@@ -27,7 +27,7 @@ func ownedBy(topic uint64, index uint32, node string, unconfirmed bool) *planev1
 }
 
 // Each watch event returns exactly the routes that it changed.
-func TestRoutesAreWhatChanged(t *testing.T) {
+func TestApplyReturnsChangedRoutes(t *testing.T) {
 	a0 := Route{Topic: "a", Node: "n1", Host: "h1", Address: "h1:7500"}
 	a1 := Route{Topic: "a", Index: 1, Node: "n2", Host: "h2", Address: "h2:7500"}
 	b0 := Route{Topic: "b", Node: "n2", Host: "h2", Address: "h2:7500"}

@@ -36,7 +36,7 @@ func (c Calls) Server(m metric.Meter) (connect.ServerInterceptor, error) {
 	if m == nil {
 		m = noop.Meter{}
 	}
-	measure, err := otelconnect.NewServerInterceptor(otelconnect.WithMeterProvider(one{meter: m}),
+	measure, err := otelconnect.NewServerInterceptor(otelconnect.WithMeterProvider(singleMeter{meter: m}),
 		otelconnect.WithTrustRemote(),
 		otelconnect.WithDurationHistogramOptions(metric.WithExplicitBucketBoundaries(callBounds()...)),
 		otelconnect.WithFilter(func(_ context.Context, s connect.Spec) bool {
@@ -116,10 +116,10 @@ func (c Calls) Histogram() Histogram {
 }
 
 // singleMeter is a MeterProvider that always returns the same meter.
-type one struct {
+type singleMeter struct {
 	embedded.MeterProvider
 	meter metric.Meter
 }
 
 // Meter implements metric.MeterProvider.
-func (o one) Meter(string, ...metric.MeterOption) metric.Meter { return o.meter }
+func (o singleMeter) Meter(string, ...metric.MeterOption) metric.Meter { return o.meter }

@@ -24,7 +24,7 @@ import (
 const GRPC = "grpc"
 
 // exportConfigured reports whether the standard OTEL_ variables configure an exporter for a signal, METRICS or TRACES.
-func asked(signal string) bool {
+func exportConfigured(signal string) bool {
 	for _, name := range []string{"OTEL_" + signal + "_EXPORTER", "OTEL_EXPORTER_OTLP_ENDPOINT",
 		"OTEL_EXPORTER_OTLP_" + signal + "_ENDPOINT"} {
 		if os.Getenv(name) != "" {
@@ -39,7 +39,7 @@ func disabled() bool { return strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), 
 // fromEnvironment creates one exporter for each name in OTEL_<signal>_EXPORTER, a comma-separated list. These variables
 // are often set for a whole host, so an invalid entry is logged and skipped instead of stopping the daemon.
 func fromEnvironment[T any](log *zap.Logger, signal string, create func() (T, error)) (exporters []T) {
-	if !asked(signal) {
+	if !exportConfigured(signal) {
 		return nil
 	}
 	variable := "OTEL_" + signal + "_EXPORTER"

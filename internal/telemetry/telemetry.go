@@ -150,13 +150,13 @@ func New(ctx context.Context, c Config) (*Telemetry, error) {
 
 // newPage returns a metrics reader and the handler that serves its metrics. The handler also serves the process-wide
 // metrics that libraries register: the Go runtime, the process, and the log's sync times.
-func newPage(begun []Histogram) (sdkmetric.Reader, http.Handler, error) {
+func newPage(histograms []Histogram) (sdkmetric.Reader, http.Handler, error) {
 	own := prometheus.NewRegistry()
 	read, err := otelprom.New(otelprom.WithRegisterer(own), otelprom.WithoutTargetInfo(), otelprom.WithoutScopeInfo())
 	if err != nil {
 		return nil, nil, fmt.Errorf("set up a metrics page: %w", err)
 	}
-	page, err := newBegin(own, begun)
+	page, err := newEmptySeries(own, histograms)
 	if err != nil {
 		return nil, nil, fmt.Errorf("set up a metrics page: %w", err)
 	}
@@ -166,8 +166,8 @@ func newPage(begun []Histogram) (sdkmetric.Reader, http.Handler, error) {
 
 // NewPage returns a separate meter provider and its /metrics handler, so that daemons in one process can use the same
 // metric names. It pushes nothing, so it needs no shutdown.
-func NewPage(begun ...Histogram) (*sdkmetric.MeterProvider, http.Handler, error) {
-	read, page, err := newPage(begun)
+func NewPage(histograms ...Histogram) (*sdkmetric.MeterProvider, http.Handler, error) {
+	read, page, err := newPage(histograms)
 	return sdkmetric.NewMeterProvider(sdkmetric.WithReader(read)), page, err
 }
 

@@ -15,15 +15,15 @@ type Histogram struct {
 	Series []prometheus.Labels
 }
 
-// begin is a Gatherer that adds empty series, which OpenTelemetry omits. Without them, Prometheus' rate() and
+// emptySeries is a Gatherer that adds empty series, which OpenTelemetry omits. Without them, Prometheus' rate() and
 // increase() would miss a series' first observation. OTLP carries start times and does not need this.
-type begin struct {
+type emptySeries struct {
 	prometheus.Gatherer
 	empty []*dto.MetricFamily
 }
 
-func newBegin(g prometheus.Gatherer, histograms []Histogram) (begin, error) {
-	b := begin{Gatherer: g}
+func newEmptySeries(g prometheus.Gatherer, histograms []Histogram) (emptySeries, error) {
+	b := emptySeries{Gatherer: g}
 	for _, h := range histograms {
 		f := &dto.MetricFamily{Name: &h.Name, Help: &h.Help, Type: dto.MetricType_HISTOGRAM.Enum()}
 		if h.Series == nil {
@@ -44,7 +44,7 @@ func newBegin(g prometheus.Gatherer, histograms []Histogram) (begin, error) {
 }
 
 // Gather implements prometheus.Gatherer.
-func (b begin) Gather() ([]*dto.MetricFamily, error) {
+func (b emptySeries) Gather() ([]*dto.MetricFamily, error) {
 	all, err := b.Gatherer.Gather()
 	for _, f := range b.empty {
 		i := slices.IndexFunc(all, func(other *dto.MetricFamily) bool { return other.GetName() == f.GetName() })

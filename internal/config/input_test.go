@@ -70,7 +70,7 @@ func TestAFileMeansTheSameHoweverItIsSaved(t *testing.T) {
 }
 
 // An ambiguous value is rejected with its key, value, location and a suggestion.
-func TestWhatMayMeanTwoThingsIsRefused(t *testing.T) {
+func TestAmbiguousValuesAreRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		"agent: {segment_bytes: '1,5GiB'}":        `agent.segment_bytes: "1,5GiB" is not a size: the comma may separate thousands or decimals; write 1.5GiB or 15GiB (FILE, line 1)`,
 		"agent: {min_disk_free: 0.5}":             "a fraction needs a unit",
@@ -115,7 +115,7 @@ func TestWhatMayMeanTwoThingsIsRefused(t *testing.T) {
 }
 
 // Valid but surprising input produces a warning.
-func TestSurprisesAreNoticed(t *testing.T) {
+func TestSurprisingInputWarns(t *testing.T) {
 	inFile := func(text string) string { return writeFile(t, "agent:\n  data_dir: "+text+"\n") }
 	for name, tc := range map[string]struct {
 		file string
