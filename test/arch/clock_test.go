@@ -111,8 +111,8 @@ func wallTimes(f goFile) (out []wallTime) {
 	return out
 }
 
-// TestEveryFaultPointIsStruck requires a test that arms each fault point.
-func TestEveryFaultPointIsStruck(t *testing.T) {
+// TestEveryFaultPointIsArmed requires a test that arms each fault point.
+func TestEveryFaultPointIsArmed(t *testing.T) {
 	armed := map[string]bool{}
 	var points []string
 	for _, f := range loadFiles(t) {

@@ -125,8 +125,9 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.verdict()
 }
 
-// TestControllersByHand adds, promotes and removes a controller with the CLI. Promoting a lagging learner is refused.
-func TestControllersByHand(t *testing.T) {
+// TestControllerMembershipCommands adds, promotes and removes a controller with the CLI. Promoting a lagging learner is
+// refused.
+func TestControllerMembershipCommands(t *testing.T) {
 	e := start(t, 3, 0)
 	e.wants(5, "ctl-9", "cluster", "controllers", "promote", "ctl-9")
 	e.wants(0, "already a voter", "cluster", "controllers", "promote", "ctl-2")

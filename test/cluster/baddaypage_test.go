@@ -137,7 +137,7 @@ func (d *day) event(text string) error {
 		d.disk4.Free()
 	case "the hosts of ctl-2 and ctl-3 lose power":
 		d.must(errors.Join(ctl(2).Kill(), ctl(3).Kill()))
-		d.until("ctl-1 knows that nobody leads, and who is away", func() error {
+		d.until("ctl-1 reports no leader and the unreachable controllers", func() error {
 			return errors.Join(d.ready(ctl(1), http.StatusServiceUnavailable, "ctl-2 ("),
 				d.ready(ctl(1), http.StatusServiceUnavailable, "ctl-3 ("))
 		})
@@ -159,7 +159,7 @@ func (d *day) event(text string) error {
 		d.confirmed("orders")
 		d.voters("ctl-1", "ctl-2", "ctl-4")
 	default:
-		return errors.New("nobody knows how to make that happen")
+		return errors.New("unknown event")
 	}
 	return nil
 }

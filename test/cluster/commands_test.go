@@ -152,7 +152,7 @@ func TestWaitOnATerminal(t *testing.T) {
 		t.Error("Ctrl-C has ended the drain")
 	}
 	if n := strings.Count(shown.String(), "\n"); n > 4 {
-		t.Errorf("%d lines were printed, want one that is drawn anew:\n%q", n, shown)
+		t.Errorf("%d lines were printed, want one that is redrawn:\n%q", n, shown)
 	}
 }
 

@@ -57,7 +57,7 @@ func TestFullDisks(t *testing.T) {
 		s.Free()
 	}
 	for _, p := range []*harness.Process{ctl, agent} {
-		e.until(p.Name+" goes on by itself", func() error { return e.ready(p, http.StatusOK, "ready") })
+		e.until(p.Name+" recovers", func() error { return e.ready(p, http.StatusOK, "ready") })
 	}
 	e.verdict()
 }

@@ -82,7 +82,7 @@ func (c *historyClients) move(ctx context.Context, address string, agents []stri
 func (c *historyClients) more(reads, moves int64) {
 	c.Helper()
 	reads, moves = reads+c.reads.Load(), moves+c.moves.Load()
-	c.until("operators go on", func() error {
+	c.until("clients make progress", func() error {
 		r, m := c.reads.Load(), c.moves.Load()
 		return harness.Check(r >= reads && m >= moves, "%d of %d reads, %d of %d moves", r, reads, m, moves)
 	})

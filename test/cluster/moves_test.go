@@ -239,9 +239,9 @@ func (e *env) leaderDiesPlanning(point string) {
 	})
 }
 
-// TestC43LeaderOffDeparting runs a controller and an agent on each of four hosts, and decommissions the leader's host.
-// Leadership moves and its voter is removed. min_voters then refuses the next decommission.
-func TestC43LeaderOffDeparting(t *testing.T) {
+// TestC43DecommissionTheLeadersHost runs a controller and an agent on each of four hosts, and decommissions the
+// leader's host. Leadership moves and its voter is removed. min_voters then refuses the next decommission.
+func TestC43DecommissionTheLeadersHost(t *testing.T) {
 	e := start(t, 3, 0)
 	_, err := e.cluster.AddController("ctl-4")
 	e.must(err)

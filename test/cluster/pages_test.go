@@ -261,7 +261,7 @@ func TestTutorial(t *testing.T) {
 				"half a minute later": "naradctl-plane cluster status | grep '1 dead'",
 			}[text]
 			if !known {
-				return errors.New("nobody knows how to wait for that")
+				return errors.New("unknown event")
 			}
 			return harness.Poll(ctx, text, func() error {
 				out, code := s.run(until)

@@ -189,9 +189,9 @@ func TestRestoreRefusals(t *testing.T) {
 	})
 }
 
-// TestControllersPutBackInTime rolls all controllers' directories back to before a move and a topic creation. The
+// TestAllControllersRolledBack rolls all controllers' directories back to before a move and a topic creation. The
 // agents detect it, the controllers refuse changes, and the remedy that status prints recovers everything.
-func TestControllersPutBackInTime(t *testing.T) {
+func TestAllControllersRolledBack(t *testing.T) {
 	e := start(t, 1, 2)
 	e.orders(4, 0)
 	ctl := e.cluster.Controllers[0]

@@ -143,7 +143,8 @@ func (n *notes) kept() {
 	n.e.must(err)
 	_, acked := n.Acknowledged()
 	if n.e.Logf("acknowledged=%d lost=%d", acked, len(lost)); len(lost) > 0 || acked == 0 || n.OwnersAtOnce() != 1 {
-		n.e.Errorf("%d of %d notes are lost; %d servers took some at once", len(lost), acked, n.OwnersAtOnce())
+		n.e.Errorf("%d of %d notes are lost; %d servers accepted writes concurrently",
+			len(lost), acked, n.OwnersAtOnce())
 	}
 }
 
@@ -397,7 +398,7 @@ func TestALostRedisIsReplacedByItsBackup(t *testing.T) {
 	// An operator starts the old server manually.
 	a.begin()
 	e.must(e.cluster.Controllers[0].Signal(syscall.SIGCONT))
-	e.until("the old copy is set aside", func() error {
+	e.until("the old copy is quarantined", func() error {
 		why, err := os.ReadFile(a.dir)
 		return errors.Join(err, harness.Check(strings.Contains(string(why), "not served here"), "it says %s", why))
 	})

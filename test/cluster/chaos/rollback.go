@@ -39,7 +39,7 @@ func (r *run) rollBack(ctx context.Context, s Step) (what string) {
 		return describeOutcome(d.Name+" is not at rest", err)
 	}
 	if err != nil {
-		r.violate("the directory of %s can't be set back: %v", d.Name, err)
+		r.violate("the directory of %s cannot be rolled back: %v", d.Name, err)
 	}
 	return what
 }
@@ -101,7 +101,7 @@ func (r *run) maintain(ctx context.Context, id string, on bool) error {
 func (r *run) awaitNoMoves(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return harness.Poll(ctx, "no move has to do with "+id, func() error {
+	return harness.Poll(ctx, "no move involves "+id, func() error {
 		members, err := r.cluster.API.Members(ctx)
 		if err != nil {
 			return err
@@ -146,7 +146,7 @@ func (r *run) awaitIncarnation(
 func (r *run) awaitRollbackEvent(ctx context.Context, d *daemon, last cluster.Incarnation) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	return harness.Poll(ctx, "an event says so", func() error {
+	return harness.Poll(ctx, "an event reports the rollback", func() error {
 		if !d.Running() {
 			return harness.Fatal(errEnded)
 		}
