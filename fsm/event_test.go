@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // Events beyond EventLimit are dropped oldest first, both in memory and in the database, and ids continue after a
@@ -48,7 +49,7 @@ func TestEventsAreBounded(t *testing.T) {
 	if none, _, _ := read(m, newest, 3); len(none) != 0 {
 		t.Errorf("after the newest: %v", none)
 	}
-	must(t, m.Close())
+	must.OK(t, m.Close())
 	again := openTest(t, fs)
 	reread, _, _ := read(again, 0, 0)
 	if d := cmp.Diff(all, reread); d != "" {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // FuzzCommand checks that a decoded command round-trips, so that a replica can forward it.
@@ -36,7 +37,7 @@ func FuzzRecord(f *testing.F) {
 		{Settings: &s},
 		{Outcome: &cluster.Outcome{MoveID: 3}}, {Controller: &cluster.Controller{Name: "c"}}, {ControllerRemoved: "d"},
 	}}))
-	must(f, err)
+	must.OK(f, err)
 	f.Add(b)
 	f.Add([]byte{0x12, 0x00})
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 var release = flag.Bool("release", false, "record the fields of the newest level")
@@ -57,7 +58,7 @@ func TestNewFieldsHaveTheirLevel(t *testing.T) {
 	}
 	if *release {
 		list := strings.Join(slices.Sorted(maps.Keys(now)), "\n") + "\n"
-		must(t, os.WriteFile(fmt.Sprintf("testdata/fields-%d.txt", NewestLevel), []byte(list), 0o644))
+		must.OK(t, os.WriteFile(fmt.Sprintf("testdata/fields-%d.txt", NewestLevel), []byte(list), 0o644))
 	}
 	for name := range released {
 		if !now[name] {
@@ -113,7 +114,7 @@ func TestRaiseLevelRequiresAllControllers(t *testing.T) {
 	if r := do(t, m, raise(1, "ctl-1", "ctl-2")); r.Err != nil || r.Changed || level() != 2 {
 		t.Errorf("back to 1: %+v, level %d", r, level())
 	}
-	must(t, m.Close())
+	must.OK(t, m.Close())
 	m = openTest(t, fs)
 	if level() != 2 {
 		t.Errorf("level %d after a restart", level())

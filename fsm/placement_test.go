@@ -7,6 +7,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func twoNodes(t *testing.T) *script {
@@ -42,10 +43,10 @@ func TestRestoreKeepsTheLongerRetention(t *testing.T) {
 	s.takes(&storagev1.RaiseLevel{Level: 3})
 	s.takes(&storagev1.UpdateTopic{TopicId: id, RetentionNanos: new(int64(time.Hour))})
 	snap, err := s.m.Snapshot()
-	must(t, err)
+	must.OK(t, err)
 	var backup bytes.Buffer
-	must(t, snap.WriteBackup(&backup, BackupHeader{ClusterID: "old"}))
-	must(t, snap.Close())
+	must.OK(t, snap.WriteBackup(&backup, BackupHeader{ClusterID: "old"}))
+	must.OK(t, snap.Close())
 	topicOf := func(s *script) cluster.Topic { return Get(s.m, Reader.Topics)[0] }
 	for known, want := range map[time.Duration]time.Duration{
 		time.Minute: time.Hour, 2 * time.Hour: 2 * time.Hour, 0: 0,

@@ -14,6 +14,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // drawCommand draws a random command. It uses few names and takes expected values from m's state, so that many commands
@@ -122,7 +123,7 @@ func TestReplicasAgree(t *testing.T) {
 				restoreInto(t, a, b)
 				apply(t, c, log)
 				if rapid.Bool().Draw(t, "flush") {
-					must(t, c.Flush())
+					must.OK(t, c.Flush())
 				}
 			}
 		}
@@ -196,7 +197,7 @@ func checkHistory(t *rapid.T, m *Machine) {
 	var after cluster.Revision
 	for {
 		rcs, err := m.Changes(after, 7)
-		must(t, err)
+		must.OK(t, err)
 		if len(rcs) == 0 {
 			break
 		}
@@ -238,11 +239,11 @@ func checkHistory(t *rapid.T, m *Machine) {
 
 func restoreInto(t *rapid.T, from, to *Machine) {
 	s, err := from.Snapshot()
-	must(t, err)
+	must.OK(t, err)
 	var buf bytes.Buffer
 	_, err = s.WriteTo(&buf)
-	must(t, err)
-	must(t, s.Close())
+	must.OK(t, err)
+	must.OK(t, s.Close())
 	whole := buf.Bytes()
 	// A corrupt or truncated stream is refused and changes nothing.
 	cut := bytes.Clone(whole)
@@ -253,7 +254,7 @@ func restoreInto(t *rapid.T, from, to *Machine) {
 	if err := to.Restore(bytes.NewReader(whole[:len(whole)-1])); err == nil {
 		t.Fatal("a cut stream was restored")
 	}
-	must(t, to.Restore(bytes.NewReader(whole)))
+	must.OK(t, to.Restore(bytes.NewReader(whole)))
 	if to.AppliedIndex() != s.Index() || to.DurableIndex() != s.Index() {
 		t.Fatalf("restored to index %d, durable %d, want %d", to.AppliedIndex(), to.DurableIndex(), s.Index())
 	}
@@ -261,15 +262,15 @@ func restoreInto(t *rapid.T, from, to *Machine) {
 
 func hashRapid(t *rapid.T, m *Machine) string {
 	h, rev, err := m.StateHash()
-	must(t, err)
+	must.OK(t, err)
 	return fmt.Sprintf("%s@%d", h, rev)
 }
 
 // A watcher that is too far behind or ahead gets REVISION_COMPACTED. Any other gets all revisions.
 func TestC55CompactedHistory(t *testing.T) {
 	m, err := Open("db", Options{FS: vfs.NewMem(), HistoryLimit: 5})
-	must(t, err)
-	defer func() { must(t, m.Close()) }()
+	must.OK(t, err)
+	defer func() { must.OK(t, m.Close()) }()
 	for i := range 9 {
 		do(t, m, registerCmd("n1", "s1", uint64(i+1)))
 	}
@@ -304,7 +305,7 @@ func TestRequestIsAppliedOnce(t *testing.T) {
 // BenchmarkApply applies batches of 64 registrations on the real disk.
 func BenchmarkApply(b *testing.B) {
 	m, err := Open(b.TempDir(), Options{})
-	must(b, err)
+	must.OK(b, err)
 	index, inc := uint64(0), uint64(0)
 	for b.Loop() {
 		entries := make([]Entry, 64)
@@ -315,5 +316,5 @@ func BenchmarkApply(b *testing.B) {
 		}
 		apply(b, m, entries)
 	}
-	must(b, m.Close())
+	must.OK(b, m.Close())
 }

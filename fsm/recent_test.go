@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // The cache of recent revisions is limited by the number of changes, and watches still get the whole history.
@@ -34,7 +35,7 @@ func TestRecentChangesAreBounded(t *testing.T) {
 	var got []int
 	for after := cluster.Revision(0); ; {
 		rcs, err := m.Changes(after, 2)
-		must(t, err)
+		must.OK(t, err)
 		if len(rcs) == 0 {
 			break
 		}

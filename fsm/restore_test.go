@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // backedUp returns a backup of a cluster with nodes a, b and c. Node a owns all 3 partitions of topic t, and partition
@@ -22,10 +23,10 @@ func backedUp(t *testing.T) (file []byte, topic uint64) {
 		"create name=t owners=a,a,a", "opened p=t/0 node=a epoch=1", "opened p=t/1 node=a epoch=1",
 		"opened p=t/2 node=a epoch=1", "target p=t/0 to=b")
 	snap, err := s.m.Snapshot()
-	must(t, err)
+	must.OK(t, err)
 	var b bytes.Buffer
-	must(t, snap.WriteBackup(&b, BackupHeader{ClusterID: "old", CreatedAt: time.Unix(1, 0), Controller: "ctl-1"}))
-	must(t, snap.Close())
+	must.OK(t, snap.WriteBackup(&b, BackupHeader{ClusterID: "old", CreatedAt: time.Unix(1, 0), Controller: "ctl-1"}))
+	must.OK(t, snap.Close())
 	return b.Bytes(), s.topic("t")
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // withDatabase returns a cluster of nodes a and b in which a serves db/0 of a store.
@@ -118,10 +119,11 @@ func TestReplacedCopyNeverWinsAfterARestore(t *testing.T) {
 	before := withDatabase(t)
 	topic := before.topic("db")
 	snap, err := before.m.Snapshot()
-	must(t, err)
+	must.OK(t, err)
 	var backup bytes.Buffer
-	must(t, snap.WriteBackup(&backup, BackupHeader{ClusterID: "old", CreatedAt: time.Unix(1, 0), Controller: "ctl-1"}))
-	must(t, snap.Close())
+	must.OK(t,
+		snap.WriteBackup(&backup, BackupHeader{ClusterID: "old", CreatedAt: time.Unix(1, 0), Controller: "ctl-1"}))
+	must.OK(t, snap.Close())
 	copies := map[string]string{"a": fmt.Sprint("0 ", topic), "b": "0 500"}
 	for _, order := range [][2]string{{"a", "b"}, {"b", "a"}} {
 		s := imported(t, backup.Bytes())

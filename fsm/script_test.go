@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // TestScripts runs the data-driven tests in testdata/scripts. Each input line is a command, and the output is its
@@ -49,8 +50,8 @@ type tester interface {
 func openTest(t tester, fs vfs.FS) *Machine {
 	t.Helper()
 	m, err := Open("db", Options{FS: fs})
-	must(t, err)
-	t.Cleanup(func() { must(t, m.Close()) })
+	must.OK(t, err)
+	t.Cleanup(func() { must.OK(t, m.Close()) })
 	return m
 }
 
@@ -83,7 +84,7 @@ func do(t tester, m *Machine, cmd *storagev1.Command) Result {
 func apply(t tester, m *Machine, entries []Entry) []Result {
 	t.Helper()
 	rs, err := m.Apply(entries)
-	must(t, err)
+	must.OK(t, err)
 	return rs
 }
 
@@ -308,7 +309,7 @@ func noop() *storagev1.Command {
 func mustEncode(t tester, c *storagev1.Command) []byte {
 	t.Helper()
 	b, err := Encode(c)
-	must(t, err)
+	must.OK(t, err)
 	return b
 }
 
@@ -342,12 +343,4 @@ func FuzzRestore(f *testing.F) {
 func registerCmd(id, store string, inc uint64) *storagev1.Command {
 	return Command(&storagev1.RegisterNode{
 		NodeId: id, StoreId: store, Incarnation: inc, Address: id + ":1"})
-}
-
-// must fails the test if err is not nil.
-func must(t tester, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -108,7 +109,7 @@ var segmentDamage = map[string]func([]byte) []byte{
 func damageSegment(n *node, dir string, index int, do func([]byte) []byte) (name string) {
 	file := segmentsIn(n.t, n.fs, dir)[index]
 	if do == nil {
-		must(n.t, n.fs.Remove(file))
+		must.OK(n.t, n.fs.Remove(file))
 	} else {
 		change(n.t, n.fs, file, do)
 	}
@@ -146,7 +147,7 @@ func TestI9AuditRepairsWhatArrivedDamaged(t *testing.T) {
 					file := damageSegment(c.b, "store/partitions", index, do)
 					c.kept()
 					if restart {
-						must(t, c.b.store.Close(c.id)) // the watch opens it again
+						must.OK(t, c.b.store.Close(c.id)) // the watch opens it again
 						c.a.restart()
 					}
 					c.resume()
@@ -210,9 +211,9 @@ func TestAuditExemptsExpiredSegments(t *testing.T) {
 	c := newAuditCase(t)
 	c.flip()
 	l, err := c.b.store.Log(c.id)
-	must(t, err)
+	must.OK(t, err)
 	l.SetRetention(time.Hour)
-	must(t, c.b.store.EnforceRetention())
+	must.OK(t, c.b.store.EnforceRetention())
 	if l.LogStart() != 40 {
 		t.Fatalf("the log starts at %d", l.LogStart())
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
@@ -170,7 +171,7 @@ func TestC70DelayedFlipIsApplied(t *testing.T) {
 	a2 := p.assignment(id)
 	for _, v := range saved {
 		st, err := move.Decode(v)
-		must(t, err)
+		must.OK(t, err)
 		p.must(&storagev1.CompleteMove{
 			Partition: ref(id), MoveId: uint64(m), Handoff: uint32(a2.Handoff), Nonce: st.Nonce[:],
 		})

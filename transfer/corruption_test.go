@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
@@ -63,19 +64,19 @@ func TestC72StagedBytesOfAnotherContent(t *testing.T) {
 	b.mover.Close()
 	move := p.setTarget(id, "b")
 	st, err := b.store.Stage(t.Context(), id, move)
-	must(t, err)
+	must.OK(t, err)
 	m, err := a.store.Manifest(id, nil)
-	must(t, err)
+	must.OK(t, err)
 	foreign := cluster.PartitionID{Topic: p.createTopic("foreign", "c")}
 	eventually.Holds(t, "open", func() bool { return p.assignment(foreign).Opened })
 	fill(t, other, foreign, "q", 60, 1000)
 	fm, err := other.store.Manifest(foreign, nil)
-	must(t, err)
+	must.OK(t, err)
 	f, err := other.store.OpenFile(foreign, fm.Files[0].Name)
-	must(t, err)
+	must.OK(t, err)
 	buf, err := io.ReadAll(io.NewSectionReader(f, 0, int64(min(fm.Files[0].Size, m.Files[0].Size))))
-	must(t, err)
-	must(t, errors.Join(st.Write(m.Files[0].Name, 0, buf), st.Close(), f.Close()))
+	must.OK(t, err)
+	must.OK(t, errors.Join(st.Write(m.Files[0].Name, 0, buf), st.Close(), f.Close()))
 	b.restart()
 	moved(t, p, id, "b")
 	checkHolds(t, b, id, want)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -75,12 +76,12 @@ func exactly(t *testing.T, n *node, id cluster.PartitionID, want []string) {
 func segmentsIn(t *testing.T, fs vfs.FS, dir string) (out []string) {
 	t.Helper()
 	names, err := fs.List(dir)
-	must(t, err)
+	must.OK(t, err)
 	slices.Sort(names)
 	for _, n := range names {
 		full := fs.PathJoin(dir, n)
 		info, err := fs.Stat(full)
-		must(t, err)
+		must.OK(t, err)
 		if info.IsDir() {
 			out = append(out, segmentsIn(t, fs, full)...)
 		} else if path.Ext(n) == ".log" && info.Size() > 0 {
@@ -94,17 +95,17 @@ func segmentsIn(t *testing.T, fs vfs.FS, dir string) (out []string) {
 func change(t *testing.T, fs vfs.FS, name string, do func(b []byte) []byte) {
 	t.Helper()
 	f, err := fs.Open(name)
-	must(t, err)
+	must.OK(t, err)
 	info, err := f.Stat()
-	must(t, err)
+	must.OK(t, err)
 	b := make([]byte, info.Size())
 	if _, err := f.ReadAt(b, 0); err != nil {
 		t.Fatal(err)
 	}
 	out, err2 := fs.Create(name, vfs.WriteCategoryUnspecified)
-	must(t, errors.Join(f.Close(), err2))
+	must.OK(t, errors.Join(f.Close(), err2))
 	_, err = out.Write(do(b))
-	must(t, errors.Join(err, out.Sync(), out.Close()))
+	must.OK(t, errors.Join(err, out.Sync(), out.Close()))
 }
 
 func records(name string, n int) []store.Record {

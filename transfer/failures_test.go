@@ -14,6 +14,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -108,7 +109,7 @@ func TestC10LargeSlowAppendAcrossAFreeze(t *testing.T) {
 	wg.Wait()
 	checkHolds(t, b, id, nil)
 	got, err := b.read(id)
-	must(t, err)
+	must.OK(t, err)
 	count := map[string]int{}
 	for _, v := range got {
 		count[strings.Join(strings.SplitN(v, "-", 4)[:3], "-")]++
@@ -234,7 +235,7 @@ func TestC21RetentionDuringTheCopy(t *testing.T) {
 	id := partition(a, b)
 	fill(t, a, id, "old", 60, 1000)
 	l, err := a.store.Log(id)
-	must(t, err)
+	must.OK(t, err)
 	l.SetRetention(time.Hour) // the records' timestamps are in 1970
 	var passes atomic.Int64
 	var failed atomic.Value
@@ -255,7 +256,7 @@ func TestC21RetentionDuringTheCopy(t *testing.T) {
 	}
 	checkHolds(t, b, id, nil)
 	lb, err := b.store.Log(id)
-	must(t, err)
+	must.OK(t, err)
 	if lb.LogStart() == 0 || lb.LogStart() != l.LogStart() || lb.HWM() != l.HWM() || passes.Load() < 2 {
 		t.Errorf("[%d, %d) at b, [%d, %d) at a when it was frozen, %d passes",
 			lb.LogStart(), lb.HWM(), l.LogStart(), l.HWM(), passes.Load())

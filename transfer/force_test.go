@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
@@ -112,14 +113,14 @@ func TestBulkReadsAreChecked(t *testing.T) {
 	move := p.setTarget(id, "b")
 	eventually.Holds(t, "begun", func() bool { return a.source.HasMarker(id) })
 	m, err := a.store.Manifest(id, nil)
-	must(t, err)
+	must.OK(t, err)
 	f := m.Files[0]
 	get := func(change func(h http.Header), path string) int {
 		t.Helper()
 		url := "http://" + a.server.Addr + strings.NewReplacer("TOPIC", itoa(uint64(id.Topic)), "FILE",
 			f.Name).Replace(path)
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-		must(t, err)
+		must.OK(t, err)
 		inc, _ := a.session()
 		req.Header.Set(transfer.HeaderMoveID, itoa(uint64(move)))
 		req.Header.Set(transfer.HeaderIncarnation, itoa(uint64(inc)))
@@ -127,7 +128,7 @@ func TestBulkReadsAreChecked(t *testing.T) {
 		req.Header.Set("Range", "bytes=0-9")
 		change(req.Header)
 		res, err := a.client.Do(req)
-		must(t, err)
+		must.OK(t, err)
 		_ = res.Body.Close()
 		return res.StatusCode
 	}

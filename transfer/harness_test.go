@@ -24,6 +24,7 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -137,7 +138,7 @@ func (n *node) moved() store.PartitionStore {
 func (n *node) copies() []store.Copy {
 	n.t.Helper()
 	copies, err := n.moved().Copies()
-	must(n.t, err)
+	must.OK(n.t, err)
 	return copies
 }
 
@@ -174,10 +175,10 @@ func (n *node) boot() {
 	n.store, err = partitionlog.Open(partitionlog.Options{
 		Dir: "store", FS: fs, SegmentBytes: n.segment, RetentionInterval: -1, Lease: func() bool { return true },
 	})
-	must(t, err)
+	must.OK(t, err)
 	if n.openDirectories != nil {
 		n.directories, err = n.openDirectories()
-		must(t, err)
+		must.OK(t, err)
 	}
 	n.mu.Lock()
 	n.inc++
@@ -200,7 +201,7 @@ func (n *node) boot() {
 			return n.observeSource(effect, after)
 		},
 	})
-	must(t, err)
+	must.OK(t, err)
 	if n.wrapStore != nil {
 		self.Store = n.wrapStore(n.store)
 	}
@@ -212,7 +213,7 @@ func (n *node) boot() {
 			return cluster.Topic{Name: "t", MaxPause: time.Duration(n.maxPause.Load())}, true
 		},
 	})
-	must(t, err)
+	must.OK(t, err)
 	n.reclaim = n.reclaimer(n.moved())
 	server := connect.NewServer(wire.Errors)
 	n.source.RegisterConnect(server)
@@ -224,7 +225,7 @@ func (n *node) boot() {
 		h = n.wrap(mux)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.OK(t, err)
 	n.server = &http.Server{Handler: h, ReadHeaderTimeout: time.Second}
 	n.wg.Go(func() { _ = n.server.Serve(ln) })
 	n.stop = make(chan struct{})
@@ -409,13 +410,6 @@ func progressOf(n *node, id cluster.PartitionID) (m cluster.MoveProgress) {
 func (p *plane) settled(id cluster.PartitionID, owner cluster.NodeID) bool {
 	a := p.assignment(id)
 	return a.Owner == owner && !a.Moving() && a.Opened
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // hosts returns a control plane and two nodes that have not been started.

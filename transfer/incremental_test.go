@@ -20,6 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
 
@@ -70,9 +71,9 @@ func TestSettledTreesEqualTheirFrozenSource(t *testing.T) {
 
 func (r *treeRig) writeSettledFiles(n int) {
 	root := r.dir(r.a)
-	must(r.t, os.Mkdir(filepath.Join(root, "sub"), 0o755))
+	must.OK(r.t, os.Mkdir(filepath.Join(root, "sub"), 0o755))
 	for i := range n {
-		must(r.t, os.WriteFile(filepath.Join(root, "sub", fmt.Sprint(i)), fmt.Append(nil, i), 0o444))
+		must.OK(r.t, os.WriteFile(filepath.Join(root, "sub", fmt.Sprint(i)), fmt.Append(nil, i), 0o444))
 	}
 	settle(r.t)
 }
@@ -120,7 +121,7 @@ func TestStagedFileRemovedAfterItsVerificationIsCopiedAgain(t *testing.T) {
 func TestWriterOfAnOldFileBlocksTheFreezeOfALargeTree(t *testing.T) {
 	r := newTreeRig(t)
 	writer, err := os.OpenFile(filepath.Join(r.dir(r.a), "keep"), os.O_WRONLY, 0)
-	must(t, err)
+	must.OK(t, err)
 	defer writer.Close()
 	r.writeSettledFiles(1500)
 	r.p.setTarget(r.id, "b")
@@ -135,17 +136,17 @@ func TestManifestsListOnlyChanges(t *testing.T) {
 	r.b.beforeEach(func(string) error { return context.Canceled }) // the test acts as the destination
 	ref := &nodev1.MoveRef{TopicId: uint64(r.id.Topic), MoveId: uint64(r.p.setTarget(r.id, "b"))}
 	first, err := r.a.source.Begin(t.Context(), &nodev1.BeginRequest{Move: ref, Destination: "b", FullMetadata: true})
-	must(t, err)
-	must(t, os.Remove(filepath.Join(r.dir(r.a), "keep")))
+	must.OK(t, err)
+	must.OK(t, os.Remove(filepath.Join(r.dir(r.a), "keep")))
 	req := &nodev1.ManifestRequest{Move: ref, Base: first.GetManifest().GetChecksum()}
 	next, err := r.a.source.Manifest(t.Context(), req)
-	must(t, err)
+	must.OK(t, err)
 	if m := next.GetManifest(); proto.Size(m) > 200 || !slices.Equal(m.GetRemoved(), []string{"=keep"}) {
 		t.Errorf("got %d bytes that remove %q", proto.Size(m), m.GetRemoved())
 	}
 	// A destination that lost this response asks again with the old base.
 	next, err = r.a.source.Manifest(t.Context(), req)
-	must(t, err)
+	must.OK(t, err)
 	if m := next.GetManifest(); m.GetBase() != 0 || len(m.GetFiles()) < 500 {
 		t.Errorf("got %d files on base %d, want a complete manifest", len(m.GetFiles()), m.GetBase())
 	}
@@ -156,7 +157,7 @@ func TestScatteredWritesTransferOnlyTheirPages(t *testing.T) {
 	r := newTreeRig(t)
 	path := filepath.Join(r.dir(r.a), "table")
 	content := bytes.Repeat([]byte{1}, size)
-	must(t, os.WriteFile(path, content, 0o600))
+	must.OK(t, os.WriteFile(path, content, 0o600))
 	r.onceBefore(move.Preparing, func() {
 		for at := 50; at < size; at += 512 << 10 {
 			content[at]++

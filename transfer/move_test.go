@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // checkHolds checks that the partition is open at n and contains every value.
@@ -78,13 +79,13 @@ func TestMoveUnderLoad(t *testing.T) {
 		for k := range values {
 			values[k] = fmt.Sprintf("pre-%d-%d-%s", i, k, pad)
 		}
-		must(t, a.append(id, values...))
+		must.OK(t, a.append(id, values...))
 		want = append(want, values...)
 	}
 	l, err := a.store.Log(id)
-	must(t, err)
+	must.OK(t, err)
 	outOfOrder := cluster.OffsetRanges{{From: 18, To: 30}, {From: 40, To: 800}}
-	must(t, l.Commit("g", 17, outOfOrder))
+	must.OK(t, l.Commit("g", 17, outOfOrder))
 	stop := make(chan struct{})
 	w1 := writer(p, id, "w1", 100, stop, a, b)
 	w2 := writer(p, id, "w2", 10, stop, a, b)
@@ -95,7 +96,7 @@ func TestMoveUnderLoad(t *testing.T) {
 	want = append(append(append(want, w1()...), w2()...), "after")
 	checkHolds(t, b, id, want)
 	lb, err := b.store.Log(id)
-	must(t, err)
+	must.OK(t, err)
 	if off, acked, ok := lb.Position("g"); !ok || off != 17 || !slices.Equal(acked, outOfOrder) {
 		t.Errorf("at b the group is at %d and has acknowledged %v, %t; want 17 and %v", off, acked, ok, outOfOrder)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
@@ -32,7 +33,7 @@ type plane struct {
 func newPlane(t *testing.T) *plane {
 	t.Helper()
 	m, err := fsm.Open("fsm", fsm.Options{FS: vfs.NewMem()})
-	must(t, err)
+	must.OK(t, err)
 	p := &plane{t: t, m: m}
 	t.Cleanup(func() {
 		if err := m.Close(); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
@@ -32,7 +33,7 @@ func TestI9WatchPostponesAReclaimButNeverAllowsIt(t *testing.T) {
 		return len(a.source.Ended()) == 1 && a.source.Ended()[0].Audit.Passed()
 	})
 	stale, err := nodePlane{p, "b"}.ReadMove(t.Context(), id, move)
-	must(t, err)
+	must.OK(t, err)
 	inc, _ := b.session()
 	b.kill()
 	p.markDead("b", inc)

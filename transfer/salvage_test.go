@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -79,7 +80,7 @@ func reclaimed(t *testing.T, p *plane, a *node, id cluster.PartitionID, move clu
 
 func prune(t *testing.T, n *node, want int) {
 	t.Helper()
-	must(t, n.mover.PrunePromotions(t.Context()))
+	must.OK(t, n.mover.PrunePromotions(t.Context()))
 	left, err := n.journal.Load("promoted/")
 	if err != nil || len(left) != want {
 		t.Fatalf("%d records of promotions, %v; want %d", len(left), err, want)
@@ -156,9 +157,9 @@ func TestI7FenceTakesEffectImmediately(t *testing.T) {
 	p.setTarget(id, "b")
 	<-reached
 	defer close(gate)
-	must(t, a.store.Close(id))
+	must.OK(t, a.store.Close(id))
 	unknown := func(cluster.PartitionID) (cluster.Epoch, bool) { return 0, false }
-	must(t, a.source.Fence(context.Background(), unknown))
+	must.OK(t, a.source.Fence(context.Background(), unknown))
 	_ = a.source.Owned(id, p.assignment(id).OwnerEpoch)
 	if err := a.append(id, "behind the fence"); err == nil {
 		t.Fatal("a fenced copy accepts an append")
@@ -179,9 +180,9 @@ func TestStaleJournalEntryReleasesThePartition(t *testing.T) {
 	st := move.New(id, first, "b")
 	st.Phase = move.Reporting
 	enc, err := st.Encode()
-	must(t, err)
+	must.OK(t, err)
 	a.kill()
-	must(t, a.journal.Save("move/"+itoa(uint64(id.Topic))+"/0/"+itoa(uint64(first)), enc))
+	must.OK(t, a.journal.Save("move/"+itoa(uint64(id.Topic))+"/0/"+itoa(uint64(first)), enc))
 	a.start()
 	eventually.Holds(t, "served again", func() bool { return a.append(id, "again") == nil && !a.mover.Busy(id) })
 	_ = b
@@ -195,7 +196,7 @@ func TestI9CopyOfAForgottenMoveIsKeptAndReported(t *testing.T) {
 	m := p.setTarget(id, "b")
 	moved(t, p, id, "b")
 	eventually.Holds(t, "a has let go", func() bool { return len(a.source.Ended()) == 1 })
-	must(t, (nodePlane{p, "a"}).ReportReclaimed(t.Context(), id, m))
+	must.OK(t, (nodePlane{p, "a"}).ReportReclaimed(t.Context(), id, m))
 	release()
 	var markers []transfer.Marker
 	if markers = a.source.Ended(); len(markers) != 1 {

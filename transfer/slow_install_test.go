@@ -7,6 +7,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -40,7 +41,7 @@ func TestSlowInstallKeepsTheFreeze(t *testing.T) {
 		return slow{s, 5 * b.settings.HandoffTTL, time.Minute}
 	}
 	id := partition(a, b)
-	must(t, a.append(id, "one"))
+	must.OK(t, a.append(id, "one"))
 	m := p.setTarget(id, "b")
 	eventually.Holds(t, "moved", func() bool { return p.settled(id, "b") })
 	if n := p.record(m).Stats.Attempts; n != 1 {

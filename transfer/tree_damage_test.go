@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
 
@@ -19,7 +20,7 @@ func TestI5TreeDamagedBeforeItsVerificationIsCopiedAgain(t *testing.T) {
 		t.Run(damage, func(t *testing.T) {
 			r := newTreeRig(t)
 			// Files of this size are compared as soon as they have arrived, even in a freeze.
-			must(t, os.WriteFile(filepath.Join(r.dir(r.a), "table"), bytes.Repeat([]byte("row\n"), 2<<20), 0o600))
+			must.OK(t, os.WriteFile(filepath.Join(r.dir(r.a), "table"), bytes.Repeat([]byte("row\n"), 2<<20), 0o600))
 			damaged := false
 			r.b.beforeEach(func(step string) error {
 				if step != move.Verifying.String() || damaged {

@@ -24,6 +24,7 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
@@ -75,7 +76,7 @@ func newTreeRig(t *testing.T) *treeRig {
 		dir := t.TempDir()
 		if n == r.b {
 			// The copy must not inherit this.
-			must(t, exec.Command("setfacl", "-dm", "u:daemon:rwx", dir).Run())
+			must.OK(t, exec.Command("setfacl", "-dm", "u:daemon:rwx", dir).Run())
 		}
 		n.settings.HandoffTTL = time.Hour
 		n.openDirectories = func() (*directory.Store, error) {
@@ -92,7 +93,7 @@ func newTreeRig(t *testing.T) *treeRig {
 	}
 	r.id = partition(r.a, r.b)
 	r.a.keepCopies()
-	must(t, os.WriteFile(filepath.Join(r.dir(r.a), "keep"), []byte("x"), 0o600))
+	must.OK(t, os.WriteFile(filepath.Join(r.dir(r.a), "keep"), []byte("x"), 0o600))
 	return r
 }
 
@@ -205,7 +206,7 @@ func TestSmallFilesShareRequests(t *testing.T) {
 	r := newTreeRig(t)
 	root := r.dir(r.a)
 	for i := range 2100 {
-		must(t, os.WriteFile(filepath.Join(root, fmt.Sprint(i)), fmt.Append(nil, i), 0o600))
+		must.OK(t, os.WriteFile(filepath.Join(root, fmt.Sprint(i)), fmt.Append(nil, i), 0o600))
 	}
 	r.move()
 	r.compare()
@@ -218,22 +219,22 @@ func TestHolesAreNotTransferred(t *testing.T) {
 	const size = 100 << 30
 	r := newTreeRig(t)
 	f, err := os.Create(filepath.Join(r.dir(r.a), "sparse"))
-	must(t, err)
+	must.OK(t, err)
 	_, err = f.WriteAt([]byte("middle"), size/2)
-	must(t, err)
-	must(t, f.Truncate(size))
-	must(t, f.Close())
+	must.OK(t, err)
+	must.OK(t, f.Truncate(size))
+	must.OK(t, f.Close())
 	if sent := r.p.record(r.move()).Stats.Bytes; sent > 4<<20 {
 		t.Errorf("%d bytes were sent", sent)
 	}
 	f, err = os.Open(filepath.Join(r.dir(r.b), "sparse"))
-	must(t, err)
+	must.OK(t, err)
 	defer f.Close()
 	got := make([]byte, 6)
 	_, err = f.ReadAt(got, size/2)
-	must(t, err)
+	must.OK(t, err)
 	info, err := fstree.Stat(f)
-	must(t, err)
+	must.OK(t, err)
 	if string(got) != "middle" || info.Size != size || info.Allocated > 1<<20 {
 		t.Errorf("the copy holds %q and allocates %d of %d bytes", got, info.Allocated, info.Size)
 	}
@@ -242,7 +243,7 @@ func TestHolesAreNotTransferred(t *testing.T) {
 func TestAbsoluteLinkBlocksBeforeTheFreezeAndItsRemedyWorks(t *testing.T) {
 	r := newTreeRig(t)
 	root := r.dir(r.a)
-	must(t, os.Symlink(filepath.Join(root, "keep"), filepath.Join(root, "it's a link")))
+	must.OK(t, os.Symlink(filepath.Join(root, "keep"), filepath.Join(root, "it's a link")))
 	r.p.setTarget(r.id, "b")
 	var remedy string
 	eventually.Holds(t, "blocked", func() (found bool) {
@@ -252,7 +253,7 @@ func TestAbsoluteLinkBlocksBeforeTheFreezeAndItsRemedyWorks(t *testing.T) {
 	if r.driver.freezes.Load() != 0 {
 		t.Error("the source was frozen")
 	}
-	must(t, exec.Command("sh", "-c", remedy).Run())
+	must.OK(t, exec.Command("sh", "-c", remedy).Run())
 	eventually.Holds(t, "moved", func() bool { return r.p.settled(r.id, "b") && r.a.closed() })
 	r.compare()
 }
@@ -264,22 +265,22 @@ func TestOlderDestinationIsBlockedOnlyIfItWouldLoseSomething(t *testing.T) {
 	} {
 		t.Run(loss, func(t *testing.T) {
 			r := newTreeRig(t)
-			must(t, os.Mkdir(filepath.Join(r.dir(r.a), "sub"), 0o755))
+			must.OK(t, os.Mkdir(filepath.Join(r.dir(r.a), "sub"), 0o755))
 			r.b.beforeEach(func(string) error { return context.Canceled }) // the test acts as the destination
 			ref := &nodev1.MoveRef{TopicId: uint64(r.id.Topic), MoveId: uint64(r.p.setTarget(r.id, "b"))}
 			req := &nodev1.BeginRequest{Move: ref, Destination: "b"}
 			_, err := r.a.source.Begin(t.Context(), req)
-			must(t, err)
+			must.OK(t, err)
 			change := exec.Command("sh", "-c", script)
 			change.Dir = r.dir(r.a)
-			must(t, change.Run())
+			must.OK(t, change.Run())
 			_, err = r.a.source.Manifest(t.Context(), &nodev1.ManifestRequest{Move: ref})
 			if err == nil || !strings.Contains(err.Error(), loss) || !strings.Contains(err.Error(), "upgrade b") {
 				t.Errorf("got %v", err)
 			}
 			req.FullMetadata = true
 			_, err = r.a.source.Begin(t.Context(), req)
-			must(t, err)
+			must.OK(t, err)
 		})
 	}
 }

@@ -24,6 +24,7 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/test/linestore"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -117,7 +118,7 @@ func (r *warmRig) start() cluster.MoveID {
 	r.id = partition(r.a, r.b)
 	ctx, cancel := context.WithCancel(r.t.Context())
 	r.acked = []string{strings.Repeat("x", 1<<20)}
-	must(r.t, r.src.Write(ctx, databaseName, r.acked[0]))
+	must.OK(r.t, r.src.Write(ctx, databaseName, r.acked[0]))
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for i := 0; backoff.Sleep(ctx, time.Millisecond); i++ {
@@ -150,7 +151,7 @@ func (r *warmRig) endsOn(owner *node) {
 	})
 	r.stopWriter()
 	text, err := os.ReadFile(filepath.Join(owner.directories.Where(owner.copies()[0]), linestore.DataFile))
-	must(r.t, err)
+	must.OK(r.t, err)
 	if want := strings.Join(r.acked, "\n") + "\n"; string(text) != want {
 		r.t.Errorf("the owner has %d bytes; the %d acknowledged writes have %d", len(text), len(r.acked), len(want))
 	}
@@ -320,12 +321,12 @@ func TestReplicationStreamsAreScopedToTheMove(t *testing.T) {
 	status := func(move cluster.MoveID) int {
 		url := fmt.Sprintf("http://%s%s%d/0", r.a.server.Addr, transfer.BulkPath, r.id.Topic)
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-		must(t, err)
+		must.OK(t, err)
 		req.Header.Set("Connection", "Upgrade")
 		req.Header.Set("Upgrade", "narad-replication/1")
 		req.Header.Set(transfer.HeaderMoveID, itoa(uint64(move)))
 		res, err := r.b.client.Do(req)
-		must(t, err)
+		must.OK(t, err)
 		defer res.Body.Close()
 		return res.StatusCode
 	}

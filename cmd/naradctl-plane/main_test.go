@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // A panic or the watchdog's SIGABRT terminates a daemon with a signal, so that systemd restarts it.
@@ -28,10 +30,10 @@ func TestCrashedDaemonIsStartedAgain(t *testing.T) {
 		var stderr bytes.Buffer
 		cmd.Stderr = &stderr
 		in, err := cmd.StdinPipe()
-		must(t, err)
+		must.OK(t, err)
 		out, err := cmd.StdoutPipe()
-		must(t, err)
-		must(t, cmd.Start())
+		must.OK(t, err)
+		must.OK(t, cmd.Start())
 		if line, err := bufio.NewReader(out).ReadString('\n'); !strings.Contains(line, "listening") {
 			t.Errorf("%s: the daemon said %q, %v", how, line, err)
 		}
@@ -47,12 +49,5 @@ func TestCrashedDaemonIsStartedAgain(t *testing.T) {
 		if !strings.Contains(stderr.String(), "goroutine ") {
 			t.Errorf("%s: nothing says where it was:\n%s", how, stderr.String())
 		}
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -28,7 +29,7 @@ func enableAuth(t *testing.T, admin *clientv3.Client) {
 		func() error { _, err := admin.UserGrantRole(ctx, "plane", "plane"); return err },
 		func() error { _, err := admin.AuthEnable(ctx); return err },
 	} {
-		must(t, step())
+		must.OK(t, step())
 	}
 }
 
@@ -48,9 +49,9 @@ func TestPasswordUserSurvivesRestart(t *testing.T) {
 			for range 20 {
 				consensustest.Propose(t, c, "before")
 			}
-			must(t, on.Stop())
+			must.OK(t, on.Stop())
 			wantTrouble(t, c, "etcd does not answer")
-			must(t, on.Members[0].Start())
+			must.OK(t, on.Members[0].Start())
 			wantTrouble(t, c, "")
 			consensustest.Propose(t, c, "after")
 			consensustest.Alike(t, c)
@@ -58,10 +59,10 @@ func TestPasswordUserSurvivesRestart(t *testing.T) {
 			root, err := clientv3.New(clientv3.Config{
 				Endpoints: on.Endpoints, Username: "root", Password: "secret", Logger: zap.NewNop(),
 			})
-			must(t, err)
+			must.OK(t, err)
 			defer root.Close()
 			_, err = root.UserRevokeRole(consensustest.Context(t), "plane", "plane")
-			must(t, err)
+			must.OK(t, err)
 			wantTrouble(t, c, "etcd denies access")
 		})
 	}

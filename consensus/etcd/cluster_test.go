@@ -22,6 +22,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -32,7 +33,7 @@ func etcdBinary(t testing.TB) string {
 	t.Helper()
 	need.Slow(t)
 	binary, err := buildEtcd()
-	must(t, err)
+	must.OK(t, err)
 	return binary
 }
 
@@ -54,7 +55,7 @@ func sharedEtcd(t testing.TB) *harness.Etcd {
 			shared.etcd, shared.err = harness.StartEtcd(ctx, binary, shared.dir, 3)
 		}
 	})
-	must(t, shared.err)
+	must.OK(t, shared.err)
 	return shared.etcd
 }
 
@@ -211,7 +212,7 @@ func client(t testing.TB, on *harness.Etcd) *clientv3.Client {
 	cli, err := clientv3.New(clientv3.Config{
 		Endpoints: on.Endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
 	})
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() { _ = cli.Close() })
 	return cli
 }
@@ -221,12 +222,4 @@ func TestConformance(t *testing.T) {
 	consensustest.Run(t, func(t *testing.T, n int, compactEvery uint64) consensustest.Cluster {
 		return newCluster(t, sharedEtcd(t), n, compactEvery)
 	})
-}
-
-// must fails the test for an error.
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

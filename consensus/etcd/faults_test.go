@@ -20,13 +20,14 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // own starts a private etcd cluster for a disruptive test.
 func own(t *testing.T, args ...string) *harness.Etcd {
 	t.Helper()
 	on, err := harness.StartEtcd(consensustest.Context(t), etcdBinary(t), t.TempDir(), 3, args...)
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() {
 		if err := on.Stop(); err != nil {
 			t.Error(err)
@@ -54,7 +55,7 @@ func TestLostQuorum(t *testing.T) {
 	consensustest.Propose(t, c, "before")
 	l := consensustest.Leader(t, c)
 	for _, m := range on.Members[1:] {
-		must(t, m.Kill())
+		must.OK(t, m.Kill())
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -75,7 +76,7 @@ func TestLostQuorum(t *testing.T) {
 	c.Restart(1 - l)
 	wantTrouble(t, c, "etcd has no quorum")
 	for _, m := range on.Members[1:] {
-		must(t, m.Start())
+		must.OK(t, m.Start())
 	}
 	consensustest.Propose(t, c, "after")
 	records := consensustest.Alike(t, c)
@@ -95,19 +96,19 @@ func TestEtcdChangesItsLeader(t *testing.T) {
 		consensustest.Leader(t, c)
 		for i, m := range on.Members {
 			st, err := cli.Status(consensustest.Context(t), on.Endpoints[i])
-			must(t, err)
+			must.OK(t, err)
 			if st.Leader != st.Header.MemberId {
 				continue
 			}
-			must(t, m.Signal(syscall.SIGSTOP))
+			must.OK(t, m.Signal(syscall.SIGSTOP))
 			for k := range 5 {
 				consensustest.Propose(t, c, fmt.Sprintf("%d/%d", round, k))
 				accepted++
 			}
-			must(t, m.Signal(syscall.SIGCONT))
+			must.OK(t, m.Signal(syscall.SIGCONT))
 			break
 		}
-		must(t, on.WaitHealthy(consensustest.Context(t)))
+		must.OK(t, on.WaitHealthy(consensustest.Context(t)))
 	}
 	if records := consensustest.Alike(t, c); len(records) != accepted || accepted == 0 {
 		t.Fatalf("%d records, %d were accepted", len(records), accepted)
@@ -201,7 +202,7 @@ func TestNoSpace(t *testing.T) {
 	if err == nil {
 		_, err = cli.AlarmDisarm(ctx, &clientv3.AlarmMember{})
 	}
-	must(t, err)
+	must.OK(t, err)
 	consensustest.Eventually(t, "the log is written again", func() bool {
 		_, _, err := c.Backend(consensustest.Leader(t, c)).Propose(ctx, []byte("after"))
 		return err == nil
@@ -241,10 +242,10 @@ func TestClockJump(t *testing.T) {
 func TestUserRestrictedToThePrefix(t *testing.T) {
 	on, err := harness.StartEtcd(consensustest.Context(t), etcdBinary(t), t.TempDir(), 1, harness.AutoTLS,
 		"--bcrypt-cost", "4")
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() { _ = on.Stop() })
 	pem, err := os.ReadFile(on.Certificates[0])
-	must(t, err)
+	must.OK(t, err)
 	trust := &tls.Config{RootCAs: x509.NewCertPool()}
 	if !trust.RootCAs.AppendCertsFromPEM(pem) {
 		t.Fatal("no certificate")
@@ -253,7 +254,7 @@ func TestUserRestrictedToThePrefix(t *testing.T) {
 		cli, err := clientv3.New(clientv3.Config{
 			Endpoints: on.Endpoints, TLS: trust, Username: user, Password: password, Logger: zap.NewNop(),
 		})
-		must(t, err)
+		must.OK(t, err)
 		t.Cleanup(func() { _ = cli.Close() })
 		return cli
 	}
@@ -273,7 +274,7 @@ func TestUserRestrictedToThePrefix(t *testing.T) {
 	cfg := c.hosts[0].cfg
 	cfg.DataDir, cfg.Password = t.TempDir(), "wrong"
 	node, err := etcd.New(cfg, c.log)
-	must(t, err)
+	must.OK(t, err)
 	defer node.Close()
 	if _, err := node.Start(consensustest.Context(t), consensustest.Open(&consensustest.Disk{})); !errors.Is(err,
 		etcd.ErrForeign) || !strings.Contains(err.Error(), "rejected user") {
@@ -290,16 +291,16 @@ func TestWipedController(t *testing.T) {
 	cfg := c.hosts[0].cfg
 	cfg.DataDir = t.TempDir()
 	node, err := etcd.New(cfg, c.log)
-	must(t, err)
+	must.OK(t, err)
 	defer node.Close()
 	if _, err := node.Start(consensustest.Context(t),
 		consensustest.Open(&consensustest.Disk{})); !errors.Is(err, etcd.ErrForeign) ||
 		!strings.Contains(err.Error(), "a different name") {
 		t.Errorf("a second controller of one name: %v", err)
 	}
-	must(t, c.hosts[0].backend.Stop())
+	must.OK(t, c.hosts[0].backend.Stop())
 	c.hosts[0].cfg.DataDir, c.hosts[0].disk = t.TempDir(), &consensustest.Disk{}
-	must(t, c.start(0))
+	must.OK(t, c.start(0))
 	if got := len(consensustest.Alike(t, c)); got != 30 || c.Backend(0).Status().Self != id {
 		t.Errorf("%d records and number %d, want 30 and %d", got, c.Backend(0).Status().Self, id)
 	}

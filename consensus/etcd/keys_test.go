@@ -12,6 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // stored holds golden records of format 1, which later versions must be able to read.
@@ -24,7 +26,7 @@ var stored = map[string]record{
 func TestStoredRecords(t *testing.T) {
 	for text, want := range stored {
 		raw, err := hex.DecodeString(text)
-		must(t, err)
+		must.OK(t, err)
 		got, err := decodeRecord(raw)
 		if diff := cmp.Diff(want, got, cmp.AllowUnexported(record{})); err != nil || diff != "" {
 			t.Errorf("%s: error %v (-want +got):\n%s", text, err, diff)
@@ -89,13 +91,5 @@ func TestDiagnose(t *testing.T) {
 		if !slices.EqualFunc(got, tc.want, strings.Contains) {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
 		}
-	}
-}
-
-// must fails the test for an error.
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

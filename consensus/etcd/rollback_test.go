@@ -12,13 +12,14 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func singleMember(t *testing.T, server string, args ...string) *harness.Etcd {
 	t.Helper()
 	on, err := harness.StartEtcd(consensustest.Context(t), server, t.TempDir(), 1, args...)
-	must(t, err)
-	t.Cleanup(func() { must(t, on.Stop()) })
+	must.OK(t, err)
+	t.Cleanup(func() { must.OK(t, on.Stop()) })
 	return on
 }
 
@@ -36,12 +37,12 @@ func TestRollbackStopsRunningControllers(t *testing.T) {
 	on := singleMember(t, etcdBinary(t))
 	c := newCluster(t, on, 2, 1000)
 	consensustest.Propose(t, c, "kept")
-	must(t, on.Backup(consensustest.Context(t)))
+	must.OK(t, on.Backup(consensustest.Context(t)))
 	consensustest.Propose(t, c, "lost")
 	consensustest.Alike(t, c)
-	must(t, on.RollBack(consensustest.Context(t)))
+	must.OK(t, on.RollBack(consensustest.Context(t)))
 	wantRollbackDetected(t, c)
-	must(t, c.Backend(0).Stop())
+	must.OK(t, c.Backend(0).Stop())
 	if err := c.start(0); !errors.Is(err, etcd.ErrSetBack) {
 		t.Errorf("restart after the rollback: %v", err)
 	}
@@ -52,7 +53,7 @@ func TestDeletedPrefixStopsControllers(t *testing.T) {
 	c := newCluster(t, sharedEtcd(t), 2, 1000)
 	consensustest.Propose(t, c, "lost")
 	_, err := c.client.Delete(consensustest.Context(t), c.prefix+"/", clientv3.WithPrefix())
-	must(t, err)
+	must.OK(t, err)
 	wantRollbackDetected(t, c)
 }
 
@@ -61,10 +62,10 @@ func TestDivergedLogIsRefused(t *testing.T) {
 	t.Parallel()
 	on := singleMember(t, etcdBinary(t))
 	c := newCluster(t, on, 1, 1000)
-	must(t, on.Backup(consensustest.Context(t)))
+	must.OK(t, on.Backup(consensustest.Context(t)))
 	consensustest.Propose(t, c, "lost")
-	must(t, c.Backend(0).Stop())
-	must(t, on.RollBack(consensustest.Context(t)))
+	must.OK(t, c.Backend(0).Stop())
+	must.OK(t, on.RollBack(consensustest.Context(t)))
 	consensustest.ProposeMany(t, c, 30, c.Join())
 	if err := c.start(0); !errors.Is(err, etcd.ErrSetBack) || !strings.Contains(err.Error(), "differs") {
 		t.Errorf("start on a diverged log: %v", err)
@@ -77,14 +78,14 @@ func TestRollbackWithoutLostEntriesIsHarmless(t *testing.T) {
 	on := singleMember(t, etcdBinary(t))
 	c := newClusterWith(t, on, 1, 1000, client(t, on), func(cfg *etcd.Config) { cfg.LeaseTTL = time.Hour })
 	consensustest.Propose(t, c, "before")
-	must(t, on.Backup(consensustest.Context(t)))
+	must.OK(t, on.Backup(consensustest.Context(t)))
 	for range 100 {
 		_, err := c.client.Put(consensustest.Context(t), "/unrelated", "x")
-		must(t, err)
+		must.OK(t, err)
 	}
 	c.Join()
 	consensustest.WantRecords(t, c, 1)
-	must(t, on.RollBack(consensustest.Context(t)))
+	must.OK(t, on.RollBack(consensustest.Context(t)))
 	consensustest.Propose(t, c, "after", 0)
 	consensustest.WantRecords(t, c, 2)
 }

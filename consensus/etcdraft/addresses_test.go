@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // move gives a stopped host a new address.
@@ -16,7 +17,7 @@ func (c *cluster) move(h *host) {
 	c.t.Helper()
 	_ = h.server.Close()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(c.t, err)
+	must.OK(c.t, err)
 	h.address = l.Addr().String()
 	h.server = &http.Server{Handler: h, ReadHeaderTimeout: time.Second}
 	go func() { _ = h.server.Serve(l) }() // ends with the cluster

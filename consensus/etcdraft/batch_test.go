@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // slowLog blocks each save until it is released, while held is set.
@@ -39,7 +40,7 @@ func startOn(t *testing.T, log *slowLog) *Backend {
 	t.Helper()
 	n, err := New(Config{Name: "a", AdvertiseAddress: "127.0.0.1:1", DataDir: t.TempDir(), TickInterval: time.Hour},
 		zap.NewNop())
-	must(t, err)
+	must.OK(t, err)
 	sm := consensustest.Open(&consensustest.Disk{})
 	first := consensus.Member{ID: 1, Name: "a", Address: "127.0.0.1:1", StoreID: "a", Role: consensus.Voter}
 	if _, err := sm.Apply([]consensus.Entry{
@@ -51,7 +52,7 @@ func startOn(t *testing.T, log *slowLog) *Backend {
 		ID: 1, Log: log, StateMachine: sm, ClusterID: "c", ElectionTicks: 10, HeartbeatTicks: 1,
 		MaxMessageBytes: 1 << 20, MaxInflightMessages: 8,
 	})
-	must(t, err)
+	must.OK(t, err)
 	b := startBackend(n, d)
 	t.Cleanup(func() {
 		if err := b.Stop(); err != nil {
@@ -108,7 +109,7 @@ func TestProposalsWaitForASync(t *testing.T) {
 	log.held.Store(false)
 	log.release <- struct{}{}
 	for range more + 1 {
-		must(t, <-errs)
+		must.OK(t, <-errs)
 	}
 }
 
@@ -131,19 +132,19 @@ func TestProposalsShareAMessage(t *testing.T) {
 		ID: 1, Log: NewMemLog(&raftpb.ConfState{Voters: []uint64{1, 2, 3}}), StateMachine: sm, ClusterID: "c",
 		ElectionTicks: 10, HeartbeatTicks: 1, MaxMessageBytes: 1 << 20, MaxInflightMessages: 8,
 	})
-	must(t, err)
+	must.OK(t, err)
 	// work does all that is due, and returns what is to be sent.
 	work := func() (out []*raftpb.Message) {
 		for w, ok := d.Ready(); ok; w, ok = d.Ready() {
 			out = append(out, w.Messages...)
 			if w.Append != nil {
 				batch := []*raftpb.Message{w.Append}
-				must(t, d.Persist(batch, nil))
+				must.OK(t, d.Persist(batch, nil))
 				out = append(out, d.Persisted(batch)...)
 			}
 			if w.Apply != nil {
 				a, err := d.Apply([]*raftpb.Message{w.Apply})
-				must(t, err)
+				must.OK(t, err)
 				d.Applied(a)
 			}
 		}
@@ -163,17 +164,17 @@ func TestProposalsShareAMessage(t *testing.T) {
 			default:
 				continue
 			}
-			must(t, d.Step(r))
+			must.OK(t, d.Step(r))
 		}
 	}
-	must(t, d.Campaign())
+	must.OK(t, d.Campaign())
 	for ms := work(); len(ms) > 0; ms = work() {
 		answer(ms)
 	}
 	if !d.leads() {
 		t.Fatal("it does not lead")
 	}
-	must(t, d.Propose(Proposal{ProposalID{1, 1}, []byte("a")}, Proposal{ProposalID{1, 2}, []byte("b")},
+	must.OK(t, d.Propose(Proposal{ProposalID{1, 1}, []byte("a")}, Proposal{ProposalID{1, 2}, []byte("b")},
 		Proposal{ProposalID{1, 3}, []byte("c")}))
 	entries := map[uint64][]int{}
 	for _, m := range work() {
@@ -206,7 +207,7 @@ func TestCommitIndexWaitsForEntries(t *testing.T) {
 	}
 	// The tick writes it.
 	done := make(chan struct{})
-	must(t, b.post(ctx, func() { b.tick(); close(done) }))
+	must.OK(t, b.post(ctx, func() { b.tick(); close(done) }))
 	<-done
 	want := b.Status().CommitIndex
 	for log.HardState().GetCommit() != want {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // BenchmarkPropose proposes 128-byte commands on three members over loopback HTTP and real logs.
@@ -36,7 +37,7 @@ func BenchmarkPropose(b *testing.B) {
 				}()
 			}
 			for range clients {
-				must(b, <-done)
+				must.OK(b, <-done)
 			}
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "proposals/s")
 		})

@@ -23,6 +23,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func TestMain(m *testing.M) {
@@ -120,7 +121,7 @@ func newCluster(t *testing.T, n int, compactEvery uint64) consensustest.Cluster 
 func (c *cluster) addHost() *host {
 	c.t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(c.t, err)
+	must.OK(c.t, err)
 	c.made++
 	h := &host{
 		name: fmt.Sprintf("c%d", c.made), dir: filepath.Join(c.t.TempDir(), "raft"),
@@ -241,9 +242,9 @@ func (c *cluster) Join() int {
 	cfg.InitialMembers = nil
 	// The store id is made by New, which the joining process calls before it asks to be admitted.
 	n, err := etcdraft.New(cfg, c.log.Named(h.name))
-	must(c.t, err)
+	must.OK(c.t, err)
 	self := consensus.Member{ID: consensus.ID(c.made), Name: h.name, Address: h.address, StoreID: n.StoreID()}
-	must(c.t, n.Close())
+	must.OK(c.t, n.Close())
 	join := &etcdraft.JoinInfo{Self: self}
 	consensustest.Eventually(c.t, "the new member is admitted", func() bool {
 		for i, o := range c.hosts[:len(c.hosts)-1] {

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // sim steps three Drivers in one goroutine. Its network drops, delays and reorders messages, and members crash at any
@@ -66,7 +67,7 @@ func newSim(t *testing.T, seed uint64) *sim {
 		if _, err := m.machine.Apply([]consensus.Entry{{Index: 1, Metadata: record}}); err != nil {
 			t.Fatal(err)
 		}
-		must(t, m.machine.Flush())
+		must.OK(t, m.machine.Flush())
 		m.log = etcdraft.NewMemLog(&raftpb.ConfState{Voters: []uint64{1, 2, 3}})
 		s.members = append(s.members, m)
 		s.boot(m)
@@ -151,9 +152,9 @@ func (s *sim) send(m *simMember, ms []*raftpb.Message) {
 		msg = proto.Clone(msg).(*raftpb.Message)
 		if msg.GetType() == raftpb.MsgSnap {
 			snap, err := m.machine.Snapshot()
-			must(s.t, err)
+			must.OK(s.t, err)
 			term, err := m.log.Term(snap.Index())
-			must(s.t, err)
+			must.OK(s.t, err)
 			var body bytes.Buffer
 			if _, err := snap.WriteTo(&body); err != nil {
 				s.t.Fatal(err)
@@ -220,7 +221,7 @@ func (s *sim) compact(m *simMember) {
 	if err != nil {
 		return
 	}
-	must(s.t, m.log.Compact(&raftpb.SnapshotMetadata{
+	must.OK(s.t, m.log.Compact(&raftpb.SnapshotMetadata{
 		Index: new(at), Term: new(term), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
 	}))
 }

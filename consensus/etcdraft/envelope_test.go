@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // Messages of another cluster, for another member or store, from a store that is not known under its id, or
@@ -27,7 +28,7 @@ func TestEnvelopeOfStrangersIsRefused(t *testing.T) {
 	to := c.hosts[l]
 	good, left := c.envelope(peer, l), c.envelope(gone, l)
 	c.Isolate(gone, true)
-	must(t, to.backend.Remove(consensustest.Context(t), consensus.ID(gone+1)))
+	must.OK(t, to.backend.Remove(consensustest.Context(t), consensus.ID(gone+1)))
 	cases := []struct {
 		name   string
 		edit   func(*raftv1.Envelope)
@@ -47,9 +48,9 @@ func TestEnvelopeOfStrangersIsRefused(t *testing.T) {
 		env := proto.Clone(good).(*raftv1.Envelope)
 		k.edit(env)
 		resp, err := c.hosts[peer].rt.RoundTrip(streamRequest(t, to.address, env))
-		must(t, err)
+		must.OK(t, err)
 		text, err := io.ReadAll(resp.Body)
-		must(t, errors.Join(err, resp.Body.Close()))
+		must.OK(t, errors.Join(err, resp.Body.Close()))
 		if resp.StatusCode != k.status || !strings.Contains(string(text), k.text) {
 			t.Errorf("%s: %s %q; want %d with %q", k.name, resp.Status, text, k.status, k.text)
 		}
@@ -71,9 +72,9 @@ func streamRequest(t *testing.T, address string, env *raftv1.Envelope) *http.Req
 	t.Helper()
 	req, err := http.NewRequestWithContext(consensustest.Context(t), http.MethodGet,
 		"http://"+address+"/raft/v1/stream", nil)
-	must(t, err)
+	must.OK(t, err)
 	raw, err := proto.Marshal(env)
-	must(t, err)
+	must.OK(t, err)
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", "naradplane-raft/1")
 	req.Header.Set("Naradplane-Raft-Envelope", base64.StdEncoding.EncodeToString(raw))
@@ -87,7 +88,7 @@ func TestStreamOfAMemberThatLeftEnds(t *testing.T) {
 		raw, err := proto.Marshal(&raftpb.Message{
 			Type: raftpb.MsgHeartbeatResp.Enum(), From: new(from), To: new(to), Term: new(term),
 		})
-		must(t, err)
+		must.OK(t, err)
 		return append(binary.BigEndian.AppendUint32(nil, uint32(len(raw))), raw...)
 	}
 	c := running(t, 3)
@@ -96,7 +97,7 @@ func TestStreamOfAMemberThatLeftEnds(t *testing.T) {
 	open := func(from int) io.ReadWriteCloser {
 		t.Helper()
 		resp, err := c.hosts[peer].rt.RoundTrip(streamRequest(t, to.address, c.envelope(from, l)))
-		must(t, err)
+		must.OK(t, err)
 		conn, ok := resp.Body.(io.ReadWriteCloser)
 		if resp.StatusCode != http.StatusSwitchingProtocols || !ok {
 			t.Fatalf("a member's stream is answered with %s", resp.Status)
@@ -134,7 +135,7 @@ func TestStreamOfAMemberThatLeftEnds(t *testing.T) {
 		send(conn, bad)
 		ends(what, conn)
 	}
-	must(t, to.backend.Remove(consensustest.Context(t), consensus.ID(gone+1)))
+	must.OK(t, to.backend.Remove(consensustest.Context(t), consensus.ID(gone+1)))
 	send(member, frame(uint64(gone+1), uint64(l+1), term+100))
 	ends("removed sender", member)
 	consensustest.Propose(t, c, "x", l, peer)

@@ -12,12 +12,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func fuzzMarshal(f *testing.F, m proto.Message) []byte {
 	f.Helper()
 	b, err := proto.Marshal(m)
-	must(f, err)
+	must.OK(f, err)
 	return b
 }
 
@@ -27,7 +28,7 @@ func FuzzStream(f *testing.F) {
 		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(3)),
 	}
 	frames, err := appendFrame(nil, beat)
-	must(f, err)
+	must.OK(f, err)
 	f.Add(frames)
 	f.Add(append(frames, 0, 0, 0, 0))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff})
@@ -41,7 +42,7 @@ func FuzzStream(f *testing.F) {
 		}
 		for _, m := range ms {
 			again, err := appendFrame(nil, m)
-			must(t, err)
+			must.OK(t, err)
 			back, _, err := readFrames(bufio.NewReader(bytes.NewReader(again)))
 			if err != nil || len(back) != 1 || !proto.Equal(back[0], m) {
 				t.Fatalf("%v comes back as %v, error %v", m, back, err)
@@ -53,7 +54,7 @@ func FuzzStream(f *testing.F) {
 // FuzzSnapshotStream checks that any accepted snapshot stream round-trips.
 func FuzzSnapshotStream(f *testing.F) {
 	var whole bytes.Buffer
-	must(f, writeSnapshot(&whole, &raftv1.Envelope{ClusterId: "c"}, textState("state"), func() {}))
+	must.OK(f, writeSnapshot(&whole, &raftv1.Envelope{ClusterId: "c"}, textState("state"), func() {}))
 	f.Add(whole.Bytes())
 	f.Add(whole.Bytes()[:whole.Len()-3])
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff})
@@ -63,7 +64,7 @@ func FuzzSnapshotStream(f *testing.F) {
 			return
 		}
 		var again bytes.Buffer
-		must(t, writeSnapshot(&again, &raftv1.Envelope{}, textState(got), func() {}))
+		must.OK(t, writeSnapshot(&again, &raftv1.Envelope{}, textState(got), func() {}))
 		if back, err := receiveSnapshot(again.Bytes()); err != nil || back != got {
 			t.Fatalf("%d bytes were taken, and sent again are %d bytes, %v", len(got), len(back), err)
 		}
@@ -136,19 +137,19 @@ func fuzzLog(f *testing.F) []byte {
 	f.Helper()
 	dir := filepath.Join(f.TempDir(), "wal")
 	w, err := wal.Create(nil, dir, []byte("metadata"))
-	must(f, err)
+	must.OK(f, err)
 	for i := range uint64(3) {
 		entry := &raftpb.Entry{Index: new(i + 1), Term: new(uint64(1)), Data: []byte("entry")}
 		state := &raftpb.HardState{Term: new(uint64(1)), Commit: new(i)}
-		must(f, w.Save(state, []*raftpb.Entry{entry}))
+		must.OK(f, w.Save(state, []*raftpb.Entry{entry}))
 	}
-	must(f, w.Close())
+	must.OK(f, w.Close())
 	files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil || len(files) != 1 {
 		f.Fatalf("log files: %v, %v", files, err)
 	}
 	raw, err := os.ReadFile(files[0])
-	must(f, err)
+	must.OK(f, err)
 	return bytes.TrimRight(raw, "\x00")
 }
 
@@ -161,7 +162,7 @@ func FuzzLogScan(f *testing.F) {
 	f.Add(make([]byte, 64))
 	path := filepath.Join(dir, "0000000000000000-0000000000000000.wal")
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		must(t, os.WriteFile(path, raw, 0o600))
+		must.OK(t, os.WriteFile(path, raw, 0o600))
 		s, err := scanWAL(dir)
 		if err == nil && s == nil {
 			t.Fatal("neither a result nor an error")

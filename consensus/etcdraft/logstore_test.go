@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft/logstoretest"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func TestLogStoreInMemory(t *testing.T) {
@@ -52,9 +53,9 @@ func TestLogStoreOnDisk(t *testing.T) {
 
 func newWAL(t *testing.T, dir string) etcdraft.LogStore {
 	t.Helper()
-	must(t, etcdraft.CreateWAL(dir, logstoretest.Conf()))
+	must.OK(t, etcdraft.CreateWAL(dir, logstoretest.Conf()))
 	s, err := etcdraft.OpenWAL(dir, 1)
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }
@@ -65,9 +66,9 @@ func filledWAL(t *testing.T, batches uint64) string {
 	dir := filepath.Join(t.TempDir(), "wal")
 	s := newWAL(t, dir)
 	for i := range batches {
-		must(t, s.Save(logstoretest.State(2, 1, 1+3*i), logstoretest.Entries(2+3*i, 4+3*i, 2)))
+		must.OK(t, s.Save(logstoretest.State(2, 1, 1+3*i), logstoretest.Entries(2+3*i, 4+3*i, 2)))
 	}
-	must(t, s.Close())
+	must.OK(t, s.Close())
 	return dir
 }
 
@@ -79,7 +80,7 @@ func lastFile(t *testing.T, dir string) (string, []byte) {
 		t.Fatalf("no log files in %s: %v", dir, err)
 	}
 	raw, err := os.ReadFile(names[len(names)-1])
-	must(t, err)
+	must.OK(t, err)
 	return names[len(names)-1], raw
 }
 
@@ -103,7 +104,7 @@ func frames(raw []byte) []int {
 
 func write(t *testing.T, path string, raw []byte) {
 	t.Helper()
-	must(t, os.WriteFile(path, raw, 0o600))
+	must.OK(t, os.WriteFile(path, raw, 0o600))
 }
 
 // Whatever part of the last, never acknowledged batch is missing, the log opens with all batches before it.
@@ -118,7 +119,7 @@ func TestC51TornTailStarts(t *testing.T) {
 	for cut := begin; cut < end; cut += 5 {
 		for _, how := range []string{"zeros", "short"} {
 			dir := filepath.Join(t.TempDir(), "wal")
-			must(t, os.CopyFS(dir, os.DirFS(master)))
+			must.OK(t, os.CopyFS(dir, os.DirFS(master)))
 			torn := append([]byte{}, raw[:cut]...)
 			if how == "zeros" {
 				torn = append(torn, make([]byte, len(raw)-cut)...)
@@ -142,11 +143,11 @@ func TestC51TornTailStarts(t *testing.T) {
 			if err := s.Save(logstoretest.State(3, 1, last), logstoretest.Entries(last+1, last+1, 3)); err != nil {
 				t.Fatalf("append after a torn tail: %v", err)
 			}
-			must(t, s.Close())
+			must.OK(t, s.Close())
 			if s, err = etcdraft.OpenWAL(dir, last+1); err != nil {
 				t.Fatalf("open again after a torn tail: %v", err)
 			}
-			must(t, s.Close())
+			must.OK(t, s.Close())
 		}
 	}
 }
@@ -166,7 +167,7 @@ func TestC51DamageInTheMiddleRefused(t *testing.T) {
 	for k := 0; k < len(at)-5; k++ {
 		for how, damage := range damages {
 			dir := filepath.Join(t.TempDir(), "wal")
-			must(t, os.CopyFS(dir, os.DirFS(master)))
+			must.OK(t, os.CopyFS(dir, os.DirFS(master)))
 			path := filepath.Join(dir, filepath.Base(name))
 			bad := append([]byte{}, raw...)
 			damage(bad[at[k]:at[k+1]])
@@ -193,14 +194,14 @@ func TestC51MissingFileRefused(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "wal")
 	s := newWAL(t, dir)
 	for i := range uint64(40) {
-		must(t, s.Save(logstoretest.State(2, 1, 1+200*i), logstoretest.Entries(2+200*i, 201+200*i, 2)))
+		must.OK(t, s.Save(logstoretest.State(2, 1, 1+200*i), logstoretest.Entries(2+200*i, 201+200*i, 2)))
 	}
-	must(t, s.Close())
+	must.OK(t, s.Close())
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil || len(names) < 3 {
 		t.Fatalf("want several log files, got %v, %v", names, err)
 	}
-	must(t, os.Remove(names[1]))
+	must.OK(t, os.Remove(names[1]))
 	_, err = etcdraft.OpenWAL(dir, 1)
 	var damaged *etcdraft.DamageError
 	if !errors.As(err, &damaged) || damaged.File != names[2] {
@@ -226,32 +227,25 @@ func TestCompactionDeletesFiles(t *testing.T) {
 	next := uint64(2)
 	count := func() int {
 		names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
-		must(t, err)
+		must.OK(t, err)
 		return len(names)
 	}
 	for round := range 20 {
 		for range 100 {
-			must(t, s.Save(logstoretest.State(2, 1, next-1), logstoretest.Entries(next, next+49, 2)))
+			must.OK(t, s.Save(logstoretest.State(2, 1, next-1), logstoretest.Entries(next, next+49, 2)))
 			next += 50
 		}
-		must(t, s.Compact(logstoretest.Meta(next-100, 2)))
+		must.OK(t, s.Compact(logstoretest.Meta(next-100, 2)))
 		if n := count(); n > 8 {
 			t.Fatalf("round %d: %d log files are left", round, n)
 		}
 	}
 	want := logstoretest.Dump(t, s)
-	must(t, s.Close())
+	must.OK(t, s.Close())
 	s, err := etcdraft.OpenWAL(dir, next-60)
-	must(t, err)
+	must.OK(t, err)
 	defer s.Close() //nolint:errcheck // Only read.
 	if got := logstoretest.Dump(t, s); strings.SplitN(got, "\n", 2)[1] != strings.SplitN(want, "\n", 2)[1] {
 		t.Fatalf("entries after a restart:\n%s\nwant\n%s", got, want)
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

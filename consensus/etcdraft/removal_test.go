@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // A removed member that is started again says so at once, and the text says what to do.
@@ -23,7 +24,7 @@ func TestC43RemovedMemberSaysWhyAndStops(t *testing.T) {
 	h := c.hosts[gone]
 	c.stop(h) // It misses its own removal.
 	rest := []int{1 - gone, 2}
-	must(t, c.Backend(consensustest.Leader(t, c, rest...)).Remove(consensustest.Context(t), consensus.ID(gone+1)))
+	must.OK(t, c.Backend(consensustest.Leader(t, c, rest...)).Remove(consensustest.Context(t), consensus.ID(gone+1)))
 	c.start(h)
 	<-h.backend.Done()
 	refused(t, "a removed member", h.backend.Err(), consensus.ErrRemoved, "--join", h.name)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // A member whose directory was rolled back stops, reports why, and refuses to start again.
@@ -19,7 +20,7 @@ func TestRolledBackMemberStops(t *testing.T) {
 	h := c.hosts[(leader+1)%3]
 	c.stop(h)
 	image, state := filepath.Join(t.TempDir(), "image"), h.disk.Clone()
-	must(t, os.CopyFS(image, os.DirFS(h.dir)))
+	must.OK(t, os.CopyFS(image, os.DirFS(h.dir)))
 	c.start(h)
 	for range 20 {
 		consensustest.Propose(t, c, "y")

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 type textState string
@@ -21,7 +22,7 @@ func (s textState) WriteTo(w io.Writer) (int64, error) {
 func snapshotStream(t *testing.T, text string) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	must(t, writeSnapshot(&b, &raftv1.Envelope{ClusterId: "c"}, textState(text), func() {}))
+	must.OK(t, writeSnapshot(&b, &raftv1.Envelope{ClusterId: "c"}, textState(text), func() {}))
 	return b.Bytes()
 }
 
@@ -89,13 +90,5 @@ func TestMembershipChanges(t *testing.T) {
 		if _, err := one.apply(cc); err == nil {
 			t.Errorf("%s: the change was taken", name)
 		}
-	}
-}
-
-// must fails the test for an error.
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

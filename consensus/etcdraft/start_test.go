@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/consensustest"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func TestSingleMemberStartsWithoutWaiting(t *testing.T) {
@@ -72,7 +73,7 @@ func TestC52WipedMemberIsRefused(t *testing.T) {
 	consensustest.Propose(t, c, "x")
 	h := c.hosts[1]
 	c.stop(h)
-	must(t, os.RemoveAll(h.dir))
+	must.OK(t, os.RemoveAll(h.dir))
 	h.disk = &consensustest.Disk{}
 	err := c.tryStart(consensustest.Context(t), h, c.config(h))
 	refused(t, "start on a wiped disk", err, etcdraft.ErrForeignStore, "naradctl-plane cluster controllers remove c2",
@@ -105,7 +106,7 @@ func TestC52LostLogIsRefused(t *testing.T) {
 			}
 			for _, name := range []string{"wal", "store-id"} {
 				if strings.Contains(lost, name) {
-					must(t, os.RemoveAll(filepath.Join(h.dir, name)))
+					must.OK(t, os.RemoveAll(filepath.Join(h.dir, name)))
 				}
 			}
 			err := c.tryStart(consensustest.Context(t), h, c.config(h))
@@ -155,26 +156,26 @@ func TestCrashWhileJoining(t *testing.T) {
 	c := running(t, 3)
 	h := c.hosts[c.Join()]
 	c.stop(h)
-	must(t, os.RemoveAll(filepath.Join(h.dir, "wal")))
-	must(t, os.Remove(filepath.Join(h.dir, "log-created")))
+	must.OK(t, os.RemoveAll(filepath.Join(h.dir, "wal")))
+	must.OK(t, os.Remove(filepath.Join(h.dir, "log-created")))
 	cfg := c.config(h)
 	cfg.InitialMembers = nil
 	n, err := etcdraft.New(cfg, c.log)
-	must(t, err)
+	must.OK(t, err)
 	if n.Initialized() {
 		t.Error("it counts as a member that has a log")
 	}
-	must(t, n.Close())
+	must.OK(t, n.Close())
 }
 
 func TestDataDirectoryIsLocked(t *testing.T) {
 	cfg := etcdraft.Config{Name: "a", AdvertiseAddress: "127.0.0.1:1", DataDir: filepath.Join(t.TempDir(), "raft")}
 	first, err := etcdraft.New(cfg, zap.NewNop())
-	must(t, err)
+	must.OK(t, err)
 	_, err = etcdraft.New(cfg, zap.NewNop())
 	refused(t, "a second member in one directory", err, datadir.ErrInUse, cfg.DataDir, "data_dir")
-	must(t, first.Close())
+	must.OK(t, first.Close())
 	second, err := etcdraft.New(cfg, zap.NewNop())
-	must(t, err)
-	must(t, second.Close())
+	must.OK(t, err)
+	must.OK(t, second.Close())
 }

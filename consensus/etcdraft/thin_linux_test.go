@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // After a failed sync, the next process may still read the batch from the page cache. It treats what it reads as
@@ -22,25 +23,25 @@ func TestC51ReadAfterAFailedSync(t *testing.T) {
 	open := func() etcdraft.LogStore {
 		t.Helper()
 		s, err := etcdraft.OpenWAL(dir, 1)
-		must(t, err)
+		must.OK(t, err)
 		return s
 	}
 	last := func(s etcdraft.LogStore) uint64 {
 		t.Helper()
 		i, err := s.LastIndex()
-		must(t, err)
+		must.OK(t, err)
 		return i
 	}
 	end := func(s etcdraft.LogStore) {
 		t.Helper()
-		must(t, s.Close())
+		must.OK(t, s.Close())
 	}
 	s := newWAL(t, dir)
 	save := func(index uint64, size int) error {
 		return s.Save(&raftpb.HardState{Term: new(uint64(1)), Vote: new(uint64(1)), Commit: new(uint64(1))},
 			[]*raftpb.Entry{{Term: new(uint64(1)), Index: new(index), Data: bytes.Repeat([]byte("x"), size)}})
 	}
-	must(t, save(2, 100))
+	must.OK(t, save(2, 100))
 	thin.Fill()
 	if err := save(3, 50<<10); err == nil {
 		t.Fatal("a batch was saved that the disk could not take")

@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/testca"
 )
 
@@ -87,7 +88,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	})
 	for _, c := range callers {
 		creds, err := mtls.Load(c.files)
-		must(t, err)
+		must.OK(t, err)
 		client := &http.Client{Transport: &http.Transport{TLSClientConfig: creds.Client()}}
 		defer client.CloseIdleConnections()
 		for _, m := range access.Methods() {
@@ -120,13 +121,13 @@ func TestEveryCallIsGuarded(t *testing.T) {
 	ok(t, "", append([]string{"consume", "orders", "--group", "g", "--agent", at}, flagsOf(carl)...)...)
 	run(t, "", as(carl, "consume", "orders", "--group", "g")...).is(t, codeRefused, "works with --agent")
 	creds, err := mtls.Load(agent)
-	must(t, err)
+	must.OK(t, err)
 	body := `{"nodeId":"node-2","storeId":"s","incarnation":"1","address":"127.0.0.1:7000"}`
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: creds.Client()}}
 	defer client.CloseIdleConnections()
 	resp, err := client.Post("https://"+addrs[0]+"/naradplane.v1.NodeService/RegisterNode", "application/json",
 		strings.NewReader(body))
-	must(t, err)
+	must.OK(t, err)
 	if text, _ := io.ReadAll(resp.Body); resp.Body.Close() != nil ||
 		!bytes.Contains(text, []byte("only act for its own node")) {
 		t.Errorf("an agent registers a node of another host: %s", text)
@@ -134,7 +135,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 
 	// A revocation takes effect immediately. The CLI reads the token from a file.
 	file := filepath.Join(t.TempDir(), "token")
-	must(t, os.WriteFile(file, []byte(token+"\n"), 0o600))
+	must.OK(t, os.WriteFile(file, []byte(token+"\n"), 0o600))
 	ci := []string{"cluster", "members", "--addr", all, "--tls-ca", ca.File, "--token-file", file}
 	ok(t, "", ci...)
 	ok(t, "", as(alice, "cluster", "access", "revoke", "ci")...)
@@ -167,7 +168,7 @@ func refuses(t *testing.T, client *http.Client, address, procedure string, strea
 	ctx := t.Context()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+"/"+procedure,
 		bytes.NewReader(body))
-	must(t, err)
+	must.OK(t, err)
 	req.Header.Set("Content-Type", kind)
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)

@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // suggestion matches a command in a message: after the program's name, or in quotes without it.
@@ -168,7 +170,7 @@ func (r result) follow(t *testing.T) {
 		t.Fatalf("no command is suggested: %s", r)
 	}
 	words, err := exec.Command("bash", "-O", "failglob", "-c", `printf '%s\n' `+commands[len(commands)-1][1]).Output()
-	must(t, err)
+	must.OK(t, err)
 	run(t, "", strings.Split(strings.TrimSpace(string(words)), "\n")...).is(t, codeDone)
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 var rewrite = flag.Bool("update", false, "rewrite testdata")
@@ -27,10 +28,10 @@ func golden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *rewrite {
-		must(t, os.WriteFile(path, []byte(got), 0o644))
+		must.OK(t, os.WriteFile(path, []byte(got), 0o644))
 	}
 	want, err := os.ReadFile(path)
-	must(t, err)
+	must.OK(t, err)
 	if d := cmp.Diff(string(want), got); d != "" {
 		t.Errorf("%s (go test ./internal/cli -update) (-want +got):\n%s", path, d)
 	}
@@ -287,7 +288,7 @@ func TestOutputFormats(t *testing.T) {
 			Bytes string
 		}
 	}
-	must(t, json.Unmarshal([]byte(run(t, "", "cluster", "members", "--addr", a.address, "-o", "json").stdout), &doc))
+	must.OK(t, json.Unmarshal([]byte(run(t, "", "cluster", "members", "--addr", a.address, "-o", "json").stdout), &doc))
 	if len(doc.Members) != 1 || doc.Members[0].Node.NodeId != "node-1" || doc.Members[0].Bytes != "5368709120" {
 		t.Errorf("JSON was read as %+v", doc)
 	}
@@ -511,7 +512,7 @@ func TestMovesWatchSurvivesErrors(t *testing.T) {
 // "config show" prints a value set by file, environment variable or flag.
 func TestConfigShow(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yaml")
-	must(t, os.WriteFile(file, []byte("agent:\n  zone: by-file\n"), 0o600))
+	must.OK(t, os.WriteFile(file, []byte("agent:\n  zone: by-file\n"), 0o600))
 	run(t, "", "config", "show", "--effective", "--config", file).is(t, codeDone, "zone: by-file")
 	t.Setenv("NARADPLANE_AGENT_ZONE", "by-variable")
 	run(t, "", "config", "show", "--effective", "--config", file, "-o", "json").is(t, codeDone, `"zone": "by-variable"`)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // patience bounds every wait for a daemon. It is generous, because only a failing test waits that long.
@@ -126,7 +127,7 @@ func (p *process) address(t testing.TB, name string) string {
 func get(t *testing.T, url string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	must(t, err)
+	must.OK(t, err)
 	return ask(req)
 }
 
@@ -253,7 +254,7 @@ func notifySocket(t *testing.T, watchdog time.Duration) *buffer {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "n")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
-	must(t, err)
+	must.OK(t, err)
 	t.Setenv("NOTIFY_SOCKET", path)
 	t.Setenv("WATCHDOG_USEC", fmt.Sprint(watchdog.Microseconds()))
 	t.Setenv("WATCHDOG_PID", fmt.Sprint(os.Getpid()))
@@ -310,7 +311,7 @@ func TestFirstControllerOfThreeIsReady(t *testing.T) {
 func TestUnspecifiedListenAddress(t *testing.T) {
 	t.Setenv("NARADPLANE_INSECURE", "true")
 	_, port, err := net.SplitHostPort(unusedAddress(t))
-	must(t, err)
+	must.OK(t, err)
 	ctl := start(t, "controller", "--name", "ctl-1", "--listen", "0.0.0.0:"+port, "--advertise", "127.0.0.1:"+port,
 		"--data-dir", t.TempDir())
 	node := start(t, "agent", "--node-id", "node-1", "--listen", "0.0.0.0:0", "--advertise", "127.0.0.1:0",
@@ -373,7 +374,7 @@ func TestRESTTakesWhatCurlSends(t *testing.T) {
 	})
 	post := func(url, body string, header ...string) (int, string) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
-		must(t, err)
+		must.OK(t, err)
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		if len(header) == 2 {
 			req.Header.Set(header[0], header[1])
@@ -389,7 +390,7 @@ func TestRESTTakesWhatCurlSends(t *testing.T) {
 		t.Errorf("a form of another page was accepted: %d %s", code, body)
 	}
 	rebound, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, "http://"+addr+"/v1/topics/t", nil)
-	must(t, err)
+	must.OK(t, err)
 	rebound.Host = "elsewhere.example"
 	if code, body := ask(rebound); code != http.StatusForbidden {
 		t.Errorf("a request for a foreign host was accepted: %d %s", code, body)

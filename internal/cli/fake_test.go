@@ -24,6 +24,7 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // answers is a fake server with scripted responses. It covers cases that are hard to produce in a real cluster:
@@ -149,18 +150,11 @@ func (r result) is(t testing.TB, code int, texts ...string) {
 	}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // unusedAddress returns a loopback address on which nothing listens.
 func unusedAddress(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.OK(t, err)
 	defer ln.Close()
 	return ln.Addr().String()
 }

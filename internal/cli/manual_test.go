@@ -16,13 +16,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // docs/reference.md lists the current commands, calls and settings. The -update flag regenerates them.
 func TestReferenceFollowsTheProgram(t *testing.T) {
 	const file = "../../docs/reference.md"
 	text, err := os.ReadFile(file)
-	must(t, err)
+	must.OK(t, err)
 	page := string(text)
 	for head, rows := range map[string]string{
 		"| Command | Description |\n|---|---|\n":                         commandRows(),
@@ -42,14 +43,14 @@ func TestReferenceFollowsTheProgram(t *testing.T) {
 		}
 	}
 	if *rewrite {
-		must(t, os.WriteFile(file, []byte(page), 0o644))
+		must.OK(t, os.WriteFile(file, []byte(page), 0o644))
 	}
 }
 
 // The error table in docs/reference.md lists each reason with its code.
 func TestReferenceHasEachReason(t *testing.T) {
 	text, err := os.ReadFile("../../docs/reference.md")
-	must(t, err)
+	must.OK(t, err)
 	for _, r := range cluster.Reasons() {
 		row := regexp.MustCompile("(?m)^\\|.*`" + r.String() + "`.*\\| (\\w+) \\| .+ \\|$").FindSubmatch(text)
 		code := strings.ReplaceAll(wire.CodeOf(r).String(), "_", "")
@@ -119,7 +120,7 @@ var (
 func inReference(t *testing.T, metrics string) {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/reference.md")
-	must(t, err)
+	must.OK(t, err)
 	named := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool {
 			return regexp.MustCompile("`" + w + "[`{]").Match(text)

@@ -19,6 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // releasedSurface lists the released names that scripts, dashboards and configuration files rely on, one per line.
@@ -35,10 +36,10 @@ func TestReleasedNamesRemain(t *testing.T) {
 	slices.Sort(present)
 	present = slices.Compact(present)
 	if *release {
-		must(t, os.WriteFile(releasedSurface, []byte(strings.Join(present, "\n")+"\n"), 0o644))
+		must.OK(t, os.WriteFile(releasedSurface, []byte(strings.Join(present, "\n")+"\n"), 0o644))
 	}
 	text, err := os.ReadFile(releasedSurface)
-	must(t, err)
+	must.OK(t, err)
 	for line := range strings.Lines(string(text)) {
 		if line = strings.TrimSpace(line); !slices.Contains(present, line) {
 			t.Errorf("the released version has %q, this one has not: keep it, or its name as an alias", line)
@@ -97,11 +98,11 @@ func variables(t *testing.T) []string {
 	t.Helper()
 	var out []string
 	files, err := filepath.Glob("*.go")
-	must(t, err)
+	must.OK(t, err)
 	pattern := regexp.MustCompile(`Getenv\("(NARADPLANE_[A-Z_]+)"\)`)
 	for _, f := range files {
 		text, err := os.ReadFile(f)
-		must(t, err)
+		must.OK(t, err)
 		for _, m := range pattern.FindAllSubmatch(text, -1) {
 			out = append(out, "variable "+string(m[1]))
 		}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // withEverySetting returns settings in which every field is derived from n.
@@ -52,7 +53,7 @@ func TestPrintedSettingsCanBeSet(t *testing.T) {
 		var table bytes.Buffer
 		tw := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 		settingsTable(tw, want)
-		must(t, tw.Flush())
+		must.OK(t, tw.Flush())
 		printed := map[string][]string{}
 		for line := range strings.Lines(table.String()) {
 			k, v, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -66,9 +67,9 @@ func TestPrintedSettingsCanBeSet(t *testing.T) {
 			"yaml": {func(b *bytes.Buffer) error { return writeYAML(b, want) }, yaml.Unmarshal},
 		} {
 			var b bytes.Buffer
-			must(t, read.write(&b))
+			must.OK(t, read.write(&b))
 			var doc map[string]any
-			must(t, read.unmarshal(b.Bytes(), &doc))
+			must.OK(t, read.unmarshal(b.Bytes(), &doc))
 			for k, v := range doc {
 				if f, ok := v.(float64); ok {
 					v = uint64(f)

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // freshUser gives the test an empty working directory and no saved contexts.
@@ -23,7 +25,7 @@ func typed(t *testing.T, line string) result {
 func contentOf(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	must(t, err)
+	must.OK(t, err)
 	return string(text)
 }
 
@@ -50,7 +52,8 @@ func TestSecuredSetUp(t *testing.T) {
 	typed(t, "topic list --tls-cert 127.0.0.1.crt --tls-key 127.0.0.1.key").is(t, codeRefused, "has no grant")
 	typed(t, "cluster access admit n1 --host n1:7500").is(t, codeUsage, "without a port")
 
-	must(t, os.WriteFile("ci.token", []byte(typed(t, "cluster access grant ci --role viewer --token").stdout), 0o600))
+	must.OK(t,
+		os.WriteFile("ci.token", []byte(typed(t, "cluster access grant ci --role viewer --token").stdout), 0o600))
 	typed(t, "context save ci --tls-ca ca.crt --token-file ci.token --addr "+address).is(t, codeDone)
 	typed(t, "cluster access enforce on --context ci").is(t, codeRefused, "ci has the viewer role")
 	typed(t, "cluster access enforce on --context ci --tls-cert alice.crt --tls-key alice.key").is(t, codeDone)
@@ -79,7 +82,7 @@ func TestTLSCommandsNeverOverwriteAKey(t *testing.T) {
 		t.Errorf("the certificate outlives its CA:\n%s%s", ca, out)
 	}
 	keys, cert := contentOf(t, "ca.key")+contentOf(t, "alice.key"), contentOf(t, "alice.crt")
-	must(t, os.WriteFile("bob.crt", nil, 0o600))
+	must.OK(t, os.WriteFile("bob.crt", nil, 0o600))
 	for _, line := range []string{"init", "issue alice", "issue bob"} {
 		typed(t, "tls "+line).is(t, codeRefused, "already exists")
 	}
@@ -108,9 +111,9 @@ func TestContextPrecedence(t *testing.T) {
 		t.Helper()
 		a := &app{stdout: t.Output(), stderr: t.Output()}
 		cmd, _, err := a.root().Find([]string{"topic", "list"})
-		must(t, err)
-		must(t, cmd.ParseFlags(flags))
-		must(t, a.prepare(cmd))
+		must.OK(t, err)
+		must.OK(t, cmd.ParseFlags(flags))
+		must.OK(t, a.prepare(cmd))
 		if got := strings.Join(a.addrs, ","); got != want {
 			t.Errorf("%v: addresses %s, want %s", flags, got, want)
 		}
@@ -125,9 +128,9 @@ func TestContextPrecedence(t *testing.T) {
 	connectsTo("p:1")
 	connectsTo("127.0.0.1:7400", "--context", "none")
 
-	must(t, os.WriteFile(file, []byte("adr: [p:2]\n"), 0o600))
+	must.OK(t, os.WriteFile(file, []byte("adr: [p:2]\n"), 0o600))
 	typed(t, "context list").is(t, codeUsage, file, "adr")
-	must(t, os.WriteFile(file, []byte("\ufeffaddr:\r\n  - p:2\r\n"), 0o600))
+	must.OK(t, os.WriteFile(file, []byte("\ufeffaddr:\r\n  - p:2\r\n"), 0o600))
 	typed(t, "context save test --addr t:1").is(t, codeDone)
 	t.Setenv("NARADPLANE_CONTEXT", "test")
 	connectsTo("t:1")

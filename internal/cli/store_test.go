@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // careless is a faulty driver that opens any directory and never freezes.
@@ -64,7 +65,7 @@ func TestStoreTestRefusesToStart(t *testing.T) {
 	defer s.Close()
 	address, full := strings.TrimPrefix(s.URL, "http://"), t.TempDir()
 	t.Setenv("TMPDIR", t.TempDir())
-	must(t, os.WriteFile(filepath.Join(full, "mine"), nil, 0o600))
+	must.OK(t, os.WriteFile(filepath.Join(full, "mine"), nil, 0o600))
 	for _, tc := range []struct {
 		args []string
 		code int

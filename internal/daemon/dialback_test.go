@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/controller"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/testca"
 )
 
@@ -58,15 +59,15 @@ func TestDialerChecksIdentity(t *testing.T) {
 func TestDialerReportsCertificateExpiry(t *testing.T) {
 	ca := testca.New(t)
 	mine, err := mtls.Load(ca.Files(t, 1))
-	must(t, err)
+	must.OK(t, err)
 	for _, left := range []time.Duration{time.Minute, -time.Minute} {
 		end := time.Now().Add(left).Truncate(time.Second)
 		files := ca.Files(t, 2)
 		ca.Reissue(t, files, 3, func(c *x509.Certificate) { c.NotAfter = end })
 		theirs, err := mtls.Load(files)
-		must(t, err)
+		must.OK(t, err)
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		must.OK(t, err)
 		if err := theirs.ServeAt(ln.Addr().String(), zap.NewNop()); err != nil {
 			t.Errorf("a daemon with %s left does not start: %v", left, err)
 		}

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // With a thousand calls pending on one connection, another is still served. A call beyond the limit gets an error.
@@ -27,7 +29,7 @@ func TestCallsOnOneConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			release = make(chan struct{})
 			ln, err := net.Listen("tcp", "127.0.0.1:0")
-			must(t, err)
+			must.OK(t, err)
 			s := newHTTPServer(boundCalls(handler, limit), nil, zap.NewNop())
 			go func() { _ = s.Serve(ln) }()
 			defer s.Close()
@@ -79,21 +81,21 @@ func TestCallsOnOneConnection(t *testing.T) {
 // Profiles have their own listener, which stops with the daemon. If its address is in use, the error names it.
 func TestProfilesAreServed(t *testing.T) {
 	stop, err := serveDebug("", zap.NewNop())
-	must(t, err)
+	must.OK(t, err)
 	stop()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.OK(t, err)
 	address := ln.Addr().String()
 	if _, err := serveDebug(address, zap.NewNop()); err == nil || !strings.Contains(err.Error(), "debug.listen") {
 		t.Errorf("an address in use: error %v", err)
 	}
-	must(t, ln.Close())
+	must.OK(t, ln.Close())
 	if stop, err = serveDebug(address, zap.NewNop()); err != nil {
 		t.Fatal(err)
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + address + "/debug/pprof/goroutine?debug=1")
-	must(t, err)
+	must.OK(t, err)
 	text, err := io.ReadAll(resp.Body)
 	_ = resp.Body.Close()
 	if err != nil || !strings.Contains(string(text), "goroutine profile") {
@@ -102,12 +104,5 @@ func TestProfilesAreServed(t *testing.T) {
 	stop()
 	if _, err := client.Get("http://" + address + "/debug/pprof/"); err == nil {
 		t.Error("profiles are served after the end")
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -21,17 +22,10 @@ var because = Scratch("a test's file")
 // large needs several steps of Sweep.
 var large = bytes.Repeat([]byte("0123456789abcdef"), 3*sweepStep/16)
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func write(t *testing.T, path string, data []byte) string {
 	t.Helper()
-	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
-	must(t, os.WriteFile(path, data, 0o600))
+	must.OK(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must.OK(t, os.WriteFile(path, data, 0o600))
 	return path
 }
 
@@ -45,12 +39,12 @@ func intact(t *testing.T, path string, want []byte) {
 func mount(t *testing.T, source, target, kind string, flags uintptr) {
 	t.Helper()
 	need.Available(t, "a mount", unix.Mount(source, target, kind, flags, ""))
-	t.Cleanup(func() { must(t, unix.Unmount(target, unix.MNT_DETACH)) })
+	t.Cleanup(func() { must.OK(t, unix.Unmount(target, unix.MNT_DETACH)) })
 }
 
 func entries(t *testing.T, root string) (paths []string) {
 	t.Helper()
-	must(t, fs.WalkDir(os.DirFS(root), ".", func(path string, _ fs.DirEntry, err error) error {
+	must.OK(t, fs.WalkDir(os.DirFS(root), ".", func(path string, _ fs.DirEntry, err error) error {
 		paths = append(paths, path)
 		return err
 	}))
@@ -75,7 +69,7 @@ func TestNothingIsDestroyedWithoutEvidence(t *testing.T) {
 	dir := t.TempDir()
 	path := write(t, dir+"/file", []byte("data"))
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	must(t, err)
+	must.OK(t, err)
 	defer f.Close()
 	disk := On(vfs.Default)
 	for _, why := range []Evidence{{}, Audited(""), Scratch("")} {
@@ -102,7 +96,7 @@ func TestRemovalStopsAtMounts(t *testing.T) {
 		write(t, outside+"/single", large)
 		write(t, dir+"/copy/a/own", large)
 		write(t, dir+"/copy/z/own", nil)
-		must(t, errors.Join(os.MkdirAll(dir+"/copy/b/bind", 0o700), os.Mkdir(dir+"/copy/disk", 0o700)))
+		must.OK(t, errors.Join(os.MkdirAll(dir+"/copy/b/bind", 0o700), os.Mkdir(dir+"/copy/disk", 0o700)))
 		mount(t, outside+"/shared", dir+"/copy/b/bind", "", unix.MS_BIND)
 		mount(t, outside+"/single", write(t, dir+"/copy/file", nil), "", unix.MS_BIND)
 		mount(t, "tmpfs", dir+"/copy/disk", "tmpfs", 0)
@@ -130,14 +124,14 @@ func TestRemovalStopsAtMounts(t *testing.T) {
 func TestRemovalLeavesOtherNamesAlone(t *testing.T) {
 	eachRemoval(t, func(t *testing.T, dir string, remove func() error) {
 		outside := t.TempDir()
-		must(t, os.Link(write(t, dir+"/copy/segment", large), outside+"/backup"))
-		must(t, os.Symlink(write(t, outside+"/target", large), dir+"/copy/to-file"))
-		must(t, os.Symlink(outside, dir+"/copy/to-directory"))
-		must(t, unix.Mkfifo(dir+"/copy/pipe", 0o600))
-		must(t, remove())
-		must(t, os.Symlink(outside, dir+"/copy"))
-		must(t, remove())
-		must(t, remove())
+		must.OK(t, os.Link(write(t, dir+"/copy/segment", large), outside+"/backup"))
+		must.OK(t, os.Symlink(write(t, outside+"/target", large), dir+"/copy/to-file"))
+		must.OK(t, os.Symlink(outside, dir+"/copy/to-directory"))
+		must.OK(t, unix.Mkfifo(dir+"/copy/pipe", 0o600))
+		must.OK(t, remove())
+		must.OK(t, os.Symlink(outside, dir+"/copy"))
+		must.OK(t, remove())
+		must.OK(t, remove())
 		intact(t, outside+"/backup", large)
 		intact(t, outside+"/target", large)
 		if left := entries(t, dir); len(left) > 0 {
@@ -149,10 +143,10 @@ func TestRemovalLeavesOtherNamesAlone(t *testing.T) {
 func TestRemovalReachesBeyondPathMax(t *testing.T) {
 	eachRemoval(t, func(t *testing.T, dir string, remove func() error) {
 		root, err := os.OpenRoot(dir)
-		must(t, err)
+		must.OK(t, err)
 		defer root.Close()
-		must(t, root.MkdirAll("copy"+strings.Repeat("/"+strings.Repeat("d", 200), 30), 0o700))
-		must(t, remove())
+		must.OK(t, root.MkdirAll("copy"+strings.Repeat("/"+strings.Repeat("d", 200), 30), 0o700))
+		must.OK(t, remove())
 		if left := entries(t, dir); len(left) > 0 {
 			t.Errorf("left %q", left)
 		}
@@ -176,12 +170,12 @@ func TestTruncationLeavesOtherNamesAlone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			backup := write(t, dir+"/backup", data)
-			must(t, errors.Join(link(backup, dir+"/segment"), link(backup, dir+"/notice")))
-			must(t, On(vfs.Default).Truncate(dir+"/segment", 4, because))
+			must.OK(t, errors.Join(link(backup, dir+"/segment"), link(backup, dir+"/notice")))
+			must.OK(t, On(vfs.Default).Truncate(dir+"/segment", 4, because))
 			f, err := Create(dir+"/notice", 0o600, because)
-			must(t, err)
+			must.OK(t, err)
 			_, err = f.WriteString("new")
-			must(t, errors.Join(err, f.Close()))
+			must.OK(t, errors.Join(err, f.Close()))
 			intact(t, dir+"/segment", data[:4])
 			intact(t, dir+"/notice", []byte("new"))
 			intact(t, backup, data)
@@ -190,10 +184,10 @@ func TestTruncationLeavesOtherNamesAlone(t *testing.T) {
 	t.Run("open", func(t *testing.T) {
 		path := write(t, t.TempDir()+"/file", data)
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
-		must(t, err)
+		must.OK(t, err)
 		defer f.Close()
-		must(t, Truncate(f, 8, because))
-		must(t, os.Link(path, path+".backup"))
+		must.OK(t, Truncate(f, 8, because))
+		must.OK(t, os.Link(path, path+".backup"))
 		if err := Truncate(f, 4, because); !errors.Is(err, ErrShared) {
 			t.Errorf("truncating a hard-linked file: %v", err)
 		}

@@ -13,20 +13,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func TestCollidingPortsAreRefused(t *testing.T) {
 	const shipped = "../../deploy/stores/haproxy.tmpl"
 	computed := filepath.Join(t.TempDir(), "computed")
 	text := "{{range .Partitions}}listen {{.Topic}}-{{.Index}}\r\n bind :{{add 7000 .Index}}\r\n{{end}}"
-	must(t, os.WriteFile(computed, []byte(text), 0o600))
+	must.OK(t, os.WriteFile(computed, []byte(text), 0o600))
 	routes := []Route{{Topic: "a"}, {Topic: "a", Index: 1}, {Topic: "b", ServiceHost: "fd00::2", Port: 6390}}
 	for _, f := range []File{
 		{Template: computed},
@@ -34,13 +28,13 @@ func TestCollidingPortsAreRefused(t *testing.T) {
 		{Template: shipped, ListenPorts: map[string]int{"b": 7001}},
 		{Template: shipped, ListenPorts: map[string]int{"a": 65535}},
 	} {
-		must(t, f.Load())
+		must.OK(t, f.Load())
 		if _, err := f.render(routes); !errors.Is(err, ErrListenPort) {
 			t.Errorf("%s with %v: got %v", f.Template, f.ListenPorts, err)
 		}
 	}
 	f := File{Template: shipped, ListenPorts: map[string]int{"b": 7002}}
-	must(t, f.Load())
+	must.OK(t, f.Load())
 	got, err := f.render(routes)
 	if err != nil || !strings.Contains(string(got), ":7002\n    server owner [fd00::2]:6390\n") {
 		t.Errorf("got %s, %v", got, err)
@@ -116,9 +110,9 @@ func TestProxyIsRepointedBeforeItIsReloaded(t *testing.T) {
 		Template: "../../deploy/stores/haproxy.tmpl", Path: filepath.Join(dir, "haproxy.cfg"),
 		Command: "mv " + mark + " " + mark + ".first", Log: io.Discard,
 	}
-	must(t, f.Load())
+	must.OK(t, f.Load())
 	r := &Router{Options: Options{File: f, Proxy: markingProxy(mark)}}
-	must(t, r.updateFile(t.Context(), []Route{{Topic: "a", ServiceHost: "127.0.0.1", Port: 1}}))
+	must.OK(t, r.updateFile(t.Context(), []Route{{Topic: "a", ServiceHost: "127.0.0.1", Port: 1}}))
 	_, err := os.Stat(mark + ".first")
-	must(t, err)
+	must.OK(t, err)
 }

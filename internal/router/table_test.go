@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/client"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func nodeAt(id, address string) *planev1.Change {
@@ -71,14 +72,14 @@ func TestRouteFileIsReplaced(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	write := func(name, text string, mode os.FileMode) {
-		must(t, os.WriteFile(at(name), []byte(text), mode))
+		must.OK(t, os.WriteFile(at(name), []byte(text), mode))
 	}
 	write("t", "{{range .Partitions}}{{.Host}}:{{add 7000 .Index}} {{end}}", 0o600)
 	write("real", "old", 0o640)
-	must(t, os.Symlink("real", at("link")))
+	must.OK(t, os.Symlink("real", at("link")))
 	f := &File{Template: at("t"), Path: at("link"), Command: "echo x >> " + at("runs") + "; test -e " +
 		at("ready"), Log: os.Stderr}
-	must(t, f.Load())
+	must.OK(t, f.Load())
 	rs := []Route{{Host: "h1"}, {Host: "h2", Index: 1}}
 	if err := f.update(t.Context(), rs); err == nil {
 		t.Error("the command failed, and nobody heard of it")

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -110,7 +111,7 @@ func BenchmarkStage(b *testing.B) {
 		put(b, l, recs...)
 	}
 	m, err := l.store.Manifest(part, nil)
-	must(b, err)
+	must.OK(b, err)
 	data := content(b, l.store, m.Files[0])
 	b.SetBytes(int64(len(data)))
 	move := cluster.MoveID(100)

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -150,7 +151,7 @@ func TestStateFormatProgress(t *testing.T) {
 	read := func(slots ...[]byte) *state {
 		t.Helper()
 		st, _, err := decodeSlots(bytes.Join(slots, nil))
-		must(t, err)
+		must.OK(t, err)
 		return st
 	}
 	if d := cmp.Diff(exampleProgress(), read(slot, make([]byte, len(slot)))); d != "" {
@@ -171,7 +172,7 @@ func TestStateFormatProgress(t *testing.T) {
 func checkGoldenState(t *testing.T, b []byte, bytesOfState int) {
 	t.Helper()
 	got, _, err := decodeSlots(b)
-	must(t, err)
+	must.OK(t, err)
 	if d := cmp.Diff(exampleState(), got); d != "" {
 		t.Fatalf("state (-want +got):\n%s", d)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -24,13 +25,6 @@ var (
 	bg   = context.Background()
 	part = cluster.PartitionID{Topic: 7, Index: 3}
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func openStore(t testing.TB, fs vfs.FS, segment cluster.Bytes) *Store {
 	t.Helper()
@@ -44,7 +38,7 @@ func openWith(t testing.TB, o Options) *Store {
 		o.Dir = "/data"
 	}
 	s, err := Open(o)
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() { _ = s.Shutdown() })
 	return s
 }
@@ -52,15 +46,15 @@ func openWith(t testing.TB, o Options) *Store {
 // openPart creates the test partition if necessary, and opens it.
 func openPart(t testing.TB, s *Store) *Log {
 	t.Helper()
-	must(t, s.Create(part, 7))
+	must.OK(t, s.Create(part, 7))
 	return serve(t, s, 1)
 }
 
 func serve(t testing.TB, s *Store, epoch cluster.Epoch) *Log {
 	t.Helper()
-	must(t, s.Open(part, epoch))
+	must.OK(t, s.Open(part, epoch))
 	l, err := s.Log(part)
-	must(t, err)
+	must.OK(t, err)
 	return l
 }
 
@@ -68,7 +62,7 @@ func serve(t testing.TB, s *Store, epoch cluster.Epoch) *Log {
 func put(t testing.TB, l *Log, recs ...store.Record) {
 	t.Helper()
 	_, err := l.Append(bg, recs)
-	must(t, err)
+	must.OK(t, err)
 }
 
 func putEach(t testing.TB, l *Log, from, to int) {
@@ -82,10 +76,10 @@ func putEach(t testing.TB, l *Log, from, to int) {
 func content(t testing.TB, s *Store, f store.File) []byte {
 	t.Helper()
 	r, err := s.OpenFile(part, f.Name)
-	must(t, err)
+	must.OK(t, err)
 	b := make([]byte, f.Size)
 	_, err = r.ReadAt(b, 0)
-	must(t, errors.Join(err, r.Close()))
+	must.OK(t, errors.Join(err, r.Close()))
 	return b
 }
 
@@ -93,9 +87,9 @@ func content(t testing.TB, s *Store, f store.File) []byte {
 func stageAll(t testing.TB, s, src *Store, m store.Manifest) store.Staging {
 	t.Helper()
 	st, err := s.Stage(bg, part, 11)
-	must(t, err)
+	must.OK(t, err)
 	for _, f := range m.Files {
-		must(t, st.Write(f.Name, 0, content(t, src, f)))
+		must.OK(t, st.Write(f.Name, 0, content(t, src, f)))
 	}
 	return st
 }
@@ -103,7 +97,7 @@ func stageAll(t testing.TB, s, src *Store, m store.Manifest) store.Staging {
 func finalize(t testing.TB, st store.Staging, m store.Manifest) {
 	t.Helper()
 	_, err := st.Finalize(bg, m)
-	must(t, err)
+	must.OK(t, err)
 }
 
 // rec returns a record whose contents encode k, and whose length varies with k.
@@ -116,7 +110,7 @@ func values(t *testing.T, l *Log) []string {
 	var out []string
 	for from := l.LogStart(); ; {
 		recs, err := l.Read(from, 100, 1<<20)
-		must(t, err)
+		must.OK(t, err)
 		if len(recs) == 0 {
 			return out
 		}
@@ -147,7 +141,7 @@ func TestC83I2I3AckedRecordsSurviveEveryCrash(t *testing.T) {
 						defer mu.Unlock()
 						return time.UnixMilli(int64(next))
 					}})
-				must(t, err)
+				must.OK(t, err)
 				l := openPart(t, s)
 				got := values(t, l)
 				start := int(l.LogStart())
@@ -223,7 +217,7 @@ func TestC20PowerCutAtEveryWrite(t *testing.T) {
 		want = append(want, string(r.Key))
 	}
 	m, err := src.Manifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	mem := vfs.NewCrashableMem()
 	type moment struct {
 		fs    *vfs.MemFS
@@ -248,9 +242,9 @@ func TestC20PowerCutAtEveryWrite(t *testing.T) {
 	st := stageAll(t, s, src, m)
 	finalize(t, st, m)
 	phase = "final"
-	must(t, st.Install(store.Pending{MoveID: 11, Handoff: 1}))
+	must.OK(t, st.Install(store.Pending{MoveID: 11, Handoff: 1}))
 	phase = "installed"
-	must(t, s.ConfirmFlip(part, 11))
+	must.OK(t, s.ConfirmFlip(part, 11))
 	phase = "confirmed"
 	put(t, serve(t, s, 2), rec(40))
 	for _, at := range moments {
@@ -301,7 +295,7 @@ func checkMoment(t *testing.T, fs *vfs.MemFS, phase, op string, m store.Manifest
 		t.Fatalf("%s, before %s: %v", phase, op, err)
 	}
 	l, err := s.Log(part)
-	must(t, err)
+	must.OK(t, err)
 	got := values(t, l)
 	if len(got) < len(want) {
 		t.Fatalf("%s, before %s: %d records, want %d", phase, op, len(got), len(want))
@@ -353,7 +347,7 @@ func TestI3FailedSyncStaysHidden(t *testing.T) {
 				if !stateToo {
 					// Restart before any append has cut the tail: the state file must hide it.
 					crashed := openStore(t, mem, 0)
-					must(t, crashed.Open(part, 1))
+					must.OK(t, crashed.Open(part, 1))
 					c, _ := crashed.Log(part)
 					if d := cmp.Diff(want, values(t, c)); d != "" {
 						t.Fatalf("visible after a restart (-want +got):\n%s", d)
@@ -365,8 +359,8 @@ func TestI3FailedSyncStaysHidden(t *testing.T) {
 				if d := cmp.Diff(want, values(t, l)); d != "" {
 					t.Fatalf("visible after the disk was back (-want +got):\n%s", d)
 				}
-				must(t, s.Close(part))
-				must(t, s.Open(part, 2))
+				must.OK(t, s.Close(part))
+				must.OK(t, s.Open(part, 2))
 				l, _ = s.Log(part)
 				if d := cmp.Diff(want, values(t, l)); d != "" {
 					t.Fatalf("visible after a restart (-want +got):\n%s", d)
@@ -383,23 +377,23 @@ func TestC29TornTailChangesIdentity(t *testing.T) {
 	l := openPart(t, s)
 	put(t, l, rec(0))
 	before, _ := s.Manifest(part, nil)
-	must(t, s.Close(part))
+	must.OK(t, s.Close(part))
 	name := before.Files[0].Name
 	f, err := fs.OpenReadWrite(fs.PathJoin(s.activeDir(part), name), writeCategory)
-	must(t, err)
+	must.OK(t, err)
 	torn := appendFrame(nil, 1, &store.Record{Value: []byte("torn")})
 	if _, err := f.WriteAt(torn[:len(torn)-1], int64(before.Files[0].Size)); err != nil {
 		t.Fatal(err)
 	}
 	_ = f.Close()
-	must(t, s.Open(part, 2))
+	must.OK(t, s.Open(part, 2))
 	after, err := s.Manifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	if after.Files[0].Size != before.Files[0].Size || after.Files[0].Identity == before.Files[0].Identity {
 		t.Fatalf("file before the torn tail %+v, after it was cut %+v", before.Files[0], after.Files[0])
 	}
 	// A bad frame below the floor is damage, not a torn tail.
-	must(t, s.Close(part))
+	must.OK(t, s.Close(part))
 	flip(t, fs, fs.PathJoin(s.activeDir(part), name), 20)
 	_, err = serve(t, s, 3).Read(0, 1, 1)
 	if cluster.ReasonOf(err) != cluster.ReasonCorrupt {
@@ -414,9 +408,9 @@ func TestC71RecoveredBytesAreSynced(t *testing.T) {
 	s := openStore(t, fs, 0)
 	l := openPart(t, s)
 	put(t, l, rec(0))
-	must(t, s.Close(part))
+	must.OK(t, s.Close(part))
 	f, err := fs.OpenReadWrite(l.path(segmentName(0)), writeCategory)
-	must(t, err)
+	must.OK(t, err)
 	r := rec(1)
 	if _, err := f.WriteAt(appendFrame(nil, 1, &r), int64(l.Size())); err != nil {
 		t.Fatal(err)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -43,9 +44,9 @@ func filledLog(t *testing.T, fs vfs.FS) (*Store, *Log) {
 func fileContent(t *testing.T, fs vfs.FS, name string) []byte {
 	t.Helper()
 	f, err := fs.Open(name)
-	must(t, err)
+	must.OK(t, err)
 	b, err := io.ReadAll(f)
-	must(t, errors.Join(err, f.Close()))
+	must.OK(t, errors.Join(err, f.Close()))
 	return b
 }
 
@@ -119,13 +120,13 @@ func damageAndRepair(t *testing.T, mutate func([]byte, int) []byte, seed int) {
 	s, l := filledLog(t, fs)
 	name := l.path(l.segments()[seed/4%len(l.segments())].name)
 	if atRest {
-		must(t, s.Close(part))
+		must.OK(t, s.Close(part))
 	}
 	original := fileContent(t, fs, name)
 	damaged := mutate(bytes.Clone(original), rand.New(rand.NewPCG(uint64(seed), 1)).IntN(len(original)))
-	must(t, fs.Remove(name))
+	must.OK(t, fs.Remove(name))
 	if damaged != nil {
-		must(t, writeSynced(fs, name, bytes.Clone(damaged)))
+		must.OK(t, writeSynced(fs, name, bytes.Clone(damaged)))
 	}
 	var intact cluster.OffsetRanges
 	for o := range cluster.Offset(testRecords) {
@@ -142,7 +143,7 @@ func damageAndRepair(t *testing.T, mutate func([]byte, int) []byte, seed int) {
 		if !reported(s, health.Damaged) {
 			t.Fatalf("seed %d: the damage is not reported", seed)
 		}
-		must(t, s.Close(part))
+		must.OK(t, s.Close(part))
 	}
 	serve(t, s, 1)
 	opts := RepairOptions{DryRun: true}
@@ -150,10 +151,10 @@ func damageAndRepair(t *testing.T, mutate func([]byte, int) []byte, seed int) {
 		opts.Fetch, intact = fetchOriginals, cluster.OffsetRanges{{From: 0, To: testRecords}}
 	}
 	plan, err := s.Repair(bg, part, opts)
-	must(t, err)
+	must.OK(t, err)
 	opts.DryRun, opts.AcceptLoss = false, plan.Lost
 	done, err := s.Repair(bg, part, opts)
-	must(t, err)
+	must.OK(t, err)
 	for o := range cluster.Offset(testRecords) {
 		if done.Lost.Has(o) == intact.Has(o) || hasCopy && done.Lost != nil {
 			t.Fatalf("seed %d: lost %v, intact %v", seed, done.Lost, intact)
@@ -168,7 +169,7 @@ func damageAndRepair(t *testing.T, mutate func([]byte, int) []byte, seed int) {
 		t.Fatalf("seed %d: append after the repair at %d: %v, %v", seed, first, err, s.Problems())
 	}
 	m, err := s.Manifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	finalize(t, stageAll(t, openStore(t, vfs.NewMem(), testSegment), s, m), m)
 }
 
@@ -209,21 +210,21 @@ func TestInterruptedRepair(t *testing.T) {
 		for _, g := range l.segments()[2:] {
 			b := fileContent(t, mem, l.path(g.name))
 			b[40] ^= 1
-			must(t, writeSynced(mem, l.path(g.name), b))
+			must.OK(t, writeSynced(mem, l.path(g.name), b))
 		}
-		must(t, syncDir(mem, l.dir))
+		must.OK(t, syncDir(mem, l.dir))
 		intact := readable(t, l)
 		countdown.Store(failAt)
 		_, err := s.Repair(bg, part, RepairOptions{AcceptLoss: anyLoss})
 		countdown.Store(0)
 		if crashed == nil {
-			must(t, err)
+			must.OK(t, err)
 			return
 		}
 		for _, s := range []*Store{s, openStore(t, crashed, testSegment)} {
 			wantReadable(t, serve(t, s, 1), intact...)
 			_, err = s.Repair(bg, part, RepairOptions{AcceptLoss: anyLoss})
-			must(t, err)
+			must.OK(t, err)
 			wantReadable(t, serve(t, s, 1), intact...)
 			put(t, serve(t, s, 1), rec(0))
 		}
@@ -237,7 +238,7 @@ func TestBadSectorCostsOnlyItsRecords(t *testing.T) {
 	}
 	w := &window{ctx: bg, file: badSectorFile{file, 3 * sectorSize}, size: int64(len(file))}
 	got, err := surveyor{}.walk(w, extent{end: 8, size: w.size}, "")
-	must(t, err)
+	must.OK(t, err)
 	want := []Damage{{Position: 3 * sectorSize, From: 3, To: 4, Cause: "the disk returns an I/O error"}}
 	if !slices.Equal(got.damage, want) || got.records != 7 {
 		t.Fatalf("%d intact records, damage %v", got.records, got.damage)
@@ -280,8 +281,8 @@ func TestScrubFindsDamageAtItsRate(t *testing.T) {
 		}
 		// The monitor does not wait for the next pass.
 		flip(t, fs, l.path(segmentName(0)), 100)
-		must(t, fs.Remove(l.path(segmentName(1))))
-		must(t, fs.Remove(l.path(stateName)))
+		must.OK(t, fs.Remove(l.path(segmentName(1))))
+		must.OK(t, fs.Remove(l.path(stateName)))
 		advance(2 * monitorInterval)
 		if _, err := readState(fs, l.dir); err != nil || len(l.Damage()) != 3 {
 			t.Fatalf("state file: %v, damage %v", err, l.Damage())
@@ -326,8 +327,8 @@ func TestWriteErrorIsReportedUntilTheDiskRecovers(t *testing.T) {
 func TestStateFileIsRebuilt(t *testing.T) {
 	fs := vfs.NewMem()
 	s, l := filledLog(t, fs)
-	must(t, s.Shutdown())
-	must(t, writeSynced(fs, l.path(stateName), []byte("garbage")))
+	must.OK(t, s.Shutdown())
+	must.OK(t, writeSynced(fs, l.path(stateName), []byte("garbage")))
 	s = openStore(t, fs, testSegment)
 	if v, err := s.Verify(bg, part, 0); err != nil || len(v.Damage) != 1 || path.Base(v.Damage[0].File) != stateName {
 		t.Fatalf("%+v, %v", v, err)
@@ -336,7 +337,7 @@ func TestStateFileIsRebuilt(t *testing.T) {
 		t.Fatalf("repair without accepting the loss: %v", err)
 	}
 	_, err := s.Repair(bg, part, RepairOptions{AcceptStateLoss: true})
-	must(t, err)
+	must.OK(t, err)
 	wantReadable(t, serve(t, s, 1), cluster.OffsetRange{To: testRecords})
 }
 

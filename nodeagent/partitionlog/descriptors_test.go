@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -43,10 +44,10 @@ func TestMorePartitionsThanDescriptors(t *testing.T) {
 	defer wg.Wait()
 	for i := range uint32(100) {
 		p := cluster.PartitionID{Topic: 7, Index: i}
-		must(t, s.Create(p, 7))
-		must(t, s.Open(p, 1))
+		must.OK(t, s.Create(p, 7))
+		must.OK(t, s.Open(p, 1))
 		l, err := s.Log(p)
-		must(t, err)
+		must.OK(t, err)
 		wg.Go(func() {
 			for k := range 3 {
 				if _, err := l.Append(bg, []store.Record{rec(k)}); err != nil {
@@ -64,12 +65,12 @@ func TestMoreStagedSegmentsThanDescriptors(t *testing.T) {
 	src := openStore(t, vfs.NewMem(), 1)
 	putEach(t, openPart(t, src), 0, 30)
 	m, err := src.Manifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	st, err := openStore(t, &limitedFS{FS: vfs.NewMem(), limit: 4}, 1).Stage(bg, part, 11)
-	must(t, err)
+	must.OK(t, err)
 	for _, f := range m.Files {
-		must(t, st.Write(f.Name, 0, content(t, src, f)))
-		must(t, st.SyncAndCompare(bg, f))
+		must.OK(t, st.Write(f.Name, 0, content(t, src, f)))
+		must.OK(t, st.SyncAndCompare(bg, f))
 	}
 	finalize(t, st, m)
 }

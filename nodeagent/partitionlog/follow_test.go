@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -28,10 +29,10 @@ func TestFollowerPositionIsDerivedFromItsLength(t *testing.T) {
 	if m, ok := l.Followed(); ok || m.At != 0 {
 		t.Fatalf("an empty log has followed %+v", m)
 	}
-	must(t, l.Follow(Mark{At: 0, History: 3, From: 100}))
+	must.OK(t, l.Follow(Mark{At: 0, History: 3, From: 100}))
 	putEach(t, l, 0, 20)
 	wantFollowed(t, l, Mark{At: 20, History: 3, From: 120})
-	must(t, l.Follow(Mark{At: 20, History: 9, From: 70, Missed: 5}))
+	must.OK(t, l.Follow(Mark{At: 20, History: 9, From: 70, Missed: 5}))
 	wantFollowed(t, l, Mark{At: 20, History: 9, From: 70, Missed: 5})
 	putEach(t, l, 20, 30)
 
@@ -46,9 +47,9 @@ func TestFollowerPositionIsDerivedFromItsLength(t *testing.T) {
 	wantFollowed(t, short, Mark{At: 12, History: 3, From: 112})
 
 	// Renumbering a rolled-back log keeps its position in the parent.
-	must(t, s.Reached(part, 45, false))
+	must.OK(t, s.Reached(part, 45, false))
 	l, err := s.Log(part)
-	must(t, err)
+	must.OK(t, err)
 	if m, ok := l.Followed(); !ok || m.From != 80 || m.History != 9 || m.At != l.HWM() {
 		t.Fatalf("followed up to %+v after new offsets", m)
 	}
@@ -104,16 +105,16 @@ func TestFollowersHoldRecordsBack(t *testing.T) {
 	l.SetRetention(time.Second)
 	enforce := func() cluster.Offset {
 		t.Helper()
-		must(t, s.EnforceRetention())
+		must.OK(t, s.EnforceRetention())
 		return l.LogStart()
 	}
 	putEach(t, l, 0, 30)
-	must(t, l.Hold(9, 5))
+	must.OK(t, l.Hold(9, 5))
 	now = now.Add(time.Hour)
 	if start := enforce(); start > 5 {
 		t.Fatalf("records from %d on are left, 5 are wanted", start)
 	}
-	must(t, l.Hold(9, 20))
+	must.OK(t, l.Hold(9, 20))
 	if start := enforce(); start == 0 || start > 20 {
 		t.Fatalf("records from %d on are left, 20 are wanted", start)
 	}
@@ -132,9 +133,9 @@ func TestFollowersHoldRecordsBack(t *testing.T) {
 // during the fill, and the follower does not copy the restored records back.
 func TestFillRestoresLostRecords(t *testing.T) {
 	child := openPart(t, openStore(t, vfs.NewMem(), 2000))
-	must(t, child.Follow(Mark{History: 0, From: 0}))
+	must.OK(t, child.Follow(Mark{History: 0, From: 0}))
 	putEach(t, child, 0, 40)
-	must(t, child.Follow(Mark{At: 40, History: 50, From: 0}))
+	must.OK(t, child.Follow(Mark{At: 40, History: 50, From: 0}))
 	putEach(t, child, 100, 105) // records that the parent has received since
 	from, until := child.Beyond(50, 0)
 	if from != 0 || until != 40 {
@@ -145,7 +146,7 @@ func TestFillRestoresLostRecords(t *testing.T) {
 	}
 
 	once := openPart(t, openStore(t, vfs.NewMem(), 2000))
-	must(t, once.Follow(Mark{History: 3, From: 10}))
+	must.OK(t, once.Follow(Mark{History: 3, From: 10}))
 	putEach(t, once, 0, 40)
 	if from, until := once.Beyond(60, 35); from != 25 || until != 40 {
 		t.Fatalf("after a promotion at 35 the parent lacks %d to %d, want 25 to 40", from, until)
@@ -153,17 +154,17 @@ func TestFillRestoresLostRecords(t *testing.T) {
 
 	fs := vfs.NewCrashableMem()
 	s := openStore(t, fs, 2000)
-	must(t, s.Create(part, 50))
+	must.OK(t, s.Create(part, 50))
 	l := serve(t, s, 1)
 	putEach(t, l, 100, 105)
 	f := Fill{Child: 9, History: 50, From: from, Until: until}
-	must(t, l.BeginFill(bg, f))
+	must.OK(t, l.BeginFill(bg, f))
 	restore := func(n int) {
 		t.Helper()
 		_, done, _ := l.Filling()
 		recs, err := child.Read(cluster.Offset(done), n, 1<<20)
-		must(t, err)
-		must(t, l.AppendFill(bg, recs))
+		must.OK(t, err)
+		must.OK(t, l.AppendFill(bg, recs))
 	}
 	refused := func() {
 		t.Helper()
@@ -178,7 +179,7 @@ func TestFillRestoresLostRecords(t *testing.T) {
 	}
 	s = openStore(t, fs.CrashClone(vfs.CrashCloneCfg{}), 2000)
 	l = serve(t, s, 1)
-	must(t, l.BeginFill(bg, f)) // a retry
+	must.OK(t, l.BeginFill(bg, f)) // a retry
 	refused()
 	restore(25)
 	putEach(t, l, 200, 203)
@@ -235,7 +236,7 @@ func TestFillIsSavedAfterAFullDisk(t *testing.T) {
 
 	f := Fill{Child: 9, History: 50, At: 5, From: 10, Until: 20}
 	full(func() error { return l.BeginFill(bg, f) })
-	must(t, restore())
+	must.OK(t, restore())
 	afterCut(f, 2)
 
 	fs.full = true
@@ -243,7 +244,7 @@ func TestFillIsSavedAfterAFullDisk(t *testing.T) {
 		t.Fatalf("a full disk: %v", err)
 	}
 	full(restore)
-	must(t, restore())
+	must.OK(t, restore())
 	f.From += 3
 	afterCut(f, 4)
 }

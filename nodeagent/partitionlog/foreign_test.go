@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // retimed returns a valid segment with the same offsets and size, whose records were written at other times.
@@ -16,7 +17,7 @@ func retimed(t *testing.T, segment []byte, shift int64) (out []byte) {
 	t.Helper()
 	for len(segment) > 0 {
 		r, n, err := decodeFrame(segment)
-		must(t, err)
+		must.OK(t, err)
 		r.Time += shift
 		out, segment = appendFrame(out, r.Offset, &r), segment[n:]
 	}
@@ -36,13 +37,13 @@ func TestSegmentOfAnotherPartitionIsNotServed(t *testing.T) {
 			fs := vfs.NewMem()
 			s, l := filledLog(t, fs)
 			x, _ := l.extentLocked(l.segments()[c.segment])
-			must(t, writeSynced(fs, x.path, retimed(t, fileContent(t, fs, x.path), c.shift)))
+			must.OK(t, writeSynced(fs, x.path, retimed(t, fileContent(t, fs, x.path), c.shift)))
 			if !c.restart {
 				_, err := s.Verify(bg, part, 0)
-				must(t, err)
+				must.OK(t, err)
 			}
 			for i := 0; c.restart && i < 2; i++ { // the damage must still be detected after a second restart
-				must(t, s.Close(part))
+				must.OK(t, s.Close(part))
 				l = serve(t, s, 1)
 			}
 			damage := l.Damage()
@@ -54,7 +55,7 @@ func TestSegmentOfAnotherPartitionIsNotServed(t *testing.T) {
 				cluster.OffsetRange{To: x.base}, cluster.OffsetRange{From: x.end, To: testRecords})...)
 
 			_, err := s.Repair(bg, part, RepairOptions{Fetch: fetchOriginals})
-			must(t, err)
+			must.OK(t, err)
 			wantReadable(t, serve(t, s, 1), cluster.OffsetRange{To: testRecords})
 		})
 	}
@@ -65,8 +66,8 @@ func TestStrayFileHidesNoRecords(t *testing.T) {
 		fs := vfs.NewMem()
 		s, l := filledLog(t, fs)
 		stray := segmentName(l.segments()[segment].base + 1)
-		must(t, s.Close(part))
-		must(t, writeSynced(fs, l.path(stray), []byte("stray")))
+		must.OK(t, s.Close(part))
+		must.OK(t, writeSynced(fs, l.path(stray), []byte("stray")))
 
 		l = serve(t, s, 1)
 		wantReadable(t, l, cluster.OffsetRange{To: testRecords})

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -26,23 +27,23 @@ func TestGapsOutliveRetention(t *testing.T) {
 		}
 		enforce := func() {
 			l.SetRetention(keep)
-			must(t, s.EnforceRetention())
+			must.OK(t, s.EnforceRetention())
 		}
 		open()
 		for len(l.segments()) < 3 || l.segments()[2].size == 0 {
 			now = now.Add(time.Second)
 			_, err := l.Append(bg, []store.Record{{Time: now.UnixMilli(), Value: make([]byte, 300)}})
-			must(t, err)
+			must.OK(t, err)
 		}
 		g := l.segments()[victim]
 		base, newest := g.base, g.last
-		must(t, l.Commit("behind", 0, nil))
-		must(t, l.Commit("ahead", l.HWM(), nil))
-		must(t, fs.Remove(l.path(g.name)))
+		must.OK(t, l.Commit("behind", 0, nil))
+		must.OK(t, l.Commit("ahead", l.HWM(), nil))
+		must.OK(t, fs.Remove(l.path(g.name)))
 		_, err := s.Verify(bg, part, 0)
-		must(t, err)
+		must.OK(t, err)
 		repaired, err := s.Repair(bg, part, RepairOptions{AcceptLoss: cluster.OffsetRanges{{To: math.MaxUint64}}})
-		must(t, err)
+		must.OK(t, err)
 
 		open()
 		now = time.UnixMilli(newest).Add(keep)

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -19,13 +20,13 @@ func TestI4StoredPositionBeyondTheEnd(t *testing.T) {
 	s := openStore(t, fs, 0)
 	l := openPart(t, s)
 	putEach(t, l, 0, 3)
-	must(t, l.Commit("g", 3, nil))
+	must.OK(t, l.Commit("g", 3, nil))
 	dir := s.activeDir(part)
-	must(t, s.Shutdown())
+	must.OK(t, s.Shutdown())
 	st, err := readState(fs, dir)
-	must(t, err)
+	must.OK(t, err)
 	st.Groups[0].Offset = 100
-	must(t, writeState(fs, dir, st.encode()))
+	must.OK(t, writeState(fs, dir, st.encode()))
 	want := func(l *Log, off cluster.Offset) {
 		t.Helper()
 		if got, _, ok := l.Position("g"); !ok || got != off {
@@ -40,7 +41,7 @@ func TestI4StoredPositionBeyondTheEnd(t *testing.T) {
 	want(l, 3)
 	putEach(t, l, 0, 5)
 	want(l, 3)
-	must(t, l.Commit("g", 4, nil))
+	must.OK(t, l.Commit("g", 4, nil))
 	want(l, 4)
 	want(reopen(), 4)
 }
@@ -51,12 +52,12 @@ func TestI4AckedBeyondAPromotedEnd(t *testing.T) {
 	src := openStore(t, vfs.NewMem(), 100)
 	l := openPart(t, src)
 	putEach(t, l, 0, 20)
-	must(t, l.Commit("g", 0, cluster.OffsetRanges{{From: 1, To: 20}}))
+	must.OK(t, l.Commit("g", 0, cluster.OffsetRanges{{From: 1, To: 20}}))
 	m, err := src.Manifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	dst := openStore(t, vfs.NewMem(), 0)
 	st, err := dst.Stage(bg, part, 5)
-	must(t, err)
+	must.OK(t, err)
 	leo := cluster.Offset(0)
 	for _, step := range []func() error{
 		func() error { return st.Write(m.Files[0].Name, 0, content(t, src, m.Files[0])) },
@@ -65,7 +66,7 @@ func TestI4AckedBeyondAPromotedEnd(t *testing.T) {
 		func() error { return dst.ConfirmFlip(part, 5) },
 		func() error { return dst.Open(part, 2) },
 	} {
-		must(t, step())
+		must.OK(t, step())
 	}
 	if l, err = dst.Log(part); err != nil {
 		t.Fatal(err)
@@ -90,7 +91,7 @@ func TestAckedRangesAreBounded(t *testing.T) {
 	for k := range maxPartitionRanges/MaxAckedRanges + 2 {
 		group := fmt.Sprint("g", k)
 		for range 2 { // a repeated commit must not count twice against the limit
-			must(t, l.Commit(group, 0, acked))
+			must.OK(t, l.Commit(group, 0, acked))
 		}
 		_, got, _ := l.Position(group)
 		if total += len(got); !slices.Equal(got, acked[:len(got)]) || len(got) > MaxAckedRanges {
@@ -119,7 +120,7 @@ func TestIdleGroupsExpire(t *testing.T) {
 		t.Helper()
 		for end := now + d; now < end; {
 			now += 10 * time.Minute
-			must(t, s.EnforceRetention())
+			must.OK(t, s.EnforceRetention())
 		}
 	}
 	names := func() (out []string) {
@@ -137,10 +138,10 @@ func TestIdleGroupsExpire(t *testing.T) {
 	}
 	open()
 	for _, g := range []string{"idle", "used"} {
-		must(t, l.Commit(g, 0, nil))
+		must.OK(t, l.Commit(g, 0, nil))
 	}
 	pass(6 * time.Hour)
-	must(t, s.Shutdown())
+	must.OK(t, s.Shutdown())
 	now = 0 // uptime restarts with each process
 	open()
 	pass(3 * time.Hour)

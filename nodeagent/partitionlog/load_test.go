@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -15,19 +16,19 @@ func TestC20TwinDoesNotHideOtherCopies(t *testing.T) {
 	s := openStore(t, fs, 1<<20)
 	create := func(id store.Identity) {
 		t.Helper()
-		must(t, s.Create(part, id))
+		must.OK(t, s.Create(part, id))
 	}
 	create(5)
-	must(t, s.Quarantine(part, 5))
+	must.OK(t, s.Quarantine(part, 5))
 	create(3)
 	twin := s.quarantineDir(part, 3)
 	if ok, err := vfs.Clone(fs, fs, s.activeDir(part), twin, vfs.CloneSync); err != nil || !ok {
 		t.Fatal(ok, err)
 	}
-	must(t, s.Shutdown())
+	must.OK(t, s.Shutdown())
 	s = openStore(t, fs, 1<<20)
 	copies, err := s.Copies()
-	must(t, err)
+	must.OK(t, err)
 	places := map[store.Place]store.Identity{}
 	for _, c := range copies {
 		places[c.Place] = c.Identity

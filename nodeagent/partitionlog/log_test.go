@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -67,7 +68,7 @@ func TestC04LateWriter(t *testing.T) {
 	if err := <-first; err != nil {
 		t.Fatalf("append that stalled: %v", err)
 	}
-	must(t, <-frozen)
+	must.OK(t, <-frozen)
 	if m, err := s.Manifest(part, nil); err != nil || m.HWM != 1 || m.LEO != 1 {
 		t.Fatalf("manifest %+v, %v; want exactly the record that was acknowledged", m, err)
 	}
@@ -86,7 +87,7 @@ func TestCloseWaitsForTheAppendInProgress(t *testing.T) {
 		t.Fatalf("waiting append: %v, want NOT_OWNER", err)
 	}
 	close(release)
-	must(t, errors.Join(<-first, <-closed))
+	must.OK(t, errors.Join(<-first, <-closed))
 	<-l.Changed()
 	if _, err := l.Read(0, 1, 1); cluster.ReasonOf(err) != cluster.ReasonNotOwner {
 		t.Fatalf("read of a closed log: %v, want NOT_OWNER", err)
@@ -100,7 +101,7 @@ func TestCloseWaitsForTheAppendInProgress(t *testing.T) {
 func TestLateOpeningKeepsTheEpoch(t *testing.T) {
 	s, l, _, _, _ := stallingLog(t)
 	for _, epoch := range []cluster.Epoch{9, 4} {
-		must(t, s.Open(part, epoch))
+		must.OK(t, s.Open(part, epoch))
 		if l.Epoch() != 9 {
 			t.Errorf("after an opening with epoch %d the log has %d", epoch, l.Epoch())
 		}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -19,11 +20,11 @@ func TestStagedFilesLeaveThePageCache(t *testing.T) {
 	ctx := context.Background()
 	// Use /var/tmp, because the default temporary directory may be a tmpfs, whose pages cannot be evicted.
 	dir, err := os.MkdirTemp("/var/tmp", "staged-")
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	s := openDisk(t, dir, nil)
 	st, err := s.Stage(ctx, cluster.PartitionID{Topic: 7}, 9)
-	must(t, err)
+	must.OK(t, err)
 	defer st.Close()
 	const perFile = 100
 	for _, base := range []cluster.Offset{0, perFile} {
@@ -31,10 +32,10 @@ func TestStagedFilesLeaveThePageCache(t *testing.T) {
 		for i := range cluster.Offset(perFile) {
 			frames = appendFrame(frames, base+i, &store.Record{Time: 1, Value: make([]byte, 10<<10)})
 		}
-		must(t, st.Write(segmentName(base), 0, frames))
+		must.OK(t, st.Write(segmentName(base), 0, frames))
 	}
 	for _, f := range st.Files() {
-		must(t, st.SyncAndCompare(ctx, f))
+		must.OK(t, st.SyncAndCompare(ctx, f))
 	}
 	if n := cachedPages(t, dir, segmentName(0)); n != 0 {
 		t.Errorf("%d pages of a compared file are in the page cache, want none", n)
@@ -53,14 +54,14 @@ func cachedPages(t *testing.T, dir, name string) int {
 		}
 		return err
 	})
-	must(t, err)
+	must.OK(t, err)
 	f, err := os.Open(path)
-	must(t, err)
+	must.OK(t, err)
 	defer f.Close()
 	fi, err := f.Stat()
-	must(t, err)
+	must.OK(t, err)
 	b, err := unix.Mmap(int(f.Fd()), 0, int(fi.Size()), unix.PROT_READ, unix.MAP_SHARED)
-	must(t, err)
+	must.OK(t, err)
 	defer func() { _ = unix.Munmap(b) }()
 	resident := make([]byte, (len(b)+os.Getpagesize()-1)/os.Getpagesize())
 	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)),

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -18,11 +19,11 @@ func TestRebuildListsAMissingEnd(t *testing.T) {
 	s, l := filledLog(t, fs)
 	segments := l.segments()
 	last := segments[len(segments)-1]
-	must(t, s.Shutdown())
-	must(t, fs.Remove(l.path(stateName)))
-	must(t, fs.Remove(l.path(last.name)))
+	must.OK(t, s.Shutdown())
+	must.OK(t, fs.Remove(l.path(stateName)))
+	must.OK(t, fs.Remove(l.path(last.name)))
 	s = openStore(t, fs, testSegment)
-	must(t, s.Reached(part, testRecords, false))
+	must.OK(t, s.Reached(part, testRecords, false))
 
 	lost := cluster.OffsetRanges{{From: last.base, To: testRecords}}
 	if v, err := s.Verify(bg, part, 0); err != nil || len(v.Damage) != 2 || v.Damage[1].From != last.base {
@@ -45,15 +46,15 @@ func TestUnreadableDirectoryClosesOnlyItsPartition(t *testing.T) {
 	dir := t.TempDir()
 	broken, intact := cluster.PartitionID{Topic: 7}, cluster.PartitionID{Topic: 7, Index: 1}
 	s, err := Open(Options{Dir: dir})
-	must(t, err)
-	must(t, s.Create(intact, 7))
-	must(t, s.Shutdown())
-	must(t, os.WriteFile(filepath.Join(dir, activeName, "7", "0"), nil, 0o600))
+	must.OK(t, err)
+	must.OK(t, s.Create(intact, 7))
+	must.OK(t, s.Shutdown())
+	must.OK(t, os.WriteFile(filepath.Join(dir, activeName, "7", "0"), nil, 0o600))
 
 	s, err = Open(Options{Dir: dir})
-	must(t, err)
+	must.OK(t, err)
 	defer s.Shutdown()
-	must(t, s.Open(intact, 1))
+	must.OK(t, s.Open(intact, 1))
 	if err := s.Open(broken, 1); err == nil || !strings.Contains(err.Error(), "not a directory") {
 		t.Errorf("open: %v", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -21,7 +22,7 @@ func filled(t *testing.T, fs vfs.FS, n int) (*Store, *Log) {
 	l := openPart(t, s)
 	putEach(t, l, 0, n)
 	if n > 0 {
-		must(t, l.Commit("g", 10, cluster.OffsetRanges{{From: 12, To: 15}}))
+		must.OK(t, l.Commit("g", 10, cluster.OffsetRanges{{From: 12, To: 15}}))
 	}
 	return s, l
 }
@@ -36,16 +37,16 @@ func TestRolledBackLogIsRenumbered(t *testing.T) {
 			s.opts.Renumbered = func(_ cluster.PartitionID, n uint64) { missing = append(missing, n) }
 			before := values(t, l)
 			if !open {
-				must(t, s.Close(part))
+				must.OK(t, s.Close(part))
 			}
 			known := cluster.Offset(n + 500)
 			// the second call finds the log above hwm, and does nothing
 			for _, hwm := range []cluster.Offset{known, known} {
-				must(t, s.Reached(part, hwm, false))
-				must(t, s.Open(part, 2))
+				must.OK(t, s.Reached(part, hwm, false))
+				must.OK(t, s.Open(part, 2))
 			}
 			l, err := s.Log(part)
-			must(t, err)
+			must.OK(t, err)
 			if got := values(t, l); !slices.Equal(got, before) {
 				t.Fatalf("%d records after it, %d before", len(got), len(before))
 			}
@@ -68,11 +69,11 @@ func TestRolledBackLogIsRenumbered(t *testing.T) {
 
 func TestIntactLogKeepsItsOffsets(t *testing.T) {
 	s, l := filled(t, vfs.NewMem(), 50)
-	must(t, s.Reached(part, 50, false))
+	must.OK(t, s.Reached(part, 50, false))
 	if now, err := s.Log(part); err != nil || now != l {
 		t.Fatalf("the log was reopened: %v", err)
 	}
-	must(t, s.Reached(part, 0, true))
+	must.OK(t, s.Reached(part, 0, true))
 	if now, err := s.Log(part); err != nil || now.LogStart() < renumberStride {
 		t.Fatalf("a log of a rolled-back disk begins at %d, %v", now.LogStart(), err)
 	}

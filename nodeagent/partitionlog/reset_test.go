@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -33,7 +34,7 @@ func TestI10ResetWithoutALease(t *testing.T) {
 	l := openPart(t, s)
 	s.SetOutbound(part, true)
 	_, err := l.ResetGroup("g", 0, false)
-	must(t, err)
+	must.OK(t, err)
 	leased = false
 	if _, err := l.ResetGroup("g", 0, false); cluster.ReasonOf(err) != cluster.ReasonNoLeader {
 		t.Errorf("got %v, want NO_LEADER", err)
@@ -45,7 +46,7 @@ func TestClosedLogDoesNotBlockCallers(t *testing.T) {
 	s := openStore(t, vfs.NewMem(), 0)
 	l := openPart(t, s)
 	l.SetRetention(time.Hour)
-	must(t, s.Close(part))
+	must.OK(t, s.Close(part))
 	if err := l.enforceRetention(); err != nil {
 		t.Error(err)
 	}

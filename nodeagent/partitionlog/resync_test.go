@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/memdisk"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -93,7 +94,7 @@ func TestCommittedOffsetAfterAFailedSync(t *testing.T) {
 	l := openPart(t, openStore(t, d, 0))
 	putEach(t, l, 0, 9)
 	for _, off := range []cluster.Offset{1, 2} {
-		must(t, l.Commit("g", off, nil))
+		must.OK(t, l.Commit("g", off, nil))
 	}
 	d.failing = true
 	if err := l.Commit("g", 5, nil); err == nil {
@@ -101,7 +102,7 @@ func TestCommittedOffsetAfterAFailedSync(t *testing.T) {
 	}
 	d.restart()
 	l = openPart(t, openStore(t, d, 0))
-	must(t, l.Commit("g", 5, nil))
+	must.OK(t, l.Commit("g", 5, nil))
 	d.powerCut()
 	l = openPart(t, openStore(t, d, 0))
 	if off, _, _ := l.Position("g"); off != 5 {
@@ -117,7 +118,7 @@ func TestI5StagedAfterAFailedSync(t *testing.T) {
 	putEach(t, l, 0, 60)
 	want := values(t, l)
 	m, err := src.Manifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	for _, tc := range []struct {
 		what    string
 		restart bool
@@ -127,22 +128,22 @@ func TestI5StagedAfterAFailedSync(t *testing.T) {
 			s := openStore(t, d, 4<<10)
 			st := stageAll(t, s, src, m)
 			for _, f := range m.Files[:2] {
-				must(t, st.SyncAndCompare(bg, f))
+				must.OK(t, st.SyncAndCompare(bg, f))
 			}
 			d.loseWritten(t, s.stagingDir(part, 11))
-			must(t, st.Close())
+			must.OK(t, st.Close())
 			if tc.restart {
 				d.restart()
 				s = openStore(t, d, 4<<10)
 			}
 			st, err := s.Stage(bg, part, 11)
-			must(t, err)
+			must.OK(t, err)
 			finalize(t, st, m)
 			install(t, d, st)
 			d.powerCut()
 			s = openStore(t, d, 4<<10)
-			must(t, s.ConfirmFlip(part, 11))
-			must(t, s.Open(part, 2))
+			must.OK(t, s.ConfirmFlip(part, 11))
+			must.OK(t, s.Open(part, 2))
 			if l, err = s.Log(part); err != nil {
 				t.Fatal(err)
 			}
@@ -157,10 +158,10 @@ func TestI5StagedAfterAFailedSync(t *testing.T) {
 func (d *badDisk) loseWritten(t *testing.T, dir string) {
 	t.Helper()
 	names, err := d.List(dir)
-	must(t, err)
+	must.OK(t, err)
 	for _, n := range names {
 		f, err := d.OpenReadWrite(path.Join(dir, n), vfs.WriteCategoryUnspecified)
-		must(t, err)
+		must.OK(t, err)
 		f.(*memdisk.File).Lose()
 		_ = f.Close()
 	}
@@ -174,7 +175,7 @@ func install(t *testing.T, d *badDisk, st store.Staging) {
 		t.Fatal("a copy was installed whose state file the disk refused")
 	}
 	d.failing, d.only = false, ""
-	must(t, st.Install(store.Pending{MoveID: 11, Handoff: 1}))
+	must.OK(t, st.Install(store.Pending{MoveID: 11, Handoff: 1}))
 }
 
 // Opening after a clean shutdown syncs nothing. Opening after a crash rewrites only the end of the active segment.
@@ -193,7 +194,7 @@ func TestOpenRewritesOnlyTheUnsyncedTail(t *testing.T) {
 	open := func() (*Store, *Log) {
 		t.Helper()
 		s, err := Open(Options{Dir: dir, FS: fs, SegmentBytes: 256 << 20, RetentionInterval: -1})
-		must(t, err)
+		must.OK(t, err)
 		written, syncs = 0, 0
 		return s, openPart(t, s)
 	}
@@ -208,10 +209,10 @@ func TestOpenRewritesOnlyTheUnsyncedTail(t *testing.T) {
 		t.Errorf("an opening after a crash made %d writes of a megabyte or less, want at most %d; the log ends at %d",
 			written, limit, l.LEO())
 	}
-	must(t, s.Shutdown())
+	must.OK(t, s.Shutdown())
 	s, _ = open()
 	if written+syncs > 0 {
 		t.Errorf("an opening after a clean end made %d writes and %d syncs, want none", written, syncs)
 	}
-	must(t, s.Shutdown())
+	must.OK(t, s.Shutdown())
 }

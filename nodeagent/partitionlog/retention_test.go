@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -25,9 +26,9 @@ func TestRetentionPreviewMatchesEnforcement(t *testing.T) {
 		}
 		offset := func(label string) cluster.Offset { return cluster.Offset(rapid.IntRange(1, records).Draw(r, label)) }
 		committed := offset("committed")
-		must(t, l.Commit("billing", committed, nil))
+		must.OK(t, l.Commit("billing", committed, nil))
 		if rapid.Bool().Draw(r, "followed") {
-			must(t, l.Hold(9, offset("follower")))
+			must.OK(t, l.Hold(9, offset("follower")))
 		}
 		keep, size := time.Duration(rapid.IntRange(0, 30).Draw(r, "retention"))*time.Millisecond, l.Size()
 		p := l.PreviewRetention(keep)
@@ -35,9 +36,9 @@ func TestRetentionPreviewMatchesEnforcement(t *testing.T) {
 			r.Fatal("the preview deleted records")
 		}
 		l.SetRetention(keep)
-		must(t, s.EnforceRetention())
-		must(t, l.Hold(9, records)) // the follower catches up
-		must(t, s.EnforceRetention())
+		must.OK(t, s.EnforceRetention())
+		must.OK(t, l.Hold(9, records)) // the follower catches up
+		must.OK(t, s.EnforceRetention())
 		start, freed := l.LogStart(), size-l.Size()
 		if p.Records != uint64(start) || p.Bytes != freed || (len(p.LaggingGroups) == 1) != (committed < start) {
 			r.Fatalf("previewed %+v, but %d records and %d bytes were deleted", p, start, freed)

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -61,9 +62,9 @@ func TestStagingResumesAfterAFullDisk(t *testing.T) {
 		})
 	}
 	st, err := s.Stage(ctx, p, 9)
-	must(t, err)
+	must.OK(t, err)
 	name, cut := segmentName(0), len(frames)/2
-	must(t, st.Write(name, 0, frames[:cut]))
+	must.OK(t, st.Write(name, 0, frames[:cut]))
 	fs.full = true
 	if err := st.Write(name, int64(cut), frames[cut:]); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("a write to a full disk: %v", err)
@@ -73,8 +74,8 @@ func TestStagingResumesAfterAFullDisk(t *testing.T) {
 		t.Fatalf("a write to a full disk: %v", err)
 	}
 	fs.full = false
-	must(t, st.Truncate(name, 0))
-	must(t, st.Write(name, 0, frames))
+	must.OK(t, st.Truncate(name, 0))
+	must.OK(t, st.Write(name, 0, frames))
 	file := st.Files()[0]
 	m := store.Manifest{
 		LEO: 20, HWM: 20, Files: []store.File{{Name: name, Size: cluster.Bytes(len(frames)), Blocks: file.Blocks}},
@@ -82,7 +83,7 @@ func TestStagingResumesAfterAFullDisk(t *testing.T) {
 	if _, err := st.Finalize(ctx, m); err != nil {
 		t.Errorf("the staged copy is not whole: %v", err)
 	}
-	must(t, st.Close())
+	must.OK(t, st.Close())
 }
 
 // Corruption is detected at any position in a block, although blocks are read back in several steps.
@@ -98,13 +99,13 @@ func TestStagedBytesThatChangeOnDiskAreFound(t *testing.T) {
 		if err == nil {
 			err = st.Write(segmentName(0), 0, frames)
 		}
-		must(t, err)
+		must.OK(t, err)
 		file := st.Files()[0]
 		f, err := fs.OpenReadWrite(st.(*staging).file(file.Name).path, vfs.WriteCategoryUnspecified)
 		if err == nil {
 			_, err = f.WriteAt([]byte{frames[at] + 1}, int64(at))
 		}
-		must(t, errors.Join(err, f.Close()))
+		must.OK(t, errors.Join(err, f.Close()))
 		if err := st.SyncAndCompare(ctx, file); cluster.ReasonOf(err) != cluster.ReasonCorrupt {
 			t.Errorf("byte %d has changed: %v, want CORRUPT", at, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -41,7 +42,7 @@ func TestStateSurvivesPowerCuts(t *testing.T) {
 		}
 		return nil
 	}))
-	must(t, errors.Join(mem.MkdirAll("d", dirMode), syncDir(mem, "")))
+	must.OK(t, errors.Join(mem.MkdirAll("d", dirMode), syncDir(mem, "")))
 	f := stateFile{fs: fs, dir: "d"}
 	for n := uint64(1); n <= 60; n++ {
 		st := &state{LogStart: cluster.Offset(n)}
@@ -52,7 +53,7 @@ func TestStateSurvivesPowerCuts(t *testing.T) {
 		if n%13 == 0 {
 			write = f.replace
 		}
-		must(t, write(st))
+		must.OK(t, write(st))
 		written = n
 	}
 	if updates < 40 || cuts < 500 {
@@ -72,7 +73,7 @@ func TestUpdateAfterAFailure(t *testing.T) {
 	}))
 	f := stateFile{fs: fs}
 	for n := range 3 {
-		must(t, f.update(&state{LogStart: cluster.Offset(n)}))
+		must.OK(t, f.update(&state{LogStart: cluster.Offset(n)}))
 	}
 	fail = true
 	if err := f.update(&state{LogStart: 3}); err == nil {
@@ -95,11 +96,11 @@ func TestDamagedStateLosesOffsetsOnly(t *testing.T) {
 	putEach(t, l, 0, 9)
 	commit := func(off cluster.Offset) {
 		t.Helper()
-		must(t, l.Commit("g", off, nil))
+		must.OK(t, l.Commit("g", off, nil))
 	}
 	commit(3)
 	commit(4)
-	must(t, l.save(l.changedState(func() { l.view.logStart = 2 })))
+	must.OK(t, l.save(l.changedState(func() { l.view.logStart = 2 })))
 	check := func(when string, readable bool) {
 		t.Helper()
 		path := fs.PathJoin(s.activeDir(part), stateName)

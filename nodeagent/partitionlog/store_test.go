@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 	"github.com/naradctl/naradctl-plane/transfer/store/storetest"
 )
@@ -19,7 +20,7 @@ func instance(t *testing.T, fs vfs.FS, dir string, o storetest.Options) *storete
 	s, err := Open(Options{
 		Dir: dir, FS: fs, Lease: o.Lease, Clock: o.Clock, SegmentBytes: o.SegmentBytes, RetentionInterval: -1,
 	})
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() {
 		if err := s.Shutdown(); err != nil {
 			t.Error(err)
@@ -66,7 +67,7 @@ func instance(t *testing.T, fs vfs.FS, dir string, o storetest.Options) *storete
 		},
 		Restart: func(t *testing.T) *storetest.Instance {
 			t.Helper()
-			must(t, s.Shutdown())
+			must.OK(t, s.Shutdown())
 			return instance(t, fs, dir, o)
 		},
 		Damage: func(
@@ -90,7 +91,7 @@ func instance(t *testing.T, fs vfs.FS, dir string, o storetest.Options) *storete
 func flip(t *testing.T, fs vfs.FS, path string, off int64) {
 	t.Helper()
 	f, err := fs.OpenReadWrite(path, writeCategory)
-	must(t, err)
+	must.OK(t, err)
 	b := make([]byte, 1)
 	if _, err := f.ReadAt(b, off); err != nil {
 		t.Fatal(err)
@@ -99,7 +100,7 @@ func flip(t *testing.T, fs vfs.FS, path string, off int64) {
 	if _, err := f.WriteAt(b, off); err != nil {
 		t.Fatal(err)
 	}
-	must(t, f.Close())
+	must.OK(t, f.Close())
 }
 
 func TestConformanceOnCrashableMemory(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -21,7 +22,7 @@ func awaitEmpty(t *testing.T, dir string) {
 	t.Helper()
 	eventually.Holds(t, "nothing in "+dir, func() bool {
 		names, err := os.ReadDir(dir)
-		must(t, err)
+		must.OK(t, err)
 		return len(names) == 0
 	})
 }
@@ -33,7 +34,7 @@ const sweepStep = 4 << 20
 func openDisk(t *testing.T, dir string, failed func(error)) *Store {
 	t.Helper()
 	s, err := Open(Options{Dir: dir, RetentionInterval: -1, SegmentBytes: 4 << 10, SweepFailed: failed})
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() {
 		if err := s.Shutdown(); err != nil {
 			t.Error(err)
@@ -51,7 +52,7 @@ func TestRemovedCopyIsSwept(t *testing.T) {
 	if err := os.Truncate(l.path(segmentName(0)), 3*sweepStep); err != nil { // extend it with a hole
 		t.Fatal(err)
 	}
-	must(t, s.Delete(part, store.Active, l.copyID))
+	must.OK(t, s.Delete(part, store.Active, l.copyID))
 	if _, err := os.Stat(s.activeDir(part)); !errors.Is(err, iofs.ErrNotExist) {
 		t.Fatalf("the copy is in its place after it was removed: %v", err)
 	}
@@ -62,8 +63,8 @@ func TestRemovedCopyIsSwept(t *testing.T) {
 func TestSweepResumesAfterARestart(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, trashName, "7", "00000000000000000000.log")
-	must(t, os.MkdirAll(filepath.Dir(left), 0o755))
-	must(t, os.WriteFile(left, make([]byte, 2*sweepStep), 0o600))
+	must.OK(t, os.MkdirAll(filepath.Dir(left), 0o755))
+	must.OK(t, os.WriteFile(left, make([]byte, 2*sweepStep), 0o600))
 	s := openDisk(t, dir, func(err error) { t.Error(err) })
 	if got := filepath.Base(s.newTrash()); got != "8" {
 		t.Errorf("the next name in the trash is %s, 7 was there", got)
@@ -75,14 +76,14 @@ func TestSweepResumesAfterARestart(t *testing.T) {
 func TestSweepEndsWithTheStore(t *testing.T) {
 	dir := t.TempDir()
 	large := filepath.Join(dir, trashName, "1")
-	must(t, os.MkdirAll(filepath.Dir(large), 0o755))
-	must(t, os.WriteFile(large, nil, 0o600))
+	must.OK(t, os.MkdirAll(filepath.Dir(large), 0o755))
+	must.OK(t, os.WriteFile(large, nil, 0o600))
 	if err := os.Truncate(large, 1<<40); err != nil { // sweeping this would take minutes
 		t.Fatal(err)
 	}
 	s, err := Open(Options{Dir: dir})
-	must(t, err)
-	must(t, s.Shutdown())
+	must.OK(t, err)
+	must.OK(t, s.Shutdown())
 	if fi, err := os.Stat(large); err != nil || fi.Size() == 0 {
 		t.Fatalf("after the shutdown: %v, %v", fi, err)
 	}
@@ -94,14 +95,14 @@ func TestFailedSweepIsReported(t *testing.T) {
 	errs := make(chan error, 10)
 	s := openDisk(t, dir, func(err error) { errs <- err })
 	trash := filepath.Join(dir, trashName)
-	must(t, os.Rename(trash, trash+"-away"))
-	must(t, s.sweepSoon(trash))
+	must.OK(t, os.Rename(trash, trash+"-away"))
+	must.OK(t, s.sweepSoon(trash))
 	if err := <-errs; !errors.Is(err, iofs.ErrNotExist) || !strings.Contains(err.Error(), trash) {
 		t.Fatalf("told %v, want what does not exist", err)
 	}
-	must(t, os.WriteFile(filepath.Join(trash+"-away", "6"), []byte("x"), 0o600))
-	must(t, os.Rename(trash+"-away", trash))
-	must(t, s.sweepSoon(trash))
+	must.OK(t, os.WriteFile(filepath.Join(trash+"-away", "6"), []byte("x"), 0o600))
+	must.OK(t, os.Rename(trash+"-away", trash))
+	must.OK(t, s.sweepSoon(trash))
 	awaitEmpty(t, trash)
 }
 
@@ -116,7 +117,7 @@ func TestExpiredSegmentIsNoDamage(t *testing.T) {
 	l.view.RUnlock()
 	l.SetRetention(time.Hour)
 	now = now.Add(2 * time.Hour)
-	must(t, s.EnforceRetention())
+	must.OK(t, s.EnforceRetention())
 	if l.LogStart() == 0 {
 		t.Fatal("nothing has expired")
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -15,7 +16,7 @@ import (
 func openReal(t *testing.T, dir string) *Store {
 	t.Helper()
 	s, err := Open(Options{Dir: dir, RetentionInterval: -1})
-	must(t, err)
+	must.OK(t, err)
 	return s
 }
 
@@ -38,7 +39,7 @@ func TestI2AckedAfterAFailedWrite(t *testing.T) {
 				_, err := l.Append(bg, []store.Record{{Key: []byte{k}, Value: bytes.Repeat([]byte{k}, n)}})
 				return err
 			}
-			must(t, put('a', 5000))
+			must.OK(t, put('a', 5000))
 			thin.Fill()
 			if put('b', 500_000) == nil {
 				t.Fatal("an append was acknowledged that the disk could not take")
@@ -51,9 +52,9 @@ func TestI2AckedAfterAFailedWrite(t *testing.T) {
 				l = openPart(t, s)
 				_ = killed.Close()
 			}
-			must(t, put('c', 10))
+			must.OK(t, put('c', 10))
 			want := values(t, l)
-			must(t, s.Shutdown())
+			must.OK(t, s.Shutdown())
 			thin.PowerCut()
 			s = openReal(t, dir)
 			got := values(t, openPart(t, s))
@@ -81,16 +82,16 @@ func TestI5LostWriteback(t *testing.T) {
 		put(t, l, store.Record{Value: make([]byte, cluster.MaxRecordBytes)})
 	}
 	m, err := src.Manifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	file := m.Files[0]
 	r, err := src.OpenFile(part, file.Name)
-	must(t, err)
+	must.OK(t, err)
 	defer r.Close()
 
 	dir := filepath.Join(thin.Dir, "d")
 	dst := openReal(t, dir)
 	st, err := dst.Stage(bg, part, 11)
-	must(t, err)
+	must.OK(t, err)
 	// copyTo resumes at the end of the staged file, as a move does.
 	copyTo := func(end cluster.Bytes) error {
 		b := make([]byte, 1<<20)
@@ -112,15 +113,15 @@ func TestI5LostWriteback(t *testing.T) {
 	lost := copyTo(file.Size / 2)
 	thin.Free()
 	t.Log("while the disk was full: ", lost)
-	must(t, copyTo(file.Size))
-	must(t, st.SyncAndCompare(bg, file))
+	must.OK(t, copyTo(file.Size))
+	must.OK(t, st.SyncAndCompare(bg, file))
 	finalize(t, st, m)
-	must(t, st.Install(store.Pending{MoveID: 11, Handoff: 1}))
-	must(t, dst.Shutdown())
+	must.OK(t, st.Install(store.Pending{MoveID: 11, Handoff: 1}))
+	must.OK(t, dst.Shutdown())
 	thin.PowerCut()
 	dst = openReal(t, dir)
 	defer dst.Shutdown() //nolint:errcheck // The disk is unmounted next.
-	must(t, dst.ConfirmFlip(part, 11))
+	must.OK(t, dst.ConfirmFlip(part, 11))
 	if err := dst.Open(part, 2); err != nil {
 		t.Fatal("after a power cut: ", err)
 	}

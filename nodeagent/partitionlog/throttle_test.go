@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -15,7 +16,7 @@ func TestCopyYieldsToClients(t *testing.T) {
 	s := openDisk(t, t.TempDir(), nil)
 	l := openPart(t, s)
 	staged, err := s.Stage(bg, part, 9)
-	must(t, err)
+	must.OK(t, err)
 	defer func() {
 		if err := staged.Close(); err != nil {
 			t.Error(err)
@@ -74,7 +75,7 @@ func TestCopyRests(t *testing.T) {
 func TestFinalizeHurries(t *testing.T) {
 	s := openDisk(t, t.TempDir(), nil)
 	st, err := s.Stage(bg, part, 9)
-	must(t, err)
+	must.OK(t, err)
 	s.served()
 	if !st.Yields() {
 		t.Error("a new copy does not yield")
@@ -83,7 +84,7 @@ func TestFinalizeHurries(t *testing.T) {
 	if st.Yields() {
 		t.Error("the copy yields after Finalize")
 	}
-	must(t, st.Close())
+	must.OK(t, st.Close())
 }
 
 func TestRestMatchesWorkDespiteCoarseTimers(t *testing.T) {

@@ -13,19 +13,20 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func newPair(t *testing.T, kind string) (a, b *side) {
 	t.Parallel()
 	a, b = newSide(t, kind), newSide(t, kind)
-	must(t, a.driver.Open(a.ctx, a.p, true))
+	must.OK(t, a.driver.Open(a.ctx, a.p, true))
 	return a, b
 }
 
 // keepRunning repeats statements in a separate session until one fails, as it does at the cutover.
 func (s *side) keepRunning(statements ...string) {
 	conn, err := s.PostgreSQL(s.ctx, db)
-	must(s.t, err)
+	must.OK(s.t, err)
 	ctx, stop := context.WithCancel(s.ctx)
 	var session sync.WaitGroup
 	s.t.Cleanup(func() { stop(); session.Wait() })
@@ -59,7 +60,7 @@ func TestPostgreSQLAuditPassesUnderWrites(t *testing.T) {
 
 	// An index build that fails leaves pages that were never logged.
 	conn, err := a.PostgreSQL(a.ctx, db)
-	must(t, err)
+	must.OK(t, err)
 	defer conn.Close(a.ctx)
 	for _, index := range []string{"gin ((array[1 / (id - 999)]))", "gist (box(point(1 / (id - 999), 0)))"} {
 		_, err = conn.Exec(a.ctx, "create index concurrently on grown using "+index)
@@ -67,10 +68,10 @@ func TestPostgreSQLAuditPassesUnderWrites(t *testing.T) {
 	}
 	// Under contention the server extends a table by many empty pages at once.
 	grown, err := os.OpenFile(a.path(a.sql("select pg_relation_filepath('grown')")), os.O_WRONLY|os.O_APPEND, 0)
-	must(t, err)
+	must.OK(t, err)
 	_, err = grown.Write(make([]byte, 16*8192))
-	must(t, err)
-	must(t, grown.Close())
+	must.OK(t, err)
+	must.OK(t, grown.Close())
 
 	b.takeOver(a)
 	equal(t, "rows", b.sql("select count(*) from grown"), "1000")
@@ -85,11 +86,11 @@ func TestPostgreSQLAuditFindsWhatTheStandbyLacks(t *testing.T) {
 	b.follow(a)
 	// This is the state after a base backup has skipped a database behind a symbolic link.
 	elsewhere := filepath.Join(a.Dir, "disk2")
-	must(t, os.Rename(a.path(shop), elsewhere))
-	must(t, os.Symlink(elsewhere, a.path(shop)))
-	must(t, os.RemoveAll(b.path(shop)))
-	must(t, os.Remove(b.path(lost)))
-	must(t, os.Truncate(b.path(cut), 8192))
+	must.OK(t, os.Rename(a.path(shop), elsewhere))
+	must.OK(t, os.Symlink(elsewhere, a.path(shop)))
+	must.OK(t, os.RemoveAll(b.path(shop)))
+	must.OK(t, os.Remove(b.path(lost)))
+	must.OK(t, os.Truncate(b.path(cut), 8192))
 	found := b.takeOverAndAudit(a)
 	contains(t, found, shop+" the whole database is missing", lost+" missing", cut+" has 40960 bytes, but 8192")
 	equal(t, "differences", strings.Count(found, "{"), 3)
@@ -133,11 +134,11 @@ func TestRedisAuditFindsWhatTheStandbyLacks(t *testing.T) {
 	a.redis("mset", "kept", 1, "lost", 2)
 	b.follow(a)
 	sockets, err := filepath.Glob(filepath.Join(dbhost.RunDir(b.p.Directory), "*.sock"))
-	must(t, err)
+	must.OK(t, err)
 	equal(t, "the standby's sockets", len(sockets), 1)
 	standby := goredis.NewClient(&goredis.Options{Network: "unix", Addr: sockets[0], Password: Password})
 	defer standby.Close()
-	must(t, standby.ConfigSet(b.ctx, "replica-read-only", "no").Err())
-	must(t, standby.Del(b.ctx, "lost").Err())
+	must.OK(t, standby.ConfigSet(b.ctx, "replica-read-only", "no").Err())
+	must.OK(t, standby.Del(b.ctx, "lost").Err())
 	equal(t, "differences", b.takeOverAndAudit(a), "[{db0 keys 2 on the source, but 1 on the destination}]")
 }

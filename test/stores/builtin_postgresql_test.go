@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // startDebianLayout starts a server without the driver. Its configuration and its WAL are outside the data directory,
@@ -19,7 +20,7 @@ func startDebianLayout(t *testing.T) (s *side, etc string) {
 	s = newSide(t, "postgresql")
 	etc, wal := filepath.Join(s.Dir, "etc"), filepath.Join(s.Dir, "wal")
 	for _, dir := range []string{s.p.Directory, etc, etc + "/conf.d", wal} {
-		must(t, s.account.MakeDir(dir))
+		must.OK(t, s.account.MakeDir(dir))
 	}
 	for name, text := range map[string]string{
 		"password": Password,
@@ -29,12 +30,12 @@ func startDebianLayout(t *testing.T) (s *side, etc string) {
 		"conf.d/tuning.conf": "work_mem = 7MB\r\nmax_connections = 123\r\nrecovery_min_apply_delay = 1h\r\n",
 		"pg_hba.conf":        "host all,replication all 127.0.0.0/8 scram-sha-256",
 	} {
-		must(t, s.account.WriteFile(filepath.Join(etc, name), []byte(text)))
+		must.OK(t, s.account.WriteFile(filepath.Join(etc, name), []byte(text)))
 	}
 	s.run("initdb", "-D", s.p.Directory, "-X", wal, "-U", "postgres", "--pwfile", etc+"/password", "--no-sync",
 		"--wal-segsize=1", "--locale=C.UTF-8")
 	for _, name := range []string{"postgresql.conf", "pg_hba.conf", "pg_ident.conf"} {
-		must(t, os.Remove(s.path(name)))
+		must.OK(t, os.Remove(s.path(name)))
 	}
 	s.run("pg_ctl", "start", "-t", "300", "-D", s.p.Directory, "-l", s.path(dbhost.LogFile),
 		"-o", fmt.Sprintf("-c config_file=%s/postgresql.conf -p %s -c temp_buffers=9MB", etc, Port(db)))
@@ -48,11 +49,11 @@ func startDebianLayout(t *testing.T) (s *side, etc string) {
 func (s *side) sql(statements ...string) (value string) {
 	s.t.Helper()
 	conn, err := s.PostgreSQL(s.ctx, db)
-	must(s.t, err)
+	must.OK(s.t, err)
 	defer conn.Close(s.ctx)
 	for _, statement := range statements {
 		results, err := conn.PgConn().Exec(s.ctx, statement).ReadAll()
-		must(s.t, err)
+		must.OK(s.t, err)
 		if rows := results[0].Rows; len(rows) > 0 {
 			value = string(rows[0][0])
 		}
@@ -67,7 +68,7 @@ func (s *side) hasCarriedConfiguration() {
 		equal(s.t, name, s.sql("show "+name), want)
 	}
 	info, err := os.Lstat(s.path("pg_wal"))
-	must(s.t, err)
+	must.OK(s.t, err)
 	equal(s.t, "pg_wal is a directory", info.IsDir(), true)
 }
 
@@ -83,8 +84,8 @@ func TestBuiltinPostgreSQLCarriesDebianLayout(t *testing.T) {
 	equal(t, "lock_timeout", b.sql("show lock_timeout"), "77s")
 
 	// The directory now works without the driver and without the old host's files.
-	must(t, b.driver.Close(b.ctx, b.p))
-	must(t, os.RemoveAll(etc))
+	must.OK(t, b.driver.Close(b.ctx, b.p))
+	must.OK(t, os.RemoveAll(etc))
 	b.run("pg_ctl", "start", "-t", "300", "-D", b.p.Directory, "-l", b.path(dbhost.LogFile))
 	b.hasCarriedConfiguration()
 }
@@ -96,7 +97,7 @@ func TestBuiltinPostgreSQLFallsBackToFiles(t *testing.T) {
 	b.follow(a)
 	a.sql("create unlogged table jobs as select 42")
 	contains(t, a.cutover().Fallback, "unlogged")
-	must(t, b.driver.Close(b.ctx, b.p))
+	must.OK(t, b.driver.Close(b.ctx, b.p))
 	a.open()
 	equal(t, "config_file", a.sql("show config_file"), etc+"/postgresql.conf")
 	offer := a.offer()
@@ -134,13 +135,13 @@ func TestBuiltinPostgreSQLPreflight(t *testing.T) {
 	}
 	equal(t, "directory created", dbhost.Exists(b.p.Directory), false)
 
-	must(t, os.Mkdir(a.path("lost+found"), 0))
+	must.OK(t, os.Mkdir(a.path("lost+found"), 0))
 	contains(t, a.offer().Reason, "cannot read", "lost+found")
-	must(t, os.Remove(a.path("lost+found")))
+	must.OK(t, os.Remove(a.path("lost+found")))
 
-	must(t, a.account.MakeDir(a.Dir+"/space"))
-	must(t, a.account.WriteFile(a.path("patroni.dynamic.json"), nil))
-	must(t, a.account.WriteFile(etc+"/pg_hba.conf", []byte("host all all 127.0.0.0/8 scram-sha-256")))
+	must.OK(t, a.account.MakeDir(a.Dir+"/space"))
+	must.OK(t, a.account.WriteFile(a.path("patroni.dynamic.json"), nil))
+	must.OK(t, a.account.WriteFile(etc+"/pg_hba.conf", []byte("host all all 127.0.0.0/8 scram-sha-256")))
 	a.sql("create tablespace fast location '"+a.Dir+"/space'", "alter system set synchronous_standby_names = '*'",
 		"select pg_reload_conf()")
 	a.until("the server has reloaded", func() error { return harness.Check(!a.offer().Warm, "the move is still warm") })

@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // startRedis starts a server without the driver, from a configuration file outside its data directory.
@@ -22,11 +23,11 @@ func startRedis(t *testing.T, config ...string) *side {
 	t.Helper()
 	t.Parallel()
 	s := newSide(t, "redis")
-	must(t, s.account.MakeDir(s.p.Directory))
+	must.OK(t, s.account.MakeDir(s.p.Directory))
 	config = append(config, "bind "+s.Host, "port "+Port(db), "dir "+strconv.Quote(s.p.Directory), "daemonize yes",
 		"pidfile redis.pid", "requirepass "+strconv.Quote(Password))
 	file := filepath.Join(s.Dir, "redis.conf")
-	must(t, os.WriteFile(file, []byte(strings.Join(config, "\r\n")), 0o644))
+	must.OK(t, os.WriteFile(file, []byte(strings.Join(config, "\r\n")), 0o644))
 	s.run("redis-server", file)
 	s.until("Redis answers", func() error { return harness.Check(s.redis("ping") == "PONG", "it does not") })
 	server := s.server()
@@ -77,9 +78,9 @@ func TestBuiltinRedisCarriesItsConfiguration(t *testing.T) {
 		contains(t, b.redis("info", "keyspace"), "db39:keys=1")
 		contains(t, b.redis("flushall"), "unknown command")
 		conn, err := dial(b.ctx, b.path("redis.sock"))
-		must(t, err)
-		must(t, conn.Close())
-		must(t, b.driver.Close(b.ctx, b.p))
+		must.OK(t, err)
+		must.OK(t, conn.Close())
+		must.OK(t, b.driver.Close(b.ctx, b.p))
 		b.open()
 	}
 	verify()
@@ -115,9 +116,9 @@ func TestBuiltinRedisStartsFromARestoredSnapshot(t *testing.T) {
 	a, b := startRedis(t), newSide(t, "redis")
 	a.redis("set", "key", "value")
 	a.redis("save")
-	must(t, b.account.MakeDir(b.p.Directory))
+	must.OK(t, b.account.MakeDir(b.p.Directory))
 	contains(t, fmt.Sprint(b.driver.Open(b.ctx, b.p, false)), "neither an append-only file nor a snapshot")
-	must(t, os.Rename(a.path("dump.rdb"), b.path("dump.rdb")))
+	must.OK(t, os.Rename(a.path("dump.rdb"), b.path("dump.rdb")))
 	b.open()
 	equal(t, "key", b.redis("get", "key"), "value")
 	equal(t, "appendonly", b.redis("config", "get", "appendonly"), "[appendonly yes]")
@@ -135,7 +136,7 @@ func TestBuiltinRedisFindsAPortTakenDuringTheCopy(t *testing.T) {
 	if _, err := b.driver.Standby(t.Context(), b.p, upstream); !errors.Is(err, syscall.EADDRINUSE) {
 		t.Fatalf("the source would be frozen for a standby that cannot open its port: %v", err)
 	}
-	must(t, taken.Close())
+	must.OK(t, taken.Close())
 	b.until("the standby can take over", func() error {
 		_, err := b.driver.Standby(t.Context(), b.p, upstream)
 		return err
@@ -169,6 +170,6 @@ func TestBuiltinRedisPreflight(t *testing.T) {
 
 	a.redis("config", "set", "requirepass", "rotated")
 	contains(t, fmt.Sprint(a.driver.Probe(a.ctx, a.p)), "correct the password in password_file "+a.Dir)
-	must(t, os.WriteFile(filepath.Join(a.Dir, "password"), []byte("\ufeffrotated\r\n"), 0o600))
-	must(t, a.driver.Probe(a.ctx, a.p))
+	must.OK(t, os.WriteFile(filepath.Join(a.Dir, "password"), []byte("\ufeffrotated\r\n"), 0o600))
+	must.OK(t, a.driver.Probe(a.ctx, a.p))
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // TestBuiltinPassesStoreTest restarts each server dozens of times. "make databases-current" runs it.
@@ -28,7 +29,7 @@ func TestBuiltinPassesStoreTest(t *testing.T) {
 			client := fmt.Sprintf(c.client, "'"+Password+"'", host, port)
 			out, err := storeTest(t, s.Driver()+"&port="+port, "--dir", s.Dir+"/test",
 				"--write", client+c.write, "--read", client+c.read)
-			must(t, err)
+			must.OK(t, err)
 			equal(t, "a warm check passed", regexp.MustCompile(`(?m)^ok .*standby`).MatchString(out), true)
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func TestBuiltinProvenStandbySurvivesCrashes(t *testing.T) {
@@ -20,11 +21,11 @@ func TestBuiltinProvenStandbySurvivesCrashes(t *testing.T) {
 		a.refusesClients()
 		foreign := driver.Final{Position: final.Position, History: "other", Spec: final.Spec}
 		contains(t, fmt.Sprint(b.driver.Prove(b.ctx, b.p, foreign)), "the source other")
-		must(t, b.driver.Prove(b.ctx, b.p, final))
-		must(t, b.driver.Prove(b.ctx, b.p, final))
+		must.OK(t, b.driver.Prove(b.ctx, b.p, final))
+		must.OK(t, b.driver.Prove(b.ctx, b.p, final))
 		b.refusesClients()
 		status, err := b.driver.Standby(b.ctx, b.p, from)
-		must(t, err)
+		must.OK(t, err)
 		contains(t, status.Lost, "detached")
 
 		// The first crash comes before the promotion, the second after it.
@@ -33,16 +34,16 @@ func TestBuiltinProvenStandbySurvivesCrashes(t *testing.T) {
 			b.restartDriver()
 			contains(t, fmt.Sprint(b.driver.Probe(b.ctx, b.p)), "is running")
 			b.open()
-			must(t, b.driver.Probe(b.ctx, b.p))
-			must(t, load.More(b.ctx, 10))
+			must.OK(t, b.driver.Probe(b.ctx, b.p))
+			must.OK(t, load.More(b.ctx, 10))
 		}
 
-		must(t, a.driver.Close(a.ctx, a.p))
-		must(t, os.RemoveAll(a.p.Directory))
+		must.OK(t, a.driver.Close(a.ctx, a.p))
+		must.OK(t, os.RemoveAll(a.p.Directory))
 		a.follow(b)
 		a.takeOver(b)
 		verify()
-		must(t, a.Leftovers(a.ctx, db))
+		must.OK(t, a.Leftovers(a.ctx, db))
 	})
 }
 
@@ -50,9 +51,9 @@ func TestBuiltinCancelledMoveLeavesNothingBehind(t *testing.T) {
 	eachKind(t, func(t *testing.T, a, b *side) {
 		_, verify := writeTo(t, a, b)
 		taken, err := net.Listen("tcp", b.Address(db))
-		must(t, err)
+		must.OK(t, err)
 		blockers := b.blockers(a.offer())
-		must(t, taken.Close())
+		must.OK(t, taken.Close())
 		contains(t, blockers, b.Address(db), "already in use")
 
 		// Without its standby, a cutover fails before it has stopped the source.
@@ -64,7 +65,7 @@ func TestBuiltinCancelledMoveLeavesNothingBehind(t *testing.T) {
 		_, err = a.driver.Cutover(a.ctx, a.p)
 		contains(t, fmt.Sprint(err), "no longer connected")
 		a.open()
-		must(t, a.driver.StopReplication(a.ctx, a.p))
+		must.OK(t, a.driver.StopReplication(a.ctx, a.p))
 		a.until("the source is as before", func() error { return a.Leftovers(a.ctx, db) })
 		equal(t, "server", a.server(), server)
 
@@ -73,11 +74,11 @@ func TestBuiltinCancelledMoveLeavesNothingBehind(t *testing.T) {
 		final := a.cutover()
 		final.Position += 1000
 		contains(t, fmt.Sprint(b.driver.Prove(b.ctx, b.p, final)), "the standby")
-		must(t, b.driver.Close(b.ctx, b.p))
+		must.OK(t, b.driver.Close(b.ctx, b.p))
 		equal(t, "standby running", b.server().Alive(), false)
 		a.restartDriver()
 		a.open()
-		must(t, a.Leftovers(a.ctx, db))
+		must.OK(t, a.Leftovers(a.ctx, db))
 		verify()
 	})
 }

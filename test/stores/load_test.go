@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -28,15 +29,15 @@ func TestLoadDetectsLossAndTwoOwners(t *testing.T) {
 	drivers := map[string]*driver.Client{}
 	for _, host := range []string{"a", "b"} {
 		s, err := NewTenants(examples, t.TempDir())
-		must(t, err)
-		t.Cleanup(func() { must(t, s.Stop()) })
+		must.OK(t, err)
+		t.Cleanup(func() { must.OK(t, s.Stop()) })
 		drivers[host], err = driver.Dial(s.Driver(), 0)
-		must(t, err)
+		must.OK(t, err)
 		t.Cleanup(drivers[host].Shutdown)
-		must(t, drivers[host].Open(ctx, at(host), true))
+		must.OK(t, drivers[host].Open(ctx, at(host), true))
 		l.Add(writing, s)
 	}
-	must(t, harness.Poll(ctx, "both hosts acknowledge", func() error {
+	must.OK(t, harness.Poll(ctx, "both hosts acknowledge", func() error {
 		return harness.Check(l.OwnersAtOnce() == 2, "one does")
 	}))
 	stop()
@@ -45,9 +46,9 @@ func TestLoadDetectsLossAndTwoOwners(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	// This host lacks the other's writes. Deleting a row loses one more.
-	must(t, drivers["b"].Close(ctx, at("b")))
+	must.OK(t, drivers["b"].Close(ctx, at("b")))
 	before, err := l.Lost(ctx)
-	must(t, err)
+	must.OK(t, err)
 	text, err := exec.Command("python3", "-c", `import sqlite3, sys
 db = sqlite3.connect(sys.argv[1])
 db.execute("delete from notes where id = 1")
@@ -56,16 +57,9 @@ db.commit()`, filepath.Join(dir, "a", "notes.db")).CombinedOutput()
 		t.Fatalf("%v: %s", err, text)
 	}
 	after, err := l.Lost(ctx)
-	must(t, err)
+	must.OK(t, err)
 	if len(before) == 0 || len(after) != len(before)+1 {
 		t.Errorf("%d writes were lost, then %d", len(before), len(after))
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

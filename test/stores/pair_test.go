@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -36,12 +37,12 @@ func newSide(t *testing.T, kind string) *side {
 	need.Programs(t, "redis-server", "psql", "rsync")
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	host, err := NewBuiltin(kind, ShortDir(t))
-	must(t, err)
+	must.OK(t, err)
 	s := &side{
 		Builtin: host, t: t, ctx: ctx, p: driver.Partition{Name: db, Directory: filepath.Join(host.Dir, "the data")},
 	}
 	s.account, err = host.Account()
-	must(t, err)
+	must.OK(t, err)
 	s.restartDriver()
 	t.Cleanup(func() {
 		defer cancel()
@@ -49,8 +50,8 @@ func newSide(t *testing.T, kind string) *side {
 			log, _ := exec.Command("tail", "-n", "15", s.path(dbhost.LogFile)).Output()
 			t.Logf("server log on %s:\n%s", s.Host, log)
 		}
-		must(t, host.Stop())
-		must(t, s.driver.Close(ctx, s.p))
+		must.OK(t, host.Stop())
+		must.OK(t, s.driver.Close(ctx, s.p))
 	})
 	return s
 }
@@ -61,7 +62,7 @@ func eachKind(t *testing.T, test func(t *testing.T, a, b *side)) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			a, b := newSide(t, kind), newSide(t, kind)
-			must(t, a.driver.Open(a.ctx, a.p, true))
+			must.OK(t, a.driver.Open(a.ctx, a.p, true))
 			test(t, a, b)
 		})
 	}
@@ -72,40 +73,40 @@ func (s *side) path(name string) string { return filepath.Join(s.p.Directory, na
 func (s *side) restartDriver() {
 	var err error
 	s.driver, err = s.NewDriver()
-	must(s.t, err)
+	must.OK(s.t, err)
 }
 
 func (s *side) open() {
 	s.t.Helper()
-	must(s.t, s.driver.Open(s.ctx, s.p, false))
+	must.OK(s.t, s.driver.Open(s.ctx, s.p, false))
 }
 
 func (s *side) run(program string, args ...string) {
 	s.t.Helper()
 	_, err := s.account.Run(s.ctx, s.Program(program), args...)
-	must(s.t, err)
+	must.OK(s.t, err)
 }
 
 func (s *side) until(what string, check func() error) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, 3*time.Minute)
 	defer cancel()
-	must(s.t, harness.Poll(ctx, what, check))
+	must.OK(s.t, harness.Poll(ctx, what, check))
 }
 
 func (s *side) server() dbhost.Process {
 	s.t.Helper()
 	servers, err := s.Servers()
-	must(s.t, err)
+	must.OK(s.t, err)
 	return servers[s.p.Directory]
 }
 
 func (s *side) crash() {
 	s.t.Helper()
 	server := s.server()
-	must(s.t, harness.Check(server.Alive(), "no server is running"))
-	must(s.t, server.Signal(syscall.SIGKILL))
-	must(s.t, server.Wait(s.ctx))
+	must.OK(s.t, harness.Check(server.Alive(), "no server is running"))
+	must.OK(s.t, server.Signal(syscall.SIGKILL))
+	must.OK(s.t, server.Wait(s.ctx))
 	// On some hosts it takes a moment until the orphan is reaped and its PID counts as free.
 	s.until("the PID is free", func() error { return harness.Check(syscall.Kill(server.PID, 0) != nil, "it is not") })
 }
@@ -118,13 +119,13 @@ func (s *side) refusesClients() {
 	} else {
 		_, err = s.PostgreSQL(s.ctx, db)
 	}
-	must(s.t, harness.Check(err != nil, "%s admits clients", s.Host))
+	must.OK(s.t, harness.Check(err != nil, "%s admits clients", s.Host))
 }
 
 func (s *side) offer() driver.Offer {
 	s.t.Helper()
 	offer, err := s.driver.Offer(s.ctx, s.p)
-	must(s.t, err)
+	must.OK(s.t, err)
 	return offer
 }
 
@@ -132,7 +133,7 @@ func (s *side) offer() driver.Offer {
 func (s *side) blockers(offer driver.Offer) string {
 	s.t.Helper()
 	plan, err := s.driver.Preflight(s.ctx, s.p, offer)
-	must(s.t, err)
+	must.OK(s.t, err)
 	return strings.Join(append(offer.Blockers, plan.Blockers...), "\n")
 }
 
@@ -140,7 +141,7 @@ func (s *side) upstream() driver.Upstream {
 	s.t.Helper()
 	source := s.driver
 	spec, err := source.StartReplication(s.ctx, s.p)
-	must(s.t, err)
+	must.OK(s.t, err)
 	return driver.Upstream{Spec: spec, Dial: func(ctx context.Context) (net.Conn, error) {
 		return source.DialSource(ctx, s.p)
 	}}
@@ -155,11 +156,11 @@ func (s *side) follow(source *side) driver.Upstream {
 	}
 	from := source.upstream()
 	position, err := source.driver.Position(s.ctx, source.p)
-	must(s.t, err)
+	must.OK(s.t, err)
 	s.until("the standby has caught up", func() error {
 		status, err := s.driver.Standby(s.ctx, s.p, from)
-		must(s.t, err)
-		must(s.t, harness.Check(status.Lost == "", "%s", status.Lost))
+		must.OK(s.t, err)
+		must.OK(s.t, harness.Check(status.Lost == "", "%s", status.Lost))
 		return harness.Check(status.Ready && status.Position >= position, "%+v", status)
 	})
 	return from
@@ -167,9 +168,9 @@ func (s *side) follow(source *side) driver.Upstream {
 
 func (s *side) cutover() driver.Final {
 	s.t.Helper()
-	must(s.t, s.driver.PrepareCutover(s.ctx, s.p))
+	must.OK(s.t, s.driver.PrepareCutover(s.ctx, s.p))
 	final, err := s.driver.Cutover(s.ctx, s.p)
-	must(s.t, err)
+	must.OK(s.t, err)
 	return final
 }
 
@@ -184,16 +185,16 @@ func (s *side) takeOverAndAudit(source *side) string {
 	s.t.Helper()
 	final := source.cutover()
 	equal(s.t, "fallback", final.Fallback, "")
-	must(s.t, s.driver.Prove(s.ctx, s.p, final))
+	must.OK(s.t, s.driver.Prove(s.ctx, s.p, final))
 	start := time.Now()
 	inventory, err := s.driver.Inventory(s.ctx, s.p)
-	must(s.t, err)
+	must.OK(s.t, err)
 	s.t.Logf("an inventory of %d bytes took %s", len(inventory), time.Since(start))
 	s.open()
-	must(s.t, source.driver.Close(s.ctx, source.p))
-	must(s.t, source.driver.StopReplication(s.ctx, source.p))
+	must.OK(s.t, source.driver.Close(s.ctx, source.p))
+	must.OK(s.t, source.driver.StopReplication(s.ctx, source.p))
 	differences, err := source.driver.Audit(s.ctx, source.p, inventory)
-	must(s.t, err)
+	must.OK(s.t, err)
 	return fmt.Sprint(differences)
 }
 
@@ -201,18 +202,18 @@ func (s *side) takeOverAndAudit(source *side) string {
 func (s *side) copyFrom(source *side) {
 	s.t.Helper()
 	_, err := source.driver.Freeze(s.ctx, source.p)
-	must(s.t, err)
+	must.OK(s.t, err)
 	files, err := source.driver.Files(s.ctx, source.p, 0)
-	must(s.t, err)
+	must.OK(s.t, err)
 	// Without --checksum, rsync skips a file of unchanged size that was rewritten within the same second.
 	args := []string{"-a", "--checksum", "--delete", "--delete-excluded", source.p.Directory + "/", s.p.Directory}
 	for _, pattern := range files.Omitted {
 		args = append(args, "--exclude", pattern)
 	}
 	_, err = dbhost.Self().Run(s.ctx, "rsync", args...)
-	must(s.t, err)
+	must.OK(s.t, err)
 	_, err = s.driver.Check(s.ctx, s.p)
-	must(s.t, err)
+	must.OK(s.t, err)
 	s.refusesClients()
 	s.open()
 }
@@ -227,14 +228,14 @@ func writeTo(t *testing.T, hosts ...*side) (load *Load, verify func()) {
 		load.Add(writing, host.Builtin)
 	}
 	t.Cleanup(stop)
-	must(t, load.More(ctx, 10))
+	must.OK(t, load.More(ctx, 10))
 	return load, func() {
 		t.Helper()
-		must(t, load.More(ctx, 10))
+		must.OK(t, load.More(ctx, 10))
 		stop()
 		load.Wait()
 		lost, err := load.Lost(ctx)
-		must(t, err)
+		must.OK(t, err)
 		equal(t, "lost writes", len(lost), 0)
 		equal(t, "owners at once", load.OwnersAtOnce(), 1)
 		t.Log("pauses:", load.Pauses())

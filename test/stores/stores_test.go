@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -41,7 +42,7 @@ func TestTenants(t *testing.T) {
 	run := fmt.Sprintf("python3 ../../deploy/stores/tenants.py --listen %s --driver %s >%s/out 2>&1 & echo $! >%s",
 		clients, socket, dir, pidfile)
 	start := exec.Command("sh", "-c", run)
-	must(t, start.Run())
+	must.OK(t, start.Run())
 	t.Cleanup(func() { _ = exec.Command("sh", "-c", "kill $(cat "+pidfile+")").Run() })
 	await(t, func() bool {
 		c, err := net.Dial("unix", socket)
@@ -67,7 +68,7 @@ func await(t *testing.T, ready func() bool) {
 	err := harness.Poll(ctx, "it comes up", func() error {
 		return harness.Check(ready(), "it does not")
 	})
-	must(t, err)
+	must.OK(t, err)
 }
 
 // TestExamples runs "store test" on the exec examples, with the databases' own clients.
@@ -85,7 +86,7 @@ func TestExamples(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := ShortDir(t)
 			s, err := c.host(examples, dir)
-			must(t, err)
+			must.OK(t, err)
 			client := strings.ReplaceAll(c.client, "DIR", dir)
 			if out, err := storeTest(t, s.Driver(), "--write", client+c.write, "--read", client+c.read); err != nil ||
 				strings.Count(out, "ok  ") < 12 {

@@ -13,14 +13,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-)
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+	"github.com/naradctl/naradctl-plane/test/rig/must"
+)
 
 func TestParse(t *testing.T) {
 	got, err := Parse("bin=/opt/pg+ext/bin&port=5500&host=db1&systemd=false", "node-1", "/state")
@@ -45,7 +40,7 @@ func TestPasswordFile(t *testing.T) {
 	for text, want := range map[string]string{
 		"a b ": "a b ", "\ufeffpw\r\n": "pw", "\n": "", "a\nb": "", "p\x00w\x00": "",
 	} {
-		must(t, os.WriteFile(filepath.Join(dir, "shop"), []byte(text), 0o600))
+		must.OK(t, os.WriteFile(filepath.Join(dir, "shop"), []byte(text), 0o600))
 		if got, err := host.Password("shop/3"); got != want || (err != nil) != (want == "") {
 			t.Errorf("%q: got %q, %v", text, got, err)
 		}
@@ -67,9 +62,9 @@ func TestAccountDoesNotBorrowTheAgentsPrivileges(t *testing.T) {
 		}
 		return
 	}
-	must(t, err)
+	must.OK(t, err)
 	private := filepath.Join(t.TempDir(), "private")
-	must(t, os.WriteFile(private, nil, 0o660))
+	must.OK(t, os.WriteFile(private, nil, 0o660))
 	var callers sync.WaitGroup
 	for range 50 {
 		callers.Go(func() {
@@ -95,14 +90,14 @@ func TestRelayServesOnlyItsStandby(t *testing.T) {
 	}
 	for standby, want := range map[Process]string{processOf(os.Getpid()): "last write", {}: ""} {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		must.OK(t, err)
 		relay := NewRelay(listener, dial, standby.Dialed)
 		conn, err := net.Dial("tcp", listener.Addr().String())
-		must(t, err)
+		must.OK(t, err)
 		if got, err := io.ReadAll(conn); err != nil || string(got) != want {
 			t.Errorf("got %q, %v; want %q", got, err, want)
 		}
 		relay.Close()
-		must(t, conn.Close())
+		must.OK(t, conn.Close())
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func within(t *testing.T, d time.Duration) context.Context {
@@ -18,17 +19,10 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func made(t *testing.T, c Commands) *Driver {
 	t.Helper()
 	d, err := New(c)
-	must(t, err)
+	must.OK(t, err)
 	return d
 }
 
@@ -53,7 +47,7 @@ func TestMistakesInTheFileAreNamed(t *testing.T) {
 		"version: a\nstart: b\nstop: c\nfiles: {omitted: ['[']}": "pattern",
 	} {
 		path := filepath.Join(t.TempDir(), "a.yaml")
-		must(t, os.WriteFile(path, []byte(text), 0o600))
+		must.OK(t, os.WriteFile(path, []byte(text), 0o600))
 		if _, err := Load(path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
@@ -88,13 +82,13 @@ func TestFreezeFailsIfStopLeavesAWriter(t *testing.T) {
 	dir := t.TempDir()
 	d := made(t, Commands{Version: "echo 1", Start: "true", Stop: "true"})
 	f, err := os.Create(filepath.Join(dir, "data"))
-	must(t, err)
+	must.OK(t, err)
 	p := driver.Partition{Name: "t/0", Directory: dir}
 	if _, err := d.Freeze(within(t, time.Minute), p); err == nil ||
 		!strings.Contains(err.Error(), "data open for writing") {
 		t.Errorf("got %v", err)
 	}
-	must(t, f.Close())
+	must.OK(t, f.Close())
 	if _, err := d.Freeze(within(t, 10*time.Second), p); err != nil {
 		t.Error(err)
 	}
@@ -104,7 +98,7 @@ func TestHungCommandTimesOut(t *testing.T) {
 	d := made(t, Commands{Version: "echo 1", Start: "true", Stop: "sleep 100 & wait"})
 	dir := t.TempDir()
 	f, err := os.Create(filepath.Join(dir, "data"))
-	must(t, err)
+	must.OK(t, err)
 	defer f.Close()
 	if err := d.Close(within(t, 100*time.Millisecond), driver.Partition{Name: "t/0", Directory: dir}); err == nil ||
 		!strings.Contains(err.Error(), "in time") {
@@ -120,7 +114,7 @@ func TestAHoldEnds(t *testing.T) {
 		Version: "echo 1", Start: "true", Stop: "true", Hold: "echo hold >>" + log, Release: "echo release >>" + log,
 	})
 	f, err := os.Create(filepath.Join(dir, "data")) // so that the directory is served
-	must(t, err)
+	must.OK(t, err)
 	defer f.Close()
 	p := driver.Partition{Name: "t/0", Directory: dir}
 	ctx := within(t, 20*time.Second)
@@ -148,7 +142,7 @@ func TestAHoldEnds(t *testing.T) {
 	files(0)
 	files(time.Minute)
 	said("hold\nrelease\nhold\nhold\n")
-	must(t, d.Open(ctx, p, false))
+	must.OK(t, d.Open(ctx, p, false))
 	said("hold\nrelease\nhold\nhold\nrelease\n")
 }
 
@@ -161,6 +155,6 @@ func TestDescribeKeepsItsResultAfterATimeout(t *testing.T) {
 			t.Errorf("got %+v, %v", got, err)
 		}
 		d.until = time.Time{}
-		must(t, os.WriteFile(busy, nil, 0o600))
+		must.OK(t, os.WriteFile(busy, nil, 0o600))
 	}
 }

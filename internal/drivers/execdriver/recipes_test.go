@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -18,17 +19,17 @@ import (
 func recipe(t *testing.T, name string, pairs ...string) *Driver {
 	t.Helper()
 	text, err := os.ReadFile("../../../deploy/stores/" + name)
-	must(t, err)
+	must.OK(t, err)
 	path := filepath.Join(t.TempDir(), name)
-	must(t, os.WriteFile(path, []byte(strings.NewReplacer(pairs...).Replace(string(text))), 0o600))
+	must.OK(t, os.WriteFile(path, []byte(strings.NewReplacer(pairs...).Replace(string(text))), 0o600))
 	d, err := Load(path)
-	must(t, err)
+	must.OK(t, err)
 	return d
 }
 
 func wantBlocker(t *testing.T, plan driver.Plan, err error, want string) {
 	t.Helper()
-	must(t, err)
+	must.OK(t, err)
 	if got := strings.Join(plan.Blockers, "; "); !strings.Contains(got, want) || want == "" && got != "" {
 		t.Errorf("blockers are %q, want %q", got, want)
 	}
@@ -38,9 +39,9 @@ func TestStopLeavesAnUnrelatedServiceAlone(t *testing.T) {
 	running, cli := redisPage(t)
 	ctx := within(t, time.Minute)
 	other := driver.Partition{Name: "other/0", Directory: t.TempDir()}
-	must(t, running.Open(ctx, other, true))
+	must.OK(t, running.Open(ctx, other, true))
 	d := made(t, Commands{Version: "echo 7", Start: "true", Stop: "redis-cli -p $REDIS_PORT shutdown"})
-	must(t, d.Close(ctx, driver.Partition{Name: "db/0", Directory: t.TempDir()}))
+	must.OK(t, d.Close(ctx, driver.Partition{Name: "db/0", Directory: t.TempDir()}))
 	if got := cli("ping"); got != "PONG" {
 		t.Fatalf("the unrelated Redis answers %q", got)
 	}
@@ -66,10 +67,10 @@ func TestHungHoldDelaysNoOtherCall(t *testing.T) {
 		hung <- err
 	}()
 	_, err := Run(ctx, `until [ -e "{directory}"/hung ]; do sleep 0.01; done`, slow, "")
-	must(t, err)
-	must(t, d.hold(ctx, other, time.Hour))
-	must(t, d.hold(ctx, other, 0))
-	must(t, d.hold(ctx, slow, 0))
+	must.OK(t, err)
+	must.OK(t, d.hold(ctx, other, time.Hour))
+	must.OK(t, d.hold(ctx, other, 0))
+	must.OK(t, d.hold(ctx, slow, 0))
 	interrupt()
 	if err := <-hung; !errors.Is(err, context.Canceled) {
 		t.Errorf("the calls waited until the hung hold ended with: %v", err)
@@ -81,7 +82,7 @@ func TestCheckMustNotTruncateTheCopy(t *testing.T) {
 	commands.Files.Appended = []string{"*.aof"}
 	d, p := made(t, commands), driver.Partition{Name: "db/0", Directory: t.TempDir()}
 	for _, step := range []struct{ file, want string }{{"pid", "<nil>"}, {"1.aof", "truncated 1.aof from 4 to 2"}} {
-		must(t, os.WriteFile(filepath.Join(p.Directory, step.file), []byte("data"), 0o600))
+		must.OK(t, os.WriteFile(filepath.Join(p.Directory, step.file), []byte("data"), 0o600))
 		if _, err := d.Check(within(t, time.Minute), p); !strings.Contains(fmt.Sprint(err), step.want) {
 			t.Errorf("with %s: got %v, want %s", step.file, err, step.want)
 		}
@@ -98,7 +99,7 @@ func TestErrorsKeepTheEndOfTheOutput(t *testing.T) {
 func TestRecipesRejectUnfitDestinations(t *testing.T) {
 	need.Programs(t, "redis-server", "psql")
 	conf := filepath.Join(t.TempDir(), "redis.conf")
-	must(t, os.WriteFile(conf, []byte("port 0\r\ndatabases 4\r\n"), 0o600))
+	must.OK(t, os.WriteFile(conf, []byte("port 0\r\ndatabases 4\r\n"), 0o600))
 	for _, tc := range []struct{ file, offer, want string }{
 		{"redis.yaml", "", ""},
 		{"redis.yaml", "version 6.2\nmemory 1000", ""},
@@ -125,9 +126,9 @@ func TestRecipesRejectUnfitSources(t *testing.T) {
 	wantBlocker(t, offer.Plan, err, "postgresql.conf")
 
 	running, cli := redisPage(t)
-	must(t, running.Open(ctx, p, true))
+	must.OK(t, running.Open(ctx, p, true))
 	conf := filepath.Join(t.TempDir(), "redis.conf")
-	must(t, os.WriteFile(conf, []byte("appendonly yes\nport "+os.Getenv("REDIS_PORT")+"\n"), 0o600))
+	must.OK(t, os.WriteFile(conf, []byte("appendonly yes\nport "+os.Getenv("REDIS_PORT")+"\n"), 0o600))
 	d := recipe(t, "redis-server.yaml", "/etc/redis/redis.conf", conf, "systemctl", "false")
 	offer, err = d.Offer(ctx, p)
 	wantBlocker(t, offer.Plan, err, "")

@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -21,13 +22,13 @@ func redisPage(t *testing.T) (d *Driver, cli func(args ...string) string) {
 	t.Helper()
 	need.Programs(t, "redis-server", "redis-cli")
 	page, err := os.ReadFile("../../../docs/stores.md")
-	must(t, err)
+	must.OK(t, err)
 	_, text, _ := strings.Cut(string(page), "double quotes.\n\n```yaml\n")
 	text, _, _ = strings.Cut(text, "```")
 	var c Commands
-	must(t, yaml.Unmarshal([]byte(text), &c))
+	must.OK(t, yaml.Unmarshal([]byte(text), &c))
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.OK(t, err)
 	port := fmt.Sprint(ln.Addr().(*net.TCPAddr).Port)
 	_ = ln.Close()
 	t.Setenv("REDIS_PORT", port)
@@ -48,7 +49,7 @@ func TestUnrelatedServiceOnThePortIsNotAdopted(t *testing.T) {
 	d, cli := redisPage(t)
 	first := driver.Partition{Name: "a/0", Directory: filepath.Join(t.TempDir(), "first")}
 	second := driver.Partition{Name: "b/0", Directory: filepath.Join(t.TempDir(), "second")}
-	must(t, d.Open(within(t, time.Minute), first, true))
+	must.OK(t, d.Open(within(t, time.Minute), first, true))
 	cli("set", "a", "1")
 	begun := time.Now()
 	if err := d.Open(within(t, time.Minute), second, true); err == nil ||

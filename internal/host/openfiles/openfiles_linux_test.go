@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // TestMain doubles as the child process of hold. With HOLD=how:path, it opens the file, prints "ready" and waits for
@@ -47,10 +48,10 @@ func hold(t *testing.T, how, path string) (pid int, end func()) {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "HOLD="+how+":"+path)
 	in, err := cmd.StdinPipe()
-	must(t, err)
+	must.OK(t, err)
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	must.OK(t, err)
+	must.OK(t, cmd.Start())
 	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		t.Fatal(err)
 	}
@@ -62,13 +63,6 @@ func hold(t *testing.T, how, path string) (pid int, end func()) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestWritersFindsOpenAndMappedFiles(t *testing.T) {
 	for _, tc := range []struct {
 		how            string
@@ -77,11 +71,11 @@ func TestWritersFindsOpenAndMappedFiles(t *testing.T) {
 		t.Run(tc.how, func(t *testing.T) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, "base", "1")
-			must(t, os.Mkdir(filepath.Dir(path), 0o700))
-			must(t, os.WriteFile(path, []byte("x"), 0o600))
+			must.OK(t, os.Mkdir(filepath.Dir(path), 0o700))
+			must.OK(t, os.WriteFile(path, []byte("x"), 0o600))
 			pid, end := hold(t, tc.how, path)
 			uses, err := Writers(dir, nil)
-			must(t, err)
+			must.OK(t, err)
 			if tc.counts != (len(uses) == 1) {
 				t.Fatalf("got %v", uses)
 			}
@@ -105,10 +99,10 @@ func TestWritersFindsOpenAndMappedFiles(t *testing.T) {
 // Without leases, a process that cannot be inspected is an error, because it might be a writer.
 func TestHiddenProcessIsAnErrorWithoutLeases(t *testing.T) {
 	proc, dir := t.TempDir(), t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "data"), nil, 0o600))
+	must.OK(t, os.WriteFile(filepath.Join(dir, "data"), nil, 0o600))
 	// Make "fd" a plain file, which even root cannot list.
-	must(t, os.Mkdir(filepath.Join(proc, "17"), 0o700))
-	must(t, os.WriteFile(filepath.Join(proc, "17", "fd"), nil, 0o600))
+	must.OK(t, os.Mkdir(filepath.Join(proc, "17"), 0o700))
+	must.OK(t, os.WriteFile(filepath.Join(proc, "17", "fd"), nil, 0o600))
 	if uses, err := writers(proc, dir, nil, noLease); err == nil {
 		t.Errorf("got %v and no error", uses)
 	}

@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func TestUnits(t *testing.T) {
@@ -16,7 +18,7 @@ func TestUnits(t *testing.T) {
 		"0::/\n":                                                               "",
 	} {
 		dir := t.TempDir()
-		must(t, os.WriteFile(filepath.Join(dir, "cgroup"), []byte(line), 0o600))
+		must.OK(t, os.WriteFile(filepath.Join(dir, "cgroup"), []byte(line), 0o600))
 		if got := unit(dir); got != want {
 			t.Errorf("%q is of %q, want %q", line, got, want)
 		}
@@ -32,8 +34,8 @@ func TestAProcessThatWorksInADirectory(t *testing.T) {
 	cmd := exec.Command("cat")
 	cmd.Dir = dir
 	in, err := cmd.StdinPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	must.OK(t, err)
+	must.OK(t, cmd.Start())
 	p, err := Processes(dir)
 	if len(p) != 1 || p[0].PID != cmd.Process.Pid || p[0].Name != "cat" {
 		t.Errorf("got %v, %v", p, err)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -15,7 +16,7 @@ func run(t *testing.T, dir string, ready func() bool, program string, args ...st
 	t.Helper()
 	cmd := exec.Command(program, args...)
 	cmd.Dir = dir
-	must(t, cmd.Start())
+	must.OK(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -50,7 +51,7 @@ func TestServersOfADirectory(t *testing.T) {
 	// A Redis that keeps everything in memory has no file open.
 	redis := run(t, away, answers, "redis-server", "--port", "0", "--unixsocket", socket, "--save", "", "--dir", dir)
 	p := serves(redis.Process.Pid)
-	must(t, redis.Process.Kill())
+	must.OK(t, redis.Process.Kill())
 	// The process has not been reaped, so it remains as a zombie with the same PID.
 	for end := time.Now().Add(time.Minute); p.Runs() && time.Now().Before(end); {
 		<-time.After(10 * time.Millisecond)
@@ -66,7 +67,7 @@ func TestServersOfADirectory(t *testing.T) {
 	serves(other.Process.Pid)
 
 	f, err := os.Create(filepath.Join(dir, "data"))
-	must(t, err)
+	must.OK(t, err)
 	defer f.Close()
 	serves(other.Process.Pid)
 	_ = other.Process.Kill()

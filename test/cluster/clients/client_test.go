@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/client"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -22,7 +23,7 @@ func TestLostReplyIsAppliedOnce(t *testing.T) {
 	create := newLossy(t, to, "/CreateTopic")
 	c := dial(t, client.Options{Controllers: []string{create.address}, Patience: 20 * time.Second})
 	res, err := c.Topics().CreateTopic(ctx, &planev1.CreateTopicRequest{Name: "once", Partitions: 2})
-	must(t, err)
+	must.OK(t, err)
 	if res.GetTopic().GetName() != "once" || create.requests.Load() < 2 {
 		t.Errorf("%v after %d requests, want the topic after a repetition", res, create.requests.Load())
 	}
@@ -96,14 +97,14 @@ func TestC61WatchThroughAProxy(t *testing.T) {
 		create(t, c, name, 1)
 		if i%3 == 0 {
 			_, err := c.Topics().DeleteTopic(ctx, &planev1.DeleteTopicRequest{Name: name})
-			must(t, err)
+			must.OK(t, err)
 		}
 		quiet(ctx, 150*time.Millisecond)
 	}
 	create(t, c, "c61-end", 1)
-	must(t, <-ended)
+	must.OK(t, <-ended)
 	list, err := c.Topics().ListTopics(ctx, &planev1.ListTopicsRequest{})
-	must(t, err)
+	must.OK(t, err)
 	want := map[uint64]string{}
 	for _, topic := range list.GetTopics() {
 		want[topic.GetTopicId()] = topic.GetName()
@@ -127,7 +128,7 @@ func quiet(ctx context.Context, d time.Duration) {
 func TestC55WatchFromUnknownRevision(t *testing.T) {
 	c := dial(t, client.Options{})
 	for e, err := range c.WatchRoutes(within(t, 20*time.Second), client.WatchOptions{After: 1 << 60}) {
-		must(t, err)
+		must.OK(t, err)
 		if !e.Reset || len(e.Changes) == 0 {
 			t.Errorf("got %v, want a snapshot", e)
 		}

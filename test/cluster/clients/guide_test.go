@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -19,10 +20,10 @@ func TestGuide(t *testing.T) {
 	need.Programs(t, "bash", "curl", "node", "npm", "grpc_python_plugin")
 	ctx := within(t, 5*time.Minute)
 	text, err := os.ReadFile("../../../docs/clients.md")
-	must(t, err)
+	must.OK(t, err)
 	blocks := regexp.MustCompile("(?s)```([a-z]+)\n(.*?)```").FindAllStringSubmatch(string(text), -1)
 	ran, generated, bin := map[string]int{}, t.TempDir(), t.TempDir()
-	must(t, os.Symlink(live.binary, filepath.Join(bin, "naradctl-plane")))
+	must.OK(t, os.Symlink(live.binary, filepath.Join(bin, "naradctl-plane")))
 	for i, b := range blocks {
 		kind := b[1]
 		code := strings.NewReplacer("localhost:7400", live.cluster.Controllers[0].Address, "localhost:7500",
@@ -41,7 +42,7 @@ func TestGuide(t *testing.T) {
 			cmd.Env = append(os.Environ(), "PYTHONPATH="+generated)
 		case "go":
 			file := filepath.Join(dir, "main.go")
-			must(t, os.WriteFile(file, []byte(code), 0o644))
+			must.OK(t, os.WriteFile(file, []byte(code), 0o644))
 			cmd, want = exec.CommandContext(ctx, "go", "run", file), "guide-go/2 is at"
 		case "ts":
 			if text, err := built(); err != nil {
@@ -50,7 +51,7 @@ func TestGuide(t *testing.T) {
 			// The snippets have no type annotations, so Node.js can run them. They must be inside the package to import
 			// it.
 			file := filepath.Join(typescript, "dist", fmt.Sprintf("guide-%d.mjs", i))
-			must(t, os.WriteFile(file, []byte(code), 0o644))
+			must.OK(t, os.WriteFile(file, []byte(code), 0o644))
 			cmd, want = exec.CommandContext(ctx, "node", file), "guide-ts/2 is at"
 		default:
 			t.Fatalf("snippet %d is %s: no test runs it", i, kind)

@@ -21,6 +21,7 @@ import (
 	"github.com/naradctl/naradctl-plane/client"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // live is the cluster of all tests of this package: three controllers and three agents.
@@ -85,14 +86,7 @@ func dial(t *testing.T, o client.Options) *client.Client {
 func create(t *testing.T, c *client.Client, name string, partitions uint32) {
 	t.Helper()
 	_, err := c.Topics().CreateTopic(t.Context(), &planev1.CreateTopicRequest{Name: name, Partitions: partitions})
-	must(t, err)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 }
 
 // link is a proxy that closes each connection after a fixed lifetime, as load balancers do.
@@ -104,7 +98,7 @@ type link struct {
 func newLink(t *testing.T, target string, life time.Duration) *link {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.OK(t, err)
 	k := &link{address: ln.Addr().String()}
 	var wg sync.WaitGroup
 	var open sync.Map

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // TestOpenAPI validates the responses of live daemons against the OpenAPI document that they serve.
@@ -30,17 +31,17 @@ func TestOpenAPI(t *testing.T) {
 	var document []byte
 	for _, base := range []string{ctl, agent} {
 		res, err := http.Get(base + "/openapi.yaml")
-		must(t, err)
+		must.OK(t, err)
 		document, err = io.ReadAll(res.Body)
-		must(t, err)
-		must(t, res.Body.Close())
+		must.OK(t, err)
+		must.OK(t, res.Body.Close())
 		if res.StatusCode != http.StatusOK || !strings.HasPrefix(res.Header.Get("Content-Type"), "application/yaml") {
 			t.Fatalf("%s/openapi.yaml: %s", base, res.Status)
 		}
 	}
 	doc, err := openapi3.NewLoader().LoadFromData(document)
-	must(t, err)
-	must(t, doc.Validate(ctx))
+	must.OK(t, err)
+	must.OK(t, doc.Validate(ctx))
 	for path, item := range doc.Paths.Map() {
 		for method, o := range item.Operations() {
 			roles := map[string]string{}
@@ -67,13 +68,13 @@ func TestOpenAPI(t *testing.T) {
 		}
 	}
 	router, err := legacy.NewRouter(doc)
-	must(t, err)
+	must.OK(t, err)
 	called := map[string]bool{}
 	var receipt string
 	call := func(method, base, path, body string, want int) map[string]any {
 		t.Helper()
 		req, err := http.NewRequestWithContext(ctx, method, base+path, strings.NewReader(body))
-		must(t, err)
+		must.OK(t, err)
 		if body != "" {
 			req.Header.Set("Content-Type", "application/json")
 		}
@@ -90,10 +91,10 @@ func TestOpenAPI(t *testing.T) {
 		}
 		req.Body = io.NopCloser(strings.NewReader(body))
 		res, err := http.DefaultClient.Do(req)
-		must(t, err)
+		must.OK(t, err)
 		raw, err := io.ReadAll(res.Body)
-		must(t, err)
-		must(t, res.Body.Close())
+		must.OK(t, err)
+		must.OK(t, res.Body.Close())
 		if res.StatusCode != want {
 			t.Errorf("%s %s: %s, want %d\n%s", method, path, res.Status, want, raw)
 		}
@@ -104,7 +105,7 @@ func TestOpenAPI(t *testing.T) {
 			t.Errorf("%s %s: the answer: %v", method, path, err)
 		}
 		var v map[string]any
-		must(t, json.Unmarshal(raw, &v))
+		must.OK(t, json.Unmarshal(raw, &v))
 		return v
 	}
 	call("POST", ctl, "/v1/topics", `{"name":"described","partitions":2,"retention":"3600s"}`, 200)
@@ -156,7 +157,7 @@ func TestGRPC(t *testing.T) {
 		live.cluster.Agents[0].Address: {"naradnode.v1.DataService"},
 	} {
 		conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
-		must(t, err)
+		must.OK(t, err)
 		defer conn.Close()
 		health := grpc_health_v1.NewHealthClient(conn)
 		for _, name := range append([]string{""}, services...) {
@@ -171,33 +172,33 @@ func TestGRPC(t *testing.T) {
 		}
 
 		stream, err := grpc_reflection_v1.NewServerReflectionClient(conn).ServerReflectionInfo(ctx)
-		must(t, err)
-		must(t, stream.Send(&grpc_reflection_v1.ServerReflectionRequest{
+		must.OK(t, err)
+		must.OK(t, stream.Send(&grpc_reflection_v1.ServerReflectionRequest{
 			MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_ListServices{},
 		}))
 		res, err := stream.Recv()
-		must(t, err)
+		must.OK(t, err)
 		var names []string
 		for _, s := range res.GetListServicesResponse().GetService() {
 			names = append(names, s.GetName())
 		}
 		for _, name := range services {
-			must(t, stream.Send(&grpc_reflection_v1.ServerReflectionRequest{
+			must.OK(t, stream.Send(&grpc_reflection_v1.ServerReflectionRequest{
 				MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_FileContainingSymbol{
 					FileContainingSymbol: name,
 				},
 			}))
 			file, err := stream.Recv()
-			must(t, err)
+			must.OK(t, err)
 			if !slices.Contains(names, name) || len(file.GetFileDescriptorResponse().GetFileDescriptorProto()) == 0 {
 				t.Errorf("reflection at %s: %v; of %s: %v", address, names, name, file)
 			}
 		}
-		must(t, stream.CloseSend())
+		must.OK(t, stream.CloseSend())
 	}
 	conn, err := grpc.NewClient(live.cluster.Controllers[0].Address,
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
-	must(t, err)
+	must.OK(t, err)
 	defer conn.Close()
 	var members planev1.ListMembersResponse
 	if err := conn.Invoke(ctx, "/naradplane.v1.ClusterService/ListMembers", &planev1.ListMembersRequest{},

@@ -20,6 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/client"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // TestProducerAndConsumer checks that each record gets its own result, that keys keep their order, and that
@@ -47,7 +48,7 @@ func produceAndConsume(t *testing.T, flow string) {
 		})
 	}
 	wrong, err := p.Send(ctx, bytes.Repeat([]byte("k"), 1<<16+1), nil)
-	must(t, err)
+	must.OK(t, err)
 	wg.Wait()
 	if err := p.Flush(ctx); client.ReasonOf(err) != planev1.ErrorReason_ERROR_REASON_INVALID {
 		t.Errorf("flush: %v, want the refusal of one record", err)
@@ -56,7 +57,7 @@ func produceAndConsume(t *testing.T, flow string) {
 	if client.ReasonOf(wrong.Err()) != planev1.ErrorReason_ERROR_REASON_INVALID {
 		t.Errorf("a key that is too long: %v", wrong.Err())
 	}
-	must(t, p.Close(ctx))
+	must.OK(t, p.Close(ctx))
 	if _, err := p.Send(ctx, nil, nil); !errors.Is(err, client.ErrClosed) {
 		t.Errorf("send after close: %v", err)
 	}
@@ -65,18 +66,18 @@ func produceAndConsume(t *testing.T, flow string) {
 	next := map[string]int{}
 	for range keys * each {
 		m, err := k.Next(ctx)
-		must(t, err)
+		must.OK(t, err)
 		if got, want := string(m.Value), fmt.Sprint(next[string(m.Key)]); got != want {
 			t.Fatalf("key %s: record %s, want %s", m.Key, got, want)
 		}
 		next[string(m.Key)]++
 		m.Ack()
 	}
-	must(t, k.Close(ctx))
+	must.OK(t, k.Close(ctx))
 	res, err := c.Data().Consume(ctx, &nodev1.ConsumeRequest{
 		Topic: flow, Group: "g", Wait: durationpb.New(1500 * time.Millisecond),
 	})
-	must(t, err)
+	must.OK(t, err)
 	if n := len(res.GetRecords()); n > 0 {
 		t.Errorf("%d records came again", n)
 	}
@@ -91,19 +92,19 @@ func TestConsumerExtendsReservations(t *testing.T) {
 	_, err := c.Data().Produce(ctx, &nodev1.ProduceRequest{
 		Topic: "slow", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}},
 	})
-	must(t, err)
+	must.OK(t, err)
 	k := c.Consumer("slow", client.ConsumerOptions{Group: "g", Visibility: 2 * time.Second})
 	_, err = k.Next(ctx)
-	must(t, err)
+	must.OK(t, err)
 	others := func(wait time.Duration) int {
 		res, err := c.Data().Consume(ctx, &nodev1.ConsumeRequest{Topic: "slow", Group: "g", Wait: durationpb.New(wait)})
-		must(t, err)
+		must.OK(t, err)
 		return len(res.GetRecords())
 	}
 	if n := others(5 * time.Second); n != 0 {
 		t.Errorf("%d records went to others while they were worked on", n)
 	}
-	must(t, k.Close(ctx))
+	must.OK(t, k.Close(ctx))
 	if n := others(20 * time.Second); n != 1 {
 		t.Errorf("%d records came again after the close, want 1", n)
 	}
@@ -119,7 +120,7 @@ func TestConsumerOfMissingTopic(t *testing.T) {
 	if _, err := k.Next(ctx); client.ReasonOf(err) != planev1.ErrorReason_ERROR_REASON_NOT_FOUND {
 		t.Errorf("%v", err)
 	}
-	must(t, k.Close(context.WithoutCancel(ctx)))
+	must.OK(t, k.Close(context.WithoutCancel(ctx)))
 }
 
 // TestConcurrentProducesAreBatched checks that calls made while a request is in flight are batched, and that a refused
@@ -186,7 +187,7 @@ func TestConcurrentProducesAreBatched(t *testing.T) {
 		res, err := c.Data().Consume(ctx, &nodev1.ConsumeRequest{
 			Topic: "together", Group: "g", MaxRecords: 1000, Wait: durationpb.New(time.Second),
 		})
-		must(t, err)
+		must.OK(t, err)
 		for _, r := range res.GetRecords() {
 			got[string(r.GetValue())] = true
 		}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -69,12 +70,12 @@ func TestPackage(t *testing.T) {
 	cmd := exec.CommandContext(ctx, "npm", "pack", "--dry-run", "--json", "--ignore-scripts")
 	cmd.Dir = typescript
 	text, err := cmd.Output()
-	must(t, err)
+	must.OK(t, err)
 	var packages []struct {
 		Version string
 		Files   []struct{ Path string }
 	}
-	must(t, json.Unmarshal(text, &packages))
+	must.OK(t, json.Unmarshal(text, &packages))
 	missing := map[string]bool{"LICENSE": true, "README.md": true, "package.json": true, "dist/src/index.js": true,
 		"dist/src/index.d.ts": true, "dist/src/gen/naradplane/v1/types_pb.js": true}
 	for _, f := range packages[0].Files {
@@ -87,24 +88,24 @@ func TestPackage(t *testing.T) {
 		t.Errorf("not in the package: %v", missing)
 	}
 	out, err := exec.CommandContext(ctx, live.cluster.Release, "version").Output()
-	must(t, err)
+	must.OK(t, err)
 	if version := strings.Fields(string(out))[1]; packages[0].Version != version {
 		t.Errorf("the package is %s, the daemons are %s", packages[0].Version, version)
 	}
 	ours, err := os.ReadFile("../../../LICENSE")
-	must(t, err)
+	must.OK(t, err)
 	if text, err := os.ReadFile(filepath.Join(typescript, "LICENSE")); err != nil || string(text) != string(ours) {
 		t.Errorf("the package's licence is not the repository's: %v", err)
 	}
 
 	readme, err := os.ReadFile(filepath.Join(typescript, "README.md"))
-	must(t, err)
+	must.OK(t, err)
 	program := regexp.MustCompile("(?s)```ts\n(.*?)```").FindSubmatch(readme)
 	if program == nil {
 		t.Fatal("the README has no program")
 	}
 	file := filepath.Join(typescript, "dist", "readme.mjs")
-	must(t, os.WriteFile(file,
+	must.OK(t, os.WriteFile(file,
 		[]byte(strings.ReplaceAll(string(program[1]), "localhost:7400", live.cluster.Controllers[0].Address)), 0o644))
 	if out, err := exec.CommandContext(ctx, "node", file).CombinedOutput(); err != nil || string(out) != "hello\n" {
 		t.Errorf("the README's program: %v\n%s", err, out)

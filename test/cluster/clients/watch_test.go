@@ -16,6 +16,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -37,15 +38,15 @@ func startNginx(t *testing.T, target string) string {
 	t.Helper()
 	address := harness.FreeAddress()
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConf, address, target), 0o600))
+	must.OK(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConf, address, target), 0o600))
 	cmd := exec.Command("nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
 	cmd.Stderr = os.Stderr
-	must(t, cmd.Start())
+	must.OK(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Signal(os.Interrupt)
 		_ = cmd.Wait()
 	})
-	must(t, harness.Poll(within(t, 20*time.Second), "nginx serves", func() error {
+	must.OK(t, harness.Poll(within(t, 20*time.Second), "nginx serves", func() error {
 		res, err := http.Get("http://" + address + "/healthz")
 		if err == nil {
 			err = res.Body.Close()
@@ -66,7 +67,7 @@ func TestC61WatchThroughNginx(t *testing.T) {
 	plain := &http.Client{Transport: &http.Transport{}} // HTTP/1.1 alone
 	nodes := planev1connect.NewNodeServiceClient(connect.NewClient(connecthttp.NewTransport(plain, "http://"+address)))
 	stream, err := nodes.WatchRoutes(ctx, &planev1.WatchRoutesRequest{})
-	must(t, err)
+	must.OK(t, err)
 	defer stream.Close()
 	seen := make(chan string, 100)
 	ended := make(chan error, 1)

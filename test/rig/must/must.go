@@ -1,6 +1,20 @@
-// Package must shortens error handling in sequential programs such as demos and benchmarks. Do and Get panic on an
-// error, and Catch recovers it in the same goroutine.
+// Package must ends a test or a scripted program at the first step that fails. Tests use OK. Demos and benchmarks use
+// Do and Get, within one goroutine that runs under Catch.
 package must
+
+// Test is the part of testing.TB that OK needs. Property tests implement it too.
+type Test interface {
+	Helper()
+	Fatal(args ...any)
+}
+
+// OK fails the test immediately if err is not nil.
+func OK(t Test, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 // failure is the panic value of Do.
 type failure struct{ error }
